@@ -5,19 +5,21 @@ import (
 	"net"
 	"os"
 	"sync/atomic"
+	"syscall"
 	"testing"
 )
 
-// The ports that servers of tests get. Linux takes those from 32768 on for connections: one of them may be gone when
-// a server comes back to it, not least to a client that tries to reach it there.
+// Test servers listen below 32768, where Linux's ephemeral range starts: an outgoing connection
+// could take such a port while its server restarts.
 const (
 	firstPort = 10_000
 	endPort   = 32_000
 )
 
-var portsGiven atomic.Int64
+var portsTried atomic.Int64
 
-// FreePort is a port on which a server can be started, and started again.
+// FreePort returns an unused TCP port. No other test process receives it while this one runs, so
+// a server can be stopped and restarted on it.
 func FreePort(t testing.TB) int {
 	t.Helper()
 	free, err := ports(1)
@@ -25,19 +27,40 @@ func FreePort(t testing.TB) int {
 	return free[0]
 }
 
-// ports finds n ports that nobody listens on at any address of this machine. This process gets each once, and others
-// begin elsewhere.
+// ports reserves n ports that have no listener on any address.
 func ports(n int) ([]int, error) {
 	var free []int
 	for range endPort - firstPort {
 		if len(free) == n {
 			return free, nil
 		}
-		port := firstPort + (os.Getpid()*7919+int(portsGiven.Add(1)))%(endPort-firstPort)
-		if listener, err := net.Listen("tcp", fmt.Sprintf(":%d", port)); err == nil {
-			_ = listener.Close()
+		port := firstPort + (os.Getpid()*7919+int(portsTried.Add(1)))%(endPort-firstPort)
+		if reservePort(port) && canListen(port) {
 			free = append(free, port)
 		}
 	}
-	return nil, fmt.Errorf("of ports %d to %d, no %d are free", firstPort, endPort, n)
+	return nil, fmt.Errorf("fewer than %d ports are free between %d and %d", n, firstPort, endPort)
+}
+
+// reservePort binds an abstract Unix socket named after the port and leaves it open. Like the
+// port, the name belongs to the network namespace, and the kernel releases it on exit.
+func reservePort(port int) bool {
+	socket, err := syscall.Socket(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return false
+	}
+	if err := syscall.Bind(socket, &syscall.SockaddrUnix{Name: fmt.Sprintf("@mesh-test-port-%d", port)}); err != nil {
+		_ = syscall.Close(socket)
+		return false
+	}
+	return true
+}
+
+// canListen probes a port. It blocks forks meanwhile: a child would hold the listener open until
+// its exec, and the caller's own Listen would fail.
+func canListen(port int) bool {
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
+	listener, err := net.Listen("tcp", fmt.Sprintf(":%d", port))
+	return err == nil && listener.Close() == nil
 }

@@ -6,36 +6,109 @@ import (
 	"os/exec"
 	"path/filepath"
 	"sync"
+	"syscall"
 	"testing"
 )
 
-// Program is the path of the static program of the Go package in dir, which may be of another
-// module. It is compiled once in a test binary, and goes with it.
+// Program builds the main package in dir, which may belong to another module, and returns the
+// path of the static executable. The tests of a binary share the file and must not change it.
 func Program(t testing.TB, dir string) string {
 	t.Helper()
 	absolute, err := filepath.Abs(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	made, _ := servers.programs.LoadOrStore(absolute, sync.OnceValues(func() (string, error) { return compile(absolute) }))
-	program, err := made.(func() (string, error))()
+	must(t, err)
+	build, _ := servers.programs.LoadOrStore(absolute, sync.OnceValues(func() (string, error) {
+		out, err := servers.dir("program")
+		if err != nil {
+			return "", err
+		}
+		return filepath.Join(out, filepath.Base(absolute)), InstallPrograms(out, absolute)
+	}))
+	program, err := build.(func() (string, error))()
 	if err != nil {
 		t.Fatalf("testenv: %v", err)
 	}
 	return program
 }
 
-func compile(dir string) (string, error) {
-	out, err := servers.dir("program")
-	if err != nil {
-		return "", err
+// InstallPrograms builds the main packages in dirs and copies the executables into out.
+//
+// Go's build cache does not store linked executables, so those of this checkout are cached in
+// .cache/test-programs. All test binaries share them; go build relinks one only if it is stale.
+func InstallPrograms(out string, dirs ...string) error {
+	if err := os.MkdirAll(out, 0o755); err != nil {
+		return err
 	}
-	program := filepath.Join(out, filepath.Base(dir))
+	for _, dir := range dirs {
+		if err := installProgram(out, dir); err != nil {
+			return fmt.Errorf("build %s: %w", dir, err)
+		}
+	}
+	return nil
+}
+
+func installProgram(out, dir string) error {
+	dir, err := filepath.Abs(dir)
+	if err != nil {
+		return err
+	}
+	relative, err := filepath.Rel(checkout, dir)
+	if err != nil || !filepath.IsLocal(relative) {
+		return goBuild(dir, filepath.Join(out, filepath.Base(dir)))
+	}
+	cache := filepath.Join(checkout, ".cache", "test-programs", relative)
+	locked, err := lockDirectory(cache)
+	if err != nil { // a read-only checkout
+		return goBuild(dir, filepath.Join(out, filepath.Base(dir)))
+	}
+	defer locked.Close()
+	cached := filepath.Join(cache, "program")
+	if err := goBuild(dir, cached); err != nil {
+		return err
+	}
+	// Copy in another process: if this one forked while writing the file, exec would fail with ETXTBSY.
+	return runCommand(exec.Command("install", cached, filepath.Join(out, filepath.Base(dir))))
+}
+
+func goBuild(dir, program string) error {
 	build := exec.Command("go", "build", "-trimpath", "-buildvcs=false", "-ldflags=-s -w", "-o", program, ".")
 	build.Dir = dir
-	build.Env = append(os.Environ(), "CGO_ENABLED=0", "GOWORK=off")
-	if said, err := build.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("compile %s: %w\n%s", dir, err, said)
+	build.Env = append(build.Environ(), "CGO_ENABLED=0", "GOWORK=off")
+	return runCommand(build)
+}
+
+func runCommand(cmd *exec.Cmd) error {
+	if output, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("%w\n%s", err, output)
 	}
-	return program, nil
+	return nil
+}
+
+// lockDirectory creates dir and waits for an exclusive lock on it. Closing the file unlocks it.
+func lockDirectory(dir string) (*os.File, error) {
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return nil, err
+	}
+	file, err := os.Create(filepath.Join(dir, ".lock"))
+	if err != nil {
+		return nil, err
+	}
+	if err := syscall.Flock(int(file.Fd()), syscall.LOCK_EX); err != nil {
+		file.Close()
+		return nil, err
+	}
+	return file, nil
+}
+
+// checkout is the root of the repository, or "" outside it. It is found at start-up, before a
+// test can change the working directory.
+var checkout = findCheckout()
+
+func findCheckout() string {
+	dir, _ := os.Getwd()
+	for ; len(dir) > 1; dir = filepath.Dir(dir) {
+		if _, err := os.Stat(filepath.Join(dir, "internal", "testenv")); err == nil {
+			return dir
+		}
+	}
+	return ""
 }

@@ -1,38 +1,62 @@
 package testenv
 
 import (
+	"math/rand/v2"
 	"os"
 	"strconv"
 	"testing"
 	"time"
 )
 
-// Soaking says whether a test whose name begins with TestSoak goes on: for as long as the
-// variable MESH_SOAK says, as `make soak` sets it, and without it until least is reached.
+const (
+	soakVariable = "MESH_SOAK"
+	seedVariable = "MESH_SOAK_SEED"
+)
+
+// Soaking returns the loop condition of a TestSoak test. The loop runs for least rounds, and
+// under `make soak` continues for the duration in MESH_SOAK.
 func Soaking(t testing.TB, least int) func(round int) bool {
 	t.Helper()
-	text := os.Getenv("MESH_SOAK")
+	text := os.Getenv(soakVariable)
 	if text == "" {
 		return func(round int) bool { return round < least }
 	}
 	length, err := time.ParseDuration(text)
 	if err != nil {
-		t.Fatalf("MESH_SOAK: %v", err)
+		t.Fatalf("%s: %v", soakVariable, err)
 	}
 	end := time.Now().Add(length)
 	return func(round int) bool { return round < least || time.Now().Before(end) }
 }
 
-// SoakSeed is what chance begins with: the variable MESH_SOAK_SEED repeats what another run did.
+// Scale returns short under `make test` and full under `make soak`, which runs the tests that
+// have "Soak" in their names.
+func Scale[T any](short, full T) T {
+	if os.Getenv(soakVariable) == "" {
+		return short
+	}
+	return full
+}
+
+// SoakSeed returns MESH_SOAK_SEED, or 1 if it is not set.
 func SoakSeed(t testing.TB) uint64 {
 	t.Helper()
-	text := os.Getenv("MESH_SOAK_SEED")
+	text := os.Getenv(seedVariable)
 	if text == "" {
 		return 1
 	}
 	seed, err := strconv.ParseUint(text, 10, 64)
 	if err != nil {
-		t.Fatalf("MESH_SOAK_SEED: %v", err)
+		t.Fatalf("%s: %v", seedVariable, err)
 	}
 	return seed
+}
+
+// Rand returns a generator seeded with [SoakSeed], and logs the seed. It is not safe for
+// concurrent use.
+func Rand(t testing.TB) *rand.Rand {
+	t.Helper()
+	seed := SoakSeed(t)
+	t.Logf("%s=%d", seedVariable, seed)
+	return rand.New(rand.NewPCG(seed, seed))
 }

@@ -1,0 +1,50 @@
+package testenv
+
+import (
+	"strings"
+	"testing"
+	"time"
+)
+
+// Timeout is the usual limit for [Eventually]. It only ends a test that would otherwise hang,
+// so it is far above what a busy machine needs.
+const Timeout = 2 * time.Minute
+
+const (
+	minPollInterval = 2 * time.Millisecond
+	maxPollInterval = 500 * time.Millisecond
+)
+
+// Eventually polls condition on the calling goroutine until it returns true. After timeout it
+// fails the test, printing what and the result of each details function.
+func Eventually(t testing.TB, timeout time.Duration, what string, condition func() bool, details ...func() string) {
+	t.Helper()
+	if Poll(timeout, condition) {
+		return
+	}
+	lines := []string{what}
+	for _, detail := range details {
+		lines = append(lines, detail())
+	}
+	t.Fatalf("timed out after %s waiting for: %s", timeout, strings.Join(lines, "\n"))
+}
+
+// Poll is [Eventually] for callers that report the failure themselves. It returns whether
+// condition became true.
+//
+// The interval is a tenth of the time already waited: short waits end promptly, and long ones
+// leave the CPU to the code under test.
+func Poll(timeout time.Duration, condition func() bool) bool {
+	start := time.Now()
+	for {
+		// Read the clock first, so that a stalled process checks once more after the deadline.
+		expired := time.Since(start) >= timeout
+		if condition() {
+			return true
+		}
+		if expired {
+			return false
+		}
+		time.Sleep(min(max(time.Since(start)/10, minPollInterval), maxPollInterval))
+	}
+}
