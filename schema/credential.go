@@ -1,0 +1,45 @@
+package schema
+
+import (
+	"net"
+	"net/url"
+	"strconv"
+)
+
+// ConnectionURL returns the credential's URL. If it has none, the URL is built from the other fields, with the
+// provision's name as the scheme.
+func (c Credential) ConnectionURL(provision string) string {
+	if c.URL != "" || c.Host == "" {
+		return c.URL
+	}
+	u := url.URL{Scheme: provision, Host: net.JoinHostPort(c.Host, strconv.Itoa(c.Port))}
+	if c.Port == 0 {
+		u.Host = u.Host[:len(u.Host)-len(":0")]
+	}
+	if c.User != "" {
+		u.User = url.UserPassword(c.User, c.Password)
+	}
+	if c.Database != "" {
+		u.Path = "/" + c.Database
+	}
+	if provision == "postgresql" && c.CA == "" {
+		// The postgres module has no TLS, and some clients, such as lib/pq, require it by default.
+		u.RawQuery = "sslmode=disable"
+	}
+	return u.String()
+}
+
+// Field returns the value of ${provision.NAME.FIELD} for url, user, password and database, and "" for other fields.
+func (c Credential) Field(provision, field string) string {
+	switch field {
+	case "url":
+		return c.ConnectionURL(provision)
+	case "user":
+		return c.User
+	case "password":
+		return c.Password
+	case "database":
+		return c.Database
+	}
+	return ""
+}
