@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/mesh-control/mesh/builder/archive"
-	"github.com/mesh-control/mesh/builder/compile"
 	"github.com/mesh-control/mesh/builder/fault"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -62,33 +61,4 @@ func (m Module) check(s Step) error {
 		return err
 	}
 	return nil
-}
-
-// checkBundle plans the compilation. What needs no compiler is finished too, which shows
-// whether it is clear what a container starts.
-func (m Module) checkBundle(s Step) error {
-	entries, err := m.Files.Entries(s.Path)
-	if err != nil {
-		return err
-	}
-	job, err := compile.Plan(s.Language, entries, s.Artifact.Package, compile.Place{Cache: func(name string) string { return name }})
-	if err != nil || len(job.Steps) > 0 {
-		return err
-	}
-	product, err := job.Finish(entries)
-	if err == nil && s.AsImage {
-		_, err = s.Entrypoint(product)
-	}
-	return err
-}
-
-// Entrypoint is what a container of a bundle starts.
-func (s Step) Entrypoint(product compile.Product) ([]string, error) {
-	if len(s.Artifact.Entrypoint) > 0 {
-		return s.Artifact.Entrypoint, nil
-	}
-	if len(product.Entrypoint) == 0 {
-		return nil, fault.Failed(ReasonInvalidModule, `set "entrypoint"`, "it is not clear what a container of the bundle starts: %s", product.Unclear)
-	}
-	return product.Entrypoint, nil
 }
