@@ -1,0 +1,103 @@
+// Package dirsync updates a directory that a container writes to from a release's files, as
+// `git pull` updates a working copy. It adds, replaces and removes the release's files, and
+// never overwrites or deletes content that it did not write.
+package dirsync
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/mesh-control/mesh/internal/files"
+)
+
+// record maps each path to the fingerprint that the last Sync delivered. During a Sync, a
+// changing path also has its next fingerprint, so that an interrupted Sync can be resumed or
+// reversed. The record is stored beside the directory, out of the container's reach.
+type record map[string][]string
+
+// Sync makes the changes in to that from has had since the last Sync. New files get the owner
+// of to. If a file changed on both sides, Sync fails before it changes anything. The first Sync
+// keeps every file that it finds in to, so existing data can be copied there beforehand.
+func Sync(from, to string) error {
+	if err := sync(from, filepath.Clean(to)); err != nil {
+		return fmt.Errorf("update %s: %w", to, err)
+	}
+	return nil
+}
+
+func sync(from, to string) error {
+	source, err := os.OpenRoot(from)
+	if err != nil {
+		return err
+	}
+	defer source.Close()
+	target, err := openTarget(to)
+	if err != nil {
+		return err
+	}
+	defer target.Close()
+	next, err := fingerprints(source)
+	if err != nil {
+		return err
+	}
+	recordFile := filepath.Join(filepath.Dir(to), "."+filepath.Base(to)+".synced")
+	delivered := record{}
+	if !target.empty() { // an emptied directory starts again
+		if err := files.ReadJSON(recordFile, &delivered); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	changed, err := changes(target, delivered, next)
+	if err != nil {
+		return err
+	}
+	for _, name := range changed {
+		if delivered[name] == nil {
+			delivered[name] = []string{absent}
+		}
+		delivered[name] = append(delivered[name], next[name])
+	}
+	if err := files.WriteJSON(recordFile, delivered); err != nil {
+		return err
+	}
+	if err := target.apply(source, changed, next); err != nil {
+		return err
+	}
+	clear(delivered)
+	for name, sum := range next {
+		delivered[name] = []string{sum}
+	}
+	return files.WriteJSON(recordFile, delivered)
+}
+
+// changes returns the paths to write or remove, parents first.
+func changes(t *target, delivered record, next map[string]string) ([]string, error) {
+	names := slices.AppendSeq(slices.Collect(maps.Keys(next)), maps.Keys(delivered))
+	slices.Sort(names)
+	var changed, conflicts []string
+	for _, name := range slices.Compact(names) {
+		if slices.Equal(delivered[name], []string{next[name]}) {
+			continue
+		}
+		switch current, err := fingerprint(t.Root, name); {
+		case err != nil:
+			return nil, err
+		case current == next[name]:
+		case current == absent, slices.Contains(delivered[name], current):
+			changed = append(changed, name)
+		case next[name] != absent && len(delivered) > 0:
+			conflicts = append(conflicts, name)
+		}
+	}
+	if len(conflicts) > 0 {
+		return nil, fmt.Errorf("changed both on this node and in the repository: %s; move the node's copy away or commit it, then push again",
+			strings.Join(conflicts[:min(len(conflicts), 10)], ", "))
+	}
+	return changed, nil
+}

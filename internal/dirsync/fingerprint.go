@@ -1,0 +1,60 @@
+package dirsync
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"syscall"
+)
+
+// Fingerprints of everything but regular files.
+const (
+	absent     = ""
+	directory  = "directory"
+	special    = "special"
+	linkPrefix = "link:" // followed by the link's target
+)
+
+// fingerprint identifies the type, content and executable bit of a path.
+func fingerprint(root *os.Root, name string) (string, error) {
+	info, err := root.Lstat(name)
+	switch {
+	case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ENOTDIR):
+		return absent, nil
+	case err != nil:
+		return "", err
+	case info.IsDir():
+		return directory, nil
+	case info.Mode()&fs.ModeSymlink != 0:
+		to, err := root.Readlink(name)
+		return linkPrefix + to, err
+	case !info.Mode().IsRegular():
+		return special, nil
+	}
+	// The container may have put a pipe in the file's place since Lstat.
+	file, err := root.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0)
+	if err != nil {
+		return "", err
+	}
+	defer file.Close()
+	if info, err = file.Stat(); err != nil || !info.Mode().IsRegular() {
+		return special, err
+	}
+	sum := sha256.New()
+	_, err = io.Copy(sum, file)
+	return fmt.Sprintf("%x:%o", sum.Sum(nil), info.Mode()&0o100), err
+}
+
+func fingerprints(root *os.Root) (map[string]string, error) {
+	all := map[string]string{}
+	err := fs.WalkDir(root.FS(), ".", func(name string, _ fs.DirEntry, err error) error {
+		if err == nil && name != "." {
+			all[name], err = fingerprint(root, name)
+		}
+		return err
+	})
+	return all, err
+}
