@@ -2,6 +2,7 @@ package schema
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -20,6 +21,12 @@ const (
 	maxModuleItems   = 4096    // in one list or object of a module.json
 	maxItems         = 100_000 // in one list or object of the other documents
 	maxSafeInteger   = 1<<53 - 1
+)
+
+// The largest documents that the parsers accept, in bytes. Callers need not read more.
+const (
+	MaxModuleBytes   = maxModuleBytes   // a module.json
+	MaxDocumentBytes = maxDocumentBytes // every other document
 )
 
 // limits are the caps of one document.
@@ -148,6 +155,10 @@ func scan(data []byte, limit limits, found *findings) *node {
 		found.add(0, "", "starts with a byte order mark; save the file as plain UTF-8")
 		return nil
 	}
+	if encoding := wideEncoding(data); encoding != "" {
+		found.add(0, "", "is encoded as %s; save the file as plain UTF-8", encoding)
+		return nil
+	}
 	s := &scanner{data: data, limit: limit, found: found,
 		dec: jsontext.NewDecoder(bytes.NewBuffer(data), jsontext.AllowDuplicateNames(true))}
 	root, err := s.value("", 0)
@@ -156,7 +167,8 @@ func scan(data []byte, limit limits, found *findings) *node {
 			return root
 		}
 		if err == nil || !errors.Is(err, errStop) {
-			found.add(s.skip(root.end), "", "there is more text after the end of the document")
+			rest := s.skip(root.end)
+			found.add(rest, "", "there is %s", cmp.Or(lookalike(data[rest:]), "more text after the end of the document"))
 			return nil
 		}
 	}
@@ -198,6 +210,8 @@ func (s *scanner) syntax(err error) {
 		s.found.add(offset, "", "not JSON: comments are not allowed")
 	case offset < len(s.data) && s.data[offset] == ',' && trailingComma(s.data[offset+1:]):
 		s.found.add(offset, "", "not JSON: a comma after the last entry")
+	case offset < len(s.data) && lookalike(s.data[offset:]) != "":
+		s.found.add(offset, "", "not JSON: %s", lookalike(s.data[offset:]))
 	case offset < len(s.data) && s.data[offset] == '\'':
 		s.found.add(offset, "", "not JSON: names and strings stand in double quotes")
 	default:

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"fmt"
 	"path/filepath"
@@ -28,33 +29,7 @@ func (a *app) moduleImportCommand() *cobra.Command {
 			"image pulled or built, a directory for each named volume. The module.json is written\n" +
 			"beside the file. What a module cannot say is listed, and nothing is dropped in silence.",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			dir := filepath.Dir(args[0])
-			name, err := moduleName(dir, name)
-			if err != nil {
-				return err
-			}
-			answer, err := await(cmd.Context(), a, "the files that "+args[0]+" names", func() (answer imported, err error) {
-				answer.Module, answer.Notes, err = composefile.Import(cmd.Context(), name, args[0])
-				return answer, err
-			})
-			if err != nil {
-				return err
-			}
-			text, err := moduleText(answer.Module)
-			if err != nil {
-				return err
-			}
-			path := filepath.Join(dir, moduleFile)
-			if _, err := schema.ParseModule(path, text); err != nil {
-				return fmt.Errorf("what %s says is no valid module:\n%w", args[0], err)
-			}
-			if !printOnly {
-				if err := writeNew(path, text); err != nil {
-					return err
-				}
-				answer.File = path
-			}
-			return a.show(answer, func() { a.printImported(answer, text) })
+			return a.importCompose(cmd.Context(), importOptions{files: args, name: name, printOnly: printOnly})
 		},
 	}
 	command.Flags().StringVar(&name, "name", "", "the module's name (default the directory's)")
@@ -82,4 +57,40 @@ func (a *app) printImported(answer imported, text []byte) {
 	for _, note := range answer.Notes {
 		fmt.Fprintf(a.stderr, "%s: %s\n", note.Where, note.Message)
 	}
+}
+
+type importOptions struct {
+	files     []string
+	name      string
+	printOnly bool
+}
+
+func (a *app) importCompose(ctx context.Context, options importOptions) error {
+	dir := filepath.Dir(options.files[0])
+	name, err := moduleName(dir, options.name)
+	if err != nil {
+		return err
+	}
+	answer, err := await(ctx, a, "the files that "+options.files[0]+" names", func() (answer imported, err error) {
+		answer.Module, answer.Notes, err = composefile.Import(ctx, name, options.files[0])
+		return answer, err
+	})
+	if err != nil {
+		return err
+	}
+	text, err := moduleText(answer.Module)
+	if err != nil {
+		return err
+	}
+	path := filepath.Join(dir, moduleFile)
+	if _, err := schema.ParseModule(path, text); err != nil {
+		return fmt.Errorf("what %s says is no valid module:\n%w", options.files[0], err)
+	}
+	if !options.printOnly {
+		if err := writeNew(path, text); err != nil {
+			return err
+		}
+		answer.File = path
+	}
+	return a.show(answer, func() { a.printImported(answer, text) })
 }
