@@ -1,0 +1,138 @@
+// Command testrun runs go test for scripts/test. It prints progress while the tests run, then the
+// failures, the skips with their reasons, and the totals. CONTRIBUTING.md describes its options.
+//
+// Usage:
+//
+//	testrun [flags] -- [go test flags]
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"os/signal"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+)
+
+const progressInterval = 30 * time.Second
+
+type options struct {
+	dir      string // of the module; "" is the working directory
+	packages string
+	tier     string
+	skips    string
+	log      string
+	goFlags  []string
+}
+
+func main() {
+	var o options
+	flag.StringVar(&o.packages, "packages", "./...", "package patterns, separated by spaces")
+	flag.StringVar(&o.tier, "tier", "all", "tests to run: unit, integration, e2e or all")
+	flag.StringVar(&o.skips, "skips", "any", "skips to accept: any, expected or none")
+	flag.StringVar(&o.log, "log", os.DevNull, "file that receives the output of go test -json")
+	flag.Parse()
+	o.goFlags = flag.Args()
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+	defer stop()
+	if err := run(ctx, o, os.Stdout); err != nil {
+		if !errors.Is(err, errFailed) {
+			fmt.Fprintln(os.Stderr, "testrun:", err)
+		}
+		os.Exit(1)
+	}
+}
+
+// errFailed means that the run failed for a reason that the summary has printed.
+var errFailed = errors.New("tests failed")
+
+func run(ctx context.Context, o options, out io.Writer) error {
+	accept, err := skipPolicy(o.skips)
+	if err != nil {
+		return err
+	}
+	packages, err := listPackages(ctx, o)
+	if err != nil {
+		return err
+	}
+	stages, err := planStages(o.tier, packages)
+	if err != nil {
+		return err
+	}
+	log, err := os.Create(o.log)
+	if err != nil {
+		return fmt.Errorf("create the test log: %w", err)
+	}
+	defer log.Close()
+	r := newReport(out, slices.Contains(o.goFlags, "-v"))
+	for _, s := range stages {
+		r.startStage(s)
+		if err := runStage(ctx, o, s, r, log); err != nil {
+			r.problems = append(r.problems, fmt.Sprintf("%s: go test: %v", s.name, err))
+			if ctx.Err() != nil || slices.Contains(o.goFlags, "-failfast") {
+				break
+			}
+		}
+	}
+	if !r.summarize(accept, o) {
+		return errFailed
+	}
+	return nil
+}
+
+// runStage runs one go test command and feeds its events to the report and the log.
+func runStage(ctx context.Context, o options, s stage, r *report, log io.Writer) error {
+	// make lint runs vet. Results are never cached: go test cannot see the sources of the programs
+	// that tests build. The caller's flags come last and override these.
+	args := slices.Concat([]string{"test", "-json", "-vet=off", "-count=1", "-timeout=40m"}, s.flags, s.packages, o.goFlags)
+	cmd := exec.CommandContext(ctx, "go", args...)
+	cmd.Dir = o.dir
+	// go test does not forward signals to the test binaries.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGINT) }
+	cmd.WaitDelay = 30 * time.Second
+	cmd.Stdout, cmd.Stderr = io.MultiWriter(log, r), os.Stderr
+	done := make(chan error, 1)
+	go func() { done <- cmd.Run() }()
+	for tick := time.Tick(progressInterval); ; {
+		select {
+		case err := <-done:
+			return err
+		case <-tick:
+			r.printProgress()
+		}
+	}
+}
+
+// listPackages returns the import paths of the selected packages.
+func listPackages(ctx context.Context, o options) ([]string, error) {
+	cmd := exec.CommandContext(ctx, "go", slices.Concat([]string{"list", "-find"}, tagFlags(o.goFlags), strings.Fields(o.packages))...)
+	var stderr strings.Builder
+	cmd.Dir, cmd.Stderr = o.dir, &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		return nil, fmt.Errorf("list packages %s: %w\n%s", o.packages, err, &stderr)
+	}
+	return strings.Fields(string(out)), nil
+}
+
+// tagFlags returns the -tags flags among flags, with their values.
+func tagFlags(flags []string) []string {
+	var tags []string
+	for i, argument := range flags {
+		switch name := strings.Replace(argument, "--", "-", 1); {
+		case strings.HasPrefix(name, "-tags="):
+			tags = append(tags, argument)
+		case name == "-tags" && i+1 < len(flags):
+			tags = append(tags, argument, flags[i+1])
+		}
+	}
+	return tags
+}

@@ -1,0 +1,94 @@
+package main
+
+import (
+	"cmp"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// Each case runs the real go test on a module of one file.
+func TestRunReportsOutcome(t *testing.T) {
+	t.Parallel()
+	const pass = `func TestA(t *testing.T) {}` + "\n"
+	const skip = `func TestB(t *testing.T) { t.Log("first"); t.Skip("requires root") }`
+	for name, c := range map[string]struct {
+		source, skips string
+		flags, want   []string
+	}{
+		"accepted skip": {source: pass + skip, want: []string{"Skipped (1): requires root\n  . TestB", "PASS: 1 passed, 0 failed, 1 skipped"}},
+		"rejected skip": {source: skip, skips: "none", want: []string{"Unexpectedly skipped (1): requires root", "FAIL: 0 passed, 0 failed, 1 skipped"}},
+		"failure": {
+			source: pass + `func TestB(t *testing.T) { t.Run("sub", func(t *testing.T) { t.Error("got 1, want 2") }) }`,
+			flags:  []string{"-tags", "extra"},
+			want:   []string{"got 1, want 2", "PACKAGES=. scripts/test -tags extra -run '^TestB$'", "FAIL: 1 passed, 2 failed"},
+		},
+		"timeout": {
+			source: `func TestB(t *testing.T) { select {} }`, flags: []string{"-timeout=1s"},
+			want: []string{"test timed out", "-run '^TestB$'", "FAIL: 0 passed, 1 failed"},
+		},
+		"failure after the tests": {source: pass + `func TestMain(m *testing.M) { m.Run(); panic("leak") }`, want: []string{"panic: leak", "FAIL: 1 passed, 1 failed"}},
+		"compile error":           {source: pass + `var _ = missing`, want: []string{"undefined: missing", "FAIL: 0 passed, 1 failed"}},
+		"no match":                {source: pass, flags: []string{"-run", "Typo"}, want: []string{"no tests ran", "FAIL: 0 passed"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			dir := t.TempDir()
+			for file, text := range map[string]string{"go.mod": "module " + module, "a_test.go": "package a\nimport \"testing\"\n" + c.source} {
+				if err := os.WriteFile(filepath.Join(dir, file), []byte(text), 0o600); err != nil {
+					t.Fatal(err)
+				}
+			}
+			o := options{dir: dir, packages: "./...", tier: "all", skips: cmp.Or(c.skips, "any"), log: filepath.Join(dir, "log"), goFlags: c.flags}
+			var out strings.Builder
+			err := run(t.Context(), o, &out)
+			if wantErr := strings.HasPrefix(c.want[len(c.want)-1], "FAIL"); (err != nil) != wantErr {
+				t.Errorf("err = %v, want an error: %t", err, wantErr)
+			}
+			for _, want := range c.want {
+				if !strings.Contains(out.String(), want) {
+					t.Errorf("output lacks %q:\n%s", want, &out)
+				}
+			}
+			if log, err := os.ReadFile(o.log); !strings.Contains(string(log), `"Action":"start"`) {
+				t.Errorf("log = %q, %v; want go test events", log, err)
+			}
+		})
+	}
+}
+
+func TestPlanStagesSelectsEachPackageOnce(t *testing.T) {
+	t.Parallel()
+	packages := []string{"./schema", "./e2e/new", "./genesis", "./reconcile"}
+	for tier, want := range map[string][]string{
+		"unit":        {"./schema ./e2e/new ./genesis ./reconcile"},
+		"integration": {"./reconcile ./schema"},
+		"e2e":         {"./genesis ./e2e/new"},
+		"all":         {"./reconcile ./schema", "./genesis ./e2e/new"},
+		"typo":        nil,
+	} {
+		stages, err := planStages(tier, packages)
+		var got []string
+		for _, s := range stages {
+			got = append(got, strings.Join(s.packages, " "))
+		}
+		if !slices.Equal(got, want) || (err != nil) != (want == nil) {
+			t.Errorf("planStages(%q) = %q, %v; want %q", tier, got, err, want)
+		}
+	}
+}
+
+func TestExpectedSkipPolicyAcceptsOnlyListedReasons(t *testing.T) {
+	t.Parallel()
+	accept, err := skipPolicy("expected")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for reason, want := range map[string]bool{expectedSkips[0] + ": detail": true, "requires root": false, "": false} {
+		if got := accept(reason); got != want {
+			t.Errorf("accept(%q) = %t, want %t", reason, got, want)
+		}
+	}
+}

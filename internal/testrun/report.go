@@ -1,0 +1,200 @@
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+// A failure prints this many lines from each end of its output. The log has all of it.
+const outputLines = 60
+
+// event is a line of go test -json; see go doc test2json.
+type event struct {
+	Action, Package, Test, Output string
+	Elapsed                       float64
+}
+
+// testID names a test, or a whole package if test is empty.
+type testID struct{ dir, test string }
+
+func (id testID) String() string { return strings.TrimSpace(id.dir + " " + id.test) }
+
+// result is the state of a test or a package.
+type result struct {
+	testID
+	started time.Time // zero while it waits in t.Parallel
+	seconds float64
+	output  []byte
+}
+
+// report is an io.Writer that collects results from the output of go test -json.
+type report struct {
+	out      io.Writer
+	verbose  bool
+	started  time.Time
+	problems []string // failures of the run that belong to no package
+
+	mu                      sync.Mutex
+	partial                 []byte // an incomplete line
+	running                 map[testID]*result
+	passed, failed, skipped []*result
+	packages                []*result
+	done, total             int // packages of this stage
+}
+
+func newReport(out io.Writer, verbose bool) *report {
+	return &report{out: out, verbose: verbose, started: time.Now(), running: map[testID]*result{}}
+}
+
+func (r *report) startStage(s stage) {
+	r.done, r.total = 0, len(s.packages)
+	fmt.Fprintf(r.out, "== %s tests\n", s.name)
+}
+
+func (r *report) Write(p []byte) (int, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.partial = append(r.partial, p...)
+	for {
+		line, rest, complete := bytes.Cut(r.partial, []byte("\n"))
+		if !complete {
+			return len(p), nil
+		}
+		r.partial = rest
+		var e event
+		switch {
+		case json.Unmarshal(line, &e) != nil:
+			fmt.Fprintf(r.out, "%s\n", line)
+		case e.Package == "": // from the compiler
+			fmt.Fprint(r.out, e.Output)
+		default:
+			r.record(e)
+		}
+	}
+}
+
+func (r *report) record(e event) {
+	id := testID{directory(e.Package), e.Test}
+	if r.verbose {
+		fmt.Fprint(r.out, e.Output)
+	}
+	if r.running[id] == nil && e.Action != "run" {
+		if e.Action != "output" && e.Test != "" {
+			return
+		}
+		id.test = "" // output after the end of a test belongs to its package
+	}
+	if r.running[id] == nil {
+		r.running[id] = &result{testID: id, started: time.Now()}
+	}
+	current := r.running[id]
+	switch e.Action {
+	case "output":
+		if !framing.MatchString(e.Output) {
+			current.output = append(current.output, e.Output...)
+		}
+	case "pause":
+		current.started = time.Time{}
+	case "cont":
+		current.started = time.Now()
+	case "pass", "fail", "skip":
+		delete(r.running, id)
+		current.seconds = e.Elapsed
+		if id.test == "" {
+			r.finishPackage(current, e.Action)
+		} else {
+			r.finishTest(current, e.Action)
+		}
+	}
+}
+
+// framing matches the lines that the testing package prints around a test's own output.
+var framing = regexp.MustCompile(`^\s*(=== (RUN|PAUSE|CONT|NAME) |--- (PASS|FAIL|SKIP): )|^(PASS|FAIL)(\n|\t)`)
+
+func (r *report) finishTest(test *result, action string) {
+	switch action {
+	case "pass":
+		test.output = nil
+		r.passed = append(r.passed, test)
+	case "skip":
+		r.skipped = append(r.skipped, test)
+	default:
+		r.failed = append(r.failed, test)
+		fmt.Fprintf(r.out, "--- FAIL: %s (%.1fs)\n", test, test.seconds)
+		r.printOutput(test)
+	}
+}
+
+func (r *report) finishPackage(pkg *result, action string) {
+	r.done++
+	if action == "skip" { // no test files
+		return
+	}
+	status := "ok"
+	if action == "fail" {
+		status = "FAIL"
+		r.failPackage(pkg)
+	}
+	maps.DeleteFunc(r.running, func(id testID, _ *result) bool { return id.dir == pkg.dir })
+	r.packages = append(r.packages, pkg)
+	fmt.Fprintf(r.out, "[%d/%d] %-4s %6.1fs  %s\n", r.done, r.total, status, pkg.seconds, pkg)
+}
+
+// failPackage fails the tests that a crash or timeout cut short. If no test failed, as after a
+// compile error or a goroutine leak, the package counts as one failure.
+func (r *report) failPackage(pkg *result) {
+	for _, test := range r.runningTests() {
+		if test.dir == pkg.dir {
+			test.seconds = time.Since(test.started).Seconds()
+			test.output = append(test.output, "    the test binary exited while this test was running\n"...)
+			r.finishTest(test, "fail")
+		}
+	}
+	if slices.ContainsFunc(r.failed, func(test *result) bool { return test.dir == pkg.dir }) {
+		r.printOutput(pkg)
+	} else {
+		r.finishTest(pkg, "fail")
+	}
+}
+
+func (r *report) printOutput(failure *result) {
+	if r.verbose {
+		return
+	}
+	lines := slices.Collect(strings.Lines(string(failure.output)))
+	if omitted := len(lines) - 2*outputLines; omitted > 0 {
+		lines = slices.Replace(lines, outputLines, outputLines+omitted, fmt.Sprintf("    ... %d more lines in the log ...\n", omitted))
+	}
+	fmt.Fprint(r.out, strings.Join(lines, ""))
+}
+
+// runningTests returns the tests in progress by package, oldest first.
+func (r *report) runningTests() []*result {
+	tests := slices.SortedFunc(maps.Values(r.running), func(a, b *result) int {
+		return cmp.Or(cmp.Compare(a.dir, b.dir), a.started.Compare(b.started))
+	})
+	return slices.DeleteFunc(tests, func(test *result) bool { return test.test == "" || test.started.IsZero() })
+}
+
+// printProgress prints the totals so far and the oldest running test of each package.
+func (r *report) printProgress() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	fmt.Fprintf(r.out, "... %s\n", r.totals())
+	for _, test := range slices.CompactFunc(r.runningTests(), func(a, b *result) bool { return a.dir == b.dir }) {
+		fmt.Fprintf(r.out, "      running for %s: %s\n", time.Since(test.started).Round(time.Second), test)
+	}
+}
+
+func (r *report) totals() string {
+	return fmt.Sprintf("%d passed, %d failed, %d skipped in %s", len(r.passed), len(r.failed), len(r.skipped), time.Since(r.started).Round(time.Second))
+}

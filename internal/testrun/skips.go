@@ -1,0 +1,28 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// expectedSkips are the reasons for which a test may skip even as root, after make deps.
+var expectedSkips = []string{
+	"this machine can reach registries outside", // the test is for air-gapped machines
+	"this engine makes one of each name",        // only older Docker versions allow duplicate network names
+}
+
+// skipPolicy returns a function that reports whether a skip is acceptable.
+func skipPolicy(name string) (func(reason string) bool, error) {
+	switch name {
+	case "any":
+		return func(string) bool { return true }, nil
+	case "none":
+		return func(string) bool { return false }, nil
+	case "expected":
+		return func(reason string) bool {
+			return slices.ContainsFunc(expectedSkips, func(prefix string) bool { return strings.HasPrefix(reason, prefix) })
+		}, nil
+	}
+	return nil, fmt.Errorf("unknown skip policy %q: use any, expected or none", name)
+}

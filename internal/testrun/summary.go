@@ -1,0 +1,99 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+const (
+	slowestListed = 8
+	skipsListed   = 5 // for each reason
+)
+
+// summarize prints the end of the report and returns whether the run passed.
+func (r *report) summarize(acceptSkip func(reason string) bool, o options) bool {
+	r.printSlowest("packages", r.packages)
+	r.printSlowest("tests", slices.Concat(r.passed, r.failed))
+	if rejected := r.printSkips(acceptSkip); rejected > 0 {
+		r.problems = append(r.problems, fmt.Sprintf("unexpected skips with SKIPS=%s: %d", o.skips, rejected))
+	}
+	r.printFailures(tagFlags(o.goFlags))
+	if len(r.passed)+len(r.failed)+len(r.skipped) == 0 {
+		r.problems = append(r.problems, "no tests ran: check PACKAGES, TIER, -tags and -run")
+	}
+	fmt.Fprintf(r.out, "\nLog: %s\n", o.log)
+	for _, problem := range r.problems {
+		fmt.Fprintln(r.out, problem)
+	}
+	if len(r.failed)+len(r.problems) > 0 {
+		fmt.Fprintln(r.out, "FAIL:", r.totals())
+		return false
+	}
+	fmt.Fprintln(r.out, "PASS:", r.totals())
+	return true
+}
+
+func (r *report) printSlowest(kind string, results []*result) {
+	if len(results) <= slowestListed {
+		return
+	}
+	slices.SortFunc(results, func(a, b *result) int { return cmp.Compare(b.seconds, a.seconds) })
+	fmt.Fprintf(r.out, "\nSlowest %s:\n", kind)
+	for _, slow := range results[:slowestListed] {
+		fmt.Fprintf(r.out, "  %6.1fs  %s\n", slow.seconds, slow)
+	}
+}
+
+// printSkips lists the skipped tests by reason and returns how many were not accepted.
+func (r *report) printSkips(accept func(reason string) bool) (rejected int) {
+	byReason := map[string][]*result{}
+	for _, test := range r.skipped {
+		reason := skipReason(string(test.output))
+		byReason[reason] = append(byReason[reason], test)
+	}
+	for _, reason := range slices.Sorted(maps.Keys(byReason)) {
+		tests, label := byReason[reason], "Skipped"
+		if !accept(reason) {
+			label = "Unexpectedly skipped"
+			rejected += len(tests)
+		}
+		fmt.Fprintf(r.out, "\n%s (%d): %s\n", label, len(tests), reason)
+		for _, test := range tests[:min(len(tests), skipsListed)] {
+			fmt.Fprintf(r.out, "  %s\n", test)
+		}
+		if len(tests) > skipsListed {
+			fmt.Fprintf(r.out, "  and %d more\n", len(tests)-skipsListed)
+		}
+	}
+	return rejected
+}
+
+var logLine = regexp.MustCompile(`(?m)^ {4}\S+\.go:\d+: (.+)$`)
+
+// skipReason returns the first line of the last message that a test logged.
+func skipReason(output string) string {
+	messages := logLine.FindAllStringSubmatch(output, -1)
+	if len(messages) == 0 {
+		return "no reason given"
+	}
+	return messages[len(messages)-1][1]
+}
+
+// printFailures prints a command that reruns each failed top-level test.
+func (r *report) printFailures(tags []string) {
+	commands := map[string]bool{}
+	for _, failure := range r.failed {
+		words := append([]string{"PACKAGES=" + failure.dir, "scripts/test"}, tags...)
+		if name, _, _ := strings.Cut(failure.test, "/"); name != "" {
+			words = append(words, "-run", "'^"+name+"$'")
+		}
+		commands[strings.Join(words, " ")] = true
+	}
+	if len(commands) > 0 {
+		fmt.Fprintf(r.out, "\nFailed (output above). To rerun:\n  %s\n", strings.Join(slices.Sorted(maps.Keys(commands)), "\n  "))
+	}
+}
