@@ -23,6 +23,25 @@ type Job struct {
 	// Current is the digest, Tree and Recipe of the manifest the mesh holds; when a build
 	// would give the same, the outcome is unchanged.
 	Current *CurrentManifest `json:"current,omitempty"`
+	// NoCache bypasses the layer and mount caches.
+	NoCache bool `json:"noCache,omitempty"`
+	// Access is a [BuildAccess] sealed to each builder that may get the job, by builder name.
+	Access map[string]Sealed `json:"access,omitempty"`
+	// Platforms are those of the mesh's nodes, the default for upstream artifacts.
+	Platforms []string `json:"platforms,omitempty"`
+}
+
+// BuildAccess holds the credentials that one build may use. It is only ever sent sealed.
+type BuildAccess struct {
+	Registries map[string]RegistryLogin `json:"registries,omitempty"` // by registry host
+	Secrets    map[string][]byte        `json:"secrets,omitempty"`    // the repository's build secrets, by name
+	Mirrors    map[string]string        `json:"mirrors,omitempty"`    // registry host to the address of its mirror
+}
+
+// RegistryLogin is a credential for an outside image registry.
+type RegistryLogin struct {
+	User     string `json:"user"`
+	Password string `json:"password"`
 }
 
 // RepositoryCredential is what reading a private repository takes. It travels sealed only.
@@ -102,6 +121,10 @@ type Reproduction struct {
 	Same       bool   `json:"same"`
 	Difference string `json:"difference,omitempty"`
 }
+
+// DifferenceNetwork starts the Difference of an artifact that was built with a network.
+// Such a build is not expected to be reproducible.
+const DifferenceNetwork = "built with network access: "
 
 // PhaseTime is one timed phase; Artifact is set in the build phase.
 type PhaseTime struct {

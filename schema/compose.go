@@ -81,7 +81,7 @@ func (c *checker) instead(n *node, s *shape) any {
 	case scalar && s.goType == reflect.TypeFor[Port]():
 		return portOf(n.text)
 	case n.kind == '"' && s.goType == reflect.TypeFor[Mount]():
-		return c.mountOf(n.text)
+		return mountOf(n.text)
 	case n.kind == '"' && s.goType == reflect.TypeFor[Artifact]():
 		return Artifact{Kind: KindUpstream, Reference: tagged(n.text)}
 	case n.kind == '"' && s.short:
@@ -227,9 +227,8 @@ func cutLast(text string) (before, after string) {
 	return text[:max(at, 0)], text[at+1:]
 }
 
-// mountOf reads source:target[:options]. What is no path of the machine, a volume's name or a path
-// beside the file, gets the place that `mesh module import` gives it.
-func (c *checker) mountOf(text string) any {
+// mountOf reads source:target[:options]. A source that is not an absolute path becomes a volume.
+func mountOf(text string) any {
 	parts := strings.Split(text, ":")
 	if len(parts) < 2 || len(parts) > 3 || !strings.HasPrefix(parts[1], "/") {
 		return nil
@@ -241,11 +240,7 @@ func (c *checker) mountOf(text string) any {
 		}
 	}
 	if !strings.HasPrefix(mount.Source, "/") && !strings.HasPrefix(mount.Source, "${") {
-		module := "NAME"
-		if name := c.root.member("name"); name != nil && name.kind == '"' {
-			module = name.text
-		}
-		mount.Source = path.Join("/var/lib/mesh", module, path.Base(mount.Source))
+		mount.Source, mount.Volume = "", cmp.Or(strings.TrimLeft(path.Base(mount.Source), ".~"), "data")
 	}
 	return mount
 }
@@ -258,7 +253,7 @@ func amountOf(field, text string, kind shapeKind) any {
 		}
 		return n
 	}
-	if field != "memory" {
+	if field != "memory" && field != "shm-size" {
 		if d, err := time.ParseDuration(text); err == nil && d >= time.Second {
 			return int64(d / time.Second)
 		}

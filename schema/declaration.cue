@@ -84,6 +84,25 @@ package schema
 	"stop-timeout"?: #Count
 	health?:         #Health
 	labels?: {[=~"."]: string} @key("a label's name")
+	files?: [...#ContainerFile]
+	"env-file-format"?: #EnvFileFormat
+	"run-once"?:        bool
+	init?:              bool
+	"working-dir"?:     #MachinePath
+	hostname?:          #Text
+	aliases?: [...#Text]
+	"extra-hosts"?: [...#ExtraHost]
+	tmpfs?: [...#Tmpfs]
+	"shm-size"?: #Count
+	ulimits?: {[=~"^[a-z]+$"]: #Ulimit} @key("the name of a limit, such as nofile")
+	sysctls?: {[=~"."]: string} @key("the name of a kernel parameter")
+	"drop-capabilities"?: [...#LinuxCapability]
+	groups?: [...#Text]
+	"security-options"?: [...#Text]
+	privileged?:   bool
+	"stdin-open"?: bool
+	tty?:          bool
+	secrets?: [string]: #Sealed
 	image!: #PinnedImage
 }
 
@@ -109,9 +128,29 @@ package schema
 #LinuxCapability: =~"^(CAP_)?[A-Z][A-Z_]*$"      @expect("a Linux capability such as NET_ADMIN")
 
 #Mount: {
-	source!:      #MachinePath
+	source?:      #MachinePath
+	volume?:      =~"^[A-Za-z0-9][A-Za-z0-9_.-]{0,62}$" @expect("a volume name: at most 63 letters, digits, dashes, dots and underscores, starting with a letter or digit")
 	target!:      #MachinePath
 	"read-only"?: bool
+	disposable?:  bool
+}
+
+#ContainerFile: {
+	target!:  #MachinePath
+	content?: string
+	data?:    #Base64
+	mode?:    #Mode
+	owner?:   #Owner
+}
+
+#EnvFileFormat: "compose"          @expect("\"compose\", or absent for literal values")
+#ExtraHost:     =~"^[^: ]+:[^ ]+$" @expect("name:address, such as db:10.0.0.5")
+#Tmpfs:         =~"^/"             @expect("an absolute path with optional mount options, such as /run:size=64m")
+#LimitValue:    int & >=-1         @expect("0 or more, or -1 for no limit")
+
+#Ulimit: {
+	soft!: #LimitValue
+	hard!: #LimitValue
 }
 
 #Port: {
@@ -136,4 +175,8 @@ package schema
 	status?: [...#HTTPStatus]
 	interval?: #Count
 	window?:   #Count
+	timeout?:  #Count
+	path?:     =~"^(/|[$][{])" @expect("an HTTP path such as /up")
+	port?:     #PortNumber
+	disable?:  bool
 }

@@ -19,7 +19,9 @@ var resourceFields = map[string][]string{
 	TypeFile:      {"path", "mode", "owner", "content"},
 	TypeArchive:   {"path", "strip"},
 	TypeContainer: {"command", "entrypoint", "env", "env-files", "mounts", "ports", "networks", "dns", "devices",
-		"limits", "user", "capabilities", "read-only", "restart", "stop-signal", "stop-timeout", "health", "labels"},
+		"limits", "user", "capabilities", "read-only", "restart", "stop-signal", "stop-timeout", "health", "labels",
+		"files", "env-file-format", "run-once", "init", "working-dir", "hostname", "aliases", "extra-hosts", "tmpfs", "shm-size",
+		"ulimits", "sysctls", "drop-capabilities", "groups", "security-options", "privileged", "stdin-open", "tty"},
 	TypeService: {"exec", "args", "env", "user", "directory", "restart", "restart-on", "stop-signal", "stop-timeout", "health"},
 }
 
@@ -30,6 +32,8 @@ func carried(doc document, kind string) []string {
 		return []string{"artifact"}
 	case doc != documentModule && kind == TypeArchive:
 		return []string{"source", "digest"}
+	case doc == documentDeclaration && kind == TypeContainer:
+		return []string{"image", "secrets"}
 	case doc != documentModule && kind == TypeContainer:
 		return []string{"image"}
 	case doc == documentDeclaration && kind == TypeFile:
@@ -40,8 +44,8 @@ func carried(doc document, kind string) []string {
 
 // The fields each kind of artifact has beside kind.
 var artifactFields = map[string][]string{
-	KindImage:    {"dockerfile", "context", "args"},
-	KindBundle:   {"path", "language", "package", "base", "entrypoint"},
+	KindImage:    {"dockerfile", "context", "args", "target", "platforms", "secrets", "network"},
+	KindBundle:   {"path", "language", "package", "base", "entrypoint", "cgo", "files", "secrets", "network"},
 	KindArchive:  {"path"},
 	KindUpstream: {"reference", "platforms"},
 }
@@ -61,7 +65,8 @@ var hints = map[reflect.Type]map[string]string{
 	reflect.TypeFor[Artifact](): {"type": "kind", "image": "reference", "directory": "path"},
 	reflect.TypeFor[Resource](): {"kind": "type", "name": "id", "volumes": "mounts", "environment": "env",
 		"depends-on": "after", "depends_on": "after", "dependsOn": "after", "healthcheck": "health",
-		"network_mode": "networks", "cap_add": "capabilities", "stop_grace_period": "stop-timeout"},
+		"network_mode": "networks", "cap_add": "capabilities", "stop_grace_period": "stop-timeout",
+		"cap_drop": "drop-capabilities", "group_add": "groups", "security_opt": "security-options", "workdir": "working-dir"},
 	reflect.TypeFor[Health](): {"test": "exec", "start_period": "window"},
 	reflect.TypeFor[Module](): {"dependencies": "requires", "depends": "requires", "secret": "own-secrets"},
 }
@@ -93,6 +98,11 @@ func (c *checker) fields(n *node, s *shape, path string, doc document) fieldSet 
 		}
 		set.noun = withArticle(set.kind) + " artifact"
 		set.allowed = append([]string{"kind"}, artifactFields[set.kind]...)
+	case reflect.TypeFor[ContainerFile]():
+		set.allowed = []string{"target", "data", "content", "mode", "owner"}
+		if doc == documentModule {
+			set.allowed[1] = "source"
+		}
 	}
 	return set
 }
@@ -147,7 +157,7 @@ func (f fieldSet) refusal(name string, form func(meant string) string) string {
 	if near := nearest(name, f.allowed); near != "" {
 		return message + didYouMean(near, form(near))
 	}
-	if len(f.allowed) <= 12 {
+	if len(f.allowed) <= 14 {
 		return message + "; it has " + strings.Join(f.allowed, ", ")
 	}
 	return message

@@ -12,6 +12,9 @@ package schema
 	recipe?:     string
 	deadline?:   #Time
 	current?:    #CurrentManifest
+	noCache?:    bool
+	access?: [#Name]: #Sealed
+	platforms?: [...#Platform]
 }
 
 // One spelling alone: a result is believed when it is of the very path that was asked for.

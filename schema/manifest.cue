@@ -12,6 +12,7 @@ package schema
 	resources?: [...#ManifestResource]
 	secrets?: [#Name]:       #MachinePath
 	"own-secrets"?: [#Name]: #OwnSecret
+	inputs?: [...#Input]
 	source!: #Source
 	artifacts?: {[#RepositoryName]: #Built} @key("an artifact's name: lower-case letters, digits and dashes, starting with a letter")
 	recipe!: #Digest

@@ -26,6 +26,7 @@ type Manifest struct {
 	Resources    []Resource           `json:"resources,omitempty"`
 	Secrets      map[string]string    `json:"secrets,omitempty"`
 	OwnSecrets   map[string]OwnSecret `json:"own-secrets,omitempty"`
+	Inputs       []string             `json:"inputs,omitempty"`
 	Source       Source               `json:"source"`
 	Artifacts    map[string]Built     `json:"artifacts,omitempty"`
 	Recipe       string               `json:"recipe"` // sha256:<hex> of what else decides the outcome

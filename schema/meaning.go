@@ -89,6 +89,7 @@ func (c *checker) module(m *Module) {
 	})
 	u := unit{c, nil, m.Provides, m.Requires, m.Claims, m.Settings, m.Resources, m.Secrets, m.OwnSecrets}
 	c.artifacts(m)
+	c.checkSourcePaths(m)
 	u.check()
 }
 
@@ -104,6 +105,29 @@ func (c *checker) manifestAt(at place, m *Manifest) {
 	})
 	u := unit{c, at, m.Provides, m.Requires, m.Claims, m.Settings, m.Resources, m.Secrets, m.OwnSecrets}
 	u.check()
+}
+
+// checkSourcePaths refuses paths that leave a module without inputs. With inputs, the builder
+// checks them, because only it knows where the module is in its repository.
+func (c *checker) checkSourcePaths(m *Module) {
+	if len(m.Inputs) > 0 {
+		return
+	}
+	check := func(path string, at ...any) {
+		if slices.Contains(strings.Split(path, "/"), "..") {
+			c.tell(at, `must be a path inside the module: relative, and without "..", not %s; to use other parts of the repository, list them under "inputs"`, quote(path))
+		}
+	}
+	for name, a := range m.Artifacts {
+		check(a.Path, "artifacts", name, "path")
+		check(a.Dockerfile, "artifacts", name, "dockerfile")
+		check(a.Context, "artifacts", name, "context")
+	}
+	for i, r := range m.Resources {
+		for j, f := range r.Files {
+			check(f.Source, "resources", i, "files", j, "source")
+		}
+	}
 }
 
 // artifactKeys finds every key "artifact", at any depth.
@@ -135,6 +159,7 @@ func (c *checker) artifacts(m *Module) {
 			continue
 		}
 		switch on, known := m.Artifacts[base]; {
+		case !known && base == BaseScratch:
 		case !known:
 			c.tell(place{"artifacts", name, "base"}, "no artifact is called %s%s", quote(base), c.near(base, sortedKeys(m.Artifacts)))
 		case slices.Contains(artifactKinds, on.Kind) && on.Kind != KindUpstream:
@@ -259,6 +284,9 @@ func (u unit) checkSecrets(required map[string]bool) {
 			u.tellKey(at, `%s stands under "secrets" too; ${secret.%s.path} could mean either`, quote(name), name)
 		}
 		u.noReference(at, u.ownSecrets[name].Path)
+		if s := u.ownSecrets[name]; s.Path == "" && (s.Owner != "" || s.Mode != "") {
+			u.tell(at, `"owner" and "mode" apply to a file; add a "path" or remove them`)
+		}
 		if u.ownSecrets[name].Given && u.ownSecrets[name].KeyPair != "" {
 			u.tell(at.then("key-pair"), "the mesh makes a key pair itself; what is given has none")
 		}

@@ -28,28 +28,11 @@ func (c *checker) checkResources(at place, resources []Resource) {
 				}
 			}
 		}
-		c.checkHealth(at.then(i, "health"), r.Health)
+		c.checkHealth(at.then(i, "health"), r)
+		c.checkContainer(at.then(i), r)
 	}
 	c.checkOrder(at, resources, index)
 	c.checkPorts(at, resources)
-}
-
-func (c *checker) checkHealth(at place, h *Health) {
-	if h == nil {
-		return
-	}
-	ways := 0
-	for _, given := range []bool{h.HTTP != "", h.TCP != "", len(h.Exec) > 0} {
-		if given {
-			ways++
-		}
-	}
-	if ways > 1 || ways == 0 && (h.Interval != 0 || h.Window != 0) {
-		c.tell(at, `a health check is exactly one of "http", "tcp" and "exec"; this has %d of them`, ways)
-	}
-	if len(h.Status) > 0 && h.HTTP == "" {
-		c.tell(at.then("status"), `only an answer to "http" has a status`)
-	}
 }
 
 // checkOrder refuses resources that wait for each other in a circle.
@@ -175,68 +158,4 @@ func (c *checker) checkMounts(at place, resources []Resource, owned []OwnedPath)
 			}
 		}
 	}
-}
-
-// unexpanded are the fields of a resource in which no reference stands.
-var unexpanded = []string{"id", "type", "after", "artifact", "restart-on", "source", "digest", "image"}
-
-// checkReferences refuses ${…} that refer to nothing this module has.
-func (u unit) checkReferences(required map[string]bool) {
-	list, whole := u.root.walk(u.at.then("resources")...)
-	if !whole {
-		return
-	}
-	for i, resource := range list.children {
-		at := joinPath(u.at.then("resources").path(), i)
-		for _, field := range resource.children {
-			if !slices.Contains(unexpanded, field.key) {
-				u.referencesIn(field, joinPath(at, field.key), required)
-			}
-		}
-	}
-}
-
-func (u unit) referencesIn(n *node, at string, required map[string]bool) {
-	if n.kind == '"' {
-		_, err := Expand(n.text, func(r Reference) (string, error) {
-			if r.String() == ModuleNodes && !strings.HasSuffix(at, "].content") {
-				return "", fmt.Errorf("%s: is a list, and stands in the content of a file only", ModuleNodes)
-			}
-			return "", u.resolve(r, required)
-		})
-		if err != nil {
-			u.found.add(n.start, at, "%s", err)
-		}
-	}
-	for i, child := range n.children {
-		below := joinPath(at, i)
-		if n.kind == '{' {
-			below = joinPath(at, child.key)
-		}
-		u.referencesIn(child, below, required)
-	}
-}
-
-// resolve says whether the module has what a reference asks for.
-func (u unit) resolve(r Reference, required map[string]bool) error {
-	switch r.Kind {
-	case RefSetting:
-		if _, known := u.settings[r.Name]; !known {
-			return fmt.Errorf("%s: the module has no setting %s%s; write \"$${\" for a literal \"${\"",
-				clip(r.String()), quote(r.Name), u.near(r.Name, sortedKeys(u.settings)))
-		}
-	case RefProvision:
-		provided := slices.ContainsFunc(u.provides, func(p Provision) bool { return p.Name == r.Name })
-		if !required[r.Name] && !provided {
-			return fmt.Errorf("%s: the module requires no provision %s%s", clip(r.String()), quote(r.Name), u.near(r.Name, sortedKeys(required)))
-		}
-	case RefSecret:
-		_, secret := u.secrets[r.Name]
-		_, own := u.ownSecrets[r.Name]
-		if !secret && !own {
-			return fmt.Errorf("%s: neither \"secrets\" nor \"own-secrets\" has %s%s", clip(r.String()), quote(r.Name),
-				u.near(r.Name, append(sortedKeys(u.secrets), sortedKeys(u.ownSecrets)...)))
-		}
-	}
-	return nil
 }

@@ -13,7 +13,12 @@ package schema
 	resources?: [...#ModuleResource]
 	secrets?: [#Name]:       #MachinePath
 	"own-secrets"?: [#Name]: #MachinePath | #OwnSecret
+	inputs?: [...#Input]
 }
+
+#Input:        =~"^[^/\\\\]" & !~"\\\\" & !~"(^|/)[.][.](/|$)" @expect("a path from the repository's root: relative, and without \"..\"")
+#BuildSecret:  =~"^[A-Za-z0-9_][A-Za-z0-9_.-]{0,62}$"          @expect("the name of a build secret: at most 63 letters, digits, dashes, dots and underscores")
+#BuildNetwork: "default" | "none"                              @expect("\"default\" or \"none\"")
 
 #Provision: {
 	name!:   #Name
@@ -53,23 +58,31 @@ package schema
 
 #Image: {
 	kind!:       "image"
-	dockerfile!: #InnerPath
-	context?:    #InnerPath
+	dockerfile!: #SourcePath
+	context?:    #SourcePath
 	args?: [string]: string
+	target?: #Text
+	platforms?: [...#Platform]
+	secrets?: [...#BuildSecret]
+	network?: #BuildNetwork
 }
 
 #Bundle: {
 	kind!:     "bundle"
-	path!:     #InnerPath
+	path!:     #SourcePath
 	language?: "go" | "node" | "rust" | "python" @expect("one of go, node, rust and python")
 	package?:  #InnerPath
 	base?:     #RepositoryName
 	entrypoint?: [...#Text]
+	cgo?: bool
+	files?: [...#InnerPath]
+	secrets?: [...#BuildSecret]
+	network?: #BuildNetwork
 }
 
 #ArchiveArtifact: {
 	kind!: "archive"
-	path!: #InnerPath
+	path!: #SourcePath
 }
 
 #UpstreamArtifact: {
@@ -79,7 +92,9 @@ package schema
 }
 
 #OwnSecret: {
-	path!:       #MachinePath
+	path?:       #MachinePath
+	owner?:      #Owner
+	mode?:       #Mode
 	given?:      bool
 	"key-pair"?: "x25519" @expect("x25519, the one kind of key pair there is")
 }
@@ -127,5 +142,31 @@ package schema
 	"stop-timeout"?: #Count
 	health?:         #Health
 	labels?: {[=~"."]: string} @key("a label's name")
+	files?: [...#ModuleContainerFile]
+	"env-file-format"?: #EnvFileFormat
+	"run-once"?:        bool
+	init?:              bool
+	"working-dir"?:     #MachinePath
+	hostname?:          #Text
+	aliases?: [...#Text]
+	"extra-hosts"?: [...#ExtraHost]
+	tmpfs?: [...#Tmpfs]
+	"shm-size"?: #Count
+	ulimits?: {[=~"^[a-z]+$"]: #Ulimit} @key("the name of a limit, such as nofile")
+	sysctls?: {[=~"."]: string} @key("the name of a kernel parameter")
+	"drop-capabilities"?: [...#LinuxCapability]
+	groups?: [...#Text]
+	"security-options"?: [...#Text]
+	privileged?:   bool
+	"stdin-open"?: bool
+	tty?:          bool
 	artifact!: #RepositoryName
+}
+
+#ModuleContainerFile: {
+	target!:  #MachinePath
+	source?:  #SourcePath
+	content?: string
+	mode?:    #Mode
+	owner?:   #Owner
 }

@@ -18,6 +18,9 @@ type Module struct {
 	Secrets map[string]string `json:"secrets,omitempty"`
 	// OwnSecrets maps a name of the module's choosing to where its value lands.
 	OwnSecrets map[string]OwnSecret `json:"own-secrets,omitempty"`
+	// Inputs are further paths, from the repository's root, that builds can read. A change
+	// in one makes the module behind.
+	Inputs []string `json:"inputs,omitempty"`
 }
 
 // Provision is a named thing a module provides. Scope is "node" or "mesh".
@@ -79,7 +82,7 @@ type Artifact struct {
 	// Package is the main package a Go bundle is built from, as "./cmd/x"; default ".".
 	Package string `json:"package,omitempty"`
 	// Base names an upstream artifact of this module that a bundle used by a container is
-	// laid on; empty is the empty image.
+	// laid on, or is [BaseScratch]. Empty is the language's default base.
 	Base string `json:"base,omitempty"`
 	// Entrypoint of a bundle used by a container; default is the one program built.
 	Entrypoint []string `json:"entrypoint,omitempty"`
@@ -90,13 +93,36 @@ type Artifact struct {
 	Args       map[string]string `json:"args,omitempty"`
 	// Reference of an upstream image, with tag or digest.
 	Reference string `json:"reference,omitempty"`
-	// Platforms kept of an upstream index, as "os/arch"; empty keeps all.
+	// Platforms to build an image for, or to copy from an upstream index, as "os/arch".
 	Platforms []string `json:"platforms,omitempty"`
+	// Target is the Dockerfile stage to build; by default the last.
+	Target string `json:"target,omitempty"`
+	// Secrets names the repository's build secrets that an image or bundle build can read.
+	Secrets []string `json:"secrets,omitempty"`
+	// Network of the build steps: [NetworkDefault] or [NetworkNone].
+	Network string `json:"network,omitempty"`
+	// CGO enables cgo in a Go bundle.
+	CGO bool `json:"cgo,omitempty"`
+	// Files are files and directories, relative to Path, that ship with a compiled bundle.
+	Files []string `json:"files,omitempty"`
 }
+
+// The values of Artifact.Network.
+const (
+	NetworkDefault = "default"
+	NetworkNone    = "none"
+)
+
+// BaseScratch is the Base that selects the empty image, unless an artifact has that name.
+const BaseScratch = "scratch"
 
 // OwnSecret is where a module's own secret lands. In module.json a bare string is the path.
 type OwnSecret struct {
-	Path string `json:"path"`
+	// Path is empty for a secret that is used only as ${secret.NAME}.
+	Path string `json:"path,omitempty"`
+	// Owner and Mode apply to the file at Path.
+	Owner string `json:"owner,omitempty"`
+	Mode  string `json:"mode,omitempty"`
 	// Given: the value comes from outside and is never generated.
 	Given bool `json:"given,omitempty"`
 	// KeyPair, "x25519", makes it the private half of a key pair, in base64. The public half is

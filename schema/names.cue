@@ -24,6 +24,10 @@ package schema
 // A path inside the module.
 #InnerPath: =~"^[^/\\\\]" & !~"\\\\" & !~"(^|/)[.][.](/|$)" @expect("a path inside the module: relative, and without \"..\"")
 
+// A path from the module's directory. It may leave the module only if the module has inputs,
+// which Go code checks.
+#SourcePath: =~"^[^/\\\\]" & !~"\\\\" @expect("a path inside the module: relative, and without \"..\"")
+
 // An upstream image. A port is no tag, so the tag is looked for after the last slash.
 #Upstream: =~"^([A-Za-z0-9.-]+(:[0-9]+)?/)?[a-z0-9]+([._/-]+[a-z0-9]+)*(:[A-Za-z0-9_][A-Za-z0-9_.-]{0,127})?(@sha256:[0-9a-f]{64})?$" & =~"(:[A-Za-z0-9_][A-Za-z0-9_.-]{0,127}|@sha256:[0-9a-f]{64})$" @expect("an image with a tag or a digest, such as docker.io/library/postgres:16.4 (the number after a registry's host is a port, not a tag)")
 

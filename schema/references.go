@@ -2,6 +2,7 @@ package schema
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -12,6 +13,7 @@ type RefKind string
 // ${node.private-address} the node, ${module.commit} the commit that the module's manifest was
 // built from, ${module.nodes} where else it is, as a list of [ModuleNode], ${provision.<name>.host}
 // and .port a required provision, ${secret.<name>.path} where a secret lands.
+// ${secret.<name>} and ${provision.<name>.url}, .user, .password and .database are secret values.
 const (
 	RefSetting   RefKind = "setting"
 	RefNode      RefKind = "node"
@@ -25,7 +27,7 @@ const (
 const ModuleNodes = "${module.nodes}"
 
 // Reference is one ${…} in a string value of a resource. Name is empty for the node and the
-// module, Field for a setting.
+// module, Field for a setting and for a secret's value.
 type Reference struct {
 	Kind  RefKind
 	Name  string
@@ -40,8 +42,28 @@ func (r Reference) String() string {
 	case RefNode, RefModule:
 		return "${" + string(r.Kind) + "." + r.Field + "}"
 	}
+	if r.Field == "" {
+		return "${" + string(r.Kind) + "." + r.Name + "}"
+	}
 	return "${" + string(r.Kind) + "." + r.Name + "." + r.Field + "}"
 }
+
+// credentialFields are the fields of a provision that come from its sealed [Credential].
+var credentialFields = []string{"url", "user", "password", "database"}
+
+// SecretKey returns the key in Resource.Secrets that resolves the reference: "secret.NAME"
+// for a raw value, "provision.NAME" for a [Credential] as JSON. It returns "" if the
+// reference is not to a secret value.
+func (r Reference) SecretKey() string {
+	if r.Kind == RefSecret && r.Field == "" || r.Kind == RefProvision && slices.Contains(credentialFields, r.Field) {
+		return string(r.Kind) + "." + r.Name
+	}
+	return ""
+}
+
+// Escape returns a template that [Expand] turns into s. A reference cannot directly follow
+// text that ends in "$", because the two would read as an escape.
+func Escape(s string) string { return strings.ReplaceAll(s, "${", "$${") }
 
 // Expand replaces every ${…} of a string by what value gives for it, and "$${" by a
 // literal "${". What a value holds is not expanded again.
@@ -99,11 +121,14 @@ func parseReference(inside string) (Reference, error) {
 		return Reference{Kind: RefNode, Field: parts[1]}, nil
 	case inside == "module.commit", inside == "module.nodes":
 		return Reference{Kind: RefModule, Field: parts[1]}, nil
-	case len(parts) == 3 && parts[0] == "provision" && (parts[2] == "host" || parts[2] == "port"),
+	case len(parts) == 2 && parts[0] == "secret":
+		return Reference{Kind: RefSecret, Name: parts[1]}, nil
+	case len(parts) == 3 && parts[0] == "provision" && (parts[2] == "host" || parts[2] == "port" || slices.Contains(credentialFields, parts[2])),
 		len(parts) == 3 && parts[0] == "secret" && parts[2] == "path":
 		return Reference{Kind: RefKind(parts[0]), Name: parts[1], Field: parts[2]}, nil
 	}
 	return Reference{}, fmt.Errorf("%s refers to nothing known: there are ${<setting>}, ${node.name}, ${node.address}, ${node.private-address}, "+
-		"${module.commit}, ${module.nodes}, ${provision.<name>.host}, ${provision.<name>.port} and ${secret.<name>.path}; write \"$${\" for a literal \"${\"",
+		"${module.commit}, ${module.nodes}, ${provision.<name>.host} (also .port, .url, .user, .password and .database), "+
+		"${secret.<name>} and ${secret.<name>.path}; write \"$${\" for a literal \"${\"",
 		quote("${"+inside+"}"))
 }

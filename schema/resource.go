@@ -55,17 +55,44 @@ type Resource struct {
 	Health       *Health           `json:"health,omitempty"`       // container, service
 	Labels       map[string]string `json:"labels,omitempty"`
 
+	// The container fields in this group need a host with [CapabilityApplications].
+	Files            []ContainerFile   `json:"files,omitempty"`
+	EnvFileFormat    string            `json:"env-file-format,omitempty"` // [EnvFileCompose]; by default values are literal
+	RunOnce          bool              `json:"run-once,omitempty"`        // dependants wait until it exits with 0
+	Init             bool              `json:"init,omitempty"`
+	WorkingDir       string            `json:"working-dir,omitempty"`
+	Hostname         string            `json:"hostname,omitempty"`
+	Aliases          []string          `json:"aliases,omitempty"`     // further names on its networks
+	ExtraHosts       []string          `json:"extra-hosts,omitempty"` // "name:address"
+	Tmpfs            []string          `json:"tmpfs,omitempty"`       // "path" or "path:options"
+	ShmSize          int64             `json:"shm-size,omitempty"`    // bytes
+	Ulimits          map[string]Ulimit `json:"ulimits,omitempty"`
+	Sysctls          map[string]string `json:"sysctls,omitempty"`
+	DropCapabilities []string          `json:"drop-capabilities,omitempty"`
+	Groups           []string          `json:"groups,omitempty"` // supplementary groups
+	SecurityOptions  []string          `json:"security-options,omitempty"`
+	Privileged       bool              `json:"privileged,omitempty"`
+	StdinOpen        bool              `json:"stdin-open,omitempty"`
+	TTY              bool              `json:"tty,omitempty"`
+	// Secrets holds the sealed values that Env and Files refer to, by [Reference.SecretKey].
+	// Only declarations have it. If it is not empty, the values of Env and the Content of
+	// Files are templates that the host passes to [Expand]; otherwise they are literal.
+	Secrets map[string]Sealed `json:"secrets,omitempty"`
+
 	Exec      string   `json:"exec,omitempty"` // service: absolute path of the program
 	Args      []string `json:"args,omitempty"` // service
 	Directory string   `json:"directory,omitempty"`
 	RestartOn []string `json:"restart-on,omitempty"` // service: ids of resources whose change restarts it
 }
 
-// Mount puts a directory of the node (never a single file, except a socket) into a container.
+// Mount attaches a path of the node (Source) or a volume of the module (Volume) to a container.
 type Mount struct {
-	Source   string `json:"source"`
+	Source   string `json:"source,omitempty"`
+	Volume   string `json:"volume,omitempty"`
 	Target   string `json:"target"`
 	ReadOnly bool   `json:"read-only,omitempty"`
+	// Disposable marks data that may be lost, so the mount does not make the module stateful.
+	Disposable bool `json:"disposable,omitempty"`
 }
 
 // Port publishes a container's port on the node. Address is the node's address to listen
@@ -90,15 +117,19 @@ type Limits struct {
 	PIDs   int64   `json:"pids,omitempty"`
 }
 
-// Health says how to see that a container or service works; exactly one of HTTP, TCP and
-// Exec. Interval and Window are seconds.
+// Health says how to see that a container or service works; exactly one of HTTP, TCP, Exec,
+// Path and Disable. Interval, Timeout and Window are seconds.
 type Health struct {
 	HTTP     string   `json:"http,omitempty"`   // URL; 2xx is healthy, or what Status says
 	Status   []int    `json:"status,omitempty"` // of HTTP: the answers that are healthy, such as 200 and 401
 	TCP      string   `json:"tcp,omitempty"`    // host:port; accepting is healthy, of a container and keeping the connection
 	Exec     []string `json:"exec,omitempty"`   // exit 0 is healthy
 	Interval int      `json:"interval,omitempty"`
-	Window   int      `json:"window,omitempty"` // how long it may take to become healthy
+	Window   int      `json:"window,omitempty"`  // how long it may take to become healthy
+	Timeout  int      `json:"timeout,omitempty"` // of one check
+	Path     string   `json:"path,omitempty"`    // container: HTTP path, requested from the container directly
+	Port     int      `json:"port,omitempty"`    // container port for Path; by default the first published or exposed one
+	Disable  bool     `json:"disable,omitempty"` // container: ignore the image's HEALTHCHECK
 }
 
 // Sealed is bytes only one node can open (HPKE, X25519, base mode). Info binds mesh, node,

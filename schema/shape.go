@@ -63,6 +63,8 @@ var nouns = map[reflect.Type]string{
 	reflect.TypeFor[OwnSecret]():       "an own secret",
 	reflect.TypeFor[Resource]():        "a resource",
 	reflect.TypeFor[Mount]():           "a mount",
+	reflect.TypeFor[ContainerFile]():   "a container's file",
+	reflect.TypeFor[Ulimit]():          "a ulimit",
 	reflect.TypeFor[Port]():            "a port",
 	reflect.TypeFor[Limits]():          "limits",
 	reflect.TypeFor[Health]():          "a health check",
