@@ -36,6 +36,7 @@ type BuildAccess struct {
 	Registries map[string]RegistryLogin `json:"registries,omitempty"` // by registry host
 	Secrets    map[string][]byte        `json:"secrets,omitempty"`    // the repository's build secrets, by name
 	Mirrors    map[string]string        `json:"mirrors,omitempty"`    // registry host to the address of its mirror
+	Nodes      []string                 `json:"nodes,omitempty"`      // addresses of the mesh's nodes, which build steps must not reach
 }
 
 // RegistryLogin is a credential for an outside image registry.

@@ -60,6 +60,8 @@ package schema
 	strip?:  #Count
 	source!: =~"^https?://[^ ]+$" @expect("the http or https URL of a blob")
 	digest!: #Digest
+
+	"sync-to"?: #MachinePath
 }
 
 #Container: {
@@ -133,6 +135,7 @@ package schema
 	target!:      #MachinePath
 	"read-only"?: bool
 	disposable?:  bool
+	create?:      bool
 }
 
 #ContainerFile: {

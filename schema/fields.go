@@ -17,7 +17,7 @@ type jsonKind = jsontext.Kind
 var resourceFields = map[string][]string{
 	TypeDirectory: {"path", "mode", "owner"},
 	TypeFile:      {"path", "mode", "owner", "content"},
-	TypeArchive:   {"path", "strip"},
+	TypeArchive:   {"path", "strip", "sync-to"},
 	TypeContainer: {"command", "entrypoint", "env", "env-files", "mounts", "ports", "networks", "dns", "devices",
 		"limits", "user", "capabilities", "read-only", "restart", "stop-signal", "stop-timeout", "health", "labels",
 		"files", "env-file-format", "run-once", "init", "working-dir", "hostname", "aliases", "extra-hosts", "tmpfs", "shm-size",
@@ -40,6 +40,13 @@ func carried(doc document, kind string) []string {
 		return []string{"sealed"}
 	}
 	return nil
+}
+
+func containerFileFields(doc document) []string {
+	if doc == documentModule {
+		return []string{"target", "source", "content", "mode", "owner"}
+	}
+	return []string{"target", "data", "content", "mode", "owner"}
 }
 
 // The fields each kind of artifact has beside kind.
@@ -99,10 +106,7 @@ func (c *checker) fields(n *node, s *shape, path string, doc document) fieldSet 
 		set.noun = withArticle(set.kind) + " artifact"
 		set.allowed = append([]string{"kind"}, artifactFields[set.kind]...)
 	case reflect.TypeFor[ContainerFile]():
-		set.allowed = []string{"target", "data", "content", "mode", "owner"}
-		if doc == documentModule {
-			set.allowed[1] = "source"
-		}
+		set.allowed = containerFileFields(doc)
 	}
 	return set
 }

@@ -118,6 +118,8 @@ package schema
 	path!:     #MachinePath
 	strip?:    #Count
 	artifact!: #RepositoryName
+
+	"sync-to"?: #MachinePath
 }
 
 #ModuleContainer: {

@@ -52,6 +52,8 @@ func (r Resource) NewFields() []string {
 	var names fieldNames
 	names.add("mounts.volume", slices.ContainsFunc(r.Mounts, func(m Mount) bool { return m.Volume != "" }))
 	names.add("mounts.disposable", slices.ContainsFunc(r.Mounts, func(m Mount) bool { return m.Disposable }))
+	names.add("mounts.create", slices.ContainsFunc(r.Mounts, func(m Mount) bool { return m.Create }))
+	names.add("sync-to", r.SyncTo != "")
 	names.add("files", len(r.Files) > 0)
 	names.add("env-file-format", r.EnvFileFormat != "")
 	names.add("run-once", r.RunOnce)

@@ -34,6 +34,9 @@ type Resource struct {
 	Source string `json:"source,omitempty"` // archive: https://registry.mesh/v2/modules/<m>/blobs/<digest>
 	Digest string `json:"digest,omitempty"` // archive: sha256:<hex> of the uncompressed tar
 	Strip  int    `json:"strip,omitempty"`  // archive: leading path components dropped
+	// SyncTo is a persistent directory that the host updates from the archive. Files that
+	// containers wrote there are retained. It needs a host with [CapabilityApplications].
+	SyncTo string `json:"sync-to,omitempty"`
 
 	Image        string            `json:"image,omitempty"` // container: registry.mesh/<repository>@sha256:<hex>
 	Command      []string          `json:"command,omitempty"`
@@ -93,6 +96,8 @@ type Mount struct {
 	ReadOnly bool   `json:"read-only,omitempty"`
 	// Disposable marks data that may be lost, so the mount does not make the module stateful.
 	Disposable bool `json:"disposable,omitempty"`
+	// Create makes the host create Source as a directory if it is missing. The host never removes it.
+	Create bool `json:"create,omitempty"`
 }
 
 // Port publishes a container's port on the node. Address is the node's address to listen

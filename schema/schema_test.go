@@ -90,7 +90,7 @@ func TestFieldTablesAreThoseOfTheDefinitions(t *testing.T) {
 				return
 			}
 			seen[s] = true
-			inline := []string{"Claim", "Resource", "Artifact", "DeviceSection", "SiteSection"}
+			inline := []string{"Claim", "Resource", "Artifact", "ContainerFile", "DeviceSection", "SiteSection"}
 			if s.kind == shapeObject && !slices.Contains(inline, s.goType.Name()) {
 				same(s.goType.Name(), slices.Clone(s.names))
 			}
@@ -108,9 +108,15 @@ func TestFieldTablesAreThoseOfTheDefinitions(t *testing.T) {
 	for _, doc := range []document{documentModule, documentManifest, documentDeclaration} {
 		for _, kind := range resourceTypes {
 			n := &node{kind: '{', children: []*node{{kind: '"', key: "type", text: kind}}}
-			same(definitionOf(n, shapes()[doc].fields["resources"].elem, doc), slices.Concat([]string{"id", "type", "after"}, carried(doc, kind), resourceFields[kind]))
+			fields := slices.Concat([]string{"id", "type", "after"}, carried(doc, kind), resourceFields[kind])
+			if doc == documentManifest && kind == TypeContainer {
+				fields = append(fields, "secrets") // manifests share the declaration's definition
+			}
+			same(definitionOf(n, shapes()[doc].fields["resources"].elem, doc), fields)
 		}
 	}
+	same("ModuleContainerFile", containerFileFields(documentModule))
+	same("ContainerFile", containerFileFields(documentManifest))
 }
 
 func TestCanonicalIsRFC8785(t *testing.T) {
