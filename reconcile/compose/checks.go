@@ -50,11 +50,11 @@ func (c *composer) resources(placed Placed) ([]schema.Resource, []api.Blocked) {
 			Remedy: fmt.Sprintf("mesh assign %s --node %s --set …", name, c.node.Name),
 		})
 	}
-	files, missing := c.sealed(placed, manifest.Document)
+	files, sealedValues, missing := c.sealed(placed, manifest.Document)
 	if blocked = append(blocked, missing...); len(blocked) > 0 {
 		return nil, blocked
 	}
-	v := values{module: name, document: manifest.Document, composer: c, settings: given, bindings: placed.Bindings}
+	v := values{module: name, document: manifest.Document, composer: c, settings: given, bindings: placed.Bindings, sealedValues: sealedValues}
 	out := make([]schema.Resource, 0, len(manifest.Document.Resources)+len(files))
 	for _, resource := range manifest.Document.Resources {
 		v.resource = name + "/" + resource.ID
@@ -78,7 +78,7 @@ func (c *composer) resources(placed Placed) ([]schema.Resource, []api.Blocked) {
 			Message: "resources wait for each other: " + strings.Join(cyclic, ", "),
 		}}
 	}
-	return out, nil
+	return out, c.checkHostSupport(name, out)
 }
 
 // local names a resource, and what it comes after, by the declaration's ids. A program

@@ -146,7 +146,8 @@ func (c *composer) add(name, digest string, resources []schema.Resource) {
 }
 
 // keep leaves a blocked module as the node was last told, because leaving it out would
-// remove what runs. What is sealed to a key the node no longer has cannot be kept.
+// remove what runs. What is sealed to a key the node no longer has cannot be kept. Nor can fields that a
+// downgraded host does not know: it would refuse every declaration, including the one that upgrades it.
 func (c *composer) keep(name string, blocked []api.Blocked) {
 	if c.input.Previous == nil || c.input.Previous.Modules[name] == "" {
 		return
@@ -161,12 +162,12 @@ func (c *composer) keep(name string, blocked []api.Blocked) {
 		if module, _, _ := strings.Cut(resource.ID, "/"); module != name {
 			continue
 		}
-		if resource.Sealed != nil && resource.Sealed.Recipient != c.node.Fingerprint {
+		if !c.node.canOpen(resource) {
 			return
 		}
 		kept = append(kept, resource)
 	}
-	if len(c.owners.conflicts(name, kept)) == 0 {
+	if len(c.owners.conflicts(name, kept)) == 0 && len(c.node.unsupportedFields(kept)) == 0 {
 		c.add(name, c.input.Previous.Modules[name], kept)
 	}
 }

@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -95,6 +96,10 @@ func fields(before, after schema.Resource) []string {
 			out = append(out, "secret replaced")
 		case "content":
 			out = append(out, "content changed")
+		case "secrets":
+			out = append(out, strings.Join(changedKeys(before.Secrets, after.Secrets), ", ")+" changed")
+		case "files":
+			out = append(out, "files: "+cmp.Or(strings.Join(changedKeys(filesByTarget(before), filesByTarget(after)), ", "), "order")+" changed")
 		case "env":
 			out = append(out, "env: "+strings.Join(changedKeys(before.Env, after.Env), ", ")+" changed")
 		default:
@@ -158,10 +163,18 @@ func object(value any) map[string]json.RawMessage {
 	return out
 }
 
-func changedKeys(before, after map[string]string) []string {
+func filesByTarget(resource schema.Resource) map[string]schema.ContainerFile {
+	files := map[string]schema.ContainerFile{}
+	for _, file := range resource.Files {
+		files[file.Target] = file
+	}
+	return files
+}
+
+func changedKeys[V any](before, after map[string]V) []string {
 	names := map[string]bool{}
 	for name, value := range before {
-		if other, ok := after[name]; !ok || other != value {
+		if other, ok := after[name]; !ok || !reflect.DeepEqual(other, value) {
 			names[name] = true
 		}
 	}

@@ -47,8 +47,9 @@ func (m Mesh) Listed(pinned []schema.Manifest) []string {
 
 // isTold says whether a module is told by ${module.nodes} where it is.
 func isTold(manifest schema.Manifest) bool {
+	lists := func(content *string) bool { return content != nil && strings.Contains(*content, schema.ModuleNodes) }
 	return slices.ContainsFunc(manifest.Resources, func(r schema.Resource) bool {
-		return r.Content != nil && strings.Contains(*r.Content, schema.ModuleNodes)
+		return lists(r.Content) || slices.ContainsFunc(r.Files, func(f schema.ContainerFile) bool { return lists(f.Content) })
 	})
 }
 

@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"path"
@@ -23,32 +24,49 @@ const (
 // secretMode: read by root, from the first byte, and by whom root hands it to.
 const secretMode = "0400"
 
-// sealed makes the files that carry a module's secrets, credentials and grants.
-func (c *composer) sealed(placed Placed, document schema.Manifest) ([]schema.Resource, []api.Blocked) {
+// sealed returns the files for a module's secrets, credentials and grants, and the sealed values by
+// [schema.Reference.SecretKey]. A secret or credential without a path gets no file.
+func (c *composer) sealed(placed Placed, document schema.Manifest) (files []schema.Resource, byKey map[string]schema.Sealed, blocked []api.Blocked) {
 	name := placed.Assignment.Module
-	var files []schema.Resource
-	var blocked []api.Blocked
-	for _, secret := range slices.Sorted(maps.Keys(document.OwnSecrets)) {
-		file, problem := c.ownSecret(name, secret, document.OwnSecrets[secret])
+	byKey = map[string]schema.Sealed{}
+	add := func(reference schema.Reference, file schema.Resource, problem *api.Blocked) {
 		if problem != nil {
 			blocked = append(blocked, *problem)
-			continue
+			return
 		}
-		files = append(files, file)
+		if file.Sealed != nil {
+			byKey[reference.SecretKey()] = *file.Sealed
+		}
+		if file.Path != "" {
+			files = append(files, file)
+		}
 	}
-	for _, provision := range slices.Sorted(maps.Keys(document.Secrets)) {
+	for _, secret := range slices.Sorted(maps.Keys(document.OwnSecrets)) {
+		file, problem := c.ownSecret(name, secret, document.OwnSecrets[secret])
+		add(schema.Reference{Kind: schema.RefSecret, Name: secret}, file, problem)
+	}
+	for _, provision := range CredentialsUsed(document) {
 		binding, bound := placed.Bindings[provision]
 		if !bound {
 			continue // already refused as unresolved, or optional
 		}
 		file, problem := c.credential(name, binding, document.Secrets[provision])
-		if problem != nil {
-			blocked = append(blocked, *problem)
-			continue
-		}
-		files = append(files, file)
+		add(schema.Reference{Kind: schema.RefProvision, Name: provision, Field: "url"}, file, problem)
 	}
-	return append(files, c.grants(name, document)...), blocked
+	return append(files, c.grants(name, document)...), byKey, blocked
+}
+
+// hasCredential reports whether consumers get a sealed credential, and not only an address.
+func (b Binding) hasCredential() bool { return b.Grants != "" || b.Token }
+
+// canOpen reports whether all sealed values of a resource are sealed to the node's current key.
+func (n Node) canOpen(resource schema.Resource) bool {
+	for _, sealed := range resource.Secrets {
+		if sealed.Recipient != n.Fingerprint {
+			return false
+		}
+	}
+	return resource.Sealed == nil || resource.Sealed.Recipient == n.Fingerprint
 }
 
 // GiveAgain is the command that gives a secret which the mesh cannot make.
@@ -89,12 +107,14 @@ func (c *composer) ownSecret(module, name string, declared schema.OwnSecret) (sc
 			Message: fmt.Sprintf("secret %q is sealed to a key that node %s no longer has", name, c.node.Name),
 		}
 	}
-	return sealedFile(module+secretPrefix+name, declared.Path, secret.Sealed), nil
+	file := sealedFile(module+secretPrefix+name, declared.Path, secret.Sealed)
+	file.Owner, file.Mode = declared.Owner, cmp.Or(declared.Mode, secretMode)
+	return file, nil
 }
 
 func (c *composer) credential(module string, binding Binding, landing string) (schema.Resource, *api.Blocked) {
 	id := module + credentialPrefix + binding.Provision
-	if binding.Grants == "" && !binding.Token {
+	if !binding.hasCredential() {
 		data, err := schema.Canonical(schema.Credential{Host: binding.Host, Port: binding.Port})
 		if err != nil {
 			return schema.Resource{}, &api.Blocked{Module: module, Reason: SecretNotMade, Message: err.Error()}

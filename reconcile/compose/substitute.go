@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"reflect"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -13,8 +12,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
 )
-
-var reference = regexp.MustCompile(`\$\{([^}]*)\}`)
 
 // values is what ${…} can stand for in one module's resources.
 type values struct {
@@ -24,61 +21,65 @@ type values struct {
 	document schema.Manifest
 	settings map[string]string
 	bindings map[string]Binding
+	// sealedValues are the module's secrets and credentials, by [schema.Reference.SecretKey].
+	sealedValues map[string]schema.Sealed
 }
 
-// lookup answers one reference, or says why it cannot.
-func (v values) lookup(name string) (string, *api.Blocked) {
-	if value, ok := v.settings[name]; ok {
-		return value, nil
-	}
-	if _, ok := v.document.Settings[name]; ok {
-		return "", &api.Blocked{
-			Module: v.module, Reason: SettingMissing,
-			Message: fmt.Sprintf("setting %q has neither a value nor a default", name),
-			Remedy:  fmt.Sprintf("mesh assign %s --node %s --set %s=…", v.module, v.node.Name, name),
+// lookup returns the value of a reference that is not sealed.
+func (v values) lookup(reference schema.Reference) (string, *api.Blocked) {
+	name := reference.Name
+	switch reference.Kind {
+	case schema.RefSetting:
+		if value, ok := v.settings[name]; ok {
+			return value, nil
 		}
-	}
-	switch name {
-	case "node.name":
-		return v.node.Name, nil
-	case "node.address":
-		return v.node.Address, nil
-	case "node.private-address":
-		v.onPrivate[v.resource] = true
-		return cmp.Or(v.input.Mesh.index.private[v.node.Name], v.node.Address), nil
-	case "module.commit":
-		return v.document.Source.Commit, nil
-	case "module.nodes":
+		if _, ok := v.document.Settings[name]; ok {
+			return "", &api.Blocked{
+				Module: v.module, Reason: SettingMissing,
+				Message: fmt.Sprintf("setting %q has neither a value nor a default", name),
+				Remedy:  fmt.Sprintf("mesh assign %s --node %s --set %s=…", v.module, v.node.Name, name),
+			}
+		}
+	case schema.RefNode:
+		return v.nodeField(reference.Field), nil
+	case schema.RefModule:
+		if reference.Field == "commit" {
+			return v.document.Source.Commit, nil
+		}
 		text, err := v.nodes(v.module)
 		if err != nil {
-			return "", &api.Blocked{Module: v.module, Reason: UnknownReference, Message: err.Error()}
+			return "", v.badReference(err.Error())
 		}
 		return text, nil
-	}
-	if parts := strings.Split(name, "."); len(parts) == 3 {
-		switch {
-		case parts[0] == "provision":
-			if value, ok := v.provision(parts[1], parts[2]); ok {
-				return value, nil
-			}
-		case parts[0] == "secret" && parts[2] == "path":
-			if secret, ok := v.document.OwnSecrets[parts[1]]; ok {
-				return secret.Path, nil
-			}
-			if path, ok := v.document.Secrets[parts[1]]; ok {
-				return path, nil
-			}
+	case schema.RefProvision:
+		if value, ok := v.provision(name, reference.Field); ok {
+			return value, nil
+		}
+	case schema.RefSecret:
+		if path := cmp.Or(v.document.OwnSecrets[name].Path, v.document.Secrets[name]); path != "" && reference.Field == "path" {
+			return path, nil
 		}
 	}
-	return "", &api.Blocked{
-		Module: v.module, Reason: UnknownReference,
-		Message: fmt.Sprintf("${%s} is no setting, node, provision or secret of the module, nor its commit", name),
-		Remedy:  "correct the reference in module.json, build and push",
-	}
+	return "", v.badReference(reference.String() + " is not a setting, provision or secret that the module can use here")
 }
 
-// provision answers host and port of what the module requires or provides. An optional
-// requirement that nothing meets is empty.
+func (v values) badReference(message string) *api.Blocked {
+	return &api.Blocked{Module: v.module, Reason: UnknownReference, Message: message, Remedy: "correct the reference in module.json, build and push"}
+}
+
+func (v values) nodeField(field string) string {
+	switch field {
+	case "name":
+		return v.node.Name
+	case "private-address":
+		v.onPrivate[v.resource] = true
+		return cmp.Or(v.input.Mesh.index.private[v.node.Name], v.node.Address)
+	}
+	return v.node.Address
+}
+
+// provision returns a public field of a provision that the module requires or provides. All fields of an
+// unmet optional requirement are empty.
 func (v values) provision(name, field string) (string, bool) {
 	host, port, ok := "", 0, false
 	if binding, bound := v.bindings[name]; bound {
@@ -92,7 +93,7 @@ func (v values) provision(name, field string) (string, bool) {
 	if !ok {
 		for _, requirement := range v.document.Requires {
 			if requirement.Name == name && requirement.Optional {
-				return "", field == "host" || field == "port"
+				return "", true
 			}
 		}
 		return "", false
@@ -103,34 +104,49 @@ func (v values) provision(name, field string) (string, bool) {
 	case "port":
 		return strconv.Itoa(port), true
 	}
-	return "", false
+	return schema.Credential{Host: host, Port: port}.Field(name, field), !v.bindings[name].hasCredential()
 }
 
-// expand replaces every reference in a resource's string values, keys and the identifying
-// fields left alone. The resource may share what it refers to with others, which stay as they are.
+// expand replaces the references in a resource's string values, without changing the manifest. If the resource
+// uses sealed values, its env and file contents become templates for the host.
 func (v values) expand(resource schema.Resource) (schema.Resource, *api.Blocked) {
-	id, kind, after := resource.ID, resource.Type, resource.After
-	resource.After = nil
-	blocked := v.fill(reflect.ValueOf(&resource).Elem())
-	if blocked != nil {
-		blocked.Message = fmt.Sprintf("resource %s: %s", id, blocked.Message)
+	secrets, content := v.secretsOf(resource), v.text
+	if secrets != nil {
+		content = v.template
 	}
-	resource.ID, resource.Type, resource.After = id, kind, after
-	return resource, blocked
+	out := resource
+	out.Env, out.Files = nil, slices.Clone(resource.Files)
+	for i := range out.Files {
+		out.Files[i].Content = nil
+	}
+	blocked := replaceStrings(reflect.ValueOf(&out).Elem(), v.text)
+	out.Env, out.Secrets = resource.Env, secrets
+	blocked = cmp.Or(blocked, replaceStrings(reflect.ValueOf(&out.Env).Elem(), content))
+	for i := range out.Files {
+		out.Files[i].Content = resource.Files[i].Content
+		blocked = cmp.Or(blocked, replaceStrings(reflect.ValueOf(&out.Files[i].Content).Elem(), content))
+	}
+	for i := range out.Mounts {
+		out.Mounts[i].Disposable = false // only the controller needs it, and changing it must not replace the container
+	}
+	if blocked != nil {
+		blocked.Message = fmt.Sprintf("resource %s: %s", resource.ID, blocked.Message)
+	}
+	return out, blocked
 }
 
-// fill replaces the references in place, in a copy of whatever is reached by a pointer. It
-// answers the first that cannot be.
-func (v values) fill(x reflect.Value) (first *api.Blocked) {
+// replaceStrings applies expand to every string in x and returns the first failure. It copies pointers, slices
+// and maps before it changes them.
+func replaceStrings(x reflect.Value, expand func(string) (string, *api.Blocked)) (first *api.Blocked) {
 	fill := func(x reflect.Value) {
-		if blocked := v.fill(x); first == nil {
+		if blocked := replaceStrings(x, expand); first == nil {
 			first = blocked
 		}
 	}
 	switch x.Kind() {
 	case reflect.String:
 		if strings.Contains(x.String(), "${") {
-			text, blocked := v.text(x.String())
+			text, blocked := expand(x.String())
 			x.SetString(text)
 			return blocked
 		}
@@ -169,14 +185,18 @@ func (v values) fill(x reflect.Value) (first *api.Blocked) {
 	return first
 }
 
-func (v values) text(text string) (string, *api.Blocked) {
+func (v values) text(text string) (string, *api.Blocked) { return v.replace(text, v.lookup) }
+
+// replace runs [schema.Expand] and returns the first reference that lookup cannot resolve.
+func (v values) replace(text string, lookup func(schema.Reference) (string, *api.Blocked)) (string, *api.Blocked) {
 	var first *api.Blocked
-	out := reference.ReplaceAllStringFunc(text, func(match string) string {
-		value, blocked := v.lookup(match[2 : len(match)-1])
-		if blocked != nil && first == nil {
-			first = blocked
-		}
-		return value
+	out, err := schema.Expand(text, func(reference schema.Reference) (string, error) {
+		value, blocked := lookup(reference)
+		first = cmp.Or(first, blocked)
+		return value, nil
 	})
+	if err != nil {
+		return text, v.badReference(err.Error())
+	}
 	return out, first
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -159,6 +160,10 @@ func lock(declaration schema.Declaration) (string, error) {
 	for i, resource := range declaration.Resources {
 		if resource.Sealed != nil {
 			declaration.Resources[i].Sealed = &schema.Sealed{Recipient: resource.Sealed.Recipient}
+		}
+		declaration.Resources[i].Secrets = maps.Clone(resource.Secrets)
+		for key, sealed := range resource.Secrets {
+			declaration.Resources[i].Secrets[key] = schema.Sealed{Recipient: sealed.Recipient}
 		}
 	}
 	return schema.HashDeclaration(declaration)

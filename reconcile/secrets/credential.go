@@ -55,6 +55,7 @@ func (s *Secrets) credential(ctx context.Context, tx pgx.Tx, to recipient, consu
 	}
 	user, password := account(consumer, to.node), generate()
 	landing := schema.Credential{Host: binding.Host, Port: binding.Port, User: user, Password: password, Database: user}
+	landing.URL = landing.ConnectionURL(binding.Provision)
 	request := schema.Grant{
 		Schema: schema.Version, Consumer: consumer, Node: to.node, Provision: binding.Provision,
 		User: user, Password: password, Database: user,

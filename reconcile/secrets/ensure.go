@@ -59,7 +59,7 @@ func (s *Secrets) Ensure(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, node
 				}
 			}
 		}
-		for _, provision := range slices.Sorted(maps.Keys(document.Secrets)) {
+		for _, provision := range compose.CredentialsUsed(document) {
 			binding, bound := placed.Bindings[provision]
 			if !bound || !binding.Token && binding.Grants == "" {
 				continue

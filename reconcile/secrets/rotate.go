@@ -38,7 +38,7 @@ func (s *Secrets) rotate(ctx context.Context, c *extension.Context, tx pgx.Tx, i
 	case own:
 		// Like one that was sealed to a key the node no longer has.
 		_, err = tx.Exec(ctx, `UPDATE mesh.secrets SET recipient = '', origin = $4 WHERE node = $1 AND module = $2 AND name = $3`, in.Node, in.Module, in.Name, OriginGenerated)
-	case document.Secrets[in.Name] == "":
+	case !slices.Contains(compose.CredentialsUsed(document), in.Name):
 		return out, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("module %s has no secret %q", in.Module, in.Name), Remedy: "mesh secret ls"}
 	case bound && binding.Token:
 		return out, &api.Error{

@@ -1,0 +1,93 @@
+package compose
+
+import (
+	"crypto/rand"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// secretMarker stands in for a secret reference during expansion. It is random so that no text contains it,
+// and never reaches a declaration.
+var secretMarker = rand.Text()
+
+// secretReferences lists the references to secret values in a container's env and files.
+func secretReferences(resource schema.Resource) []schema.Reference {
+	var all []schema.Reference
+	add := func(text string) {
+		references, _ := schema.References(text) // expansion reports syntax errors
+		all = append(all, slices.DeleteFunc(references, func(r schema.Reference) bool { return r.SecretKey() == "" })...)
+	}
+	for _, value := range resource.Env {
+		add(value)
+	}
+	for _, file := range resource.Files {
+		if file.Content != nil {
+			add(*file.Content)
+		}
+	}
+	return all
+}
+
+// CredentialsUsed returns the sorted names of the provisions whose credential a module uses, as a file or
+// through a reference.
+func CredentialsUsed(document schema.Manifest) []string {
+	names := slices.Collect(maps.Keys(document.Secrets))
+	for _, resource := range document.Resources {
+		for _, reference := range secretReferences(resource) {
+			if reference.Kind == schema.RefProvision {
+				names = append(names, reference.Name)
+			}
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// secretsOf returns the sealed values that a resource refers to, or nil if there are none.
+func (v values) secretsOf(resource schema.Resource) map[string]schema.Sealed {
+	var used map[string]schema.Sealed
+	for _, reference := range secretReferences(resource) {
+		if sealed, ok := v.sealedValues[reference.SecretKey()]; ok {
+			if used == nil {
+				used = map[string]schema.Sealed{}
+			}
+			used[reference.SecretKey()] = sealed
+		}
+	}
+	return used
+}
+
+// template expands everything but references to sealed values, and escapes the text between those. The host
+// expands the result, so a setting's value must not be able to form a reference.
+func (v values) template(text string) (string, *api.Blocked) {
+	var deferred []schema.Reference
+	expanded, blocked := v.replace(text, func(reference schema.Reference) (string, *api.Blocked) {
+		if _, sealed := v.sealedValues[reference.SecretKey()]; !sealed {
+			return v.lookup(reference)
+		}
+		deferred = append(deferred, reference)
+		return secretMarker, nil
+	})
+	if blocked != nil {
+		return "", blocked
+	}
+	var out strings.Builder
+	for _, reference := range deferred {
+		var literal string
+		literal, expanded, _ = strings.Cut(expanded, secretMarker)
+		if strings.HasSuffix(literal, "$") {
+			return "", &api.Blocked{
+				Module: v.module, Reason: SettingInvalid,
+				Message: fmt.Sprintf(`%s directly follows a value that ends in "$"`, reference),
+				Remedy:  "change the setting, or separate the two references in module.json",
+			}
+		}
+		out.WriteString(schema.Escape(literal) + reference.String())
+	}
+	return out.String() + schema.Escape(expanded), nil
+}
