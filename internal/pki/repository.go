@@ -10,8 +10,9 @@ import (
 
 // What a repository's secret is for.
 const (
-	RepositoryCredential = "credential" // reading it: a [schema.RepositoryCredential]
-	RepositoryHook       = "hook"       // signing its webhooks
+	RepositoryCredential = "credential"   // reading it: a [schema.RepositoryCredential]
+	RepositoryHook       = "hook"         // signing its webhooks
+	BuildAccess          = "build-access" // building it: a [schema.BuildAccess]
 )
 
 const repositorySeal = "mesh-repository/1"

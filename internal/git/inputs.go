@@ -1,0 +1,59 @@
+package git
+
+import (
+	"errors"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/go-git/go-git/v5/plumbing"
+	"github.com/go-git/go-git/v5/plumbing/filemode"
+	"github.com/go-git/go-git/v5/plumbing/object"
+	"github.com/go-git/go-git/v5/plumbing/storer"
+)
+
+// ErrNoInput reports that a module's input is not in the commit.
+var ErrNoInput = errors.New("no such file or directory in the commit; inputs are paths from the repository's root")
+
+// SourceHash identifies everything a module is built from: tree, the hash of its own directory,
+// and its inputs, which are paths below root. Without inputs it returns tree. The catalogue and
+// the builder must agree on the result, or the module stays behind after every build.
+func SourceHash(objects storer.EncodedObjectStorer, root plumbing.Hash, tree string, inputs []string) (string, error) {
+	if len(inputs) == 0 {
+		return tree, nil
+	}
+	listing := fmt.Appendf(nil, "mesh-inputs/1 %s\x00", tree)
+	for _, input := range inputs {
+		entry, err := findInput(objects, root, input)
+		if err != nil {
+			return "", fmt.Errorf("input %q: %w", input, err)
+		}
+		listing = fmt.Appendf(listing, "%s %s %s\x00", entry.Mode, entry.Hash, input)
+	}
+	return plumbing.ComputeHash(plumbing.BlobObject, listing).String(), nil
+}
+
+// findInput returns the entry at a path. For a path inside a submodule it returns the
+// submodule's entry, because the catalogue does not fetch submodules.
+func findInput(objects storer.EncodedObjectStorer, root plumbing.Hash, input string) (object.TreeEntry, error) {
+	entry := object.TreeEntry{Mode: filemode.Dir, Hash: root}
+	for name := range strings.SplitSeq(path.Clean(input), "/") {
+		if name == "." || entry.Mode == filemode.Submodule {
+			break
+		}
+		if entry.Mode != filemode.Dir {
+			return entry, ErrNoInput
+		}
+		tree, err := object.GetTree(objects, entry.Hash)
+		if err != nil {
+			return entry, Failure(Unreadable, "tree %s: %v", entry.Hash, err)
+		}
+		at := slices.IndexFunc(tree.Entries, func(e object.TreeEntry) bool { return e.Name == name })
+		if at < 0 {
+			return entry, ErrNoInput
+		}
+		entry = tree.Entries[at]
+	}
+	return entry, nil
+}
