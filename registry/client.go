@@ -92,7 +92,7 @@ func NewClient(config Config) (*Client, error) {
 	if config.Outside == nil {
 		config.Outside = newTransport(nil, http.ProxyFromEnvironment)
 	}
-	client.outside = outside{transport: IdleTimeout(config.Outside, config.Idle), insecure: config.Insecure, retry: client.retry}
+	client.outside = outside{transport: IdleTimeout(config.Outside, config.Idle), insecure: config.Insecure}
 	return client, nil
 }
 

@@ -6,7 +6,8 @@
 //	modules/<module>             published manifests, and the blobs of archives and bundles
 //	modules/<module>/<artifact>  images: built, mirrored from upstream, or made from a bundle
 //	modules/builder/toolchain-*  toolchain images, each as it was when a builder first wanted it
-//	carried/<host>/<path>        images that came with the installer, found before the outside is asked
+//	modules/builder/upstream-images  outside images that builds used, so that each is pulled once
+//	carried/<host>/<path>        mapped images, from the installer or an import; they take precedence
 //
 // Everything is named by digest. What is pushed as a manifest also gets the tag m-<hex>, a
 // function of its content, because garbage collectors remove what no tag names.

@@ -10,6 +10,10 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
+// LocalHost is the registry host of images that exist only in this mesh, such as those that
+// genesis assembles from the machine's packages. It is never looked up on the network.
+const LocalHost = "local.mesh"
+
 // Reference is an image as a module.json or a Dockerfile writes it: one outside the mesh or, under
 // [schema.RegistryName], one that the mesh built.
 type Reference struct {
@@ -70,22 +74,26 @@ type Mirrored struct {
 	Carried  bool   // found among what was carried in
 }
 
-// Mirror copies what an upstream reference means now into a repository of the mesh, with the
-// platforms named or all of them. What was carried in is taken first; the outside is asked
-// only for what was not.
+// Mirror copies the image that an upstream reference names now into a repository of the mesh.
+// Without platforms it copies those of [UpstreamOptions], or all. A mapped image takes
+// precedence over the outside registry.
 func (c *Client) Mirror(ctx context.Context, reference string, platforms []string, repository string) (Mirrored, error) {
 	r, err := ParseReference(reference)
 	if err != nil {
 		return Mirrored{}, permanent{err}
 	}
-	to := target{repository: repository, platforms: platforms}
 	from, root, err := c.find(ctx, r)
 	if err != nil {
 		return Mirrored{}, fmt.Errorf("mirror %s: %w", reference, err)
 	}
+	to := target{repository: repository, platforms: defaultPlatforms(ctx, root, platforms)}
 	own, carried := from.(meshSource)
 	if carried {
 		to.mountFrom = own.repository
+	} else if _, err := c.keep(ctx, from, root, to.platforms); err == nil {
+		to.mountFrom = UpstreamRepository
+	} else if !denied(err) { // a token for one repository copies directly
+		return Mirrored{}, fmt.Errorf("mirror %s: %w", reference, err)
 	}
 	// From here on by digest: a tag that moves meanwhile changes nothing.
 	image, err := c.copyImage(ctx, from, root.digest(), to)
@@ -101,39 +109,56 @@ func (c *Client) ResolveUpstream(ctx context.Context, reference string) (string,
 	if err != nil {
 		return "", permanent{err}
 	}
-	_, root, err := c.find(ctx, r)
+	from, root, err := c.findLocal(ctx, r)
+	digest := root.digest()
+	if err == nil && from == nil {
+		from, digest, err = c.locateUpstream(ctx, r)
+		if err == nil && r.Digest != "" {
+			_, err = from.document(ctx, digest) // verify that it exists
+		}
+	}
 	if err != nil {
 		return "", fmt.Errorf("resolve %s: %w", reference, err)
 	}
-	return root.digest(), nil
+	return digest, nil
 }
 
-// find gives the source that has a reference, and what it names there.
+// find returns the source that has a reference, and the manifest or index that it names there.
 func (c *Client) find(ctx context.Context, r Reference) (source, document, error) {
+	if from, root, err := c.findLocal(ctx, r); err != nil || from != nil {
+		return from, root, err
+	}
+	from, digest, err := c.locateUpstream(ctx, r)
+	if err != nil {
+		return nil, document{}, err
+	}
+	root, err := from.document(ctx, digest)
+	return from, root, err
+}
+
+// findLocal looks among the mesh's own and mapped images. The source is nil for an outside image.
+func (c *Client) findLocal(ctx context.Context, r Reference) (source, document, error) {
 	if r.Host == schema.RegistryName {
 		return c.findOwn(ctx, r)
 	}
-	carried := meshSource{client: c, repository: r.CarriedRepository()}
-	root, err := carried.document(ctx, r.identifier())
-	if err == nil {
-		return carried, root, nil
-	}
-	if !NotFound(err) && !denied(err) {
+	mapped := meshSource{client: c, repository: r.CarriedRepository()}
+	root, err := mapped.document(ctx, r.identifier())
+	switch {
+	case err == nil:
+		if r.Host != LocalHost && r.Digest == "" {
+			sessionOf(ctx).notef("%s is mapped to the local image %s; to use the public image, run: mesh registry unmap %s", r.tagged(), root.digest(), r.tagged())
+		}
+		return mapped, root, nil
+	case !NotFound(err) && !denied(err):
 		return nil, document{}, err
+	case r.Host == LocalHost:
+		return nil, document{}, fmt.Errorf("this mesh has no such image (see mesh registry mappings and mesh registry import): %w", err)
 	}
-	there, err := c.outside.repository(r.Host, r.Path)
-	if err != nil {
-		return nil, document{}, err
-	}
-	root, err = there.document(ctx, r.identifier())
-	if err != nil {
-		return nil, document{}, err
-	}
-	if r.Digest != "" && root.digest() != r.Digest {
-		return nil, document{}, fmt.Errorf("%w: wanted %s, got %s", ErrDigest, r.Digest, root.digest())
-	}
-	return there, root, nil
+	return nil, document{}, nil
 }
+
+// tagged returns the full name with its tag.
+func (r Reference) tagged() string { return r.Host + "/" + r.Path + ":" + r.Tag }
 
 // PushLayout carries an OCI layout on disk in: the registry then has it wherever a module.json
 // says reference, as "docker.io/library/postgres:15".

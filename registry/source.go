@@ -4,20 +4,13 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 
-	"github.com/google/go-containerregistry/pkg/authn"
-	"github.com/google/go-containerregistry/pkg/name"
 	v1 "github.com/google/go-containerregistry/pkg/v1"
-	"github.com/google/go-containerregistry/pkg/v1/remote"
-	"github.com/google/go-containerregistry/pkg/v1/remote/transport"
 
 	"github.com/mesh-control/mesh/schema"
 )
@@ -87,6 +80,11 @@ func (s layoutSource) document(_ context.Context, reference string) (document, e
 	if err != nil {
 		return document{}, permanent{err}
 	}
+	return parseDocument(data)
+}
+
+// parseDocument reads the media type of a manifest or index from its content.
+func parseDocument(data []byte) (document, error) {
 	var head struct {
 		MediaType string          `json:"mediaType"`
 		Manifests json.RawMessage `json:"manifests"`
@@ -140,96 +138,4 @@ func (s imageSource) blob(_ context.Context, digest string, _ int64) (io.ReadClo
 		return nil, permanent{err}
 	}
 	return layer.Compressed()
-}
-
-// outside reaches the registries that are not the mesh's, anonymously: a mesh borrows public
-// images, and no credential of the machine it runs on may decide what it gets.
-type outside struct {
-	transport http.RoundTripper
-	insecure  []string
-	retry     func(context.Context, func() error) error
-}
-
-// toldWhen makes an error of an answer that asks to come again: the library keeps its status and
-// not when.
-type toldWhen struct{ next http.RoundTripper }
-
-func (t toldWhen) RoundTrip(r *http.Request) (*http.Response, error) {
-	response, err := t.next.RoundTrip(r)
-	if err != nil || response.Header.Get("Retry-After") == "" || response.StatusCode < http.StatusBadRequest {
-		return response, err
-	}
-	return nil, statusError(response)
-}
-
-// outsideSource is one repository there.
-type outsideSource struct {
-	outside
-	repository name.Repository
-}
-
-func (o outside) repository(host, path string) (outsideSource, error) {
-	var options []name.Option
-	if slices.Contains(o.insecure, host) {
-		options = append(options, name.Insecure)
-	}
-	if host == "docker.io" {
-		host = name.DefaultRegistry
-	}
-	repository, err := name.NewRepository(host+"/"+path, options...)
-	return outsideSource{outside: o, repository: repository}, err
-}
-
-func (s outsideSource) options(ctx context.Context) []remote.Option {
-	return []remote.Option{
-		remote.WithContext(ctx), remote.WithAuth(authn.Anonymous), remote.WithTransport(toldWhen{s.transport}),
-		// Retried here, where Retry-After is heard and the context is the limit.
-		remote.WithRetryBackoff(remote.Backoff{Steps: 1}), remote.WithRetryStatusCodes(),
-	}
-}
-
-func (s outsideSource) document(ctx context.Context, reference string) (document, error) {
-	var target name.Reference = s.repository.Tag(reference)
-	if IsDigest(reference) {
-		target = s.repository.Digest(reference)
-	}
-	var found document
-	err := s.retry(ctx, func() error {
-		descriptor, err := remote.Get(target, s.options(ctx)...)
-		if err != nil {
-			return outsideError(err)
-		}
-		found = document{mediaType: string(descriptor.MediaType), data: descriptor.Manifest}
-		return nil
-	})
-	return found, err
-}
-
-func (s outsideSource) blob(ctx context.Context, digest string, size int64) (io.ReadCloser, error) {
-	layer, err := remote.Layer(s.repository.Digest(digest), s.options(ctx)...)
-	if err != nil {
-		return nil, outsideError(err)
-	}
-	body, err := layer.Compressed()
-	if err != nil {
-		return nil, outsideError(err)
-	}
-	return verify(body, digest, size), nil
-}
-
-// outsideError turns the library's error into one that is retried or not by its status.
-func outsideError(err error) error {
-	var answer *transport.Error
-	if !errors.As(err, &answer) {
-		return err
-	}
-	status := &StatusError{Status: answer.StatusCode, Method: "GET", Path: "an outside registry"}
-	if answer.Request != nil {
-		status.Method, status.Path = answer.Request.Method, answer.Request.URL.Host+answer.Request.URL.Path
-	}
-	if len(answer.Errors) > 0 {
-		status.Message = answer.Errors[0].String()
-		status.Message = status.Message[:min(len(status.Message), 500)]
-	}
-	return status
 }

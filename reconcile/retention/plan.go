@@ -93,7 +93,7 @@ func Make(f Facts, r Rules) Plan {
 		return api.StaysCarried
 	})
 	p.settle(Waits, func(e *Entry) string {
-		if module := moduleOf(e.Repository); module != "" && Building(f.Building, module) {
+		if usedByBuild(f.Building, e.Repository) {
 			return api.StaysBuilding
 		}
 		return ""
@@ -119,6 +119,15 @@ func tagged(c registry.Content) bool {
 // Building says whether a module may be among those that are being built.
 func Building(modules []string, module string) bool {
 	return slices.Contains(modules, module) || slices.Contains(modules, "")
+}
+
+// usedByBuild reports whether a build of one of the modules may be using a repository.
+func usedByBuild(building []string, repository string) bool {
+	if repository == registry.UpstreamRepository {
+		return len(building) > 0 // any build may have a base there
+	}
+	module := moduleOf(repository)
+	return module != "" && Building(building, module)
 }
 
 // moduleOf is the module that a repository is of; "" of what was carried in.

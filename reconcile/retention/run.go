@@ -288,7 +288,7 @@ func (p *pass) neededSince(ctx context.Context, tx pgx.Tx, items []item, buildin
 		return false, err
 	}
 	if !slices.ContainsFunc(items, func(one item) bool {
-		return named[one.Digest] != "" && !Building(building, moduleOf(one.Repository)) // which is left by itself
+		return named[one.Digest] != "" && !usedByBuild(building, one.Repository) // which is left by itself
 	}) {
 		return false, nil
 	}
@@ -307,7 +307,7 @@ func (p *pass) deleteBatch(stopping context.Context, items []item, building []st
 	for started := time.Now(); len(states) < len(items) && time.Since(started) < batchTime && stopping.Err() == nil; {
 		one := items[len(states)]
 		state := "deleted"
-		if module := moduleOf(one.Repository); module != "" && Building(building, module) {
+		if usedByBuild(building, one.Repository) {
 			state = "left"
 		} else if err := p.deleteItem(ctx, one); refused(err) {
 			state, refusal = "failed", err.Error()

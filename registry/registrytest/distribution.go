@@ -90,7 +90,7 @@ func newTokenSigner(ca *pki.CA) (tokenSigner, error) {
 var names = []string{
 	"modules/web", "modules/web/server", "modules/web/program", "modules/web/base", "modules/db", "modules/db/server",
 	"modules/db/again", "modules/db/pinned", "modules/old", "modules/old/server", "library/postgres",
-	"carried/docker.io/library/postgres", "modules/builder/toolchain-go",
+	"carried/docker.io/library/postgres", "modules/builder/toolchain-go", "modules/builder/upstream-images",
 }
 
 type resourceActions struct {

@@ -1,0 +1,173 @@
+package registry
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/google/go-containerregistry/pkg/authn"
+	"github.com/google/go-containerregistry/pkg/name"
+	"github.com/google/go-containerregistry/pkg/v1/remote"
+	"github.com/google/go-containerregistry/pkg/v1/remote/transport"
+
+	"github.com/mesh-control/mesh/schema"
+)
+
+// outside reaches registries other than the mesh's. It uses only the logins in
+// [UpstreamOptions], never the credentials of the machine it runs on.
+type outside struct {
+	transport http.RoundTripper
+	insecure  []string
+}
+
+// ParseHost returns a registry's host in the spelling that logins and mirrors are stored under.
+func ParseHost(text string) (string, error) {
+	host := strings.ToLower(text)
+	if _, err := name.NewRegistry(host, name.StrictValidation); err != nil || !strings.ContainsAny(host, ".:") && host != "localhost" {
+		return "", errors.New("a registry is named by HOST or HOST:PORT, such as ghcr.io, without a scheme, user or path")
+	}
+	if host == name.DefaultRegistry || host == "registry-1.docker.io" {
+		return "docker.io", nil
+	}
+	return host, nil
+}
+
+// endpoint is one repository of an outside registry. Its methods make one attempt.
+type endpoint struct {
+	host       string
+	repository name.Repository
+	auth       authn.Authenticator
+	transport  http.RoundTripper
+}
+
+// endpoints returns where to look for a reference: its registry's mirror, if any, then the registry.
+func (o outside) endpoints(r Reference, access schema.BuildAccess) ([]endpoint, error) {
+	origin, err := o.endpoint(r.Host, r.Path, access)
+	if err != nil || access.Mirrors[origin.host] == "" {
+		return []endpoint{origin}, err
+	}
+	host, prefix, _ := strings.Cut(access.Mirrors[origin.host], "/")
+	mirror, err := o.endpoint(host, path.Join(prefix, r.Path), access)
+	return []endpoint{mirror, origin}, err
+}
+
+func (o outside) endpoint(host, repository string, access schema.BuildAccess) (endpoint, error) {
+	host, err := ParseHost(host)
+	if err != nil {
+		return endpoint{}, err
+	}
+	e := endpoint{host: host, auth: authn.Anonymous, transport: keepRetryAfter{o.transport}}
+	login, private := access.Registries[host]
+	if private {
+		e.auth = &authn.Basic{Username: login.User, Password: login.Password}
+	}
+	var options []name.Option
+	if slices.Contains(o.insecure, host) {
+		options = append(options, name.Insecure)
+	} else if private {
+		e.transport = requireTLS{e.transport}
+	}
+	e.repository, err = name.NewRepository(host+"/"+repository, options...)
+	return e, err
+}
+
+func (e endpoint) options(ctx context.Context) []remote.Option {
+	return []remote.Option{
+		remote.WithContext(ctx), remote.WithAuth(e.auth), remote.WithTransport(e.transport),
+		// The caller retries, honouring Retry-After.
+		remote.WithRetryBackoff(remote.Backoff{Steps: 1}), remote.WithRetryStatusCodes(),
+	}
+}
+
+// resolve returns a tag's digest. It uses HEAD, which Docker Hub does not count as a pull, and
+// falls back to GET for a registry that refuses HEAD or omits the digest header.
+func (e endpoint) resolve(ctx context.Context, tag string) (string, error) {
+	descriptor, err := remote.Head(e.repository.Tag(tag), e.options(ctx)...)
+	if err == nil {
+		return descriptor.Digest.String(), nil
+	}
+	err = e.explain(err)
+	var status *StatusError
+	var network net.Error
+	if errors.As(err, &network) || errors.As(err, &status) && status.Status != http.StatusMethodNotAllowed {
+		return "", err
+	}
+	found, err := e.document(ctx, tag)
+	return found.digest(), err
+}
+
+func (e endpoint) document(ctx context.Context, reference string) (document, error) {
+	var target name.Reference = e.repository.Tag(reference)
+	if IsDigest(reference) {
+		target = e.repository.Digest(reference)
+	}
+	descriptor, err := remote.Get(target, e.options(ctx)...)
+	if err != nil {
+		return document{}, e.explain(err)
+	}
+	return document{mediaType: string(descriptor.MediaType), data: descriptor.Manifest}, nil
+}
+
+func (e endpoint) blob(ctx context.Context, digest string, size int64) (io.ReadCloser, error) {
+	layer, err := remote.Layer(e.repository.Digest(digest), e.options(ctx)...)
+	if err != nil {
+		return nil, e.explain(err)
+	}
+	body, err := layer.Compressed()
+	if err != nil {
+		return nil, e.explain(err)
+	}
+	return verify(body, digest, size), nil
+}
+
+// explain converts the library's error to a [StatusError], and adds the remedy to a refusal.
+func (e endpoint) explain(err error) error {
+	var answer *transport.Error
+	if !errors.As(err, &answer) {
+		return err
+	}
+	status := &StatusError{Status: answer.StatusCode, Method: http.MethodGet, Path: e.host}
+	if answer.Request != nil {
+		status.Method, status.Path = answer.Request.Method, answer.Request.URL.Host+answer.Request.URL.Path
+	}
+	if len(answer.Errors) > 0 {
+		status.Message = answer.Errors[0].String()
+		status.Message = status.Message[:min(len(status.Message), 500)]
+	}
+	switch {
+	case status.Status != http.StatusUnauthorized && status.Status != http.StatusForbidden:
+		return status
+	case e.auth == authn.Anonymous:
+		return fmt.Errorf("%w; if the image is private, run: mesh registry login %s", status, e.host)
+	}
+	return fmt.Errorf("%w; the stored login was refused or lacks access: mesh registry login %s", status, e.host)
+}
+
+// keepRetryAfter turns a response with Retry-After into an error, because the library drops the header.
+type keepRetryAfter struct{ next http.RoundTripper }
+
+func (t keepRetryAfter) RoundTrip(r *http.Request) (*http.Response, error) {
+	response, err := t.next.RoundTrip(r)
+	if err != nil || response.Header.Get("Retry-After") == "" || response.StatusCode < http.StatusBadRequest {
+		return response, err
+	}
+	return nil, statusError(response)
+}
+
+// requireTLS keeps a login off the wire: the library falls back to plain HTTP for private addresses.
+type requireTLS struct{ next http.RoundTripper }
+
+func (t requireTLS) RoundTrip(r *http.Request) (*http.Response, error) {
+	host := r.URL.Hostname()
+	loopback := host == "localhost" || net.ParseIP(host).IsLoopback()
+	if r.URL.Scheme != "https" && !loopback && r.Header.Get("Authorization") != "" {
+		return nil, permanent{fmt.Errorf("refusing to send a login to %s without TLS", r.URL.Host)}
+	}
+	return t.next.RoundTrip(r)
+}
