@@ -191,3 +191,20 @@ func TestCommitNoRefReachesIsRefused(t *testing.T) {
 		t.Errorf("answers %s", response.Status)
 	}
 }
+
+func TestIncompressibleFilesAreServed(t *testing.T) {
+	t.Parallel()
+	repo, url := serve(t)
+	for i, size := range []int{65_515, 100_000, 1 << 20} {
+		content := make([]byte, size)
+		rand.NewChaCha8([32]byte{byte(i)}).Read(content)
+		repo.Write(fmt.Sprint("random-", size), string(content))
+	}
+	repo.Commit("incompressible")
+	for _, storage := range []string{"loose", "packed"} {
+		dir := filepath.Join(t.TempDir(), storage)
+		must(t, "", "clone", "--quiet", url, dir)
+		must(t, dir, "fsck", "--full", "--strict")
+		must(t, repo.Bare, "gc", "--quiet")
+	}
+}

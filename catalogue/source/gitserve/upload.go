@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 
 	"github.com/go-git/go-git/v5/plumbing"
 	"github.com/go-git/go-git/v5/plumbing/format/pktline"
@@ -173,10 +174,24 @@ func upload(w http.ResponseWriter, r *http.Request, repository *filesystem.Stora
 	if !n.Capabilities.Supports(capability.Sideband64k) {
 		return writePack(r.Context(), w, repository, selected.objects)
 	}
-	if err := writePack(r.Context(), sideband.NewMuxer(sideband.Sideband64k, w), repository, selected.objects); err != nil {
+	if err := writePack(r.Context(), packBand{lines}, repository, selected.objects); err != nil {
 		return err
 	}
 	return lines.Flush()
+}
+
+// packBand writes pack data to its side band. go-git's sideband.Muxer does not count a line's
+// length prefix, so it fails on any write that fills a line.
+type packBand struct{ lines *pktline.Encoder }
+
+func (b packBand) Write(p []byte) (written int, err error) {
+	for chunk := range slices.Chunk(p, pktline.MaxPayloadSize-1) {
+		if err := b.lines.Encode(sideband.PackData.WithPayload(chunk)); err != nil {
+			return written, err
+		}
+		written += len(chunk)
+	}
+	return written, nil
 }
 
 // reachLimit bounds the search for a commit that is no ref's tip any more.
