@@ -92,7 +92,7 @@ func Behind(source SourceFacts, manifest *ManifestFacts, lastBuild *BuildFacts, 
 		}
 	}
 	if manifest != nil && manifest.Lost {
-		reasons = append(reasons, Reason{ArtifactsLost, "the registry does not have what was built; building it again gives the same"})
+		reasons = append(reasons, Reason{ArtifactsLost, "the registry does not have what was built; a rebuild with another digest is a new release"})
 	}
 	if len(reasons) > 0 && failedOn(lastBuild, source, recipe) {
 		message := fmt.Sprintf("build %s of this very source failed", lastBuild.ID)

@@ -178,8 +178,12 @@ func (s *Service) compare(ctx context.Context, base repository, snapshot *source
 	if err != nil {
 		return comparison{}, err
 	}
+	inputUsers, err := s.loadInputUsers(ctx, base.ID)
+	if err != nil {
+		return comparison{}, err
+	}
 	files, err := snapshot.Walk(ctx, func(at, tree string) bool {
-		return base.Reader == readingRules && trees[storablePath(at)] == tree
+		return base.Reader == readingRules && trees[storablePath(at)] == tree && !inputUsers[at]
 	})
 	if err != nil {
 		return comparison{}, err
@@ -195,7 +199,11 @@ func (s *Service) compare(ctx context.Context, base repository, snapshot *source
 		}
 		s.metrics.parsed.Inc()
 		read := readFile(snapshot, f)
+		read.Same = base.Reader == readingRules && trees[read.Path] == read.Tree
 		c.readings = append(c.readings, read)
+		if read.Same {
+			continue
+		}
 		c.places = append(c.places, read.Path)
 		if _, recorded := trees[read.Path]; !recorded {
 			c.modules++
@@ -231,6 +239,11 @@ func readFile(snapshot *source.Snapshot, f source.File) reading {
 	module, err := schema.ParseModule(name, data)
 	if err != nil {
 		r.Module, r.Error = looseName(data), storableText(err.Error())
+		return r
+	}
+	if r.Tree, err = git.SourceHash(snapshot.Objects, snapshot.Tree, f.Tree, module.Inputs); err != nil {
+		// The root tree stands in, so that the error is refreshed at the next commit.
+		r.Tree, r.Module, r.Error = snapshot.Tree.String(), module.Name, storableText(name+": "+err.Error())
 		return r
 	}
 	document, err := json.Marshal(module)

@@ -16,7 +16,7 @@ import (
 
 // readingRules is the version of how a module.json is found and judged. Raise it when a
 // verdict may change, and every repository is read once more.
-const readingRules = 1
+const readingRules = 2
 
 // changesKept is how long wake-ups are kept; a reader further behind reads the tables.
 const changesKept = "90 days"

@@ -37,6 +37,7 @@ type reading struct {
 	Tree     string
 	Blob     string
 	Known    bool // as recorded, and so is everything beneath
+	Same     bool // read again and found as recorded; modules beneath may differ
 	Module   string
 	Document json.RawMessage
 	Error    string
@@ -93,7 +94,7 @@ func plan(c commit, rows []*row, readings []reading) outcome {
 		}
 	}
 	for _, reading := range readings {
-		if !reading.Known {
+		if !reading.Known && !reading.Same {
 			p.read(at[reading.Path], reading)
 		}
 	}

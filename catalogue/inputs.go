@@ -1,0 +1,34 @@
+package catalogue
+
+import (
+	"context"
+	"fmt"
+	"path"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/internal/git"
+)
+
+// loadInputUsers returns the directories that are or contain a module with inputs. They must be
+// read at every commit, because such a module can change while its own tree does not.
+func (s *Service) loadInputUsers(ctx context.Context, id int64) (map[string]bool, error) {
+	rows, err := s.pool.Query(ctx, `
+SELECT path FROM catalogue.sources
+WHERE repository_id = $1 AND state <> 'removed' AND (document -> 'inputs' IS NOT NULL OR strpos(error, $2) > 0)`, id, git.ErrNoInput.Error())
+	if err != nil {
+		return nil, fmt.Errorf("load modules with inputs: %w", err)
+	}
+	directories := map[string]bool{}
+	var at string
+	_, err = pgx.ForEachRow(rows, []any{&at}, func() error {
+		for directories[""] = true; !directories[at]; at = path.Dir(at) {
+			directories[at] = true
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, fmt.Errorf("load modules with inputs: %w", err)
+	}
+	return directories, nil
+}

@@ -1,0 +1,53 @@
+package catalogue_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/mesh-control/mesh/internal/testenv"
+)
+
+func TestModuleIsBehindOnlyWhenItOrItsInputsChange(t *testing.T) {
+	t.Parallel()
+	repo := testenv.Git(t)
+	repo.Write("apps/module.json", module("parent"))
+	repo.Write("apps/web/module.json", `{"name": "web", "inputs": ["libs/words", "go.work"]}`)
+	repo.Write("libs/words/a", "1")
+	first := repo.Commit("without go.work")
+	r := start(t)
+	r.add(repo.URL(), "")
+	r.at(repo.URL(), first)
+	if s := r.source("web"); s.State != "invalid" || !strings.Contains(s.Error, `apps/web/module.json: input "go.work"`) {
+		t.Fatalf("source = %+v, want it invalid for the missing input", s)
+	}
+	for _, step := range []struct {
+		file, content string
+		behind        bool
+	}{{"go.work", "1", true}, {"libs/other", "1", false}, {"libs/words/a", "2", true}, {"go.work", "2", true}} {
+		built := r.built("web")
+		repo.Write(step.file, step.content)
+		commit := repo.Commit("change")
+		r.refresh(repo.URL())
+		r.at(repo.URL(), commit)
+		if got := r.behind("web", built); (len(got) > 0) != step.behind || (r.source("web").Commit == commit) != step.behind {
+			t.Errorf("after changing %s: reasons = %v, source = %+v, want behind = %t", step.file, got, r.source("web"), step.behind)
+		}
+	}
+	if s, tree := r.source("parent"), repo.Run("rev-parse", "HEAD:apps"); s.Commit != first || s.Tree != tree {
+		t.Errorf("module without inputs = %+v, want commit %s and tree %s", s, first, tree)
+	}
+}
+
+func TestModuleRefusedByOlderRulesIsReadAgain(t *testing.T) {
+	t.Parallel()
+	repo := testenv.Git(t)
+	repo.Write("web/module.json", module("web"))
+	commit := repo.Commit("first")
+	r := start(t)
+	r.add(repo.URL(), "")
+	r.at(repo.URL(), commit)
+	r.exec(`UPDATE catalogue.sources SET state = 'invalid', document = NULL, error = 'unknown field'`)
+	r.exec(`UPDATE catalogue.repositories SET reader = 1`)
+	r.refresh(repo.URL())
+	r.eventually("the module is valid", func() (bool, string) { return r.source("web").State == "ok", r.source("web").Error })
+}
