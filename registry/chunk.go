@@ -1,0 +1,57 @@
+package registry
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"path"
+)
+
+// PushChunk uploads a blob piece by piece, for a caller that relays it and keeps no state. The
+// first call has an empty session, and later calls the one that the previous call returned.
+// The last chunk completes the upload, and the registry then verifies the digest.
+func (c *Client) PushChunk(ctx context.Context, repository, digest, session string, chunk []byte, last bool) (string, error) {
+	if err := checkName(repository, digest); err != nil {
+		return "", err
+	}
+	uploads := "/v2/" + repository + "/blobs/uploads/"
+	if session == "" {
+		var err error
+		if session, err = c.uploadStep(ctx, request{method: http.MethodPost, path: uploads, want: []int{http.StatusAccepted}}); err != nil {
+			return "", err
+		}
+	}
+	location, err := url.Parse(session)
+	if err != nil || path.Dir(path.Clean(location.Path))+"/" != uploads {
+		return "", fmt.Errorf("%q is not an upload session of %s", session, repository)
+	}
+	r := request{
+		method: http.MethodPatch, want: []int{http.StatusAccepted}, size: int64(len(chunk)),
+		header: map[string]string{"Content-Type": "application/octet-stream"},
+		body:   func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(chunk)), nil },
+	}
+	query := location.Query()
+	if last {
+		r.method, r.want = http.MethodPut, []int{http.StatusCreated}
+		query.Set("digest", digest)
+	}
+	r.path = (&url.URL{Path: path.Clean(location.Path), RawQuery: query.Encode()}).String()
+	return c.uploadStep(ctx, r)
+}
+
+// uploadStep sends one request of an upload and returns where the upload continues.
+func (c *Client) uploadStep(ctx context.Context, r request) (string, error) {
+	response, err := c.once(ctx, r)
+	if err != nil {
+		return "", err
+	}
+	_ = response.Body.Close()
+	location, err := c.session(response.Header)
+	if err != nil {
+		return "", err
+	}
+	return location.RequestURI(), nil
+}
