@@ -1,3 +1,3 @@
-FROM docker.io/library/busybox:1.35
+FROM local.mesh/busybox:1
 COPY motd.txt built.txt /srv/
 CMD ["httpd", "-f", "-p", "8083", "-h", "/srv"]
