@@ -13,11 +13,15 @@ NFPM     := v2.48.0
 
 .PHONY: help
 help: ## What there is to make
-	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 14
+	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 18
 
 .PHONY: deps
 deps: ## Install what is missing (apt, as root)
 	@scripts/deps
+
+.PHONY: deps-run
+deps-run: ## Install only what a mesh and `make run` need
+	@scripts/deps run
 
 .PHONY: build
 build: ## Build the programs into bin/
@@ -29,7 +33,7 @@ packages: ## Write Debian packages of the host and the command line into dist/
 	@scripts/packages $(NFPM) $(VERSION)
 
 .PHONY: run
-run: deps build ## Raise a mesh here and take a repository from commit to running module
+run: deps-run build ## Install a mesh here, deploy an application and update it
 	@scripts/run
 
 .PHONY: carried
@@ -38,24 +42,32 @@ carried: deps build ## Write dist/mesh, which raises a mesh on a machine without
 	@scripts/carried dist/mesh $(BIN) $(or $(LANGUAGES),go)
 
 .PHONY: test
-test: deps ## All tests, on real servers they start themselves
+test: deps ## Run the unit, integration and end-to-end tests
 	@scripts/test
 
-.PHONY: test-e2e
-test-e2e: deps ## Of those, the tests of whole meshes, on one machine and on several
-	@PACKAGES=./e2e/... scripts/test
-
 .PHONY: test-short
-test-short: ## The fast subset: no server, no engine
-	@go test -short ./...
+test-short: ## Run the unit tests, which need no server or engine
+	@TIER=unit scripts/test
+
+.PHONY: test-integration
+test-integration: deps ## Run all tests except those that install a mesh
+	@TIER=integration scripts/test
+
+.PHONY: test-e2e
+test-e2e: deps ## Run the tests that install a mesh
+	@TIER=e2e scripts/test
+
+.PHONY: test-compat
+test-compat: deps ## Test upgrades from the last release, and its Go API
+	@PACKAGES=./e2e/compat TEST_LOG=.cache/test-compat.json scripts/test -tags compat
 
 .PHONY: race
 race: deps ## All tests under the race detector
 	@CGO_ENABLED=1 scripts/test -race
 
 .PHONY: soak
-soak: deps ## Losses and returns without end, an hour of each kind (SOAK=3h: longer)
-	@MESH_SOAK=$(or $(SOAK),1h) scripts/test -timeout 24h -count 1 -v -run '^TestSoak'
+soak: deps ## Run the stress tests at full size, an hour for each loop (SOAK=3h for longer)
+	@MESH_SOAK=$(or $(SOAK),1h) scripts/test -timeout 24h -v -run Soak
 
 .PHONY: fuzz
 fuzz: ## Every fuzz target for a minute each

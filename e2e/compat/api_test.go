@@ -1,0 +1,60 @@
+//go:build compat
+
+package compat
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"golang.org/x/exp/apidiff"
+	"golang.org/x/tools/go/packages"
+
+	"github.com/mesh-control/mesh/schema"
+)
+
+func TestExportedGoAPIIsCompatible(t *testing.T) {
+	report := apidiff.ModuleChanges(exportedPackages(t, string(released(t))), exportedPackages(t, root(t)))
+	for _, change := range report.Changes {
+		if !change.Compatible {
+			t.Error(change.Message)
+		}
+	}
+}
+
+// exportedPackages loads the packages that other Go modules can import.
+func exportedPackages(t *testing.T, dir string) *apidiff.Module {
+	t.Helper()
+	loaded, err := packages.Load(&packages.Config{Dir: dir, Mode: packages.NeedName | packages.NeedTypes}, "./...")
+	must(t, err)
+	if len(loaded) == 0 || packages.PrintErrors(loaded) > 0 {
+		t.Fatalf("failed to load the packages in %s", dir)
+	}
+	module := &apidiff.Module{Path: "github.com/mesh-control/mesh"}
+	for _, p := range loaded {
+		if p.Name != "main" && !slices.Contains(strings.Split(p.PkgPath, "/"), "internal") {
+			module.Packages = append(module.Packages, p.Types)
+		}
+	}
+	return module
+}
+
+// Controllers checksum applied migrations, comments included.
+func TestShippedMigrationsAreUnchanged(t *testing.T) {
+	released(t)
+	changed := run(t, root(t), "git", "diff", "--name-only", "--no-renames", "--diff-filter=MD", releaseCommit, "--", "*/migrations/*.sql")
+	equal(t, "changed migrations", changed, "")
+}
+
+func TestReleasedModulesStillParse(t *testing.T) {
+	old := string(released(t))
+	for file := range strings.SplitSeq(run(t, old, "git", "ls-files", "modules/*/module.json", "examples/*/module.json"), "\n") {
+		text, err := os.ReadFile(filepath.Join(old, file))
+		must(t, err)
+		module, err := schema.ParseModule(file, text)
+		must(t, err)
+		equal(t, "new fields in "+file, strings.Join(module.NewFields(), ", "), "")
+	}
+}

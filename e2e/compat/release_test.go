@@ -1,0 +1,87 @@
+//go:build compat
+
+package compat
+
+import (
+	"bytes"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/mesh-control/mesh/internal/testenv"
+)
+
+// releaseCommit is the release that this checkout must stay compatible with.
+const releaseCommit = "6ae49ab"
+
+func TestMain(m *testing.M) { testenv.Run(m) }
+
+// checkout is a source directory of Mesh with its programs in bin/.
+type checkout string
+
+func (c checkout) program(name string) string { return filepath.Join(string(c), "bin", name) }
+
+// released returns the release, built once and cached for the user.
+func released(t *testing.T) checkout {
+	t.Helper()
+	if exec.Command("git", "cat-file", "-e", releaseCommit+"^{commit}").Run() != nil {
+		t.Skipf("this clone lacks commit %s; run git fetch --unshallow", releaseCommit)
+	}
+	cache, err := os.UserCacheDir()
+	must(t, err)
+	dir := filepath.Join(cache, "mesh", "release-"+releaseCommit)
+	if _, err := os.Stat(dir); err == nil {
+		return checkout(dir)
+	}
+	t.Logf("building release %s into %s", releaseCommit, dir)
+	partial := dir + ".partial"
+	must(t, os.RemoveAll(partial))
+	run(t, root(t), "git", "clone", "--quiet", "--no-checkout", ".", partial)
+	run(t, partial, "git", "checkout", "--quiet", releaseCommit)
+	run(t, partial, "make", "build", "PROGRAMS=mesh mesh-genesis mesh-host mesh-registry")
+	must(t, os.Rename(partial, dir))
+	return checkout(dir)
+}
+
+// current returns this checkout with up-to-date programs.
+func current(t *testing.T) checkout {
+	t.Helper()
+	run(t, root(t), "make", "build")
+	return checkout(root(t))
+}
+
+func root(t *testing.T) string {
+	t.Helper()
+	dir, err := filepath.Abs("../..")
+	must(t, err)
+	return dir
+}
+
+// run runs a command that must succeed and returns its standard output.
+func run(t *testing.T, dir, name string, args ...string) string {
+	t.Helper()
+	var stderr bytes.Buffer
+	cmd := exec.Command(name, args...)
+	cmd.Dir, cmd.Stderr = dir, &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("%s: %v\n%s%s", cmd, err, out, &stderr)
+	}
+	return strings.TrimSpace(string(out))
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func equal(t *testing.T, what, got, want string) {
+	t.Helper()
+	if got != want {
+		t.Errorf("%s:\n%s\nwant:\n%s", what, got, want)
+	}
+}
