@@ -1,0 +1,25 @@
+package testenv
+
+import (
+	"context"
+	"fmt"
+	"os/exec"
+	"strings"
+)
+
+// ShareGoCache binds the Go build cache volume of a node's builder to this machine's GOCACHE, so
+// that the mesh does not spend minutes compiling its own components again. Call it before the
+// node's first Go build. Uninstalling removes the volume and leaves GOCACHE intact.
+//
+// docker returns a docker command for the node's engine.
+func ShareGoCache(ctx context.Context, node string, docker func(args ...string) *exec.Cmd) error {
+	cache, err := exec.CommandContext(ctx, "go", "env", "GOCACHE").Output()
+	if err == nil {
+		err = runCommand(docker("volume", "create", "--opt", "type=none", "--opt", "o=bind",
+			"--opt", "device="+strings.TrimSpace(string(cache)), "mesh-"+node+"-go-build"))
+	}
+	if err != nil {
+		return fmt.Errorf("share the Go build cache with node %s: %w", node, err)
+	}
+	return nil
+}
