@@ -96,17 +96,25 @@ func Check(entries []Entry) error {
 }
 
 func checked(entries []Entry, caseless bool) ([]Entry, error) {
-	all, err := arrange(entries)
+	all, tree, err := checkNames(entries, caseless)
 	if err != nil {
 		return nil, err
+	}
+	return all, tree.checkLinks()
+}
+
+func checkNames(entries []Entry, caseless bool) ([]Entry, *tree, error) {
+	all, err := arrange(entries)
+	if err != nil {
+		return nil, nil, err
 	}
 	tree := newTree()
 	for _, e := range all {
 		if err := tree.add(e.Name, e.Kind, e.Target, caseless); err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 	}
-	return all, tree.checkLinks()
+	return all, tree, nil
 }
 
 // arrange returns the entries with every implied directory, in the order they are written.
@@ -190,5 +198,12 @@ func writeEntry(tw *tar.Writer, e Entry, buffer []byte) error {
 	if err == nil && n != e.Size {
 		err = fmt.Errorf("has %d bytes, %d were announced", n, e.Size)
 	}
+	return err
+}
+
+// CheckContext validates the names in an image's build context. Unlike in an archive, they may
+// differ only in case, and links may point anywhere: they are resolved inside the image.
+func CheckContext(entries []Entry) error {
+	_, _, err := checkNames(entries, false)
 	return err
 }

@@ -1,0 +1,141 @@
+package buildkit
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/containerd/containerd/v2/core/content"
+	"github.com/containerd/containerd/v2/plugins/content/local"
+	"github.com/containerd/errdefs"
+	"github.com/containerd/platforms"
+	"github.com/moby/buildkit/client/llb/sourceresolver"
+	dockerspec "github.com/moby/docker-image-spec/specs-go/v1"
+	"github.com/opencontainers/go-digest"
+	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+)
+
+// baseStore resolves a build's base images and serves them to the daemon. A blob is downloaded
+// only if the daemon reads it, and then to a file, because the daemon reads in small ranges.
+type baseStore struct {
+	content.Store
+	resolve func(ctx context.Context, reference, platform string) (Base, error)
+
+	mu     sync.Mutex // held while resolving; the maps are read-only afterwards
+	blobs  map[digest.Digest]*baseBlob
+	layers map[digest.Digest]ocispec.Descriptor // by diff ID
+}
+
+type baseBlob struct {
+	size int64
+	data []byte // of a manifest or config
+	open func(ctx context.Context, digest string) (io.ReadCloser, error)
+
+	mu         sync.Mutex
+	downloaded bool
+}
+
+func newBaseStore(dir string, resolve func(context.Context, string, string) (Base, error)) (*baseStore, error) {
+	store, err := local.NewStore(dir)
+	return &baseStore{Store: store, resolve: resolve, blobs: map[digest.Digest]*baseBlob{}, layers: map[digest.Digest]ocispec.Descriptor{}}, err
+}
+
+// ResolveImageConfig is called by the Dockerfile converter for every image that the target uses.
+func (s *baseStore) ResolveImageConfig(ctx context.Context, reference string, opt sourceresolver.Opt) (string, digest.Digest, []byte, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	base, err := s.resolve(ctx, reference, platforms.Format(*opt.ImageOpt.Platform))
+	if err != nil {
+		return "", "", nil, err
+	}
+	config, err := s.add(base)
+	return reference, digest.FromBytes(base.Manifest), config, err
+}
+
+// add registers an image's blobs and returns the configuration to build on.
+func (s *baseStore) add(base Base) ([]byte, error) {
+	var manifest ocispec.Manifest
+	var config dockerspec.DockerOCIImage
+	if err := errors.Join(json.Unmarshal(base.Manifest, &manifest), json.Unmarshal(base.Config, &config)); err != nil {
+		return nil, err
+	}
+	if len(config.RootFS.DiffIDs) != len(manifest.Layers) {
+		return nil, fmt.Errorf("image config lists %d layers, its manifest %d", len(config.RootFS.DiffIDs), len(manifest.Layers))
+	}
+	for _, data := range [][]byte{base.Manifest, base.Config} {
+		s.blobs[digest.FromBytes(data)] = &baseBlob{size: int64(len(data)), data: data}
+	}
+	for i, layer := range manifest.Layers {
+		s.blobs[layer.Digest] = &baseBlob{size: layer.Size, open: base.Open}
+		// Two bases may compress one layer differently. The choice must not depend on their order.
+		diffID := config.RootFS.DiffIDs[i]
+		if other, ok := s.layers[diffID]; !ok || layer.Digest < other.Digest {
+			s.layers[diffID] = ocispec.Descriptor{MediaType: ociLayerType(layer.MediaType), Digest: layer.Digest, Size: layer.Size}
+		}
+	}
+	// BuildKit fills in missing history from its cache records, which differ between daemons.
+	if len(config.History) == 0 {
+		config.History = slices.Repeat([]ocispec.History{{Created: &epoch}}, len(manifest.Layers))
+	}
+	for i, entry := range config.History {
+		config.History[i].Created = cmp.Or(entry.Created, &epoch)
+	}
+	return json.Marshal(config)
+}
+
+// ociLayerType converts a Docker layer media type to its OCI equivalent.
+func ociLayerType(mediaType string) string {
+	if suffix, ok := strings.CutPrefix(mediaType, "application/vnd.docker.image.rootfs.diff.tar"); ok {
+		return ocispec.MediaTypeImageLayer + strings.Replace(suffix, ".", "+", 1)
+	}
+	return mediaType
+}
+
+func (s *baseStore) Info(_ context.Context, id digest.Digest) (content.Info, error) {
+	blob, ok := s.blobs[id]
+	if !ok {
+		return content.Info{}, errdefs.ErrNotFound
+	}
+	return content.Info{Digest: id, Size: blob.size}, nil
+}
+
+func (s *baseStore) ReaderAt(ctx context.Context, desc ocispec.Descriptor) (content.ReaderAt, error) {
+	blob, ok := s.blobs[desc.Digest]
+	if !ok {
+		return nil, errdefs.ErrNotFound
+	}
+	if blob.data != nil {
+		return memoryBlob{bytes.NewReader(blob.data)}, nil
+	}
+	if err := s.download(ctx, desc.Digest, blob); err != nil {
+		return nil, fmt.Errorf("download base layer %s: %w", desc.Digest, err)
+	}
+	return s.Store.ReaderAt(ctx, desc)
+}
+
+func (s *baseStore) download(ctx context.Context, id digest.Digest, blob *baseBlob) error {
+	blob.mu.Lock()
+	defer blob.mu.Unlock()
+	if blob.downloaded {
+		return nil
+	}
+	body, err := blob.open(ctx, id.String())
+	if err != nil {
+		return err
+	}
+	defer body.Close()
+	err = content.WriteBlob(ctx, s.Store, id.String(), body, ocispec.Descriptor{Digest: id, Size: blob.size})
+	blob.downloaded = err == nil
+	return err
+}
+
+type memoryBlob struct{ *bytes.Reader }
+
+func (memoryBlob) Close() error { return nil }

@@ -1,0 +1,55 @@
+// Package buildkit builds Dockerfiles on a BuildKit daemon.
+//
+// [Prepare] converts a Dockerfile to BuildKit's build graph (LLB) in this process and applies
+// Mesh's policy to every operation, so no Dockerfile directive or build argument can override
+// it. [Build.Image] and [Build.Files] run the graph. The daemon never contacts a registry: base
+// images and results travel over the client's session. See docs/design/image-builds.md.
+package buildkit
+
+import (
+	"context"
+	"io"
+	"time"
+
+	"github.com/mesh-control/mesh/builder/archive"
+)
+
+// epoch replaces timestamps in images. It is in 1980 because ZIP files, and so Python wheels
+// and Java archives, cannot store an earlier date.
+var epoch = time.Date(1980, time.January, 2, 0, 0, 0, 0, time.UTC)
+
+// Spec describes one build.
+type Spec struct {
+	Dockerfile []byte
+	Context    []archive.Entry
+	Args       map[string]string
+	Target     string   // stage to build; "" is the last
+	Platforms  []string // at least one
+	Secrets    map[string][]byte
+	// Resolve returns the image for a normalised reference. Calls are not concurrent.
+	Resolve func(ctx context.Context, reference, platform string) (Base, error)
+
+	Scope   string // builds share RUN results and cache mounts only within one scope
+	NoCache bool
+	Network *Network // nil runs every step without a network
+	Memory  int64    // bytes per step; 0 is unlimited
+	CPUs    float64  // per step; 0 is unlimited
+	Cgroup  string   // parent cgroup of the steps; "" is the daemon's default
+
+	Dir string            // empty directory for temporary files
+	Log func(line string) // calls are not concurrent
+}
+
+// Network holds settings for steps that have network access. They are passed as BuildKit
+// secrets, so they appear in neither the image nor a cache key.
+type Network struct {
+	Env   map[string]string // defaults: the Dockerfile's own variables take precedence
+	Files map[string][]byte // by absolute path
+}
+
+// Base is a single-platform image that a Dockerfile refers to.
+type Base struct {
+	Manifest, Config []byte
+	// Open streams a layer and verifies its digest.
+	Open func(ctx context.Context, digest string) (io.ReadCloser, error)
+}

@@ -1,0 +1,206 @@
+package buildkit
+
+import (
+	"context"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"github.com/containerd/containerd/v2/core/content"
+	"github.com/containerd/containerd/v2/plugins/content/local"
+	"github.com/containerd/errdefs"
+	"github.com/moby/buildkit/client"
+	"github.com/moby/buildkit/exporter/containerimage/exptypes"
+	dockerspec "github.com/moby/docker-image-spec/specs-go/v1"
+	"github.com/opencontainers/go-digest"
+	specs "github.com/opencontainers/image-spec/specs-go"
+	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+)
+
+// Output specifies where an image is written.
+type Output struct {
+	// Layout receives an OCI layout without base layers and without layers that are Published.
+	Layout string
+	// LayerIndex is a directory that persists between builds and records each layer's compressed digest.
+	LayerIndex string
+	// Published reports whether the image's destination already has a blob.
+	Published func(ctx context.Context, digest string) bool
+	MaxSize   int64 // uncompressed bytes, not counting base layers
+}
+
+// Image describes a built image or multi-platform index.
+type Image struct {
+	Digest, MediaType string
+	Size              int64
+	Platforms         []string // "os/arch", sorted
+	BaseLayers        []string // digests that the caller must supply from the base images
+}
+
+// Image runs the build and writes the target stage as an image.
+func (b *Build) Image(ctx context.Context, d *Daemon, out Output) (Image, error) {
+	store, err := local.NewStore(filepath.Join(b.spec.Dir, "export"))
+	if err != nil {
+		return Image{}, err
+	}
+	e := &exporter{Store: store, out: out, bases: b.bases, log: b.spec.Log, layers: map[digest.Digest]layer{}}
+	response, err := b.solve(ctx, d, client.ExportEntry{Type: client.ExporterOCI, OutputStore: e, Attrs: map[string]string{
+		"tar": "false", "compression": "uncompressed", "source-date-epoch": strconv.FormatInt(epoch.Unix(), 10),
+	}})
+	if e.size.Load() > out.MaxSize {
+		return Image{}, fmt.Errorf("%w of %d bytes", ErrTooLarge, out.MaxSize)
+	}
+	if err != nil {
+		return Image{}, err
+	}
+	var root ocispec.Descriptor
+	encoded := strings.NewReader(response.ExporterResponse[exptypes.ExporterImageDescriptorKey])
+	if err := json.NewDecoder(base64.NewDecoder(base64.StdEncoding, encoded)).Decode(&root); err != nil {
+		return Image{}, fmt.Errorf("read the image descriptor: %w", err)
+	}
+	if root, err = e.writeLayout(ctx, root); err != nil {
+		return Image{}, fmt.Errorf("write the image: %w", err)
+	}
+	image := Image{Digest: root.Digest.String(), MediaType: root.MediaType, Size: root.Size, BaseLayers: e.baseLayers}
+	for _, t := range b.targets {
+		image.Platforms = append(image.Platforms, t.platform.OS+"/"+t.platform.Architecture)
+	}
+	image.Platforms = slices.Compact(image.Platforms)
+	return image, nil
+}
+
+// exporter receives an image from the daemon and converts it to its published form.
+type exporter struct {
+	content.Store
+	out        Output
+	bases      *baseStore
+	log        func(string)
+	size       atomic.Int64
+	baseLayers []string
+
+	mu     sync.Mutex              // guards layers while the daemon sends blobs
+	layers map[digest.Digest]layer // by the daemon's digest
+}
+
+// Writer declines the blobs that need no transfer.
+func (e *exporter) Writer(ctx context.Context, opts ...content.WriterOpt) (content.Writer, error) {
+	var options content.WriterOpts
+	for _, apply := range opts {
+		if err := apply(&options); err != nil {
+			return nil, err
+		}
+	}
+	id := options.Desc.Digest
+	if err := id.Validate(); err != nil {
+		return nil, err
+	}
+	if blob, ok := e.bases.blobs[id]; ok && blob.data == nil {
+		return nil, errdefs.ErrAlreadyExists
+	}
+	if e.size.Add(options.Desc.Size) > e.out.MaxSize {
+		return nil, ErrTooLarge
+	}
+	if known, ok := e.lookUpLayer(id); ok && e.out.Published(ctx, known.Blob.Digest.String()) {
+		e.mu.Lock()
+		defer e.mu.Unlock()
+		e.layers[id] = known
+		return nil, errdefs.ErrAlreadyExists
+	}
+	return e.Store.Writer(ctx, opts...)
+}
+
+func (e *exporter) writeLayout(ctx context.Context, root ocispec.Descriptor) (ocispec.Descriptor, error) {
+	if err := os.MkdirAll(e.blobDir(), 0o700); err != nil {
+		return root, err
+	}
+	convert := e.convertManifest
+	if root.MediaType == ocispec.MediaTypeImageIndex {
+		convert = e.convertIndex
+	}
+	root, err := convert(ctx, root)
+	if err != nil {
+		return root, err
+	}
+	return root, errors.Join(
+		writeJSON(filepath.Join(e.out.Layout, ocispec.ImageLayoutFile), ocispec.ImageLayout{Version: ocispec.ImageLayoutVersion}),
+		writeJSON(filepath.Join(e.out.Layout, ocispec.ImageIndexFile), ocispec.Index{
+			Versioned: specs.Versioned{SchemaVersion: 2}, Manifests: []ocispec.Descriptor{root},
+		}),
+	)
+}
+
+func (e *exporter) convertIndex(ctx context.Context, desc ocispec.Descriptor) (ocispec.Descriptor, error) {
+	var index ocispec.Index
+	if err := e.readDocument(ctx, desc, &index); err != nil {
+		return desc, err
+	}
+	for i, child := range index.Manifests {
+		converted, err := e.convertManifest(ctx, child)
+		if err != nil {
+			return desc, err
+		}
+		converted.Platform = child.Platform
+		index.Manifests[i] = converted
+	}
+	return e.writeDocument(desc.MediaType, index)
+}
+
+func (e *exporter) convertManifest(ctx context.Context, desc ocispec.Descriptor) (_ ocispec.Descriptor, err error) {
+	var manifest ocispec.Manifest
+	var config dockerspec.DockerOCIImage
+	if err := e.readDocument(ctx, desc, &manifest); err != nil {
+		return desc, err
+	}
+	if err := e.readDocument(ctx, manifest.Config, &config); err != nil {
+		return desc, err
+	}
+	blobs, diffIDs := []ocispec.Descriptor{}, []digest.Digest{}
+	for i, exported := range manifest.Layers {
+		converted, err := e.convertLayer(ctx, layer{Blob: exported, DiffID: config.RootFS.DiffIDs[i]})
+		if err != nil {
+			return desc, fmt.Errorf("layer %d: %w", i+1, err)
+		}
+		blobs, diffIDs = append(blobs, converted.Blob), append(diffIDs, converted.DiffID)
+	}
+	manifest.Layers, config.RootFS.DiffIDs = blobs, diffIDs
+	if manifest.Config, err = e.writeDocument(manifest.Config.MediaType, config); err != nil {
+		return desc, err
+	}
+	return e.writeDocument(desc.MediaType, manifest)
+}
+
+func (e *exporter) readDocument(ctx context.Context, desc ocispec.Descriptor, into any) error {
+	data, err := content.ReadBlob(ctx, e.Store, desc)
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(data, into)
+}
+
+func (e *exporter) writeDocument(mediaType string, document any) (ocispec.Descriptor, error) {
+	data, err := json.Marshal(document)
+	if err != nil {
+		return ocispec.Descriptor{}, err
+	}
+	desc := ocispec.Descriptor{MediaType: mediaType, Digest: digest.FromBytes(data), Size: int64(len(data))}
+	return desc, os.WriteFile(filepath.Join(e.blobDir(), desc.Digest.Encoded()), data, 0o600)
+}
+
+func (e *exporter) blobDir() string {
+	return filepath.Join(e.out.Layout, ocispec.ImageBlobsDir, "sha256")
+}
+
+func writeJSON(name string, document any) error {
+	data, err := json.Marshal(document)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(name, data, 0o600)
+}

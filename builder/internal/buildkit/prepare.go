@@ -1,0 +1,109 @@
+package buildkit
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"maps"
+	"path/filepath"
+	"runtime"
+	"slices"
+
+	"github.com/containerd/platforms"
+	"github.com/moby/buildkit/client/llb"
+	"github.com/moby/buildkit/frontend/dockerfile/dockerfile2llb"
+	"github.com/moby/buildkit/frontend/dockerfile/parser"
+	"github.com/moby/buildkit/frontend/dockerui"
+	"github.com/moby/buildkit/solver/pb"
+	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
+)
+
+// Build is a prepared build. It can be run once.
+type Build struct {
+	spec    Spec
+	id      string // names this build's base image store in the session
+	bases   *baseStore
+	targets []target
+	secrets map[string][]byte // everything that the session serves, by ID
+
+	usesNetwork, usesCacheMounts bool
+}
+
+// target is the build graph and image configuration for one platform.
+type target struct {
+	platform           ocispec.Platform
+	graph              *pb.Definition
+	config, baseConfig []byte
+}
+
+// Prepare resolves the Dockerfile's base images and creates its build graph. It needs no daemon.
+func Prepare(ctx context.Context, spec Spec) (*Build, error) {
+	b := &Build{spec: spec, id: rand.Text(), secrets: map[string][]byte{}}
+	var err error
+	if b.bases, err = newBaseStore(filepath.Join(spec.Dir, "bases"), spec.Resolve); err != nil {
+		return nil, err
+	}
+	for _, platform := range slices.Compact(slices.Sorted(slices.Values(spec.Platforms))) {
+		t, err := b.convert(ctx, platform)
+		if err != nil {
+			return nil, withLine(err)
+		}
+		if t.graph, err = rewrite(t.graph, b.applyPolicy); err != nil {
+			return nil, err
+		}
+		b.targets = append(b.targets, t)
+	}
+	if b.fixedTimes() {
+		for i := range b.targets {
+			if b.targets[i].graph, err = rewrite(b.targets[i].graph, fixCopyTimes); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return b, nil
+}
+
+// UsesNetwork reports whether any step of the build has network access.
+func (b *Build) UsesNetwork() bool { return b.usesNetwork }
+
+// fixedTimes reports whether steps see the context's files with a constant modification time,
+// which reproducible builds need. Other builds see the current time, as after a git clone: make
+// and cargo compare timestamps, and would otherwise keep stale output from an earlier build.
+func (b *Build) fixedTimes() bool { return !b.usesNetwork && !b.usesCacheMounts }
+
+func (b *Build) convert(ctx context.Context, name string) (t target, err error) {
+	if t.platform, err = platforms.Parse(name); err != nil {
+		return t, err
+	}
+	t.platform = platforms.Normalize(t.platform)
+	caps := pb.Caps.CapSet(pb.Caps.All())
+	result, err := dockerfile2llb.Dockerfile2LLB(ctx, b.spec.Dockerfile, dockerfile2llb.ConvertOpt{
+		Config: dockerui.Config{
+			BuildArgs: maps.Clone(b.spec.Args), Target: b.spec.Target, MultiPlatformRequested: len(b.spec.Platforms) > 1,
+			BuildPlatforms: []ocispec.Platform{{OS: "linux", Architecture: runtime.GOARCH}},
+		},
+		TargetPlatform: &t.platform, MetaResolver: b.bases, LLBCaps: &caps,
+		SourceMap: llb.NewSourceMap(nil, "Dockerfile", "Dockerfile", b.spec.Dockerfile),
+	})
+	if err != nil {
+		return t, err
+	}
+	definition, err := result.State.Marshal(ctx)
+	if err != nil {
+		return t, err
+	}
+	t.graph = definition.ToPB()
+	if t.config, err = json.Marshal(result.Image); err == nil && result.BaseImage != nil {
+		t.baseConfig, err = json.Marshal(result.BaseImage)
+	}
+	return t, err
+}
+
+func withLine(err error) error {
+	var located *parser.LocationError
+	if errors.As(err, &located) && len(located.Locations) > 0 && len(located.Locations[0]) > 0 {
+		return &StepError{Line: located.Locations[0][0].Start.Line, Err: err}
+	}
+	return err
+}

@@ -1,0 +1,102 @@
+package buildkit
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"syscall"
+
+	"github.com/moby/buildkit/client"
+	"github.com/opencontainers/go-digest"
+
+	"github.com/mesh-control/mesh/builder/lines"
+)
+
+// maxTail is how many bytes of a step's output are retained to classify its failure.
+const maxTail = 8 << 10
+
+// progress converts the daemon's status stream to numbered log lines. It emits only whole lines,
+// so that the caller can redact secrets; BuildKit's own printer also emits partial ones.
+type progress struct {
+	log   func(string)
+	steps map[digest.Digest]*stepLog
+}
+
+type stepLog struct {
+	number                int
+	stdout, stderr        lines.Writer
+	tail                  []byte
+	started, done, failed bool
+}
+
+func newProgress(log func(string)) *progress {
+	return &progress{log: log, steps: map[digest.Digest]*stepLog{}}
+}
+
+func (p *progress) follow(statuses <-chan *client.SolveStatus) {
+	for status := range statuses {
+		for _, vertex := range status.Vertexes {
+			p.update(vertex)
+		}
+		for _, output := range status.Logs {
+			p.step(output.Vertex).write(output)
+		}
+	}
+	for _, step := range p.steps {
+		step.stdout.Flush()
+		step.stderr.Flush()
+	}
+}
+
+func (p *progress) step(id digest.Digest) *stepLog {
+	if p.steps[id] == nil {
+		step := &stepLog{number: len(p.steps) + 1}
+		step.stdout.Say = func(line string) { p.print(step, line) }
+		step.stderr.Say = step.stdout.Say
+		p.steps[id] = step
+	}
+	return p.steps[id]
+}
+
+func (p *progress) print(step *stepLog, line string) { p.log(fmt.Sprintf("#%d %s", step.number, line)) }
+
+func (p *progress) update(vertex *client.Vertex) {
+	if vertex.Started == nil {
+		return
+	}
+	step := p.step(vertex.Digest)
+	if !step.started {
+		step.started = true
+		p.print(step, vertex.Name)
+	}
+	step.failed = step.failed || vertex.Error != "" && !strings.HasSuffix(vertex.Error, context.Canceled.Error())
+	if vertex.Completed == nil || vertex.Error != "" || step.done {
+		return
+	}
+	step.done = true
+	if vertex.Cached {
+		p.print(step, "cached")
+	} else {
+		p.print(step, fmt.Sprintf("done in %.1fs", vertex.Completed.Sub(*vertex.Started).Seconds()))
+	}
+}
+
+func (s *stepLog) write(output *client.VertexLog) {
+	stream := &s.stdout
+	if output.Stream == syscall.Stderr {
+		stream = &s.stderr
+	}
+	_, _ = stream.Write(output.Data)
+	s.tail = append(s.tail, output.Data...)
+	s.tail = s.tail[max(len(s.tail)-maxTail, 0):]
+}
+
+func (p *progress) failedOutput() string {
+	var output []byte
+	for _, step := range p.steps {
+		if step.failed {
+			output = append(output, step.tail...)
+		}
+	}
+	return string(output)
+}
