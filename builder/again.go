@@ -36,6 +36,9 @@ func (r *run) again(ctx context.Context, s plan.Step, first *staged) error {
 		if found.Difference, err = difference(first, made); err != nil {
 			return fmt.Errorf("compare what was made twice: %w", err)
 		}
+		if r.networked[s.Name] {
+			found.Difference = schema.DifferenceNetwork + found.Difference
+		}
 		r.say(s.Name, "not reproducible: %s", found.Difference)
 	}
 	if r.result.Reproducible == nil {

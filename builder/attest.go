@@ -45,7 +45,8 @@ func (r *run) attest(ctx context.Context, subject registry.Subject) error {
 	m := r.result.Manifest
 	envelope, err := provenance.Sign(key, provenance.New(provenance.Build{
 		ID: r.job.ID, Builder: r.builder.Name, Module: m.Module, Digest: subject.Digest, Artifacts: m.Artifacts, Source: m.Source, Recipe: m.Recipe,
-		Toolchains: r.versions, Engine: r.engine, Started: r.result.Started, Finished: time.Now(), Used: used, SBOMs: lists,
+		Toolchains: r.versions, Engine: r.engine, Network: slices.Contains(slices.Collect(maps.Values(r.networked)), true),
+		Started: r.result.Started, Finished: time.Now(), Used: used, SBOMs: lists,
 	}))
 	if err != nil {
 		return err

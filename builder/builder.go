@@ -51,10 +51,15 @@ type Builder struct {
 	// Renew is called before each build, which begins with the registry as it is now; nil where it
 	// never moves.
 	Renew func()
-	// Engine is nil on a machine without one; image artifacts fail there.
+	// BuildKit is the address of a buildkitd, such as unix:///run/buildkit/buildkitd.sock. Without
+	// one, image artifacts fail.
+	BuildKit string
+	Network  Network
+	// Engine runs toolchain containers; nil on a machine without one.
 	Engine *engine.Engine
-	// Trust has patterns of repositories, as host/path with * for any part, whose images are
-	// built also on an engine that [Builder.Probe] finds lacking.
+	// Trust is ignored.
+	//
+	// Deprecated: BuildKit confines the builds of all repositories.
 	Trust []string
 	// Toolchains compile bundles, by language; a bundle of any other language fails.
 	Toolchains map[string]toolchain.Toolchain
@@ -66,6 +71,8 @@ type Builder struct {
 	// Open opens the credential of the repository at url, sealed to this builder; nil refuses
 	// jobs with one.
 	Open func(url string, sealed schema.Sealed) ([]byte, error)
+	// OpenAccess opens a job's sealed [schema.BuildAccess]; nil refuses jobs with one.
+	OpenAccess func(url string, sealed schema.Sealed) ([]byte, error)
 	// SigningKey gives the key that provenance is signed with; nil publishes without.
 	SigningKey  func() (ed25519.PrivateKey, error)
 	MaxArtifact int64
@@ -79,8 +86,7 @@ type Builder struct {
 	OnPhase func(schema.Phase)
 	Log     *slog.Logger
 
-	lock   *os.File
-	probed probed
+	lock *os.File
 }
 
 // Start takes the working directory for this process and removes what an earlier life left.
@@ -98,7 +104,7 @@ func (b *Builder) Start(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("lock working directory: %w", err)
 	}
-	b.lock, b.probed.asking = held, make(chan struct{}, 1)
+	b.lock = held
 	left, err := os.ReadDir(b.builds())
 	if err != nil {
 		return fmt.Errorf("sweep working directory: %w", err)
@@ -130,6 +136,17 @@ func (b *Builder) Close() error {
 	return b.lock.Close()
 }
 
+// AboutImages describes this builder's image builds in one line; "" if it cannot build images.
+func (b *Builder) AboutImages() string {
+	switch {
+	case b.BuildKit == "":
+		return ""
+	case b.Network.Enabled:
+		return "image builds on BuildKit, network on"
+	}
+	return "image builds on BuildKit, network off"
+}
+
 func (b *Builder) builds() string { return filepath.Join(b.Work, Builds) }
 
 // expireCaches removes what the machine's own toolchains keep in the working directory, once it
@@ -154,10 +171,10 @@ func (b *Builder) expireCaches() error {
 }
 
 // Build makes one build and says how it ended. Progress, which may be nil, is called with
-// every line, from the goroutine that builds.
+// every line, one call at a time.
 func (b *Builder) Build(ctx context.Context, job schema.Job, progress func(schema.Progress)) (result schema.Result) {
 	r := &run{
-		builder: b, job: job,
+		builder: b, job: job, networked: map[string]bool{},
 		journal: &journal{builder: b.Name, id: job.ID, listener: progress},
 		result: schema.Result{
 			Schema: schema.Version, ID: job.ID, Repository: giturl.Redact(job.Repository), Path: job.Path, Ref: job.Ref,
@@ -170,7 +187,10 @@ func (b *Builder) Build(ctx context.Context, job schema.Job, progress func(schem
 	}
 	ctx, cancel := context.WithDeadlineCause(ctx, limit, errDeadline)
 	defer cancel()
-	ctx, stop := b.watchDisks(ctx)
+	if b.enough(b.Work) != nil {
+		b.pruneBuildCache(ctx)
+	}
+	watched, stop := b.watchDisks(ctx)
 	defer stop()
 	if b.Renew != nil {
 		b.Renew()
@@ -178,8 +198,11 @@ func (b *Builder) Build(ctx context.Context, job schema.Job, progress func(schem
 	if err := b.expireCaches(); err != nil {
 		b.log().Warn("caches cannot be begun anew", "error", err)
 	}
-	err := r.guarded(ctx)
-	return r.finish(ctx, err)
+	result = r.finish(watched, r.guarded(watched))
+	if result.Error != nil && result.Error.Reason == ReasonDiskShort && r.engine != "" {
+		b.pruneBuildCache(ctx)
+	}
+	return result
 }
 
 var errDeadline = errors.New("deadline of the build")

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/builder/fault"
+	"github.com/mesh-control/mesh/builder/internal/buildkit"
 )
 
 // diskPace is how often a build's disks are looked at.
@@ -83,4 +84,15 @@ func (b *Builder) enough(dir string) error {
 	}
 	return fault.Failed(ReasonDiskShort, remedyDiskShort,
 		"%d MiB are free on the disk of %s, and builds leave %d MiB free", free>>20, dir, least>>20)
+}
+
+// pruneBuildCache frees disk space for the next build by deleting BuildKit's caches.
+func (b *Builder) pruneBuildCache(ctx context.Context) {
+	if b.BuildKit == "" {
+		return
+	}
+	b.log().Warn("disk space is low: deleting the build cache")
+	if err := buildkit.Prune(ctx, b.BuildKit); err != nil {
+		b.log().Warn("failed to delete the build cache", "error", err)
+	}
 }

@@ -19,11 +19,12 @@
 //
 // # What decides the outcome
 //
-// The tree at the module's path and the recipe (package recipe), and nothing else: bytes
+// The tree at the module's path, its inputs and the recipe (package recipe), and nothing else: bytes
 // come from git objects and never from a checkout, archives and layers are packed by one
 // rule (package archive), compilers run with an environment of ours and without a network,
-// images made by an engine are normalised. So the same commit gives the same digests on
-// any builder. No builder's name, time or path enters a manifest; those stand in the result.
+// and image layers get fixed timestamps. So the same commit gives the same digests on any
+// builder, unless a step had network access, which the provenance records.
+// No builder's name, time or path enters a manifest; those stand in the result.
 //
 // # Failures
 //

@@ -23,10 +23,14 @@ const (
 	ReasonLanguage         = plan.ReasonLanguage
 	ReasonNoToolchain      = "NoToolchain"
 	ReasonNoEngine         = "NoContainerEngine"
-	ReasonEngineLacks      = "EngineDoesNotConfine"
+	ReasonEngineLacks      = "EngineDoesNotConfine" // only in results of earlier releases
 	ReasonArchive          = plan.ReasonArchive
 	ReasonCompile          = compile.ReasonCompile
-	ReasonImage            = "ImageBuildFailed"
+	ReasonImage            = plan.ReasonImage
+	ReasonBuildKit         = "BuildKitUnavailable"
+	ReasonNetworkOff       = plan.ReasonNetworkOff
+	ReasonSecretMissing    = plan.ReasonSecretMissing
+	ReasonOutOfMemory      = "BuildOutOfMemory"
 	ReasonDockerfile       = plan.ReasonDockerfile
 	ReasonUpstream         = "UpstreamUnavailable"
 	ReasonUnpublished      = schema.ReasonBaseNotPublished

@@ -1,247 +1,121 @@
 package builder
 
 import (
-	"bytes"
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
-	"errors"
-	"fmt"
-	"io"
-	"maps"
 	"os"
-	"path"
 	"path/filepath"
-	"slices"
-	"strings"
-	"time"
-
-	"github.com/moby/patternmatcher"
-	"github.com/moby/patternmatcher/ignorefile"
 
 	"github.com/mesh-control/mesh/builder/archive"
-	"github.com/mesh-control/mesh/builder/clone"
-	"github.com/mesh-control/mesh/builder/engine"
 	"github.com/mesh-control/mesh/builder/fault"
+	"github.com/mesh-control/mesh/builder/internal/buildkit"
 	"github.com/mesh-control/mesh/builder/plan"
 	"github.com/mesh-control/mesh/internal/provenance"
+	"github.com/mesh-control/mesh/internal/recipe"
 	"github.com/mesh-control/mesh/registry"
 	"github.com/mesh-control/mesh/schema"
 )
 
-// contextDockerfile is the name the Dockerfile has in the context we send. The engine takes
-// it out again before the build, because the .dockerignore we send names it.
-const contextDockerfile = ".mesh.dockerfile"
-
-// image builds a Dockerfile with the engine and normalises what comes out.
+// image builds a Dockerfile and stages the result as an OCI layout.
 func (r *run) image(ctx context.Context, s plan.Step) (*staged, error) {
-	if r.builder.Engine == nil {
-		return nil, fault.Failed(ReasonNoEngine, "start a builder on a machine with a container engine", "an image needs a container engine")
-	}
-	text, err := r.clone.Read(s.Dockerfile)
+	source, err := r.planned().Image(s)
 	if err != nil {
-		return nil, fault.Failed(ReasonDockerfile, "", "%w", err)
+		return nil, packFailure(err)
 	}
-	file, err := plan.ParseDockerfile(text, s.Artifact.Args, platform)
-	if err != nil {
-		return nil, err
-	}
-	if r.engine, err = r.builder.Engine.About(ctx); err != nil {
-		return nil, fault.Failed(ReasonNoEngine, "see that the engine runs", "%w", err)
-	}
-	if err := r.allowImage(ctx); err != nil {
-		return nil, err
-	}
-	bases, from, err := r.bases(ctx, s, file)
-	defer r.forget(ctx, bases)
-	if err != nil {
-		return nil, err
-	}
-	tag := r.builder.Engine.Tag(filepath.Base(r.dir) + "-" + s.Name)
-	defer r.clear(ctx)
-	defer r.forget(ctx, map[string]string{"": tag})
-	s.Artifact.Args = file.Args
-	if err := r.engineBuild(ctx, s, file.Rewrite(bases, r.builder.Engine.Label()), tag); err != nil {
-		return nil, err
-	}
-	var keep []string
-	var used []provenance.Resource
-	based := map[string]string{}
-	for _, reference := range slices.Sorted(maps.Keys(from)) {
-		based[reference] = from[reference].Digest
-		keep = append(keep, from[reference].DiffIDs...)
-		used = append(used, provenance.Image(reference, from[reference].Digest))
-	}
-	made, err := r.takeImage(ctx, s, tag, keep)
-	if err == nil {
-		made.used, made.built.Bases = used, based
-	}
-	return made, err
-}
-
-// bases brings the images from outside to the engine. It gives the name of each there, and
-// what each was.
-func (r *run) bases(ctx context.Context, s plan.Step, file *plan.Dockerfile) (names map[string]string, from map[string]registry.Saved, err error) {
-	names, from = map[string]string{}, map[string]registry.Saved{}
-	for _, reference := range file.References() {
-		if r.builder.Registry == nil {
-			return names, nil, fault.Refused(ReasonUpstream, "start the builder with --store-credential", "FROM %s needs the mesh's registry", reference)
-		}
-		if err := r.apart(ctx, "FROM", reference); err != nil {
-			return names, nil, err
-		}
-		sum := sha256.Sum256([]byte(reference))
-		tag := r.builder.Engine.Tag(filepath.Base(r.dir) + "-base-" + hex.EncodeToString(sum[:6]))
-		scratch, err := r.scratch(s.Name, "base")
-		if err != nil {
-			return names, nil, err
-		}
-		var image registry.Saved
-		pr, pw := io.Pipe()
-		saved := make(chan error, 1)
-		go func() {
-			var err error
-			image, err = r.builder.Registry.SaveImage(ctx, reference, platform, tag, scratch, pw)
-			pw.CloseWithError(err)
-			saved <- err
-		}()
-		loadErr := r.builder.Engine.Load(ctx, pr)
-		pr.CloseWithError(io.ErrClosedPipe)
-		if err := <-saved; err != nil && !errors.Is(err, io.ErrClosedPipe) {
-			return names, nil, unavailable(fmt.Errorf("FROM %s: %w", reference, err))
-		}
-		if loadErr != nil {
-			return names, nil, fault.Failed(ReasonImage, "", "FROM %s: %w", reference, loadErr)
-		}
-		names[reference], from[reference] = tag, image
-		for _, trigger := range image.OnBuild {
-			if err := plan.CheckTrigger(trigger); err != nil {
-				return names, nil, fmt.Errorf("FROM %s: it adds to the build: %w", reference, err)
-			}
-		}
-	}
-	return names, from, nil
-}
-
-// tidying bounds what is done in the engine after a build's own end.
-const tidying = 5 * time.Second
-
-// clear removes the steps of an image build from the engine.
-func (r *run) clear(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), tidying)
-	defer cancel()
-	if err := r.builder.Engine.Clear(ctx); err != nil {
-		r.builder.log().Warn("an image build is not all removed from the engine", "build", r.job.ID, "error", err)
-	}
-}
-
-// forget takes names away from the engine, also when the build was cancelled.
-func (r *run) forget(ctx context.Context, tags map[string]string) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), tidying)
-	defer cancel()
-	for _, tag := range tags {
-		if err := r.builder.Engine.Remove(ctx, tag); err != nil {
-			r.builder.log().Warn("image of a build cannot be removed", "build", r.job.ID, "error", err)
-		}
-	}
-}
-
-func (r *run) engineBuild(ctx context.Context, s plan.Step, text []byte, tag string) error {
-	entries, err := r.clone.Entries(s.Context)
-	if err != nil {
-		return err
-	}
-	if entries, err = r.ignore(s, entries); err != nil {
-		return err
-	}
-	entries = append(entries, archive.Text(contextDockerfile, string(text)), archive.Text(".dockerignore", ".dockerignore\n"+contextDockerfile+"\n"))
-	pr, pw := io.Pipe()
-	packed := make(chan error, 1)
-	go func() {
-		err := archive.PackContext(pw, entries)
-		pw.CloseWithError(err)
-		packed <- err
-	}()
-	err = r.builder.Engine.Build(ctx, engine.BuildSpec{
-		Context: pr, Dockerfile: contextDockerfile, Args: s.Artifact.Args, Network: "none", Limits: r.builder.Limits, Tag: tag,
-	}, func(line string) { r.say(s.Name, "%s", line) })
-	pr.CloseWithError(io.ErrClosedPipe)
-	if packErr := <-packed; packErr != nil && !errors.Is(packErr, io.ErrClosedPipe) {
-		return packFailure(packErr)
-	}
-	if err != nil {
-		remedy := "the log has what the engine said"
-		if strings.Contains(err.Error(), "BuildKit") {
-			remedy = "write it without: images are built as every engine can, and BuildKit is one engine's"
-		}
-		return fault.Failed(ReasonImage, remedy, "%w", err)
-	}
-	return nil
-}
-
-// ignore leaves out what .dockerignore names: the Dockerfile's own before the context's. The
-// file itself never enters the context.
-func (r *run) ignore(s plan.Step, entries []archive.Entry) ([]archive.Entry, error) {
-	data, err := r.clone.Read(s.Dockerfile + ".dockerignore")
-	if errors.Is(err, clone.ErrNotFound) {
-		data, err = r.clone.Read(path.Join(s.Context, ".dockerignore"))
-	}
-	if errors.Is(err, clone.ErrNotFound) {
-		data, err = nil, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	patterns, err := ignorefile.ReadAll(bytes.NewReader(data))
-	if err != nil {
-		return nil, fault.Failed(ReasonDockerfile, "", "read .dockerignore: %w", err)
-	}
-	matcher, err := patternmatcher.New(patterns)
-	if err != nil {
-		return nil, fault.Failed(ReasonDockerfile, "", "read .dockerignore: %w", err)
-	}
-	var kept []archive.Entry
-	for _, e := range entries {
-		out, err := matcher.MatchesOrParentMatches(e.Name)
-		if err != nil {
-			return nil, fault.Failed(ReasonDockerfile, "", "apply .dockerignore to %s: %w", e.Name, err)
-		}
-		if !out && e.Name != ".dockerignore" && e.Name != contextDockerfile {
-			kept = append(kept, e)
-		}
-	}
-	return kept, nil
-}
-
-// takeImage saves the built image and stages it as a layout.
-func (r *run) takeImage(ctx context.Context, s plan.Step, tag string, keep []string) (*staged, error) {
 	layout, err := r.scratch(s.Name, "image")
 	if err != nil {
 		return nil, err
 	}
-	saved := filepath.Join(r.dir, s.Name+".saved.tar")
-	f, err := os.Create(saved)
+	out := buildkit.Output{
+		Layout: layout, LayerIndex: filepath.Join(r.builder.Work, Caches, "layers-"+recipe.ImageFormat), MaxSize: r.maxArtifact(),
+		Published: func(ctx context.Context, digest string) bool { return r.hasLayer(ctx, s, digest) },
+	}
+	spec := buildkit.Spec{
+		Dockerfile: source.Dockerfile, Context: source.Context, Args: s.Artifact.Args, Target: s.Artifact.Target, Platforms: s.Artifact.Platforms,
+	}
+	var image buildkit.Image
+	bases, err := r.solve(ctx, s, spec, func(build *buildkit.Build, daemon *buildkit.Daemon) (err error) {
+		image, err = build.Image(ctx, daemon, out)
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}
-	defer os.Remove(saved)
-	err = r.builder.Engine.Save(ctx, tag, &measured{ctx: ctx, w: f, hash: sha256.New(), left: r.maxArtifact()})
-	if err := errors.Join(err, f.Close()); err != nil {
-		if errors.Is(err, errTooLarge) {
-			return nil, packFailure(err)
-		}
-		return nil, fault.Failed(ReasonImage, "", "%w", err)
-	}
-	image, err := registry.Normalise(saved, layout, keep)
-	if err != nil {
-		return nil, fault.Failed(ReasonImage, "", "%w", err)
-	}
-	for _, p := range image.Platforms {
-		if !strings.HasPrefix(p, "linux/") {
-			return nil, fault.Failed(ReasonImage, "", "image is for %s", p)
-		}
-	}
-	return &staged{layout: layout, built: schema.Built{
+	made := &staged{layout: layout, used: bases.resources(), built: schema.Built{
 		Kind: schema.KindImage, Digest: image.Digest, Size: image.Size, MediaType: image.MediaType, Platforms: image.Platforms,
-	}}, nil
+		Bases: bases.digests, Toolchain: recipe.ImageFormat,
+	}}
+	for _, digest := range image.BaseLayers {
+		made.baseLayers = append(made.baseLayers, bases.layers[digest])
+	}
+	return made, nil
+}
+
+// hasLayer reports whether a layer can be left out of the layout. A verifying build compares
+// layers, so it needs them all.
+func (r *run) hasLayer(ctx context.Context, s plan.Step, digest string) bool {
+	if r.builder.Registry == nil || r.job.Verify {
+		return false
+	}
+	found, err := r.builder.Registry.HasBlob(ctx, registry.ImageRepository(r.module.Name, s.Name), digest)
+	return found && err == nil
+}
+
+// buildFiles builds a generated Dockerfile and writes its last stage's files to dir. It returns
+// the images that the build used.
+func (r *run) buildFiles(ctx context.Context, s plan.Step, dockerfile []byte, files []archive.Entry, dir string) ([]provenance.Resource, error) {
+	spec := buildkit.Spec{Dockerfile: dockerfile, Context: files}
+	bases, err := r.solve(ctx, s, spec, func(build *buildkit.Build, daemon *buildkit.Daemon) error {
+		return build.Files(ctx, daemon, dir)
+	})
+	if err != nil {
+		return nil, err
+	}
+	return bases.resources(), nil
+}
+
+// solve prepares a build under the builder's and the job's rules, and calls export to run it.
+func (r *run) solve(ctx context.Context, s plan.Step, spec buildkit.Spec, export func(*buildkit.Build, *buildkit.Daemon) error) (*baseImages, error) {
+	if r.builder.BuildKit == "" {
+		return nil, fault.Failed(ReasonNoEngine, "start the builder with --buildkit and the address of a buildkitd", "this builder has no BuildKit daemon")
+	}
+	if err := r.configure(s, &spec); err != nil {
+		return nil, err
+	}
+	defer os.RemoveAll(spec.Dir)
+	bases := newBaseImages(r, s.Name)
+	spec.Resolve = bases.resolve
+	build, err := buildkit.Prepare(ctx, spec)
+	if err != nil {
+		return nil, r.imageFailure(s, ReasonDockerfile, err)
+	}
+	daemon, err := buildkit.Connect(ctx, r.builder.BuildKit)
+	if err != nil {
+		return nil, r.imageFailure(s, ReasonImage, err)
+	}
+	defer daemon.Close()
+	r.engine = "BuildKit " + daemon.Version
+	r.networked[s.Name] = r.networked[s.Name] || build.UsesNetwork()
+	if err := export(build, daemon); err != nil {
+		return nil, r.imageFailure(s, ReasonImage, err)
+	}
+	return bases, nil
+}
+
+func (r *run) configure(s plan.Step, spec *buildkit.Spec) (err error) {
+	if len(spec.Platforms) == 0 {
+		spec.Platforms = []string{platform}
+	}
+	spec.Scope, spec.NoCache = r.job.Repository, r.job.NoCache || r.job.Verify
+	spec.Memory, spec.CPUs = r.builder.Limits.Memory, r.builder.Limits.CPUs
+	spec.Log = func(line string) { r.say(s.Name, "%s", line) }
+	if spec.Secrets, err = r.secrets(s); err != nil {
+		return err
+	}
+	if r.builder.Network.Enabled && s.Artifact.Network != schema.NetworkNone {
+		if spec.Network, err = r.builder.Network.stepSettings(); err != nil {
+			return err
+		}
+	}
+	spec.Dir, err = r.scratch(s.Name, "buildkit")
+	return err
 }

@@ -1,6 +1,7 @@
 package builder
 
 import (
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -35,6 +36,24 @@ func (j *journal) hide(secret string) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.secrets = append(j.secrets, secret)
+	// Longest first: replacing a secret that is part of another would expose the rest.
+	slices.SortStableFunc(j.secrets, func(a, b string) int { return len(b) - len(a) })
+}
+
+// minToken is the length from which a word in a secret file is treated as a secret itself.
+const minToken = 8
+
+// hideParts hides a secret that may be a whole file, such as .npmrc or a private key. Output is
+// logged line by line, and tools print single values from such files.
+func (j *journal) hideParts(secret string) {
+	for line := range strings.FieldsFuncSeq(secret, func(r rune) bool { return r == '\n' || r == '\r' }) {
+		j.hide(strings.TrimSpace(line))
+		for word := range strings.FieldsFuncSeq(line, func(r rune) bool { return strings.ContainsRune(" \t=:@,\"'", r) }) {
+			if len(word) >= minToken {
+				j.hide(word)
+			}
+		}
+	}
 }
 
 func (j *journal) redact(text string) string {

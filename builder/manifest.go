@@ -20,7 +20,7 @@ func compose(m *schema.Module, source schema.Source, recipe string, built map[st
 	manifest := &schema.Manifest{
 		Schema: schema.Version, Module: m.Name, Description: m.Description, Provides: m.Provides, Requires: m.Requires,
 		Claims: m.Claims, Capabilities: m.Capabilities, Settings: m.Settings, Secrets: m.Secrets, OwnSecrets: m.OwnSecrets,
-		Source: source, Artifacts: built, Recipe: recipe,
+		Inputs: m.Inputs, Source: source, Artifacts: built, Recipe: recipe,
 	}
 	for _, resource := range m.Resources {
 		if err := replace(m.Name, &resource, built); err != nil {
@@ -152,6 +152,11 @@ func (r *run) publishImage(ctx context.Context, name string, s *staged) error {
 	case s.layout != "":
 		if s.built.Image != "" {
 			want = s.built.Image
+		}
+		for _, layer := range s.baseLayers {
+			if err := r.builder.Registry.LinkBlob(ctx, repository, layer); err != nil {
+				return err
+			}
 		}
 		pushed, err = r.builder.Registry.PushImageLayout(ctx, repository, s.layout)
 	default:

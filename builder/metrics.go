@@ -1,11 +1,9 @@
 package builder
 
 import (
-	"slices"
-
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/mesh-control/mesh/builder/engine"
+	"github.com/mesh-control/mesh/registry"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -31,28 +29,6 @@ func newMetrics(registry prometheus.Registerer) *metrics {
 	}
 	registry.MustRegister(m.builds, m.seconds, m.building)
 	return m
-}
-
-// lacks is a metric of what the builder's engine lacks, once that is known.
-type lacks struct{ builder *Builder }
-
-var lacksMetric = prometheus.NewDesc("mesh_builder_engine_lacks",
-	"Whether the container engine fails to confine image builds in this: network, memory, cancel.", []string{"engine", "what"}, nil)
-
-func (l lacks) Describe(to chan<- *prometheus.Desc) { to <- lacksMetric }
-
-func (l lacks) Collect(to chan<- prometheus.Metric) {
-	found := l.builder.probed.found.Load()
-	if found == nil {
-		return
-	}
-	for _, lack := range engine.Lacks {
-		value := 0.0
-		if slices.Contains(found.Lacks, lack) {
-			value = 1
-		}
-		to <- prometheus.MustNewConstMetric(lacksMetric, prometheus.GaugeValue, value, found.Engine, string(lack))
-	}
 }
 
 // begun counts a build as under way until the function it gives is called.

@@ -32,16 +32,18 @@ type run struct {
 	journal *journal
 	result  schema.Result
 
-	dir      string // of this build alone
-	phase    schema.Phase
-	clone    *clone.Clone
-	path     string // of the module, "" is the root
-	module   *schema.Module
-	versions map[string]string // of the toolchains used, by language
-	recipe   string
-	engine   string // that built images, once one did
-	plan     []plan.Step
-	staged   map[string]*staged
+	dir       string // of this build alone
+	phase     schema.Phase
+	clone     *clone.Clone
+	path      string // of the module, "" is the root
+	module    *schema.Module
+	versions  map[string]string // of the toolchains used, by language
+	recipe    string
+	engine    string // that built images, once one did
+	access    schema.BuildAccess
+	networked map[string]bool // by artifact: whether a step had network access
+	plan      []plan.Step
+	staged    map[string]*staged
 	// unchanged is the mesh's manifest when it was made from the same input.
 	unchanged *schema.Manifest
 	done      bool // nothing is left to do
@@ -60,6 +62,9 @@ func (r *run) all(ctx context.Context) (err error) {
 			r.builder.log().Warn("directory of a build cannot be removed", "build", r.job.ID, "error", left)
 		}
 	}()
+	if ctx, err = r.openAccess(ctx); err != nil {
+		return err
+	}
 	steps := []struct {
 		phase schema.Phase
 		do    func(context.Context) error
@@ -186,7 +191,13 @@ func (r *run) read(ctx context.Context) error {
 		r.say("", "module is called %s here, the job calls it %s", r.module.Name, r.job.Module)
 	}
 	r.result.Module = r.module.Name
-	if r.result.Tree, err = r.clone.TreeHash(r.path); err != nil {
+	if err := r.planned().CheckInputs(); err != nil {
+		return err
+	}
+	if r.result.Tree, err = r.clone.SourceHash(r.path, r.module.Inputs); err != nil {
+		return err
+	}
+	if r.module.Resources, err = r.planned().InlineFiles(); err != nil {
 		return err
 	}
 	if r.versions, err = r.toolchains(ctx); err != nil {
@@ -204,7 +215,7 @@ func (r *run) read(ctx context.Context) error {
 // same recipe and is still there, whole.
 func (r *run) compare(ctx context.Context) error {
 	current := r.job.Current
-	if current == nil || r.builder.Registry == nil || current.Tree != r.result.Tree || current.Recipe != r.recipe {
+	if current == nil || r.job.NoCache || r.builder.Registry == nil || current.Tree != r.result.Tree || current.Recipe != r.recipe {
 		return nil
 	}
 	lacks, err := r.builder.Registry.Lacks(ctx, registry.ManifestRepository(r.module.Name), current.Digest)
@@ -221,6 +232,10 @@ func (r *run) compare(ctx context.Context) error {
 	}
 	if manifest.Source.Repository != r.job.Repository || manifest.Source.Path != r.job.Path {
 		r.say("", "the same tree was built of %s %s: building it from here", manifest.Source.Repository, manifest.Source.Path)
+		return nil
+	}
+	if format, ok := recipe.Used(&manifest)[recipe.Images]; ok && format != recipe.ImageFormat {
+		r.say("", "its images were built by another release's recipe: building them again")
 		return nil
 	}
 	moved, err := r.rebased(ctx, &manifest)

@@ -22,12 +22,13 @@ import (
 
 // staged is an artifact that is made and not yet published.
 type staged struct {
-	built    schema.Built
-	blob     string                // file of an archive or bundle
-	layout   string                // OCI layout of an image, or of the image a bundle became
-	upstream string                // reference by digest, of what is to be mirrored
-	used     []provenance.Resource // images it was made with and on
-	sbom     []byte                // list of what a bundle was made of
+	built      schema.Built
+	blob       string                // file of an archive or bundle
+	layout     string                // OCI layout of an image, or of the image a bundle became
+	baseLayers []registry.StoredBlob // layers that the layout omits
+	upstream   string                // reference by digest, of what is to be mirrored
+	used       []provenance.Resource // images it was made with and on
+	sbom       []byte                // list of what a bundle was made of
 }
 
 // platform is what this builder compiles for.
@@ -61,9 +62,9 @@ func (r *run) make(ctx context.Context, s plan.Step) (*staged, error) {
 	case schema.KindUpstream:
 		return r.lookUp(ctx, s)
 	case schema.KindArchive:
-		entries, err := r.clone.Entries(s.Path)
+		entries, err := r.planned().Entries(s.Path)
 		if err != nil {
-			return nil, err
+			return nil, packFailure(err)
 		}
 		return r.pack(ctx, s, entries)
 	case schema.KindBundle:

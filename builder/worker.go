@@ -37,7 +37,6 @@ type Worker struct {
 // Measure counts builds where an operator's tools read them. It comes before Run.
 func (w *Worker) Measure(registry prometheus.Registerer) {
 	w.measure = newMetrics(registry)
-	registry.MustRegister(lacks{w.Builder})
 }
 
 // Run works until the context ends. A build under way then is given back to the queue.

@@ -3,24 +3,53 @@ package registry
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
 	"os"
 	"slices"
+
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+	"github.com/google/go-containerregistry/pkg/v1/tarball"
 )
 
-// LayoutDifference says in words where the images of two layouts made by [Normalise] or
-// [Client.BundleImage] first differ: which layer, from 1, and where in it, as compare says of
-// two layers' tars; or what of the config. It is "" where they are the same.
+// LayoutDifference describes the first difference between the images of two layouts: the platform,
+// the layer (from 1) and what compare reports for its two tars, or a field of the config. It
+// returns "" for equal images.
 func LayoutDifference(first, second string, compare func(first, second io.Reader) (string, error)) (string, error) {
-	a, err := readLayout(first)
-	if err != nil {
+	a, errA := layoutSource{first}.root()
+	b, errB := layoutSource{second}.root()
+	if err := errors.Join(errA, errB); err != nil {
 		return "", err
 	}
-	b, err := readLayout(second)
+	return imageDifference(first, second, [2]string{a, b}, compare)
+}
+
+// imageOrIndex has the fields of both kinds of document.
+type imageOrIndex struct {
+	Config            v1.Descriptor
+	Layers, Manifests []v1.Descriptor
+}
+
+func (d *imageOrIndex) read(name string) error {
+	data, err := os.ReadFile(name)
 	if err != nil {
+		return err
+	}
+	return json.Unmarshal(data, d)
+}
+
+func imageDifference(first, second string, digests [2]string, compare func(first, second io.Reader) (string, error)) (string, error) {
+	var a, b imageOrIndex
+	if err := errors.Join(a.read(blobPath(first, digests[0])), b.read(blobPath(second, digests[1]))); err != nil || digests[0] == digests[1] {
 		return "", err
+	}
+	for i := range min(len(a.Manifests), len(b.Manifests)) {
+		if one, other := a.Manifests[i], b.Manifests[i]; one.Digest != other.Digest {
+			what, err := imageDifference(first, second, [2]string{one.Digest.String(), other.Digest.String()}, compare)
+			return fmt.Sprintf("%s: %s", one.Platform, what), err
+		}
 	}
 	for i := range min(len(a.Layers), len(b.Layers)) {
 		one, other := a.Layers[i].Digest.String(), b.Layers[i].Digest.String()
@@ -28,6 +57,9 @@ func LayoutDifference(first, second string, compare func(first, second io.Reader
 			continue
 		}
 		what, err := layerDifference(blobPath(first, one), blobPath(second, other), compare)
+		if errors.Is(err, os.ErrNotExist) { // layouts may omit base layers
+			what, err = "the base images differ", nil
+		}
 		if err != nil {
 			return "", fmt.Errorf("compare layer %d: %w", i+1, err)
 		}
@@ -40,12 +72,12 @@ func LayoutDifference(first, second string, compare func(first, second io.Reader
 }
 
 func layerDifference(first, second string, compare func(first, second io.Reader) (string, error)) (string, error) {
-	a, err := os.Open(first)
+	a, err := openLayer(first)
 	if err != nil {
 		return "", err
 	}
 	defer a.Close()
-	b, err := os.Open(second)
+	b, err := openLayer(second)
 	if err != nil {
 		return "", err
 	}
@@ -55,6 +87,15 @@ func layerDifference(first, second string, compare func(first, second io.Reader)
 		what = "holds the same files, written differently"
 	}
 	return what, err
+}
+
+// openLayer opens a layer file and decompresses it if necessary.
+func openLayer(name string) (io.ReadCloser, error) {
+	layer, err := tarball.LayerFromFile(name)
+	if err != nil {
+		return nil, err
+	}
+	return layer.Uncompressed()
 }
 
 func configDifference(first, second string) (string, error) {

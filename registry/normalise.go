@@ -38,6 +38,9 @@ const BuilderLabel = "mesh.builder"
 // owners; config without history, times and what engines add. Layers named in keep, by the
 // digest of their uncompressed tar, are someone else's and stay as they are. Nothing is held
 // in memory but headers.
+//
+// Deprecated: the builder takes images from BuildKit. Normalise does not accept the compressed
+// layers that an engine with the containerd image store saves.
 func Normalise(saved, dir string, keep []string) (Image, error) {
 	f, err := os.Open(saved)
 	if err != nil {

@@ -128,6 +128,7 @@ func (c *Client) Inspect(ctx context.Context, reference string, platforms []stri
 	if err != nil {
 		return Mirrored{}, fmt.Errorf("resolve %s: %w", reference, err)
 	}
+	platforms = defaultPlatforms(ctx, root, platforms)
 	_, carried := from.(meshSource)
 	found := Mirrored{Upstream: root.digest(), Carried: carried}
 	if types.MediaType(root.mediaType).IsIndex() && len(platforms) > 0 {

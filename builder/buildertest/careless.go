@@ -11,6 +11,8 @@ import (
 
 // Careless stands before an engine and keeps from it all by which image builds are confined,
 // but for Docker's network. It gives its own address, and ends with the test.
+//
+// Deprecated: images are no longer built by the engine.
 func Careless(t testing.TB, engine string) string {
 	t.Helper()
 	return testenv.BeforeEngine(t, engine, func(engine *httputil.ReverseProxy) http.Handler {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/mesh-control/mesh/builder/archive"
 	"github.com/mesh-control/mesh/builder/fault"
+	"github.com/mesh-control/mesh/internal/git"
 )
 
 // maxRead is the most a single file read whole, as module.json, may have.
@@ -81,6 +82,24 @@ func (c *Clone) directory(dir string) (place, error) {
 func (c *Clone) TreeHash(dir string) (string, error) {
 	found, err := c.directory(dir)
 	return found.hash.String(), err
+}
+
+// SourceHash is the hash of the tree at a path together with a module's inputs.
+func (c *Clone) SourceHash(dir string, inputs []string) (string, error) {
+	tree, err := c.TreeHash(dir)
+	if err != nil {
+		return "", err
+	}
+	return git.SourceHash(c.top.commit.Objects, c.top.root.Hash, tree, inputs)
+}
+
+// Entry describes the file, link or directory at a path.
+func (c *Clone) Entry(name string) (archive.Entry, error) {
+	found, err := c.find(name)
+	if err != nil || found.mode == filemode.Dir {
+		return archive.Entry{Name: name, Kind: archive.Directory}, err
+	}
+	return found.entry(name)
 }
 
 // Exists says whether a file or directory stands at the path. One whose submodule cannot be
@@ -178,27 +197,30 @@ func (l *listing) add(r *repository, name string, entry object.TreeEntry) error 
 	if found.mode == filemode.Dir {
 		return l.list(found, name)
 	}
-	size, err := found.size()
+	e, err := found.entry(full)
+	e.Name = name
+	l.entries = append(l.entries, e)
+	return err
+}
+
+// entry describes the file or link at a place.
+func (p place) entry(name string) (archive.Entry, error) {
+	size, err := p.size()
 	if err != nil {
-		return fmt.Errorf("read %s: %w", full, err)
+		return archive.Entry{}, fmt.Errorf("read %s: %w", name, err)
 	}
-	e := archive.Entry{Name: name, Size: size, Open: found.open}
-	switch found.mode {
+	e := archive.Entry{Name: name, Size: size, Open: p.open}
+	switch p.mode {
 	case filemode.Executable:
 		e.Kind = archive.Executable
 	case filemode.Symlink:
 		e.Kind = archive.Link
 		if e.Target, err = target(e); err != nil {
-			return fmt.Errorf("read %s: %w", full, err)
+			return e, fmt.Errorf("read %s: %w", name, err)
 		}
+		return e, nil
 	}
-	if e.Kind != archive.Link {
-		if err := refusePointer(full, e); err != nil {
-			return err
-		}
-	}
-	l.entries = append(l.entries, e)
-	return nil
+	return e, refusePointer(name, e)
 }
 
 // size is that of a file.

@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/containerd/errdefs"
-	"github.com/moby/moby/api/types/build"
 	"github.com/moby/moby/api/types/image"
 	"github.com/moby/moby/api/types/jsonstream"
 	"github.com/moby/moby/client"
@@ -28,8 +27,9 @@ const Label = registry.BuilderLabel
 
 // Engine is a connection to one container engine. Its methods may be used concurrently.
 type Engine struct {
-	// Program is a static program that links this package, for what must run inside the engine;
-	// "" is this one.
+	// Program is ignored.
+	//
+	// Deprecated: the builder no longer runs itself inside the engine.
 	Program string
 
 	api   *client.Client
@@ -66,55 +66,6 @@ func (e *Engine) Ping(ctx context.Context) error {
 // Tag is the name an image of this builder has inside the engine while it is needed.
 func (e *Engine) Tag(build string) string {
 	return "mesh-build/" + e.owner + ":" + build
-}
-
-// BuildSpec is one classic build. Context is a tar; Network is "none" or the engine's
-// network.
-type BuildSpec struct {
-	Context    io.Reader
-	Dockerfile string
-	Args       map[string]string
-	Network    string
-	Limits     Limits
-	Tag        string
-}
-
-// period is the time, in microseconds, of which a limit of processors is a share.
-const period = 100_000
-
-func cpuPeriod(l Limits) int64 {
-	if l.CPUs == 0 {
-		return 0
-	}
-	return period
-}
-
-// Build runs the Dockerfile without any cache and gives the engine's lines to log. When ctx ends, so
-// does the build, and the engine is heard out.
-func (e *Engine) Build(ctx context.Context, spec BuildSpec, log func(string)) (err error) {
-	args := map[string]*string{}
-	for k, v := range spec.Args {
-		args[k] = &v
-	}
-	held, err := e.confine(ctx, spec.Limits, log)
-	if err != nil {
-		return err
-	}
-	defer func() { err = held.end(err) }()
-	res, err := held.api.ImageBuild(held.ctx, &breaking{ctx, spec.Context}, client.ImageBuildOptions{
-		Tags: []string{spec.Tag}, Dockerfile: spec.Dockerfile, BuildArgs: args, NetworkMode: spec.Network,
-		Memory: spec.Limits.Memory, MemorySwap: spec.Limits.Memory, CPUPeriod: cpuPeriod(spec.Limits), CPUQuota: int64(spec.Limits.CPUs * period),
-		NoCache: true, Remove: true, ForceRemove: true, Version: build.BuilderV1,
-	})
-	if err != nil {
-		return fmt.Errorf("build image: %w", cmp.Or(ctx.Err(), err))
-	}
-	defer res.Body.Close()
-	defer context.AfterFunc(ctx, held.cancel)()
-	if err := messages(res.Body, log); err != nil {
-		return fmt.Errorf("build image: %w", cmp.Or(ctx.Err(), err))
-	}
-	return nil
 }
 
 // messages reads the engine's stream to its end, and fails when it tells of a failure.
@@ -346,9 +297,9 @@ func (e *Engine) Sweep(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// Forget removes what a builder left that is gone for good: also what it was probing the engine with when it ended.
+// Forget removes what an uninstalled builder left, including the probe images of earlier releases.
 func (e *Engine) Forget(ctx context.Context) error {
-	return errors.Join(e.Sweep(ctx), e.prober().Sweep(ctx))
+	return errors.Join(e.Sweep(ctx), (&Engine{api: e.api, owner: e.owner + ".probe"}).Sweep(ctx))
 }
 
 func (e *Engine) removeContainer(ctx context.Context, id string) error {
@@ -358,3 +309,39 @@ func (e *Engine) removeContainer(ctx context.Context, id string) error {
 	}
 	return nil
 }
+
+// lastWords is how long to wait for the engine's response after the caller has cancelled.
+const lastWords = 3 * time.Second
+
+// outlasting gives a context that ends with end, or as long after ctx as an engine is heard out.
+func outlasting(ctx context.Context) (longer context.Context, end func()) {
+	longer, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	stop := context.AfterFunc(ctx, func() { time.AfterFunc(lastWords, cancel) })
+	return longer, func() {
+		stop()
+		cancel()
+	}
+}
+
+// About gives the engine's name and version, as "Podman 4.3.1".
+func (e *Engine) About(ctx context.Context) (string, error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.about != "" {
+		return e.about, nil
+	}
+	found, err := e.api.ServerVersion(ctx, client.ServerVersionOptions{})
+	if err != nil {
+		return "", fmt.Errorf("ask container engine %s for its version: %w", e.api.DaemonHost(), err)
+	}
+	name := "Docker"
+	for _, part := range found.Components {
+		if strings.HasPrefix(part.Name, podman) {
+			name = podman
+		}
+	}
+	e.about = name + " " + found.Version
+	return e.about, nil
+}
+
+const podman = "Podman"

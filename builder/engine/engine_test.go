@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/mesh-control/mesh/builder/archive"
 	"github.com/mesh-control/mesh/builder/buildertest"
@@ -28,35 +27,7 @@ func open(t *testing.T, address string) *engine.Engine {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = e.Close() })
-	e.Program = testenv.Program(t, "../../cmd/mesh-builder")
 	return e
-}
-
-func TestAnEngineThatDoesWhatIsAskedLacksNothing(t *testing.T) {
-	t.Parallel()
-	testenv.EachEngine(t, func(t *testing.T, address string) {
-		found, err := open(t, address).Probe(t.Context())
-		if err != nil || len(found.Lacks) > 0 || found.Engine == "" {
-			t.Errorf("%+v, %v", found, err)
-		}
-	})
-}
-
-func TestWhatAnEngineLacksIsFoundOut(t *testing.T) {
-	t.Parallel()
-	found, err := open(t, buildertest.Careless(t, testenv.Podman(t))).Probe(t.Context())
-	if err != nil || !slices.Equal(found.Lacks, engine.Lacks) {
-		t.Errorf("%+v, %v", found, err)
-	}
-}
-
-func TestAProgramThatNeedsLibrariesIsNotPutIntoAnEngine(t *testing.T) {
-	t.Parallel()
-	e := open(t, testenv.Engine(t))
-	e.Program = "/bin/sh"
-	if _, err := e.Probe(t.Context()); err == nil || !strings.Contains(err.Error(), "CGO_ENABLED=0") {
-		t.Errorf("%v", err)
-	}
 }
 
 // build makes a small image, which the engine has as "it".
@@ -69,48 +40,7 @@ func build(ctx context.Context, t *testing.T, e *engine.Engine, log func(string)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return e.Build(ctx, engine.BuildSpec{Context: &files, Dockerfile: "Dockerfile", Network: "none", Tag: e.Tag("it")}, log)
-}
-
-// Whoever clears away after a cancelled build finds all there is: an engine that is at a step when
-// its client hangs up does it to the end.
-func TestAnEngineMakesNothingMoreOnceACancelledBuildHasEnded(t *testing.T) {
-	t.Parallel()
-	testenv.EachEngine(t, func(t *testing.T, address string) {
-		for _, step := range []string{"LABEL", "ENV", "COPY", "CMD"} {
-			e, later := open(t, address), open(t, address)
-			t.Cleanup(func() { _ = errors.Join(e.Sweep(context.Background()), later.Sweep(context.Background())) })
-			ctx, cancel := context.WithCancel(t.Context())
-			began := time.Now()
-			err := build(ctx, t, e, func(line string) {
-				if strings.Contains(line, ": "+step) { // as "Step 2/5 : LABEL" and "STEP 2/5: LABEL"
-					began = time.Now()
-					cancel()
-				}
-			})
-			if took := time.Since(began); ctx.Err() == nil || took > 5*time.Second {
-				t.Errorf("cancelled at %s: %v after %s", step, err, took)
-			}
-			cancel()
-			before := buildertest.Held(t, address, e.Owner())
-			began = time.Now()
-			if err := build(t.Context(), t, later, func(string) {}); err != nil { // which takes longer than any step
-				t.Fatal(err)
-			}
-			// Podman is not stopped between steps that need no container, only heard out. Where it takes that long for
-			// a whole build the machine is too busy to tell.
-			busy := time.Since(began) > 2*time.Second
-			if after := buildertest.Held(t, address, e.Owner()); !busy && !slices.Equal(before, after) {
-				t.Errorf("cancelled at %s: the engine had %q when the build ended, and then %q", step, before, after)
-			}
-			if err := e.Sweep(t.Context()); err != nil {
-				t.Error(err)
-			}
-			for _, left := range buildertest.Held(t, address, e.Owner()) {
-				t.Errorf("cancelled at %s: left in the engine: %s", step, left)
-			}
-		}
-	})
+	return e.Build(ctx, engine.BuildSpec{Context: &files, Dockerfile: "Dockerfile", Tag: e.Tag("it")}, log)
 }
 
 func TestWhatAnEngineMakesWhileItsCallerEndsIsRemoved(t *testing.T) {

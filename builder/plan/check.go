@@ -14,6 +14,9 @@ import (
 // Check says why artifacts of the module cannot be built, as far as their files decide it. A
 // build ends at the first; here each artifact has its own.
 func (m Module) Check() []*fault.Error {
+	if err := m.CheckInputs(); err != nil {
+		return []*fault.Error{classify(err)}
+	}
 	var found []*fault.Error
 	for _, name := range slices.Sorted(maps.Keys(m.Artifacts)) {
 		s := Step{Name: name, Artifact: m.Artifacts[name]}
@@ -27,7 +30,32 @@ func (m Module) Check() []*fault.Error {
 			found = append(found, classify(err))
 		}
 	}
+	if _, err := m.InlineFiles(); err != nil {
+		found = append(found, classify(err))
+	}
 	return found
+}
+
+// Warnings lists what may make a build fail or behave unexpectedly, but is not certain to.
+func (m Module) Warnings() []string {
+	var all []string
+	for _, name := range slices.Sorted(maps.Keys(m.Artifacts)) {
+		s := Step{Name: name, Artifact: m.Artifacts[name]}
+		if m.step(&s) != nil {
+			continue // Check reports it
+		}
+		for _, warning := range m.warnings(s) {
+			all = append(all, "artifact "+name+": "+warning)
+		}
+	}
+	return all
+}
+
+func (m Module) warnings(s Step) []string {
+	if s.Artifact.Kind == schema.KindImage {
+		return m.imageWarnings(s)
+	}
+	return nil
 }
 
 // classify gives an error the reason and the remedy that a build would.
@@ -46,7 +74,7 @@ func classify(err error) *fault.Error {
 func (m Module) check(s Step) error {
 	switch s.Artifact.Kind {
 	case schema.KindArchive:
-		entries, err := m.Files.Entries(s.Path)
+		entries, err := m.Entries(s.Path)
 		if err != nil {
 			return err
 		}
@@ -54,11 +82,7 @@ func (m Module) check(s Step) error {
 	case schema.KindBundle:
 		return m.checkBundle(s)
 	case schema.KindImage:
-		text, err := m.Files.Read(s.Dockerfile)
-		if err == nil {
-			_, err = ParseDockerfile(text, s.Artifact.Args, "")
-		}
-		return err
+		return m.checkImage(s)
 	}
 	return nil
 }

@@ -14,7 +14,12 @@ import (
 
 	"github.com/mesh-control/mesh/builder/archive"
 	"github.com/mesh-control/mesh/builder/fault"
+	"github.com/mesh-control/mesh/internal/input"
+	"github.com/mesh-control/mesh/schema"
 )
+
+// maxRead is the size limit for a file that is read whole, as in package clone.
+const maxRead = 16 << 20
 
 // directory is the content of one on disk.
 type directory struct {
@@ -136,7 +141,10 @@ func ReadFile(name string) ([]byte, error) {
 	if !info.Mode().IsRegular() {
 		return nil, fmt.Errorf("read %s: it is no file, but a link, a directory, a pipe or a device", name)
 	}
-	return os.ReadFile(name)
+	if filepath.Base(name) == "module.json" {
+		return input.ReadFile(name, schema.MaxModuleBytes)
+	}
+	return input.ReadFile(name, maxRead)
 }
 
 // Entries implements [Files].
@@ -162,6 +170,14 @@ func (d *directory) Entries(dir string) ([]archive.Entry, error) {
 	}
 	slices.SortFunc(entries, func(a, b archive.Entry) int { return strings.Compare(a.Name, b.Name) })
 	return entries, nil
+}
+
+// Entry describes the file, link or directory at a path.
+func (d *directory) Entry(name string) (archive.Entry, error) {
+	if !d.names[name] {
+		return archive.Entry{Name: name, Kind: archive.Directory}, nil
+	}
+	return d.entry(name)
 }
 
 func (d *directory) entry(name string) (archive.Entry, error) {

@@ -1,227 +1,237 @@
 package plan
 
 import (
+	"bytes"
 	"cmp"
+	"errors"
+	"fmt"
 	"maps"
-	"regexp"
+	"runtime"
 	"slices"
-	"strconv"
 	"strings"
-	"unicode"
+
+	"github.com/distribution/reference"
+	"github.com/moby/buildkit/frontend/dockerfile/instructions"
+	"github.com/moby/buildkit/frontend/dockerfile/linter"
+	"github.com/moby/buildkit/frontend/dockerfile/parser"
+	"github.com/moby/buildkit/frontend/dockerfile/shell"
 
 	"github.com/mesh-control/mesh/builder/fault"
 )
 
-// Dockerfile is what a build must know of one: the images it is built on, and what it wants to
-// know of the platform.
+// Dockerfile is a parsed Dockerfile, evaluated as far as is possible without its base images.
+// Only the stages that the target depends on are evaluated, as in a build.
 type Dockerfile struct {
-	lines  []string // one instruction each
-	escape string   // what instructions escape by
-	stages []stage
-	copies []copied
-	// Args are the build's own values, with those of the platform that are asked for.
+	// Args are the build arguments.
 	Args map[string]string
 
-	platform string // built for; "" is not known
+	text    []byte
+	lexer   *shell.Lex
+	globals variables
+	stages  []*stage
+	target  *stage
+
+	images    []use // FROM, COPY --from and RUN --mount=from
+	sources   []use // paths and patterns in the build context
+	urls      []use // ADD
+	downloads []use // RUN commands that usually need a network
+	secrets   []secretUse
 }
 
-// stage is a FROM: a stage before it, "scratch", or an image from outside.
+// use is something that a line of the Dockerfile depends on.
+type use struct {
+	line int
+	name string
+}
+
+type secretUse struct {
+	use
+	required bool
+}
+
 type stage struct {
-	line      int
-	reference string
-	name      string // "" has none
-	outside   bool
+	instructions.Stage
+	index             int
+	env               variables
+	ports             []string
+	visiting, visited bool
 }
 
-// copied is a COPY --from an image from outside.
-type copied struct {
-	instruction
-	line      int
-	reference string
+// variables implements [shell.EnvGetter].
+type variables map[string]string
+
+func (v variables) Get(name string) (string, bool) {
+	value, ok := v[name]
+	return value, ok
 }
 
-var (
-	variable  = regexp.MustCompile(`\$(?:(\w+)|\{(\w+)(?::-([^}]*))?\})`)
-	stageName = regexp.MustCompile(`^[a-zA-Z][\w.-]*$`)
-	directive = regexp.MustCompile(`^#\s*([a-zA-Z]+)\s*=\s*(\S+)$`)
-)
+func (v variables) Keys() []string { return slices.Sorted(maps.Keys(v)) }
 
-// platformArgs have a value in every Dockerfile. The classic build of engines does not know
-// them; here what is built for is what is built on.
-func platformArgs(platform string) map[string]string {
-	platform = cmp.Or(platform, "linux/amd64") // any will do to see which images there are
-	system, architecture, _ := strings.Cut(platform, "/")
-	values := map[string]string{}
-	for _, side := range []string{"BUILD", "TARGET"} {
-		values[side+"PLATFORM"], values[side+"OS"], values[side+"ARCH"], values[side+"VARIANT"] = platform, system, architecture, ""
-	}
-	return values
-}
-
-// ParseDockerfile finds the images a Dockerfile names. Args are the build's own values; platform
-// is what it is built for, or "" where that is not known.
+// ParseDockerfile evaluates a Dockerfile's last stage for a platform; "" is this machine's.
 func ParseDockerfile(data []byte, args map[string]string, platform string) (*Dockerfile, error) {
-	d := &Dockerfile{Args: map[string]string{}, platform: platform}
-	d.lines, d.escape = instructions(data)
-	maps.Copy(d.Args, args)
-	values := platformArgs(platform)
-	for number, line := range d.lines {
-		i := parseInstruction(line)
-		err := i.check()
-		switch {
-		case err != nil:
-		case i.name == "ARG":
-			d.arg(i.rest, values)
-		case i.name == "FROM":
-			err = d.from(number, i, values)
-		case i.name == "COPY":
-			d.copy(number, i)
-		}
-		if err != nil {
-			return nil, err
-		}
-	}
-	if len(d.stages) == 0 {
-		return nil, fault.Failed(ReasonDockerfile, "", "Dockerfile has no FROM")
-	}
-	return d, nil
+	return parseTarget(data, args, platform, "")
 }
 
-// arg takes the arguments that a line declares. Those before the first FROM are for FROM.
-func (d *Dockerfile) arg(declared string, values map[string]string) {
-	for _, one := range strings.Fields(declared) {
-		name, value, defaulted := strings.Cut(one, "=")
-		_, given := d.Args[name]
-		if usual, ok := platformArgs(d.platform)[name]; ok && !defaulted && !given {
-			d.Args[name] = usual
-		}
-		if len(d.stages) > 0 {
-			continue
-		}
-		if given, ok := d.Args[name]; ok {
-			value = given
-		}
-		values[name] = strings.Trim(value, `"'`)
+// ExposedPorts returns the ports that a Dockerfile's last stage exposes, such as "80/tcp".
+func ExposedPorts(dockerfile []byte) ([]string, error) {
+	d, err := ParseDockerfile(dockerfile, nil, "")
+	if err != nil {
+		return nil, err
 	}
+	return d.target.ports, nil
 }
 
-// from takes a FROM.
-func (d *Dockerfile) from(line int, i instruction, values map[string]string) error {
-	words := strings.Fields(i.rest)
-	var name string
-	if len(words) == 3 && strings.EqualFold(words[1], "AS") {
-		name = words[2]
-	} else if len(words) != 1 {
-		return fault.Failed(ReasonDockerfile, "write FROM image, or FROM image AS name", "FROM %s names no image", i.rest)
-	}
-	if name != "" && !stageName.MatchString(name) {
-		return fault.Failed(ReasonDockerfile, "name it by letters, digits, _, . and -", "FROM %s: no stage can have this name", i.rest)
-	}
-	reference := expand(words[0], values)
-	if reference == "" || strings.Contains(reference, "$") {
-		return fault.Failed(ReasonDockerfile, "give the argument a default before FROM, or a value in args", "FROM %s names no image", words[0])
-	}
-	platform := i.flag("platform")
-	if wanted := expand(platform, values); wanted != "" && wanted != d.platform && !strings.HasPrefix(wanted, d.platform+"/") && d.platform != "" {
-		return fault.Failed(ReasonDockerfile, "leave --platform out, and build on a machine of that platform", "FROM --platform=%s: this builder builds for %s", wanted, d.platform)
-	}
-	outside := reference != "scratch" && !named(d.stages, reference)
-	d.stages = append(d.stages, stage{line: line, reference: reference, name: name, outside: outside})
-	return nil
-}
-
-// copy takes a COPY. One from a stage names it, or its number; the stage it stands in is not one yet.
-func (d *Dockerfile) copy(line int, i instruction) {
-	from := i.flag("from")
-	before := d.stages[:max(len(d.stages)-1, 0)]
-	number, err := strconv.Atoi(from)
-	if from == "" || named(before, from) || err == nil && number >= 0 && number < len(before) {
-		return
-	}
-	d.copies = append(d.copies, copied{i, line, from})
-}
-
-func named(stages []stage, name string) bool {
-	return slices.ContainsFunc(stages, func(s stage) bool { return s.name != "" && strings.EqualFold(s.name, name) })
-}
-
-// References lists the images from outside, each once.
+// References lists the images that the Dockerfile uses, sorted.
 func (d *Dockerfile) References() []string {
 	var all []string
-	for _, s := range d.stages {
-		if s.outside {
-			all = append(all, s.reference)
-		}
-	}
-	for _, c := range d.copies {
-		all = append(all, c.reference)
+	for _, image := range d.images {
+		all = append(all, image.name)
 	}
 	slices.Sort(all)
 	return slices.Compact(all)
 }
 
-// Rewrite gives the Dockerfile with every image from outside under the name it has in the
-// engine, and with a label on every stage: what a build that fails leaves in the engine is
-// found by it. Each instruction is a line: the engine reads it as it was read here.
-func (d *Dockerfile) Rewrite(names map[string]string, label string) []byte {
-	lines := slices.Clone(d.lines)
+func parseTarget(data []byte, args map[string]string, platform, target string) (*Dockerfile, error) {
+	parsed, err := parser.Parse(bytes.NewReader(data))
+	if err != nil {
+		return nil, invalidAt(nil, err)
+	}
+	stages, globalArgs, err := instructions.Parse(parsed.AST, linter.New(&linter.Config{SkipAll: true}))
+	if err != nil {
+		return nil, invalidAt(nil, err)
+	}
+	d := &Dockerfile{Args: map[string]string{}, text: data, lexer: shell.NewLex(parsed.EscapeToken)}
+	maps.Copy(d.Args, args)
+	for i, s := range stages {
+		d.stages = append(d.stages, &stage{Stage: s, index: i, env: variables{}})
+	}
+	if err := d.selectTarget(target); err != nil {
+		return nil, err
+	}
+	if err := d.expandBases(globalArgs, platform); err != nil {
+		return nil, err
+	}
+	if err := d.visit(d.target); err != nil {
+		return nil, err
+	}
+	return d, nil
+}
+
+func (d *Dockerfile) selectTarget(name string) error {
+	if len(d.stages) == 0 {
+		return fault.Failed(ReasonDockerfile, "start it with FROM and an image", "Dockerfile has no FROM")
+	}
+	if d.target = d.stages[len(d.stages)-1]; name != "" {
+		d.target = findStage(d.stages, name)
+	}
+	if d.target != nil {
+		return nil
+	}
+	var names []string
 	for _, s := range d.stages {
-		from := "FROM " + s.reference
-		if s.outside {
-			from = "FROM " + names[s.reference]
+		if s.Name != "" {
+			names = append(names, s.Name)
 		}
-		if s.name != "" {
-			from += " AS " + s.name
-		}
-		lines[s.line] = from + "\nLABEL " + label
 	}
-	for _, c := range d.copies {
-		lines[c.line] = c.with("from", names[c.reference])
-	}
-	if d.escape != usualEscape {
-		lines = slices.Insert(lines, 0, "# escape="+d.escape)
-	}
-	return []byte(strings.Join(lines, "\n") + "\n")
+	return fault.Failed(ReasonDockerfile, `set "target" to a stage named by FROM ... AS`, "Dockerfile has no stage %q; its stages are %q", name, names)
 }
 
-const usualEscape = `\`
-
-// instructions are the lines of a Dockerfile with their continuations joined and without comments,
-// and the character that escapes in them.
-func instructions(data []byte) (lines []string, escape string) {
-	escape = usualEscape
-	var open strings.Builder
-	head := true
-	text := strings.NewReplacer("\r\n", "\n", "\r", " ", "\v", " ", "\f", " ").Replace(strings.TrimPrefix(string(data), "\uFEFF"))
-	for line := range strings.SplitSeq(text, "\n") {
-		line = strings.TrimRight(line, " \t")
-		trimmed := strings.TrimSpace(line)
-		m := directive.FindStringSubmatch(trimmed)
-		if head = head && m != nil; head && strings.EqualFold(m[1], "escape") {
-			escape = m[2]
+func findStage(stages []*stage, name string) *stage {
+	for _, s := range slices.Backward(stages) {
+		if strings.EqualFold(s.Name, name) {
+			return s
 		}
-		if trimmed == "" || trimmed[0] == '#' {
-			continue
-		}
-		if rest, goesOn := strings.CutSuffix(line, escape); goesOn {
-			open.WriteString(rest)
-			continue
-		}
-		lines = append(lines, strings.TrimLeftFunc(open.String()+line, unicode.IsSpace))
-		open.Reset()
 	}
-	if rest := strings.TrimSpace(open.String()); rest != "" {
-		lines = append(lines, strings.TrimRight(rest, escape))
-	}
-	return lines, escape
+	return nil
 }
 
-func expand(text string, values map[string]string) string {
-	return variable.ReplaceAllStringFunc(text, func(m string) string {
-		g := variable.FindStringSubmatch(m)
-		if v := values[g[1]+g[2]]; v != "" {
-			return v
+// expandBases evaluates the arguments before the first FROM, then every stage's base name.
+func (d *Dockerfile) expandBases(args []instructions.ArgCommand, platform string) error {
+	native := "linux/" + runtime.GOARCH
+	d.globals = variables{"TARGETSTAGE": cmp.Or(d.target.Name, "default")}
+	for prefix, name := range map[string]string{"BUILD": native, "TARGET": cmp.Or(platform, native)} {
+		parts := strings.Split(name+"//", "/")
+		for suffix, value := range map[string]string{"PLATFORM": name, "OS": parts[0], "ARCH": parts[1], "VARIANT": parts[2]} {
+			d.globals[prefix+suffix] = cmp.Or(d.Args[prefix+suffix], value)
 		}
-		return g[3]
-	})
+	}
+	expand := func(word string) (string, error) {
+		value, _, err := d.lexer.ProcessWord(word, d.globals)
+		return value, err
+	}
+	for _, command := range args {
+		if err := d.declare(&command, d.globals, expand); err != nil {
+			return invalidAt(command.Location(), err)
+		}
+	}
+	for _, s := range d.stages {
+		name, err := expand(s.BaseName)
+		if err == nil && name == "" {
+			err = fmt.Errorf(`FROM %s names no image: give the argument a default before FROM, or a value in "args"`, s.BaseName)
+		}
+		if err != nil {
+			return invalidAt(s.Location, err)
+		}
+		s.BaseName = name
+	}
+	return nil
+}
+
+// visit evaluates a stage and the stages that it depends on.
+func (d *Dockerfile) visit(s *stage) error {
+	if s.visited {
+		return nil
+	}
+	if s.visiting {
+		return invalidAt(s.Location, errors.New("this stage depends on itself"))
+	}
+	s.visiting = true
+	parent, err := d.dependOn(s.BaseName, d.stages[:s.index], s.Location)
+	if err != nil {
+		return err
+	}
+	if parent != nil {
+		s.env, s.ports = maps.Clone(parent.env), slices.Clone(parent.ports)
+	}
+	for _, command := range s.Commands {
+		if err := d.evaluate(s, command); err != nil && !errors.Is(err, errUnknownValue) {
+			return invalidAt(command.Location(), err)
+		}
+	}
+	s.visited = true
+	return nil
+}
+
+// dependOn visits the stage of that name and returns it, or records the name as an image.
+func (d *Dockerfile) dependOn(name string, stages []*stage, at []parser.Range) (*stage, error) {
+	if s := findStage(stages, name); s != nil {
+		return s, d.visit(s)
+	}
+	if _, err := reference.ParseNormalizedNamed(name); err != nil {
+		return nil, invalidAt(at, fmt.Errorf("%q is neither a stage nor an image: %w", name, err))
+	}
+	if name != "scratch" {
+		d.images = append(d.images, use{lineOf(at), name})
+	}
+	return nil, nil
+}
+
+func lineOf(at []parser.Range) int {
+	if len(at) == 0 {
+		return 1
+	}
+	return max(at[0].Start.Line, 1)
+}
+
+// invalidAt adds a line number and a reason to an error that has none.
+func invalidAt(at []parser.Range, err error) error {
+	var known *fault.Error
+	if errors.As(err, &known) {
+		return err
+	}
+	if located, ok := errors.AsType[*parser.LocationError](err); ok && len(located.Locations) > 0 {
+		at = located.Locations[0]
+	}
+	message := strings.TrimPrefix(err.Error(), fmt.Sprintf("dockerfile parse error on line %d: ", lineOf(at)))
+	return fault.Failed(ReasonDockerfile, "correct the Dockerfile", "Dockerfile line %d: %s", lineOf(at), message)
 }

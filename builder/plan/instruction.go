@@ -1,147 +1,189 @@
 package plan
 
 import (
-	"encoding/json"
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"path"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
-	"unicode"
-	"unicode/utf8"
 
-	"github.com/mesh-control/mesh/builder/fault"
+	"github.com/moby/buildkit/frontend/dockerfile/instructions"
+	"github.com/moby/buildkit/frontend/dockerfile/parser"
 )
 
-// instruction is one line of a Dockerfile, taken apart where engines take it apart. Whatever it
-// and they could read in two ways is refused: an engine fetches what it is not given under a name
-// of ours, by its own network, and takes any image that it holds.
-type instruction struct {
-	name  string   // in capitals
-	flags []string // the words after it that begin with --
-	rest  string
-}
-
-func parseInstruction(line string) instruction {
-	name, rest := cutWord(line)
-	i := instruction{name: strings.ToUpper(name), rest: rest}
-	for strings.HasPrefix(i.rest, "--") {
-		var flag string
-		flag, i.rest = cutWord(i.rest)
-		i.flags = append(i.flags, flag)
-	}
-	return i
-}
-
-func cutWord(text string) (word, rest string) {
-	end := strings.IndexFunc(text, unicode.IsSpace)
-	if end < 0 {
-		return text, ""
-	}
-	return text[:end], strings.TrimLeftFunc(text[end:], unicode.IsSpace)
-}
-
-// flag gives the value of a flag, "" where it has none.
-func (i instruction) flag(name string) string {
-	for _, flag := range i.flags {
-		if value, found := strings.CutPrefix(flag, "--"+name+"="); found {
-			return strings.Trim(value, `"'`)
-		}
-	}
-	return ""
-}
-
-// with is the line with another value of a flag that it has.
-func (i instruction) with(name, value string) string {
-	words := []string{i.name}
-	for _, flag := range i.flags {
-		if strings.HasPrefix(flag, "--"+name+"=") {
-			flag = "--" + name + "=" + value
-		}
-		words = append(words, flag)
-	}
-	return strings.Join(append(words, i.rest), " ")
-}
+// errUnknownValue stops the evaluation of an instruction that uses a variable which the base
+// image may define.
+var errUnknownValue = errors.New("the value depends on the base image")
 
 var (
-	// plainFlag is a flag that is one word to everybody: quotes are around a whole value, and without
-	// them there are none of the letters in the middle of which engines find a space, as in "à".
-	plainFlag = regexp.MustCompile("^--[a-z-]+(=([!#-&(-\\[\\]-_a-~]*|\"[^\"`\\\\]*\"|'[^'`\\\\]*'))?$")
-	quoted    = regexp.MustCompile(`"[^"]*"|'[^']*'`)
-	// heredoc is the beginning of lines that some engines read as text, and others as instructions.
-	heredoc = regexp.MustCompile(`(^|\s)\d*<<-?[^<\s]`)
+	remoteSource    = regexp.MustCompile(`^((https?|git|ssh)://|[\w.-]+@[\w.-]+:)`)
+	downloadCommand = regexp.MustCompile(`\b((apt|apt-get|apk|dnf|microdnf|yum|npm|pnpm|yarn|pip3?|poetry|uv|gem|bundle|composer)\s+(-\S+\s+)*` +
+		`(update|install|add|ci|sync)|go mod download|cargo fetch|git clone|curl|wget)\b`)
 )
 
-// CheckTrigger refuses what an image would add to the builds on it (ONBUILD), as
-// [ParseDockerfile] refuses it of a Dockerfile.
-func CheckTrigger(text string) error {
-	lines, _ := instructions([]byte(text)) // an image may have anything there, also several lines
-	for _, line := range lines {
-		if err := checkTriggered(line); err != nil {
+// evaluate records what an instruction depends on, and rejects what a build would.
+func (d *Dockerfile) evaluate(s *stage, command instructions.Command) error {
+	expand := d.expander(s.env)
+	switch c := command.(type) {
+	case *instructions.ArgCommand:
+		return d.declare(c, s.env, expand)
+	case *instructions.EnvCommand:
+		before := d.expander(maps.Clone(s.env))
+		for _, pair := range c.Env {
+			if err := s.env.set(pair.Key, pair.Value, before); err != nil {
+				return err
+			}
+		}
+	case *instructions.ExposeCommand:
+		return s.expose(c.Ports, expand)
+	case *instructions.CopyCommand:
+		if c.From != "" {
+			return d.copyFrom(s, c.From, c.Location())
+		}
+		return d.addSources(c, c.SourcePaths, c.Chmod, expand)
+	case *instructions.AddCommand:
+		return d.addSources(c, c.SourcePaths, c.Chmod, expand)
+	case *instructions.RunCommand:
+		return d.run(s, c, expand)
+	case instructions.SupportsSingleWordExpansion:
+		return c.Expand(expand)
+	}
+	return nil
+}
+
+func (d *Dockerfile) expander(env variables) instructions.SingleWordExpander {
+	return func(word string) (string, error) {
+		value, unmatched, err := d.lexer.ProcessWord(word, env)
+		// ${NAME:?} fails only if the base image does not set NAME either.
+		if len(unmatched) > 0 || err != nil && strings.Contains(word, "?") {
+			return value, errUnknownValue
+		}
+		return value, err
+	}
+}
+
+func (v variables) set(name, word string, expand instructions.SingleWordExpander) (err error) {
+	if v[name], err = expand(word); errors.Is(err, errUnknownValue) {
+		delete(v, name)
+		return nil
+	}
+	return err
+}
+
+func (d *Dockerfile) declare(command *instructions.ArgCommand, env variables, expand instructions.SingleWordExpander) error {
+	for _, arg := range command.Args {
+		if value, ok := d.Args[arg.Key]; ok {
+			env[arg.Key] = value
+		} else if arg.Value != nil {
+			if err := env.set(arg.Key, *arg.Value, expand); err != nil {
+				return err
+			}
+		} else if value, ok := d.globals[arg.Key]; ok {
+			env[arg.Key] = value
+		}
+	}
+	return nil
+}
+
+func (s *stage) expose(words []string, expand instructions.SingleWordExpander) error {
+	for _, word := range words {
+		ports, err := expand(word) // ${PORT:-80} yields its default
+		if err != nil && !errors.Is(err, errUnknownValue) {
+			return err
+		}
+		for port := range strings.FieldsSeq(strings.ToLower(ports)) {
+			number, protocol, _ := strings.Cut(port, "/")
+			if strings.ContainsFunc(number[strings.LastIndex(number, ":")+1:], func(r rune) bool { return r != '-' && (r < '0' || r > '9') }) {
+				return fmt.Errorf("EXPOSE %s: not a port number", port)
+			}
+			if port = number + "/" + cmp.Or(protocol, "tcp"); number != "" && !slices.Contains(s.ports, port) {
+				s.ports = append(s.ports, port)
+			}
+		}
+	}
+	return nil
+}
+
+func (d *Dockerfile) copyFrom(s *stage, from string, at []parser.Range) error {
+	if index, err := strconv.Atoi(from); err == nil {
+		if index < 0 || index >= s.index {
+			return fmt.Errorf("from=%d is not an earlier stage", index)
+		}
+		return d.visit(d.stages[index])
+	}
+	source, err := d.dependOn(from, d.stages, at)
+	if err == nil && source != nil && source.index > s.index {
+		return fmt.Errorf("from=%s is not an earlier stage", from)
+	}
+	return err
+}
+
+// validMode matches octal modes, and loosely symbolic ones.
+var validMode = regexp.MustCompile(`^(0*[0-7]{0,4}|[ugoa]*[-+=][-+=,ugoarwxXst]*)$`)
+
+func (d *Dockerfile) addSources(command instructions.Command, paths []string, chmod string, expand instructions.SingleWordExpander) error {
+	if mode, err := expand(chmod); err == nil && !validMode.MatchString(mode) {
+		return fmt.Errorf("--chmod=%s is not a file mode", mode)
+	}
+	_, isAdd := command.(*instructions.AddCommand)
+	for _, word := range paths {
+		name, err := expand(word)
+		switch source, remote := (use{lineOf(command.Location()), name}), remoteSource.MatchString(name); {
+		case remote && isAdd:
+			d.urls = append(d.urls, source)
+		case remote:
+			return fmt.Errorf("COPY cannot download %s: use ADD", name)
+		case err == nil:
+			d.sources = append(d.sources, source)
+		case !errors.Is(err, errUnknownValue):
 			return err
 		}
 	}
 	return nil
 }
 
-func checkTriggered(line string) error {
-	i := parseInstruction(line)
-	if from := i.flag("from"); from != "" {
-		return fault.Failed(ReasonDockerfile, "copy from it in the Dockerfile itself", "ONBUILD COPY --from=%s: the image is not known before the build", from)
+func (d *Dockerfile) run(s *stage, c *instructions.RunCommand, expand instructions.SingleWordExpander) error {
+	switch {
+	case instructions.GetNetwork(c) == instructions.NetworkHost:
+		return errors.New("RUN --network=host is not allowed: steps cannot use the builder's network")
+	case instructions.GetSecurity(c) == instructions.SecurityInsecure:
+		return errors.New("RUN --security=insecure is not allowed: steps cannot be privileged")
+	case len(instructions.GetDevices(c)) > 0:
+		return errors.New("RUN --device is not allowed: steps cannot use the builder's devices")
 	}
-	return i.check()
-}
-
-// check refuses what leaves the bounds of a build: an address in ADD, which the engine fetches by
-// its own network, and the flags of RUN, by which some engines give a step a network, or files
-// that other builds wrote.
-func (i instruction) check() error {
-	switch i.name {
-	case "ONBUILD":
-		return checkTriggered(i.rest)
-	case "RUN":
-		if len(i.flags) > 0 {
-			return fault.Failed(ReasonDockerfile, "write the step without it", "RUN %s: a step has the image and the files copied into it, and nothing else", i.flags[0])
-		}
-	case "FROM", "COPY", "ADD":
-		if odd := slices.IndexFunc(i.flags, func(flag string) bool { return !plainFlag.MatchString(flag) }); odd >= 0 {
-			return fault.Failed(ReasonDockerfile, `write it as --name=value or --name="value"`, "%s %s: engines may read this flag in several ways", i.name, i.flags[odd])
-		}
-	default:
-		return nil
+	script := strings.Join(c.CmdLine, " ")
+	for _, heredoc := range c.Files {
+		script += "\n" + heredoc.Data
 	}
-	if !utf8.ValidString(i.rest) {
-		return fault.Failed(ReasonDockerfile, "save the Dockerfile as UTF-8", "%s %q: engines may read this in several ways", i.name, i.rest)
+	if command := downloadCommand.FindString(script); command != "" && instructions.GetNetwork(c) != instructions.NetworkNone {
+		d.downloads = append(d.downloads, use{lineOf(c.Location()), command})
 	}
-	if heredoc.MatchString(quoted.ReplaceAllString(i.rest, "x")) {
-		return fault.Failed(ReasonDockerfile, "commit a file, and copy or run that", "%s %s: not every engine knows text within a Dockerfile", i.name, i.rest)
+	if err := c.Expand(expand); err != nil {
+		return err
 	}
-	if i.name == "ADD" {
-		return i.checkSources()
-	}
-	return nil
-}
-
-func (i instruction) checkSources() error {
-	var sources []string
-	if json.Unmarshal([]byte(i.rest), &sources) != nil {
-		sources = strings.Fields(i.rest)
-	}
-	for _, source := range sources[:max(len(sources)-1, 0)] {
-		if mayBeAddress(source) {
-			return fault.Failed(ReasonDockerfile, "commit the file, and add that; a name that begins with a variable is written ./$NAME",
-				"ADD %s: an image is built without a network", source)
+	for _, mount := range instructions.GetMounts(c) {
+		if err := d.mount(s, mount, c.Location()); err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
-// mayBeAddress says whether the engine could take a source for one, whatever its variables hold.
-func mayBeAddress(source string) bool {
-	plain := strings.ToLower(strings.NewReplacer(`"`, "", "'", "", `\`, "", "`", "").Replace(source))
-	known, _, varies := strings.Cut(plain, "$")
-	for _, begins := range []string{"http://", "https://", "git://", "ssh://", "ftp://", "git@", "github.com/"} {
-		if strings.HasPrefix(known, begins) || varies && strings.HasPrefix(begins, known) {
-			return true
-		}
+func (d *Dockerfile) mount(s *stage, mount *instructions.Mount, at []parser.Range) error {
+	switch {
+	case mount.From != "":
+		return d.copyFrom(s, mount.From, at)
+	case mount.Type == instructions.MountTypeBind:
+		d.sources = append(d.sources, use{lineOf(at), mount.Source})
+	case mount.Type == instructions.MountTypeSecret:
+		name := cmp.Or(mount.Source, mount.CacheID, path.Base(mount.Target))
+		d.secrets = append(d.secrets, secretUse{use{lineOf(at), name}, mount.Required})
+	case mount.Type == instructions.MountTypeSSH && mount.Required:
+		return errors.New("RUN --mount=type=ssh is not supported: mount the key as a build secret")
 	}
-	return false
+	return nil
 }

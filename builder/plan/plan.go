@@ -1,14 +1,12 @@
 // Package plan decides what every artifact of a module is made from, and makes nothing. It
 // looks at files alone: the builder shows it those of a commit, `mesh module check` those of a
-// directory ([Directory]), and both get one verdict ([Module.Check] gives all of it that needs
+// directory ([Local]), and both get one verdict ([Module.Check] gives all of it that needs
 // no compiler, no engine and no registry).
 package plan
 
 import (
 	"maps"
-	"path"
 	"slices"
-	"strings"
 
 	"github.com/mesh-control/mesh/builder/archive"
 	"github.com/mesh-control/mesh/builder/fault"
@@ -32,6 +30,15 @@ const (
 	ReasonDockerfile    = "InvalidDockerfile"
 	ReasonArchive       = "ArchiveRefused"
 	ReasonLFS           = "LFSPointer" // package clone says the same of a commit
+	ReasonImage         = "ImageBuildFailed"
+	ReasonNetworkOff    = "BuildNetworkOff"
+	ReasonSecretMissing = "BuildSecretMissing"
+)
+
+// Remedies for an artifact that denies its Dockerfile a network or a secret.
+const (
+	RemedyNetworkNone = `remove "network": "none" from the artifact`
+	RemedyListSecret  = `list it in the artifact's "secrets"`
 )
 
 // RemedyArchive goes with [ReasonArchive].
@@ -110,30 +117,7 @@ func (m Module) step(s *Step) (err error) {
 	return fault.Failed(ReasonInvalidModule, "", "artifact %s has kind %q; there are image, bundle, archive and upstream", s.Name, s.Artifact.Kind)
 }
 
-// inside gives the repository's path of one in the module, which it must not leave.
-func (m Module) inside(artifact, field, p string) (string, error) {
-	if strings.HasPrefix(p, "/") || slices.Contains(strings.Split(p, "/"), "..") {
-		return "", fault.Failed(ReasonPathOutside, "move what the module needs beneath its path",
-			"artifact %s: %s %q leads out of the module's path", artifact, field, p)
-	}
-	full := path.Join(m.Path, p)
-	if full == "." {
-		full = ""
-	}
-	if full != "" && !m.Files.Exists(full) {
-		return "", fault.Failed(ReasonInvalidModule, "commit it, or correct the "+field, "artifact %s: %s %q does not exist", artifact, field, p)
-	}
-	return full, nil
-}
-
-func (m Module) image(s *Step) (err error) {
-	if s.Dockerfile, err = m.inside(s.Name, "dockerfile", s.Artifact.Dockerfile); err != nil {
-		return err
-	}
-	dir := s.Artifact.Context
-	if dir == "" {
-		dir = path.Dir(path.Clean(s.Artifact.Dockerfile))
-	}
-	s.Context, err = m.inside(s.Name, "context", dir)
-	return err
+// inside converts an artifact's path to one from the repository's root.
+func (m Module) inside(artifact, field, name string) (string, error) {
+	return m.locate("artifact "+artifact, field, name)
 }

@@ -78,7 +78,7 @@ func command(o *options) *cobra.Command {
 
 func buildCommand(o *options) *cobra.Command {
 	var ref string
-	var asJSON, verify bool
+	var asJSON, verify, noCache bool
 	cmd := &cobra.Command{
 		Use:   "build DIR|URL [PATH]",
 		Short: "Build one module of a local repository, or of a URL, by hand",
@@ -91,7 +91,7 @@ func buildCommand(o *options) *cobra.Command {
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			job := schema.Job{Schema: schema.Version, ID: "by-hand", Repository: args[0], Ref: ref, Verify: verify}
+			job := schema.Job{Schema: schema.Version, ID: "by-hand", Repository: args[0], Ref: ref, Verify: verify, NoCache: noCache}
 			if info, err := os.Stat(args[0]); err == nil && info.IsDir() {
 				if job.Repository, err = filepath.Abs(args[0]); err != nil {
 					return err
@@ -104,6 +104,7 @@ func buildCommand(o *options) *cobra.Command {
 		},
 	}
 	cmd.Flags().BoolVar(&verify, "verify", false, "make every artifact twice, and say where two of one differ")
+	cmd.Flags().BoolVar(&noCache, "no-cache", false, "run every step again, with empty cache mounts")
 	cmd.Flags().StringVar(&ref, "ref", "", "branch, tag or commit; default is the one checked out")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print the result as JSON")
 	return cmd
@@ -116,7 +117,7 @@ func work(ctx context.Context, o *options, stderr io.Writer) error {
 	if err != nil {
 		return err
 	}
-	config := bus.Config{URL: broker.URL, Fingerprints: strings.Fields(broker.Fingerprint), Name: "builder " + o.name, Log: log}
+	config := bus.Config{URL: broker.URL, Fingerprints: strings.Fields(broker.Fingerprint), Name: bus.WithFeatures("builder "+o.name, bus.FeatureApplications), Log: log}
 	// `mesh builder issue` replaces the file, and the account's password with it.
 	config.Renewed = func() (string, []string, error) {
 		broker, err := readCredential(o.brokerCredential, "--broker-credential")
@@ -153,14 +154,6 @@ func work(ctx context.Context, o *options, stderr io.Writer) error {
 		if err := listen.Listen(ctx, group, log, "metrics", o.metrics, health); err != nil {
 			return err
 		}
-	}
-	if b.Engine != nil {
-		group.Go(func() error {
-			if _, err := b.Probe(ctx); err != nil && ctx.Err() == nil {
-				log.Warn("engine cannot be probed; the next image of a repository that is not trusted tries again", "error", err)
-			}
-			return nil
-		})
 	}
 	log.Info("builder takes builds", "name", o.name)
 	group.Go(func() error { return worker.Run(ctx) })

@@ -40,7 +40,11 @@ type options struct {
 	goProxy          string
 	registries       map[string]string
 	insecure         []string
-	trust            []string
+	buildKit         string
+	network          string
+	httpProxy        string
+	noProxy          string
+	goPrivate        string
 	limits           engine.Limits
 	minFree          int64
 
@@ -52,19 +56,24 @@ type options struct {
 func (o *options) flags(f *pflag.FlagSet) {
 	f.StringVar(&o.storeCredential, "store-credential", "", "file with the registry's URL, certificate and token")
 	f.StringVar(&o.work, "work", "", "directory of this builder alone (default for a build by hand: one in the user's cache directory)")
-	f.StringVar(&o.engine, "engine", "", "container engine, as unix:///run/docker.sock; none refuses images")
+	f.StringVar(&o.engine, "engine", "", "container engine for toolchain containers, as unix:///run/docker.sock")
 	f.StringVar(&o.name, "name", "", "name in results (default: the machine's)")
 	f.StringVar(&o.toolchain, "toolchain", "host", "host: the machine's own; container: images named by --toolchain-image")
 	f.StringToStringVar(&o.toolchainImages, "toolchain-image", nil, "language=reference of a toolchain image; languages are "+strings.Join(compile.Languages(), ", "))
-	f.StringVar(&o.caBundle, "ca-bundle", "", "file of certificates trusted for git, module proxies and outside registries")
+	f.StringVar(&o.caBundle, "ca-bundle", "", "file of certificates trusted for git, module proxies, outside registries and build steps")
 	f.StringVar(&o.key, "key", "", "file with this builder's private key: repository credentials are sealed to it, and provenance is signed with it")
 	f.StringVar(&o.goProxy, "go-proxy", "", "GOPROXY while dependencies are fetched")
 	f.StringToStringVar(&o.registries, "package-registry", nil, "language=where its packages are fetched from, as node=https://…; go has --go-proxy")
 	f.StringSliceVar(&o.insecure, "outside-insecure", nil, "outside registries spoken to without TLS, as 127.0.0.1:5001")
-	f.StringSliceVar(&o.trust, "trust", nil, "repositories, as forge.example/team/*, whose images are built though the engine does not confine the builds; of builds by hand all")
+	f.StringSlice("trust", nil, "deprecated and ignored: BuildKit confines the builds of all repositories")
+	f.StringVar(&o.buildKit, "buildkit", os.Getenv("BUILDKIT_HOST"), "address of buildkitd, as unix:///run/buildkit/buildkitd.sock; without one, images are refused")
+	f.StringVar(&o.network, "network", "off", "network access for build steps: on or off")
+	f.StringVar(&o.httpProxy, "http-proxy", "", "URL of a proxy for HTTP and HTTPS, used by the builder and by build steps")
+	f.StringVar(&o.noProxy, "no-proxy", "", "comma-separated hosts that bypass the proxy")
+	f.StringVar(&o.goPrivate, "go-private", "", "GOPRIVATE while dependencies are fetched")
 	f.Int64Var(&o.limits.Memory, "memory", 0, "bytes of memory an image build or a compiler in a container may use; 0 is three quarters of the machine's, -1 no limit")
 	f.Float64Var(&o.limits.CPUs, "cpus", 0, "processors they may use; 0 is no limit")
-	f.Int64Var(&o.limits.Processes, "processes", 4096, "processes one step of them may have; 0 is no limit")
+	f.Int64Var(&o.limits.Processes, "processes", 4096, "processes a toolchain container may have; 0 is no limit")
 	f.Int64Var(&o.minFree, "min-free", builder.DefaultMinFree, "bytes that stay free on the disks a build writes to")
 }
 
@@ -74,10 +83,14 @@ func (o *options) builder(ctx context.Context, log *slog.Logger) (*builder.Build
 		return nil, err
 	}
 	b := &builder.Builder{
-		Name: o.name, Work: o.work, AllowLocal: o.byHand, Trust: o.trust, Limits: o.limits, MinFree: o.minFree, OnPhase: o.onPhase, Log: log,
+		Name: o.name, Work: o.work, AllowLocal: o.byHand, BuildKit: o.buildKit, Limits: o.limits, MinFree: o.minFree, OnPhase: o.onPhase, Log: log,
 	}
-	if o.byHand {
-		b.Trust = []string{"*"}
+	var err error
+	if b.Network, err = o.stepNetwork(); err != nil {
+		return nil, err
+	}
+	if err := o.useProxy(); err != nil {
+		return nil, err
 	}
 	if o.storeCredential != "" {
 		config, err := o.registry(log)
@@ -102,9 +115,8 @@ func (o *options) builder(ctx context.Context, log *slog.Logger) (*builder.Build
 		if _, err := os.Stat(o.key); err != nil {
 			return nil, err
 		}
-		b.Open, b.SigningKey = o.openCredential, o.signingKey
+		b.Open, b.OpenAccess, b.SigningKey = o.openCredential, o.openAccess, o.signingKey
 	}
-	var err error
 	b.Toolchains, err = o.toolchains(ctx, b, log)
 	return b, err
 }
@@ -117,6 +129,15 @@ func (o *options) openCredential(url string, sealed schema.Sealed) ([]byte, erro
 		return nil, err
 	}
 	return pki.OpenRepository(private, pki.RepositoryCredential, url, sealed)
+}
+
+// openAccess opens a job's registry logins and build secrets.
+func (o *options) openAccess(url string, sealed schema.Sealed) ([]byte, error) {
+	private, err := os.ReadFile(o.key)
+	if err != nil {
+		return nil, err
+	}
+	return pki.OpenRepository(private, pki.BuildAccess, url, sealed)
 }
 
 // signingKey is derived from the key in the file as it is now.

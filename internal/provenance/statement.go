@@ -70,7 +70,8 @@ type ExternalParameters struct {
 type InternalParameters struct {
 	Tree       string            `json:"tree"`                 // of the module's path
 	Toolchains map[string]string `json:"toolchains,omitempty"` // versions by language
-	Engine     string            `json:"engine,omitempty"`     // that built images, as "Docker 20.10.24"
+	Engine     string            `json:"engine,omitempty"`     // that built images, as "BuildKit v0.35.1"
+	Network    bool              `json:"network"`              // whether a build step had network access
 }
 
 // RunDetails is who made the build and when.
@@ -122,6 +123,7 @@ type Build struct {
 	Recipe     string
 	Toolchains map[string]string
 	Engine     string
+	Network    bool
 	Started    time.Time
 	Finished   time.Time
 	Used       []Resource // submodules, and images built with and on, beside what Artifacts name
@@ -136,7 +138,7 @@ func New(b Build) Statement {
 	definition.ExternalParameters = ExternalParameters{
 		Repository: b.Source.Repository, Ref: b.Source.Ref, Commit: b.Source.Commit, Path: b.Source.Path, Module: b.Module, Recipe: b.Recipe,
 	}
-	definition.InternalParameters = InternalParameters{Tree: b.Source.Tree, Toolchains: b.Toolchains, Engine: b.Engine}
+	definition.InternalParameters = InternalParameters{Tree: b.Source.Tree, Toolchains: b.Toolchains, Engine: b.Engine, Network: b.Network}
 	definition.ResolvedDependencies = dependencies(b)
 	run := &s.Predicate.RunDetails
 	run.Builder.ID = BuilderID(b.Builder)

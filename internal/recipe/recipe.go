@@ -22,20 +22,31 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Version of the rules. Raise it when the same source would give other bytes than before:
-// every module is then behind.
+// Version of the rules. Raising it makes every module behind, and a builder refuses jobs of
+// another version, including the job that builds its successor. Prefer a change that affects
+// only one kind of artifact, as [ImageFormat] does.
 const Version = "2"
 
 // Go is the key of the Go toolchain's version in the map [For] takes; its value is what
 // `go env GOVERSION` prints, which is runtime.Version() of what it compiled.
 const Go = "go"
 
+// Images is the key of the image format in the maps that [Used] returns and [Again] takes.
+const Images = "dockerfile"
+
+// ImageFormat is recorded as the toolchain of image artifacts; those from the classic builder
+// have none. Change it when the same Dockerfile would give other bytes. It is not part of a
+// manifest's recipe hash, which earlier controllers must be able to compute.
+const ImageFormat = "buildkit-1"
+
 // For is the recipe of a build with these toolchains, versions by language: "sha256:<hex>".
 func For(used map[string]string) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "mesh build recipe %s\n", Version)
 	for _, language := range slices.Sorted(maps.Keys(used)) {
-		fmt.Fprintf(&b, "%s %s\n", language, used[language])
+		if language != Images {
+			fmt.Fprintf(&b, "%s %s\n", language, used[language])
+		}
 	}
 	sum := sha256.Sum256([]byte(b.String()))
 	return "sha256:" + hex.EncodeToString(sum[:])
@@ -45,6 +56,9 @@ func For(used map[string]string) string {
 // now. A language that is missing from the map counts as it was: nobody knows better.
 func Again(m *schema.Manifest, now map[string]string) string {
 	used := Used(m)
+	if format, ok := used[Images]; ok && now[Images] != "" && now[Images] != format {
+		used["next "+Images] = now[Images] // differs from every recorded recipe, so the module is behind
+	}
 	for language := range used {
 		if version, known := now[language]; known {
 			used[language] = version
@@ -59,6 +73,8 @@ func Used(m *schema.Manifest) map[string]string {
 	for _, a := range m.Artifacts {
 		if a.Language != "" {
 			used[a.Language] = a.Toolchain
+		} else if a.Kind == schema.KindImage {
+			used[Images] = a.Toolchain
 		}
 	}
 	return used

@@ -33,3 +33,27 @@ func TestOnlyTheToolchainsUsedCount(t *testing.T) {
 		t.Error("a toolchain counts for a module without a bundle")
 	}
 }
+
+func TestImageFormatMakesOnlyClassicImagesBehind(t *testing.T) {
+	t.Parallel()
+	released := schema.Digest([]byte("mesh build recipe 2\n"))
+	for name, c := range map[string]struct {
+		built  schema.Built
+		now    string
+		behind bool
+	}{
+		"classic image, classic builder": {schema.Built{Kind: schema.KindImage}, "", false},
+		"classic image, new builder":     {schema.Built{Kind: schema.KindImage}, recipe.ImageFormat, true},
+		"new image, new builder":         {schema.Built{Kind: schema.KindImage, Toolchain: recipe.ImageFormat}, recipe.ImageFormat, false},
+		"new image, builder rolled back": {schema.Built{Kind: schema.KindImage, Toolchain: recipe.ImageFormat}, "", false},
+		"upstream image":                 {schema.Built{Kind: schema.KindUpstream}, recipe.ImageFormat, false},
+	} {
+		manifest := &schema.Manifest{Artifacts: map[string]schema.Built{"a": c.built}}
+		if got := recipe.For(recipe.Used(manifest)); got != released {
+			t.Errorf("%s: recipe = %s, want %s, which earlier controllers compute", name, got, released)
+		}
+		if behind := recipe.Again(manifest, map[string]string{recipe.Images: c.now}) != released; behind != c.behind {
+			t.Errorf("%s: behind = %t, want %t", name, behind, c.behind)
+		}
+	}
+}

@@ -34,7 +34,6 @@ type Spec struct {
 	Network *Network // nil runs every step without a network
 	Memory  int64    // bytes per step; 0 is unlimited
 	CPUs    float64  // per step; 0 is unlimited
-	Cgroup  string   // parent cgroup of the steps; "" is the daemon's default
 
 	Dir string            // empty directory for temporary files
 	Log func(line string) // calls are not concurrent

@@ -44,7 +44,6 @@ func (b *Build) applyPolicy(n *node) error {
 		b.usesNetwork = true
 		b.addSettings(step, b.spec.Network)
 	}
-	step.Meta.CgroupParent = b.spec.Cgroup
 	n.metadata.LinuxResources = b.resources()
 	return nil
 }

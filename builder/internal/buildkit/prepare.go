@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"maps"
 	"path/filepath"
 	"runtime"
@@ -88,6 +89,9 @@ func (b *Build) convert(ctx context.Context, name string) (t target, err error) 
 	})
 	if err != nil {
 		return t, err
+	}
+	if base := result.BaseImage; base != nil && base.Architecture != "" && platforms.Normalize(base.Platform).Architecture != t.platform.Architecture {
+		return t, fmt.Errorf(`the base image is for %s, but the build is for %s: use a matching base, or set "platforms"`, platforms.Format(base.Platform), name)
 	}
 	definition, err := result.State.Marshal(ctx)
 	if err != nil {

@@ -1,0 +1,112 @@
+package engine
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/moby/moby/api/types/build"
+	"github.com/moby/moby/client"
+)
+
+// BuildSpec is one classic build. Context is a tar; Network is "none" or the engine's
+// network.
+type BuildSpec struct {
+	Context    io.Reader
+	Dockerfile string
+	Args       map[string]string
+	Network    string
+	Limits     Limits
+	Tag        string
+}
+
+// period is the time, in microseconds, of which a limit of processors is a share.
+const period = 100_000
+
+func cpuPeriod(l Limits) int64 {
+	if l.CPUs == 0 {
+		return 0
+	}
+	return period
+}
+
+// Build passes a Dockerfile to the engine's classic builder. It does not limit processes, and it
+// refuses the network "none" on Podman, which would ignore it.
+//
+// Deprecated: the builder builds images with BuildKit.
+func (e *Engine) Build(ctx context.Context, spec BuildSpec, log func(string)) error {
+	about, err := e.About(ctx)
+	if err != nil {
+		return err
+	}
+	if spec.Network == "none" && strings.HasPrefix(about, podman) {
+		return fmt.Errorf("build image: %s cannot %s; use BuildKit", about, LacksNetwork)
+	}
+	args := map[string]*string{}
+	for name, value := range spec.Args {
+		args[name] = &value
+	}
+	res, err := e.api.ImageBuild(ctx, spec.Context, client.ImageBuildOptions{
+		Tags: []string{spec.Tag}, Dockerfile: spec.Dockerfile, BuildArgs: args, NetworkMode: spec.Network,
+		Memory: spec.Limits.Memory, MemorySwap: spec.Limits.Memory, CPUPeriod: cpuPeriod(spec.Limits), CPUQuota: int64(spec.Limits.CPUs * period),
+		NoCache: true, Remove: true, ForceRemove: true, Version: build.BuilderV1,
+	})
+	if err == nil {
+		defer res.Body.Close()
+		err = messages(res.Body, log)
+	}
+	if err != nil {
+		return fmt.Errorf("build image: %w", cmp.Or(ctx.Err(), err))
+	}
+	return nil
+}
+
+// Findings are what [Engine.Probe] found out.
+type Findings struct {
+	Engine string // name and version, as "Docker 20.10.24"
+	Lacks  []Lack
+}
+
+// Lack is something that an engine does not do for image builds. Whoever writes a Dockerfile
+// can hurt its machine there.
+type Lack string
+
+// What an engine may lack.
+const (
+	LacksNetwork Lack = "network"
+	LacksMemory  Lack = "memory"
+	LacksCancel  Lack = "cancel"
+)
+
+// Lacks lists all there are.
+var Lacks = []Lack{LacksNetwork, LacksMemory, LacksCancel}
+
+// String says what is not done, after "does not".
+func (l Lack) String() string {
+	switch l {
+	case LacksNetwork:
+		return "keep the steps of an image build off the network"
+	case LacksMemory:
+		return "hold the memory limit of an image build"
+	}
+	return "end an image build that is cancelled"
+}
+
+// Probe reports how [Engine.Build] confines a build, from the engine's own description.
+//
+// Deprecated: the builder builds images with BuildKit.
+func (e *Engine) Probe(ctx context.Context) (found Findings, err error) {
+	if found.Engine, err = e.About(ctx); err != nil {
+		return found, err
+	}
+	if strings.HasPrefix(found.Engine, podman) {
+		found.Lacks = []Lack{LacksNetwork, LacksCancel}
+	}
+	res, err := e.api.Info(ctx, client.InfoOptions{})
+	if err == nil && !res.Info.MemoryLimit {
+		found.Lacks = append(found.Lacks, LacksMemory)
+	}
+	return found, err
+}

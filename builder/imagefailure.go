@@ -1,0 +1,77 @@
+package builder
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"syscall"
+
+	"github.com/mesh-control/mesh/builder/archive"
+	"github.com/mesh-control/mesh/builder/fault"
+	"github.com/mesh-control/mesh/builder/internal/buildkit"
+	"github.com/mesh-control/mesh/builder/plan"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// imageFailure gives an error from BuildKit a reason and a remedy. reason is the fallback.
+func (r *run) imageFailure(s plan.Step, reason string, err error) error {
+	var known *fault.Error
+	var refused *archive.Refused
+	var step *buildkit.StepError
+	switch {
+	case errors.As(err, &known), errors.As(err, &refused):
+		return packFailure(err)
+	case errors.Is(err, buildkit.ErrUnavailable):
+		return fault.Failed(ReasonBuildKit, "build again; if it keeps failing, check the builder's buildkit service on node "+r.builder.Name, "%w", err)
+	case errors.Is(err, buildkit.ErrTooLarge):
+		return fault.Failed(ReasonTooLarge, "make the image smaller", "%w", err)
+	case errors.Is(err, buildkit.ErrNoSecret):
+		return fault.Failed(ReasonSecretMissing, plan.RemedyListSecret, "%w", err)
+	case errors.Is(err, buildkit.ErrNoNetwork):
+		return fault.Failed(ReasonNetworkOff, r.networkRemedy(s), "%w", err)
+	case errors.Is(err, syscall.ENOSPC):
+		return fault.Failed(ReasonDiskShort, remedyDiskShort, "%w", err)
+	case errors.As(err, &step):
+		return r.stepFailure(s, reason, step)
+	}
+	return fault.Failed(reason, "", "%w", err)
+}
+
+func (r *run) stepFailure(s plan.Step, reason string, step *buildkit.StepError) error {
+	remedy, enableNetwork := "see the step's output in the build log", r.networkRemedy(s)
+	switch limit := r.builder.Limits.Memory; {
+	case step.DiskFull():
+		return fault.Failed(ReasonDiskShort, remedyDiskShort, "BuildKit's disk is full: %w", step)
+	case step.Killed() && limit > 0:
+		return fault.Failed(ReasonOutOfMemory, "raise the limit: "+r.settingCommand("memory=BYTES"),
+			"a step was killed, most likely for exceeding the memory limit of %d MiB: %w", limit>>20, step)
+	case step.ExitCode == 0:
+		remedy = "correct the Dockerfile; mesh module check finds most errors before a commit"
+	case strings.Contains(step.Output, syscall.ENOEXEC.Error()):
+		remedy = "to run steps for another architecture, install qemu-user-static on node " + r.builder.Name
+	case enableNetwork != "" && step.NeedsNetwork():
+		return fault.Failed(ReasonNetworkOff, enableNetwork, "network access is off for this build: %w", step)
+	case enableNetwork != "":
+		remedy += "; the step had no network, so if it needs one, " + enableNetwork
+	}
+	return fault.Failed(reason, remedy, "%w", step)
+}
+
+// networkRemedy explains how to give an artifact's steps a network; "" if they have one.
+func (r *run) networkRemedy(s plan.Step) string {
+	switch {
+	case s.Artifact.Network == schema.NetworkNone:
+		return plan.RemedyNetworkNone
+	case r.builder.Network.Enabled:
+		return ""
+	}
+	return "turn on network access for builds: " + r.settingCommand("network=on")
+}
+
+// settingCommand returns the command that changes one of this builder's settings.
+func (r *run) settingCommand(setting string) string {
+	if r.builder.AllowLocal {
+		return "mesh-builder build --" + setting
+	}
+	return fmt.Sprintf("mesh assign builder --node %[1]s --set %[2]s && mesh push %[1]s", r.builder.Name, setting)
+}

@@ -1,0 +1,154 @@
+package plan
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"path"
+	"runtime"
+	"slices"
+	"strings"
+
+	"github.com/moby/buildkit/frontend/dockerfile/parser"
+	"github.com/moby/patternmatcher"
+	"github.com/moby/patternmatcher/ignorefile"
+
+	"github.com/mesh-control/mesh/builder/archive"
+	"github.com/mesh-control/mesh/builder/fault"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// Image is the input of an image build.
+type Image struct {
+	Dockerfile []byte
+	Context    []archive.Entry // without the files that .dockerignore excludes
+
+	parsed []*Dockerfile // one per platform
+}
+
+func (m Module) image(s *Step) (err error) {
+	if s.Dockerfile, err = m.inside(s.Name, "dockerfile", s.Artifact.Dockerfile); err != nil {
+		return err
+	}
+	s.Context, err = m.inside(s.Name, "context", cmp.Or(s.Artifact.Context, path.Dir(path.Clean(s.Artifact.Dockerfile))))
+	return err
+}
+
+// Image reads and validates an image step's Dockerfile and build context.
+func (m Module) Image(s Step) (*Image, error) {
+	text, err := m.read(s.Dockerfile)
+	if err != nil {
+		return nil, fault.Failed(ReasonDockerfile, `set "dockerfile" to a committed file`, "%w", err)
+	}
+	image := &Image{Dockerfile: text}
+	platforms := s.Artifact.Platforms
+	if len(platforms) == 0 {
+		platforms = []string{"linux/" + runtime.GOARCH}
+	}
+	for _, platform := range platforms {
+		if !strings.HasPrefix(platform, "linux/") {
+			return nil, fault.Failed(ReasonInvalidModule, `remove it from "platforms"`, "cannot build for %s: only Linux images are supported", platform)
+		}
+		parsed, err := parseTarget(text, s.Artifact.Args, platform, s.Artifact.Target)
+		if err != nil {
+			return nil, err
+		}
+		if err := parsed.checkAccess(s.Artifact); err != nil {
+			return nil, err
+		}
+		image.parsed = append(image.parsed, parsed)
+	}
+	ignore, err := m.ignorePatterns(s)
+	if err != nil {
+		return nil, err
+	}
+	if image.Context, err = m.entries(s.Context, ignore); err != nil {
+		return nil, err
+	}
+	return image, archive.CheckContext(image.Context)
+}
+
+// checkAccess verifies that the artifact permits the downloads and secrets that the Dockerfile requires.
+func (d *Dockerfile) checkAccess(a schema.Artifact) error {
+	if a.Network == schema.NetworkNone && len(d.urls) > 0 {
+		return fault.Failed(ReasonNetworkOff, RemedyNetworkNone, "Dockerfile line %d: ADD %s needs a network", d.urls[0].line, d.urls[0].name)
+	}
+	for _, secret := range d.secrets {
+		if secret.required && !slices.Contains(a.Secrets, secret.name) {
+			return fault.Failed(ReasonSecretMissing, RemedyListSecret, "Dockerfile line %d requires the secret %s", secret.line, secret.name)
+		}
+	}
+	return nil
+}
+
+// ignorePatterns reads the Dockerfile's own ignore file, or else the context's. It returns nil if there is none.
+func (m Module) ignorePatterns(s Step) (*patternmatcher.PatternMatcher, error) {
+	names := []string{s.Dockerfile + ".dockerignore", path.Join(s.Context, ".dockerignore")}
+	found := slices.IndexFunc(names, func(name string) bool { return m.visible(name) && m.Files.Exists(name) })
+	if found < 0 {
+		return nil, nil
+	}
+	data, err := m.read(names[found])
+	if err != nil {
+		return nil, fault.Failed(ReasonDockerfile, "", "%w", err)
+	}
+	patterns, readErr := ignorefile.ReadAll(bytes.NewReader(data))
+	matcher, err := patternmatcher.New(patterns)
+	if err = cmp.Or(readErr, err); err != nil {
+		return nil, fault.Failed(ReasonDockerfile, "correct the pattern", "%s: %w", names[found], err)
+	}
+	return matcher, nil
+}
+
+// checkImage also looks for the files that the Dockerfile copies, which a build leaves to BuildKit.
+func (m Module) checkImage(s Step) error {
+	image, err := m.Image(s)
+	if err != nil {
+		return err
+	}
+	var missing []string
+	for _, parsed := range image.parsed {
+		for _, source := range parsed.sources {
+			if problem := fmt.Sprintf("Dockerfile line %d: %s", source.line, source.name); !image.has(source.name) && !slices.Contains(missing, problem) {
+				missing = append(missing, problem)
+			}
+		}
+	}
+	if len(missing) == 0 {
+		return nil
+	}
+	return fault.Failed(ReasonImage, `commit it and check .dockerignore and "context"; list paths outside the module under "inputs"`,
+		"not found in the build context %s: %s", show(s.Context), strings.Join(missing, "; "))
+}
+
+// has reports whether a COPY source may exist. A pattern is allowed to match nothing.
+func (i *Image) has(source string) bool {
+	name := path.Join("/", source)[1:]
+	return name == "" || strings.ContainsAny(name, `*?[\`) || slices.ContainsFunc(i.Context, func(e archive.Entry) bool {
+		return within(e.Name, name) || e.Kind == archive.Link && within(name, e.Name)
+	})
+}
+
+func (m Module) imageWarnings(s Step) (warnings []string) {
+	image, err := m.Image(s)
+	if err != nil {
+		return nil // Check reports it
+	}
+	d := image.parsed[0]
+	if frontend, _, _, ok := parser.DetectSyntax(d.text); ok && !strings.Contains(frontend, "docker/dockerfile") {
+		warnings = append(warnings, fmt.Sprintf("# syntax=%s is ignored: Mesh always uses the standard Dockerfile syntax", frontend))
+	}
+	if downloads := slices.Concat(d.downloads, d.urls); len(downloads) > 0 {
+		condition := `the builder's "network" setting must be on`
+		if s.Artifact.Network == schema.NetworkNone {
+			condition = `the artifact has "network": "none"`
+		}
+		warnings = append(warnings, fmt.Sprintf("Dockerfile line %d (%s) probably needs a network; %s", downloads[0].line, downloads[0].name, condition))
+	}
+	for _, secret := range d.secrets {
+		if !slices.Contains(s.Artifact.Secrets, secret.name) {
+			warnings = append(warnings, fmt.Sprintf("Dockerfile line %d will not get the secret %s: %s", secret.line, secret.name, RemedyListSecret))
+		}
+	}
+	return warnings
+}

@@ -1,0 +1,250 @@
+package plan
+
+import (
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/moby/patternmatcher"
+
+	"github.com/mesh-control/mesh/builder/archive"
+	"github.com/mesh-control/mesh/builder/fault"
+)
+
+const remedyInputs = `list the path under "inputs" in module.json, relative to the repository's root, or move it into the module`
+
+// maxLinkDepth limits how many symbolic links are followed in a row.
+const maxLinkDepth = 8
+
+// join cleans a path from the repository's root, which is "".
+func join(elements ...string) string {
+	if name := path.Join(elements...); name != "." {
+		return name
+	}
+	return ""
+}
+
+// within reports whether name is dir or below it.
+func within(name, dir string) bool {
+	if dir == "" {
+		return !within(name, "..")
+	}
+	return name == dir || strings.HasPrefix(name, dir+"/")
+}
+
+// roots returns the module's directory and its inputs, omitting any that is below another.
+func (m Module) roots() (roots []string) {
+	all := []string{m.Path}
+	for _, name := range m.Inputs {
+		all = append(all, join(name))
+	}
+	slices.Sort(all)
+	for _, name := range all {
+		if !slices.ContainsFunc(roots, func(root string) bool { return within(name, root) }) {
+			roots = append(roots, name)
+		}
+	}
+	return roots
+}
+
+// visible reports whether a build may read a path. Only these paths are covered by the module's tree hash.
+func (m Module) visible(name string) bool {
+	return slices.ContainsFunc(m.roots(), func(root string) bool { return within(name, root) })
+}
+
+// reachable is like visible, but with inputs it also accepts the directories that lead to them.
+func (m Module) reachable(name string) bool {
+	return m.visible(name) || len(m.Inputs) > 0 && slices.ContainsFunc(m.roots(), func(root string) bool { return within(root, name) })
+}
+
+// locate converts a path in module.json to one from the repository's root.
+func (m Module) locate(owner, field, name string) (string, error) {
+	full := join(m.Path, name)
+	if path.IsAbs(name) || !m.reachable(full) {
+		return "", fault.Failed(ReasonPathOutside, remedyInputs, "%s: %s %q leads out of the module's path", owner, field, name)
+	}
+	if full != "" && !m.Files.Exists(full) {
+		return "", fault.Failed(ReasonInvalidModule, "commit it, or correct the "+field, "%s: %s %q does not exist", owner, field, name)
+	}
+	return full, nil
+}
+
+// CheckInputs verifies that every input exists.
+func (m Module) CheckInputs() error {
+	for _, name := range m.Inputs {
+		if join(name) != "" && !m.Files.Exists(join(name)) {
+			return fault.Failed(ReasonInvalidModule, "commit it, or correct the path: inputs are relative to the repository's root", "input %q does not exist", name)
+		}
+	}
+	return nil
+}
+
+// Checkout lists the files of the module and its inputs, named from the repository's root.
+func (m Module) Checkout() ([]archive.Entry, error) { return m.Entries("") }
+
+// Entries lists the files of the module and its inputs below dir, named relative to it. A symbolic
+// link that leaves dir for another such file or directory is replaced by its target's content.
+func (m Module) Entries(dir string) ([]archive.Entry, error) { return m.entries(dir, nil) }
+
+func (m Module) entries(dir string, ignore *patternmatcher.PatternMatcher) ([]archive.Entry, error) {
+	if _, isFile, _ := m.lookUp(dir); isFile {
+		return m.Files.Entries(dir) // reports that it is not a directory
+	}
+	l := &lister{Module: m, ignore: ignore}
+	err := l.add(dir, "", 0)
+	return l.found, err
+}
+
+// lookUp returns the file or link at a path; isFile is false for a directory.
+func (m Module) lookUp(name string) (entry archive.Entry, isFile bool, err error) {
+	if files, ok := m.Files.(interface {
+		Entry(name string) (archive.Entry, error)
+	}); ok {
+		entry, err = files.Entry(name)
+		return entry, err == nil && entry.Kind != archive.Directory, err
+	}
+	data, readErr := m.Files.Read(name)
+	return archive.Text(name, string(data)), readErr == nil, nil
+}
+
+// follow resolves a symbolic link at name to a path in the module or its inputs.
+func (m Module) follow(name string) (string, error) {
+	for range maxLinkDepth {
+		entry, _, err := m.lookUp(name)
+		if err != nil || entry.Kind != archive.Link {
+			return name, err
+		}
+		target := join(path.Dir(name), entry.Target)
+		if path.IsAbs(entry.Target) || !m.reachable(target) {
+			return "", fault.Failed(ReasonArchive, remedyInputs, "%q: is a link to %q, which leads outside the module", name, entry.Target)
+		}
+		if target != "" && !m.Files.Exists(target) {
+			return "", fault.Failed(ReasonArchive, "commit its target, or remove the link", "%q: is a link to %q, which does not exist", name, entry.Target)
+		}
+		name = target
+	}
+	return "", linkLoop(name)
+}
+
+func linkLoop(name string) error {
+	return fault.Failed(ReasonArchive, "remove the link", "%q: too many levels of symbolic links", name)
+}
+
+func (m Module) read(name string) ([]byte, error) {
+	name, err := m.follow(name)
+	if err != nil {
+		return nil, err
+	}
+	return m.Files.Read(name)
+}
+
+// list returns the visible files at or below a path, named from the repository's root.
+func (m Module) list(name string) (all []archive.Entry, err error) {
+	roots := []string{name}
+	if !m.visible(name) {
+		roots = slices.DeleteFunc(m.roots(), func(root string) bool { return !within(root, name) })
+	}
+	for _, root := range roots {
+		entry, isFile, err := m.lookUp(root)
+		if err != nil {
+			return nil, err
+		}
+		if isFile {
+			all = append(all, entry)
+			continue
+		}
+		entries, err := m.Files.Entries(root)
+		if err != nil {
+			return nil, err
+		}
+		for _, entry := range entries {
+			entry.Name = concat(root, entry.Name)
+			all = append(all, entry)
+		}
+	}
+	return all, nil
+}
+
+// concat joins without cleaning, so that a crafted name such as ".." is still refused later.
+func concat(dir, name string) string {
+	if dir == "" || name == "" {
+		return dir + name
+	}
+	return dir + "/" + name
+}
+
+type lister struct {
+	Module
+	ignore *patternmatcher.PatternMatcher
+	budget archive.Budget
+	found  []archive.Entry
+}
+
+// add lists the file or directory at source under a new name.
+func (l *lister) add(source, name string, depth int) error {
+	if depth > maxLinkDepth {
+		return linkLoop(name)
+	}
+	entries, err := l.list(source)
+	if err != nil {
+		return err
+	}
+	for _, entry := range entries {
+		full, relative := entry.Name, entry.Name
+		if source != "" {
+			relative = strings.TrimPrefix(full[len(source):], "/")
+		}
+		entry.Name = concat(name, relative)
+		if why := l.budget.Take(entry.Name, entry.Target); why != "" {
+			return &archive.Refused{Name: entry.Name, Why: why}
+		}
+		switch ignored, err := l.ignores(entry.Name); {
+		case err != nil:
+			return err
+		case ignored:
+			l.keepParent(entry.Name)
+		case entry.Kind == archive.Link && !path.IsAbs(entry.Target) && l.leaves(full, relative, entry.Target):
+			if err := l.addTarget(full, entry.Name, depth); err != nil {
+				return err
+			}
+		default:
+			l.found = append(l.found, entry)
+		}
+	}
+	return nil
+}
+
+// leaves reports whether a link points out of the listed directory, or at a file that the listing omits.
+func (l *lister) leaves(full, relative, target string) bool {
+	resolved := join(path.Dir(full), target)
+	return within(join(path.Dir(relative), target), "..") || !l.reachable(resolved)
+}
+
+func (l *lister) addTarget(link, name string, depth int) error {
+	target, err := l.follow(link)
+	if err != nil {
+		return err
+	}
+	return l.add(target, name, depth+1)
+}
+
+func (l *lister) ignores(name string) (bool, error) {
+	if l.ignore == nil {
+		return false, nil
+	}
+	ignored, err := l.ignore.MatchesOrParentMatches(name)
+	if err != nil {
+		return false, fault.Failed(ReasonDockerfile, "correct the pattern", "apply .dockerignore to %s: %w", name, err)
+	}
+	return ignored, nil
+}
+
+// keepParent retains the directory of an ignored file: the pattern log/* leaves an empty log.
+func (l *lister) keepParent(name string) {
+	for dir := path.Dir(name); dir != "." && dir != "/"; dir = path.Dir(dir) {
+		if ignored, _ := l.ignores(dir); !ignored {
+			l.found = append(l.found, archive.Entry{Name: dir, Kind: archive.Directory})
+			return
+		}
+	}
+}

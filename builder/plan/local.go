@@ -1,0 +1,51 @@
+package plan
+
+import (
+	"cmp"
+	"os"
+	"path/filepath"
+
+	"github.com/mesh-control/mesh/schema"
+)
+
+// Local returns the module in a directory on disk, as a commit would contain it.
+func Local(dir string, module *schema.Module) (Module, error) {
+	if len(module.Inputs) == 0 {
+		files, err := Directory(dir)
+		return Module{Module: module, Files: files}, err
+	}
+	dir, err := filepath.Abs(dir)
+	if err == nil {
+		dir, err = filepath.EvalSymlinks(dir)
+	}
+	if err != nil {
+		return Module{}, err
+	}
+	// Outside a git repository, the root is the nearest directory that has the first input.
+	root := cmp.Or(findUpwards(dir, ".git"), findUpwards(filepath.Dir(dir), module.Inputs[0]), dir)
+	relative, err := filepath.Rel(root, dir)
+	if err != nil {
+		return Module{}, err
+	}
+	files := &directory{root: root, names: map[string]bool{}, lfs: map[string]bool{}}
+	m := Module{Module: module, Files: files, Path: join(filepath.ToSlash(relative))}
+	for _, name := range m.roots() {
+		if err := files.add(name); err != nil {
+			return Module{}, err
+		}
+	}
+	return m, nil
+}
+
+// findUpwards returns the nearest directory at or above dir that contains name, or "".
+func findUpwards(dir, name string) string {
+	for {
+		if _, err := os.Lstat(filepath.Join(dir, name)); err == nil {
+			return dir
+		}
+		if dir == filepath.Dir(dir) {
+			return ""
+		}
+		dir = filepath.Dir(dir)
+	}
+}

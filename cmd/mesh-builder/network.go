@@ -1,0 +1,38 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"net/url"
+	"os"
+
+	"github.com/mesh-control/mesh/builder"
+	"github.com/mesh-control/mesh/builder/compile"
+)
+
+// stepNetwork returns the network settings for build steps.
+func (o *options) stepNetwork() (builder.Network, error) {
+	network := builder.Network{Proxy: o.httpProxy, NoProxy: o.noProxy, CABundle: o.caBundle, GoPrivate: o.goPrivate, Mirrors: map[string]string{}}
+	for _, language := range compile.Languages() {
+		network.Mirrors[language] = o.proxy(language)
+	}
+	switch o.network {
+	case "on", "true":
+		network.Enabled = true
+	case "off", "false", "":
+	default:
+		return network, &usageError{fmt.Errorf("--network %q is neither on nor off", o.network)}
+	}
+	return network, nil
+}
+
+// useProxy applies the proxy settings to this process's own requests and to toolchains.
+func (o *options) useProxy() error {
+	if o.httpProxy == "" {
+		return nil
+	}
+	if proxy, err := url.Parse(o.httpProxy); err != nil || proxy.Host == "" {
+		return &usageError{errors.New("--http-proxy must be a URL such as http://proxy.example:3128")}
+	}
+	return errors.Join(os.Setenv("HTTP_PROXY", o.httpProxy), os.Setenv("HTTPS_PROXY", o.httpProxy), os.Setenv("NO_PROXY", o.noProxy))
+}
