@@ -3,7 +3,6 @@ package builder
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/mesh-control/mesh/registry"
 	"github.com/mesh-control/mesh/schema"
 )
 

@@ -155,6 +155,9 @@ func (o *options) close() {
 	}
 }
 
+// nodeBuildKit is the socket of the daemon that the builder module runs.
+const nodeBuildKit = "/var/lib/mesh/buildkit/daemon/run/buildkitd.sock"
+
 func (o *options) defaults() error {
 	if o.name == "" {
 		host, err := os.Hostname()
@@ -167,6 +170,9 @@ func (o *options) defaults() error {
 		if err := o.takeWork(); err != nil {
 			return err
 		}
+	}
+	if _, err := os.Stat(nodeBuildKit); err == nil && o.byHand && o.buildKit == "" {
+		o.buildKit = "unix://" + nodeBuildKit
 	}
 	o.limits.Memory = o.memory()
 	if o.work == "" {
