@@ -5,18 +5,21 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"net/http/httputil"
-	"os"
 	"path"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/moby/moby/client"
 
+	"github.com/mesh-control/mesh/builder/archive"
 	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // opened is an engine for a builder of the test's own.
@@ -28,6 +31,30 @@ func opened(t *testing.T, address string) *Engine {
 	}
 	t.Cleanup(func() { _ = e.Close() })
 	return e
+}
+
+// savedBusybox returns an image of this machine's busybox in the format of docker save.
+func savedBusybox(t *testing.T, tag string) io.Reader {
+	t.Helper()
+	var layer, image bytes.Buffer
+	program, err := archive.OnDisk("busybox", "/bin/busybox")
+	if err != nil {
+		t.Fatal(err)
+	}
+	// The tag makes the layer unique, so that no other test removes it.
+	if err := archive.Pack(&layer, []archive.Entry{program, archive.Text("tag", tag)}); err != nil {
+		t.Fatal(err)
+	}
+	err = archive.Pack(&image, []archive.Entry{
+		archive.Text("layer.tar", layer.String()),
+		archive.Text("manifest.json", fmt.Sprintf(`[{"Config": "config.json", "RepoTags": [%q], "Layers": ["layer.tar"]}]`, tag)),
+		archive.Text("config.json", fmt.Sprintf(`{"os": "linux", "architecture": %q, "config": {}, "rootfs": {"type": "layers", "diff_ids": [%q]}}`,
+			runtime.GOARCH, schema.Digest(layer.Bytes()))),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &image
 }
 
 // late stands before an engine that is busy: it says that it waits for a container, and begins to
@@ -60,15 +87,15 @@ func TestTheEndOfACommandIsHeardHoweverSoonItComes(t *testing.T) {
 	t.Parallel()
 	testenv.EachEngine(t, func(t *testing.T, address string) {
 		e := opened(t, late(t, address))
-		e.Program = testenv.Program(t, "../../cmd/mesh-builder")
-		image, err := e.loadSelf(t.Context(), "run")
+		image := e.Tag("run")
+		err := e.Load(t.Context(), savedBusybox(t, image))
 		if err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = e.Sweep(context.Background()) })
 		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 		defer cancel()
-		err = e.Run(ctx, RunSpec{Image: image, Command: []string{"/mesh-inside", "no such command"}, Network: "none"}, func(string) {})
+		err = e.Run(ctx, RunSpec{Image: image, Command: []string{"/busybox", "false"}, Network: "none"}, func(string) {})
 		var exit *ExitError
 		if !errors.As(err, &exit) || exit.Status != 1 {
 			t.Errorf("a command that fails: %v", err)
@@ -119,18 +146,10 @@ func TestAnImageThatAnEngineWasGivenIsThereWhenLoadEnds(t *testing.T) {
 	t.Parallel()
 	testenv.EachEngine(t, func(t *testing.T, address string) {
 		e := opened(t, address)
-		program, err := os.Open(testenv.Program(t, "../../cmd/mesh-builder"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer program.Close()
-		var image bytes.Buffer
-		if err := e.saveProgram(&image, program, e.Tag("given")); err != nil {
-			t.Fatal(err)
-		}
+		image := savedBusybox(t, e.Tag("given"))
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		if err := e.Load(ctx, atEnd{&image, cancel}); err != nil {
+		if err := e.Load(ctx, atEnd{image, cancel}); err != nil {
 			t.Error(err)
 		}
 		if there, err := e.Has(t.Context(), e.Tag("given")); err != nil || !there {
