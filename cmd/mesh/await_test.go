@@ -47,9 +47,9 @@ func TestAFileThatNeverEndsIsNotWaitedForForEver(t *testing.T) {
 		command, says string
 		code          int
 	}{
-		{"module import " + pipe + " --name web", "it is no file, but a directory, a pipe or a device", exitFailed},
-		{"module import " + dir + " --name web", "it is no file, but a directory, a pipe or a device", exitFailed},
-		{"module import " + extending + " --name web", extending, exitTimeout},
+		{"module import " + pipe + " --name web", "not a regular file", exitFailed},
+		{"module import " + dir + " --name web", "not a regular file", exitFailed},
+		{"module import " + extending + " --name web", pipe + ": not a regular file", exitFailed},
 		{"secret give web key --node n1 --file " + pipe, "timed out waiting for the value from " + pipe, exitTimeout},
 		{"repo credential https://forge.example/a.git --token-file " + pipe, "the value from " + pipe, exitTimeout},
 		{"repo credential git@forge.example:a.git --ssh-key " + secret + " --known-hosts " + pipe, "timed out waiting for " + pipe, exitTimeout},

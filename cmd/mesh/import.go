@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 
 	"github.com/spf13/cobra"
@@ -13,31 +15,93 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// imported is what module import prints as JSON.
+// imported is the JSON output of module import.
 type imported struct {
-	File   string             `json:"file,omitempty"` // what was written
+	File   string             `json:"file,omitempty"` // the module.json, if it was written
 	Module *schema.Module     `json:"module"`
 	Notes  []composefile.Note `json:"notes"`
 }
 
+type importOptions struct {
+	files      []string
+	name       string
+	profiles   []string
+	noOverride bool
+	printOnly  bool
+}
+
 func (a *app) moduleImportCommand() *cobra.Command {
-	var name string
-	var printOnly bool
+	var options importOptions
 	command := &cobra.Command{
-		Use: "import COMPOSE-FILE", Short: "Make a module.json of a Compose file, and say what was not carried over", Args: cobra.ExactArgs(1),
-		Long: "Make one module of a Compose file: a container for each service, an artifact for each\n" +
-			"image pulled or built, a directory for each named volume. The module.json is written\n" +
-			"beside the file. What a module cannot say is listed, and nothing is dropped in silence.",
+		Use: "import COMPOSE-FILE…", Short: "Convert a Compose project into a module.json", Args: cobra.MinimumNArgs(1),
+		Long: "Convert a Compose project into one module, with a container for each service. Each key is\n" +
+			"imported with Compose's meaning or named in a warning. The import fails if it would lose a\n" +
+			"service or persistent data. Several files are merged in order. module.json is written beside\n" +
+			"the first, or in the nearest parent directory that contains all the files that it needs.",
+		Example: "  mesh module import compose.yaml\n  mesh module import compose.yaml compose.prod.yaml --name shop --profile workers",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.importCompose(cmd.Context(), importOptions{files: args, name: name, printOnly: printOnly})
+			options.files = args
+			return a.importCompose(cmd.Context(), options)
 		},
 	}
-	command.Flags().StringVar(&name, "name", "", "the module's name (default the directory's)")
-	command.Flags().BoolVar(&printOnly, "print", false, "print the module.json, and write nothing")
+	flags := command.Flags()
+	flags.StringVar(&options.name, "name", "", "the module's name (default the directory's)")
+	flags.BoolVar(&options.printOnly, "print", false, "print the module.json, and write nothing")
+	flags.StringSliceVar(&options.profiles, "profile", nil, "also import the services of this profile; '*' selects all")
+	flags.BoolVar(&options.noOverride, "no-override", false, "do not merge compose.override.yaml")
 	return command
 }
 
-// moduleText is a module.json as a person would lay it out.
+// importCompose writes the module.json of a Compose project and prints the warnings.
+func (a *app) importCompose(ctx context.Context, options importOptions) error {
+	first := options.files[0]
+	name, err := moduleName(filepath.Dir(first), options.name)
+	if err != nil {
+		return err
+	}
+	result, err := await(ctx, a, "the files that "+first+" names", func() (*composefile.Result, error) {
+		return composefile.Import(ctx, composefile.Options{Name: name, Files: options.files, Profiles: options.profiles, NoOverride: options.noOverride})
+	})
+	if err != nil {
+		return err
+	}
+	text, err := moduleText(result.Module)
+	if err != nil {
+		return err
+	}
+	if _, err := schema.ParseModule(moduleFile, text); err != nil {
+		return fmt.Errorf("%s does not convert to a valid module:\n%w", first, err)
+	}
+	answer := imported{Module: result.Module, Notes: result.Notes}
+	if !options.printOnly {
+		answer.File = filepath.Join(result.Dir, moduleFile)
+		if err := writeImported(result, text); err != nil {
+			return err
+		}
+	}
+	return a.show(answer, func() { a.printImported(answer, text) })
+}
+
+// writeImported writes module.json and the inline Dockerfiles, or none of them.
+func writeImported(result *composefile.Result, text []byte) error {
+	written := []string{filepath.Join(result.Dir, moduleFile)}
+	if err := writeNew(written[0], text); err != nil {
+		return err
+	}
+	for name, content := range result.Files {
+		name = filepath.Join(result.Dir, name)
+		if err := writeNew(name, []byte(content)); err != nil {
+			for _, undone := range written {
+				err = errors.Join(err, os.Remove(undone))
+			}
+			return err
+		}
+		written = append(written, name)
+	}
+	return nil
+}
+
+// moduleText formats a module as indented JSON.
 func moduleText(module *schema.Module) ([]byte, error) {
 	var text bytes.Buffer
 	encoder := json.NewEncoder(&text)
@@ -51,46 +115,10 @@ func (a *app) printImported(answer imported, text []byte) {
 	if answer.File == "" {
 		_, _ = a.stdout.Write(text)
 	} else {
-		fmt.Fprintf(a.stdout, "%s is written: module %s, %s; look at it, then commit it\n",
+		fmt.Fprintf(a.stdout, "%s is written: module %s, %s; review it, then commit it\n",
 			answer.File, answer.Module.Name, count(len(answer.Module.Resources), "resource"))
 	}
 	for _, note := range answer.Notes {
 		fmt.Fprintf(a.stderr, "%s: %s\n", note.Where, note.Message)
 	}
-}
-
-type importOptions struct {
-	files     []string
-	name      string
-	printOnly bool
-}
-
-func (a *app) importCompose(ctx context.Context, options importOptions) error {
-	dir := filepath.Dir(options.files[0])
-	name, err := moduleName(dir, options.name)
-	if err != nil {
-		return err
-	}
-	answer, err := await(ctx, a, "the files that "+options.files[0]+" names", func() (answer imported, err error) {
-		answer.Module, answer.Notes, err = composefile.Import(ctx, name, options.files[0])
-		return answer, err
-	})
-	if err != nil {
-		return err
-	}
-	text, err := moduleText(answer.Module)
-	if err != nil {
-		return err
-	}
-	path := filepath.Join(dir, moduleFile)
-	if _, err := schema.ParseModule(path, text); err != nil {
-		return fmt.Errorf("what %s says is no valid module:\n%w", options.files[0], err)
-	}
-	if !options.printOnly {
-		if err := writeNew(path, text); err != nil {
-			return err
-		}
-		answer.File = path
-	}
-	return a.show(answer, func() { a.printImported(answer, text) })
 }

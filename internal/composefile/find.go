@@ -3,6 +3,7 @@ package composefile
 import (
 	"os"
 	"path/filepath"
+	"slices"
 )
 
 // defaultNames are the files that Compose looks for, in its order of preference.
@@ -23,4 +24,14 @@ func firstExisting(dir string, names []string) string {
 func exists(name string) bool {
 	_, err := os.Stat(name)
 	return err == nil
+}
+
+var overrideNames = []string{"compose.override.yml", "compose.override.yaml", "docker-compose.override.yml", "docker-compose.override.yaml"}
+
+// overrideOf returns the file that a bare `docker compose up` merges into file, or "".
+func overrideOf(file string) string {
+	if !slices.Contains(defaultNames, filepath.Base(file)) {
+		return ""
+	}
+	return firstExisting(filepath.Dir(file), overrideNames)
 }

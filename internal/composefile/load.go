@@ -5,83 +5,102 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
-	"github.com/compose-spec/compose-go/v2/dotenv"
-	"github.com/compose-spec/compose-go/v2/interpolation"
 	"github.com/compose-spec/compose-go/v2/loader"
-	"github.com/compose-spec/compose-go/v2/template"
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/sirupsen/logrus"
 )
 
-// variables are the values a Compose file may ask for, and which it did.
-type variables struct {
-	values    map[string]string // of .env
-	text      string            // what is being filled in
-	used      []string
-	defaulted []string // ${NAME:-default}, and no value
-	missing   []string
+// project is a loaded Compose project. Its paths are absolute.
+type project struct {
+	*types.Project
+	report
+	dir        string // of the first Compose file, without symbolic links
+	repository repository
+	variables  variables
+	scanned    map[string]bool
+	// parentPaths are the paths that the files write as "../x". Once loaded, they cannot be
+	// told from absolute paths, which mean paths on the node.
+	parentPaths []string
 }
 
-func (v *variables) lookup(name string) (string, bool) {
-	value, ok := v.values[name]
-	switch {
-	case ok:
-		v.used = append(v.used, name)
-	case strings.Contains(v.text, "${"+name+":-"), strings.Contains(v.text, "${"+name+"-"):
-		v.defaulted = append(v.defaulted, name)
-	default:
-		v.missing = append(v.missing, name)
+func load(ctx context.Context, options Options) (*project, error) {
+	logrus.SetOutput(io.Discard) // compose-go logs unset variables; they become notes instead
+	if err := checkFile(options.Files[0]); err != nil {
+		return nil, err
 	}
-	return value, ok
-}
-
-// load reads a Compose file with everything it extends and includes. Paths come out absolute.
-func load(ctx context.Context, name, file string) (*types.Project, *variables, error) {
-	dir, err := filepath.Abs(filepath.Dir(file))
+	dir, err := filepath.Abs(filepath.Dir(options.Files[0]))
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	for _, read := range []string{file, filepath.Join(dir, ".env")} {
-		if info, err := os.Stat(read); err == nil && !info.Mode().IsRegular() {
-			return nil, nil, fmt.Errorf("read %s: it is no file, but a directory, a pipe or a device", read)
+	p := &project{dir: realPath(dir), scanned: map[string]bool{}}
+	p.repository = findRepository(ctx, p.dir)
+	if err := p.readVariables(ctx, options.Name); err != nil {
+		return nil, err
+	}
+	details := types.ConfigDetails{WorkingDir: p.dir, Environment: p.variables.values}
+	for _, file := range p.selectFiles(options) {
+		content, err := p.readCompose(file)
+		if err != nil {
+			return nil, err
+		}
+		details.ConfigFiles = append(details.ConfigFiles, types.ConfigFile{Filename: file, Content: content})
+	}
+	if err := p.decode(ctx, details, options); err != nil {
+		message := strings.Replace(err.Error(), " false schema", " is not a Compose key", 1)
+		if rest, namesFile := strings.CutPrefix(message, "validating "); namesFile {
+			return nil, errors.New(rest)
+		}
+		return nil, fmt.Errorf("%s: %s", options.Files[0], message)
+	}
+	return p, nil
+}
+
+func (p *project) selectFiles(options Options) []string {
+	if list := p.variables.values["COMPOSE_FILE"]; list != "" && len(options.Files) == 1 {
+		p.note(".env", "COMPOSE_FILE is not used; to merge %s, name the files as arguments", list)
+	}
+	override := overrideOf(options.Files[0])
+	if override == "" || options.NoOverride || len(options.Files) > 1 {
+		return options.Files
+	}
+	p.note(filepath.Base(override), "merged, as by `docker compose up`; to leave it out, pass --no-override")
+	return []string{options.Files[0], override}
+}
+
+func (p *project) decode(ctx context.Context, details types.ConfigDetails, options Options) (err error) {
+	// compose-go asserts the types of some values before it validates them.
+	defer func() {
+		if cause := recover(); cause != nil {
+			err = fmt.Errorf("a key has a value of the wrong type (%v); `docker compose config` may show which", cause)
+		}
+	}()
+	configure := func(o *loader.Options) {
+		o.SetProjectName(options.Name, true)
+		o.SkipResolveEnvironment, o.SkipResolveLabels = true, true
+		o.Interpolate.Substitute = p.substitute
+		if o.Profiles = options.Profiles; len(o.Profiles) == 0 {
+			o.Profiles = mapStrings(strings.Split(p.variables.values["COMPOSE_PROFILES"], ","), strings.TrimSpace)
 		}
 	}
-	text, err := os.ReadFile(file)
+	model, err := loader.LoadModelWithContext(ctx, details, configure)
 	if err != nil {
-		return nil, nil, err
+		return err
 	}
-	vars := &variables{values: map[string]string{}}
-	if found, err := dotenv.Read(filepath.Join(dir, ".env")); err == nil {
-		vars.values = found
-	} else if !errors.Is(err, os.ErrNotExist) {
-		return nil, nil, fmt.Errorf("read .env: %w", err)
-	}
-	// It warns through its logger of variables without a value, which become notes here.
-	logrus.SetOutput(io.Discard)
-	project, err := loader.LoadWithContext(ctx, types.ConfigDetails{
-		WorkingDir: dir, ConfigFiles: []types.ConfigFile{{Filename: file, Content: text}}, Environment: vars.values,
-	}, func(o *loader.Options) {
-		o.SetProjectName(name, true)
-		o.SkipResolveEnvironment, o.ResolvePaths = true, true
-		o.Profiles = []string{"*"}
-		fill := o.Interpolate.Substitute
-		o.Interpolate = &interpolation.Options{LookupValue: vars.lookup, TypeCastMapping: o.Interpolate.TypeCastMapping, Substitute: func(text string, lookup template.Mapping) (string, error) {
-			vars.text = text
-			return fill(text, lookup)
-		}}
-	})
+	// compose-go interpolates in map order.
+	slices.SortFunc(p.notes, func(a, b Note) int { return strings.Compare(a.Where+a.Message, b.Where+b.Message) })
+	p.noteUnsupportedKeys(model, "", "")
+	p.Project, err = loader.ModelToProject(model, loader.ToOptions(&details, []func(*loader.Options){configure}), details)
 	if err != nil {
-		message := strings.TrimPrefix(err.Error(), "validating "+file+": ")
-		return nil, nil, fmt.Errorf("%s: %s", file, strings.Replace(message, " false schema", " is nothing a Compose file has", 1))
+		return err
 	}
-	for _, names := range []*[]string{&vars.used, &vars.defaulted, &vars.missing} {
-		slices.Sort(*names)
-		*names = slices.Compact(*names)
+	for _, profile := range options.Profiles {
+		if profile != "*" && !slices.Contains(p.Services.GetProfiles(), profile) {
+			return fmt.Errorf("no service has the profile %q", profile)
+		}
 	}
-	return project, vars, nil
+	return nil
 }

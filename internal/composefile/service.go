@@ -1,251 +1,144 @@
 package composefile
 
 import (
+	"cmp"
+	"context"
 	"maps"
+	"math"
 	"path"
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
-	"time"
 
 	"github.com/compose-spec/compose-go/v2/types"
-	"github.com/distribution/reference"
 
 	"github.com/mesh-control/mesh/schema"
 )
 
-// canonical writes an image's reference out, with registry and tag.
-func canonical(image string) string {
-	named, err := reference.ParseNormalizedNamed(image)
-	if err != nil {
-		return image
+// maxReplicas bounds the containers that one service becomes.
+const maxReplicas = 100
+
+// container converts one replica of a service.
+type container struct {
+	*converter
+	service  types.ServiceConfig
+	replica  int // from 0
+	resource schema.Resource
+}
+
+// at returns the path of one of the service's keys.
+func (c *container) at(key string) string { return "services." + c.service.Name + "." + key }
+
+func (c *converter) importService(ctx context.Context, s types.ServiceConfig) {
+	if s.Provider != nil {
+		c.fail("services."+s.Name+".provider", `a provider plugin cannot run on a node; use an image, or remove the service and add "requires" to the module`)
+		return
 	}
-	return reference.TagNameOnly(named).String()
-}
-
-func seconds(d types.Duration) int {
-	return int(time.Duration(d).Round(time.Second) / time.Second)
-}
-
-// restart: a container of a mesh is always started again unless the file says otherwise, also
-// where Compose, left to itself, would not.
-func (c *converter) restart(where string, r *schema.Resource, s types.ServiceConfig) {
-	policy, limit, _ := strings.Cut(s.Restart, ":")
-	switch policy {
-	case types.RestartPolicyOnFailure:
-		r.Restart = "on-failure"
-		if limit != "" {
-			c.note(where+".restart", "the number of attempts is not carried over: it is tried again with growing pauses")
-		}
-	case types.RestartPolicyNo:
-		r.Restart = "no"
+	if s.GetScale() > maxReplicas {
+		c.fail("services."+s.Name, "has more than %d replicas; lower the number and assign the module to several nodes", maxReplicas)
+		return
+	}
+	artifact := c.importImage(s)
+	for replica, id := range c.containerIDs(s) {
+		one := &container{c, s, replica, schema.Resource{ID: id, Type: schema.TypeContainer, Artifact: artifact}}
+		one.importProcess()
+		one.importPrivileges()
+		one.importLimits()
+		one.importDependencies()
+		one.importRestart()
+		one.importHealth()
+		one.importEnvironment()
+		one.importEnvFiles()
+		one.importLabels()
+		one.importNetworks()
+		one.importPorts()
+		one.importMounts(ctx)
+		one.importSecrets()
+		one.importConfigs(ctx)
+		slices.Sort(one.resource.After)
+		c.addResource(one.resource)
 	}
 }
 
-// sensitive are names under which people keep what nobody else should read.
-var sensitive = regexp.MustCompile(`(?i)(passw(or)?d|secret|token|api_?key|private_?key)$`)
+func (c *container) importProcess() {
+	s, r := c.service, &c.resource
+	r.Command, r.Entrypoint = literals(s.Command), literals(s.Entrypoint)
+	if s.Entrypoint != nil && len(s.Entrypoint) == 0 {
+		r.Entrypoint = []string{""} // the engine's way to clear the image's entrypoint
+	}
+	if s.WorkingDir != "" {
+		r.WorkingDir = containerPath(s.WorkingDir)
+	}
+	r.Init, r.StdinOpen, r.TTY = s.Init != nil && *s.Init, s.StdinOpen, s.Tty
+	r.StopSignal, r.StopTimeout = strings.ToUpper(s.StopSignal), seconds(s.StopGracePeriod, 0)
+}
 
-// urlPassword is in values such as postgres://app:secret@db/app.
-var urlPassword = regexp.MustCompile(`://[^/@\s:]*:[^/@\s]+@`)
-
-// environment carries the values that stand in the file. An env_file becomes a secret that is
-// given to the mesh, because nobody can tell what is in it.
-func (c *converter) environment(where string, r *schema.Resource, s types.ServiceConfig) {
-	for _, name := range slices.Sorted(maps.Keys(s.Environment)) {
-		value := s.Environment[name]
-		if value == nil {
-			c.note(where+".environment."+name, "not carried over: its value is the shell's. Give it as an own-secret in an env-file, or write it")
+func (c *container) importPrivileges() {
+	s, r := c.service, &c.resource
+	r.User, r.Groups, r.ReadOnly, r.Privileged, r.Sysctls = s.User, s.GroupAdd, s.ReadOnly, s.Privileged, s.Sysctls
+	r.Capabilities, r.DropCapabilities = mapStrings(s.CapAdd, strings.ToUpper), mapStrings(s.CapDrop, strings.ToUpper)
+	for _, option := range s.SecurityOpt {
+		if profile, ok := strings.CutPrefix(option, "seccomp"); ok && !slices.Contains([]string{"unconfined", "builtin"}, strings.TrimLeft(profile, ":=")) {
+			c.note(c.at("security_opt"), `%s is not imported: put the profile's JSON into "security-options", as "seccomp={…}"`, option)
 			continue
 		}
-		if r.Env == nil {
-			r.Env = map[string]string{}
-		}
-		r.Env[name] = literal(*value)
-		if sensitive.MatchString(name) && *value != "" || urlPassword.MatchString(*value) {
-			c.note(where+".environment."+name, "everybody who sees the module reads its value; an own-secret in an env-file reaches its node alone")
-		}
+		r.SecurityOptions = append(r.SecurityOptions, option)
 	}
-	for i, file := range s.EnvFiles {
-		name := r.ID + "-env"
-		if i > 0 {
-			name += "-" + strconv.Itoa(i+1)
-		}
-		at := c.secretsDirectory() + "/" + name + ".env"
-		c.module.OwnSecrets[name] = schema.OwnSecret{Path: at, Given: true}
-		r.EnvFiles = append(r.EnvFiles, at)
-		c.note(where+".env_file", "it becomes a secret: mesh secret give %s %s --node NODE --file %s", c.name, name, path.Base(file.Path))
-	}
-}
-
-func (c *converter) secretsDirectory() string { return "/etc/mesh/" + c.name + "/secrets" }
-
-// networks: containers of one module that find each other by name share a network.
-func (c *converter) networks(where string, r *schema.Resource, s types.ServiceConfig) {
-	switch {
-	case s.NetworkMode == "host":
-		r.Networks = []string{"host"}
-		return
-	case s.NetworkMode != "" && s.NetworkMode != "bridge":
-		c.note(where+".network_mode", "%s is not carried over", s.NetworkMode)
-	}
-	if len(c.project.Services) < 2 && len(s.Networks) < 2 {
-		return
-	}
-	for _, network := range slices.Sorted(maps.Keys(s.Networks)) {
-		if options := s.Networks[network]; options != nil && len(options.Aliases) > 0 {
-			c.note(where+".networks."+network+".aliases", "not carried over: a container answers to the name %s", r.ID)
-		}
-		name := c.name
-		if network != "default" {
-			name += "-" + slug(network)
-		}
-		r.Networks = append(r.Networks, name)
-	}
-}
-
-func (c *converter) ports(where string, r *schema.Resource, s types.ServiceConfig) {
-	for _, p := range s.Ports {
-		port := schema.Port{Container: int(p.Target), Address: p.HostIP}
-		if p.Protocol == "udp" {
-			port.Protocol = "udp"
-		}
-		host, err := strconv.Atoi(p.Published)
-		if err != nil {
-			host = port.Container
-			published := "a port that is free"
-			if p.Published != "" {
-				published = "one of " + p.Published
-			}
-			c.note(where+".ports", "%d is published as %s there; here it is always %d", p.Target, published, host)
-		}
-		if host != port.Container {
-			port.Host = host
-		}
-		r.Ports = append(r.Ports, port)
-		if claim := (schema.Claim{Port: host}); !slices.Contains(c.module.Claims, claim) {
-			c.module.Claims = append(c.module.Claims, claim)
-		}
-	}
-}
-
-func (c *converter) volumes(where string, r *schema.Resource, s types.ServiceConfig) {
-	for _, v := range s.Volumes {
-		mount := schema.Mount{Source: v.Source, Target: v.Target, ReadOnly: v.ReadOnly}
+	for _, device := range s.Devices {
 		switch {
-		case v.Type == types.VolumeTypeVolume && v.Source == "":
-			c.note(where+".volumes", "%s is a nameless volume: the container keeps it as long as it lives", v.Target)
-			continue
-		case v.Type == types.VolumeTypeVolume:
-			mount.Source = c.volumePath(v.Source)
-			c.directory("volume-"+slug(v.Source), mount.Source, "")
-			r.After = append(r.After, "volume-"+slug(v.Source))
-		case v.Type == types.VolumeTypeBind:
-			inner, ok := c.inside(v.Source)
-			switch {
-			case ok && !isDirectory(v.Source):
-				c.note(where+".volumes", "%s is not carried over: a single file cannot be mounted, because it is replaced as a whole when it changes. Put it into a directory of its own", inner)
-				continue
-			case ok:
-				mount.Source, mount.ReadOnly = c.files(inner), true
-				r.After = append(r.After, "files-"+slug(inner))
-				if !v.ReadOnly {
-					c.note(where+".volumes", "%s comes with each build and is mounted read-only; what the container writes needs a volume", inner)
-				}
-			default:
-				c.note(where+".volumes", "%s has to be on the node: the mesh does not bring it", v.Source)
-			}
+		case !path.IsAbs(device.Source):
+			c.note(c.at("devices"), "%s is not imported: name the device by its path", device.Source)
+		case device.Target == "" || device.Target == device.Source:
+			r.Devices = append(r.Devices, device.Source)
 		default:
-			c.note(where+".volumes", "%s at %s is not carried over", v.Type, v.Target)
-			continue
+			r.Devices = append(r.Devices, device.Source+":"+device.Target)
 		}
-		r.Mounts = append(r.Mounts, mount)
-	}
-}
-
-// files makes an archive of a directory beside the Compose file, once, and gives where it
-// lies on the node.
-func (c *converter) files(inner string) string {
-	id := "files-" + slug(inner)
-	at := "/var/lib/mesh/" + c.name + "/" + id
-	if !c.directories[at] {
-		c.directories[at] = true
-		c.module.Artifacts[id] = schema.Artifact{Kind: schema.KindArchive, Path: inner}
-		c.module.Resources = append(c.module.Resources, schema.Resource{ID: id, Type: schema.TypeArchive, Artifact: id, Path: at})
-	}
-	return at
-}
-
-// secrets become secrets that are given, in one directory that is mounted where Compose puts
-// them.
-func (c *converter) secrets(where string, r *schema.Resource, s types.ServiceConfig) {
-	const usual = "/run/secrets/"
-	mounted := false
-	for _, secret := range s.Secrets {
-		target := secret.Target
-		if target == "" {
-			target = secret.Source
-		}
-		target = strings.TrimPrefix(target, usual)
-		if strings.Contains(target, "/") {
-			c.note(where+".secrets."+secret.Source, "%s is not carried over: secrets are files below %s", target, usual)
-			continue
-		}
-		name := slug(secret.Source)
-		at := c.secretsDirectory() + "/" + r.ID + "/" + target
-		if _, taken := c.module.OwnSecrets[name]; taken {
-			name = r.ID + "-" + name
-		}
-		c.module.OwnSecrets[name] = schema.OwnSecret{Path: at, Given: true}
-		c.note("secrets."+secret.Source, "give it to the mesh: mesh secret give %s %s --node NODE", c.name, name)
-		if !mounted {
-			mounted = true
-			r.Mounts = append(r.Mounts, schema.Mount{Source: c.secretsDirectory() + "/" + r.ID, Target: strings.TrimSuffix(usual, "/"), ReadOnly: true})
+		if device.Permissions != "" && device.Permissions != "rwm" {
+			c.note(c.at("devices.permissions"), "not imported: %s gets rwm instead of %s", device.Source, device.Permissions)
 		}
 	}
 }
 
-func (c *converter) limits(where string, r *schema.Resource, s types.ServiceConfig) {
-	limits := schema.Limits{Memory: int64(s.MemLimit), CPUs: float64(s.CPUS), PIDs: s.PidsLimit}
-	if d := s.Deploy; d != nil {
-		if l := d.Resources.Limits; l != nil {
-			limits.Memory, limits.PIDs = max(limits.Memory, int64(l.MemoryBytes)), max(limits.PIDs, l.Pids)
-			limits.CPUs = max(limits.CPUs, float64(l.NanoCPUs))
-		}
-		if d.Resources.Reservations != nil {
-			c.note(where+".deploy.resources.reservations", "not carried over: a device or memory to be reserved is a claim of the module")
-		}
-		if d.Replicas != nil && *d.Replicas != 1 {
-			c.note(where+".deploy.replicas", "not carried over: assign the module to as many nodes")
-		}
+// defaultCPUPeriod is the engine's, in microseconds.
+const defaultCPUPeriod = 100_000
+
+func (c *container) importLimits() {
+	s, r := c.service, &c.resource
+	limits := schema.Limits{Memory: max(0, int64(s.MemLimit)), CPUs: float64(s.CPUS), PIDs: max(0, s.PidsLimit)}
+	if s.CPUQuota > 0 {
+		limits.CPUs = float64(s.CPUQuota) / float64(cmp.Or(s.CPUPeriod, defaultCPUPeriod))
+	} else if s.CPUPeriod != 0 {
+		c.note(c.at("cpu_period"), "not imported: it has no effect without cpu_quota")
 	}
+	if s.Deploy != nil && s.Deploy.Resources.Limits != nil {
+		l := s.Deploy.Resources.Limits
+		limits = schema.Limits{Memory: max(limits.Memory, int64(l.MemoryBytes)), CPUs: max(limits.CPUs, float64(l.NanoCPUs)), PIDs: max(limits.PIDs, l.Pids)}
+	}
+	limits.CPUs = math.Round(limits.CPUs*1e4) / 1e4 // compose-go stores a float32
 	if limits != (schema.Limits{}) {
 		r.Limits = &limits
 	}
+	r.ShmSize, r.Ulimits = int64(s.ShmSize), map[string]schema.Ulimit{}
+	for name, limit := range s.Ulimits {
+		r.Ulimits[name] = schema.Ulimit{Soft: int64(cmp.Or(limit.Single, limit.Soft)), Hard: int64(cmp.Or(limit.Single, limit.Hard))}
+	}
 }
 
-func (c *converter) health(where string, r *schema.Resource, s types.ServiceConfig) {
-	h := s.HealthCheck
-	if h == nil || h.Disable || len(h.Test) == 0 || h.Test[0] == "NONE" {
-		return
+func (c *container) importLabels() {
+	labels := types.Mapping{}
+	for _, file := range c.service.LabelFiles {
+		if _, inside := c.inModule(file); !inside { // its content would be committed
+			c.note(c.at("label_file"), "not imported: %s is outside the module's directory", displayPath(file))
+			continue
+		}
+		values, err := readEnvFile(file, labels.Resolve)
+		if err != nil {
+			c.fail(c.at("label_file"), "%v", err)
+		}
+		maps.Copy(labels, values)
 	}
-	check := &schema.Health{}
-	switch h.Test[0] {
-	case "CMD":
-		check.Exec = literals(h.Test[1:])
-	case "CMD-SHELL":
-		check.Exec = []string{"/bin/sh", "-c", literal(strings.Join(h.Test[1:], " "))}
-	default:
-		check.Exec = literals(h.Test)
+	maps.Copy(labels, c.service.Labels)
+	for name, value := range labels {
+		labels[name] = schema.Escape(value)
 	}
-	if h.Interval != nil {
-		check.Interval = seconds(*h.Interval)
-	}
-	if h.StartPeriod != nil {
-		check.Window = seconds(*h.StartPeriod)
-	}
-	if h.Timeout != nil || h.Retries != nil || h.StartInterval != nil {
-		c.note(where+".healthcheck", "timeout, retries and start_interval are not carried over: what fails is failing, until it answers again")
-	}
-	r.Health = check
+	c.resource.Labels = labels
 }

@@ -1,0 +1,101 @@
+package composefile
+
+import (
+	"bytes"
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/mesh-control/mesh/schema"
+)
+
+func (c *container) importEnvironment() {
+	c.resource.Env = map[string]string{}
+	for name, value := range sorted(c.service.Environment) {
+		if value == nil {
+			c.note(c.at("environment."+name), "not imported: its value comes from the shell; set it in .env and import again, or use ${secret.NAME}")
+			continue
+		}
+		marked, private := c.variables.mark(name, *value)
+		c.resource.Env[name] = c.referenceSecrets(marked)
+		if !private && sensitive(name, *value) {
+			c.note(c.at("environment."+name), "the value is readable in module.json; consider an own secret and ${secret.NAME}")
+		}
+	}
+}
+
+// mark returns an environment variable's value in the form of variables.templates, and reports
+// whether it contains a private value.
+func (v variables) mark(name, value string) (string, bool) {
+	if marked, ok := v.templates[name+"="+value]; ok {
+		return strings.TrimPrefix(marked, name+"="), true
+	}
+	if marked, ok := v.templates[value]; ok {
+		return marked, true
+	}
+	if v.private[name] && v.values[name] == value {
+		return "\x00" + name + "\x00", true
+	}
+	return value, false
+}
+
+// referenceSecrets turns the marked variables in a text into references to given secrets.
+func (c *converter) referenceSecrets(marked string) string {
+	parts := literals(strings.Split(marked, "\x00"))
+	for i := 1; i < len(parts); i += 2 {
+		name := c.giveSecret("${"+parts[i]+"}", parts[i], secretSource{variable: parts[i]})
+		parts[i] = "${secret." + name + "}"
+	}
+	return strings.Join(parts, "")
+}
+
+// notePrivateValues warns of private values in fields that cannot refer to a secret.
+func (c *converter) notePrivateValues() {
+	text, _ := json.Marshal([]any{c.module, c.generated})
+	for name, private := range sorted(c.variables.private) {
+		value, _ := json.Marshal(c.variables.values[name])
+		if private && bytes.Contains(text, value[1:len(value)-1]) {
+			c.note("${"+name+"}", "its value from the ignored .env appears in the module; check that before you commit")
+		}
+	}
+}
+
+// importEnvFiles turns each env_file into a given secret, since it may hold passwords.
+func (c *container) importEnvFiles() {
+	r, formats := &c.resource, map[bool]bool{}
+	for _, file := range c.service.EnvFiles {
+		info, err := os.Stat(file.Path)
+		if err != nil && !bool(file.Required) || err == nil && info.Size() == 0 {
+			c.note(c.at("env_file"), "%s is not imported: it is empty, or optional and missing", displayPath(file.Path))
+			continue
+		}
+		name := c.giveSecret(c.at("env_file"), c.service.Name+"-env", secretSource{file: file.Path, env: true})
+		r.EnvFiles = append(r.EnvFiles, c.module.OwnSecrets[name].Path)
+		raw := file.Format == "raw"
+		if formats[raw] = true; !raw {
+			r.EnvFileFormat = schema.EnvFileCompose
+			c.checkEnvFile(file.Path)
+		}
+	}
+	if len(formats) > 1 {
+		c.note(c.at("env_file.format"), "raw is not imported: all env files of a container have one format; put the raw values in single quotes")
+	}
+}
+
+// checkEnvFile reports syntax errors, and references to .env, which the node does not have.
+func (c *container) checkEnvFile(file string) {
+	dotEnv := filepath.Join(c.dir, ".env")
+	if !exists(file) || file == dotEnv {
+		return
+	}
+	_, err := readEnvFile(file, func(name string) (string, bool) {
+		if _, fromDotEnv := c.variables.dotEnv[name]; fromDotEnv && c.service.EnvFiles[0].Path != dotEnv {
+			c.note(c.at("env_file"), "%s takes %s from .env, which the node does not have; define it in the file that you give", displayPath(file), name)
+		}
+		return name, true
+	})
+	if err != nil {
+		c.fail(c.at("env_file"), "%v", err)
+	}
+}

@@ -1,0 +1,92 @@
+package composefile
+
+import (
+	"cmp"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/compose-spec/compose-go/v2/types"
+	"github.com/distribution/reference"
+
+	"github.com/mesh-control/mesh/schema"
+)
+
+// importImage adds the artifact that a service runs, and returns its name.
+func (c *converter) importImage(s types.ServiceConfig) string {
+	s = c.buildOf(s)
+	where, name := "services."+s.Name, c.serviceID(s.Name)
+	artifact := schema.Artifact{Kind: schema.KindUpstream, Reference: canonical(s.Image)}
+	if s.Build != nil {
+		artifact = c.importBuild(where+".build", name, s.Build)
+	} else if strings.HasSuffix(artifact.Reference, ":latest") && !strings.HasSuffix(s.Image, ":latest") {
+		c.note(where+".image", "%s has no tag, so the build pins the current :latest; prefer a version", s.Image)
+	}
+	if s.Platform != "" && len(artifact.Platforms) == 0 {
+		artifact.Platforms = []string{platform(s.Platform)}
+	}
+	c.module.Artifacts[name] = artifact
+	return name
+}
+
+// buildOf returns the service that builds the image of s, or s itself. A worker often names the
+// image that another service builds, and no registry has that image.
+func (c *converter) buildOf(s types.ServiceConfig) types.ServiceConfig {
+	if s.Build != nil {
+		return s
+	}
+	for name, other := range sorted(c.AllServices()) {
+		if other.Build == nil {
+			continue
+		}
+		tags := append([]string{cmp.Or(other.Image, c.Name+"-"+name)}, other.Build.Tags...)
+		if slices.Contains(mapStrings(tags, canonical), canonical(s.Image)) {
+			return other
+		}
+	}
+	return s
+}
+
+// canonical adds the default registry and tag to an image reference.
+func canonical(image string) string {
+	named, err := reference.ParseNormalizedNamed(image)
+	if err != nil {
+		return image // the schema reports it
+	}
+	return reference.TagNameOnly(named).String()
+}
+
+// platform normalises the spellings of a platform that the engine accepts.
+func platform(name string) string {
+	if !strings.Contains(name, "/") {
+		name = "linux/" + name
+	}
+	return strings.NewReplacer("x86_64", "amd64", "x86-64", "amd64", "aarch64", "arm64", "arm64/v8", "arm64").Replace(strings.ToLower(name))
+}
+
+func (c *converter) importBuild(where, name string, b *types.BuildConfig) schema.Artifact {
+	a := schema.Artifact{Kind: schema.KindImage, Target: b.Target, Platforms: mapStrings(b.Platforms, platform), Args: b.Args.ToMapping()}
+	var inside bool
+	if a.Context, inside = c.inModule(b.Context); !inside {
+		c.fail(where+".context", "%s is outside the repository, so the service would be missing; add it as a submodule, or use an image", b.Context)
+		return a
+	}
+	if b.DockerfileInline != "" {
+		a.Dockerfile = name + ".Dockerfile"
+		c.generated[a.Dockerfile] = b.DockerfileInline
+		c.note(where+".dockerfile_inline", "becomes the file %s; commit it with module.json", a.Dockerfile)
+	} else if a.Dockerfile, inside = c.inModule(absolute(b.Context, b.Dockerfile)); !inside {
+		c.fail(where+".dockerfile", "%s is outside the repository, so the service would be missing; move it inside", b.Dockerfile)
+	}
+	if b.Network == schema.NetworkNone {
+		a.Network = b.Network
+	} else if b.Network != "" && b.Network != schema.NetworkDefault {
+		c.note(where+".network", "%s is not imported: steps use the builder's isolated network", b.Network)
+	}
+	for _, secret := range b.Secrets {
+		id := path.Base(cmp.Or(secret.Target, secret.Source))
+		a.Secrets = appendNew(a.Secrets, id)
+		c.note(where+".secrets", "grant it before building: mesh repo secret set URL %s", shellWord(id))
+	}
+	return a
+}

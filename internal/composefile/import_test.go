@@ -1,0 +1,137 @@
+package composefile
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/mesh-control/mesh/schema"
+)
+
+func TestImport(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		file   string
+		beside tree
+		// Parts of the module's JSON or of the notes. A leading "!" means that it must be absent.
+		want []string
+	}{
+		"date": {"x-e: &e {SINCE: 2024-03-05}\n" + service("environment: {<<: *e, UNSET: }, ports: !reset []"), nil,
+			[]string{`"env":{"SINCE":"2024-03-05"}`, "environment.UNSET: not imported"}},
+		"date in an included file": {"include: [b.yaml]", tree{"b.yaml": service("environment: {SINCE: 2024-03-05}")},
+			[]string{"b.yaml:1: SINCE: Compose reads 2024-03-05 as"}},
+		"numbers": {service("environment: {V: 1.10, N: 5}, cpus: 0.1"), nil,
+			[]string{"V: Compose reads 1.10 as 1.1; quote", "!N: Compose", `"cpus":0.1}`}},
+		"health window": {service("healthcheck: {test: [CMD, ready], interval: 5s, retries: 10, start_period: 2s, timeout: 1s}"), nil,
+			[]string{`"health":{"exec":["ready"],"interval":5,"window":53,"timeout":1}`}},
+		"health disabled": {service("healthcheck: {test: [NONE]}"), nil, []string{`"health":{"disable":true}`}},
+		"colliding names": {"services: {A_b: {image: a:1}, a-b: {image: b:1, depends_on: [A_b]}, artifact: {image: c:1}}", nil,
+			[]string{`"id":"a-b","type":"container","after":["a-b-2"]`, `"aliases":["A_b"]`, `"aliases":["artifact"]`}},
+		"image of another service": {"services: {web: {build: ., image: mine}, worker: {image: 'mine:latest'}}", nil,
+			[]string{`"id":"worker","type":"container","artifact":"web"`, "!upstream"}},
+		"replicas and free ports": {"services: {a: {image: a:1, scale: 2, ports: [80]}, b: {image: b:1, ports: ['80:80'], depends_on: [a]}}", nil,
+			[]string{`"host":81`, `"host":82`, `"after":["a","a-2"]`, `"aliases":["a"]`}},
+		"profiles": {"services: {a: {image: a:1, profiles: [web]}, wipe: {image: b:1, profiles: [tools]}}", tree{".env": "COMPOSE_PROFILES=web"},
+			[]string{`"id":"a"`, `!"id":"wipe"`, "--profile tools"}},
+		"password in an ignored .env": {
+			service(`environment: ["URL=pg://${NAME}:${DB_PASSWORD}@db", DB_PASSWORD]`), tree{".gitignore": ".env", ".env": "DB_PASSWORD=canary\nNAME=me"},
+			[]string{`"DB_PASSWORD":"${secret.db-password}","URL":"pg://me:${secret.db-password}@db"`, "!canary"}},
+		"password in a command": {service(`command: "run ${TOKEN}"`), tree{".gitignore": ".env", ".env": "TOKEN=canary"},
+			[]string{"${TOKEN}: its value from the ignored .env appears in the module"}},
+		"env files": {service("env_file: [a b.env, {path: absent, required: false}]"), tree{"a b.env": "A=${B}canary", ".env": "B=1"},
+			[]string{"a b.env'", "takes B from .env", "absent is not imported", "!canary"}},
+		"node paths": {service("volumes: [/srv/absent/:/a, /run/absent.sock:/b, vol:/c]") + "volumes: {vol: {driver_opts: {type: none, o: bind, device: /mnt/v}}}", nil,
+			[]string{`"target":"/a","create":true}`, `"target":"/b"}`, `{"source":"/mnt/v","target":"/c"}`}},
+		"ignored files": {
+			service("volumes: [./data:/data, ./key.pem:/key:ro, ./app.db:/app.db]"), tree{".gitignore": "data\n*.pem\n*.db", "data/rows": "1", "key.pem": "canary", "app.db": "\x00"},
+			[]string{"!archive", `"source":"/var/lib/mesh/shop/project/data"`, `"content":"${secret.key-pem}"`, "git ignores app.db; copy it"}},
+		"placeholder": {service("volumes: ['${PWD}/data:/data'], user: '70'"), tree{"data/.gitkeep": ""},
+			[]string{"!archive", `"path":"/var/lib/mesh/shop/project/data","owner":"70"`}},
+		"large file": {service("volumes: [./geo/map:/map:ro]"), tree{"geo/map": strings.Repeat("x", schema.MaxContainerFile+1)},
+			[]string{`"source":"/var/lib/mesh/shop/files-geo/map"`}},
+		"writable configuration": {service("volumes: [./site:/etc/site]"), tree{"site": "a"},
+			[]string{`"source":"site","mode":"0644"`, "if writes must persist"}},
+		"data file": {service("volumes: [./db/rows.json:/rows.json]"), tree{"db/rows.json": "[]"},
+			[]string{`"sync-to":"/var/lib/mesh/shop/project/db"`, `"source":"/var/lib/mesh/shop/project/db/rows.json"`}},
+		"volume inside a read-only mount": {service("volumes: [./src:/src:ro, /src/cache]"), tree{"src/a": "a"},
+			[]string{`"path":"/var/lib/mesh/shop/project/src/cache"`, `"source":"/var/lib/mesh/shop/project/src"`}},
+		"configs": {service("configs: [a, {source: b, target: /etc/b, uid: '7', mode: 0440}]") + "configs: {a: {content: '$${A}'}, b: {file: b}}", tree{"b": "b"},
+			[]string{`{"target":"/a","content":"$${A}","mode":"0444"}`, `{"target":"/etc/b","source":"b","mode":"0440","owner":"7:0"}`}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			result, err := importText(t, c.file, c.beside)
+			must(t, err)
+			got := string(encode(t, result.Module)) + "\n" + notesText(result.Notes)
+			for _, want := range c.want {
+				if part, absent := strings.CutPrefix(want, "!"); strings.Contains(got, part) == absent {
+					t.Errorf("want %s in:\n%s", want, got)
+				}
+			}
+		})
+	}
+}
+
+// refused maps Compose files to a part of their error.
+var refused = map[string]string{
+	service("build: https://git.example/a.git"):                                     "services.app.build.context: https://git.example/a.git is outside the repository",
+	service("build: .."):                                                            "so the service would be missing",
+	service("volumes: [vol:/v]") + "volumes: {vol: {external: true}}":               "volumes.vol.external: an empty volume would replace its data",
+	service("volumes: [vol:/v]") + "volumes: {vol: {driver_opts: {type: nfs}}}":     "volumes.vol.driver_opts: an empty volume",
+	service("volumes_from: ['container:old']"):                                      "their data would be missing",
+	service("volumes: [{type: image, source: b, target: /b}]"):                      "the data at /b would be missing",
+	service("profiles: [a]"):                                                        "no service is enabled",
+	service("user: '${WHO:?}'"):                                                     "set variables in .env",
+	service("env_file: wide.env"):                                                   "wide.env: is UTF-16",
+	service("extends: {file: compose.yaml, service: app}"):                          "Circular reference",
+	"services:\n  app:\n\timage: a:1\n":                                             "line 3 is indented with a tab",
+	"services:\n  app:\n    image: a:1\n    \u00a0read_only: true\n":                "line 4 has a no-break space",
+	"services:\n  app:\n    image:\u00a0a:1\n    read_only: true\n":                 "line 3 has a no-break space",
+	"services:\n  app:\n    image:\u00a0a:1\n":                                      "line 3 has a no-break space",
+	"services:\n  app:\n    image: a:1\n    environment:\n      \u200bNAME: text\n": "line 5 has an invisible character",
+	"```yaml\n" + service(""):                                                       "line 1 is a Markdown code fence",
+	"# caf\xe9\n" + service(""):                                                     "line 1 is not valid UTF-8",
+	"":                                                                              "empty compose file",
+}
+
+func TestImportNamesTheCauseOfARefusal(t *testing.T) {
+	t.Parallel()
+	for file, want := range refused {
+		if _, err := importText(t, file, tree{".gitignore": "", "wide.env": "\xff\xfeA\x00"}); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("import of %q = %v, want an error with %q", file, err, want)
+		}
+	}
+}
+
+func TestImportRefusesHugeFilesUnread(t *testing.T) {
+	t.Parallel()
+	for huge, file := range map[string]string{
+		"compose.yaml": "", "compose.override.yaml": service(""), ".env": service(""),
+		"app.env": service("env_file: app.env"), "labels": service("label_file: labels"),
+		"base.yaml": service("extends: {file: base.yaml, service: a}"), "sub/nested.yaml": "include: [sub/a.yaml]",
+		"sub/.env": "include: [{path: [sub/a.yaml]}]", "sub.env": "include: [{path: sub/a.yaml, env_file: sub.env}]",
+	} {
+		dir := tree{"compose.yaml": file, "sub/a.yaml": "include: [nested.yaml]", huge: ""}.write(t, t.TempDir())
+		must(t, os.Truncate(filepath.Join(dir, huge), maxFile+1))
+		if _, err := importFile(t, Find(dir)); err == nil || !strings.Contains(err.Error(), huge+": the document has 4194305 bytes") {
+			t.Errorf("import with a huge %s = %v, want a refusal of its size", huge, err)
+		}
+	}
+}
+
+func FuzzParseYAML(f *testing.F) {
+	for file := range refused {
+		f.Add([]byte(file))
+	}
+	f.Add([]byte("a: &a {environment: {b: 2024-03-05, c: }}\nd: {labels: *a}\n"))
+	f.Fuzz(func(t *testing.T, text []byte) {
+		documents, _ := parseYAML(text)
+		for _, document := range documents {
+			new(project).noteRewrittenValues(document, "compose.yaml")
+			if quoteDates(document) && quoteDates(document) {
+				t.Error("a date is still unquoted")
+			}
+		}
+	})
+}

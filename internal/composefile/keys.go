@@ -1,0 +1,88 @@
+package composefile
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// handledKeys lists, for each mapping of a Compose file, the keys that the converter imports or
+// reports itself. Every other key gets a note, including those of future Compose versions.
+// In a path, "*" is a name that the user chooses, and the items of a list have the list's path.
+var handledKeys = map[string]string{
+	"": "name services jobs volumes networks secrets configs",
+	"services.*": `build cap_add cap_drop command configs container_name cpu_period cpu_quota cpus depends_on deploy
+		devices dns entrypoint env_file environment extra_hosts group_add healthcheck hostname image init label_file
+		labels links mem_limit network_mode networks pids_limit platform ports privileged profiles provider read_only
+		restart scale secrets security_opt shm_size stdin_open stop_grace_period stop_signal sysctls tmpfs tty ulimits
+		user volumes volumes_from working_dir`,
+	"services.*.build":                   "args context dockerfile dockerfile_inline network platforms secrets target",
+	"services.*.build.secrets":           "source target",
+	"services.*.configs":                 "source target uid gid mode",
+	"services.*.depends_on.*":            "condition required restart",
+	"services.*.deploy":                  "replicas resources restart_policy",
+	"services.*.deploy.resources":        "limits",
+	"services.*.deploy.resources.limits": "cpus memory pids",
+	"services.*.deploy.restart_policy":   "condition",
+	"services.*.devices":                 "source target permissions",
+	"services.*.env_file":                "path required format",
+	"services.*.healthcheck":             "test disable interval retries start_period timeout",
+	"services.*.networks.*":              "aliases",
+	"services.*.ports":                   "target published host_ip protocol mode",
+	"services.*.secrets":                 "source target uid gid mode",
+	"services.*.volumes":                 "type source target read_only bind volume tmpfs",
+	"services.*.volumes.bind":            "create_host_path",
+	"services.*.volumes.tmpfs":           "size mode",
+	"services.*.volumes.volume":          "subpath",
+	"volumes.*":                          "name external driver driver_opts",
+	"networks.*":                         "name external driver",
+	"secrets.*":                          "name external file environment",
+	"configs.*":                          "name external file environment content",
+}
+
+// consequences explain, by key, what happens without it.
+var consequences = map[string]string{
+	"additional_contexts": "move the files into the build context, or name the image in the Dockerfile",
+	"cache_from":          "the builder keeps its own cache",
+	"cache_to":            "the builder keeps its own cache",
+	"develop":             "it only affects `docker compose watch`",
+	"expose":              "containers on one network reach all of each other's ports without it",
+	"gpus":                `list the device files under "devices"`,
+	"internal":            "containers on this network can reach outside hosts",
+	"ipam":                "the engine chooses the subnet",
+	"ipv4_address":        "the engine chooses the address; refer to the service by name",
+	"ipv6_address":        "the engine chooses the address; refer to the service by name",
+	"logging":             "the node keeps rotated logs, which `mesh logs` reads",
+	"no_cache":            "use `mesh build --no-cache`",
+	"nocopy":              "a new volume starts with the image's content",
+	"post_start":          "the hook does not run",
+	"pre_start":           `the hook does not run; add it as a "run-once" container`,
+	"pre_stop":            "the hook does not run",
+	"pull_policy":         "images are pinned by digest when the module is built",
+	"runtime":             "the container runs on the engine's default runtime",
+	"ssh":                 "use a build secret",
+}
+
+// noteUnsupportedKeys walks the merged model. pattern is where's path in handledKeys.
+func (p *project) noteUnsupportedKeys(value any, pattern, where string) {
+	if list, isList := value.([]any); isList {
+		for i, item := range list {
+			p.noteUnsupportedKeys(item, pattern, fmt.Sprintf("%s[%d]", where, i))
+		}
+	}
+	mapping, _ := value.(map[string]any)
+	handled := strings.Fields(handledKeys[pattern])
+	for key, child := range sorted(mapping) {
+		at := strings.TrimPrefix(where+"."+key, ".")
+		switch {
+		case handledKeys[pattern+".*"] != "":
+			p.noteUnsupportedKeys(child, pattern+".*", at)
+		case len(handled) == 0, strings.HasPrefix(key, "x-"):
+		case slices.Contains(handled, key):
+			p.noteUnsupportedKeys(child, strings.TrimPrefix(pattern+"."+key, "."), at)
+		default:
+			p.note(at, "not imported: %s", cmp.Or(consequences[key], "modules have no equivalent"))
+		}
+	}
+}

@@ -1,0 +1,110 @@
+package composefile
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/compose-spec/compose-go/v2/types"
+
+	"github.com/mesh-control/mesh/schema"
+)
+
+func (c *container) importDependencies() {
+	for name, dependency := range sorted(c.service.DependsOn) {
+		other, enabled := c.Services[name]
+		if !enabled { // optional, and in a profile that has its own note
+			continue
+		}
+		c.resource.After = appendNew(c.resource.After, c.containerIDs(other)...)
+		if dependency.Restart {
+			c.note(c.at("depends_on."+name+".restart"), "not imported: an update of %s does not restart %s", name, c.service.Name)
+		}
+		if !dependency.Required {
+			c.note(c.at("depends_on."+name+".required"), "not imported: %s does not start if %s fails", c.service.Name, name)
+		}
+	}
+}
+
+// runsOnce reports whether any service waits for this one to complete.
+func (c *converter) runsOnce(s types.ServiceConfig) bool {
+	return slices.ContainsFunc(c.services, func(other types.ServiceConfig) bool {
+		return other.DependsOn[s.Name].Condition == types.ServiceConditionCompletedSuccessfully
+	})
+}
+
+// restartPolicy returns the value of restart, or its equivalent from deploy, which overrides it.
+func restartPolicy(s types.ServiceConfig) string {
+	if s.Deploy == nil || s.Deploy.RestartPolicy == nil {
+		return s.Restart
+	}
+	if s.Deploy.RestartPolicy.Condition == "none" {
+		return types.RestartPolicyNo
+	}
+	return cmp.Or(s.Deploy.RestartPolicy.Condition, s.Restart)
+}
+
+func (c *container) importRestart() {
+	switch policy, attempts, _ := strings.Cut(restartPolicy(c.service), ":"); {
+	case c.runsOnce(c.service):
+		c.resource.RunOnce = true
+		if policy != "" && policy != types.RestartPolicyNo {
+			c.note(c.at("restart"), "not imported: the container runs once, and its failure fails the push")
+		}
+	case policy == types.RestartPolicyNo, policy == types.RestartPolicyOnFailure:
+		c.resource.Restart = policy
+		if attempts != "" {
+			c.note(c.at("restart"), "the limit of %s attempts is not imported", attempts)
+		}
+	case !slices.Contains([]string{"", "any", types.RestartPolicyAlways, types.RestartPolicyUnlessStopped}, policy):
+		c.fail(c.at("restart"), "%q is not one of no, always, on-failure and unless-stopped", policy)
+	}
+}
+
+// noteDefaultRestart reports a deliberate difference: with Compose's default, a server would
+// stay down after its node reboots.
+func (c *converter) noteDefaultRestart() {
+	var affected []string
+	for _, s := range c.services {
+		if restartPolicy(s) == "" && !c.runsOnce(s) {
+			affected = append(affected, s.Name)
+		}
+	}
+	if len(affected) > 0 {
+		c.note("restart", `not set for %s: Mesh restarts a container that exits; if it is meant to exit, set "run-once": true`, strings.Join(affected, ", "))
+	}
+}
+
+// The engine's defaults for a health check. Times are in seconds.
+const (
+	defaultInterval = 30
+	defaultTimeout  = 30
+	defaultRetries  = 3
+)
+
+func (c *container) importHealth() {
+	h := c.service.HealthCheck
+	if h == nil {
+		return
+	}
+	if h.Disable || len(h.Test) > 0 && h.Test[0] == "NONE" {
+		c.resource.Health = &schema.Health{Disable: true}
+		return
+	}
+	check := &schema.Health{Interval: seconds(h.Interval, defaultInterval), Timeout: seconds(h.Timeout, defaultTimeout)}
+	retries := defaultRetries
+	if h.Retries != nil && *h.Retries > 0 {
+		retries = int(min(*h.Retries, math.MaxInt32))
+	}
+	// The engine gives up after the start period and then this many failed checks.
+	check.Window = seconds(h.StartPeriod, 0) + retries*check.Interval + check.Timeout
+	switch {
+	case len(h.Test) == 0: // the timings apply to the image's HEALTHCHECK
+	case h.Test[0] == "CMD-SHELL":
+		check.Exec = []string{"/bin/sh", "-c", schema.Escape(strings.Join(h.Test[1:], " "))}
+	default:
+		check.Exec = literals(h.Test[1:])
+	}
+	c.resource.Health = check
+}

@@ -1,0 +1,118 @@
+package composefile
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/compose-spec/compose-go/v2/types"
+
+	"github.com/mesh-control/mesh/schema"
+)
+
+func (c *container) importNetworks() {
+	s, r := c.service, &c.resource
+	r.Hostname, r.DNS = s.Hostname, s.DNS
+	r.ExtraHosts = slices.Sorted(slices.Values(s.ExtraHosts.AsList(":")))
+	networks := s.Networks
+	switch other, shared := strings.CutPrefix(s.NetworkMode, types.ServicePrefix); {
+	case s.NetworkMode == "host", s.NetworkMode == "none":
+		r.Networks = []string{s.NetworkMode}
+	case shared:
+		networks = c.Services[other].Networks
+		c.note(c.at("network_mode"), "not imported: the container joins the networks of %s, but does not share its localhost, ports or routes (such as a VPN)", other)
+	case !slices.Contains([]string{"", "bridge", "default"}, s.NetworkMode):
+		c.note(c.at("network_mode"), "%s is not imported: the container uses the engine's default bridge", s.NetworkMode)
+	}
+	for name := range sorted(networks) {
+		r.Networks = appendNew(r.Networks, c.networkName(name))
+	}
+	if len(networks) > 0 {
+		c.importAliases()
+	} else if s.ContainerName != "" {
+		c.note(c.at("container_name"), "not imported: Mesh names the container, and aliases need a named network")
+	}
+}
+
+// networkName returns the name of a network on the node. A network with an explicit name is
+// shared with other modules that use it, as it is between Compose projects.
+func (c *converter) networkName(key string) string {
+	network := c.Networks[key]
+	if network.Driver != "" && network.Driver != "bridge" {
+		c.note("networks."+key+".driver", "%s is not imported: it becomes a bridge network on each node", network.Driver)
+	}
+	if network.External {
+		c.note("networks."+key+".external", "Mesh creates its own network %s; other modules on the node can join it, other containers are not on it", slug(network.Name))
+	}
+	if network.Name == c.Name+"_default" {
+		return c.networkNames.assign(network.Name, c.Name)
+	}
+	return c.networkNames.assign(network.Name, slug(network.Name))
+}
+
+// importAliases keeps every name by which other services reach this one.
+func (c *container) importAliases() {
+	s := c.service
+	aliases := appendNew(nil, s.Name, s.ContainerName)
+	for name, network := range sorted(s.Networks) {
+		if network == nil || len(network.Aliases) == 0 {
+			continue
+		}
+		aliases = appendNew(aliases, network.Aliases...)
+		if len(s.Networks) > 1 {
+			c.note(c.at("networks."+name+".aliases"), "the aliases apply on all of the container's networks")
+		}
+	}
+	for _, other := range c.services {
+		for _, link := range other.Links {
+			if target, alias, _ := strings.Cut(link, ":"); target == s.Name {
+				aliases = appendNew(aliases, alias)
+			}
+		}
+	}
+	c.resource.Aliases = slices.DeleteFunc(aliases, func(alias string) bool { return alias == "" || alias == c.resource.ID })
+}
+
+func (c *container) importPorts() {
+	for _, p := range c.service.Ports {
+		port := schema.Port{Container: int(p.Target), Address: p.HostIP}
+		if protocol := strings.ToLower(p.Protocol); protocol == "udp" {
+			port.Protocol = protocol
+		} else if protocol != "tcp" {
+			c.note(c.at("ports.protocol"), "%d/%s is not imported: only tcp and udp are supported", p.Target, p.Protocol)
+			continue
+		}
+		host, err := strconv.Atoi(p.Published)
+		if err != nil || host == 0 {
+			host = c.chooseHostPort(p)
+			c.note(c.at("ports"), "Compose publishes %d on a free port; %s always uses %d", p.Target, c.resource.ID, host)
+		} else if c.replica > 0 {
+			c.note(c.at("ports"), "only the first replica publishes port %d", host)
+			continue
+		}
+		if host != port.Container {
+			port.Host = host
+		}
+		c.resource.Ports = append(c.resource.Ports, port)
+		c.module.Claims = appendNew(c.module.Claims, schema.Claim{Port: host})
+	}
+}
+
+// chooseHostPort returns the first port that the project does not use, counting from the start
+// of the published range or from the container's port.
+func (c *converter) chooseHostPort(p types.ServicePortConfig) int {
+	used := map[string]bool{}
+	for _, s := range c.services {
+		for _, other := range s.Ports {
+			used[other.Published] = true
+		}
+	}
+	first, _, _ := strings.Cut(p.Published, "-")
+	port, _ := strconv.Atoi(first)
+	port = cmp.Or(port, int(p.Target))
+	for used[strconv.Itoa(port)] || slices.Contains(c.module.Claims, schema.Claim{Port: port}) {
+		port++
+	}
+	return port
+}

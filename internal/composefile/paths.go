@@ -1,0 +1,98 @@
+package composefile
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// moduleRoot returns the nearest directory that contains the Compose file and the project
+// files that it uses. Paths outside the repository are left to their users to report.
+func (c *converter) moduleRoot() string {
+	root := c.dir
+	for _, name := range c.projectPaths() {
+		parent := root
+		for !within(realPath(name), parent) {
+			parent = filepath.Dir(parent)
+		}
+		if parent != "/" && (c.repository == "" || within(parent, string(c.repository))) {
+			root = parent
+		}
+	}
+	return root
+}
+
+// reportRoot returns the module's directory, with a note if that is not given, the directory of
+// the Compose file.
+func (c *converter) reportRoot(given string) string {
+	if c.root == c.dir {
+		return given
+	}
+	c.note("module.json", "belongs in %s, because the project uses files outside the Compose file's directory; check it with: mesh module check %s", c.root, shellWord(c.root))
+	return c.root
+}
+
+func (c *converter) projectPaths() []string {
+	var list []string
+	for _, s := range c.services {
+		if b := c.buildOf(s).Build; b != nil {
+			list = append(list, b.Context, absolute(b.Context, b.Dockerfile))
+		}
+		for _, config := range s.Configs {
+			list = append(list, c.Configs[config.Source].File)
+		}
+		for _, v := range s.Volumes {
+			if slices.Contains(c.parentPaths, v.Source) || c.repository != "" && within(v.Source, string(c.repository)) {
+				list = append(list, v.Source)
+			}
+		}
+	}
+	return slices.DeleteFunc(list, func(name string) bool { return !filepath.IsAbs(name) })
+}
+
+// inModule returns a path relative to the module's directory. It reports false if the path is
+// outside, also by way of a symbolic link.
+func (c *converter) inModule(name string) (string, bool) {
+	relative, err := filepath.Rel(c.root, realPath(name))
+	return filepath.ToSlash(relative), err == nil && filepath.IsLocal(relative)
+}
+
+// within reports whether name is dir or below it.
+func within(name, dir string) bool {
+	relative, err := filepath.Rel(dir, name)
+	return err == nil && filepath.IsLocal(relative)
+}
+
+// realPath resolves the symbolic links in a path that exists.
+func realPath(name string) string {
+	if resolved, err := filepath.EvalSymlinks(name); err == nil {
+		return resolved
+	}
+	return filepath.Clean(name)
+}
+
+func absolute(dir, name string) string {
+	if filepath.IsAbs(name) {
+		return name
+	}
+	return filepath.Join(dir, name)
+}
+
+// displayPath shortens a path below the working directory.
+func displayPath(name string) string {
+	if dir, err := os.Getwd(); err == nil {
+		return strings.TrimPrefix(name, realPath(dir)+"/")
+	}
+	return name
+}
+
+func isDirectory(name string) bool {
+	info, err := os.Stat(name)
+	return err == nil && info.IsDir()
+}
+
+func isRegular(name string) bool {
+	info, err := os.Stat(name)
+	return err == nil && info.Mode().IsRegular()
+}

@@ -1,0 +1,133 @@
+package composefile
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/compose-spec/compose-go/v2/template"
+	"github.com/compose-spec/compose-go/v2/types"
+	"go.yaml.in/yaml/v4"
+
+	"github.com/mesh-control/mesh/internal/input"
+)
+
+// maxFile is the size limit of Compose, env and label files.
+const maxFile = 4 << 20
+
+// checkFile refuses a file that would block or exhaust memory when read.
+func checkFile(name string) error {
+	switch info, err := os.Stat(name); {
+	case err != nil:
+		return err
+	case !info.Mode().IsRegular():
+		return fmt.Errorf("read %s: not a regular file", name)
+	case info.Size() > maxFile:
+		return &input.TooLargeError{Name: name, Size: info.Size(), Limit: maxFile}
+	}
+	return nil
+}
+
+func readFile(name string) ([]byte, error) {
+	if err := checkFile(name); err != nil {
+		return nil, err
+	}
+	return input.ReadFile(name, maxFile)
+}
+
+// readCompose returns a top-level Compose file with its dates quoted.
+func (p *project) readCompose(file string) ([]byte, error) {
+	text, documents, err := readYAML(file)
+	if err != nil {
+		return nil, err
+	}
+	changed := false
+	for _, document := range documents {
+		changed = quoteDates(document) || changed
+		if err := p.scan(document, file, p.dir); err != nil {
+			return nil, err
+		}
+	}
+	if changed {
+		return encodeYAML(documents)
+	}
+	return text, nil
+}
+
+// scan checks a document and the files that it includes or extends, whose paths start at dir.
+// compose-go reads those itself, without a size limit and with less helpful errors.
+func (p *project) scan(document *yaml.Node, file, dir string) error {
+	p.noteRewrittenValues(document, file)
+	var referenced, envFiles []string
+	for key, value := range entries(document) {
+		switch {
+		case key.Value == "extends":
+			referenced = append(referenced, p.paths(member(value, "file"), dir)...)
+		case value == member(document, "include"):
+			for _, item := range value.Content {
+				included := p.paths(cmp.Or(member(item, "path"), item), dir)
+				referenced = append(referenced, included...)
+				envFiles = append(envFiles, p.paths(member(item, "env_file"), dir)...)
+				for _, home := range append(mapStrings(included, filepath.Dir), p.paths(member(item, "project_directory"), dir)...) {
+					envFiles = append(envFiles, filepath.Join(home, ".env"))
+				}
+			}
+		}
+	}
+	for _, name := range envFiles {
+		if err := checkFile(name); err != nil && exists(name) && !isDirectory(name) && name != os.DevNull {
+			return err
+		}
+	}
+	for _, name := range referenced {
+		if err := p.scanFile(name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (p *project) scanFile(file string) error {
+	if p.scanned[realPath(file)] || !exists(file) { // compose-go reports cycles and missing files
+		return nil
+	}
+	p.scanned[realPath(file)] = true
+	_, documents, err := readYAML(file)
+	for _, document := range documents {
+		err = errors.Join(err, p.scan(document, file, filepath.Dir(file)))
+	}
+	return err
+}
+
+// paths returns the absolute paths in a string or a list of strings.
+func (p *project) paths(n *yaml.Node, dir string) []string {
+	if n == nil {
+		return nil
+	}
+	var list []string
+	for _, item := range append([]*yaml.Node{n}, n.Content...) {
+		name, err := template.Substitute(cmp.Or(item.Alias, item).Value, types.Mapping(p.variables.values).Resolve)
+		if err == nil && name != "" {
+			list = append(list, absolute(dir, name))
+		}
+	}
+	return list
+}
+
+// noteRewrittenValues warns of unquoted values that YAML changes, such as 1.10 and 0022.
+func (p *project) noteRewrittenValues(document *yaml.Node, file string) {
+	for section, mapping := range entries(document) {
+		if !slices.Contains([]string{"environment", "args", "labels"}, section.Value) {
+			continue
+		}
+		for key, n := range entries(cmp.Or(mapping.Alias, mapping)) {
+			var value any
+			if n.Kind == yaml.ScalarNode && n.Decode(&value) == nil && value != nil && fmt.Sprint(value) != n.Value {
+				p.note(fmt.Sprintf("%s:%d", displayPath(file), n.Line), "%s: Compose reads %s as %v; quote the value to keep it as written", key.Value, n.Value, value)
+			}
+		}
+	}
+}

@@ -1,0 +1,104 @@
+package composefile
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	"github.com/compose-spec/compose-go/v2/dotenv"
+	"github.com/compose-spec/compose-go/v2/template"
+	"github.com/compose-spec/compose-go/v2/types"
+)
+
+// variables are the values that Compose files can interpolate.
+type variables struct {
+	values map[string]string
+	dotEnv map[string]string // the part that .env defines
+	// private are the passwords and tokens of a .env that git ignores.
+	private map[string]bool
+	// templates maps an interpolated text that contains private values to the same text with
+	// each value replaced by its variable's name between two NUL bytes.
+	templates map[string]string
+}
+
+// sensitiveName and urlPassword recognise variables that probably hold a secret.
+var (
+	sensitiveName = regexp.MustCompile(`(?i)(passw(or)?d|_pass|_pwd?|secret|token|(api|private|secret|access|app|encryption)_?key(_base)?)$`)
+	urlPassword   = regexp.MustCompile(`://[^/@\s:]*:[^/@\s]+@`)
+)
+
+func sensitive(name, value string) bool {
+	return value != "" && sensitiveName.MatchString(name) || urlPassword.MatchString(value)
+}
+
+func (p *project) readVariables(ctx context.Context, module string) error {
+	v := &p.variables
+	v.values = map[string]string{"PWD": p.dir, "COMPOSE_PROJECT_NAME": module}
+	v.private, v.templates = map[string]bool{}, map[string]string{}
+	file := filepath.Join(p.dir, ".env")
+	if !exists(file) || isDirectory(file) { // a Python virtual environment is often called .env
+		return nil
+	}
+	var err error
+	if v.dotEnv, err = readEnvFile(file, types.Mapping(v.values).Resolve); err != nil {
+		return err
+	}
+	ignored := !p.repository.commits(ctx, file)
+	for name, value := range v.dotEnv {
+		v.values[name], v.private[name] = value, ignored && sensitive(name, value)
+	}
+	return nil
+}
+
+func readEnvFile(file string, lookup dotenv.LookupFn) (map[string]string, error) {
+	text, err := readFile(file)
+	if err != nil {
+		return nil, err
+	}
+	if bytes.IndexByte(text, 0) >= 0 {
+		return nil, fmt.Errorf("%s: is UTF-16 or binary; save the file as UTF-8", file)
+	}
+	values, err := dotenv.ParseWithLookup(bytes.NewReader(text), lookup)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", file, err)
+	}
+	return values, nil
+}
+
+// substitute interpolates one string of a Compose file and notes the variables that it uses.
+func (p *project) substitute(text string, lookup template.Mapping) (string, error) {
+	result, err := template.Substitute(text, lookup)
+	if err != nil {
+		return "", fmt.Errorf("%w; set variables in .env, since import does not read the shell's", err)
+	}
+	marked, err := template.Substitute(text, func(name string) (string, bool) {
+		value, set := lookup(name)
+		if p.variables.private[name] {
+			return "\x00" + name + "\x00", true
+		}
+		p.noteVariable(text, name, set)
+		return value, set
+	})
+	if marked != result {
+		p.variables.templates[result] = marked
+	}
+	if source, _, _ := strings.Cut(result, ":"); strings.HasPrefix(filepath.Clean(source), "..") {
+		p.parentPaths = append(p.parentPaths, filepath.Join(p.dir, source))
+	}
+	return result, err
+}
+
+func (p *project) noteVariable(text, name string, set bool) {
+	switch where := "${" + name + "}"; {
+	case name == "PWD", name == "COMPOSE_PROJECT_NAME":
+	case set:
+		p.note(where, "its value in .env is written to module.json; use a setting if it differs between nodes")
+	case strings.Contains(text, "${"+name+":-"), strings.Contains(text, "${"+name+"-"):
+		p.note(where, "its default is written to module.json; use a setting if it differs between nodes")
+	default:
+		p.note(where, "not set in .env, so it is empty; import does not read the shell's variables")
+	}
+}

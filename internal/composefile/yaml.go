@@ -1,0 +1,146 @@
+package composefile
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+	"regexp"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"go.yaml.in/yaml/v4"
+)
+
+// readYAML returns a file's text and the root node of each document in it.
+func readYAML(file string) ([]byte, []*yaml.Node, error) {
+	text, err := readFile(file)
+	if err != nil {
+		return nil, nil, err
+	}
+	documents, err := parseYAML(text)
+	if err != nil {
+		return nil, nil, fmt.Errorf("%s: %w", displayPath(file), err)
+	}
+	return text, documents, nil
+}
+
+func parseYAML(text []byte) ([]*yaml.Node, error) {
+	var documents []*yaml.Node
+	for decoder := yaml.NewDecoder(bytes.NewReader(text)); ; {
+		var document yaml.Node
+		if err := decoder.Decode(&document); errors.Is(err, io.EOF) {
+			return documents, nil
+		} else if err != nil {
+			return nil, explainSyntax(text, err)
+		}
+		// A misplaced no-break space can be valid YAML, as part of a key or a value.
+		for key, value := range entries(&document) {
+			if cause := invisibleCharacter(lineSyntax.FindString(value.Value)); cause != "" && value.Style == 0 && value.Line > key.Line {
+				return nil, fmt.Errorf("line %d %s", value.Line, cause)
+			}
+			if cause := invisibleCharacter(key.Value); cause != "" && key.Style == 0 {
+				return nil, fmt.Errorf("line %d %s", key.Line, cause)
+			}
+		}
+		documents = append(documents, document.Content...)
+	}
+}
+
+// lineSyntax matches the start of a line up to its value: indentation, dash and key.
+var lineSyntax = regexp.MustCompile(`^[\s\p{Z}\p{Cf}-]*([\w.-]+:[\p{Z}\p{Cf}]*)?`)
+
+// explainSyntax adds the likely cause to a parser error, if it is one that editors do not show.
+func explainSyntax(text []byte, err error) error {
+	if bytes.IndexByte(text, 0) >= 0 {
+		return fmt.Errorf("is UTF-16 or binary; save the file as UTF-8 (%w)", err)
+	}
+	for i, line := range strings.Split(strings.TrimPrefix(string(text), "\ufeff"), "\n") {
+		cause := invisibleCharacter(lineSyntax.FindString(line))
+		switch {
+		case strings.HasPrefix(line, "```"):
+			cause = "is a Markdown code fence; remove it"
+		case !utf8.ValidString(line):
+			cause = "is not valid UTF-8; save the file as UTF-8"
+		case strings.HasPrefix(strings.TrimLeft(line, " "), "\t"):
+			cause = "is indented with a tab; YAML needs spaces"
+		}
+		if cause != "" {
+			return fmt.Errorf("line %d %s (%w)", i+1, cause, err)
+		}
+	}
+	return err
+}
+
+func invisibleCharacter(text string) string {
+	for _, r := range text {
+		switch {
+		case r == '\u00a0', r == '\u202f':
+			return fmt.Sprintf("has a no-break space (%U); replace it with an ordinary space", r)
+		case r != ' ' && unicode.In(r, unicode.Z, unicode.Cf):
+			return fmt.Sprintf("has an invisible character (%U); remove it", r)
+		}
+	}
+	return ""
+}
+
+// quoteDates turns unquoted dates into strings, and reports whether there were any.
+// compose-go would rewrite 2024-03-05 as "2024-03-05 00:00:00 +0000 UTC".
+func quoteDates(n *yaml.Node) bool {
+	found := n.Kind == yaml.ScalarNode && n.ShortTag() == "!!timestamp"
+	if found {
+		n.Tag, n.Style = "!!str", yaml.DoubleQuotedStyle
+	}
+	for _, child := range n.Content {
+		found = quoteDates(child) || found
+	}
+	return found
+}
+
+func encodeYAML(documents []*yaml.Node) ([]byte, error) {
+	var text []byte
+	for _, document := range documents {
+		for _, n := range entries(document) {
+			// The encoder does not preserve empty values in {a: }, nor every folded string.
+			if n.ShortTag() == "!!null" && n.Kind == yaml.ScalarNode {
+				n.Value = "null"
+			} else if n.Style == yaml.FoldedStyle {
+				n.Style = yaml.DoubleQuotedStyle
+			}
+		}
+		encoded, err := yaml.Marshal(document)
+		if err != nil {
+			return nil, err
+		}
+		text = append(append(text, "---\n"...), encoded...)
+	}
+	return text, nil
+}
+
+// entries iterates over the keys and values of every mapping in a node, at any depth.
+func entries(n *yaml.Node) iter.Seq2[*yaml.Node, *yaml.Node] {
+	return func(yield func(key, value *yaml.Node) bool) { walkEntries(n, yield) }
+}
+
+func walkEntries(n *yaml.Node, yield func(key, value *yaml.Node) bool) bool {
+	for i, child := range n.Content {
+		if n.Kind == yaml.MappingNode && i%2 == 1 && !yield(n.Content[i-1], child) || !walkEntries(child, yield) {
+			return false
+		}
+	}
+	return true
+}
+
+// member returns the value of a key in a mapping, or nil.
+func member(n *yaml.Node, key string) *yaml.Node {
+	n = cmp.Or(n.Alias, n)
+	for i := 1; n.Kind == yaml.MappingNode && i < len(n.Content); i += 2 {
+		if n.Content[i-1].Value == key {
+			return n.Content[i]
+		}
+	}
+	return nil
+}
