@@ -1,0 +1,120 @@
+package main
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/url"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/docker/go-units"
+	"github.com/spf13/pflag"
+
+	"github.com/mesh-control/mesh/internal/buildkitd"
+	"github.com/mesh-control/mesh/internal/buildkitd/relay"
+)
+
+// managedAddress is the managed daemon's socket as the builder's container sees it.
+const managedAddress = "unix:///run/mesh-buildkit/buildkitd.sock"
+
+type options struct {
+	dir, program, external string
+	cacheSize              string
+	processes              int
+	resolvConf             string
+	allow, goProxy         string
+	mirrors                []string
+	deny, nodesFile        string
+	credentials            []string
+}
+
+func parseOptions(args []string) options {
+	var o options
+	f := pflag.NewFlagSet("mesh-buildkit", pflag.ExitOnError)
+	f.StringVar(&o.dir, "dir", "", "directory for the cache and the socket run/buildkitd.sock")
+	f.StringVar(&o.program, "buildkitd", "", "path of buildkitd")
+	f.StringVar(&o.external, "builder-uses", managedAddress, "address that the builder connects to; with any other than the default, no daemon is started")
+	f.StringVar(&o.cacheSize, "cache-size", "10GB", "size of the cache after garbage collection")
+	f.IntVar(&o.processes, "processes", 4096, "limit for all running steps together; 0 is no limit")
+	f.StringVar(&o.resolvConf, "resolv-conf", "/etc/resolv.conf", "file that lists the name servers")
+	f.StringVar(&o.allow, "network-allow", "", "networks, hosts, host:port pairs and URLs that builds can always reach")
+	f.StringVar(&o.goProxy, "go-proxy", "", "GOPROXY, whose servers builds can always download from")
+	f.StringArrayVar(&o.mirrors, "mirror", nil, "URL of a proxy or package mirror that builds can always reach")
+	f.StringVar(&o.deny, "network-deny", "", "further networks and hosts that builds cannot reach")
+	f.StringVar(&o.nodesFile, "deny-nodes", "", "file with the addresses of the mesh's nodes, which builds cannot reach")
+	f.StringArrayVar(&o.credentials, "deny-server-of", nil, "credential file of a mesh service whose machine builds cannot reach")
+	_ = f.Parse(args) // exits on error
+	return o
+}
+
+func (o options) managed() bool { return o.external == managedAddress }
+
+func (o options) daemon() (buildkitd.Daemon, error) {
+	if o.dir == "" || o.program == "" {
+		return buildkitd.Daemon{}, errUsage
+	}
+	size, err := units.RAMInBytes(o.cacheSize)
+	if err != nil || size < units.MiB {
+		return buildkitd.Daemon{}, fmt.Errorf("cache-size %q is invalid: use a size of at least 1MB, such as 10GB", o.cacheSize)
+	}
+	policy, err := o.policy()
+	return buildkitd.Daemon{
+		Program: o.program, Dir: o.dir, CacheSize: size, Processes: o.processes,
+		Relay: &relay.Relay{Policy: policy, ResolvConf: o.resolvConf, Log: slog.New(slog.NewTextHandler(os.Stderr, nil))},
+	}, err
+}
+
+func (o options) policy() (relay.Policy, error) {
+	allow, err := relay.ParseRules(o.allow)
+	if err != nil {
+		return relay.Policy{}, fmt.Errorf("network-allow: %w", err)
+	}
+	deny, err := relay.ParseRules(o.deny)
+	if err != nil {
+		return relay.Policy{}, fmt.Errorf("network-deny: %w", err)
+	}
+	mirrors := append([]string{os.Getenv("HTTP_PROXY"), os.Getenv("HTTPS_PROXY")}, o.mirrors...)
+	return relay.Policy{
+		Allow: slices.Concat(allow, relay.MirrorRules(strings.Join(mirrors, ",")), relay.GoProxyRules(o.goProxy)),
+		Deny: func() ([]relay.Rule, error) {
+			machines, err := o.meshMachines()
+			return append(machines, deny...), err
+		},
+	}, nil
+}
+
+// meshMachines reads the current addresses of the mesh's machines. The builder updates the list of nodes before
+// each build. The credentials cover the control plane when an older controller sends no such list.
+func (o options) meshMachines() ([]relay.Rule, error) {
+	nodes, err := os.ReadFile(o.nodesFile)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return nil, err
+	}
+	hosts := strings.Fields(string(nodes))
+	for _, file := range o.credentials {
+		host, err := serverOf(file)
+		if err != nil {
+			return nil, err
+		}
+		hosts = append(hosts, host)
+	}
+	return relay.ParseRules(strings.Join(hosts, ","))
+}
+
+// serverOf returns the host of a credential file's URL. Its errors never quote the file.
+func serverOf(file string) (string, error) {
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return "", err
+	}
+	var credential struct{ URL string }
+	if json.Unmarshal(text, &credential) == nil {
+		if u, err := url.Parse(credential.URL); err == nil {
+			return u.Hostname(), nil
+		}
+	}
+	return "", fmt.Errorf("%s is not a credential with a URL", file)
+}

@@ -1,0 +1,65 @@
+package buildkitd
+
+import (
+	"errors"
+	"fmt"
+	"os"
+
+	"github.com/mesh-control/mesh/internal/buildkitd/pinned"
+)
+
+// configTemplate is buildkitd.toml. The gateway frontend would run any image that a Dockerfile names, and the
+// build history would retain layers beyond the cache limit.
+const configTemplate = `root = "` + sandboxDir + `/state"
+
+[grpc]
+address = ["unix://` + sandboxDir + "/" + socketFile + `"]
+
+[cdi]
+disabled = true
+
+[history]
+maxEntries = 0
+
+[frontend."gateway.v0"]
+enabled = false
+
+[worker.containerd]
+enabled = false
+
+[worker.oci]
+enabled = true
+binary = %q
+defaultCgroupParent = %q
+networkMode = "cni"
+cniConfigPath = "` + sandboxDir + "/" + cniFile + `"
+cniBinaryPath = "` + sandboxBin + `"
+cniPoolSize = 2
+gc = true
+
+[[worker.oci.gcpolicy]]
+all = true
+maxUsedSpace = %d
+`
+
+const cniConfig = `{"cniVersion": "1.0.0", "name": "mesh", "type": "` + relayPlugin + `"}`
+
+func (d Daemon) writeConfig(cgroup string) error {
+	runtime, err := pinned.FindRuntime()
+	if err != nil {
+		return err
+	}
+	return errors.Join(
+		writeIfChanged(configFile, fmt.Sprintf(configTemplate, runtime, cgroup, d.CacheSize)),
+		writeIfChanged(cniFile, cniConfig),
+		writeIfChanged(resolvFile, d.Relay.NamespaceResolvConf()),
+	)
+}
+
+// writeIfChanged lets the daemon restart on a full disk.
+func writeIfChanged(name, text string) error {
+	if current, err := os.ReadFile(name); err == nil && string(current) == text {
+		return nil
+	}
+	return os.WriteFile(name, []byte(text), 0o644)
+}

@@ -1,0 +1,122 @@
+package buildkitd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/mesh-control/mesh/internal/buildkitd/relay"
+)
+
+// The control socket carries requests from the sandbox to the supervisor. A request is the ID of a network
+// namespace: with the namespace's file descriptor to attach it, without one to detach it. The response is
+// controlOK or an error message.
+const controlOK = "ok"
+
+func requestAttach(id, namespace string) error {
+	file, err := os.Open(namespace)
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	return request(id, unix.UnixRights(int(file.Fd())))
+}
+
+func request(id string, rights []byte) error {
+	conn, err := net.DialUnix("unix", nil, &net.UnixAddr{Name: filepath.Join(sandboxDir, controlFile)})
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	if _, _, err := conn.WriteMsgUnix([]byte(id), rights, nil); err != nil {
+		return err
+	}
+	response, err := io.ReadAll(conn)
+	if err == nil && string(response) != controlOK {
+		err = fmt.Errorf("configure network %s: %s", id, response)
+	}
+	return err
+}
+
+// controlServer handles one request at a time.
+type controlServer struct {
+	relay  *relay.Relay
+	detach map[string]context.CancelFunc
+}
+
+// serveControl serves the control socket until the caller closes it.
+func serveControl(ctx context.Context, r *relay.Relay) (io.Closer, error) {
+	_ = os.Remove(controlFile) // left by a supervisor that was killed
+	listener, err := net.ListenUnix("unix", &net.UnixAddr{Name: controlFile})
+	if err != nil {
+		return nil, err
+	}
+	go controlServer{relay: r, detach: map[string]context.CancelFunc{}}.serve(ctx, listener)
+	return listener, nil
+}
+
+func (s controlServer) serve(ctx context.Context, listener *net.UnixListener) {
+	for {
+		conn, err := listener.AcceptUnix()
+		if errors.Is(err, net.ErrClosed) {
+			return
+		}
+		if err != nil {
+			time.Sleep(50 * time.Millisecond) // out of file descriptors
+			continue
+		}
+		response := controlOK
+		if err := s.handle(ctx, conn); err != nil {
+			response = err.Error()
+		}
+		_, _ = io.WriteString(conn, response)
+		_ = conn.Close()
+	}
+}
+
+func (s controlServer) handle(ctx context.Context, conn *net.UnixConn) error {
+	id, namespace, err := readRequest(conn)
+	if err != nil {
+		return err
+	}
+	if detach, ok := s.detach[id]; ok {
+		detach()
+		delete(s.detach, id)
+	}
+	if namespace == nil {
+		return nil
+	}
+	defer namespace.Close()
+	ctx, detach := context.WithCancel(ctx)
+	if err := s.relay.Attach(ctx, namespace); err != nil {
+		detach()
+		return err
+	}
+	s.detach[id] = detach
+	return nil
+}
+
+func readRequest(conn *net.UnixConn) (id string, namespace *os.File, err error) {
+	text, rights := make([]byte, 256), make([]byte, unix.CmsgSpace(4))
+	n, rightsLen, _, _, err := conn.ReadMsgUnix(text, rights)
+	if err != nil {
+		return "", nil, err
+	}
+	id = string(text[:n])
+	messages, err := unix.ParseSocketControlMessage(rights[:rightsLen])
+	if err != nil || len(messages) == 0 {
+		return id, nil, err
+	}
+	fds, err := unix.ParseUnixRights(&messages[0])
+	if err != nil || len(fds) == 0 {
+		return id, nil, err
+	}
+	return id, os.NewFile(uintptr(fds[0]), "network namespace"), nil
+}

@@ -1,0 +1,140 @@
+// Package buildkitd runs BuildKit's daemon with a confined network, a bounded cache and a process limit.
+//
+// One program plays three roles. The supervisor ([Daemon.Run]) stays in the machine's namespaces and relays
+// traffic. It starts itself as the init process of new PID, mount and network namespaces, which runs
+// buildkitd. buildkitd starts it as a CNI plugin for each step's network. See docs/design/buildkit-daemon.md.
+package buildkitd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/mesh-control/mesh/internal/buildkitd/pinned"
+	"github.com/mesh-control/mesh/internal/buildkitd/relay"
+	"github.com/mesh-control/mesh/internal/lock"
+)
+
+// Paths relative to a daemon's directory.
+const (
+	socketFile  = "run/buildkitd.sock"
+	controlFile = "control.sock"
+	configFile  = "buildkitd.toml"
+	cniFile     = "cni.json"
+	resolvFile  = "resolv.conf"
+)
+
+const stopTimeout = 5 * time.Second
+
+// Daemon describes one buildkitd. Daemons with different directories can share a machine.
+type Daemon struct {
+	Program   string // path of buildkitd
+	Dir       string // holds the cache, and the socket run/buildkitd.sock
+	CacheSize int64  // bytes of cache that garbage collection retains
+	Processes int    // limit for all running steps together; 0 is no limit
+	Relay     *relay.Relay
+}
+
+// RunHelper runs the init process or the CNI plugin if this process was started as one. A program that
+// calls [Daemon.Run] must call it first, and exit if ran is true.
+func RunHelper() (ran bool, err error) {
+	switch name := filepath.Base(os.Args[0]); name {
+	case initName:
+		return true, runInit(os.Args[1])
+	case relayPlugin, loopbackPlugin:
+		return true, runPlugin(name)
+	}
+	return false, nil
+}
+
+// Run runs the daemon until it exits or ctx is cancelled. It changes the working directory to d.Dir, because
+// the absolute path of a socket there may exceed the kernel's limit.
+func (d Daemon) Run(ctx context.Context) error {
+	if os.Geteuid() != 0 {
+		return errors.New("running buildkitd requires root")
+	}
+	program, err := filepath.Abs(d.Program)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(os.MkdirAll(filepath.Join(d.Dir, filepath.Dir(socketFile)), 0o700), os.Chdir(d.Dir)); err != nil {
+		return err
+	}
+	held, err := lock.Exclusive("lock")
+	if err != nil {
+		return fmt.Errorf("lock %s: %w", d.Dir, err)
+	}
+	defer held.Close()
+	group, err := cgroupOf(".")
+	if err != nil {
+		return err
+	}
+	defer group.remove()
+	if err := group.limitProcesses(d.Processes); err != nil {
+		return fmt.Errorf("limit the processes of build steps (processes=0 runs without a limit): %w", err)
+	}
+	if err := d.writeConfig(group.name); err != nil {
+		return err
+	}
+	control, err := serveControl(ctx, d.Relay)
+	if err != nil {
+		return err
+	}
+	defer control.Close()
+	return runSandbox(ctx, program)
+}
+
+// runSandbox starts the init process. When it or this process dies, the kernel kills every step and releases
+// every mount.
+func runSandbox(ctx context.Context, program string) error {
+	runtime.LockOSThread() // Pdeathsig is bound to the thread that starts the child
+	defer runtime.UnlockOSThread()
+	cmd := exec.CommandContext(ctx, "/proc/self/exe", program)
+	cmd.Args[0], cmd.Stdout, cmd.Stderr = initName, os.Stdout, os.Stderr
+	cmd.Env = []string{"PATH=" + pinned.SearchPath, "HOME=/run"}
+	for _, name := range []string{"HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY"} {
+		if value := os.Getenv(name); value != "" {
+			cmd.Env = append(cmd.Env, name+"="+value, strings.ToLower(name)+"="+value) // git reads only http_proxy
+		}
+	}
+	if bundle := os.Getenv("SSL_CERT_FILE"); bundle != "" {
+		cmd.Env = append(cmd.Env, "SSL_CERT_FILE="+bundle)
+	}
+	cmd.SysProcAttr = &syscall.SysProcAttr{
+		Cloneflags: syscall.CLONE_NEWPID | syscall.CLONE_NEWNS | syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL, Setpgid: true,
+	}
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
+	cmd.WaitDelay = stopTimeout
+	if err := cmd.Run(); err != nil && ctx.Err() == nil {
+		return fmt.Errorf("run buildkitd: %w", err)
+	}
+	return nil
+}
+
+// Check returns nil if the daemon in dir is serving requests.
+func Check(ctx context.Context, dir string) error {
+	parent, err := os.Open(dir)
+	if err != nil {
+		return err
+	}
+	defer parent.Close()
+	conn, err := (&net.Dialer{}).DialContext(ctx, "unix", fmt.Sprintf("/proc/self/fd/%d/%s", parent.Fd(), socketFile))
+	if err == nil {
+		defer conn.Close()
+		// buildkitd listens before it is ready. Once it serves, it greets a client with its HTTP/2 settings.
+		_ = conn.SetDeadline(time.Now().Add(3 * time.Second))
+		_, err = conn.Read(make([]byte, 1))
+	}
+	if err != nil {
+		return fmt.Errorf("buildkitd does not respond at %s: %w", filepath.Join(dir, socketFile), err)
+	}
+	return nil
+}

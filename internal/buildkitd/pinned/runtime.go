@@ -1,0 +1,22 @@
+package pinned
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+)
+
+// SearchPath is where the daemon finds the programs that it takes from the machine: runc, and git for ADD.
+const SearchPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+
+// FindRuntime returns the OCI runtime that was installed with the machine's container engine.
+func FindRuntime() (string, error) {
+	for _, name := range []string{"runc", "crun"} {
+		for _, dir := range filepath.SplitList(SearchPath) {
+			if _, err := os.Stat(filepath.Join(dir, name)); err == nil {
+				return filepath.Join(dir, name), nil
+			}
+		}
+	}
+	return "", errors.New("neither runc nor crun is installed: apt-get install runc")
+}

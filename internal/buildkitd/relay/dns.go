@@ -1,0 +1,140 @@
+package relay
+
+import (
+	"context"
+	"net"
+	"net/netip"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+)
+
+const (
+	dnsPort    = 53
+	dnsTimeout = 5 * time.Second
+	// nextServerAfter is how long a name server has before the next one is asked as well.
+	nextServerAfter = time.Second
+	maxDNSMessage   = 4096
+)
+
+// NamespaceResolvConf returns the resolv.conf for attached namespaces: the machine's search domains and
+// options, with the relay as the name server.
+func (r *Relay) NamespaceResolvConf() string {
+	_, options := r.readResolvConf()
+	return "nameserver " + Address + "\n" + options
+}
+
+func (r *Relay) readResolvConf() (servers []netip.AddrPort, options string) {
+	text, _ := os.ReadFile(r.ResolvConf) // a missing file means the defaults
+	for line := range strings.Lines(string(text)) {
+		words := strings.Fields(line)
+		if len(words) < 2 {
+			continue
+		}
+		switch words[0] {
+		case "nameserver":
+			if address, err := netip.ParseAddr(words[1]); err == nil {
+				servers = append(servers, netip.AddrPortFrom(address, dnsPort))
+			}
+		case "search", "domain", "options":
+			options += strings.Join(words, " ") + "\n"
+		}
+	}
+	if len(servers) == 0 {
+		servers = append(servers, netip.AddrPortFrom(netip.MustParseAddr("127.0.0.1"), dnsPort))
+	}
+	return servers, options
+}
+
+// serveDNS listens in the current namespace and forwards queries to the machine's name servers.
+func (r *Relay) serveDNS(ctx context.Context) error {
+	at := netip.AddrPortFrom(netip.MustParseAddr(Address), dnsPort)
+	socket, err := net.ListenUDP("udp4", net.UDPAddrFromAddrPort(at))
+	if err != nil {
+		return err
+	}
+	context.AfterFunc(ctx, func() { _ = socket.Close() })
+	go r.forwardQueries(ctx, socket)
+	_, err = serveTCP(ctx, at, r.forwardDNSConnection)
+	return err
+}
+
+func (r *Relay) forwardQueries(ctx context.Context, socket *net.UDPConn) {
+	var queries errgroup.Group
+	queries.SetLimit(maxInFlight)
+	buffer := make([]byte, maxDNSMessage)
+	for {
+		n, client, err := socket.ReadFromUDPAddrPort(buffer)
+		if err != nil {
+			return
+		}
+		query := slices.Clone(buffer[:n])
+		queries.Go(func() error {
+			_, _ = socket.WriteToUDPAddrPort(r.resolve(ctx, query), client) // the client retries
+			return nil
+		})
+	}
+}
+
+// resolve returns the first response of a name server, or SERVFAIL if none responds.
+func (r *Relay) resolve(ctx context.Context, query []byte) []byte {
+	ctx, cancel := context.WithTimeout(ctx, dnsTimeout)
+	defer cancel()
+	servers, _ := r.readResolvConf()
+	responses := make(chan []byte, len(servers))
+	for asked, failed := 0, 0; failed < len(servers); {
+		if asked < len(servers) {
+			server := servers[asked]
+			go func() { responses <- exchange(ctx, server, query) }()
+			asked++
+		}
+		select {
+		case response := <-responses:
+			if response != nil {
+				return response
+			}
+			failed++
+		case <-time.After(nextServerAfter):
+		}
+	}
+	return serverFailure(query)
+}
+
+// exchange returns the server's response, or nil.
+func exchange(ctx context.Context, server netip.AddrPort, query []byte) []byte {
+	conn, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(server))
+	if err != nil {
+		return nil
+	}
+	context.AfterFunc(ctx, func() { _ = conn.Close() })
+	if _, err := conn.Write(query); err != nil {
+		return nil
+	}
+	response := make([]byte, maxDNSMessage)
+	n, err := conn.Read(response)
+	if err != nil {
+		return nil
+	}
+	return response[:n]
+}
+
+func serverFailure(query []byte) []byte {
+	const headerSize, responseFlag, servfail = 12, 0x80, 2
+	if len(query) < headerSize {
+		return nil
+	}
+	return slices.Concat(query[:2], []byte{query[2] | responseFlag, servfail}, query[4:])
+}
+
+func (r *Relay) forwardDNSConnection(ctx context.Context, client *net.TCPConn) {
+	servers, _ := r.readResolvConf()
+	for _, address := range servers {
+		if server, err := (&net.Dialer{Timeout: dnsTimeout}).DialTCP(ctx, "tcp", netip.AddrPort{}, address); err == nil {
+			splice(ctx, client, server)
+			return
+		}
+	}
+}

@@ -1,0 +1,112 @@
+package relay
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+)
+
+// Policy decides which destinations builds can reach. It refuses this machine, its containers, link-local
+// addresses and the mesh's private network, and allows the rest.
+type Policy struct {
+	// Allow takes precedence over every refusal.
+	Allow []Rule
+	// Deny returns further destinations to refuse. It is called for each connection, and may be nil.
+	Deny func() ([]Rule, error)
+}
+
+// privateNetwork is the range of the mesh's WireGuard addresses.
+var privateNetwork = netip.MustParsePrefix("100.80.0.0/12")
+
+// check returns an error if the destination is refused. If paths is not empty, only HTTP downloads below
+// those paths are allowed.
+func (p Policy) check(ctx context.Context, to netip.AddrPort) (paths []string, err error) {
+	refusal := p.refusal(ctx, to)
+	if refusal == nil {
+		return nil, nil
+	}
+	for _, rule := range p.Allow {
+		if !rule.matches(ctx, to) {
+			continue
+		}
+		if rule.path == "" {
+			return nil, nil
+		}
+		paths, refusal = append(paths, rule.path), nil
+	}
+	return paths, refusal
+}
+
+func (p Policy) refusal(ctx context.Context, to netip.AddrPort) error {
+	if !to.Addr().IsGlobalUnicast() {
+		return errors.New("it is a loopback, link-local or multicast address")
+	}
+	if privateNetwork.Contains(to.Addr()) {
+		return errors.New("it is in the mesh's private network")
+	}
+	if p.Deny != nil {
+		rules, err := p.Deny()
+		if err != nil {
+			return err
+		}
+		if slices.ContainsFunc(rules, func(r Rule) bool { return r.matches(ctx, to) }) {
+			return errors.New("it is a node of the mesh or on the deny list")
+		}
+	}
+	return checkRoute(to.Addr())
+}
+
+// loopbackServers lists the allowed servers on this machine's loopback interface.
+func (p Policy) loopbackServers() []netip.AddrPort {
+	var servers []netip.AddrPort
+	for _, rule := range p.Allow {
+		server := netip.AddrPortFrom(rule.network.Addr(), rule.port)
+		if server.Addr().Is4() && server.Addr().IsLoopback() && rule.port != 0 && !slices.Contains(servers, server) {
+			servers = append(servers, server)
+		}
+	}
+	return servers
+}
+
+// checkRoute returns an error unless packets to the address leave this machine. It asks the kernel each
+// time, because addresses and container networks come and go.
+func checkRoute(address netip.Addr) error {
+	routes, err := netlink.RouteGet(address.AsSlice())
+	if err != nil {
+		return fmt.Errorf("find its route: %w", err)
+	}
+	for _, route := range routes {
+		if route.Type != unix.RTN_UNICAST {
+			return errors.New("it is an address of the builder's machine")
+		}
+		if route.Gw != nil {
+			continue
+		}
+		internal, err := isContainerBridge(route.LinkIndex)
+		if err != nil {
+			return fmt.Errorf("inspect its route: %w", err)
+		}
+		if internal {
+			return errors.New("it is a container on the builder's machine")
+		}
+	}
+	return nil
+}
+
+// isContainerBridge reports whether the interface is a bridge with no port other than veth devices.
+func isContainerBridge(index int) (bool, error) {
+	link, err := netlink.LinkByIndex(index)
+	if err != nil || link.Type() != "bridge" {
+		return false, err
+	}
+	links, err := netlink.LinkList()
+	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
+		return false, err
+	}
+	return !slices.ContainsFunc(links, func(l netlink.Link) bool { return l.Attrs().MasterIndex == index && l.Type() != "veth" }), nil
+}

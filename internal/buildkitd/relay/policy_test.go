@@ -1,0 +1,82 @@
+package relay
+
+import (
+	"errors"
+	"net"
+	"net/netip"
+	"os"
+	"runtime"
+	"strings"
+	"testing"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+)
+
+// enterMachine moves the test's thread into a new network namespace with an uplink and a container bridge.
+func enterMachine(t *testing.T) {
+	t.Helper()
+	if os.Geteuid() != 0 {
+		t.Skip("a network namespace requires root")
+	}
+	runtime.LockOSThread() // the thread exits with the test
+	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
+		t.Fatal(err)
+	}
+	for address, link := range map[string]netlink.Link{
+		"10.1.0.2/24": &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: "uplink"}, PeerName: "router"},
+		"10.2.0.1/24": &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "containers"}},
+	} {
+		parsed, _ := netlink.ParseAddr(address)
+		if err := errors.Join(netlink.LinkAdd(link), netlink.AddrAdd(link, parsed), netlink.LinkSetUp(link)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := netlink.RouteAdd(&netlink.Route{Gw: net.ParseIP("10.1.0.1")}); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestPolicyClassifiesDestinations(t *testing.T) {
+	t.Parallel()
+	enterMachine(t)
+	allow, err := ParseRules("10.2.0.128/25, https://10.1.0.2/simple, localhost:3128")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for to, want := range map[string]string{
+		"198.51.100.7:443": "", "10.1.0.3:80": "", "10.2.0.200:1": "", "10.1.0.2:443": "", "127.0.0.1:3128": "",
+		"10.1.0.2:80": "builder's machine", "10.2.0.1:80": "builder's machine", "10.2.0.2:80": "container",
+		"127.0.0.1:80": "loopback", "0.0.0.0:80": "loopback", "169.254.7.7:80": "link-local", "100.80.0.2:80": "private network",
+	} {
+		_, err := Policy{Allow: allow}.check(t.Context(), netip.MustParseAddrPort(to))
+		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+			t.Errorf("check(%s) = %v, want %q", to, err, want)
+		}
+	}
+	unreadable := Policy{Deny: func() ([]Rule, error) { return nil, os.ErrPermission }}
+	if _, err := unreadable.check(t.Context(), netip.MustParseAddrPort("10.1.0.3:80")); err == nil {
+		t.Error("a destination is allowed although the deny list is unreadable")
+	}
+}
+
+func TestParseRulesRejectsInvalidEntries(t *testing.T) {
+	t.Parallel()
+	for _, entry := range []string{"*", "10.0.0.300", "10.0.0.0/33", "host:0", "host:70000", "host:", ":80", "file:///srv", "http://user:password@host:x"} {
+		if _, err := ParseRules(entry); err == nil || strings.Contains(err.Error(), "password") {
+			t.Errorf("ParseRules(%q) error = %v, want one without the password", entry, err)
+		}
+	}
+}
+
+func FuzzMirrorRulesNameOneServer(f *testing.F) {
+	f.Add("https://proxy.example/go,direct|off")
+	f.Add("sparse+http://[::1]:8080/index/ 10.0.0.0/8 localhost:3128")
+	f.Fuzz(func(t *testing.T, list string) {
+		for _, rule := range GoProxyRules(list) {
+			if rule.port == 0 || rule.name == "" && !rule.network.IsSingleIP() {
+				t.Errorf("rule = %+v, want one host and one port", rule)
+			}
+		}
+	})
+}

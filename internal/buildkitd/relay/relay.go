@@ -1,0 +1,132 @@
+// Package relay gives an unconnected network namespace filtered access to the outside.
+//
+// The namespace has only a loopback interface. Its TCP connections and DNS queries arrive at sockets that
+// this process opened inside it, and this process repeats them from the machine's own network if the
+// [Policy] allows. The machine's routes and firewall are not changed, and without the relay nothing gets out.
+package relay
+
+import (
+	"context"
+	"io"
+	"log/slog"
+	"net"
+	"net/netip"
+	"os"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+)
+
+const (
+	dialTimeout = 30 * time.Second
+	// maxInFlight limits the connections or queries of one socket, so that a step cannot exhaust the relay.
+	maxInFlight = 1024
+)
+
+// Relay forwards the traffic of the namespaces attached to it.
+type Relay struct {
+	Policy     Policy
+	ResolvConf string // the machine's resolv.conf, read for each query
+	Log        *slog.Logger
+}
+
+// Attach configures a new network namespace and relays its traffic until ctx is cancelled. The caller must
+// cancel ctx after an error too.
+func (r *Relay) Attach(ctx context.Context, namespace *os.File) error {
+	return inNamespace(namespace, func() error {
+		if err := routeToLoopback(); err != nil {
+			return err
+		}
+		if err := r.serveDNS(ctx); err != nil {
+			return err
+		}
+		for _, server := range r.Policy.loopbackServers() {
+			if _, err := serveTCP(ctx, server, r.forward); err != nil {
+				return err
+			}
+		}
+		port, err := serveTCP(ctx, netip.MustParseAddrPort("127.0.0.1:0"), r.forward)
+		if err != nil {
+			return err
+		}
+		return redirectTCP(port)
+	})
+}
+
+// serveTCP listens in the current namespace. The handlers run in the machine's namespace.
+func serveTCP(ctx context.Context, at netip.AddrPort, handle func(context.Context, *net.TCPConn)) (port uint16, err error) {
+	listener, err := net.ListenTCP("tcp4", net.TCPAddrFromAddrPort(at))
+	if err != nil {
+		return 0, err
+	}
+	context.AfterFunc(ctx, func() { _ = listener.Close() })
+	go func() {
+		var handlers errgroup.Group
+		handlers.SetLimit(maxInFlight)
+		for ctx.Err() == nil {
+			client, err := listener.AcceptTCP()
+			if err != nil {
+				time.Sleep(50 * time.Millisecond) // closed, or out of file descriptors
+				continue
+			}
+			handlers.Go(func() error {
+				defer client.Close()
+				defer context.AfterFunc(ctx, func() { _ = client.Close() })()
+				handle(ctx, client)
+				return nil
+			})
+		}
+	}()
+	return listener.Addr().(*net.TCPAddr).AddrPort().Port(), nil
+}
+
+// forward connects a client to the destination that it dialled, or resets the connection.
+func (r *Relay) forward(ctx context.Context, client *net.TCPConn) {
+	var paths []string
+	to, err := originalDestination(client)
+	if err == nil {
+		paths, err = r.Policy.check(ctx, to)
+	}
+	if err != nil {
+		r.Log.Warn("refused a build's connection; the builder setting network-allow permits it", "to", to, "reason", err)
+		reset(client)
+		return
+	}
+	if len(paths) > 0 {
+		forwardDownload(ctx, client, to, paths)
+		return
+	}
+	server, err := (&net.Dialer{Timeout: dialTimeout}).DialTCP(ctx, "tcp", netip.AddrPort{}, to)
+	if err != nil {
+		r.Log.Warn("a build's connection failed", "error", err)
+		reset(client)
+		return
+	}
+	splice(ctx, client, server)
+}
+
+// splice copies in both directions until both are finished, then closes server. It passes on half-closes
+// and resets, so that a truncated download does not look complete.
+func splice(ctx context.Context, client, server *net.TCPConn) {
+	defer server.Close()
+	defer context.AfterFunc(ctx, func() { _ = server.Close() })()
+	pipe := func(to, from *net.TCPConn) {
+		if _, err := io.Copy(to, from); err != nil {
+			reset(to)
+			return
+		}
+		_ = to.CloseWrite()
+	}
+	sent := make(chan struct{})
+	go func() {
+		defer close(sent)
+		pipe(server, client)
+	}()
+	pipe(client, server)
+	<-sent
+}
+
+func reset(conn *net.TCPConn) {
+	_ = conn.SetLinger(0)
+	_ = conn.Close()
+}

@@ -1,0 +1,119 @@
+package relay
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net"
+	"net/netip"
+	"net/url"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode"
+)
+
+// Rule matches destinations by network or host name, and optionally by port.
+type Rule struct {
+	network netip.Prefix
+	name    string // resolved for each connection; used if network is not valid
+	port    uint16 // 0 matches every port
+	path    string // if set, only HTTP downloads below this path are allowed
+}
+
+var (
+	hostName     = regexp.MustCompile(`^([\w-]+\.)*[\w-]*[A-Za-z][\w-]*\.?$`)
+	defaultPorts = map[string]string{"http": "80", "https": "443", "socks5": "1080", "socks5h": "1080", "ssh": "22", "git": "9418"}
+)
+
+// ParseRules parses a comma-separated list of networks, hosts, host:port pairs and URLs.
+func ParseRules(list string) ([]Rule, error) {
+	var rules []Rule
+	for i, entry := range split(list) {
+		rule, ok := parseRule(entry)
+		if !ok {
+			// A URL may contain a password.
+			shown := entry[strings.LastIndex(entry, "@")+1:]
+			return nil, fmt.Errorf("entry %d (%q) is invalid: use a network (10.0.0.0/24), a host, host:port or a URL", i+1, shown)
+		}
+		rules = append(rules, rule)
+	}
+	return rules, nil
+}
+
+// MirrorRules returns rules for the servers in a proxy or mirror setting. It skips entries that name
+// no server, such as GOPROXY's "direct".
+func MirrorRules(list string) []Rule {
+	var rules []Rule
+	for _, entry := range split(list) {
+		if rule, ok := parseRule(entry); ok && rule.port != 0 {
+			rules = append(rules, rule)
+		}
+	}
+	return rules
+}
+
+// GoProxyRules is [MirrorRules], with each plain HTTP proxy limited to its path. The catalogue serves Go
+// modules and git repositories on one port, and builds must not read the repositories.
+func GoProxyRules(list string) []Rule {
+	var rules []Rule
+	for _, entry := range split(list) {
+		for _, rule := range MirrorRules(entry) {
+			if u, err := url.Parse(entry); err == nil && u.Scheme == "http" {
+				rule.path = strings.TrimRight(u.Path, "/")
+			}
+			rules = append(rules, rule)
+		}
+	}
+	return rules
+}
+
+func split(list string) []string {
+	return strings.FieldsFunc(list, func(r rune) bool { return r == ',' || r == '|' || unicode.IsSpace(r) })
+}
+
+func parseRule(entry string) (rule Rule, ok bool) {
+	if network, err := netip.ParsePrefix(entry); err == nil {
+		return Rule{network: network.Masked()}, true
+	}
+	host, port := entry, ""
+	if strings.Contains(entry, "://") {
+		u, err := url.Parse(strings.TrimPrefix(entry, "sparse+")) // Cargo's prefix
+		if err != nil {
+			return rule, false
+		}
+		if host, port = u.Hostname(), cmp.Or(u.Port(), defaultPorts[u.Scheme]); port == "" {
+			return rule, false
+		}
+	} else if h, p, err := net.SplitHostPort(entry); err == nil && p != "" {
+		host, port = h, p
+	}
+	if port != "" {
+		number, err := strconv.ParseUint(port, 10, 16)
+		if err != nil || number == 0 {
+			return rule, false
+		}
+		rule.port = uint16(number)
+	}
+	if host == "localhost" {
+		host = "127.0.0.1"
+	}
+	if address, err := netip.ParseAddr(host); err == nil {
+		rule.network = netip.PrefixFrom(address.Unmap(), address.Unmap().BitLen())
+		return rule, true
+	}
+	rule.name = host
+	return rule, hostName.MatchString(host)
+}
+
+func (r Rule) matches(ctx context.Context, to netip.AddrPort) bool {
+	if r.port != 0 && r.port != to.Port() {
+		return false
+	}
+	if r.network.IsValid() {
+		return r.network.Contains(to.Addr())
+	}
+	addresses, _ := net.DefaultResolver.LookupNetIP(ctx, "ip4", r.name) // an unknown name matches nothing
+	return slices.ContainsFunc(addresses, func(a netip.Addr) bool { return a.Unmap() == to.Addr() })
+}

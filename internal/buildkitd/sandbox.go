@@ -1,0 +1,133 @@
+package buildkitd
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"os/signal"
+	"path/filepath"
+
+	"golang.org/x/sys/unix"
+)
+
+const initName = "mesh-buildkit-init"
+
+// Paths in the daemon's mount namespace.
+const (
+	sandboxDir = "/run/daemon"
+	sandboxBin = "/run/bin"
+	machineEtc = "/run/etc"
+)
+
+// runInit is process 1 of the daemon's namespaces. Its working directory is the daemon's directory.
+func runInit(program string) error {
+	if os.Getpid() != 1 {
+		return errors.New(initName + " must be process 1 of its own namespaces")
+	}
+	stop := make(chan os.Signal, 1)
+	signal.Notify(stop, unix.SIGTERM)
+	if err := mountSandbox(program); err != nil {
+		return err
+	}
+	// The daemon fetches the sources of ADD itself, so it gets the same network as a step.
+	if err := requestAttach("daemon", "/proc/self/ns/net"); err != nil {
+		return err
+	}
+	daemon := exec.Command(sandboxBin+"/buildkitd", "--config", filepath.Join(sandboxDir, configFile))
+	daemon.Stdout, daemon.Stderr = os.Stdout, os.Stderr
+	if err := daemon.Start(); err != nil {
+		return err
+	}
+	go func() { _ = daemon.Process.Signal(<-stop) }()
+	return reapUntil(daemon.Process.Pid)
+}
+
+// reapUntil collects orphaned processes until the daemon exits.
+func reapUntil(daemon int) error {
+	for {
+		var status unix.WaitStatus
+		pid, err := unix.Wait4(-1, &status, 0, nil)
+		switch {
+		case err != nil && !errors.Is(err, unix.EINTR):
+			return err
+		case pid == daemon && status.Signaled():
+			return fmt.Errorf("buildkitd was terminated by signal %d", status.Signal())
+		case pid == daemon:
+			return fmt.Errorf("buildkitd exited with status %d", status.ExitStatus())
+		}
+	}
+}
+
+// mountSandbox gives the daemon a private /run and /var/lib, because runc, CNI and buildkitd write to fixed
+// paths there. Otherwise daemons would collide and leave files behind.
+func mountSandbox(program string) error {
+	self, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	for _, m := range []mount{
+		{target: "/", flags: unix.MS_REC | unix.MS_SLAVE},
+		{source: "proc", target: "/proc", kind: "proc"},
+		{source: "tmpfs", target: "/run", kind: "tmpfs"},
+		{source: ".", target: sandboxDir, flags: unix.MS_BIND | unix.MS_REC},
+		{source: program, target: sandboxBin + "/buildkitd", flags: unix.MS_BIND},
+		{source: self, target: filepath.Join(sandboxBin, relayPlugin), flags: unix.MS_BIND},
+		{source: self, target: filepath.Join(sandboxBin, loopbackPlugin), flags: unix.MS_BIND},
+		{source: "tmpfs", target: "/var/lib", kind: "tmpfs"},
+		{source: "/etc", target: machineEtc, flags: unix.MS_BIND | unix.MS_REC},
+		{source: "tmpfs", target: "/etc", kind: "tmpfs"},
+	} {
+		if err := m.apply(); err != nil {
+			return fmt.Errorf("mount %s on %s: %w", m.source, m.target, err)
+		}
+	}
+	return linkEtc()
+}
+
+type mount struct {
+	source, target, kind string
+	flags                uintptr
+}
+
+func (m mount) apply() error {
+	if m.flags&unix.MS_BIND != 0 {
+		if err := m.createTarget(); err != nil {
+			return err
+		}
+	}
+	return unix.Mount(m.source, m.target, m.kind, m.flags, "")
+}
+
+func (m mount) createTarget() error {
+	info, err := os.Stat(m.source)
+	if err != nil {
+		return err
+	}
+	if info.IsDir() {
+		return os.MkdirAll(m.target, 0o700)
+	}
+	return errors.Join(os.MkdirAll(filepath.Dir(m.target), 0o700), os.WriteFile(m.target, nil, 0o600))
+}
+
+// linkEtc fills the private /etc with links to the machine's files, except for resolv.conf. A bind mount on
+// that one file would disappear when a DHCP client replaces it.
+func linkEtc() error {
+	entries, err := os.ReadDir(machineEtc)
+	if err != nil {
+		return err
+	}
+	for _, entry := range entries {
+		target := filepath.Join(machineEtc, entry.Name())
+		if link, err := os.Readlink(target); err == nil {
+			target = link // may be relative to /etc
+		}
+		if entry.Name() == resolvFile {
+			continue
+		}
+		if err := os.Symlink(target, filepath.Join("/etc", entry.Name())); err != nil {
+			return err
+		}
+	}
+	return os.Symlink(filepath.Join(sandboxDir, resolvFile), filepath.Join("/etc", resolvFile))
+}

@@ -1,0 +1,157 @@
+package testenv
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/mesh-control/mesh/internal/buildkitd/pinned"
+	"github.com/mesh-control/mesh/internal/foundation"
+)
+
+// BuildKitOptions configure a private BuildKit daemon.
+type BuildKitOptions struct {
+	Dir   string   // state directory, for example on a small disk; "" is a temporary one
+	Allow []string // URLs or host:port pairs on this machine that builds can reach, also on loopback
+	Args  []string // further flags of mesh-buildkit run
+	Env   []string // its environment, such as HTTP_PROXY
+}
+
+// BuildKitDaemon is a buildkitd that runs as it does in a mesh, with a confined network.
+type BuildKitDaemon struct {
+	Address string // unix:///path
+
+	t       testing.TB
+	command foundation.Command
+	process *process
+}
+
+var sharedBuildKit lazy[string]
+
+// BuildKit returns the address of the daemon that all tests of this binary share.
+func BuildKit(t testing.TB) string {
+	t.Helper()
+	d := newBuildKit(t, BuildKitOptions{})
+	return sharedBuildKit.get(t, func(ctx context.Context) (string, error) { return d.Address, d.start(ctx) })
+}
+
+// StartBuildKit starts a daemon with an empty cache and stops it after the test.
+func StartBuildKit(t testing.TB, options BuildKitOptions) *BuildKitDaemon {
+	t.Helper()
+	d := newBuildKit(t, options)
+	d.Start()
+	t.Cleanup(d.Stop)
+	return d
+}
+
+// Buildctl returns the path of BuildKit's own client.
+func Buildctl(t testing.TB) string {
+	t.Helper()
+	return buildKitProgram(t, "buildctl")
+}
+
+// ServeOutside serves HTTP in another network namespace, which builds can reach, and returns the URL.
+func ServeOutside(t testing.TB, handler http.Handler) string {
+	t.Helper()
+	n := StartNeighbour(t)
+	listener, err := within(n.file(), func() (net.Listener, error) { return net.Listen("tcp4", n.There+":0") })
+	must(t, err)
+	server := &httptest.Server{Listener: listener, Config: &http.Server{Handler: handler, ReadHeaderTimeout: time.Minute}}
+	server.Start()
+	t.Cleanup(server.Close)
+	return server.URL
+}
+
+func buildKitProgram(t testing.TB, name string) string {
+	t.Helper()
+	skipShort(t)
+	program, err := pinned.Program(t.Context(), name, os.Stderr)
+	must(t, err)
+	return program
+}
+
+func newBuildKit(t testing.TB, options BuildKitOptions) *BuildKitDaemon {
+	t.Helper()
+	if os.Geteuid() != 0 {
+		t.Skip("buildkitd requires root")
+	}
+	program := buildKitProgram(t, "buildkitd")
+	dir, err := servers.dir("buildkit")
+	must(t, err)
+	if options.Dir != "" { // a link keeps the socket's path short
+		dir = filepath.Join(dir, "link")
+		must(t, os.MkdirAll(options.Dir, 0o700))
+		must(t, os.Symlink(options.Dir, dir))
+	}
+	goMod, err := exec.CommandContext(t.Context(), "go", "env", "GOMOD").Output()
+	must(t, err)
+	return &BuildKitDaemon{t: t, Address: "unix://" + dir + "/run/buildkitd.sock", command: foundation.Command{
+		Exec: Program(t, filepath.Join(filepath.Dir(string(goMod)), "cmd", "mesh-buildkit")), Dir: dir,
+		Args: append([]string{"run", "--dir", dir, "--buildkitd", program, "--network-allow", strings.Join(options.Allow, ",")}, options.Args...),
+		Env:  append([]string{}, options.Env...),
+	}}
+}
+
+// Start starts the daemon again after Kill or Stop, with the same address and cache.
+func (d *BuildKitDaemon) Start() {
+	d.t.Helper()
+	ctx, cancel := context.WithTimeout(d.t.Context(), startTimeout)
+	defer cancel()
+	must(d.t, d.start(ctx))
+}
+
+func (d *BuildKitDaemon) start(ctx context.Context) (err error) {
+	if d.process, err = servers.start(d.command, syscall.SIGTERM); err != nil {
+		return err
+	}
+	return d.process.until(ctx, func(ctx context.Context) error {
+		for exec.CommandContext(ctx, d.command.Exec, "check", "--dir", d.command.Dir).Run() != nil {
+			if ctx.Err() != nil {
+				return fmt.Errorf("start buildkitd: %w", context.Cause(ctx))
+			}
+			time.Sleep(100 * time.Millisecond)
+		}
+		return nil
+	})
+}
+
+// Stop shuts the daemon down.
+func (d *BuildKitDaemon) Stop() { d.process.kill() }
+
+// Kill sends SIGKILL to buildkitd and waits until its supervisor has exited.
+func (d *BuildKitDaemon) Kill() {
+	d.t.Helper()
+	for _, sandbox := range childProcesses(d.process.cmd.Process.Pid) {
+		for _, daemon := range childProcesses(sandbox) {
+			_ = syscall.Kill(daemon, syscall.SIGKILL) // may have exited
+		}
+	}
+	<-d.process.done
+	d.Stop()
+}
+
+// Log returns the end of the daemon's output.
+func (d *BuildKitDaemon) Log() string { return d.process.output.String() }
+
+func childProcesses(parent int) []int {
+	var children []int
+	files, _ := filepath.Glob("/proc/[0-9]*/status")
+	for _, file := range files {
+		status, _ := os.ReadFile(file)
+		pid, err := strconv.Atoi(filepath.Base(filepath.Dir(file)))
+		if err == nil && strings.Contains(string(status), fmt.Sprintf("\nPPid:\t%d\n", parent)) {
+			children = append(children, pid)
+		}
+	}
+	return children
+}
