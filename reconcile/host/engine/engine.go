@@ -174,6 +174,9 @@ func (e *Engine) Inspect(ctx context.Context, id string) (Container, error) {
 	}
 	if in.State != nil {
 		c.Status, c.ExitCode, c.Error = string(in.State.Status), in.State.ExitCode, in.State.Error
+		if c.Status == "stopped" { // Podman's state between the exit and its cleanup
+			c.Status = "exited"
+		}
 		c.Started, _ = time.Parse(time.RFC3339Nano, in.State.StartedAt)
 		c.Finished, _ = time.Parse(time.RFC3339Nano, in.State.FinishedAt)
 	}
@@ -224,6 +227,10 @@ func (e *Engine) Start(ctx context.Context, id string) error {
 // Stop stops a container the way its definition says.
 func (e *Engine) Stop(ctx context.Context, id string) error {
 	_, err := e.cli.ContainerStop(ctx, id, client.ContainerStopOptions{})
+	for tries := 0; changingState(err) && tries < 20; tries++ { // Podman, in a crash loop
+		time.Sleep(50 * time.Millisecond)
+		_, err = e.cli.ContainerStop(ctx, id, client.ContainerStopOptions{})
+	}
 	return failed("stop container", id, err)
 }
 
@@ -242,32 +249,32 @@ func (e *Engine) RemoveWithVolumes(ctx context.Context, id string) error {
 	return e.remove(ctx, id, true)
 }
 
-func (e *Engine) remove(ctx context.Context, id string, volumes bool) error {
-	_, err := e.cli.ContainerRemove(ctx, id, client.ContainerRemoveOptions{Force: true, RemoveVolumes: volumes})
-	if cerrdefs.IsConflict(err) { // its removal is under way, from an earlier life of the host
-		err = e.awaitGone(ctx, id, err)
-	}
-	if err = failed("remove container", id, err); errors.Is(err, ErrNotFound) {
-		return nil
-	}
-	return err
-}
+// removeTimeout bounds the retries of a removal.
+const removeTimeout = 20 * time.Second
 
-// awaitGone waits a while for a container to be gone; err is what to say when it is not.
-func (e *Engine) awaitGone(ctx context.Context, id string, err error) error {
-	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
-	defer cancel()
-	for {
-		_, inspected := e.cli.ContainerInspect(ctx, id, client.ContainerInspectOptions{})
-		if cerrdefs.IsNotFound(inspected) {
+// remove retries while the container is between two states. Docker refuses a container whose removal is
+// already in progress, and Podman one that exits or restarts during the call.
+func (e *Engine) remove(ctx context.Context, id string, volumes bool) error {
+	for deadline := time.Now().Add(removeTimeout); ; {
+		_, err := e.cli.ContainerRemove(ctx, id, client.ContainerRemoveOptions{Force: true, RemoveVolumes: volumes})
+		if err == nil || cerrdefs.IsNotFound(err) {
 			return nil
 		}
+		if !changingState(err) || time.Now().After(deadline) {
+			return failed("remove container", id, err)
+		}
+		_ = e.Stop(ctx, id) // ends a crash loop; the next removal reports any error that matters
 		select {
 		case <-ctx.Done():
-			return err
+			return failed("remove container", id, ctx.Err())
 		case <-time.After(50 * time.Millisecond):
 		}
 	}
+}
+
+// changingState reports whether the engine refused a call because of the container's current state.
+func changingState(err error) bool {
+	return err != nil && (cerrdefs.IsConflict(err) || strings.Contains(err.Error(), "container state improper"))
 }
 
 // Rename gives a container another name.
@@ -323,13 +330,14 @@ func (e *Engine) PruneImages(ctx context.Context, registry string, keep map[stri
 			name, _, _ := strings.Cut(digest, "@")
 			return slices.ContainsFunc(image.RepoTags, func(tag string) bool { return strings.HasPrefix(tag, name+":") })
 		})
-		references, gone := slices.Concat(image.RepoTags, alone), 0
+		// The containerd image store lists name@digest among both the tags and the digests.
+		references, gone := slices.Compact(slices.Sorted(slices.Values(slices.Concat(image.RepoTags, alone)))), 0
 		for _, reference := range references {
 			if !strings.HasPrefix(reference, registry+"/") || keep[reference] {
 				continue
 			}
 			err := e.RemoveImage(ctx, reference)
-			if err == nil {
+			if err == nil || errors.Is(err, ErrNotFound) {
 				removed = append(removed, reference)
 				gone++
 			} else if keep == nil || !cerrdefs.IsConflict(err) {
