@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/mesh-control/mesh/builder/archive"
+	"github.com/mesh-control/mesh/internal/dirsync"
 	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -181,25 +182,28 @@ func (h *Host) switchArchive(w Wanted) error {
 	name := h.layout.Path(w.Path)
 	previous, _ := os.Readlink(name)
 	current := versionName(name, w.Resource)
-	if previous != "" && h.remembered().Replaced[name] == "" {
-		h.remember(func(s *state) { s.Replaced[name] = previous })
+	if w.SyncTo != "" {
+		if err := h.syncArchive(w, filepath.Join(filepath.Dir(name), current)); err != nil {
+			return err
+		}
 	}
 	if err := files.Link(name, current); err != nil {
 		return err
 	}
 	h.at(PointArchive)
-	return clearVersions(name, append(h.fallbackVersions(name), current, previous)...)
+	return clearVersions(name, current, previous, versionName(name, h.releases.find(w.ID).Resource))
 }
 
-// fallbackVersions are those of an archive that a service may have to go back to.
-func (h *Host) fallbackVersions(name string) []string {
-	versions := []string{h.remembered().Replaced[name]}
-	for _, service := range h.supervisor.Status() {
-		if f := service.Fallback; f != nil && f.Archive == name {
-			versions = append(versions, f.Version)
+// syncArchive updates an archive's writable copy. The record is invalidated first, so that the next pass
+// completes or reverses an interrupted update.
+func (h *Host) syncArchive(w Wanted, version string) error {
+	if record := h.owned.get(w.ID); record.Type != "" {
+		record.Spec = unknownSpec
+		if err := h.owned.set(w.ID, record); err != nil {
+			return err
 		}
 	}
-	return versions
+	return dirsync.Sync(version, h.layout.Path(w.SyncTo))
 }
 
 // clearVersions removes every version of an archive but those kept.

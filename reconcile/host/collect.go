@@ -128,7 +128,7 @@ func without(v any) any {
 	case map[string]any:
 		for name, value := range v {
 			switch {
-			case slices.Contains([]string{"sealed", "token", "content", "password", "signature"}, name):
+			case slices.Contains([]string{"sealed", "secrets", "token", "content", "data", "password", "signature"}, name):
 				v[name] = leftOut
 			case name == "env":
 				if env, ok := value.(map[string]any); ok {

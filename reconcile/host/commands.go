@@ -12,7 +12,7 @@ import (
 
 // followCommands does what the controller asks for once, until ctx ends.
 func (h *Host) followCommands(ctx context.Context, conn *bus.Conn) {
-	machine := &commands.Machine{Node: h.cfg.Node, Engine: h.engine, Labels: h.labels(), ServiceLog: h.supervisor.LogOf}
+	machine := &commands.Machine{Node: h.cfg.Node, Engine: h.engine, Labels: h.labels(), ServiceLog: h.supervisor.LogOf, Redact: h.secrets.redact}
 	var runner *commands.Runner
 	collect := func(ctx context.Context, _ command.Order) (any, error) {
 		return h.collect(ctx, machine, runner.Journal)
@@ -23,6 +23,7 @@ func (h *Host) followCommands(ctx context.Context, conn *bus.Conn) {
 		Handlers: append(machine.Handlers(),
 			commands.Handler{Kind: command.Restart, Do: h.restart},
 			commands.Handler{Kind: command.Prune, Do: func(ctx context.Context, _ command.Order) (any, error) { return h.Prune(ctx) }},
+			commands.Handler{Kind: command.RemoveVolume, Do: h.removeVolumeCommand},
 			commands.Handler{Kind: command.Collect, Do: collect},
 			commands.Handler{Kind: command.Upgrade, Do: h.nextVersion, Leave: h.startAnew, Back: h.isBack},
 		),

@@ -101,27 +101,30 @@ type Point string
 
 // The points, in the order of a pass.
 const (
-	PointAccepted   Point = "accepted"  // the declaration is on disk, not acknowledged
-	PointStaged     Point = "staged"    // everything fetched, nothing switched
-	PointFile       Point = "file"      // a file is in place, not recorded
-	PointUnpacked   Point = "unpacked"  // an archive stands beside, not switched
-	PointArchive    Point = "archive"   // an archive is switched, not recorded
-	PointCreated    Point = "created"   // the new container is made, the old one runs
-	PointSetAside   Point = "set-aside" // the old container is stopped, the new one not in its place
-	PointStarted    Point = "started"   // the new container runs, and has not proved itself
-	PointHeld       Point = "held"      // a service's process is there, not recorded
-	PointRecorded   Point = "recorded"  // it is recorded, and does not run its program yet
-	PointService    Point = "service"   // a service runs, and has not proved itself
-	PointProved     Point = "proved"    // it proved itself, its predecessor is still there
-	PointRolledBack Point = "put-back"  // the predecessor is back, and this is not recorded
-	PointRemoved    Point = "removed"   // something undeclared is gone, and still recorded
-	PointSettled    Point = "settled"   // everything done, the outcome not recorded
+	PointAccepted    Point = "accepted"     // the declaration is on disk, not acknowledged
+	PointStaged      Point = "staged"       // everything fetched, nothing switched
+	PointFile        Point = "file"         // a file is in place, not recorded
+	PointUnpacked    Point = "unpacked"     // an archive stands beside, not switched
+	PointArchive     Point = "archive"      // an archive is switched, not recorded
+	PointCreated     Point = "created"      // the new container is made, the old one runs
+	PointSetAside    Point = "set-aside"    // the old container is stopped, the new one not in its place
+	PointStarted     Point = "started"      // the new container runs, and has not proved itself
+	PointHeld        Point = "held"         // a service's process is there, not recorded
+	PointRecorded    Point = "recorded"     // it is recorded, and does not run its program yet
+	PointService     Point = "service"      // a service runs, and has not proved itself
+	PointProved      Point = "proved"       // it proved itself, its predecessor is still there
+	PointCommitted   Point = "committed"    // the module's new release is recorded, its old containers are still there
+	PointRollingBack Point = "rolling-back" // the rollback is recorded, nothing is restored
+	PointRolledBack  Point = "put-back"     // the previous release is back, the outcome is not recorded
+	PointRemoved     Point = "removed"      // something undeclared is gone, and still recorded
+	PointSettled     Point = "settled"      // everything done, the outcome not recorded
 )
 
 // Points lists every point.
 var Points = []Point{
 	PointAccepted, PointStaged, PointFile, PointUnpacked, PointArchive, PointCreated, PointSetAside,
-	PointStarted, PointHeld, PointRecorded, PointService, PointProved, PointRolledBack, PointRemoved, PointSettled,
+	PointStarted, PointHeld, PointRecorded, PointService, PointProved, PointCommitted, PointRollingBack,
+	PointRolledBack, PointRemoved, PointSettled,
 }
 
 func (h *Host) at(p Point) {

@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os"
 	"slices"
 
+	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -14,8 +16,7 @@ import (
 // services. Files and data stay where they are. It is what uninstalling a node begins with.
 func (h *Host) Dismantle(ctx context.Context) error { return h.dismantle(ctx, false) }
 
-// Destroy is [Host.Dismantle] and removes the volumes that the engine made for the containers, which
-// hold data that no declaration names.
+// Destroy is [Host.Dismantle] and also deletes all volumes with their data.
 func (h *Host) Destroy(ctx context.Context) error { return h.dismantle(ctx, true) }
 
 func (h *Host) dismantle(ctx context.Context, volumes bool) error {
@@ -49,15 +50,25 @@ func (h *Host) dismantleContainers(ctx context.Context, volumes bool) error {
 	if err != nil {
 		return fmt.Errorf("dismantle: %w", err)
 	}
+	observed := sight{containers: map[string]engine.Container{}}
+	for _, c := range found {
+		if !c.Next && !observed.containers[c.Resource()].Previous {
+			observed.containers[c.Resource()] = c
+		}
+	}
+	problems := []error{h.adopted.adopt(observed)}
 	remove := h.engine.Remove
 	if volumes {
 		remove = h.engine.RemoveWithVolumes
 	}
-	var problems []error
 	for _, c := range found {
 		_ = h.engine.Stop(ctx, c.ID) // one that does not stop is killed by the removal
 		problems = append(problems, remove(ctx, c.ID))
 	}
+	if volumes {
+		problems = append(problems, h.deleteAllVolumes(ctx))
+	}
+	problems = append(problems, os.RemoveAll(h.layout.Path(containerFilesPath)))
 	_, err = h.engine.RemoveNetworks(ctx, h.labels(), nil)
 	return errors.Join(append(problems, err)...)
 }

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -10,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -38,18 +40,19 @@ type prober struct {
 // newProber makes one; certificates are not checked, since nothing is told to who answers.
 func newProber(e *engine.Engine) *prober {
 	return &prober{engine: e, web: &http.Client{
-		Timeout:   probeTimeout,
 		Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}, //nolint:gosec // see above
 	}}
 }
 
 // probe runs a health check once. container is the engine's id, "" for a service.
 func (p *prober) probe(ctx context.Context, health schema.Health, container string) error {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(seconds(health.Timeout), probeTimeout))
 	defer cancel()
 	switch {
 	case health.HTTP != "":
 		return p.http(ctx, health)
+	case health.Path != "":
+		return p.path(ctx, health, container)
 	case health.TCP != "":
 		return connects(ctx, health.TCP, container != "")
 	case len(health.Exec) > 0 && container != "":
@@ -146,6 +149,35 @@ func (p *prober) http(ctx context.Context, health schema.Health) error {
 	return nil
 }
 
+// path requests a path from the container's own address. A redirect is not followed, because it usually names
+// the application's public address.
+func (p *prober) path(ctx context.Context, health schema.Health, container string) error {
+	c, err := p.engine.Inspect(ctx, container)
+	switch {
+	case err != nil:
+		return fmt.Errorf("health check: %w", err)
+	case health.Port == 0:
+		return errors.New(`health check: the container publishes and exposes no port; set "port" in "health"`)
+	case c.Address == "":
+		return errors.New(`health check: the container has no network address; use "exec" instead of "path"`)
+	}
+	port := strconv.Itoa(health.Port)
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+net.JoinHostPort(c.Address, port)+health.Path, nil)
+	if err != nil {
+		return fmt.Errorf("health check: %w", err)
+	}
+	request.Host = "localhost:" + port // frameworks that check the host name accept this one
+	response, err := p.web.Transport.RoundTrip(request)
+	if err != nil {
+		return fmt.Errorf("health check: GET %s: %w", health.Path, err)
+	}
+	response.Body.Close()
+	if slices.Contains(health.Status, response.StatusCode) || len(health.Status) == 0 && response.StatusCode < http.StatusBadRequest {
+		return nil
+	}
+	return fmt.Errorf("health check: GET %s on port %s returned %s", health.Path, port, response.Status)
+}
+
 // vital is what a look at a container or service shows.
 type vital struct {
 	running  bool
@@ -159,16 +191,12 @@ type vital struct {
 // so many samples without a restart, and its health check, where it has one, succeeds within the
 // window. look gives its vital signs; ready is called once the check succeeds, when it can be
 // used and may still end in a moment.
-func (p *prober) prove(ctx context.Context, health *schema.Health, container string, look func() (vital, error), ready func()) error {
+func (p *prober) prove(ctx context.Context, health *healthCheck, since time.Time, container string, look func() (vital, error), ready func()) error {
 	first, err := look()
 	if err != nil {
 		return err
 	}
-	window, last := defaultWindow, error(nil)
-	if health != nil && health.Window > 0 {
-		window = time.Duration(health.Window) * time.Second
-	}
-	deadline := time.Now().Add(window)
+	var last error
 	up, healthy, restarts := 0, false, first.restarts
 	for {
 		now, err := look()
@@ -185,7 +213,7 @@ func (p *prober) prove(ctx context.Context, health *schema.Health, container str
 			return nil
 		}
 		if health != nil && now.running && !healthy {
-			if last = p.probe(ctx, *health, container); last == nil {
+			if last = p.probe(ctx, health.Health, container); last == nil {
 				healthy = true
 				ready()
 			}
@@ -193,11 +221,11 @@ func (p *prober) prove(ctx context.Context, health *schema.Health, container str
 		if up >= samples && (healthy || health == nil) {
 			return nil
 		}
-		if health != nil && !healthy && time.Now().After(deadline) {
+		if health != nil && !healthy && time.Since(since) > health.window() {
 			if last == nil {
 				last = errors.New("it does not stay up")
 			}
-			return fmt.Errorf("not healthy within %s: %w", window, last)
+			return fmt.Errorf("not healthy within %s: %w", health.window(), last)
 		}
 		select {
 		case <-ctx.Done():

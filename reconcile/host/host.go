@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"net/http"
 	"os"
 	"sync"
@@ -34,6 +33,8 @@ type Host struct {
 	engine     *engine.Engine // nil without one
 	supervisor *services.Supervisor
 	owned      *ownership
+	releases   *releaseStore
+	adopted    *adoptedVolumes
 	store      *store
 	prober     *prober
 	web        *http.Client
@@ -49,11 +50,16 @@ type Host struct {
 	leaving   atomic.Bool              // to start anew
 	accepting sync.Mutex               // declarations come from the broker and from local commands
 
-	prefetching prefetching
+	prefetching  prefetching
+	secrets      redactor
+	users        sync.Map // cache of lookupUser
+	waitingSince sync.Map // resource id to the start of its health wait
 
 	mu          sync.Mutex
 	state       state
 	declaration *schema.Declaration
+	interrupt   context.CancelFunc // ends the waits of the running pass; may be nil
+	volumes     []schema.Volume    // nil if unknown
 	failures    map[string]failure
 	statuses    []schema.ResourceStatus
 	health      map[string]healthMark
@@ -82,7 +88,7 @@ func Open(cfg Config, layout Layout, log *slog.Logger) (*Host, error) {
 		return nil, fmt.Errorf("open state: %w", err)
 	}
 	h := &Host{
-		cfg: cfg, layout: layout, log: log, lock: held, owned: openOwnership(layout),
+		cfg: cfg, layout: layout, log: log, lock: held, owned: openOwnership(layout), adopted: openAdoptedVolumes(layout),
 		web: &http.Client{Transport: registry.IdleTimeout(http.DefaultTransport.(*http.Transport).Clone(), registry.DefaultIdle)},
 		due: make(chan struct{}, 1), wake: make(chan struct{}, 1), tell: make(chan struct{}, 1), turn: make(chan struct{}, 1),
 		failures: map[string]failure{}, health: map[string]healthMark{}, restarts: map[string]restartMark{},
@@ -117,6 +123,11 @@ func (h *Host) load() error {
 	if h.cfg.Epoch > h.state.Epoch {
 		h.state.told(h.cfg.Epoch, 0)
 	}
+	if h.releases, err = openReleases(h.layout, h.state.TracksReleases); err != nil {
+		return err
+	}
+	h.state.TracksReleases = true
+	h.learnSecrets()
 	if h.cfg.Engine != "" {
 		if h.engine, err = engine.Open(h.cfg.Engine); err != nil {
 			return err
@@ -168,10 +179,7 @@ func nudge(c chan struct{}) {
 func (h *Host) remembered() state {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	s := h.state
-	s.Held, s.Unproven, s.Stopped, s.Replaced = maps.Clone(s.Held), maps.Clone(s.Unproven), maps.Clone(s.Stopped), maps.Clone(s.Replaced)
-	s.Files = maps.Clone(s.Files)
-	return s
+	return h.state.clone()
 }
 
 // remember changes the state and keeps it on disk.
@@ -195,7 +203,6 @@ func (h *Host) target() *schema.Declaration {
 func (h *Host) Accept(name string, data []byte) error {
 	h.accepting.Lock()
 	defer h.accepting.Unlock()
-	s := h.remembered()
 	d, err := h.verifier().Verify(name, data)
 	switch {
 	case errors.Is(err, ErrOld):
@@ -211,16 +218,11 @@ func (h *Host) Accept(name string, data []byte) error {
 		return fmt.Errorf("keep declaration: %w", err)
 	}
 	h.at(PointAccepted)
-	again := d.Epoch == s.Epoch && d.Generation == s.Seen
-	h.mu.Lock()
-	h.declaration = &d
-	h.mu.Unlock()
 	h.remember(func(s *state) {
-		s.told(d.Epoch, d.Generation)
-		if !again {
-			s.Refused, s.RefusedCause = 0, ""
-			s.Held, s.Outcome, s.Cause = map[string]held{}, "", ""
-			s.Stopped = map[string]time.Time{}
+		h.declaration = &d
+		if !s.isCurrent(d) {
+			s.told(d.Epoch, d.Generation)
+			h.supersede()
 		}
 	})
 	h.log.Info("declaration accepted", "node", d.Node, "generation", d.Generation, "epoch", d.Epoch)
@@ -266,48 +268,6 @@ func (h *Host) PlanFor(ctx context.Context, name string, data []byte) ([]Step, e
 	}
 	p, err := h.prepare(ctx, d)
 	return p.steps, err
-}
-
-// Converge runs one pass towards the target, and says what came of it.
-func (h *Host) Converge(ctx context.Context) (outcome, cause string, err error) {
-	d := h.target()
-	if d == nil {
-		return "", "", nil
-	}
-	done, err := h.takeTurn(ctx)
-	if err != nil {
-		return "", "", err
-	}
-	p, err := h.apply(ctx, *d)
-	done()
-	if err != nil {
-		h.mu.Lock()
-		h.failures = p.failures
-		h.mu.Unlock()
-		return OutcomeFailed, err.Error(), err
-	}
-	if err := h.succeed(ctx, p); err != nil {
-		return "", "", err
-	}
-	outcome, cause = p.outcome()
-	h.mu.Lock()
-	h.failures = p.failures
-	h.mu.Unlock()
-	h.survey(ctx, p.wanted, p.paths) // first: whoever hears the outcome hears what runs now
-	if s := h.remembered(); s.Outcome != outcome || s.Cause != cause || outcome == OutcomeApplied && s.Applied != d.Generation {
-		h.remember(func(s *state) {
-			if outcome != OutcomeApplied && (s.Epoch != d.Epoch || s.Seen != d.Generation) {
-				return // another came meanwhile, which is not to blame for this
-			}
-			s.Outcome, s.Cause = outcome, cause
-			if outcome == OutcomeApplied {
-				s.Applied, s.AppliedHash = d.Generation, d.Hash
-			}
-		})
-		h.log.Info("pass ended", "node", d.Node, "generation", d.Generation, "outcome", outcome, "cause", cause)
-		nudge(h.tell)
-	}
-	return outcome, cause, nil
 }
 
 // Run converges whenever something changes, and follows the broker, until ctx ends. What the

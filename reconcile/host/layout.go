@@ -86,16 +86,3 @@ func (p paths) argument(word string) string {
 	}
 	return word
 }
-
-// health is a health check in this machine's names. One of a container is made inside it.
-func (p paths) health(w Wanted) *schema.Health {
-	if w.Health == nil || w.Type == schema.TypeContainer {
-		return w.Health
-	}
-	health := *w.Health
-	health.Exec = nil
-	for _, word := range w.Health.Exec {
-		health.Exec = append(health.Exec, p.argument(word))
-	}
-	return &health
-}

@@ -26,7 +26,7 @@ func inventory(r *schema.Report, part string, v any) {
 
 // capabilities asks the engine, which may take its time, so nothing is locked meanwhile.
 func (h *Host) capabilities(ctx context.Context) []string {
-	found := []string{schema.CapabilitySignedAnswers}
+	found := []string{schema.CapabilitySignedAnswers, schema.CapabilityApplications}
 	if h.engine != nil {
 		ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 		defer cancel()

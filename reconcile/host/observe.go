@@ -6,8 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -27,7 +29,13 @@ type sight struct {
 	previous   map[string]engine.Container
 	leftovers  []engine.Container // made and never put in place
 	services   map[string]services.Status
-	engineErr  error // why nothing is known of containers
+	unproven   map[string]string // state.Unproven at the time
+	engineErr  error             // why nothing is known of containers
+}
+
+// allContainers returns the current containers, then the set-aside ones.
+func (s sight) allContainers() []engine.Container {
+	return slices.AppendSeq(slices.Collect(maps.Values(s.containers)), maps.Values(s.previous))
 }
 
 // unknownSpec is the definition of something ours of which no more is known.
@@ -40,6 +48,7 @@ func (h *Host) look(ctx context.Context, wanted []Wanted) (sight, error) {
 		containers: map[string]engine.Container{},
 		previous:   map[string]engine.Container{},
 		services:   h.supervisor.Status(),
+		unproven:   h.remembered().Unproven,
 	}
 	for id, o := range h.owned.all() {
 		_, err := os.Lstat(o.Path)
@@ -54,7 +63,7 @@ func (h *Host) look(ctx context.Context, wanted []Wanted) (sight, error) {
 		}
 	}
 	s.engineErr = h.lookAtContainers(ctx, &s)
-	for id, spec := range h.remembered().Unproven {
+	for id, spec := range s.unproven {
 		if item, ok := s.observed.Items[id]; ok && item.Spec == spec {
 			item.Unproven = true
 			s.observed.Items[id] = item
@@ -110,7 +119,7 @@ func (h *Host) lookAtContainers(ctx context.Context, s *sight) error {
 		}
 	}
 	for id := range s.previous {
-		if _, replaced := s.containers[id]; !replaced {
+		if _, replaced := s.observed.Items[id]; !replaced {
 			s.observed.Items[id] = Item{Type: schema.TypeContainer, Made: true}
 		}
 	}
@@ -152,7 +161,11 @@ func (h *Host) itemFor(ctx context.Context, w Wanted, s sight) (Item, error) {
 	case schema.TypeArchive:
 		return h.lookAtArchive(w)
 	case schema.TypeContainer:
-		if _, ours := s.containers[w.ID]; ours {
+		_, ours := s.containers[w.ID]
+		if w.RunOnce && (ours || h.completed(w)) {
+			return h.observeRunOnce(w, s), nil
+		}
+		if ours {
 			return Item{}, nil
 		}
 		if s.engineErr != nil {
@@ -171,6 +184,9 @@ func (h *Host) lookForForeign(ctx context.Context, w Wanted) (Item, error) {
 	}
 	if err != nil {
 		return Item{}, err
+	}
+	if c.Carries(h.labels()) { // put in place since the containers were listed
+		return Item{}, nil
 	}
 	if c.Labels[engine.LabelNode] == h.cfg.Node {
 		return Item{Type: w.Type, Foreign: fmt.Sprintf(
@@ -224,8 +240,11 @@ func (h *Host) lookAtFile(w Wanted) (Item, error) {
 	if err != nil {
 		return Item{}, err
 	}
-	drift := fileDrift(name, info, w)
 	mine := h.owned.get(w.ID)
+	if len(mine.Readers) > 1 {
+		info = sharedFileInfo{info}
+	}
+	drift := fileDrift(name, info, w)
 	switch {
 	case mine.Path == name && mine.Spec == w.Spec:
 		return Item{Type: w.Type, Spec: w.Spec, Made: true, Drift: drift}, nil
@@ -233,7 +252,7 @@ func (h *Host) lookAtFile(w Wanted) (Item, error) {
 		return Item{Type: w.Type, Spec: w.Spec, Made: true}, nil
 	case mine.Path == name:
 		return Item{Type: w.Type, Spec: mine.Spec, Made: true}, nil
-	case !h.owned.complete:
+	case !h.owned.complete, h.owned.hasPath(name):
 		return Item{Type: w.Type, Spec: unknownSpec, Made: true}, nil
 	}
 	return Item{Type: w.Type, Foreign: name + " exists and was not made by this mesh's host; move it away"}, nil
@@ -296,7 +315,7 @@ func (h *Host) lookAtArchive(w Wanted) (Item, error) {
 		return Item{Type: w.Type, Foreign: name + " exists and was not unpacked by this mesh's host; move it away"}, nil
 	}
 	item := Item{Type: w.Type, Spec: unknownSpec, Made: true}
-	if target == versionName(name, w.Resource) {
+	if target == versionName(name, w.Resource) && (w.SyncTo == "" || h.owned.get(w.ID).Spec == w.Spec) {
 		item.Spec = w.Spec
 	}
 	return item, nil

@@ -2,6 +2,7 @@ package host
 
 import (
 	"maps"
+	"reflect"
 	"sync"
 
 	"github.com/mesh-control/mesh/internal/files"
@@ -36,7 +37,7 @@ func (o *ownership) get(id string) owned {
 func (o *ownership) set(id string, item owned) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.items[id] == item {
+	if reflect.DeepEqual(o.items[id], item) {
 		return nil
 	}
 	o.items[id] = item
@@ -51,4 +52,14 @@ func (o *ownership) drop(id string) error {
 	}
 	delete(o.items, id)
 	return files.WriteJSON(o.layout.state(ownedFile), o.items)
+}
+
+// hasPath reports whether this host created a path, under any id.
+func (o *ownership) hasPath(name string) bool {
+	for _, item := range o.all() {
+		if item.Path == name {
+			return true
+		}
+	}
+	return false
 }

@@ -33,6 +33,7 @@ func (h *Host) Prune(ctx context.Context) (command.PruneOut, error) {
 	if current == nil || err != nil {
 		return out, err // what it names is not known, and is not to be lost
 	}
+	previous.Resources = append(previous.Resources, h.releases.resources()...) // a rollback needs them
 	images, versions := map[string]bool{}, map[string][]string{}
 	for _, image := range slices.Concat(namedImages(*current), namedImages(previous)) {
 		images[h.store.image(image)] = true
@@ -46,8 +47,7 @@ func (h *Host) Prune(ctx context.Context) (command.PruneOut, error) {
 	var problems []error
 	for _, o := range h.owned.all() {
 		if o.Type == schema.TypeArchive {
-			keep := slices.Concat(versions[o.Path], h.fallbackVersions(o.Path))
-			problems = append(problems, pruneVersions(o.Path, keep, &out))
+			problems = append(problems, pruneVersions(o.Path, versions[o.Path], &out))
 		}
 	}
 	slices.Sort(out.Versions)

@@ -47,10 +47,10 @@ func (h *Host) restart(ctx context.Context, order command.Order) (any, error) {
 			continue
 		}
 		one := command.Restarted{Resource: w.ID, State: command.Untouched}
-		if failed == nil {
+		if failed == nil && !w.RunOnce {
 			began := time.Now()
 			one.State = command.Running
-			if w.Health != nil {
+			if p.paths.health(w, p.sight.containers[w.ID]) != nil {
 				one.State = command.Healthy
 			}
 			if err := p.restartOne(ctx, w); err != nil {
@@ -89,14 +89,14 @@ func (p *pass) restartOne(ctx context.Context, w Wanted) error {
 		}
 		look = func() (vital, error) { return p.serviceVital(w.ID) }
 	}
-	err := p.prober.prove(ctx, p.paths.health(w), container, look, func() {})
+	err := p.prober.prove(ctx, p.paths.health(w, p.sight.containers[w.ID]), time.Now(), container, look, func() {})
 	switch {
 	case err == nil:
 		return nil
 	case container != "":
-		return withTail(err, p.engine.Tail(ctx, container, tailLines))
+		return withTail(err, p.secrets.redact(w.ID, p.engine.Tail(ctx, container, tailLines)))
 	}
-	return withTail(err, p.supervisor.Tail(w.ID))
+	return withTail(err, p.secrets.redact(w.ID, p.supervisor.Tail(w.ID)))
 }
 
 func notThere(w Wanted) error {

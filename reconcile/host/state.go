@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io/fs"
+	"maps"
 	"os"
 	"time"
 
@@ -33,24 +34,54 @@ type state struct {
 	Unproven map[string]string `json:"unproven,omitempty"`
 	// Stopped is when somebody last stopped a container by hand, which was started again since.
 	Stopped map[string]time.Time `json:"stopped,omitempty"`
-	// Replaced is what archives pointed at before the pass that is under way, or was broken off: path
-	// to version. Services may run from there and go back to it.
-	Replaced map[string]string `json:"replaced,omitempty"`
-	// Files are those that were replaced by that pass, by resource.
-	Files map[string]replacedFile `json:"files,omitempty"`
+	// RolledBack are the modules whose update failed in this generation.
+	RolledBack map[string]rollback `json:"rolledBack,omitempty"`
+	// Suspended are set-aside containers that would look finished, but were stopped by the host.
+	Suspended map[string]bool `json:"suspended,omitempty"`
+	// Completed are run-once containers that exited with 0 and are in no release yet: id to spec.
+	Completed map[string]string `json:"completed,omitempty"`
+	// FailedRuns are run-once containers that failed in this generation.
+	FailedRuns map[string]bool `json:"failedRuns,omitempty"`
+	// TracksReleases is always true when written. An older host drops the field, which shows that the
+	// stored releases may be out of date.
+	TracksReleases bool `json:"tracksReleases,omitempty"`
 }
 
-// told notes the newest generation. In another epoch the generations begin anew: what was applied before has
-// one of their numbers, and is none of them.
+// clone returns a copy that shares no map with s, and in which no map is nil.
+func (s *state) clone() state {
+	c := *s
+	c.Held, c.Unproven, c.Stopped = cloneMap(s.Held), cloneMap(s.Unproven), cloneMap(s.Stopped)
+	c.RolledBack, c.Suspended = cloneMap(s.RolledBack), cloneMap(s.Suspended)
+	c.Completed, c.FailedRuns = cloneMap(s.Completed), cloneMap(s.FailedRuns)
+	return c
+}
+
+func cloneMap[V any](m map[string]V) map[string]V {
+	c := make(map[string]V, len(m))
+	maps.Copy(c, m)
+	return c
+}
+
+// isCurrent reports whether d is the newest declaration that the host accepted.
+func (s *state) isCurrent(d schema.Declaration) bool {
+	return s.Epoch == d.Epoch && s.Seen == d.Generation
+}
+
+// told records a new generation and drops the results of the one before. Generations restart in each epoch.
 func (s *state) told(epoch, generation int64) {
 	if epoch != s.Epoch {
 		s.Applied, s.AppliedHash = 0, ""
 	}
 	s.Epoch, s.Seen = epoch, generation
+	s.Outcome, s.Cause, s.Refused, s.RefusedCause = "", "", 0, ""
+	clear(s.Held)
+	clear(s.Stopped)
+	clear(s.RolledBack)
+	clear(s.FailedRuns)
 }
 
-// held is a definition that was tried, failed and was put back; it is not tried again before
-// the next generation.
+// held is a single definition that failed and is not retried before the next generation: the host's own
+// program, or a resource that an older host rolled back.
 type held struct {
 	Spec   string `json:"spec"`
 	Cause  string `json:"cause"`
@@ -63,6 +94,7 @@ type owned struct {
 	Path    string `json:"path,omitempty"` // on this machine
 	Spec    string `json:"spec"`
 	Trigger string `json:"trigger,omitempty"`
+	Readers []int  `json:"readers,omitempty"` // of a secret file: the uids that the host gave access
 }
 
 const (
@@ -83,22 +115,7 @@ func loadState(layout Layout) (state, error) {
 			err = nil
 		}
 	}
-	if s.Unproven == nil {
-		s.Unproven = map[string]string{}
-	}
-	if s.Stopped == nil {
-		s.Stopped = map[string]time.Time{}
-	}
-	if s.Replaced == nil {
-		s.Replaced = map[string]string{}
-	}
-	if s.Files == nil {
-		s.Files = map[string]replacedFile{}
-	}
-	if s.Held == nil {
-		s.Held = map[string]held{}
-	}
-	return s, err
+	return s.clone(), err
 }
 
 // loadOwned reads what this host made. complete is false when that is no longer known.

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"reflect"
@@ -29,8 +30,10 @@ const (
 
 // healthMark is the last answer of a health check.
 type healthMark struct {
-	at  time.Time
-	err error
+	at       time.Time
+	err      error
+	failures int  // in a row
+	passed   bool // at least once since the host started the resource
 }
 
 // restartMark follows a container's count of restarts, to see a loop.
@@ -40,68 +43,91 @@ type restartMark struct {
 	times     []time.Time
 }
 
-// surveyTarget is a survey between two passes.
+// surveyTarget observes the machine once and updates the statuses and volumes of the next report.
 func (h *Host) surveyTarget(ctx context.Context) {
-	if d := h.target(); d != nil {
-		h.survey(ctx, h.want(*d), newPaths(h.layout, d.Resources))
+	d := h.target()
+	if d == nil {
+		return
 	}
-}
-
-// survey brings the statuses up to date with one look at everything wanted.
-func (h *Host) survey(ctx context.Context, wanted []Wanted, p paths) {
+	wanted, p := h.effective(*d, h.rollbacksOf(*d))
 	s, err := h.look(ctx, wanted)
 	if err != nil {
 		return
 	}
-	h.probeAll(ctx, wanted, s, p)
+	checks := h.probeAll(ctx, wanted, s, p)
 	statuses := make([]schema.ResourceStatus, 0, len(wanted))
 	for _, w := range wanted {
-		statuses = append(statuses, h.status(ctx, w, s))
+		statuses = append(statuses, h.status(ctx, w, s, checks[w.ID]))
 	}
+	for _, r := range d.Resources {
+		if _, ok := findWanted(wanted, r.ID); !ok { // only the version that was rolled back has it
+			statuses = append(statuses, h.explain(schema.ResourceStatus{ID: r.ID, Type: r.Type, Phase: PhaseFailed}, Wanted{Resource: r}, Item{}))
+		}
+	}
+	volumes := h.surveyVolumes(ctx, s)
 	h.mu.Lock()
-	changed := !reflect.DeepEqual(h.statuses, statuses)
-	h.statuses = statuses
-	h.mu.Unlock()
-	if changed {
+	defer h.mu.Unlock()
+	if ctx.Err() != nil || h.declaration.Epoch != d.Epoch || h.declaration.Generation != d.Generation {
+		return
+	}
+	if !reflect.DeepEqual(h.statuses, statuses) || !reflect.DeepEqual(h.volumes, volumes) {
+		h.statuses, h.volumes = statuses, volumes
 		nudge(h.tell)
 	}
 }
 
-// probeAll runs the health checks that are due, side by side.
-func (h *Host) probeAll(ctx context.Context, wanted []Wanted, s sight, p paths) {
+// probeAll runs the health checks that are due, concurrently, and returns the check of each running resource.
+func (h *Host) probeAll(ctx context.Context, wanted []Wanted, s sight, p paths) map[string]*healthCheck {
+	checks := map[string]*healthCheck{}
 	var probing sync.WaitGroup
 	for _, w := range wanted {
-		if w.Health == nil || !s.observed.Items[w.ID].Running {
+		item, c := s.observed.Items[w.ID], s.containers[w.ID]
+		if released := h.releases.find(w.ID); item.Spec != w.Spec && item.Spec == released.Spec {
+			w.Resource = released.Resource // the old version still runs, and may not pass the new check
+		}
+		check := p.health(w, c)
+		if check == nil || !item.Running {
 			continue
 		}
-		interval := defaultInterval
-		if w.Health.Interval > 0 {
-			interval = time.Duration(w.Health.Interval) * time.Second
-		}
+		checks[w.ID] = check
 		h.mu.Lock()
-		due := time.Since(h.health[w.ID].at) >= interval || h.health[w.ID].err != nil
+		mark := h.health[w.ID]
 		h.mu.Unlock()
-		if !due {
+		if time.Since(mark.at) < cmp.Or(seconds(check.Interval), defaultInterval) && mark.healthy(check) {
 			continue
 		}
 		probing.Go(func() {
-			err := h.prober.probe(ctx, *p.health(w), s.containers[w.ID].ID)
-			h.mu.Lock()
-			h.health[w.ID] = healthMark{at: time.Now(), err: err}
-			h.mu.Unlock()
+			if err := h.prober.probe(ctx, check.Health, c.ID); ctx.Err() == nil {
+				h.recordProbe(w.ID, err)
+			}
 		})
 	}
 	probing.Wait()
+	return checks
 }
 
-func (h *Host) status(ctx context.Context, w Wanted, s sight) schema.ResourceStatus {
+func (m healthMark) healthy(check *healthCheck) bool {
+	return m.passed && m.failures < max(1, check.retries)
+}
+
+func (h *Host) recordProbe(id string, err error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	mark := healthMark{at: time.Now(), passed: true}
+	if err != nil {
+		mark.err, mark.passed, mark.failures = err, h.health[id].passed, h.health[id].failures+1
+	}
+	h.health[id] = mark
+}
+
+func (h *Host) status(ctx context.Context, w Wanted, s sight, check *healthCheck) schema.ResourceStatus {
 	status := schema.ResourceStatus{ID: w.ID, Type: w.Type}
 	item := s.observed.Items[w.ID]
 	switch w.Type {
 	case schema.TypeContainer:
-		h.containerStatus(ctx, &status, w, s)
+		h.containerStatus(ctx, &status, w, s, check)
 	case schema.TypeService:
-		h.serviceStatus(&status, w, s)
+		h.serviceStatus(&status, w, s, check)
 	default:
 		status.Phase, status.Drift = PhaseApplied, item.Drift
 		if w.Type == schema.TypeArchive {
@@ -111,29 +137,43 @@ func (h *Host) status(ctx context.Context, w Wanted, s sight) schema.ResourceSta
 			status.Phase, status.Digest = PhaseFailed, ""
 		}
 	}
+	status.Message = h.secrets.redact(w.ID, status.Message)
+	return h.explain(status, w, item)
+}
+
+// explain adds the result of the last pass to an observed status.
+func (h *Host) explain(status schema.ResourceStatus, w Wanted, item Item) schema.ResourceStatus {
 	h.mu.Lock()
 	f, failed := h.failures[w.ID]
 	if one, isHeld := h.state.Held[w.ID]; isHeld && one.Spec == w.Spec {
-		f, failed = failure{cause: "put back: " + one.Cause, back: true}, true
+		f, failed = failure{cause: one.Cause, back: true}, true
 	}
+	pending := h.state.Outcome == ""
 	h.mu.Unlock()
-	if status.Phase == PhaseRunning && item.Unproven && item.Spec == w.Spec {
-		status.Phase = PhaseStarting
-		if failed && !f.back {
-			status.Phase = PhaseFailing // that it is up now and then is not health
-		}
-	}
-	if failed {
-		if !f.back && status.Phase != PhaseRunning && status.Phase != PhaseFailing {
+	unproven := item.Unproven && item.Spec == w.Spec
+	switch {
+	case failed && f.back:
+		status.Message = "put back: " + f.cause
+	case failed:
+		status.Message = f.cause
+		if unproven && item.Running {
+			status.Phase = PhaseFailing // being up now and then is not health
+		} else if status.Phase != PhaseRunning && status.Phase != PhaseFailing {
 			status.Phase = PhaseFailed
 		}
-		status.Message = f.cause
+	case unproven && (pending || status.Phase == PhaseRunning), pending && item.Spec != w.Spec && status.Phase != PhaseRunning:
+		status.Phase = PhaseStarting
 	}
 	return status
 }
 
-func (h *Host) containerStatus(ctx context.Context, status *schema.ResourceStatus, w Wanted, s sight) {
+func (h *Host) containerStatus(ctx context.Context, status *schema.ResourceStatus, w Wanted, s sight, check *healthCheck) {
 	c, ok := s.containers[w.ID]
+	if c.Labels[engine.LabelSpec] != w.Spec && h.completed(w) {
+		status.Phase = PhaseStopped
+		_, status.Digest, _ = strings.Cut(w.Image, "@")
+		return
+	}
 	if !ok {
 		status.Phase = PhaseFailed
 		return
@@ -149,13 +189,13 @@ func (h *Host) containerStatus(ctx context.Context, status *schema.ResourceStatu
 	if _, digest, found := strings.Cut(c.Reference, "@"); found {
 		status.Digest = digest
 	}
-	h.livePhase(status, w, v, looping)
+	h.livePhase(status, check, v, looping)
 	if status.Phase == PhaseFailing && status.Message == "" {
 		status.Message = h.engine.Tail(ctx, c.ID, 10)
 	}
 }
 
-func (h *Host) serviceStatus(status *schema.ResourceStatus, w Wanted, s sight) {
+func (h *Host) serviceStatus(status *schema.ResourceStatus, w Wanted, s sight, check *healthCheck) {
 	service, ok := s.services[w.ID]
 	if !ok {
 		status.Phase = PhaseFailed
@@ -163,7 +203,7 @@ func (h *Host) serviceStatus(status *schema.ResourceStatus, w Wanted, s sight) {
 	}
 	v := serviceVital(service)
 	status.Restarts, status.Since, status.LastExit = service.Restarts, service.Since, service.LastExit
-	h.livePhase(status, w, v, service.Looping)
+	h.livePhase(status, check, v, service.Looping)
 	switch {
 	case v.problem != "":
 		status.Phase, status.Message = PhaseFailed, v.problem
@@ -173,9 +213,9 @@ func (h *Host) serviceStatus(status *schema.ResourceStatus, w Wanted, s sight) {
 }
 
 // livePhase judges what runs: being up is not enough.
-func (h *Host) livePhase(status *schema.ResourceStatus, w Wanted, v vital, looping bool) {
+func (h *Host) livePhase(status *schema.ResourceStatus, check *healthCheck, v vital, looping bool) {
 	h.mu.Lock()
-	mark, checked := h.health[w.ID]
+	mark, checked := h.health[status.ID]
 	h.mu.Unlock()
 	switch {
 	case v.ended && v.exit != nil && *v.exit != 0:
@@ -184,12 +224,12 @@ func (h *Host) livePhase(status *schema.ResourceStatus, w Wanted, v vital, loopi
 		status.Phase = PhaseStopped
 	case !v.running, looping:
 		status.Phase = PhaseFailing
-	case w.Health != nil && !checked:
-		status.Phase = PhaseStarting
-	case w.Health != nil && mark.err != nil:
-		status.Phase, status.Message = PhaseFailing, mark.err.Error()
-	default:
+	case check == nil, mark.healthy(check):
 		status.Phase = PhaseRunning
+	case !checked, check.retries > 0 && !mark.passed && time.Since(status.Since) < check.window():
+		status.Phase = PhaseStarting
+	default:
+		status.Phase, status.Message = PhaseFailing, mark.err.Error()
 	}
 }
 
@@ -237,6 +277,12 @@ func (h *Host) Report(ctx context.Context) schema.Report {
 	}
 	inventory(&r, schema.InventoryDevices, devices)
 	inventory(&r, schema.InventoryCapacity, capacity("", h.layout.State))
+	if h.volumes != nil {
+		inventory(&r, schema.InventoryVolumes, h.volumes)
+	}
+	if manifests := h.releases.manifests(h.state.Held); len(manifests) > 0 || h.state.Outcome != "" && h.statuses != nil {
+		inventory(&r, schema.InventoryReleases, manifests)
+	}
 	if images != nil {
 		inventory(&r, schema.InventoryImages, images)
 	}

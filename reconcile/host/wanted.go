@@ -12,7 +12,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -28,17 +27,22 @@ type Wanted struct {
 	Content []byte
 	// Err says why it cannot even be planned, such as a sealed value for another node.
 	Err error
+
+	unsealed map[string][]byte // Secrets, opened; in memory only
 }
 
 // want resolves the resources of a declaration: sealed values are opened, definitions hashed.
-func (h *Host) want(d schema.Declaration) []Wanted {
-	p := newPaths(h.layout, d.Resources)
-	all := make([]Wanted, len(d.Resources))
+func (h *Host) want(resources []schema.Resource) []Wanted {
+	p := newPaths(h.layout, resources)
+	all := make([]Wanted, len(resources))
 	files := map[string][]byte{} // by declared path, as they will be
-	for i, r := range d.Resources {
+	for i, r := range resources {
 		all[i] = Wanted{Resource: r}
 		if r.Type == schema.TypeFile {
-			all[i].Spec, all[i].Err = h.spec(&all[i], p, nil)
+			if all[i].Content, all[i].Err = h.content(r); all[i].Err == nil {
+				all[i].Content = withConnectionURL(r, all[i].Content, resources)
+				all[i].Spec = fileSpec(all[i])
+			}
 			files[path.Clean(r.Path)] = all[i].Content
 		}
 	}
@@ -49,6 +53,9 @@ func (h *Host) want(d schema.Declaration) []Wanted {
 	}
 	for i := range all {
 		all[i].Trigger = trigger(all[i], all)
+		if w := &all[i]; w.RunOnce && w.Trigger != "" && w.Err == nil { // a new archive is a new run
+			w.Spec, w.Trigger = hashOf(w.Spec, w.Trigger), ""
+		}
 	}
 	return all
 }
@@ -57,18 +64,15 @@ func (h *Host) spec(w *Wanted, p paths, files map[string][]byte) (string, error)
 	switch w.Type {
 	case schema.TypeDirectory:
 		return hashOf(w.Path, w.Mode, w.Owner), nil
-	case schema.TypeFile:
-		content, err := h.content(w.Resource)
-		if err != nil {
-			return "", err
-		}
-		w.Content = content
-		return fileSpec(*w), nil
 	case schema.TypeArchive:
 		return archiveSpec(w.Resource), nil
 	case schema.TypeContainer:
 		if len(w.RestartOn) > 0 {
 			return "", errors.New("restart-on: not a field of a container")
+		}
+		var err error
+		if w.unsealed, err = h.unsealAll(w.Resource); err != nil {
+			return "", err
 		}
 		return definitionSpec(w.Resource, p, files)
 	case schema.TypeService:
@@ -77,32 +81,15 @@ func (h *Host) spec(w *Wanted, p paths, files map[string][]byte) (string, error)
 	return "", fmt.Errorf("unknown type %q", w.Type)
 }
 
-// content opens what a file carries. The info of a sealed value says for whom and for which
-// module it was sealed, so that one cannot stand in for another.
-func (h *Host) content(r schema.Resource) ([]byte, error) {
-	if r.Sealed == nil {
-		if r.Content == nil {
-			return nil, errors.New("a file needs content or a sealed value")
-		}
-		return []byte(*r.Content), nil
-	}
-	fields := strings.Split(r.Sealed.Info, "\n")
-	module, _, _ := strings.Cut(r.ID, "/")
-	if len(fields) != 7 || fields[2] != h.cfg.Node || h.cfg.Mesh != "" && fields[1] != h.cfg.Mesh {
-		return nil, fmt.Errorf("%w: it was sealed for another node or mesh", pki.ErrOpen)
-	}
-	if fields[4] != module {
-		return nil, fmt.Errorf("%w: it was sealed for module %q", pki.ErrOpen, fields[4])
-	}
-	return pki.Open(h.identity.Sealing, *r.Sealed)
-}
-
 func fileSpec(w Wanted) string {
 	sum := sha256.Sum256(w.Content)
 	return hashOf(w.Path, w.Mode, w.Owner, hex.EncodeToString(sum[:]))
 }
 
 func archiveSpec(r schema.Resource) string {
+	if r.SyncTo != "" {
+		return hashOf(r.Path, r.Digest, fmt.Sprint(r.Strip), r.SyncTo)
+	}
 	return hashOf(r.Path, r.Digest, fmt.Sprint(r.Strip))
 }
 
@@ -142,7 +129,8 @@ func trigger(w Wanted, all []Wanted) string {
 		case schema.TypeContainer:
 			// A bind mount stays with the directory it found; only a new start looks again.
 			if archive && slices.ContainsFunc(w.Mounts, func(m schema.Mount) bool {
-				return within(path.Clean(m.Source), path.Clean(other.Path))
+				source := path.Clean(m.Source)
+				return within(source, path.Clean(other.Path)) || other.SyncTo != "" && within(source, path.Clean(other.SyncTo))
 			}) {
 				specs[other.ID] = other.Spec
 			}

@@ -54,6 +54,9 @@ func (m *Machine) logs(ctx context.Context, order command.Order) (any, error) {
 
 func (m *Machine) log(ctx context.Context, resource string, in command.LogsIn) (command.Log, error) {
 	kept := &lastLines{lines: in.Tail, bytes: command.MaxOutput / len(in.Resources)}
+	if m.Redact != nil {
+		kept.redact = func(text string) string { return m.Redact(resource, text) }
+	}
 	if file := m.ServiceLog(resource); file != "" {
 		return serviceLog(file, in, in.Cursors[resource], kept)
 	}
@@ -148,10 +151,14 @@ type lastLines struct {
 	lines, bytes int
 	kept         []string
 	size         int
-	cut          bool // by bytes
+	cut          bool                // by bytes
+	redact       func(string) string // may be nil
 }
 
 func (l *lastLines) add(line string) {
+	if l.redact != nil { // before a cut can split a secret
+		line = l.redact(line)
+	}
 	if len(line) >= l.bytes {
 		line, l.cut = line[len(line)-l.bytes+1:], true
 	}
@@ -166,6 +173,9 @@ func (l *lastLines) add(line string) {
 
 func (l *lastLines) log(cursor string) command.Log {
 	text := strings.Join(l.kept, "\n")
+	if l.redact != nil { // a secret can span lines
+		text = l.redact(text)
+	}
 	if len(l.kept) > 0 {
 		text += "\n"
 	}

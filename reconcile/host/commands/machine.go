@@ -15,6 +15,8 @@ type Machine struct {
 	Labels map[string]string // of every container of this host
 	// ServiceLog is the file that a service writes to; "" where the host runs no such service.
 	ServiceLog func(resource string) string
+	// Redact removes secrets from a resource's log. It may be nil.
+	Redact func(resource, text string) string
 }
 
 // Handlers are what this package does by itself.

@@ -10,14 +10,13 @@ import (
 	"strings"
 
 	"github.com/moby/moby/api/types/container"
-	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/client"
 
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Definition is a container to be made: the declared resource with every path and image
+// Definition is a container to be made: the declared resource with every path, volume and image
 // already turned into what this machine calls it.
 type Definition struct {
 	Name     string
@@ -46,6 +45,9 @@ func (e *Engine) Create(ctx context.Context, d Definition) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	if err := e.adaptToPodman(ctx, config, host, first); err != nil {
+		return "", err
+	}
 	options := client.ContainerCreateOptions{Name: d.Name, Config: config, HostConfig: host}
 	if first != "" {
 		host.NetworkMode = container.NetworkMode(first)
@@ -54,7 +56,7 @@ func (e *Engine) Create(ctx context.Context, d Definition) (string, error) {
 		if BuiltIn(name) { // it knows no names
 			return &network.EndpointSettings{}
 		}
-		return &network.EndpointSettings{Aliases: []string{d.Labels[LabelID], d.Labels[LabelModule]}}
+		return &network.EndpointSettings{Aliases: append([]string{d.Labels[LabelID], d.Labels[LabelModule]}, d.Resource.Aliases...)}
 	}
 	if first != "" && first != "host" {
 		options.NetworkingConfig = &network.NetworkingConfig{
@@ -87,6 +89,10 @@ func (d Definition) config() (*container.Config, error) {
 	config := &container.Config{
 		Image: d.Image, Cmd: r.Command, Entrypoint: r.Entrypoint, User: r.User, Env: d.Env,
 		Labels: d.Labels, ExposedPorts: exposed, StopSignal: r.StopSignal,
+		WorkingDir: r.WorkingDir, Hostname: r.Hostname, OpenStdin: r.StdinOpen, Tty: r.TTY,
+	}
+	if r.Health != nil && r.Health.Disable {
+		config.Healthcheck = &container.HealthConfig{Test: []string{"NONE"}}
 	}
 	if r.StopTimeout > 0 {
 		config.StopTimeout = &r.StopTimeout
@@ -103,9 +109,8 @@ func (d Definition) host() (*container.HostConfig, error) {
 		LogConfig:      container.LogConfig{Type: "json-file", Config: logLimits},
 		PortBindings:   network.PortMap{},
 	}
-	for _, m := range r.Mounts {
-		host.Mounts = append(host.Mounts, mount.Mount{Type: mount.TypeBind, Source: m.Source, Target: m.Target, ReadOnly: m.ReadOnly})
-	}
+	setMounts(host, r)
+	setOptions(host, r)
 	for _, p := range r.Ports {
 		port, err := enginePort(p)
 		if err != nil {
@@ -197,6 +202,8 @@ func (e *Engine) networks(ctx context.Context, d Definition) (first string, rest
 }
 
 func (e *Engine) ensureNetwork(ctx context.Context, name string, maker map[string]string) error {
+	e.networking.Lock()
+	defer e.networking.Unlock()
 	found, err := e.cli.NetworkInspect(ctx, name, client.NetworkInspectOptions{})
 	if err != nil && strings.Contains(err.Error(), "is ambiguous") {
 		return e.singleNetwork(ctx, name, maker)

@@ -14,14 +14,17 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"net/url"
+	"path"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	cerrdefs "github.com/containerd/errdefs"
-	"github.com/moby/moby/api/pkg/stdcopy"
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/client"
 )
@@ -40,6 +43,10 @@ const (
 	LabelGeneration = "mesh.generation"
 	// LabelRestart is the declared restart policy, which a version set aside gives up.
 	LabelRestart = "mesh.restart"
+	// LabelHealthcheck is the image's [Healthcheck] as JSON.
+	LabelHealthcheck = "mesh.healthcheck"
+	// LabelVolume is a volume's name within its module.
+	LabelVolume = "mesh.volume"
 )
 
 // A version that is kept until its successor has proved itself, and one that is made and not
@@ -55,6 +62,9 @@ var ErrNotFound = errors.New("not found")
 // Engine is a connection to one engine. Safe for concurrent use.
 type Engine struct {
 	cli *client.Client
+	// networking serialises network creation, because Docker allows two networks of one name.
+	networking sync.Mutex
+	podman     atomic.Pointer[bool] // nil until the engine has responded
 }
 
 // Container is one container as the engine has it.
@@ -74,6 +84,19 @@ type Container struct {
 	Previous  bool      // kept aside while its successor proves itself
 	Networks  []string  // that it is in, running or not
 	Next      bool      // made, and not yet put in its place
+
+	User        string // as configured or taken from the image; "" is root
+	Address     string // where the node reaches it; "" if it has no network or is not running
+	Exposed     []int  // TCP ports, sorted
+	Mounts      []Mount
+	Healthcheck *Healthcheck // of its image; nil if there is none
+}
+
+// Mount is a volume or a path of the node in a container.
+type Mount struct {
+	Volume         string // the engine's name; "" for a bind mount
+	Source, Target string
+	Writable       bool
 }
 
 // Resource is the id "<module>/<id>" of the resource the container is.
@@ -125,6 +148,12 @@ func (e *Engine) Ping(ctx context.Context) error {
 	return nil
 }
 
+// Unreachable reports whether err means that the connection to the engine failed.
+func Unreachable(err error) bool {
+	var call *callError
+	return errors.As(err, &call) && (client.IsErrConnectionFailed(err) || errors.As(err, new(*url.Error)))
+}
+
 // List gives the containers that carry all of the labels, stopped ones too.
 func (e *Engine) List(ctx context.Context, labels map[string]string) ([]Container, error) {
 	found, err := e.cli.ContainerList(ctx, client.ContainerListOptions{All: true, Filters: filters(labels)})
@@ -162,6 +191,11 @@ func (e *Engine) Inspect(ctx context.Context, id string) (Container, error) {
 	if in.Config != nil {
 		c.Labels = in.Config.Labels
 		c.Reference = in.Config.Image
+		c.User, c.Exposed, c.Healthcheck = in.Config.User, exposedPorts(in), healthcheckOf(in.Config)
+	}
+	c.Address = addressOf(in)
+	for _, m := range in.Mounts {
+		c.Mounts = append(c.Mounts, Mount{Volume: m.Name, Source: m.Source, Target: path.Clean(m.Destination), Writable: m.RW})
 	}
 	// By the whole name: a resource may itself be called "next".
 	node := c.Labels[LabelNode]
@@ -361,7 +395,7 @@ func (e *Engine) Tail(ctx context.Context, id string, lines int) string {
 	}
 	defer logs.Close()
 	var text strings.Builder
-	_, _ = stdcopy.StdCopy(&text, &text, io.LimitReader(logs, 64<<10))
+	_ = copyLog(&text, &text, io.LimitReader(logs, 64<<10))
 	return LastLines(text.String(), 4<<10)
 }
 
@@ -403,5 +437,10 @@ func failed(verb, subject string, err error) error {
 	case cerrdefs.IsNotFound(err):
 		return fmt.Errorf("%s %s: %w: %w", verb, subject, ErrNotFound, err)
 	}
-	return fmt.Errorf("%s %s: %w", verb, subject, err)
+	return &callError{fmt.Errorf("%s %s: %w", verb, subject, err)}
 }
+
+// callError marks an error as coming from the engine, and not, for example, from a health check.
+type callError struct{ error }
+
+func (e *callError) Unwrap() error { return e.error }

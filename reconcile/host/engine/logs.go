@@ -1,9 +1,12 @@
 package engine
 
 import (
+	"bufio"
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"strconv"
 	"time"
 
@@ -27,10 +30,33 @@ func (e *Engine) Logs(ctx context.Context, id string, since time.Time, tail int,
 	}
 	defer logs.Close()
 	out, problems := &frames{each: each}, &frames{each: each}
-	_, err = stdcopy.StdCopy(out, problems, logs)
+	err = copyLog(out, problems, logs)
 	out.end()
 	problems.end()
 	return failed("read the log of container", id, err)
+}
+
+// copyLog copies a log stream, one frame or line per write. The log of a container with a terminal has no frames.
+func copyLog(stdout, stderr io.Writer, log io.Reader) error {
+	in := bufio.NewReader(log)
+	if header, _ := in.Peek(4); len(header) == 4 && string(header[1:]) == "\x00\x00\x00" {
+		_, err := stdcopy.StdCopy(stdout, stderr, in)
+		return err
+	}
+	for {
+		line, err := in.ReadSlice('\n')
+		if len(line) > 0 {
+			if _, err := stdout.Write(bytes.Replace(line, []byte("\r\n"), []byte("\n"), 1)); err != nil {
+				return err
+			}
+		}
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil && !errors.Is(err, bufio.ErrBufferFull) {
+			return err
+		}
+	}
 }
 
 // longestLine is how much of the end of a line is kept, in bytes.

@@ -1,0 +1,117 @@
+package host
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/mesh-control/mesh/internal/files"
+	"github.com/mesh-control/mesh/reconcile/host/engine"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// containerFilesPath holds the "files" of containers, in one directory per module and definition. They must be on
+// disk, because the engine starts containers at boot without the host. Only root can enter the directory.
+const containerFilesPath = "/var/lib/mesh/host.files"
+
+func (h *Host) containerFile(w Wanted, index int) string {
+	version := fmt.Sprintf("%s.%.16s", w.ID, strings.TrimPrefix(w.Spec, "sha256:"))
+	return filepath.Join(h.layout.Path(containerFilesPath), version, strconv.Itoa(index))
+}
+
+// writeContainerFiles writes a container's files and returns the mounts that put them in place.
+func (h *Host) writeContainerFiles(w Wanted) ([]schema.Mount, error) {
+	var mounts []schema.Mount
+	for i, f := range w.Files {
+		name := h.containerFile(w, i)
+		mode, err := h.writeContainerFile(name, w, f)
+		if err != nil {
+			return nil, fmt.Errorf("file %s: %w", f.Target, err)
+		}
+		mounts = append(mounts, schema.Mount{Source: name, Target: f.Target, ReadOnly: w.ReadOnly || mode&0o222 == 0})
+	}
+	return mounts, nil
+}
+
+func (h *Host) writeContainerFile(name string, w Wanted, f schema.ContainerFile) (fs.FileMode, error) {
+	data, byDefault := f.Data, fs.FileMode(0o644)
+	if f.Content != nil {
+		text, err := w.expand(*f.Content)
+		if err != nil {
+			return 0, err
+		}
+		data = []byte(text)
+	}
+	if containsSecret(w, f) {
+		byDefault = 0o400
+	}
+	mode, err := files.ParseMode(f.Mode, byDefault)
+	if err != nil {
+		return 0, err
+	}
+	if err := errors.Join(files.MakeParents(h.layout.Path(containerFilesPath)), os.MkdirAll(filepath.Dir(name), 0o700)); err != nil {
+		return 0, err
+	}
+	return mode, files.Write(name, data, mode, files.KeepOwner)
+}
+
+func containsSecret(w Wanted, f schema.ContainerFile) bool {
+	if len(w.Secrets) == 0 || f.Content == nil {
+		return false
+	}
+	references, _ := schema.References(*f.Content)
+	return len(references) > 0
+}
+
+// chownContainerFiles gives each file to its declared owner, or, if not everyone may read it, to the container's
+// user. Names are resolved in the container, so this follows its creation.
+func (h *Host) chownContainerFiles(ctx context.Context, w Wanted, id string) error {
+	if len(w.Files) == 0 {
+		return nil
+	}
+	c, err := h.engine.Inspect(ctx, id)
+	if err != nil {
+		return err
+	}
+	for i, f := range w.Files {
+		name, user := h.containerFile(w, i), f.Owner
+		if info, err := os.Stat(name); user == "" && err == nil && info.Mode()&0o004 == 0 {
+			user = c.User
+		}
+		if user == "" {
+			continue
+		}
+		owner, err := h.lookupUser(ctx, c, user)
+		if err == nil {
+			err = os.Chown(name, owner.UID, owner.GID)
+		}
+		if err != nil {
+			return fmt.Errorf("file %s: %w", f.Target, err)
+		}
+	}
+	return nil
+}
+
+// pruneContainerFiles removes a module's container files that none of the containers mounts.
+func (h *Host) pruneContainerFiles(module string, containers []engine.Container) error {
+	dir := filepath.Join(h.layout.Path(containerFilesPath), module)
+	versions, _ := os.ReadDir(dir)
+	var problems []error
+	for _, version := range versions {
+		name := filepath.Join(dir, version.Name())
+		if !slices.ContainsFunc(containers, func(c engine.Container) bool {
+			w := Wanted{Resource: schema.Resource{ID: c.Resource()}, Spec: c.Labels[engine.LabelSpec]}
+			return within(h.containerFile(w, 0), name)
+		}) {
+			problems = append(problems, os.RemoveAll(name))
+		}
+	}
+	_ = os.Remove(dir) // succeeds only if it is empty
+	return errors.Join(problems...)
+}

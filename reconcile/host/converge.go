@@ -1,0 +1,116 @@
+package host
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/mesh-control/mesh/schema"
+)
+
+// errSuperseded ends a pass that a newer declaration interrupted.
+var errSuperseded = errors.New("a newer declaration arrived")
+
+// Converge runs one pass towards the target and returns its outcome. If a newer declaration interrupts
+// the pass, Converge continues with that one.
+func (h *Host) Converge(ctx context.Context) (outcome, cause string, err error) {
+	for {
+		if outcome, cause, err = h.convergeOnce(ctx); !errors.Is(err, errSuperseded) {
+			return outcome, cause, err
+		}
+	}
+}
+
+func (h *Host) convergeOnce(ctx context.Context) (outcome, cause string, err error) {
+	done, err := h.takeTurn(ctx)
+	if err != nil {
+		return "", "", err
+	}
+	current, interrupt := context.WithCancel(ctx)
+	defer interrupt()
+	h.mu.Lock()
+	d := h.declaration
+	h.interrupt = interrupt
+	h.mu.Unlock()
+	if d == nil {
+		done()
+		return "", "", nil
+	}
+	stopSurveys := h.surveyPeriodically(current)
+	p, err := h.apply(ctx, current, *d)
+	stopSurveys()
+	done()
+	switch {
+	case ctx.Err() != nil:
+		return OutcomeFailed, ctx.Err().Error(), ctx.Err()
+	case err != nil && current.Err() != nil:
+		return "", "", errSuperseded
+	case err != nil:
+		h.recordOutcome(*d, OutcomeFailed, err.Error())
+		return OutcomeFailed, err.Error(), err
+	}
+	if err := h.succeed(ctx, p); err != nil {
+		return "", "", err
+	}
+	outcome, cause = p.outcome()
+	h.mu.Lock()
+	if current.Err() == nil {
+		h.failures = p.failures
+	}
+	h.mu.Unlock()
+	h.surveyTarget(current) // first, so that a report with the outcome also has what runs now
+	h.recordOutcome(*d, outcome, cause)
+	return outcome, cause, nil
+}
+
+// recordOutcome stores the result of a pass. A report's outcome is always that of the newest generation.
+func (h *Host) recordOutcome(d schema.Declaration, outcome, cause string) {
+	s := h.remembered()
+	if (!s.isCurrent(d) || s.Outcome == outcome && s.Cause == cause) && (outcome != OutcomeApplied || s.Epoch != d.Epoch || s.Applied == d.Generation) {
+		return
+	}
+	h.remember(func(s *state) {
+		if outcome == OutcomeApplied && s.Epoch == d.Epoch {
+			s.Applied, s.AppliedHash = d.Generation, d.Hash
+		}
+		if s.isCurrent(d) {
+			s.Outcome, s.Cause = outcome, cause
+		}
+	})
+	h.log.Info("pass ended", "node", d.Node, "generation", d.Generation, "outcome", outcome, "cause", cause)
+	nudge(h.tell)
+}
+
+// supersede interrupts the running pass and withdraws the failures of the generation before. The caller holds h.mu.
+func (h *Host) supersede() {
+	if h.interrupt != nil {
+		h.interrupt()
+	}
+	for i := range h.statuses {
+		if status := &h.statuses[i]; h.failures[status.ID].cause != "" {
+			status.Message = ""
+			if status.Phase == PhaseFailed {
+				status.Phase = PhaseStarting
+			}
+		}
+	}
+	h.failures = map[string]failure{}
+}
+
+// surveyPeriodically keeps reports current during a long pass, until stop is called.
+func (h *Host) surveyPeriodically(ctx context.Context) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	running.Go(func() {
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case <-time.After(surveyEvery / 2):
+				h.surveyTarget(ctx)
+			}
+		}
+	})
+	return func() { cancel(); running.Wait() }
+}

@@ -1,0 +1,113 @@
+package host
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/mesh-control/mesh/reconcile/host/engine"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// createContainer creates a container with its volumes and files, and does not start it.
+func (u *moduleUpdate) createContainer(ctx context.Context, w Wanted) (string, error) {
+	// The image was staged, but it may have been pruned while the pass waited for other resources.
+	if err := u.stageImage(ctx, w); err != nil {
+		return "", err
+	}
+	definition, err := u.definition(ctx, w)
+	if err != nil {
+		return "", err
+	}
+	id, err := u.engine.Create(ctx, definition)
+	if errors.Is(err, engine.ErrNotFound) && u.stageImage(ctx, w) == nil { // or its new network was pruned
+		id, err = u.engine.Create(ctx, definition)
+	}
+	if err != nil {
+		return "", err
+	}
+	if err := u.chownContainerFiles(ctx, w, id); err != nil {
+		return "", err
+	}
+	if len(w.Mounts) == 0 || !slices.ContainsFunc(u.resources, isShareable) {
+		return id, nil
+	}
+	containers, err := u.listContainers(ctx)
+	if err != nil {
+		return "", err
+	}
+	return id, u.shareSecretFiles(ctx, containers)
+}
+
+// definition translates a declared container for this machine's engine.
+func (p *pass) definition(ctx context.Context, w Wanted) (engine.Definition, error) {
+	d := engine.Definition{
+		Name: engine.NextName(p.cfg.Node, w.ID), Image: p.store.image(w.Image), Resource: w.Resource,
+		Maker: p.labels(), Networks: map[string]string{},
+	}
+	for _, name := range w.Networks {
+		d.Networks[name] = p.network(name)
+	}
+	if w.RunOnce {
+		d.Resource.Restart = "no"
+	}
+	image, err := p.engine.InspectImage(ctx, d.Image)
+	if err != nil {
+		return d, err
+	}
+	if d.Env, err = containerEnv(w, p.paths); err != nil {
+		return d, err
+	}
+	if d.Resource.Mounts, err = p.prepareMounts(ctx, w, image); err != nil {
+		return d, err
+	}
+	check, err := json.Marshal(p.imageHealthcheck(ctx, w, image))
+	module, id, _ := strings.Cut(w.ID, "/")
+	d.Labels = map[string]string{}
+	maps.Copy(d.Labels, w.Labels)
+	maps.Copy(d.Labels, p.labels())
+	maps.Copy(d.Labels, map[string]string{
+		engine.LabelModule: module, engine.LabelID: id,
+		engine.LabelSpec: w.Spec, engine.LabelRestart: cmp.Or(d.Resource.Restart, "always"),
+		engine.LabelEpoch:       strconv.FormatInt(p.declaration.Epoch, 10),
+		engine.LabelGeneration:  strconv.FormatInt(p.declaration.Generation, 10),
+		engine.LabelHealthcheck: string(check),
+	})
+	return d, err
+}
+
+// prepareMounts creates the sources of all of a container's mounts, and returns them in this machine's names.
+func (p *pass) prepareMounts(ctx context.Context, w Wanted, image engine.Image) ([]schema.Mount, error) {
+	mounts := slices.Concat(w.Mounts, imageVolumeMounts(w.Resource, image))
+	for i, m := range mounts {
+		var err error
+		if m.Volume != "" {
+			mounts[i].Volume, err = p.ensureVolume(ctx, moduleOf(w.ID), m.Volume)
+		} else {
+			mounts[i].Source = p.paths.real(m.Source)
+			if _, missing := os.Lstat(mounts[i].Source); m.Create && missing != nil {
+				err = os.MkdirAll(mounts[i].Source, 0o755)
+			}
+		}
+		if err != nil {
+			return nil, fmt.Errorf("mount %s: %w", m.Target, err)
+		}
+	}
+	fileMounts, err := p.writeContainerFiles(w)
+	return append(mounts, fileMounts...), err
+}
+
+// network is what the engine calls a declared network.
+func (h *Host) network(declared string) string {
+	if engine.BuiltIn(declared) {
+		return declared
+	}
+	return "mesh." + h.cfg.Node + "." + declared
+}

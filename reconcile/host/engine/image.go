@@ -1,0 +1,104 @@
+package engine
+
+import (
+	"context"
+	"encoding/json"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/moby/moby/api/types/container"
+	"github.com/moby/moby/api/types/network"
+)
+
+// Image is the part of an image's configuration that the host acts on.
+type Image struct {
+	ID          string
+	Volumes     []string // clean, absolute and sorted
+	Healthcheck *Healthcheck
+}
+
+// Healthcheck is an image's HEALTHCHECK, in the format of the image's configuration.
+type Healthcheck struct {
+	Test                           []string
+	Interval, Timeout, StartPeriod time.Duration
+	Retries                        int
+}
+
+// Command returns the command to run in the container, or nil if h is nil or disabled.
+func (h *Healthcheck) Command() []string {
+	switch {
+	case h == nil || len(h.Test) < 2:
+		return nil
+	case h.Test[0] == "CMD":
+		return h.Test[1:]
+	case h.Test[0] == "CMD-SHELL":
+		return []string{"/bin/sh", "-c", strings.Join(h.Test[1:], " ")}
+	}
+	return nil
+}
+
+// InspectImage returns an image that the engine has. Podman omits the Healthcheck of OCI images.
+func (e *Engine) InspectImage(ctx context.Context, reference string) (Image, error) {
+	found, err := e.cli.ImageInspect(ctx, reference)
+	if err != nil || found.Config == nil {
+		return Image{ID: found.ID}, failed("inspect image", reference, err)
+	}
+	image := Image{ID: found.ID, Healthcheck: newHealthcheck(found.Config.Healthcheck)}
+	for target := range found.Config.Volumes {
+		image.Volumes = append(image.Volumes, path.Join("/", target))
+	}
+	slices.Sort(image.Volumes)
+	image.Volumes = slices.Compact(image.Volumes)
+	return image, nil
+}
+
+func newHealthcheck(c *container.HealthConfig) *Healthcheck {
+	if c == nil {
+		return nil
+	}
+	return &Healthcheck{Test: c.Test, Interval: c.Interval, Timeout: c.Timeout, StartPeriod: c.StartPeriod, Retries: c.Retries}
+}
+
+// healthcheckOf prefers the label, which also describes a check that the engine does not run.
+func healthcheckOf(config *container.Config) *Healthcheck {
+	var labelled *Healthcheck
+	if json.Unmarshal([]byte(config.Labels[LabelHealthcheck]), &labelled) == nil {
+		return labelled
+	}
+	return newHealthcheck(config.Healthcheck)
+}
+
+func exposedPorts(in container.InspectResponse) []int {
+	ports := slices.Collect(maps.Keys(in.Config.ExposedPorts))
+	if in.NetworkSettings != nil { // Podman lists the image's ports only here
+		ports = slices.AppendSeq(ports, maps.Keys(in.NetworkSettings.Ports))
+	}
+	var numbers []int
+	for _, port := range ports {
+		if port.Proto() == network.TCP {
+			numbers = append(numbers, int(port.Num()))
+		}
+	}
+	slices.Sort(numbers)
+	return slices.Compact(numbers)
+}
+
+const loopback = "127.0.0.1"
+
+func addressOf(in container.InspectResponse) string {
+	if in.HostConfig != nil && in.HostConfig.NetworkMode == "host" {
+		return loopback
+	}
+	if in.NetworkSettings == nil {
+		return ""
+	}
+	for _, name := range slices.Sorted(maps.Keys(in.NetworkSettings.Networks)) {
+		if endpoint := in.NetworkSettings.Networks[name]; endpoint != nil && endpoint.IPAddress.IsValid() {
+			return endpoint.IPAddress.String()
+		}
+	}
+	return ""
+}

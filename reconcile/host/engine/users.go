@@ -1,0 +1,93 @@
+package engine
+
+import (
+	"archive/tar"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+
+	"github.com/moby/moby/client"
+)
+
+// LookupUser resolves "user" or "user:group" as the engine does, in a container's /etc/passwd and
+// /etc/group. The container need not be running. "" is root.
+func (e *Engine) LookupUser(ctx context.Context, container, user string) (uid, gid int, err error) {
+	return lookupUser(user, func(file string) (string, error) {
+		text, err := e.readFile(ctx, container, file)
+		if errors.Is(err, ErrNotFound) {
+			return "", nil
+		}
+		return text, err
+	})
+}
+
+func lookupUser(user string, read func(file string) (string, error)) (uid, gid int, err error) {
+	name, group, _ := strings.Cut(user, ":")
+	if name == "" || name == "root" {
+		name, group = "0", cmp.Or(group, "0")
+	}
+	uid, numeric := parseID(name)
+	if !numeric || group == "" {
+		passwd, err := read("/etc/passwd")
+		if err != nil {
+			return 0, 0, err
+		}
+		if id, primary, found := findAccount(passwd, name); found {
+			uid, group = id, cmp.Or(group, primary)
+		} else if !numeric {
+			return 0, 0, fmt.Errorf("user %q is not in the image's /etc/passwd; use a numeric id", name)
+		}
+	}
+	if gid, numeric = parseID(cmp.Or(group, "0")); numeric {
+		return uid, gid, nil
+	}
+	groups, err := read("/etc/group")
+	if err != nil {
+		return 0, 0, err
+	}
+	gid, _, found := findAccount(groups, group)
+	if !found {
+		return 0, 0, fmt.Errorf("group %q is not in the image's /etc/group; use a numeric id", group)
+	}
+	return uid, gid, nil
+}
+
+// findAccount looks up a name or id in a passwd or group file, and returns the id and the field after it.
+func findAccount(table, name string) (id int, next string, found bool) {
+	for line := range strings.Lines(table) {
+		fields := strings.Split(strings.TrimSpace(line), ":")
+		if len(fields) >= 4 && (fields[0] == name || fields[2] == name) {
+			id, found = parseID(fields[2])
+			return id, fields[3], found
+		}
+	}
+	return 0, "", false
+}
+
+func parseID(text string) (int, bool) {
+	id, err := strconv.ParseUint(text, 10, 31)
+	return int(id), err == nil
+}
+
+// readFile returns the first MiB of a file in a container.
+func (e *Engine) readFile(ctx context.Context, container, file string) (string, error) {
+	found, err := e.cli.CopyFromContainer(ctx, container, client.CopyFromContainerOptions{SourcePath: file})
+	if target := found.Stat.LinkTarget; err == nil && target != "" && target != file {
+		found.Content.Close()
+		found, err = e.cli.CopyFromContainer(ctx, container, client.CopyFromContainerOptions{SourcePath: target})
+	}
+	if err != nil {
+		return "", failed("read the container's", file, err)
+	}
+	defer found.Content.Close()
+	archive := tar.NewReader(found.Content)
+	if _, err := archive.Next(); err != nil {
+		return "", failed("read the container's", file, err)
+	}
+	text, err := io.ReadAll(io.LimitReader(archive, 1<<20))
+	return string(text), failed("read the container's", file, err)
+}

@@ -1,0 +1,74 @@
+package host
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/compose-spec/compose-go/v2/dotenv"
+
+	"github.com/mesh-control/mesh/schema"
+)
+
+// containerEnv returns a container's variables: those of its env-files in order, overridden by its env.
+func containerEnv(w Wanted, p paths) ([]string, error) {
+	declared := map[string]string{}
+	for name, template := range w.Env {
+		value, err := w.expand(template)
+		if err != nil {
+			return nil, fmt.Errorf("env %s: %w", name, err)
+		}
+		if strings.ContainsRune(value, 0) || !utf8.ValidString(value) {
+			return nil, fmt.Errorf(`env %s: the value is binary; pass it in "files" instead`, name)
+		}
+		declared[name] = value
+	}
+	var env []string
+	variables := map[string]string{}
+	for _, name := range w.EnvFiles {
+		text, err := os.ReadFile(p.real(name))
+		if err != nil {
+			return nil, fmt.Errorf("env-file: %w", err)
+		}
+		if w.EnvFileFormat != schema.EnvFileCompose {
+			env = append(env, literalEnvLines(text)...)
+		} else if err := parseComposeEnv(text, declared, variables); err != nil {
+			return nil, fmt.Errorf("env-file %s: %w", name, err)
+		}
+	}
+	maps.Copy(variables, declared)
+	for _, name := range slices.Sorted(maps.Keys(variables)) {
+		env = append(env, name+"="+variables[name])
+	}
+	return env, nil
+}
+
+func literalEnvLines(text []byte) []string {
+	var lines []string
+	for line := range strings.Lines(string(text)) {
+		if line = strings.TrimSpace(line); line != "" && !strings.HasPrefix(line, "#") {
+			lines = append(lines, line)
+		}
+	}
+	return lines
+}
+
+var lineNumber = regexp.MustCompile(`line \d+: `)
+
+// parseComposeEnv adds a file's variables to into. References resolve to declared first, then to into.
+func parseComposeEnv(text []byte, declared, into map[string]string) error {
+	err := dotenv.ParseWithFormat(bytes.NewReader(text), "", into, func(name string) (string, bool) {
+		value, ok := declared[name]
+		return value, ok
+	}, dotenv.DotEnv)
+	if err != nil { // its text quotes the file, which is often a secret
+		return errors.New(lineNumber.FindString(err.Error()) + "not valid in Compose's format; check the names, quotes and ${…} references")
+	}
+	return nil
+}

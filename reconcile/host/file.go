@@ -1,0 +1,79 @@
+package host
+
+import (
+	"errors"
+	"os"
+	"slices"
+
+	"github.com/mesh-control/mesh/internal/files"
+	"github.com/mesh-control/mesh/schema"
+)
+
+func (p *pass) switchDirectory(w Wanted) error {
+	made, err := files.MakeDirectory(p.layout.Path(w.Path), w.Mode, w.Owner)
+	if err != nil {
+		return err
+	}
+	if made || p.owned.get(w.ID).Path != "" {
+		return p.place(w)
+	}
+	return nil
+}
+
+func (p *pass) switchFile(w Wanted) error {
+	mode, err := files.ParseMode(w.Mode, defaultFileMode(w.Resource))
+	if err != nil {
+		return err
+	}
+	by, err := files.ParseOwner(w.Owner)
+	if err != nil {
+		return err
+	}
+	name := p.layout.Path(w.Path)
+	if err := files.MakeParents(name); err != nil {
+		return err
+	}
+	var readers []int
+	if isShareable(w) {
+		readers = p.owned.get(w.ID).Readers
+	}
+	if len(readers) > 0 {
+		err = writeShared(name, w.Content, mode, readers)
+	} else {
+		err = files.Write(name, w.Content, mode, by)
+	}
+	if err != nil {
+		return err
+	}
+	p.at(PointFile)
+	return p.place(w, readers...)
+}
+
+// place records a path as made, and takes away where the resource was before.
+func (p *pass) place(w Wanted, readers ...int) error {
+	name, before := p.layout.Path(w.Path), p.owned.get(w.ID)
+	if before.Path != "" && before.Path != name && before.Type == w.Type && !p.wantsPath(before) {
+		if err := removePath(before); err != nil {
+			return err
+		}
+	}
+	return p.owned.set(w.ID, owned{Type: w.Type, Path: name, Spec: w.Spec, Readers: readers})
+}
+
+// wantsPath reports whether a wanted resource uses the same path, as after a rename.
+func (p *pass) wantsPath(o owned) bool {
+	return slices.ContainsFunc(p.wanted, func(w Wanted) bool { return w.Type == o.Type && p.layout.Path(w.Path) == o.Path })
+}
+
+// removePath takes away a file or archive this host made. A directory is left where it is.
+func removePath(o owned) error {
+	switch o.Type {
+	case schema.TypeFile:
+		if err := os.Remove(o.Path); err != nil && !errors.Is(err, os.ErrNotExist) {
+			return err
+		}
+	case schema.TypeArchive:
+		return removeArchive(o.Path)
+	}
+	return nil
+}

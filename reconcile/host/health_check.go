@@ -1,0 +1,115 @@
+package host
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/mesh-control/mesh/reconcile/host/engine"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// Docker's defaults for a HEALTHCHECK.
+const (
+	imageCheckInterval = 30 * time.Second
+	imageCheckTimeout  = 30 * time.Second
+	imageCheckRetries  = 3
+)
+
+// healthCheck is the check that applies to a container or service, in this machine's names.
+type healthCheck struct {
+	schema.Health
+	// retries is how many failures in a row make the image's HEALTHCHECK unhealthy. It is 0 for a declared check.
+	retries int
+}
+
+func (c *healthCheck) window() time.Duration { return cmp.Or(seconds(c.Window), defaultWindow) }
+
+func seconds(n int) time.Duration { return time.Duration(n) * time.Second }
+
+func wholeSeconds(d time.Duration) int { return int((d + time.Second - 1) / time.Second) }
+
+// health returns the check for w, or nil if there is none. c is its container, or the zero value for a service.
+func (p paths) health(w Wanted, c engine.Container) *healthCheck {
+	var check healthCheck
+	if w.Health != nil {
+		check.Health = *w.Health
+	}
+	switch {
+	case check.Disable, w.RunOnce:
+		return nil
+	case check.HTTP+check.TCP+check.Path == "" && len(check.Exec) == 0:
+		return fromImage(check.Health, c.Healthcheck)
+	case check.Path != "":
+		check.Port = cmp.Or(check.Port, defaultHealthPort(w.Ports, c.Exposed))
+	case w.Type == schema.TypeService:
+		check.Exec = nil
+		for _, word := range w.Health.Exec {
+			check.Exec = append(check.Exec, p.argument(word))
+		}
+	}
+	return &check
+}
+
+// fromImage converts a HEALTHCHECK. Declared timings override the image's.
+func fromImage(timings schema.Health, image *engine.Healthcheck) *healthCheck {
+	if image.Command() == nil {
+		return nil
+	}
+	check := &healthCheck{Health: timings, retries: cmp.Or(image.Retries, imageCheckRetries)}
+	check.Exec = image.Command()
+	check.Interval = cmp.Or(check.Interval, wholeSeconds(cmp.Or(image.Interval, imageCheckInterval)))
+	check.Timeout = cmp.Or(check.Timeout, wholeSeconds(cmp.Or(image.Timeout, imageCheckTimeout)))
+	check.Window = cmp.Or(check.Window, wholeSeconds(image.StartPeriod)+check.retries*check.Interval)
+	return check
+}
+
+func defaultHealthPort(published []schema.Port, exposed []int) int {
+	for _, port := range published {
+		if port.Published().Protocol == "tcp" {
+			return port.Container
+		}
+	}
+	return cmp.Or(exposed...)
+}
+
+// imageHealthcheck returns an image's HEALTHCHECK. Podman drops that of an OCI image, so the host then
+// reads the image's configuration, whose digest is Podman's image id, from the registry.
+func (h *Host) imageHealthcheck(ctx context.Context, w Wanted, image engine.Image) *engine.Healthcheck {
+	reference, ours := strings.CutPrefix(w.Image, schema.RegistryName+"/")
+	if image.Healthcheck != nil || !ours || !h.engine.IsPodman(ctx) {
+		return image.Healthcheck
+	}
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	repository, _, _ := strings.Cut(reference, "@")
+	var document struct {
+		Config struct{ Healthcheck *engine.Healthcheck }
+	}
+	body, _, err := h.store.blob(ctx, repository, "sha256:"+strings.TrimPrefix(image.ID, "sha256:"))
+	if err == nil {
+		defer body.Close()
+		err = json.NewDecoder(io.LimitReader(body, 8<<20)).Decode(&document)
+	}
+	if err != nil { // not fatal: this container may be the registry
+		h.log.Warn("failed to read the image's HEALTHCHECK; the container runs without it", "resource", w.ID, "error", err)
+	}
+	return document.Config.Healthcheck
+}
+
+// awaitHealth waits until a started container or service passes its check. A wait that a newer declaration
+// interrupted resumes with its original deadline, so that frequent pushes cannot postpone a rollback.
+func (u *moduleUpdate) awaitHealth(w Wanted, check *healthCheck, container string, look func() (vital, error)) error {
+	since, _ := u.waitingSince.LoadOrStore(w.ID, time.Now())
+	err := u.prober.prove(u.active, check, since.(time.Time), container, look, u.ready[w.ID].fire)
+	if err == nil || u.current.Err() == nil {
+		u.waitingSince.Delete(w.ID)
+	}
+	if err == nil && check != nil {
+		u.recordProbe(w.ID, nil)
+	}
+	return err
+}

@@ -1,0 +1,131 @@
+package host
+
+import (
+	"encoding/json"
+	"maps"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+)
+
+const (
+	redacted = "[redacted]"
+	// minRedacted keeps a short value from being cut out of ordinary words.
+	minRedacted = 6
+	// minToken is the length from which a part of a secret counts as secret whatever its name.
+	minToken = 20
+)
+
+// redactor removes from a module's output the secrets that this process has unsealed for that module.
+// It retains rotated values, because logs still contain them. The zero value is ready for use.
+type redactor struct {
+	mu       sync.Mutex
+	byModule map[string]*moduleSecrets
+}
+
+type moduleSecrets struct {
+	values   map[string]bool
+	replacer *strings.Replacer // nil after a value was added
+}
+
+func (r *redactor) add(resource string, value []byte) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.byModule == nil {
+		r.byModule = map[string]*moduleSecrets{}
+	}
+	known := r.byModule[moduleOf(resource)]
+	if known == nil {
+		known = &moduleSecrets{values: map[string]bool{}}
+		r.byModule[moduleOf(resource)] = known
+	}
+	if !known.values[string(value)] {
+		known.values[string(value)], known.replacer = true, nil
+	}
+}
+
+func (r *redactor) redact(resource, text string) string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	known := r.byModule[moduleOf(resource)]
+	if known == nil || text == "" {
+		return text
+	}
+	if known.replacer == nil {
+		known.replacer = newSecretReplacer(slices.Collect(maps.Keys(known.values)))
+	}
+	return known.replacer.Replace(text)
+}
+
+func newSecretReplacer(values []string) *strings.Replacer {
+	var forms []string
+	for _, value := range values {
+		for _, part := range secretParts(strings.TrimSpace(value)) {
+			if len(part) >= minRedacted {
+				quoted, _ := json.Marshal(part)
+				forms = append(forms, part, string(quoted[1:len(quoted)-1]), url.QueryEscape(part), url.User(part).String())
+			}
+		}
+	}
+	// Longest first, or replacing a prefix would leave the rest readable.
+	slices.SortFunc(forms, func(a, b string) int { return len(b) - len(a) })
+	var pairs []string
+	for _, form := range forms {
+		pairs = append(pairs, form, redacted)
+	}
+	return strings.NewReplacer(pairs...)
+}
+
+var (
+	sensitiveName = regexp.MustCompile(`(?i)pass|pwd|secret|token|key|salt|auth|credential`)
+	assignment    = regexp.MustCompile(`^(?:export +)?([\w.-]+) *= *(?:"(.*)"|'(.*)'|([^=].*?))(?: +#.*)?$`)
+	// publicFields of credentials and grants stay readable, because connection errors need them.
+	publicFields = []string{"host", "user", "database", "consumer", "node", "provision", "fingerprint"}
+)
+
+// secretParts returns a secret and the parts of it that a program may print alone: fields of a JSON document,
+// values of an env-file, lines of a key and passwords in URLs.
+func secretParts(value string) []string {
+	var document map[string]any
+	if json.Unmarshal([]byte(value), &document) == nil {
+		if parts := secretFields("", document); len(parts) > 0 {
+			return parts
+		}
+	}
+	parts := []string{value}
+	for line := range strings.Lines(value) {
+		line = strings.TrimSpace(line)
+		if found := assignment.FindStringSubmatch(line); found != nil {
+			parts = append(parts, secretFields(found[1], found[2]+found[3]+found[4])...)
+		} else {
+			parts = append(parts, secretFields("", line)...)
+		}
+	}
+	return parts
+}
+
+func secretFields(name string, value any) []string {
+	var parts []string
+	switch value := value.(type) {
+	case map[string]any:
+		for name, member := range value {
+			parts = append(parts, secretFields(name, member)...)
+		}
+	case []any:
+		for _, member := range value {
+			parts = append(parts, secretFields(name, member)...)
+		}
+	case string:
+		token := len(value) >= minToken && !strings.Contains(value, " ") && !slices.Contains(publicFields, name)
+		if u, err := url.Parse(value); err == nil && u.Host != "" {
+			password, _ := u.User.Password()
+			parts, token = append(parts, password), false
+		}
+		if token || sensitiveName.MatchString(name) {
+			parts = append(parts, value)
+		}
+	}
+	return parts
+}

@@ -1,0 +1,66 @@
+package host
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/mesh-control/mesh/reconcile/host/engine"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// completed reports whether this definition of a run-once container has exited with 0. The record
+// outlives the container, which a rollback or `docker container prune` may remove.
+func (h *Host) completed(w Wanted) bool {
+	return w.RunOnce && w.Spec != "" && (h.releases.find(w.ID).Spec == w.Spec || h.remembered().Completed[w.ID] == w.Spec)
+}
+
+// observeRunOnce adjusts an observed item so that a completed run is never repeated, and a failed one is
+// repeated once per generation.
+func (h *Host) observeRunOnce(w Wanted, s sight) Item {
+	item, c, state := s.observed.Items[w.ID], s.containers[w.ID], h.remembered()
+	ofThisGeneration := c.Labels[engine.LabelGeneration] == strconv.FormatInt(state.Seen, 10) &&
+		c.Labels[engine.LabelEpoch] == strconv.FormatInt(state.Epoch, 10)
+	switch {
+	case h.completed(w):
+		return Item{Type: schema.TypeContainer, Spec: w.Spec, Made: true, Ended: true}
+	case item.Spec != w.Spec:
+	case item.Ended && c.ExitCode != 0 && !ofThisGeneration && !state.FailedRuns[w.ID]:
+		item.Spec = unknownSpec
+	default:
+		item.Unproven = true
+	}
+	return item
+}
+
+// awaitCompletion waits until a run-once container exits, and records the result.
+func (u *moduleUpdate) awaitCompletion(ctx context.Context, w Wanted, id string) error {
+	for {
+		c, err := u.engine.Inspect(ctx, id)
+		switch {
+		case err != nil:
+			return err
+		case ended(c) && c.ExitCode == 0:
+			u.remember(func(s *state) { s.Completed[w.ID] = w.Spec })
+			return nil
+		case ended(c), c.Status == "dead":
+			u.remember(func(s *state) { s.FailedRuns[w.ID] = s.isCurrent(u.declaration) })
+			return fmt.Errorf("it ended with exit code %d", c.ExitCode)
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(sampleEvery):
+		}
+	}
+}
+
+// forgetCompleted drops the module's completion records once its release has them, or it is unassigned.
+func (u *moduleUpdate) forgetCompleted() {
+	for id, spec := range u.remembered().Completed {
+		if w, declared := findWanted(u.resources, id); moduleOf(id) == u.module && (!declared || w.Spec == spec) {
+			u.remember(func(s *state) { delete(s.Completed, id) })
+		}
+	}
+}

@@ -1,0 +1,152 @@
+package host
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io/fs"
+	"math"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/mesh-control/mesh/internal/files"
+	"github.com/mesh-control/mesh/reconcile/host/engine"
+)
+
+// isShareable reports whether w is a secret file whose readers the module left to the host.
+func isShareable(w Wanted) bool {
+	mode, err := files.ParseMode(w.Mode, defaultFileMode(w.Resource))
+	return isSecretFile(w.Resource) && w.Owner == "" && err == nil && mode&0o077 == 0
+}
+
+// shareSecretFiles makes each secret file of the module readable by the users of the containers that mount it.
+func (u *moduleUpdate) shareSecretFiles(ctx context.Context, containers []engine.Container) error {
+	for _, w := range u.resources {
+		record := u.owned.get(w.ID)
+		if !isShareable(w) || record.Spec != w.Spec || record.Path == "" {
+			continue
+		}
+		readers, err := u.readersOf(ctx, record.Path, containers)
+		if err != nil {
+			return err
+		}
+		if slices.Equal(readers, record.Readers) {
+			continue
+		}
+		if err := setReaders(record.Path, readers); err != nil {
+			return err
+		}
+		record.Readers = readers
+		if err := u.owned.set(w.ID, record); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// readersOf returns the sorted uids of the containers that mount a file, or nil if all of them run as root.
+func (h *Host) readersOf(ctx context.Context, file string, containers []engine.Container) ([]int, error) {
+	var uids []int
+	for _, c := range containers {
+		if slices.ContainsFunc(c.Mounts, func(m engine.Mount) bool { return m.Source != "" && within(file, m.Source) }) {
+			user, err := h.lookupUser(ctx, c, c.User)
+			if err != nil {
+				return nil, err
+			}
+			uids = append(uids, user.UID)
+		}
+	}
+	slices.Sort(uids)
+	if uids = slices.Compact(uids); slices.Equal(uids, []int{0}) {
+		return nil, nil
+	}
+	return uids, nil
+}
+
+// lookupUser resolves a user in a container. Every pass asks, so the result is cached per definition.
+func (h *Host) lookupUser(ctx context.Context, c engine.Container, user string) (files.Owner, error) {
+	key := c.Labels[engine.LabelSpec] + " " + user
+	if cached, ok := h.users.Load(key); ok {
+		return cached.(files.Owner), nil
+	}
+	uid, gid, err := h.engine.LookupUser(ctx, c.ID, user)
+	owner := files.Owner{UID: uid, GID: gid}
+	if err == nil {
+		h.users.Store(key, owner)
+	}
+	return owner, err
+}
+
+// writeShared replaces a secret file atomically, so that its readers never lose access.
+func writeShared(name string, content []byte, mode fs.FileMode, readers []int) error {
+	next := filepath.Join(filepath.Dir(name), "."+filepath.Base(name)+".mesh-new")
+	defer os.Remove(next)
+	if err := files.Write(next, content, mode, files.KeepOwner); err != nil {
+		return err
+	}
+	if err := setReaders(next, readers); err != nil {
+		return err
+	}
+	if err := os.Rename(next, name); err != nil {
+		return err
+	}
+	return files.SyncDirectory(filepath.Dir(name))
+}
+
+const aclAttribute = "system.posix_acl_access"
+
+// setReaders makes the first reader the file's owner and lists the others in a POSIX ACL.
+// It follows no link, because a container may be able to write to the directory.
+func setReaders(name string, readers []int) error {
+	if len(readers) == 0 {
+		readers = []int{os.Geteuid()}
+	}
+	f, err := os.OpenFile(name, os.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return err
+	}
+	err = unix.Fsetxattr(int(f.Fd()), aclAttribute, encodeACL(info.Mode(), readers[1:]), 0)
+	if errors.Is(err, unix.ENOTSUP) && (len(readers) == 1 || len(readers) == 2 && readers[0] == 0) {
+		readers, err = readers[len(readers)-1:], nil // root can read the other user's file
+	}
+	if err != nil {
+		return fmt.Errorf(`let users %v read %s: %w; set "owner" and "mode" on the secret, or use the container's "files"`, readers, name, err)
+	}
+	return f.Chown(readers[0], -1)
+}
+
+// encodeACL returns the kernel's form of an ACL that keeps the owner's permissions and lets uids read.
+func encodeACL(mode fs.FileMode, uids []int) []byte {
+	const version, read, noID = 2, 4, math.MaxUint32
+	const owner, user, group, mask, other = 0x01, 0x02, 0x04, 0x10, 0x20
+	acl := binary.LittleEndian.AppendUint32(nil, version)
+	add := func(tag, permissions uint16, id uint32) {
+		acl = binary.LittleEndian.AppendUint16(acl, tag)
+		acl = binary.LittleEndian.AppendUint16(acl, permissions)
+		acl = binary.LittleEndian.AppendUint32(acl, id)
+	}
+	add(owner, uint16(mode.Perm()>>6), noID)
+	for _, uid := range uids {
+		add(user, read, uint32(uid))
+	}
+	add(group, 0, noID)
+	if len(uids) > 0 {
+		add(mask, read, noID)
+	}
+	add(other, 0, noID)
+	return acl
+}
+
+// sharedFileInfo hides the ACL's mask, which the kernel reports as the group's permissions.
+type sharedFileInfo struct{ fs.FileInfo }
+
+func (i sharedFileInfo) Mode() fs.FileMode { return i.FileInfo.Mode() &^ 0o040 }

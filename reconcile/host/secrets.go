@@ -1,0 +1,117 @@
+package host
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// The controller gives the files of secrets and credentials ids of the form "<module><infix><name>".
+const (
+	secretInfix     = "/secret."
+	credentialInfix = "/credential."
+)
+
+func isSecretFile(r schema.Resource) bool {
+	return r.Sealed != nil || strings.Contains(r.ID, credentialInfix)
+}
+
+// unseal opens a value of a resource. The sealed info names the mesh, node and module, so a value
+// cannot be moved to another.
+func (h *Host) unseal(resource string, sealed schema.Sealed) ([]byte, error) {
+	fields := strings.Split(sealed.Info, "\n")
+	if len(fields) != 7 || fields[2] != h.cfg.Node || h.cfg.Mesh != "" && fields[1] != h.cfg.Mesh {
+		return nil, fmt.Errorf("%w: it was sealed for another node or mesh", pki.ErrOpen)
+	}
+	if fields[4] != moduleOf(resource) {
+		return nil, fmt.Errorf("%w: it was sealed for module %q", pki.ErrOpen, fields[4])
+	}
+	value, err := pki.Open(h.identity.Sealing, sealed)
+	if err == nil {
+		h.secrets.add(resource, value)
+	}
+	return value, err
+}
+
+// content returns the contents of a file resource.
+func (h *Host) content(r schema.Resource) ([]byte, error) {
+	switch {
+	case r.Sealed != nil:
+		return h.unseal(r.ID, *r.Sealed)
+	case r.Content == nil:
+		return nil, errors.New("a file needs content or a sealed value")
+	}
+	return []byte(*r.Content), nil
+}
+
+// unsealAll opens the secrets that a container's env and files refer to.
+func (h *Host) unsealAll(r schema.Resource) (map[string][]byte, error) {
+	values := make(map[string][]byte, len(r.Secrets))
+	for key, sealed := range r.Secrets {
+		value, err := h.unseal(r.ID, sealed)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", key, err)
+		}
+		values[key] = value
+	}
+	return values, nil
+}
+
+// expand resolves the secret references in an env value or a file's content.
+func (w Wanted) expand(template string) (string, error) {
+	if len(w.Secrets) == 0 {
+		return template, nil
+	}
+	return schema.Expand(template, func(r schema.Reference) (string, error) {
+		value, ok := w.unsealed[r.SecretKey()]
+		if !ok {
+			return "", fmt.Errorf("%s: the declaration has no value for it", r)
+		}
+		if r.Kind == schema.RefSecret {
+			return string(value), nil
+		}
+		var credential schema.Credential
+		if json.Unmarshal(value, &credential) != nil {
+			return "", fmt.Errorf("%s: the sealed value is not a credential", r)
+		}
+		return credential.Field(r.Name, r.Field), nil
+	})
+}
+
+// withConnectionURL adds "url" to a credential file that an older controller sealed without one. It leaves
+// the file alone if a change would restart a program.
+func withConnectionURL(file schema.Resource, content []byte, all []schema.Resource) []byte {
+	_, provision, found := strings.Cut(file.ID, credentialInfix)
+	var credential schema.Credential
+	if !found || file.Sealed == nil || json.Unmarshal(content, &credential) != nil || credential.URL != "" || credential.Host == "" {
+		return content
+	}
+	if slices.ContainsFunc(all, func(r schema.Resource) bool {
+		return refers(r.RestartOn, r.ID, file.ID) || slices.Contains(r.EnvFiles, file.Path)
+	}) {
+		return content
+	}
+	credential.URL = credential.ConnectionURL(provision)
+	if completed, err := schema.Canonical(credential); err == nil {
+		return completed
+	}
+	return content
+}
+
+// learnSecrets unseals every stored value once, so that output is redacted before the first pass.
+func (h *Host) learnSecrets() {
+	current, previous, _ := h.told()
+	resources := append(h.releases.resources(), previous.Resources...)
+	if current != nil {
+		resources = append(resources, current.Resources...)
+	}
+	for _, r := range resources {
+		_, _ = h.content(r) // a pass reports the errors
+		_, _ = h.unsealAll(r)
+	}
+}

@@ -1,0 +1,213 @@
+package host
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/mesh-control/mesh/internal/files"
+	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/host/engine"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// volumePrefix starts the engine's name of every volume that the host creates.
+const volumePrefix = "mesh."
+
+// imageVolumeName names the volume for an image's VOLUME. A declared name cannot contain a colon.
+func imageVolumeName(resource, target string) string { return path.Base(resource) + ":" + target }
+
+// imageVolumeMounts returns a mount for each VOLUME of the image that the container does not cover itself.
+func imageVolumeMounts(r schema.Resource, image engine.Image) []schema.Mount {
+	covered := map[string]bool{}
+	for _, m := range r.Mounts {
+		covered[path.Clean(m.Target)] = true
+	}
+	for _, f := range r.Files {
+		covered[path.Clean(f.Target)] = true
+	}
+	for _, entry := range r.Tmpfs {
+		target, _, _ := strings.Cut(entry, ":")
+		covered[path.Clean(target)] = true
+	}
+	var mounts []schema.Mount
+	for _, target := range image.Volumes {
+		if !covered[target] {
+			mounts = append(mounts, schema.Mount{Volume: imageVolumeName(r.ID, target), Target: target})
+		}
+	}
+	return mounts
+}
+
+// ensureVolume creates a module's volume unless it exists, and returns the engine's name for it.
+func (h *Host) ensureVolume(ctx context.Context, module, name string) (string, error) {
+	if anonymous, ok := h.adopted.all()[module+"/"+name]; ok {
+		return anonymous, nil
+	}
+	labels := h.labels()
+	labels[engine.LabelModule], labels[engine.LabelVolume] = module, name
+	if id, target, ofImage := strings.Cut(name, ":"); ofImage {
+		name = fmt.Sprintf("_%s.%.12s", id, strings.TrimPrefix(hashOf(target), "sha256:"))
+	}
+	name = volumePrefix + h.cfg.Node + "." + module + "." + name
+	return name, h.engine.EnsureVolume(ctx, name, labels)
+}
+
+// adoptedVolumes records the anonymous volumes of containers that an older host created. An engine can
+// neither rename nor label a volume, so only this record ties them to a module once the container is gone.
+type adoptedVolumes struct {
+	file string
+
+	mu    sync.Mutex
+	names map[string]string // "<module>/<volume>" to the engine's name
+	dirty bool
+}
+
+func openAdoptedVolumes(layout Layout) *adoptedVolumes {
+	a := &adoptedVolumes{file: layout.state("volumes.json")}
+	if files.ReadJSON(a.file, &a.names) != nil || a.names == nil {
+		a.names = map[string]string{} // the next pass adopts those that containers mount
+	}
+	return a
+}
+
+func (a *adoptedVolumes) all() map[string]string {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return maps.Clone(a.names)
+}
+
+func (a *adoptedVolumes) change(change func(names map[string]string)) error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	before := maps.Clone(a.names)
+	if change(a.names); !a.dirty && maps.Equal(before, a.names) {
+		return nil
+	}
+	err := files.WriteJSON(a.file, a.names)
+	a.dirty = err != nil
+	return err
+}
+
+// adopt records the anonymous volumes of the observed containers. Those of a set-aside container take
+// precedence, because an older host gave its successor empty ones.
+func (a *adoptedVolumes) adopt(s sight) error {
+	return a.change(func(names map[string]string) {
+		for _, c := range s.allContainers() {
+			for _, m := range c.Mounts {
+				if m.Volume != "" && !strings.HasPrefix(m.Volume, volumePrefix) {
+					names[c.Labels[engine.LabelModule]+"/"+imageVolumeName(c.Resource(), m.Target)] = m.Volume
+				}
+			}
+		}
+	})
+}
+
+// listVolumes returns this host's volumes by the engine's name.
+func (h *Host) listVolumes(ctx context.Context, containers []engine.Container) (map[string]schema.Volume, error) {
+	all, err := h.engine.Volumes(ctx)
+	if err != nil {
+		return nil, err
+	}
+	adopted, adoptedAs, labels := h.adopted.all(), map[string]string{}, h.labels()
+	for key, name := range adopted {
+		adoptedAs[name] = key
+	}
+	volumes := map[string]schema.Volume{}
+	for _, found := range all {
+		v := schema.Volume{Module: found.Labels[engine.LabelModule], Name: found.Labels[engine.LabelVolume], Path: found.Path}
+		if key, ok := adoptedAs[found.Name]; ok {
+			v.Module, v.Name, _ = strings.Cut(key, "/")
+		} else if !found.Carries(labels) || v.Name == "" {
+			continue
+		} else if adopted[v.Module+"/"+v.Name] != "" { // an older host replaced the container in between
+			v.Name += ".superseded"
+		}
+		if id, target, ofImage := strings.Cut(v.Name, ":"); ofImage {
+			v.Resource, v.Target = v.Module+"/"+id, target
+		}
+		v.InUse = slices.ContainsFunc(containers, func(c engine.Container) bool {
+			return slices.ContainsFunc(c.Mounts, func(m engine.Mount) bool { return m.Volume == found.Name })
+		})
+		volumes[found.Name] = v
+	}
+	return volumes, nil
+}
+
+// surveyVolumes returns the volumes for a report, or nil if the engine cannot list them.
+func (h *Host) surveyVolumes(ctx context.Context, s sight) []schema.Volume {
+	if s.engineErr != nil {
+		return nil
+	}
+	found, err := h.listVolumes(ctx, s.allContainers())
+	if err != nil {
+		return nil
+	}
+	volumes := slices.AppendSeq([]schema.Volume{}, maps.Values(found))
+	slices.SortFunc(volumes, func(a, b schema.Volume) int {
+		return cmp.Or(cmp.Compare(a.Module, b.Module), cmp.Compare(a.Name, b.Name))
+	})
+	return volumes
+}
+
+// RemoveVolume deletes a module's volume and its data. It refuses while a container mounts the volume.
+func (h *Host) RemoveVolume(ctx context.Context, module, name string) error {
+	if h.engine == nil {
+		return command.Refuse(command.NotRunning, "%s has no container engine", h.cfg.Node)
+	}
+	done, err := h.takeTurn(ctx)
+	if err != nil {
+		return err
+	}
+	defer done()
+	containers, err := h.engine.List(ctx, h.labels())
+	if err != nil {
+		return err
+	}
+	volumes, err := h.listVolumes(ctx, containers)
+	if err != nil {
+		return err
+	}
+	for engineName, v := range volumes {
+		if v.Module != module || v.Name != name {
+			continue
+		}
+		if v.InUse {
+			return command.Refuse(command.Refused, "volume %s of %s is in use on %s; remove the mount or unassign the module, and push first", name, module, h.cfg.Node)
+		}
+		err := h.deleteVolume(ctx, engineName, v)
+		h.surveyTarget(ctx)
+		return err
+	}
+	return command.Refuse(command.NotRunning, "%s has no volume %s on %s; mesh volume ls lists them", module, name, h.cfg.Node)
+}
+
+func (h *Host) removeVolumeCommand(ctx context.Context, order command.Order) (any, error) {
+	var in command.RemoveVolumeIn
+	if err := command.Decode(order.Payload, &in); err != nil {
+		return nil, err
+	}
+	return nil, h.RemoveVolume(ctx, in.Module, in.Name)
+}
+
+func (h *Host) deleteVolume(ctx context.Context, engineName string, v schema.Volume) error {
+	if err := h.engine.RemoveVolume(ctx, engineName); err != nil {
+		return err
+	}
+	h.log.Info("volume removed", "module", v.Module, "volume", v.Name)
+	return h.adopted.change(func(names map[string]string) { delete(names, v.Module+"/"+v.Name) })
+}
+
+func (h *Host) deleteAllVolumes(ctx context.Context) error {
+	volumes, err := h.listVolumes(ctx, nil)
+	for engineName, v := range volumes {
+		err = errors.Join(err, h.deleteVolume(ctx, engineName, v))
+	}
+	return err
+}
