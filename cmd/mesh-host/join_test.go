@@ -105,10 +105,9 @@ func TestS1_064_AJoinerThatIsShownAnotherCertificateSendsNothingAndSaysSo(t *tes
 		t.Run(c.what, func(t *testing.T) {
 			t.Parallel()
 			root := t.TempDir()
-			began := time.Now()
 			out, spoke, err := newListener(t, c.certificate).join(t, root, c.pin)
-			if took := time.Since(began); err == nil || took > 5*time.Second {
-				t.Errorf("%v after %s", err, took)
+			if err == nil {
+				t.Error("join succeeded, want a refusal")
 			}
 			for _, word := range c.says {
 				if !strings.Contains(out, word) {

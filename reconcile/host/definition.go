@@ -70,6 +70,9 @@ func (p *pass) definition(ctx context.Context, w Wanted) (engine.Definition, err
 	}
 	check, err := json.Marshal(p.imageHealthcheck(ctx, w, image))
 	module, id, _ := strings.Cut(w.ID, "/")
+	d.NoModuleAlias = slices.ContainsFunc(ofModule(p.wanted, module), func(other Wanted) bool {
+		return other.Type == schema.TypeContainer && (other.ID == module+"/"+module || slices.Contains(other.Aliases, module))
+	})
 	d.Labels = map[string]string{}
 	maps.Copy(d.Labels, w.Labels)
 	maps.Copy(d.Labels, p.labels())

@@ -129,11 +129,11 @@ func TestKilledAtEveryPointConverges(t *testing.T) {
 			t.Parallel()
 			n := newNode(t)
 			last, want, answer := "", host.OutcomeApplied, "2"
-			if point == host.PointRolledBack {
-				last, want, answer = "exit", host.OutcomeRolledBack, "1" // with the file that it reads
+			if point == host.PointRollingBack || point == host.PointRolledBack {
+				last, want, answer = "exit", host.OutcomeRolledBack, "1"
 			}
 			one, two := n.twoVersions(last)
-			still := schema.Resource{ID: "m/still", Type: schema.TypeContainer, Image: n.image, Command: []string{"run"}}
+			still := schema.Resource{ID: "m/still", Type: schema.TypeContainer, Image: n.image, Command: []string{"run"}, Networks: []string{"none"}}
 			n.mustApply(append(one, still)...)
 			before := n.container("m/still")
 			n.killAt(point, n.declaration(append(two, still)...))
@@ -144,9 +144,8 @@ func TestKilledAtEveryPointConverges(t *testing.T) {
 			if steps, err := n.host.Plan(context.Background()); err != nil || len(steps) != 0 {
 				t.Errorf("still to do: %v %v", steps, err)
 			}
-			// One that was put back has been started, and nobody waited until it answers.
 			eventually(t, "the container answers as version "+answer, func() bool { return get(t, n.web) == answer })
-			if got := get(t, n.service); got != "2" {
+			if got := get(t, n.service); got != answer {
 				t.Errorf("the service answers %q", got)
 			}
 			if got := processes(n.root + "/srv/tree/app"); got != 1 {

@@ -187,11 +187,17 @@ type vital struct {
 	problem  string // why it could not be started
 }
 
+// startup is when the wait for a program began, and for how long its crashes are tolerated.
+type startup struct {
+	since time.Time
+	grace time.Duration
+}
+
 // prove watches something that was just started until it has shown that it works: it is up at
 // so many samples without a restart, and its health check, where it has one, succeeds within the
 // window. look gives its vital signs; ready is called once the check succeeds, when it can be
 // used and may still end in a moment.
-func (p *prober) prove(ctx context.Context, health *healthCheck, since time.Time, container string, look func() (vital, error), ready func()) error {
+func (p *prober) prove(ctx context.Context, health *healthCheck, start startup, container string, look func() (vital, error), ready func()) error {
 	first, err := look()
 	if err != nil {
 		return err
@@ -206,7 +212,11 @@ func (p *prober) prove(ctx context.Context, health *healthCheck, since time.Time
 		if up++; !now.running || now.restarts != restarts {
 			up, healthy, restarts = 0, false, now.restarts
 		}
-		switch done, err := verdict(now, first, health != nil); {
+		tolerant := time.Since(start.since) < start.grace
+		if tolerant {
+			first.restarts = now.restarts
+		}
+		switch done, err := verdict(now, first, health != nil || tolerant); {
 		case err != nil:
 			return err
 		case done:
@@ -221,11 +231,11 @@ func (p *prober) prove(ctx context.Context, health *healthCheck, since time.Time
 		if up >= samples && (healthy || health == nil) {
 			return nil
 		}
-		if health != nil && !healthy && time.Since(since) > health.window() {
+		if health != nil && !healthy && !tolerant && time.Since(start.since) > health.window() {
 			if last == nil {
 				last = errors.New("it does not stay up")
 			}
-			return fmt.Errorf("not healthy within %s: %w", health.window(), last)
+			return fmt.Errorf("not healthy within %s: %w", max(health.window(), start.grace), last)
 		}
 		select {
 		case <-ctx.Done():

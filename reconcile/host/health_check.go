@@ -104,7 +104,8 @@ func (h *Host) imageHealthcheck(ctx context.Context, w Wanted, image engine.Imag
 // interrupted resumes with its original deadline, so that frequent pushes cannot postpone a rollback.
 func (u *moduleUpdate) awaitHealth(w Wanted, check *healthCheck, container string, look func() (vital, error)) error {
 	since, _ := u.waitingSince.LoadOrStore(w.ID, time.Now())
-	err := u.prober.prove(u.active, check, since.(time.Time), container, look, u.ready[w.ID].fire)
+	start := startup{since: since.(time.Time), grace: u.startupGrace(w)}
+	err := u.prober.prove(u.active, check, start, container, look, u.ready[w.ID].fire)
 	if err == nil || u.current.Err() == nil {
 		u.waitingSince.Delete(w.ID)
 	}

@@ -87,7 +87,7 @@ func newNode(t testing.TB) *node {
 	return newNodeOn(t, testenv.Engine(t))
 }
 
-// newNodeOn has its containers in the engine at an address.
+// newNodeOn has its containers in the engine at an address. With "" it has no engine.
 func newNodeOn(t testing.TB, address string) *node {
 	t.Helper()
 	nodeNames.Lock()
@@ -105,9 +105,11 @@ func newNodeOn(t testing.TB, address string) *node {
 	testenv.ShareLoopback(t, address, n.config.ProxyPort)
 	n.identity, err = host.LoadIdentity(n.layout)
 	check(t, err)
-	n.engine, err = engine.Open(n.config.Engine)
-	check(t, err)
-	n.image = n.pushApp("modules/app/app")
+	if address != "" {
+		n.engine, err = engine.Open(address)
+		check(t, err)
+		n.image = n.pushApp("modules/app/app")
+	}
 	n.open()
 	t.Cleanup(n.end)
 	return n
@@ -142,10 +144,13 @@ func (n *node) end() {
 	if n.host == nil {
 		n.open()
 	}
-	if err := n.host.Dismantle(context.Background()); err != nil {
+	if err := n.host.Destroy(context.Background()); err != nil {
 		n.t.Errorf("dismantle: %v", err)
 	}
 	n.close()
+	if n.engine == nil {
+		return
+	}
 	_ = n.engine.RemoveImage(context.Background(), n.pulled(n.image))
 	_ = n.engine.Close()
 }
@@ -270,11 +275,20 @@ func (n *node) declaration(resources ...schema.Resource) schema.Declaration {
 		Devices:   schema.DeviceSection{Assignments: []json.RawMessage{}},
 		Instances: []json.RawMessage{}, Site: schema.SiteSection{CacheImages: []string{}},
 	}
+	for _, r := range resources {
+		module, _, _ := strings.Cut(r.ID, "/")
+		d.Modules[module] = manifestOf(n.gen)
+	}
 	if d.Resources == nil {
 		d.Resources = []schema.Resource{}
 	}
 	n.sign(&d)
 	return d
+}
+
+// manifestOf is the manifest digest of every module in a generation.
+func manifestOf(generation int64) string {
+	return schema.Digest(strconv.AppendInt(nil, generation, 10))
 }
 
 func (n *node) sign(d *schema.Declaration) {
@@ -343,14 +357,7 @@ func (n *node) read(declared string) string {
 	return string(data)
 }
 
-// eventually polls until ok, for at most half a minute.
 func eventually(t testing.TB, what string, ok func() bool) {
 	t.Helper()
-	deadline := time.Now().Add(30 * time.Second)
-	for !ok() {
-		if time.Now().After(deadline) {
-			t.Fatalf("never happened: %s", what)
-		}
-		time.Sleep(20 * time.Millisecond)
-	}
+	testenv.Eventually(t, testenv.Timeout, what, ok)
 }

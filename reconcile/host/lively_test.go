@@ -32,7 +32,7 @@ func TestWhatLivesForAMomentIsNeverHealthy(t *testing.T) {
 		}
 	}
 	alone := schema.Resource{
-		ID: "m/alone", Type: schema.TypeContainer, Image: n.image, Command: []string{"blink", ":80", "/app"},
+		ID: "other/alone", Type: schema.TypeContainer, Image: n.image, Command: []string{"blink", ":80", "/app"},
 		Health: &schema.Health{Exec: []string{"/app", "test", "/app"}},
 	}
 	if outcome, cause := n.apply(append(two, alone)...); outcome != host.OutcomeFailed || !strings.Contains(cause, "again and again") {
@@ -44,8 +44,8 @@ func TestWhatLivesForAMomentIsNeverHealthy(t *testing.T) {
 	if got := get(t, n.service); got != "1" {
 		t.Errorf("the service that works is not back: %q", got)
 	}
-	eventually(t, "it is up", func() bool { return n.container("m/alone").Running() })
-	if r := n.phase("m/alone"); r.Phase == host.PhaseRunning || r.Message == "" {
+	eventually(t, "it is up", func() bool { return n.container("other/alone").Running() })
+	if r := n.phase("other/alone"); r.Phase == host.PhaseRunning || r.Message == "" {
 		t.Errorf("while it is up it is reported as %+v", r)
 	}
 	if outcome, _ := n.converge(); outcome != host.OutcomeFailed {

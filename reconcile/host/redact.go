@@ -90,9 +90,7 @@ var (
 func secretParts(value string) []string {
 	var document map[string]any
 	if json.Unmarshal([]byte(value), &document) == nil {
-		if parts := secretFields("", document); len(parts) > 0 {
-			return parts
-		}
+		return append(secretFields("", document), value)
 	}
 	parts := []string{value}
 	for line := range strings.Lines(value) {

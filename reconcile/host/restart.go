@@ -89,7 +89,7 @@ func (p *pass) restartOne(ctx context.Context, w Wanted) error {
 		}
 		look = func() (vital, error) { return p.serviceVital(w.ID) }
 	}
-	err := p.prober.prove(ctx, p.paths.health(w, p.sight.containers[w.ID]), time.Now(), container, look, func() {})
+	err := p.prober.prove(ctx, p.paths.health(w, p.sight.containers[w.ID]), startup{since: time.Now()}, container, look, func() {})
 	switch {
 	case err == nil:
 		return nil

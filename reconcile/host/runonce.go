@@ -34,19 +34,28 @@ func (h *Host) observeRunOnce(w Wanted, s sight) Item {
 	return item
 }
 
-// awaitCompletion waits until a run-once container exits, and records the result.
+// awaitCompletion waits until a run-once container exits, and records the result. During the startup grace,
+// a failed run is repeated with exponential backoff.
 func (u *moduleUpdate) awaitCompletion(ctx context.Context, w Wanted, id string) error {
+	retryUntil, backoff := time.Now().Add(u.startupGrace(w)), 2*time.Second
 	for {
 		c, err := u.engine.Inspect(ctx, id)
 		switch {
 		case err != nil:
 			return err
-		case ended(c) && c.ExitCode == 0:
+		case !ended(c) && c.Status != "dead":
+		case c.ExitCode == 0:
 			u.remember(func(s *state) { s.Completed[w.ID] = w.Spec })
 			return nil
-		case ended(c), c.Status == "dead":
+		case !time.Now().Before(retryUntil) || u.reason.Load() != nil:
 			u.remember(func(s *state) { s.FailedRuns[w.ID] = s.isCurrent(u.declaration) })
 			return fmt.Errorf("it ended with exit code %d", c.ExitCode)
+		case time.Since(c.Finished) >= backoff:
+			u.log.Info("repeating a failed run, because its login may not exist yet", "resource", w.ID, "code", c.ExitCode)
+			backoff = min(2*backoff, 15*time.Second)
+			if err := u.startContainer(ctx, id); err != nil {
+				return err
+			}
 		}
 		select {
 		case <-ctx.Done():

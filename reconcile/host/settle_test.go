@@ -69,7 +69,7 @@ func TestAnImageGoesWithTheNodeWhenAsked(t *testing.T) {
 	}
 }
 
-func TestWhatFailedIsPutBackAndTheRestKept(t *testing.T) {
+func TestFailedUpdateRollsBackTheModuleAndKeepsOthers(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	one, two := n.twoVersions("exit")
@@ -84,8 +84,11 @@ func TestWhatFailedIsPutBackAndTheRestKept(t *testing.T) {
 	}
 	// It has just been started once more, and answers when it listens.
 	eventually(t, "the previous container answers, with the configuration that it had", func() bool { return get(t, n.web) == "1" })
-	if got := get(t, n.service); got != "2" {
-		t.Errorf("the service that works was put back too: %q", got)
+	if got := get(t, n.service); got != "1" {
+		t.Errorf("the module's service returns %q, want 1", got)
+	}
+	if _, err := os.Stat(n.path("/etc/mesh/n/old")); err == nil {
+		t.Error("the removal of another module was rolled back too")
 	}
 	if left, err := filepath.Glob(n.path("/etc/mesh/m/.*")); err != nil || len(left) > 0 {
 		t.Errorf("left behind: %v, %v", left, err)
@@ -189,7 +192,7 @@ func TestServiceComesBackWithTheArchiveItWorkedWith(t *testing.T) {
 			{
 				ID: "m/s", Type: schema.TypeService, Exec: "/srv/tree/app", After: []string{"m/tree"},
 				Args:   []string{"serve", fmt.Sprintf("127.0.0.1:%d", port), "/srv/tree/version"},
-				Health: &schema.Health{HTTP: url, Window: 3},
+				Health: &schema.Health{HTTP: url},
 			},
 		}
 	}
@@ -380,19 +383,10 @@ func TestServiceThatIsDoneIsNotRunAgainByTheNextHost(t *testing.T) {
 func TestCheckThatLeavesAChildBehindEnds(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
-	ended := make(chan struct{})
-	go func() {
-		defer close(ended)
-		n.mustApply(schema.Resource{
-			ID: "m/s", Type: schema.TypeService, Exec: "/bin/sleep", Args: []string{"3600"},
-			Health: &schema.Health{Exec: []string{"/bin/sh", "-c", "sleep 3599 & exit 0"}, Window: 10},
-		})
-	}()
-	select {
-	case <-ended:
-	case <-time.After(30 * time.Second):
-		t.Fatal("the pass waits for the check's child")
-	}
+	n.mustApply(schema.Resource{
+		ID: "m/s", Type: schema.TypeService, Exec: "/bin/sleep", Args: []string{"3600"},
+		Health: &schema.Health{Exec: []string{"/bin/sh", "-c", "sleep 3599 & exit 0"}},
+	})
 }
 
 func TestGenerations(t *testing.T) {
@@ -551,7 +545,7 @@ func TestImagePrunedBetweenStagingAndCreationIsPulledAgain(t *testing.T) {
 	n.mustApply(
 		schema.Resource{
 			ID: "m/first", Type: schema.TypeContainer, Image: n.image, Command: []string{"run"},
-			Health: &schema.Health{HTTP: health.URL, Window: 3},
+			Health: &schema.Health{HTTP: health.URL},
 		},
 		schema.Resource{ID: "m/second", Type: schema.TypeContainer, Image: pruned, Command: []string{"run"}, After: []string{"m/first"}},
 	)

@@ -26,6 +26,8 @@ type Definition struct {
 	Labels   map[string]string
 	Maker    map[string]string // those of the labels that say whose it is; networks have them too
 	Networks map[string]string // declared name to the engine's
+	// NoModuleAlias omits the module's name from the container's names on its networks.
+	NoModuleAlias bool
 }
 
 // The engine keeps this much of what a container prints, so that no log fills a disk.
@@ -56,7 +58,7 @@ func (e *Engine) Create(ctx context.Context, d Definition) (string, error) {
 		if BuiltIn(name) { // it knows no names
 			return &network.EndpointSettings{}
 		}
-		return &network.EndpointSettings{Aliases: append([]string{d.Labels[LabelID], d.Labels[LabelModule]}, d.Resource.Aliases...)}
+		return &network.EndpointSettings{Aliases: d.aliases()}
 	}
 	if first != "" && first != "host" {
 		options.NetworkingConfig = &network.NetworkingConfig{
@@ -74,6 +76,14 @@ func (e *Engine) Create(ctx context.Context, d Definition) (string, error) {
 		}
 	}
 	return created.ID, nil
+}
+
+func (d Definition) aliases() []string {
+	names := append([]string{d.Labels[LabelID]}, d.Resource.Aliases...)
+	if !d.NoModuleAlias {
+		names = append(names, d.Labels[LabelModule])
+	}
+	return names
 }
 
 func (d Definition) config() (*container.Config, error) {

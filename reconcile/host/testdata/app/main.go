@@ -39,6 +39,30 @@ func main() {
 		fmt.Fprintln(os.Stderr, "copied")
 		code, _ := strconv.Atoi(os.Args[2])
 		os.Exit(code)
+	case "cat": // files
+		for _, name := range os.Args[2:] {
+			data, err := os.ReadFile(name)
+			must(err)
+			os.Stdout.Write(data)
+		}
+		return
+	case "append": // file, text, and optionally a file to wait for and an exit code
+		appendLine(os.Args[2:])
+	case "require": // file, text: exits unless the file starts with the text
+		if data, _ := os.ReadFile(os.Args[2]); !strings.HasPrefix(string(data), os.Args[3]) {
+			must(fmt.Errorf("bad configuration: %s", data))
+		}
+	case "env": // name, and optionally the value that it must have
+		fmt.Print(os.Getenv(os.Args[2]))
+		if len(os.Args) > 3 && os.Getenv(os.Args[2]) != os.Args[3] {
+			os.Exit(1)
+		}
+		return
+	case "orphan": // leaves a short-lived child behind, and prints its pid
+		child, err := os.StartProcess("/app", []string{"/app", "exit", "0"}, &os.ProcAttr{})
+		must(err)
+		fmt.Print(child.Pid)
+		return
 	case "test": // a file is there
 		if _, err := os.Stat(os.Args[2]); err != nil {
 			os.Exit(1)
@@ -67,4 +91,25 @@ func serve(args []string) {
 		}
 		w.Write(data)
 	}))
+}
+
+func appendLine(args []string) {
+	f, err := os.OpenFile(args[0], os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
+	must(err)
+	fmt.Fprintln(f, args[1])
+	if len(args) == 2 {
+		return
+	}
+	for _, err := os.Stat(args[2]); err != nil; _, err = os.Stat(args[2]) {
+		time.Sleep(20 * time.Millisecond)
+	}
+	code, _ := strconv.Atoi(args[3])
+	os.Exit(code)
+}
+
+func must(err error) {
+	if err != nil {
+		fmt.Println(err)
+		os.Exit(1)
+	}
 }

@@ -1,0 +1,113 @@
+package host_test
+
+import (
+	"archive/tar"
+	"bytes"
+	"context"
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"reflect"
+	"strings"
+	"testing"
+
+	"github.com/moby/moby/client"
+
+	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// onEachEngine runs a parallel test with a node on Docker and one on Podman.
+func onEachEngine(t *testing.T, test func(t *testing.T, n *node)) {
+	t.Parallel()
+	testenv.EachEngine(t, func(t *testing.T, address string) { test(t, newNodeOn(t, address)) })
+}
+
+type object = map[string]any
+
+// useImage makes the node's image one with the given configuration. Besides /app, it contains the
+// user web (1000:2000) and that user's directory /state with the file seed.
+func (n *node) useImage(config object) {
+	n.t.Helper()
+	var extra bytes.Buffer
+	w := tar.NewWriter(&extra)
+	for _, f := range [][2]string{{"etc/", ""}, {"etc/passwd", "root:x:0:0::/:\nweb:x:1000:2000::/:\n"}, {"state/", ""}, {"state/seed", "seeded\n"}} {
+		check(n.t, w.WriteHeader(&tar.Header{Name: f[0], Mode: 0o755, Uid: 1000, Gid: 2000, Size: int64(len(f[1]))}))
+		w.Write([]byte(f[1]))
+	}
+	check(n.t, w.Close())
+	layout := n.t.TempDir()
+	check(n.t, os.MkdirAll(filepath.Join(layout, "blobs", "sha256"), 0o755))
+	const oci = "application/vnd.oci.image."
+	blob := func(mediaType string, data []byte) object {
+		digest := schema.Digest(data)
+		check(n.t, os.WriteFile(filepath.Join(layout, "blobs", strings.Replace(digest, ":", "/", 1)), data, 0o644))
+		return object{"mediaType": oci + mediaType, "digest": digest, "size": len(data)}
+	}
+	layers := []object{blob("layer.v1.tar", tarOf(n.t, map[string]string{"app*": app(n.t)})), blob("layer.v1.tar", extra.Bytes())}
+	config["Entrypoint"], config["Labels"] = []string{"/app"}, object{"test": n.name}
+	manifest := blob("manifest.v1+json", encode(n.t, object{
+		"schemaVersion": 2, "mediaType": oci + "manifest.v1+json", "layers": layers,
+		"config": blob("config.v1+json", encode(n.t, object{
+			"architecture": "amd64", "os": "linux", "config": config, "created": "2020-01-01T00:00:00Z",
+			"rootfs": object{"type": "layers", "diff_ids": []any{layers[0]["digest"], layers[1]["digest"]}},
+		})),
+	}))
+	check(n.t, os.WriteFile(filepath.Join(layout, "index.json"), encode(n.t, object{"schemaVersion": 2, "manifests": []object{manifest}}), 0o644))
+	check(n.t, os.WriteFile(filepath.Join(layout, "oci-layout"), []byte(`{"imageLayoutVersion":"1.0.0"}`), 0o644))
+	n.image = n.pushLayout("modules/app/configured", layout)
+}
+
+// app declares a container without a network, which starts much faster than one with.
+func (n *node) app(id string, command ...string) schema.Resource {
+	return schema.Resource{ID: id, Type: schema.TypeContainer, Image: n.image, Command: command, Networks: []string{"none"}}
+}
+
+// exec runs /app in a container and returns its output after the first line.
+func (n *node) exec(id string, args ...string) string {
+	n.t.Helper()
+	var out strings.Builder
+	_, err := n.engine.Run(context.Background(), n.container(id).ID, append([]string{"/app"}, args...), nil, &out, &out)
+	check(n.t, err)
+	_, rest, _ := strings.Cut(out.String(), "\n")
+	return rest
+}
+
+// applyExpecting applies resources and requires an outcome whose cause contains a text.
+func (n *node) applyExpecting(wantOutcome, wantCause string, resources ...schema.Resource) {
+	n.t.Helper()
+	if outcome, cause := n.apply(resources...); outcome != wantOutcome || !strings.Contains(cause, wantCause) {
+		n.t.Fatalf("outcome = %s (%s), want %s (%s)", outcome, cause, wantOutcome, wantCause)
+	}
+}
+
+func (n *node) engineClient() *client.Client {
+	n.t.Helper()
+	cli, err := client.New(client.WithHost(n.config.Engine))
+	check(n.t, err)
+	n.t.Cleanup(func() { cli.Close() })
+	return cli
+}
+
+// reported returns a part of the report's inventory, as a controller parses it.
+func reported[T any](n *node, part string) (value T) {
+	n.t.Helper()
+	report, err := schema.ParseReport("report", encode(n.t, n.host.Report(context.Background())))
+	check(n.t, err)
+	check(n.t, json.Unmarshal(report.Inventory[part], &value))
+	return value
+}
+
+func equal[T any](t testing.TB, what string, got, want T) {
+	t.Helper()
+	if !reflect.DeepEqual(got, want) {
+		t.Errorf("%s = %#v, want %#v", what, got, want)
+	}
+}
+
+func contains(t testing.TB, what, got, want string) {
+	t.Helper()
+	if !strings.Contains(got, want) {
+		t.Errorf("%s = %q, want it to contain %q", what, got, want)
+	}
+}

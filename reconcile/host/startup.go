@@ -1,0 +1,62 @@
+package host
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/mesh-control/mesh/reconcile/host/engine"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// loginWindow is how long a provider, possibly on another node, may take to create a new login.
+const loginWindow = time.Minute
+
+// startupGrace returns for how long a program's crashes do not count as a failure. Many applications
+// exit when their database is not ready, and rely on being restarted.
+func (u *moduleUpdate) startupGrace(w Wanted) time.Duration {
+	var declared time.Duration
+	if w.Health != nil {
+		declared = seconds(w.Health.Window)
+	}
+	switch {
+	case u.remembered().Outcome != "": // this generation has had its chance
+	case !u.restoring && u.usesNewLogin(w):
+		return cmp.Or(declared, loginWindow)
+	case !w.RunOnce && slices.ContainsFunc(u.resources, func(peer Wanted) bool { return u.mayOutrun(w, peer) }):
+		return cmp.Or(declared, defaultWindow)
+	}
+	return 0
+}
+
+// usesNewLogin reports whether w can read a credential that the module's release does not have.
+func (u *moduleUpdate) usesNewLogin(w Wanted) bool {
+	released := func(sealed schema.Sealed, key string) bool {
+		return u.release != nil && slices.ContainsFunc(u.release.Resources, func(one releasedResource) bool {
+			return bytes.Equal(one.Resource.Secrets[key].Data, sealed.Data)
+		})
+	}
+	for key, sealed := range w.Secrets {
+		if strings.HasPrefix(key, string(schema.RefProvision)+".") && !released(sealed, key) {
+			return true
+		}
+	}
+	return slices.ContainsFunc(u.resources, func(file Wanted) bool {
+		return strings.Contains(file.ID, credentialInfix) && !u.release.contains(file)
+	})
+}
+
+// mayOutrun reports whether w may start before a container that it probably needs is ready.
+func (u *moduleUpdate) mayOutrun(w, peer Wanted) bool {
+	if peer.ID == w.ID || peer.Type != schema.TypeContainer || peer.RunOnce || u.ready[peer.ID] == nil {
+		return false
+	}
+	if slices.Contains(after(w), peer.ID) {
+		return peer.Health == nil || peer.Health.Disable
+	}
+	return u.release == nil && !slices.Contains(after(peer), w.ID) && slices.ContainsFunc(w.Networks, func(name string) bool {
+		return !engine.BuiltIn(name) && slices.Contains(peer.Networks, name)
+	})
+}

@@ -1,0 +1,80 @@
+package host_test
+
+import (
+	"fmt"
+	"os"
+	"testing"
+
+	"github.com/mesh-control/mesh/reconcile/host"
+	"github.com/mesh-control/mesh/reconcile/host/engine"
+	"github.com/mesh-control/mesh/schema"
+)
+
+func TestVolumesSurviveUpdateRollbackAndUnassignment(t *testing.T) {
+	onEachEngine(t, func(t *testing.T, n *node) {
+		n.useImage(object{"User": "web", "Volumes": object{"/state/": object{}}})
+		version := func(args ...string) []schema.Resource {
+			named := n.app("m/named", "append", "/state/log", args[0])
+			named.Mounts = []schema.Mount{{Volume: "data", Target: "/state"}}
+			implied := n.app("m/implied", append([]string{"append", "/state/log"}, args...)...)
+			implied.Restart, implied.After = "no", []string{named.ID}
+			return []schema.Resource{named, implied}
+		}
+		n.mustApply(version("one")...)
+		n.applyExpecting(host.OutcomeRolledBack, "m/implied", version("bad", "/app", "1")...)
+		contains(t, "removing a mounted volume", fmt.Sprint(n.host.RemoveVolume(t.Context(), "m", "data")), "in use")
+		n.mustApply()
+		_, err := n.host.Prune(t.Context())
+		check(t, err)
+		n.mustApply(version("two")...)
+		for _, id := range []string{"m/named", "m/implied"} {
+			equal(t, id, n.exec(id, "cat", "/state/seed", "/state/log"), "seeded\none\nbad\none\ntwo\n")
+		}
+
+		n.mustApply()
+		volumes := reported[[]schema.Volume](n, schema.InventoryVolumes)
+		for i, v := range volumes {
+			check(t, n.host.RemoveVolume(t.Context(), v.Module, v.Name))
+			if _, err := os.Stat(v.Path); v.Path == "" || err == nil {
+				t.Errorf("the data of %+v was not deleted", v)
+			}
+			volumes[i].Path = ""
+		}
+		equal(t, "volumes", volumes, []schema.Volume{{Module: "m", Name: "data"}, {Module: "m", Name: "implied:/state", Resource: "m/implied", Target: "/state"}})
+		equal(t, "volumes after removal", reported[[]schema.Volume](n, schema.InventoryVolumes), []schema.Volume{})
+		contains(t, "removing it again", fmt.Sprint(n.host.RemoveVolume(t.Context(), "m", "data")), "has no volume data")
+	})
+}
+
+func TestAnonymousVolumeOfAnOlderHostIsAdopted(t *testing.T) {
+	onEachEngine(t, func(t *testing.T, n *node) {
+		n.useImage(object{"Volumes": object{"/state": object{}}, "Healthcheck": object{"Test": []string{"CMD", "/app", "env", "V", "2"}}})
+		declared := n.app("m/c", "append", "/state/log", "one")
+		n.mustApply() // points the proxy at the registry
+		check(t, n.engine.Pull(t.Context(), n.pulled(n.image)))
+		// This is the older host's hash of a definition. A different one would restart every container.
+		definition := fmt.Sprintf(`{"command":["append","/state/log","one"],"id":"m/c","image":%q,"networks":["none"],"type":"container"}`, n.image)
+		id, err := n.engine.Create(t.Context(), engine.Definition{
+			Name: engine.Name(n.name, "m/c"), Image: n.pulled(n.image), Resource: declared, Networks: map[string]string{"none": "none"},
+			Labels: map[string]string{
+				engine.LabelMesh: "test", engine.LabelNode: n.name, engine.LabelModule: "m", engine.LabelID: "c", engine.LabelRestart: "always",
+				engine.LabelSpec: schema.Digest(fmt.Appendf(nil, "%d:%s", len(definition), definition)),
+			},
+		})
+		check(t, err)
+		check(t, n.engine.Start(t.Context(), id))
+		started := n.container("m/c").Started
+		n.mustApply(declared) // although its HEALTHCHECK fails
+		equal(t, "start time", n.container("m/c").Started, started)
+		eventually(t, "the first line", func() bool { return n.exec("m/c", "cat", "/state/log") == "one\n" })
+
+		n.mustApply()
+		n.restart()
+		declared.Command[2], declared.Env = "two", map[string]string{"V": "2"}
+		n.mustApply(declared)
+		equal(t, "log", n.exec("m/c", "cat", "/state/log"), "one\ntwo\n")
+		if v := reported[[]schema.Volume](n, schema.InventoryVolumes); len(v) != 1 || v[0].Name != "c:/state" || !v[0].InUse {
+			t.Errorf("volumes = %+v, want c:/state in use", v)
+		}
+	})
+}
