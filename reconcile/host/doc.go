@@ -10,8 +10,7 @@
 //	switch   resource by resource in dependency order; a file by rename, an archive by one
 //	         rename of a link, a container by keeping its predecessor aside
 //	observe  each container and service for its window: its health check, or samples without a restart
-//	settle   commit, or put back the previous version of what failed with the files that it reads, and
-//	         keep everything else
+//	settle   commit each module as a whole, or return it to its previous release
 //	succeed  end, where another program is declared for the host itself (package succession)
 //	report   the outcome and how each resource is, at every change and every few seconds ([Host.Report])
 //
@@ -26,10 +25,15 @@
 //
 //	host.go                   the host's life, and what it remembers
 //	broker.go, control.go     what it is told, from afar and on this machine
-//	pass.go, switch.go        a pass, and how each type of resource is switched
-//	wanted.go, observe.go     the two sides of a plan: declared, and there
-//	putback.go, succeed.go    the way back of what failed, and the host's own successor
-//	health.go, survey.go      whether what runs works, and the report of it
+//	converge.go, pass.go      a pass and its outcome
+//	wanted.go, observe.go     the two sides of a plan: declared and observed
+//	update.go                 one module's steps and commit
+//	release.go, rollback.go   the last version that worked, and the return to it
+//	container.go, service.go  how programs are switched; also runonce.go
+//	definition.go             a container's env, files and volumes, for the engine
+//	secrets.go, redact.go     unsealing, and keeping values out of output
+//	succeed.go                the host's own successor
+//	health.go, survey.go      health checks and the report
 //	capacity.go, devices.go   what else it says of the machine, so that modules can be placed there
 //	archive.go, prune.go      versions of archives, and what is no longer needed
 //	prefetch.go               images that are pulled before anybody needs them
