@@ -147,7 +147,7 @@ func TestHostThatWasDownAppliesExactlyTheNewest(t *testing.T) {
 		t.Errorf("reports come from %v", c.users)
 	}
 	last := c.reports[len(c.reports)-1]
-	parts := []string{schema.InventoryCapacity, schema.InventoryDevices, schema.InventoryImages, schema.InventoryMachine}
+	parts := []string{schema.InventoryCapacity, schema.InventoryDevices, schema.InventoryImages, schema.InventoryMachine, schema.InventoryReleases, schema.InventoryVolumes}
 	if got := slices.Sorted(maps.Keys(last.Inventory)); !slices.Equal(got, parts) {
 		t.Errorf("its inventory has %v", got)
 	}

@@ -40,7 +40,7 @@ func TestAnArchiveThatFindsNoRoomLeavesNothingAndComesOnceThereIsSome(t *testing
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			n := newNode(t)
+			n := newNodeOn(t, "")
 			check(t, os.Mkdir(n.path("/srv"), 0o755))
 			change := testenv.Disk(t, n.path("/srv"), c.options)
 			source, digest := n.pushArchive(files)
@@ -75,7 +75,7 @@ func TestStateThatCannotBeWrittenChangesNothing(t *testing.T) {
 	n.identity, err = host.LoadIdentity(n.layout)
 	check(t, err)
 	n.open()
-	server := schema.Resource{ID: "m/c", Type: schema.TypeContainer, Image: n.image, Command: []string{"run"}}
+	server := n.app("m/c", "run")
 	file := schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/etc/mesh/m/f", Content: text("one")}
 	n.mustApply(server, file)
 	before := n.container("m/c")
@@ -118,7 +118,7 @@ func TestStateThatCannotBeWrittenChangesNothing(t *testing.T) {
 
 func TestAReadOnlyPlaceFailsAloneAndByName(t *testing.T) {
 	t.Parallel()
-	n := newNode(t)
+	n := newNodeOn(t, "")
 	check(t, os.Mkdir(n.path("/srv"), 0o755))
 	change := testenv.Disk(t, n.path("/srv"), "size=2m")
 	change(syscall.MS_RDONLY, "")
@@ -142,7 +142,7 @@ func TestAReadOnlyPlaceFailsAloneAndByName(t *testing.T) {
 // Secrets among it, and archives as large as they come.
 func TestWhatAKilledHostLeftHalfMadeGoes(t *testing.T) {
 	t.Parallel()
-	n := newNode(t)
+	n := newNodeOn(t, "")
 	source, digest := n.pushArchive(map[string]string{"a": "a"})
 	n.close()
 	staging := filepath.Join(n.layout.State, "staging")
@@ -168,7 +168,7 @@ func TestWhatAKilledHostLeftHalfMadeGoes(t *testing.T) {
 
 func TestAnArchiveThatNeverGotItsPlaceGoesWithItsDeclaration(t *testing.T) {
 	t.Parallel()
-	n := newNode(t)
+	n := newNodeOn(t, "")
 	check(t, os.MkdirAll(n.path("/etc"), 0o755))
 	check(t, os.WriteFile(n.path("/etc/taken"), []byte("somebody's"), 0o600))
 	source, digest := n.pushArchive(map[string]string{"a": "a"})

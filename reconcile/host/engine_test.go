@@ -79,7 +79,7 @@ func TestAPullThatBreaksOffKeepsWhatRunsAndIsTriedAgain(t *testing.T) {
 		pass.ServeHTTP(w, r)
 	}
 	n.front = front
-	server := schema.Resource{ID: "m/c", Type: schema.TypeContainer, Image: n.image, Command: []string{"run"}}
+	server := n.app("m/c", "run")
 	n.mustApply(server)
 	before := n.container("m/c")
 	// Of another app, so that the engine has none of it.
@@ -142,7 +142,7 @@ func TestALongLineOfALogIsOneLine(t *testing.T) {
 	t.Parallel()
 	testenv.EachEngine(t, func(t *testing.T, address string) {
 		n := newNodeOn(t, address)
-		n.mustApply(schema.Resource{ID: "m/c", Type: schema.TypeContainer, Image: n.image, Command: []string{"wide", "100000"}})
+		n.mustApply(n.app("m/c", "wide", "100000"))
 		var lines []string
 		check(t, n.engine.Logs(t.Context(), engine.Name(n.name, "m/c"), time.Time{}, 0, func(at time.Time, line string) {
 			if lines = append(lines, line); at.IsZero() {

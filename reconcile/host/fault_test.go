@@ -82,7 +82,7 @@ func (n *node) twoVersions(last string) (one, two []schema.Resource) {
 	program := app(n.t)
 	version := func(v string) []schema.Resource {
 		source, digest := n.pushArchive(map[string]string{"app*": program, "version": v})
-		command := []string{"serve", ":80", "/config/version"}
+		command := []string{"serve", fmt.Sprintf("127.0.0.1:%d", web), "/config/version"}
 		if v == "2" && last != "" {
 			command = []string{last, "3"}
 		}
@@ -92,8 +92,8 @@ func (n *node) twoVersions(last string) (one, two []schema.Resource) {
 			{
 				ID: "m/web", Type: schema.TypeContainer, Image: n.image, Command: command, Env: map[string]string{"V": v},
 				Mounts: []schema.Mount{{Source: "/etc/mesh/m", Target: "/config"}}, After: []string{"m/config"},
-				Ports:  []schema.Port{{Container: 80, Host: web, Address: "127.0.0.1"}},
-				Health: &schema.Health{HTTP: fmt.Sprintf("http://127.0.0.1:%d/", web)},
+				Networks: []string{"host"},
+				Health:   &schema.Health{HTTP: fmt.Sprintf("http://127.0.0.1:%d/", web)},
 			},
 			{
 				ID: "m/daemon", Type: schema.TypeService, Exec: "/srv/tree/app", After: []string{"m/tree"},
@@ -133,7 +133,7 @@ func TestKilledAtEveryPointConverges(t *testing.T) {
 				last, want, answer = "exit", host.OutcomeRolledBack, "1"
 			}
 			one, two := n.twoVersions(last)
-			still := schema.Resource{ID: "m/still", Type: schema.TypeContainer, Image: n.image, Command: []string{"run"}, Networks: []string{"none"}}
+			still := n.app("m/still", "run")
 			n.mustApply(append(one, still)...)
 			before := n.container("m/still")
 			n.killAt(point, n.declaration(append(two, still)...))
@@ -181,7 +181,7 @@ func TestKilledWhileAServiceProvesItselfTheOneThatWorkedIsKept(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			n := newNode(t)
+			n := newNodeOn(t, "")
 			version := func(v, word string) []schema.Resource {
 				source, digest := n.pushArchive(map[string]string{"app*": app(t), "version": v})
 				return []schema.Resource{

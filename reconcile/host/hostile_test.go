@@ -40,7 +40,7 @@ func entries(t testing.TB, headers ...tar.Header) []byte {
 
 func TestHostileArchivesAreRefusedAndLeaveNothingAnywhere(t *testing.T) {
 	t.Parallel()
-	n := newNode(t)
+	n := newNodeOn(t, "")
 	file := func(name string) tar.Header { return tar.Header{Typeflag: tar.TypeReg, Name: name} }
 	link := func(name, to string) tar.Header {
 		return tar.Header{Typeflag: tar.TypeSymlink, Name: name, Linkname: to}

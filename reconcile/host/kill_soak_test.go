@@ -136,7 +136,7 @@ func (c changing) wrong(v int) string {
 func TestSoakKilledAtAnyMomentTheLastDeclarationStands(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
-	c := n.join(testenv.NewPrivateBroker(t).BrokerInfo)
+	c := n.join(testenv.Broker(t))
 	n.config.PruneSeconds = 1
 	check(t, host.SaveConfig(n.layout.ConfigFile(), n.config))
 	declared := changing{n: n}
@@ -165,7 +165,7 @@ func TestSoakKilledAtAnyMomentTheLastDeclarationStands(t *testing.T) {
 	}
 	soaking := testenv.Soaking(t, 1)
 	for round := 0; soaking(round) && !t.Failed(); round++ {
-		for range 5 {
+		for range testenv.Scale(3, 5) {
 			kill := n.life(log)
 			for range 1 + chance.IntN(3) {
 				time.Sleep(time.Duration(chance.IntN(1000)) * time.Millisecond)

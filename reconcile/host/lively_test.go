@@ -15,10 +15,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// What answers its check and dies a moment later, again and again, is up and healthy at many a
-// look. It never counts as that, and does not take the place of what works. It runs by itself: beside the others a
-// moment can take longer than the time between two looks.
+// A program that passes its check and dies right after, again and again, never counts as healthy.
 func TestWhatLivesForAMomentIsNeverHealthy(t *testing.T) {
+	t.Parallel()
 	n := newNode(t)
 	one, two := n.twoVersions("")
 	n.mustApply(one...)
@@ -26,14 +25,14 @@ func TestWhatLivesForAMomentIsNeverHealthy(t *testing.T) {
 	for i := range two {
 		switch two[i].ID {
 		case "m/web":
-			two[i].Command = []string{"blink", ":80", "/config/version"}
+			two[i].Command[0] = "blink"
 		case "m/daemon":
 			two[i].Args = append([]string{"blink"}, two[i].Args[1:]...)
 		}
 	}
 	alone := schema.Resource{
-		ID: "other/alone", Type: schema.TypeContainer, Image: n.image, Command: []string{"blink", ":80", "/app"},
-		Health: &schema.Health{Exec: []string{"/app", "test", "/app"}},
+		ID: "other/alone", Type: schema.TypeContainer, Image: n.image, Command: []string{"blink", ":80", "/etc/hostname"},
+		Health: &schema.Health{Path: "/", Port: 80},
 	}
 	if outcome, cause := n.apply(append(two, alone)...); outcome != host.OutcomeFailed || !strings.Contains(cause, "again and again") {
 		t.Errorf("outcome %s: %s", outcome, cause)
@@ -164,7 +163,7 @@ func TestWhatIsStoppedByHandIsShownAndTreatedAsDeclared(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	n.mustApply(
-		schema.Resource{ID: "m/kept", Type: schema.TypeContainer, Image: n.image, Command: []string{"run"}},
+		n.app("m/kept", "run"),
 		schema.Resource{ID: "m/once", Type: schema.TypeContainer, Image: n.image, Command: []string{"run"}, Restart: "no"},
 	)
 	kept, once := n.container("m/kept"), n.container("m/once")

@@ -56,7 +56,7 @@ func TestWhoHasAPortIsNamed(t *testing.T) {
 func TestAnImageGoesWithTheNodeWhenAsked(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
-	n.mustApply(schema.Resource{ID: "m/web", Type: schema.TypeContainer, Image: n.image, Command: []string{"serve", ":80"}})
+	n.mustApply(n.app("m/web", "serve", ":80"))
 	ctx := context.Background()
 	if _, there := n.engine.HasImage(ctx, n.pulled(n.image)); !there {
 		t.Fatal("the engine has no image that it runs")
@@ -109,7 +109,7 @@ func TestFailedUpdateRollsBackTheModuleAndKeepsOthers(t *testing.T) {
 	}
 	for i := range two {
 		if two[i].ID == "m/web" {
-			two[i].Command, two[i].Env = []string{"serve", ":80", "/config/version"}, nil
+			two[i].Command, two[i].Env = one[i].Command, nil
 		}
 	}
 	n.mustApply(two...)
@@ -181,7 +181,7 @@ func TestWhatCannotStartIsTriedWithPauses(t *testing.T) {
 
 func TestServiceComesBackWithTheArchiveItWorkedWith(t *testing.T) {
 	t.Parallel()
-	n := newNode(t)
+	n := newNodeOn(t, "")
 	program := app(t)
 	port := testenv.FreePort(t)
 	url := fmt.Sprintf("http://127.0.0.1:%d/", port)
@@ -216,7 +216,7 @@ func TestForeignThingsAreRefusedByNameAndLeft(t *testing.T) {
 	cli, err := client.New(client.WithHost(n.config.Engine))
 	check(t, err)
 	defer cli.Close()
-	n.mustApply(schema.Resource{ID: "m/first", Type: schema.TypeContainer, Image: n.image, Command: []string{"run"}})
+	n.mustApply(n.app("m/first", "run"))
 	name := engine.Name(n.name, "m/c")
 	created, err := cli.ContainerCreate(context.Background(), client.ContainerCreateOptions{
 		Name: name, Config: &container.Config{Image: n.pulled(n.image), Cmd: []string{"run"}},
@@ -228,8 +228,8 @@ func TestForeignThingsAreRefusedByNameAndLeft(t *testing.T) {
 	check(t, os.MkdirAll(n.path("/srv/tree"), 0o755))
 	source, digest := n.pushArchive(map[string]string{"x": "y"})
 	outcome, _ := n.apply(
-		schema.Resource{ID: "m/first", Type: schema.TypeContainer, Image: n.image, Command: []string{"run"}},
-		schema.Resource{ID: "m/c", Type: schema.TypeContainer, Image: n.image, Command: []string{"run"}},
+		n.app("m/first", "run"),
+		n.app("m/c", "run"),
 		schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/etc/mesh/m/f", Content: text("ours")},
 		schema.Resource{ID: "m/tree", Type: schema.TypeArchive, Path: "/srv/tree", Source: source, Digest: digest},
 	)
@@ -256,7 +256,7 @@ func TestForeignThingsAreRefusedByNameAndLeft(t *testing.T) {
 func TestKilledContainerIsStartedAgain(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
-	server := schema.Resource{ID: "m/c", Type: schema.TypeContainer, Image: n.image, Command: []string{"run"}}
+	server := n.app("m/c", "run")
 	n.mustApply(server)
 	cli, err := client.New(client.WithHost(n.config.Engine))
 	check(t, err)
@@ -280,9 +280,9 @@ func TestRestartLoopIsAFailure(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	outcome, cause := n.apply(
-		schema.Resource{ID: "m/c", Type: schema.TypeContainer, Image: n.image, Command: []string{"exit", "3"}},
+		n.app("m/c", "exit", "3"),
 		schema.Resource{ID: "m/once", Type: schema.TypeContainer, Image: n.image, Command: []string{"exit", "0"}, Restart: "no"},
-		schema.Resource{ID: "m/well", Type: schema.TypeContainer, Image: n.image, Command: []string{"run"}},
+		n.app("m/well", "run"),
 		schema.Resource{ID: "m/next", Type: schema.TypeContainer, Image: n.image, Command: []string{"run"}, After: []string{"m/c"}},
 	)
 	once := n.container("m/once")
@@ -367,7 +367,7 @@ func TestServiceThatDiedWhileTheHostWasDownRunsAgain(t *testing.T) {
 
 func TestServiceThatIsDoneIsNotRunAgainByTheNextHost(t *testing.T) {
 	t.Parallel()
-	n := newNode(t)
+	n := newNodeOn(t, "")
 	runs := filepath.Join(t.TempDir(), "runs")
 	n.mustApply(schema.Resource{
 		ID: "m/once", Type: schema.TypeService, Exec: "/bin/sh", Args: []string{"-c", "echo run >>" + runs}, Restart: "on-failure",
@@ -382,7 +382,7 @@ func TestServiceThatIsDoneIsNotRunAgainByTheNextHost(t *testing.T) {
 // A check is over when it ends, whatever it has left behind.
 func TestCheckThatLeavesAChildBehindEnds(t *testing.T) {
 	t.Parallel()
-	n := newNode(t)
+	n := newNodeOn(t, "")
 	n.mustApply(schema.Resource{
 		ID: "m/s", Type: schema.TypeService, Exec: "/bin/sleep", Args: []string{"3600"},
 		Health: &schema.Health{Exec: []string{"/bin/sh", "-c", "sleep 3599 & exit 0"}},
@@ -391,7 +391,7 @@ func TestCheckThatLeavesAChildBehindEnds(t *testing.T) {
 
 func TestGenerations(t *testing.T) {
 	t.Parallel()
-	n := newNode(t)
+	n := newNodeOn(t, "")
 	file := func(content string) schema.Resource {
 		return schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/etc/mesh/m/f", Content: text(content)}
 	}
@@ -436,7 +436,7 @@ func TestGenerations(t *testing.T) {
 
 func TestSealedForAnotherFieldIsRefused(t *testing.T) {
 	t.Parallel()
-	n := newNode(t)
+	n := newNodeOn(t, "")
 	moved := n.seal("other", "s", "x")
 	moved.Info = n.seal("m", "s", "x").Info
 	_, stranger, err := pki.NewSealingKey()
@@ -456,7 +456,7 @@ func TestSealedForAnotherFieldIsRefused(t *testing.T) {
 
 func TestChangedByHandIsReportedAndRepairedWhenAsked(t *testing.T) {
 	t.Parallel()
-	n := newNode(t)
+	n := newNodeOn(t, "")
 	file := schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/etc/mesh/m/f", Content: text("a\nb\n")}
 	n.mustApply(file)
 	check(t, os.WriteFile(n.path(file.Path), []byte("a\nc\n"), 0o644))
@@ -500,7 +500,7 @@ func TestIdentityIsNeverOverwritten(t *testing.T) {
 func TestAHostWhoseKeysAreGoneSaysSoAndMakesNoOthers(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
-	n.mustApply(schema.Resource{ID: "m/c", Type: schema.TypeContainer, Image: n.image, Command: []string{"run"}})
+	n.mustApply(n.app("m/c", "run"))
 	before := n.container("m/c")
 	n.close()
 	for _, file := range []string{"identity.key", "sealing.key"} {
@@ -557,7 +557,7 @@ func TestImagePrunedBetweenStagingAndCreationIsPulledAgain(t *testing.T) {
 
 func TestWhoHearsThatSomethingIsAppliedHearsWhatRunsNow(t *testing.T) {
 	t.Parallel()
-	n := newNode(t)
+	n := newNodeOn(t, "")
 	tree := func(version string) schema.Resource {
 		source, digest := n.pushArchive(map[string]string{"version": version})
 		return schema.Resource{ID: "m/tree", Type: schema.TypeArchive, Path: "/srv/tree", Source: source, Digest: digest}
@@ -584,7 +584,7 @@ func TestWhoHearsThatSomethingIsAppliedHearsWhatRunsNow(t *testing.T) {
 // to end once more.
 func TestAServiceThatCameBackByItselfIsNotStartedOnceMore(t *testing.T) {
 	t.Parallel()
-	n := newNode(t)
+	n := newNodeOn(t, "")
 	starts := filepath.Join(t.TempDir(), "starts")
 	declared := func(version string) []schema.Resource {
 		return []schema.Resource{

@@ -35,7 +35,10 @@ func TestSoakLossesRestartNothing(t *testing.T) {
 		lose func()
 	}{
 		{"the way to the broker breaks", func() { way.Cut(); way.Mend() }},
-		{"the host is started while the broker is away", func() { broker.Kill(); restart(); broker.Start(t) }},
+		{"the host is started while the broker is away", testenv.Scale(
+			func() { way.Cut(); restart(); way.Mend() }, // saves a start of the broker
+			func() { broker.Kill(); restart(); broker.Start(t) },
+		)},
 		{"the broker loses everything", func() {
 			broker.Kill()
 			broker.Lose(t)

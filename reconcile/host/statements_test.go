@@ -62,7 +62,7 @@ func TestS1_022_DeclarationWithArtifactIsRefusedByName(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	file := schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/etc/mesh/m/f", Content: text("one")}
-	server := schema.Resource{ID: "m/c", Type: schema.TypeContainer, Image: n.image, Command: []string{"run"}}
+	server := n.app("m/c", "run")
 	n.mustApply(file, server)
 	before := n.container("m/c")
 	file.Content = text("two")
@@ -79,7 +79,7 @@ func TestS1_022_DeclarationWithArtifactIsRefusedByName(t *testing.T) {
 
 func TestS1_025_NothingAHostIsSentCanSayBuild(t *testing.T) {
 	t.Parallel()
-	n := newNode(t)
+	n := newNodeOn(t, "")
 	d := n.declaration(schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/etc/mesh/m/f", Content: text("one")})
 	n.refuses(altered(t, d, func(raw map[string]any) {
 		raw["resources"] = []any{map[string]any{"id": "m/b", "type": "build"}}
@@ -90,7 +90,7 @@ func TestS1_025_NothingAHostIsSentCanSayBuild(t *testing.T) {
 
 func TestS1_047_MissingProgramOfAServiceIsFailedByName(t *testing.T) {
 	t.Parallel()
-	n := newNode(t)
+	n := newNodeOn(t, "")
 	outcome, cause := n.apply(
 		schema.Resource{ID: "m/ghost", Type: schema.TypeService, Exec: "/usr/sbin/no-such-program"},
 		schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/etc/mesh/m/f", Content: text("one")},
@@ -178,7 +178,7 @@ func TestS1_057_SecretIsItsOwnersFromTheFirstByte(t *testing.T) {
 
 func TestS1_131_FilesAreReplacedAtomically(t *testing.T) {
 	t.Parallel()
-	n := newNode(t)
+	n := newNodeOn(t, "")
 	content := func(i int) string { return strings.Repeat(fmt.Sprint(i%10), 200_000) }
 	file := schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/etc/mesh/m/f", Content: text(content(0))}
 	n.mustApply(file)
@@ -222,7 +222,7 @@ func TestS1_131_FilesAreReplacedAtomically(t *testing.T) {
 func TestS1_132_RestartOnOfAContainerIsRefusedByName(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
-	server := schema.Resource{ID: "m/c", Type: schema.TypeContainer, Image: n.image, Command: []string{"run"}}
+	server := n.app("m/c", "run")
 	config := schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/etc/mesh/m/f", Content: text("x")}
 	server.RestartOn = []string{"m/f"}
 	n.refuses(encode(t, n.declaration(server, config)), "resources[0].restart-on")
@@ -230,7 +230,7 @@ func TestS1_132_RestartOnOfAContainerIsRefusedByName(t *testing.T) {
 
 func TestS1_133_RestartOnRestartsAServiceOnce(t *testing.T) {
 	t.Parallel()
-	n := newNode(t)
+	n := newNodeOn(t, "")
 	program := app(t)
 	source, digest := n.pushArchive(map[string]string{"app*": program})
 	port := testenv.FreePort(t)
@@ -268,7 +268,7 @@ func TestS1_134_ChangedDefinitionRecreatesThatContainer(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	a := schema.Resource{ID: "m/a", Type: schema.TypeContainer, Image: n.image, Command: []string{"run"}, Env: map[string]string{"X": "1"}}
-	b := schema.Resource{ID: "m/b", Type: schema.TypeContainer, Image: n.image, Command: []string{"run"}}
+	b := n.app("m/b", "run")
 	n.mustApply(a, b)
 	beforeA, beforeB := n.container("m/a"), n.container("m/b")
 	a.Env = map[string]string{"X": "2"}
@@ -317,7 +317,7 @@ func blobServer(t testing.TB, data []byte) string {
 
 func TestS1_137_AnArchiveComesFromWhateverServesIt(t *testing.T) {
 	t.Parallel()
-	n := newNode(t)
+	n := newNodeOn(t, "")
 	files := map[string]string{"index.html": "hello"}
 	source, digest := n.pushArchive(files)
 	tree := schema.Resource{ID: "m/a", Type: schema.TypeArchive, Path: "/srv/one", Source: source, Digest: digest}
@@ -336,7 +336,7 @@ func TestS1_137_AnArchiveComesFromWhateverServesIt(t *testing.T) {
 
 func TestS1_138_OtherBytesFailByNameAndThePreviousStays(t *testing.T) {
 	t.Parallel()
-	n := newNode(t)
+	n := newNodeOn(t, "")
 	source, digest := n.pushArchive(map[string]string{"index.html": "good"})
 	tree := schema.Resource{ID: "m/site", Type: schema.TypeArchive, Path: "/srv/site", Source: source, Digest: digest}
 	n.mustApply(tree)

@@ -19,9 +19,10 @@ func main() {
 	switch os.Args[1] {
 	case "serve": // address, file: answers with the file as it is now
 		go serve(os.Args[2:])
-	case "blink": // address, file: the same, for a moment
+	case "blink": // address, file: the same, until the first request
 		go serve(os.Args[2:])
-		time.Sleep(800 * time.Millisecond)
+		<-requested
+		time.Sleep(50 * time.Millisecond)
 		fmt.Println("words before the end")
 		os.Exit(3)
 	case "stubborn": // does not heed that it is to end
@@ -77,6 +78,8 @@ func main() {
 	}
 }
 
+var requested = make(chan struct{}, 1)
+
 func serve(args []string) {
 	listener, err := net.Listen("tcp", args[0])
 	if err != nil {
@@ -90,6 +93,10 @@ func serve(args []string) {
 			return
 		}
 		w.Write(data)
+		select {
+		case requested <- struct{}{}:
+		default:
+		}
 	}))
 }
 
