@@ -60,7 +60,7 @@ func (e *Engine) Create(ctx context.Context, d Definition) (string, error) {
 		}
 		return &network.EndpointSettings{Aliases: d.aliases()}
 	}
-	if first != "" && first != "host" {
+	if first != "" && first != "host" && first != "none" {
 		options.NetworkingConfig = &network.NetworkingConfig{
 			EndpointsConfig: map[string]*network.EndpointSettings{first: endpoint(first)},
 		}
