@@ -2,11 +2,14 @@ package registry
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
 	"maps"
 	"os"
+	"slices"
+	"strings"
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"github.com/google/go-containerregistry/pkg/v1/types"
@@ -23,6 +26,11 @@ type BundleImage struct {
 	Platform   string // "os/arch"
 	Base       string // upstream reference; "" is the empty image
 	Entrypoint []string
+
+	BaseLayer  []byte   // an uncompressed tar to put below the bundle
+	WorkingDir string   // empty keeps the base's
+	Env        []string // replaces the base's variables of the same names
+	Path       []string // directories to prepend to PATH
 }
 
 // BundleImage writes the image as an OCI layout into dir, for [Client.PushImageLayout]. The
@@ -47,15 +55,41 @@ func (c *Client) BundleImage(ctx context.Context, dir string, b BundleImage) (Im
 			return Image{}, fmt.Errorf("base %s: %w", b.Base, err)
 		}
 	}
+	if b.BaseLayer != nil {
+		digest := schema.Digest(b.BaseLayer)
+		if err := os.WriteFile(blobPath(dir, digest), b.BaseLayer, 0o644); err != nil {
+			return Image{}, err
+		}
+		layers = append(layers, tarLayer(digest, int64(len(b.BaseLayer))))
+	}
 	if err := os.Link(b.Layer, blobPath(dir, b.Digest)); err != nil && !os.IsExist(err) {
 		return Image{}, err
 	}
-	layers = append(layers, imageLayer{
-		ociDescriptor: ociDescriptor{MediaType: schema.MediaTypeTar, Digest: b.Digest, Size: b.Size}, diffID: b.Digest,
-	})
-	config := cleanConfig(base.Config)
-	config.Entrypoint, config.Cmd = b.Entrypoint, nil
-	return finishLayout(dir, base, config, layers)
+	return finishLayout(dir, base, b.configure(cleanConfig(base.Config)), append(layers, tarLayer(b.Digest, b.Size)))
+}
+
+func tarLayer(digest string, size int64) imageLayer {
+	return imageLayer{ociDescriptor: ociDescriptor{MediaType: schema.MediaTypeTar, Digest: digest, Size: size}, diffID: digest}
+}
+
+// configure applies the bundle's start command and environment to the base's configuration.
+func (b BundleImage) configure(config v1.Config) v1.Config {
+	config.Entrypoint, config.Cmd, config.WorkingDir = b.Entrypoint, nil, cmp.Or(b.WorkingDir, config.WorkingDir)
+	env := slices.Clone(b.Env)
+	if len(b.Path) > 0 {
+		search := "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+		for _, variable := range config.Env {
+			if value, ok := strings.CutPrefix(variable, "PATH="); ok {
+				search = value
+			}
+		}
+		env = append(env, "PATH="+strings.Join(b.Path, ":")+":"+search)
+	}
+	for _, variable := range env {
+		name, _, _ := strings.Cut(variable, "=")
+		config.Env = append(slices.DeleteFunc(config.Env, func(old string) bool { return strings.HasPrefix(old, name+"=") }), variable)
+	}
+	return config
 }
 
 // base is an image of one platform that another is made on.

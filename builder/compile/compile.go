@@ -1,22 +1,17 @@
-// Package compile decides how a bundle's source becomes what a bundle holds: which commands
-// run, what each may reach, and what their output is. It reads the source and runs nothing, so
-// that whoever has the files has the builder's verdict on them; package toolchain runs the
-// commands.
+// Package compile plans how a bundle's source is built: the commands, their network access, and
+// the resulting files and start command. It only reads the source, so `mesh module check` and
+// the builder reach the same verdict. Package toolchain or BuildKit runs the commands.
 //
-// # One compilation
-//
-// A language turns the source into a list of steps. First, with a network, what a lock file
-// pins is fetched; no code of the module or of a dependency runs there. Then, without one,
-// whatever is to be compiled is.
-//
-// Only what is locked is fetched: by go.sum, package-lock.json, Cargo.lock, or
-// requirements.txt with versions and hashes. A dependency that nothing pins is refused with
-// [ReasonNotLocked], before anything is fetched.
+// A job planned without [Options.Sandbox] downloads dependencies in steps that run no project
+// or dependency code, and compiles in steps that have no network. If the project cannot be built
+// that way, [Job.NeedsSandbox] gives the reason, and the job must be planned again for BuildKit.
 package compile
 
 import (
+	"errors"
 	"fmt"
 	"maps"
+	"path"
 	"slices"
 
 	"github.com/mesh-control/mesh/builder/archive"
@@ -33,6 +28,13 @@ type Product struct {
 	Unclear     string
 	Image       string
 	ImageDigest string
+
+	// WorkingDir, Env and Path configure the container image. Path is prepended to the base's PATH.
+	WorkingDir string
+	Env        []string
+	Path       []string
+	// Components are the third-party packages that the bundle was built from.
+	Components []Component
 }
 
 // The languages.
@@ -62,10 +64,10 @@ type language struct {
 	caches []string   // names of the directories kept between compilations
 	path   []string   // directories a toolchain image has the programs in, beside /usr/bin
 	asks   [][]string // commands whose output is the version
-	plan   func(source source, pkg string, at Place) (*Job, error)
+	plan   func(tree source, o Options, at Place) (*Job, error)
 	parse  func(lines []string) (string, error) // of what asks printed
 
-	components func(source source, p Product) ([]Component, error)
+	components func(source source, p Product) ([]Component, error) // for products that list none
 }
 
 var languages = map[string]language{Go: golang, Node: node, Rust: rust, Python: python}
@@ -77,6 +79,21 @@ func Files() map[string]string {
 		files[l.file] = name
 	}
 	return files
+}
+
+// Detect returns the files that identify a directory's language, each with that language.
+// requirements.txt counts only on its own, because projects in other languages keep one for tools.
+func Detect(exists func(name string) bool) map[string]string {
+	found := Files()
+	maps.DeleteFunc(found, func(file, _ string) bool { return !exists(file) })
+	switch {
+	case len(found) > 0:
+	case exists("go.work"):
+		found["go.work"] = Go
+	case exists(requirements):
+		found[requirements] = Python
+	}
+	return found
 }
 
 // Languages lists all of them, sorted.
@@ -110,12 +127,22 @@ type Place struct {
 	Src, Out, Home, Tmp string
 	Cache               func(name string) string
 	Proxy               string // where dependencies are fetched from; "" is the language's default
+	Private             string // GOPRIVATE
 	Certificates        string // file of those trusted for that; "" is the system's
 }
 
 // Job is how one source is compiled.
 type Job struct {
 	Steps []Step
+	// Source is written to the place's Src before the first step. It includes generated files.
+	Source []archive.Entry
+	// NeedsSandbox is the reason why only BuildKit, with its step network on, may run the job.
+	NeedsSandbox *fault.Error
+	// Unclear is the reason why the product will have no start command, if the source shows it.
+	Unclear  string
+	Warnings []string
+	// MinSeries is the oldest interpreter that the project supports; see [Series].
+	MinSeries string
 	// Collect is the directory of the place that holds the product: its Src or Out. "" is
 	// the source as it is, with nothing run.
 	Collect string
@@ -125,8 +152,35 @@ type Job struct {
 	Finish func(collected []archive.Entry) (Product, error)
 }
 
-// Step is one command. Only steps that run no code of the module have a network or may
-// write to caches.
+func (j *Job) warn(format string, args ...any) {
+	j.Warnings = append(j.Warnings, fmt.Sprintf(format, args...))
+}
+
+// requireSandbox records the first reason why the job needs BuildKit.
+func (j *Job) requireSandbox(reason, remedy, format string, args ...any) {
+	if j.NeedsSandbox == nil {
+		j.NeedsSandbox = &fault.Error{Reason: reason, Remedy: remedy, Err: fmt.Errorf(format, args...)}
+	}
+}
+
+// allowUnlocked turns a [ReasonNotLocked] error into a warning, and returns any other error.
+// Resolving unlocked dependencies can run their code, so it needs the sandbox.
+func (j *Job) allowUnlocked(err error) error {
+	var unlocked *fault.Error
+	if !errors.As(err, &unlocked) || unlocked.Reason != ReasonNotLocked {
+		return err
+	}
+	j.warnUnlocked(err.Error(), unlocked.Remedy)
+	j.requireSandbox(ReasonNotLocked, unlocked.Remedy, "%w", unlocked.Err)
+	return nil
+}
+
+func (j *Job) warnUnlocked(cause, remedy string) {
+	j.warn("dependencies are not fully locked: %s; the SBOM lists the resolved versions. To lock them, %s", cause, remedy)
+}
+
+// Step is one command. Outside the sandbox, only steps that run no project or dependency code
+// have a network or may write to caches.
 type Step struct {
 	What    string // "compile"
 	Args    []string
@@ -135,7 +189,9 @@ type Step struct {
 	Caches  bool // writable; else the caches are there to be read
 	// Apart steps do not stand in the source, whose files their programs would take for settings,
 	// or for parts of themselves.
-	Apart bool
+	Apart   bool
+	Dir     string // working directory, relative to the source
+	Secrets bool   // receives the build secrets
 }
 
 // Directory is where a step stands.
@@ -143,28 +199,94 @@ func (s Step) Directory(at Place) string {
 	if s.Apart {
 		return at.Home
 	}
-	return at.Src
+	return path.Join(at.Src, s.Dir)
 }
 
 // steady is the part of every step's environment that keeps machines from differing.
 var steady = []string{"LANG=C", "LC_ALL=C", "TZ=UTC", "SOURCE_DATE_EPOCH=315532800"}
 
-// Plan makes the job of a source. pkg is what to compile of it: of Go "./cmd/x", of Rust a
-// member's directory; "" is the source's root.
+// Options describe a bundle and how it is built.
+type Options struct {
+	Dir     string // the bundle's directory within the files; "" is their root
+	Package string // a Go package, or the directory of a Rust workspace member
+	CGO     bool
+	Files   []string // runtime files, relative to Dir
+	Secrets []string // names of build secrets
+
+	Container bool // a container runs the bundle
+	OwnBase   bool // module.json names a base
+	OwnStart  bool // module.json names an entrypoint
+	// Runtime describes the base image, if it differs from the image that runs the steps.
+	Runtime Runtime
+
+	Hermetic bool // "network": "none": download only what a hash locks, and run code offline
+	Sandbox  bool // BuildKit runs the steps
+}
+
+// Runtime is the interpreter of an image.
+type Runtime struct {
+	Version string // Python's "3.13" or Node's "22"; empty if unknown
+	Musl    bool
+}
+
+// online reports whether project code may use the network.
+func (o Options) online() bool { return o.Sandbox && !o.Hermetic }
+
+// defaultBase reports whether a container runs the bundle on the language's default base.
+func (o Options) defaultBase() bool { return o.Container && !o.OwnBase }
+
+// Plan is [PlanWith] with no option but the package.
 func Plan(name string, files []archive.Entry, pkg string, at Place) (*Job, error) {
+	j, err := PlanWith(name, files, Options{Package: pkg}, at)
+	if err == nil && j.NeedsSandbox != nil {
+		return nil, j.NeedsSandbox
+	}
+	return j, err
+}
+
+// PlanWith plans the job that builds files in the named language. A job that needs the sandbox
+// has steps only if it was planned for it.
+func PlanWith(name string, files []archive.Entry, o Options, at Place) (*Job, error) {
 	l, ok := languages[name]
 	if !ok {
 		return nil, fmt.Errorf("no language %q", name)
 	}
-	if pkg != "" && pkg != "." && l.based {
-		return nil, fault.Failed(ReasonSource, `take "package" out, and set "path" to what is to be bundled`, "a %s bundle has no packages", name)
+	tree := newSource(files)
+	if err := o.validate(name, tree.sub(o.Dir)); err != nil {
+		return nil, err
 	}
-	j, err := l.plan(newSource(files), pkg, at)
+	j, err := l.plan(tree, o, at)
 	if err != nil {
 		return nil, err
+	}
+	if need := j.NeedsSandbox; need != nil && o.Hermetic {
+		return nil, fault.Failed(need.Reason, `remove "network": "none", or `+need.Remedy, `%w, and the bundle sets "network": "none"`, need.Err)
+	}
+	if len(o.Secrets) > 0 && len(j.Steps) > 0 {
+		// Outside the sandbox, all repositories share the download caches.
+		j.requireSandbox(ReasonSource, `vendor the private packages and remove "secrets"`, "the bundle uses build secrets")
+	}
+	if j.NeedsSandbox != nil && !o.Sandbox {
+		j.Steps = nil
 	}
 	for i := range j.Steps {
 		j.Steps[i].Env = slices.Concat(steady, j.Steps[i].Env)
 	}
+	j.Source = tree.entries()
 	return j, nil
+}
+
+func (o Options) validate(language string, src source) error {
+	if o.Package != "" && o.Package != "." && NeedsBase(language) {
+		return fault.Failed(ReasonSource, `remove "package", and set "path" to the project's directory`, "a %s bundle has no packages", language)
+	}
+	if o.CGO && language != Go {
+		return fault.Failed(ReasonSource, `remove "cgo"`, `"cgo" applies only to Go, and this is a %s bundle`, language)
+	}
+	for _, pattern := range o.Files {
+		if len(src.match(pattern)) == 0 {
+			return fault.Failed(ReasonSource, "commit it, or correct the path: it is relative to the bundle's path", "files: %q matches no file", pattern)
+		}
+	}
+	return nil
 }

@@ -1,7 +1,6 @@
 package compile
 
 import (
-	"bufio"
 	"bytes"
 	"cmp"
 	"debug/buildinfo"
@@ -35,12 +34,15 @@ type Component struct {
 // Components lists what a bundle was made of, each part once, in the order of their names: of
 // Go by what the compiler wrote into the programs, of the others by what locks them.
 func Components(language string, files []archive.Entry, p Product) ([]Component, error) {
-	found, err := languages[language].components(newSource(files), p)
-	if err != nil {
-		return nil, err
+	found := slices.Clone(p.Components)
+	if found == nil {
+		var err error
+		if found, err = languages[language].components(newSource(files), p); err != nil {
+			return nil, err
+		}
 	}
 	// What is shipped stands before the same part used for building, and is the one kept.
-	slices.SortFunc(found, func(a, b Component) int {
+	slices.SortStableFunc(found, func(a, b Component) int {
 		return cmp.Or(strings.Compare(a.key(), b.key()), strings.Compare(fmt.Sprint(a.BuildOnly), fmt.Sprint(b.BuildOnly)))
 	})
 	return slices.CompactFunc(found, func(a, b Component) bool { return a.key() == b.key() }), nil
@@ -103,19 +105,19 @@ func decoded(text, prefix string) string {
 	return hex.EncodeToString(sum)
 }
 
-// nodeComponents lists what the lock file has. Where a script builds, development packages are
-// part of what made the bundle.
+// nodeComponents lists the packages in npm's lock file. If a build script runs, it includes
+// development packages.
 func nodeComponents(src source, _ Product) ([]Component, error) {
 	name := lockFile(src)
 	if !src.has(name) {
 		return nil, nil
 	}
 	var p packageJSON
-	var lock packageLock
 	if err := decode(src, "package.json", &p); err != nil {
 		return nil, err
 	}
-	if err := decode(src, name, &lock); err != nil {
+	lock, err := decodeLock(src)
+	if err != nil {
 		return nil, err
 	}
 	var found []Component
@@ -174,50 +176,30 @@ func rustComponents(src source, _ Product) ([]Component, error) {
 	return found, nil
 }
 
-var (
-	pinned     = regexp.MustCompile(`^([A-Za-z0-9][A-Za-z0-9._-]*)(?:\[[^\]]*\])?\s*==\s*([^\s;*\\]+)`)
-	pinnedHash = regexp.MustCompile(`--hash=sha256:([0-9a-fA-F]{64})`)
-)
-
-// pythonComponents lists the pins. Each may have the hashes of several files, for one platform
-// each; only where there is one is it known which was taken.
-func pythonComponents(src source, _ Product) ([]Component, error) {
-	data, err := src.read(requirements)
-	if err != nil {
-		return nil, err
-	}
-	var found []Component
-	for line := range logicalLines(data) {
-		match := pinned.FindStringSubmatch(line)
-		if match == nil {
+// installedNodeComponents lists the packages found in node_modules.
+func installedNodeComponents(app source) []Component {
+	found := []Component{}
+	for _, e := range app.entries() {
+		var p struct{ Name, Version string }
+		if !installedPackage.MatchString(e.Name) || decode(app, e.Name, &p) != nil || p.Name == "" {
 			continue
 		}
-		c := Component{Type: "pypi", Name: strings.ToLower(match[1]), Version: match[2]}
-		if hashes := pinnedHash.FindAllStringSubmatch(line, -1); len(hashes) == 1 {
-			c.SHA256 = strings.ToLower(hashes[0][1])
-		}
-		found = append(found, c)
+		namespace, name := path.Split(p.Name)
+		found = append(found, Component{Type: "npm", Namespace: strings.TrimSuffix(namespace, "/"), Name: name, Version: p.Version})
 	}
-	return found, nil
+	return found
 }
 
-// logicalLines gives the lines of a requirements.txt with their continuations.
-func logicalLines(data []byte) func(yield func(string) bool) {
-	return func(yield func(string) bool) {
-		whole := ""
-		for s := bufio.NewScanner(bytes.NewReader(data)); s.Scan(); {
-			line, continued := strings.CutSuffix(strings.TrimSpace(s.Text()), `\`)
-			whole += line
-			if continued {
-				continue
-			}
-			if !yield(whole) {
-				return
-			}
-			whole = ""
-		}
-		if whole != "" {
-			yield(whole)
+var installedPackage = regexp.MustCompile(`(^|/)node_modules/(@[^/]+/)?[^/]+/package\.json$`)
+
+// pythonComponents lists the distributions installed in a product.
+func pythonComponents(_ source, p Product) ([]Component, error) {
+	var found []Component
+	for _, e := range p.Entries {
+		if dir, ok := strings.CutSuffix(e.Name, ".dist-info/WHEEL"); ok {
+			name, version, _ := cutLast(path.Base(dir), "-")
+			found = append(found, Component{Type: "pypi", Name: normalName(name), Version: version})
 		}
 	}
+	return found, nil
 }

@@ -4,15 +4,10 @@ import (
 	"path"
 	"runtime"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/mesh-control/mesh/builder/archive"
-	"github.com/mesh-control/mesh/builder/fault"
 )
-
-// goFlags make a program a function of its source and the compiler's version.
-var goFlags = []string{"build", "-trimpath", "-buildvcs=false", "-ldflags=-s -w -buildid="}
 
 var golang = language{
 	file: "go.mod", caches: []string{"build", "mod"}, path: []string{"/usr/local/go/bin"},
@@ -39,88 +34,81 @@ func goEnvironment(network bool, proxy, mode string) []string {
 	}
 }
 
-func planGo(src source, pkg string, at Place) (*Job, error) {
-	if pkg == "" {
-		pkg = "."
-	}
-	if pkg != "." && !strings.HasPrefix(pkg, "./") {
-		pkg = "./" + pkg
-	}
-	if !src.has("go.mod") {
-		return nil, fault.Failed(ReasonSource, `run go mod init and commit go.mod, or set "path" to where it is`, "there is no go.mod")
-	}
-	if pkg != "." && !strings.Contains(pkg, "...") && !src.beneath(path.Clean(pkg)) {
-		return nil, fault.Failed(ReasonSource, `set "package" to a main package`, "there is no package %s", pkg)
-	}
-	mode := "readonly"
-	if src.has("vendor/modules.txt") {
-		mode = "vendor"
-	} else if err := replacedInside(src); err != nil {
+func planGo(tree source, o Options, at Place) (*Job, error) {
+	pkg := goPattern(o.Package)
+	project, err := loadGoProject(tree, o.Dir, pkg, o.CGO)
+	if err != nil {
 		return nil, err
+	}
+	src := tree.sub(o.Dir)
+	j := &Job{Collect: at.Out, Warnings: project.warnings, Finish: func(collected []archive.Entry) (Product, error) {
+		p, err := programs(collected, src, remedyMain, "compile "+pkg+": it has no main package")
+		if err == nil {
+			p.Components, err = goComponents(src, p)
+		}
+		if err != nil {
+			return p, err
+		}
+		return withFiles(p, src, o.Files)
+	}}
+	if len(project.mains) > 1 && !src.has(procfile) {
+		j.Unclear = severalPrograms
 	}
 	env := []string{"GOPATH=" + path.Join(at.Home, "go"), "GOMODCACHE=" + at.Cache("mod"), "GOCACHE=" + at.Cache("build")}
 	if at.Certificates != "" {
 		env = append(env, "SSL_CERT_FILE="+at.Certificates)
 	}
-	j := &Job{Collect: at.Out, Finish: func(collected []archive.Entry) (Product, error) {
-		return programs(collected, `set "package" to a main package`, "compile "+pkg+": it has no main package")
-	}}
-	if mode == "readonly" {
+	if at.Private != "" {
+		env = append(env, "GOPRIVATE="+at.Private)
+	}
+	if project.workFile != "" {
+		env = append(env, "GOWORK="+path.Join(at.Src, project.workFile))
+	}
+	ldflags, tags := "-ldflags=-s -w -buildid=", []string(nil)
+	if o.CGO {
+		// Static linking lets the program run on any base. glibc's name lookups do not work that way.
+		ldflags, tags = ldflags+" -linkmode=external -extldflags=-static", []string{"-tags=netgo,osusergo"}
+		env = append(env, "CGO_ENABLED=1")
+		j.RunsCode = "cgo, whose C sources can include any file of the machine"
+		if !o.Sandbox {
+			env = append(env, "GOCACHE="+path.Join(at.Tmp, "go-build"))
+		}
+	}
+	mode := "vendor"
+	if !project.vendored {
+		mode = "readonly"
 		j.Steps = append(j.Steps, Step{
-			What: "fetch dependencies", Network: true, Caches: true,
-			Args: []string{"go", "list", "-deps", "-f", "{{with .Error}}{{.}}{{end}}", pkg},
-			Env:  slices.Concat(env, goEnvironment(true, at.Proxy, mode)),
+			What: "fetch dependencies", Dir: o.Dir, Network: true, Caches: true, Secrets: true,
+			Args: slices.Concat([]string{"go", "list", "-deps", "-f", "{{with .Error}}{{.}}{{end}}"}, tags, []string{pkg}),
+			Env:  mergeEnv(goEnvironment(true, at.Proxy, mode), env),
 		})
 	}
 	j.Steps = append(j.Steps, Step{
-		What: "compile", Caches: true, // no code of the module runs: there is no cgo, and go build generates nothing
-		Args: slices.Concat([]string{"go"}, goFlags, []string{"-o", at.Out + "/", pkg}),
-		Env:  slices.Concat(env, goEnvironment(false, "", mode)),
+		What: "compile", Dir: o.Dir, Caches: !o.CGO,
+		// These flags make the program depend only on its source and the compiler's version.
+		Args: slices.Concat([]string{"go", "build", "-trimpath", "-buildvcs=false", ldflags}, tags, []string{"-o", at.Out + "/", pkg}),
+		Env:  mergeEnv(goEnvironment(false, "", mode), env),
 	})
 	return j, nil
 }
 
-// replacedInside refuses a go.mod that has a module's code stand outside of the bundle's path: it
-// would be whatever lies there on the machine that compiles.
-func replacedInside(src source) error {
-	data, err := src.read("go.mod")
-	if err != nil {
-		return err
+const remedyMain = `set "package" to a main package`
+
+// goPattern returns the package as the go command's relative pattern.
+func goPattern(pkg string) string {
+	if pkg = path.Clean(pkg); pkg == "." {
+		return pkg
 	}
-	for line := range strings.Lines(string(data)) {
-		line, _, _ = strings.Cut(line, "//")
-		module, by, _ := strings.Cut(line, "=>") // which nothing but a replacement has
-		words := strings.Fields(by)
-		if len(words) == 0 {
-			continue
-		}
-		dir := words[0]
-		if plain, err := strconv.Unquote(dir); err == nil {
-			dir = plain
-		}
-		if clean := path.Clean(dir); path.IsAbs(clean) || clean == ".." || strings.HasPrefix(clean, "../") {
-			name := strings.Fields(strings.TrimPrefix(strings.TrimSpace(module), "replace "))
-			return fault.Failed(ReasonSource, "move that beneath the bundle's path, run go mod vendor and commit vendor/, or require a published version",
-				"go.mod replaces %s by %s, which is outside of the bundle's path", strings.Join(name, " "), dir)
-		}
-	}
-	return nil
+	return "./" + pkg
 }
 
-// programs is the product of a compiler: executables, of which one alone is what starts.
-func programs(collected []archive.Entry, remedy, none string) (Product, error) {
-	p := Product{Unclear: "the bundle has several programs"}
-	for _, e := range collected {
-		if e.Kind != archive.Link && !strings.Contains(e.Name, "/") {
-			e.Kind = archive.Executable
-			p.Entries = append(p.Entries, e)
-		}
+// mergeEnv joins lists of variables. The last value of each name wins.
+func mergeEnv(lists ...[]string) []string {
+	var merged []string
+	for _, variable := range slices.Concat(lists...) {
+		name, _, _ := strings.Cut(variable, "=")
+		merged = slices.DeleteFunc(merged, func(v string) bool { return strings.HasPrefix(v, name+"=") })
+		merged = append(merged, variable)
 	}
-	switch len(p.Entries) {
-	case 0:
-		return p, fault.Failed(ReasonCompile, remedy, "%s", none)
-	case 1:
-		p.Entrypoint, p.Unclear = []string{"/" + p.Entries[0].Name}, ""
-	}
-	return p, nil
+	return merged
 }

@@ -2,6 +2,7 @@ package compile
 
 import (
 	"encoding/json"
+	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -19,106 +20,176 @@ var node = language{
 	components: nodeComponents,
 }
 
-// packageJSON is what is read of a package.json.
 type packageJSON struct {
 	Name         string            `json:"name"`
+	Version      any               `json:"version"`
 	Main         string            `json:"main"`
 	Bin          json.RawMessage   `json:"bin"`
 	Scripts      map[string]string `json:"scripts"`
 	Dependencies map[string]string `json:"dependencies"`
 	Development  map[string]string `json:"devDependencies"`
 	Optional     map[string]string `json:"optionalDependencies"`
+	Manager      string            `json:"packageManager"`
+	Engines      any               `json:"engines"`
+	Workspaces   json.RawMessage   `json:"workspaces"`
 }
 
-func planNode(src source, _ string, at Place) (*Job, error) {
-	var p packageJSON
-	if err := decode(src, "package.json", &p); err != nil {
-		return nil, err
-	}
-	lock, outside, err := readLock(src, p)
+// declared returns the dependencies of every kind.
+func (p packageJSON) declared() map[string]string {
+	all := map[string]string{}
+	maps.Copy(all, p.Development)
+	maps.Copy(all, p.Optional)
+	maps.Copy(all, p.Dependencies)
+	return all
+}
+
+// nodeProject is a package, alone or as a member of a workspace.
+type nodeProject struct {
+	Options
+	tree     source
+	pkg      packageJSON
+	root     string // directory of the lock file
+	rootPkg  packageJSON
+	yarnLock archive.Entry // as committed: the steps get a copy that names the mirror
+	command  string        // from the Procfile or scripts.start
+	// preferMain starts "bin" or "main" even if there is a start command. It is set for the
+	// projects that Mesh could build before it read start commands.
+	preferMain bool
+}
+
+func planNode(tree source, o Options, at Place) (*Job, error) {
+	n, err := loadNodeProject(tree, o)
 	if err != nil {
 		return nil, err
 	}
-	start, unclear := p.start(src)
-	j := &Job{Finish: func(collected []archive.Entry) (Product, error) {
-		return Product{Entries: moved(collected, AppDirectory, leftByNPM), Entrypoint: start, Unclear: unclear}, nil
-	}}
-	env := []string{
-		"npm_config_cache=" + at.Cache("npm"), "npm_config_userconfig=" + at.Home + "/npmrc", "npm_config_globalconfig=" + at.Home + "/npmrc.global",
-		// These stand over the .npmrc of the source, which could name a program to run, or a directory of the machine.
-		"npm_config_git=/nonexistent/git", "npm_config_install_links=false", "npm_config_logs_dir=" + at.Tmp + "/npm-logs",
-		"npm_config_update_notifier=false", "npm_config_audit=false", "npm_config_fund=false", "npm_config_loglevel=warn", "npm_config_yes=true",
+	engines, _ := n.pkg.Engines.(map[string]any)
+	wanted, _ := engines["node"].(string)
+	j := &Job{Finish: n.finish, MinSeries: minimumSeries(Node, wanted)}
+	if err := n.addSteps(j, at); err != nil {
+		return nil, err
 	}
-	if at.Proxy != "" {
-		env = append(env, "npm_config_registry="+at.Proxy)
-	}
-	if at.Certificates != "" {
-		env = append(env, "NODE_EXTRA_CA_CERTS="+at.Certificates)
-	}
-	script := p.Scripts["build"]
-	if lock {
-		args := []string{"npm", "ci", "--ignore-scripts"}
-		if script == "" {
-			args = append(args, "--omit=dev")
-		}
-		if !outside {
-			args = append(args, "--offline")
-		}
+	if len(j.Steps) > 0 {
 		j.Collect = at.Src
-		j.Steps = append(j.Steps, Step{What: "fetch dependencies", Args: args, Env: env, Network: outside, Caches: true})
 	}
-	if script != "" {
-		j.Collect, j.RunsCode = at.Src, `the script "build" of its package.json`
-		apart := append(slices.Clone(env), "npm_config_cache="+at.Tmp+"/npm", "npm_config_offline=true")
-		j.Steps = append(j.Steps, Step{What: `run the script "build"`, Args: []string{"npm", "run", "build"}, Env: apart})
-		if lock && len(p.Development) > 0 {
-			j.Steps = append(j.Steps, Step{
-				What: "leave out development dependencies", Args: []string{"npm", "prune", "--omit=dev", "--ignore-scripts"}, Env: apart,
-			})
-		}
+	n.preferMain = !o.defaultBase() && j.NeedsSandbox == nil && o.Dir == ""
+	// Scripts may create the entry file, and packages may contain it.
+	generated := n.pkg.Scripts["build"] != "" || n.hasInstallScript()
+	start := n.start(func(file string) bool {
+		return generated || strings.Contains(file, "node_modules/") || n.resolves(tree, file)
+	})
+	j.Unclear = start.Unclear
+	if o.Container && !o.OwnStart && n.command != "" && start.WorkingDir == "" && len(start.Entrypoint) == 2 && path.Join("/app", entryFile(n.command)) != start.Entrypoint[1] {
+		j.warn(`the bundle names a "base", so it starts %s if that exists, and not %q; set "entrypoint" to choose`, start.Entrypoint[1], n.command)
 	}
 	return j, nil
 }
 
-// leftByNPM names what npm leaves beside the dependencies: notes to itself.
-func leftByNPM(name string) bool {
-	return name == "node_modules/.package-lock.json" || strings.HasPrefix(name, "node_modules/.cache/")
-}
-
-// start is what runs the package: its one program, else its main file.
-func (p packageJSON) start(src source) (command []string, unclear string) {
-	file := p.Main
-	var single string
-	var several map[string]string
-	switch {
-	case json.Unmarshal(p.Bin, &single) == nil && single != "":
-		file = single
-	case json.Unmarshal(p.Bin, &several) == nil && len(several) == 1:
-		for _, only := range several {
-			file = only
+func loadNodeProject(tree source, o Options) (*nodeProject, error) {
+	n := &nodeProject{Options: o, tree: tree, root: path.Clean(o.Dir)}
+	if err := decode(tree, path.Join(o.Dir, "package.json"), &n.pkg); err != nil {
+		return nil, err
+	}
+	n.rootPkg = n.pkg
+	if root, ok := tree.nearest(o.Dir, nodeLockFiles...); ok && root != n.root {
+		var parent packageJSON
+		if err := decode(tree, path.Join(root, "package.json"), &parent); err != nil {
+			return nil, err
 		}
-	case len(several) > 1:
-		return nil, `"bin" of package.json names several programs`
+		if parent.Workspaces != nil || tree.has(path.Join(root, pnpmWorkspace)) {
+			n.root, n.rootPkg = root, parent
+		}
 	}
-	if file == "" && (src.has("index.js") || p.Scripts["build"] != "") {
-		file = "index.js"
+	n.command, n.yarnLock = n.startCommand(), tree[path.Join(n.root, yarnLock)]
+	declared := n.pkg.declared()
+	for _, name := range slices.Sorted(maps.Keys(declared)) {
+		kind, target, _ := strings.Cut(declared[name], ":")
+		if strings.HasPrefix(kind, "../") {
+			kind, target = "file", kind
+		}
+		switch {
+		case n.vendored():
+		case (kind == "file" || kind == "link") && !within(tree, resolve(o.Dir, target)):
+			return nil, missingInput(resolve(o.Dir, target), remedyInputs, "package.json takes %s from %s, which is not among the bundle's files", name, target)
+		case kind == "workspace" && !n.inWorkspace():
+			return nil, missingInput("", `add the workspace's package.json, lock file, configuration and members to "inputs"`, "package.json takes %s from a workspace that is not among the bundle's files", name)
+		}
 	}
-	if file == "" {
-		return nil, `package.json has neither "bin" nor "main", and there is no index.js`
-	}
-	return []string{"node", path.Join("/", AppDirectory, file)}, ""
+	return n, nil
 }
 
-func decode(src source, name string, into any) error {
-	data, err := src.read(name)
-	if err != nil {
-		return err
+func (n *nodeProject) hasRootFile(name string) bool { return n.tree.has(path.Join(n.root, name)) }
+
+func (n *nodeProject) hasNPMLock() bool {
+	return n.hasRootFile("package-lock.json") || n.hasRootFile("npm-shrinkwrap.json")
+}
+
+func (n *nodeProject) inWorkspace() bool {
+	return n.rootPkg.Workspaces != nil || n.hasRootFile(pnpmWorkspace)
+}
+
+// vendored reports whether a committed node_modules takes the place of an installation.
+func (n *nodeProject) vendored() bool {
+	return !n.hasNPMLock() && n.tree.beneath(path.Join(n.root, "node_modules")) && len(n.missing(n.tree.contains)) == 0
+}
+
+// missing lists the runtime dependencies that Node would not find.
+func (n *nodeProject) missing(exists func(name string) bool) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(n.pkg.Dependencies)), func(name string) bool {
+		_, optional := n.pkg.Optional[name]
+		return optional || slices.ContainsFunc(ancestors(n.Dir), func(dir string) bool { return exists(path.Join(dir, "node_modules", name)) })
+	})
+}
+
+func (n *nodeProject) finish(collected []archive.Entry) (Product, error) {
+	app := newSource(moved(collected, "", installerState))
+	if n.yarnLock.Name != "" {
+		app[n.yarnLock.Name] = n.yarnLock
 	}
-	if data == nil {
-		return fault.Failed(ReasonSource, "", "there is no %s", name)
+	if missing := n.missing(app.contains); len(missing) > 0 {
+		return Product{}, fault.Failed(ReasonCompile, "update and commit the lock file, and check the package manager's configuration",
+			"package.json depends on %s, which the installation left out of node_modules", strings.Join(missing, ", "))
 	}
-	if err := json.Unmarshal(data, into); err != nil {
-		return fault.Failed(ReasonSource, "", "read %s: %w", name, err)
+	if !n.Sandbox && n.defaultBase() {
+		if addon := unbuiltAddon(app); addon != "" {
+			return Product{}, fault.Failed(ReasonCompile, "build with BuildKit and its step network on", "the native add-on in %s was not compiled", addon)
+		}
 	}
-	return nil
+	p := n.start(func(file string) bool { return n.resolves(app, file) })
+	// A generated lock file names the mirror, which must stay out of the image.
+	p.Entries = moved(app.entries(), AppDirectory, func(name string) bool {
+		return path.Dir(name) == n.root && slices.Contains(nodeLockFiles, path.Base(name)) && !n.tree.has(name)
+	})
+	p.Components = installedNodeComponents(app)
+	if n.managerName() != "npm" {
+		return p, nil
+	}
+	locked, err := nodeComponents(app.sub(n.root), p) // npm writes a lock file if there was none
+	p.Components = slices.Insert(p.Components, 0, locked...)
+	return p, err
+}
+
+// unbuiltAddon returns a package that has a binding.gyp and no binary, or "". A package with
+// optional dependencies usually gets its binary from them.
+func unbuiltAddon(app source) string {
+	for _, e := range app.entries() {
+		dir := path.Dir(e.Name)
+		var p packageJSON
+		if path.Base(e.Name) != "binding.gyp" || dir != "." && !installedPackage.MatchString(dir+"/package.json") || decode(app, path.Join(dir, "package.json"), &p) != nil || len(p.Optional) > 0 {
+			continue
+		}
+		if !slices.ContainsFunc(app.sub(dir).entries(), func(e archive.Entry) bool { return path.Ext(e.Name) == ".node" }) {
+			return dir
+		}
+	}
+	return ""
+}
+
+// installerState reports whether a file is a package manager's bookkeeping, which contains
+// timestamps or links into the toolchain.
+func installerState(name string) bool {
+	name = "/" + name
+	return slices.ContainsFunc([]string{
+		"/node_modules/.package-lock.json", "/node_modules/.cache/", "/node_modules/.modules.yaml", "/node_modules/.pnpm-workspace-state",
+		"/node_modules/.yarn-integrity", "/.yarn/install-state.gz", "/build/node_gyp_bins/",
+	}, func(part string) bool { return strings.Contains(name, part) })
 }

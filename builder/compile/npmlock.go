@@ -17,6 +17,14 @@ import (
 type packageLock struct {
 	Version  int                      `json:"lockfileVersion"`
 	Packages map[string]lockedPackage `json:"packages"`
+	Tree     map[string]lockedV1      `json:"dependencies"`
+}
+
+// lockedV1 is a package in a version 1 lock file.
+type lockedV1 struct {
+	Version, Resolved, Integrity string
+	Dev                          bool
+	Dependencies                 map[string]lockedV1
 }
 
 type lockedPackage struct {
@@ -29,7 +37,9 @@ type lockedPackage struct {
 
 	Bundles json.RawMessage `json:"bundleDependencies"`
 
-	Development bool `json:"dev"`
+	Development   bool            `json:"dev"`
+	InstallScript bool            `json:"hasInstallScript"`
+	OS            json.RawMessage `json:"os"`
 }
 
 // lockFile is the name of the file that npm heeds.
@@ -40,41 +50,77 @@ func lockFile(src source) string {
 	return "package-lock.json"
 }
 
-// readLock checks that everything the package depends on is pinned by content. It says
-// whether there is a lock file, and whether it names anything outside the source.
-func readLock(src source, p packageJSON) (locked, outside bool, err error) {
-	name := lockFile(src)
-	if !src.has(name) {
-		if wants := slices.Concat(slices.Sorted(maps.Keys(p.Dependencies)), slices.Sorted(maps.Keys(p.Development)), slices.Sorted(maps.Keys(p.Optional))); len(wants) > 0 && !src.beneath("node_modules") {
-			return false, false, fault.Failed(ReasonNotLocked, "run npm install and commit package-lock.json", "package.json depends on %s, and there is no package-lock.json", strings.Join(wants, ", "))
-		}
-		return false, false, nil
-	}
+// decodeLock reads npm's lock file, and converts version 1 to the flat form.
+func decodeLock(src source) (packageLock, error) {
 	var lock packageLock
-	if err := decode(src, name, &lock); err != nil {
-		return false, false, err
+	if err := decode(src, lockFile(src), &lock); err != nil {
+		return lock, err
 	}
 	if lock.Version < 2 {
-		return false, false, fault.Failed(ReasonNotLocked, "run npm install --package-lock-only with npm 7 or newer", "%s has version %d, and 2 or 3 is needed", name, lock.Version)
+		lock.Packages = map[string]lockedPackage{}
+		lock.flatten("", lock.Tree)
 	}
-	for _, at := range slices.Sorted(maps.Keys(lock.Packages)) {
-		entry := lock.Packages[at]
+	return lock, nil
+}
+
+func (l packageLock) flatten(parent string, tree map[string]lockedV1) {
+	for name, p := range tree {
+		at := path.Join(parent, "node_modules", name)
+		l.Packages[at] = lockedPackage{
+			Version: p.Version, Resolved: p.Resolved, Integrity: p.Integrity, Development: p.Dev,
+			Link: strings.Contains(p.Version, ":"), // a location or alias instead of a version
+		}
+		l.flatten(at, p.Dependencies)
+	}
+}
+
+// checkHashes returns a [ReasonNotLocked] error unless a strong hash pins every package.
+func (l packageLock) checkHashes(src source) error {
+	name := lockFile(src)
+	if l.Version < 2 {
+		return fault.Failed(ReasonNotLocked, "run npm install --package-lock-only with npm 7 or newer", "%s has version %d, for which npm asks the registry for further metadata", name, l.Version)
+	}
+	for _, at := range slices.Sorted(maps.Keys(l.Packages)) {
+		entry := l.Packages[at]
 		fetched := webAddress.MatchString(entry.Resolved)
 		workspace, _, _ := strings.Cut(at, "node_modules/")
 		if !fetched && !within(src, entry.Resolved) || !within(src, workspace) || at != "" && path.Clean(at) != at {
-			return false, false, fault.Failed(ReasonNotLocked, remedyNPM, "%s has %s come from %s, which is neither in the source nor a file that HTTP gives", name, at, cmp.Or(entry.Resolved, at))
+			return fault.Failed(ReasonNotLocked, remedyNPM, "%s takes %s from %s, which is neither in the source nor an HTTP download", name, at, cmp.Or(entry.Resolved, at))
 		}
-		if at == "" || entry.Link || lock.bundled(at) || !strings.Contains(at, "node_modules/") {
-			continue
-		}
-		if !strong(entry.Integrity) || fetched && cloned(entry.Resolved) {
-			return false, false, fault.Failed(ReasonNotLocked, remedyNPM, "%s pins %s by no SHA-256 or stronger", name, at)
-		}
-		if !strings.HasPrefix(entry.Resolved, "file:") {
-			outside = true
+		if l.installs(at) && (!strong(entry.Integrity) || fetched && cloned(entry.Resolved)) {
+			return fault.Failed(ReasonNotLocked, remedyNPM, "%s pins %s by no SHA-256 or stronger", name, at)
 		}
 	}
-	return true, outside, nil
+	return nil
+}
+
+// installs reports whether npm unpacks an archive for the entry.
+func (l packageLock) installs(at string) bool {
+	return !l.Packages[at].Link && !l.bundled(at) && strings.Contains(at, "node_modules/")
+}
+
+// downloads reports whether any package comes from outside the source.
+func (l packageLock) downloads() bool {
+	for at, entry := range l.Packages {
+		if l.installs(at) && !strings.HasPrefix(entry.Resolved, "file:") {
+			return true
+		}
+	}
+	return false
+}
+
+// scripted lists the packages that have install scripts on Linux.
+func (l packageLock) scripted(development bool) []string {
+	var names []string
+	for at, entry := range l.Packages {
+		os := string(entry.OS)
+		linux := os == "" || strings.Contains(os, "linux") || strings.Contains(os, "!")
+		if at != "" && entry.InstallScript && linux && (development || !entry.Development) {
+			names = append(names, strings.TrimPrefix(at, "node_modules/"))
+		}
+	}
+	slices.Sort(names)
+	return names
 }
 
 const remedyNPM = "depend on a published version or on a file: beneath the bundle's path"

@@ -1,16 +1,13 @@
 package compile
 
 import (
-	"fmt"
+	"cmp"
+	_ "embed"
 	"maps"
 	"path"
-	"regexp"
+	"runtime"
 	"slices"
 	"strings"
-	"unicode"
-	"unicode/utf8"
-
-	"github.com/pelletier/go-toml/v2"
 
 	"github.com/mesh-control/mesh/builder/archive"
 	"github.com/mesh-control/mesh/builder/fault"
@@ -25,57 +22,174 @@ var python = language{
 	components: pythonComponents,
 }
 
-// The files that pin what a pyproject.toml depends on: exact versions with hashes, and,
-// where they are brought along, the wheels themselves.
 const (
 	requirements = "requirements.txt"
-	wheels       = "wheels"
+	wheels       = "wheels" // committed wheels, which replace the package index
 	mainFile     = "__main__.py"
+	// generatedDirectory holds the files that a job adds to the source.
+	generatedDirectory = ".mesh-build"
+	wheelReport        = ".mesh-wheels.json"
 )
 
-// pyproject is what is read of a pyproject.toml.
+//go:embed install_wheels.py
+var installWheels string
+
 type pyproject struct {
 	Project struct {
-		Name         string            `toml:"name"`
-		Dependencies []string          `toml:"dependencies"`
-		Scripts      map[string]string `toml:"scripts"`
-	} `toml:"project"`
+		Name, Version string
+		Dependencies  []string
+		Python        string `toml:"requires-python"`
+		Dynamic       []string
+		Scripts       map[string]string
+	}
+	Tool struct {
+		Poetry struct {
+			Name, Version string
+			Dependencies  map[string]any
+			Scripts       map[string]any
+		}
+	}
 }
 
-func planPython(src source, _ string, at Place) (*Job, error) {
-	data, err := src.read("pyproject.toml")
+// pythonProject is a project and the dependencies to install for it.
+type pythonProject struct {
+	Options
+	pyproject
+	tree, src source
+	hashed    string   // requirements file in which a hash locks every line
+	unhashed  []string // pip arguments for all other requirements
+	options   []string // pip options that locate packages
+	required  []string // distributions that must end up installed
+	offline   bool     // every package is in the source
+	// zipapp selects the layout with dependencies beside the project's modules, which runs
+	// without any environment variable.
+	zipapp bool
+}
+
+func planPython(tree source, o Options, at Place) (*Job, error) {
+	p := &pythonProject{Options: o, tree: tree, src: tree.sub(o.Dir)}
+	if err := decodeTOML(p.src, "pyproject.toml", &p.pyproject); err != nil {
+		return nil, err
+	}
+	p.offline = p.src.beneath(wheels)
+	wanted, _ := p.Tool.Poetry.Dependencies["python"].(string)
+	j := &Job{MinSeries: minimumSeries(Python, cmp.Or(p.Project.Python, wanted))}
+	if err := p.readDependencies(j, at); err != nil {
+		return nil, err
+	}
+	own, err := p.layout(j)
 	if err != nil {
 		return nil, err
 	}
-	var p pyproject
-	if err := toml.Unmarshal(data, &p); err != nil {
-		return nil, fault.Failed(ReasonSource, "", "read pyproject.toml: %w", err)
+	j.Unclear = own.Unclear
+	j.Finish = func([]archive.Entry) (Product, error) { return own, nil }
+	if p.hashed != "" || p.unhashed != nil {
+		p.addSteps(j, at)
+		j.Finish = func(collected []archive.Entry) (Product, error) { return p.finish(own, newSource(collected)) }
 	}
-	pinned, err := src.read(requirements)
-	if err != nil {
-		return nil, err
-	}
-	if pinned == nil && len(p.Project.Dependencies) > 0 {
-		return nil, fault.Failed(ReasonNotLocked, "run pip-compile --generate-hashes and commit "+requirements,
-			"pyproject.toml depends on %s, and there is no %s", strings.Join(p.Project.Dependencies, ", "), requirements)
-	}
-	own, start, unclear, err := pythonFiles(src, p)
-	if err != nil {
-		return nil, err
-	}
-	j := &Job{Finish: func(collected []archive.Entry) (Product, error) {
-		if pinned == nil {
-			collected = nil // the source, which own has
+	return j, nil
+}
+
+// readDependencies uses a requirements.txt with hashes, else uv.lock or poetry.lock, else
+// whatever the project declares.
+func (p *pythonProject) readDependencies(j *Job, at Place) error {
+	p.require(p.Project.Dependencies)
+	for name, spec := range p.Tool.Poetry.Dependencies {
+		if _, unconditional := spec.(string); unconditional && name != "python" {
+			p.require([]string{name})
 		}
-		entries, err := beside(own, moved(collected, "", leftByPip))
-		return Product{Entries: moved(entries, AppDirectory, nil), Entrypoint: start, Unclear: unclear}, err
-	}}
-	if pinned == nil {
-		return j, nil
 	}
-	if err := checkPins(pinned); err != nil {
-		return nil, err
+	data, err := p.src.read(requirements)
+	if err != nil {
+		return err
 	}
+	unlocked, listed := checkPins(data), slices.Collect(logicalLines(data))
+	if unlocked == nil && len(listed) > 0 {
+		p.hashed = path.Join(p.Dir, requirements)
+		return p.checkListed(requirements, "run pip-compile --generate-hashes", listed)
+	}
+	if root, ok := p.tree.nearest(p.Dir, uvLock); ok {
+		return p.useLock(j, at, path.Join(root, uvLock), "run uv lock", p.readUVLock)
+	}
+	if p.src.has(poetryLock) {
+		return p.useLock(j, at, path.Join(p.Dir, poetryLock), "run poetry lock", p.readPoetryLock)
+	}
+	return p.resolveUnlocked(j, unlocked)
+}
+
+func (p *pythonProject) require(lines []string) {
+	for _, line := range lines {
+		if name := requiredName(line); name != "" {
+			p.required = append(p.required, name)
+		}
+	}
+}
+
+// lacking returns the required distributions that are not among the lines.
+func (p *pythonProject) lacking(lines []string) string {
+	missing := map[string]bool{}
+	for _, name := range p.required {
+		missing[name] = true
+	}
+	for _, line := range lines {
+		delete(missing, nameOf(line))
+	}
+	return strings.Join(slices.Sorted(maps.Keys(missing)), ", ")
+}
+
+func (p *pythonProject) checkListed(file, remedy string, lines []string) error {
+	if missing := p.lacking(lines); missing != "" {
+		return fault.Failed(ReasonNotLocked, remedy+" and commit "+file, "%s is out of date: it lacks %s, which pyproject.toml depends on", file, missing)
+	}
+	return nil
+}
+
+// resolveUnlocked lets pip resolve requirements.txt together with pyproject.toml.
+func (p *pythonProject) resolveUnlocked(j *Job, cause error) error {
+	lines, err := readRequirements(p.tree, p.Dir, path.Join(p.Dir, requirements), map[string]bool{})
+	if err != nil {
+		return err
+	}
+	if cause != nil {
+		p.unhashed = []string{"-r", requirements}
+	}
+	declared := slices.DeleteFunc(slices.Clone(p.Project.Dependencies), func(d string) bool {
+		return slices.ContainsFunc(lines, func(line string) bool { return nameOf(line) == nameOf(d) })
+	})
+	p.require(lines)
+	switch {
+	case len(declared) > 0:
+		p.unhashed = slices.Concat(p.unhashed, []string{"--"}, declared)
+		cause = cmp.Or(cause, fault.Failed(ReasonNotLocked, remedyPython, "pyproject.toml depends on %s, and there is no lock file", strings.Join(declared, ", ")))
+	case cause != nil:
+	case p.needsBackend():
+		p.unhashed, p.offline = []string{"."}, false
+		cause = fault.Failed(ReasonNotLocked, remedyPython, "only the project's build backend knows its dependencies")
+	case p.src.has("Pipfile") && !p.src.has(requirements):
+		return fault.Failed(ReasonSource, "run pipenv requirements --hash > requirements.txt and commit it", "bundles do not support Pipfile")
+	default:
+		return nil
+	}
+	if !p.offline {
+		return j.allowUnlocked(cause)
+	}
+	j.warnUnlocked(cause.Error(), remedyPython)
+	j.RunsCode = "requirements without hashes can name source packages"
+	return nil
+}
+
+// needsBackend reports whether dependencies are declared in a form that pip cannot read itself.
+func (p *pythonProject) needsBackend() bool {
+	for _, name := range []string{"setup.py", "setup.cfg"} {
+		if data, _ := p.src.read(name); strings.Contains(string(data), "install_requires") {
+			return true
+		}
+	}
+	return len(p.required) > 0 || len(p.Tool.Poetry.Dependencies) > 1 || slices.Contains(p.Project.Dynamic, "dependencies") && !p.src.has(requirements)
+}
+
+// addSteps collects all dependencies as wheels, and then unpacks them.
+func (p *pythonProject) addSteps(j *Job, at Place) {
 	env := []string{
 		"PIP_DISABLE_PIP_VERSION_CHECK=1", "PIP_NO_INPUT=1", "PIP_CONFIG_FILE=/dev/null", "PIP_ROOT_USER_ACTION=ignore",
 		"PIP_CACHE_DIR=" + at.Cache("pip"), "PYTHONDONTWRITEBYTECODE=1", "PYTHONNOUSERSITE=1", "PIP_PROGRESS_BAR=off",
@@ -86,128 +200,47 @@ func planPython(src source, _ string, at Place) (*Job, error) {
 	if at.Certificates != "" {
 		env = append(env, "PIP_CERT="+at.Certificates)
 	}
-	from := path.Join(at.Src, wheels)
-	locked := []string{"--require-hashes", "--only-binary=:all:", "--no-deps", "-r", path.Join(at.Src, requirements)}
-	if !src.beneath(wheels) {
-		from = path.Join(at.Tmp, wheels)
-		j.Steps = append(j.Steps, Step{
-			What: "fetch dependencies", Network: true, Caches: true, Apart: true, Env: env,
-			Args: append([]string{"python3", "-m", "pip", "download", "-d", from}, locked...),
-		})
+	uncached := append(slices.Clone(env), "PIP_NO_CACHE_DIR=1")
+	collected, target := path.Join(at.Tmp, wheels), p.targetOptions()
+	// -I keeps the project's modules from shadowing those that pip imports.
+	pip := slices.Concat([]string{"python3", "-I", "-m", "pip", "download", "--only-binary=:all:", "-d", collected}, target)
+	if p.online() && target == nil {
+		pip = []string{"python3", "-I", "-m", "pip", "wheel", "--prefer-binary", "-w", collected}
 	}
+	pip = append(pip, p.options...)
+	if p.src.beneath(wheels) {
+		pip = append(pip, "--find-links", path.Join(at.Src, p.Dir, wheels))
+	}
+	fetch := Step{What: "fetch dependencies", Dir: p.Dir, Env: env, Network: !p.offline, Caches: !p.offline, Secrets: true}
+	if p.offline {
+		pip, fetch.Env = append(pip, "--no-index"), uncached
+	}
+	if p.hashed != "" {
+		fetch.Apart, fetch.Args = true, slices.Concat(pip, []string{"--require-hashes", "--no-deps", "-r", path.Join(at.Src, p.hashed)})
+		j.Steps = append(j.Steps, fetch)
+	}
+	if p.unhashed != nil {
+		fetch.Apart, fetch.Args = false, slices.Concat(pip, p.unhashed)
+		j.Steps = append(j.Steps, fetch)
+	}
+	script := path.Join(generatedDirectory, "install_wheels.py")
+	p.tree.generate(script, installWheels)
 	j.Collect = at.Out
 	j.Steps = append(j.Steps, Step{
-		What: "unpack dependencies", Apart: true, Env: append(env, "PIP_NO_CACHE_DIR=1"), // wheels only: none of their code runs
-		Args: append([]string{"python3", "-m", "pip", "install", "--no-index", "--find-links", from, "--no-compile", "--no-warn-script-location", "--target", at.Out}, locked...),
+		What: "unpack dependencies", Apart: true, Env: uncached,
+		Args: append([]string{"python3", "-I", path.Join(at.Src, script), collected, at.Out, wheelReport}, target...),
 	})
-	return j, nil
 }
 
-var pin = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*(\[[^\]]*\])?\s*==\s*[^\s;*]+(\s|$)`)
-
-// checkPins says which line of a requirements.txt pins nothing. That hashes are there, pip
-// itself insists on; what is checked here is what it would obey before it does.
-func checkPins(data []byte) error {
-	joined, began := "", 0
-	for number, line := range strings.Split(string(data)+"\n", "\n") {
-		line = strings.TrimSuffix(line, "\r")
-		comment := strings.HasPrefix(strings.TrimSpace(line), "#")
-		encoding := encodingName.FindStringSubmatch(line)
-		if strings.ContainsFunc(line, dividesLines) || comment && number < 2 && encoding != nil && !strings.EqualFold(encoding[1], "utf-8") {
-			return notPinned(number, line)
-		}
-		if joined == "" {
-			began = number
-		}
-		if !comment {
-			joined += strings.TrimRight(line, `\`)
-			if strings.HasSuffix(line, `\`) {
-				continue
-			}
-		}
-		if joined = strings.TrimSpace(joined); joined != "" && !pin.MatchString(joined) {
-			return notPinned(began, joined)
-		}
-		joined = ""
+// targetOptions make pip choose wheels for the base image instead of its own interpreter.
+func (p *pythonProject) targetOptions() []string {
+	var options []string
+	if p.Runtime.Version != "" {
+		options = append(options, "--python-version="+p.Runtime.Version)
 	}
-	return nil
-}
-
-func notPinned(number int, line string) error {
-	return fault.Failed(ReasonNotLocked, "run pip-compile --generate-hashes", "%s:%d: %q is no pinned version", requirements, number+1, line)
-}
-
-// dividesLines says whether pip may find another line behind a character than we do.
-func dividesLines(r rune) bool {
-	return r != '\t' && unicode.IsControl(r) || r == '\u2028' || r == '\u2029' || r == utf8.RuneError
-}
-
-// encodingName is found in a comment that has pip read the file in an encoding of its choice.
-var encodingName = regexp.MustCompile(`coding[:=]\s*([-\w.]+)`)
-
-// pythonFiles are the module's own: what lies in src/, where there is one, with the
-// __main__.py that runs it, by the convention of Python's zipapp.
-func pythonFiles(src source, p pyproject) (own []archive.Entry, start []string, unclear string, err error) {
-	for _, name := range slices.Sorted(maps.Keys(src)) {
-		e := src[name]
-		if src.beneath("src") {
-			inside, ok := strings.CutPrefix(name, "src/")
-			if !ok {
-				continue
-			}
-			e.Name = inside
-		}
-		if !strings.HasPrefix(name, wheels+"/") {
-			own = append(own, e)
-		}
+	if p.Runtime.Musl {
+		machine := cmp.Or(map[string]string{"amd64": "x86_64", "arm64": "aarch64"}[runtime.GOARCH], runtime.GOARCH)
+		options = append(options, "--platform=musllinux_1_2_"+machine, "--platform=musllinux_1_1_"+machine)
 	}
-	start = []string{"python3", "/" + AppDirectory}
-	if slices.ContainsFunc(own, func(e archive.Entry) bool { return e.Name == mainFile }) {
-		return own, start, "", nil
-	}
-	switch len(p.Project.Scripts) {
-	case 0:
-		return own, nil, "there is no " + mainFile + ", and pyproject.toml names no script", nil
-	case 1:
-	default:
-		return own, nil, "pyproject.toml names several scripts", nil
-	}
-	for name, target := range p.Project.Scripts {
-		made, err := mainOf(target)
-		if err != nil {
-			return nil, nil, "", fault.Failed(ReasonSource, "", "pyproject.toml: script %s: %w", name, err)
-		}
-		own = append(own, archive.Text(mainFile, made))
-	}
-	return own, start, "", nil
-}
-
-var entryPoint = regexp.MustCompile(`^([A-Za-z_][\w.]*):([A-Za-z_][\w.]*)$`)
-
-func mainOf(target string) (string, error) {
-	m := entryPoint.FindStringSubmatch(strings.TrimSpace(target))
-	if m == nil {
-		return "", fmt.Errorf("%q is not module:function", target)
-	}
-	return "import sys\nimport " + m[1] + "\n\nsys.exit(" + m[1] + "." + m[2] + "())\n", nil
-}
-
-// leftByPip names what pip leaves that depends on where it ran: programs that start with
-// the path of its Python, and the list that has their hashes.
-func leftByPip(name string) bool {
-	return strings.HasPrefix(name, "bin/") || strings.HasSuffix(name, ".dist-info/RECORD") || strings.Contains("/"+name, "/__pycache__/")
-}
-
-// beside puts dependencies beside the module's own files, which they must not replace.
-func beside(own, dependencies []archive.Entry) ([]archive.Entry, error) {
-	taken := map[string]bool{}
-	for _, e := range own {
-		taken[e.Name] = true
-	}
-	for _, e := range dependencies {
-		if taken[e.Name] {
-			return nil, fault.Failed(ReasonSource, "rename the module's own", "%s is brought by a dependency too", e.Name)
-		}
-	}
-	return slices.Concat(own, dependencies), nil
+	return options
 }

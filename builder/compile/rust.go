@@ -1,8 +1,11 @@
 package compile
 
 import (
+	"maps"
 	"path"
 	"runtime"
+	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/mesh-control/mesh/builder/archive"
@@ -27,14 +30,25 @@ func rustTarget() string {
 	return "x86_64-unknown-linux-gnu"
 }
 
-func planRust(src source, pkg string, at Place) (*Job, error) {
+// rustOutput is the install root of a crate without Cargo.lock, within its workspace.
+const rustOutput = ".mesh-install"
+
+func planRust(tree source, o Options, at Place) (*Job, error) {
+	src, crate := tree.sub(o.Dir), path.Join(o.Dir, o.Package)
 	if !src.has("Cargo.toml") {
 		return nil, fault.Failed(ReasonSource, `set "path" to where it is`, "there is no Cargo.toml")
 	}
-	if !src.has("Cargo.lock") {
-		return nil, fault.Failed(ReasonNotLocked, "run cargo generate-lockfile and commit Cargo.lock", "there is no Cargo.lock beside Cargo.toml")
+	root, err := checkCrate(tree, crate)
+	if err != nil {
+		return nil, err
 	}
-	vendored := src.beneath("vendor")
+	workspace := tree.sub(root)
+	locked := workspace.has("Cargo.lock")
+	vendor := path.Join(root, "vendor")
+	if src.beneath("vendor") {
+		vendor = path.Join(o.Dir, "vendor")
+	}
+	vendored := tree.beneath(vendor)
 	home := at.Cache("cargo")
 	if vendored {
 		home = path.Join(at.Home, "cargo")
@@ -50,27 +64,86 @@ func planRust(src source, pkg string, at Place) (*Job, error) {
 	if at.Certificates != "" {
 		env = append(env, "CARGO_HTTP_CAINFO="+at.Certificates)
 	}
-	j := &Job{
-		Collect: path.Join(at.Out, "bin"), RunsCode: "build scripts and procedural macros of its crates, if it has any",
-		Finish: func(collected []archive.Entry) (Product, error) {
-			return programs(collected, `set "package" to the directory of a crate with a program`, "the crate has no program")
-		},
-	}
-	config := []string{"--config", "net.offline=true"}
-	if vendored {
-		config = append(config, "--config", `source.crates-io.replace-with="vendored-sources"`, "--config", `source.vendored-sources.directory="`+path.Join(at.Src, "vendor")+`"`)
-	} else {
-		args := []string{"cargo", "fetch", "--locked", "--target", rustTarget(), "--manifest-path", path.Join(at.Src, "Cargo.toml")}
-		if at.Proxy != "" {
-			args = append(args, "--config", `source.crates-io.replace-with="mirror"`, "--config", `source.mirror.registry="`+at.Proxy+`"`)
-			config = append(config, args[len(args)-4:]...)
+	j := &Job{Collect: path.Join(at.Out, "bin"), RunsCode: "build scripts and procedural macros of its crates, if it has any"}
+	j.Finish = func(collected []archive.Entry) (Product, error) { return finishRust(collected, src, workspace, o) }
+	out, lockFlag := at.Out, []string{"--locked"}
+	if !locked {
+		const cause, remedy = "there is no Cargo.lock beside Cargo.toml", "run cargo generate-lockfile and commit Cargo.lock"
+		if o.Hermetic {
+			return nil, fault.Failed(ReasonNotLocked, remedy, cause)
 		}
-		j.Steps = append(j.Steps, Step{What: "fetch dependencies", Args: args, Env: env, Network: true, Caches: true, Apart: true})
+		j.warnUnlocked(cause, remedy)
+		// The workspace is collected, so that the SBOM can use the lock file that cargo writes.
+		j.Collect, out, lockFlag = path.Join(at.Src, root), path.Join(at.Src, root, rustOutput), nil
+		j.Finish = func(collected []archive.Entry) (Product, error) {
+			built := newSource(collected)
+			return finishRust(built.sub(rustOutput+"/bin").entries(), src, built, o)
+		}
 	}
-	install := []string{
-		"cargo", "install", "--path", path.Join(at.Src, pkg), "--root", at.Out, "--no-track",
-		"--locked", "--target", rustTarget(),
+	common := []string{"--target", rustTarget()}
+	if vendored {
+		common = append(common, "--config", `source.crates-io.replace-with="vendored-sources"`, "--config", `source.vendored-sources.directory=`+strconv.Quote(path.Join(at.Src, vendor)))
+	} else if at.Proxy != "" {
+		common = append(common, "--config", `source.crates-io.replace-with="mesh"`, "--config", `source.mesh.registry=`+strconv.Quote(at.Proxy))
 	}
-	j.Steps = append(j.Steps, Step{What: "compile", Args: append(install, config...), Env: env})
+	if !vendored || !locked {
+		j.Steps = append(j.Steps, Step{
+			What: "fetch dependencies", Env: env, Dir: o.Dir, Network: !vendored, Caches: true, Secrets: true, Apart: !o.online(),
+			Args: slices.Concat([]string{"cargo", "fetch", "--manifest-path", path.Join(at.Src, crate, "Cargo.toml")}, lockFlag, common),
+		})
+	}
+	j.Steps = append(j.Steps, Step{
+		What: "compile", Env: env, Dir: o.Dir, Network: o.online(),
+		Args: append([]string{"cargo", "install", "--path", path.Join(at.Src, crate), "--root", out, "--no-track", "--locked", "--config", "net.offline=true"}, common...),
+	})
 	return j, nil
+}
+
+func finishRust(binaries []archive.Entry, src, workspace source, o Options) (Product, error) {
+	p, err := programs(binaries, src, remedyCrate, "the crate has no program")
+	if err == nil {
+		p.Components, err = rustComponents(workspace, p)
+	}
+	if err != nil {
+		return p, err
+	}
+	return withFiles(p, src, o.Files)
+}
+
+const remedyCrate = `set "package" to the directory of a crate with a program`
+
+type cargoManifest struct {
+	Package      map[string]any `toml:"package"`
+	Workspace    *struct{}      `toml:"workspace"`
+	Bin          []any          `toml:"bin"`
+	Dependencies map[string]any `toml:"dependencies"`
+}
+
+// checkCrate verifies that a crate has a program and its path dependencies. It returns the
+// directory that has, or will get, its Cargo.lock.
+func checkCrate(tree source, crate string) (root string, err error) {
+	var manifest cargoManifest
+	file := path.Join(crate, "Cargo.toml")
+	if err := decodeTOML(tree, file, &manifest); err != nil {
+		return "", err
+	}
+	if src := tree.sub(crate); manifest.Package == nil || len(manifest.Bin) == 0 && len(src.match("src/main.rs", "src/bin")) == 0 && !src.has("src") {
+		return "", fault.Failed(ReasonSource, remedyCrate, "%s defines no program", file)
+	}
+	for _, name := range slices.Sorted(maps.Keys(manifest.Dependencies)) {
+		table, _ := manifest.Dependencies[name].(map[string]any)
+		if dir, ok := table["path"].(string); ok && !tree.contains(resolve(crate, dir)) {
+			return "", missingInput(resolve(crate, dir), remedyInputs, "%s takes %s from %s, which is outside of the bundle's path", file, name, dir)
+		}
+	}
+	for _, dir := range ancestors(crate) {
+		var parent cargoManifest
+		if err := decodeTOML(tree, path.Join(dir, "Cargo.toml"), &parent); err != nil {
+			return "", err
+		}
+		if parent.Workspace != nil || tree.has(path.Join(dir, "Cargo.lock")) {
+			return dir, nil
+		}
+	}
+	return crate, nil
 }

@@ -1,9 +1,12 @@
 package compile
 
 import (
+	"bytes"
 	"fmt"
 	"io"
+	"maps"
 	"path"
+	"slices"
 	"strings"
 
 	"github.com/mesh-control/mesh/builder/archive"
@@ -54,11 +57,11 @@ func (s source) read(name string) ([]byte, error) {
 		return nil, fmt.Errorf("read %s: %w", name, err)
 	}
 	defer r.Close()
-	data, err := io.ReadAll(r)
+	data, err := io.ReadAll(io.LimitReader(r, maxRead))
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", name, err)
 	}
-	return data, nil
+	return bytes.TrimPrefix(data, []byte("\ufeff")), nil
 }
 
 // moved gives entries beneath another directory, without those that skip names.
@@ -71,4 +74,91 @@ func moved(entries []archive.Entry, dir string, skip func(name string) bool) []a
 		}
 	}
 	return out
+}
+
+// sub returns the files under dir, named relative to it.
+func (s source) sub(dir string) source {
+	if dir = path.Clean(dir); dir == "." {
+		return maps.Clone(s)
+	}
+	inner := source{}
+	for name, e := range s {
+		if rest, ok := strings.CutPrefix(name, dir+"/"); ok {
+			e.Name = rest
+			inner[rest] = e
+		}
+	}
+	return inner
+}
+
+// entries returns the files, sorted by name.
+func (s source) entries() []archive.Entry {
+	return slices.SortedFunc(maps.Values(s), func(a, b archive.Entry) int { return strings.Compare(a.Name, b.Name) })
+}
+
+// generate adds or replaces a file.
+func (s source) generate(name, text string) { s[name] = archive.Text(name, text) }
+
+// contains reports whether name is a file or directory of the source.
+func (s source) contains(name string) bool {
+	name = path.Clean(name)
+	return name == "." || s.has(name) || s.beneath(name)
+}
+
+// match returns the files that a path or glob pattern selects, directly or through a directory.
+func (s source) match(patterns ...string) source {
+	found := source{}
+	for _, pattern := range patterns {
+		pattern = path.Clean(pattern)
+		for name, e := range s {
+			for _, at := range ancestors(name) {
+				if ok, _ := path.Match(pattern, at); ok || at == pattern {
+					found[name] = e
+				}
+			}
+		}
+	}
+	return found
+}
+
+// nearest returns the closest directory, from dir upwards, that has one of the files.
+func (s source) nearest(dir string, files ...string) (string, bool) {
+	for _, at := range ancestors(dir) {
+		if slices.ContainsFunc(files, func(file string) bool { return s.has(path.Join(at, file)) }) {
+			return at, true
+		}
+	}
+	return "", false
+}
+
+// ancestors returns name and its parent directories, ending with ".".
+func ancestors(name string) []string {
+	all := []string{path.Clean(name)}
+	for at := all[0]; at != path.Dir(at); at = path.Dir(at) {
+		all = append(all, path.Dir(at))
+	}
+	return all
+}
+
+// resolve joins a path found in a file of dir. Absolute paths stay absolute, so no source has them.
+func resolve(dir, name string) string {
+	if path.IsAbs(name) {
+		return name
+	}
+	return path.Join(dir, name)
+}
+
+// MissingInputError reports a dependency that is not among the bundle's files, but may be
+// elsewhere in the repository.
+type MissingInputError struct {
+	Path    string // relative to the files' root; empty if unknown
+	message string
+}
+
+func (e *MissingInputError) Error() string { return e.message }
+
+const remedyInputs = `add its directory to "inputs" in module.json, as a path from the repository's root`
+
+func missingInput(name, remedy, format string, args ...any) error {
+	return &fault.Error{Reason: ReasonSource, Remedy: remedy, Err: &MissingInputError{Path: name, message: fmt.Sprintf(format, args...)}}
 }

@@ -2,6 +2,8 @@ package compile
 
 import (
 	"fmt"
+	"go/version"
+	"regexp"
 	"strings"
 )
 
@@ -26,4 +28,28 @@ func labelled(lines []string, names ...string) (string, error) {
 		parts = append(parts, names[i]+" "+line)
 	}
 	return strings.Join(parts, " "), nil
+}
+
+var (
+	versionNumber = regexp.MustCompile(`(\d+)(\.\d+)?`)
+	lowerBound    = regexp.MustCompile(`(?:^|,)\s*(?:>=|==|~=|\^|~)?\s*v?(\d+(?:\.\d+)?)`)
+)
+
+// Series shortens a version to the part that determines binary compatibility: "22" for Node,
+// "3.13" for the other languages.
+func Series(language, text string) string {
+	if m := versionNumber.FindStringSubmatch(text); m != nil && language == Node {
+		return m[1]
+	}
+	return versionNumber.FindString(text)
+}
+
+// minimumSeries returns the lowest series that a version range such as ">=3.12,<4" allows, or "".
+func minimumSeries(language, constraint string) string {
+	return Series(language, lowerBound.FindString(constraint))
+}
+
+// NeedsNewer reports whether the project asks for a later interpreter series than the given one.
+func (j *Job) NeedsNewer(series string) bool {
+	return j.MinSeries != "" && version.Compare("go"+series, "go"+j.MinSeries) < 0
 }

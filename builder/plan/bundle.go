@@ -1,11 +1,12 @@
 package plan
 
 import (
+	"errors"
 	"maps"
-	"path"
 	"slices"
 	"strings"
 
+	"github.com/mesh-control/mesh/builder/archive"
 	"github.com/mesh-control/mesh/builder/compile"
 	"github.com/mesh-control/mesh/builder/fault"
 	"github.com/mesh-control/mesh/schema"
@@ -21,15 +22,15 @@ func (m Module) bundle(s *Step) (err error) {
 	for _, res := range m.Resources {
 		s.AsImage = s.AsImage || (res.Type == schema.TypeContainer && res.Artifact == s.Name)
 	}
-	if base := s.Artifact.Base; base != "" {
-		upstream, ok := m.Artifacts[base]
-		if !ok || upstream.Kind != schema.KindUpstream {
-			return fault.Failed(ReasonInvalidModule, "", "artifact %s: base %q is not an upstream artifact of this module", s.Name, base)
-		}
+	base := s.Artifact.Base
+	switch upstream := m.Artifacts[base]; {
+	case base == "":
+	case upstream.Kind == schema.KindUpstream:
 		s.Base = upstream.Reference
-	}
-	if s.AsImage && s.Base == "" && compile.NeedsBase(s.Language) {
-		return fault.Failed(ReasonInvalidModule, `set "base" to an upstream artifact that has it, as docker.io/library/`+s.Language,
+	case base != schema.BaseScratch:
+		return fault.Failed(ReasonInvalidModule, "", "artifact %s: base %q is not an upstream artifact of this module", s.Name, base)
+	case s.AsImage && compile.NeedsBase(s.Language):
+		return fault.Failed(ReasonInvalidModule, `remove "base" to use the default base`,
 			"artifact %s: a container uses this bundle, and %s does not run on the empty image", s.Name, s.Language)
 	}
 	return nil
@@ -57,39 +58,88 @@ func (m Module) language(name string, a schema.Artifact) (string, error) {
 	if err != nil || a.Language != "" {
 		return a.Language, err
 	}
-	languages := compile.Files()
-	var found []string
-	for _, file := range slices.Sorted(maps.Keys(languages)) {
-		if m.Files.Exists(path.Join(dir, file)) {
-			found = append(found, file)
-		}
-	}
+	languages := compile.Detect(func(file string) bool { return m.reachable(join(dir, file)) && m.Files.Exists(join(dir, file)) })
+	found := slices.Sorted(maps.Keys(languages))
 	if len(found) == 1 {
 		return languages[found[0]], nil
 	}
-	all := strings.Join(slices.Sorted(maps.Keys(languages)), ", ")
+	all := strings.Join(slices.Sorted(maps.Keys(compile.Files())), ", ")
 	if len(found) == 0 {
 		return "", fault.Failed(ReasonLanguage, "add one, or set language", "bundle %s: %s has none of %s", name, show(dir), all)
 	}
 	return "", fault.Failed(ReasonLanguage, `set "language"`, "bundle %s: %s has several of them: %s", name, show(dir), strings.Join(found, ", "))
 }
 
-// checkBundle plans the compilation. What needs no compiler is finished too, which shows
-// whether it is clear what a container starts.
+// Bundle is the input of a bundle's compilation.
+type Bundle struct {
+	Source  []archive.Entry
+	Options compile.Options
+	// Job is planned without the sandbox and without real paths. It is for inspection only.
+	Job *compile.Job
+}
+
+// Bundle selects the files that a bundle is built from, and checks them. These are the files in
+// its path. They extend to the module and its inputs if it has inputs or the project needs more.
+func (m Module) Bundle(s Step) (Bundle, error) {
+	if len(m.Inputs) > 0 {
+		return m.bundleFrom("", s)
+	}
+	b, err := m.bundleFrom(s.Path, s)
+	var missing *compile.MissingInputError
+	if errors.As(err, &missing) && s.Path != m.Path {
+		return m.bundleFrom(m.Path, s)
+	}
+	return b, err
+}
+
+func (m Module) bundleFrom(root string, s Step) (b Bundle, err error) {
+	a := s.Artifact
+	b.Options = compile.Options{
+		Dir: strings.TrimPrefix(s.Path[len(root):], "/"), Package: a.Package, CGO: a.CGO, Files: a.Files, Secrets: a.Secrets,
+		Container: s.AsImage, OwnBase: a.Base != "", OwnStart: s.AsImage && !m.NeedsEntrypoint(s), Hermetic: a.Network == schema.NetworkNone,
+	}
+	if b.Source, err = m.Entries(root); err != nil {
+		return b, err
+	}
+	if b.Job, err = compile.PlanWith(s.Language, b.Source, b.Options, compile.SandboxPlace()); err != nil {
+		return b, err
+	}
+	if b.Job.Unclear != "" && m.NeedsEntrypoint(s) {
+		_, err = s.Entrypoint(compile.Product{Unclear: b.Job.Unclear})
+	}
+	return b, err
+}
+
+// NeedsEntrypoint reports whether a container relies on the project's own start command.
+func (m Module) NeedsEntrypoint(s Step) bool {
+	return len(s.Artifact.Entrypoint) == 0 && slices.ContainsFunc(m.Resources, func(r schema.Resource) bool {
+		return r.Type == schema.TypeContainer && r.Artifact == s.Name && len(r.Entrypoint) == 0
+	})
+}
+
 func (m Module) checkBundle(s Step) error {
-	entries, err := m.Files.Entries(s.Path)
+	b, err := m.Bundle(s)
 	if err != nil {
 		return err
 	}
-	job, err := compile.Plan(s.Language, entries, s.Artifact.Package, compile.Place{Cache: func(name string) string { return name }})
-	if err != nil || len(job.Steps) > 0 {
-		return err
+	if s.Language == compile.Node { // its source is shipped as it is
+		return archive.Check(b.Source)
 	}
-	product, err := job.Finish(entries)
-	if err == nil && s.AsImage {
-		_, err = s.Entrypoint(product)
+	return nil
+}
+
+// bundleWarnings returns the warnings of a build with BuildKit. [Module.Check] reports errors.
+func (m Module) bundleWarnings(s Step) []string {
+	b, err := m.Bundle(s)
+	if err != nil {
+		return nil
 	}
-	return err
+	b.Options.Sandbox = true
+	job, err := compile.PlanWith(s.Language, b.Source, b.Options, compile.SandboxPlace())
+	if err != nil {
+		return nil
+	}
+	return job.Warnings
 }
 
 // Entrypoint is what a container of a bundle starts.
@@ -98,7 +148,7 @@ func (s Step) Entrypoint(product compile.Product) ([]string, error) {
 		return s.Artifact.Entrypoint, nil
 	}
 	if len(product.Entrypoint) == 0 {
-		return nil, fault.Failed(ReasonInvalidModule, `set "entrypoint"`, "it is not clear what a container of the bundle starts: %s", product.Unclear)
+		return nil, fault.Failed(ReasonInvalidModule, `set "entrypoint", or add a Procfile with a web process`, "it is not clear what a container of the bundle starts: %s", product.Unclear)
 	}
 	return product.Entrypoint, nil
 }

@@ -52,8 +52,11 @@ func (m Module) Warnings() []string {
 }
 
 func (m Module) warnings(s Step) []string {
-	if s.Artifact.Kind == schema.KindImage {
+	switch s.Artifact.Kind {
+	case schema.KindImage:
 		return m.imageWarnings(s)
+	case schema.KindBundle:
+		return m.bundleWarnings(s)
 	}
 	return nil
 }

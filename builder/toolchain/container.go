@@ -19,7 +19,6 @@ import (
 	"github.com/mesh-control/mesh/builder/compile"
 	"github.com/mesh-control/mesh/builder/engine"
 	"github.com/mesh-control/mesh/registry"
-	"github.com/mesh-control/mesh/schema"
 )
 
 // Container compiles in containers of a toolchain image: each step in one of its own, all on
@@ -32,6 +31,7 @@ type Container struct {
 	Image    string // reference with tag or digest, as "docker.io/library/golang:1.26@sha256:…", or an image of the mesh
 	Work     string // directory for the image on its way to the engine; what is left there is swept by its owner
 	Proxy    string // as of [Host]
+	Private  string // as of [Host]
 	CABundle string // as of [Host]
 	Limits   engine.Limits
 	Log      *slog.Logger // nil says nothing
@@ -84,9 +84,6 @@ func Forget(ctx context.Context, e *engine.Engine, has map[string]Toolchain) err
 func (c *Container) path() string {
 	return "PATH=" + strings.Join(append(slices.Clone(compile.Path(c.Language)), "/usr/bin", "/bin"), ":")
 }
-
-// repository is where the mesh's registry has the images of the language.
-func (c *Container) repository() string { return "modules/builder/toolchain-" + c.Language }
 
 // Version implements [Toolchain]. The first call brings the image to the engine, from the
 // mesh's registry, where the reference is pinned to a digest for all builders. Of an image that
@@ -150,7 +147,7 @@ func (c *Container) stay(ctx context.Context) error {
 
 func (c *Container) load(ctx context.Context) error {
 	platform := "linux/" + runtime.GOARCH
-	pinned, err := c.Registry.Pin(ctx, c.pinned, platform, c.repository())
+	pinned, err := c.Registry.Pin(ctx, c.pinned, platform, repository(c.Language))
 	if err != nil {
 		return err
 	}
@@ -169,7 +166,7 @@ func (c *Container) load(ctx context.Context) error {
 	r, w := io.Pipe()
 	saved := make(chan error, 1)
 	go func() {
-		_, err := c.Registry.SaveImage(ctx, schema.RegistryName+"/"+c.repository()+"@"+pinned.Digest, platform, c.tag(), dir, w)
+		_, err := c.Registry.SaveImage(ctx, pinnedImage(c.Language, c.Image, c.digest).Stored, platform, c.tag(), dir, w)
 		w.CloseWithError(err)
 		saved <- err
 	}()
@@ -190,12 +187,12 @@ func (c *Container) forgetOthers(ctx context.Context) error {
 func (c *Container) Compile(ctx context.Context, job Compilation) (compile.Product, error) {
 	at := compile.Place{
 		Src: inside + "/src", Out: inside + "/out", Home: inside + "/home", Tmp: inside + "/tmp",
-		Cache: CachePath, Proxy: c.Proxy,
+		Cache: CachePath, Proxy: c.Proxy, Private: c.Private,
 	}
 	if c.CABundle != "" {
 		at.Certificates = inside + "/ca.pem"
 	}
-	j, err := compile.Plan(c.Language, job.Source, job.Package, at)
+	j, err := job.plan(c.Language, at)
 	if err != nil {
 		return compile.Product{}, err
 	}
@@ -222,7 +219,7 @@ func (c *Container) Compile(ctx context.Context, job Compilation) (compile.Produ
 // steps runs them on a volume that holds the source, and takes what they leave.
 func (c *Container) steps(ctx context.Context, job Compilation, at compile.Place, j *compile.Job, product string) (err error) {
 	input := filepath.Join(job.Scratch, "input.tar")
-	if err := c.writeInput(input, job.Source); err != nil {
+	if err := c.writeInput(input, j.Source); err != nil {
 		return err
 	}
 	volume, err := c.Engine.MakeVolume(ctx)

@@ -1,21 +1,11 @@
-// Package toolchain compiles a bundle's source with what its language calls for: Go, Node,
-// Rust or Python, on the machine ([Host]) or in containers of a toolchain image
-// ([Container]). Both run the same commands, so the same version gives the same bytes.
+// Package toolchain runs the jobs that package compile plans: on the machine ([Host]), in
+// containers of a toolchain image ([Container]), or with BuildKit ([Sandbox]).
 //
-// Which commands those are, package compile decides. In containers each step is one, and all
-// of them share a volume of this compilation alone, which goes when it ends.
+// Host and Container run the same commands, so one toolchain version produces the same bytes in
+// both. Neither gives project code a network. Their caches are shared by all repositories; tools
+// verify cached content by hash, and steps that run project code cannot write to a container's
+// caches. On the machine, project code has the builder's permissions, so a Host runs it only if
+// it is Trusted.
 //
-// # Caches
-//
-// Downloads, and for Go compiled packages, are kept between compilations. Every cache is
-// checked by content when it is read (go.sum, integrity, checksum, hash, action id), and
-// none can be written by a step in which code of a module runs; so a cache decides how
-// long a compilation takes, and never what it gives.
-//
-// # Code that runs
-//
-// Compiling Go and packing Python run no code of the module. A "build" script of a
-// package.json does, and so do build.rs and procedural macros of Rust. In containers that
-// is bounded; on the machine it has the rights of whoever started the builder, and happens
-// only for a [Host] that says Trusted.
+// Only the Sandbox runs project or dependency code with a network, or receives build secrets.
 package toolchain

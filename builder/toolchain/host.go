@@ -26,6 +26,7 @@ type Host struct {
 	// Proxy is where dependencies are fetched from: a GOPROXY, a registry of npm or of
 	// crates, an index of Python packages. "" is the language's default.
 	Proxy    string
+	Private  string // GOPRIVATE: modules to fetch from their repositories
 	CABundle string // file of certificates for that; "" is the system's
 	// Trusted lets code of the source run here, with all rights of this process: for one's
 	// own source, in a builder started by hand.
@@ -106,9 +107,9 @@ func (h Host) Compile(ctx context.Context, c Compilation) (compile.Product, erro
 	at := compile.Place{
 		Src: filepath.Join(c.Scratch, "src"), Out: filepath.Join(c.Scratch, "out"),
 		Home: filepath.Join(c.Scratch, "home"), Tmp: filepath.Join(c.Scratch, "tmp"),
-		Cache: func(name string) string { return h.Caches[name] }, Proxy: h.Proxy, Certificates: h.CABundle,
+		Cache: func(name string) string { return h.Caches[name] }, Proxy: h.Proxy, Private: h.Private, Certificates: h.CABundle,
 	}
-	j, err := compile.Plan(h.Language, c.Source, c.Package, at)
+	j, err := c.plan(h.Language, at)
 	if err != nil {
 		return compile.Product{}, err
 	}
@@ -119,7 +120,7 @@ func (h Host) Compile(ctx context.Context, c Compilation) (compile.Product, erro
 		return compile.Product{}, fault.Refused(compile.ReasonUntrusted, "start the builder with --toolchain container, or build by hand what you trust",
 			"compiling this bundle runs code of its own on the builder's machine: %s", j.RunsCode)
 	}
-	if err := h.lay(c, at); err != nil {
+	if err := h.lay(j.Source, at); err != nil {
 		return compile.Product{}, err
 	}
 	for _, s := range j.Steps {
@@ -139,8 +140,8 @@ func (h Host) Compile(ctx context.Context, c Compilation) (compile.Product, erro
 }
 
 // lay writes the source and makes the directories of a compilation.
-func (h Host) lay(c Compilation, at compile.Place) error {
-	if err := writeOut(c.Source, at.Src); err != nil {
+func (h Host) lay(source []archive.Entry, at compile.Place) error {
+	if err := writeOut(source, at.Src); err != nil {
 		return err
 	}
 	dirs := []string{at.Out, at.Home, at.Tmp}

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/mesh-control/mesh/builder/archive"
@@ -42,7 +43,7 @@ func host(t *testing.T, language string) toolchain.Host {
 	return toolchain.Host{Language: language, Program: program, Caches: caches}
 }
 
-func TestWhatNothingPinsIsRefusedBeforeAnythingIsFetched(t *testing.T) {
+func TestUnlockedDependenciesAreRefusedOutsideTheSandbox(t *testing.T) {
 	t.Parallel()
 	strong := `"integrity": "sha512-` + strings.Repeat("A", 86) + `=="`
 	lock := func(entry string) map[string]string {
@@ -69,14 +70,13 @@ func TestWhatNothingPinsIsRefusedBeforeAnythingIsFetched(t *testing.T) {
 		{"a link out of the source", compile.Node, lock(`"resolved": "../a", "link": true`), "../a"},
 		{"said to be in a bundle", compile.Node, lock(`"resolved": "https://example.org/a.tgz", "inBundle": true`), "node_modules/a"},
 		{"SHA-1 alone", compile.Node, lock(`"integrity": "sha1-2jmj7l5rSw0yVb/vlWAYkK/YBwk="`), "node_modules/a"},
-		{"no Cargo.lock", compile.Rust, map[string]string{"Cargo.toml": "[package]\nname = \"a\"\n"}, "Cargo.lock"},
 		{"no requirements.txt", compile.Python, map[string]string{"pyproject.toml": "[project]\ndependencies = [\"flask>=2\"]\n"}, "flask>=2"},
 		{"range", compile.Python, python("a>=1 --hash=sha256:00\n"), "requirements.txt:1"},
 		{"any of a version", compile.Python, python("# pins\na==1.* --hash=sha256:00\n"), "requirements.txt:2"},
 		{"another index", compile.Python, python("--index-url https://example.org\na==1 --hash=sha256:00\n"), "--index-url"},
 		{"from a path", compile.Python, python("-e .\n"), "-e ."},
 		{"behind a comment", compile.Python, python("# a \\\n-e /srv\n"), "-e /srv"},
-		{"behind what continues nothing", compile.Python, python("a==1 \\ \n-r /etc/x\n"), "-r /etc/x"},
+		{"behind what continues nothing", compile.Python, python("a==1 --hash=sha256:00 \\ \n-r /etc/x\n"), "-r /etc/x"},
 		{"on a line that is two", compile.Python, python("a==1\u2028-r /etc/x\n"), "-r /etc/x"},
 		{"in another encoding", compile.Python, python("# coding: utf-7\na==1 +AAo--e+ACA-/srv\n"), "utf-7"},
 		{"from a URL", compile.Python, python("a @ https://example.org/a.whl --hash=sha256:00\n"), "https://example.org/a.whl"},
@@ -87,7 +87,8 @@ func TestWhatNothingPinsIsRefusedBeforeAnythingIsFetched(t *testing.T) {
 			h := toolchain.Host{Language: c.language, Program: "/nonexistent/program"}
 			_, err := h.Compile(t.Context(), toolchain.Compilation{Source: entries(c.files), Scratch: t.TempDir(), Limit: 1 << 20, Log: func(string) {}})
 			var failure *fault.Error
-			if !errors.As(err, &failure) || failure.Reason != compile.ReasonNotLocked || failure.Remedy == "" {
+			var outside *compile.MissingInputError
+			if !errors.As(err, &failure) || failure.Reason != compile.ReasonNotLocked && !errors.As(err, &outside) || failure.Remedy == "" {
 				t.Fatalf("%v", err)
 			}
 			if !strings.Contains(err.Error(), c.names) {
@@ -282,5 +283,25 @@ func TestAskingForTheVersionWritesIntoNoHome(t *testing.T) {
 	}
 	if after, _ := filepath.Glob("/nonexistent/*"); len(after) > len(before) {
 		t.Errorf("left %v", after)
+	}
+}
+
+func TestFetchingUsesTheBuildersProxy(t *testing.T) {
+	var asked atomic.Bool
+	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		asked.Store(r.Host == "modules.invalid")
+		http.NotFound(w, r)
+	}))
+	t.Cleanup(proxy.Close)
+	t.Setenv("HTTP_PROXY", proxy.URL)
+	h := host(t, compile.Go)
+	h.Proxy = "http://modules.invalid"
+	sum := " h1:" + strings.Repeat("A", 43) + "=\n"
+	_, err := h.Compile(t.Context(), toolchain.Compilation{Scratch: t.TempDir(), Log: func(string) {}, Source: entries(map[string]string{
+		"go.mod": "module m\ngo 1.22\nrequire example.org/a v1.0.0\n", "main.go": "package main\nimport _ \"example.org/a\"\n",
+		"go.sum": "example.org/a v1.0.0" + sum + "example.org/a v1.0.0/go.mod" + sum,
+	})})
+	if !asked.Load() {
+		t.Errorf("the proxy got no request: %v", err)
 	}
 }

@@ -34,7 +34,7 @@ func (o *options) toolchains(ctx context.Context, b *builder.Builder, log *slog.
 				continue
 			}
 			found[language] = toolchain.Host{
-				Language: language, Program: program, Caches: o.caches(language), Proxy: o.proxy(language), CABundle: o.caBundle, Trusted: o.byHand,
+				Language: language, Program: program, Caches: o.caches(language), Proxy: o.proxy(language), Private: o.goPrivate, CABundle: o.caBundle, Trusted: o.byHand,
 			}
 		}
 		return found, nil
@@ -51,7 +51,7 @@ func (o *options) toolchains(ctx context.Context, b *builder.Builder, log *slog.
 			}
 			found[language] = &toolchain.Container{
 				Language: language, Engine: b.Engine, Registry: b.Registry, Owner: owner, Image: image, Work: filepath.Join(o.work, builder.Builds),
-				Proxy: o.proxy(language), CABundle: o.caBundle, Limits: o.limits, Log: log,
+				Proxy: o.proxy(language), Private: o.goPrivate, CABundle: o.caBundle, Limits: o.limits, Log: log,
 			}
 		}
 		return found, nil

@@ -1,0 +1,157 @@
+package builder_test
+
+import (
+	"archive/zip"
+	"bytes"
+	"crypto/sha512"
+	"encoding/base64"
+	"encoding/json"
+	"encoding/pem"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"golang.org/x/mod/sumdb/dirhash"
+
+	"github.com/mesh-control/mesh/builder"
+	"github.com/mesh-control/mesh/builder/compile"
+	"github.com/mesh-control/mesh/builder/toolchain"
+	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/schema"
+)
+
+const packageToken = "canary-package-token"
+
+// sandboxed gives the builder a BuildKit daemon whose steps have a network.
+func (r *rig) sandboxed(address string) *rig {
+	r.BuildKit, r.Network = address, builder.Network{Enabled: true, CABundle: "/etc/ssl/certs/ca-certificates.crt"}
+	return r
+}
+
+// withSecret grants a job one build secret.
+func (r *rig) withSecret(job schema.Job, name, value string) schema.Job {
+	r.OpenAccess = func(string, schema.Sealed) ([]byte, error) {
+		return json.Marshal(schema.BuildAccess{Secrets: map[string][]byte{name: []byte(value)}})
+	}
+	job.Access = map[string]schema.Sealed{r.Name: {}}
+	return job
+}
+
+// privateIndex serves files to clients that have packageToken, and is the language's mirror.
+func (r *rig) privateIndex(language string, files map[string]string) string {
+	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
+		_, password, _ := request.BasicAuth()
+		switch text, ok := files[request.URL.Path]; {
+		case password != packageToken && request.Header.Get("Authorization") != "Bearer "+packageToken:
+			w.WriteHeader(http.StatusUnauthorized)
+		case !ok:
+			w.WriteHeader(http.StatusNotFound)
+		default:
+			io.WriteString(w, strings.ReplaceAll(text, "INDEX_HOST", request.Host))
+		}
+	}))
+	r.t.Cleanup(server.Close)
+	r.sandboxed(testenv.StartBuildKit(r.t, testenv.BuildKitOptions{Allow: []string{server.URL}}).Address)
+	r.Network.CABundle = filepath.Join(r.t.TempDir(), "ca.pem")
+	if err := os.WriteFile(r.Network.CABundle, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o644); err != nil {
+		r.t.Fatal(err)
+	}
+	r.Toolchains[language].(*toolchain.Container).Proxy = server.URL
+	return server.URL
+}
+
+const packageNetrc = "machine 127.0.0.1 login build password " + packageToken + "\n"
+
+func TestNodeBundleInstallsPrivateNativeAddon(t *testing.T) {
+	t.Parallel()
+	addon := tarball(t, map[string]string{
+		"package/package.json": `{"name": "answer", "version": "1.2.3", "main": "build/Release/answer.node"}`,
+		"package/binding.gyp":  `{"targets": [{"target_name": "answer", "sources": ["answer.c"]}]}`,
+		"package/answer.c":     "#include <node_api.h>\nNAPI_MODULE_INIT() { napi_value v; napi_create_int32(env, 42, &v); return v; }\n",
+	})
+	sum := sha512.Sum512([]byte(addon))
+	r := bundleRig(t).inImage(compile.Node)
+	index := r.privateIndex(compile.Node, map[string]string{
+		"/answer.tgz": addon,
+		"/answer": `{"name": "answer", "versions": {"1.2.3": {"name": "answer", "version": "1.2.3",
+"dist": {"tarball": "https://INDEX_HOST/answer.tgz", "integrity": "sha512-` + base64.StdEncoding.EncodeToString(sum[:]) + `"}}}}`,
+	})
+	job := r.withSecret(project{
+		"package.json": `{"dependencies": {"answer": "^1"}, "scripts": {"postinstall": "echo token:$NPM_TOKEN >> seen", "start": "node serve.js"}}`,
+		".npmrc":       strings.TrimPrefix(index, "https:") + "/:_authToken=${NPM_TOKEN}\n",
+		"serve.js":     `console.log(require("answer"), require("fs").readFileSync("seen", "utf8").trim())`,
+	}.commit(t, `, "secrets": ["npm-token"]`), "npm-token", packageToken)
+	r.wantSBOM(r.wantOutput(job, "42 token:"), "pkg:npm/answer@1.2.3")
+
+	r.Network.Enabled = false
+	if result := r.failed(job, schema.OutcomeFailed, builder.ReasonNetworkOff); !strings.Contains(result.Error.Remedy, "network=on") {
+		t.Errorf("remedy = %q, want the command that turns the network on", result.Error.Remedy)
+	}
+	r.wantOutput(project(samples(t)[compile.Node].files).commit(t, ""), "hello from node")
+}
+
+// The package managers themselves come from the public npm registry.
+func TestNodeBundleUsesItsLockFile(t *testing.T) {
+	t.Parallel()
+	r := bundleRig(t).inImage(compile.Node).sandboxed(testenv.BuildKit(t))
+	app := func(spec string) project {
+		return project{
+			"package.json":       `{"name": "app", "dependencies": {"words": "` + spec + `"}, "scripts": {"build": "echo ${npm_config_user_agent%%/*} > tool"}}`,
+			"words/package.json": `{"name": "words", "version": "1.0.0"}`, "words/index.js": `exports.hello = "hello"`,
+			"index.js": `console.log(require("words").hello, require("fs").readFileSync("tool", "utf8").trim())`,
+		}
+	}
+	for tool, p := range map[string]project{
+		"npm":  app("file:words").with(project{"package-lock.json": `{"lockfileVersion": 1, "dependencies": {"words": {"version": "file:words"}}}`}),
+		"pnpm": app("link:words").with(project{"pnpm-lock.yaml": "lockfileVersion: '9.0'\nimporters:\n  .:\n    dependencies:\n      words:\n        specifier: link:words\n        version: link:words\n"}),
+		"yarn": app("file:words").with(project{"yarn.lock": "# yarn lockfile v1\n\n\"words@file:words\":\n  version \"1.0.0\"\n"}),
+	} {
+		r.wantOutput(p.commit(t, ""), "hello "+tool)
+	}
+	// The sample's build script fails if it has a network.
+	r.built(project(samples(t)[compile.Node].files).commit(t, `, "network": "none"`))
+}
+
+func TestPythonBundleBuildsPrivateSourcePackage(t *testing.T) {
+	t.Parallel()
+	r := bundleRig(t).inImage(compile.Python)
+	r.privateIndex(compile.Python, map[string]string{
+		"/greeting/": `<!DOCTYPE html><a href="/greeting-1.0.tar.gz">greeting-1.0.tar.gz</a>`,
+		"/greeting-1.0.tar.gz": tarball(t, map[string]string{
+			"greeting/pyproject.toml":   "[build-system]\nrequires = []\nbuild-backend = 'backend'\nbackend-path = ['.']\n",
+			"greeting/backend.py":       fmt.Sprintf("import shutil\ndef build_wheel(to, *_, **__):\n    shutil.copy(%[1]q, to)\n    return %[1]q\n", greetingWheel),
+			"greeting/" + greetingWheel: greetingPackage(t, "hello"),
+		}),
+	})
+	p := project{"requirements.txt": "greeting>=1\n", "main.py": "import greeting\ngreeting.greet()\n"}
+	r.wantSBOM(r.wantOutput(r.withSecret(p.commit(t, `, "secrets": ["netrc"]`), "netrc", packageNetrc), "hello"), "pkg:pypi/greeting@1.0")
+}
+
+func TestGoBundleKeepsPrivateModulesFromOtherRepositories(t *testing.T) {
+	t.Parallel()
+	const file, code, mod = "example.org/words@v1.0.0/words.go", "package words\n\nconst Hello = \"hello\"\n", "module example.org/words\n"
+	var module bytes.Buffer
+	z := zip.NewWriter(&module)
+	w, _ := z.Create(file)
+	io.WriteString(w, code)
+	z.Close()
+	hash := func(name, text string) string {
+		sum, _ := dirhash.Hash1([]string{name}, func(string) (io.ReadCloser, error) { return io.NopCloser(strings.NewReader(text)), nil })
+		return sum
+	}
+	r := bundleRig(t).inImage(compile.Go)
+	index := r.privateIndex(compile.Go, map[string]string{"/example.org/words/@v/v1.0.0.zip": module.String(), "/example.org/words/@v/v1.0.0.mod": mod})
+	p := project{
+		"go.mod":  frontModule + "require example.org/words v1.0.0\n",
+		"go.sum":  "example.org/words v1.0.0 " + hash(file, code) + "\nexample.org/words v1.0.0/go.mod " + hash("go.mod", mod) + "\n",
+		"main.go": "package main\n\nimport \"example.org/words\"\n\nfunc main() { println(words.Hello) }\n",
+	}
+	netrc := strings.Replace(packageNetrc, "127.0.0.1", strings.TrimPrefix(index, "https://"), 1) // Go matches the port too
+	r.wantOutput(r.withSecret(p.commit(t, `, "secrets": ["netrc"]`), "netrc", netrc), "hello")
+	r.failed(r.withSecret(p.commit(t, `, "secrets": ["netrc"]`), "netrc", "# no login\n"), schema.OutcomeFailed, builder.ReasonCompile)
+}

@@ -1,0 +1,215 @@
+package builder_test
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"maps"
+	"runtime"
+	"strings"
+	"testing"
+
+	"github.com/google/go-containerregistry/pkg/v1/empty"
+	"github.com/google/go-containerregistry/pkg/v1/layout"
+	"github.com/google/go-containerregistry/pkg/v1/mutate"
+	"github.com/google/go-containerregistry/pkg/v1/static"
+	"github.com/google/go-containerregistry/pkg/v1/types"
+
+	"github.com/mesh-control/mesh/builder"
+	"github.com/mesh-control/mesh/builder/compile"
+	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/registry/registrytest"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// project is the files of a repository.
+type project map[string]string
+
+// commit adds a module.json, whose bundle "app" has the extra fields, unless there is one.
+func (p project) commit(t testing.TB, fields string) schema.Job {
+	t.Helper()
+	repo := testenv.Git(t)
+	repo.Write("module.json", bundleModule("", `"path": "."`+fields))
+	for name, text := range p {
+		repo.Write(name, text)
+	}
+	repo.Commit("project")
+	return schema.Job{Repository: repo.URL()}
+}
+
+func (p project) with(more project) project {
+	p = maps.Clone(p)
+	maps.Copy(p, more)
+	return p
+}
+
+func bundleModule(moduleFields, bundleFields string) string {
+	return `{"name": "m", ` + moduleFields + `"artifacts": {"app": {"kind": "bundle", ` + bundleFields + `}},
+"resources": [{"id": "app", "type": "container", "artifact": "app"}]}`
+}
+
+// wantOutput builds a job and compares what the container of its bundle prints.
+func (r *rig) wantOutput(job schema.Job, want string) schema.Result {
+	r.t.Helper()
+	result := r.built(job)
+	if got := r.start("modules/m/app@" + result.Manifest.Artifacts["app"].Image); got != want {
+		r.t.Errorf("output = %q, want %q\n%s", got, want, result.Log)
+	}
+	return result
+}
+
+// wantSBOM checks that a build's SBOM contains each text.
+func (r *rig) wantSBOM(result schema.Result, texts ...string) {
+	r.t.Helper()
+	sbom := string(r.sbom(result, "app"))
+	for _, text := range texts {
+		if !strings.Contains(sbom, text) {
+			r.t.Errorf("the SBOM lacks %s: %s", text, sbom)
+		}
+	}
+}
+
+func bundleRig(t *testing.T) *rig {
+	t.Helper()
+	return newRig(t, "one", registrytest.Start(t)).withEngine(testenv.Engine(t))
+}
+
+// inImage makes the builder use the language's local toolchain image.
+func (r *rig) inImage(language string) *rig {
+	r.t.Helper()
+	r.Toolchains = r.containers(map[string]string{language: r.carry(samples(r.t)[language])})
+	return r
+}
+
+const frontModule = "module example.org/front\n\ngo 1.22\n"
+
+func TestGoBundleHasStaticBaseAndRuntimeFiles(t *testing.T) {
+	t.Parallel()
+	p := project{"go.mod": frontModule, "pages/home.txt": "welcome", "main.go": `package main
+
+import ("crypto/x509"; "os"; "time")
+
+func main() {
+	pool, _ := x509.SystemCertPool()
+	_, zone := time.LoadLocation("Europe/Oslo")
+	_, temporary := os.CreateTemp("", "x")
+	page, _ := os.ReadFile("pages/home.txt")
+	println(!pool.Equal(x509.NewCertPool()), zone == nil, temporary == nil, len(page))
+}`}
+	r := bundleRig(t)
+	r.wantOutput(p.commit(t, `, "files": ["pages"]`), "true true true 7")
+	r.wantOutput(p.commit(t, `, "base": "scratch"`), "false false false 0")
+}
+
+var cgoProject = project{
+	"go.mod": frontModule, "main.go": "package main\n\nfunc main() { println(answer()) }\n",
+	"answer.go": "package main\n\n// static int answer(void) { return 42; }\nimport \"C\"\n\nfunc answer() int { return int(C.answer()) }\n",
+}
+
+func TestGoBundleWithCgo(t *testing.T) {
+	t.Parallel()
+	r := bundleRig(t)
+	if result := r.failed(cgoProject.commit(t, ""), schema.OutcomeFailed, builder.ReasonCompile); !strings.Contains(result.Error.Remedy, `"cgo": true`) {
+		t.Errorf("remedy = %q, want it to name cgo", result.Error.Remedy)
+	}
+	r.wantOutput(cgoProject.commit(t, `, "cgo": true`), "42")
+}
+
+func TestGoBundleUsesSiblingModules(t *testing.T) {
+	t.Parallel()
+	workspace := project{
+		"go.work": "go 1.22\n\nuse (\n./front\n./words\n./unused\n)\n", "unused/go.mod": "module unused\n",
+		"words/go.mod": "module example.org/words\n", "words/words.go": "package words\n\nconst Hello = \"hello\"\n",
+		"front/go.mod": frontModule, "front/main.go": "package main\n\nimport \"example.org/words\"\n\nfunc main() { println(words.Hello) }\n",
+		"front/module.json": bundleModule(`"inputs": ["go.work", "words"], `, `"path": "."`),
+		"module.json":       bundleModule("", `"path": "front"`),
+	}
+	replaced := workspace.with(project{
+		"front/go.mod":      frontModule + "require example.org/words v0.0.0\nreplace example.org/words => ../words\n",
+		"front/module.json": bundleModule(`"inputs": ["words"], `, `"path": "."`),
+	})
+	r := bundleRig(t)
+	for _, p := range []project{workspace, replaced} {
+		job := p.commit(t, "")
+		r.built(job)
+		job.Path = "front"
+		before := r.built(job)
+		job.Repository = p.with(project{"words/words.go": "package words\n\nconst Hello = \"changed\"\n"}).commit(t, "").Repository
+		if after := r.wantOutput(job, "changed"); after.Tree == before.Tree {
+			t.Error("a change in words/ kept the module's tree hash")
+		}
+	}
+}
+
+func TestRustBundleWithoutLockRecordsVersions(t *testing.T) {
+	t.Parallel()
+	p := project(samples(t)[compile.Rust].files)
+	delete(p, "Cargo.lock")
+	r := bundleRig(t)
+	r.wantSBOM(r.wantOutput(p.commit(t, ""), "hello from rust"), "pkg:cargo/greeting@1.0.0")
+}
+
+const greetingWheel = "greeting-1.0-py3-none-any.whl"
+
+func greetingPackage(t testing.TB, text string) string {
+	return wheel(t, "greeting", "1.0", map[string]string{"greeting.py": "def greet():\n    print('" + text + "')\n"})
+}
+
+func TestPythonBundleInstallsCommittedWheelsWithoutBuildKit(t *testing.T) {
+	t.Parallel()
+	data := greetingPackage(t, "hello")
+	hash := fmt.Sprintf("%x", sha256.Sum256([]byte(data)))
+	p := project{"wheels/" + greetingWheel: data, "__main__.py": "import greeting\ngreeting.greet()\n"}
+	r := bundleRig(t).inImage(compile.Python)
+	r.BuildKit = ""
+
+	plain := r.wantOutput(p.with(project{"requirements.txt": "greeting==1.0\n", "Procfile": "web: greet $PORT\n"}).commit(t, ""), "hello")
+	r.wantSBOM(plain, "pkg:pypi/greeting@1.0", hash)
+	if !strings.Contains(plain.Log, "warning: dependencies are not fully locked") {
+		t.Errorf("the log has no warning:\n%s", plain.Log)
+	}
+
+	p = p.with(project{"pyproject.toml": "[project]\nname = 'app'\ndependencies = ['greeting']\n", "uv.lock": `version = 1
+[[package]]
+name = "app"
+source = { virtual = "." }
+dependencies = [{ name = "greeting" }]
+[[package]]
+name = "greeting"
+version = "1.0"
+source = { path = "wheels/` + greetingWheel + `" }
+wheels = [{ hash = "sha256:` + hash + `" }]
+`})
+	r.wantOutput(p.commit(t, ""), "hello")
+	p["wheels/"+greetingWheel] = greetingPackage(t, "replaced")
+	r.failed(p.commit(t, ""), schema.OutcomeFailed, builder.ReasonCompile)
+}
+
+func TestPythonBundleChoosesWheelsForItsBase(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, "one", registrytest.Start(t))
+	files := tarball(t, map[string]string{"lib/ld-musl-any.so.1": "", "usr/local/lib/python3.99/os.py": ""})
+	image, err := mutate.AppendLayers(empty.Image, static.NewLayer([]byte(files), types.DockerLayer))
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir, err := layout.Write(t.TempDir(), empty.Index)
+	if err == nil {
+		config, _ := image.ConfigFile()
+		config.OS, config.Architecture = "linux", runtime.GOARCH
+		image, _ = mutate.ConfigFile(image, config)
+		err = dir.AppendImage(image)
+	}
+	if err == nil {
+		_, err = r.client.PushLayout(t.Context(), string(dir), "local.mesh/python:3.99")
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	native := greetingPackage(t, "native")
+	p := project{
+		"module.json":      bundleModule("", `"path": ".", "base": "base"}, "base": {"kind": "upstream", "reference": "local.mesh/python:3.99"`),
+		"requirements.txt": "greeting\n", "__main__.py": "", "wheels/" + greetingWheel: greetingPackage(t, "portable"),
+		"wheels/greeting-1.0-cp399-cp399-musllinux_1_2_x86_64.musllinux_1_2_aarch64.whl": native,
+	}
+	r.wantSBOM(r.built(p.commit(t, "")), fmt.Sprintf("%x", sha256.Sum256([]byte(native))))
+}

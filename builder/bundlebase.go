@@ -1,0 +1,135 @@
+package builder
+
+import (
+	"cmp"
+	"context"
+	"path"
+	"regexp"
+	"strings"
+
+	"github.com/mesh-control/mesh/builder/compile"
+	"github.com/mesh-control/mesh/builder/fault"
+	"github.com/mesh-control/mesh/builder/internal/staticbase"
+	"github.com/mesh-control/mesh/builder/plan"
+	"github.com/mesh-control/mesh/builder/toolchain"
+	"github.com/mesh-control/mesh/internal/provenance"
+	"github.com/mesh-control/mesh/registry"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// bundleImage adds the bundle's tar as a layer to its base.
+func (r *run) bundleImage(ctx context.Context, s plan.Step, product compile.Product, made *staged) error {
+	entrypoint, err := s.Entrypoint(product)
+	if err != nil && r.planned().NeedsEntrypoint(s) {
+		return err
+	}
+	spec := registry.BundleImage{
+		Layer: made.blob, Digest: made.built.Digest, Size: made.built.Size, Platform: platform,
+		Entrypoint: entrypoint, WorkingDir: product.WorkingDir, Env: product.Env, Path: product.Path,
+	}
+	if err := r.chooseBase(ctx, s, &spec, made); err != nil {
+		return err
+	}
+	layout, err := r.scratch(s.Name, "image")
+	if err != nil {
+		return err
+	}
+	image, err := r.builder.Registry.BundleImage(ctx, layout, spec)
+	if err != nil {
+		return fault.Failed(ReasonUpstream, "check that the base exists for "+platform, "create the bundle's image: %w", err)
+	}
+	made.layout, made.built.Image = layout, image.Digest
+	return nil
+}
+
+func (r *run) chooseBase(ctx context.Context, s plan.Step, spec *registry.BundleImage, made *staged) (err error) {
+	switch {
+	case s.Base != "":
+		spec.Base, err = r.namedBase(ctx, s)
+	case s.Artifact.Base != "": // the empty image
+	case compile.NeedsBase(s.Language):
+		// The toolchain image has the interpreter and the libraries that native code was linked with.
+		image, err := r.toolchainImage(ctx, s.Language)
+		if err != nil {
+			return err
+		}
+		r.say(s.Name, "default base: %s, %s", image.Name, image.Digest)
+		spec.Base, made.used = image.Stored, []provenance.Resource{provenance.Image(image.Name, image.Digest)}
+	default:
+		spec.BaseLayer, err = staticbase.Layer()
+	}
+	return err
+}
+
+// namedBase returns the mesh's copy of the base in module.json, as this build resolved it.
+func (r *run) namedBase(ctx context.Context, s plan.Step) (string, error) {
+	kept, err := r.builder.Registry.KeepBase(ctx, r.staged[s.Artifact.Base].upstream, []string{platform})
+	if err != nil {
+		return "", fault.Failed(ReasonUpstream, "check that the base exists for "+platform, "base %s: %w", s.Base, err)
+	}
+	return schema.RegistryName + "/" + kept.Repository + "@" + kept.Digest, nil
+}
+
+// toolchainImage returns the language's toolchain image. For the machine's own toolchain, that
+// is the official image of the same version.
+func (r *run) toolchainImage(ctx context.Context, language string) (toolchain.Image, error) {
+	if c, ok := r.builder.Toolchains[language].(*toolchain.Container); ok {
+		return c.Pinned(), nil
+	}
+	if r.builder.Registry == nil {
+		return toolchain.Image{}, fault.Refused(ReasonUpstream, "start the builder with --store-credential", "the %s image needs the mesh's registry", language)
+	}
+	image, err := toolchain.PinOfficial(ctx, r.builder.Registry, language, r.versions[language])
+	if err != nil {
+		return image, unavailable(err)
+	}
+	return image, nil
+}
+
+// baseRuntime describes the interpreter in a bundle's named base.
+type baseRuntime struct {
+	compile.Runtime // zero where it matches the toolchain
+	reference       string
+	installer       bool // the base has pip or npm
+}
+
+var pythonLibrary = regexp.MustCompile(`/lib(?:64)?/python(3\.\d+)/os\.py$`)
+
+// inspectBase compares the named base of a Node or Python bundle with the toolchain.
+func (r *run) inspectBase(ctx context.Context, s plan.Step) (found baseRuntime, err error) {
+	if !s.AsImage || s.Base == "" || !compile.NeedsBase(s.Language) {
+		return found, nil
+	}
+	if c, ok := r.builder.Toolchains[s.Language].(*toolchain.Container); ok && c.Image == s.Base {
+		return found, nil
+	}
+	if found.reference, err = r.namedBase(ctx, s); err != nil {
+		return found, err
+	}
+	r.say(s.Name, "checking the interpreter of %s", s.Base)
+	installer := map[string]string{compile.Node: "/npm/bin/npm-cli.js", compile.Python: "/pip/__main__.py"}[s.Language]
+	debian := false // may have musl as an ordinary package
+	env, err := r.builder.Registry.WalkImage(ctx, found.reference, platform, func(name string) {
+		found.Musl = found.Musl || strings.HasPrefix(path.Base(name), "ld-musl-")
+		found.installer = found.installer || strings.HasSuffix(name, installer)
+		debian = debian || name == "/etc/debian_version"
+		if m := pythonLibrary.FindStringSubmatch(name); m != nil && s.Language == compile.Python {
+			found.Version = m[1]
+		}
+	})
+	if err != nil {
+		return found, unavailable(err)
+	}
+	found.Musl = found.Musl && !debian
+	for _, variable := range env {
+		if version, ok := strings.CutPrefix(variable, strings.ToUpper(s.Language)+"_VERSION="); ok {
+			found.Version = cmp.Or(compile.Series(s.Language, version), found.Version)
+		}
+	}
+	if found.Version == compile.Series(s.Language, r.versions[s.Language]) {
+		found.Version = ""
+	}
+	return found, nil
+}
+
+func (b baseRuntime) differs() bool { return b.Runtime != compile.Runtime{} }

@@ -1,0 +1,226 @@
+package compile
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/mesh-control/mesh/builder/archive"
+	"github.com/mesh-control/mesh/builder/fault"
+)
+
+type files map[string]string
+
+func (f files) with(name, text string) files {
+	f = maps.Clone(f)
+	f[name] = text
+	return f
+}
+
+func (f files) entries() (all []archive.Entry) {
+	for name, text := range f {
+		all = append(all, archive.Text(name, text))
+	}
+	return all
+}
+
+func mustPlan(t *testing.T, language string, f files, o Options) *Job {
+	t.Helper()
+	j, err := PlanWith(language, f.entries(), o, SandboxPlace())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return j
+}
+
+var (
+	goProgram  = files{"go.mod": "module example.org/m\n", "main.go": "package main\nfunc main() { answer() }\n"}
+	cgoProgram = goProgram.with("c.go", "package main\nimport \"C\"\nfunc answer() {}\n")
+	nodeApp    = files{"package.json": `{"dependencies": {"words": "1"}}`, "index.js": ""}
+	pythonApp  = files{"pyproject.toml": "[project]\ndependencies = ['words']\n", "__main__.py": ""}
+)
+
+func TestPlanRefuses(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		language string
+		files    files
+		options  Options
+		want     string // in the message or the remedy
+	}{
+		"cgo is off":                      {Go, cgoProgram, Options{}, `"cgo": true`},
+		"import not in go.sum":            {Go, goProgram.with("b.go", "package main\nimport _ \"example.org/words\"\n"), Options{}, "imports example.org/words"},
+		"no main package":                 {Go, files{"go.mod": "module m\n", "cmd/x/x.go": "package main\n"}, Options{}, "./cmd/x"},
+		"missing runtime file":            {Go, goProgram, Options{Files: []string{"pages"}}, `"pages" matches no file`},
+		"workspace replacement":           {Go, files{"go.work": "use ./a\nreplace x.org/y => /srv\n", "a/go.mod": "module a\n"}, Options{Dir: "a"}, "by /srv"},
+		"cgo for Node":                    {Node, nodeApp, Options{CGO: true}, "only to Go"},
+		"bun":                             {Node, nodeApp.with("bun.lockb", ""), Options{}, "uses bun"},
+		"stale npm lock":                  {Node, nodeApp.with("package-lock.json", `{"lockfileVersion": 3}`), Options{}, "lacks words"},
+		"stale pnpm lock":                 {Node, nodeApp.with(pnpmLock, "lockfileVersion: '9.0'\n"), Options{}, "lacks words"},
+		"unlocked without a network":      {Node, nodeApp, Options{Hermetic: true}, `"network": "none"`},
+		"package outside":                 {Node, files{"package.json": `{"dependencies": {"a": "file:../a"}}`}, Options{}, `"inputs"`},
+		"malformed package.json":          {Node, files{"package.json": "{\n,}"}, Options{}, "line 2"},
+		"stale requirements":              {Python, pythonApp.with(requirements, "a==1 --hash=sha256:00\n"), Options{}, "lacks words"},
+		"stale poetry.lock":               {Python, pythonApp.with(poetryLock, ""), Options{}, "lacks words"},
+		"missing include":                 {Python, files{requirements: "-r base.txt\n"}, Options{}, "base.txt"},
+		"Pipfile":                         {Python, files{"Pipfile": ""}, Options{}, "pipenv requirements"},
+		"option in a marker":              {Python, pythonApp.with(poetryLock, "[[package]]\nname='words'\nversion='1'\ngroups=['main']\nmarkers='a --no-binary x'\n"), Options{}, "invalid"},
+		"no Cargo.lock without a network": {Rust, files{"Cargo.toml": "[package]\nname='a'\n", "src/main.rs": ""}, Options{Hermetic: true}, "Cargo.lock"},
+		"library crate":                   {Rust, files{"Cargo.toml": "[package]\nname='a'\n", "src/lib.rs": ""}, Options{}, "no program"},
+		"crate outside":                   {Rust, files{"Cargo.toml": "[package]\nname='a'\n[dependencies]\nb={path='../b'}\n", "src/main.rs": ""}, Options{}, `"inputs"`},
+	} {
+		_, err := PlanWith(c.language, c.files.entries(), c.options, SandboxPlace())
+		var failure *fault.Error
+		if !errors.As(err, &failure) || !strings.Contains(failure.Error()+failure.Remedy, c.want) {
+			t.Errorf("%s: error = %v, want one with %q", name, err, c.want)
+		}
+	}
+}
+
+func TestPlanIgnoresGoFilesThatAreNotCompiled(t *testing.T) {
+	t.Parallel()
+	const foreign = "package main\nimport _ \"example.org/absent\"\n"
+	for _, f := range []files{
+		cgoProgram.with("pure.go", "//go:build !cgo\n\npackage main\nfunc answer() {}\n"),
+		goProgram.with("a_windows.go", foreign).with("a_test.go", foreign).with("gen.go", "//go:build ignore\n\n"+foreign).with("other/a.go", foreign),
+		goProgram.with("go.work", "use ../absent\n").with("go.mod", "module example.org/m\nfuture directive\n"),
+	} {
+		if j := mustPlan(t, Go, f, Options{}); j.Warnings != nil || j.NeedsSandbox != nil || !slices.Contains(j.Steps[0].Env, "GOWORK=off") {
+			t.Errorf("%v: job = %+v, want a plain one", f, j)
+		}
+	}
+}
+
+func TestDeclaredDependenciesAreInstalledInTheSandboxOnly(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		language string
+		files    files
+		command  string
+		warns    bool
+	}{
+		"no lock":               {Node, nodeApp, "npm install", true},
+		"partial node_modules":  {Node, nodeApp.with("node_modules/other/index.js", ""), "npm install", true},
+		"workspaces":            {Node, files{"package.json": `{"workspaces": ["a"]}`}, "npm install", true},
+		"npm 6":                 {Node, nodeApp.with("package-lock.json", `{"lockfileVersion": 1, "dependencies": {"words": {}}}`), "npm ci", true},
+		"pnpm 8":                {Node, nodeApp.with(pnpmLock, "lockfileVersion: '6.0'\nwords"), "pnpm@8", false},
+		"pinned pnpm":           {Node, files{"package.json": `{"packageManager": "pnpm@10.1.0+sha512.ab", "dependencies": {"a": "1"}}`, pnpmLock: "a"}, "pnpm@10.1.0]", false},
+		"Yarn 1":                {Node, nodeApp.with(yarnLock, "words@1:"), "--frozen-lockfile", false},
+		"Yarn 3":                {Node, nodeApp.with(yarnLock, "__metadata:\r\n  version: 6\r\nwords"), "cli-dist@3", false},
+		"plain requirements":    {Python, files{requirements: "words==1\n"}, "-r requirements.txt", true},
+		"UTF-16 requirements":   {Python, files{requirements: "\xff\xfea\x00\n\x00"}, "-r requirements.txt", true},
+		"empty requirements":    {Python, pythonApp.with(requirements, "# none\n"), "-- words", true},
+		"Poetry without a lock": {Python, files{"pyproject.toml": "[tool.poetry.dependencies]\nwords = '^1'\n"}, "wheels .]", true},
+		"setup.py":              {Python, files{"setup.py": "setup(install_requires=['words'])"}, "wheels .]", true},
+	} {
+		if j := mustPlan(t, c.language, c.files, Options{}); j.NeedsSandbox == nil || j.Steps != nil {
+			t.Errorf("%s: has %d steps outside the sandbox, need = %v", name, len(j.Steps), j.NeedsSandbox)
+		}
+		j := mustPlan(t, c.language, c.files, Options{Sandbox: true})
+		if steps := fmt.Sprint(j.Steps); !strings.Contains(steps, c.command) || (j.Warnings != nil) != c.warns {
+			t.Errorf("%s: steps = %s, warnings = %q; want %q, warning: %t", name, steps, j.Warnings, c.command, c.warns)
+		}
+	}
+}
+
+func TestNodeBundleWithoutItsDependenciesFails(t *testing.T) {
+	t.Parallel()
+	locked := nodeApp.with("package-lock.json", `{"lockfileVersion": 3, "packages": {"node_modules/words": {"integrity": "sha512-AA==", "hasInstallScript": true}}}`)
+	j := mustPlan(t, Node, locked, Options{Container: true})
+	if j.NeedsSandbox != nil || !strings.Contains(fmt.Sprint(j.Warnings), "skipped the install scripts of words") {
+		t.Errorf("need = %v, warnings = %q; want only a warning", j.NeedsSandbox, j.Warnings)
+	}
+	addon := locked.with("node_modules/words/package.json", "{}").with("node_modules/words/binding.gyp", "")
+	for want, installed := range map[string]files{"left out of node_modules": locked, "was not compiled": addon} {
+		if _, err := j.Finish(installed.entries()); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("error = %v, want %q", err, want)
+		}
+	}
+}
+
+func TestStartCommand(t *testing.T) {
+	t.Parallel()
+	script := files{"package.json": `{"main": "index.js", "scripts": {"start": "node serve.js"}}`, "serve.js": ""}
+	scripts := func(text string) files { return script.with("package.json", `{"scripts": {`+text+`}}`) }
+	for name, c := range map[string]struct {
+		language string
+		files    files
+		ownBase  bool
+		want     string // "" is a refusal
+	}{
+		"scripts.start":                {Node, script.with("index.js", ""), false, "node|serve.js"},
+		"named base keeps main":        {Node, script.with("index.js", ""), true, "node|/app/index.js"},
+		"named base, main is missing":  {Node, script, true, "node|serve.js"},
+		"Procfile calls a script":      {Node, script.with(procfile, "\ufeffworker: x\r\nweb: yarn start\r\n"), false, "node|serve.js"},
+		"variables":                    {Node, scripts(`"start": "A=1 node serve.js $PORT"`), false, `/bin/sh|-c|A=1 exec node serve.js $PORT "$@"|sh`},
+		"prestart":                     {Node, scripts(`"prestart": "pnpm run db", "db": "x", "start": "node serve"`), false, `/bin/sh|-c|npm run db -- && exec node serve "$@"|sh`},
+		"npm's default":                {Node, files{"package.json": "{}", "server.js": ""}, false, "node|/app/server.js"},
+		"missing script file":          {Node, scripts(`"start": "node absent.js"`), false, ""},
+		"missing main":                 {Node, files{"package.json": `{"main": "absent.js"}`}, true, ""},
+		"Python Procfile":              {Python, files{procfile: "web: uv run gunicorn app:app", mainFile: ""}, false, "gunicorn|app:app"},
+		"named base keeps __main__.py": {Python, files{procfile: "web: gunicorn app:app", mainFile: ""}, true, "python3|/app"},
+		"app.py":                       {Python, files{"app.py": ""}, true, "python3|app.py"},
+		"missing Python file":          {Python, files{procfile: "web: python absent.py"}, false, ""},
+	} {
+		j := mustPlan(t, c.language, c.files, Options{Container: true, OwnBase: c.ownBase})
+		p, err := j.Finish(j.Source)
+		if got := strings.Join(p.Entrypoint, "|"); err != nil || got != c.want || (j.Unclear != "") != (c.want == "") {
+			t.Errorf("%s: starts %q (%s, %v), want %q", name, got, j.Unclear, err, c.want)
+		}
+	}
+}
+
+func TestDockerfileLimitsNetworkAndSecretsToFetching(t *testing.T) {
+	t.Parallel()
+	at := SandboxPlace()
+	at.Private = `forge.example/$team/"*`
+	o := Options{Sandbox: true, Secrets: []string{"netrc", "forge-token"}}
+	j, err := PlanWith(Go, goProgram.entries(), o, at)
+	if err != nil {
+		t.Fatal(err)
+	}
+	text, err := j.Dockerfile(Go, "golang", o.Secrets)
+	if err != nil {
+		t.Fatal(err)
+	}
+	fetch, build, _ := cutLast(string(text), "\nRUN ")
+	for _, want := range []string{`GOPRIVATE="forge.example/\$team/\"*"`, "id=netrc,target=/mesh/home/.netrc", "id=forge-token,env=FORGE_TOKEN"} {
+		if !strings.Contains(fetch, want) {
+			t.Errorf("the fetch step lacks %s:\n%s", want, fetch)
+		}
+	}
+	if !strings.HasPrefix(build, "--network=none") || strings.Contains(build, "secret") {
+		t.Errorf("the compile step has a network or secrets: %s", build)
+	}
+}
+
+func FuzzPlan(f *testing.F) {
+	for _, seed := range []string{uvFixture, poetry1Fixture, "web: A=1 npm start && x", "-r requirements.txt\na==1 \\\n --hash=sha256:00", "module m\nreplace a => ./b\n", `{"scripts": {"start": "npm start"}}`} {
+		f.Add(seed)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		for _, c := range []struct {
+			language string
+			base     files
+			names    []string
+		}{
+			{Go, cgoProgram, []string{"go.mod", "go.work", "main.go"}},
+			{Node, nodeApp, []string{"package.json", "package-lock.json", yarnLock, procfile}},
+			{Python, pythonApp, []string{"pyproject.toml", requirements, uvLock, poetryLock, procfile}},
+			{Rust, files{"src/main.rs": ""}, []string{"Cargo.toml"}},
+		} {
+			for _, name := range c.names {
+				j, err := PlanWith(c.language, c.base.with(name, text).entries(), Options{Container: true}, SandboxPlace())
+				if err != nil || j.NeedsSandbox != nil {
+					continue
+				}
+				if generated, _ := newSource(j.Source).read(generatedDirectory + "/hashed.txt"); checkPins(generated) != nil {
+					t.Errorf("%s became requirements that are not locked: %q", name, generated)
+				}
+			}
+		}
+	})
+}

@@ -1,0 +1,215 @@
+package compile
+
+import (
+	"bytes"
+	"errors"
+	"go/ast"
+	"go/build"
+	"go/parser"
+	"go/token"
+	"io"
+	"maps"
+	"path"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/mesh-control/mesh/builder/archive"
+	"github.com/mesh-control/mesh/builder/fault"
+)
+
+// ErrNeedsCGO is wrapped by the error for a Go program that does not compile without cgo.
+var ErrNeedsCGO = errors.New("cgo is off")
+
+const remedyCGO = `set "cgo": true on the bundle`
+
+// goPackage holds the files of a directory that the build constraints select.
+type goPackage struct {
+	name       string
+	imports    []string
+	plain, cgo []string // file names
+	opaque     bool     // some files are links or malformed: only the compiler can judge the package
+}
+
+// goFiles lists the tree's non-test Go files by directory.
+func goFiles(tree source) map[string][]string {
+	dirs := map[string][]string{}
+	for _, name := range slices.Sorted(maps.Keys(tree)) {
+		if strings.HasSuffix(name, ".go") && !strings.HasSuffix(name, "_test.go") {
+			dirs[path.Dir(name)] = append(dirs[path.Dir(name)], name)
+		}
+	}
+	return dirs
+}
+
+func readGoPackage(tree source, files []string, cgo bool) goPackage {
+	var pkg goPackage
+	for _, name := range files {
+		data, err := tree.read(name)
+		if err != nil || tree[name].Kind == archive.Link {
+			pkg.opaque = true
+			continue
+		}
+		target := build.Context{
+			GOOS: "linux", GOARCH: runtime.GOARCH, Compiler: "gc", CgoEnabled: cgo, ReleaseTags: build.Default.ReleaseTags,
+			OpenFile: func(string) (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(data)), nil },
+		}
+		if selected, err := target.MatchFile(path.Split(name)); err == nil && !selected {
+			continue
+		}
+		file, err := parser.ParseFile(token.NewFileSet(), name, data, parser.ImportsOnly)
+		if err != nil {
+			pkg.opaque = true
+			continue
+		}
+		pkg.name = file.Name.Name
+		var imports []string
+		for _, spec := range file.Imports {
+			imported, _ := strconv.Unquote(spec.Path.Value)
+			imports = append(imports, imported)
+		}
+		if !cgo && slices.Contains(imports, "C") {
+			pkg.cgo = append(pkg.cgo, name)
+			continue
+		}
+		pkg.plain, pkg.imports = append(pkg.plain, name), append(pkg.imports, imports...)
+	}
+	return pkg
+}
+
+// GoPrograms returns the main packages among the files, as "." or "./cmd/x".
+func GoPrograms(files []archive.Entry) []string {
+	tree := newSource(files)
+	var mains []string
+	for dir, names := range goFiles(tree) {
+		if !skippedByGo(dir) && readGoPackage(tree, names, true).name == "main" {
+			mains = append(mains, goPattern(dir))
+		}
+	}
+	slices.Sort(mains)
+	return mains
+}
+
+// skippedByGo reports whether the pattern "./..." leaves out a directory.
+func skippedByGo(dir string) bool {
+	return slices.ContainsFunc(strings.Split(dir, "/"), func(part string) bool {
+		return part == "vendor" || part == "testdata" || strings.HasPrefix(part, "_") || part != "." && strings.HasPrefix(part, ".")
+	})
+}
+
+// checkPackages follows the imports of the selected programs through the tree.
+func (p *goProject) checkPackages(dir, pattern string, cgo bool) error {
+	files := goFiles(p.tree)
+	if err := p.findMains(files, dir, pattern, cgo); err != nil {
+		return err
+	}
+	seen := map[string]bool{}
+	for queue := slices.Clone(p.mains); len(queue) > 0; queue = queue[1:] {
+		pkg := readGoPackage(p.tree, files[queue[0]], cgo)
+		if err := p.checkCGO(pkg); err != nil {
+			return err
+		}
+		for _, imported := range pkg.imports {
+			if seen[imported] {
+				continue
+			}
+			seen[imported] = true
+			switch local := p.locate(imported); {
+			case len(files[local]) > 0 && p.owns(local):
+				queue = append(queue, local)
+			case !p.provides(imported) && !slices.ContainsFunc(ancestors(local), p.tree.has): // not behind a link
+				return missingInput("", `run go mod tidy and commit go.sum; for a workspace, add go.work and the module's directory to "inputs"`,
+					"package %s imports %s, which neither the bundle's files nor go.sum provide", goPattern(queue[0]), imported)
+			case !cgo && (imported == "github.com/mattn/go-sqlite3" || imported == "gorm.io/driver/sqlite"):
+				p.warn("%s compiles without cgo but fails at run time; %s", imported, remedyCGO)
+			}
+		}
+	}
+	return nil
+}
+
+func (p *goProject) findMains(files map[string][]string, dir, pattern string, cgo bool) error {
+	root, recursive := strings.CutSuffix(pattern, "/...")
+	if strings.Contains(root, "...") {
+		return nil // the go command expands other wildcards
+	}
+	root = path.Join(dir, root)
+	if !recursive && (!p.tree.contains(root) || pattern != "." && !p.owns(root)) {
+		return fault.Failed(ReasonSource, remedyMain, "there is no package %s", pattern)
+	}
+	module, inModule := p.tree.nearest(root, "go.mod")
+	for _, at := range slices.Sorted(maps.Keys(files)) {
+		if at != root {
+			owner, _ := p.tree.nearest(at, "go.mod")
+			if !recursive || !slices.Contains(ancestors(at), root) || skippedByGo(strings.TrimPrefix(at, root+"/")) || inModule && owner != module {
+				continue
+			}
+		}
+		if pkg := readGoPackage(p.tree, files[at], cgo); pkg.name == "main" || pkg.opaque && !recursive {
+			p.mains = append(p.mains, at)
+		}
+	}
+	if len(p.mains) > 0 || recursive {
+		return nil
+	}
+	if readGoPackage(p.tree, files[root], true).name == "main" {
+		return fault.Failed(ReasonCompile, remedyCGO, "package %s is built only with cgo, and %w", pattern, ErrNeedsCGO)
+	}
+	remedy := remedyMain
+	if found := GoPrograms(p.tree.sub(dir).entries()); len(found) > 0 {
+		remedy += ": " + strings.Join(found, ", ")
+	}
+	return fault.Failed(ReasonCompile, remedy, "compile %s: it has no main package", pattern)
+}
+
+// checkCGO fails if a package needs the files that the compiler skips without cgo.
+func (p *goProject) checkCGO(pkg goPackage) error {
+	if len(pkg.cgo) == 0 || pkg.opaque {
+		return nil
+	}
+	skipped, _ := goFunctions(p.tree, pkg.cgo)
+	declared, called := goFunctions(p.tree, pkg.plain)
+	called["main"] = pkg.name == "main"
+	needed, fallback := len(pkg.plain) == 0, false
+	for name := range skipped {
+		needed = needed || called[name] && !declared[name]
+		fallback = fallback || declared[name] && name != "init"
+	}
+	if needed {
+		return fault.Failed(ReasonCompile, remedyCGO, `%s imports "C", and %w`, pkg.cgo[0], ErrNeedsCGO)
+	}
+	if !fallback {
+		p.warn(`%s imports "C" and is left out; to compile it, %s`, pkg.cgo[0], remedyCGO)
+	}
+	return nil
+}
+
+// goFunctions returns the functions and variables that files declare, and the names they call.
+func goFunctions(tree source, files []string) (declared, called map[string]bool) {
+	declared, called = map[string]bool{}, map[string]bool{}
+	for _, name := range files {
+		data, _ := tree.read(name) // readGoPackage has read it
+		file, err := parser.ParseFile(token.NewFileSet(), name, data, parser.SkipObjectResolution)
+		if err != nil {
+			continue
+		}
+		for node := range ast.Preorder(file) {
+			switch node := node.(type) {
+			case *ast.FuncDecl:
+				if node.Recv == nil {
+					declared[node.Name.Name] = true
+				}
+			case *ast.ValueSpec:
+				for _, id := range node.Names {
+					declared[id.Name] = true
+				}
+			case *ast.CallExpr:
+				if id, ok := node.Fun.(*ast.Ident); ok {
+					called[id.Name] = true
+				}
+			}
+		}
+	}
+	return declared, called
+}

@@ -1,0 +1,197 @@
+package compile
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+
+	"golang.org/x/mod/modfile"
+
+	"github.com/mesh-control/mesh/builder/fault"
+)
+
+// goProject is a Go module or workspace, as far as its files describe it.
+type goProject struct {
+	tree     source
+	local    map[string]string // directory of each module in the tree, by module path
+	known    []string          // modules that go.sum or vendor/ provides
+	vendored bool
+	workFile string   // empty outside a workspace
+	mains    []string // directories of the selected main packages
+	warnings []string
+}
+
+// loadGoProject reads the module in dir and checks the packages that pattern selects. A module
+// at the root of the files uses go.work only if it cannot be built without.
+func loadGoProject(tree source, dir, pattern string, cgo bool) (*goProject, error) {
+	workDir, workspace := tree.nearest(dir, "go.work")
+	load := func(read func(*goProject) error) (*goProject, error) {
+		p := &goProject{tree: tree, local: map[string]string{}}
+		if err := read(p); err != nil {
+			return nil, err
+		}
+		return p, p.checkPackages(dir, pattern, cgo)
+	}
+	if !workspace || dir == "" {
+		p, err := load(func(p *goProject) error { return p.readStandalone(dir) })
+		if !workspace || err == nil || errors.Is(err, ErrNeedsCGO) {
+			return p, err
+		}
+	}
+	return load(func(p *goProject) error { return p.readWorkspace(workDir, dir) })
+}
+
+func (p *goProject) readStandalone(dir string) error {
+	root, ok := p.tree.nearest(dir, "go.mod")
+	if !ok {
+		return fault.Failed(ReasonSource, `run go mod init and commit go.mod, or set "path" to where it is`, "there is no go.mod")
+	}
+	if err := p.readVendor(root); err != nil {
+		return err
+	}
+	return p.readModule(root)
+}
+
+// readWorkspace also drops from go.work the members that are not among the files, so that
+// "inputs" need only name those that the program uses.
+func (p *goProject) readWorkspace(root, dir string) error {
+	name := path.Join(root, "go.work")
+	data, err := p.tree.read(name)
+	if err != nil {
+		return err
+	}
+	work, err := modfile.ParseWork(name, data, nil)
+	if err != nil {
+		return fault.Failed(ReasonSource, "", "%w", err)
+	}
+	var members []string
+	for _, use := range work.Use {
+		if member := resolve(root, use.Path); p.tree.has(path.Join(member, "go.mod")) {
+			members = append(members, member)
+		} else if err := work.DropUse(use.Path); err != nil {
+			return err
+		}
+	}
+	if own, ok := p.tree.nearest(dir, "go.mod"); ok && !slices.Contains(members, own) {
+		return p.readStandalone(dir)
+	}
+	work.Cleanup()
+	p.workFile = name
+	p.tree.generate(name, string(modfile.Format(work.Syntax)))
+	if err := errors.Join(p.readVendor(root), p.readSums(name+".sum")); err != nil {
+		return err
+	}
+	for _, member := range members {
+		if err := p.readModule(member); err != nil {
+			return err
+		}
+	}
+	return p.addReplacements(name, work.Replace)
+}
+
+func (p *goProject) readModule(dir string) error {
+	name := path.Join(dir, "go.mod")
+	data, err := p.tree.read(name)
+	if err != nil {
+		return err
+	}
+	// Lax parsing accepts the directives of newer Go versions, but leaves out replacements.
+	mod, err := modfile.ParseLax(name, data, nil)
+	if err != nil {
+		return fault.Failed(ReasonSource, "", "%w", err)
+	}
+	if mod.Module == nil {
+		return fault.Failed(ReasonSource, "run go mod init", "%s has no module line", name)
+	}
+	p.local[mod.Module.Mod.Path] = dir
+	mod.Syntax.Stmt = slices.DeleteFunc(mod.Syntax.Stmt, func(e modfile.Expr) bool { return !isReplace(e) })
+	if mod, err = modfile.Parse(name, modfile.Format(mod.Syntax), func(_, version string) (string, error) { return version, nil }); err != nil {
+		return fault.Failed(ReasonSource, "", "read replacements: %w", err)
+	}
+	if err := p.addReplacements(name, mod.Replace); err != nil {
+		return err
+	}
+	return p.readSums(path.Join(dir, "go.sum"))
+}
+
+func isReplace(e modfile.Expr) bool {
+	switch e := e.(type) {
+	case *modfile.Line:
+		return e.Token[0] == "replace"
+	case *modfile.LineBlock:
+		return e.Token[0] == "replace"
+	}
+	return false
+}
+
+// addReplacements refuses directories outside the files: they would be read from the builder's machine.
+func (p *goProject) addReplacements(file string, replacements []*modfile.Replace) error {
+	if p.vendored {
+		return nil
+	}
+	for _, r := range replacements {
+		dir := resolve(path.Dir(file), r.New.Path)
+		switch {
+		case r.New.Version != "":
+			p.known = append(p.known, r.Old.Path)
+		case path.IsAbs(dir) || strings.HasPrefix(dir+"/", "../") || strings.HasPrefix(r.New.Path, "..") && !p.tree.contains(dir):
+			return missingInput(dir, remedyInputs+"; or run go mod vendor and commit vendor/",
+				"%s replaces %s by %s, which is outside of the bundle's path", file, r.Old.Path, r.New.Path)
+		default:
+			p.local[r.Old.Path] = dir
+		}
+	}
+	return nil
+}
+
+func (p *goProject) readSums(name string) error {
+	data, err := p.tree.read(name)
+	for line := range strings.Lines(string(data)) {
+		if module, _, ok := strings.Cut(line, " "); ok {
+			p.known = append(p.known, module)
+		}
+	}
+	return err
+}
+
+func (p *goProject) readVendor(dir string) error {
+	name := path.Join(dir, "vendor/modules.txt")
+	data, err := p.tree.read(name)
+	// The go command ignores a module's vendor directory in a workspace, and the reverse.
+	p.vendored = p.tree.has(name) && strings.HasPrefix(string(data), "## workspace") == (p.workFile != "")
+	for line := range strings.Lines(string(data)) {
+		if words := strings.Fields(line); p.vendored && len(words) > 1 && words[0] == "#" {
+			p.known = append(p.known, words[1])
+		}
+	}
+	return err
+}
+
+// locate returns the directory of an imported package, or "" if it is not in the tree's modules.
+func (p *goProject) locate(imported string) string {
+	for _, module := range ancestors(imported) {
+		if dir, ok := p.local[module]; ok {
+			return path.Join(dir, imported[len(module):])
+		}
+	}
+	return ""
+}
+
+// owns reports whether a directory is in one of the project's modules, and not in a nested one.
+func (p *goProject) owns(dir string) bool {
+	root, _ := p.tree.nearest(dir, "go.mod")
+	return slices.Contains(slices.Collect(maps.Values(p.local)), root)
+}
+
+// provides reports whether the standard library or a locked module can have the package.
+func (p *goProject) provides(imported string) bool {
+	host, _, _ := strings.Cut(imported, "/")
+	return !strings.Contains(host, ".") || slices.ContainsFunc(ancestors(imported), func(module string) bool { return slices.Contains(p.known, module) })
+}
+
+func (p *goProject) warn(format string, args ...any) {
+	p.warnings = append(p.warnings, fmt.Sprintf(format, args...))
+}

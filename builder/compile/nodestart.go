@@ -1,0 +1,128 @@
+package compile
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// scriptCall matches a package manager that runs a script, such as "yarn run serve".
+var scriptCall = regexp.MustCompile(`(^|[&;|]\s*)(?:npm|pnpm|yarn)\s+(?:run\s+|run-script\s+)?([\w:.-]+)`)
+
+// startCommand returns the Procfile's command, or else scripts.start. A plain call of a script
+// is replaced by its text, so that the application receives the stop signal. Other calls go
+// through npm, because base images lack pnpm and current Yarn.
+func (n *nodeProject) startCommand() string {
+	command := cmp.Or(procfileCommand(n.tree.sub(n.Dir)), "npm start")
+	scripts := n.pkg.Scripts
+	var parts []string
+	for range len(scripts) + 1 { // scripts may call each other in a cycle
+		m := scriptCall.FindStringSubmatch(command)
+		if m == nil || m[0] != command {
+			break
+		}
+		script := strings.TrimSpace(scripts[m[2]])
+		if script == "" && m[2] == "start" {
+			return ""
+		}
+		if script == "" {
+			break
+		}
+		if before := scripts["pre"+m[2]]; before != "" {
+			parts = append(parts, before)
+		}
+		command = script
+	}
+	return scriptCall.ReplaceAllStringFunc(strings.Join(append(parts, command), " && "), func(call string) string {
+		m := scriptCall.FindStringSubmatch(call)
+		switch {
+		case strings.HasPrefix(call[len(m[1]):], "npm"):
+			return call
+		case scripts[m[2]] != "":
+			return m[1] + "npm run " + m[2] + " --"
+		case m[2] == "exec":
+			return m[1]
+		case m[2] == "node" || n.pkg.declared()[m[2]] != "":
+			return m[1] + m[2]
+		}
+		return call
+	})
+}
+
+// keepsDevelopment reports whether development packages may be needed at run time, as with a
+// start command of "nest start" or "node -r ts-node/register app.ts".
+func (n *nodeProject) keepsDevelopment() bool {
+	for name := range n.pkg.Dependencies {
+		if n.pkg.Development[name] != "" { // npm counts it as a development package
+			return true
+		}
+	}
+	if !n.Container || n.OwnStart {
+		return false
+	}
+	for part := range strings.SplitSeq(n.command, "&&") {
+		for i, word := range strings.Fields(assignments.ReplaceAllString(strings.TrimSpace(part), "")) {
+			name, _, _ := strings.Cut(word[strings.LastIndex(word, "=")+1:], "/")
+			if n.pkg.Development[name] != "" || n.pkg.Development[word] != "" || i == 0 && word != "node" && n.pkg.Dependencies[word] == "" {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// start returns a product with the start command and its environment.
+func (n *nodeProject) start(exists func(file string) bool) Product {
+	dir := path.Join("/", AppDirectory, n.Dir)
+	main, unclear := n.pkg.mainFile()
+	hasMain := unclear == "" && exists(main)
+	var p Product
+	if hasMain {
+		p.Entrypoint = []string{"node", path.Join(dir, main)}
+	}
+	if n.preferMain && (hasMain || n.OwnStart) {
+		return p
+	}
+	p.WorkingDir, p.Env = dir, []string{"NODE_ENV=production", "npm_package_name=" + n.pkg.Name}
+	if version, ok := n.pkg.Version.(string); ok {
+		p.Env = append(p.Env, "npm_package_version="+version)
+	}
+	p.Path = slices.Compact([]string{path.Join(dir, "node_modules/.bin"), path.Join("/", AppDirectory, n.root, "node_modules/.bin")})
+	switch file := entryFile(n.command); {
+	case file != "" && !exists(file):
+		p.Entrypoint, p.Unclear = nil, fmt.Sprintf("the start command %q runs %s, which does not exist", n.command, file)
+	case n.command != "":
+		p.setCommand(n.command)
+	case hasMain:
+	case exists("server.js") && unclear == "": // npm's default start script
+		p.Entrypoint = []string{"node", path.Join(dir, "server.js")}
+	default:
+		p.Unclear = cmp.Or(unclear, "there is no Procfile or scripts.start, and the entry file "+main+" does not exist")
+	}
+	return p
+}
+
+// resolves reports whether `node file` would find something to run.
+func (n *nodeProject) resolves(app source, file string) bool {
+	file = path.Join(n.Dir, file)
+	return slices.ContainsFunc(append(ancestors(file), file+".js", path.Join(file, "index.js"), path.Join(file, "package.json")), app.has)
+}
+
+// mainFile returns the package's only program, or else its main file.
+func (p packageJSON) mainFile() (file, unclear string) {
+	var single string
+	var several map[string]string
+	if json.Unmarshal(p.Bin, &single) != nil && json.Unmarshal(p.Bin, &several) == nil {
+		if len(several) > 1 {
+			return "", `"bin" of package.json names several programs`
+		}
+		for _, only := range several {
+			single = only
+		}
+	}
+	return cmp.Or(single, p.Main, "index.js"), ""
+}

@@ -1,0 +1,52 @@
+package compile
+
+import (
+	"path"
+	"strings"
+
+	"github.com/mesh-control/mesh/builder/archive"
+	"github.com/mesh-control/mesh/builder/fault"
+)
+
+const severalPrograms = "the bundle has several programs"
+
+// programs turns a compiler's output into a product. It starts the only program, or the one
+// that the Procfile names.
+func programs(collected []archive.Entry, src source, remedy, none string) (Product, error) {
+	var p Product
+	for _, e := range collected {
+		if e.Kind != archive.Link && !strings.Contains(e.Name, "/") {
+			e.Kind = archive.Executable
+			p.Entries = append(p.Entries, e)
+		}
+	}
+	switch len(p.Entries) {
+	case 0:
+		return p, fault.Failed(ReasonCompile, remedy, "%s", none)
+	case 1:
+		p.Entrypoint = []string{"/" + p.Entries[0].Name}
+		return p, nil
+	}
+	command := procfileCommand(src)
+	if words := strings.Fields(command); len(words) > 0 && !needsShell(command) && newSource(p.Entries).has(path.Base(words[0])) {
+		p.Entrypoint = append([]string{"/" + path.Base(words[0])}, words[1:]...)
+	} else {
+		p.Unclear = severalPrograms
+	}
+	return p, nil
+}
+
+// withFiles adds runtime files beside the programs, where relative paths find them.
+func withFiles(p Product, src source, patterns []string) (Product, error) {
+	if len(patterns) == 0 {
+		return p, nil
+	}
+	files := src.match(patterns...)
+	for _, program := range p.Entries {
+		if files.contains(program.Name) {
+			return p, fault.Failed(ReasonSource, "rename one of them, or use a Dockerfile", "files: %s is also the name of a program in the bundle", program.Name)
+		}
+	}
+	p.Entries, p.WorkingDir = append(p.Entries, files.entries()...), "/"
+	return p, nil
+}

@@ -1,0 +1,214 @@
+package compile
+
+import (
+	"cmp"
+	"maps"
+	"net/url"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/mesh-control/mesh/builder/fault"
+)
+
+// lockedDistribution is a package of uv.lock or poetry.lock.
+type lockedDistribution struct {
+	name, version string
+	hashes        []string
+	hasWheel      bool
+	// At most one location is set. Paths are relative to the lock file.
+	index, path, url string
+	virtual          bool // only its dependencies are installed
+	// edges are the dependencies by extra; "" holds those that always apply.
+	edges map[string][]lockEdge
+}
+
+type lockEdge struct {
+	to     *lockedDistribution
+	marker string
+	extras []string
+}
+
+// condition is a disjunction of conjunctions of environment markers. pip evaluates it.
+type condition [][]string
+
+// add reports whether the term widens the condition.
+func (c *condition) add(term []string) bool {
+	implies := func(a, b []string) bool {
+		return !slices.ContainsFunc(b, func(marker string) bool { return !slices.Contains(a, marker) })
+	}
+	if slices.ContainsFunc(*c, func(old []string) bool { return implies(term, old) }) {
+		return false
+	}
+	*c = append(slices.DeleteFunc(*c, func(old []string) bool { return implies(old, term) }), term)
+	return true
+}
+
+// suffix returns the condition as the end of a requirement.
+func (c condition) suffix() string {
+	var terms []string
+	for _, term := range c {
+		if len(term) == 0 {
+			return ""
+		}
+		terms = append(terms, "("+strings.Join(term, ") and (")+")")
+	}
+	slices.Sort(terms)
+	return " ; " + strings.Join(terms, " or ")
+}
+
+// maxTerms bounds a condition, which can grow exponentially with the depth of the graph.
+const maxTerms = 256
+
+// reachable returns the distributions that the roots depend on, each with the condition under
+// which it is needed. It returns false if a condition grows too large.
+func reachable(roots []lockEdge) (map[*lockedDistribution]*condition, bool) {
+	type visit struct {
+		edges []lockEdge
+		term  []string
+	}
+	byExtra := map[string]map[*lockedDistribution]*condition{}
+	for queue := []visit{{edges: roots}}; len(queue) > 0; queue = queue[1:] {
+		for _, edge := range queue[0].edges {
+			term := queue[0].term
+			if edge.marker != "" && !slices.Contains(term, edge.marker) {
+				term = append(slices.Clone(term), edge.marker)
+			}
+			for _, extra := range append([]string{""}, edge.extras...) {
+				extra = normalName(extra)
+				if byExtra[extra] == nil {
+					byExtra[extra] = map[*lockedDistribution]*condition{}
+				}
+				if byExtra[extra][edge.to] == nil {
+					byExtra[extra][edge.to] = &condition{}
+				}
+				if c := byExtra[extra][edge.to]; c.add(term) {
+					if len(*c) > maxTerms {
+						return nil, false
+					}
+					queue = append(queue, visit{edge.to.edges[extra], term})
+				}
+			}
+		}
+	}
+	return byExtra[""], true
+}
+
+// lockedLine is the form of a generated requirement. It leaves no room for pip options.
+var lockedLine = regexp.MustCompile(`^[a-z0-9][a-z0-9-]*==[\w.!+-]+( ;( +[\w.,'"()<>=!~*+][\w.,'"()<>=!~*+-]*)+)?( --hash=sha\d+:[0-9a-f]+)*$`)
+
+// useLock converts a lock file to requirements for pip, so that no other tool has to be downloaded.
+func (p *pythonProject) useLock(j *Job, at Place, file, remedy string, read func(file string) ([]lockEdge, error)) error {
+	roots, err := read(file)
+	if err != nil {
+		return err
+	}
+	needed, ok := reachable(roots)
+	if !ok {
+		return fault.Failed(ReasonSource, "export it to requirements.txt with hashes", "%s has too many combinations of environment markers", file)
+	}
+	var hashed, unhashed, names []string
+	p.offline = true
+	for _, d := range slices.SortedFunc(maps.Keys(needed), func(a, b *lockedDistribution) int { return strings.Compare(a.name+" "+a.version, b.name+" "+b.version) }) {
+		if d.virtual {
+			p.required = slices.DeleteFunc(p.required, func(name string) bool { return name == d.name })
+			continue
+		}
+		names = append(names, d.name)
+		line, err := p.requirement(j, at, file, d, needed[d].suffix())
+		if err != nil {
+			return err
+		}
+		if len(d.hashes) > 0 {
+			hashed = append(hashed, line)
+		} else {
+			unhashed = append(unhashed, line)
+		}
+	}
+	if hashed != nil {
+		p.hashed = path.Join(generatedDirectory, "hashed.txt")
+		p.tree.generate(p.hashed, strings.Join(hashed, "\n")+"\n")
+	}
+	if unhashed != nil {
+		name := path.Join(generatedDirectory, "unhashed.txt")
+		p.tree.generate(name, strings.Join(unhashed, "\n")+"\n")
+		p.unhashed = []string{"--no-deps", "-r", path.Join(at.Src, name)}
+	}
+	return p.checkListed(file, remedy, names)
+}
+
+// requirement returns the line for a distribution, and records where pip finds it.
+func (p *pythonProject) requirement(j *Job, at Place, file string, d *lockedDistribution, marker string) (string, error) {
+	suffix := marker
+	for _, hash := range d.hashes {
+		suffix += " --hash=" + hash
+	}
+	line := d.name + "==" + cmp.Or(d.version, "0") + suffix
+	if !lockedLine.MatchString(line) || strings.ContainsFunc(d.url, unicode.IsSpace) {
+		return "", fault.Failed(ReasonSource, "generate the lock file again", "%s: package %q has an invalid name, version, URL, marker or hash", file, d.name)
+	}
+	if !d.hasWheel && marker == "" || len(d.hashes) == 0 || d.url != "" {
+		j.requireSandbox(ReasonSource, "depend on a published wheel", "%s: %s is not a wheel with a hash, so fetching it can run its code", file, d.name)
+		p.offline = false
+	}
+	remote := strings.HasPrefix(d.index, "https://") || strings.HasPrefix(d.index, "http://")
+	local := resolve(path.Dir(file), cmp.Or(d.path, d.index))
+	switch {
+	case d.url != "":
+		return d.name + " @ " + d.url + suffix, nil
+	case remote || d.index+d.path == "":
+		p.offline = p.offline && p.hasCommittedWheel(d)
+		if remote && hostname(d.index) != "pypi.org" {
+			p.addOption("--extra-index-url=" + d.index)
+		}
+	case !p.tree.contains(local):
+		return "", missingInput(local, "commit it, or "+remedyInputs, "%s takes %s from %s, which is not among the bundle's files", file, d.name, local)
+	case d.index != "":
+		p.addOption("--find-links=" + path.Join(at.Src, local))
+	case strings.HasSuffix(local, ".whl"):
+		p.addOption("--find-links=" + path.Join(at.Src, path.Dir(local)))
+	default:
+		j.requireSandbox(ReasonSource, "depend on a wheel", "%s: %s has to be built from source", file, d.name)
+		return d.name + " @ " + (&url.URL{Scheme: "file", Path: path.Join(at.Src, local)}).String() + suffix, nil
+	}
+	return line, nil
+}
+
+func (p *pythonProject) hasCommittedWheel(d *lockedDistribution) bool {
+	for file := range p.src.sub(wheels) {
+		if name, _, ok := strings.Cut(file, "-"+d.version+"-"); ok && normalName(name) == d.name {
+			return true
+		}
+	}
+	return false
+}
+
+func (p *pythonProject) addOption(option string) {
+	if !slices.Contains(p.options, option) {
+		p.options = append(p.options, option)
+	}
+}
+
+// lockedFile is a wheel or source archive of a distribution.
+type lockedFile struct{ File, Hash string }
+
+func hashesOf(files []lockedFile) []string {
+	var hashes []string
+	for _, f := range files {
+		if strings.HasPrefix(f.Hash, "sha") {
+			hashes = append(hashes, f.Hash)
+		}
+	}
+	return hashes
+}
+
+// gitRequirement returns pip's URL for a commit.
+func gitRequirement(repository, commit, subdirectory string) string {
+	address := "git+" + repository + "@" + commit
+	if subdirectory != "" {
+		address += "#subdirectory=" + subdirectory
+	}
+	return address
+}

@@ -1,0 +1,150 @@
+package compile
+
+import (
+	"encoding/binary"
+	"iter"
+	"path"
+	"regexp"
+	"strings"
+	"unicode"
+	"unicode/utf16"
+	"unicode/utf8"
+
+	"github.com/mesh-control/mesh/builder/fault"
+)
+
+const remedyPython = "commit uv.lock or poetry.lock, or run pip-compile --generate-hashes"
+
+var pin = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*(\[[^\]]*\])?\s*==\s*[^\s;*]+(\s|$)`)
+
+// checkPins returns a [ReasonNotLocked] error for the first line of a requirements.txt that is
+// anything but an exact version with a hash. pip obeys options before it checks hashes.
+func checkPins(data []byte) error {
+	joined, began := "", 0
+	for number, line := range strings.Split(string(data)+"\n", "\n") {
+		line = strings.TrimSuffix(line, "\r")
+		comment := strings.HasPrefix(strings.TrimSpace(line), "#")
+		encoding := encodingName.FindStringSubmatch(line)
+		if strings.ContainsFunc(line, dividesLines) || comment && number < 2 && encoding != nil && !strings.EqualFold(encoding[1], "utf-8") {
+			return notPinned(number, line)
+		}
+		if joined == "" {
+			began = number
+		}
+		if !comment {
+			joined += strings.TrimRight(line, `\`)
+			if strings.HasSuffix(line, `\`) {
+				continue
+			}
+		}
+		if joined = strings.TrimSpace(joined); joined != "" && (!pin.MatchString(joined) || !strings.Contains(joined, "--hash")) {
+			return notPinned(began, joined)
+		}
+		joined = ""
+	}
+	return nil
+}
+
+func notPinned(number int, line string) error {
+	return fault.Failed(ReasonNotLocked, remedyPython, "%s:%d: %q is not an exact version with a hash", requirements, number+1, line)
+}
+
+// dividesLines says whether pip may find another line behind a character than we do.
+func dividesLines(r rune) bool {
+	return r != '\t' && unicode.IsControl(r) || r == '\u2028' || r == '\u2029' || r == utf8.RuneError
+}
+
+// encodingName is found in a comment that has pip read the file in an encoding of its choice.
+var encodingName = regexp.MustCompile(`coding[:=]\s*([-\w.]+)`)
+
+var (
+	requirementName  = regexp.MustCompile(`^([A-Za-z0-9][A-Za-z0-9._-]*)\s*($|[\[(<>=!~;@\s])`)
+	nameSeparators   = regexp.MustCompile(`[-_.]+`)
+	includeOption    = regexp.MustCompile(`^(-r|-c|--requirement|--constraint)[=\s]*(\S+)`)
+	localRequirement = regexp.MustCompile(`^(?:(?:-e|--editable)[=\s]*)?([./][^\s\[;]*)`)
+	trailingComment  = regexp.MustCompile(`(^|\s)#.*`)
+)
+
+// normalName normalizes a distribution's name as in PEP 503.
+func normalName(name string) string {
+	return nameSeparators.ReplaceAllString(strings.ToLower(name), "-")
+}
+
+// requiredName returns the distribution that a requirement names on every platform, or "".
+func requiredName(requirement string) string {
+	if strings.Contains(requirement, ";") {
+		return ""
+	}
+	return nameOf(requirement)
+}
+
+func nameOf(requirement string) string {
+	if m := requirementName.FindStringSubmatch(strings.TrimSpace(requirement)); m != nil && !strings.HasSuffix(m[1], ".whl") {
+		return normalName(m[1])
+	}
+	return ""
+}
+
+// readRequirements returns the lines of a requirements file and the files it includes, and
+// verifies that the local paths in them exist. pip runs in dir.
+func readRequirements(tree source, dir, file string, seen map[string]bool) ([]string, error) {
+	if seen[file] {
+		return nil, nil
+	}
+	seen[file] = true
+	data, err := tree.read(file)
+	if err != nil {
+		return nil, err
+	}
+	var all []string
+	for line := range logicalLines(data) {
+		include, local := includeOption.FindStringSubmatch(line), localRequirement.FindStringSubmatch(line)
+		target := ""
+		if include != nil && !strings.Contains(include[2], "://") {
+			target = resolve(path.Dir(file), include[2])
+		} else if local != nil {
+			target = resolve(dir, local[1])
+		}
+		if !tree.contains(target) {
+			return nil, missingInput(target, "commit it, or "+remedyInputs, "%s: %q names a path that is not among the bundle's files", file, line)
+		}
+		all = append(all, line)
+		if include != nil && strings.Contains(include[1], "-r") {
+			included, err := readRequirements(tree, dir, target, seen)
+			if err != nil {
+				return nil, err
+			}
+			all = append(all, included...)
+		}
+	}
+	return all, nil
+}
+
+// logicalLines yields the non-empty lines of a requirements file, joined and without comments.
+func logicalLines(data []byte) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		whole := ""
+		for line := range strings.SplitSeq(decodeText(data)+"\n", "\n") {
+			line, continued := strings.CutSuffix(strings.TrimSpace(trailingComment.ReplaceAllString(line, "")), `\`)
+			if whole += line; continued {
+				continue
+			}
+			if whole != "" && !yield(whole) {
+				return
+			}
+			whole = ""
+		}
+	}
+}
+
+// decodeText also reads UTF-16, which `pip freeze >` writes in PowerShell.
+func decodeText(data []byte) string {
+	if !strings.HasPrefix(string(data), "\xff\xfe") {
+		return string(data)
+	}
+	var units []uint16
+	for rest := data[2:]; len(rest) >= 2; rest = rest[2:] {
+		units = append(units, binary.LittleEndian.Uint16(rest))
+	}
+	return string(utf16.Decode(units))
+}

@@ -1,0 +1,85 @@
+package compile
+
+import (
+	"regexp"
+	"strings"
+)
+
+const procfile = "Procfile"
+
+var procfileLine = regexp.MustCompile(`^([\w-]+)\s*:\s*(\S.*)$`)
+
+// ParseProcfile returns a Procfile's commands by process type, and the type that a container
+// starts: web, or else the only one besides release.
+func ParseProcfile(text string) (commands map[string]string, main string) {
+	commands = map[string]string{}
+	var types []string
+	for line := range strings.Lines(strings.TrimPrefix(text, "\ufeff")) {
+		if m := procfileLine.FindStringSubmatch(strings.TrimSpace(line)); m != nil {
+			commands[m[1]] = m[2]
+			if m[1] != "release" {
+				types = append(types, m[1])
+			}
+		}
+	}
+	if commands["web"] != "" {
+		return commands, "web"
+	}
+	if len(types) == 1 {
+		return commands, types[0]
+	}
+	return commands, ""
+}
+
+// procfileCommand returns the Procfile's start command, or "" if there is no readable one.
+func procfileCommand(src source) string {
+	data, _ := src.read(procfile)
+	commands, main := ParseProcfile(string(data))
+	return commands[main]
+}
+
+var (
+	assignments  = regexp.MustCompile(`^(\w+=[^\s'"\\]*\s+)*`)
+	plainProgram = regexp.MustCompile(`^[\w./-]*\w(\s|$)`)
+	portVariable = regexp.MustCompile(`\$(PORT\b|\{PORT\})`)
+)
+
+func needsShell(command string) bool {
+	return strings.ContainsAny(command, "|&;<>()$`\\\"'*?[#~\n") || assignments.FindString(command) != "" || strings.HasPrefix(command, "exec ")
+}
+
+// entrypoint converts a shell command. Where possible the program replaces the shell, so that
+// it receives the stop signal and the container's arguments.
+func entrypoint(command string) []string {
+	command = strings.TrimSpace(command)
+	if !needsShell(command) {
+		return strings.Fields(command)
+	}
+	head, last := "", command
+	if before, after, ok := cutLast(command, "&&"); ok && !strings.ContainsAny(before, "'\"`(#\\") {
+		head, last = before+"&& ", strings.TrimSpace(after)
+	}
+	variables := assignments.FindString(last)
+	if program := last[len(variables):]; !strings.ContainsAny(last, "|&;#`\n") && !strings.Contains(variables, "(") && plainProgram.MatchString(program) {
+		command = head + variables + "exec " + strings.TrimPrefix(program, "exec ") + ` "$@"`
+	}
+	return []string{"/bin/sh", "-c", command, "sh"}
+}
+
+// setCommand makes the product start a shell command. Procfiles rely on PORT being set.
+func (p *Product) setCommand(command string) {
+	p.Entrypoint = entrypoint(command)
+	if portVariable.MatchString(command) {
+		p.Env = append(p.Env, "PORT=8080")
+	}
+}
+
+var interpreted = regexp.MustCompile(`^(?:node|python[\d.]*)\s+(?:(?:--[\w-]+=\S+|-u)\s+)*([\w.][\w./-]*)(?:\s|$)`)
+
+// entryFile returns the script in a command such as "node server.js", or "" for any other form.
+func entryFile(command string) string {
+	if m := interpreted.FindStringSubmatch(assignments.ReplaceAllString(command, "")); m != nil {
+		return m[1]
+	}
+	return ""
+}

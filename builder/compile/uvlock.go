@@ -1,0 +1,88 @@
+package compile
+
+import (
+	"cmp"
+	"maps"
+	"net/url"
+	"path"
+	"slices"
+
+	"github.com/mesh-control/mesh/builder/fault"
+)
+
+const uvLock = "uv.lock"
+
+type uvPackage struct {
+	Name, Version string
+	Source        uvSource
+	Dependencies  []uvDependency
+	Extras        map[string][]uvDependency `toml:"optional-dependencies"`
+	Sdist         lockedFile
+	Wheels        []lockedFile
+}
+
+type uvSource struct{ Registry, Git, URL, Path, Directory, Editable, Virtual string }
+
+// uvDependency has a version and a source only if the name is ambiguous.
+type uvDependency struct {
+	Name, Version, Marker string
+	Source                uvSource
+	Extra                 []string
+}
+
+// readUVLock returns the project's runtime dependencies.
+func (p *pythonProject) readUVLock(file string) ([]lockEdge, error) {
+	var lock struct {
+		Version int
+		Package []uvPackage
+	}
+	if err := decodeTOML(p.tree, file, &lock); err != nil {
+		return nil, err
+	}
+	if lock.Version != 1 {
+		return nil, fault.Failed(ReasonSource, "run uv export --no-dev --no-emit-project -o requirements.txt and commit it", "%s has version %d, and only version 1 is supported", file, lock.Version)
+	}
+	all := make([]lockedDistribution, len(lock.Package))
+	var roots []lockEdge
+	for i, pkg := range lock.Package {
+		all[i] = pkg.distribution()
+		groups := map[string][]uvDependency{"": pkg.Dependencies}
+		maps.Copy(groups, pkg.Extras)
+		for extra, dependencies := range groups {
+			for _, d := range dependencies {
+				target := slices.IndexFunc(lock.Package, d.matches)
+				if target < 0 {
+					return nil, fault.Failed(ReasonNotLocked, "run uv lock", "%s lacks %s, which %s depends on", file, d.Name, pkg.Name)
+				}
+				all[i].edges[extra] = append(all[i].edges[extra], lockEdge{to: &all[target], marker: d.Marker, extras: d.Extra})
+			}
+		}
+		if dir := cmp.Or(pkg.Source.Virtual, pkg.Source.Editable); dir != "" && resolve(path.Dir(file), dir) == path.Clean(p.Dir) {
+			all[i].virtual = true
+			roots = append(roots, lockEdge{to: &all[i]})
+		}
+	}
+	if roots == nil && len(all) > 0 {
+		return nil, fault.Failed(ReasonNotLocked, `run uv lock, or set "path" to a member of the workspace`, "%s does not list this project", file)
+	}
+	return roots, nil
+}
+
+func (d uvDependency) matches(pkg uvPackage) bool {
+	return d.Name == pkg.Name && (d.Version == "" || d.Version == pkg.Version) && (d.Source == uvSource{} || d.Source == pkg.Source)
+}
+
+func (pkg uvPackage) distribution() lockedDistribution {
+	s := pkg.Source
+	d := lockedDistribution{
+		name: normalName(pkg.Name), version: pkg.Version, hashes: hashesOf(append(pkg.Wheels, pkg.Sdist)), hasWheel: len(pkg.Wheels) > 0,
+		index: s.Registry, path: cmp.Or(s.Path, s.Directory, s.Editable), url: cmp.Or(s.URL, s.Git), virtual: s.Virtual != "",
+		edges: map[string][]lockEdge{},
+	}
+	if u, err := url.Parse(s.Git); err == nil && s.Git != "" {
+		commit, subdirectory := u.Fragment, u.Query().Get("subdirectory")
+		u.Fragment, u.RawQuery = "", ""
+		d.url = gitRequirement(u.String(), commit, subdirectory)
+	}
+	return d
+}

@@ -1,0 +1,41 @@
+package toolchain
+
+import (
+	"context"
+	"runtime"
+
+	"github.com/mesh-control/mesh/builder/compile"
+	"github.com/mesh-control/mesh/registry"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// Image is a toolchain image that is pinned in the mesh's registry.
+type Image struct {
+	Name   string // as configured
+	Digest string
+	Stored string // reference of the mesh's copy
+}
+
+func repository(language string) string { return "modules/builder/toolchain-" + language }
+
+func pinnedImage(language, name, digest string) Image {
+	return Image{Name: name, Digest: digest, Stored: schema.RegistryName + "/" + repository(language) + "@" + digest}
+}
+
+// Pinned returns the image that the last call of [Container.Version] resolved.
+func (c *Container) Pinned() Image {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return pinnedImage(c.Language, c.Image, c.digest)
+}
+
+// PinOfficial pins Docker Hub's official image for a toolchain version.
+func PinOfficial(ctx context.Context, client *registry.Client, language, version string) (Image, error) {
+	name := language
+	if language == compile.Go {
+		name = "golang"
+	}
+	name = "docker.io/library/" + name + ":" + compile.Series(language, version)
+	pinned, err := client.Pin(ctx, name, "linux/"+runtime.GOARCH, repository(language))
+	return pinnedImage(language, name, pinned.Digest), err
+}

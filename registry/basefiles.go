@@ -1,0 +1,66 @@
+package registry
+
+import (
+	"archive/tar"
+	"compress/gzip"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"path"
+	"strings"
+
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+	"github.com/klauspost/compress/zstd"
+)
+
+// WalkImage calls visit with the absolute path of every entry in an image's layers, and returns
+// the image's environment. It also visits files that a later layer deletes.
+func (c *Client) WalkImage(ctx context.Context, reference, platform string, visit func(name string)) ([]string, error) {
+	wanted, err := splitPlatform(platform)
+	if err != nil {
+		return nil, err
+	}
+	image, err := c.baseImage(ctx, reference, wanted)
+	if err != nil {
+		return nil, fmt.Errorf("read %s: %w", reference, err)
+	}
+	for _, layer := range image.manifest.Layers {
+		if err := image.walkLayer(ctx, layer, visit); err != nil {
+			return nil, fmt.Errorf("read layer %s of %s: %w", layer.Digest, reference, err)
+		}
+	}
+	return image.config.Config.Env, nil
+}
+
+func (b *base) walkLayer(ctx context.Context, layer v1.Descriptor, visit func(name string)) error {
+	body, err := b.source.blob(ctx, layer.Digest.String(), layer.Size)
+	if err != nil {
+		return err
+	}
+	defer body.Close()
+	var plain io.Reader = body
+	switch mediaType := string(layer.MediaType); {
+	case strings.HasSuffix(mediaType, "gzip"):
+		if plain, err = gzip.NewReader(body); err != nil {
+			return err
+		}
+	case strings.HasSuffix(mediaType, "zstd"):
+		decoder, err := zstd.NewReader(body)
+		if err != nil {
+			return err
+		}
+		defer decoder.Close()
+		plain = decoder
+	}
+	for r := tar.NewReader(plain); ; {
+		header, err := r.Next()
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		visit(path.Join("/", header.Name))
+	}
+}
