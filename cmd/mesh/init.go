@@ -1,0 +1,127 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/mesh-control/mesh/builder/plan"
+	"github.com/mesh-control/mesh/internal/composefile"
+	"github.com/mesh-control/mesh/internal/scaffold"
+	"github.com/mesh-control/mesh/schema"
+)
+
+func (a *app) moduleInitCommand() *cobra.Command {
+	var name string
+	command := &cobra.Command{
+		Use: "init [DIR]", Short: "Write a module.json for the project in a directory", Args: cobra.MaximumNArgs(1),
+		Long: "Write a module.json from a Compose file, a Dockerfile, or a Go, Node, Python or Rust project.\n" +
+			"Other languages need a Dockerfile. A directory without a program gets a module that delivers files.",
+		Example: "  mesh module init\n  mesh module init services/shop --name shop",
+		RunE: func(command *cobra.Command, args []string) error {
+			dir := "."
+			if len(args) == 1 {
+				dir = args[0]
+			}
+			return a.initProject(command.Context(), dir, name)
+		},
+	}
+	command.Flags().StringVar(&name, "name", "", "the module's name (default the directory's)")
+	return command
+}
+
+func (a *app) initProject(ctx context.Context, dir, name string) error {
+	name, err := moduleName(dir, name)
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	draft, err := scaffold.New(dir, name)
+	if compose := composefile.Find(dir); compose != "" {
+		// A Compose file that builds nothing usually provides only the project's databases.
+		if err != nil || composeBuilds(compose) {
+			return a.importCompose(ctx, importOptions{files: []string{compose}, name: name})
+		}
+		draft.Notes = append(draft.Notes, compose+" does not build this project, so its services are left out; mesh module import converts it")
+	}
+	var unsupported *scaffold.UnsupportedError
+	switch {
+	case errors.Is(err, scaffold.ErrNoProject):
+		return a.initFiles(dir, name)
+	case errors.As(err, &unsupported):
+		return &outcome{code: exitFailed, message: err.Error(), hints: []string{"add a Dockerfile, then run mesh module init again"}}
+	case err != nil:
+		return err
+	}
+	return a.writeDraft(dir, draft)
+}
+
+var composeBuildKey = regexp.MustCompile(`(?m)^[^#\n]*\b(build|include|extends)"?\s*:`)
+
+func composeBuilds(file string) bool {
+	text, err := plan.ReadFile(file)
+	return err != nil || composeBuildKey.Match(text)
+}
+
+// writeDraft writes the module and checks it. A draft that fails the check is kept for the user to complete.
+func (a *app) writeDraft(dir string, draft *scaffold.Draft) error {
+	path, err := writeModule(dir, draft.Module)
+	if err != nil {
+		return err
+	}
+	for _, note := range draft.Notes {
+		fmt.Fprintln(a.stderr, "note: "+note)
+	}
+	if checked := checkModule(path); checked.Error != "" {
+		return &outcome{
+			code: exitFailed, message: path + " is written, but does not build yet:\n" + checked.Error,
+			hints: []string{strings.TrimPrefix(checked.hints[0]+"; then run mesh module check "+dir, "; then ")},
+		}
+	}
+	ports := ""
+	for _, port := range draft.Module.Resources[0].Ports {
+		ports += fmt.Sprintf(", port %d", port.Container)
+	}
+	return a.did("%s is written: a container runs what %s builds%s; review it, then commit it", path, draft.From, ports)
+}
+
+func writeModule(dir string, module *schema.Module) (path string, err error) {
+	text, err := moduleText(module)
+	if err != nil {
+		return "", err
+	}
+	path = filepath.Join(dir, moduleFile)
+	return path, writeNew(path, text)
+}
+
+// initFiles writes a module that delivers the directory "files".
+func (a *app) initFiles(dir, name string) error {
+	path, err := writeModule(dir, &schema.Module{
+		Name:      name,
+		Artifacts: map[string]schema.Artifact{"files": {Kind: schema.KindArchive, Path: "files"}},
+		Resources: []schema.Resource{{ID: "files", Type: schema.TypeArchive, Artifact: "files", Path: "/srv/" + name}},
+	})
+	if err != nil {
+		return err
+	}
+	files := filepath.Join(dir, "files")
+	if err := os.MkdirAll(files, 0o755); err != nil {
+		return err
+	}
+	existing, err := os.ReadDir(files)
+	if err == nil && len(existing) == 0 { // git does not store empty directories
+		err = os.WriteFile(filepath.Join(files, "hello.txt"), []byte("hello from "+name+"\n"), 0o644)
+	}
+	if err != nil {
+		return err
+	}
+	return a.did("%s is written: no program was found, so it delivers the directory files/; to run a program, add a Dockerfile", path)
+}

@@ -1,0 +1,223 @@
+package scaffold
+
+import (
+	"encoding/json"
+	"errors"
+	"maps"
+	"os"
+	"path"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"golang.org/x/mod/modfile"
+
+	"github.com/mesh-control/mesh/builder/compile"
+	"github.com/mesh-control/mesh/builder/plan"
+	"github.com/mesh-control/mesh/schema"
+)
+
+func (p *project) bundle(from, language string) error {
+	p.From, p.artifact = from, schema.Artifact{Kind: schema.KindBundle, Path: ".", Language: language}
+	processes, main := compile.ParseProcfile(p.text("Procfile"))
+	for _, name := range slices.Sorted(maps.Keys(processes)) {
+		if name != main {
+			p.note(`the Procfile's %q process is not started; add a container with its own "entrypoint" for it`, name)
+		}
+	}
+	command, source := processes[main], p.sourceText(language)
+	switch language {
+	case compile.Go, compile.Rust:
+		p.choosePackage(language, command)
+		p.artifact.Files = p.runtimeFiles(language, source)
+		p.artifact.CGO = language == compile.Go && usesSQLite.MatchString(source)
+	case compile.Node:
+		var pkg struct{ Scripts map[string]string }
+		_ = json.Unmarshal([]byte(p.text("package.json")), &pkg) // the module check reports errors
+		command += " " + pkg.Scripts["start"]
+	case compile.Python:
+		if command == "" {
+			command = p.pythonServer()
+			p.artifact.Entrypoint = strings.Fields(command)
+		}
+	}
+	if main == "" || main == "web" {
+		p.publish(command, source)
+	}
+	if !compile.NeedsBase(language) {
+		p.passArguments(command)
+	}
+	return p.completeFromCheck()
+}
+
+var usesSQLite = regexp.MustCompile(`"(github\.com/mattn/go-sqlite3|gorm\.io/driver/sqlite)"`)
+
+// choosePackage picks the main package or crate, if it is not at the root.
+func (p *project) choosePackage(language, command string) {
+	var found []string
+	if language == compile.Go {
+		found = compile.GoPrograms(slices.Collect(maps.Values(p.files)))
+	} else if !p.has("src/main.rs") {
+		for _, name := range p.glob("*/src/main.rs", "*/*/src/main.rs") {
+			found = append(found, strings.TrimSuffix(name, "/src/main.rs"))
+		}
+	}
+	found = slices.DeleteFunc(found, auxiliary.MatchString)
+	if len(found) == 0 || found[0] == "." {
+		return
+	}
+	p.artifact.Package = found[0]
+	program, _, _ := strings.Cut(command, " ")
+	for _, name := range []string{path.Base(program), p.Module.Name, "server", "web", "api"} {
+		if i := slices.IndexFunc(found, func(dir string) bool { return path.Base(dir) == name }); i >= 0 {
+			p.artifact.Package = found[i]
+			break
+		}
+	}
+	if len(found) > 1 {
+		p.note(`chose %s from the programs %s; change "package" for another`, p.artifact.Package, strings.Join(found, ", "))
+	}
+}
+
+// passArguments gives a compiled program the arguments from its Procfile. Its base has no shell.
+func (p *project) passArguments(command string) {
+	port := p.container.Env["PORT"]
+	command = strings.NewReplacer("$PORT", port, "${PORT}", port).Replace(command)
+	switch words := strings.Fields(command); {
+	case len(words) < 2:
+	case strings.ContainsAny(command, "$&|;<>'\"`\\") || strings.Contains(words[0], "=") || words[0] == "go" || words[0] == "cargo":
+		p.note(`the Procfile's command needs a shell or a toolchain; put its arguments in the container's "command"`)
+	default:
+		p.container.Command = words[1:]
+	}
+}
+
+// runtimeFiles returns the top-level files and directories that string literals in the source name.
+func (p *project) runtimeFiles(language, source string) []string {
+	hasCode := map[string]bool{}
+	for name := range p.files {
+		top, _, _ := strings.Cut(name, "/")
+		hasCode[top] = hasCode[top] || slices.Contains(extensions[language], path.Ext(name))
+	}
+	var files []string
+	for _, top := range slices.Sorted(maps.Keys(hasCode)) {
+		named := slices.ContainsFunc([]string{`"` + top + `"`, `"` + top + "/", `"./` + top + `"`, `"./` + top + "/"}, func(literal string) bool { return strings.Contains(source, literal) })
+		if named && !hasCode[top] && !auxiliary.MatchString(top) && top != p.Module.Name && top != path.Base(p.artifact.Package) {
+			files = append(files, top)
+		}
+	}
+	return files
+}
+
+var webApplication = regexp.MustCompile(`(?m)^(\w+)(?:: *\w+)? *= *(?:\w+\.)?(Flask|FastAPI|Starlette|get_wsgi_application)\(`)
+
+// pythonServer returns the command that serves a WSGI or ASGI application, or "" if the project
+// has none or declares how it starts.
+func (p *project) pythonServer() string {
+	declared := strings.ToLower(p.text("requirements.txt") + p.text("pyproject.toml"))
+	if p.has("__main__.py") || strings.Contains(declared, ".scripts]") {
+		return ""
+	}
+	port := strconv.Itoa(defaultPort)
+	for _, file := range p.sourceFiles(compile.Python) {
+		text := p.text(file)
+		m := webApplication.FindStringSubmatch(text)
+		if m == nil {
+			continue
+		}
+		if (file == "app.py" || file == "main.py") && strings.Contains(text, "0.0.0.0") {
+			return "" // it starts its own server
+		}
+		module := strings.TrimSuffix(strings.TrimSuffix(strings.TrimPrefix(file, "src/"), ".py"), "/__init__")
+		target := strings.ReplaceAll(module, "/", ".") + ":" + m[1]
+		if m[2] == "FastAPI" || m[2] == "Starlette" {
+			if !strings.Contains(declared, "uvicorn") && !strings.Contains(declared, "fastapi[") {
+				p.note("the entrypoint uses uvicorn; add it to the project's dependencies")
+			}
+			return "uvicorn " + target + " --host 0.0.0.0 --port " + port
+		}
+		if strings.Contains(declared, "gunicorn") {
+			return "gunicorn " + target + " --bind 0.0.0.0:" + port
+		}
+		p.note("the entrypoint uses the framework's development server; use gunicorn in production")
+		if m[2] == "Flask" {
+			return "flask --app " + target + " run --host 0.0.0.0 --port " + port
+		}
+		return "python3 manage.py runserver --noreload 0.0.0.0:" + port
+	}
+	return ""
+}
+
+// completeFromCheck turns on cgo and adds inputs for as long as the module check asks for them.
+func (p *project) completeFromCheck() error {
+	for {
+		p.assemble()
+		m, err := plan.Local(p.dir, p.Module)
+		if err != nil {
+			return err
+		}
+		problems := m.Check()
+		var missing *compile.MissingInputError
+		switch {
+		case len(problems) == 0:
+			return nil
+		case errors.Is(problems[0], compile.ErrNeedsCGO) && !p.artifact.CGO:
+			p.artifact.CGO = true
+		case !errors.As(problems[0], &missing) || !p.addInputs(missing.Path):
+			return nil
+		}
+	}
+}
+
+// addInputs adds a missing path, or the enclosing Go workspace, and reports whether it found any.
+func (p *project) addInputs(missing string) bool {
+	dir, err := filepath.Abs(p.dir)
+	root := findUpwards(dir, ".git")
+	if err != nil || root == "" || path.IsAbs(missing) {
+		return false
+	}
+	wanted := []string{filepath.Join(root, missing)}
+	if missing == "" {
+		wanted = workspaceFiles(dir)
+	} else if len(p.Module.Inputs) == 0 { // the check saw only the module's directory
+		wanted[0] = filepath.Join(dir, missing)
+	}
+	before := len(p.Module.Inputs)
+	for _, name := range wanted {
+		input, _ := filepath.Rel(root, name)
+		if _, err := os.Stat(name); err == nil && name != dir && filepath.IsLocal(input) && !slices.Contains(p.Module.Inputs, filepath.ToSlash(input)) {
+			p.Module.Inputs = append(p.Module.Inputs, filepath.ToSlash(input))
+		}
+	}
+	return len(p.Module.Inputs) > before
+}
+
+// workspaceFiles returns the go.work above dir, its checksums and its members.
+func workspaceFiles(dir string) []string {
+	root := findUpwards(dir, "go.work")
+	name := filepath.Join(root, "go.work")
+	data, err := plan.ReadFile(name)
+	if root == "" || err != nil {
+		return nil
+	}
+	files := []string{name, name + ".sum"}
+	if work, err := modfile.ParseWork(name, data, nil); err == nil {
+		for _, use := range work.Use {
+			files = append(files, filepath.Join(root, use.Path))
+		}
+	}
+	return files
+}
+
+// findUpwards returns the nearest directory at or above dir that contains name, or "".
+func findUpwards(dir, name string) string {
+	if _, err := os.Lstat(filepath.Join(dir, name)); err == nil {
+		return dir
+	}
+	if parent := filepath.Dir(dir); parent != dir {
+		return findUpwards(parent, name)
+	}
+	return ""
+}

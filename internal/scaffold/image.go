@@ -1,0 +1,86 @@
+package scaffold
+
+import (
+	"cmp"
+	"fmt"
+	"path"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/mesh-control/mesh/builder/plan"
+	"github.com/mesh-control/mesh/schema"
+)
+
+var (
+	fromLine    = regexp.MustCompile(`(?im)^\s*FROM\s`)
+	healthcheck = regexp.MustCompile(`(?im)^\s*HEALTHCHECK\s+(--|CMD|\\)`)
+	// webServer matches the official images that expose port 80.
+	webServer = regexp.MustCompile(`^\s*(docker\.io/)?(library/)?((nginx|httpd|caddy)([:@\s]|$)|php:\S*apache)`)
+)
+
+// maxPortRange is the most ports of one range that a draft lists.
+const maxPortRange = 32
+
+// image publishes the ports that the Dockerfile's final stage exposes.
+func (p *project) image(dockerfile string) error {
+	p.From, p.artifact = dockerfile, schema.Artifact{Kind: schema.KindImage, Dockerfile: dockerfile}
+	if path.Dir(dockerfile) != "." {
+		p.artifact.Context = "."
+	}
+	text, err := plan.ReadFile(filepath.Join(p.dir, path.Dir(dockerfile), cmp.Or(p.files[dockerfile].Target, path.Base(dockerfile))))
+	if err != nil {
+		return err
+	}
+	exposed, err := plan.ExposedPorts(text)
+	if err != nil {
+		return err
+	}
+	stages := fromLine.Split(string(text), -1)
+	final := stages[len(stages)-1]
+	if len(exposed) == 0 && webServer.MatchString(final) {
+		exposed = []string{"80"}
+	}
+	if len(exposed) == 0 {
+		p.note(`%s has no EXPOSE in its final stage, so no port is published; add "ports" if the program listens on one`, dockerfile)
+	}
+	for _, spec := range exposed {
+		p.expose(spec)
+	}
+	first := slices.IndexFunc(p.container.Ports, func(port schema.Port) bool { return port.Protocol == "" })
+	if first >= 0 && !healthcheck.MatchString(final) {
+		p.container.Health = tcpHealth("${node.address}", p.container.Ports[first].Container)
+	}
+	return nil
+}
+
+// expose publishes one argument of EXPOSE, such as "53/udp" or "8000-8002".
+func (p *project) expose(spec string) {
+	numbers, protocol, _ := strings.Cut(strings.TrimSuffix(strings.ToLower(spec), "/tcp"), "/")
+	from, to, _ := strings.Cut(numbers[strings.LastIndex(numbers, ":")+1:], "-")
+	first, last := portNumber(from), portNumber(cmp.Or(to, from))
+	if first == 0 || last < first || last-first >= maxPortRange || protocol != "" && protocol != "udp" {
+		p.note(`EXPOSE %s is not published; add the ports that you need to "ports"`, spec)
+		return
+	}
+	for number := first; number <= last; number++ {
+		if port := (schema.Port{Container: number, Protocol: protocol}); !slices.Contains(p.container.Ports, port) {
+			p.container.Ports = append(p.container.Ports, port)
+		}
+	}
+}
+
+// portNumber returns 0 for anything but a valid port.
+func portNumber(text string) int {
+	number, err := strconv.ParseUint(text, 10, 16)
+	if err != nil {
+		return 0
+	}
+	return int(number)
+}
+
+func tcpHealth(host string, port int) *schema.Health {
+	return &schema.Health{TCP: fmt.Sprintf("%s:%d", host, port)}
+}

@@ -1,0 +1,189 @@
+// Package scaffold drafts a module for an existing project, for `mesh module init`. It only reads files.
+package scaffold
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/mesh-control/mesh/builder/archive"
+	"github.com/mesh-control/mesh/builder/compile"
+	"github.com/mesh-control/mesh/builder/plan"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// Draft is a proposed module.
+type Draft struct {
+	Module *schema.Module
+	From   string   // the file that determined how the project is built
+	Notes  []string // guesses and omissions that the user should review
+}
+
+// ErrNoProject is returned for a directory that contains no program.
+var ErrNoProject = errors.New("no project found")
+
+// UnsupportedError is returned for a program that a bundle cannot build.
+type UnsupportedError struct{ Language, File string }
+
+func (e *UnsupportedError) Error() string {
+	return fmt.Sprintf("%s suggests a %s project, which needs a Dockerfile: bundles are built from go.mod, package.json, pyproject.toml, requirements.txt or Cargo.toml", e.File, e.Language)
+}
+
+// server names the artifact and the container.
+const server = "server"
+
+// project is a directory and the module being drafted for it.
+type project struct {
+	Draft
+	dir       string
+	files     map[string]archive.Entry
+	artifact  schema.Artifact
+	container schema.Resource
+}
+
+// New drafts a module that builds and runs the project in dir.
+func New(dir, name string) (*Draft, error) {
+	files, err := plan.Directory(dir)
+	if err != nil {
+		return nil, err
+	}
+	entries, err := files.Entries("")
+	if err != nil {
+		return nil, err
+	}
+	p := &project{dir: dir, files: map[string]archive.Entry{}, container: schema.Resource{ID: server, Type: schema.TypeContainer, Artifact: server}}
+	p.Module = &schema.Module{Name: name}
+	for _, e := range entries {
+		p.files[e.Name] = e
+	}
+	if err := p.detect(); err != nil {
+		return nil, err
+	}
+	p.assemble()
+	return &p.Draft, nil
+}
+
+func (p *project) assemble() {
+	p.Module.Artifacts, p.Module.Resources = map[string]schema.Artifact{server: p.artifact}, []schema.Resource{p.container}
+}
+
+// otherProjects identify languages that often have a package.json for their assets.
+var otherProjects = map[string]string{
+	"Gemfile": "Ruby", "composer.json": "PHP", "pom.xml": "Java", "build.gradle*": "Java", "build.sbt": "Scala", "mix.exs": "Elixir",
+	"*.csproj": ".NET", "*.fsproj": ".NET", "*.sln": ".NET", "project.clj": "Clojure", "deps.edn": "Clojure",
+}
+
+// otherSources identify a program when nothing else does.
+var otherSources = map[string]string{
+	"*.rb": "Ruby", "config.ru": "Ruby", "*.php": "PHP", "*.java": "Java", "*.c": "C", "*.cpp": "C++", "CMakeLists.txt": "C++", "*.cabal": "Haskell",
+	"*.swift": "Swift", "pubspec.yaml": "Dart", "deno.json*": "Deno", "*.zig": "Zig", "*.pl": "Perl", "*.go": "Go", "*.rs": "Rust", "Procfile": "buildpack",
+}
+
+func (p *project) detect() error {
+	for _, name := range []string{"Dockerfile", "Containerfile", "dockerfile"} {
+		if p.has(name) {
+			return p.image(name)
+		}
+	}
+	for _, marker := range [][2]string{
+		{"go.mod", compile.Go}, {"go.work", compile.Go}, {"Cargo.toml", compile.Rust}, {"manage.py", compile.Python},
+		{"__main__.py", compile.Python}, {"main.py", compile.Python}, {"app.py", compile.Python}, {"server.py", compile.Python}, {"pyproject.toml", compile.Python},
+	} {
+		if p.has(marker[0]) {
+			return p.bundle(marker[0], marker[1])
+		}
+	}
+	other := p.unsupported(otherProjects)
+	if other == nil && p.has("package.json") {
+		return p.bundle("package.json", compile.Node)
+	}
+	if found := p.glob("requirements.txt", "Pipfile", "*.py"); other == nil && found != nil {
+		return p.bundle(found[0], compile.Python)
+	}
+	if found := p.glob("docker/Dockerfile", "Dockerfile.*", "*.Dockerfile"); len(found) == 1 {
+		return p.image(found[0])
+	}
+	return cmp.Or(other, p.unsupported(otherSources), ErrNoProject)
+}
+
+func (p *project) unsupported(languages map[string]string) error {
+	for _, pattern := range slices.Sorted(maps.Keys(languages)) {
+		if found := p.glob(pattern, "src/"+pattern); found != nil {
+			return &UnsupportedError{Language: languages[pattern], File: found[0]}
+		}
+	}
+	return nil
+}
+
+func (p *project) note(format string, args ...any) {
+	p.Notes = append(p.Notes, fmt.Sprintf(format, args...))
+}
+
+func (p *project) has(name string) bool { return p.files[name].Name != "" }
+
+func (p *project) names() []string { return slices.Sorted(maps.Keys(p.files)) }
+
+// glob returns the matching files, in the order of the patterns.
+func (p *project) glob(patterns ...string) (found []string) {
+	names := p.names()
+	for _, pattern := range patterns {
+		for _, name := range names {
+			if ok, _ := path.Match(pattern, name); ok {
+				found = append(found, name)
+			}
+		}
+	}
+	return found
+}
+
+// Limits on how much source is searched for hints, in bytes.
+const (
+	maxFile    = 1 << 20
+	maxSources = 4 << 20
+)
+
+// text returns the start of a file, or "" if it cannot be read.
+func (p *project) text(name string) string {
+	if p.files[name].Open == nil {
+		return ""
+	}
+	r, err := p.files[name].Open()
+	if err != nil {
+		return ""
+	}
+	defer r.Close()
+	data, _ := io.ReadAll(io.LimitReader(r, maxFile))
+	return string(data)
+}
+
+var (
+	extensions  = map[string][]string{compile.Go: {".go"}, compile.Rust: {".rs"}, compile.Python: {".py"}, compile.Node: {".js", ".mjs", ".cjs", ".ts"}}
+	auxiliary   = regexp.MustCompile(`(^|/)(\.\w[^/]*|vendor|node_modules|venv|target|tests?|testdata|examples?|docs?|scripts|tools)(/|$)|[._](test|spec|config)\.|(^|/)test_`)
+	commentLine = regexp.MustCompile(`(?m)^\s*(//|#).*$`)
+)
+
+// sourceFiles lists the program's own source files, the least nested first.
+func (p *project) sourceFiles(language string) []string {
+	names := slices.DeleteFunc(p.names(), func(name string) bool {
+		return auxiliary.MatchString(name) || !slices.Contains(extensions[language], path.Ext(name)) && name != "bin/www"
+	})
+	slices.SortStableFunc(names, func(a, b string) int { return strings.Count(a, "/") - strings.Count(b, "/") })
+	return names
+}
+
+// sourceText joins the source files, without comment lines.
+func (p *project) sourceText(language string) string {
+	var all strings.Builder
+	for _, name := range p.sourceFiles(language) {
+		if all.Len() < maxSources {
+			all.WriteString(commentLine.ReplaceAllString(p.text(name), "") + "\n")
+		}
+	}
+	return all.String()
+}
