@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mesh-control/mesh/builder/plan"
+	"github.com/mesh-control/mesh/internal/input"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -20,26 +21,14 @@ const moduleFile = "module.json"
 func (a *app) moduleCommand() *cobra.Command {
 	command := &cobra.Command{Use: "module", Short: "Write and check a module.json, offline; leave a module alone for a while"}
 	check := &cobra.Command{
-		Use: "check [DIR|FILE…]", Short: "Check module.json with the verdict catalogue and builder give",
-		Long: "Check module.json with the verdict catalogue and builder give, on the file and on what it\n" +
-			"speaks of: paths, Dockerfiles, and what a bundle's dependencies are locked by. Files that\n" +
-			"git is told to ignore are not there, since no commit would have them. What takes a\n" +
-			"compiler, an engine or a registry shows when it is built.",
-		RunE: func(_ *cobra.Command, args []string) error { return a.checkModules(args) },
+		Use: "check [DIR|FILE…]", Short: "Check a module offline, as the catalogue and the builder would",
+		Long: "Check module.json and the files that it names: paths, Dockerfiles and lock files. Files that\n" +
+			"git ignores count as missing. Warnings do not change the exit code. Problems that need a\n" +
+			"compiler or a registry to be found appear only in a build.",
+		Example: "  mesh module check apps/shop",
+		RunE:    func(_ *cobra.Command, args []string) error { return a.checkModules(args) },
 	}
-	var name string
-	initialise := &cobra.Command{
-		Use: "init [DIR]", Short: "Write a first module.json", Args: cobra.MaximumNArgs(1),
-		RunE: func(_ *cobra.Command, args []string) error {
-			dir := "."
-			if len(args) == 1 {
-				dir = args[0]
-			}
-			return a.initModule(dir, name)
-		},
-	}
-	initialise.Flags().StringVar(&name, "name", "", "the module's name (default the directory's)")
-	command.AddCommand(check, initialise, a.moduleImportCommand(), a.moduleSuspendCommand(true), a.moduleSuspendCommand(false))
+	command.AddCommand(check, a.moduleInitCommand(), a.moduleImportCommand(), a.moduleSuspendCommand(true), a.moduleSuspendCommand(false))
 	return command
 }
 
@@ -49,6 +38,7 @@ type moduleChecked struct {
 	Module   string       `json:"module,omitempty"`
 	Error    string       `json:"error,omitempty"`
 	Problems []api.Reason `json:"problems,omitempty"` // codes as of builds
+	Warnings []string     `json:"warnings,omitempty"`
 	hints    []string
 }
 
@@ -63,6 +53,9 @@ func (a *app) checkModules(args []string) error {
 		checked = append(checked, one)
 		if one.Error != "" {
 			bad++
+		}
+		for _, warning := range one.Warnings {
+			fmt.Fprintf(a.stderr, "%s: warning: %s\n", one.File, warning)
 		}
 		for i, problem := range one.Problems {
 			fmt.Fprintln(a.stderr, problem.Message)
@@ -104,6 +97,10 @@ func checkModule(path string) moduleChecked {
 		problem(plan.ReasonNoModule, path+" does not exist", "mesh module init writes a first one")
 		return checked
 	}
+	if errors.As(err, new(*input.TooLargeError)) {
+		problem(plan.ReasonInvalidModule, err.Error(), "")
+		return checked
+	}
 	if err != nil {
 		problem(plan.ReasonNoModule, err.Error(), "")
 		return checked
@@ -114,88 +111,16 @@ func checkModule(path string) moduleChecked {
 		return checked
 	}
 	checked.Module = module.Name
-	files, err := plan.Directory(filepath.Dir(path))
+	planned, err := plan.Local(filepath.Dir(path), module)
 	if err != nil {
 		problem(plan.ReasonInvalidModule, err.Error(), "")
 		return checked
 	}
-	for _, fault := range (plan.Module{Module: module, Files: files}).Check() {
+	checked.Warnings = planned.Warnings()
+	for _, fault := range planned.Check() {
 		problem(fault.Reason, path+": "+fault.Error(), fault.Remedy)
 	}
 	return checked
-}
-
-const firstModule = `{
-  "name": %q,
-  "description": "What it is, in a line",
-  "artifacts": {
-    "files": { "kind": "archive", "path": "files" }
-  },
-  "resources": [
-    { "id": "files", "type": "archive", "artifact": "files", "path": "/srv/%s" }
-  ]
-}
-`
-
-const firstProgram = `{
-  "name": %q,
-  "description": "What it is, in a line",
-  "artifacts": {
-    "server": %s
-  },
-  "resources": [
-    { "id": "server", "type": "container", "artifact": "server", "ports": [{ "container": 8080 }],
-      "health": { "tcp": "${node.address}:8080" } }
-  ]
-}
-`
-
-// programs are the files that say by themselves how a program is built, and the artifact it is.
-var programs = []struct{ file, artifact string }{
-	{"Dockerfile", `{ "kind": "image", "dockerfile": "Dockerfile" }`},
-	{"go.mod", `{ "kind": "bundle", "path": "." }`},
-	{"Cargo.toml", `{ "kind": "bundle", "path": "." }`},
-}
-
-// initModule writes a module.json that runs the program whose source is in dir, or brings files.
-func (a *app) initModule(dir, name string) error {
-	name, err := moduleName(dir, name)
-	if err != nil {
-		return err
-	}
-	path := filepath.Join(dir, moduleFile)
-	for _, program := range programs {
-		if _, err := os.Stat(filepath.Join(dir, program.file)); err != nil {
-			continue
-		}
-		if err := writeNew(path, fmt.Appendf(nil, firstProgram, name, program.artifact)); err != nil {
-			return err
-		}
-		return a.did("%s is written: a container runs what %s builds, and has to answer on port 8080; change what differs, and commit it", path, program.file)
-	}
-	text := fmt.Sprintf(firstModule, name, name)
-	if err := os.MkdirAll(filepath.Join(dir, "files"), 0o755); err != nil {
-		return fmt.Errorf("make %s: %w", dir, err)
-	}
-	if err := writeNew(path, []byte(text)); err != nil {
-		return err
-	}
-	if err := firstFile(filepath.Join(dir, "files"), name); err != nil {
-		return err
-	}
-	return a.did("%s is written; put files beside it in files/ and commit both", path)
-}
-
-// firstFile puts a file where there is none yet: git has no empty directories.
-func firstFile(dir, name string) error {
-	there, err := os.ReadDir(dir)
-	if err == nil && len(there) == 0 {
-		err = os.WriteFile(filepath.Join(dir, "hello.txt"), []byte("hello from "+name+"\n"), 0o644)
-	}
-	if err != nil {
-		return fmt.Errorf("write a first file: %w", err)
-	}
-	return nil
 }
 
 // moduleName is the name given, or the directory's, if a module can have it.
