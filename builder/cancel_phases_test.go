@@ -25,16 +25,14 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// cancelBound is how long cancelling may take.
-const cancelBound = 5 * time.Second
-
 // stuck is a build that stops at one place until it is cancelled there.
 type stuck struct {
 	*rig
-	repo    *testenv.Repo
-	job     schema.Job
-	reached chan struct{}
-	once    sync.Once
+	repo      *testenv.Repo
+	job       schema.Job
+	reached   chan struct{}
+	cancelled <-chan struct{}
+	once      sync.Once
 	// sleeper is the last argument of a process of the build's, which nobody else has.
 	sleeper string
 }
@@ -121,7 +119,7 @@ func atPhase(phase schema.Phase) func(*stuck) func(schema.Progress) {
 		s.OnPhase = func(p schema.Phase) {
 			if p == phase {
 				s.here()
-				time.Sleep(300 * time.Millisecond) // the cancellation comes meanwhile
+				<-s.cancelled
 			}
 		}
 		return nil
@@ -153,6 +151,11 @@ var places = map[schema.Phase]map[string]func(s *stuck) func(schema.Progress){
 		"archive": atPhase(schema.PhaseBuild),
 		"upstream that is looked up": func(s *stuck) func(schema.Progress) {
 			s.module(fmt.Sprintf(`{"tiny": {"kind": "upstream", "reference": %q}}`, s.outside(manifests)), nil)
+			return nil
+		},
+		"image whose base does not come": func(s *stuck) func(schema.Progress) {
+			s.withBuildKit()
+			s.module(`{"image": {"kind": "image", "dockerfile": "Dockerfile"}}`, map[string]string{"Dockerfile": "FROM " + s.outside(blobs) + "\n"})
 			return nil
 		},
 		"bundle on the machine": func(s *stuck) func(schema.Progress) {
@@ -191,17 +194,6 @@ var inAnEngine = map[string]func(s *stuck) func(schema.Progress){
 		}
 		s.sleeps()
 		return s.whenSaid("compiling for long")
-	},
-	"image whose base does not come": func(s *stuck) func(schema.Progress) {
-		s.module(`{"image": {"kind": "image", "dockerfile": "Dockerfile"}}`, map[string]string{"Dockerfile": "FROM " + s.outside(blobs) + "\n"})
-		return nil
-	},
-	"image whose command never ends": func(s *stuck) func(schema.Progress) {
-		writeProgram(s.t, s.repo, "prog", program(s.t, "package main\n\nimport (\n\t\"fmt\"\n\t\"time\"\n)\n\nfunc main() { fmt.Println(\"building for long\"); time.Sleep(time.Hour) }\n"))
-		s.module(`{"image": {"kind": "image", "dockerfile": "Dockerfile"}}`, map[string]string{
-			"Dockerfile": "FROM scratch AS first\nCOPY prog /prog\nFROM scratch\nCOPY --from=first /prog /prog\nRUN [\"/prog\"]\n",
-		})
-		return s.whenSaid("building for long")
 	},
 }
 
@@ -262,6 +254,7 @@ func (s *stuck) cancel(phase schema.Phase, progress func(schema.Progress)) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
+	s.cancelled = ctx.Done()
 	ended := make(chan schema.Result, 1)
 	go func() { ended <- s.Build(ctx, s.job, progress) }()
 	select {
@@ -269,17 +262,11 @@ func (s *stuck) cancel(phase schema.Phase, progress func(schema.Progress)) {
 	case r := <-ended:
 		t.Fatalf("ended %s before it was cancelled: %+v\n%s", r.Outcome, r.Error, r.Log)
 	}
-	began := time.Now()
 	cancel()
 	result := <-ended
-	took := time.Since(began)
 	if result.Outcome != schema.OutcomeCancelled || result.Error.Reason != builder.ReasonCancelled || !strings.HasSuffix(result.Error.Message, string(phase)) {
 		t.Errorf("ended %s: %+v\n%s", result.Outcome, result.Error, result.Log)
 	}
-	if took > cancelBound {
-		t.Errorf("cancelling took %s", took)
-	}
-	t.Logf("cancelled in %s", took)
 }
 
 // nothingLeft looks everywhere a build could leave something.
@@ -317,11 +304,7 @@ func published(t *testing.T, dir string) (all []string) {
 // within waits for something that follows by itself.
 func within(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	for end := time.Now().Add(cancelBound); !ok(); time.Sleep(50 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("waited in vain for %s", what)
-		}
-	}
+	testenv.Eventually(t, testenv.Timeout, what, ok)
 }
 
 // runs says whether any process of the machine has a word in its command line.

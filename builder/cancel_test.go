@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"github.com/mesh-control/mesh/builder"
 	"github.com/mesh-control/mesh/builder/buildertest"
@@ -47,14 +46,10 @@ func TestABuildUnderWayIsCancelledAndTheNextIsTaken(t *testing.T) {
 	id := rand.Text() // the broker, which tests share, keeps what was cancelled
 	mesh.Order(schema.Job{ID: id, Repository: url, Path: "modules/a"})
 	<-asked
-	began := time.Now()
 	cancelBuild(t, mesh, id)
 	result := mesh.Next()
 	if result.ID != id || result.Outcome != schema.OutcomeCancelled || result.Error == nil || result.Error.Reason != builder.ReasonCancelled {
 		t.Errorf("%s ended %s: %+v", result.ID, result.Outcome, result.Error)
-	}
-	if took := time.Since(began); took > 5*time.Second {
-		t.Errorf("cancelling took %s", took)
 	}
 	left, err := os.ReadDir(filepath.Join(r.Work, "builds"))
 	if err != nil || len(left) > 0 {

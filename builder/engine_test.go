@@ -3,12 +3,10 @@ package builder_test
 import (
 	"net"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/mesh-control/mesh/builder"
-	"github.com/mesh-control/mesh/builder/buildertest"
 	"github.com/mesh-control/mesh/builder/engine"
 	"github.com/mesh-control/mesh/internal/testenv"
 	"github.com/mesh-control/mesh/registry/registrytest"
@@ -57,32 +55,4 @@ func TestAnEngineThatNeverAnswersHoldsUpNoStart(t *testing.T) {
 	case <-time.After(time.Minute):
 		t.Fatal("the builder waits for an engine that never answers")
 	}
-}
-
-func TestAnEngineThatDoesNotConfineBuildsImagesOfTrustedRepositoriesOnly(t *testing.T) {
-	t.Parallel()
-	r := newRig(t, "one", registrytest.Start(t)).withEngine(buildertest.Careless(t, testenv.Podman(t)))
-	repo := testenv.Git(t)
-	repo.Write("i/module.json", `{"name": "i", "artifacts": {"i": {"kind": "image", "dockerfile": "Dockerfile"}}}`)
-	repo.Write("i/Dockerfile", "FROM scratch\nCOPY Dockerfile /\n")
-	repo.Write("a/module.json", `{"name": "a", "artifacts": {"a": {"kind": "archive", "path": "."}}}`)
-	repo.Commit("an image and an archive")
-	address := strings.TrimPrefix(repo.URL(), "http://")
-	host, name, _ := strings.Cut(address, "/")
-
-	for _, trusted := range [][]string{nil, {"forge.example/*", host + "/" + strings.TrimSuffix(name, ".git") + "/more"}} {
-		r.Trust = trusted
-		result := r.failed(schema.Job{Repository: repo.URL(), Path: "i"}, schema.OutcomeRefused, builder.ReasonEngineLacks)
-		for _, want := range []string{"Podman 4", repo.URL(), "off the network", "memory limit", "cancelled"} {
-			if !strings.Contains(result.Error.Message, want) {
-				t.Errorf("%q does not say %q", result.Error.Message, want)
-			}
-		}
-		if !strings.Contains(result.Error.Remedy, "trust") {
-			t.Errorf("remedy %q", result.Error.Remedy)
-		}
-	}
-	r.built(schema.Job{Repository: repo.URL(), Path: "a"})
-	r.Trust = []string{"forge.example/*", host + "/*"}
-	r.built(schema.Job{Repository: repo.URL(), Path: "i"})
 }

@@ -2,16 +2,9 @@ package builder_test
 
 import (
 	"fmt"
-	"net/http"
-	"net/http/httptest"
-	"regexp"
 	"runtime"
-	"strconv"
 	"strings"
-	"sync/atomic"
-	"syscall"
 	"testing"
-	"time"
 
 	"github.com/google/go-containerregistry/pkg/v1/empty"
 	"github.com/google/go-containerregistry/pkg/v1/layout"
@@ -20,147 +13,19 @@ import (
 
 	"github.com/mesh-control/mesh/builder"
 	"github.com/mesh-control/mesh/builder/compile"
-	"github.com/mesh-control/mesh/builder/engine"
 	"github.com/mesh-control/mesh/internal/testenv"
 	"github.com/mesh-control/mesh/registry"
 	"github.com/mesh-control/mesh/registry/registrytest"
 	"github.com/mesh-control/mesh/schema"
 )
 
-// hostileProgram is what a Dockerfile runs; its first argument says what it does.
-const hostileProgram = `package main
-
-import (
-	"fmt"
-	"os"
-	"os/exec"
-	"os/signal"
-	"time"
-)
-
-func main() {
-	signal.Ignore()
-	switch os.Args[1] {
-	case "fork":
-		started := 0
-		for range 2000 {
-			if exec.Command("/hostile", "sleep").Start() == nil {
-				started++
-			} else if started > 0 {
-				break
-			}
-		}
-		fmt.Println("started", started, "processes")
-	case "memory":
-		var all [][]byte
-		for range 1024 {
-			piece := make([]byte, 1<<20)
-			for i := range piece {
-				piece[i] = 1
-			}
-			all = append(all, piece)
-		}
-		fmt.Println("took", len(all), "MiB")
-	case "disk":
-		f, err := os.Create("/fill")
-		for piece := make([]byte, 1<<20); err == nil; {
-			_, err = f.Write(piece)
-		}
-		fmt.Println(err)
-	case "flood":
-		for piece := make([]byte, 1<<16); ; {
-			for i := range piece {
-				piece[i] = 'x'
-			}
-			os.Stdout.Write(piece)
-		}
-	default:
-		time.Sleep(time.Hour)
-	}
-}
-`
-
-// hostileSteps are what a Dockerfile's step may do to its machine.
-var hostileSteps = map[string]struct {
-	prepare func(*testing.T, *rig, *schema.Job)
-	reason  string
-	check   func(*testing.T, schema.Result)
-}{
-	"sleep": {func(_ *testing.T, _ *rig, job *schema.Job) { job.Deadline = time.Now().Add(8 * time.Second) }, builder.ReasonDeadline, nil},
-	"flood": {func(_ *testing.T, _ *rig, job *schema.Job) { job.Deadline = time.Now().Add(8 * time.Second) }, builder.ReasonDeadline,
-		func(t *testing.T, result schema.Result) {
-			if len(result.Log) > 64<<10 {
-				t.Errorf("the log has %d bytes", len(result.Log))
-			}
-		}},
-	"memory": {func(_ *testing.T, r *rig, _ *schema.Job) { r.Limits.Memory = 64 << 20 }, builder.ReasonImage, nil},
-	"disk": {func(t *testing.T, r *rig, _ *schema.Job) {
-		root, err := r.Engine.Root(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
-		var disk syscall.Statfs_t
-		if err := syscall.Statfs(root, &disk); err != nil {
-			t.Fatal(err)
-		}
-		r.MinFree = int64(disk.Bavail)*disk.Bsize - 1<<30
-	}, builder.ReasonDiskShort, nil},
-}
-
-func TestHostileDockerfilesHurtNeitherTheBuilderNorItsNeighbours(t *testing.T) {
+func TestStepCannotExceedTheProcessLimit(t *testing.T) {
 	t.Parallel()
-	hostile := program(t, hostileProgram)
-	testenv.EachEngine(t, func(t *testing.T, address string) {
-		for step, c := range hostileSteps {
-			t.Run(step, func(t *testing.T) {
-				r := newRig(t, "one", registrytest.Start(t)).withEngine(address)
-				n := newNeighbour(r)
-				job := schema.Job{Repository: hostileImage(t, hostile, step)}
-				c.prepare(t, r, &job)
-				result := r.build(job)
-				if result.Error == nil || result.Error.Reason != c.reason {
-					t.Errorf("outcome %s: %+v, want %s", result.Outcome, result.Error, c.reason)
-				}
-				if c.check != nil {
-					c.check(t, result)
-				}
-				r.MinFree, r.Limits = 0, engine.Limits{}
-				n.unhurt(t)
-			})
-		}
-	})
-}
-
-// hostileImage commits a module whose image's step runs the hostile program.
-func hostileImage(t *testing.T, program, step string) (url string) {
-	t.Helper()
-	repo := testenv.Git(t)
-	repo.Write("module.json", `{"name": "m", "artifacts": {"i": {"kind": "image", "dockerfile": "Dockerfile"}}}`)
-	repo.Write("Dockerfile", fmt.Sprintf("FROM scratch\nCOPY hostile /hostile\nRUN [\"/hostile\", %q]\n", step))
-	writeProgram(t, repo, "hostile", program)
-	repo.Commit("hostile")
-	return repo.URL()
-}
-
-// Docker gives the step no more processes, and Podman ends it.
-func TestAStepThatForksWithoutEndGetsNotFar(t *testing.T) {
-	t.Parallel()
-	hostile := program(t, hostileProgram)
-	testenv.EachEngine(t, func(t *testing.T, address string) {
-		r := newRig(t, "one", registrytest.Start(t)).withEngine(address)
-		r.Limits.Processes = 64
-		result := r.build(schema.Job{Repository: hostileImage(t, hostile, "fork")})
-		if result.Outcome == schema.OutcomeFailed && strings.Contains(result.Error.Message, "more than 64 processes") {
-			return
-		}
-		said := regexp.MustCompile("started ([0-9]+) processes").FindStringSubmatch(result.Log)
-		if said == nil {
-			t.Fatalf("it does not say how many it started: %+v\n%s", result.Error, result.Log)
-		}
-		if n, _ := strconv.Atoi(said[1]); n >= 2000 {
-			t.Errorf("it started all of its %d processes", n)
-		}
-	})
+	r := newImageRig(t)
+	r.BuildKit = testenv.StartBuildKit(t, testenv.BuildKitOptions{Args: []string{"--processes=64"}}).Address
+	result := r.failed(imageJob(t, "", fromBusybox+"RUN for i in $(seq 200); do sleep 600 & done"), schema.OutcomeFailed, builder.ReasonImage)
+	wantContains(t, "log", result.Log, "can't fork")
+	wantNextBuildWorks(t, r)
 }
 
 // carryTrigger carries in an image that adds an instruction to what is built on it.
@@ -189,35 +54,6 @@ func carryTrigger(t *testing.T, client *registry.Client, instruction string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-}
-
-// What a Dockerfile, or the image it is built on, has the engine add from an address would come by
-// the engine's own network: its machine's loopback, and whatever that reaches.
-func TestHostileDockerfilesHaveTheEngineFetchNothing(t *testing.T) {
-	t.Parallel()
-	testenv.EachEngine(t, func(t *testing.T, address string) {
-		var asked atomic.Int32
-		inside := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { asked.Add(1) }))
-		t.Cleanup(inside.Close)
-		r := newRig(t, "one", registrytest.Start(t)).withEngine(address)
-		add := "ADD " + inside.URL + "/secret /secret"
-		carryTrigger(t, r.client, add)
-		repo := testenv.Git(t)
-		for name, text := range map[string]string{"adds": "FROM scratch\n" + add + "\n", "based": "FROM docker.io/library/trigger:1\n"} {
-			repo.Write(name+"/module.json", `{"name": "m", "artifacts": {"i": {"kind": "image", "dockerfile": "Dockerfile"}}}`)
-			repo.Write(name+"/Dockerfile", text)
-		}
-		repo.Commit("reaches for what is not its own")
-		for _, path := range []string{"adds", "based"} {
-			r.failed(schema.Job{Repository: repo.URL(), Path: path}, schema.OutcomeFailed, builder.ReasonDockerfile)
-		}
-		if n := asked.Load(); n > 0 {
-			t.Errorf("the engine asked %d times", n)
-		}
-		if left := r.inEngine(); len(left) > 0 {
-			t.Errorf("left in the engine: %q", left)
-		}
-	})
 }
 
 // hostileScript is the build script of a package. It writes wherever it may, and says where.

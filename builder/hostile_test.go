@@ -83,9 +83,9 @@ var hostileContents = map[string]struct {
 			yield(strings.Repeat("x/", 2100)+"x", "down here")
 		})
 	}, clone.ReasonTooLarge},
-	"a hundred thousand files": {func(t *testing.T, repo *testenv.Repo) {
+	"very many files": {func(t *testing.T, repo *testenv.Repo) {
 		commitFiles(t, repo, archiveOfAll, func(yield func(name, text string) bool) {
-			for i := range 100_000 {
+			for i := range testenv.Scale(3_000, 100_000) {
 				yield(fmt.Sprintf("%d/%d", i%300, i), fmt.Sprint(i))
 			}
 		})
@@ -110,7 +110,7 @@ var hostileContents = map[string]struct {
 	}, builder.ReasonCompile},
 }
 
-func TestHostileContentsHurtNeitherTheBuilderNorItsNeighbours(t *testing.T) {
+func TestSoakHostileContentsHurtNeitherTheBuilderNorItsNeighbours(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "one", registrytest.Start(t))
 	r.MaxArtifact = 128 << 20

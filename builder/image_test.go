@@ -1,50 +1,161 @@
 package builder_test
 
 import (
-	"runtime"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
+	"github.com/google/go-containerregistry/pkg/v1/types"
+
+	"github.com/mesh-control/mesh/builder"
 	"github.com/mesh-control/mesh/internal/carried"
 	"github.com/mesh-control/mesh/internal/testenv"
-	"github.com/mesh-control/mesh/registry/registrytest"
 	"github.com/mesh-control/mesh/schema"
 )
 
-// goldenImage is the digest of the image "copied" below, in every release and on every engine.
-const goldenImage = "sha256:b28113000fc02bc2c13be1d1baf4a683170395b765708b938add8c79cdcadc6f"
-
-// Steps on an image that has no /run are left out: Podman gives it one, and Docker does not.
-func TestOneCommitGivesOneImageOnEveryEngine(t *testing.T) {
+func TestImageSupportsCurrentDockerfileSyntax(t *testing.T) {
 	t.Parallel()
-	reg := registrytest.Start(t)
+	r := newImageRig(t)
+	result := r.built(imageJob(t, `"target": "serve", "args": {"VERSION": "v1.2.3"}`, `# syntax=docker/dockerfile:1
+ARG BASE
+FROM ${BASE:-`+carried.BusyboxReference+`} AS serve
+ARG VERSION
+ENV STAGE=serve SHORT=${VERSION#v} DASHED=${VERSION//./-} GIVEN=${VERSION:+yes}
+RUN <<END
+echo made > /heredoc
+echo $SHORT $DASHED $GIVEN > /expanded
+END
+COPY <<END /inline
+version $VERSION
+END
+RUN --mount=type=cache,target=/cache --mount=type=tmpfs,target=/scratch --mount=source=start.sh,target=/bound cat /bound > /mounted
+COPY --link --chmod=750 --chown=7:8 start.sh /start.sh
+COPY . /context
+USER 7
+RUN test "$(id -u)" = 7
+HEALTHCHECK CMD ["/start.sh"]
+
+FROM unused.invalid/image AS unused
+FROM serve AS tools
+ENV STAGE=tools
+`, "start.sh", "echo started", ".dockerignore", "log/*", "log/old", ""))
+	image := r.pull(result)
+	image.wantFiles(t, map[string]string{
+		"heredoc": "made", "expanded": "1.2.3 v1-2-3 yes", "inline": "version v1.2.3", "mounted": "echo started", "context/log": "",
+	})
+	if h := image.headers["start.sh"]; h.Mode&0o777 != 0o750 || h.Uid != 7 || h.Gid != 8 {
+		t.Errorf("start.sh has mode %o and owner %d:%d, want 750 and 7:8", h.Mode, h.Uid, h.Gid)
+	}
+	for _, name := range []string{"context/log/old", "cache", "bound", "dev/mesh"} {
+		if image.headers[name] != nil {
+			t.Errorf("the image contains /%s", name)
+		}
+	}
+	if config := image.config.Config; !slices.Contains(config.Env, "STAGE=serve") || config.Healthcheck == nil {
+		t.Errorf("config = %+v, want stage serve with a health check", config)
+	}
+
+	kept, err := r.client.KeepBase(t.Context(), carried.BusyboxReference, nil)
+	noError(t, err)
+	base, err := r.client.ReadImage(t.Context(), kept.Repository, kept.Digest, platform)
+	noError(t, err)
+	if got, want := result.Manifest.Artifacts["i"].Bases, map[string]string{carried.BusyboxReference: kept.Upstream}; !maps.Equal(got, want) {
+		t.Errorf("bases = %v, want %v", got, want)
+	}
+	for i, layer := range image.manifest.Layers {
+		if i < len(base.Layers) && layer.Digest.String() != base.Layers[i].Digest || i >= len(base.Layers) && layer.MediaType != types.OCILayer {
+			t.Errorf("layer %d = %+v, want the base's layer or a compressed one", i, layer)
+		}
+	}
+}
+
+func TestImageWithoutNetworkIsReproducible(t *testing.T) {
+	t.Parallel()
+	const steps = fromBusybox + "WORKDIR /srv\nCOPY file .\nRUN stat -c %Y file > time && ln time twice && ln -s time link && chown 1:2 time\n" +
+		"RUN rm twice /bin/vi\nRUN true\nCOPY --link file /linked\n"
+	warm, cold := newImageRig(t), newImageRig(t)
+	cold.BuildKit = testenv.StartBuildKit(t, testenv.BuildKitOptions{}).Address
+	warm.Network = builder.Network{Enabled: true, Proxy: "http://proxy.invalid"}
+	warm.built(imageJob(t, "", steps, "file", t.Name())) // caches the COPY with the current time
+
+	job := imageJob(t, `"network": "none"`, steps, "file", t.Name())
+	want := cold.built(job)
+	for _, state := range []string{"first", "cached"} {
+		if got := warm.built(job); got.Digest != want.Digest {
+			t.Errorf("%s build = %+v, want %+v", state, warm.pull(got).config, cold.pull(want).config)
+		}
+	}
+	if got := cold.signed(want).Predicate.BuildDefinition.InternalParameters; got.Network || !strings.HasPrefix(got.Engine, "BuildKit ") {
+		t.Errorf("provenance = %+v, want BuildKit and no network", got)
+	}
+}
+
+func TestImageForSeveralPlatforms(t *testing.T) {
+	t.Parallel()
+	r := newImageRig(t)
+	const platforms = `"platforms": ["linux/arm64", "linux/amd64"]`
+	job := imageJob(t, platforms, "FROM --platform=$BUILDPLATFORM "+carried.BusyboxReference+" AS build\nARG TARGETARCH\n"+
+		"RUN echo $TARGETARCH > /arch && "+writeRandom+"\nFROM scratch\nCOPY --from=build /arch /random /\n")
+	job.Verify = true
+	result := r.built(job)
+	for _, arch := range []string{"amd64", "arm64"} {
+		r.pullPlatform(result, "linux/"+arch).wantFiles(t, map[string]string{"arch": arch})
+	}
+	wantContains(t, "difference", result.Reproducible["i"].Difference, "linux/amd64: layer 1: random")
+
+	result = r.failed(imageJob(t, platforms, fromBusybox), schema.OutcomeFailed, builder.ReasonDockerfile)
+	wantContains(t, "message", result.Error.Message, "the base image is for "+platform)
+}
+
+func TestImageWithoutNewLayers(t *testing.T) {
+	t.Parallel()
+	r := newImageRig(t)
+	for _, dockerfile := range []string{"FROM scratch\n", fromBusybox} {
+		if got := r.pull(r.built(imageJob(t, "", dockerfile+"USER 7\n"))).config.Config.User; got != "7" {
+			t.Errorf("%q: user = %q, want 7", dockerfile, got)
+		}
+	}
+}
+
+func TestInputsJoinTheBuildAndTheTreeHash(t *testing.T) {
+	t.Parallel()
+	r := newImageRig(t)
 	repo := testenv.Git(t)
-	repo.Write("module.json", `{"name": "m", "artifacts": {
-    "copied": {"kind": "image", "dockerfile": "copied/Dockerfile"},
-    "ran":    {"kind": "image", "dockerfile": "ran/Dockerfile", "args": {"WHO": "me"}}}}`)
-	repo.Write("copied/Dockerfile", "FROM docker.io/library/tiny:1.0\nCOPY data /data\nENV A=b\nCMD [\"/data/run\"]\n")
-	repo.Write("copied/data/run", "#!/bin/sh\n")
-	repo.Write("ran/Dockerfile", "FROM "+carried.BusyboxReference+" AS first\nARG WHO\nCOPY run /run\n"+
-		"RUN mkdir -p /etc /proc /srv/a && echo $WHO > /srv/a/who && ln /srv/a/who /srv/twice && ln -s a /srv/link\n"+
-		"RUN chmod 700 /srv && chown 1:2 /srv/a && rm /srv/twice\nFROM first\nUSER 1:2\nRUN echo more >> /srv/a/who || touch /tmp/x\nENTRYPOINT [\"/bin/sh\"]\nEXPOSE 80\n")
-	repo.Write("ran/run/lock", "")
-	repo.Commit("two images")
-	made := map[string]schema.Result{}
-	for name, address := range map[string]string{"Docker": testenv.Engine(t), "Podman": testenv.Podman(t)} {
-		r := newRig(t, "one", reg).withEngine(address)
-		carryTiny(t, r.client)
-		r.carry(sample{carry: carried.Busybox})
-		made[name] = r.built(schema.Job{Repository: repo.URL()})
-		if by := r.signed(made[name]).Predicate.BuildDefinition.InternalParameters.Engine; !strings.HasPrefix(by, name+" ") {
-			t.Errorf("%s is recorded as %q", name, by)
-		}
+	const module = `{"name": "m", %s "artifacts": {"i": {"kind": "image", "dockerfile": "Dockerfile", "context": %q}},
+		"resources": [{"id": "app", "type": "container", "artifact": "i", "files": [{"target": "/app.conf", "source": "app.conf"}]}]}`
+	repo.Write("shared/a.txt", "a")
+	repo.Write("mono/app.conf", "${literal}\xff")
+	repo.Write("mono/Dockerfile", "FROM scratch\nCOPY shared/ /shared/\nCOPY . /all\n")
+	noError(t, os.Symlink("../shared", filepath.Join(repo.Dir, "mono/shared")))
+	commit := func(name, content string) schema.Job {
+		repo.Write(name, content)
+		repo.Commit("change " + name)
+		return schema.Job{Repository: repo.URL(), Path: "mono"}
 	}
-	for image, docker := range made["Docker"].Manifest.Artifacts {
-		if podman := made["Podman"].Manifest.Artifacts[image]; podman.Digest != docker.Digest {
-			t.Errorf("%s is %s by Docker and %s by Podman", image, docker.Digest, podman.Digest)
-		}
+	refused := r.failed(commit("mono/module.json", fmt.Sprintf(module, "", ".")), schema.OutcomeFailed, builder.ReasonArchive)
+	wantContains(t, "remedy", refused.Error.Remedy, `"inputs"`)
+
+	first := r.built(commit("mono/module.json", fmt.Sprintf(module, `"inputs": ["shared"],`, ".")))
+	r.pull(first).wantFiles(t, map[string]string{"shared/a.txt": "a"})
+	if file := first.Manifest.Resources[0].Files[0]; string(file.Data) != "${literal}\xff" || file.Source != "" {
+		t.Errorf("container file = %+v, want its source inlined", file)
 	}
-	if got := made["Docker"].Manifest.Artifacts["copied"].Digest; got != goldenImage && runtime.GOARCH == "amd64" {
-		t.Errorf("the image is %s, golden is %s", got, goldenImage)
+	if got := r.built(commit("other/file", "unrelated")).Tree; got != first.Tree {
+		t.Errorf("tree after an unrelated change = %s, want %s", got, first.Tree)
+	}
+	changed := r.built(commit("shared/a.txt", "b"))
+	r.pull(changed).wantFiles(t, map[string]string{"shared/a.txt": "b"})
+	if changed.Tree == first.Tree {
+		t.Error("changing an input did not change the tree hash")
+	}
+
+	image := r.pull(r.built(commit("mono/module.json", fmt.Sprintf(module, `"inputs": ["shared"],`, ".."))))
+	image.wantFiles(t, map[string]string{"all/shared/a.txt": "b", "all/mono/shared": ""})
+	if image.headers["all/other"] != nil {
+		t.Error("the context contains a directory that is not an input")
 	}
 }

@@ -75,51 +75,49 @@ func carryTiny(t testing.TB, client *registry.Client) {
 
 func TestS1_016_EveryReferenceOfTheManifestIsADigestThatResolves(t *testing.T) {
 	t.Parallel()
-	testenv.EachEngine(t, func(t *testing.T, address string) {
-		reg := registrytest.Start(t)
-		r := newRig(t, "one", reg).withEngine(address)
-		carryTiny(t, r.client)
-		repo := testenv.Git(t)
-		writeAllKinds(repo)
+	reg := registrytest.Start(t)
+	r := newRig(t, "one", reg).withBuildKit()
+	carryTiny(t, r.client)
+	repo := testenv.Git(t)
+	writeAllKinds(repo)
 
-		result := r.built(schema.Job{Repository: repo.URL(), Path: "modules/all"})
+	result := r.built(schema.Job{Repository: repo.URL(), Path: "modules/all"})
 
-		manifest, err := r.client.Manifest(t.Context(), "all", result.Digest)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if len(manifest.Resources) != 4 {
-			t.Fatalf("%d resources", len(manifest.Resources))
-		}
-		for _, res := range manifest.Resources {
-			built := manifest.Artifacts[res.ID]
-			switch res.Type {
-			case schema.TypeArchive:
-				want := "https://registry.mesh/v2/modules/all/blobs/" + built.Digest
-				if res.Source != want || res.Digest != built.Digest {
-					t.Errorf("%s: source %s digest %s, want %s", res.ID, res.Source, res.Digest, want)
-				}
-				body, size, err := r.client.Blob(t.Context(), "modules/all", res.Digest)
-				if err != nil || size != built.Size {
-					t.Errorf("%s: %d bytes, %v", res.ID, size, err)
-					continue
-				}
-				body.Close()
-			case schema.TypeContainer:
-				digest := built.Digest
-				if built.Image != "" {
-					digest = built.Image
-				}
-				if want := "registry.mesh/modules/all/" + res.ID + "@" + digest; res.Image != want {
-					t.Errorf("%s: image %s, want %s", res.ID, res.Image, want)
-				}
-				if err := r.client.Resolve(t.Context(), "modules/all/"+res.ID, digest); err != nil {
-					t.Errorf("%s: %v", res.ID, err)
-				}
+	manifest, err := r.client.Manifest(t.Context(), "all", result.Digest)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(manifest.Resources) != 4 {
+		t.Fatalf("%d resources", len(manifest.Resources))
+	}
+	for _, res := range manifest.Resources {
+		built := manifest.Artifacts[res.ID]
+		switch res.Type {
+		case schema.TypeArchive:
+			want := "https://registry.mesh/v2/modules/all/blobs/" + built.Digest
+			if res.Source != want || res.Digest != built.Digest {
+				t.Errorf("%s: source %s digest %s, want %s", res.ID, res.Source, res.Digest, want)
 			}
-			if res.Artifact != "" {
-				t.Errorf("%s still names an artifact", res.ID)
+			body, size, err := r.client.Blob(t.Context(), "modules/all", res.Digest)
+			if err != nil || size != built.Size {
+				t.Errorf("%s: %d bytes, %v", res.ID, size, err)
+				continue
+			}
+			body.Close()
+		case schema.TypeContainer:
+			digest := built.Digest
+			if built.Image != "" {
+				digest = built.Image
+			}
+			if want := "registry.mesh/modules/all/" + res.ID + "@" + digest; res.Image != want {
+				t.Errorf("%s: image %s, want %s", res.ID, res.Image, want)
+			}
+			if err := r.client.Resolve(t.Context(), "modules/all/"+res.ID, digest); err != nil {
+				t.Errorf("%s: %v", res.ID, err)
 			}
 		}
-	})
+		if res.Artifact != "" {
+			t.Errorf("%s still names an artifact", res.ID)
+		}
+	}
 }

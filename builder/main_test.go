@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -28,11 +29,12 @@ var signingKey = ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
 // rig is a builder with its surroundings.
 type rig struct {
 	*builder.Builder
-	t        testing.TB
-	registry *registrytest.Registry
-	client   *registry.Client
-	address  string // of the engine
-	owner    string // of what is made in the engine, which all tests share
+	t          testing.TB
+	registry   *registrytest.Registry
+	client     *registry.Client
+	address    string // of the engine
+	owner      string // of what is made in the engine, which all tests share
+	sealingKey []byte // opens what grant sealed
 }
 
 // hostToolchains are the machine's own, trusted with the tests' sources.
@@ -50,6 +52,11 @@ func hostToolchains(t testing.TB) map[string]toolchain.Toolchain {
 		caches := map[string]string{}
 		for _, name := range compile.Caches(language) {
 			caches[name] = filepath.Join(cache(t), language, name)
+		}
+		if language == compile.Go { // the standard library is already compiled there
+			dir, err := exec.Command("go", "env", "GOCACHE").Output()
+			noError(t, err)
+			caches["build"] = strings.TrimSpace(string(dir))
 		}
 		found[language] = toolchain.Host{Language: language, Program: program, Caches: caches, Trusted: true}
 	}
@@ -93,9 +100,8 @@ func (r *rig) withEngine(address string) *rig {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	e.Program = testenv.Program(r.t, "../cmd/mesh-builder") // a test's own may need libraries
 	r.t.Cleanup(func() { _ = e.Close() })
-	r.Engine, r.Trust = e, []string{"*"}
+	r.Engine = e
 	return r
 }
 

@@ -41,7 +41,7 @@ func again(repo *testenv.Repo, held schema.Result) schema.Job {
 
 func TestS1_162_AToolchainIsBuiltOnceWhatItIsMadeFromIsPublished(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, "one", registrytest.Start(t)).withEngine(testenv.Engine(t))
+	r := newRig(t, "one", registrytest.Start(t)).withBuildKit()
 	carryTiny(t, r.client)
 	repo := testenv.Git(t)
 	writeImage(repo, "sdk", "docker.io/library/tiny:1.0")
@@ -82,7 +82,7 @@ func TestS1_162_AToolchainIsBuiltOnceWhatItIsMadeFromIsPublished(t *testing.T) {
 
 func TestS1_161_WhatAToolchainIsMadeFromIsNeverBuiltInIt(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, "one", registrytest.Start(t)).withEngine(testenv.Engine(t))
+	r := newRig(t, "one", registrytest.Start(t)).withEngine(testenv.Engine(t)).withBuildKit()
 	sample := samples(t)[compile.Node]
 	public := r.carry(sample)
 	r.Toolchains = r.containers(map[string]string{compile.Node: toolchainImage})

@@ -111,7 +111,7 @@ func TestOtherRecipeIsRefused(t *testing.T) {
 func TestS1_093_NothingIsPublishedUntilEverythingIsBuilt(t *testing.T) {
 	t.Parallel()
 	reg := registrytest.Start(t)
-	r := newRig(t, "one", reg).withEngine(testenv.Engine(t))
+	r := newRig(t, "one", reg).withBuildKit()
 	carryTiny(t, r.client)
 	repo := testenv.Git(t)
 	writeAllKinds(repo)

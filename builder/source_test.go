@@ -329,7 +329,7 @@ func inWork(t *testing.T, r *rig) []string {
 
 func TestS1_087_NothingAnEarlierBuildLeftHelps(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, "one", registrytest.Start(t)).withEngine(testenv.Engine(t))
+	r := newRig(t, "one", registrytest.Start(t)).withBuildKit()
 	repo := testenv.Git(t)
 	// The first build would leave "made" behind for the second, if anything were left.
 	repo.Write("module.json", `{"name": "x", "artifacts": {"prog": {"kind": "bundle", "path": "."}, "image": {"kind": "image", "dockerfile": "Dockerfile"}}}`)

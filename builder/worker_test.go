@@ -137,7 +137,7 @@ func TestS1_043_OneBuilderRunsOneBuildAtATime(t *testing.T) {
 
 func TestS1_044_FailedBuildSaysWhyToWhoeverAsked(t *testing.T) {
 	mesh := buildertest.New(t)
-	r := newRig(t, "one", registrytest.Start(t)).withEngine(testenv.Engine(t))
+	r := newRig(t, "one", registrytest.Start(t)).withBuildKit()
 	repo := testenv.Git(t)
 	repo.Write("module.json", `{"name": "x", "artifacts": {"image": {"kind": "image", "dockerfile": "Dockerfile"}}}`)
 	repo.Write("Dockerfile", "FROM scratch\nCOPY nowhere-to-be-found /x\n")

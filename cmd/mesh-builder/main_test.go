@@ -126,7 +126,7 @@ func newLab(t *testing.T) *lab {
 	return l
 }
 
-func credential(t *testing.T, c schema.Credential) string {
+func credential(t testing.TB, c schema.Credential) string {
 	t.Helper()
 	data, err := json.Marshal(c)
 	if err != nil {

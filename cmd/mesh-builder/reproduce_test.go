@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	"github.com/mesh-control/mesh/builder/archive"
-	"github.com/mesh-control/mesh/builder/buildertest"
 	"github.com/mesh-control/mesh/internal/testenv"
 	"github.com/mesh-control/mesh/registry"
 	"github.com/mesh-control/mesh/schema"
@@ -25,13 +24,13 @@ var golden = map[string]string{
 	"prog go1.26.8": "sha256:78f8a9f02c2a1a0657abf7a52fbf32af4dbd00999c6d30ca2aae1f48de9902c0",
 }
 
-// Two builders that share nothing build one commit: each has its own name, engine, registry,
+// Two builders that share nothing build one commit: each has its own name, daemon, registry,
 // umask, time zone and locale, and the second builds later than the first.
 func TestS1_091_TwoBuildersGiveEqualDigestsForAllFourKinds(t *testing.T) {
 	first, second := newLab(t), newLab(t)
 	writeAllKinds(first)
 	commit := first.repo.Commit("all kinds")
-	engines := []string{testenv.Engine(t), buildertest.PrivateEngine(t)}
+	daemons := []string{testenv.BuildKit(t), testenv.StartBuildKit(t, testenv.BuildKitOptions{}).Address}
 
 	var results []schema.Result
 	for i, one := range []struct {
@@ -46,8 +45,8 @@ func TestS1_091_TwoBuildersGiveEqualDigestsForAllFourKinds(t *testing.T) {
 		carryTiny(t, one.lab.registry.Client(t))
 		broker := credential(t, schema.Credential{URL: first.BuilderURL(one.name), Fingerprint: first.Fingerprint})
 		p := start(t, "run", one.mask, one.env, "--broker-credential", broker, "--store-credential", one.lab.store,
-			"--work", workDir(t, one.cache), "--name", one.name, "--engine", engines[i],
-			"--trust", "*") // where tests are compiled with cgo, this program cannot probe the engine
+			"--work", workDir(t, one.cache), "--name", one.name, "--buildkit", daemons[i],
+			"--trust", "*") // deprecated, and still accepted
 		first.Order(schema.Job{ID: "by-" + one.name, Repository: first.repo.URL(), Path: "modules/all"})
 		var result schema.Result
 		select { // the two labs read results of one broker: whichever was given it
@@ -60,9 +59,6 @@ func TestS1_091_TwoBuildersGiveEqualDigestsForAllFourKinds(t *testing.T) {
 			t.Fatalf("%s: %s %+v\n%s", one.name, result.Outcome, result.Error, result.Log)
 		}
 		p.stop()
-		for _, left := range buildertest.Held(t, engines[i], one.name, one.name+".probe") {
-			t.Errorf("%s ended and left %s\n%s", one.name, left, p.log)
-		}
 		results = append(results, result)
 	}
 	a, b := results[0], results[1]

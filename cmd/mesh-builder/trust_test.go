@@ -11,10 +11,10 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/mesh-control/mesh/builder/buildertest"
 	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/internal/testenv"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -149,11 +149,7 @@ func renew(t *testing.T, file string, c schema.Credential) {
 // eventually waits for what a program is to do.
 func eventually(t *testing.T, p *program, what string, done func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(buildertest.Patience); !done(); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("not within %s: %s\n%s", buildertest.Patience, what, p.log)
-		}
-	}
+	testenv.Eventually(t, buildertest.Patience, what, done, p.log.String)
 }
 
 // ends orders a build and waits until it ends and its job is off the queue: whoever breaks the
