@@ -88,6 +88,9 @@ func (in ResumeInput) forget(ctx context.Context, tx pgx.Tx) error {
 	for i, m := range in.Backup.Held {
 		held[i] = m.Digest
 	}
+	for _, release := range in.Backup.Releases {
+		held = append(held, release.Digest)
+	}
 	for _, step := range []struct {
 		sql       string
 		arguments []any

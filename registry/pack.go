@@ -23,11 +23,32 @@ type Piece struct {
 // [Client.Unpack] puts them into another registry: what is named goes before what names it. The
 // content of a piece that another one has already is nil.
 func (c *Client) Pack(ctx context.Context, module, digest string, each func(Piece, io.Reader) error) error {
-	manifest, err := c.Manifest(ctx, module, digest)
+	return c.NewPacker(each).Module(ctx, module, digest)
+}
+
+// NewPacker returns a packer that passes pieces to each, as [Client.Pack] does.
+func (c *Client) NewPacker(each func(Piece, io.Reader) error) *Packer {
+	return &Packer{from: c, each: each, places: map[string]string{}, done: map[string]bool{}}
+}
+
+// Mapping packs a mapped image with its name.
+func (p *Packer) Mapping(ctx context.Context, name string) error {
+	r, err := ParseReference(name)
+	if err == nil {
+		err = p.document(ctx, r.CarriedRepository(), r.Tag)
+	}
+	if err != nil {
+		return fmt.Errorf("pack image %s: %w", name, err)
+	}
+	return nil
+}
+
+// Module packs a published module.
+func (p *Packer) Module(ctx context.Context, module, digest string) error {
+	manifest, err := p.from.Manifest(ctx, module, digest)
 	if err != nil {
 		return err
 	}
-	p := packing{from: c, each: each, places: map[string]string{}, done: map[string]bool{}}
 	for _, name := range slices.Sorted(maps.Keys(manifest.Artifacts)) {
 		if image := imageOf(manifest.Artifacts[name]); image != "" && err == nil {
 			err = p.document(ctx, ImageRepository(module, name), image)
@@ -42,7 +63,8 @@ func (c *Client) Pack(ctx context.Context, module, digest string, each func(Piec
 	return nil
 }
 
-type packing struct {
+// Packer packs several modules and images, reading the blobs that they share once.
+type Packer struct {
 	from   *Client
 	each   func(Piece, io.Reader) error
 	places map[string]string // blob to a repository that was given it
@@ -50,15 +72,15 @@ type packing struct {
 }
 
 // document gives a manifest or an index by its digest, after what is attached to it.
-func (p *packing) document(ctx context.Context, repository, reference string) error {
+func (p *Packer) document(ctx context.Context, repository, reference string) error {
 	d, err := p.from.document(ctx, repository, reference)
 	if err != nil {
 		return err
 	}
-	if p.done[repository+"@"+d.digest()] {
+	if p.done[repository+"@"+reference] {
 		return nil
 	}
-	p.done[repository+"@"+d.digest()] = true
+	p.done[repository+"@"+reference] = true
 	content, err := contentOf(repository, d)
 	if err != nil {
 		return err
@@ -83,7 +105,7 @@ func (p *packing) document(ctx context.Context, repository, reference string) er
 }
 
 // attached gives what is attached to a digest, and the list of it.
-func (p *packing) attached(ctx context.Context, repository, digest string) error {
+func (p *Packer) attached(ctx context.Context, repository, digest string) error {
 	list, err := p.from.referrers(ctx, repository, digest)
 	if err != nil || len(list.Manifests) == 0 {
 		return err
@@ -91,7 +113,7 @@ func (p *packing) attached(ctx context.Context, repository, digest string) error
 	return p.document(ctx, repository, ReferrersTag(digest))
 }
 
-func (p *packing) blob(ctx context.Context, repository string, blob Blob) error {
+func (p *Packer) blob(ctx context.Context, repository string, blob Blob) error {
 	place := p.places[blob.Digest]
 	piece := Piece{Repository: repository, Digest: blob.Digest, Size: blob.Size, From: place}
 	switch place {

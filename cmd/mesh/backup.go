@@ -20,26 +20,29 @@ import (
 
 func (a *app) backupCommand() *cobra.Command {
 	var to string
+	var images bool
 	command := &cobra.Command{
-		Use: "backup -o FILE", Short: "Write everything the mesh needs to be raised again into one file", Args: cobra.NoArgs,
+		Use: "backup -o FILE [--images]", Short: "Write everything the mesh needs to be raised again into one file", Args: cobra.NoArgs,
 		Long: `Write everything the mesh needs to be raised again into one file: its database, its keys, the first
 machine's identity, and what the control plane is built into. The file is encrypted to the recovery
 key, which mesh backup key makes. mesh-genesis restore makes a mesh of the two.
 
-What else was built is built again from its sources. The data of modules is not in the file.`,
+Other modules are rebuilt after a restore, and may get other digests. --images adds the deployed,
+pinned and mapped images instead. The data of modules is not in the file.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if to == "" {
 				return usage("say where to: -o FILE, or -o - for standard output")
 			}
-			return a.ask(cmd, func(ctx context.Context, client *apiclient.Client) error { return a.backUp(ctx, client, to) })
+			return a.ask(cmd, func(ctx context.Context, client *apiclient.Client) error { return a.backUp(ctx, client, to, images) })
 		},
 	}
 	command.Flags().StringVarP(&to, "output", "o", "", "the file to write; - is standard output")
+	command.Flags().BoolVar(&images, "images", false, "include the deployed, pinned and mapped images")
 	command.AddCommand(a.backupKeyCommand(), a.backupVerifyCommand(), a.backupListCommand())
 	return command
 }
 
-func (a *app) backUp(ctx context.Context, client *apiclient.Client, to string) error {
+func (a *app) backUp(ctx context.Context, client *apiclient.Client, to string, images bool) error {
 	known, err := api.BackupShow.Do(ctx, client, api.None{})
 	if err != nil {
 		return err
@@ -50,22 +53,24 @@ func (a *app) backUp(ctx context.Context, client *apiclient.Client, to string) e
 		if file, ok := raw(a.stdout).(*os.File); ok && term.IsTerminal(int(file.Fd())) {
 			return usage("a backup is nothing to be shown on a terminal; -o FILE writes it to a file")
 		}
-		written, err = a.fetchBackup(ctx, client, a.stdout)
+		written, err = a.fetchBackup(ctx, client, a.stdout, images)
 	} else {
-		written, err = a.backUpTo(ctx, client, to)
+		written, err = a.backUpTo(ctx, client, to, images)
 	}
 	if err != nil {
 		return err
 	}
 	fmt.Fprintf(a.stderr, "wrote %s in %s: the database, the keys, and %s\n", size(written), time.Since(started).Round(100*time.Millisecond), strings.Join(known.Held, ", "))
-	if len(known.Rebuilt) > 0 {
+	if images {
+		fmt.Fprintln(a.stderr, "it includes the deployed, pinned and mapped images")
+	} else if len(known.Rebuilt) > 0 {
 		fmt.Fprintf(a.stderr, "a restored mesh builds again: %s\n", strings.Join(known.Rebuilt, ", "))
 	}
 	return nil
 }
 
 // backUpTo writes beside the file, and gives that its name once it is whole and on the disk.
-func (a *app) backUpTo(ctx context.Context, client *apiclient.Client, to string) (int64, error) {
+func (a *app) backUpTo(ctx context.Context, client *apiclient.Client, to string, images bool) (int64, error) {
 	if info, err := os.Stat(to); err == nil {
 		if !info.Mode().IsRegular() {
 			return 0, usage("%s is no file that a backup could take the place of; -o - is standard output", to)
@@ -83,7 +88,7 @@ func (a *app) backUpTo(ctx context.Context, client *apiclient.Client, to string)
 	}
 	defer os.Remove(file.Name())
 	defer file.Close()
-	written, err := a.fetchBackup(ctx, client, file)
+	written, err := a.fetchBackup(ctx, client, file, images)
 	if err != nil {
 		return 0, err
 	}
@@ -93,8 +98,12 @@ func (a *app) backUpTo(ctx context.Context, client *apiclient.Client, to string)
 	return written, os.Rename(file.Name(), to)
 }
 
-func (a *app) fetchBackup(ctx context.Context, client *apiclient.Client, to io.Writer) (int64, error) {
-	answer, err := api.Fetch(ctx, client, api.BackupWrite)
+func (a *app) fetchBackup(ctx context.Context, client *apiclient.Client, to io.Writer, images bool) (int64, error) {
+	call := api.BackupWrite
+	if images {
+		call = api.BackupWriteImages
+	}
+	answer, err := api.Fetch(ctx, client, call)
 	if err != nil {
 		return 0, err
 	}

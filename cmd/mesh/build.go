@@ -35,6 +35,7 @@ func (a *app) buildCommand() *cobra.Command {
 	command.Flags().BoolVar(&in.Retry, "retry", false, "with --behind: also what failed before with this very source")
 	command.Flags().StringVar(&in.Ref, "ref", "", "branch, tag or full ref to build (default the one tracked, or the remote's HEAD)")
 	command.Flags().BoolVar(&in.Verify, "verify", false, "make every artifact twice, and say where two of one differ")
+	command.Flags().BoolVar(&in.NoCache, "no-cache", false, "build even if the source is unchanged, without layer and mount caches")
 	command.Flags().BoolVar(&logs, "logs", false, "print what the builder says, not only its phases")
 	return command
 }
@@ -269,6 +270,9 @@ func (a *app) printBuilt(build api.Build) {
 func reproduced(r schema.Reproduction) string {
 	if r.Same {
 		return "the same both times"
+	}
+	if difference, networked := strings.CutPrefix(r.Difference, schema.DifferenceNetwork); networked {
+		return "differs, as builds with network access can: " + difference
 	}
 	return "differs: " + r.Difference
 }

@@ -79,7 +79,7 @@ func (a *app) addExtensions(ctx context.Context, root *cobra.Command, args []str
 	if err != nil {
 		return
 	}
-	client := apiclient.New(file)
+	client := apiclient.New(file).WithProxy(a.getenv)
 	defer client.Close()
 	ctx, cancel := context.WithTimeout(ctx, extensionWait)
 	defer cancel()

@@ -14,8 +14,10 @@ import (
 )
 
 func (a *app) registryCommand() *cobra.Command {
-	command := &cobra.Command{Use: "registry", Short: "Where what is built is kept"}
-	command.AddCommand(a.registryIssueCommand(), a.registryListCommand(), a.registryCopyCommand(), a.registryMoveCommand(), a.registryRetainCommand())
+	command := &cobra.Command{Use: "registry", Short: "Manage the mesh's registry, imported images and outside registries"}
+	command.AddCommand(a.registryIssueCommand(), a.registryListCommand(), a.registryCopyCommand(), a.registryMoveCommand(), a.registryRetainCommand(),
+		a.registryLoginCommand(), a.registryLogoutCommand(), a.registryMirrorCommand(), a.registryHostsCommand(),
+		a.registryImportCommand(), a.registryMappingsCommand(), a.registryUnmapCommand())
 	return command
 }
 

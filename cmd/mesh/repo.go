@@ -1,7 +1,9 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -51,12 +53,15 @@ func (a *app) repoCommand() *cobra.Command {
 			})
 		},
 	}
-	command.AddCommand(add, list, show, remove, a.repoRefreshCommand(), a.repoCredentialCommand(), a.repoHookCommand(), a.repoStateCommand(), a.repoSuspendCommand(true), a.repoSuspendCommand(false))
+	command.AddCommand(add, list, show, remove, a.repoRefreshCommand(), a.repoCredentialCommand(), a.repoSecretCommand(), a.repoHookCommand(), a.repoStateCommand(), a.repoSuspendCommand(true), a.repoSuspendCommand(false))
 	return command
 }
 
 // watchRepository adds a repository and says what the catalogue finds there.
 func (a *app) watchRepository(ctx context.Context, client *apiclient.Client, in api.RepositoryAddIn) error {
+	if err := a.confirmRefChange(ctx, client, in); err != nil {
+		return err
+	}
 	added, err := api.RepositoryAdd.Do(ctx, client, in)
 	if err != nil {
 		return err
@@ -78,6 +83,26 @@ func (a *app) watchRepository(ctx context.Context, client *apiclient.Client, in 
 			fmt.Fprintf(a.stdout, "%s is watched; mesh repo ls shows what is read\n", added.URL)
 		}
 	})
+}
+
+// confirmRefChange asks before a watched repository is switched to another ref.
+func (a *app) confirmRefChange(ctx context.Context, client *apiclient.Client, in api.RepositoryAddIn) error {
+	watched, err := findRepository(ctx, client, in.URL)
+	var problem *api.Error
+	switch {
+	case errors.As(err, &problem) && problem.Code == api.CodeNotFound:
+		return nil
+	case problem != nil && problem.Code == api.CodeForbidden:
+		fmt.Fprintf(a.stderr, "warning: you may not list repositories; if %s is already watched, this replaces its ref\n", in.URL)
+		return nil
+	case err != nil || watched.Ref == in.Ref:
+		return err
+	}
+	const head = "the remote's HEAD"
+	from, to := cmp.Or(watched.Ref, head), cmp.Or(in.Ref, head)
+	fmt.Fprintf(a.stderr, "%s is already watched; this switches it from %s to %s\n", in.URL, from, to)
+	fmt.Fprintf(a.stderr, "its %s will be built from %s; nodes change at the next push after that\n", count(watched.Modules, "module"), to)
+	return a.confirm(ctx, "switch to "+to+"?")
 }
 
 // repositoryShown is what repo show prints as JSON.

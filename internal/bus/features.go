@@ -20,3 +20,6 @@ func WithFeatures(name string, features ...string) string {
 func (c Connection) HasFeature(feature string) bool {
 	return slices.Contains(strings.Fields(c.ClientName), "+"+feature)
 }
+
+// Consumes reports whether this is the consuming one of a client's two connections.
+func (c Connection) Consumes() bool { return strings.HasSuffix(c.ClientName, " consume") }

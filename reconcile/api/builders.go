@@ -17,6 +17,8 @@ type Builder struct {
 	// Key is the fingerprint of what is sealed to it alone, such as private repositories'
 	// credentials; "" of one that was issued before builders had keys.
 	Key string `json:"key,omitempty"`
+	// Outdated is set for a connected builder that is too old for some jobs.
+	Outdated bool `json:"outdated,omitempty"`
 }
 
 // BuilderListOut lists builders by node.

@@ -15,7 +15,8 @@ type BuildRequestIn struct {
 	Repository string   `json:"repository,omitempty"`
 	Path       string   `json:"path,omitempty"`
 	Ref        string   `json:"ref,omitempty"`
-	Verify     bool     `json:"verify,omitempty"` // make every artifact twice and compare
+	Verify     bool     `json:"verify,omitempty"`  // make every artifact twice and compare
+	NoCache    bool     `json:"noCache,omitempty"` // build even if unchanged, without layer and mount caches
 }
 
 // BuildRequestOut names the builds requested. Consumers is the number of builders taking

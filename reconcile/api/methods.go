@@ -18,6 +18,10 @@ var (
 	RepositoryState            = Call[RepositoryStateIn, None]{"repositories", "state", "mesh:repositories:state", Mutation}
 	RepositorySuspend          = Call[RepositorySuspendIn, None]{"repositories", "suspend", "mesh:repositories:suspend", Mutation}
 
+	BuildSecretSet    = Call[BuildSecretIn, None]{"repositories", "setSecret", "mesh:repositories:secret", Mutation}
+	BuildSecretRemove = Call[BuildSecretRef, None]{"repositories", "removeSecret", "mesh:repositories:secret", Mutation}
+	BuildSecretList   = Call[RepositoryRef, BuildSecretsOut]{"repositories", "secrets", "mesh:repositories:read", Query}
+
 	ModuleList    = Call[None, ModuleListOut]{"modules", "list", "mesh:modules:read", Query}
 	ModuleBehind  = Call[None, BehindOut]{"modules", "behind", "mesh:modules:read", Query}
 	ModuleSuspend = Call[ModuleSuspendIn, None]{"modules", "suspend", "mesh:modules:suspend", Mutation}
@@ -68,6 +72,16 @@ var (
 	RegistryIssue     = Call[NodeRef, Registry]{"registries", "issue", "mesh:registries:issue", Mutation}
 	RegistryList      = Call[None, RegistryListOut]{"registries", "list", "mesh:registries:read", Query}
 	RegistryCopyStart = Call[RegistryCopyIn, Registry]{"registries", "copy", "mesh:registries:copy", Mutation}
+
+	RegistryLogin  = Call[RegistryLoginIn, RegistryHostRef]{"registries", "login", "mesh:registries:login", Mutation}
+	RegistryLogout = Call[RegistryHostRef, RegistryHostRef]{"registries", "logout", "mesh:registries:login", Mutation}
+	RegistryMirror = Call[RegistryMirrorIn, RegistryHostRef]{"registries", "mirror", "mesh:registries:mirror", Mutation}
+	RegistryHosts  = Call[None, RegistryHostsOut]{"registries", "hosts", "mesh:registries:read", Query}
+
+	ImageUpload   = Call[ImageChunkIn, ImageChunkOut]{"registries", "upload", "mesh:registries:import", Mutation}
+	ImageMap      = Call[ImageMapIn, ImageMapping]{"registries", "map", "mesh:registries:import", Mutation}
+	ImageUnmap    = Call[ImageRef, None]{"registries", "unmap", "mesh:registries:import", Mutation}
+	ImageMappings = Call[None, ImageMappingsOut]{"registries", "mappings", "mesh:registries:read", Query}
 
 	// What is asked of hosts: each answers at once with one command per node, and CommandWatch waits for
 	// what becomes of them.
@@ -135,6 +149,8 @@ var (
 	BackupKey   = Call[RecoveryKeyIn, RecoveryKey]{"backups", "key", "mesh:backups:key", Mutation}
 	BackupShow  = Call[None, Backups]{"backups", "show", "mesh:backups:read", Query}
 	BackupWrite = Call[None, File]{"backups", "write", "mesh:backups:write", Mutation} // it has everything in it: the keys too
+	// BackupWriteImages also includes the deployed, pinned and mapped images.
+	BackupWriteImages = Call[None, File]{"backups", "writeImages", "mesh:backups:write", Mutation}
 
 	StateExport = Call[None, StateExportOut]{"state", "export", "mesh:state:read", Query}
 	StatePlan   = Call[StateIn, StateOut]{"state", "plan", "mesh:state:read", Mutation}

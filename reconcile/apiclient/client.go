@@ -15,6 +15,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/input"
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
@@ -38,7 +39,7 @@ func ReadContext(path string) (ContextFile, error) {
 	if info.Mode().Perm()&0o077 != 0 {
 		return file, fmt.Errorf("read context %s: others can read it (mode %04o); run chmod 600 on it", path, info.Mode().Perm())
 	}
-	text, err := os.ReadFile(path)
+	text, err := input.ReadFile(path, 1<<20)
 	if err != nil {
 		return file, fmt.Errorf("read context: %w", err)
 	}
@@ -54,6 +55,7 @@ func ReadContext(path string) (ContextFile, error) {
 // Client calls a controller.
 type Client struct {
 	url   string
+	route string // names the proxy in errors, if there is one
 	token string
 	http  *http.Client
 
@@ -161,7 +163,7 @@ func (c *Client) Fetch(ctx context.Context, path string, body []byte) (io.ReadCl
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
-		return nil, fmt.Errorf("%w at %s: %w", ErrUnreachable, c.url, err)
+		return nil, fmt.Errorf("%w at %s: %w", ErrUnreachable, c.url+c.route, err)
 	}
 	if response.StatusCode/100 == 2 {
 		return response.Body, nil

@@ -53,12 +53,19 @@ func (b *Backup) Extension() extension.Extension {
 					return b.show(ctx, c.Tx)
 				}),
 				extension.Handle(api.BackupWrite, extension.Options{LongPoll: true}, func(ctx context.Context, c *mc, _ api.None) (api.File, error) {
-					return b.write(ctx, c)
+					return b.write(ctx, c, false)
+				}),
+				extension.Handle(api.BackupWriteImages, extension.Options{LongPoll: true}, func(ctx context.Context, c *mc, _ api.None) (api.File, error) {
+					return b.write(ctx, c, true)
 				}),
 			}
 		},
-		Catalog:   extension.Catalog{Actions: []string{api.BackupKey.Action, api.BackupShow.Action, api.BackupWrite.Action}},
-		SelfCheck: selfCheck,
+		Catalog: extension.Catalog{Actions: []string{api.BackupKey.Action, api.BackupShow.Action, api.BackupWrite.Action}},
+		SelfCheck: func(ctx context.Context, c *extension.Context) ([]api.Finding, error) {
+			old, ageErr := checkAge(ctx, c)
+			missing, pinErr := b.checkPins(ctx, c.Store)
+			return append(old, missing...), errors.Join(ageErr, pinErr)
+		},
 	}
 }
 
@@ -133,8 +140,8 @@ func (b *Backup) show(ctx context.Context, tx pgx.Tx) (api.Backups, error) {
 // oldAfter is the age at which the last backup is a finding: a weekly one and its delay.
 const oldAfter = 8 * 24 * time.Hour
 
-// selfCheck finds that backups were written, and are not any more: a timer fails in silence.
-func selfCheck(ctx context.Context, c *extension.Context) ([]api.Finding, error) {
+// checkAge finds that backups were written, and are not any more: a timer fails in silence.
+func checkAge(ctx context.Context, c *extension.Context) ([]api.Finding, error) {
 	var last *time.Time
 	if err := c.Store.QueryRow(ctx, `SELECT max(written_at) FROM mesh.backups`).Scan(&last); err != nil {
 		return nil, fmt.Errorf("read the last backup: %w", err)

@@ -53,7 +53,7 @@ func modules(ctx context.Context, q inventory.Queryer, node string) (held, rebui
 }
 
 // write looks whether everything that has to be in a backup is there, and gives the file.
-func (b *Backup) write(ctx context.Context, c *extension.MethodContext) (api.File, error) {
+func (b *Backup) write(ctx context.Context, c *extension.MethodContext, images bool) (api.File, error) {
 	key, err := recoveryKey(ctx, c.Store)
 	if err != nil {
 		return nil, err
@@ -80,7 +80,7 @@ func (b *Backup) write(ctx context.Context, c *extension.MethodContext) (api.Fil
 	for _, m := range held {
 		lacks, err := store.Lacks(ctx, registry.ManifestRepository(m.Module), m.Digest)
 		if err != nil {
-			return nil, &api.Error{Code: api.CodeUnavailable, Message: "the registry does not answer: " + err.Error(), Remedy: "mesh registry ls"}
+			return nil, registryUnavailable(err)
 		}
 		if len(lacks) > 0 {
 			return nil, &api.Error{
@@ -89,13 +89,24 @@ func (b *Backup) write(ctx context.Context, c *extension.MethodContext) (api.Fil
 			}
 		}
 	}
+	if images {
+		// An error can only be explained before the file starts.
+		if _, err := usedReleases(ctx, c.Store, store); err != nil {
+			return nil, err
+		}
+	}
 	by := c.Caller.Name
 	return func(ctx context.Context, w io.Writer) error {
-		return b.stream(ctx, c.Context, w, key.Recipient, by, installation)
+		return b.stream(ctx, c.Context, w, key.Recipient, by, installation, images)
 	}, nil
 }
 
-func (b *Backup) stream(ctx context.Context, c *extension.Context, w io.Writer, recipient, by string, installation Installation) error {
+func (b *Backup) stream(ctx context.Context, c *extension.Context, w io.Writer, recipient, by string, installation Installation, images bool) error {
+	store, err := b.config.Registry(ctx, c.Store)
+	if err != nil {
+		return err
+	}
+	defer store.Close()
 	now := c.Clock.Now()
 	file, err := archive.Create(w, recipient, now)
 	if err != nil {
@@ -109,6 +120,9 @@ func (b *Backup) stream(ctx context.Context, c *extension.Context, w io.Writer, 
 		if err := describe(ctx, tx, &summary); err != nil {
 			return err
 		}
+		if err := describeImages(ctx, tx, store, &summary, images); err != nil {
+			return err
+		}
 		if err := file.AddJSON(archive.SummaryName, summary); err != nil {
 			return err
 		}
@@ -118,7 +132,7 @@ func (b *Backup) stream(ctx context.Context, c *extension.Context, w io.Writer, 
 		return dump(ctx, tx, file)
 	})
 	if err == nil {
-		err = b.artifacts(ctx, c, file, summary.Held)
+		err = writeArtifacts(ctx, store, file, summary, images)
 	}
 	if err == nil {
 		err = file.Close()
@@ -144,23 +158,31 @@ func describe(ctx context.Context, tx pgx.Tx, summary *archive.Summary) (err err
 	return err
 }
 
-// artifacts writes the pieces of modules, each after its description.
-func (b *Backup) artifacts(ctx context.Context, c *extension.Context, file *archive.Writer, held []archive.Module) error {
-	store, err := b.config.Registry(ctx, c.Store)
-	if err != nil {
-		return err
-	}
-	defer store.Close()
+// writeArtifacts writes the registry's pieces, each after its description.
+func writeArtifacts(ctx context.Context, store *registry.Client, file *archive.Writer, summary archive.Summary, images bool) error {
 	n := 0
-	for _, m := range held {
-		err := store.Pack(ctx, m.Module, m.Digest, func(piece registry.Piece, content io.Reader) error {
-			n++
-			if err := file.AddJSON(archive.PieceName+strconv.Itoa(n), piece); err != nil || content == nil {
-				return err
-			}
-			return file.Add(archive.ContentName+strconv.Itoa(n), piece.Size, content)
-		})
-		if err != nil {
+	packer := store.NewPacker(func(piece registry.Piece, content io.Reader) error {
+		n++
+		if err := file.AddJSON(archive.PieceName+strconv.Itoa(n), piece); err != nil || content == nil {
+			return err
+		}
+		return file.Add(archive.ContentName+strconv.Itoa(n), piece.Size, content)
+	})
+	for _, m := range summary.Held {
+		if err := packer.Module(ctx, m.Module, m.Digest); err != nil {
+			return err
+		}
+	}
+	if !images {
+		return nil
+	}
+	for _, release := range summary.Releases {
+		if err := packer.Module(ctx, release.Module, release.Digest); err != nil {
+			return err
+		}
+	}
+	for _, name := range summary.Mappings {
+		if err := packer.Mapping(ctx, name); err != nil {
 			return err
 		}
 	}

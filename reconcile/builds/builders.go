@@ -128,6 +128,7 @@ FROM mesh.builders b ORDER BY b.node`)
 		for _, connection := range connections {
 			if connection.User == builders[i].Account && connection.State == "running" {
 				builders[i].Connected = true
+				builders[i].Outdated = connection.ClientName != "" && !connection.HasFeature(bus.FeatureApplications)
 			}
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"embed"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -67,7 +68,9 @@ func (b *Builds) Extension() extension.Extension {
 		Name:       "builds",
 		Requires:   []string{"inventory", "secrets"},
 		Migrations: Migrations(),
-		API:        func(*extension.Context) []extension.Method { return b.methods() },
+		API: func(*extension.Context) []extension.Method {
+			return slices.Concat(b.methods(), b.loginMethods(), b.secretMethods())
+		},
 		Reconcilers: []extension.Reconciler{
 			{Name: workPublish, ShardBy: extension.ShardNone, Run: b.publish},
 			{Name: workCancel, ShardBy: extension.ShardNone, Run: b.tellCancelled},
@@ -92,7 +95,7 @@ var actions = []string{
 	api.BuildRequest.Action, api.BuildList.Action, api.BuildCancel.Action, api.ModuleList.Action,
 	api.RepositoryAdd.Action, api.RepositoryList.Action, api.RepositoryRemove.Action, api.RepositoryRefresh.Action,
 	api.RepositorySuspend.Action, api.RepositoryState.Action, api.ModuleSuspend.Action, api.RepositoryCredential.Action, api.RepositoryHook.Action,
-	api.BuilderIssue.Action, api.BuilderList.Action,
+	api.BuilderIssue.Action, api.BuilderList.Action, api.RegistryLogin.Action, api.RegistryMirror.Action, api.BuildSecretSet.Action,
 }
 
 func (b *Builds) methods() []extension.Method {

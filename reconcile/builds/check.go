@@ -61,6 +61,12 @@ func (b *Builds) checkBuilders(ctx context.Context, q inventory.Queryer) ([]api.
 	}
 	var findings []api.Finding
 	for _, builder := range builders {
+		if builder.Outdated && on[builder.Node] {
+			findings = append(findings, api.Finding{
+				Check: "builder.outdated", Severity: extension.SeverityInfo, Fix: upgradeBuilders(builder.Node),
+				Message: "the builder of " + builder.Node + " is outdated: no build can use registry logins, mirrors, build secrets or newer module.json fields",
+			})
+		}
 		if builder.Connected {
 			continue
 		}

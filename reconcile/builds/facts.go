@@ -26,6 +26,7 @@ type moduleFacts struct {
 	seen                        time.Time
 	document                    *schema.Module
 	manifest                    *catalogue.ManifestFacts
+	artifacts                   map[string]schema.Built // of the manifest
 	recorded                    time.Time
 	build                       string // that made the manifest
 	recipe                      string // the manifest's source would be built by now; "" without one
@@ -87,7 +88,7 @@ func (b *Builds) facts(ctx context.Context, q inventory.Queryer) (*facts, error)
 		m.recipe = recipe.Again(&row.Document, toolchains)
 		source := row.Document.Source
 		m.manifest = &catalogue.ManifestFacts{Digest: row.Digest, Commit: source.Commit, Tree: source.Tree, Recipe: row.Document.Recipe, Moved: moved(row, upstreams), Lost: row.Lost}
-		m.recorded, m.build = row.Recorded, row.Build
+		m.recorded, m.build, m.artifacts = row.Recorded, row.Build, row.Document.Artifacts
 		if m.repository == "" {
 			m.repository, m.path = source.Repository, source.Path
 		}
@@ -172,7 +173,7 @@ func readLast(ctx context.Context, q inventory.Queryer, f *facts) error {
 	var last catalogue.BuildFacts
 	_, err = pgx.ForEachRow(rows, []any{&name, &last.ID, &outcome, &last.Commit, &last.Tree, &last.Recipe, &last.Message, &reason}, func() error {
 		build := last
-		build.Failed = outcome == string(schema.OutcomeFailed) && reason != schema.ReasonBaseNotPublished || outcome == string(schema.OutcomeRefused)
+		build.Failed = outcome == string(schema.OutcomeFailed) && reason != schema.ReasonBaseNotPublished && reason != reasonOutdated || outcome == string(schema.OutcomeRefused)
 		f.module(name).last = &build
 		return nil
 	})

@@ -62,7 +62,7 @@ func (b *Builds) ask(ctx context.Context, c *extension.Context, tx pgx.Tx, calle
 	}
 	var superseded []string
 	for _, other := range open {
-		same := other.job.Verify == job.Verify && other.job.Recipe == job.Recipe
+		same := other.job.Verify == job.Verify && (other.job.NoCache || !job.NoCache) && other.job.Recipe == job.Recipe
 		current := other.started.IsZero() || !job.seen.IsZero() && other.started.After(job.seen)
 		switch {
 		case same && current:

@@ -40,6 +40,12 @@ SELECT job, requested_at, published_at FROM mesh.builds WHERE id = $1 AND outcom
 		return extension.SyncAgain, nil
 	}
 	job.Credentials = credentials
+	if job.Access, err = b.sealAccess(ctx, run.Store, job.Repository); err != nil {
+		return "", err
+	}
+	if ready, err := b.adaptJob(ctx, run, &job); err != nil || !ready {
+		return extension.SyncAgain, err
+	}
 	if document, err = json.Marshal(job); err != nil {
 		return "", fmt.Errorf("encode build %s: %w", id, err)
 	}

@@ -103,6 +103,11 @@ func RequestRepository(ctx context.Context, tx pgx.Tx, function, url string, arg
 	if !ready {
 		return noCatalogue()
 	}
+	if function == "request_remove_repository" {
+		if err := removeAllBuildSecrets(ctx, tx, url); err != nil {
+			return err
+		}
+	}
 	var known bool
 	call := `SELECT catalogue.` + function + `($1`
 	for i := range arguments {

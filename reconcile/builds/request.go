@@ -55,7 +55,10 @@ func (b *Builds) request(ctx context.Context, c *extension.Context, tx pgx.Tx, c
 	}
 	out := api.BuildRequestOut{Builds: []api.Build{}}
 	for _, job := range jobs {
-		job.Verify = in.Verify
+		job.Verify, job.NoCache = in.Verify, in.NoCache
+		if in.NoCache {
+			job.Current = nil
+		}
 		build, err := b.ask(ctx, c, tx, caller, job)
 		if err != nil {
 			return out, err
@@ -80,9 +83,13 @@ func (b *Builds) jobs(ctx context.Context, tx pgx.Tx, in api.BuildRequestIn) ([]
 	if err != nil {
 		return nil, err
 	}
+	platforms, err := nodePlatforms(ctx, tx)
+	if err != nil {
+		return nil, err
+	}
 	if in.Repository != "" {
 		in.Repository, in.Path = watchedAs(slices.Collect(maps.Keys(facts.refs)), in.Repository), spelled(in.Path)
-		job := b.named(facts, in)
+		job := b.named(facts, in, platforms)
 		return []wanted{job}, checkJob(job.Job)
 	}
 	var jobs []wanted
@@ -90,7 +97,7 @@ func (b *Builds) jobs(ctx context.Context, tx pgx.Tx, in api.BuildRequestIn) ([]
 		for _, name := range facts.names() {
 			module := facts.modules[name]
 			if catalogue.Buildable(b.reasons(module), in.Retry) {
-				jobs = append(jobs, b.job(module))
+				jobs = append(jobs, b.job(module, platforms))
 			}
 		}
 		return jobs, nil
@@ -103,7 +110,7 @@ func (b *Builds) jobs(ctx context.Context, tx pgx.Tx, in api.BuildRequestIn) ([]
 		if module.source.State != catalogue.StateOK {
 			return nil, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("the source of %s is %s: %s", name, module.source.State, module.problem), Remedy: "mesh why " + name}
 		}
-		jobs = append(jobs, b.job(module))
+		jobs = append(jobs, b.job(module, platforms))
 	}
 	return jobs, nil
 }
@@ -133,7 +140,7 @@ func checkJob(job schema.Job) error {
 }
 
 // job builds a module from its own recorded ref; the builder resolves it when it builds.
-func (b *Builds) job(m *moduleFacts) wanted {
+func (b *Builds) job(m *moduleFacts, platforms []string) wanted {
 	job := wanted{
 		Job: schema.Job{
 			Schema: schema.Version, ID: newID(), Repository: m.repository, Path: m.path, Ref: m.ref,
@@ -141,8 +148,10 @@ func (b *Builds) job(m *moduleFacts) wanted {
 		},
 		recipe: m.recipe, commit: m.source.Commit, tree: m.source.Tree, seen: m.seen,
 	}
+	var rebuild bool
+	job.Platforms, rebuild = m.defaultPlatforms(platforms)
 	// What was built of this very input is not asked for when the input's meaning has changed.
-	if m.manifest != nil && len(m.manifest.Moved) == 0 {
+	if m.manifest != nil && len(m.manifest.Moved) == 0 && !rebuild {
 		job.Current = &schema.CurrentManifest{Digest: m.manifest.Digest, Tree: m.manifest.Tree, Recipe: m.manifest.Recipe}
 	}
 	return job
@@ -150,12 +159,12 @@ func (b *Builds) job(m *moduleFacts) wanted {
 
 // named builds a repository and path, whatever else is behind. A module the mesh knows at
 // that place lends its ref where none is given.
-func (b *Builds) named(facts *facts, in api.BuildRequestIn) wanted {
+func (b *Builds) named(facts *facts, in api.BuildRequestIn, platforms []string) wanted {
 	for _, module := range facts.modules {
 		if module.repository != in.Repository || module.path != in.Path {
 			continue
 		}
-		job := b.job(module)
+		job := b.job(module, platforms)
 		if in.Ref != "" && in.Ref != module.ref {
 			// What was noticed is of the module's own ref. What the mesh holds stays all the same when
 			// it was built of the same tree.

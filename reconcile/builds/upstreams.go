@@ -17,6 +17,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/registry"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -75,7 +76,11 @@ func (b *Builds) lookUpstreams(ctx context.Context, run *extension.Run, _ string
 		return "", err
 	}
 	defer outside.Close()
-	group, asking := errgroup.WithContext(ctx)
+	access, err := b.registryAccess(ctx, run.Store)
+	if err != nil {
+		return "", err
+	}
+	group, asking := errgroup.WithContext(registry.WithUpstream(ctx, registry.UpstreamOptions{Access: access}))
 	group.SetLimit(upstreamsAtOnce)
 	for _, reference := range references {
 		group.Go(func() error {
@@ -164,6 +169,6 @@ FROM mesh.upstreams WHERE failing_since < mesh.mesh_now() - interval '1 day'`).S
 	return []api.Finding{{
 		Check: "builds.upstreams", Severity: extension.SeverityInfo, Count: count,
 		Message: fmt.Sprintf("what upstream tags mean now is not known since a day or more, of %s: %s", reference, why),
-		Fix:     "let the controller's node reach that registry, carry the image in, or set upstream-interval to 0 where there is no outside",
+		Fix:     "let the controller's node reach that registry, use mesh registry login or mesh registry import, or set upstream-interval to 0 where there is no outside",
 	}}, nil
 }

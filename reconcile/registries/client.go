@@ -39,7 +39,7 @@ func (r *Registries) Client(ctx context.Context, q inventory.Queryer) (*registry
 	if used == nil {
 		return nil, ErrNone
 	}
-	return r.client(*used, reading())
+	return r.client(*used, append(reading(), listing))
 }
 
 // Retained reaches the registry in use, to take out what nothing needs. While it is still being
@@ -68,6 +68,9 @@ func (r *Registries) Retained(ctx context.Context, q inventory.Queryer) (*regist
 		Repository: registry.WholeRegistry, Actions: []string{registry.ActionList, registry.ActionCollect},
 	}))
 }
+
+// listing allows listing the repositories.
+var listing = registry.Access{Repository: registry.WholeRegistry, Actions: []string{registry.ActionList}}
 
 // reading allows to read everything there is.
 func reading() []registry.Access {

@@ -47,7 +47,7 @@ func (r *Registries) Extension() extension.Extension {
 			{Name: extension.FollowKind, ShardBy: extension.ShardNone, Run: r.follow},
 		},
 		API: func(*extension.Context) []extension.Method {
-			return []extension.Method{
+			return append(r.mappingMethods(),
 				extension.Handle(api.RegistryIssue, extension.Options{
 					Resources: extension.On("node", func(in api.NodeRef) string { return in.Node }),
 				}, func(ctx context.Context, c *mc, in api.NodeRef) (api.Registry, error) {
@@ -60,10 +60,10 @@ func (r *Registries) Extension() extension.Extension {
 					registries, err := list(ctx, c.Tx)
 					return api.RegistryListOut{Registries: registries}, err
 				}),
-			}
+			)
 		},
 		Catalog: extension.Catalog{
-			Actions:       []string{api.RegistryIssue.Action, api.RegistryCopyStart.Action, api.RegistryList.Action},
+			Actions:       []string{api.RegistryIssue.Action, api.RegistryCopyStart.Action, api.RegistryList.Action, api.ImageMap.Action},
 			ResourceTypes: []string{"registry"},
 		},
 	}

@@ -275,3 +275,25 @@ func TestNamingMoreDeletesNothingMore(t *testing.T) {
 		}
 	})
 }
+
+func TestBaseImageStaysWhileNamedOrAnyBuildRuns(t *testing.T) {
+	t.Parallel()
+	contents := []registry.Content{
+		content(registry.UpstreamRepository, "amd64", nil),
+		content(registry.UpstreamRepository, "reduced index", func(c *registry.Content) {
+			c.Subject, c.Children = digest("upstream"), []string{digest("amd64")}
+		}),
+	}
+	for want, facts := range map[string]Facts{
+		Kept:  {Named: map[string]string{digest("upstream"): api.StaysRecent}},
+		Waits: {Building: []string{"web"}},
+		Goes:  {},
+	} {
+		facts.Contents, facts.Now = contents, now
+		for _, entry := range Make(facts, Rules{}) {
+			if entry.State != want {
+				t.Errorf("state of %s = %s, want %s", entry.Digest, entry.State, want)
+			}
+		}
+	}
+}

@@ -36,6 +36,17 @@ type Summary struct {
 	// Held are the modules whose artifacts are in the file, Rebuilt those that are built again.
 	Held    []Module `json:"held"`
 	Rebuilt []Module `json:"rebuilt"`
+	// Releases are the deployed and pinned releases in a backup with images.
+	Releases []Release `json:"releases,omitempty"`
+	// Mappings are the mapped image names. Only a backup with images contains their images.
+	Mappings []string `json:"mappings,omitempty"`
+}
+
+// Release is one built version of a module.
+type Release struct {
+	Module  string `json:"module"`
+	Digest  string `json:"digest"`            // of its manifest
+	Current bool   `json:"current,omitempty"` // it is the module's newest
 }
 
 // Module is a module as the mesh held it.

@@ -1,0 +1,58 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/google/go-containerregistry/pkg/name"
+	"github.com/google/go-containerregistry/pkg/v1/empty"
+	"github.com/google/go-containerregistry/pkg/v1/layout"
+	"github.com/google/go-containerregistry/pkg/v1/random"
+	"github.com/google/go-containerregistry/pkg/v1/tarball"
+
+	"github.com/mesh-control/mesh/reconcile"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/registry/registrytest"
+)
+
+func TestRegistryImportListAndUnmap(t *testing.T) {
+	store := registrytest.Start(t)
+	m := newMesh(t, func(c *reconcile.Config) { c.RegistryKey = store.Key })
+	m.Uses(inventory.Registry{URL: store.URL, CA: store.CA, Fingerprint: store.Fingerprint})
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	image, err := random.Image(api.ImageChunkSize+1, 1)
+	check(err)
+	saved := filepath.Join(t.TempDir(), "image.tar")
+	check(tarball.WriteToFile(saved, name.MustParseReference("saved:1"), image))
+	index, err := random.Index(100, 1, 2)
+	check(err)
+	dir, err := layout.Write(t.TempDir(), empty.Index)
+	check(err)
+	check(dir.AppendIndex(index))
+
+	client := store.Client(t)
+	for reference, path := range map[string]string{"local.mesh/base": saved, "127.0.0.1:1/base:1": string(dir)} {
+		mapping := answer[api.ImageMapping](m.run("registry", "import", path, reference, "-o", "json").exits(exitDone))
+		base, err := client.KeepBase(t.Context(), reference, nil)
+		if err != nil || base.Digest != mapping.Digest {
+			t.Fatalf("FROM %s = %+v, %v, want %s", reference, base, err, mapping.Digest)
+		}
+		check(registrytest.Pull(t.Context(), client, base.Repository, base.Digest))
+	}
+	m.run("registry", "import", string(dir), "127.0.0.1:1/base:1").exits(exitDone).says("is mapped to")
+	m.run("registry", "import", string(dir), "registry.mesh/modules/a/b:1").warns("reserved")
+	m.run("registry", "mappings").exits(exitDone).says("local.mesh/base:latest", "127.0.0.1:1/base:1")
+	m.run("registry", "unmap", "local.mesh/base").exits(exitUsage)
+	m.run("registry", "unmap", "local.mesh/base", "-y").exits(exitDone)
+	m.run("registry", "unmap", "local.mesh/base", "-y").exits(exitFailed).warns("is not mapped")
+
+	check(os.Truncate(saved, 1<<20))
+	m.run("registry", "import", saved, "local.mesh/cut:1").exits(exitFailed).warns(saved, "not a complete tar file")
+}

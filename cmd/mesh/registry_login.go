@@ -1,0 +1,111 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/term"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
+)
+
+func (a *app) registryLoginCommand() *cobra.Command {
+	var user, file string
+	command := &cobra.Command{
+		Use: "login HOST --user USER [--password-file FILE]", Short: "Store a login for private base and upstream images", Args: cobra.ExactArgs(1),
+		Long: `Store a login for private base and upstream images. The password or token is read from the
+terminal, standard input or a file. Builds of every repository can pull with it.`,
+		Example: "  mesh registry login ghcr.io --user ci < token.txt",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if user == "" {
+				return usage("--user is missing")
+			}
+			password, err := a.readPassword(cmd.Context(), file)
+			if err != nil {
+				return err
+			}
+			in := api.RegistryLoginIn{Host: args[0], User: user, Password: strings.TrimRight(string(password), "\r\n")}
+			return answered(a, cmd, api.RegistryLogin, in, func(out api.RegistryHostRef) {
+				fmt.Fprintf(a.stdout, "stored the login for %s; it is first tried when an image is needed\n", out.Host)
+			})
+		},
+	}
+	command.Flags().StringVarP(&user, "user", "u", "", "the user name")
+	command.Flags().StringVar(&file, "password-file", "", "read the password from this file")
+	return command
+}
+
+// readPassword is secretValue, except that it prompts without echo on a terminal.
+func (a *app) readPassword(ctx context.Context, file string) ([]byte, error) {
+	if file != "" || !a.interactive() {
+		return a.secretValue(ctx, file)
+	}
+	fd := int(a.stdin.(*os.File).Fd())
+	state, err := term.GetState(fd)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = term.Restore(fd, state) }() // also after an interrupt
+	fmt.Fprint(a.stderr, "password: ")
+	defer fmt.Fprintln(a.stderr)
+	return await(ctx, a, "the password", func() ([]byte, error) { return term.ReadPassword(fd) })
+}
+
+func (a *app) registryLogoutCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "logout HOST", Short: "Remove a registry's login", Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return answered(a, cmd, api.RegistryLogout, api.RegistryHostRef{Host: args[0]}, func(out api.RegistryHostRef) {
+				fmt.Fprintf(a.stdout, "removed the login for %s\n", out.Host)
+			})
+		},
+	}
+}
+
+func (a *app) registryMirrorCommand() *cobra.Command {
+	var remove bool
+	command := &cobra.Command{
+		Use: "mirror HOST MIRROR | mirror HOST --remove", Short: "Try a mirror before an outside registry", Args: cobra.RangeArgs(1, 2),
+		Example: "  mesh registry mirror docker.io harbor.example.org/hub",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			in := api.RegistryMirrorIn{Host: args[0]}
+			if len(args) == 2 {
+				in.Mirror = args[1]
+			}
+			if remove == (in.Mirror != "") {
+				return usage("give either a mirror or --remove")
+			}
+			return a.ask(cmd, func(ctx context.Context, client *apiclient.Client) error {
+				out, err := api.RegistryMirror.Do(ctx, client, in)
+				if err != nil {
+					return err
+				}
+				if remove {
+					return a.did("removed the mirror of %s", out.Host)
+				}
+				return a.did("%s is tried before %s", in.Mirror, out.Host)
+			})
+		},
+	}
+	command.Flags().BoolVar(&remove, "remove", false, "stop using the mirror")
+	return command
+}
+
+func (a *app) registryHostsCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "hosts", Short: "List the outside registries that have a login or a mirror", Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return answered(a, cmd, api.RegistryHosts, api.None{}, func(out api.RegistryHostsOut) {
+				var rows [][]string
+				for _, h := range out.Hosts {
+					rows = append(rows, []string{h.Host, orDash(h.User), orDash(h.Mirror)})
+				}
+				table(a.stdout, "no logins or mirrors", []string{"HOST", "USER", "MIRROR"}, rows)
+			})
+		},
+	}
+}

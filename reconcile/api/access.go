@@ -1,0 +1,59 @@
+package api
+
+import "time"
+
+// RegistryLoginIn is a credential for an outside image registry.
+type RegistryLoginIn struct {
+	Host     string `json:"host"`
+	User     string `json:"user"`
+	Password string `json:"password"`
+}
+
+// RegistryHostRef names an outside image registry.
+type RegistryHostRef struct {
+	Host string `json:"host"`
+}
+
+// RegistryMirrorIn sets the registry that is tried before Host, as HOST[:PORT][/PREFIX]. An
+// empty Mirror removes it.
+type RegistryMirrorIn struct {
+	Host   string `json:"host"`
+	Mirror string `json:"mirror"`
+}
+
+// RegistryHost is an outside registry that has a login or a mirror.
+type RegistryHost struct {
+	Host   string `json:"host"`
+	User   string `json:"user,omitempty"`
+	Mirror string `json:"mirror,omitempty"`
+}
+
+// RegistryHostsOut lists outside registries by host.
+type RegistryHostsOut struct {
+	Hosts []RegistryHost `json:"hosts"`
+}
+
+// BuildSecretIn grants a secret to the builds of a watched repository.
+type BuildSecretIn struct {
+	URL   string `json:"url"`
+	Name  string `json:"name"`
+	Value []byte `json:"value"`
+}
+
+// BuildSecretRef names a build secret.
+type BuildSecretRef struct {
+	URL  string `json:"url"`
+	Name string `json:"name"`
+}
+
+// BuildSecret describes a build secret without its value.
+type BuildSecret struct {
+	Name  string    `json:"name"`
+	SetBy string    `json:"setBy"`
+	Set   time.Time `json:"set"`
+}
+
+// BuildSecretsOut lists a repository's build secrets by name.
+type BuildSecretsOut struct {
+	Secrets []BuildSecret `json:"secrets"`
+}

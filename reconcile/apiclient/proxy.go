@@ -1,0 +1,36 @@
+package apiclient
+
+import (
+	"cmp"
+	"crypto/tls"
+	"net"
+	"net/http"
+	"net/url"
+
+	"golang.org/x/net/http/httpproxy"
+)
+
+// WithProxy makes the client honour HTTPS_PROXY and NO_PROXY as getenv returns them, and returns
+// it. Call it before the first request. The controller's certificate stays pinned.
+func (c *Client) WithProxy(getenv func(string) string) *Client {
+	config := httpproxy.Config{
+		HTTPSProxy: cmp.Or(getenv("HTTPS_PROXY"), getenv("https_proxy")),
+		NoProxy:    cmp.Or(getenv("NO_PROXY"), getenv("no_proxy")),
+	}
+	controller, err := url.Parse(c.url)
+	if err != nil {
+		return c // the first request reports it
+	}
+	proxy, err := config.ProxyFunc()(controller)
+	if err != nil || proxy == nil {
+		return c
+	}
+	transport := c.http.Transport.(*http.Transport)
+	transport.Proxy = http.ProxyURL(proxy)
+	if proxy.Scheme == "https" {
+		// Without this the proxy's certificate would be checked against the controller's pin.
+		transport.DialTLSContext = (&tls.Dialer{NetDialer: &net.Dialer{Timeout: transport.TLSHandshakeTimeout}}).DialContext
+	}
+	c.route = " through the proxy " + proxy.Host + " (NO_PROXY=" + controller.Hostname() + " connects directly)"
+	return c
+}

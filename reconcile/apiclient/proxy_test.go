@@ -1,0 +1,50 @@
+package apiclient_test
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
+)
+
+func TestClientTunnelsThroughProxyAndKeepsItsPin(t *testing.T) {
+	t.Parallel()
+	address, certificate, _ := place(t)
+	serve(t, address, certificate, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "{}") })
+	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		controller, err := net.Dial("tcp", address)
+		if err != nil {
+			t.Error(err)
+			return
+		}
+		defer controller.Close()
+		client, _, _ := http.NewResponseController(w).Hijack()
+		defer client.Close()
+		io.WriteString(client, "HTTP/1.1 200 OK\r\n\r\n")
+		go io.Copy(client, controller)
+		io.Copy(controller, client)
+	}))
+	defer proxy.Close()
+	post := func(pinned tls.Certificate) error {
+		leaf, _ := x509.ParseCertificate(pinned.Certificate[0])
+		client := apiclient.New(apiclient.ContextFile{URL: "https://controller.test", Fingerprint: pki.Fingerprint(leaf)}).
+			WithProxy(func(name string) string { return map[string]string{"https_proxy": proxy.URL}[name] })
+		defer client.Close()
+		_, err := client.Post(t.Context(), "/", nil)
+		return err
+	}
+	if err := post(certificate); err != nil {
+		t.Error(err)
+	}
+	_, other, _ := place(t)
+	if err := post(other); err == nil || !strings.Contains(err.Error(), "NO_PROXY=controller.test") {
+		t.Errorf("error with another pin = %v, want one that names the proxy", err)
+	}
+}

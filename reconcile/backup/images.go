@@ -1,0 +1,127 @@
+package backup
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/backup/archive"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/registry"
+)
+
+// releasesSQL lists the releases that nodes run, can roll back to, or are pinned to. The last
+// column is false for those that are only rollback targets.
+const releasesSQL = `
+WITH used (module, digest, required) AS (
+  SELECT key, value, NOT EXISTS (SELECT FROM mesh.declarations l WHERE l.node = d.node AND (l.epoch, l.generation) > (d.epoch, d.generation))
+  FROM mesh.declarations d JOIN mesh.standing_declarations USING (node, epoch, generation),
+    jsonb_each_text(CASE jsonb_typeof(body -> 'modules') WHEN 'object' THEN body -> 'modules' END)
+  UNION ALL SELECT module, pinned, true FROM mesh.assignments
+  UNION ALL SELECT module, pinned, true FROM mesh.drained_assignments
+  UNION ALL SELECT module, assignment ->> 'at', true FROM mesh.reservations WHERE ended_at IS NULL
+)
+SELECT module, digest, (module, digest) IN (SELECT module, digest FROM mesh.manifests), bool_or(required)
+FROM used JOIN mesh.manifest_documents USING (module, digest) GROUP BY module, digest ORDER BY module, digest`
+
+// usedReleases returns the releases that a backup with images contains. It fails if the registry
+// lacks a deployed or pinned one, and skips a missing rollback target.
+func usedReleases(ctx context.Context, q inventory.Queryer, store *registry.Client) ([]archive.Release, error) {
+	rows, err := q.Query(ctx, releasesSQL)
+	if err != nil {
+		return nil, fmt.Errorf("list deployed and pinned releases: %w", err)
+	}
+	var releases []archive.Release
+	var r archive.Release
+	var required bool
+	_, err = pgx.ForEachRow(rows, []any{&r.Module, &r.Digest, &r.Current, &required}, func() error {
+		lacks, err := store.Lacks(ctx, registry.ManifestRepository(r.Module), r.Digest)
+		switch {
+		case err != nil:
+			return registryUnavailable(err)
+		case len(lacks) == 0:
+			releases = append(releases, r)
+		case required:
+			return &api.Error{
+				Code: api.CodeConflict, Message: fmt.Sprintf("the registry lacks a deployed or pinned release of %s: %s", r.Module, strings.Join(lacks, ", ")),
+				Remedy: "mesh build " + r.Module + ", then unpin and push it; or back up without --images",
+			}
+		}
+		return nil
+	})
+	return releases, err
+}
+
+func registryUnavailable(err error) error {
+	return &api.Error{Code: api.CodeUnavailable, Message: "the registry does not answer: " + err.Error(), Remedy: "mesh registry ls"}
+}
+
+// describeImages adds the mapped names to a summary and, if images is set, the releases in use.
+func describeImages(ctx context.Context, tx pgx.Tx, store *registry.Client, summary *archive.Summary, images bool) error {
+	if !images && len(summary.Held) == 0 {
+		return nil // the backup does not involve the registry
+	}
+	mappings, err := store.Mappings(ctx)
+	if err != nil {
+		return err
+	}
+	for _, mapping := range mappings {
+		summary.Mappings = append(summary.Mappings, mapping.Name)
+	}
+	if !images {
+		return nil
+	}
+	summary.Releases, err = usedReleases(ctx, tx, store)
+	summary.Rebuilt = slices.DeleteFunc(summary.Rebuilt, func(m archive.Module) bool {
+		return slices.Contains(summary.Releases, archive.Release{Module: m.Module, Digest: m.Digest, Current: true})
+	})
+	return err
+}
+
+// CheckMissingPin is the self-check finding of a pinned release that a restore did not bring back.
+const CheckMissingPin = "backup.missing-pin"
+
+// checkPins finds the pinned releases that the registry of a restored mesh lacks.
+func (b *Backup) checkPins(ctx context.Context, q inventory.Queryer) ([]api.Finding, error) {
+	rows, err := q.Query(ctx, `
+SELECT module, pinned, array_agg(node ORDER BY node) FROM mesh.assignments
+WHERE pinned IS NOT NULL AND EXISTS (SELECT FROM mesh.epochs WHERE epoch > $1) GROUP BY module, pinned ORDER BY module, pinned`, FirstEpoch)
+	if err != nil {
+		return nil, fmt.Errorf("list pinned releases: %w", err)
+	}
+	pins, err := pgx.CollectRows(rows, pgx.RowToStructByPos[struct {
+		Module, Digest string
+		Nodes          []string
+	}])
+	if err != nil || len(pins) == 0 {
+		return nil, err
+	}
+	store, err := b.config.Registry(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	defer store.Close()
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	var findings []api.Finding
+	for _, pin := range pins {
+		lacks, err := store.Lacks(ctx, registry.ManifestRepository(pin.Module), pin.Digest)
+		if err != nil {
+			return findings, fmt.Errorf("check pinned releases: %w", err)
+		}
+		if len(lacks) > 0 {
+			findings = append(findings, api.Finding{
+				Check: CheckMissingPin, Severity: extension.SeverityWarning, Count: len(pin.Nodes),
+				Message: fmt.Sprintf("%s is pinned to %s on %s, and the registry lacks that release", pin.Module, pin.Digest, strings.Join(pin.Nodes, ", ")),
+				Fix:     fmt.Sprintf("mesh build %s, then mesh assign %s --node %s --latest", pin.Module, pin.Module, pin.Nodes[0]),
+			})
+		}
+	}
+	return findings, nil
+}

@@ -1,0 +1,51 @@
+package builds
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// sealAccess returns a repository's [schema.BuildAccess] sealed to each builder, or nil if it
+// is empty. It is sealed per job, so a builder that was added later needs no further step.
+func (b *Builds) sealAccess(ctx context.Context, q inventory.Queryer, url string) (map[string]schema.Sealed, error) {
+	access, err := b.registryAccess(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	if access.Secrets, err = b.buildSecretValues(ctx, q, url); err != nil {
+		return nil, err
+	}
+	// A builder blocks its own machine by itself, so only other nodes have to be named.
+	err = q.QueryRow(ctx, `
+SELECT array_agg(DISTINCT n.address) FROM mesh.nodes n
+WHERE n.address <> '' AND EXISTS (SELECT FROM mesh.assignments a WHERE a.module = $1 AND a.node <> n.name)`, builderModule).Scan(&access.Nodes)
+	if err != nil {
+		return nil, fmt.Errorf("list node addresses: %w", err)
+	}
+	if len(access.Registries)+len(access.Mirrors)+len(access.Secrets)+len(access.Nodes) == 0 {
+		return nil, nil
+	}
+	plaintext, err := json.Marshal(access)
+	if err != nil {
+		return nil, err
+	}
+	rows, err := q.Query(ctx, `SELECT node, public_key FROM mesh.builders WHERE public_key IS NOT NULL`)
+	if err != nil {
+		return nil, fmt.Errorf("list builder keys: %w", err)
+	}
+	sealed := map[string]schema.Sealed{}
+	var node string
+	var key []byte
+	_, err = pgx.ForEachRow(rows, []any{&node, &key}, func() (err error) {
+		sealed[node], err = pki.SealRepository(key, pki.BuildAccess, url, 1, plaintext)
+		return err
+	})
+	return sealed, err
+}

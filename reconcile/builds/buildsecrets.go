@@ -1,0 +1,148 @@
+package builds
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"regexp"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/internal/giturl"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+)
+
+// A job carries its repository's secrets once per builder, and must fit a broker message.
+const (
+	maxSecretBytes           = 64 << 10
+	maxRepositorySecretBytes = 128 << 10
+)
+
+var secretName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.-]{0,62}$`)
+
+func (b *Builds) secretMethods() []extension.Method {
+	return []extension.Method{
+		extension.Handle(api.BuildSecretSet, onRepository(func(in api.BuildSecretIn) string { return in.URL }), b.setBuildSecret),
+		extension.Handle(api.BuildSecretRemove, onRepository(func(in api.BuildSecretRef) string { return in.URL }), b.removeBuildSecret),
+		extension.Handle(api.BuildSecretList, onRepository(func(in api.RepositoryRef) string { return in.URL }),
+			func(ctx context.Context, c *extension.MethodContext, in api.RepositoryRef) (out api.BuildSecretsOut, err error) {
+				id, err := requireRepository(ctx, c.Tx, in.URL)
+				if err == nil {
+					out.Secrets, err = listBuildSecrets(ctx, c.Tx, id)
+				}
+				return out, err
+			}),
+	}
+}
+
+func onRepository[In any](url func(In) string) extension.Options {
+	return extension.Options{Resources: extension.On("repository", url)}
+}
+
+func buildSecret(repository int64, name string) extension.Secret {
+	return extension.Secret{Name: fmt.Sprintf("builds/secret/%d/%s", repository, name)}
+}
+
+// repositoryID returns the id of a watched repository, or 0.
+func repositoryID(ctx context.Context, q inventory.Queryer, url string) (id int64, err error) {
+	if ready, err := hasTable(ctx, q, sourcesTable); err != nil || !ready {
+		return 0, err
+	}
+	err = q.QueryRow(ctx, `SELECT id FROM catalogue.repositories WHERE url = $1 AND NOT removed`, url).Scan(&id)
+	if errors.Is(err, pgx.ErrNoRows) {
+		return 0, nil
+	}
+	return id, err
+}
+
+func requireRepository(ctx context.Context, q inventory.Queryer, url string) (int64, error) {
+	id, err := repositoryID(ctx, q, url)
+	if err == nil && id == 0 {
+		err = &api.Error{Code: api.CodeNotFound, Message: "the mesh watches no repository " + giturl.Redact(url), Remedy: "mesh repo ls"}
+	}
+	return id, err
+}
+
+func (b *Builds) setBuildSecret(ctx context.Context, c *extension.MethodContext, in api.BuildSecretIn) (none api.None, _ error) {
+	if !secretName.MatchString(in.Name) {
+		return none, invalidInput("a secret's name has up to 63 letters, digits, dots, dashes and underscores, such as npmrc")
+	}
+	if len(in.Value) == 0 || len(in.Value) > maxSecretBytes {
+		return none, invalidInput("secret %s must have between 1 byte and %d KiB", in.Name, maxSecretBytes>>10)
+	}
+	id, err := requireRepository(ctx, c.Tx, in.URL)
+	if err != nil {
+		return none, err
+	}
+	var others int
+	err = c.Tx.QueryRow(ctx, `
+INSERT INTO mesh.build_secrets (repository_id, name, size, set_by) VALUES ($1, $2, $3, $4)
+ON CONFLICT (repository_id, name) DO UPDATE SET size = $3, set_by = $4, set_at = excluded.set_at
+RETURNING (SELECT coalesce(sum(o.size), 0) FROM mesh.build_secrets o WHERE o.repository_id = $1 AND o.name <> $2)`,
+		id, in.Name, len(in.Value), c.Caller.Name).Scan(&others)
+	if err != nil {
+		return none, fmt.Errorf("store build secret %s: %w", in.Name, err)
+	}
+	if others+len(in.Value) > maxRepositorySecretBytes {
+		return none, invalidInput("the build secrets of %s would exceed %d KiB; remove one with mesh repo secret rm", in.URL, maxRepositorySecretBytes>>10)
+	}
+	return none, b.config.Secrets.Put(ctx, c.Tx, buildSecret(id, in.Name), in.Value)
+}
+
+func (b *Builds) removeBuildSecret(ctx context.Context, c *extension.MethodContext, in api.BuildSecretRef) (none api.None, _ error) {
+	id, err := requireRepository(ctx, c.Tx, in.URL)
+	if err != nil {
+		return none, err
+	}
+	deleted, err := c.Tx.Exec(ctx, `DELETE FROM mesh.build_secrets WHERE repository_id = $1 AND name = $2`, id, in.Name)
+	if err != nil {
+		return none, fmt.Errorf("remove build secret %s: %w", in.Name, err)
+	}
+	if deleted.RowsAffected() == 0 {
+		return none, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("%s has no build secret %q", in.URL, in.Name), Remedy: "mesh repo secret ls " + in.URL}
+	}
+	return none, b.config.Secrets.Delete(ctx, c.Tx, buildSecret(id, in.Name))
+}
+
+// removeAllBuildSecrets revokes the secrets of a repository that is about to be removed.
+func removeAllBuildSecrets(ctx context.Context, tx pgx.Tx, url string) error {
+	id, err := repositoryID(ctx, tx, url)
+	if err == nil {
+		_, err = tx.Exec(ctx, `
+WITH revoked AS (DELETE FROM mesh.build_secrets WHERE repository_id = $1 RETURNING name)
+DELETE FROM mesh.kept_secrets k USING revoked WHERE k.name = $2 || revoked.name`, id, buildSecret(id, "").Name)
+	}
+	if err != nil {
+		return fmt.Errorf("remove the build secrets of %s: %w", url, err)
+	}
+	return nil
+}
+
+func listBuildSecrets(ctx context.Context, q inventory.Queryer, repository int64) ([]api.BuildSecret, error) {
+	rows, err := q.Query(ctx, `SELECT name, set_by, set_at FROM mesh.build_secrets WHERE repository_id = $1 ORDER BY name`, repository)
+	if err != nil {
+		return nil, fmt.Errorf("list build secrets: %w", err)
+	}
+	return pgx.CollectRows(rows, pgx.RowToStructByPos[api.BuildSecret])
+}
+
+// buildSecretValues decrypts the secrets of a repository.
+func (b *Builds) buildSecretValues(ctx context.Context, q inventory.Queryer, url string) (map[string][]byte, error) {
+	id, err := repositoryID(ctx, q, url)
+	if err != nil {
+		return nil, err
+	}
+	granted, err := listBuildSecrets(ctx, q, id)
+	if err != nil {
+		return nil, err
+	}
+	values := map[string][]byte{}
+	for _, secret := range granted {
+		if values[secret.Name], err = b.config.Secrets.Resolve(ctx, buildSecret(id, secret.Name)); err != nil {
+			return nil, err
+		}
+	}
+	return values, nil
+}

@@ -1,0 +1,99 @@
+package builds
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/internal/bus"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// reasonOutdated ends a build that an older builder could not read. The module stays behind.
+const reasonOutdated = "BuilderOutdated"
+
+// adaptJob fits a job to the connected builders and reports whether to publish it now.
+//
+// Older builders refuse unknown fields, and all builders share one queue. While an older one is
+// connected, optional fields are dropped, so that it can build its successor, and a build that
+// depends on a new field ends with the upgrade command.
+func (b *Builds) adaptJob(ctx context.Context, run *extension.Run, job *schema.Job) (bool, error) {
+	required, err := requiredFeatures(ctx, run.Store, *job)
+	if err != nil {
+		return false, err
+	}
+	if len(required) == 0 && job.Access == nil && len(job.Platforms) == 0 {
+		return true, nil
+	}
+	outdated, known, err := b.outdatedBuilders(ctx)
+	if err != nil || len(outdated) == 0 {
+		return known, err
+	}
+	if len(required) == 0 {
+		job.Access, job.Platforms = nil, nil
+		return true, nil
+	}
+	defer b.news.tell(job.ID, nil)
+	return false, b.host.Transact(ctx, func(tx pgx.Tx) error {
+		return b.endUnanswered(ctx, tx, job.ID, schema.BuildError{
+			Reason:  reasonOutdated,
+			Message: fmt.Sprintf("the builder on %s is too old for %s", strings.Join(outdated, ", "), strings.Join(required, ", ")),
+			Remedy:  upgradeBuilders(outdated...),
+		})
+	})
+}
+
+func upgradeBuilders(nodes ...string) string {
+	return "mesh build " + builderModule + " && mesh push " + strings.Join(nodes, " ")
+}
+
+// requiredFeatures names the parts of a job and its module.json that older builders refuse.
+func requiredFeatures(ctx context.Context, q inventory.Queryer, job schema.Job) ([]string, error) {
+	var required []string
+	if job.NoCache {
+		required = append(required, "--no-cache")
+	}
+	if ready, err := hasTable(ctx, q, sourcesTable); err != nil || !ready {
+		return required, err
+	}
+	var module schema.Module
+	err := q.QueryRow(ctx, `
+SELECT s.document FROM catalogue.sources s JOIN catalogue.repositories r ON r.id = s.repository_id
+WHERE r.url = $1 AND r.ref = $2 AND s.path = $3 AND s.state <> 'removed' AND s.document IS NOT NULL`, job.Repository, job.Ref, job.Path).Scan(&module)
+	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
+		return nil, fmt.Errorf("read the source of build %s: %w", job.ID, err)
+	}
+	return append(required, module.NewFields()...), nil
+}
+
+// outdatedBuilders returns the nodes whose connected builder lacks [bus.FeatureApplications].
+// known is false while no builder is connected, and during the few seconds that the broker
+// takes to list a new connection.
+func (b *Builds) outdatedBuilders(ctx context.Context) (nodes []string, known bool, _ error) {
+	consumers := b.Consumers(ctx)
+	if consumers == 0 {
+		return nil, false, nil
+	}
+	connections, err := b.config.Admin.ListConnections(ctx)
+	if err != nil {
+		return nil, false, err
+	}
+	for _, connection := range connections {
+		node, isBuilder := strings.CutPrefix(connection.User, bus.BuilderName(""))
+		if !isBuilder || !connection.Consumes() {
+			continue
+		}
+		consumers--
+		if !connection.HasFeature(bus.FeatureApplications) {
+			nodes = append(nodes, node)
+		}
+	}
+	slices.Sort(nodes)
+	return slices.Compact(nodes), consumers <= 0, nil
+}

@@ -1,0 +1,115 @@
+package registries
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/registry"
+)
+
+func (r *Registries) mappingMethods() []extension.Method {
+	return []extension.Method{
+		mappingMethod(r, api.ImageUpload, uploadChunk), mappingMethod(r, api.ImageMap, mapImage),
+		mappingMethod(r, api.ImageMappings, listMappings), mappingMethod(r, api.ImageUnmap, unmapImage),
+	}
+}
+
+// mappingMethod serves a call with a client that can change mapped images and nothing else.
+func mappingMethod[In, Out any](r *Registries, call api.Call[In, Out], handle func(context.Context, *registry.Client, In) (Out, error)) extension.Method {
+	return extension.Handle(call, extension.Options{LongPoll: true}, func(ctx context.Context, c *extension.MethodContext, in In) (out Out, _ error) {
+		used, err := inventory.RegistryInUse(ctx, c.Store)
+		if err != nil {
+			return out, err
+		}
+		if used == nil {
+			return out, registryError(ErrNone)
+		}
+		client, err := r.client(*used, []registry.Access{
+			{Repository: homes[1], Actions: []string{registry.ActionPull, registry.ActionPush, registry.ActionDelete}}, listing,
+		})
+		if err != nil {
+			return out, err
+		}
+		defer client.Close()
+		out, err = handle(ctx, client, in)
+		return out, registryError(err)
+	})
+}
+
+// registryError tells an image that the registry refused from a registry that is unavailable.
+func registryError(err error) error {
+	var known *api.Error
+	var status *registry.StatusError
+	switch {
+	case err == nil || errors.As(err, &known):
+		return err
+	case errors.As(err, &status) && status.Status == http.StatusBadRequest:
+		return &api.Error{Code: api.CodeInvalidInput, Message: err.Error(), Remedy: "the image is damaged or incomplete; export it again"}
+	}
+	return &api.Error{Code: api.CodeUnavailable, Message: err.Error(), Remedy: "mesh registry ls"}
+}
+
+func mappingName(text string) (registry.Reference, error) {
+	name, err := registry.ParseMappingName(text)
+	if err != nil {
+		return name, &api.Error{Code: api.CodeInvalidInput, Message: err.Error(), Remedy: "write the name as in FROM, such as node:22 or local.mesh/base:1"}
+	}
+	return name, nil
+}
+
+func uploadChunk(ctx context.Context, client *registry.Client, in api.ImageChunkIn) (api.ImageChunkOut, error) {
+	name, err := mappingName(in.Name)
+	if err != nil {
+		return api.ImageChunkOut{}, err
+	}
+	if !registry.IsDigest(in.Digest) {
+		return api.ImageChunkOut{}, &api.Error{Code: api.CodeInvalidInput, Message: "digest must be sha256: and 64 hex digits"}
+	}
+	if in.Session == "" {
+		if has, err := client.HasBlob(ctx, name.CarriedRepository(), in.Digest); has || err != nil {
+			return api.ImageChunkOut{Complete: has}, err
+		}
+	}
+	session, err := client.PushChunk(ctx, name.CarriedRepository(), in.Digest, in.Session, in.Data, in.Last)
+	return api.ImageChunkOut{Session: session, Complete: in.Last}, err
+}
+
+func mapImage(ctx context.Context, client *registry.Client, in api.ImageMapIn) (api.ImageMapping, error) {
+	name, err := mappingName(in.Name)
+	if err != nil {
+		return api.ImageMapping{}, err
+	}
+	if len(in.Documents) == 0 {
+		return api.ImageMapping{}, &api.Error{Code: api.CodeInvalidInput, Message: "documents must contain the image's manifest"}
+	}
+	mapping, err := client.Map(ctx, name, in.Documents)
+	return api.ImageMapping(mapping), err
+}
+
+func listMappings(ctx context.Context, client *registry.Client, _ api.None) (api.ImageMappingsOut, error) {
+	mappings, err := client.Mappings(ctx)
+	out := api.ImageMappingsOut{Mappings: []api.ImageMapping{}}
+	for _, mapping := range mappings {
+		out.Mappings = append(out.Mappings, api.ImageMapping(mapping))
+	}
+	slices.SortFunc(out.Mappings, func(a, b api.ImageMapping) int { return strings.Compare(a.Name, b.Name) })
+	return out, err
+}
+
+func unmapImage(ctx context.Context, client *registry.Client, in api.ImageRef) (api.None, error) {
+	name, err := mappingName(in.Name)
+	if err != nil {
+		return api.None{}, err
+	}
+	existed, err := client.Unmap(ctx, name)
+	if err == nil && !existed {
+		err = &api.Error{Code: api.CodeNotFound, Message: in.Name + " is not mapped", Remedy: "mesh registry mappings"}
+	}
+	return api.None{}, err
+}
