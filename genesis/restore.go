@@ -64,6 +64,9 @@ func (r *Restorer) Restore(ctx context.Context) error {
 	defer r.removeSeed()
 	if err = r.runPhases(ctx, r.phases()); err == nil {
 		r.report()
+		if err := r.reportMissing(ctx); err != nil {
+			fmt.Fprintf(r.Out, "warning: could not check for missing images (run mesh doctor): %v\n", err)
+		}
 	}
 	return err
 }

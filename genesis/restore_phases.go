@@ -55,7 +55,7 @@ func (r *Restorer) loadDatabase(ctx context.Context) (string, error) {
 			return r.moveRepositories(ctx, tx)
 		})
 	})
-	return fmt.Sprintf("%d nodes, %d modules", len(r.backup.Nodes), len(r.backup.Held)+len(r.backup.Rebuilt)), err
+	return fmt.Sprintf("%d nodes, %d modules", len(r.backup.Nodes), len(r.backup.Held)+len(r.backup.Rebuilt)+len(r.backup.Included)), err
 }
 
 // moveRepositories gives the repositories that the first machine serves their address of now.
@@ -84,6 +84,15 @@ func (r *Restorer) fillRegistry(ctx context.Context) (string, error) {
 	err = r.entries(func(entries *archive.Reader) error { return backup.Artifacts(ctx, entries, client, r.spool) })
 	if err != nil {
 		return "", err
+	}
+	for _, release := range r.backup.Releases {
+		if !release.Current {
+			continue
+		}
+		// Other modules' FROM instructions find the image by this tag.
+		if err := client.SetNewest(ctx, release.Module, release.Digest); err != nil {
+			return "", err
+		}
 	}
 	names := make([]string, len(r.backup.Held))
 	for i, m := range r.backup.Held {

@@ -1,12 +1,15 @@
 package genesis
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/backup"
 	"github.com/mesh-control/mesh/reconcile/backup/archive"
 )
 
@@ -18,8 +21,11 @@ func (r *Restorer) report() {
 	if len(r.backup.Rebuilt) > 0 {
 		say("rebuild   %s: mesh build --behind, then mesh push --behind", strings.Join(names(r.backup.Rebuilt), ", "))
 	}
+	if len(r.backup.Included) > 0 {
+		say("images    %s: restored; mesh push --behind starts them", strings.Join(names(r.backup.Included), ", "))
+	}
 	served := map[string]bool{}
-	for _, m := range r.backup.Rebuilt {
+	for _, m := range slices.Concat(r.backup.Rebuilt, r.backup.Included) {
 		if rest, ok := strings.CutPrefix(m.Repository, r.gitURLBefore()+"/"); ok && rest != "mesh.git" {
 			served[rest] = true
 		}
@@ -36,6 +42,30 @@ func (r *Restorer) report() {
 		}
 	}
 	say("data      what modules kept on %s is not in a backup of the mesh", r.Node)
+}
+
+// reportMissing lists the mapped images and pinned releases that were not restored.
+func (r *Restorer) reportMissing(ctx context.Context) error {
+	client := r.client()
+	defer client.Close()
+	if len(r.backup.Mappings) > 0 { // an older controller has neither this list nor the method
+		now, err := api.ImageMappings.Do(ctx, client, api.None{})
+		if err != nil {
+			return err
+		}
+		for _, name := range r.backup.Mappings {
+			if !slices.ContainsFunc(now.Mappings, func(m api.ImageMapping) bool { return m.Name == name }) {
+				fmt.Fprintf(r.Out, "missing   the mapped image %s; before building, run: mesh registry import PATH %s\n", name, name)
+			}
+		}
+	}
+	check, err := api.SystemSelfCheck.Do(ctx, client, api.None{})
+	for _, finding := range check.Findings {
+		if finding.Check == backup.CheckMissingPin {
+			fmt.Fprintf(r.Out, "missing   %s: %s\n", finding.Message, finding.Fix)
+		}
+	}
+	return err
 }
 
 func names(modules []archive.Module) []string {

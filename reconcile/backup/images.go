@@ -78,9 +78,15 @@ func describeImages(ctx context.Context, tx pgx.Tx, store *registry.Client, summ
 		return nil
 	}
 	summary.Releases, err = usedReleases(ctx, tx, store)
-	summary.Rebuilt = slices.DeleteFunc(summary.Rebuilt, func(m archive.Module) bool {
-		return slices.Contains(summary.Releases, archive.Release{Module: m.Module, Digest: m.Digest, Current: true})
-	})
+	rebuilt := []archive.Module{}
+	for _, m := range summary.Rebuilt {
+		if slices.Contains(summary.Releases, archive.Release{Module: m.Module, Digest: m.Digest, Current: true}) {
+			summary.Included = append(summary.Included, m)
+		} else {
+			rebuilt = append(rebuilt, m)
+		}
+	}
+	summary.Rebuilt = rebuilt
 	return err
 }
 

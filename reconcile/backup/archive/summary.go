@@ -36,6 +36,8 @@ type Summary struct {
 	// Held are the modules whose artifacts are in the file, Rebuilt those that are built again.
 	Held    []Module `json:"held"`
 	Rebuilt []Module `json:"rebuilt"`
+	// Included are the modules that need no rebuild, because their newest release is in Releases.
+	Included []Module `json:"included,omitempty"`
 	// Releases are the deployed and pinned releases in a backup with images.
 	Releases []Release `json:"releases,omitempty"`
 	// Mappings are the mapped image names. Only a backup with images contains their images.
