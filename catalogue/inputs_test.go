@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mesh-control/mesh/catalogue"
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
@@ -17,14 +18,14 @@ func TestModuleIsBehindOnlyWhenItOrItsInputsChange(t *testing.T) {
 	r := start(t)
 	r.add(repo.URL(), "")
 	r.at(repo.URL(), first)
-	if s := r.source("web"); s.State != "invalid" || !strings.Contains(s.Error, `apps/web/module.json: input "go.work"`) {
+	if s := r.sources()[1]; s.State != "invalid" || !strings.Contains(s.Error, `apps/web/module.json: input "go.work"`) {
 		t.Fatalf("source = %+v, want it invalid for the missing input", s)
 	}
+	var built *catalogue.ManifestFacts
 	for _, step := range []struct {
 		file, content string
 		behind        bool
 	}{{"go.work", "1", true}, {"libs/other", "1", false}, {"libs/words/a", "2", true}, {"go.work", "2", true}} {
-		built := r.built("web")
 		repo.Write(step.file, step.content)
 		commit := repo.Commit("change")
 		r.refresh(repo.URL())
@@ -32,6 +33,7 @@ func TestModuleIsBehindOnlyWhenItOrItsInputsChange(t *testing.T) {
 		if got := r.behind("web", built); (len(got) > 0) != step.behind || (r.source("web").Commit == commit) != step.behind {
 			t.Errorf("after changing %s: reasons = %v, source = %+v, want behind = %t", step.file, got, r.source("web"), step.behind)
 		}
+		built = r.built("web")
 	}
 	if s, tree := r.source("parent"), repo.Run("rev-parse", "HEAD:apps"); s.Commit != first || s.Tree != tree {
 		t.Errorf("module without inputs = %+v, want commit %s and tree %s", s, first, tree)

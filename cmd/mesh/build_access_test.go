@@ -96,10 +96,10 @@ func TestLoginsAndBuildSecretsReachABuilderAddedLater(t *testing.T) {
 	if _, got := request(api.BuildRequestIn{Repository: "https://git.test/other.git"}); !reflect.DeepEqual(got, want) {
 		t.Errorf("access of another repository = %+v, want %+v", got, want)
 	}
-	var leaks []string // as text or base64
+	var leaks []string // as text, base64 or hex
 	err := m.Pool.QueryRow(t.Context(), `
 SELECT array_agg(tablename::text) FROM pg_tables
-WHERE CASE WHEN schemaname = 'mesh' THEN query_to_xml('TABLE mesh.' || quote_ident(tablename), true, false, '')::text ~ 'canary|Y2FuYXJ5' END`).Scan(&leaks)
+WHERE CASE WHEN schemaname = 'mesh' THEN query_to_xml(format('SELECT t::text FROM mesh.%I t', tablename), true, false, '')::text ~ 'canary|Y2FuYXJ5|63616e617279' END`).Scan(&leaks)
 	if err != nil || len(leaks) > 0 {
 		t.Errorf("tables with a secret value = %v, %v, want none", leaks, err)
 	}
