@@ -28,12 +28,12 @@ func TestTheREADMEShowsWhatIsPrinted(t *testing.T) {
 		"behind, at first": func(a *app) {
 			a.printBehind(api.BehindOut{Catalogue: api.Catalogue{State: api.CatalogueOK}, Modules: []api.ModuleStatus{
 				{Module: "cache", Commit: first, Reasons: never}, {Module: "motd", Commit: first, Reasons: never},
-				{Module: "site", Commit: first, Reasons: never}, {Module: "web", Commit: first, Reasons: never},
+				{Module: "site", Commit: first, Reasons: never}, {Module: "uploads", Commit: first, Reasons: never},
 			}})
 		},
 		"behind, after a commit": func(a *app) {
 			a.printBehind(api.BehindOut{Catalogue: api.Catalogue{State: api.CatalogueOK}, Modules: []api.ModuleStatus{
-				{Module: "web", Commit: second, BuiltFrom: first, Reasons: []api.Reason{{Message: "source changed from commit " + first + " to " + second}}},
+				{Module: "uploads", Commit: second, BuiltFrom: first, Reasons: []api.Reason{{Message: "source changed from commit " + first + " to " + second}}},
 			}})
 		},
 		"build": func(a *app) {
@@ -58,7 +58,7 @@ func TestTheREADMEShowsWhatIsPrinted(t *testing.T) {
 				Modules: []api.ModuleStatus{
 					module("builder", "f48d87470974", source, "n1"), module("cache", "2d796828d59c", first, "n1"),
 					module("catalogue", "6eec6d9de19d", source, "n1"), module("controller", "1621b63486b6", source, "n1"),
-					module("web", "a35343d3557b", second, "n1"), module("wireguard", "5141db47b337", source),
+					module("uploads", "a35343d3557b", second, "n1"), module("wireguard", "5141db47b337", source),
 				},
 				Repositories: []api.Repository{
 					{URL: "http://172.17.0.1:7407/examples.git", State: "ok", Commit: second, Modules: 4, LastSuccess: now.Add(-23 * time.Second)},
