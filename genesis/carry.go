@@ -7,10 +7,8 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	"os"
 	"path/filepath"
 	"strconv"
-	"strings"
 	"syscall"
 	"time"
 
@@ -18,10 +16,14 @@ import (
 	"github.com/mesh-control/mesh/internal/carried"
 )
 
-// carry puts the images that stand for public ones into the mesh's registry, once each: those that
-// were brought with the installer, else what this machine's packages have.
+// carry imports the images and Go modules that were brought with the installer. Without those, it assembles
+// the images from this machine's packages.
 func (in *Installer) carry(ctx context.Context) (string, error) {
-	images, err := in.carriedImages(ctx)
+	images, err := carried.ReadIndex(in.carriedDirectory())
+	brought := len(images) > 0
+	if err == nil && !brought {
+		images, err = in.assembleImages(ctx)
+	}
 	if err != nil {
 		return "", err
 	}
@@ -30,14 +32,10 @@ func (in *Installer) carry(ctx context.Context) (string, error) {
 		return "", err
 	}
 	defer client.Close()
-	for _, image := range images {
-		if _, err := client.PushLayout(ctx, image.Dir, image.Reference); err != nil {
-			return "", err
-		}
-		if strings.HasPrefix(image.Reference, carried.ToolchainReference+":") {
-			in.toolchain = image.Reference
-		}
+	if err := in.importImages(ctx, client, images, brought); err != nil {
+		return "", err
 	}
+	in.machineGoProxy = machineGoProxy(ctx)
 	modules := filepath.Join(in.carriedDirectory(), gitserve.GoProxy)
 	if exists(modules) {
 		if err := copyMissing(modules, in.layout().machine(repositories+"/"+gitserve.GoProxy)); err != nil {
@@ -51,9 +49,9 @@ func (in *Installer) carry(ctx context.Context) (string, error) {
 // serves beside its repositories; "" is Go's own choice.
 func (in *Installer) goProxy() string {
 	if !exists(in.layout().machine(repositories + "/" + gitserve.GoProxy)) {
-		return os.Getenv("GOPROXY")
+		return in.machineGoProxy
 	}
-	return in.gitURL() + "/" + gitserve.GoProxy + "," + cmp.Or(os.Getenv("GOPROXY"), "https://proxy.golang.org,direct")
+	return in.gitURL() + "/" + gitserve.GoProxy + "," + cmp.Or(in.machineGoProxy, defaultGoProxy)
 }
 
 // serveSource answers in the catalogue's place, until there is one.
@@ -73,19 +71,4 @@ func (in *Installer) serveSource(ctx context.Context) (stop func(), err error) {
 
 func (in *Installer) carriedDirectory() string {
 	return cmp.Or(in.Carried, in.layout().path("carried"))
-}
-
-func (in *Installer) carriedImages(ctx context.Context) ([]carried.Image, error) {
-	cache := in.carriedDirectory()
-	images, err := carried.ReadIndex(cache)
-	if err != nil || len(images) > 0 {
-		return images, err
-	}
-	makers := []carried.Maker{
-		carried.Busybox, carried.Postgres, carried.Toolchain, carried.Registry(in.layout().program("mesh-registry")),
-	}
-	if in.Foundation == FoundationContainers {
-		makers = append(makers, carried.Broker)
-	}
-	return carried.Make(ctx, cache, makers...)
 }

@@ -121,11 +121,11 @@ func (in *Installer) adoptInput(ctx context.Context) (reconcile.AdoptInput, erro
 		}
 		input.Results = append(input.Results, *result)
 	}
-	settings := in.settings()
-	settings["catalogue"]["poll"] = "10s"
+	catalogueSettings := in.initialSettings(ctx, "catalogue")
+	catalogueSettings["poll"] = "10s"
 	input.Assignments = []api.Assignment{
-		{Module: "controller", Node: in.Node, Settings: settings["controller"]},
-		{Module: "catalogue", Node: in.Node, Settings: settings["catalogue"]},
+		{Module: "controller", Node: in.Node, Settings: in.initialSettings(ctx, "controller")},
+		{Module: "catalogue", Node: in.Node, Settings: catalogueSettings},
 	}
 	if input.Given, err = in.given(input.Config); err != nil {
 		return input, err
@@ -147,7 +147,7 @@ func (in *Installer) settings() map[string]map[string]string {
 		"controller": {"mesh": in.Mesh, "port": strconv.Itoa(in.ports.Controller), "broker-address": in.brokerAddress()},
 		"catalogue":  {"serve-port": strconv.Itoa(in.ports.Git), "metrics-port": strconv.Itoa(in.ports.Metrics)},
 		builderModule: {
-			"engine-socket": strings.TrimPrefix(in.Engine, "unix://"), "toolchain-go": in.toolchain, "go-proxy": in.goProxy(),
+			"engine-socket": strings.TrimPrefix(in.Engine, "unix://"), "toolchain-go": in.toolchains["go"], "go-proxy": in.goProxy(),
 			"metrics-port": strconv.Itoa(in.ports.Builder),
 		},
 	}
@@ -283,7 +283,7 @@ func (in *Installer) assignBuilder(ctx context.Context) (string, error) {
 			return "", err
 		}
 	}
-	_, err = api.AssignmentAdd.Do(ctx, client, api.AssignIn{Module: builderModule, Node: in.Node, Settings: in.settings()[builderModule]})
+	_, err = api.AssignmentAdd.Do(ctx, client, api.AssignIn{Module: builderModule, Node: in.Node, Settings: in.initialSettings(ctx, builderModule)})
 	if err != nil {
 		return "", err
 	}

@@ -28,14 +28,21 @@ type Installer struct {
 	// Marks has everything this process starts be known as the installation's, so that the next run
 	// can end what outlives this one. It is for a program that does nothing else.
 	Marks bool
+	// Offline makes locally assembled images answer for their public names too, such as busybox:1.35.
+	// Installing from a carried directory implies it.
+	Offline bool
+	// Toolchains lists the languages besides Go whose images are assembled from this machine's packages.
+	Toolchains []string
 
 	environment []string // of the mesh's programs; nil is this process's
 
-	ports     ports
-	keys      *keys
-	seed      *seed  // nil while no registry of the installer's own runs
-	store     string // address of the registry that is published into
-	toolchain string // reference of the carried Go toolchain
+	ports ports
+	keys  *keys
+	seed  *seed  // nil while no registry of the installer's own runs
+	store string // address of the registry that is published into
+
+	toolchains     map[string]string // imported toolchain images, by language
+	machineGoProxy string
 }
 
 // installed are the programs that the installation keeps.

@@ -12,9 +12,10 @@ import (
 
 	"github.com/mesh-control/mesh/genesis"
 	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/registry/registrytest"
 )
 
-func TestMain(m *testing.M) { testenv.Run(m) }
+func TestMain(m *testing.M) { testenv.Run(m, registrytest.Leaks()) }
 
 // programs is a directory of the programs that an installation begins with, which are the test's own.
 func programs(t *testing.T) string {

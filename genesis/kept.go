@@ -49,6 +49,7 @@ func (in *Installer) installation() (backup.Installation, error) {
 		return read(name, kept.Files, filepath.ToSlash(relative))
 	})
 	problems := []error{err, read(l.ports(), kept.Files, "genesis/ports.json"), read(in.foundationFile(), kept.Files, "genesis/foundation")}
+	problems = append(problems, read(l.path(imageRecordFile), kept.Files, imageRecordFile))
 	for _, name := range in.hostLayout().IdentityFiles() {
 		problems = append(problems, read(name, kept.Identity, filepath.Base(name)))
 	}

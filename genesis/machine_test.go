@@ -14,7 +14,9 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
+
+	"github.com/mesh-control/mesh/internal/buildkitd/pinned"
+	"github.com/mesh-control/mesh/internal/testenv"
 )
 
 // machine is one that nobody else uses: a network of its own without any way out, in which an engine of
@@ -97,12 +99,12 @@ func (m *machine) startEngine() {
 	if err := m.dockerd.Start(); err != nil {
 		m.t.Fatal(err)
 	}
-	for end := time.Now().Add(time.Minute); exec.Command("docker", "--host", m.engine, "info").Run() != nil; time.Sleep(50 * time.Millisecond) {
-		if time.Now().After(end) {
+	testenv.Eventually(m.t, testenv.Timeout, "the engine responds",
+		func() bool { return exec.Command("docker", "--host", m.engine, "info").Run() == nil },
+		func() string {
 			text, _ := os.ReadFile(log.Name())
-			m.t.Fatalf("the engine does not answer: %s", text)
-		}
-	}
+			return string(text)
+		})
 }
 
 func (m *machine) stopEngine() {
@@ -126,6 +128,9 @@ func (m *machine) mounts() []string {
 
 func (m *machine) fetchModules() {
 	m.t.Helper()
+	if _, err := pinned.Program(m.t.Context(), "buildkitd", os.Stderr); err != nil {
+		m.t.Fatal(err)
+	}
 	out, err := exec.Command("go", "env", "GOMODCACHE").Output()
 	if err != nil {
 		m.t.Fatal(err)

@@ -73,6 +73,7 @@ func (in *Installer) Preflight(ctx context.Context) ([]Check, error) {
 		checks = append(checks, check.named("programs"))
 	}
 	checks = append(checks, in.sourceThere().named("source"), in.images().named("images"))
+	checks = append(checks, checkCABundle()...)
 	for _, check := range in.portsFree(ctx) {
 		checks = append(checks, check.named("ports"))
 	}

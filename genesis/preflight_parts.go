@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mesh-control/mesh/internal/buildkitd/pinned"
 	"github.com/mesh-control/mesh/internal/carried"
 	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/foundation"
@@ -56,6 +57,9 @@ func (in *Installer) programs() []Check {
 			missing = append(missing, Check{Level: Fail, Message: "RabbitMQ is not installed", Fix: "apt-get install rabbitmq-server"})
 		}
 	}
+	if _, err := pinned.FindRuntime(); err != nil {
+		missing = append(missing, Check{Level: Fail, Message: "runc is not installed, which BuildKit runs steps with", Fix: "apt-get install runc"})
+	}
 	for _, program := range installed {
 		if !exists(filepath.Join(in.Programs, program)) {
 			missing = append(missing, Check{Level: Fail, Message: fmt.Sprintf("%s is not in %s", program, in.Programs), Fix: "make build makes it, --programs names another directory"})
@@ -78,11 +82,14 @@ func (in *Installer) images() Check {
 	if err != nil {
 		return Check{Level: Fail, Message: err.Error(), Fix: "bring " + cache + " here once more"}
 	}
-	if made, _ := filepath.Glob(filepath.Join(cache, "*", "index.json")); len(made) > 0 {
-		return fine("%d are carried in %s", len(made), cache)
+	if len(brought) > 0 {
+		return fine("%d are carried in %s", len(brought), cache)
 	}
-	if _, err := exec.LookPath("busybox"); err != nil {
-		return Check{Level: Fail, Message: "busybox is not installed, which images are made with", Fix: "apt-get install busybox-static, or name images with --carried"}
+	if _, err := carried.Toolchains(in.Toolchains...); err != nil {
+		return Check{Level: Fail, Message: err.Error(), Fix: "correct --toolchains"}
+	}
+	if err := carried.CheckPackages(in.Foundation == FoundationContainers); err != nil {
+		return Check{Level: Fail, Message: "images cannot be assembled: " + err.Error(), Fix: "install it, or name images with --carried"}
 	}
 	return fine("are made from this machine's packages")
 }

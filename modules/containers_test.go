@@ -185,7 +185,7 @@ func TestTheWebExampleCountsInTheDatabaseThePostgresModuleGivesIt(t *testing.T) 
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := n.client.PushLayout(t.Context(), image.Dir, image.Reference); err != nil {
+	if _, err := n.client.PushLayout(t.Context(), image.Dir, image.InstalledName()); err != nil {
 		t.Fatal(err)
 	}
 	mirrored, err := n.client.Mirror(t.Context(), postgres.Artifacts["server"].Reference, nil, "modules/postgres/server")

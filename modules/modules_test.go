@@ -53,7 +53,7 @@ func TestS1_049_TheBuilderIsAnOrdinaryModule(t *testing.T) {
 	if builder == nil {
 		t.Fatal("there is no builder")
 	}
-	if len(builder.Artifacts) != 1 || builder.Artifacts["program"].Kind != schema.KindBundle {
+	if len(builder.Artifacts) != 3 || builder.Artifacts["program"].Kind != schema.KindBundle || builder.Artifacts["supervisor"].Base != "buildkitd" {
 		t.Errorf("artifacts: %+v", builder.Artifacts)
 	}
 	if !slices.Contains(builder.Claims, schema.Claim{Role: "builder"}) || !slices.Contains(builder.Capabilities, "container-runtime") {
@@ -87,7 +87,7 @@ func TestS1_024_TheControllersContainerHasNoEngineSocket(t *testing.T) {
 	if found := sockets("controller"); len(found) > 0 {
 		t.Errorf("the controller's container has %v", found)
 	}
-	if len(sockets("builder")) != 1 {
+	if !slices.Contains(sockets("builder"), "${engine-socket}") {
 		t.Error("the builder's has none: this test shows nothing")
 	}
 }
@@ -117,13 +117,30 @@ func TestS1_140_TheBuilderRequiresTheArtifactStoreAndIsToldWhereItIs(t *testing.
 // A module of ours borrows only what a mesh without an outside is carried with.
 func TestEveryUpstreamIsCarried(t *testing.T) {
 	t.Parallel()
-	have := []string{carried.BusyboxReference, carried.PostgresReference, carried.BrokerReference, carried.RegistryReference}
+	have := []string{carried.BusyboxReference, "local.mesh/busybox:1", carried.InstalledPostgres, carried.InstalledBroker, carried.InstalledRegistry, carried.BuildKitReference}
 	for name, module := range parsed(t, ".", "../examples") {
 		for artifact, recipe := range module.Artifacts {
 			if recipe.Kind == schema.KindUpstream && !slices.Contains(have, recipe.Reference) {
 				t.Errorf("%s borrows %s as %s, which nothing carries", name, recipe.Reference, artifact)
 			}
 		}
+	}
+}
+
+// The previous release builds and delivers these modules during an upgrade, and it parses strictly.
+func TestCoreModulesUseNoNewFields(t *testing.T) {
+	t.Parallel()
+	for name, module := range parsed(t, ".") {
+		if fields := module.NewFields(); len(fields) > 0 {
+			t.Errorf("%s uses %v, want no new fields", name, fields)
+		}
+	}
+}
+
+func TestUpgradedBuilderKeepsTheNetworkOff(t *testing.T) {
+	t.Parallel()
+	if got := string(parsed(t, ".")["builder"].Settings["network"].Default); got != `"off"` {
+		t.Errorf("default of network = %s, want off", got)
 	}
 }
 

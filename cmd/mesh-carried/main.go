@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"syscall"
 
+	"github.com/mesh-control/mesh/internal/buildkitd/pinned"
 	"github.com/mesh-control/mesh/internal/carried"
 )
 
@@ -18,7 +19,17 @@ func main() {
 	defer stop()
 	if len(os.Args) < 2 {
 		fmt.Fprintln(os.Stderr, "usage: mesh-carried DIR [LANGUAGE…]: the toolchains of these languages, else of all")
+		fmt.Fprintln(os.Stderr, "       mesh-carried --buildkit: compile buildkitd if it is not cached, and print its directory")
 		os.Exit(2)
+	}
+	if os.Args[1] == "--buildkit" {
+		program, err := pinned.Program(ctx, "buildkitd", os.Stderr)
+		if err != nil {
+			fmt.Fprintln(os.Stderr, "mesh-carried:", err)
+			os.Exit(1)
+		}
+		fmt.Println(filepath.Dir(program))
+		return
 	}
 	images, err := all(ctx, os.Args[1], os.Args[2:])
 	if err == nil {

@@ -32,7 +32,7 @@ func command() *cobra.Command {
 	root := &cobra.Command{
 		Use: "mesh-genesis", Short: "From a bare machine to a mesh, and back", SilenceUsage: true, SilenceErrors: true,
 	}
-	root.AddCommand(preflightCommand(), installCommand(), statusCommand(), verifyCommand(), renewCommand(), uninstallCommand(), restoreCommand(), sourceCommand())
+	root.AddCommand(preflightCommand(), installCommand(), upgradeCommand(), statusCommand(), verifyCommand(), renewCommand(), uninstallCommand(), restoreCommand(), sourceCommand())
 	for _, cmd := range root.Commands() {
 		cmd.Args = complete
 	}
@@ -126,13 +126,11 @@ func installerFlags(cmd *cobra.Command, in *genesis.Installer) {
 	flags.StringVar(&in.Node, "node", "", "this machine's name in the mesh (default n1)")
 	flags.StringVar(&in.Address, "address", "", "IP address of this machine for containers and other machines (default the engine's bridge)")
 	flags.StringVar(&in.Engine, "engine", "", "the container engine's socket (default unix:///var/run/docker.sock)")
-	programs, carried, source := beside()
-	flags.StringVar(&in.Source, "source", source, "what the mesh's own modules are built from: a checkout of the mesh, or a repository's directory or address (default what was carried, else the directory you stand in)")
+	flags.BoolVar(&in.Offline, "offline", false, "let images assembled from local packages answer for their public names, such as busybox:1.35 (implied by a carried directory)")
+	programs, _, _ := beside()
 	flags.StringVar(&in.Programs, "programs", programs, "directory of the mesh's programs (default where this one is)")
-	flags.StringVar(&in.Carried, "carried", carried, "directory of what make carried wrote, or a cache of images that are made here (default beside this program, else in --dir)")
-	for _, name := range []string{"source", "programs", "carried"} { // they follow from where this program is, which is nothing for a manual
-		flags.Lookup(name).DefValue = ""
-	}
+	flags.Lookup("programs").DefValue = "" // it depends on where this program is, so the manual must not show it
+	releaseFlags(cmd, in)
 	_ = cmd.MarkFlagRequired("dir")
 }
 
@@ -210,6 +208,12 @@ func sourceCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "source --out BARE", Short: "Assemble the repository the mesh's own modules are built from", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			// The source names images, which a mesh that watches this repository may not have yet.
+			if dir, ok := genesis.InstallationOf(out); ok {
+				if err := (&genesis.Installer{Dir: dir, Out: os.Stderr}).ImportImages(cmd.Context()); err != nil {
+					return err
+				}
+			}
 			commit, err := genesis.AssembleSource(cmd.Context(), checkout, out, without...)
 			if err != nil {
 				return err

@@ -103,6 +103,9 @@ func TestS1_160_EverythingDeclaredIsUpstreamByDigestOrBuiltFromARepository(t *te
 	for id, image := range images(now) {
 		m.resolves(client, image)
 		module, name, _ := strings.Cut(id, "/")
+		if id == "builder/buildkit-files" {
+			name = "supervisor"
+		}
 		built := m.arrived(module).Manifest
 		artifact, ok := built.Artifacts[name]
 		switch {
@@ -244,6 +247,7 @@ func TestAMeshThatReachesNothingComesBackWhole(t *testing.T) {
 	if proved := m.proved(); len(proved) != 6 {
 		t.Errorf("proved are %v", proved)
 	}
+	m.buildDockerfile("rebooted")
 	m.commit()
 	m.mesh("build", "--behind")
 	m.mesh("assign", "alone", "--node", "n1")

@@ -38,7 +38,7 @@ func (m machine) release(reference string) (digest string) {
 	}
 	images, err := carried.ReadIndex(m.m1.Path(carriedTo + "/carried"))
 	must(err)
-	at := slices.IndexFunc(images, func(i carried.Image) bool { return i.Reference == reference })
+	at := slices.IndexFunc(images, func(i carried.Image) bool { return i.InstalledName() == reference })
 	from, err := layout.ImageIndexFromPath(images[at].Dir)
 	must(err)
 	manifest, err := from.IndexManifest()
@@ -66,7 +66,7 @@ func TestS1_151_PostgreSQLAndBrokerAreUpgradedByBuildAndPush(t *testing.T) {
 	m := theMachine(t)
 	m.mesh("assign", "controller", "--node", "n1", "--set", "upstream-interval=1s")
 	m.mesh("push", "n1", "-y")
-	released := map[string]string{"postgres": m.release(carried.PostgresReference), "broker": m.release(carried.BrokerReference)}
+	released := map[string]string{"postgres": m.release(carried.InstalledPostgres), "broker": m.release(carried.InstalledBroker)}
 	m.until("both are behind", func() bool {
 		behind := m.mesh("behind")
 		return strings.Contains(behind, "postgres ") && strings.Contains(behind, "broker ")
@@ -86,6 +86,18 @@ func TestS1_151_PostgreSQLAndBrokerAreUpgradedByBuildAndPush(t *testing.T) {
 	if proved := m.proved(); len(proved) != 6 {
 		t.Errorf("proved are %v", proved)
 	}
+}
+
+func TestAirGappedUpgradeKeepsTheServersImages(t *testing.T) {
+	m := theMachine(t)
+	want := m.release(carried.InstalledPostgres)
+	if out, err := m.genesis("upgrade"); err != nil {
+		t.Fatalf("upgrade: %v\n%s", err, out)
+	}
+	if got, err := m.installer().ResolveUpstream(t.Context(), carried.InstalledPostgres); got != want {
+		t.Errorf("%s = %s, %v, want %s", carried.InstalledPostgres, got, err, want)
+	}
+	m.buildDockerfile("upgraded")
 }
 
 // servers are the images that run.

@@ -37,7 +37,7 @@ func (m machine) outcome() (manifests map[string]string, fields string) {
 }
 
 // The same machine, with its packages, its Go and a checkout, and nothing carried.
-func TestS1_165_NobodyCanTellWhichImagesWereCarried(t *testing.T) {
+func TestS1_165_SoakNobodyCanTellWhichImagesWereCarried(t *testing.T) {
 	m := theMachine(t)
 	manifests, fields := m.outcome()
 	if out, err := m.genesis("uninstall", "--yes"); err != nil {

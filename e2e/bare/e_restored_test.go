@@ -29,6 +29,7 @@ func TestABackupAndItsKeyRaiseTheMeshOnABareMachine(t *testing.T) {
 	if proved := m.proved(); len(proved) != 6 {
 		t.Errorf("proved are %v", proved)
 	}
+	m.buildDockerfile("restored")
 	m.mesh("build", "networking") // whose manifest is not in the file
 	if behind := m.mesh("behind"); strings.Contains(behind, "networking ") {
 		t.Errorf("it was built, and is still behind:\n%s", behind)

@@ -92,7 +92,7 @@ func raise(ctx context.Context) (err error) {
 	if err := raised.Lab.CutOutside(ctx); err != nil {
 		return err
 	}
-	if err := bare(ctx, raised.m1); err != nil {
+	if err := errors.Join(bare(ctx, raised.m1), shareGoCache(ctx, raised.m1)); err != nil {
 		return err
 	}
 	typed, err := testenv.Typed("../../docs/install.md", carriedTo+"/mesh-genesis install")
@@ -109,10 +109,20 @@ func raise(ctx context.Context) (err error) {
 
 // carry compiles the programs that it and the lab take, and has make carried's script write to a directory.
 func carry(ctx context.Context, dir, programs string) error {
-	build := exec.CommandContext(ctx, "go", "build", "-trimpath", "-buildvcs=false", "-ldflags=-s -w", "-o", programs+"/",
+	err := testenv.InstallPrograms(programs,
 		"../../cmd/mesh", "../../cmd/mesh-host", "../../cmd/mesh-registry", "../../cmd/mesh-genesis", "../../cmd/mesh-carried", "../../cmd/mesh-lab")
-	build.Env = append(os.Environ(), "CGO_ENABLED=0")
-	return errors.Join(run(build), run(exec.CommandContext(ctx, "../../scripts/carried", dir, programs, "go")))
+	if err != nil {
+		return err
+	}
+	return run(exec.CommandContext(ctx, "../../scripts/carried", dir, programs, "go"))
+}
+
+// shareGoCache spares the machine a cold compilation of the control plane, except in make soak.
+func shareGoCache(ctx context.Context, m *lab.Machine) error {
+	if testenv.Scale(false, true) {
+		return nil
+	}
+	return testenv.ShareGoCache(ctx, "n1", func(args ...string) *exec.Cmd { return m.Command(ctx, "docker", args...) })
 }
 
 // bare hides from the machine what it is not to have.
@@ -203,9 +213,25 @@ func (m machine) journal() []entry {
 // until waits for a condition.
 func (m machine) until(what string, condition func() bool) {
 	m.Helper()
-	for deadline := time.Now().Add(patience); !condition(); time.Sleep(300 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			m.Fatalf("not within %s: %s", patience, what)
-		}
+	testenv.Eventually(m, patience, what, condition)
+}
+
+// buildDockerfile commits a new module whose Dockerfile only BuildKit accepts, and builds it.
+func (m machine) buildDockerfile(name string) {
+	m.Helper()
+	git, err := raised.Lab.Machine("git")
+	if err != nil {
+		m.Fatal(err)
 	}
+	const script = `cd "$(mktemp -d)" && git init -q --initial-branch=main
+printf 'FROM local.mesh/busybox:1\nRUN --mount=type=cache,target=/cache touch /cache/%s\n' "$0" >Dockerfile
+printf '{"name": "%s", "artifacts": {"app": {"kind": "image", "dockerfile": "Dockerfile"}},
+  "resources": [{"id": "app", "type": "container", "artifact": "app"}]}' "$0" >module.json
+git add -A && git commit -qm "Add a Dockerfile" && git push -qf "http://git/$0.git" HEAD:main`
+	if err := run(git.Command(m.Context(), "sh", "-ec", script, name)); err != nil {
+		m.Fatal(err)
+	}
+	m.mesh("repo", "add", "http://git/"+name+".git")
+	m.until("the catalogue sees "+name, func() bool { return strings.Contains(m.mesh("behind"), name) })
+	m.mesh("build", name)
 }

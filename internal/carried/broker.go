@@ -3,14 +3,16 @@ package carried
 import (
 	"context"
 	_ "embed"
-	"errors"
 	"fmt"
 	"path/filepath"
+	"strings"
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
+
+	"github.com/mesh-control/mesh/internal/foundation"
 )
 
-// BrokerReference is the public image that [Broker] stands for.
+// BrokerReference is the public image that [Broker] replaces on Debian 12.
 const BrokerReference = "docker.io/library/rabbitmq:3.10-management"
 
 //go:embed broker-entrypoint.sh
@@ -18,26 +20,22 @@ var brokerEntrypoint string
 
 // Broker is RabbitMQ with its management plug-in, from Debian's packages, on their Erlang.
 func Broker(ctx context.Context, cache string) (Image, error) {
-	program, err := findBusybox()
+	bin, err := foundation.BrokerBin()
 	if err != nil {
-		return Image{}, fmt.Errorf("carry %s: %w", BrokerReference, err)
-	}
-	servers, err := filepath.Glob("/usr/lib/rabbitmq/lib/rabbitmq_server-*/sbin")
-	if err != nil || len(servers) != 1 {
-		return Image{}, fmt.Errorf("carry %s: %w", BrokerReference, errors.New("rabbitmq-server is not installed; apt-get install rabbitmq-server"))
+		return Image{}, fmt.Errorf("carry RabbitMQ: %w", err)
 	}
 	key, err := packages(ctx)
 	if err != nil {
-		return Image{}, fmt.Errorf("carry %s: %w", BrokerReference, err)
+		return Image{}, fmt.Errorf("carry RabbitMQ: %w", err)
 	}
-	return cached(cache, "rabbitmq", key+brokerEntrypoint, BrokerReference, func(dir string) error {
-		t, err := brokerTree(ctx, program)
+	return cached(cache, "rabbitmq", key+brokerEntrypoint, brokerReference(bin), func(dir string) error {
+		t, err := brokerTree(ctx)
 		if err != nil {
 			return err
 		}
 		return write(dir, t, v1.Config{
 			Env: []string{
-				"PATH=" + servers[0] + ":/usr/sbin:/usr/bin:/sbin:/bin", "LANG=C.UTF-8", "HOME=/var/lib/rabbitmq",
+				"PATH=" + bin + ":/usr/sbin:/usr/bin:/sbin:/bin", "LANG=C.UTF-8", "HOME=/var/lib/rabbitmq",
 				"RABBITMQ_LOGS=-", "RABBITMQ_MNESIA_BASE=/var/lib/rabbitmq/mnesia",
 				"RABBITMQ_ENABLED_PLUGINS_FILE=/etc/rabbitmq/enabled_plugins",
 			},
@@ -47,7 +45,13 @@ func Broker(ctx context.Context, cache string) (Image, error) {
 	})
 }
 
-func brokerTree(ctx context.Context, program string) (tree, error) {
+// brokerReference names the version whose programs are in bin, a path that ends in rabbitmq_server-VERSION/sbin.
+func brokerReference(bin string) string {
+	version := strings.TrimPrefix(filepath.Base(filepath.Dir(bin)), "rabbitmq_server-")
+	return "docker.io/library/rabbitmq:" + minor(version) + "-management"
+}
+
+func brokerTree(ctx context.Context) (tree, error) {
 	t := base("rabbitmq")
 	var programs []string
 	for _, root := range []string{"/usr/lib/erlang", "/usr/lib/rabbitmq", "/usr/lib/locale/C.utf8"} {
@@ -68,5 +72,5 @@ func brokerTree(ctx context.Context, program string) (tree, error) {
 	t.dir("var/lib/rabbitmq", 0o755)
 	t.dir("var/log/rabbitmq", 0o777)
 	t.text("usr/bin/docker-entrypoint.sh", brokerEntrypoint, 0o755)
-	return t, t.busybox(ctx, program)
+	return t, t.shell(ctx)
 }

@@ -56,6 +56,15 @@ func findBusybox() (string, error) {
 	return program, nil
 }
 
+// shell adds the machine's busybox.
+func (t tree) shell(ctx context.Context) error {
+	program, err := findBusybox()
+	if err != nil {
+		return err
+	}
+	return t.busybox(ctx, program)
+}
+
 // busybox adds the program, and a link for each of its tools.
 func (t tree) busybox(ctx context.Context, program string) error {
 	list, err := output(ctx, program, "--list")

@@ -16,14 +16,14 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// Image is an OCI layout on disk and the reference it is carried under.
+// Image is an OCI layout on disk and the public image that it can replace. See [Image.LocalName].
 type Image struct {
 	Reference string `json:"reference"` // docker.io/library/postgres:15
 	Dir       string `json:"directory"`
 }
 
 // format changes whenever what is written changes for the same files.
-const format = "2"
+const format = "3"
 
 // Maker makes an image, or takes it from the cache.
 type Maker func(ctx context.Context, cache string) (Image, error)
@@ -34,18 +34,27 @@ var toolchains = map[string]Maker{"go": Toolchain, "node": Node, "rust": Rust, "
 // All makes what a mesh runs on, and the toolchains of the languages named, or of every one.
 // registry is the program of [Registry].
 func All(ctx context.Context, cache, registry string, languages ...string) ([]Image, error) {
-	makers := []Maker{Busybox, Postgres, Broker, Registry(registry)}
 	if len(languages) == 0 {
-		languages = slices.Sorted(maps.Keys(toolchains))
+		languages = slices.Collect(maps.Keys(toolchains))
 	}
-	for _, language := range languages {
+	makers, err := Toolchains(languages...)
+	if err != nil {
+		return nil, err
+	}
+	return Make(ctx, cache, append([]Maker{Busybox, Postgres, Broker, Registry(registry), BuildKit(os.Stderr)}, makers...)...)
+}
+
+// Toolchains returns the makers of the languages' toolchain images.
+func Toolchains(languages ...string) ([]Maker, error) {
+	var makers []Maker
+	for _, language := range slices.Compact(slices.Sorted(slices.Values(languages))) {
 		maker, ok := toolchains[language]
 		if !ok {
-			return nil, fmt.Errorf("carry the toolchain of %s: there is none; there are those of %s", language, strings.Join(slices.Sorted(maps.Keys(toolchains)), ", "))
+			return nil, fmt.Errorf("unknown toolchain %q: choose from %s", language, strings.Join(slices.Sorted(maps.Keys(toolchains)), ", "))
 		}
 		makers = append(makers, maker)
 	}
-	return Make(ctx, cache, makers...)
+	return makers, nil
 }
 
 // Make makes images, several at a time.

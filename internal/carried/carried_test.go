@@ -155,17 +155,17 @@ func TestBusyboxRunsItsTools(t *testing.T) {
 	}
 }
 
-func TestTheToolchainCompiles(t *testing.T) {
+func TestToolchainHasShellGitAndCgo(t *testing.T) {
 	t.Parallel()
 	image, err := carried.Toolchain(t.Context(), t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
 	reference := pulled(t, image)
-	id := docker(t, "create", "--network", "none", "-w", "/src", reference, "go", "run", "main.go")
+	id := docker(t, "create", "--network", "none", "-w", "/src", reference, "sh", "-c", "git init -q && GOCACHE=/cache/build go run -trimpath -ldflags=-extldflags=-static main.go")
 	t.Cleanup(func() { _, _ = dockerTry(t, "rm", "-f", id) })
 	dir := t.TempDir()
-	program := "package main\n\nimport \"runtime\"\n\nfunc main() { print(runtime.Version()) }\n"
+	program := "package main\n\nimport \"C\"\nimport \"runtime\"\n\nfunc main() { print(runtime.Version()) }\n"
 	if err := os.WriteFile(filepath.Join(dir, "main.go"), []byte(program), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -192,7 +192,7 @@ func TestTheToolchainHasTheStandardLibraryCompiled(t *testing.T) {
 		}
 	}
 	volume := fmt.Sprintf("carried-cache-%d", os.Getpid())
-	id := docker(t, "create", "--network", "none", "-w", "/src", "-v", volume+":"+cache, "-e", "GOCACHE="+cache, "-e", "GOFLAGS=-mod=readonly",
+	id := docker(t, "create", "--network", "none", "-w", "/src", "-v", volume+":"+cache, "-e", "GOCACHE="+cache, "-e", "GOFLAGS=-mod=readonly", "-e", "CGO_ENABLED=0",
 		pulled(t, image), "go", "build", "-v", "-trimpath", "-buildvcs=false", "-o", "/dev/null", ".")
 	t.Cleanup(func() { _, _ = dockerTry(t, "rm", "-f", id); _, _ = dockerTry(t, "volume", "rm", volume) })
 	docker(t, "cp", dir+"/.", id+":/src")

@@ -41,7 +41,6 @@ func clean(name string) string             { return strings.Trim(path.Clean("/"+
 func (e entry) isDir() bool                { return e.from == "" && e.text == nil && e.link == "" }
 
 // machine adds a file of the machine under its own path, links followed and execution kept.
-// Paths lie under usr: bin, lib and lib64 are links into it, as on every merged system.
 func (t tree) machine(name string) error {
 	info, err := os.Stat(name)
 	if err != nil {
@@ -50,18 +49,26 @@ func (t tree) machine(name string) error {
 	if !info.Mode().IsRegular() {
 		return fmt.Errorf("%s is no file", name)
 	}
-	mode := int64(0o644)
-	if info.Mode()&0o111 != 0 {
-		mode = 0o755
-	}
+	t.file(merged(name), name, imageMode(info))
+	return nil
+}
+
+// merged returns the path of a machine's file in an image, where bin, lib, lib64 and sbin are links into usr.
+func merged(name string) string {
 	at := clean(name)
-	for _, merged := range []string{"bin/", "lib/", "lib64/", "sbin/"} {
-		if strings.HasPrefix(at, merged) {
-			at = "usr/" + at
+	for _, dir := range []string{"bin/", "lib/", "lib64/", "sbin/"} {
+		if strings.HasPrefix(at, dir) {
+			return "usr/" + at
 		}
 	}
-	t.file(at, name, mode)
-	return nil
+	return at
+}
+
+func imageMode(info os.FileInfo) int64 {
+	if info.Mode()&0o111 != 0 {
+		return 0o755
+	}
+	return 0o644
 }
 
 // base is what every image has: the links of a merged system, and accounts.

@@ -6,10 +6,13 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"os/exec"
 	"path"
 	"path/filepath"
 	"regexp"
 	"strings"
+
+	"github.com/mesh-control/mesh/internal/foundation"
 )
 
 // directory adds what stands below a directory of the machine, without what skip names. It
@@ -67,11 +70,7 @@ func (t tree) copied(root, at string, skip func(relative string) bool) error {
 		if err != nil {
 			return err
 		}
-		mode := int64(0o644)
-		if info.Mode()&0o111 != 0 {
-			mode = 0o755
-		}
-		t.file(target, name, mode)
+		t.file(target, name, imageMode(info))
 		return nil
 	})
 }
@@ -126,6 +125,25 @@ func (t tree) libraries(ctx context.Context, programs []string) error {
 func installed(file, packageName string) error {
 	if _, err := os.Stat(file); err != nil {
 		return fmt.Errorf("%s is not installed; apt-get install %s", packageName, packageName)
+	}
+	return nil
+}
+
+// CheckPackages returns an error for the first missing package that a mesh's images are assembled from.
+func CheckPackages(withBroker bool) error {
+	for _, program := range []string{"dpkg-query", "go"} {
+		if _, err := exec.LookPath(program); err != nil {
+			return fmt.Errorf("%s is not installed", program)
+		}
+	}
+	finders := []func() (string, error){findBusybox, foundation.PostgresBin}
+	if withBroker {
+		finders = append(finders, foundation.BrokerBin)
+	}
+	for _, find := range finders {
+		if _, err := find(); err != nil {
+			return err
+		}
 	}
 	return nil
 }

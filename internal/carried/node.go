@@ -43,6 +43,9 @@ func Node(ctx context.Context, cache string) (Image, error) {
 	}
 	return cached(cache, "node", key+program+version+string(about), reference, func(dir string) error {
 		t := base()
+		if err := t.addOnTools(ctx, program); err != nil {
+			return err
+		}
 		if err := t.busybox(ctx, shell); err != nil {
 			return err
 		}
@@ -64,6 +67,21 @@ func Node(ctx context.Context, cache string) (Image, error) {
 			Env: []string{"PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}, Cmd: []string{"node"},
 		})
 	})
+}
+
+// addOnTools adds what node-gyp needs to compile native add-ons, if the machine has Node's headers.
+func (t tree) addOnTools(ctx context.Context, node string) error {
+	headers := filepath.Join(filepath.Dir(node), "../include/node")
+	if !isDirectory(headers) {
+		return nil
+	}
+	otherSystems := func(name string) bool {
+		return filepath.Dir(name) == "openssl/archs" && !strings.HasPrefix(filepath.Base(name), "linux-")
+	}
+	if err := t.copied(headers, "usr/local/include/node", otherSystems); err != nil {
+		return err
+	}
+	return t.debianPackages(ctx, "g++", "make", "python3")
 }
 
 // findNPM gives npm's directory: where Node's own distribution has it, or Debian's package.

@@ -4,45 +4,43 @@ import (
 	"context"
 	_ "embed"
 	"fmt"
+	"path/filepath"
 	"strings"
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
+
+	"github.com/mesh-control/mesh/internal/foundation"
 )
 
-// PostgresReference is the public image that [Postgres] stands for.
-const PostgresReference = "docker.io/library/postgres:15"
+const postgresRepository = "docker.io/library/postgres"
 
-const (
-	postgresLibrary = "/usr/lib/postgresql/15"
-	postgresShare   = "/usr/share/postgresql/15"
-)
+// PostgresReference is the public image that [Postgres] replaces on Debian 12.
+const PostgresReference = postgresRepository + ":15"
 
 //go:embed postgres-entrypoint.sh
 var postgresEntrypoint string
 
-// Postgres is PostgreSQL 15 from Debian's packages: its files, the libraries they load, and
-// busybox for the entrypoint. Just-in-time compilation is left out, with the 100 MB it loads.
+// Postgres is the newest PostgreSQL among the machine's packages, tagged with its major version: its files, the
+// libraries they load, and busybox for the entrypoint. Just-in-time compilation is left out, which saves 100 MB.
 func Postgres(ctx context.Context, cache string) (Image, error) {
-	program, err := findBusybox()
+	bin, err := foundation.PostgresBin()
 	if err != nil {
-		return Image{}, fmt.Errorf("carry %s: %w", PostgresReference, err)
+		return Image{}, fmt.Errorf("carry PostgreSQL: %w", err)
 	}
-	if err := installed(postgresLibrary+"/bin/postgres", "postgresql-15"); err != nil {
-		return Image{}, fmt.Errorf("carry %s: %w", PostgresReference, err)
-	}
+	major := filepath.Base(filepath.Dir(bin))
 	key, err := packages(ctx)
 	if err != nil {
-		return Image{}, fmt.Errorf("carry %s: %w", PostgresReference, err)
+		return Image{}, fmt.Errorf("carry PostgreSQL: %w", err)
 	}
-	return cached(cache, "postgres", key+postgresEntrypoint, PostgresReference, func(dir string) error {
-		t, err := postgresTree(ctx, program)
+	return cached(cache, "postgres", key+postgresEntrypoint, postgresRepository+":"+major, func(dir string) error {
+		t, err := postgresTree(ctx, major)
 		if err != nil {
 			return err
 		}
 		return write(dir, t, v1.Config{
 			Env: []string{
-				"PATH=" + postgresLibrary + "/bin:/usr/sbin:/usr/bin:/sbin:/bin", "LANG=C.UTF-8",
-				"PG_MAJOR=15", "PGDATA=/var/lib/postgresql/data",
+				"PATH=" + bin + ":/usr/sbin:/usr/bin:/sbin:/bin", "LANG=C.UTF-8",
+				"PG_MAJOR=" + major, "PGDATA=/var/lib/postgresql/data",
 			},
 			Entrypoint: []string{"docker-entrypoint.sh"}, Cmd: []string{"postgres"},
 			ExposedPorts: map[string]struct{}{"5432/tcp": {}},
@@ -51,10 +49,10 @@ func Postgres(ctx context.Context, cache string) (Image, error) {
 	})
 }
 
-func postgresTree(ctx context.Context, program string) (tree, error) {
+func postgresTree(ctx context.Context, major string) (tree, error) {
 	t := base("postgres")
 	var programs []string
-	for _, root := range []string{postgresLibrary, postgresShare, "/usr/share/zoneinfo", "/usr/lib/locale/C.utf8"} {
+	for _, root := range []string{"/usr/lib/postgresql/" + major, "/usr/share/postgresql/" + major, "/usr/share/zoneinfo", "/usr/lib/locale/C.utf8"} {
 		found, err := t.directory(root, func(base string) bool {
 			switch base {
 			case "bitcode", "pgxs", "man", "posix", "right":
@@ -73,5 +71,5 @@ func postgresTree(ctx context.Context, program string) (tree, error) {
 	t.dir("var/lib/postgresql", 0o755)
 	t.dir("var/run/postgresql", 0o1777)
 	t.text("usr/bin/docker-entrypoint.sh", postgresEntrypoint, 0o755)
-	return t, t.busybox(ctx, program)
+	return t, t.shell(ctx)
 }

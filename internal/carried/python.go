@@ -59,6 +59,10 @@ func Python(ctx context.Context, cache string) (Image, error) {
 			return err
 		}
 		t.link("usr/bin/python3", path.Base(program))
+		t.link("usr/bin/python", path.Base(program))
+		if err := t.shell(ctx); err != nil {
+			return err
+		}
 		t.dir("usr/local/bin", 0o755)
 		if err := t.certificates(); err != nil {
 			return err

@@ -23,7 +23,7 @@ const ToolchainReference = "docker.io/library/golang"
 const buildCache = "/cache/build"
 
 // Toolchain is the Go toolchain that this machine's `go` is, with the machine's certificates and the
-// standard library compiled. What only testing Go itself needs is left out.
+// standard library compiled. It has a shell, and gcc and git if they are installed.
 func Toolchain(ctx context.Context, cache string) (Image, error) {
 	out, err := output(ctx, "go", "env", "GOROOT", "GOVERSION")
 	if err != nil {
@@ -36,7 +36,7 @@ func Toolchain(ctx context.Context, cache string) (Image, error) {
 		return Image{}, fmt.Errorf("carry %s: %w", reference, err)
 	}
 	return cached(cache, "golang", root+"\n"+version+"\n"+key, reference, func(dir string) error {
-		t, err := toolchainTree(root)
+		t, err := toolchainTree(ctx, root)
 		if err != nil {
 			return err
 		}
@@ -50,7 +50,7 @@ func Toolchain(ctx context.Context, cache string) (Image, error) {
 		return write(dir, t, v1.Config{
 			Env: []string{
 				"PATH=/go/bin:/usr/local/go/bin:/usr/sbin:/usr/bin:/sbin:/bin",
-				"GOPATH=/go", "GOTOOLCHAIN=local", "CGO_ENABLED=0",
+				"GOPATH=/go", "GOTOOLCHAIN=local",
 			},
 			WorkingDir: "/go",
 		})
@@ -63,20 +63,18 @@ func minor(version string) string {
 	return strings.Join(parts[:min(2, len(parts))], ".")
 }
 
-func toolchainTree(root string) (tree, error) {
+func toolchainTree(ctx context.Context, root string) (tree, error) {
 	t := base()
-	resolved, err := filepath.EvalSymlinks(root)
-	if err != nil {
+	if err := t.goRoot(root, "."); err != nil {
 		return nil, err
 	}
-	err = t.copied(resolved, "usr/local/go", func(relative string) bool {
-		switch relative {
-		case "api", "doc", "test", "misc", "pkg/obj":
-			return true
-		}
-		return path.Base(relative) == "testdata" || strings.HasSuffix(relative, "_test.go")
-	})
-	return t, err
+	if err := t.checkGo(ctx); err != nil {
+		return nil, err
+	}
+	if err := t.debianPackages(ctx, "gcc", "libc6-dev", "git"); err != nil {
+		return nil, err
+	}
+	return t, t.shell(ctx)
 }
 
 // standardLibrary adds the standard library as this machine's Go has it compiled in its cache, where the

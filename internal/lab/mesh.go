@@ -18,7 +18,7 @@ const (
 func (m *Machine) installArgs() []string {
 	return []string{
 		"install", "--dir", installation, "--foundation", "processes", "--node", m.Name, "--address", m.Address,
-		"--source", "/usr/src/mesh", "--programs", programsOnMachine,
+		"--source", "/usr/src/mesh", "--programs", programsOnMachine, "--offline",
 	}
 }
 

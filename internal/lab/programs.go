@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/buildkitd/pinned"
 	"github.com/mesh-control/mesh/internal/clock"
 )
 
@@ -48,6 +49,10 @@ func (l *Lab) install(ctx context.Context, c Config) error {
 		err = l.copy(ctx, c.Programs)
 	}
 	if err != nil {
+		return err
+	}
+	// Machines read this machine's cache through their overlays. Each would otherwise compile its own buildkitd.
+	if _, err := pinned.Program(ctx, "buildkitd", os.Stderr); err != nil {
 		return err
 	}
 	l.tell("programs            ready in %.1fs", time.Since(began).Seconds())

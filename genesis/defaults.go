@@ -1,0 +1,102 @@
+package genesis
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"time"
+)
+
+// initialSettings returns a module's settings in a new mesh. Unlike [Installer.settings], a restore does not
+// apply them again, because the operator may have changed them.
+func (in *Installer) initialSettings(ctx context.Context, module string) map[string]string {
+	settings := map[string]string{
+		"http-proxy": firstVariable("HTTPS_PROXY", "https_proxy", "HTTP_PROXY", "http_proxy"),
+		"no-proxy":   firstVariable("NO_PROXY", "no_proxy"),
+		"ca-bundle":  caBundle(),
+	}
+	if module == builderModule {
+		settings["network"] = "on"
+		maps.Copy(settings, packageMirrors(ctx))
+		for language, image := range in.toolchains {
+			settings["toolchain-"+language] = image
+		}
+	}
+	maps.DeleteFunc(settings, func(_, value string) bool { return value == "" })
+	maps.Copy(settings, in.settings()[module])
+	return settings
+}
+
+// mountedCertificates is the directory of the machine that the control plane's containers can read.
+const mountedCertificates = "/etc/ssl/certs"
+
+// caBundle returns SSL_CERT_FILE if the containers can read it, or "" for the modules' default.
+func caBundle() string {
+	file, _ := filepath.EvalSymlinks(os.Getenv("SSL_CERT_FILE"))
+	if filepath.Dir(file) != mountedCertificates {
+		return ""
+	}
+	return file
+}
+
+// checkCABundle warns about certificates that the installer trusts and the mesh will not.
+func checkCABundle() []Check {
+	file := os.Getenv("SSL_CERT_FILE")
+	if file == "" || caBundle() != "" {
+		return nil
+	}
+	return []Check{{
+		Name: "ca-bundle", Level: Warn, Message: "SSL_CERT_FILE (" + file + ") is not in " + mountedCertificates + ", so the mesh will not use it",
+		Fix: "copy the CA to /usr/local/share/ca-certificates/NAME.crt and run update-ca-certificates",
+	}}
+}
+
+// packageMirrors returns the builder's settings for the mirrors that this machine's package managers use.
+func packageMirrors(ctx context.Context) map[string]string {
+	npm := cmp.Or(firstVariable("npm_config_registry", "NPM_CONFIG_REGISTRY"), toolSetting(ctx, "npm", "config", "get", "registry"))
+	if strings.TrimSuffix(npm, "/") == "https://registry.npmjs.org" {
+		npm = ""
+	}
+	return map[string]string{
+		"npm-registry": npm,
+		"python-index": cmp.Or(os.Getenv("PIP_INDEX_URL"), toolSetting(ctx, "pip3", "config", "get", "global.index-url")),
+		"go-private":   cmp.Or(os.Getenv("GOPRIVATE"), toolSetting(ctx, "go", "env", "GOPRIVATE")),
+	}
+}
+
+const defaultGoProxy = "https://proxy.golang.org,direct"
+
+// machineGoProxy returns this machine's GOPROXY, also one set by go env -w, or "" if it is Go's default.
+func machineGoProxy(ctx context.Context) string {
+	if proxy := cmp.Or(os.Getenv("GOPROXY"), toolSetting(ctx, "go", "env", "GOPROXY")); proxy != defaultGoProxy {
+		return proxy
+	}
+	return ""
+}
+
+// toolSetting returns what a command prints, or "" if the tool is missing or has no such setting.
+func toolSetting(ctx context.Context, tool string, args ...string) string {
+	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, tool, args...)
+	cmd.Dir = "/" // away from any project's configuration
+	cmd.Env = append(os.Environ(), "npm_config_logs_max=0", "npm_config_cache=/dev/null", "npm_config_update_notifier=false")
+	out, err := cmd.Output()
+	if err != nil {
+		return ""
+	}
+	return strings.TrimSpace(string(out))
+}
+
+func firstVariable(names ...string) string {
+	for _, name := range names {
+		if value := os.Getenv(name); value != "" {
+			return value
+		}
+	}
+	return ""
+}

@@ -1,0 +1,93 @@
+package genesis
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"go/version"
+	"path/filepath"
+	"runtime"
+	"strings"
+)
+
+// Upgrade gives a running mesh what it needs to build a newer release of itself: images, Go modules and
+// source. It changes nothing on any node; the operator builds and pushes afterwards. It is safe to repeat.
+func (in *Installer) Upgrade(ctx context.Context) error {
+	if check := in.sourceThere(); check.Level == Fail {
+		return fmt.Errorf("%s; %s", check.Message, check.Fix)
+	}
+	return in.update(ctx, phase{"carry", in.carry}, phase{"source", in.fetchSource}, phase{"go", in.checkToolchain})
+}
+
+// ImportImages is [Installer.Upgrade] without the source.
+func (in *Installer) ImportImages(ctx context.Context) error {
+	return in.update(ctx, phase{"carry", in.carry}, phase{"go", in.checkToolchain})
+}
+
+// update repeats phases in a running mesh. They stay out of the journal, which describes the installation.
+func (in *Installer) update(ctx context.Context, phases ...phase) error {
+	if err := in.locate(); err != nil {
+		return err
+	}
+	if !exists(in.adopted()) {
+		return fmt.Errorf("no mesh is installed in %s: check --dir, or run mesh-genesis install", in.Dir)
+	}
+	end, err := in.begin(ctx)
+	if err != nil {
+		return err
+	}
+	defer end()
+	if err := errors.Join(in.recall(), in.chooseFoundation(), in.settle()); err != nil {
+		return err
+	}
+	if in.keys, err = makeKeys(in.layout(), in.Mesh); err != nil {
+		return err
+	}
+	for _, p := range phases {
+		note, err := p.do(ctx)
+		if err != nil {
+			return fmt.Errorf("%s: %w", p.name, err)
+		}
+		fmt.Fprintf(in.Out, "%-7s %s\n", p.name, note)
+	}
+	return nil
+}
+
+// checkToolchain reports whether the builders' Go can compile this release, and how to replace it otherwise.
+func (in *Installer) checkToolchain(ctx context.Context) (string, error) {
+	_, client, err := in.usedRegistry(ctx)
+	if err != nil {
+		return "", err
+	}
+	defer client.Close()
+	// A builder keeps the first image that a tag resolved to, so the command names the digest.
+	image := in.toolchains["go"]
+	if image == "" {
+		return "no Go toolchain was carried; builders need " + runtime.Version(), nil
+	}
+	digest, err := client.ResolveUpstream(ctx, image)
+	if err != nil {
+		return "", err
+	}
+	built, _ := client.Newest(ctx, builderModule) // an unknown version counts as too old
+	return toolchainAdvice(built.Artifacts["program"].Toolchain, runtime.Version(), in.Node, image+"@"+digest), nil
+}
+
+func toolchainAdvice(have, want, node, image string) string {
+	if version.Compare(have, want) >= 0 {
+		return "the mesh compiles with " + have
+	}
+	return fmt.Sprintf("this release uses %s, and the mesh was built with %s. Before you build, run this for each builder:\n"+
+		"        mesh assign builder --node %s --set toolchain-go=%s && mesh push %[3]s", want, cmp.Or(have, "an unknown version"), node, image)
+}
+
+// InstallationOf returns the directory of the mesh that builds itself from the bare repository, if any.
+func InstallationOf(bare string) (dir string, ok bool) {
+	bare, err := filepath.Abs(bare)
+	if err != nil {
+		return "", false
+	}
+	dir, ok = strings.CutSuffix(bare, (&Installer{Dir: "/"}).sourceDir())
+	return dir, ok && exists((&Installer{Dir: dir}).adopted())
+}

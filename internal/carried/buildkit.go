@@ -1,0 +1,28 @@
+package carried
+
+import (
+	"context"
+	"io"
+
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+
+	"github.com/mesh-control/mesh/internal/buildkitd/pinned"
+)
+
+// BuildKitReference names the image that delivers buildkitd to builders. It replaces no public image.
+const BuildKitReference = localHost + "/buildkit:" + pinned.Version
+
+// BuildKit returns the maker of an image that contains only /buildkitd. A compilation is reported on progress.
+func BuildKit(progress io.Writer) Maker {
+	return func(ctx context.Context, cache string) (Image, error) {
+		program, err := pinned.Program(ctx, "buildkitd", progress)
+		if err != nil {
+			return Image{}, err
+		}
+		return cached(cache, "buildkit", program, BuildKitReference, func(dir string) error {
+			t := tree{}
+			t.file("buildkitd", program, 0o755)
+			return write(dir, t, v1.Config{})
+		})
+	}
+}

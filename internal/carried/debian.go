@@ -1,0 +1,85 @@
+package carried
+
+import (
+	"context"
+	"io/fs"
+	"maps"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+var (
+	// unneededPackage matches dependencies that compiling and fetching do not use.
+	unneededPackage = regexp.MustCompile(`perl|^lib(a|l|t|ub|hwa)san\d|^(dpkg|debconf|git-man|libgprofng0)$`)
+	unneededFile    = regexp.MustCompile(`^/usr/share/(doc|man|info|locale|lintian)/|/gconv/|san\.a$|/lto1$|lto-dump|gcov|gold$|dwp$|scalar$|` +
+		`/git-(daemon|shell|imap-send|http-(backend|fetch|push)|sh-i18n--envsubst)$`)
+)
+
+// debianPackages adds those of the named packages that are installed, with their dependencies.
+func (t tree) debianPackages(ctx context.Context, names ...string) error {
+	all, err := withDependencies(ctx, names)
+	if err != nil || len(all) == 0 {
+		return err
+	}
+	list, err := output(ctx, "dpkg-query", append([]string{"-L"}, all...)...)
+	if err != nil {
+		return err
+	}
+	for name := range strings.SplitSeq(list, "\n") {
+		if err := t.packageFile(name); err != nil {
+			return err
+		}
+	}
+	// Debian creates these links through update-alternatives, so no package lists them.
+	for link, program := range map[string]string{"cc": "gcc", "c++": "g++"} {
+		if _, ok := t["usr/bin/"+program]; ok {
+			t.link("usr/bin/"+link, program)
+		}
+	}
+	return nil
+}
+
+func (t tree) packageFile(name string) error {
+	info, _ := os.Lstat(name) // dpkg also lists files that it was configured not to install
+	_, added := t[merged(name)]
+	if info == nil || added || info.IsDir() || unneededFile.MatchString(name) {
+		return nil
+	}
+	if info.Mode()&fs.ModeSymlink == 0 {
+		return t.machine(name)
+	}
+	to, err := os.Readlink(name)
+	t.link(merged(name), to)
+	return err
+}
+
+// withDependencies returns the installed packages among names and everything that they depend on.
+func withDependencies(ctx context.Context, names []string) ([]string, error) {
+	native, err := output(ctx, "dpkg", "--print-architecture")
+	if err != nil {
+		return nil, err
+	}
+	list, err := output(ctx, "dpkg-query", "-W", "-f", "${db:Status-Status}\t${Package}\t${Architecture}\t${Depends},${Pre-Depends}\n")
+	if err != nil {
+		return nil, err
+	}
+	type details struct{ architecture, depends string }
+	installed := map[string]details{}
+	for line := range strings.SplitSeq(list, "\n") {
+		if f := strings.Split(line, "\t"); len(f) == 4 && f[0] == "installed" && (f[2] == "all" || f[2] == strings.TrimSpace(native)) {
+			installed[f[1]] = details{f[2], f[3]}
+		}
+	}
+	found := map[string]bool{}
+	for queue := slices.Clone(names); len(queue) > 0; queue = queue[1:] {
+		name, _, _ := strings.Cut(strings.TrimSpace(queue[0]), " ") // without version and alternatives
+		name = strings.TrimSuffix(name, ":any")
+		if p, ok := installed[name]; ok && !found[name+":"+p.architecture] && !unneededPackage.MatchString(name) {
+			found[name+":"+p.architecture] = true
+			queue = append(queue, strings.Split(p.depends, ",")...)
+		}
+	}
+	return slices.Sorted(maps.Keys(found)), nil
+}

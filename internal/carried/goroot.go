@@ -1,0 +1,75 @@
+package carried
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path"
+	"path/filepath"
+	"strings"
+)
+
+const imageGoRoot = "usr/local/go"
+
+// goRoot adds a file or directory of a Go installation, without what only Go's own tests need. It follows
+// symbolic links: in Debian's packages, src, lib and pkg/include are links that lead out of GOROOT.
+func (t tree) goRoot(root, relative string) error {
+	switch relative {
+	case "api", "doc", "test", "misc", "pkg/obj":
+		return nil
+	}
+	name := filepath.Join(root, relative)
+	info, err := os.Stat(name)
+	switch {
+	case errors.Is(err, fs.ErrNotExist) || path.Base(relative) == "testdata" || strings.HasSuffix(relative, "_test.go"):
+		return nil
+	case err != nil:
+		return err
+	case !info.IsDir():
+		t.file(path.Join(imageGoRoot, relative), name, imageMode(info))
+		return nil
+	}
+	entries, err := os.ReadDir(name)
+	if err != nil {
+		return err
+	}
+	for _, entry := range entries {
+		if err := t.goRoot(root, path.Join(relative, entry.Name())); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkGo compiles a small program with exactly the GOROOT that the image will have, so that an incomplete
+// toolchain fails the installation and not the first build.
+func (t tree) checkGo(ctx context.Context) error {
+	dir, err := os.MkdirTemp("", "mesh-goroot-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	for name, e := range t {
+		if !strings.HasPrefix(name, imageGoRoot+"/") || e.from == "" {
+			continue
+		}
+		at := filepath.Join(dir, name)
+		if err := errors.Join(os.MkdirAll(filepath.Dir(at), 0o755), os.Symlink(e.from, at)); err != nil {
+			return err
+		}
+	}
+	if err := os.WriteFile(filepath.Join(dir, "main.go"), []byte("package main\nimport \"fmt\"\nfunc main() { fmt.Println() }\n"), 0o644); err != nil {
+		return err
+	}
+	root := filepath.Join(dir, imageGoRoot)
+	build := exec.CommandContext(ctx, filepath.Join(root, "bin", "go"), "build", "-trimpath", "-o", "program", "main.go")
+	build.Dir = dir
+	build.Env = append(os.Environ(), "GOROOT="+root, "GOTOOLCHAIN=local", "GO111MODULE=off", "GOFLAGS=", "CGO_ENABLED=0")
+	if _, err := said(build); err != nil {
+		return fmt.Errorf("the image's Go toolchain cannot compile a program; reinstall Go: %w", err)
+	}
+	return nil
+}

@@ -1,0 +1,44 @@
+package carried
+
+import (
+	"path"
+	"strings"
+)
+
+// localHost is the registry name of images that Mesh assembles. It is never looked up outside the mesh.
+const localHost = "local.mesh"
+
+// Names by which Mesh's own modules refer to their servers. The installer points each at one image and never
+// moves it, so a server does not change its version implicitly over existing data.
+const (
+	InstalledPostgres = localHost + "/postgres:installed"
+	InstalledBroker   = localHost + "/rabbitmq:installed"
+	InstalledRegistry = RegistryReference
+)
+
+// LocalName returns Mesh's own name for the image, such as local.mesh/postgres:17.
+func (i Image) LocalName() string {
+	if i.Reference == BusyboxReference {
+		return localHost + "/busybox:1"
+	}
+	return localHost + "/" + path.Base(i.Reference)
+}
+
+// InstalledName returns the name by which Mesh's own modules refer to the image, or "" if it is no server.
+func (i Image) InstalledName() string {
+	if i.Reference == RegistryReference {
+		return InstalledRegistry
+	}
+	repository, _, _ := strings.Cut(i.LocalName(), ":")
+	switch name := repository + ":installed"; name {
+	case InstalledPostgres, InstalledBroker:
+		return name
+	}
+	return ""
+}
+
+// Language returns the language that the image compiles, or "" if it is no toolchain.
+func (i Image) Language() string {
+	repository, _, _ := strings.Cut(i.Reference, ":")
+	return map[string]string{ToolchainReference: "go", NodeReference: "node", RustReference: "rust", PythonReference: "python"}[repository]
+}
