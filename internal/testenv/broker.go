@@ -25,17 +25,11 @@ type BrokerInfo struct {
 	CA          string // PEM; what signed the certificate
 }
 
-// Broker is the RabbitMQ node of this test binary. Everybody shares it: use names of your own
-// for nodes and clients, and PrivateBroker to stop one.
+// Broker returns the RabbitMQ node that the tests of this binary share, so use unique names for
+// nodes and clients. Use [CleanBroker] for a mesh's fixed queues, and [NewPrivateBroker] to stop a node.
 func Broker(t testing.TB) BrokerInfo {
 	t.Helper()
-	shared := servers.broker.get(t, func(ctx context.Context) (*PrivateBroker, error) {
-		broker, err := newBroker(ctx)
-		if err != nil {
-			return nil, err
-		}
-		return broker, broker.start(ctx)
-	})
+	shared := servers.broker.get(t, startBroker)
 	shared.explain(t)
 	return shared.BrokerInfo
 }
@@ -161,8 +155,16 @@ func (b *PrivateBroker) start(ctx context.Context) error {
 	return server.until(ctx, b.recipe.WaitReady)
 }
 
+func startBroker(ctx context.Context) (*PrivateBroker, error) {
+	broker, err := newBroker(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return broker, broker.start(ctx)
+}
+
 func newBroker(ctx context.Context) (*PrivateBroker, error) {
-	dir, err := servers.dir("rabbitmq")
+	dir, err := servers.memoryDir("rabbitmq")
 	if err != nil {
 		return nil, err
 	}

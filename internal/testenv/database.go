@@ -121,7 +121,7 @@ func startPostgres(ctx context.Context) (foundation.Postgres, error) {
 	if os.Geteuid() == 0 {
 		recipe.User = "postgres" // the server refuses to run as root
 	}
-	dir, err := servers.dir("postgres")
+	dir, err := servers.memoryDir("postgres")
 	if err != nil {
 		return recipe, err
 	}

@@ -16,8 +16,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -58,12 +60,13 @@ func (w wrapped) Run() int {
 
 // servers are those of this test binary. They are shared by every test in it, hence a
 // variable of the package.
-var servers = &pool{}
+var servers = &pool{roots: map[string]string{}}
 
 // pool owns the processes started, newest last.
 type pool struct {
 	postgres lazy[foundation.Postgres]
 	broker   lazy[*PrivateBroker]
+	clean    brokerPool
 	engine   lazy[string]
 	podman   lazy[string]
 	apart    sync.Map // engines in a network of their own: address to the process whose it is
@@ -71,7 +74,7 @@ type pool struct {
 
 	mu        sync.Mutex
 	processes []*process
-	directory string
+	roots     map[string]string // temporary directories, by parent
 }
 
 // lazy is a server that is started by the first who asks. A failed start fails everybody:
@@ -104,24 +107,6 @@ func skipShort(t testing.TB) {
 	}
 }
 
-// dir is a fresh directory under the pool's own.
-func (p *pool) dir(name string) (string, error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.directory == "" {
-		directory, err := os.MkdirTemp("", "mesh-test-")
-		if err != nil {
-			return "", err
-		}
-		p.directory = directory
-		// Servers of other accounts pass through it to their own, private directories.
-		if err := os.Chmod(directory, 0o711); err != nil {
-			return "", err
-		}
-	}
-	return os.MkdirTemp(p.directory, name+"-")
-}
-
 // stop ends every server, newest first, and removes their files.
 func (p *pool) stop() error {
 	p.mu.Lock()
@@ -131,10 +116,10 @@ func (p *pool) stop() error {
 		p.processes[i].kill()
 	}
 	p.processes = nil
-	if p.directory != "" {
-		err = RemoveMounted(p.directory)
-		p.directory = ""
+	for _, root := range p.roots {
+		err = errors.Join(err, RemoveMounted(root))
 	}
+	clear(p.roots)
 	return err
 }
 
@@ -180,10 +165,10 @@ func (p *pool) start(command foundation.Command, quit syscall.Signal) (*process,
 		close(started.done)
 	}()
 	p.mu.Lock()
-	directory := p.directory
+	roots := slices.Collect(maps.Values(p.roots))
 	p.processes = append(p.processes, started)
 	p.mu.Unlock()
-	if err := started.watch(directory); err != nil {
+	if err := started.watch(roots); err != nil {
 		started.kill()
 		return nil, err
 	}
@@ -198,16 +183,18 @@ kill "-$2" "-$1" 2>/dev/null
 n=0
 while kill -0 "-$1" 2>/dev/null && [ $n -lt 100 ]; do sleep 0.1; n=$((n+1)); done
 kill -KILL "-$1" 2>/dev/null
-rm -rf -- "$3"`
+shift 2
+rm -rf -- "$@"`
 
-func (s *process) watch(directory string) error {
+func (s *process) watch(roots []string) error {
 	read, write, err := os.Pipe()
 	if err != nil {
 		return err
 	}
 	defer read.Close()
 	watchdog := exec.Command("/bin/sh", "-c", watchScript, "watchdog",
-		strconv.Itoa(s.cmd.Process.Pid), strconv.Itoa(int(s.quit)), directory)
+		strconv.Itoa(s.cmd.Process.Pid), strconv.Itoa(int(s.quit)))
+	watchdog.Args = append(watchdog.Args, roots...)
 	watchdog.Stdin = read
 	watchdog.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if err := watchdog.Start(); err != nil {

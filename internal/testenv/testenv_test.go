@@ -12,7 +12,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -58,18 +57,8 @@ func TestGitIsServedReadOnly(t *testing.T) {
 	}
 }
 
-func TestBrokerAnswers(t *testing.T) {
-	t.Parallel()
-	if broker := testenv.Broker(t); broker.Fingerprint == "" || broker.URL == "" {
-		t.Errorf("broker says %+v", broker)
-	}
-}
-
-// TestHelperDies is not a test of its own: it is what TestServersDoNotOutliveTheTests kills.
-func TestHelperDies(t *testing.T) {
-	if os.Getenv("TESTENV_DIE") == "" {
-		t.Skip("run by TestServersDoNotOutliveTheTests")
-	}
+// startServersAndHang runs in the process that TestServersDoNotOutliveTheTests kills.
+func startServersAndHang(t *testing.T) {
 	fmt.Println("database", testenv.Database(t))
 	fmt.Println("broker", testenv.Broker(t).URL)
 	fmt.Println("ready")
@@ -77,6 +66,9 @@ func TestHelperDies(t *testing.T) {
 }
 
 func TestServersDoNotOutliveTheTests(t *testing.T) {
+	if os.Getenv("TESTENV_DIE") != "" {
+		startServersAndHang(t)
+	}
 	if testing.Short() {
 		t.Skip("starts a server of its own")
 	}
@@ -85,7 +77,7 @@ func TestServersDoNotOutliveTheTests(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.Command(self, "-test.run=^TestHelperDies$", "-test.v")
+	cmd := exec.Command(self, "-test.run=^"+t.Name()+"$", "-test.v")
 	cmd.Env = append(os.Environ(), "TESTENV_DIE=1")
 	out, err := cmd.StdoutPipe()
 	if err != nil {
@@ -111,23 +103,14 @@ func TestServersDoNotOutliveTheTests(t *testing.T) {
 	if len(addresses) != 2 {
 		t.Fatalf("the servers did not start: %v", addresses)
 	}
-	deadline := time.Now().Add(time.Minute)
-	ticker := time.NewTicker(50 * time.Millisecond)
-	defer ticker.Stop()
 	for what, address := range addresses {
-		for {
+		testenv.Eventually(t, testenv.Timeout, "the "+what+" stops", func() bool {
 			conn, err := net.Dial("tcp", address)
-			if errors.Is(err, syscall.ECONNREFUSED) {
-				break
-			}
 			if err == nil {
 				conn.Close()
 			}
-			if time.Now().After(deadline) {
-				t.Fatalf("the %s outlives the tests: %v", what, err)
-			}
-			<-ticker.C
-		}
+			return errors.Is(err, syscall.ECONNREFUSED)
+		})
 	}
 }
 

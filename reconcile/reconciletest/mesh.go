@@ -1,9 +1,7 @@
 // Package reconciletest runs a mesh's controller on real servers for tests, and plays those
 // round it: the catalogue, by what it records; builders and hosts, by what they say.
 //
-// A mesh's queues have fixed names and the tests of a binary share one broker, where a second
-// controller would take the first one's messages: tests that have a mesh run one after
-// another. Each has a database of its own, and takes its queues away when it ends.
+// Each test has its own database and an empty broker, so tests may run in parallel.
 package reconciletest
 
 import (
@@ -47,14 +45,13 @@ type Mesh struct {
 	Broker testenv.BrokerInfo
 	Pool   *store.Pool    // of the controller's database, as its owner
 	Logged testenv.Buffer // what the controller logged
-	nodes  []string       // when the controller stopped
 	stop   func()
 }
 
 // New starts a controller, which ends with the test. Its configuration can be changed before.
 func New(t testing.TB, change ...func(*reconcile.Config)) *Mesh {
 	t.Helper()
-	broker := testenv.Broker(t)
+	broker := testenv.CleanBroker(t)
 	m := &Mesh{T: t, Broker: broker, Config: reconcile.Config{
 		Mesh: "lab", Version: "test", Database: databases.Database(t), DeclarationKey: Key(t),
 		Broker:      bus.Config{URL: broker.URL, Fingerprints: []string{broker.Fingerprint}, Name: "controller"},
@@ -66,10 +63,7 @@ func New(t testing.TB, change ...func(*reconcile.Config)) *Mesh {
 	}
 	m.Start()
 	m.Uses(inventory.Registry{URL: "https://10.0.0.1:5000", CA: "-----BEGIN CERTIFICATE-----", Fingerprint: "sha256:aa"})
-	t.Cleanup(func() {
-		m.Stop()
-		m.undeclare()
-	})
+	t.Cleanup(m.Stop)
 	return m
 }
 
@@ -110,15 +104,9 @@ func (m *Mesh) Start() {
 		if err := m.Host.Stop(ctx); err != nil {
 			m.T.Error(err)
 		}
-		var err error
-		if m.nodes, err = inventory.NodeNames(ctx, m.Pool); err != nil {
-			m.T.Error(err)
-		}
 		m.Close()
 		m.Pool.Close()
 	}
-	// A reply queue of a test before is bound still, so that "routed" alone does not say that
-	// this controller's queues are there.
 	m.AwaitReader(bus.BuildResults)
 }
 
@@ -127,22 +115,6 @@ func (m *Mesh) Stop() {
 	if m.stop != nil {
 		m.stop()
 		m.stop = nil
-	}
-}
-
-func (m *Mesh) undeclare() {
-	ctx, cancel := context.WithTimeout(context.Background(), Patience)
-	defer cancel()
-	conn := bus.Dial(ctx, m.Config.Broker)
-	defer conn.Close()
-	topologies := []bus.Topology{bus.MeshTopology()}
-	for _, node := range m.nodes {
-		topologies = append(topologies, bus.NodeTopology(node))
-	}
-	for _, topology := range topologies {
-		if err := bus.Undeclare(ctx, conn, topology); err != nil {
-			m.T.Error(err)
-		}
 	}
 }
 
@@ -284,16 +256,7 @@ const pause = 20 * time.Millisecond
 // Until polls a condition.
 func Until(t testing.TB, what string, condition func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(Patience); !condition(); {
-		if time.Now().After(deadline) {
-			t.Fatalf("waited %s in vain: %s", Patience, what)
-		}
-		select {
-		case <-t.Context().Done():
-			t.Fatal("ended while waiting: " + what)
-		case <-time.After(pause):
-		}
-	}
+	testenv.Eventually(t, Patience, what, condition)
 }
 
 // Digest is the digest of a text.

@@ -1,0 +1,51 @@
+package testenv
+
+import (
+	"flag"
+	"os"
+
+	"golang.org/x/sys/unix"
+)
+
+const (
+	sharedMemory    = "/dev/shm"
+	minSharedMemory = 3 << 30 // free bytes; the default size is half of the machine's memory
+)
+
+// dir creates a temporary directory that is removed after the tests.
+func (p *pool) dir(name string) (string, error) {
+	return p.dirIn("", name)
+}
+
+// memoryDir is dir on tmpfs, if there is room: RabbitMQ syncs every message to disk, and each test
+// database is a copy of several hundred files. Benchmarks always use the disk.
+func (p *pool) memoryDir(name string) (string, error) {
+	var fs unix.Statfs_t
+	err := unix.Statfs(sharedMemory, &fs)
+	if err != nil || fs.Flags&(unix.ST_NOEXEC|unix.ST_RDONLY) != 0 || fs.Bavail*uint64(fs.Bsize) < minSharedMemory || benchmarking() {
+		return p.dir(name)
+	}
+	return p.dirIn(sharedMemory, name)
+}
+
+func benchmarking() bool {
+	bench := flag.Lookup("test.bench")
+	return bench != nil && bench.Value.String() != ""
+}
+
+func (p *pool) dirIn(parent, name string) (string, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.roots[parent] == "" {
+		root, err := os.MkdirTemp(parent, "mesh-test-")
+		if err != nil {
+			return "", err
+		}
+		p.roots[parent] = root
+		// Servers that run under other accounts must be able to reach their directories.
+		if err := os.Chmod(root, 0o711); err != nil {
+			return "", err
+		}
+	}
+	return os.MkdirTemp(p.roots[parent], name+"-")
+}

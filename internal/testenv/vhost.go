@@ -1,0 +1,115 @@
+package testenv
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+	"sync"
+	"testing"
+)
+
+// CleanBroker returns a RabbitMQ node with a new, empty virtual host and no account but the
+// administrator's. No other test uses the node until this one ends; then it is reused.
+//
+// Tests cannot share a node through separate virtual hosts, because a mesh's accounts have fixed
+// names and belong to the whole node.
+func CleanBroker(t testing.TB) BrokerInfo {
+	t.Helper()
+	skipShort(t)
+	return servers.clean.lease(t).BrokerInfo
+}
+
+// brokerPool grows to the number of tests that need a broker at the same time.
+type brokerPool struct {
+	leased sync.Map // testing.TB to *PrivateBroker
+
+	mu   sync.Mutex
+	idle []*PrivateBroker
+}
+
+func (p *brokerPool) lease(t testing.TB) *PrivateBroker {
+	t.Helper()
+	if broker, ok := p.leased.Load(t); ok {
+		return broker.(*PrivateBroker)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), startTimeout)
+	defer cancel()
+	var err error
+	broker := p.takeIdle()
+	if broker == nil {
+		broker, err = startBroker(ctx)
+	} else {
+		err = broker.reset(ctx)
+	}
+	if err != nil {
+		t.Fatalf("testenv: %v", err)
+	}
+	p.leased.Store(t, broker)
+	t.Cleanup(func() {
+		p.leased.Delete(t)
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.idle = append(p.idle, broker)
+	})
+	broker.explain(t)
+	return broker
+}
+
+func (p *brokerPool) takeIdle() *PrivateBroker {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if len(p.idle) == 0 {
+		return nil
+	}
+	broker := p.idle[0]
+	p.idle = p.idle[1:]
+	return broker
+}
+
+// reset deletes every account but the administrator's and recreates the virtual host.
+func (b BrokerInfo) reset(ctx context.Context) error {
+	var users []struct{ Name string }
+	if err := b.manage(ctx, http.MethodGet, "users", &users); err != nil {
+		return err
+	}
+	for _, user := range users {
+		if user.Name == b.User {
+			continue
+		}
+		if err := b.manage(ctx, http.MethodDelete, "users/"+url.PathEscape(user.Name), nil); err != nil {
+			return err
+		}
+	}
+	if err := b.manage(ctx, http.MethodDelete, "vhosts/%2F", nil); err != nil {
+		return err
+	}
+	return b.manage(ctx, http.MethodPut, "vhosts/%2F", nil) // its creator gets full permissions
+}
+
+// manage calls the management API and decodes the response into out, unless out is nil.
+func (b BrokerInfo) manage(ctx context.Context, method, path string, out any) error {
+	request, err := http.NewRequestWithContext(ctx, method, b.AdminURL+"/api/"+path, nil)
+	if err != nil {
+		return err
+	}
+	request.SetBasicAuth(b.User, b.Password)
+	request.Header.Set("Content-Type", "application/json")
+	request.Close = true
+	response, err := http.DefaultClient.Do(request)
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
+	if response.StatusCode >= http.StatusMultipleChoices {
+		return fmt.Errorf("%s %s: %s: %s", method, request.URL, response.Status, strings.TrimSpace(string(body)))
+	}
+	if err != nil || out == nil {
+		return err
+	}
+	return json.Unmarshal(body, out)
+}
