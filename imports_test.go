@@ -21,7 +21,8 @@ var onlyImportedBy = []struct {
 	by       []string
 	why      string
 }{
-	{"github.com/compose-spec/compose-go/v2", []string{"internal/composefile"}, "only the command line reads Compose files"},
+	{"github.com/compose-spec/compose-go/v2", []string{"internal/composefile", "reconcile/host"}, "the command line reads Compose files, and the host their env files"},
+	{"github.com/moby/buildkit/client", []string{"builder/internal/"}, "only the builder talks to buildkitd"},
 	{"github.com/jackc/pgx/v5", []string{"catalogue/", "reconcile/", "internal/store", "internal/testenv", "genesis/"}, "the database belongs to catalogue and controller; genesis makes their roles"},
 	{"github.com/rabbitmq/amqp091-go", []string{"internal/bus"}, "one package speaks AMQP"},
 	{"github.com/google/go-containerregistry", []string{"registry/", "builder/internal/", "internal/carried/"}, "one package speaks OCI; carried images are written as layouts"},
