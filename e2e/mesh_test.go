@@ -120,11 +120,9 @@ func raise(engine string) error {
 		return err
 	}
 	raised.engine, raised.bin = engine, filepath.Join(raised.dir, "bin")
-	build := exec.Command("go", "build", "-trimpath", "-buildvcs=false", "-ldflags=-s -w", "-o", raised.bin+"/",
-		"../cmd/mesh", "../cmd/mesh-genesis", "../cmd/mesh-host", "../cmd/mesh-registry") // the mesh builds the others
-	build.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := build.CombinedOutput(); err != nil {
-		return fmt.Errorf("compile the programs: %w\n%s", err, out)
+	// The mesh builds the other programs itself.
+	if err := testenv.InstallPrograms(raised.bin, "../cmd/mesh", "../cmd/mesh-genesis", "../cmd/mesh-host", "../cmd/mesh-registry"); err != nil {
+		return err
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
 	defer cancel()
@@ -134,11 +132,15 @@ func raise(engine string) error {
 	}
 	in := &genesis.Installer{
 		Dir: raised.dir, Mesh: "e2e", Node: node, Engine: engine, Source: "..", Programs: raised.bin, Carried: images, Port: firstPort, Out: &raised.said,
+		Offline: true,
 	}
 	if err := in.Install(ctx); err != nil {
 		return err
 	}
-	if err := shareCompiled(engine); err != nil {
+	docker := func(args ...string) *exec.Cmd {
+		return exec.Command("docker", append([]string{"--host", engine}, args...)...)
+	}
+	if err := testenv.ShareGoCache(ctx, node, docker); err != nil {
 		return err
 	}
 	text, err := os.ReadFile(filepath.Join(raised.dir, "addresses.sh"))
@@ -156,22 +158,6 @@ func raise(engine string) error {
 		case "repositories":
 			raised.repositories = value
 		}
-	}
-	return nil
-}
-
-// shareCompiled has the mesh's builder begin with what this machine's Go has compiled, where the init build
-// has left all of it: the first build would take minutes to compile the same once more. The volume is the
-// builder's own by its name, and goes with the mesh; what is behind it stays.
-func shareCompiled(engine string) error {
-	cache, err := exec.Command("go", "env", "GOCACHE").Output()
-	if err != nil {
-		return fmt.Errorf("find the cache of Go: %w", err)
-	}
-	out, err := exec.Command("docker", "--host", engine, "volume", "create", "--opt", "type=none", "--opt", "o=bind",
-		"--opt", "device="+strings.TrimSpace(string(cache)), "mesh-"+node+"-go-build").CombinedOutput()
-	if err != nil {
-		return fmt.Errorf("share the cache of Go: %w: %s", err, out)
 	}
 	return nil
 }
@@ -215,11 +201,7 @@ func (l lab) try(name string, args ...string) (string, error) {
 // until waits for a condition.
 func (l lab) until(what string, condition func() bool) {
 	l.t.Helper()
-	for deadline := time.Now().Add(patience); !condition(); time.Sleep(200 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			l.t.Fatalf("not within %s: %s", patience, what)
-		}
-	}
+	testenv.Eventually(l.t, patience, what, condition)
 }
 
 // container is what the engine says of one container of a module on the node.
@@ -307,14 +289,9 @@ func eventually(ts *testscript.TestScript, neg bool, args []string) {
 	if len(args) == 0 {
 		ts.Fatalf("usage: eventually COMMAND…")
 	}
-	for deadline := time.Now().Add(patience); ; time.Sleep(200 * time.Millisecond) {
-		err := ts.Exec(args[0], args[1:]...)
-		if (err == nil) != neg {
-			return
-		}
-		if time.Now().After(deadline) {
-			ts.Fatalf("not within %s: %v", patience, err)
-		}
+	var err error
+	if !testenv.Poll(patience, func() bool { err = ts.Exec(args[0], args[1:]...); return (err == nil) != neg }) {
+		ts.Fatalf("timed out after %s: %v", patience, err)
 	}
 }
 

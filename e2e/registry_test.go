@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"encoding/json"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -63,12 +62,10 @@ func TestS1_141_NoAddressOfTheRegistryIsConfiguredAnywhere(t *testing.T) {
 }
 
 // The mesh moves into a registry of its own; then nothing but the mesh itself answers, and
-// everything is started again.
+// everything is started again. On a machine without internet access, this also shows that the
+// mesh needs no public registry.
 func TestS1_143_WithItsOwnRegistryAMeshDependsOnNoneItDoesNotRun(t *testing.T) {
 	l := theMesh(t)
-	if _, err := (&net.Resolver{}).LookupHost(t.Context(), "registry-1.docker.io"); err == nil {
-		t.Skip("this machine can reach registries outside, so that what works here would show nothing")
-	}
 	script := func(name string) {
 		if !t.Run(name, func(t *testing.T) { lab{t}.script(name) }) { // scripts run beside each other, a group of one by itself
 			t.FailNow()

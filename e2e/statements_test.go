@@ -108,10 +108,10 @@ func (l lab) credentials(c container) map[string]string {
 	return files
 }
 
-// theOne is the container of a module that has one.
+// theOne returns a module's only container, not counting the one that installs buildkitd.
 func (l lab) theOne(module string) container {
 	l.t.Helper()
-	found := l.containers(module)
+	found := slices.DeleteFunc(l.containers(module), func(c container) bool { return slices.Contains(c.Args, "/buildkitd") })
 	if len(found) != 1 {
 		l.t.Fatalf("%d containers of %s on the node", len(found), module)
 	}
@@ -131,7 +131,7 @@ func TestS1_027_ABuilderHoldsItsOwnCredentialsAndNothingMore(t *testing.T) {
 		targets = append(targets, mount.Destination)
 	}
 	slices.Sort(targets)
-	if want := []string{"/etc/mesh/builder/secrets", "/etc/ssl/certs", "/run/engine.sock", "/var/lib/mesh/builder"}; !slices.Equal(targets, want) {
+	if want := []string{"/etc/mesh/builder/secrets", "/etc/ssl/certs", "/run/buildkit", "/run/engine.sock", "/run/mesh-buildkit", "/var/lib/mesh/builder"}; !slices.Equal(targets, want) {
 		t.Errorf("its container has the mounts %v, want %v", targets, want)
 	}
 	seen := strings.Join(builder.Config.Env, "\n") + strings.Join(builder.Args, "\n")

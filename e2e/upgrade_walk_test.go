@@ -37,7 +37,11 @@ func TestTheUpgradePageIsWalked(t *testing.T) {
 		t.Fatal(err)
 	}
 	compiled, fetched, _ := strings.Cut(strings.TrimSpace(string(caches)), "\n")
-	prepared := fmt.Sprintf("export GOCACHE='%s' GOMODCACHE='%s' DIR='%s'; cd '%s' && ", compiled, fetched, raised.dir, checkout)
+	userCache, err := os.UserCacheDir() // holds the compiled buildkitd
+	if err != nil {
+		t.Fatal(err)
+	}
+	prepared := fmt.Sprintf("export XDG_CACHE_HOME='%s' GOCACHE='%s' GOMODCACHE='%s' DIR='%s'; cd '%s' && ", userCache, compiled, fetched, raised.dir, checkout)
 	before, walked := l.version(), 0
 	for command := range strings.Lines(strings.Join(blocks, "")) {
 		walked++

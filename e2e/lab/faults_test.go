@@ -5,11 +5,13 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"os"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/mesh-control/mesh/internal/lab"
+	"github.com/mesh-control/mesh/internal/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -67,18 +69,27 @@ func (f fleet) healed(m *lab.Machine) {
 // A machine that stood still goes on with what was begun on it from outside.
 func TestWhatWasBegunOnAMachineGoesOnWithIt(t *testing.T) {
 	f := theFleet(t)
-	cmd := f.m3.Command(t.Context(), "sleep", "1")
+	cmd := f.m3.Command(t.Context(), "sh", "-c", "echo started; exec cat")
+	var out testenv.Buffer
+	cmd.Stdout = &out
+	input, err := cmd.StdinPipe()
+	f.must(err)
 	f.must(cmd.Start())
-	for _, signal := range []string{"STOP", "CONT"} {
-		time.Sleep(300 * time.Millisecond) // until it has begun, and stands still
-		f.must(f.m3.Signal(t.Context(), signal, ""))
-	}
+	f.until("the command starts", func() bool { return out.String() != "" })
+	f.must(f.m3.Signal(t.Context(), "STOP", ""))
+	t.Cleanup(func() { f.must(f.m3.Signal(context.Background(), "CONT", "")) })
+	f.until("nsenter stops with its child", func() bool {
+		status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", cmd.Process.Pid))
+		return bytes.Contains(status, []byte("(stopped)"))
+	})
+	f.must(f.m3.Signal(t.Context(), "CONT", ""))
+	f.must(input.Close())
 	ended := make(chan error, 1)
 	go func() { ended <- cmd.Wait() }()
 	select {
 	case err := <-ended:
 		f.must(err)
-	case <-time.After(20 * time.Second):
+	case <-time.After(patience):
 		f.must(cmd.Cancel())
 		t.Error("it stands still")
 	}

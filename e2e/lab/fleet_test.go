@@ -16,6 +16,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/lab"
 	"github.com/mesh-control/mesh/internal/lab/labtest"
+	"github.com/mesh-control/mesh/internal/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
@@ -128,12 +129,7 @@ func (f fleet) node(name string) api.Node {
 // until waits for a condition.
 func (f fleet) until(what string, condition func() bool) {
 	f.Helper()
-	for deadline := time.Now().Add(patience); !condition(); time.Sleep(200 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			nodes, err := f.try(f.m1, "mesh", "node", "ls")
-			f.Fatalf("not within %s: %s\n%s\n%v", patience, what, nodes, err)
-		}
-	}
+	testenv.Eventually(f, patience, what, condition, func() string { return fmt.Sprint(f.try(f.m1, "mesh", "node", "ls")) })
 }
 
 // whole waits until every node is heard and has applied what was pushed. It may be behind with what

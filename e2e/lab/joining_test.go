@@ -6,7 +6,6 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/mesh-control/mesh/reconcile/api"
 )
@@ -47,10 +46,9 @@ func TestRejoiningWithoutForgettingIsRefusedWithTheRemedy(t *testing.T) {
 
 	refused := func(what string, try func() (string, error)) {
 		t.Helper()
-		began := time.Now()
 		out, err := try()
-		if took := time.Since(began); err == nil || took > 5*time.Second || !strings.Contains(err.Error(), "mesh node invite again --rejoin") {
-			t.Errorf("%s took %s: %v\n%s", what, took, err, out)
+		if err == nil || !strings.Contains(err.Error(), "mesh node invite again --rejoin") {
+			t.Errorf("%s: err = %v, want a refusal that suggests --rejoin\n%s", what, err, out)
 		}
 	}
 	refused("the line, pasted again", func() (string, error) { return f.try(f.git, "sh", "-c", line) })

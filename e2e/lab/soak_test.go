@@ -28,7 +28,7 @@ func TestSoakMachinesFailWhileSomebodyPushes(t *testing.T) {
 	soaking := testenv.Soaking(t, 1)
 	for round := 0; soaking(round); round++ {
 		fault, m := faults[chance.IntN(len(faults))], []*lab.Machine{f.m1, f.m2, f.m3}[chance.IntN(3)]
-		lasts := time.Duration(chance.IntN(20)) * time.Second
+		lasts := time.Duration(1+chance.IntN(testenv.Scale(3, 20))) * time.Second
 		what := fmt.Sprintf("round %d, seed %d: %s %s for %s", round, seed, m.Name, fault.name, lasts)
 		t.Log(what)
 		text := fmt.Sprintf("round %d", round)

@@ -8,8 +8,7 @@ import (
 
 // expectedSkips are the reasons for which a test may skip even as root, after make deps.
 var expectedSkips = []string{
-	"this machine can reach registries outside", // the test is for air-gapped machines
-	"this engine makes one of each name",        // only older Docker versions allow duplicate network names
+	"this engine makes one of each name", // only older Docker versions allow duplicate network names
 }
 
 // skipPolicy returns a function that reports whether a skip is acceptable.
