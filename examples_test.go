@@ -8,7 +8,11 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/mesh-control/mesh/internal/testenv"
 )
+
+func TestMain(m *testing.M) { testenv.Run(m) }
 
 // goIn runs the go tool in a directory of the repository.
 func goIn(t *testing.T, dir string, args ...string) (string, error) {
@@ -32,10 +36,7 @@ func TestS2_005_037_APluginIsAModuleOfItsOwn(t *testing.T) {
 			t.Errorf("the plugin imports %s", imported)
 		}
 	}
-	program := filepath.Join(t.TempDir(), "controller")
-	if out, err := goIn(t, dir, "build", "-o", program, "./controller"); err != nil {
-		t.Fatalf("%s\n%v", out, err)
-	}
+	program := testenv.Program(t, dir+"/controller")
 	if out, err := exec.CommandContext(t.Context(), program, "serve", "--help").CombinedOutput(); err != nil || !strings.Contains(string(out), "--config") {
 		t.Errorf("the controller with the plugin says %s, %v", out, err)
 	}
@@ -47,7 +48,7 @@ func TestS2_005_037_APluginIsAModuleOfItsOwn(t *testing.T) {
 	if lines := strings.Count(code, "\n"); lines > 10 {
 		t.Errorf("its main has %d lines", lines)
 	}
-	args := []string{"test", "./..."}
+	args := []string{"test", "-vet=off", "./..."} // vet would analyse every dependency
 	if testing.Short() {
 		args = []string{"vet", "./..."}
 	}

@@ -110,17 +110,11 @@ func (r *running) refresh(url string) {
 // eventually asks until the condition holds, and fails with what it last was.
 func (r *running) eventually(what string, holds func() (bool, string)) {
 	r.t.Helper()
-	deadline := time.Now().Add(30 * time.Second)
-	for {
-		ok, was := holds()
-		if ok {
-			return
-		}
-		if time.Now().After(deadline) {
-			r.t.Fatalf("%s: it is %s", what, was)
-		}
-		time.Sleep(10 * time.Millisecond)
-	}
+	var last string
+	testenv.Eventually(r.t, testenv.Timeout, what, func() (ok bool) {
+		ok, last = holds()
+		return ok
+	}, func() string { return "last state: " + last })
 }
 
 // at waits until the repository's recorded commit is hash.

@@ -87,22 +87,28 @@ func (h *hooks) counted(subject, outcome string, want int64) {
 
 func TestPushIsNoticedByEveryForgesWebhookWithoutWaitingForAPoll(t *testing.T) {
 	t.Parallel()
-	repo := testenv.Git(t)
-	many(repo, 1)
-	first := repo.Commit("first")
 	h := startHooks(t)
-	h.add(repo.URL(), "")
-	h.at(repo.URL(), first)
 	secret := notice.NewSecret()
-	h.hook(repo.URL(), secret)
-	for name, d := range noticetest.Pushes(noticetest.Of(repo.URL()), secret) {
-		repo.Write("modules/m0/file", name)
-		hash := repo.Commit(name)
-		h.until(http.StatusAccepted, d)
-		h.at(repo.URL(), hash)
+	// Each forge has its own repository, because fetches of one repository are five seconds apart.
+	repos := map[string]*testenv.Repo{}
+	moduleOf := strings.NewReplacer(" ", "-").Replace
+	for forge := range noticetest.Pushes(noticetest.Addresses{}, secret) {
+		repo := testenv.Git(t)
+		repo.Write("module.json", module(moduleOf(forge)))
+		first := repo.Commit("first")
+		h.add(repo.URL(), "")
+		h.at(repo.URL(), first)
+		h.hook(repo.URL(), secret)
+		repos[forge] = repo
 	}
-	if s := h.source("m0"); s.State != "ok" {
-		t.Errorf("source is %+v", s)
+	for forge, repo := range repos {
+		repo.Write("file", forge)
+		hash := repo.Commit(forge)
+		h.until(http.StatusAccepted, noticetest.Pushes(noticetest.Of(repo.URL()), secret)[forge])
+		h.at(repo.URL(), hash)
+		if s := h.source(moduleOf(forge)); s.State != "ok" {
+			t.Errorf("%s: source = %+v, want state ok", forge, s)
+		}
 	}
 }
 

@@ -75,41 +75,57 @@ func TestAddressWithACredentialIsRefused(t *testing.T) {
 	}
 }
 
-// A dozen servers that accept and never answer hold their own slots only.
-func TestHangingServersDelayNobody(t *testing.T) {
+func TestSilentServerTimesOut(t *testing.T) {
 	t.Parallel()
 	silent, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = silent.Close() })
+	r := start(t, func(c *catalogue.Config) { c.AskTimeout = 200 * time.Millisecond })
+	url := fmt.Sprintf("http://%s/silent.git", silent.Addr())
+	r.add(url, "")
+	if x := r.inState(url, "Unreachable"); !strings.Contains(x.Message, "no answer in time") {
+		t.Errorf("message = %q, want a timeout", x.Message)
+	}
+}
+
+// Failing and new repositories hang until the test ends. If they could take the slots of the
+// healthy repository, its commits would never be read.
+func TestHangingServersDelayNobody(t *testing.T) {
+	t.Parallel()
+	var hangs atomic.Bool
+	var hanging atomic.Int32
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		if hangs.Load() {
+			hanging.Add(1)
+			<-t.Context().Done()
+		}
+		w.WriteHeader(http.StatusServiceUnavailable)
+	}))
+	t.Cleanup(server.Close)
 	repo := testenv.Git(t)
 	many(repo, 1)
 	hash := repo.Commit("first")
-	r := start(t, func(c *catalogue.Config) {
-		c.Poll, c.Asks, c.AskTimeout = time.Second, 4, 500*time.Millisecond
-	})
+	r := start(t, func(c *catalogue.Config) { c.Poll, c.Asks, c.AskTimeout = time.Second, 4, time.Hour })
 	r.add(repo.URL(), "")
 	r.at(repo.URL(), hash)
-	var urls []string
-	for i := range 12 {
-		urls = append(urls, fmt.Sprintf("http://%s/%d.git", silent.Addr(), i))
-		r.add(urls[i], "")
+	url := func(kind string, i int) string { return fmt.Sprintf("%s/%s-%d.git", server.URL, kind, i) }
+	for i := range 6 {
+		r.add(url("failing", i), "")
+		r.inState(url("failing", i), "Unreachable")
 	}
-	for _, url := range urls {
-		if x := r.inState(url, "Unreachable"); !strings.Contains(x.Message, "no answer in time") {
-			t.Errorf("message %q", x.Message)
-		}
+	hangs.Store(true)
+	for i := range 6 {
+		r.refresh(url("failing", i))
+		r.add(url("new", i), "")
 	}
+	testenv.Eventually(t, testenv.Timeout, "two requests hang", func() bool { return hanging.Load() >= 2 })
 	for i := range 3 {
-		began := time.Now()
 		repo.Write("modules/m0/file", fmt.Sprint(i))
 		hash := repo.Commit("next")
 		r.refresh(repo.URL())
 		r.at(repo.URL(), hash)
-		if took := time.Since(began); took > 5*time.Second {
-			t.Errorf("a commit beside hanging servers took %s", took)
-		}
 	}
 }
 

@@ -11,7 +11,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 	"pgregory.net/rapid"
@@ -161,18 +160,13 @@ func (c *changing) names() []string {
 // settle waits until no node is about to be composed.
 func (c *changing) settle() {
 	c.t.Helper()
-	for deadline := time.Now().Add(reconciletest.Patience); ; time.Sleep(2 * time.Millisecond) {
+	until(c.t, "every node is composed", func() bool {
 		var left int
 		if err := c.Pool.QueryRow(c.t.Context(), `SELECT count(*) FROM mesh.work WHERE kind = 'node.compose'`).Scan(&left); err != nil {
 			c.t.Fatal(err)
 		}
-		if left == 0 {
-			return
-		}
-		if time.Now().After(deadline) {
-			c.t.Fatalf("%d nodes are not composed", left)
-		}
-	}
+		return left == 0
+	})
 }
 
 // composed is what each node was composed to.

@@ -14,10 +14,11 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
-const (
-	throttledSize  = 200 << 20 // bytes of history
-	throttledPace  = 200 << 20 // bytes a second
-	throttledKills = 20
+const throttledPace = 200 << 20 // bytes a second
+
+var (
+	throttledSize  = testenv.Scale[int64](120<<20, 200<<20) // bytes of history; more than a clone holds in memory
+	throttledKills = testenv.Scale[int64](3, 20)
 )
 
 // link is a slow one, which does something at a byte.
@@ -55,11 +56,11 @@ func below(t *testing.T, dirs ...string) (names []string) {
 	return names
 }
 
-// Each builder is killed when another twentieth of the history has come through the link, the
+// Each builder is killed when another part of the history has come through the link, the
 // last when all of it has. None of them leaves anything that the one after it does not remove.
-func TestACloneOverAThrottledLinkKilledTwentyTimesLeavesTheDiskAsItWas(t *testing.T) {
+func TestSoakKilledClonesLeaveNoFiles(t *testing.T) {
 	if testing.Short() {
-		t.Skip("some 2 GiB come through the link")
+		t.Skip("clones a large repository several times")
 	}
 	repo := testenv.Git(t)
 	// It is random: nothing to compress, and nothing alike to look for.
@@ -91,7 +92,7 @@ func TestACloneOverAThrottledLinkKilledTwentyTimesLeavesTheDiskAsItWas(t *testin
 
 	for kill := range throttledKills {
 		reached := make(chan struct{})
-		at, then = throttledSize/throttledKills*int64(kill+1), func() { close(reached) }
+		at, then = throttledSize/throttledKills*(kill+1), func() { close(reached) }
 		p := build(url)
 		select {
 		case <-reached:

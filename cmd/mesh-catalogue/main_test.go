@@ -80,11 +80,7 @@ func start(t testing.TB, cmd *exec.Cmd, listeners int) *program {
 
 func eventually(t testing.TB, what string, holds func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(30 * time.Second); !holds(); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("not %s in time", what)
-		}
-	}
+	testenv.Eventually(t, testenv.Timeout, what, holds)
 }
 
 func get(t testing.TB, address string) (int, string) {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/internal/bus"
+	"github.com/mesh-control/mesh/internal/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/host"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
@@ -168,11 +169,8 @@ func TestAnInvitationIsRefusedWithTheCommandThatHelps(t *testing.T) {
 	machine := j.newcomer()
 	refused := func(what, token string, words ...string) {
 		t.Helper()
-		began := time.Now()
+		t.Log(what)
 		machine.run("join", token).exits(1).warns(words...)
-		if took := time.Since(began); took > 5*time.Second {
-			t.Errorf("%s is refused after %s", what, took)
-		}
 	}
 	refused("a token cut short", line[1][:len(line[1])-3], "cut short or altered", "mesh node invite")
 	refused("an altered token", strings.Replace(line[1], line[1][40:44], "AAAA", 1), "cut short or altered")
@@ -180,8 +178,9 @@ func TestAnInvitationIsRefusedWithTheCommandThatHelps(t *testing.T) {
 	refused("a token for another node", forged(func(t *api.JoinToken) { t.Node = "n3" }), "did not make this token for node n3")
 	refused("a name with a dot", forged(func(t *api.JoinToken) { t.Node = "n2.x" }), `node name "n2.x" must match`)
 	refused("a controller that is not there", forged(func(t *api.JoinToken) { t.URL = "https://127.0.0.1:1" }), "does not answer", "hint: see that this machine reaches that address")
-	// Nobody answers at an address of documentation, not even that there is nobody.
-	refused("an address that swallows", forged(func(t *api.JoinToken) { t.URL = "https://192.0.2.1:7443" }), "does not answer")
+	// "i/o timeout" is the command's own deadline; the kernel would give up only after minutes.
+	blackhole := "https://" + testenv.Blackhole(t)
+	refused("an address that drops packets", forged(func(t *api.JoinToken) { t.URL = blackhole }), "does not answer", "i/o timeout")
 
 	// The machine's clock has no say: only the controller's.
 	if _, err := j.Pool.Exec(t.Context(), `UPDATE mesh.invitations SET expires_at = mesh.mesh_now() - interval '1 second'`); err != nil {

@@ -270,16 +270,12 @@ func TestAReplacedCredentialIsUsedForTheNextConnection(t *testing.T) {
 	}
 	password.Store("second")
 	var err error
-	for ctx := deadline(t); ; time.Sleep(50 * time.Millisecond) {
+	ctx := deadline(t)
+	testenv.Eventually(t, patience, "publishing works with the new password", func() bool {
 		// Nobody reads it: an answer of the broker's is all that is asked for.
 		err = conn.Publish(ctx, bus.Message{Exchange: bus.Answers, Key: bus.KeyBuildProgress("none"), CorrelationID: "none"})
-		if asked.Load() && (err == nil || errors.Is(err, bus.ErrUnrouted)) {
-			return
-		}
-		if ctx.Err() != nil {
-			t.Fatalf("with the new password: %v", err)
-		}
-	}
+		return asked.Load() && (err == nil || errors.Is(err, bus.ErrUnrouted))
+	}, func() string { return fmt.Sprint(err) })
 }
 
 func TestConfigIsChecked(t *testing.T) {

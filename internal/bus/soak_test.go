@@ -1,6 +1,7 @@
 package bus_test
 
 import (
+	"fmt"
 	"log/slog"
 	"net"
 	"runtime"
@@ -48,11 +49,7 @@ func TestSoakABrokerThatStaysAwayCostsNothing(t *testing.T) {
 	}
 	until := func(n int64) {
 		t.Helper()
-		for deadline := time.Now().Add(time.Minute); attempts.Load() < n; time.Sleep(time.Millisecond) {
-			if time.Now().After(deadline) {
-				t.Fatalf("%d attempts to connect in a minute, want %d", attempts.Load(), n)
-			}
-		}
+		testenv.Eventually(t, testenv.Timeout, fmt.Sprint(n, " connection attempts"), func() bool { return attempts.Load() >= n })
 	}
 	until(100)
 	goroutines, heap := held()

@@ -24,7 +24,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testenv.Children(map[string]func(args ...string) error{"fetch": fetch})
+	testenv.Children(map[string]func(args ...string) error{"fetch": fetch, "fetch-until-deadline": fetchUntilDeadline})
 	testenv.Run(m)
 }
 
@@ -244,11 +244,10 @@ func TestSilentServerEndsWithTheDeadline(t *testing.T) {
 	c, key := client(t, git.Config{}), testenv.GitSSH(t, t.TempDir()).Credential()
 	for _, address := range []string{"http://%s/x.git", "ssh://%s/x.git"} {
 		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
-		began := time.Now()
 		_, err := c.LsRemote(ctx, fmt.Sprintf(address, silent.Addr()), "", key)
 		cancel()
-		if git.ReasonOf(err) != git.Unreachable || time.Since(began) > 5*time.Second {
-			t.Errorf("%s: %v after %s", address, err, time.Since(began))
+		if git.ReasonOf(err) != git.Unreachable || !strings.Contains(err.Error(), "no answer in time") {
+			t.Errorf("%s: err = %v, want a timeout", address, err)
 		}
 	}
 }

@@ -346,14 +346,26 @@ func TestAFetchEndsInTheMiddleOfAnObject(t *testing.T) {
 	var f forged
 	f.addPacked(plumbing.BlobObject, 0, size<<20, bomb(t, size))
 	url, dir := givesBytes(t, f.commit(t, plumbing.ZeroHash), f.pack()), t.TempDir()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-	defer cancel()
-	began := time.Now()
-	_, err := client(t, git.Config{Dir: dir, MemoryBytes: 1 << 20}).Fetch(ctx, url, "main", nil)
-	if took := time.Since(began); took > 5*time.Second || !strings.Contains(fmt.Sprint(err), "no answer in time") {
-		t.Errorf("%v after %s", err, took)
+	// Inflating the whole object takes about a minute. CPU time does not depend on the machine's load.
+	if cost := testenv.Measure(t, testenv.Child(t, "fetch-until-deadline", url, dir)); cost.Processor > 5*time.Second {
+		t.Errorf("CPU time = %s with a deadline of 1s, want at most 5s", cost.Processor)
 	}
 	empty(t, dir)
+}
+
+// fetchUntilDeadline fetches the URL args[0] into the directory args[1], and fails unless that times out.
+func fetchUntilDeadline(args ...string) error {
+	c, err := git.New(git.Config{Dir: args[1], MemoryBytes: 1 << 20})
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	defer cancel()
+	if _, err := c.Fetch(ctx, args[0], "main", nil); !strings.Contains(fmt.Sprint(err), "no answer in time") {
+		return fmt.Errorf("err = %w, want a timeout", err)
+	}
+	return nil
 }
 
 type zeros struct{}

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/mesh-control/mesh/internal/lock"
@@ -65,27 +66,29 @@ func TestADirectoryIsNoLock(t *testing.T) {
 // Whoever ends what a directory is for removes it with its lock.
 func TestALockThatWasRemovedIsTakenAnew(t *testing.T) {
 	t.Parallel()
-	path := filepath.Join(t.TempDir(), "lock")
-	first, err := lock.Exclusive(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	taken := make(chan error, 1)
-	go func() {
-		second, err := lock.Exclusive(path)
-		if err == nil {
-			defer second.Close()
-			if _, third := lock.Exclusive(path); !errors.Is(third, lock.ErrHeld) {
-				err = fmt.Errorf("beside it a third got %w", third)
-			}
+	synctest.Test(t, func(t *testing.T) {
+		path := filepath.Join(t.TempDir(), "lock")
+		first, err := lock.Exclusive(path)
+		if err != nil {
+			t.Fatal(err)
 		}
-		taken <- err
-	}()
-	time.Sleep(100 * time.Millisecond) // the second waits for the file that is there now
-	if err := errors.Join(os.Remove(path), first.Close()); err != nil {
-		t.Fatal(err)
-	}
-	if err := <-taken; err != nil {
-		t.Error(err)
-	}
+		taken := make(chan error, 1)
+		go func() {
+			second, err := lock.Exclusive(path)
+			if err == nil {
+				defer second.Close()
+				if _, third := lock.Exclusive(path); !errors.Is(third, lock.ErrHeld) {
+					err = fmt.Errorf("beside it a third got %w", third)
+				}
+			}
+			taken <- err
+		}()
+		synctest.Wait() // until the second caller waits for the current file
+		if err := errors.Join(os.Remove(path), first.Close()); err != nil {
+			t.Fatal(err)
+		}
+		if err := <-taken; err != nil {
+			t.Error(err)
+		}
+	})
 }

@@ -172,11 +172,9 @@ AS $$ SELECT pg_catalog.statement_timestamp() + interval '`+ahead+`' $$`)
 	defer cancel()
 	leads := func(want time.Duration) {
 		t.Helper()
-		for deadline := time.Now().Add(30 * time.Second); (time.Until(h.Context().Clock.Now()) - want).Abs() > time.Minute; time.Sleep(5 * time.Millisecond) {
-			if time.Now().After(deadline) {
-				t.Fatalf("the clock leads the process's by %s, want %s", time.Until(h.Context().Clock.Now()), want)
-			}
-		}
+		testenv.Eventually(t, testenv.Timeout, "the clock leads by "+want.String(), func() bool {
+			return (time.Until(h.Context().Clock.Now()) - want).Abs() <= time.Minute
+		})
 	}
 	set("1 hour")
 	leads(time.Hour)
@@ -188,18 +186,13 @@ AS $$ SELECT pg_catalog.statement_timestamp() + interval '`+ahead+`' $$`)
 	}
 	set("0")
 	leads(0)
-	for deadline := time.Now().Add(30 * time.Second); ; time.Sleep(5 * time.Millisecond) {
+	testenv.Eventually(t, testenv.Timeout, "queued work is due again after the clock was set back", func() bool {
 		var wait time.Duration
 		if err := pool.QueryRow(t.Context(), `SELECT due - mesh.mesh_now() FROM mesh.work WHERE kind = 'worker'`).Scan(&wait); err != nil {
 			t.Fatal(err)
 		}
-		if wait < time.Minute {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("what was due waits for %s, since the clock was put back", wait)
-		}
-	}
+		return wait < time.Minute
+	})
 }
 
 func TestS2_227_NothingIsServedBeforeEveryStartHasReturned(t *testing.T) {

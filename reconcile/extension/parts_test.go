@@ -175,18 +175,13 @@ func TestS2_231_StopGivesBackWhatStartTook(t *testing.T) {
 	if err := h.Initialize(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	for deadline := time.Now().Add(20 * time.Second); ; time.Sleep(5 * time.Millisecond) {
+	testenv.Eventually(t, testenv.Timeout, "the host takes its leases", func() bool {
 		var held int
 		if err := pool.QueryRow(t.Context(), `SELECT count(*) FROM mesh.lease_expiry WHERE worker IS NOT NULL`).Scan(&held); err != nil {
 			t.Fatal(err)
 		}
-		if held > 250 {
-			break
-		}
-		if time.Now().After(deadline) {
-			t.Fatal("it takes no leases")
-		}
-	}
+		return held > 250
+	})
 	if err := h.Stop(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -195,11 +190,7 @@ func TestS2_231_StopGivesBackWhatStartTook(t *testing.T) {
 	if err != nil || held != 0 || workers != 0 {
 		t.Errorf("%d leases and %d workers are left, %v", held, workers, err)
 	}
-	for deadline := time.Now().Add(20 * time.Second); runtime.NumGoroutine() > before+2; time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("%d goroutines, and %d before", runtime.NumGoroutine(), before)
-		}
-	}
+	testenv.Eventually(t, testenv.Timeout, "the host's goroutines exit", func() bool { return runtime.NumGoroutine() <= before+2 })
 }
 
 // A call that is sent twice is done once, also where both are under way.

@@ -197,13 +197,7 @@ func one[T any](b *bench, sql string, args ...any) T {
 // eventually polls until ok, and fails the test after a minute.
 func eventually(t testing.TB, what string, ok func() bool) {
 	t.Helper()
-	deadline := time.Now().Add(time.Minute)
-	for !ok() {
-		if time.Now().After(deadline) {
-			t.Fatalf("it never came about that %s", what)
-		}
-		time.Sleep(10 * time.Millisecond)
-	}
+	testenv.Eventually(t, testenv.Timeout, what, ok)
 }
 
 // script is a reconciler that answers from a list, the last answer again and again.

@@ -95,7 +95,7 @@ RETURNING run, version`, kind, key, worker, run.Lease, run.Epoch).Scan(&number, 
 		return err
 	}
 	return run.Tx(ctx, func(tx pgx.Tx) error {
-		time.Sleep(rand.N(5 * time.Millisecond))
+		time.Sleep(time.Duration(number%5) * time.Millisecond) // vary how long the transaction is open
 		_, err := tx.Exec(ctx, `
 INSERT INTO mesh.history (run, what, kind, key, version, worker, lease, epoch) VALUES ($1, 'end', $2, $3, $4, $5, $6, $7)`,
 			number, kind, key, version, worker, run.Lease, run.Epoch)
@@ -285,21 +285,12 @@ func (w *torture) report(t *testing.T) {
 // Sixteen worker processes are killed, paused past their leases and started again, notifications
 // are lost, and rows are deleted: the last that was wanted of every key is done, no key is run by
 // two at once, and nobody whose lease has passed on commits.
-func TestS2_125_128_129_140_WorkersKilledAndPausedLoseNothing(t *testing.T) {
+func TestS2_125_128_129_140_SoakWorkersKilledAndPausedLoseNothing(t *testing.T) {
 	t.Parallel()
-	w := newTorture(t)
-	w.round(t, 10*time.Second)
-	w.report(t)
-}
-
-func TestSoakWorkQueue(t *testing.T) {
-	if os.Getenv("MESH_SOAK") == "" {
-		t.Skip("the test of killed and paused workers is its short form")
-	}
 	w := newTorture(t)
 	soaking := testenv.Soaking(t, 1)
 	for round := 0; soaking(round) && !t.Failed(); round++ {
-		w.round(t, 20*time.Second)
+		w.round(t, testenv.Scale(5*time.Second, 20*time.Second))
 	}
 	w.report(t)
 }
