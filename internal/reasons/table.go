@@ -79,6 +79,7 @@ var Builds = Group{
 		{"ImageBuildFailed", "a step of the Dockerfile failed", "mesh builds logs ID"},
 		{"BuildKitUnavailable", "the builder cannot reach buildkitd, or it stopped during the build", "mesh logs builder/buildkit, then build again"},
 		{"BuildNetworkOff", "the build needs a network, and the builder's is turned off", "mesh assign builder --node NODE --set network=on, then push"},
+		{"BuilderOutdated", "no connected builder supports a field or option that the build uses", "mesh build builder, then push its node"},
 		{"BuildSecretMissing", "the artifact names a build secret that its repository does not have", "mesh repo secret set URL NAME"},
 		{"BuildOutOfMemory", "a step exceeded the builder's memory limit", "raise the builder's memory setting"},
 		{"BaseNotPublished", "an image that another module builds is built upon or compiled in, and is not published yet", "mesh build that module, then mesh build MODULE"},
