@@ -182,7 +182,8 @@ func (u *moduleUpdate) cleanUpContainers(ctx context.Context, complete bool) (er
 	var remaining []engine.Container
 	for _, c := range all {
 		w, _ := findWanted(u.resources, c.Resource())
-		abandonedRun := w.RunOnce && !u.restoring && c.Labels[engine.LabelSpec] != w.Spec
+		// After a rollback, a finished run of the failed version stays for its log.
+		abandonedRun := w.RunOnce && c.Labels[engine.LabelSpec] != w.Spec && (!u.restoring || !ended(c))
 		switch {
 		case c.Labels[engine.LabelModule] != u.module:
 		case c.Next || complete && (c.Previous || abandonedRun):

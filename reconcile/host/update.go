@@ -91,6 +91,7 @@ func (e dependencyError) Error() string { return "waits for " + string(e) + ", w
 
 // vacate frees the ports, names and paths of resources that are leaving, before any module needs them.
 func (u *moduleUpdate) vacate(ctx context.Context) {
+	u.failUnobservedRemovals()
 	for _, step := range slices.Backward(u.steps) {
 		var err error
 		switch {
@@ -104,6 +105,20 @@ func (u *moduleUpdate) vacate(ctx context.Context) {
 		}
 		if err != nil {
 			u.failWith(step.ID, err)
+		}
+	}
+}
+
+// failUnobservedRemovals fails the removal of containers while the engine is down. The plan has no step
+// for them, because it cannot see them.
+func (u *moduleUpdate) failUnobservedRemovals() {
+	if u.engine == nil || u.sight.engineErr == nil || u.release == nil {
+		return
+	}
+	for _, one := range u.release.Resources {
+		if _, stays := findWanted(u.resources, one.Resource.ID); !stays && one.Resource.Type == schema.TypeContainer {
+			u.failWith(one.Resource.ID, u.sight.engineErr)
+			u.retry.Store(true)
 		}
 	}
 }

@@ -225,3 +225,18 @@ func TestCrashesAreRetriedUntilANewLoginExists(t *testing.T) {
 	})
 	n.mustApply(migrate, server)
 }
+
+func TestUnassignmentIsNotAppliedWhileTheEngineIsDown(t *testing.T) {
+	t.Parallel()
+	n := newNode(t)
+	n.mustApply(n.app("m/c", "run"))
+	address := n.config.Engine
+	n.config.Engine = "unix://" + filepath.Join(n.root, "down")
+	n.restart()
+	outcome, _ := n.apply()
+	equal(t, "outcome without the engine", outcome, host.OutcomeFailed)
+	n.config.Engine = address
+	n.restart()
+	outcome, _ = n.converge()
+	equal(t, "outcome with the engine", outcome, host.OutcomeApplied)
+}

@@ -151,7 +151,8 @@ func (e *Engine) Ping(ctx context.Context) error {
 // Unreachable reports whether err means that the connection to the engine failed.
 func Unreachable(err error) bool {
 	var call *callError
-	return errors.As(err, &call) && (client.IsErrConnectionFailed(err) || errors.As(err, new(*url.Error)))
+	return errors.As(err, &call) && !errors.Is(err, context.DeadlineExceeded) &&
+		(client.IsErrConnectionFailed(err) || errors.As(err, new(*url.Error)))
 }
 
 // List gives the containers that carry all of the labels, stopped ones too.
