@@ -47,7 +47,7 @@ func (d docker) importBusyBox() string {
 		for applet in $(bin/busybox --list | grep -xE 'sh|cat|chown|env|grep|hostname|httpd|id|ls|mkdir|sleep|sort|stat|test|touch|wget'); do
 			ln -s busybox bin/$applet
 		done
-		tar -c bin etc | docker import --change "LABEL test=$0" --change 'ENV PATH=/bin' --change 'STOPSIGNAL SIGKILL' --change 'CMD ["sleep", "600"]' - $0`, image)
+		tar -c bin etc | docker import --change "LABEL test=$0" --change 'ENV PATH=/bin' --change 'CMD ["sleep", "600"]' - $0`, image)
 	d.t.Cleanup(func() {
 		images := strings.Fields(d.run("images", "-q", "--filter", "label=test="+image))
 		for _, id := range appendNew(nil, images...) { // removing one can remove its parent too
@@ -108,6 +108,8 @@ func (d docker) observe(id string) (string, observation) {
 		return generated || alias == identity.ID[:12]
 	})
 	slices.Sort(o.Aliases)
+	// Compose 1 adds a scheduling hint for Swarm when it recreates a container.
+	o.Config.Env = slices.DeleteFunc(o.Config.Env, func(v string) bool { return strings.HasPrefix(v, "affinity:container=") })
 	slices.Sort(o.Config.Env)
 	slices.SortFunc(o.Mounts, func(a, b observedMount) int { return strings.Compare(a.Destination, b.Destination) })
 	return identity.Config.Labels["com.docker.compose.service"], o

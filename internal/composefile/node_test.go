@@ -22,7 +22,6 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/host"
-	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/registry"
 	"github.com/mesh-control/mesh/registry/registrytest"
 	"github.com/mesh-control/mesh/schema"
@@ -58,10 +57,7 @@ func newNode(d docker) *node {
 	t.Cleanup(func() {
 		serving.Wait()
 		defer n.host.Close()
-		must(t, n.host.Dismantle(context.Background()))
-		for volume := range strings.FieldsSeq(d.run("volume", "ls", "-q", "--filter", "label="+engine.LabelNode+"="+d.name)) {
-			d.run("volume", "rm", volume)
-		}
+		must(t, n.host.Destroy(context.Background()))
 	})
 	return n
 }
