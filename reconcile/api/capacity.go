@@ -51,6 +51,8 @@ type PlaceIn struct {
 	Unset    []string          `json:"unset,omitempty"`    // settings and provisions that go back to their defaults
 	At       string            `json:"at,omitempty"`       // pins it to a manifest, by digest or a unique prefix of one
 	Latest   bool              `json:"latest,omitempty"`   // releases it: it gets the newest again
+	// RelocateStateful lets a stateful module start on another node without its data.
+	RelocateStateful bool `json:"relocateStateful,omitempty"`
 }
 
 // PlaceOut says where it runs and what waits.

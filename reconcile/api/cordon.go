@@ -14,6 +14,8 @@ type NodeDrainIn struct {
 	Node    string   `json:"node"`
 	Reason  string   `json:"reason,omitempty"`
 	Modules []string `json:"modules"`
+	// RelocateStateful lets a stateful module start on another node without its data.
+	RelocateStateful bool `json:"relocateStateful,omitempty"`
 }
 
 // DrainPlan says what becomes of each module of a node that is drained, by name.
@@ -63,7 +65,7 @@ type DrainedModule struct {
 	Elsewhere []string `json:"elsewhere,omitempty"` // nodes that have it as well; none means that nobody does its work meanwhile
 	To        string   `json:"to,omitempty"`        // of one that was placed: the node that gets it instead
 	Waits     string   `json:"waits,omitempty"`     // of one that was placed: why none would do
-	Data      []string `json:"data,omitempty"`      // directories of its own, which stay on the machine
+	Data      []string `json:"data,omitempty"`      // volumes and paths with its data, which stay on the machine
 	Secrets   []string `json:"secrets,omitempty"`   // that were given for it on this node, and are kept for its return
 }
 

@@ -25,15 +25,25 @@ type NodePlan struct {
 	Blocked   []Blocked `json:"blocked,omitempty"`
 	Suspended string    `json:"suspended,omitempty"` // by whom, when and why: no push takes it
 	// Pins are the modules that do not get their newest manifest, by name.
-	Pins map[string]Pin `json:"pins,omitempty"`
+	Pins     map[string]Pin `json:"pins,omitempty"`
+	Warnings []PlanWarning  `json:"warnings,omitempty"`
 }
 
-// Change is one resource's. Action is create, update, recreate or remove.
+// PlanWarning is a consequence of a push that the operator may not expect. It does not block the push.
+type PlanWarning struct {
+	Module  string `json:"module,omitempty"`
+	Message string `json:"message"`
+	Remedy  string `json:"remedy,omitempty"`
+}
+
+// Change is one resource's. Action is create, update, recreate, restart, retry or remove.
 type Change struct {
 	Resource string `json:"resource"`
 	Type     string `json:"type"`
 	Action   string `json:"action"`
 	Detail   string `json:"detail,omitempty"` // secrets masked
+	// Interrupts is set if the change stops an existing container or service.
+	Interrupts bool `json:"interrupts,omitempty"`
 }
 
 // Blocked says why a module does not go out, and what to do.
@@ -65,7 +75,7 @@ type PushOut struct {
 }
 
 // NodePush says what happened to one node's push. State is pushed, applied, failed,
-// refused, rolled-back, waiting, conflict, suspended, or not-pushed of one whose wave never came.
+// refused, rolled-back, waiting, conflict, suspended, superseded, or not-pushed of one whose wave never came.
 type NodePush struct {
 	Node       string    `json:"node"`
 	Generation int64     `json:"generation,omitempty"`
@@ -78,9 +88,10 @@ type NodePush struct {
 
 // The states of a [NodePush] beside those of a [Node].
 const (
-	PushWaiting  = "waiting"    // the node has not settled on it
-	PushConflict = "conflict"   // the node should be something else than the plan that was shown
-	PushLeft     = "not-pushed" // its wave never came
+	PushWaiting    = "waiting"    // the node has not settled on it
+	PushConflict   = "conflict"   // the node should be something else than the plan that was shown
+	PushLeft       = "not-pushed" // its wave never came
+	PushSuperseded = "superseded" // a newer generation replaced it before the node reported a result
 )
 
 // DeliveryWatchIn waits up to 10 s for the named nodes to reach the generations given.

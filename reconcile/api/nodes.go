@@ -92,6 +92,11 @@ type NodeModule struct {
 	// Blocked is why its newest manifest does not go out.
 	Blocked []Blocked `json:"blocked,omitempty"`
 	Pin     *Pin      `json:"pin,omitempty"` // nil where it gets the newest manifest
+	// Outcome is pushed, failed, refused or rolled-back while the module's last pushed definition, including
+	// settings and secrets, is not applied. Otherwise it is empty.
+	Outcome string `json:"outcome,omitempty"`
+	// Partial lists the resources of a failed update that remain in place.
+	Partial []string `json:"partial,omitempty"`
 }
 
 // The states of a [NodeModule].

@@ -12,6 +12,8 @@ type StateIn struct {
 	Document []byte `json:"document,omitempty"`
 	Behind   bool   `json:"behind,omitempty"`
 	Prune    bool   `json:"prune,omitempty"`
+	// RelocateStateful lets a stateful module start on another node without its data.
+	RelocateStateful bool `json:"relocateStateful,omitempty"`
 }
 
 // StateWatched is the mesh.json of the repository that an operator named for it, as last read, and

@@ -66,6 +66,9 @@ const worthMoving = 0.1
 func (c *Capacity) rebalance(ctx context.Context, m *extension.MethodContext, in api.CapacityIn) (api.RebalanceOut, error) {
 	out := api.RebalanceOut{Moves: []api.Move{}}
 	placed, err := read(ctx, m.Tx, `WHERE r.ended_at IS NULL AND r.state = 'bound' AND $1 IN ('', r.pool) ORDER BY r.created_at, r.id LIMIT 1000`, in.Pool)
+	if err == nil {
+		placed, err = withoutStateful(ctx, m.Tx, placed)
+	}
 	if err != nil {
 		return out, err
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/placement"
@@ -25,7 +26,6 @@ type needs struct {
 	capabilities []string
 	platforms    []string // none is any
 	images       []string
-	stateful     bool // it has directories of its own, whose content stays where it is
 }
 
 // unlimited is what a container or service counts that has no limit: little, so that small machines take
@@ -57,9 +57,6 @@ func needsIn(digest string, document schema.Manifest) needs {
 		}
 	}
 	for _, r := range document.Resources {
-		if r.Type == schema.TypeDirectory {
-			n.stateful = true
-		}
 		if r.Image != "" && !slices.Contains(n.images, r.Image) {
 			n.images = append(n.images, r.Image)
 		}
@@ -132,4 +129,32 @@ func (r *reservation) demands(n needs) map[string]int64 {
 func (r *reservation) amounts(n needs) placement.Amounts {
 	a := r.Wanted.Resources
 	return placement.Amounts{CPU: cmp.Or(a.CPU, n.amounts.CPU), Memory: cmp.Or(a.Memory, n.amounts.Memory), Disk: cmp.Or(a.Disk, n.amounts.Disk)}
+}
+
+// stateful reports whether the reservation's module has data on one of its nodes.
+func (r *reservation) stateful(ctx context.Context, tx pgx.Tx) (bool, error) {
+	if r.State != api.ReservationBound {
+		return false, nil
+	}
+	for _, node := range r.nodes() {
+		if data, err := inventory.LocalData(ctx, tx, r.Module, node); err != nil || len(data) > 0 {
+			return len(data) > 0, err
+		}
+	}
+	return false, nil
+}
+
+// withoutStateful returns the reservations that the scheduler may move by itself.
+func withoutStateful(ctx context.Context, tx pgx.Tx, all []reservation) ([]reservation, error) {
+	var movable []reservation
+	for _, r := range all {
+		stateful, err := r.stateful(ctx, tx)
+		if err != nil {
+			return nil, err
+		}
+		if !stateful {
+			movable = append(movable, r)
+		}
+	}
+	return movable, nil
 }

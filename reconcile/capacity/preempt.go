@@ -16,10 +16,13 @@ import (
 )
 
 // preempt places a reservation where spot reservations of a lower priority give way. They are placed again
-// where they fit.
+// where they fit. Stateful modules never give way.
 func (c *Capacity) preempt(ctx context.Context, host *extension.Context, tx pgx.Tx, s *search, nodes []*placement.Node) (bool, error) {
 	spots, err := read(ctx, tx, `
 WHERE r.ended_at IS NULL AND r.spot AND r.priority < $1 AND r.state IN ('booked', 'bound') ORDER BY r.priority, r.created_at DESC, r.id`, s.Wanted.Priority)
+	if err == nil {
+		spots, err = withoutStateful(ctx, tx, spots)
+	}
 	if err != nil || len(spots) == 0 {
 		return false, err
 	}

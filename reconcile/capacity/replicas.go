@@ -309,6 +309,11 @@ UPDATE mesh.reservations SET wanted = $2, demand = $3, priority = $4, spot = $5,
 	if stayed, err := c.stay(ctx, m.Context, m.Tx, r); err != nil || stayed {
 		return errors.Join(err, r.remind(ctx, m.Context, m.Tx))
 	}
+	if r.State == api.ReservationBound && !in.RelocateStateful {
+		if err := inventory.RefuseRelocation(ctx, m.Tx, r.Module, r.nodes()...); err != nil {
+			return err
+		}
+	}
 	if err := c.vacate(ctx, m.Context, m.Tx, r); err != nil {
 		return err
 	}

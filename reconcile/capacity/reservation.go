@@ -284,6 +284,11 @@ func (c *Capacity) end(ctx context.Context, host *extension.Context, tx pgx.Tx, 
 	if err := r.become(ctx, host, tx, api.ReservationEnded, why); err != nil {
 		return err
 	}
+	if r.Module != "" { // its stateful providers were kept while the reservation lasted
+		if err := inventory.DropUnneeded(ctx, host, tx); err != nil {
+			return err
+		}
+	}
 	return look(ctx, host, tx, time.Time{}) // somebody may have waited for it
 }
 

@@ -196,12 +196,12 @@ WHERE r.id = $1) AS each ORDER BY ails = 'has lost a device of it', ails, node L
 	if err != nil {
 		return fmt.Errorf("read what ails reservation %s: %w", r.ID, err)
 	}
-	needs, _, err := needsOf(ctx, tx, r.Module, r.assignment.At)
+	stateful, err := r.stateful(ctx, tx)
 	if err != nil {
 		return err
 	}
-	if ails != "" && needs.stateful {
-		return r.become(ctx, host, tx, r.State, fmt.Sprintf("%s %s, and has the data of %s: it goes elsewhere once it is released and placed again", node, ails, r.Module))
+	if stateful {
+		return c.keepWithData(ctx, host, tx, r, node, ails)
 	}
 	before := *r
 	savepoint, err := tx.Begin(ctx)
@@ -221,6 +221,18 @@ WHERE r.id = $1) AS each ORDER BY ails = 'has lost a device of it', ails, node L
 		return before.become(ctx, host, tx, before.State, node+" "+ails+", and "+r.Reason)
 	}
 	return savepoint.Commit(ctx)
+}
+
+// keepWithData leaves a stateful module on its node. If only its assignment is missing, as after a rollback, it is
+// assigned there again.
+func (c *Capacity) keepWithData(ctx context.Context, host *extension.Context, tx pgx.Tx, r *reservation, node, problem string) error {
+	if problem == "" {
+		if stayed, err := c.stay(ctx, host, tx, r); err != nil || stayed {
+			return err
+		}
+		problem = "cannot run it"
+	}
+	return r.become(ctx, host, tx, r.State, fmt.Sprintf("%s %s, and has the data of %s: it goes elsewhere once it is released and placed again", node, problem, r.Module))
 }
 
 // lookAgain has reservations looked at when the next one begins or ends, and every minute while something is not as

@@ -129,6 +129,9 @@ func dropUnneeded(ctx context.Context, c *extension.Context, tx pgx.Tx) ([]strin
 				}
 			}
 		}
+		if err := keepAwaitedProviders(ctx, tx, mesh, needed); err != nil {
+			return nil, err
+		}
 		rows, err := tx.Query(ctx, `DELETE FROM mesh.assignments WHERE origin = 'brought' AND NOT (module || '@' || node = ANY($1)) RETURNING module || '@' || node`,
 			slices.AppendSeq([]string{}, maps.Keys(needed)))
 		if err != nil {

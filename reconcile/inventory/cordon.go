@@ -98,7 +98,7 @@ func drain(ctx context.Context, c *extension.Context, tx pgx.Tx, caller string, 
 	if err := LockAssignments(ctx, tx); err != nil {
 		return api.DrainPlan{}, err
 	}
-	plan, err := drainPlan(ctx, c, tx, in.Node)
+	plan, err := drainPlan(ctx, c, tx, in.Node, in.RelocateStateful)
 	if err != nil {
 		return plan, err
 	}

@@ -11,12 +11,11 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/schema"
 )
 
 // drainPlan says what becomes of each module of a node when it is drained. What was placed goes elsewhere, and
 // what somebody has assigned only here does not run meanwhile.
-func drainPlan(ctx context.Context, c *extension.Context, tx pgx.Tx, node string) (api.DrainPlan, error) {
+func drainPlan(ctx context.Context, c *extension.Context, tx pgx.Tx, node string, relocateStateful bool) (api.DrainPlan, error) {
 	plan := api.DrainPlan{Node: node, Modules: []api.DrainedModule{}}
 	if err := RequireNode(ctx, tx, node); err != nil {
 		return plan, err
@@ -29,17 +28,18 @@ func drainPlan(ctx context.Context, c *extension.Context, tx pgx.Tx, node string
 	if err != nil {
 		return plan, err
 	}
-	stays := staying(mesh, node)
+	stays, err := statefulStays(ctx, tx, mesh, node, relocateStateful)
+	if err != nil {
+		return plan, err
+	}
+	addRequiredStays(mesh, node, stays)
 	for _, a := range mesh.Assignments {
 		if a.Node != node {
 			continue
 		}
-		manifest, _ := mesh.Manifest(a)
 		module := api.DrainedModule{Module: a.Module, Stays: stays[a.Module], Secrets: secrets[a.Module]}
-		for _, resource := range manifest.Document.Resources {
-			if resource.Type == schema.TypeDirectory {
-				module.Data = append(module.Data, resource.Path)
-			}
+		if module.Data, err = LocalData(ctx, tx, a.Module, node); err != nil {
+			return plan, err
 		}
 		for _, other := range mesh.Assignments {
 			if other.Module == a.Module && other.Node != node {
@@ -59,22 +59,48 @@ func drainPlan(ctx context.Context, c *extension.Context, tx pgx.Tx, node string
 	return plan, nil
 }
 
-// staying says why modules cannot be taken off a node: the mesh runs by them, or something needs them that
-// itself stays where it is.
-func staying(mesh compose.Mesh, node string) map[string]string {
+// statefulStays returns the stateful modules that a drain must not move, with the reason. A provider stays even
+// with relocateStateful: its consumers can reach it from their new node.
+func statefulStays(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, node string, relocateStateful bool) (map[string]string, error) {
+	moves, err := relocatable(ctx, tx, mesh, node)
+	if err != nil {
+		return nil, err
+	}
+	here, err := AssignmentsOf(ctx, tx, node)
+	if err != nil {
+		return nil, err
+	}
 	stays := map[string]string{}
-	count := map[string]int{}
+	for _, a := range here {
+		data, err := LocalData(ctx, tx, a.Module, node)
+		switch {
+		case err != nil:
+			return nil, err
+		case !moves[a.Module] || len(data) == 0:
+		case a.Origin != OriginPlacer:
+			stays[a.Module] = "it is stateful, and modules that keep running use its data"
+		case !relocateStateful:
+			stays[a.Module] = "it is stateful (" + strings.Join(data, ", ") + "); --relocate-stateful moves it without its data"
+		}
+	}
+	return stays, nil
+}
+
+// addRequiredStays adds the modules that the mesh itself needs, and the providers of modules that stay where they are.
+// No flag overrides these reasons, so they replace the ones in stays.
+func addRequiredStays(mesh compose.Mesh, node string, stays map[string]string) {
+	count, required := map[string]int{}, map[string]bool{}
 	for _, a := range mesh.Assignments {
 		count[a.Module]++
 	}
 	for _, module := range controlPlane {
 		if count[module] == 1 {
-			stays[module] = "the mesh has no other " + module
+			stays[module], required[module] = "the mesh has no other "+module, true
 		}
 	}
 	for _, used := range mesh.InUse {
 		if used.Node == node {
-			stays[used.Module] = "the whole mesh uses it; mesh registry use moves that"
+			stays[used.Module], required[used.Module] = "the whole mesh uses it; mesh registry use moves that", true
 		}
 	}
 	for changed := true; changed; {
@@ -86,15 +112,14 @@ func staying(mesh compose.Mesh, node string) map[string]string {
 					continue // it goes as well
 				}
 				for _, binding := range placed.Bindings {
-					if binding.Node == node && binding.Module != compose.FoundationModule && stays[binding.Module] == "" {
+					if binding.Node == node && binding.Module != compose.FoundationModule && !required[binding.Module] {
 						stays[binding.Module] = fmt.Sprintf("%s on %s needs its %s", name, consumer.Name, binding.Provision)
-						changed = true
+						required[binding.Module], changed = true, true
 					}
 				}
 			}
 		}
 	}
-	return stays
 }
 
 // controlPlane are the modules without which nothing could be put back.

@@ -102,6 +102,12 @@ func (i *Inventory) methods() []extension.Method {
 			return i.addNode(ctx, c.Context, c.Tx, in)
 		}),
 		extension.Handle(api.NodeForget, ref, func(ctx context.Context, c *mc, in api.NodeRef) (api.None, error) {
+			if err := checkForget(ctx, c.Tx, in.Node); err != nil {
+				return api.None{}, err
+			}
+			return api.None{}, i.forgetNode(ctx, c.Context, c.Tx, in.Node)
+		}),
+		extension.Handle(api.NodeAbandon, ref, func(ctx context.Context, c *mc, in api.NodeRef) (api.None, error) {
 			return api.None{}, i.forgetNode(ctx, c.Context, c.Tx, in.Node)
 		}),
 		extension.Handle(api.NodeInvite, extension.Options{Secret: true, Resources: extension.On("node", func(in api.NodeInviteIn) string { return in.Node })}, func(ctx context.Context, c *mc, in api.NodeInviteIn) (api.NodeInviteOut, error) {
@@ -120,7 +126,10 @@ func (i *Inventory) methods() []extension.Method {
 			return uncordon(ctx, c.Context, c.Tx, in.Node)
 		}),
 		extension.Handle(api.NodeDrainPlan, ref, func(ctx context.Context, c *mc, in api.NodeRef) (api.DrainPlan, error) {
-			return drainPlan(ctx, c.Context, c.Tx, in.Node)
+			return drainPlan(ctx, c.Context, c.Tx, in.Node, false)
+		}),
+		extension.Handle(api.NodeDrainPreview, extension.Options{Resources: extension.On("node", func(in api.NodeDrainIn) string { return in.Node })}, func(ctx context.Context, c *mc, in api.NodeDrainIn) (api.DrainPlan, error) {
+			return drainPlan(ctx, c.Context, c.Tx, in.Node, in.RelocateStateful)
 		}),
 		extension.Handle(api.NodeDrain, all, func(ctx context.Context, c *mc, in api.NodeDrainIn) (api.DrainPlan, error) {
 			return drain(ctx, c.Context, c.Tx, c.Caller.Name, in)

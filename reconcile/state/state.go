@@ -100,8 +100,17 @@ func change(ctx context.Context, c *extension.MethodContext, tx pgx.Tx, in api.S
 	if out.Missing, err = missing(ctx, tx, now, *wanted, differs); err != nil || len(out.Missing) > 0 {
 		return out, err
 	}
-	out.Notes, err = differs.apply(ctx, c, tx, in.Prune)
-	return out, err
+	before, err := locations(ctx, tx)
+	if err != nil {
+		return out, err
+	}
+	for i := range differs.place {
+		differs.place[i].RelocateStateful = in.RelocateStateful
+	}
+	if out.Notes, err = differs.apply(ctx, c, tx, in.Prune); err != nil || in.RelocateStateful {
+		return out, err
+	}
+	return out, refuseRelocations(ctx, tx, before)
 }
 
 func hash(changes []api.StateChange, prune bool) (string, error) {

@@ -1,0 +1,46 @@
+package api
+
+import (
+	"time"
+
+	"github.com/mesh-control/mesh/schema"
+)
+
+// Methods for volumes, and for operations that leave a stateful module's data behind.
+var (
+	VolumeList   = Call[VolumeListIn, VolumeListOut]{"volumes", "list", "mesh:volumes:read", Query}
+	VolumeRemove = Call[VolumeRemoveIn, CommandsOut]{"volumes", "remove", "mesh:volumes:remove", Mutation}
+
+	// NodeDrainPreview is [NodeDrainPlan] with the options of a drain.
+	NodeDrainPreview = Call[NodeDrainIn, DrainPlan]{"nodes", "drainPreview", "mesh:nodes:read", Query}
+	// NodeAbandon is [NodeForget], and also lets the node's stateful modules start elsewhere without their data.
+	NodeAbandon = Call[NodeRef, None]{"nodes", "abandon", "mesh:nodes:forget", Mutation}
+)
+
+// VolumeListIn filters volumes. An empty field matches all.
+type VolumeListIn struct {
+	Module string `json:"module,omitempty"`
+	Node   string `json:"node,omitempty"`
+}
+
+// VolumeListOut lists volumes by module, name and node.
+type VolumeListOut struct {
+	Volumes []Volume `json:"volumes"`
+	// Unknown lists the nodes whose host does not report volumes.
+	Unknown []string `json:"unknown,omitempty"`
+}
+
+// Volume is a volume as its node last reported it.
+type Volume struct {
+	schema.Volume
+	Node     string    `json:"node"`
+	Reported time.Time `json:"reported"`
+}
+
+// VolumeRemoveIn names a volume to delete.
+type VolumeRemoveIn struct {
+	Module string `json:"module"`
+	Name   string `json:"name"`
+	Node   string `json:"node"`
+	Within int    `json:"within,omitempty"` // as in [Target]
+}

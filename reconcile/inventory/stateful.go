@@ -1,0 +1,180 @@
+package inventory
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// LocalData lists the data that a module would leave behind on a node: [compose.LocalData] of its manifest, and the
+// volumes that the host reports in use and the manifest does not name, such as an image's VOLUME.
+func LocalData(ctx context.Context, q Queryer, module, node string) ([]string, error) {
+	var digest string
+	err := q.QueryRow(ctx, `
+SELECT coalesce((SELECT pinned FROM mesh.assignments WHERE module = $1 AND node = $2), (SELECT digest FROM mesh.manifests WHERE module = $1), '')`,
+		module, node).Scan(&digest)
+	if err != nil {
+		return nil, fmt.Errorf("read the manifest of %s on %s: %w", module, node, err)
+	}
+	if digest == "" {
+		return nil, nil
+	}
+	documents, err := Documents(ctx, q, []string{digest})
+	if err != nil {
+		return nil, err
+	}
+	volumes, err := Volumes(ctx, q, api.VolumeListIn{Module: module, Node: node})
+	data := compose.LocalData(documents[digest])
+	for _, volume := range volumes {
+		named := slices.ContainsFunc(documents[digest].Resources, func(r schema.Resource) bool {
+			return slices.ContainsFunc(r.Mounts, func(m schema.Mount) bool { return m.Volume == volume.Name })
+		})
+		if volume.InUse && !named {
+			data = append(data, "volume "+volume.Name)
+		}
+	}
+	return data, err
+}
+
+// RefuseRelocation returns an error if the module has data on one of the nodes.
+func RefuseRelocation(ctx context.Context, q Queryer, module string, nodes ...string) error {
+	for _, node := range nodes {
+		data, err := LocalData(ctx, q, module, node)
+		if err != nil {
+			return err
+		}
+		if len(data) > 0 {
+			return &api.Error{
+				Code:    api.CodeConflict,
+				Message: fmt.Sprintf("%s is stateful: on another node it would start without its data on %s (%s)", module, node, strings.Join(data, ", ")),
+				Remedy:  "nothing was changed; pass --relocate-stateful to accept that",
+			}
+		}
+	}
+	return nil
+}
+
+// relocatable returns the modules that would start elsewhere if they were removed from a node: the placed ones,
+// and the mesh-wide providers that they, other nodes or drained modules use.
+func relocatable(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, node string) (map[string]bool, error) {
+	absent, err := absentConsumers(ctx, tx)
+	if err != nil {
+		return nil, err
+	}
+	here, err := AssignmentsOf(ctx, tx, node)
+	moves := map[string]bool{}
+	for _, a := range here {
+		moves[a.Module] = a.Origin == OriginPlacer || providesForAny(mesh, a, absent)
+	}
+	for changed := true; changed; {
+		changed = false
+		for _, consumer := range mesh.Nodes {
+			for _, placed := range compose.Resolve(mesh, consumer.Name).Modules {
+				if consumer.Name == node && !moves[placed.Assignment.Module] {
+					continue
+				}
+				for _, b := range placed.Bindings {
+					if b.Node == node && !b.Token && !moves[b.Module] && sharesProvision(mesh.On(b.Module, node), b.Provision) {
+						moves[b.Module], changed = true, true
+					}
+				}
+			}
+		}
+	}
+	maps.DeleteFunc(moves, func(_ string, moving bool) bool { return !moving })
+	return moves, err
+}
+
+func sharesProvision(provider compose.Manifest, name string) bool {
+	return slices.ContainsFunc(provider.Document.Provides, func(p schema.Provision) bool { return p.Name == name && p.Scope == "mesh" })
+}
+
+// checkForget refuses to forget a node if a stateful module would then start elsewhere.
+func checkForget(ctx context.Context, tx pgx.Tx, node string) error {
+	if err := LockAssignments(ctx, tx); err != nil {
+		return err
+	}
+	mesh, err := Mesh(ctx, tx)
+	if err != nil {
+		return err
+	}
+	moves, err := relocatable(ctx, tx, mesh, node)
+	if err != nil {
+		return err
+	}
+	for _, module := range slices.Sorted(maps.Keys(moves)) {
+		if err := RefuseRelocation(ctx, tx, module, node); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// keepAwaitedProviders adds to needed the stateful providers, as module@node, of consumers that have no node for
+// the moment because they are drained or being moved. If dropped, such a provider would be added again, empty,
+// on the consumer's next node.
+func keepAwaitedProviders(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, needed map[string]bool) error {
+	unused, err := assignments(ctx, tx, `origin = 'brought' AND module = ANY($1) AND NOT (module || '@' || node = ANY($2))`,
+		mesh.Shared(), slices.AppendSeq([]string{}, maps.Keys(needed)))
+	if err != nil || len(unused) == 0 {
+		return err
+	}
+	consumers, err := absentConsumers(ctx, tx)
+	if err != nil {
+		return err
+	}
+	for _, provider := range unused {
+		data, err := LocalData(ctx, tx, provider.Module, provider.Node)
+		if err != nil {
+			return err
+		}
+		if len(data) > 0 && providesForAny(mesh, provider, consumers) {
+			needed[provider.Module+"@"+provider.Node] = true
+		}
+	}
+	return nil
+}
+
+func providesForAny(mesh compose.Mesh, provider api.Assignment, consumers []string) bool {
+	return slices.ContainsFunc(consumers, func(consumer string) bool {
+		return slices.ContainsFunc(mesh.Manifests[consumer].Document.Requires, func(r schema.Requirement) bool {
+			return sharesProvision(mesh.On(provider.Module, provider.Node), r.Name)
+		})
+	})
+}
+
+// absentConsumers lists the modules that are drained, or have a reservation and no assignment.
+func absentConsumers(ctx context.Context, tx pgx.Tx) ([]string, error) {
+	var drained, reserved []string
+	var scheduling bool // the capacity extension is optional
+	err := tx.QueryRow(ctx, `SELECT ARRAY(SELECT module FROM mesh.drained_assignments), to_regclass('mesh.reservations') IS NOT NULL`).Scan(&drained, &scheduling)
+	if err == nil && scheduling {
+		err = tx.QueryRow(ctx, `SELECT ARRAY(SELECT module FROM mesh.reservations WHERE ended_at IS NULL EXCEPT SELECT module FROM mesh.assignments)`).Scan(&reserved)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("list drained and reserved modules: %w", err)
+	}
+	return append(drained, reserved...), nil
+}
+
+// DropUnneeded removes the modules that were added as dependencies and that nothing needs any more.
+func DropUnneeded(ctx context.Context, c *extension.Context, tx pgx.Tx) error {
+	if err := LockAssignments(ctx, tx); err != nil {
+		return err
+	}
+	var found bool // avoids resolving every node in the common case
+	if err := tx.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.assignments WHERE origin = 'brought')`).Scan(&found); err != nil || !found {
+		return err
+	}
+	_, err := dropUnneeded(ctx, c, tx)
+	return err
+}

@@ -1,0 +1,43 @@
+package inventory
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// Volumes returns the volumes in the nodes' last reports, sorted by module, name and node.
+func Volumes(ctx context.Context, q Queryer, filter api.VolumeListIn) ([]api.Volume, error) {
+	rows, err := q.Query(ctx, `
+SELECT node, received_at, body->'inventory'->$2::text FROM mesh.reports WHERE $1 IN ('', node) AND body->'inventory' ? $2`, filter.Node, schema.InventoryVolumes)
+	if err != nil {
+		return nil, fmt.Errorf("list volumes: %w", err)
+	}
+	all := []api.Volume{}
+	var volume api.Volume
+	var text []byte
+	_, err = pgx.ForEachRow(rows, []any{&volume.Node, &volume.Reported, &text}, func() error {
+		var reported []schema.Volume
+		_ = json.Unmarshal(text, &reported) // one node's malformed inventory must not fail every plan
+		for _, volume.Volume = range reported {
+			if volume.Name != "" && (filter.Module == "" || volume.Module == filter.Module) {
+				all = append(all, volume)
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, fmt.Errorf("list volumes: %w", err)
+	}
+	slices.SortFunc(all, func(a, b api.Volume) int {
+		return cmp.Or(cmp.Compare(a.Module, b.Module), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Node, b.Node))
+	})
+	return all, nil
+}

@@ -1,0 +1,55 @@
+package state
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+)
+
+// locations returns the nodes of each module, including dependencies that are not recorded yet.
+func locations(ctx context.Context, tx pgx.Tx) (map[string][]string, error) {
+	mesh, err := inventory.Mesh(ctx, tx)
+	if err != nil {
+		return nil, err
+	}
+	nodes := map[string][]string{}
+	shared := mesh.Shared()
+	recorded, err := inventory.Assignments(ctx, tx)
+	for _, a := range recorded {
+		// A dependency that serves only its own node follows its consumer.
+		if a.Origin != inventory.OriginBrought || slices.Contains(shared, a.Module) {
+			nodes[a.Module] = append(nodes[a.Module], a.Node)
+		}
+	}
+	for _, node := range mesh.Nodes {
+		for _, a := range compose.Resolve(mesh, node.Name).Brought() {
+			nodes[a.Module] = append(nodes[a.Module], a.Node)
+		}
+	}
+	return nodes, err
+}
+
+// refuseRelocations returns an error if a stateful module has lost a node and gained another since before.
+func refuseRelocations(ctx context.Context, tx pgx.Tx, before map[string][]string) error {
+	after, err := locations(ctx, tx)
+	if err != nil {
+		return err
+	}
+	without := func(a, b []string) []string {
+		return slices.DeleteFunc(slices.Clone(a), func(node string) bool { return slices.Contains(b, node) })
+	}
+	for _, module := range slices.Sorted(maps.Keys(before)) {
+		if len(without(after[module], before[module])) == 0 {
+			continue
+		}
+		if err := inventory.RefuseRelocation(ctx, tx, module, without(before[module], after[module])...); err != nil {
+			return err
+		}
+	}
+	return nil
+}
