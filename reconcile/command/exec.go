@@ -1,6 +1,9 @@
 package command
 
-import "time"
+import (
+	"fmt"
+	"time"
+)
 
 // Exec runs one command inside a container.
 var Exec = Kind{Name: "resource.exec", Lane: LaneProvision, Attested: true, Timeout: 15 * time.Minute, Payload: ExecIn{}}
@@ -22,4 +25,12 @@ type ExecOut struct {
 	Stdout   []byte `json:"stdout"`
 	Stderr   []byte `json:"stderr"`
 	Cut      bool   `json:"cut,omitempty"` // it wrote more before that than an answer carries
+}
+
+// Truncation describes the lost output, or returns "" if the output is complete.
+func (o ExecOut) Truncation() string {
+	if !o.Cut {
+		return ""
+	}
+	return fmt.Sprintf("output truncated: only the last %d KiB of each stream were kept; write large output to a file in a volume", MaxOutput/2>>10)
 }

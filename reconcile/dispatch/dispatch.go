@@ -44,7 +44,7 @@ func (d *Dispatch) Extension() extension.Extension {
 		Name:         "commands", // as its table and its methods
 		Requires:     []string{"inventory", "delivery", "quorum"},
 		Migrations:   store.Embedded(migrationFiles, "commands"),
-		CommandKinds: []command.Kind{command.Logs, command.Restart, command.Exec, command.Prune, command.Collect},
+		CommandKinds: []command.Kind{command.Logs, command.Restart, command.Exec, command.Prune, command.Collect, command.RemoveVolume},
 		Gives:        extension.Ports{Commands: d},
 		API: func(host *extension.Context) []extension.Method {
 			d.host = host
@@ -56,7 +56,7 @@ func (d *Dispatch) Extension() extension.Extension {
 		},
 		Catalog: extension.Catalog{Actions: []string{
 			api.ResourceLogs.Action, api.ResourceRestart.Action, api.ResourceExec.Action, api.ResourceRunning.Action, api.NodePrune.Action, api.NodeCollect.Action, api.NodeUpgrade.Action,
-			api.CommandWatch.Action, api.CommandCancel.Action,
+			api.CommandWatch.Action, api.CommandCancel.Action, api.VolumeList.Action, api.VolumeRemove.Action,
 		}},
 	}
 }
@@ -72,6 +72,8 @@ func (d *Dispatch) methods() []extension.Method {
 			nodes, err := running(ctx, m.Tx, in)
 			return api.ResourceRunningOut{Nodes: nodes}, err
 		}),
+		extension.Handle(api.VolumeList, extension.Options{}, listVolumes),
+		extension.Handle(api.VolumeRemove, extension.Options{Resources: extension.OnAll(volumeScope, "module", "node")}, removeVolume),
 		extension.Handle(api.NodePrune, node, ofNode(command.Prune)),
 		extension.Handle(api.NodePruneMany, extension.Options{}, d.pruneMany),
 		extension.Handle(api.NodeUpgrade, node, ofNode(command.Upgrade)),

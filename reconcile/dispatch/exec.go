@@ -2,6 +2,7 @@ package dispatch
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -66,5 +67,13 @@ func oneContainer(found []api.NodeResources) (node, resource string, err error) 
 	return "", "", &api.Error{
 		Code: api.CodeInvalidInput, Message: fmt.Sprintf("%s has %d containers", module, len(containers)),
 		Remedy: "say which: " + strings.Join(idsOf(containers), ", or "),
+	}
+}
+
+// failIfTruncated marks an exec as failed if it exited with 0 and lost output, so that no client treats it as a success.
+func failIfTruncated(c *api.Command) {
+	var out command.ExecOut
+	if c.Kind == command.Exec.Name && c.State == command.StateSucceeded && json.Unmarshal(c.Result, &out) == nil && out.Cut && out.ExitCode == 0 {
+		c.State, c.Reason, c.Message = command.StateFailed, command.Failed, out.Truncation()
 	}
 }

@@ -51,6 +51,7 @@ WHERE id = ANY($1) AND asked_by = $2 ORDER BY node, id`, ids, by)
 		var result []byte
 		err = row.Scan(&one.ID, &one.Node, &one.Kind, &one.State, &one.Ended, &one.Note, &one.Reason, &one.Message, &result)
 		one.Result = result
+		failIfTruncated(&one)
 		fmt.Fprintf(&known, "%s %s %s;", one.ID, one.State, one.Note)
 		return one, err
 	})

@@ -1,0 +1,22 @@
+package dispatch
+
+import (
+	"testing"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/command"
+)
+
+func TestTruncatedExecIsNoSuccess(t *testing.T) {
+	t.Parallel()
+	for result, want := range map[string]string{
+		`{"exitCode":0}`:            command.StateSucceeded,
+		`{"exitCode":0,"cut":true}`: command.StateFailed,
+		`{"exitCode":3,"cut":true}`: command.StateSucceeded, // clients exit with 3
+	} {
+		c := api.Command{Kind: command.Exec.Name, State: command.StateSucceeded, Result: []byte(result)}
+		if failIfTruncated(&c); c.State != want {
+			t.Errorf("%s: state = %s, want %s", result, c.State, want)
+		}
+	}
+}
