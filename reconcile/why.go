@@ -237,12 +237,7 @@ func (k known) on(e *explanation, node api.Node) {
 		push = "mesh node resume " + node.Name + ", then " + push
 	}
 	e.fact(told, push)
-	applied := api.Fact{Fact: "applied", At: node.AppliedAt, Message: fmt.Sprintf("%s runs %s (generation %d)", node.Name, cmp.Or(on.Running, "none of it"), node.Applied)}
-	if applied.Reason = unapplied(node, *on); applied.Reason != "" && node.Cause != "" && on.Told == on.Declared {
-		applied.Message += "; last apply " + node.Outcome + ": " + cmp.Or(on.Cause, node.Cause)
-	} else if node.Applied < node.Pushed {
-		applied.Message += fmt.Sprintf("; generation %d is not applied yet", node.Pushed)
-	}
+	applied := appliedFact(node, *on)
 	next := "mesh node show " + node.Name
 	switch {
 	case applied.Reason == delivery.Silent || applied.Reason == delivery.NeverHeard:
@@ -251,6 +246,34 @@ func (k known) on(e *explanation, node api.Node) {
 		next = "correct it and commit, then mesh build --behind and mesh push " + node.Name
 	}
 	e.fact(applied, next)
+}
+
+// appliedFact describes what a node runs of a module, and the result of the last push.
+func appliedFact(node api.Node, on api.NodeModule) api.Fact {
+	fact := api.Fact{Fact: "applied", At: node.AppliedAt, Reason: unapplied(node, on)}
+	running, verb := cmp.Or(on.Running, "none of it"), "runs"
+	if fact.Reason == delivery.Silent {
+		verb = "is unreachable; at its last report it ran"
+	}
+	fact.Message = fmt.Sprintf("%s %s %s", node.Name, verb, running)
+	switch {
+	case len(on.Partial) > 0:
+		fact.Message = fmt.Sprintf("%s %s part of %s (%s); the last complete release was %s",
+			node.Name, verb, on.Told, strings.Join(on.Partial, ", "), cmp.Or(on.Running, "none"))
+	case api.ApplyFailed(on.Outcome) && on.Running == on.Told:
+		fact.Message += " with its previous configuration"
+	case node.Applied == node.Pushed:
+		fact.Message += fmt.Sprintf(" (generation %d)", node.Applied)
+	}
+	switch {
+	case fact.Reason != "" && node.Cause != "" && on.Told == on.Declared:
+		fact.Message += "; last apply " + cmp.Or(on.Outcome, node.Outcome) + ": " + cmp.Or(on.Cause, node.Cause)
+	case node.Applied < node.Pushed && !api.ApplyFailed(node.Outcome):
+		fact.Message += fmt.Sprintf("; generation %d is not applied yet", node.Pushed)
+	case fact.Reason == api.Failing && on.Cause != "":
+		fact.Message += "; failing: " + on.Cause
+	}
+	return fact
 }
 
 // configured says whether a node is behind with its modules as it was told: by a setting, a secret,
@@ -269,7 +292,7 @@ func unapplied(node api.Node, on api.NodeModule) string {
 		return delivery.NeverHeard
 	case on.State == api.NodeModuleFailing:
 		return api.Failing
-	case on.Running != on.Declared:
+	case on.Running != on.Declared || on.Outcome != "":
 		return delivery.NotApplied
 	}
 	return ""

@@ -68,7 +68,7 @@ func (a *app) command() *cobra.Command {
 	add("look", a.statusCommand(), a.behindCommand(), a.planCommand(), a.whyCommand(), a.traceCommand(),
 		a.buildsCommand(), a.graphCommand(), a.doctorCommand(), a.logsCommand(), a.eventsCommand(), a.auditCommand(), a.exportCommand(), a.capacityCommand())
 	add("change", a.buildCommand(), a.assignCommand(), a.unassignCommand(), a.placeCommand(), a.reservationCommand(), a.pushCommand(), a.rollbackCommand(),
-		a.promoteCommand(), a.applyCommand(), a.restartCommand(), a.execCommand(), a.secretCommand(), a.builderCommand(), a.registryCommand(), a.backupCommand(),
+		a.promoteCommand(), a.applyCommand(), a.restartCommand(), a.execCommand(), a.volumeCommand(), a.secretCommand(), a.builderCommand(), a.registryCommand(), a.backupCommand(),
 		a.rolloutCommand(), a.batchCommand(), a.webhookCommand(), a.callCommand())
 	add("people", a.operatorCommand(), a.roleCommand(), a.tenantCommand(), a.quotaCommand())
 	add("machines", a.nodeCommand(), a.poolCommand())

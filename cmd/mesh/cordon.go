@@ -43,7 +43,7 @@ func (a *app) uncordonCommand() *cobra.Command {
 					return err
 				}
 				if len(out.Back) == 0 {
-					return a.did("%s gets new modules again", args[0])
+					return a.did("%s gets new modules again; mesh push --behind starts any replicas that were waiting for it", args[0])
 				}
 				fmt.Fprintf(a.stderr, "%s gets new modules again, and has back: %s\n", args[0], strings.Join(out.Back, ", "))
 				for _, note := range out.Notes {
@@ -67,18 +67,28 @@ func (a *app) drainCommand() *cobra.Command {
 			"shown first. What was placed goes to the nodes named in it, if any will do. What somebody has assigned\n" +
 			"only there does not run until mesh node uncordon puts it back. Data stays on the machine, and given\n" +
 			"secrets with the mesh.\n\n" +
-			"What the mesh itself or another node needs stays where it is, and the exit code is 4.\n\n" + exitHelp,
+			"Modules that the mesh or another node needs stay, and so do placed stateful modules unless you pass\n" +
+			"--relocate-stateful. The exit code is then 4.\n\n" + exitHelp,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			in.Node = args[0]
 			return a.ask(cmd, func(ctx context.Context, client *apiclient.Client) error { return a.drain(ctx, client, in) })
 		},
 	}
 	command.Flags().StringVar(&in.Reason, "reason", "", "why, for whoever wonders")
+	relocateFlag(command, &in.RelocateStateful)
 	return command
 }
 
+func planDrain(ctx context.Context, client *apiclient.Client, in api.NodeDrainIn) (api.DrainPlan, error) {
+	if in.RelocateStateful {
+		in.Modules = []string{}
+		return api.NodeDrainPreview.Do(ctx, client, in)
+	}
+	return api.NodeDrainPlan.Do(ctx, client, api.NodeRef{Node: in.Node}) // older controllers have only this method
+}
+
 func (a *app) drain(ctx context.Context, client *apiclient.Client, in api.NodeDrainIn) error {
-	plan, err := api.NodeDrainPlan.Do(ctx, client, api.NodeRef{Node: in.Node})
+	plan, err := planDrain(ctx, client, in)
 	if err != nil {
 		return err
 	}
@@ -107,6 +117,8 @@ func (a *app) drain(ctx context.Context, client *apiclient.Client, in api.NodeDr
 	if err != nil {
 		return err
 	}
+	// A replica that moves cannot log in before its provider has the grant.
+	slices.SortStableFunc(after.Nodes, func(x, y api.NodePlan) int { return newGrants(y) - newGrants(x) })
 	if err := a.pushWaves(ctx, client, after, 1); err != nil {
 		return err
 	}
@@ -115,6 +127,15 @@ func (a *app) drain(ctx context.Context, client *apiclient.Client, in api.NodeDr
 		return said(exitPartly)
 	}
 	return nil
+}
+
+func newGrants(plan api.NodePlan) (n int) {
+	for _, change := range plan.Changes {
+		if change.Action == "create" && strings.Contains(change.Resource, "/grant.") {
+			n++
+		}
+	}
+	return n
 }
 
 // printDrain says for each module what happens to it, and what nobody does meanwhile.

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -21,7 +22,7 @@ func (a *app) execCommand() *cobra.Command {
 	var node string
 	cmd := &cobra.Command{
 		Use: "exec MODULE[/RESOURCE] -- COMMAND…", Short: "Run one command in a container",
-		Long: "Run one command in a container, with standard input when that is no terminal. The exit code is the\ncommand's own; it is ended after --timeout, and after ten minutes at the latest.\n\n" + exitHelp,
+		Long: "Run one command in a container, with standard input when that is no terminal. The exit code is the\ncommand's own; it is ended after --timeout, and after ten minutes at the latest.\nOutput over 256 KiB per stream is truncated, and the exit code is then never 0.\n\n" + exitHelp,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if cmd.ArgsLenAtDash() != 1 || len(args) < 2 {
 				return fmt.Errorf("name one module, and after -- the command")
@@ -83,9 +84,6 @@ func (a *app) printExec(c api.Command) error {
 			return err
 		}
 	} else {
-		if out.Cut {
-			a.complain("it wrote more before this than an answer carries")
-		}
 		_, _ = raw(a.stdout).Write(out.Stdout)
 		_, _ = raw(a.stderr).Write(out.Stderr)
 		if notFound(out) {
@@ -94,6 +92,12 @@ func (a *app) printExec(c api.Command) error {
 	}
 	if err := commandError(c); err != nil {
 		return err
+	}
+	if out.Cut {
+		return &outcome{code: cmp.Or(out.ExitCode, exitFailed), message: out.Truncation()}
+	}
+	if len(c.Result) == 0 {
+		return &outcome{code: exitFailed, message: "the command ran, but its output and exit code have expired"}
 	}
 	return said(out.ExitCode)
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -44,7 +45,7 @@ func (a *app) printStatus(status api.Status) {
 }
 
 // moduleState is the one word for a module, and why. One that is built from its newest source is
-// not ok while a node cannot run it.
+// ok only if all its nodes report that they run it.
 func moduleState(m api.ModuleStatus, nodes []api.Node) (state, note string) {
 	switch {
 	case m.Error != "":
@@ -61,11 +62,18 @@ func moduleState(m api.ModuleStatus, nodes []api.Node) (state, note string) {
 			case on.Module != m.Module:
 			case on.State == api.NodeModuleFailing:
 				return on.State, "does not work on " + node.Name + "; mesh node show " + node.Name
-			case on.Running != on.Told && api.ApplyFailed(node.State):
-				return node.State, node.Name + " did not settle on what it was told; mesh why " + m.Module + " " + node.Name
+			case api.ApplyFailed(on.Outcome), on.Running != on.Told && api.ApplyFailed(node.State):
+				return cmp.Or(on.Outcome, node.State), "the last push failed on " + node.Name + "; mesh why " + m.Module + " " + node.Name
 			case on.State == api.NodeModuleBlocked:
 				state, note = on.State, "held back from "+node.Name+": "+api.Messages(on.Blocked)
-			case on.Pin != nil && state == "ok":
+			case state != "ok":
+			case node.State == api.NodeSilent || node.State == api.NodeNeverHeard || node.State == api.NodeCloned:
+				state, note = "unknown", node.Name+" is "+node.State+"; mesh node show "+node.Name
+			case on.Told != on.Declared:
+				state, note = api.NodeModulePending, "not pushed to "+node.Name+" yet; mesh push "+node.Name
+			case on.Outcome != "" || on.Running != on.Told:
+				state, note = api.NodeModulePending, "pushed to "+node.Name+", not applied yet"
+			case on.Pin != nil:
 				note = "on " + node.Name + " " + on.Pin.String()
 			}
 		}

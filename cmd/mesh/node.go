@@ -42,6 +42,7 @@ func (a *app) nodeCommand() *cobra.Command {
 			})
 		},
 	}
+	var relocate bool
 	forget := &cobra.Command{
 		Use: "forget NODE", Short: "Remove a node from the mesh", Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -49,13 +50,18 @@ func (a *app) nodeCommand() *cobra.Command {
 				if err := a.confirm(ctx, "forget "+args[0]+" and everything assigned to it?"); err != nil {
 					return err
 				}
-				if _, err := api.NodeForget.Do(ctx, client, api.NodeRef{Node: args[0]}); err != nil {
+				call := api.NodeForget
+				if relocate {
+					call = api.NodeAbandon
+				}
+				if _, err := call.Do(ctx, client, api.NodeRef{Node: args[0]}); err != nil {
 					return err
 				}
 				return a.did("%s is no longer a node of the mesh; what it runs, it runs on", args[0])
 			})
 		},
 	}
+	relocateFlag(forget, &relocate)
 	command.AddCommand(list, show, a.inviteCommand(), a.historyCommand(), label, a.nodePruneCommand(), a.nodeDriftCommand(), a.nodeUpgradeCommand(), a.nodeCollectCommand(), forget)
 	command.AddCommand(a.nodeSuspendCommand(true), a.nodeSuspendCommand(false), a.cordonCommand(), a.uncordonCommand(), a.drainCommand())
 	return command

@@ -163,6 +163,7 @@ func (a *app) placeCommand() *cobra.Command {
 		},
 	}
 	w.flags(command, true)
+	relocateFlag(command, &in.RelocateStateful)
 	command.Flags().IntVar(&replicas, "replicas", 0, "on so many nodes: one at first, and as many as there are where it is not given; 0 takes it off all")
 	command.Flags().StringVar(&in.Tenant, "tenant", "", "for this tenant, whose they stay")
 	command.Flags().StringVar(&in.Pool, "pool", "", "in this pool, which has replicas of its own; mesh pool ls lists them")

@@ -48,7 +48,7 @@ func wouldChange(plan api.PlanOut, named bool) bool {
 	return false
 }
 
-var marks = map[string]string{"create": "+", "update": "~", "recreate": "±", "remove": "-"}
+var marks = map[string]string{"create": "+", "update": "~", "recreate": "±", "restart": "±", "retry": "±", "remove": "-"}
 
 func (a *app) printPlan(plan api.PlanOut) {
 	if len(plan.Nodes) == 0 {
@@ -64,7 +64,7 @@ func (a *app) printPlan(plan api.PlanOut) {
 		for _, module := range slices.Sorted(maps.Keys(node.Pins)) {
 			fmt.Fprintf(a.stdout, "  = %s is %s\n", module, node.Pins[module])
 		}
-		a.printBlocked(node.Blocked)
+		a.printConsequences(node)
 	}
 }
 
@@ -72,8 +72,28 @@ func (a *app) printPlan(plan api.PlanOut) {
 func (a *app) printSizes(plan api.PlanOut) {
 	for _, node := range plan.Nodes {
 		fmt.Fprintln(a.stdout, planTitle(node))
-		a.printBlocked(node.Blocked)
+		a.printConsequences(node)
 	}
+}
+
+// printConsequences prints the part of a plan that is shown even with -y.
+func (a *app) printConsequences(node api.NodePlan) {
+	var interrupted []string
+	for _, change := range node.Changes {
+		if change.Interrupts {
+			interrupted = append(interrupted, change.Resource)
+		}
+	}
+	if len(interrupted) > 0 {
+		fmt.Fprintf(a.stdout, "  interrupts: %s\n", strings.Join(interrupted, ", "))
+	}
+	for _, warning := range node.Warnings {
+		fmt.Fprintf(a.stdout, "  warning: %s\n", warning.Message)
+		if warning.Remedy != "" {
+			fmt.Fprintf(a.stdout, "           %s\n", warning.Remedy)
+		}
+	}
+	a.printBlocked(node.Blocked)
 }
 
 func planTitle(node api.NodePlan) string {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -64,6 +65,11 @@ func (a *app) push(ctx context.Context, client *apiclient.Client, in api.PlanIn,
 		if len(behind.Nodes) == 0 {
 			return errors.Join(a.show(held, func() { a.printSizes(held) }), said(exitBlocked))
 		}
+		for _, node := range held.Nodes {
+			for _, b := range node.Blocked {
+				a.complain(b.Module+" is held back from "+node.Node+": "+b.Message, cmp.Or(b.Remedy, "mesh plan "+node.Node))
+			}
+		}
 		plan = behind
 	}
 	size, err := how.check(len(plan.Nodes))
@@ -124,7 +130,7 @@ func (a *app) watchPush(ctx context.Context, client *apiclient.Client, nodes []a
 	generations := map[string]int64{}
 	for _, node := range nodes {
 		states[node.Node] = node
-		if node.Generation > 0 {
+		if node.State == api.NodePushed {
 			generations[node.Node] = node.Generation
 			what := "pushed"
 			if node.Again {

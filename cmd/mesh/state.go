@@ -3,12 +3,12 @@ package main
 import (
 	"context"
 	"fmt"
-	"io"
 	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/mesh-control/mesh/internal/input"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 	"github.com/mesh-control/mesh/schema"
@@ -44,7 +44,7 @@ func (a *app) exportCommand() *cobra.Command {
 
 func (a *app) applyCommand() *cobra.Command {
 	var file string
-	var prune, dryRun, exitCode, behind bool
+	var prune, dryRun, exitCode, behind, relocate bool
 	command := &cobra.Command{
 		Use: "apply -f FILE | --behind [--dry-run] [--prune]", Short: "Make the mesh what a document of mesh export says; a push makes it so on its nodes", Args: cobra.NoArgs,
 		Long: "Make the mesh what a document of mesh export says; a push makes it so on its nodes. What would\n" +
@@ -52,7 +52,7 @@ func (a *app) applyCommand() *cobra.Command {
 			"What the mesh has and the document has not stays, unless --prune is given: -y alone removes\n" +
 			"nothing. A list that the document does not have at all is left as it is.\n\n" + exitHelp,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			in := api.StateIn{File: file, Behind: behind, Prune: prune}
+			in := api.StateIn{File: file, Behind: behind, Prune: prune, RelocateStateful: relocate}
 			if (file == "") != behind {
 				return usage("say what to apply: -f FILE, -f - for standard input, or --behind")
 			}
@@ -83,6 +83,7 @@ func (a *app) applyCommand() *cobra.Command {
 			})
 		},
 	}
+	relocateFlag(command, &relocate)
 	flags := command.Flags()
 	flags.StringVarP(&file, "file", "f", "", "the document; - is standard input")
 	flags.BoolVar(&behind, "behind", false, "apply the mesh.json of the repository named with mesh repo state")
@@ -96,9 +97,9 @@ func (a *app) applyCommand() *cobra.Command {
 func (a *app) readDocument(ctx context.Context, file string) ([]byte, error) {
 	text, err := await(ctx, a, file, func() ([]byte, error) {
 		if file == "-" {
-			return io.ReadAll(a.stdin)
+			return input.Read(a.stdin, "standard input", schema.MaxDocumentBytes)
 		}
-		return os.ReadFile(file)
+		return input.ReadFile(file, schema.MaxDocumentBytes)
 	})
 	if err == nil {
 		_, err = schema.ParseMesh(file, text)

@@ -18,6 +18,7 @@ const (
 	actionCreate   = "create"
 	actionUpdate   = "update"
 	actionRecreate = "recreate"
+	actionRestart  = "restart"
 	actionRemove   = "remove"
 )
 
@@ -39,25 +40,36 @@ func Diff(before, after *schema.Declaration) []api.Change {
 			changes = append(changes, api.Change{Resource: resource.ID, Type: resource.Type, Action: actionCreate, Detail: created(resource)})
 			continue
 		}
-		detail := fields(previous, resource)
-		if len(detail) == 0 {
-			continue
+		if change := changed(previous, resource, before, after); change.Detail != "" {
+			changes = append(changes, change)
 		}
-		action := actionUpdate
-		if resource.Type != previous.Type || resource.Type == schema.TypeContainer {
-			action = actionRecreate
-		}
-		changes = append(changes, api.Change{Resource: resource.ID, Type: resource.Type, Action: action, Detail: strings.Join(detail, "; ")})
 	}
 	if before == nil {
 		return append(changes, sections(Empty(after.Node), *after)...)
 	}
 	for i := len(before.Resources) - 1; i >= 0; i-- {
 		if resource := before.Resources[i]; !wanted[resource.ID] {
-			changes = append(changes, api.Change{Resource: resource.ID, Type: resource.Type, Action: actionRemove, Detail: removed(resource)})
+			changes = append(changes, api.Change{Resource: resource.ID, Type: resource.Type, Action: actionRemove, Detail: removed(resource), Interrupts: isProgram(resource)})
 		}
 	}
 	return append(changes, sections(*before, *after)...)
+}
+
+// changed compares two versions of a resource. Detail is empty if the push does not affect it.
+func changed(was, is schema.Resource, before, after *schema.Declaration) api.Change {
+	detail := fields(was, is)
+	change := api.Change{Resource: is.ID, Type: is.Type, Action: actionUpdate, Interrupts: isProgram(was) && !sameDefinition(was, is)}
+	switch {
+	case is.Type != was.Type, is.Type == schema.TypeContainer && change.Interrupts:
+		change.Action = actionRecreate
+	case isProgram(is) && !change.Interrupts:
+		if causes := restartCauses(was, is, before, after); len(causes) > 0 {
+			change.Action, change.Interrupts = actionRestart, true
+			detail = append(detail, strings.Join(causes, ", ")+" changed")
+		}
+	}
+	change.Detail = strings.Join(detail, "; ")
+	return change
 }
 
 func created(resource schema.Resource) string {

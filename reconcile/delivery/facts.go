@@ -51,6 +51,7 @@ type record struct {
 	ReceivedAt *time.Time
 	AppliedAt  *time.Time
 	Running    map[string]string // modules of the generation last applied
+	Changed    []string          // ids of the resources that differ between that generation and the last one pushed
 
 	SuspendedBy     string // "" of a node that is not
 	SuspendedAt     *time.Time
@@ -81,12 +82,16 @@ SELECT n.name, n.address, n.labels, n.capabilities, `+inventory.ClonesColumn()+`
   coalesce(s.pushed, 0) AS pushed, coalesce(s.pushed_hash, '') AS pushed_hash, coalesce(s.pushed_by, '') AS pushed_by, s.pushed_at,
   coalesce(t.modules, '{}') AS told, coalesce(t.epoch, 0) AS told_epoch,
   r.body AS report, r.received_at, r.applied_at,
-  coalesce((SELECT d.body->'modules' FROM mesh.declarations d WHERE d.node = n.name AND d.epoch = r.epoch AND d.generation = r.applied), '{}') AS running,
+  coalesce(ran.body->'modules', '{}') AS running,
+  CASE WHEN t.hash IS DISTINCT FROM ran.hash THEN ARRAY(
+    SELECT DISTINCT e->>'id' FROM jsonb_array_elements(t.body->'resources' || coalesce(ran.body->'resources', '[]')) e
+    WHERE e ? 'id' GROUP BY e HAVING count(*) = 1) END AS changed,
   coalesce(x.suspended_by, '') AS suspended_by, x.suspended_at, coalesce(x.reason, '') AS suspended_reason,
   coalesce(c.cordoned_by, '') AS cordoned_by, c.cordoned_at, coalesce(c.reason, '') AS cordoned_reason
 FROM mesh.nodes n LEFT JOIN mesh.node_state s ON s.node = n.name LEFT JOIN mesh.reports r ON r.node = n.name
-LEFT JOIN LATERAL (SELECT d.epoch, d.body->'modules' AS modules FROM mesh.declarations d
+LEFT JOIN LATERAL (SELECT d.epoch, d.hash, d.body, d.body->'modules' AS modules FROM mesh.declarations d
   WHERE d.node = n.name ORDER BY d.epoch DESC, d.generation DESC LIMIT 1) t ON true
+LEFT JOIN mesh.declarations ran ON ran.node = n.name AND ran.epoch = r.epoch AND ran.generation = r.applied AND r.applied_hash IN ('', ran.hash)
 LEFT JOIN mesh.suspended_nodes x ON x.node = n.name LEFT JOIN mesh.cordoned_nodes c ON c.node = n.name
 WHERE $1::text[] IS NULL OR n.name = ANY($1) ORDER BY n.name`, names, schema.CapabilityTunnel, compose.PrivateNetwork)
 	if err != nil {
@@ -112,6 +117,10 @@ func (r record) said() schema.Report {
 	report := *r.Report
 	if report.Epoch < r.ToldEpoch {
 		report.Seen, report.Applied, report.AppliedHash, report.Refused, report.Outcome, report.Cause = 0, 0, "", 0, "", ""
+	}
+	// A machine that was forgotten and joined again may have applied another declaration with this number.
+	if report.Applied == r.Pushed && report.AppliedHash != "" && r.PushedHash != "" && report.AppliedHash != r.PushedHash {
+		report.Applied, report.AppliedHash = 0, ""
 	}
 	return report
 }

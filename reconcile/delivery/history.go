@@ -12,9 +12,6 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// stateSuperseded is of a generation that a newer one came after before the node said anything.
-const stateSuperseded = "superseded"
-
 // defaultHistory is how many generations are listed where nobody says otherwise.
 const defaultHistory = 20
 
@@ -38,8 +35,9 @@ func noteOutcome(ctx context.Context, tx pgx.Tx, report schema.Report) error {
 	note := func(generation int64, outcome, cause string) error {
 		_, err := tx.Exec(ctx, `
 UPDATE mesh.declarations SET outcome = $4, cause = $5, settled_at = mesh.mesh_now()
-WHERE node = $1 AND epoch = $2 AND generation = $3 AND outcome <> 'applied' AND (outcome, cause) <> ($4, $5)`,
-			report.Node, report.Epoch, generation, outcome, cause)
+WHERE node = $1 AND epoch = $2 AND generation = $3 AND outcome <> 'applied' AND (outcome, cause) <> ($4, $5)
+  AND ($4 <> 'applied' OR $6 IN ('', hash))`,
+			report.Node, report.Epoch, generation, outcome, cause, report.AppliedHash)
 		if err != nil {
 			return fmt.Errorf("record what became of generation %d of %s: %w", generation, report.Node, err)
 		}
@@ -49,7 +47,7 @@ WHERE node = $1 AND epoch = $2 AND generation = $3 AND outcome <> 'applied' AND 
 	if err == nil && report.Refused > 0 {
 		err = note(report.Refused, api.NodeRefused, report.Cause)
 	}
-	if err == nil && report.Seen != report.Applied && report.Seen != report.Refused && api.ApplyFailed(report.Outcome) {
+	if err == nil && report.Seen != report.Applied && report.Refused == 0 && api.ApplyFailed(report.Outcome) {
 		err = note(report.Seen, report.Outcome, report.Cause)
 	}
 	return err
@@ -77,7 +75,7 @@ FROM mesh.declarations WHERE node = $1 ORDER BY epoch DESC, generation DESC LIMI
 		var modules map[string]string
 		err = row.Scan(&g.Generation, &g.Hash, &g.PushedAt, &g.PushedBy, &g.State, &g.Cause, &settled, &g.RolledBackTo, &modules)
 		if g.SettledAt = orZero(settled); g.State == "" {
-			g.State = stateSuperseded
+			g.State = api.PushSuperseded
 			if len(out.Generations) == 0 {
 				g.State = api.NodePushed
 			}

@@ -11,7 +11,6 @@ import (
 
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
@@ -49,18 +48,19 @@ func (d *Delivery) plan(ctx context.Context, c *extension.Context, in api.PlanIn
 	if err != nil {
 		return out, err
 	}
+	planner := planner{q: c.Store}
 	for _, f := range all {
 		if in.Behind && len(f.behind()) == 0 && len(f.Blocked) == 0 {
 			continue
 		}
-		plan, err := planNode(ctx, c.Store, f.Name)
+		plan, err := planner.plan(ctx, f)
 		if err != nil {
 			return out, err
 		}
 		if plan == nil || in.Behind && len(f.behind()) == 0 && len(plan.Blocked) == 0 {
 			continue
 		}
-		plan.Behind, plan.Pins, plan.Suspended = len(f.behind()) > 0, f.Pins, f.suspended
+		plan.Behind, plan.Suspended = len(f.behind()) > 0, f.suspended
 		out.Nodes = append(out.Nodes, *plan)
 	}
 	return out, nil
@@ -81,22 +81,6 @@ func (d *Delivery) Await(ctx context.Context, c *extension.Context, names []stri
 		case <-time.After(50 * time.Millisecond):
 		}
 	}
-}
-
-func planNode(ctx context.Context, q inventory.Queryer, node string) (*api.NodePlan, error) {
-	now, err := readComposed(ctx, q, node, false)
-	if err != nil || now == nil {
-		return nil, err
-	}
-	previous, err := LastPushed(ctx, q, node)
-	if err != nil {
-		return nil, err
-	}
-	changes := compose.Diff(previous, &now.declaration)
-	if changes == nil {
-		changes = []api.Change{}
-	}
-	return &api.NodePlan{Node: node, Hash: now.declaration.Hash, Changes: changes, Blocked: now.blocked}, nil
 }
 
 // push sends each node the plan that was shown, if it still holds. One node's conflict
@@ -127,6 +111,7 @@ func (d *Delivery) pushNode(ctx context.Context, c *extension.MethodContext, nod
 	}
 	result := api.NodePush{Node: node, Generation: now.pushed, State: api.NodePushed, Blocked: now.blocked}
 	if now.declaration.Hash != hash {
+		result.Generation = 0 // clients wait for the generation given, and would report the previous push's result
 		result.State, result.Message = api.PushConflict, "what the node should be changed after the plan was shown"
 		return result, nil
 	}
@@ -137,7 +122,7 @@ func (d *Delivery) pushNode(ctx context.Context, c *extension.MethodContext, nod
 	if why != "" {
 		return api.NodePush{Node: node, State: api.NodeSuspended, Message: why + "; mesh node resume " + node}, nil
 	}
-	seen, failed, err := reported(ctx, c.Tx, node, now.pushed)
+	seen, failed, err := reported(ctx, c.Tx, node, now.pushed, now.pushedHash)
 	if err != nil {
 		return result, err
 	}
@@ -165,11 +150,12 @@ func (d *Delivery) pushNode(ctx context.Context, c *extension.MethodContext, nod
 // not settle on it, so that pushing it again means trying again. A machine that was forgotten
 // and joined again has seen more than was ever pushed to the node it is now, and obeys only
 // what comes after.
-func reported(ctx context.Context, q inventory.Queryer, node string, generation int64) (seen int64, failed bool, err error) {
+func reported(ctx context.Context, q inventory.Queryer, node string, generation int64, hash string) (seen int64, failed bool, err error) {
 	err = q.QueryRow(ctx, `
 SELECT coalesce(max(seen), 0), coalesce(bool_or(
-  seen = $2 AND outcome IN ('failed', 'rolled-back') OR (body->>'refused')::bigint = $2), false)
-FROM mesh.reports WHERE node = $1`, node, generation).Scan(&seen, &failed)
+  seen = $2 AND outcome IN ('failed', 'rolled-back') OR (body->>'refused')::bigint = $2
+  OR applied = $2 AND applied_hash NOT IN ('', $3)), false)
+FROM mesh.reports WHERE node = $1`, node, generation, hash).Scan(&seen, &failed)
 	if err != nil {
 		return 0, false, fmt.Errorf("read report of %s: %w", node, err)
 	}

@@ -42,17 +42,16 @@ func (d *Delivery) rollbackPlan(ctx context.Context, c *extension.MethodContext,
 		return out, err
 	}
 	err := d.restored(ctx, c, in, func(c *extension.MethodContext, back restored) error {
-		plan, err := planNode(ctx, c.Tx, in.Node)
+		all, err := readFacts(ctx, c.Tx, []string{in.Node})
+		if err != nil {
+			return err
+		}
+		plan, err := (&planner{q: c.Tx}).plan(ctx, all[0])
 		if err != nil {
 			return err
 		}
 		plan.Hash, plan.Behind = back.lock, true
 		out = api.RollbackPlan{To: back.generation, PushedAt: back.pushedAt, PushedBy: back.pushedBy, Plan: *plan}
-		all, err := readFacts(ctx, c.Tx, []string{in.Node})
-		if err != nil {
-			return err
-		}
-		out.Plan.Pins = all[0].Pins
 		return errShown
 	})
 	if errors.Is(err, errShown) {

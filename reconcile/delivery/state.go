@@ -11,6 +11,7 @@ import (
 	"github.com/mesh-control/mesh/internal/reasons"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // Codes of the reasons a node is behind, or not as it should be.
@@ -98,6 +99,7 @@ func union(a, b map[string]string) []string {
 // state is the one word for a node. Silence outweighs what was last said, a failed apply
 // outweighs being behind, and sent is not applied.
 func (f facts) state(now time.Time) string {
+	outcome, _ := f.outcome(f.Pushed)
 	switch {
 	case f.Clones != nil:
 		return api.NodeCloned
@@ -105,10 +107,8 @@ func (f facts) state(now time.Time) string {
 		return api.NodeNeverHeard
 	case now.Sub(f.received) > api.SilentAfter:
 		return api.NodeSilent
-	case f.Pushed > 0 && f.report.Refused == f.Pushed:
-		return api.NodeRefused
-	case f.Pushed > 0 && f.report.Seen == f.Pushed && api.ApplyFailed(f.report.Outcome):
-		return f.report.Outcome
+	case api.ApplyFailed(outcome):
+		return outcome
 	case f.suspended != "":
 		return api.NodeSuspended
 	case f.Hash != "" && f.Hash != f.PushedHash:
@@ -154,6 +154,9 @@ func (f facts) node(now time.Time) api.Node {
 	}
 	if f.heard {
 		node.Applied, node.LastReport, node.Outcome, node.Cause = f.report.Applied, f.received, f.report.Outcome, f.report.Cause
+		if outcome, _ := f.outcome(f.Pushed); outcome == "" && f.Pushed > 0 {
+			node.Outcome, node.Cause = "", "" // they describe another generation
+		}
 		node.Host = f.report.Agent.Version
 	}
 	node.Modules = f.modules()
@@ -169,14 +172,19 @@ func (f facts) keepOne() string {
 	return strings.ReplaceAll(reasons.Nodes.Helps(Cloned), "NODE", f.Name)
 }
 
-// modules says per module what runs, by the generation the node says it has applied, and
-// what would.
+// modules returns, for each module, the release that runs and the one that should.
 func (f facts) modules() []api.NodeModule {
 	blocked := map[string][]api.Blocked{}
 	for _, b := range f.Blocked {
 		blocked[b.Module] = append(blocked[b.Module], b)
 	}
-	names := union(f.Running, f.Composed)
+	releases, running := f.releases(), map[string]string{}
+	for name, r := range releases {
+		if r.running != "" {
+			running[name] = r.running
+		}
+	}
+	names := union(running, f.Composed)
 	for name := range blocked {
 		if !slices.Contains(names, name) {
 			names = append(names, name)
@@ -185,7 +193,11 @@ func (f facts) modules() []api.NodeModule {
 	slices.Sort(names)
 	var out []api.NodeModule
 	for _, name := range names {
-		module := api.NodeModule{Module: name, Running: f.Running[name], Told: f.Told[name], Declared: f.Composed[name], Blocked: blocked[name], Cause: f.cause(name)}
+		module := api.NodeModule{Module: name, Running: running[name], Told: f.Told[name], Declared: f.Composed[name], Blocked: blocked[name], Cause: f.cause(name)}
+		module.Outcome, module.Partial = releases[name].outcome, releases[name].partial
+		if module.Outcome == api.NodePushed || module.Outcome == api.NodeRefused {
+			module.Cause = "" // it describes an earlier generation
+		}
 		if pin, ok := f.Pins[name]; ok {
 			module.Pin = &pin
 		}
@@ -196,7 +208,7 @@ func (f facts) modules() []api.NodeModule {
 			module.State = api.NodeModuleBlocked
 		case module.Running == "":
 			module.State = api.NodeModulePending
-		case module.Running != module.Declared:
+		case module.Running != module.Declared || module.Outcome != "":
 			module.State = api.NodeModuleBehind
 		default:
 			module.State = api.NodeModuleRunning
@@ -208,6 +220,11 @@ func (f facts) modules() []api.NodeModule {
 
 // cause is why the module is not as the node was told. The node's own cause may be another module's.
 func (f facts) cause(module string) string {
+	for _, resource := range f.report.Resources { // prefer the resource that caused the failure to those rolled back with it
+		if moduleOf(resource.ID) == module && resource.Message != "" && strings.HasPrefix(f.report.Cause, resource.ID+":") {
+			return resource.ID + ": " + resource.Message
+		}
+	}
 	for _, resource := range f.report.Resources {
 		if strings.HasPrefix(resource.ID, module+"/") && resource.Message != "" {
 			return resource.ID + ": " + resource.Message
@@ -218,8 +235,9 @@ func (f facts) cause(module string) string {
 
 func (f facts) failing(module string) bool {
 	for _, resource := range f.report.Resources {
-		owner, _, _ := strings.Cut(resource.ID, "/")
-		if owner == module && resource.Failing() {
+		// Hosts report a rolled-back file or archive as failed, although the previous one works.
+		restored := strings.HasPrefix(resource.Message, rolledBackPrefix) && resource.Type != schema.TypeContainer && resource.Type != schema.TypeService
+		if moduleOf(resource.ID) == module && resource.Failing() && !restored {
 			return true
 		}
 	}

@@ -144,11 +144,16 @@ func look(part api.RolloutNode, node api.Node, now time.Time) (problem string, d
 	switch {
 	case api.ApplyFailed(node.State):
 		return part.Node + " did not apply it: " + node.Cause, false
+	case part.State != api.NodeApplied && node.Applied > part.Generation:
+		return fmt.Sprintf("%s: generation %d replaced the rollout's generation %d", part.Node, node.Applied, part.Generation), false
 	case node.Applied < part.Generation:
 		if now.Sub(part.Since) > patience {
 			return part.Node + " has not applied what it was pushed: it is " + node.State, false
 		}
 		return "", false
+	}
+	if node.State == api.NodeSilent {
+		return part.Node + " stopped reporting after it applied the rollout", false
 	}
 	for _, module := range node.Modules {
 		if module.State == api.NodeModuleFailing {

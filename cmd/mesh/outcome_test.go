@@ -1,0 +1,129 @@
+package main
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"testing"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/reconciletest"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// site returns a module that serves an archive, with a setting in its environment.
+func site(version string) schema.Result {
+	return built("site", version, func(m *schema.Manifest) {
+		digest := reconciletest.Digest(version)
+		m.Settings = map[string]schema.Setting{"v": {Type: "string", Default: []byte(`"1"`)}}
+		m.Resources = []schema.Resource{
+			{ID: "files", Type: schema.TypeArchive, Path: "/srv/www", Digest: digest, Source: "https://registry.mesh/v2/modules/site/blobs/" + digest},
+			{
+				ID: "run", Type: schema.TypeContainer, Image: "registry.mesh/modules/site/run@" + reconciletest.Digest("image"),
+				Env: map[string]string{"V": "${v}"}, Mounts: []schema.Mount{{Source: "/srv/www", Target: "/www", ReadOnly: true}},
+			},
+		}
+	})
+}
+
+// failingSite deploys site and web to a host that fails every later update of site, as fail describes it.
+func failingSite(t *testing.T, fail func(r *schema.Report, now schema.Declaration)) *mesh {
+	m := newMesh(t)
+	n := m.Join("n1")
+	n.Listen(func(d schema.Declaration) {
+		n.Report(func(r *schema.Report) {
+			r.Seen, r.Applied, r.Outcome = d.Generation, 1, api.NodeApplied
+			r.Resources = []schema.ResourceStatus{
+				{ID: "site/files", Type: "archive", Phase: "applied"}, {ID: "site/run", Type: "container", Phase: "running"},
+				{ID: "web/run", Type: "container", Phase: "running"},
+			}
+			if d.Generation > 1 {
+				r.Cause = "site/run: unhealthy"
+				fail(r, d)
+			}
+		})
+	})
+	m.Hold(site("1"), built("web", "1", nil))
+	m.Source("site", "1")
+	m.run("assign", "site", "--node", "n1").exits(exitDone)
+	m.run("assign", "web", "--node", "n1").exits(exitDone)
+	m.run("push", "n1", "-y").exits(exitDone)
+	return m
+}
+
+func TestRolledBackReleaseInWhyStatusAndPlan(t *testing.T) {
+	good := site("1").Digest
+	m := failingSite(t, func(r *schema.Report, d schema.Declaration) {
+		r.Outcome, r.Resources[1].Message = api.NodeRolledBack, "put back: unhealthy"
+		r.Inventory = map[string]json.RawMessage{schema.InventoryReleases: fmt.Appendf(nil, `{"site":%q,"web":%q}`, good, d.Modules["web"])}
+	})
+	m.run("assign", "site", "--node", "n1", "--set", "v=2").exits(exitDone)
+	m.run("push", "n1", "-y").exits(exitPartly).says("interrupts: site/run", "rolled-back")
+	m.run("why", "site", "n1").says("with its previous configuration", "unhealthy")
+	m.run("status").says("the last push failed on n1; mesh why site n1")
+	m.run("plan").says("1 change", "env: V changed", "interrupts: site/run", "retries the release of site")
+	m.run("assign", "site", "--node", "n1", "--set", "v=1").exits(exitDone)
+	m.run("plan").says("0 changes")
+
+	web := built("web", "2", nil)
+	m.Hold(site("2"), web)
+	m.run("push", "n1", "-y").exits(exitPartly)
+	m.run("why", "site", "n1").says("n1 runs " + short(good))
+	m.run("why", "web", "n1").says("n1 runs " + short(web.Digest))
+	m.run("plan").says("2 changes", "site/files changed", "interrupts: site/run\n")
+
+	stale := reconciletest.Do(m.Mesh, api.DeliveryPush, api.PushIn{Plans: map[string]string{"n1": good}}).Nodes[0]
+	if stale.State != api.PushConflict || stale.Generation != 0 {
+		t.Errorf("push of a stale plan = %+v, want a conflict with no generation to wait for", stale)
+	}
+	earlier := reconciletest.Do(m.Mesh, api.DeliveryWatch, api.DeliveryWatchIn{Generations: map[string]int64{"n1": 2}}).Nodes[0]
+	if earlier.State != api.NodeRolledBack {
+		t.Errorf("generation 2 = %+v, want its recorded result", earlier)
+	}
+}
+
+func TestWhyNamesAnArchiveThatAnOldHostLeftInPlace(t *testing.T) {
+	m := failingSite(t, func(r *schema.Report, _ schema.Declaration) {
+		r.Outcome, r.Resources[1].Phase, r.Resources[1].Message = api.NodeFailed, "failing", "unhealthy"
+	})
+	web := built("web", "2", nil)
+	m.Hold(site("2"), web)
+	m.run("push", "n1", "-y").exits(exitPartly)
+	m.run("why", "site", "n1").says("n1 runs part of " + short(site("2").Digest) + " (site/files)")
+	m.run("why", "web", "n1").says("n1 runs " + short(web.Digest))
+	m.run("plan").says("± retry", "site/run")
+}
+
+func TestStatusIsOKOnlyForModulesKnownToRun(t *testing.T) {
+	t.Parallel()
+	for _, test := range []struct {
+		node string
+		on   api.NodeModule
+		want string
+	}{
+		{api.NodeApplied, api.NodeModule{Running: "1", Told: "1", Declared: "1"}, "ok"},
+		{api.NodeSilent, api.NodeModule{Running: "1", Told: "1", Declared: "1"}, "unknown"},
+		{api.NodeBehind, api.NodeModule{Declared: "1"}, "pending"},
+		{api.NodePushed, api.NodeModule{Running: "1", Told: "1", Declared: "1", Outcome: api.NodePushed}, "pending"},
+	} {
+		if got, _ := moduleState(api.ModuleStatus{State: "ok"}, []api.Node{{State: test.node, Modules: []api.NodeModule{test.on}}}); got != test.want {
+			t.Errorf("%+v on a %s node: state = %s, want %s", test.on, test.node, got, test.want)
+		}
+	}
+}
+
+func TestExecNeverExitsZeroWithLostOutput(t *testing.T) {
+	t.Parallel()
+	for _, output := range []string{"text", "json"} {
+		for result, want := range map[string]int{`{"exitCode":0,"cut":true}`: exitFailed, `{"exitCode":42,"cut":true}`: 42, "": exitFailed} {
+			a := &app{stdout: io.Discard, stderr: io.Discard}
+			a.output = output
+			err := a.printExec(api.Command{State: command.StateSucceeded, Result: []byte(result)})
+			if got := (*outcome)(nil); !errors.As(err, &got) || got.code != want {
+				t.Errorf("%s as %s: error = %v, want exit code %d", result, output, err, want)
+			}
+		}
+	}
+}

@@ -1,0 +1,118 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
+)
+
+func (a *app) volumeCommand() *cobra.Command {
+	command := &cobra.Command{Use: "volume", Short: "List and delete the volumes of modules"}
+	command.AddCommand(a.volumeListCommand(), a.volumeRemoveCommand())
+	return command
+}
+
+func (a *app) volumeListCommand() *cobra.Command {
+	var in api.VolumeListIn
+	command := &cobra.Command{
+		Use: "ls [MODULE]", Short: "List volumes, including those of unassigned modules", Args: cobra.MaximumNArgs(1),
+		Example: "  mesh volume ls shop --node n1",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) > 0 {
+				in.Module = args[0]
+			}
+			return answered(a, cmd, api.VolumeList, in, a.printVolumes)
+		},
+	}
+	oneNodeFlag(command, &in.Node, "list only the volumes on this node")
+	return command
+}
+
+func (a *app) printVolumes(out api.VolumeListOut) {
+	rows := make([][]string, 0, len(out.Volumes))
+	for _, v := range out.Volumes {
+		state := "unused"
+		if v.InUse {
+			state = "in use"
+		}
+		rows = append(rows, []string{v.Module + "/" + v.Name, v.Node, state, ago(v.Reported), orDash(v.Target), orDash(v.Path)})
+	}
+	table(a.stdout, "no volumes", []string{"VOLUME", "NODE", "STATE", "REPORTED", "IMAGE VOLUME", "PATH"}, rows)
+	if len(out.Unknown) > 0 {
+		fmt.Fprintf(a.stderr, "note: no volume report from %s: the host is too old or has no container engine\n", strings.Join(out.Unknown, ", "))
+	}
+}
+
+func (a *app) volumeRemoveCommand() *cobra.Command {
+	var node string
+	command := &cobra.Command{
+		Use: "rm MODULE/NAME [--node NODE]", Short: "Permanently delete an unused volume and its data", Args: cobra.ExactArgs(1),
+		Example: "  mesh volume rm shop/uploads --node n1",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			target := a.target(args[0], node)
+			if target.Module == "" || target.Resource == "" {
+				return usage("%q is not MODULE/NAME; mesh volume ls lists the volumes", args[0])
+			}
+			return a.ask(cmd, func(ctx context.Context, client *apiclient.Client) error {
+				return a.removeVolume(ctx, client, api.VolumeRemoveIn{Module: target.Module, Name: target.Resource, Node: node, Within: target.Within})
+			})
+		},
+	}
+	oneNodeFlag(command, &node, "the volume's node; required if several nodes have one of that name")
+	return command
+}
+
+func (a *app) removeVolume(ctx context.Context, client *apiclient.Client, in api.VolumeRemoveIn) (err error) {
+	if in.Node == "" {
+		if in.Node, err = volumeNode(ctx, client, in.Module, in.Name); err != nil {
+			return err
+		}
+	}
+	volume := fmt.Sprintf("volume %s/%s on %s", in.Module, in.Name, in.Node)
+	if err := a.confirm(ctx, "permanently delete "+volume+"?"); err != nil {
+		return err
+	}
+	asked, err := api.VolumeRemove.Do(ctx, client, in)
+	if err != nil {
+		return err
+	}
+	var failure error
+	if err := a.awaitCommands(ctx, client, asked, func(c api.Command) { failure = commandError(c) }); err != nil {
+		return err
+	}
+	if failure != nil {
+		return failure
+	}
+	return a.did("deleted %s", volume)
+}
+
+// volumeNode returns the only node that has the volume.
+func volumeNode(ctx context.Context, client *apiclient.Client, module, name string) (string, error) {
+	list, err := api.VolumeList.Do(ctx, client, api.VolumeListIn{Module: module})
+	if err != nil {
+		return "", err
+	}
+	var nodes []string
+	for _, v := range list.Volumes {
+		if v.Name == name {
+			nodes = append(nodes, v.Node)
+		}
+	}
+	switch len(nodes) {
+	case 0:
+		return "", &outcome{code: exitFailed, message: "there is no volume " + module + "/" + name, hints: []string{"mesh volume ls"}}
+	case 1:
+		return nodes[0], nil
+	}
+	return "", usage("volume %s/%s exists on %s; choose one with --node", module, name, strings.Join(nodes, ", "))
+}
+
+// relocateFlag adds the flag without which no command moves a stateful module.
+func relocateFlag(command *cobra.Command, value *bool) {
+	command.Flags().BoolVar(value, "relocate-stateful", false, "let stateful modules start on another node WITHOUT their data")
+}

@@ -1,0 +1,94 @@
+package compose
+
+import (
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// The rules in this file mirror those by which the host replaces and restarts programs.
+
+func isProgram(resource schema.Resource) bool {
+	return resource.Type == schema.TypeContainer || resource.Type == schema.TypeService
+}
+
+// sameDefinition ignores the fields that a host changes without replacing the resource.
+func sameDefinition(a, b schema.Resource) bool {
+	a.After, a.Health, a.RestartOn, a.Source = b.After, b.Health, b.RestartOn, b.Source
+	return len(fields(a, b)) == 0
+}
+
+// covers reports whether name is the directory or is below it.
+func covers(directory, name string) bool {
+	return directory != "" && name != "" && (path.Clean(name) == path.Clean(directory) || within(path.Clean(name), path.Clean(directory)))
+}
+
+// restartsFor reports whether a change in other restarts the program.
+func restartsFor(program, other schema.Resource) bool {
+	switch {
+	case slices.Contains(program.RestartOn, other.ID):
+		return true
+	case other.Type == schema.TypeArchive:
+		return covers(other.Path, program.Exec) || slices.ContainsFunc(program.Mounts, func(m schema.Mount) bool { return covers(other.Path, m.Source) || covers(other.SyncTo, m.Source) }) ||
+			slices.ContainsFunc(program.EnvFiles, func(name string) bool { return covers(other.Path, name) })
+	case other.Type == schema.TypeFile:
+		return slices.ContainsFunc(program.EnvFiles, func(name string) bool { return covers(other.Path, name) })
+	}
+	return false
+}
+
+// restartCauses returns the ids of the other resources whose changes restart a program.
+func restartCauses(was, is schema.Resource, before, after *schema.Declaration) []string {
+	triggers := func(program schema.Resource, d *schema.Declaration) map[string]schema.Resource {
+		found := map[string]schema.Resource{}
+		for _, other := range d.Resources {
+			if !restartsFor(program, other) {
+				continue
+			}
+			other.After, other.Health, other.RestartOn, other.Source = nil, nil, nil, ""
+			if program.Type == schema.TypeContainer {
+				other.Mode, other.Owner = "", "" // only the content of an env file matters
+			}
+			found[other.ID] = other
+		}
+		return found
+	}
+	old, now := triggers(was, before), triggers(is, after)
+	if is.Type == schema.TypeService && (len(old) == 0 || len(now) == 0) {
+		return nil // gaining the first trigger or losing the last restarts nothing
+	}
+	return changedKeys(old, now)
+}
+
+// UnseenFileChanges warns about changed files that a container mounts, if the container is not restarted.
+// before may be nil.
+func UnseenFileChanges(before, after *schema.Declaration) []api.PlanWarning {
+	changes := map[string]api.Change{}
+	for _, change := range Diff(before, after) {
+		changes[change.Resource] = change
+	}
+	var warnings []api.PlanWarning
+	for _, file := range after.Resources {
+		// Providers watch their grants.
+		if file.Type != schema.TypeFile || changes[file.ID].Action == "" || strings.Contains(file.ID, grantPrefix) {
+			continue
+		}
+		for _, container := range after.Resources {
+			mounts := slices.ContainsFunc(container.Mounts, func(m schema.Mount) bool { return covers(m.Source, file.Path) })
+			if change := changes[container.ID]; !mounts || change.Interrupts || change.Action == actionCreate {
+				continue
+			}
+			module, _, _ := strings.Cut(container.ID, "/")
+			warnings = append(warnings, api.PlanWarning{
+				Module:  module,
+				Message: fmt.Sprintf("%s will not be restarted for the change to %s, which it mounts", container.ID, file.Path),
+				Remedy:  `unless it reloads the file, run mesh restart ` + container.ID + `; a file in the container's "files" replaces the container when it changes`,
+			})
+		}
+	}
+	return warnings
+}

@@ -1,0 +1,99 @@
+package delivery
+
+import (
+	"cmp"
+	"encoding/json"
+	"slices"
+	"strings"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// rolledBackPrefix starts a host's message about a resource that it rolled back.
+const rolledBackPrefix = "put back"
+
+// outcome returns the result that the last report gives for one generation, or "" if it gives none.
+// A report's Outcome describes the refused generation if there is one, otherwise the last one seen.
+func (f facts) outcome(generation int64) (outcome, cause string) {
+	switch r := f.report; {
+	case generation == 0:
+	case r.Refused == generation:
+		return api.NodeRefused, r.Cause
+	case r.Seen == generation && r.Refused == 0 && api.ApplyFailed(r.Outcome):
+		return r.Outcome, r.Cause
+	case r.Applied == generation:
+		return api.NodeApplied, ""
+	}
+	return "", ""
+}
+
+// release is how far one module got in the last push.
+type release struct {
+	running string   // digest of the manifest last applied completely
+	outcome string   // see [api.NodeModule.Outcome]
+	partial []string // see [api.NodeModule.Partial]
+}
+
+// releases returns the state of each module. A generation that fails still applies the modules that work, so the
+// last applied generation alone does not determine what runs.
+func (f facts) releases() map[string]release {
+	outcome, _ := f.outcome(f.Pushed)
+	var reported map[string]string // older hosts report none
+	if f.report.Applied != f.Pushed {
+		_ = json.Unmarshal(f.report.Inventory[schema.InventoryReleases], &reported)
+	}
+	running := f.Running
+	if reported != nil {
+		running = reported
+	}
+	all := map[string]release{}
+	for _, module := range union(running, f.Told) {
+		r := release{running: running[module]}
+		changed := r.running != f.Told[module] || slices.ContainsFunc(f.Changed, func(id string) bool { return moduleOf(id) == module })
+		switch {
+		case f.report.Applied == f.Pushed || !changed:
+		case outcome == "" || outcome == api.NodeRefused:
+			r.outcome = cmp.Or(outcome, api.NodePushed)
+		case f.failedElsewhere(module) && (reported == nil || r.running == f.Told[module]):
+			r.running = f.Told[module]
+		default:
+			r.outcome, r.partial = f.failure(module, reported != nil)
+		}
+		all[module] = r
+	}
+	return all
+}
+
+// failedElsewhere reports whether the host blames another module for a failed push and reports no problem with this one.
+func (f facts) failedElsewhere(module string) bool {
+	culprit := moduleOf(f.report.Cause)
+	known := f.Told[culprit] != "" || f.Running[culprit] != "" || culprit == compose.FoundationModule
+	return known && culprit != module && len(f.report.Resources) > 0 && f.cause(module) == "" && !f.failing(module)
+}
+
+// failure returns how a module's update failed, and the updated resources that remain in place.
+// atomic is set for hosts that roll back a module as a unit.
+func (f facts) failure(module string, atomic bool) (outcome string, partial []string) {
+	outcome = f.report.Outcome
+	for _, status := range f.report.Resources {
+		switch {
+		case moduleOf(status.ID) != module:
+		case strings.HasPrefix(status.Message, rolledBackPrefix):
+			outcome = api.NodeRolledBack
+		case slices.Contains(f.Changed, status.ID) && (status.Phase == "failing" || status.Message == "" && !status.Failing()):
+			partial = append(partial, status.ID)
+		}
+	}
+	// Without a cause that names a resource the pass did not finish, and the statuses may be from before it.
+	if atomic && outcome == api.NodeRolledBack || f.Told[moduleOf(f.report.Cause)] == "" {
+		partial = nil
+	}
+	return outcome, partial
+}
+
+func moduleOf(id string) string {
+	module, _, _ := strings.Cut(id, "/")
+	return module
+}

@@ -1,0 +1,127 @@
+package delivery
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// planner computes the plans of one request.
+type planner struct {
+	q inventory.Queryer
+	// Both are read on first use, once for all nodes.
+	volumes []api.Volume
+	homes   map[string][]string // by module, the nodes that ever received it
+}
+
+// plan returns what a push would change on a node, or nil if the node was never composed.
+func (p *planner) plan(ctx context.Context, f facts) (*api.NodePlan, error) {
+	now, err := readComposed(ctx, p.q, f.Name, false)
+	if err != nil || now == nil {
+		return nil, err
+	}
+	pushed, err := LastPushed(ctx, p.q, f.Name)
+	if err != nil {
+		return nil, err
+	}
+	before, err := p.baseline(ctx, f, pushed)
+	if err != nil {
+		return nil, err
+	}
+	after := &now.declaration
+	plan := &api.NodePlan{
+		Node: f.Name, Hash: after.Hash, Blocked: now.blocked, Pins: f.Pins,
+		Changes: append([]api.Change{}, compose.Diff(before, after)...), Warnings: compose.UnseenFileChanges(before, after),
+	}
+	if pushed != nil {
+		f.addRetries(plan, pushed, after)
+	}
+	empty, err := p.emptyStorage(ctx, f, before, after)
+	plan.Warnings = append(plan.Warnings, empty...)
+	return plan, err
+}
+
+// baseline returns the declaration that a plan is compared with: the last one pushed, in which each module
+// that the host refused or rolled back has the resources that still run.
+func (p *planner) baseline(ctx context.Context, f facts, pushed *schema.Declaration) (*schema.Declaration, error) {
+	if pushed == nil {
+		return nil, nil
+	}
+	before, releases := *pushed, f.releases()
+	for _, module := range slices.Sorted(maps.Keys(releases)) {
+		r := releases[module]
+		if r.outcome != api.NodeRolledBack && r.outcome != api.NodeRefused {
+			continue
+		}
+		var earlier []schema.Resource
+		err := p.q.QueryRow(ctx, `
+SELECT body->'resources' FROM mesh.declarations
+WHERE node = $1 AND body->'modules'->>$2 = $3 AND (epoch, generation) < ($4, $5) AND outcome <> 'refused'
+ORDER BY outcome = 'applied' DESC, epoch DESC, generation DESC LIMIT 1`, f.Name, module, r.running, pushed.Epoch, pushed.Generation).Scan(&earlier)
+		if err != nil && !errors.Is(err, pgx.ErrNoRows) {
+			return nil, fmt.Errorf("read the running release of %s on %s: %w", module, f.Name, err)
+		}
+		if err != nil && r.running != "" {
+			continue // its declaration is no longer stored
+		}
+		reverted := func(one schema.Resource) bool {
+			return moduleOf(one.ID) == module && !slices.Contains(r.partial, one.ID)
+		}
+		before.Resources = append(slices.DeleteFunc(slices.Clone(before.Resources), reverted),
+			slices.DeleteFunc(earlier, func(one schema.Resource) bool { return !reverted(one) })...)
+	}
+	return &before, nil
+}
+
+// addRetries adds the work left from the last push. With each new generation a host tries again everything that failed.
+func (f facts) addRetries(plan *api.NodePlan, pushed, after *schema.Declaration) {
+	outcome, cause := f.outcome(f.Pushed)
+	if outcome == "" {
+		plan.Warnings = append(plan.Warnings, api.PlanWarning{
+			Message: fmt.Sprintf("generation %d is not applied yet; its changes come in addition to these", f.Pushed),
+		})
+	}
+	if !api.ApplyFailed(outcome) {
+		return
+	}
+	releases := f.releases()
+	for _, module := range slices.Sorted(maps.Keys(after.Modules)) {
+		if r := releases[module]; r.outcome != "" && sameResources(module, pushed, after) {
+			line, _, _ := strings.Cut(cmp.Or(f.cause(module), cause), "\n")
+			plan.Warnings = append(plan.Warnings, api.PlanWarning{
+				Module:  module,
+				Message: fmt.Sprintf("this push retries the release of %s from generation %d (%s: %s)", module, f.Pushed, r.outcome, line),
+				Remedy:  "fix the module first, or return to the last working state: mesh rollback " + f.Name,
+			})
+		}
+	}
+	for _, status := range f.report.Resources {
+		declared := slices.ContainsFunc(after.Resources, func(r schema.Resource) bool { return r.ID == status.ID })
+		listed := slices.ContainsFunc(plan.Changes, func(c api.Change) bool { return c.Resource == status.ID })
+		module := moduleOf(status.ID)
+		reverted := releases[module].outcome == api.NodeRolledBack && !sameResources(module, pushed, after)
+		if declared && !listed && !reverted && releases[module].outcome != "" && status.Message != "" {
+			plan.Changes = append(plan.Changes, api.Change{
+				Resource: status.ID, Type: status.Type, Action: "retry", Detail: fmt.Sprintf("not applied in generation %d", f.Pushed),
+				Interrupts: status.Phase == "running" || status.Phase == "failing",
+			})
+		}
+	}
+}
+
+func sameResources(module string, a, b *schema.Declaration) bool {
+	other := func(r schema.Resource) bool { return moduleOf(r.ID) != module }
+	return reflect.DeepEqual(slices.DeleteFunc(slices.Clone(a.Resources), other), slices.DeleteFunc(slices.Clone(b.Resources), other))
+}

@@ -1,0 +1,194 @@
+package delivery
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// emptyStorage warns about containers that would start without data that exists under another name or on another node.
+func (p *planner) emptyStorage(ctx context.Context, f facts, before, after *schema.Declaration) ([]api.PlanWarning, error) {
+	manifests, err := inventory.Documents(ctx, p.q, slices.Collect(maps.Values(after.Modules)))
+	if err != nil {
+		return nil, err
+	}
+	if p.volumes == nil {
+		if p.volumes, err = inventory.Volumes(ctx, p.q, api.VolumeListIn{}); err != nil {
+			return nil, err
+		}
+	}
+	var warnings []api.PlanWarning
+	for _, module := range slices.Sorted(maps.Keys(after.Modules)) {
+		check := storageCheck{module: module, manifest: manifests[after.Modules[module]], after: after, volumes: p.volumes}
+		if before != nil {
+			check.before = before.Resources
+		}
+		if f.Told[module] == "" && len(check.directories()) > 0 {
+			if check.homes, err = p.homesOf(ctx, module); err != nil {
+				return nil, err
+			}
+		}
+		warnings = append(warnings, check.warnings()...)
+	}
+	return warnings, nil
+}
+
+func (p *planner) homesOf(ctx context.Context, module string) ([]string, error) {
+	if nodes, ok := p.homes[module]; ok {
+		return nodes, nil
+	}
+	var nodes []string
+	err := p.q.QueryRow(ctx, `SELECT ARRAY(SELECT DISTINCT node FROM mesh.declarations WHERE body->'modules' ? $1 ORDER BY node)`, module).Scan(&nodes)
+	if err != nil {
+		return nil, fmt.Errorf("list the nodes that ran %s: %w", module, err)
+	}
+	if p.homes == nil {
+		p.homes = map[string][]string{}
+	}
+	p.homes[module] = nodes
+	return nodes, nil
+}
+
+// storageCheck compares one module's storage on a node before and after a push.
+type storageCheck struct {
+	module   string
+	manifest schema.Manifest
+	before   []schema.Resource
+	after    *schema.Declaration
+	volumes  []api.Volume // of all nodes
+	homes    []string     // nodes that ever received the module; set only if it is new here and has directories
+}
+
+func (s storageCheck) warnings() []api.PlanWarning {
+	var messages []string
+	for _, container := range s.after.Resources {
+		if moduleOf(container.ID) != s.module || container.Type != schema.TypeContainer {
+			continue
+		}
+		for i, mount := range container.Mounts {
+			if !mount.ReadOnly && !s.disposable(container.ID, i) {
+				messages = append(messages, s.checkMount(container.ID, mount))
+			}
+		}
+		messages = append(messages, s.checkImageVolumes(container))
+		messages = append(messages, s.checkRemovedMounts(container)...)
+	}
+	if len(s.homes) > 0 && !slices.Contains(s.homes, s.after.Node) {
+		messages = append(messages, fmt.Sprintf("%s starts without its data in %s; the existing data stays on %s",
+			s.module, strings.Join(s.directories(), ", "), s.homes[0]))
+	}
+	var warnings []api.PlanWarning
+	for _, message := range messages {
+		if message != "" {
+			warnings = append(warnings, api.PlanWarning{Module: s.module, Message: message, Remedy: "Mesh does not copy data; mesh volume ls shows where volumes are stored"})
+		}
+	}
+	return warnings
+}
+
+// directories returns the paths on the node in which the module stores data.
+func (s storageCheck) directories() []string {
+	return slices.DeleteFunc(compose.LocalData(s.manifest), func(name string) bool { return strings.HasPrefix(name, "volume ") })
+}
+
+// disposable reads the flag from the manifest, because declarations omit it.
+func (s storageCheck) disposable(id string, mount int) bool {
+	mounts := resourceByID(s.manifest.Resources, strings.TrimPrefix(id, s.module+"/")).Mounts
+	return mount < len(mounts) && mounts[mount].Disposable
+}
+
+// checkMount returns the warning for a writable mount, or "".
+func (s storageCheck) checkMount(id string, mount schema.Mount) string {
+	here := func(v api.Volume) bool { return v.Node == s.after.Node && v.Module == s.module }
+	if mounted(s.before, s.module, mount) || s.locate(func(v api.Volume) bool { return here(v) && v.Name == mount.Volume }) != "" {
+		return ""
+	}
+	old := s.locate(func(v api.Volume) bool { return here(v) && v.Resource == id && v.Target == path.Clean(mount.Target) })
+	for _, container := range s.before {
+		for _, was := range container.Mounts {
+			dropped := !mounted(s.after.Resources, moduleOf(container.ID), was)
+			sameTarget := path.Clean(was.Target) == path.Clean(mount.Target)
+			renamed := moduleOf(container.ID) == s.module && was.Volume != "" && mount.Volume != ""
+			if !was.ReadOnly && (was.Source == "" || was.Source != mount.Source) && (sameTarget && container.ID == id || dropped && (sameTarget || renamed)) {
+				old = cmp.Or(was.Source, "volume "+moduleOf(container.ID)+"/"+was.Volume)
+			}
+		}
+	}
+	gets := "the directory " + mount.Source
+	if mount.Volume != "" {
+		gets = "the empty volume " + mount.Volume
+		old = cmp.Or(old, s.locate(func(v api.Volume) bool {
+			return v.Name == mount.Volume && (v.Module == s.module || v.Node == s.after.Node && s.after.Modules[v.Module] == "")
+		}))
+	}
+	if old == "" {
+		return ""
+	}
+	return fmt.Sprintf("%s gets %s at %s; the existing data stays in %s", id, gets, mount.Target, old)
+}
+
+// checkImageVolumes returns the warning for a new container whose image had a VOLUME on another node or under
+// another name, or "".
+func (s storageCheck) checkImageVolumes(container schema.Resource) string {
+	known := s.locate(func(v api.Volume) bool { return v.Node == s.after.Node && v.Resource == container.ID })
+	if known != "" || resourceByID(s.before, container.ID).ID != "" {
+		return ""
+	}
+	old := s.locate(func(v api.Volume) bool {
+		removed := v.Node == s.after.Node && resourceByID(s.before, v.Resource).ID != "" && resourceByID(s.after.Resources, v.Resource).ID == ""
+		return v.Resource == container.ID || removed && (v.Module == s.module || path.Base(v.Resource) == path.Base(container.ID))
+	})
+	if old == "" {
+		return ""
+	}
+	return fmt.Sprintf("%s gets an empty volume for each VOLUME of its image; the existing data stays in %s", container.ID, old)
+}
+
+// checkRemovedMounts returns a warning for each volume that the container loses without a replacement.
+func (s storageCheck) checkRemovedMounts(container schema.Resource) []string {
+	var messages []string
+	for _, was := range resourceByID(s.before, container.ID).Mounts {
+		replaced := slices.ContainsFunc(container.Mounts, func(m schema.Mount) bool { return m.Target == was.Target || m.Volume == was.Volume })
+		if was.Volume != "" && !was.ReadOnly && !replaced {
+			messages = append(messages, fmt.Sprintf("%s loses its mount at %s; the existing data stays in volume %s/%s", container.ID, was.Target, s.module, was.Volume))
+		}
+	}
+	return messages
+}
+
+// locate describes the first volume that matches, or returns "".
+func (s storageCheck) locate(match func(api.Volume) bool) string {
+	i := slices.IndexFunc(s.volumes, match)
+	if i < 0 {
+		return ""
+	}
+	return fmt.Sprintf("volume %s/%s on %s", s.volumes[i].Module, s.volumes[i].Name, s.volumes[i].Node)
+}
+
+// mounted reports whether a container of the module mounts the same volume or path as mount.
+func mounted(resources []schema.Resource, module string, mount schema.Mount) bool {
+	return slices.ContainsFunc(resources, func(r schema.Resource) bool {
+		return moduleOf(r.ID) == module && slices.ContainsFunc(r.Mounts, func(m schema.Mount) bool {
+			return m.Volume == mount.Volume && path.Clean(m.Source) == path.Clean(mount.Source)
+		})
+	})
+}
+
+// resourceByID returns the zero value if there is no such resource.
+func resourceByID(resources []schema.Resource, id string) schema.Resource {
+	for i := range resources {
+		if resources[i].ID == id {
+			return resources[i]
+		}
+	}
+	return schema.Resource{}
+}
