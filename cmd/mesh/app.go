@@ -204,7 +204,7 @@ func (a *app) client(ctx context.Context) (*apiclient.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	client := apiclient.New(file)
+	client := apiclient.New(file).WithProxy(a.getenv)
 	client.Patience = patience
 	client.Waiting = func(why error) {
 		fmt.Fprintf(a.stderr, "%s; waiting up to %s for it, as while it is replaced\n", firstLine(why.Error()), patience)
