@@ -70,8 +70,8 @@ func TestRolledBackReleaseInWhyStatusAndPlan(t *testing.T) {
 	web := built("web", "2", nil)
 	m.Hold(site("2"), web)
 	m.run("push", "n1", "-y").exits(exitPartly)
-	m.run("why", "site", "n1").says("n1 runs " + short(good))
-	m.run("why", "web", "n1").says("n1 runs " + short(web.Digest))
+	m.run("why", "site", "n1").says("n1 runs sha256:" + short(good))
+	m.run("why", "web", "n1").says("n1 runs sha256:" + short(web.Digest))
 	m.run("plan").says("2 changes", "site/files changed", "interrupts: site/run\n")
 
 	stale := reconciletest.Do(m.Mesh, api.DeliveryPush, api.PushIn{Plans: map[string]string{"n1": good}}).Nodes[0]
@@ -91,8 +91,8 @@ func TestWhyNamesAnArchiveThatAnOldHostLeftInPlace(t *testing.T) {
 	web := built("web", "2", nil)
 	m.Hold(site("2"), web)
 	m.run("push", "n1", "-y").exits(exitPartly)
-	m.run("why", "site", "n1").says("n1 runs part of " + short(site("2").Digest) + " (site/files)")
-	m.run("why", "web", "n1").says("n1 runs " + short(web.Digest))
+	m.run("why", "site", "n1").says("n1 runs part of sha256:" + short(site("2").Digest) + " (site/files)")
+	m.run("why", "web", "n1").says("n1 runs sha256:" + short(web.Digest))
 	m.run("plan").says("± retry", "site/run")
 }
 

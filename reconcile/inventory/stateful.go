@@ -2,6 +2,7 @@ package inventory
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -20,12 +21,13 @@ import (
 func LocalData(ctx context.Context, q Queryer, module, node string) ([]string, error) {
 	var digest string
 	err := q.QueryRow(ctx, `
-SELECT coalesce((SELECT pinned FROM mesh.assignments WHERE module = $1 AND node = $2), (SELECT digest FROM mesh.manifests WHERE module = $1), '')`,
+SELECT coalesce((SELECT pinned FROM mesh.assignments WHERE module = $1 AND node = $2), (SELECT digest FROM mesh.manifests WHERE module = $1), '')
+FROM mesh.nodes WHERE name = $2`,
 		module, node).Scan(&digest)
-	if err != nil {
+	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
 		return nil, fmt.Errorf("read the manifest of %s on %s: %w", module, node, err)
 	}
-	if digest == "" {
+	if digest == "" { // not built, or the node was forgotten
 		return nil, nil
 	}
 	documents, err := Documents(ctx, q, []string{digest})
