@@ -244,3 +244,20 @@ func TestAStoreThatCannotBeOpenedIsAnError(t *testing.T) {
 		}
 	}
 }
+
+func TestModulesMayBeNamedLikeRoutes(t *testing.T) {
+	t.Parallel()
+	store := registrytest.Start(t)
+	for _, repository := range []string{"modules/uploads/app", "modules/blobs/uploads", "modules/manifests", "modules/tags/list"} {
+		config := store.Config()
+		config.Token = store.Token(repository, "pull", "push")
+		client := registrytest.Client(t, config)
+		image := must(registrytest.PushImage(t.Context(), client, repository, repository))
+		if err := client.DeleteManifest(t.Context(), repository, image.Digest); statusOf(err) != http.StatusForbidden {
+			t.Errorf("delete in %s without permission: %v, want 403", repository, err)
+		}
+		if err := registrytest.Pull(t.Context(), client, repository, image.Digest); err != nil {
+			t.Error(err)
+		}
+	}
+}

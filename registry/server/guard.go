@@ -4,6 +4,7 @@ import (
 	"crypto/ed25519"
 	"log/slog"
 	"net/http"
+	"path"
 	"regexp"
 	"strings"
 	"time"
@@ -23,8 +24,9 @@ type guard struct {
 
 var endpoint = regexp.MustCompile(`^/v2/(.+)/(?:manifests/[^/]+|blobs/sha256:[0-9a-f]{64}|blobs/uploads/[^/]*|tags/list)$`)
 
-// reserved components would let a path be read in two ways.
-var reserved = map[string]bool{"manifests": true, "blobs": true, "uploads": true, "tags": true}
+// routeOf returns the second last component of an endpoint's path: manifests, blobs, uploads or
+// tags. It alone decides the route, so a repository's name may contain the same words.
+func routeOf(r *http.Request) string { return path.Base(path.Dir(r.URL.Path)) }
 
 func (g *guard) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Docker-Distribution-API-Version", "registry/2.0")
@@ -95,16 +97,11 @@ func (g *guard) authenticate(r *http.Request) (registry.Claims, error) {
 }
 
 // repositoryOf gives the repository a request is about, read exactly as the handler behind
-// reads it: escaped paths and ambiguous names are refused rather than interpreted.
+// reads it: escaped paths are refused rather than interpreted.
 func repositoryOf(r *http.Request) (string, bool) {
 	match := endpoint.FindStringSubmatch(r.URL.Path)
 	if match == nil || r.URL.RawPath != "" || len(match[1]) > 255 || !registry.IsRepository(match[1]) {
 		return "", false
-	}
-	for component := range strings.SplitSeq(match[1], "/") {
-		if reserved[component] {
-			return "", false
-		}
 	}
 	return match[1], true
 }
@@ -114,7 +111,7 @@ func (g *guard) allowed(claims registry.Claims, repository string, r *http.Reque
 	case http.MethodGet, http.MethodHead:
 		return claims.Allows(repository, registry.ActionPull)
 	case http.MethodDelete:
-		if strings.Contains(r.URL.Path, "/blobs/uploads/") { // giving up an upload of one's own
+		if routeOf(r) == "uploads" { // giving up an upload of one's own
 			return claims.Allows(repository, registry.ActionPush)
 		}
 		return claims.Allows(repository, registry.ActionDelete)

@@ -82,7 +82,7 @@ func spoken(w http.ResponseWriter, r *http.Request) ([]string, error) {
 	}
 	query := r.URL.Query()
 	digests = append(append(digests, query["digest"]...), query["mount"]...)
-	if r.Method != http.MethodPut || !strings.Contains(r.URL.Path, "/manifests/") {
+	if r.Method != http.MethodPut || routeOf(r) != "manifests" {
 		return digests, nil
 	}
 	body, err := io.ReadAll(io.LimitReader(r.Body, registry.MaxDocument+1))
