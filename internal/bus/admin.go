@@ -172,7 +172,8 @@ func (a Admin) ListConnections(ctx context.Context) ([]Connection, error) {
 		State      string          `json:"state"`
 		Properties json.RawMessage `json:"client_properties"`
 	}
-	if err := a.call(ctx, http.MethodGet, "/api/connections", nil, &answer); err != nil {
+	// With all columns, the response for a few thousand nodes would exceed MaxBody.
+	if err := a.call(ctx, http.MethodGet, "/api/connections?columns=name,user,peer_host,state,client_properties.connection_name", nil, &answer); err != nil {
 		return nil, fmt.Errorf("list broker connections: %w", err)
 	}
 	var connections []Connection
