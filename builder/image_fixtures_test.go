@@ -44,9 +44,14 @@ func (r *rig) withBuildKit() *rig {
 // grant seals build secrets into a job.
 func (r *rig) grant(job schema.Job, secrets map[string][]byte) schema.Job {
 	r.t.Helper()
+	return r.withAccess(job, schema.BuildAccess{Secrets: secrets})
+}
+
+func (r *rig) withAccess(job schema.Job, access schema.BuildAccess) schema.Job {
+	r.t.Helper()
 	private, public, err := pki.NewSealingKey()
 	noError(r.t, err)
-	data, err := json.Marshal(schema.BuildAccess{Secrets: secrets})
+	data, err := json.Marshal(access)
 	noError(r.t, err)
 	sealed, err := pki.SealRepository(public, pki.BuildAccess, job.Repository, 1, data)
 	noError(r.t, err)

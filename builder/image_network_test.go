@@ -2,12 +2,24 @@ package builder_test
 
 import (
 	"fmt"
+	"io"
+	"log"
 	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"sync/atomic"
 	"testing"
 
+	"github.com/google/go-containerregistry/pkg/name"
+	memory "github.com/google/go-containerregistry/pkg/registry"
+	"github.com/google/go-containerregistry/pkg/v1/random"
+	"github.com/google/go-containerregistry/pkg/v1/remote"
+
 	"github.com/mesh-control/mesh/builder"
 	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/registry"
+	"github.com/mesh-control/mesh/registry/registrytest"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -58,5 +70,45 @@ func TestBaseImageTriggersCannotLeaveTheSandbox(t *testing.T) {
 	for _, flag := range []string{"--network=host", "--security=insecure"} {
 		carryTrigger(t, r.client, "RUN "+flag+" true")
 		wantContains(t, "message", r.failed(job, schema.OutcomeFailed, builder.ReasonDockerfile).Error.Message, flag)
+	}
+}
+
+func TestPrivateBaseIsPulledWithTheLoginAndKept(t *testing.T) {
+	t.Parallel()
+	var private atomic.Bool
+	store := memory.New(memory.Logger(log.New(io.Discard, "", 0)))
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
+		if _, password, _ := request.BasicAuth(); private.Load() && password != "canary-login" {
+			w.Header().Set("WWW-Authenticate", `Basic realm="test"`)
+			w.WriteHeader(http.StatusUnauthorized)
+			return
+		}
+		store.ServeHTTP(w, request)
+	}))
+	defer server.Close()
+	host := server.Listener.Addr().String()
+	base, err := random.Image(64, 2) // gzip layers with Docker's media types
+	noError(t, err)
+	tag, err := name.NewTag(host + "/base:latest")
+	noError(t, err)
+	noError(t, remote.Write(tag, base))
+	private.Store(true)
+
+	r := newImageRig(t)
+	config := r.registry.Config()
+	config.Insecure = []string{host}
+	r.Registry = registrytest.Client(t, config)
+	job := imageJob(t, "", "FROM "+host+"/base\nCOPY Dockerfile /")
+	r.failed(job, schema.OutcomeFailed, builder.ReasonUpstream)
+	access := schema.BuildAccess{Registries: map[string]schema.RegistryLogin{host: {User: "user", Password: "canary-login"}}, Nodes: []string{"192.0.2.1"}}
+	result := r.built(r.withAccess(job, access))
+	want, err := base.Manifest()
+	noError(t, err)
+	if got := r.pull(result).manifest.Layers; got[0].Digest != want.Layers[0].Digest || got[1].Digest != want.Layers[1].Digest {
+		t.Errorf("layers = %+v, want them to start with %+v", got, want.Layers)
+	}
+	noError(t, r.client.Resolve(t.Context(), registry.UpstreamRepository, result.Manifest.Artifacts["i"].Bases[tag.String()]))
+	if nodes, err := os.ReadFile(filepath.Join(r.Work, "mesh-nodes")); string(nodes) != "192.0.2.1\n" {
+		t.Errorf("node list = %q, %v; want the job's", nodes, err)
 	}
 }

@@ -71,6 +71,7 @@ func TestCheckDockerfile(t *testing.T) {
 		{steps: "COPY --from=serve / /", want: "depends on itself"},
 		{steps: "COPY --from=4 / /", want: "not an earlier stage"},
 		{steps: "COPY --chmod=999 file /", want: "not a file mode"},
+		{steps: "ENV A=a" + strings.Repeat("\nENV A=$A$A", 20), want: "A expands to more than"},
 		{steps: "EXPOSE http", want: "not a port"},
 		{steps: "WORKDIR ${A", want: "line 2"},
 		{steps: "ARG F=missing\nCOPY $F ignored /", want: "line 3: missing; Dockerfile line 3: ignored"},

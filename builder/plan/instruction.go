@@ -66,10 +66,16 @@ func (d *Dockerfile) expander(env variables) instructions.SingleWordExpander {
 	}
 }
 
+// maxVariable is Linux's limit for one environment variable.
+const maxVariable = 128 << 10
+
 func (v variables) set(name, word string, expand instructions.SingleWordExpander) (err error) {
 	if v[name], err = expand(word); errors.Is(err, errUnknownValue) {
 		delete(v, name)
 		return nil
+	}
+	if len(v[name]) > maxVariable {
+		return fmt.Errorf("%s expands to more than %d bytes", name, maxVariable)
 	}
 	return err
 }
