@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mesh-control/mesh/builder/plan"
+	"github.com/mesh-control/mesh/internal/composefile"
 	"github.com/mesh-control/mesh/internal/input"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
@@ -44,7 +45,7 @@ type moduleChecked struct {
 
 func (a *app) checkModules(args []string) error {
 	if len(args) == 0 {
-		args = []string{"."}
+		args = []string{defaultModuleDir()}
 	}
 	bad := 0
 	checked := make([]moduleChecked, 0, len(args))
@@ -78,6 +79,24 @@ func (a *app) checkModules(args []string) error {
 		return said(exitFailed)
 	}
 	return nil
+}
+
+// defaultModuleDir is the working directory. Beside a Compose file it is the nearest directory of
+// the repository with a module.json, because import may have written that in a parent.
+func defaultModuleDir() string {
+	here, err := os.Getwd()
+	if err != nil || composefile.Find(".") == "" {
+		return "."
+	}
+	for up := "."; filepath.Join(here, up) != "/"; up = filepath.Join(up, "..") {
+		if _, err := os.Lstat(filepath.Join(up, moduleFile)); err == nil {
+			return up
+		}
+		if _, err := os.Lstat(filepath.Join(up, ".git")); err == nil {
+			break
+		}
+	}
+	return "."
 }
 
 // checkModule gives the catalogue's verdict on a module.json, or on that of a directory, and

@@ -29,7 +29,7 @@ func (c *converter) reportRoot(given string) string {
 	if c.root == c.dir {
 		return given
 	}
-	c.note("module.json", "belongs in %s, because the project uses files outside the Compose file's directory; check it with: mesh module check %s", c.root, shellWord(c.root))
+	c.note("module.json", "belongs in %s, because the project uses files outside the Compose file's directory", c.root)
 	return c.root
 }
 
