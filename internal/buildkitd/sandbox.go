@@ -1,6 +1,7 @@
 package buildkitd
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -25,8 +26,8 @@ func runInit(program string) error {
 	if os.Getpid() != 1 {
 		return errors.New(initName + " must be process 1 of its own namespaces")
 	}
-	stop := make(chan os.Signal, 1)
-	signal.Notify(stop, unix.SIGTERM)
+	ctx, stop := signal.NotifyContext(context.Background(), unix.SIGTERM)
+	defer stop()
 	if err := mountSandbox(program); err != nil {
 		return err
 	}
@@ -39,8 +40,11 @@ func runInit(program string) error {
 	if err := daemon.Start(); err != nil {
 		return err
 	}
-	go func() { _ = daemon.Process.Signal(<-stop) }()
-	return reapUntil(daemon.Process.Pid)
+	context.AfterFunc(ctx, func() { _ = daemon.Process.Signal(unix.SIGTERM) })
+	if err := reapUntil(daemon.Process.Pid); ctx.Err() == nil {
+		return err
+	}
+	return nil
 }
 
 // reapUntil collects orphaned processes until the daemon exits.
