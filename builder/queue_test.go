@@ -8,7 +8,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/mesh-control/mesh/builder/buildertest"
 	"github.com/mesh-control/mesh/internal/bus"
@@ -174,11 +173,7 @@ func TestS1_026_ABuilderTakesWorkFromTheBrokerAndFromNowhereElse(t *testing.T) {
 		state, err := mesh.Controller.Inspect(t.Context(), bus.Builds)
 		return err == nil && state.Ready == 1 && state.Consumers == 0
 	}
-	for deadline := time.Now().Add(buildertest.Patience); !waiting(); time.Sleep(50 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatal("the build does not wait in the queue")
-		}
-	}
+	testenv.Eventually(t, buildertest.Patience, "the build waits in the queue", waiting)
 	if len(begun) != 0 {
 		t.Error("a build began with the broker cut off")
 	}

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"bytes"
 	"encoding/json"
 	"io/fs"
 	"net/url"
@@ -244,7 +245,7 @@ func holds(t *testing.T, dir, text string, but ...string) []string {
 			return nil //nolint:nilerr // what is gone holds nothing
 		}
 		content, err := os.ReadFile(path)
-		if err == nil && strings.Contains(string(content), text) {
+		if err == nil && bytes.Contains(content, []byte(text)) {
 			found = append(found, path)
 		}
 		return nil

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/genesis"
+	"github.com/mesh-control/mesh/internal/testenv"
 )
 
 // installation runs the real program, on a machine.
@@ -113,7 +114,7 @@ func (i *installation) killIn(phase string, after time.Duration) bool {
 
 // Killed at several moments of every phase, an installer that is run again ends the same; what it was
 // running does not come in the next one's way, and uninstall leaves the machine as it was.
-func TestKilledInEveryPhaseItGoesOnAndLeavesNothing(t *testing.T) {
+func TestSoakInstallResumesAfterKillInEachPhase(t *testing.T) {
 	i := newInstallation(t)
 	before := i.picture()
 	t.Cleanup(func() {
@@ -121,9 +122,11 @@ func TestKilledInEveryPhaseItGoesOnAndLeavesNothing(t *testing.T) {
 			t.Errorf("uninstall: %v\n%s", err, said)
 		}
 	})
+	random := testenv.Rand(t)
+	delays := []time.Duration{0, 300 * time.Millisecond, 3 * time.Second}
 	for _, phase := range genesis.Phases() {
 		began, hits := time.Now(), 0
-		for _, after := range []time.Duration{0, 300 * time.Millisecond, 3 * time.Second} {
+		for _, after := range testenv.Scale([]time.Duration{delays[random.IntN(2)]}, delays) {
 			if !i.killIn(phase, after) {
 				break
 			}

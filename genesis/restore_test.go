@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"net"
 	"os"
 	"os/exec"
@@ -159,6 +158,12 @@ mesh assign notes --node m2; mesh push --behind --yes`)
 	// What the backup does not know: the second machine has seen a later generation.
 	s.run(on(first) + "mesh unassign notes --node m2 --yes; mesh push m2 --yes")
 	s.run("mesh-genesis uninstall --yes --dir " + first)
+	docker := func(args ...string) *exec.Cmd {
+		return exec.Command("docker", append([]string{"--host", engine}, args...)...)
+	}
+	if err := testenv.ShareGoCache(t.Context(), "m1", docker); err != nil {
+		t.Fatal(err)
+	}
 
 	s.refusals(second)
 	s.killedInEveryPhase(second)
@@ -245,7 +250,7 @@ func (s *shell) refusals(dir string) {
 func (s *shell) killedInEveryPhase(dir string) {
 	s.t.Helper()
 	restore := s.documented(operations, "mesh-genesis restore")
-	before := "backup"
+	before, random := "backup", testenv.Rand(s.t)
 	for _, phase := range genesis.RestorePhases() {
 		said := filepath.Join(s.work, "said")
 		cmd := s.command(s.t.Context(), "exec "+restore+" >"+said+" 2>&1")
@@ -267,8 +272,8 @@ func (s *shell) killedInEveryPhase(dir string) {
 			case <-time.After(time.Millisecond):
 			}
 		}
-		time.Sleep(rand.N(500 * time.Millisecond))          // any moment will do
-		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // with what it runs, as a session that is closed
+		time.Sleep(time.Duration(random.IntN(500)) * time.Millisecond) // any moment will do
+		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)            // with what it runs, as a session that is closed
 		<-ended
 		before = phase
 	}

@@ -6,7 +6,6 @@ import (
 	"context"
 	"crypto/rand"
 	"io"
-	number "math/rand/v2"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -83,7 +82,7 @@ func TestAnEngineKeepsNothingOfAMeshThatIsGone(t *testing.T) {
 		s := stocked{t, api}
 		node := strings.ToLower(rand.Text())
 		// The engine is everybody's: a port that no mesh takes, and no other run of this test.
-		config := host.Config{Node: node, Engine: address, ProxyPort: 1 + number.N(1023)}
+		config := host.Config{Node: node, Engine: address, ProxyPort: testenv.FreePort(t)}
 		fetched, kept := config.ProxyAddress()+"/modules/"+node+"/server:1", "somebody/"+node+":1"
 		toolchain := "mesh-toolchain/" + node + ":go-0123456789ab"
 		if address == testenv.Podman(t) {
@@ -159,7 +158,7 @@ func TestAnEngineThatTakesItsTimeIsWaitedFor(t *testing.T) {
 	node := strings.ToLower(rand.Text())
 	volume := "mesh-" + node + "-go-build"
 	s.volume(volume)
-	if err := clearPatiently(t.Context(), host.Config{Node: node, Engine: slowly(t, address), ProxyPort: 1 + number.N(1023)}); err != nil {
+	if err := clearPatiently(t.Context(), host.Config{Node: node, Engine: slowly(t, address), ProxyPort: testenv.FreePort(t)}); err != nil {
 		t.Error(err)
 	}
 	if s.keeps(volume) {

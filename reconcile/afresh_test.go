@@ -15,6 +15,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"pgregory.net/rapid"
 
+	"github.com/mesh-control/mesh/internal/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/compose"
@@ -23,7 +24,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// A node is composed anew only after what bears on it. TestNodesAreAlwaysAsComposedAfresh holds
+// A node is composed anew only after what bears on it. TestSoakNodesAreAlwaysAsComposedAfresh holds
 // that rule against composing every node after every change.
 
 var (
@@ -39,8 +40,8 @@ type changing struct {
 	versions int // of modules
 }
 
-func TestNodesAreAlwaysAsComposedAfresh(t *testing.T) {
-	few(t, 10)
+func TestSoakNodesAreAlwaysAsComposedAfresh(t *testing.T) {
+	few(t, testenv.Scale(3, 100))
 	c := &changing{mesh: newMesh(t)}
 	rapid.Check(t, func(t *rapid.T) {
 		c.clear()

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/testenv"
 	"github.com/mesh-control/mesh/registry"
 	"github.com/mesh-control/mesh/registry/registrytest"
 	"github.com/mesh-control/mesh/schema"
@@ -333,11 +334,7 @@ func TestAnUploadThatBreaksOffLeavesNoSession(t *testing.T) {
 	if err := registrytest.Client(t, config).PushBlob(t.Context(), "modules/web", digestOf("never"), 2*sent, open); err == nil {
 		t.Fatal("pushed")
 	}
-	for end := time.Now().Add(30 * time.Second); uploads(t, store) > 0; time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("%d upload sessions are left", uploads(t, store))
-		}
-	}
+	testenv.Eventually(t, testenv.Timeout, "the upload session is removed", func() bool { return uploads(t, store) == 0 })
 }
 
 type readerFunc func([]byte) (int, error)

@@ -20,9 +20,7 @@ const Patience = 4 * time.Minute
 // password is that of every account made here; the broker is the test's own.
 const password = "not-a-secret"
 
-// Mesh is a broker with the mesh's topology, and the controller's connection to it. All
-// tests of a binary share the broker and its queue of builds: those that use it must not run
-// in parallel.
+// Mesh is a broker with the mesh's topology, and the controller's connection to it.
 type Mesh struct {
 	testenv.BrokerInfo
 	Admin      bus.Admin
@@ -33,10 +31,10 @@ type Mesh struct {
 	t testing.TB
 }
 
-// New declares the topology, empties the queue of builds and reads results from now on.
+// New declares the topology on an empty broker and reads results from now on.
 func New(t testing.TB) *Mesh {
 	t.Helper()
-	return NewOn(t, testenv.Broker(t))
+	return NewOn(t, testenv.CleanBroker(t))
 }
 
 // NewOn is [New] on a broker of the test's own.
