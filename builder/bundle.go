@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 
 	"github.com/mesh-control/mesh/builder/archive"
 	"github.com/mesh-control/mesh/builder/compile"
@@ -22,7 +23,7 @@ func (r *run) bundle(ctx context.Context, s plan.Step) (*staged, error) {
 	}
 	product, err := r.compileBundle(ctx, s, b)
 	if err != nil {
-		return nil, compileFailure(err)
+		return nil, suggestCGO(s, compileFailure(err))
 	}
 	made, err := r.pack(ctx, s, product.Entries)
 	if err != nil {
@@ -127,6 +128,17 @@ func (r *run) warnBundle(s plan.Step, warnings ...string) {
 	for _, warning := range warnings {
 		r.say(s.Name, "warning: %s", warning)
 	}
+}
+
+// withoutCGO matches the compiler's errors about a dependency whose cgo files were left out.
+var withoutCGO = regexp.MustCompile(`build constraints exclude all Go files|undefined: `)
+
+func suggestCGO(s plan.Step, err error) error {
+	var failure *fault.Error
+	if s.Language == compile.Go && !s.Artifact.CGO && errors.As(err, &failure) && withoutCGO.MatchString(err.Error()) {
+		failure.Remedy += `; if the code or a dependency uses cgo, set "cgo": true on the bundle`
+	}
+	return err
 }
 
 // compileFailure gives the reason of what a toolchain says, or of what packing its source says.

@@ -26,6 +26,7 @@ func (r *run) bundleImage(ctx context.Context, s plan.Step, product compile.Prod
 	spec := registry.BundleImage{
 		Layer: made.blob, Digest: made.built.Digest, Size: made.built.Size, Platform: platform,
 		Entrypoint: entrypoint, WorkingDir: product.WorkingDir, Env: product.Env, Path: product.Path,
+		OmitLayer: func(layer registry.StoredBlob) { made.baseLayers = append(made.baseLayers, layer) },
 	}
 	if err := r.chooseBase(ctx, s, &spec, made); err != nil {
 		return err

@@ -27,6 +27,10 @@ type BundleImage struct {
 	Base       string // upstream reference; "" is the empty image
 	Entrypoint []string
 
+	// OmitLayer, if set, receives the layers of a base that is in the mesh's registry. They are left
+	// out of the layout, and the caller must link them with [Client.LinkBlob] before pushing it.
+	OmitLayer func(StoredBlob)
+
 	BaseLayer  []byte   // an uncompressed tar to put below the bundle
 	WorkingDir string   // empty keeps the base's
 	Env        []string // replaces the base's variables of the same names
@@ -51,7 +55,7 @@ func (c *Client) BundleImage(ctx context.Context, dir string, b BundleImage) (Im
 			return Image{}, fmt.Errorf("base %s: %w", b.Base, err)
 		}
 		base = found.config
-		if layers, err = found.store(ctx, dir); err != nil {
+		if layers, err = found.store(ctx, dir, b.OmitLayer); err != nil {
 			return Image{}, fmt.Errorf("base %s: %w", b.Base, err)
 		}
 	}
@@ -170,20 +174,25 @@ func (c *Client) baseOf(ctx context.Context, from source, root document, platfor
 	return b, nil
 }
 
-// store copies the layers into a layout.
-func (b *base) store(ctx context.Context, dir string) ([]imageLayer, error) {
+func (b *base) copyLayer(ctx context.Context, dir string, layer v1.Descriptor) error {
+	body, err := b.source.blob(ctx, layer.Digest.String(), layer.Size)
+	if err != nil {
+		return err
+	}
+	return writeFile(blobPath(dir, layer.Digest.String()), body)
+}
+
+// store copies the layers into a layout, or passes them to omit if the mesh's registry has them.
+func (b *base) store(ctx context.Context, dir string, omit func(StoredBlob)) ([]imageLayer, error) {
 	var layers []imageLayer
 	for i, l := range b.manifest.Layers {
 		mediaType, err := ociLayerType(l.MediaType)
 		if err != nil {
 			return nil, err
 		}
-		body, err := b.source.blob(ctx, l.Digest.String(), l.Size)
-		if err != nil {
-			return nil, err
-		}
-		err = writeFile(blobPath(dir, l.Digest.String()), body)
-		if err != nil {
+		if own, ok := b.source.(meshSource); ok && omit != nil {
+			omit(StoredBlob{Repository: own.repository, Digest: l.Digest.String(), Size: l.Size})
+		} else if err := b.copyLayer(ctx, dir, l); err != nil {
 			return nil, fmt.Errorf("read layer %s: %w", l.Digest, err)
 		}
 		layers = append(layers, imageLayer{

@@ -36,11 +36,13 @@ func (j *Job) Dockerfile(language, image string, secrets []string) ([]byte, erro
 			name, value, _ := strings.Cut(variable, "=")
 			lines = append(lines, "ENV "+name+"="+dockerfileWord(value))
 		}
-		args, err := json.Marshal(s.Args)
-		if err != nil {
+		var args strings.Builder
+		encoder := json.NewEncoder(&args)
+		encoder.SetEscapeHTML(false) // the build log shows the command
+		if err := encoder.Encode(s.Args); err != nil {
 			return nil, err
 		}
-		lines = append(lines, "WORKDIR "+dockerfileWord(s.Directory(at)), "RUN "+strings.Join(runFlags(s, language, secrets), " ")+" "+string(args))
+		lines = append(lines, "WORKDIR "+dockerfileWord(s.Directory(at)), "RUN "+strings.Join(runFlags(s, language, secrets), " ")+" "+strings.TrimSpace(args.String()))
 	}
 	lines = append(lines, "FROM scratch", "ARG PRODUCT="+dockerfileWord(j.Collect), "COPY --from=build ${PRODUCT}/ /")
 	if slices.ContainsFunc(lines, func(line string) bool { return strings.ContainsAny(line, "\r\n") }) {

@@ -71,7 +71,6 @@ func planNode(tree source, o Options, at Place) (*Job, error) {
 	if len(j.Steps) > 0 {
 		j.Collect = at.Src
 	}
-	n.preferMain = !o.defaultBase() && j.NeedsSandbox == nil && o.Dir == ""
 	// Scripts may create the entry file, and packages may contain it.
 	generated := n.pkg.Scripts["build"] != "" || n.hasInstallScript()
 	start := n.start(func(file string) bool {

@@ -125,6 +125,7 @@ func (n *nodeProject) addNPMSteps(j *Job, at Place) error {
 		return err
 	}
 	env, unlocked, builds := n.environment(at), j.NeedsSandbox != nil, n.pkg.Scripts["build"] != ""
+	n.preferMain = !n.defaultBase() && !unlocked && n.Dir == ""
 	development := builds || n.keepsDevelopment() || n.Sandbox && n.hasInstallScript()
 	if n.needsInstall() {
 		fetch := Step{What: "fetch dependencies", Dir: n.root, Env: env, Network: unlocked || lock.downloads(), Caches: true, Secrets: true}

@@ -61,7 +61,8 @@ func (n *nodeProject) keepsDevelopment() bool {
 			return true
 		}
 	}
-	if !n.Container || n.OwnStart {
+	main, _ := n.pkg.mainFile()
+	if startsMain := n.preferMain && n.resolves(n.tree, main); startsMain || !n.Container || n.OwnStart {
 		return false
 	}
 	for part := range strings.SplitSeq(n.command, "&&") {

@@ -86,6 +86,8 @@ func planPython(tree source, o Options, at Place) (*Job, error) {
 	if p.hashed != "" || p.unhashed != nil {
 		p.addSteps(j, at)
 		j.Finish = func(collected []archive.Entry) (Product, error) { return p.finish(own, newSource(collected)) }
+	} else if missing := p.lacking(nil); missing != "" {
+		return nil, fault.Failed(ReasonSource, "add it to "+requirements, "the start command needs %s, and the project declares no dependencies", missing)
 	}
 	return j, nil
 }

@@ -94,6 +94,9 @@ func (p *pythonProject) projectLayout(own source) (Product, error) {
 		product.Unclear = fmt.Sprintf("the start command %q runs %s, which does not exist", command, file)
 	default:
 		product.setCommand(command)
+		if server := applicationServer.FindStringSubmatch(command); server != nil && p.defaultBase() && !p.OwnStart {
+			p.require(server[1:])
+		}
 	}
 	for name, target := range p.scripts() {
 		text, err := launcher(name, target)
@@ -119,6 +122,7 @@ func (p *pythonProject) name() string { return normalName(cmp.Or(p.Project.Name,
 var (
 	pythonEntryFiles  = []string{mainFile, "main.py", "app.py", "server.py"}
 	environmentRunner = regexp.MustCompile(`\b(uv|poetry|pipenv) run\s+(--(frozen|locked|no-sync|no-dev)?\s+)*`)
+	applicationServer = regexp.MustCompile(`^(gunicorn|uvicorn|hypercorn|daphne|flask) `)
 	entryPoint        = regexp.MustCompile(`^([A-Za-z_][\w.]*):([A-Za-z_][\w.]*)$`)
 )
 
@@ -169,7 +173,7 @@ func (p *pythonProject) finish(product Product, installed source) (Product, erro
 		names = append(names, c.Name)
 	}
 	if missing := p.lacking(names); missing != "" {
-		return product, fault.Failed(ReasonCompile, "check the environment markers in the lock file against the Python version", "the project depends on %s, which pip did not install", missing)
+		return product, fault.Failed(ReasonCompile, "add it to the dependencies, and check its environment markers against the Python version", "the project depends on %s, which pip did not install", missing)
 	}
 	all, dir := newSource(product.Entries), path.Join(AppDirectory, packagesDirectory)
 	if p.zipapp {
