@@ -52,6 +52,8 @@ func TestImport(t *testing.T) {
 			[]string{`"source":"/var/lib/mesh/shop/files-geo/map"`}},
 		"writable configuration": {service("volumes: [./site:/etc/site]"), tree{"site": "a"},
 			[]string{`"source":"site","mode":"0644"`, "if writes must persist"}},
+		"read-only volumes_from": {"services: {a: {image: a:1, volumes: [/data]}, b: {image: b:1, volumes_from: ['a:ro']}}", nil,
+			[]string{`{"volume":"a-data","target":"/data"}`, `{"volume":"a-data","target":"/data","read-only":true}`}},
 		"data file": {service("volumes: [./db/rows.json:/rows.json]"), tree{"db/rows.json": "[]"},
 			[]string{`"sync-to":"/var/lib/mesh/shop/project/db"`, `"source":"/var/lib/mesh/shop/project/db/rows.json"`}},
 		"volume inside a read-only mount": {service("volumes: [./src:/src:ro, /src/cache]"), tree{"src/a": "a"},
