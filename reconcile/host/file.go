@@ -9,17 +9,6 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func (p *pass) switchDirectory(w Wanted) error {
-	made, err := files.MakeDirectory(p.layout.Path(w.Path), w.Mode, w.Owner)
-	if err != nil {
-		return err
-	}
-	if made || p.owned.get(w.ID).Path != "" {
-		return p.place(w)
-	}
-	return nil
-}
-
 func (p *pass) switchFile(w Wanted) error {
 	mode, err := files.ParseMode(w.Mode, defaultFileMode(w.Resource))
 	if err != nil {

@@ -155,7 +155,7 @@ func (h *Host) itemFor(ctx context.Context, w Wanted, s sight) (Item, error) {
 	}
 	switch w.Type {
 	case schema.TypeDirectory:
-		return h.lookAtDirectory(w)
+		return h.lookAtDirectory(w, s)
 	case schema.TypeFile:
 		return h.lookAtFile(w)
 	case schema.TypeArchive:
@@ -196,7 +196,7 @@ func (h *Host) lookForForeign(ctx context.Context, w Wanted) (Item, error) {
 		"container %s (%.12s) has the name and was not made by this mesh's host; remove or rename it", name, c.ID)}, nil
 }
 
-func (h *Host) lookAtDirectory(w Wanted) (Item, error) {
+func (h *Host) lookAtDirectory(w Wanted, s sight) (Item, error) {
 	name := h.layout.Path(w.Path)
 	info, err := os.Stat(name)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -212,6 +212,8 @@ func (h *Host) lookAtDirectory(w Wanted) (Item, error) {
 	item := Item{Type: w.Type, Spec: unknownSpec, Made: mine.Path == name}
 	drift := attributesDrift(info, w, info.Mode().Perm())
 	switch {
+	case h.takenOver(w, info, s):
+		item.Spec = w.Spec
 	case mine.Path == name && mine.Spec == w.Spec:
 		item.Spec, item.Drift = w.Spec, drift
 	case drift == "":

@@ -219,6 +219,11 @@ func (u *moduleUpdate) take(ctx context.Context, step Step, w Wanted) error {
 	case schema.TypeFile:
 		return u.switchFile(w)
 	case schema.TypeArchive:
+		if w.SyncTo != "" {
+			if _, err := u.makeDirectory(w.SyncTo, "", ""); err != nil {
+				return err
+			}
+		}
 		if err := u.switchArchive(w); err != nil {
 			return err
 		}

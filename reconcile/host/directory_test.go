@@ -1,0 +1,54 @@
+package host_test
+
+import (
+	"os"
+	"syscall"
+	"testing"
+
+	"github.com/mesh-control/mesh/reconcile/host"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// dataDirectory declares /srv/data and a container that can write to it.
+func (n *node) dataDirectory(owner string) (dir, container schema.Resource) {
+	container = n.app("m/db", "run")
+	container.Mounts = []schema.Mount{{Source: "/srv/data", Target: "/data"}}
+	return schema.Resource{ID: "m/data", Type: schema.TypeDirectory, Path: "/srv/data", Owner: owner}, container
+}
+
+func ownerOf(t *testing.T, name string) int {
+	t.Helper()
+	var stat syscall.Stat_t
+	check(t, syscall.Stat(name, &stat))
+	return int(stat.Uid)
+}
+
+func TestPushKeepsTheOwnerThatAContainerGaveItsDirectory(t *testing.T) {
+	t.Parallel()
+	n := newNode(t)
+	n.mustApply(n.dataDirectory("1000"))
+	check(t, os.Chown(n.path("/srv/data"), 999, 999))
+	n.mustApply(n.dataDirectory("1000"))
+	equal(t, "owner after an unchanged push", ownerOf(t, n.path("/srv/data")), 999)
+	n.mustApply(n.dataDirectory("70"))
+	equal(t, "owner after a declared change", ownerOf(t, n.path("/srv/data")), 70)
+}
+
+func TestNestedDirectoryFollowsNoLinkOutOfAWritableMount(t *testing.T) {
+	t.Parallel()
+	n, outside := newNode(t), t.TempDir()
+	dir, container := n.dataDirectory("")
+	nested := schema.Resource{ID: "m/uploads", Type: schema.TypeDirectory, Path: "/srv/data/uploads", Owner: "1000"}
+	n.mustApply(dir, nested, container)
+	equal(t, "owner", ownerOf(t, n.path(nested.Path)), 1000)
+	check(t, os.Remove(n.path(nested.Path)))
+	check(t, os.Symlink(outside, n.path(nested.Path)))
+
+	tree := n.archive("m/tree", "/srv/tree", map[string]string{"v": "1"})
+	tree.SyncTo = nested.Path
+	n.applyExpecting(host.OutcomeFailed, "no link may lead out", dir, tree, container)
+	equal(t, "files outside", names(t, outside), "")
+	nested.Owner = "1001"
+	n.applyExpecting(host.OutcomeFailed, "no link may lead out", dir, nested, container)
+	equal(t, "owner outside", ownerOf(t, outside), os.Geteuid())
+}
