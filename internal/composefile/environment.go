@@ -2,6 +2,7 @@ package composefile
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"os"
 	"path/filepath"
@@ -17,27 +18,12 @@ func (c *container) importEnvironment() {
 			c.note(c.at("environment."+name), "not imported: its value comes from the shell; set it in .env and import again, or use ${secret.NAME}")
 			continue
 		}
-		marked, private := c.variables.mark(name, *value)
+		marked := c.variables.mark.Replace(*cmp.Or(c.variables.tagged.Services[c.service.Name].Environment[name], value))
 		c.resource.Env[name] = c.referenceSecrets(marked)
-		if !private && sensitive(name, *value) {
+		if marked == *value && sensitive(name, *value) {
 			c.note(c.at("environment."+name), "the value is readable in module.json; consider an own secret and ${secret.NAME}")
 		}
 	}
-}
-
-// mark returns an environment variable's value in the form of variables.templates, and reports
-// whether it contains a private value.
-func (v variables) mark(name, value string) (string, bool) {
-	if marked, ok := v.templates[name+"="+value]; ok {
-		return strings.TrimPrefix(marked, name+"="), true
-	}
-	if marked, ok := v.templates[value]; ok {
-		return marked, true
-	}
-	if v.private[name] && v.values[name] == value {
-		return "\x00" + name + "\x00", true
-	}
-	return value, false
 }
 
 // referenceSecrets turns the marked variables in a text into references to given secrets.

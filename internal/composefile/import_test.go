@@ -37,6 +37,10 @@ func TestImport(t *testing.T) {
 		"password in an ignored .env": {
 			service(`environment: ["URL=pg://${NAME}:${DB_PASSWORD}@db", DB_PASSWORD]`), tree{".gitignore": ".env", ".env": "DB_PASSWORD=canary\nNAME=me"},
 			[]string{`"DB_PASSWORD":"${secret.db-password}","URL":"pg://me:${secret.db-password}@db"`, "!canary"}},
+		"literals equal to an ignored password": {
+			service(`environment: {HOST: db, A: "${A_PASSWORD}", B: "${B_PASSWORD}"}, configs: [c], volumes: ["${SSH_PRIVATE_KEY}:/key"]`) + `configs: {c: {content: "db ${A_PASSWORD}"}}`,
+			tree{".gitignore": ".env", ".env": "A_PASSWORD=db\nB_PASSWORD=db\nSSH_PRIVATE_KEY=/srv/key"},
+			[]string{`{"A":"${secret.a-password}","B":"${secret.b-password}","HOST":"db"}`, `"content":"db ${secret.a-password}"`, `"source":"/srv/key"`}},
 		"password in a command": {service(`command: "run ${TOKEN}"`), tree{".gitignore": ".env", ".env": "TOKEN=canary"},
 			[]string{"${TOKEN}: its value from the ignored .env appears in the module"}},
 		"env files": {service("env_file: [a b.env, {path: absent, required: false}]"), tree{"a b.env": "A=${B}canary", ".env": "B=1"},

@@ -102,5 +102,5 @@ func (p *project) decode(ctx context.Context, details types.ConfigDetails, optio
 			return fmt.Errorf("no service has the profile %q", profile)
 		}
 	}
-	return nil
+	return p.loadTagged(ctx, details, configure)
 }

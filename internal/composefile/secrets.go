@@ -81,7 +81,7 @@ func (c *container) importConfigs(ctx context.Context) {
 		case config.File != "", config.Environment != "", bool(config.External):
 			file.Content = c.secretContent("configs."+ref.Source, ref.Source, types.FileObjectConfig(config))
 		default:
-			file.Content = new(c.referenceSecrets(cmp.Or(c.variables.templates[config.Content], config.Content)))
+			file.Content = new(c.referenceSecrets(c.variables.mark.Replace(c.variables.tagged.Configs[ref.Source].Content)))
 		}
 		c.resource.Files = append(c.resource.Files, file)
 	}

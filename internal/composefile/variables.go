@@ -3,12 +3,15 @@ package composefile
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
 	"fmt"
+	"maps"
 	"path/filepath"
 	"regexp"
 	"strings"
 
 	"github.com/compose-spec/compose-go/v2/dotenv"
+	"github.com/compose-spec/compose-go/v2/loader"
 	"github.com/compose-spec/compose-go/v2/template"
 	"github.com/compose-spec/compose-go/v2/types"
 )
@@ -19,9 +22,11 @@ type variables struct {
 	dotEnv map[string]string // the part that .env defines
 	// private are the passwords and tokens of a .env that git ignores.
 	private map[string]bool
-	// templates maps an interpolated text that contains private values to the same text with
-	// each value replaced by its variable's name between two NUL bytes.
-	templates map[string]string
+	// tagged is the project, loaded with a unique tag after each private value. The tag tells a
+	// variable's value from a literal that happens to be equal.
+	tagged *types.Project
+	// mark replaces each tagged value by its variable's name between two NUL bytes.
+	mark *strings.Replacer
 }
 
 // sensitiveName and urlPassword recognise variables that probably hold a secret.
@@ -37,7 +42,7 @@ func sensitive(name, value string) bool {
 func (p *project) readVariables(ctx context.Context, module string) error {
 	v := &p.variables
 	v.values = map[string]string{"PWD": p.dir, "COMPOSE_PROJECT_NAME": module}
-	v.private, v.templates = map[string]bool{}, map[string]string{}
+	v.private = map[string]bool{}
 	file := filepath.Join(p.dir, ".env")
 	if !exists(file) || isDirectory(file) { // a Python virtual environment is often called .env
 		return nil
@@ -70,25 +75,44 @@ func readEnvFile(file string, lookup dotenv.LookupFn) (map[string]string, error)
 
 // substitute interpolates one string of a Compose file and notes the variables that it uses.
 func (p *project) substitute(text string, lookup template.Mapping) (string, error) {
-	result, err := template.Substitute(text, lookup)
-	if err != nil {
-		return "", fmt.Errorf("%w; set variables in .env, since import does not read the shell's", err)
-	}
-	marked, err := template.Substitute(text, func(name string) (string, bool) {
+	result, err := template.Substitute(text, func(name string) (string, bool) {
 		value, set := lookup(name)
-		if p.variables.private[name] {
-			return "\x00" + name + "\x00", true
+		if !p.variables.private[name] {
+			p.noteVariable(text, name, set)
 		}
-		p.noteVariable(text, name, set)
 		return value, set
 	})
-	if marked != result {
-		p.variables.templates[result] = marked
+	if err != nil {
+		return "", fmt.Errorf("%w; set variables in .env, since import does not read the shell's", err)
 	}
 	if source, _, _ := strings.Cut(result, ":"); strings.HasPrefix(filepath.Clean(source), "..") {
 		p.parentPaths = append(p.parentPaths, filepath.Join(p.dir, source))
 	}
-	return result, err
+	return result, nil
+}
+
+// loadTagged sets variables.tagged and variables.mark.
+func (p *project) loadTagged(ctx context.Context, details types.ConfigDetails, configure func(*loader.Options)) (err error) {
+	v := &p.variables
+	details.Environment = maps.Clone(details.Environment)
+	var pairs []string
+	for name, private := range v.private {
+		if private {
+			details.Environment[name] += rand.Text()
+			pairs = append(pairs, details.Environment[name], "\x00"+name+"\x00")
+		}
+	}
+	if v.tagged, v.mark = p.Project, strings.NewReplacer(pairs...); len(pairs) == 0 {
+		return nil
+	}
+	v.tagged, err = loader.LoadWithContext(ctx, details, configure, func(o *loader.Options) {
+		o.Interpolate.Substitute, o.SkipConsistencyCheck = template.Substitute, true
+	})
+	if err != nil {
+		return fmt.Errorf("%s; a variable of the ignored .env that is named like a secret cannot be used there: rename it",
+			strings.ReplaceAll(v.mark.Replace(err.Error()), "\x00", ""))
+	}
+	return nil
 }
 
 func (p *project) noteVariable(text, name string, set bool) {
