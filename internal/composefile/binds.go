@@ -46,6 +46,9 @@ func (c *container) importBind(ctx context.Context, v types.ServiceVolumeConfig,
 		m.Source = c.useArchive(filepath.Dir(source), "") + "/" + schema.Escape(filepath.Base(source))
 	default:
 		m.Source = c.useArchive(source, "")
+		if ignored := c.repository.firstIgnored(ctx, source); ignored != "" {
+			c.note(c.at("volumes"), "%s/ is mounted without the files that git ignores, such as %s; if the container needs them, commit them or mount a path on the node", relative, ignored)
+		}
 	}
 	c.resource.Mounts = append(c.resource.Mounts, m)
 }

@@ -50,6 +50,8 @@ func TestImport(t *testing.T) {
 		"ignored files": {
 			service("volumes: [./data:/data, ./key.pem:/key:ro, ./app.db:/app.db]"), tree{".gitignore": "data\n*.pem\n*.db", "data/rows": "1", "key.pem": "canary", "app.db": "\x00"},
 			[]string{"!archive", `"source":"/var/lib/mesh/shop/project/data"`, `"content":"${secret.key-pem}"`, "git ignores app.db; copy it"}},
+		"ignored file in a read-only directory": {service("volumes: [./tls:/tls:ro]"), tree{".gitignore": "*.key", "tls/site.crt": "a", "tls/site.key": "b"},
+			[]string{"tls/ is mounted without the files that git ignores, such as site.key"}},
 		"placeholder": {service("volumes: ['${PWD}/data:/data'], user: '70'"), tree{"data/.gitkeep": ""},
 			[]string{"!archive", `"path":"/var/lib/mesh/shop/project/data","owner":"70"`}},
 		"large file": {service("volumes: [./geo/map:/map:ro]"), tree{"geo/map": strings.Repeat("x", schema.MaxContainerFile+1)},

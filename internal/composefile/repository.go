@@ -48,6 +48,16 @@ func (r repository) commits(ctx context.Context, name string) bool {
 	})
 }
 
+// firstIgnored returns a path in dir that git ignores, or "".
+func (r repository) firstIgnored(ctx context.Context, dir string) string {
+	if r == "" {
+		return ""
+	}
+	list, _ := git(ctx, dir, "ls-files", "-z", "--others", "--ignored", "--exclude-standard", "--directory")
+	first, _, _ := strings.Cut(list, "\x00")
+	return first
+}
+
 func git(ctx context.Context, dir string, args ...string) (string, error) {
 	// The two settings stop git from running programs that the directory's configuration names.
 	options := []string{"-C", dir, "--literal-pathspecs", "-c", "core.fsmonitor=false", "-c", "safe.bareRepository=explicit"}
