@@ -57,6 +57,12 @@ func sync(from, to string) error {
 	if err != nil {
 		return err
 	}
+	for name, sum := range next {
+		// If this Sync is interrupted, the next one must not take the files that it kept for conflicts.
+		if _, changing := slices.BinarySearch(changed, name); !changing {
+			delivered[name] = []string{sum}
+		}
+	}
 	for _, name := range changed {
 		if delivered[name] == nil {
 			delivered[name] = []string{absent}

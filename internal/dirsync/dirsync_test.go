@@ -93,6 +93,17 @@ func TestSyncReversesAnInterruptedUpdate(t *testing.T) {
 	expect(t, to, tree{"a": "1", "z/a": "1", "z/upload": "photo"})
 }
 
+func TestInterruptedFirstSyncStillKeepsExistingData(t *testing.T) {
+	t.Parallel()
+	to, from := write(t, t.TempDir(), tree{"db": "rows", "z": "in the way"}), write(t, t.TempDir(), tree{"db": "seed", "z/a": "1"})
+	if err := Sync(from, to); err == nil {
+		t.Fatal("Sync wrote below a file")
+	}
+	must(t, os.Remove(filepath.Join(to, "z")))
+	must(t, Sync(from, to))
+	expect(t, to, tree{"db": "rows", "z/a": "1"})
+}
+
 func TestSyncFollowsNoLinkOutOfTheDirectory(t *testing.T) {
 	t.Parallel()
 	to, outside := t.TempDir(), t.TempDir()
