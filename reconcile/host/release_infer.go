@@ -2,6 +2,7 @@ package host
 
 import (
 	"fmt"
+	"io"
 	"io/fs"
 	"maps"
 	"os"
@@ -99,10 +100,19 @@ func describeArchive(r *schema.Resource, version string) bool {
 	return ok
 }
 
+// describeFile follows no link, because a container may be able to write to the directory.
 func describeFile(r *schema.Resource, name string) bool {
+	f, err := os.OpenFile(name, os.O_RDONLY|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
 	var stat syscall.Stat_t
-	data, err := os.ReadFile(name)
-	if err != nil || syscall.Stat(name, &stat) != nil {
+	if syscall.Fstat(int(f.Fd()), &stat) != nil || stat.Mode&syscall.S_IFMT != syscall.S_IFREG {
+		return false
+	}
+	data, err := io.ReadAll(f)
+	if err != nil {
 		return false
 	}
 	content := string(data)
