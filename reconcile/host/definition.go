@@ -71,8 +71,11 @@ func (p *pass) definition(ctx context.Context, w Wanted) (engine.Definition, err
 	check, err := json.Marshal(p.imageHealthcheck(ctx, w, image))
 	module, id, _ := strings.Cut(w.ID, "/")
 	d.NoModuleAlias = slices.ContainsFunc(ofModule(p.wanted, module), func(other Wanted) bool {
-		return other.Type == schema.TypeContainer && (other.ID == module+"/"+module || slices.Contains(other.Aliases, module))
+		return other.Type == schema.TypeContainer && (other.ID == module+"/"+module || other.Hostname == module || slices.Contains(other.Aliases, module))
 	})
+	if w.Hostname == module {
+		d.NoModuleAlias = false // not every engine resolves hostnames
+	}
 	d.Labels = map[string]string{}
 	maps.Copy(d.Labels, w.Labels)
 	maps.Copy(d.Labels, p.labels())

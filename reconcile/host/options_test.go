@@ -74,3 +74,15 @@ func TestImageHealthcheckDecidesAboutNewContainers(t *testing.T) {
 		equal(t, "phase with the check enabled", n.phase("m/c").Phase, host.PhaseFailing)
 	})
 }
+
+func TestModuleAliasYieldsToAHostname(t *testing.T) {
+	t.Parallel()
+	n := newNode(t)
+	web, db := n.app("m/web", "run"), n.app("m/db", "run")
+	web.Hostname, db.Networks = "m", []string{"inner"}
+	n.mustApply(web, db)
+	found, err := n.engineClient().ContainerInspect(t.Context(), n.container("m/db").ID, client.ContainerInspectOptions{})
+	check(t, err)
+	aliases := found.Container.NetworkSettings.Networks["mesh."+n.name+".inner"].Aliases
+	equal(t, "db has the hostname of web", slices.Contains(aliases, "m"), false)
+}
