@@ -34,6 +34,9 @@ func (r *run) image(ctx context.Context, s plan.Step) (*staged, error) {
 	}
 	var image buildkit.Image
 	bases, err := r.solve(ctx, s, spec, func(build *buildkit.Build, daemon *buildkit.Daemon) (err error) {
+		// Web servers derive ETags from file times, so keep them where the digest may vary anyway.
+		// In a comparison of two builds, they would hide every other difference.
+		out.KeepTimes = build.UsesNetwork() && !r.job.Verify
 		image, err = build.Image(ctx, daemon, out)
 		return err
 	})

@@ -112,3 +112,16 @@ func TestPrivateBaseIsPulledWithTheLoginAndKept(t *testing.T) {
 		t.Errorf("node list = %q, %v; want the job's", nodes, err)
 	}
 }
+
+// Web servers derive ETag and Last-Modified from them.
+func TestBuildWithNetworkKeepsFileTimes(t *testing.T) {
+	t.Parallel()
+	r := newImageRig(t)
+	job := imageJob(t, "", fromBusybox+"RUN touch -d 2020-06-01 /index.html")
+	for network, want := range map[bool]int{true: 2020, false: 1980} {
+		r.Network.Enabled = network
+		if got := r.pull(r.built(job)).headers["index.html"].ModTime.Year(); got != want {
+			t.Errorf("network %t: the file is dated %d, want %d", network, got, want)
+		}
+	}
+}

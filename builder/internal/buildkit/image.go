@@ -33,6 +33,8 @@ type Output struct {
 	LayerIndex string
 	// Published reports whether the image's destination already has a blob.
 	Published func(ctx context.Context, digest string) bool
+	// KeepTimes leaves the modification times of files as they are, so the image is not reproducible.
+	KeepTimes bool
 	MaxSize   int64 // uncompressed bytes, not counting base layers
 }
 

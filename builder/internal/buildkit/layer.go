@@ -28,8 +28,8 @@ type layer struct {
 	DiffID digest.Digest      `json:"diffID"`
 }
 
-// convertLayer returns the published form of a layer. Base layers keep their digests; others get
-// fixed timestamps and are compressed. BuildKit's rewrite-timestamp option does the same, but
+// convertLayer returns the published form of a layer. Base layers keep their digests; others are
+// normalised and compressed. BuildKit's rewrite-timestamp option does the same, but
 // repeats the work for every unchanged layer in every build.
 func (e *exporter) convertLayer(ctx context.Context, exported layer) (layer, error) {
 	if blob, ok := e.bases.layers[exported.DiffID]; ok {
@@ -68,7 +68,7 @@ func (e *exporter) writeLayer(blob io.Reader) (layer, error) {
 	blobID, diffID := digest.SHA256.Digester(), digest.SHA256.Digester()
 	buffered := bufio.NewWriterSize(io.MultiWriter(file, blobID.Hash()), bufferSize)
 	compressed := gzip.NewWriter(buffered)
-	if err := cmp.Or(resetTimes(io.MultiWriter(compressed, diffID.Hash()), source), compressed.Close(), buffered.Flush()); err != nil {
+	if err := cmp.Or(e.copyEntries(io.MultiWriter(compressed, diffID.Hash()), source), compressed.Close(), buffered.Flush()); err != nil {
 		return layer{}, err
 	}
 	size, err := file.Seek(0, io.SeekCurrent)
@@ -76,8 +76,8 @@ func (e *exporter) writeLayer(blob io.Reader) (layer, error) {
 	return written, cmp.Or(err, file.Close(), os.Rename(file.Name(), filepath.Join(e.blobDir(), blobID.Digest().Encoded())))
 }
 
-// resetTimes copies a tar stream, replacing its timestamps and dropping owner names.
-func resetTimes(w io.Writer, r io.Reader) error {
+// copyEntries copies a tar stream, dropping owner names and, unless they are kept, timestamps.
+func (e *exporter) copyEntries(w io.Writer, r io.Reader) error {
 	in, out, buffer := tar.NewReader(r), tar.NewWriter(w), make([]byte, bufferSize)
 	for {
 		header, err := in.Next()
@@ -87,7 +87,10 @@ func resetTimes(w io.Writer, r io.Reader) error {
 		if err != nil {
 			return err
 		}
-		header.ModTime, header.AccessTime, header.ChangeTime = epoch, time.Time{}, time.Time{}
+		if !e.out.KeepTimes {
+			header.ModTime = epoch
+		}
+		header.AccessTime, header.ChangeTime = time.Time{}, time.Time{}
 		header.Uname, header.Gname, header.Format = "", "", tar.FormatPAX
 		if err := out.WriteHeader(header); err != nil {
 			return err
@@ -100,7 +103,7 @@ func resetTimes(w io.Writer, r io.Reader) error {
 
 // lookUpLayer returns an earlier build's conversion of a layer. A damaged record is a cache miss.
 func (e *exporter) lookUpLayer(id digest.Digest) (known layer, ok bool) {
-	data, err := os.ReadFile(filepath.Join(e.out.LayerIndex, id.Encoded()))
+	data, err := os.ReadFile(e.layerRecord(id))
 	ok = err == nil && json.Unmarshal(data, &known) == nil
 	return known, ok
 }
@@ -109,5 +112,13 @@ func (e *exporter) recordLayer(id digest.Digest, converted layer) error {
 	if err := os.MkdirAll(e.out.LayerIndex, 0o700); err != nil {
 		return err
 	}
-	return writeJSON(filepath.Join(e.out.LayerIndex, id.Encoded()), converted)
+	return writeJSON(e.layerRecord(id), converted)
+}
+
+func (e *exporter) layerRecord(id digest.Digest) string {
+	name := id.Encoded()
+	if e.out.KeepTimes {
+		name += "-times"
+	}
+	return filepath.Join(e.out.LayerIndex, name)
 }
