@@ -43,8 +43,8 @@ func (u *moduleUpdate) watchContainer(ctx context.Context, w Wanted, id string) 
 	if err != nil {
 		return err
 	}
-	if u.release.find(w.ID).Spec == w.Spec || c.Labels[engine.LabelHealthcheck] == "" {
-		c.Healthcheck = nil // the image's check decides only about new definitions
+	if u.release.contains(w) || c.Labels[engine.LabelHealthcheck] == "" {
+		c.Healthcheck = nil // the image's check decides only about a new definition or new archives
 	}
 	look := func() (vital, error) { return u.containerVital(ctx, id) }
 	u.watch(u.active, w, func() error { return u.awaitHealth(w, u.paths.health(w, c), id, look) }, tail)

@@ -86,3 +86,16 @@ func TestModuleAliasYieldsToAHostname(t *testing.T) {
 	aliases := found.Container.NetworkSettings.Networks["mesh."+n.name+".inner"].Aliases
 	equal(t, "db has the hostname of web", slices.Contains(aliases, "m"), false)
 }
+
+func TestImageHealthcheckRollsBackAMountedArchive(t *testing.T) {
+	t.Parallel()
+	n := newNode(t)
+	n.useImage(object{"Healthcheck": object{"Test": []string{"CMD", "/app", "test", "/www/index.html"}}})
+	good := n.archive("m/files", "/srv/www", map[string]string{"index.html": "v1"})
+	web := n.app("m/web", "run")
+	web.After, web.Mounts = []string{good.ID}, []schema.Mount{{Source: "/srv/www", Target: "/www"}}
+	n.mustApply(good, web)
+	web.Health = &schema.Health{Window: 1}
+	n.applyExpecting(host.OutcomeRolledBack, "m/web: not healthy", n.archive(good.ID, good.Path, map[string]string{"other.html": "v2"}), web)
+	equal(t, "page", n.read("/srv/www/index.html"), "v1")
+}
