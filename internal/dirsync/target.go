@@ -126,5 +126,5 @@ func (t *target) copyFile(source *os.Root, name, to string) error {
 		return err
 	}
 	_, err = io.Copy(out, in)
-	return errors.Join(err, out.Chmod(info.Mode().Perm()), out.Close())
+	return errors.Join(err, out.Chmod(info.Mode().Perm()), out.Sync(), out.Close())
 }
