@@ -55,6 +55,9 @@ func (n Network) stepSettings() (*buildkit.Network, error) {
 	set(n.Mirrors[compile.Go], "GOPROXY")
 	set(strings.TrimSuffix(n.Mirrors[compile.Node], "/"), "npm_config_registry", "YARN_NPM_REGISTRY_SERVER", "COREPACK_NPM_REGISTRY")
 	set(n.Mirrors[compile.Python], "PIP_INDEX_URL", "UV_DEFAULT_INDEX")
+	// pip and Yarn refuse a mirror without TLS unless they are told its host.
+	set(plainHTTPHost(n.Mirrors[compile.Python]), "PIP_TRUSTED_HOST")
+	set(plainHTTPHost(n.Mirrors[compile.Node]), "YARN_UNSAFE_HTTP_WHITELIST")
 	if mirror := n.Mirrors[compile.Rust]; mirror != "" {
 		settings.Files[stepCargoConfig] = fmt.Appendf(nil, "[source.crates-io]\nreplace-with = \"mesh\"\n[source.mesh]\nregistry = %q\n", mirror)
 	}
@@ -70,6 +73,14 @@ func (n Network) stepSettings() (*buildkit.Network, error) {
 	set(stepCABundle, "SSL_CERT_FILE", "CURL_CA_BUNDLE", "GIT_SSL_CAINFO", "NODE_EXTRA_CA_CERTS", "REQUESTS_CA_BUNDLE", "PIP_CERT", "CARGO_HTTP_CAINFO")
 	set(stepAptConfig, "APT_CONFIG")
 	return settings, nil
+}
+
+// plainHTTPHost returns the host name of an http:// URL, or "" for any other address.
+func plainHTTPHost(address string) string {
+	if parsed, err := url.Parse(address); err == nil && parsed.Scheme == "http" {
+		return parsed.Hostname()
+	}
+	return ""
 }
 
 // passwords returns the passwords in the proxy's and mirrors' URLs.

@@ -199,6 +199,9 @@ func (p *pythonProject) addSteps(j *Job, at Place) {
 	if at.Proxy != "" {
 		env = append(env, "PIP_INDEX_URL="+at.Proxy)
 	}
+	if strings.HasPrefix(at.Proxy, "http://") { // pip would ignore the index
+		env = append(env, "PIP_TRUSTED_HOST="+hostname(at.Proxy))
+	}
 	if at.Certificates != "" {
 		env = append(env, "PIP_CERT="+at.Certificates)
 	}
