@@ -158,6 +158,7 @@ func TestStartCommand(t *testing.T) {
 		"Procfile calls a script":      {Node, script.with(procfile, "\ufeffworker: x\r\nweb: yarn start\r\n"), false, "node|serve.js"},
 		"variables":                    {Node, scripts(`"start": "A=1 node serve.js $PORT"`), false, `/bin/sh|-c|A=1 exec node serve.js $PORT "$@"|sh`},
 		"prestart":                     {Node, scripts(`"prestart": "pnpm run db", "db": "x", "start": "node serve"`), false, `/bin/sh|-c|npm run db -- && exec node serve "$@"|sh`},
+		"variables before pnpm":        {Node, scripts(`"start": "A=1 pnpm serve", "serve": "x"`), false, `/bin/sh|-c|A=1 exec npm run serve -- "$@"|sh`},
 		"npm's default":                {Node, files{"package.json": "{}", "server.js": ""}, false, "node|/app/server.js"},
 		"missing script file":          {Node, scripts(`"start": "node absent.js"`), false, ""},
 		"missing main":                 {Node, files{"package.json": `{"main": "absent.js"}`}, true, ""},
@@ -224,4 +225,21 @@ func FuzzPlan(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestStartCommandKeepsItsDevelopmentPackages(t *testing.T) {
+	t.Parallel()
+	for command, want := range map[string]string{
+		"node index.js":                                 "--omit=dev",
+		"node node_modules/.bin/next start":             "--omit=dev",
+		"node ./node_modules/.bin/vite preview":         "--include=dev",
+		"node node_modules/vite/bin/vite.js":            "--include=dev",
+		"node --import=@swc-node/register/esm index.js": "--include=dev",
+	} {
+		project := nodeApp.with("package.json", `{"dependencies": {"next": "1"},
+			"devDependencies": {"vite": "1", "@swc-node/register": "1"}, "scripts": {"start": "`+command+`"}}`)
+		if got := mustPlan(t, Node, project, Options{Container: true, Sandbox: true}).Steps[0].Args; !slices.Contains(got, want) {
+			t.Errorf("%s: installs with %q, want %s", command, got, want)
+		}
+	}
 }

@@ -10,8 +10,9 @@ import (
 	"strings"
 )
 
-// scriptCall matches a package manager that runs a script, such as "yarn run serve".
-var scriptCall = regexp.MustCompile(`(^|[&;|]\s*)(?:npm|pnpm|yarn)\s+(?:run\s+|run-script\s+)?([\w:.-]+)`)
+// scriptCall matches a package manager that runs a script, such as "yarn run serve". The first
+// group is the separator and the variable assignments before it.
+var scriptCall = regexp.MustCompile(`((?:^|[&;|]\s*)(?:\w+=[^\s&;|]*\s+)*)(?:npm|pnpm|yarn)\s+(?:run\s+|run-script\s+)?([\w:.-]+)`)
 
 // startCommand returns the Procfile's command, or else scripts.start. A plain call of a script
 // is replaced by its text, so that the application receives the stop signal. Other calls go
@@ -22,7 +23,7 @@ func (n *nodeProject) startCommand() string {
 	var parts []string
 	for range len(scripts) + 1 { // scripts may call each other in a cycle
 		m := scriptCall.FindStringSubmatch(command)
-		if m == nil || m[0] != command {
+		if m == nil || m[0] != command || m[1] != "" {
 			break
 		}
 		script := strings.TrimSpace(scripts[m[2]])
@@ -67,13 +68,25 @@ func (n *nodeProject) keepsDevelopment() bool {
 	}
 	for part := range strings.SplitSeq(n.command, "&&") {
 		for i, word := range strings.Fields(assignments.ReplaceAllString(strings.TrimSpace(part), "")) {
-			name, _, _ := strings.Cut(word[strings.LastIndex(word, "=")+1:], "/")
-			if n.pkg.Development[name] != "" || n.pkg.Development[word] != "" || i == 0 && word != "node" && n.pkg.Dependencies[word] == "" {
+			if n.namesDevelopmentPackage(word) || i == 0 && word != "node" && n.pkg.Dependencies[word] == "" {
 				return true
 			}
 		}
 	}
 	return false
+}
+
+// namesDevelopmentPackage reports whether an argument, such as --import=@scope/name/register or
+// node_modules/.bin/vite, may refer to a development package.
+func (n *nodeProject) namesDevelopmentPackage(word string) bool {
+	word = strings.Trim(word[strings.LastIndex(word, "=")+1:], `"'`)
+	if _, installed, ok := strings.Cut(word, "node_modules/"); ok {
+		word = installed
+	}
+	if program, ok := strings.CutPrefix(word, ".bin/"); ok {
+		return n.pkg.Dependencies[program] == ""
+	}
+	return slices.ContainsFunc(ancestors(word), func(name string) bool { return n.pkg.Development[name] != "" })
 }
 
 // start returns a product with the start command and its environment.
