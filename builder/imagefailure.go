@@ -45,6 +45,8 @@ func (r *run) stepFailure(s plan.Step, reason string, step *buildkit.StepError) 
 	case step.Killed() && limit > 0:
 		return fault.Failed(ReasonOutOfMemory, "raise the limit: "+r.settingCommand("memory=BYTES"),
 			"a step was killed, most likely for exceeding the memory limit of %d MiB: %w", limit>>20, step)
+	case enableNetwork == "" && step.ConnectionReset():
+		remedy = `a connection was reset; mesh logs builder/buildkit shows whether Mesh refused it, which the builder's "network-allow" setting overrides`
 	case step.ExitCode == 0:
 		remedy = "correct the Dockerfile; mesh module check finds most errors before a commit"
 	case strings.Contains(step.Output, syscall.ENOEXEC.Error()):

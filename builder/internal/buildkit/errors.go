@@ -50,3 +50,10 @@ var networkFailure = regexp.MustCompile(`(?i)network (is )?unreachable|ENETUNREA
 
 // NeedsNetwork reports whether the step's output looks like a failed attempt to use the network.
 func (e *StepError) NeedsNetwork() bool { return networkFailure.MatchString(e.Output) }
+
+var connectionReset = regexp.MustCompile(`(?i)connection reset|ECONNRESET`)
+
+// ConnectionReset reports whether a step or an ADD lost a connection, which is how a refused destination appears.
+func (e *StepError) ConnectionReset() bool {
+	return connectionReset.MatchString(e.Err.Error() + e.Output)
+}
