@@ -15,7 +15,7 @@ import (
 // apply them again, because the operator may have changed them.
 func (in *Installer) initialSettings(ctx context.Context, module string) map[string]string {
 	settings := map[string]string{
-		"http-proxy": firstVariable("HTTPS_PROXY", "https_proxy", "HTTP_PROXY", "http_proxy"),
+		"http-proxy": machineProxy(),
 		"no-proxy":   firstVariable("NO_PROXY", "no_proxy"),
 		"ca-bundle":  caBundle(),
 	}
@@ -29,6 +29,15 @@ func (in *Installer) initialSettings(ctx context.Context, module string) map[str
 	maps.DeleteFunc(settings, func(_, value string) bool { return value == "" })
 	maps.Copy(settings, in.settings()[module])
 	return settings
+}
+
+// machineProxy returns this machine's proxy as a URL. The variables may omit the scheme; the builder may not.
+func machineProxy() string {
+	proxy := firstVariable("HTTPS_PROXY", "https_proxy", "HTTP_PROXY", "http_proxy")
+	if proxy != "" && !strings.Contains(proxy, "://") {
+		return "http://" + proxy
+	}
+	return proxy
 }
 
 // mountedCertificates is the directory of the machine that the control plane's containers can read.

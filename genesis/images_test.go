@@ -121,7 +121,7 @@ func TestRestoreDoesNotChangeTheServersMajorVersion(t *testing.T) {
 
 func TestNewBuilderGetsTheMachinesSettingsAndToolchains(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
-	t.Setenv("HTTPS_PROXY", "http://proxy.test:3128")
+	t.Setenv("HTTPS_PROXY", "proxy.test:3128")
 	t.Setenv("npm_config_registry", "https://npm.test/")
 	in := &Installer{toolchains: map[string]string{"node": "local.mesh/node:18", "rust": "local.mesh/rust:1.63"}}
 	got := in.initialSettings(t.Context(), builderModule)
