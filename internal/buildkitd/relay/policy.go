@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"net/netip"
 	"slices"
 
@@ -18,6 +19,8 @@ type Policy struct {
 	Allow []Rule
 	// Deny returns further destinations to refuse. It is called for each connection, and may be nil.
 	Deny func() ([]Rule, error)
+
+	resolver *net.Resolver // nil is the default
 }
 
 // privateNetwork is the range of the mesh's WireGuard addresses.
@@ -31,7 +34,7 @@ func (p Policy) check(ctx context.Context, to netip.AddrPort) (paths []string, e
 		return nil, nil
 	}
 	for _, rule := range p.Allow {
-		if !rule.matches(ctx, to) {
+		if allowed, _ := rule.matches(ctx, p.resolver, to); !allowed { // a failed lookup allows nothing
 			continue
 		}
 		if rule.path == "" {
@@ -49,16 +52,31 @@ func (p Policy) refusal(ctx context.Context, to netip.AddrPort) error {
 	if privateNetwork.Contains(to.Addr()) {
 		return errors.New("it is in the mesh's private network")
 	}
-	if p.Deny != nil {
-		rules, err := p.Deny()
+	if err := p.checkDenyList(ctx, to); err != nil {
+		return err
+	}
+	return checkRoute(to.Addr())
+}
+
+// checkDenyList also refuses a destination if the list cannot be read or resolved.
+func (p Policy) checkDenyList(ctx context.Context, to netip.AddrPort) error {
+	if p.Deny == nil {
+		return nil
+	}
+	rules, err := p.Deny()
+	if err != nil {
+		return err
+	}
+	for _, rule := range rules {
+		denied, err := rule.matches(ctx, p.resolver, to)
 		if err != nil {
-			return err
+			return fmt.Errorf("check the deny list: %w", err)
 		}
-		if slices.ContainsFunc(rules, func(r Rule) bool { return r.matches(ctx, to) }) {
+		if denied {
 			return errors.New("it is a node of the mesh or on the deny list")
 		}
 	}
-	return checkRoute(to.Addr())
+	return nil
 }
 
 // loopbackServers lists the allowed servers on this machine's loopback interface.

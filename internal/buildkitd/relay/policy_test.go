@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"context"
 	"errors"
 	"net"
 	"net/netip"
@@ -57,6 +58,17 @@ func TestPolicyClassifiesDestinations(t *testing.T) {
 	unreadable := Policy{Deny: func() ([]Rule, error) { return nil, os.ErrPermission }}
 	if _, err := unreadable.check(t.Context(), netip.MustParseAddrPort("10.1.0.3:80")); err == nil {
 		t.Error("a destination is allowed although the deny list is unreadable")
+	}
+}
+
+func TestDenyListRefusesWhenALookupFails(t *testing.T) {
+	t.Parallel()
+	policy := Policy{
+		Deny:     func() ([]Rule, error) { return ParseRules("node.test") },
+		resolver: &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) { return nil, os.ErrDeadlineExceeded }},
+	}
+	if err := policy.checkDenyList(t.Context(), netip.MustParseAddrPort("198.51.100.7:80")); err == nil {
+		t.Error("a destination is allowed although a denied name could not be resolved")
 	}
 }
 

@@ -3,6 +3,7 @@ package relay
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"net/netip"
@@ -107,13 +108,17 @@ func parseRule(entry string) (rule Rule, ok bool) {
 	return rule, hostName.MatchString(host)
 }
 
-func (r Rule) matches(ctx context.Context, to netip.AddrPort) bool {
+// matches returns an error if the rule's name cannot be looked up. A name that does not exist matches nothing.
+func (r Rule) matches(ctx context.Context, resolver *net.Resolver, to netip.AddrPort) (bool, error) {
 	if r.port != 0 && r.port != to.Port() {
-		return false
+		return false, nil
 	}
 	if r.network.IsValid() {
-		return r.network.Contains(to.Addr())
+		return r.network.Contains(to.Addr()), nil
 	}
-	addresses, _ := net.DefaultResolver.LookupNetIP(ctx, "ip4", r.name) // an unknown name matches nothing
-	return slices.ContainsFunc(addresses, func(a netip.Addr) bool { return a.Unmap() == to.Addr() })
+	addresses, err := resolver.LookupNetIP(ctx, "ip", r.name)
+	if failure, ok := errors.AsType[*net.DNSError](err); ok && failure.IsNotFound {
+		return false, nil
+	}
+	return slices.ContainsFunc(addresses, func(a netip.Addr) bool { return a.Unmap() == to.Addr() }), err
 }
