@@ -74,7 +74,7 @@ fuzz: ## Every fuzz target for a minute each
 	@scripts/fuzz 60s
 
 .PHONY: lint
-lint: ## gofmt, go vet, golangci-lint, generated files up to date
+lint: deps ## Check formatting, types and generated files, and run the linters
 	@scripts/lint $(GOLANGCI)
 
 .PHONY: bench
