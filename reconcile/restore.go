@@ -84,9 +84,9 @@ func Resumed(ctx context.Context, url string, epoch int64) (resumed bool, err er
 // forget takes out of the database what was true of the first machine and is not of this one, and
 // notes what the registry lost. The password of its host's account is the installer's again.
 func (in ResumeInput) forget(ctx context.Context, tx pgx.Tx) error {
-	held := make([]string, len(in.Backup.Held))
-	for i, m := range in.Backup.Held {
-		held[i] = m.Digest
+	held := make([]string, 0, len(in.Backup.Held)+len(in.Backup.Releases))
+	for _, m := range in.Backup.Held {
+		held = append(held, m.Digest)
 	}
 	for _, release := range in.Backup.Releases {
 		held = append(held, release.Digest)

@@ -137,7 +137,8 @@ func FuzzParseYAML(f *testing.F) {
 		documents, _ := parseYAML(text)
 		for _, document := range documents {
 			new(project).noteRewrittenValues(document, "compose.yaml")
-			if quoteDates(document) && quoteDates(document) {
+			quoteDates(document)
+			if quoteDates(document) {
 				t.Error("a date is still unquoted")
 			}
 		}
