@@ -54,6 +54,7 @@ func Import(ctx context.Context, options Options) (*Result, error) {
 		c.importService(ctx, s)
 	}
 	c.noteDefaultRestart()
+	c.noteMissingHealthChecks()
 	c.notePrivateValues()
 	if len(c.failures) > 0 {
 		return nil, fmt.Errorf("cannot import %s:\n%s", options.Files[0], strings.Join(c.failures, "\n"))

@@ -17,6 +17,11 @@ func TestImport(t *testing.T) {
 		// Parts of the module's JSON or of the notes. A leading "!" means that it must be absent.
 		want []string
 	}{
+		"ports without a health check": {`services:
+  a: {image: "a:1", ports: ["81:80"]}
+  b: {image: "a:1", ports: ["82:80"]}
+  checked: {image: "a:1", ports: ["83:80"], healthcheck: {test: "true"}}
+  worker: {image: "a:1"}`, nil, []string{"healthcheck: not set for a, b: ", `add "health"`}},
 		"date": {"x-e: &e {SINCE: 2024-03-05}\n" + service("environment: {<<: *e, UNSET: }, ports: !reset []"), nil,
 			[]string{`"env":{"SINCE":"2024-03-05"}`, "environment.UNSET: not imported"}},
 		"date in an included file": {"include: [b.yaml]", tree{"b.yaml": service("environment: {SINCE: 2024-03-05}")},

@@ -76,6 +76,20 @@ func (c *converter) noteDefaultRestart() {
 	}
 }
 
+// noteMissingHealthChecks warns once about all services that publish ports without a health check.
+func (c *converter) noteMissingHealthChecks() {
+	var affected []string
+	for _, s := range c.services {
+		if len(s.Ports) > 0 && s.HealthCheck == nil && !c.runsOnce(s) {
+			affected = append(affected, s.Name)
+		}
+	}
+	if len(affected) > 0 {
+		c.note("healthcheck", `not set for %s: unless the image has a HEALTHCHECK, a release that breaks after its first seconds is not rolled back; `+
+			`add "health" to the container in module.json`, strings.Join(affected, ", "))
+	}
+}
+
 // The engine's defaults for a health check. Times are in seconds.
 const (
 	defaultInterval = 30
