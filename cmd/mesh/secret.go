@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"fmt"
@@ -34,6 +35,7 @@ func (a *app) secretCommand() *cobra.Command {
 				if _, err := api.SecretGive.Do(ctx, client, in); err != nil {
 					return err
 				}
+				warnTrailingNewline(a.stderr, value)
 				return a.did("secret %s of %s is sealed to %s", in.Name, in.Module, in.Node)
 			})
 		},
@@ -98,4 +100,12 @@ func (a *app) secretValue(ctx context.Context, file string) ([]byte, error) {
 		return nil, usage("the value is larger than %d KiB", maxSecret>>10)
 	}
 	return value, nil
+}
+
+// warnTrailingNewline warns about a single line that ends in a newline, as echo writes it.
+// Values of several lines, such as PEM keys, normally end in one.
+func warnTrailingNewline(stderr io.Writer, value []byte) {
+	if _, rest, found := bytes.Cut(value, []byte("\n")); found && len(rest) == 0 {
+		_, _ = io.WriteString(stderr, "warning: the value ends in a newline, which is stored with it; to omit it, give the value again with printf %s instead of echo\n")
+	}
 }
