@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -37,7 +38,7 @@ func (a *app) moduleInitCommand() *cobra.Command {
 }
 
 func (a *app) initProject(ctx context.Context, dir, name string) error {
-	name, err := moduleName(dir, name)
+	name, err := moduleName(dir, cmp.Or(name, scaffold.UnversionedName(dir)))
 	if err != nil {
 		return err
 	}

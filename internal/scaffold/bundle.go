@@ -21,6 +21,7 @@ import (
 
 func (p *project) bundle(from, language string) error {
 	p.From, p.artifact = from, schema.Artifact{Kind: schema.KindBundle, Path: ".", Language: language}
+	p.noteUnusedDockerfiles()
 	processes, main := compile.ParseProcfile(p.text("Procfile"))
 	for _, name := range slices.Sorted(maps.Keys(processes)) {
 		if name != main {

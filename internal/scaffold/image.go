@@ -84,3 +84,16 @@ func portNumber(text string) int {
 func tcpHealth(host string, port int) *schema.Health {
 	return &schema.Health{TCP: fmt.Sprintf("%s:%d", host, port)}
 }
+
+var dockerfileName = regexp.MustCompile(`(^|[/.])(Dockerfile|Containerfile)(\.[\w-]+)?$`)
+
+// noteUnusedDockerfiles lists the Dockerfiles that could build the project instead of a bundle.
+func (p *project) noteUnusedDockerfiles() {
+	found := slices.DeleteFunc(p.names(), func(name string) bool {
+		return !dockerfileName.MatchString(name) || path.Ext(name) == ".dockerignore" || auxiliary.MatchString(name)
+	})
+	if len(found) > 0 {
+		p.note(`the bundle does not use %s; to build a Dockerfile instead, set the artifact to {"kind": "image", "dockerfile": %q, "context": "."}`,
+			strings.Join(found, ", "), found[0])
+	}
+}

@@ -93,3 +93,24 @@ func TestOtherLanguagesNeedADockerfile(t *testing.T) {
 		}
 	}
 }
+
+func TestUnversionedName(t *testing.T) {
+	t.Parallel()
+	dir := write(t, files{"v2/go.mod": "module shop.example/v2\n", "v3/go.mod": "module example.org/Web_Shop/v3\n", "v4/a.py": "", "api/go.mod": "module a/v2\n"})
+	for sub, want := range map[string]string{"v2": "shop", "v3": "web-shop", "v4": "", "api": ""} {
+		if got := scaffold.UnversionedName(filepath.Join(dir, sub)); got != want {
+			t.Errorf("name of %s = %q, want %q", sub, got, want)
+		}
+	}
+}
+
+func TestDraftNotesNestedDockerfiles(t *testing.T) {
+	t.Parallel()
+	draft, err := scaffold.New(write(t, files{"go.mod": "module a\n", "a.go": "package main\n", "packaging/alpine/Dockerfile": "", ".devcontainer/Dockerfile": ""}), "shop")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if want := "does not use packaging/alpine/Dockerfile;"; !strings.Contains(strings.Join(draft.Notes, "\n"), want) {
+		t.Errorf("notes = %q, want %q", draft.Notes, want)
+	}
+}

@@ -1,0 +1,32 @@
+package scaffold
+
+import (
+	"path"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	"golang.org/x/mod/modfile"
+
+	"github.com/mesh-control/mesh/builder/plan"
+)
+
+var (
+	majorVersion = regexp.MustCompile(`^v\d+$`)
+	leadingName  = regexp.MustCompile(`^[a-z][a-z0-9]*(-[a-z0-9]+)*`)
+)
+
+// UnversionedName returns a name for a Go project whose directory is a major version, such as
+// "shop" for example.org/shop/v2 or shop.example/v2. It returns "" for any other directory.
+func UnversionedName(dir string) string {
+	dir, err := filepath.Abs(dir)
+	if err != nil || !majorVersion.MatchString(filepath.Base(dir)) {
+		return ""
+	}
+	data, err := plan.ReadFile(filepath.Join(dir, "go.mod"))
+	if err != nil {
+		return ""
+	}
+	name := path.Base(strings.TrimSuffix(modfile.ModulePath(data), "/"+filepath.Base(dir)))
+	return leadingName.FindString(strings.ToLower(strings.ReplaceAll(name, "_", "-")))
+}
