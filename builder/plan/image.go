@@ -135,6 +135,7 @@ func (m Module) imageWarnings(s Step) (warnings []string) {
 		return nil // Check reports it
 	}
 	d := image.parsed[0]
+	warnings = image.emptyContextWarnings(s)
 	if frontend, _, _, ok := parser.DetectSyntax(d.text); ok && !strings.Contains(frontend, "docker/dockerfile") {
 		warnings = append(warnings, fmt.Sprintf("# syntax=%s is ignored: Mesh always uses the standard Dockerfile syntax", frontend))
 	}
@@ -151,4 +152,22 @@ func (m Module) imageWarnings(s Step) (warnings []string) {
 		}
 	}
 	return warnings
+}
+
+// emptyContextWarnings warns if a nested Dockerfile copies its default context, and that contains
+// only Dockerfiles and ignore files. Such a Dockerfile is meant to be built from a parent directory.
+func (i *Image) emptyContextWarnings(s Step) []string {
+	hasContent := slices.ContainsFunc(i.Context, func(e archive.Entry) bool {
+		return e.Name != path.Base(s.Dockerfile) && !strings.Contains(e.Name, "Dockerfile") && path.Ext(e.Name) != ".dockerignore"
+	})
+	if hasContent || s.Artifact.Context != "" || path.Dir(s.Artifact.Dockerfile) == "." {
+		return nil
+	}
+	for _, source := range i.parsed[0].sources {
+		if path.Join("/", source.name) == "/" {
+			return []string{fmt.Sprintf(`Dockerfile line %d copies the build context %s, which contains only Dockerfiles; set "context": "." to copy the module's directory`,
+				source.line, show(s.Context))}
+		}
+	}
+	return nil
 }

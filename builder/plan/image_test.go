@@ -121,3 +121,18 @@ func TestCheckPathsOutsideTheModule(t *testing.T) {
 		}), c.want)
 	}
 }
+
+func TestCheckWarnsOfEmptyDefaultContext(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct{ step, beside, context, want string }{
+		"empty":          {"COPY . /src", ".dockerignore", "", `set "context": "."`},
+		"ADD":            {"ADD ./ /src", "Dockerfile.dev", "", "warning: Dockerfile line 2 copies"},
+		"context is set": {"COPY . /src", ".dockerignore", "docker", ""},
+		"other files":    {"COPY . /src", "main.go", "", ""},
+		"no copy":        {"RUN true", ".dockerignore", "", ""},
+	} {
+		m := localModule(t, "", "", map[string]string{"app/docker/Dockerfile": "FROM busybox\n" + c.step, "app/docker/" + c.beside: ""})
+		m.Artifacts["i"] = schema.Artifact{Kind: schema.KindImage, Dockerfile: "docker/Dockerfile", Context: c.context}
+		wantVerdict(t, name, m, c.want)
+	}
+}
