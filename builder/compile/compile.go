@@ -216,6 +216,7 @@ type Options struct {
 	Container bool // a container runs the bundle
 	OwnBase   bool // module.json names a base
 	OwnStart  bool // module.json names an entrypoint
+	OwnArgs   bool // module.json gives a container a command
 	// Runtime describes the base image, if it differs from the image that runs the steps.
 	Runtime Runtime
 

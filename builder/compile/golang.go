@@ -54,6 +54,9 @@ func planGo(tree source, o Options, at Place) (*Job, error) {
 	if len(project.mains) > 1 && !src.has(procfile) {
 		j.Unclear = severalPrograms
 	}
+	if len(project.mains) == 1 {
+		j.warnIgnoredArguments(src, o)
+	}
 	env := []string{"GOPATH=" + path.Join(at.Home, "go"), "GOMODCACHE=" + at.Cache("mod"), "GOCACHE=" + at.Cache("build")}
 	if at.Certificates != "" {
 		env = append(env, "SSL_CERT_FILE="+at.Certificates)

@@ -2,6 +2,7 @@ package compile
 
 import (
 	"path"
+	"regexp"
 	"strings"
 
 	"github.com/mesh-control/mesh/builder/archive"
@@ -34,6 +35,17 @@ func programs(collected []archive.Entry, src source, remedy, none string) (Produ
 		p.Unclear = severalPrograms
 	}
 	return p, nil
+}
+
+// programCall matches a command up to the program's own arguments.
+var programCall = regexp.MustCompile(`^(\w+=\S*\s+)*(exec\s+)?(go run\s+(-\S+\s+)*\S+|cargo run.*?(\s--\s|$)|\S+)\s*`)
+
+// warnIgnoredArguments warns that a bundle's only program starts without the Procfile's
+// arguments. Passing them would change the start command of existing bundles.
+func (j *Job) warnIgnoredArguments(src source, o Options) {
+	if o.Container && !o.OwnStart && !o.OwnArgs && programCall.ReplaceAllString(procfileCommand(src), "") != "" {
+		j.Warnings = append(j.Warnings, `the Procfile's arguments are ignored because the bundle has one program; put them in the container's "command"`)
+	}
 }
 
 // withFiles adds runtime files beside the programs, where relative paths find them.

@@ -65,6 +65,9 @@ func planRust(tree source, o Options, at Place) (*Job, error) {
 		env = append(env, "CARGO_HTTP_CAINFO="+at.Certificates)
 	}
 	j := &Job{Collect: path.Join(at.Out, "bin"), RunsCode: "build scripts and procedural macros of its crates, if it has any"}
+	if hasOneProgram(tree.sub(path.Join(o.Dir, o.Package))) {
+		j.warnIgnoredArguments(src, o)
+	}
 	j.Finish = func(collected []archive.Entry) (Product, error) { return finishRust(collected, src, workspace, o) }
 	out, lockFlag := at.Out, []string{"--locked"}
 	if !locked {
@@ -146,4 +149,10 @@ func checkCrate(tree source, crate string) (root string, err error) {
 		}
 	}
 	return crate, nil
+}
+
+// hasOneProgram estimates from a crate's layout whether cargo builds a single program.
+func hasOneProgram(crate source) bool {
+	manifest, _ := crate.read("Cargo.toml") // checkCrate reports errors
+	return max(strings.Count(string(manifest), "[[bin]]"), len(crate.match("src/main.rs", "src/bin/*.rs", "src/bin/*/main.rs"))) == 1
 }

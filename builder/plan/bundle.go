@@ -97,6 +97,7 @@ func (m Module) bundleFrom(root string, s Step) (b Bundle, err error) {
 	b.Options = compile.Options{
 		Dir: strings.TrimPrefix(s.Path[len(root):], "/"), Package: a.Package, CGO: a.CGO, Files: a.Files, Secrets: a.Secrets,
 		Container: s.AsImage, OwnBase: a.Base != "", OwnStart: s.AsImage && !m.NeedsEntrypoint(s), Hermetic: a.Network == schema.NetworkNone,
+		OwnArgs: slices.ContainsFunc(m.Resources, func(r schema.Resource) bool { return r.Artifact == s.Name && len(r.Command) > 0 }),
 	}
 	if b.Source, err = m.Entries(root); err != nil {
 		return b, err
