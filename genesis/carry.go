@@ -36,6 +36,7 @@ func (in *Installer) carry(ctx context.Context) (string, error) {
 		return "", err
 	}
 	in.machineGoProxy = machineGoProxy(ctx)
+	in.adoptedGoProxy = in.adoptURL(builderModule, "go-proxy", in.machineGoProxy)
 	modules := filepath.Join(in.carriedDirectory(), gitserve.GoProxy)
 	if exists(modules) {
 		if err := copyMissing(modules, in.layout().machine(repositories+"/"+gitserve.GoProxy)); err != nil {
@@ -47,11 +48,11 @@ func (in *Installer) carry(ctx context.Context) (string, error) {
 
 // goProxy is where Go modules are fetched from: first those that were carried, which the catalogue
 // serves beside its repositories; "" is Go's own choice.
-func (in *Installer) goProxy() string {
+func (in *Installer) goProxy(upstream string) string {
 	if !exists(in.layout().machine(repositories + "/" + gitserve.GoProxy)) {
-		return in.machineGoProxy
+		return upstream
 	}
-	return in.gitURL() + "/" + gitserve.GoProxy + "," + cmp.Or(in.machineGoProxy, defaultGoProxy)
+	return in.gitURL() + "/" + gitserve.GoProxy + "," + cmp.Or(upstream, defaultGoProxy)
 }
 
 // serveSource answers in the catalogue's place, until there is one.

@@ -3,10 +3,12 @@ package genesis
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"time"
 )
@@ -26,9 +28,27 @@ func (in *Installer) initialSettings(ctx context.Context, module string) map[str
 			settings["toolchain-"+language] = image
 		}
 	}
+	for _, name := range []string{"http-proxy", "npm-registry", "python-index"} {
+		settings[name] = in.adoptURL(module, name, settings[name])
+	}
 	maps.DeleteFunc(settings, func(_, value string) bool { return value == "" })
 	maps.Copy(settings, in.settings()[module])
 	return settings
+}
+
+// urlCredentials matches user information in a URL or a GOPROXY list. A user name alone is often a token.
+var urlCredentials = regexp.MustCompile(`(^|://|[,|])[^/]*@`)
+
+// adoptURL returns the machine's URL for a setting. If it contains credentials, adoptURL prints how
+// to set it and returns "", because settings are not secret.
+func (in *Installer) adoptURL(module, setting, url string) string {
+	if !urlCredentials.MatchString(url) {
+		return url
+	}
+	fmt.Fprintf(in.Out, "      warning: this machine's %[1]s URL contains credentials and is not copied to the %[2]s.\n"+
+		"      Plans and mesh export show settings. To set it anyway:\n"+
+		"        mesh assign %[2]s --node %[3]s --set %[1]s=URL && mesh push %[3]s\n", setting, module, in.Node)
+	return ""
 }
 
 // machineProxy returns this machine's proxy as a URL. The variables may omit the scheme; the builder may not.

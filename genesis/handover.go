@@ -147,7 +147,7 @@ func (in *Installer) settings() map[string]map[string]string {
 		"controller": {"mesh": in.Mesh, "port": strconv.Itoa(in.ports.Controller), "broker-address": in.brokerAddress()},
 		"catalogue":  {"serve-port": strconv.Itoa(in.ports.Git), "metrics-port": strconv.Itoa(in.ports.Metrics)},
 		builderModule: {
-			"engine-socket": strings.TrimPrefix(in.Engine, "unix://"), "toolchain-go": in.toolchains["go"], "go-proxy": in.goProxy(),
+			"engine-socket": strings.TrimPrefix(in.Engine, "unix://"), "toolchain-go": in.toolchains["go"], "go-proxy": in.goProxy(in.adoptedGoProxy),
 			"metrics-port": strconv.Itoa(in.ports.Builder),
 		},
 	}

@@ -147,3 +147,22 @@ func TestUpgradeAdvisesReplacingAnOlderGo(t *testing.T) {
 		}
 	}
 }
+
+func TestURLsWithCredentialsAreNotAdopted(t *testing.T) {
+	t.Setenv("PATH", t.TempDir())
+	t.Setenv("HTTPS_PROXY", "user:hidden@proxy.test:3128")
+	t.Setenv("PIP_INDEX_URL", "https://hidden@pip.test/simple")
+	t.Setenv("npm_config_registry", "https://npm.test/@scope/")
+	var out strings.Builder
+	in := &Installer{Node: "n1", Out: &out}
+	got := in.initialSettings(t.Context(), builderModule)
+	got["go-proxy"] = in.adoptURL(builderModule, "go-proxy", "https://a.test/go,https://user:hidden@b.test")
+	for _, name := range []string{"http-proxy", "python-index", "go-proxy"} {
+		if got[name] != "" || !strings.Contains(out.String(), "mesh assign builder --node n1 --set "+name+"=URL") {
+			t.Errorf("%s = %q, output = %q; want no value and the command", name, got[name], out.String())
+		}
+	}
+	if got["npm-registry"] == "" || strings.Contains(out.String(), "hidden") {
+		t.Errorf("settings = %v, output = %q; want npm-registry and no credentials", got, out.String())
+	}
+}

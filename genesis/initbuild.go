@@ -147,7 +147,7 @@ func (in *Installer) compiler(ctx context.Context, client *registry.Client) (too
 	// The caches are called after the node, as its builder's are, which finds them filled.
 	return &toolchain.Container{
 		Language: compile.Go, Engine: e, Registry: client, Owner: in.Node, Image: in.toolchains[compile.Go],
-		Work: in.layout().temporary(), Proxy: in.goProxy(), CABundle: certificates(),
+		Work: in.layout().temporary(), Proxy: in.goProxy(in.machineGoProxy), CABundle: certificates(),
 	}, nil
 }
 

@@ -42,7 +42,8 @@ type Installer struct {
 	store string // address of the registry that is published into
 
 	toolchains     map[string]string // imported toolchain images, by language
-	machineGoProxy string
+	machineGoProxy string            // for the installer's own builds
+	adoptedGoProxy string            // for the builder's setting: machineGoProxy, unless it contains credentials
 }
 
 // installed are the programs that the installation keeps.
