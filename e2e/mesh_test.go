@@ -24,7 +24,7 @@ import (
 )
 
 // patience bounds whatever a slow machine may take.
-const patience = 2 * time.Minute
+const patience = 4 * time.Minute
 
 // node is the one machine of the mesh.
 const node = "e1"
@@ -124,7 +124,7 @@ func raise(engine string) error {
 	if err := testenv.InstallPrograms(raised.bin, "../cmd/mesh", "../cmd/mesh-genesis", "../cmd/mesh-host", "../cmd/mesh-registry"); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), 25*time.Minute)
 	defer cancel()
 	images, err := filepath.Abs("../.cache/carried") // as the tests of genesis take them
 	if err != nil {

@@ -41,7 +41,7 @@ type fleet struct {
 
 func theFleet(t *testing.T) fleet {
 	t.Helper()
-	raised.Need(t, 10*time.Minute, raise)
+	raised.Need(t, 25*time.Minute, raise)
 	f := fleet{T: t, lab: raised.Lab}
 	for name, m := range map[string]**lab.Machine{"m1": &f.m1, "m2": &f.m2, "m3": &f.m3, "git": &f.git} {
 		*m = f.machine(name)

@@ -28,7 +28,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func deadline(t *testing.T) context.Context {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	t.Cleanup(cancel)
 	return ctx
 }
@@ -95,6 +95,7 @@ func supervise(t *testing.T, command foundation.Command, err error) (process *os
 	if err != nil {
 		t.Fatal(err)
 	}
+	cmd.SysProcAttr.Setpgid, cmd.SysProcAttr.Setsid = false, true // for its own share of the CPU, as in testenv
 	cmd.SysProcAttr.Pdeathsig = syscall.SIGKILL
 	var output bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &output, &output

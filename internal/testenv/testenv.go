@@ -33,7 +33,7 @@ import (
 )
 
 // startTimeout bounds the start of one server. Two cores shared by many packages are slow.
-const startTimeout = 3 * time.Minute
+const startTimeout = 5 * time.Minute
 
 // TestingM is what Run and Wrap need of *testing.M.
 type TestingM interface{ Run() int }
@@ -155,6 +155,10 @@ func (p *pool) start(command foundation.Command, quit syscall.Signal) (*process,
 	if err != nil {
 		return nil, err
 	}
+	// Linux divides CPU time between sessions first. In the session of go test, RabbitMQ competes
+	// with every compiler and test thread, and takes minutes to start. The server still leads a
+	// process group.
+	cmd.SysProcAttr.Setpgid, cmd.SysProcAttr.Setsid = false, true
 	started := &process{cmd: cmd, done: make(chan struct{}), output: &tailBuffer{}, quit: quit}
 	cmd.Stdout, cmd.Stderr = started.output, started.output
 	if err := cmd.Start(); err != nil {

@@ -91,7 +91,7 @@ func run(ctx context.Context, o options, out io.Writer) error {
 func runStage(ctx context.Context, o options, s stage, r *report, log io.Writer) error {
 	// make lint runs vet. Results are never cached: go test cannot see the sources of the programs
 	// that tests build. The caller's flags come last and override these.
-	args := slices.Concat([]string{"test", "-json", "-vet=off", "-count=1", "-timeout=40m"}, s.flags, s.packages, o.goFlags)
+	args := slices.Concat([]string{"test", "-json", "-vet=off", "-count=1", "-timeout=60m"}, s.flags, s.packages, o.goFlags)
 	cmd := exec.CommandContext(ctx, "go", args...)
 	cmd.Dir = o.dir
 	// go test does not forward signals to the test binaries.

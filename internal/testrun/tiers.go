@@ -26,8 +26,9 @@ var slowest = []string{
 // planStages splits the packages of a tier into stages. The e2e stage runs on its own, because
 // its installs would starve the integration tests of CPU.
 func planStages(tier string, packages []string) ([]stage, error) {
-	// Tests with servers spend about half their time waiting.
-	flags := []string{fmt.Sprintf("-p=%d", runtime.GOMAXPROCS(0)+2)}
+	// Tests with servers spend about half their time waiting. More packages than this risk
+	// timeouts in the product, such as health check windows.
+	flags := []string{fmt.Sprintf("-p=%d", runtime.GOMAXPROCS(0)+1)}
 	integration, e2e := stage{name: "unit and integration", flags: flags}, stage{name: "e2e", flags: flags}
 	for _, name := range slices.SortedStableFunc(slices.Values(packages), slowestFirst) {
 		if installsMesh(name) {

@@ -29,7 +29,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Patience bounds every wait.
+// Patience is a timeout for a single message from a running controller.
 const Patience = 30 * time.Second
 
 // databases have both schemas already: making them takes longer than many a test.
@@ -99,7 +99,7 @@ func (m *Mesh) Start() {
 	}
 	m.CatalogueSpeaks()
 	m.stop = func() {
-		ctx, cancel := context.WithTimeout(context.Background(), Patience)
+		ctx, cancel := context.WithTimeout(context.Background(), testenv.Timeout)
 		defer cancel()
 		if err := m.Host.Stop(ctx); err != nil {
 			m.T.Error(err)
@@ -139,7 +139,7 @@ func (o Operator) Post(ctx context.Context, path string, body []byte) ([]byte, e
 // Do calls a method that has to succeed.
 func Do[In, Out any](m *Mesh, c api.Call[In, Out], in In) Out {
 	m.T.Helper()
-	ctx, cancel := context.WithTimeout(m.T.Context(), Patience)
+	ctx, cancel := context.WithTimeout(m.T.Context(), testenv.Timeout)
 	defer cancel()
 	out, err := c.Do(ctx, m, in)
 	if err != nil {
@@ -203,7 +203,7 @@ func (m *Mesh) Dial(node string, account func(node, password string) bus.Account
 // Publish sends a document. It waits for the controller to have declared its queues, as every
 // program does, and may be called from any goroutine.
 func (m *Mesh) Publish(conn *bus.Conn, message bus.Message, document any) {
-	ctx, cancel := context.WithTimeout(m.T.Context(), Patience)
+	ctx, cancel := context.WithTimeout(m.T.Context(), testenv.Timeout)
 	defer cancel()
 	var err error
 	if message.Body, err = json.Marshal(document); err != nil {
@@ -256,7 +256,7 @@ const pause = 20 * time.Millisecond
 // Until polls a condition.
 func Until(t testing.TB, what string, condition func() bool) {
 	t.Helper()
-	testenv.Eventually(t, Patience, what, condition)
+	testenv.Eventually(t, testenv.Timeout, what, condition)
 }
 
 // Digest is the digest of a text.
