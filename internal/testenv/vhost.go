@@ -40,10 +40,16 @@ func (p *brokerPool) lease(t testing.TB) *PrivateBroker {
 	defer cancel()
 	var err error
 	broker := p.takeIdle()
+	if broker != nil {
+		// RabbitMQ sometimes fails with ENOENT to recreate a virtual host that it has just deleted.
+		if err := broker.reset(ctx); err != nil {
+			t.Logf("testenv: replacing a broker that cannot be reset: %v", err)
+			broker.Kill()
+			broker = nil
+		}
+	}
 	if broker == nil {
 		broker, err = startBroker(ctx)
-	} else {
-		err = broker.reset(ctx)
 	}
 	if err != nil {
 		t.Fatalf("testenv: %v", err)
