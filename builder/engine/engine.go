@@ -282,7 +282,7 @@ func (e *Engine) removeImage(ctx context.Context, image string) error {
 
 // Sweep removes the containers and images that earlier lives of this builder left.
 func (e *Engine) Sweep(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, 2*removal) // an engine may never let go of something
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second) // an engine may never let go of something
 	defer cancel()
 	errs := []error{e.Clear(ctx), e.sweepVolumes(ctx)}
 	images, err := e.images(ctx, client.Filters{}.Add("reference", strings.TrimSuffix(e.Tag(""), ":")))

@@ -15,8 +15,8 @@ import (
 	"github.com/mesh-control/mesh/builder/lines"
 )
 
-// removal is how long removing what a run made may take once its own context has ended.
-const removal = 5 * time.Second
+// removal bounds the removal of a container or volume, which can be slow on a busy disk.
+const removal = time.Minute
 
 // RunSpec is a container that lives for one command; without one it runs the image's own. In
 // holds tars by the directory they are unpacked into before the start; Out, when set, is a path whose tar is handed to
