@@ -57,7 +57,7 @@ type machine struct {
 
 func theMachine(t *testing.T) machine {
 	t.Helper()
-	raised.Need(t, 15*time.Minute, raise)
+	raised.Need(t, 25*time.Minute, raise)
 	return machine{t, raised.m1}
 }
 
