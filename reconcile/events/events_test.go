@@ -16,6 +16,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	standardwebhooks "github.com/standard-webhooks/standard-webhooks/libraries/go"
 
+	"github.com/mesh-control/mesh/internal/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/events"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -58,17 +59,25 @@ func newMesh(t *testing.T, config events.Config, parts ...extension.Part) *mesh 
 // happen publishes events of a type about subjects.
 func (m *mesh) happen(kind string, subjects ...string) {
 	m.t.Helper()
+	var xid string
 	err := m.Context().Transact(m.t.Context(), func(tx pgx.Tx) error {
 		for i, subject := range subjects {
 			if err := m.Context().Events.Publish(m.t.Context(), tx, extension.Event{Type: kind, Subject: extension.Resource{Type: "x", ID: subject}, Data: map[string]int{"n": i}}); err != nil {
 				return err
 			}
 		}
-		return nil
+		return tx.QueryRow(m.t.Context(), `SELECT pg_current_xact_id()::text`).Scan(&xid)
 	})
 	if err != nil {
 		m.t.Fatal(err)
 	}
+	// Readers wait for every older transaction on the server, including those of other tests.
+	testenv.Eventually(m.t, testenv.Timeout, "the events are visible", func() (visible bool) {
+		err := m.Context().Transact(m.t.Context(), func(tx pgx.Tx) error {
+			return tx.QueryRow(m.t.Context(), `SELECT $1::text::xid8 < pg_snapshot_xmin(pg_current_snapshot())`, xid).Scan(&visible)
+		})
+		return err == nil && visible
+	})
 }
 
 func do[In, Out any](m *mesh, call api.Call[In, Out], in In) Out {
