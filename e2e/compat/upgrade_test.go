@@ -44,8 +44,10 @@ func TestUpgradeAndRestoreKeepReleasedState(t *testing.T) {
 	in.genesis("restore", "--engine", in.engine, "--file", backup, "--key-file", key)
 	equal(t, "state after the restore", applicationState(t, in.mesh("export")), applicationState(t, state))
 	in.shareGoCache()
+	// The backup brings back the released control plane, which needs the modules as they were.
+	run(t, in.apps, "git", "reset", "--quiet", "--hard", "HEAD~")
 	in.serveApps()
-	in.followUpgradePage()
+	in.mesh("repo", "refresh")
 	// The release's backups have no application images, so the pinned manifest is gone.
 	in.mesh("assign", "pinned", "--node", node, "--latest")
 	in.deploy(applications...)
