@@ -55,6 +55,7 @@ func (d *deaf) WriteHeader(int)             {}
 
 // eachFault runs a test for every kind of registry and publication, for the faults named, and
 // for every request the publication makes: they are counted, on an undisturbed one.
+// Only `make soak` tries all combinations; otherwise a seeded fifth of them runs.
 func eachFault(t *testing.T, faults []fault, test func(t *testing.T, store *registrytest.Registry, p publication, f fault, failing int)) {
 	registrytest.Each(t, func(t *testing.T, store *registrytest.Registry) {
 		for what, prepare := range publications {
@@ -67,12 +68,17 @@ func eachFault(t *testing.T, faults []fault, test func(t *testing.T, store *regi
 			t.Run(what, func(t *testing.T) {
 				p := prepare(t)
 				methods := p.requests(t, store)
+				stride := testenv.Scale(5, 1)
+				combination := testenv.Rand(t).IntN(stride)
 				for _, f := range faults {
 					if store.Process != nil && f.embedded {
 						continue
 					}
 					for i, method := range methods {
 						if f.needsBody && method != http.MethodPut {
+							continue
+						}
+						if combination++; combination%stride != 0 {
 							continue
 						}
 						store.Empty(t)
@@ -118,7 +124,7 @@ func (p publication) requests(t *testing.T, store *registrytest.Registry) (metho
 
 // The registry fails at one request and works before and after it: the publication gets over it
 // by itself.
-func TestAFaultAtAnyRequestIsGotOver(t *testing.T) {
+func TestSoakPublishingRecoversFromAFaultAtAnyRequest(t *testing.T) {
 	t.Parallel()
 	eachFault(t, faults, func(t *testing.T, store *registrytest.Registry, p publication, f fault, failing int) {
 		front := registrytest.NewFront(t, store)
@@ -146,7 +152,7 @@ func TestAFaultAtAnyRequestIsGotOver(t *testing.T) {
 
 // The registry fails at one request and at all that follow: the publication fails, nothing
 // resolves that names something missing, and doing it again works.
-func TestS1_094_ARegistryFailingFromAnyRequestOnLeavesNothingThatNamesSomethingMissing(t *testing.T) {
+func TestS1_094_SoakARegistryFailingFromAnyRequestOnLeavesNothingThatNamesSomethingMissing(t *testing.T) {
 	t.Parallel()
 	eachFault(t, []fault{faults[0], faults[len(faults)-1]}, func(t *testing.T, store *registrytest.Registry, p publication, f fault, failing int) {
 		front := registrytest.NewFront(t, store)
