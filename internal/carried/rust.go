@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os/exec"
 	"path"
 	"path/filepath"
@@ -48,6 +49,9 @@ func Rust(ctx context.Context, cache string) (Image, error) {
 		}
 		if err := t.libraries(ctx, append(programs, linking...)); err != nil {
 			return err
+		}
+		if sysroot != "/usr" && sysroot != "/usr/local" { // its libraries are already in /usr/local/lib
+			maps.DeleteFunc(t, func(name string, _ entry) bool { return strings.HasPrefix(name, clean(sysroot)+"/") })
 		}
 		if err := t.certificates(); err != nil {
 			return err
