@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 
@@ -59,16 +58,11 @@ func (r *run) unsealAccess(sealed schema.Sealed) error {
 	return nil
 }
 
-// writeNodes replaces the list of nodes with the job's, which is empty in a mesh of one node.
 func (r *run) writeNodes() error {
-	if _, ok := r.job.Access[r.builder.Name]; !ok && len(r.job.Access) > 0 {
-		return nil // sealed only to other builders, so the job's list is unknown
+	if len(r.access.Nodes) == 0 {
+		return nil
 	}
-	name := filepath.Join(r.builder.Work, nodesFile)
-	if _, err := os.Stat(name); len(r.access.Nodes) == 0 && err != nil {
-		return nil // no list to clear
-	}
-	return files.Write(name, []byte(strings.Join(r.access.Nodes, "\n")+"\n"), 0o644, files.KeepOwner)
+	return files.Write(filepath.Join(r.builder.Work, nodesFile), []byte(strings.Join(r.access.Nodes, "\n")+"\n"), 0o644, files.KeepOwner)
 }
 
 // secrets returns the build secrets that an artifact lists.
