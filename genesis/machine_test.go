@@ -202,7 +202,8 @@ func (p picture) files(m *machine, root string, depth int) {
 		if err != nil {
 			return nil //nolint:nilerr // it went while it was looked at
 		}
-		if path == filepath.Join(m.dir, "engine") {
+		// The e2e tests run at the same time, and their tunnel creates /run/wireguard.
+		if path == filepath.Join(m.dir, "engine") || path == "/run/wireguard" {
 			return fs.SkipDir
 		}
 		relative, _ := filepath.Rel(root, path)
