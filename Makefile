@@ -82,13 +82,12 @@ bench: deps ## Benchmarks, against git, tar, sha256sum and River in the same run
 	@scripts/bench
 
 .PHONY: generate
-generate: ## Write what is generated: JSON Schemas, the reasons, the commands' pages, the table of statements held
+generate: ## Regenerate the JSON Schemas, the reference pages and the systemd unit
 	@go test -trimpath -vet=off ./schema -run JSONSchemas -update >/dev/null
 	@go test -trimpath -vet=off ./internal/reasons -run ReasonsPage -update >/dev/null
 	@go test -trimpath -vet=off ./reconcile/host/systemd -run PackagedUnit -update >/dev/null
 	@go test -trimpath -vet=off ./reconcile -run '^TestMethodReference$$' -update >/dev/null
 	@go test -trimpath -vet=off ./cmd/mesh ./cmd/mesh-host ./cmd/mesh-genesis -run '^TestManual$$' -update >/dev/null
-	@go run ./internal/conformance/cmd
 
 .PHONY: verify
 verify: lint test ## Lint and test
