@@ -24,33 +24,33 @@ linters:
   settings:
     gosec:
       excludes:
-        - G101 # names of secrets and accounts, no secret among them
-        - G110 # what is unpacked is our own toolchain's and our own engine's output
-        - G117 # a credential's document is made to be sealed; nothing logs it
+        - G101 # matches the names of secrets and accounts
+        - G110 # archives come from our toolchain and engine
+        - G117 # credentials are marshalled only to be sealed
         - G122 # walks over directories only we can write to
-        - G305 # names of a tar's entries are a lookup table there, no path
+        - G305 # tar entry names are used as map keys, not paths
         - G404 # jitter needs no secret randomness
         - G504 # the test's git server; Go has the fix since 1.6.3
-        - G104 # errcheck has it
-        - G115 # conversions of sizes that the documents' caps bound
+        - G104 # covered by errcheck
+        - G115 # document limits bound the converted sizes
         - G204 # programs we start are named by us, never by a document
-        - G301 # directories of a declaration have the mode it says
-        - G302 # so do files
-        - G304 # paths come from flags and verified declarations, that is the job
-        - G306 # the mode is the document's too
-        - G703 # the same paths, followed further
-        - G704 # addresses come from configuration, fetching from them is the job
-        - G705 # answers are JSON with nosniff, never a page
+        - G301 # the declaration specifies directory modes
+        - G302 # and file modes
+        - G304 # paths come from flags and verified declarations
+        - G306 # as G302
+        - G703 # as G304
+        - G704 # addresses come from configuration
+        - G705 # responses are JSON with nosniff, never a page
     gocritic:
       disabled-checks:
         - ifElseChain # a chain of conditions reads as well as a switch without a tag
-        - exitAfterDefer # test mains end their servers before they exit
+        - exitAfterDefer # test mains stop their servers before they exit
   exclusions:
-    # Unchecked Close, Flush, Remove and Fprint: of what was only read, or of clean-up whose
-    # failure changes nothing. Files we write are closed with errors.Join.
+    # Unchecked Close, Flush, Remove and Fprint: on read-only handles, or in clean-up whose
+    # failure is harmless. Files we write are closed with errors.Join.
     presets: [std-error-handling]
     rules:
-      # Listeners and supervised processes end when told to, not with the context of a call.
+      # Listeners and supervised processes are stopped explicitly and outlive the caller's context.
       - text: "net.Listen must not be called|os/exec.Command must not be called"
         linters: [noctx]
       - path: _test\.go

@@ -1,4 +1,4 @@
-# The mesh's own make. `make run` and `make test` do everything on a fresh Debian machine.
+# `make run` and `make test` install what they need on a fresh Debian machine.
 SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
 .DEFAULT_GOAL := help
@@ -12,11 +12,11 @@ GOLANGCI := v2.15.0
 NFPM     := v2.48.0
 
 .PHONY: help
-help: ## What there is to make
+help: ## List the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 18
 
 .PHONY: deps
-deps: ## Install what is missing (apt, as root)
+deps: ## Install missing Debian packages (requires root)
 	@scripts/deps
 
 .PHONY: deps-run
@@ -29,7 +29,7 @@ build: ## Build the programs into bin/
 	@$(GOBUILD) -o $(BIN)/ $(addprefix ./cmd/,$(PROGRAMS))
 
 .PHONY: packages
-packages: ## Write Debian packages of the host and the command line into dist/
+packages: ## Build Debian packages of the host and the CLI into dist/
 	@scripts/packages $(NFPM) $(VERSION)
 
 .PHONY: run
@@ -37,7 +37,7 @@ run: deps-run build ## Install a mesh here, deploy an application and update it
 	@scripts/run
 
 .PHONY: carried
-carried: deps build ## Write dist/mesh, which raises a mesh on a machine without any network
+carried: deps build ## Build dist/mesh, the installer for air-gapped machines
 	@$(GOBUILD) -o $(BIN)/ ./cmd/mesh-carried
 	@scripts/carried dist/mesh $(BIN) $(or $(LANGUAGES),go)
 
@@ -62,7 +62,7 @@ test-compat: deps ## Test upgrades from the last release, and its Go API
 	@PACKAGES=./e2e/compat TEST_LOG=.cache/test-compat.json scripts/test -tags compat
 
 .PHONY: race
-race: deps ## All tests under the race detector
+race: deps ## Run all tests under the race detector
 	@CGO_ENABLED=1 scripts/test -race
 
 .PHONY: soak
@@ -70,7 +70,7 @@ soak: deps ## Run the stress tests at full size, an hour for each loop (SOAK=3h 
 	@MESH_SOAK=$(or $(SOAK),1h) scripts/test -timeout 24h -v -run Soak
 
 .PHONY: fuzz
-fuzz: ## Every fuzz target for a minute each
+fuzz: ## Run each fuzz target for a minute
 	@scripts/fuzz 60s
 
 .PHONY: lint
@@ -78,7 +78,7 @@ lint: deps ## Check formatting, types and generated files, and run the linters
 	@scripts/lint $(GOLANGCI)
 
 .PHONY: bench
-bench: deps ## Benchmarks, against git, tar, sha256sum and River in the same run (ONLY=queue: one of them)
+bench: deps ## Run the benchmarks (ONLY=queue selects by directory)
 	@scripts/bench
 
 .PHONY: generate
@@ -93,5 +93,5 @@ generate: ## Regenerate the JSON Schemas, the reference pages and the systemd un
 verify: lint test ## Lint and test
 
 .PHONY: clean
-clean: ## End the mesh that `make run` raised, and remove everything of it
+clean: ## Uninstall the mesh of `make run` and remove build output
 	@scripts/clean

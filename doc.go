@@ -1,36 +1,31 @@
-// Package mesh is the map of this repository: nothing imports it. It follows one commit from
-// the moment it is pushed to the moment a machine runs it, through the functions it passes, in
-// order. The list below the text is Go, so that an editor jumps to each and the compiler
-// notices when one is gone.
+// Package mesh is a guide to this repository; nothing imports it. It follows one commit from
+// git push until a node runs it. The functions on that path are listed below as Go code, so an
+// editor can jump to them and the compiler reports a stale entry.
 //
-// # One commit
+// # The life of a commit
 //
-// Seen. The catalogue's leader asks each watched repository where its ref stands, wakes at
-// once for one on its own disk, and fetches when it moved. Every module.json of the commit is
-// parsed, its folder's tree hash recorded, and the wake-up for the controller written, all in
-// one transaction. Nothing about it is only in memory, nor only in a message.
+// Seen. The catalogue's leader polls the ref of each repository, or watches its files if it is
+// local, and fetches when the ref changes. One transaction stores every parsed module.json, the
+// tree hash of its directory and a notification for the controller, so a crash loses nothing.
 //
-// Behind. A module is behind when the tree its manifest was built from is not the tree in the
-// source, or when it would be built by another recipe now. It is computed when asked for,
-// never stored.
+// Behind. A module is behind when its source tree or build recipe differs from the one that its
+// manifest was built from. This is computed on request and never stored.
 //
-// Built. "mesh build --behind" writes a job per module and enqueues its publication; a
-// reconciler puts it on the one queue every builder reads. A builder clones afresh, reads the
-// module, makes every artifact, verifies, and only then publishes: blobs, images, and the
-// manifest last. Its result is a message to the exchange; the controller records the first
-// one for an id, once, and the module's current manifest with it.
+// Built. "mesh build --behind" stores one job per module, and a reconciler publishes the jobs to
+// the queue that all builders consume. A builder clones the commit, builds and verifies every
+// artifact, and then uploads blobs, images and finally the manifest. It publishes a result; the
+// controller records the first result for each job and updates the module's current manifest.
 //
-// Declared. For each node the declaration that follows from its assignments is composed: pure,
-// without input or output, so that a plan and a push are the same computation. Secrets stay
-// sealed to the node that will open them.
+// Declared. The controller composes each node's declaration from its assignments. Composition is
+// a pure function, so plan and push compute the same result. Secrets stay sealed to their node.
 //
-// Pushed. "mesh push" records the declaration, with the next generation and a signature, if it
-// is still the one whose plan was shown. A reconciler gives it to the broker until the node
-// says that it has it.
+// Pushed. "mesh push" checks that the declaration still matches the plan shown, then signs and
+// stores it with the next generation number. A reconciler publishes it until the host
+// acknowledges it.
 //
-// Applied. The host checks signature, node, epoch and generation, keeps the declaration on
-// disk, plans, fetches what it will need, switches resource by resource in order, watches each
-// prove itself, and puts back what does not. Its report says what is, not what was sent.
+// Applied. The host verifies the signature, node, epoch and generation, and saves the declaration
+// to disk. It fetches the artifacts, updates each module's resources in order, and rolls back a
+// module that fails its health checks. Its report describes the state it observed.
 package mesh
 
 import (
@@ -51,7 +46,7 @@ import (
 // The functions one commit passes through, in order.
 var _ = []any{
 	// Seen.
-	(*catalogue.Service).Run, // one leader follows every repository
+	(*catalogue.Service).Run, // the leader watches every repository
 	(*source.Client).LsRemote,
 	(*source.Client).Fetch,
 	schema.ParseModule,
@@ -61,20 +56,20 @@ var _ = []any{
 	catalogue.Behind,
 
 	// Built.
-	api.BuildRequest.Path,    // what "mesh build" calls
+	api.BuildRequest.Path,    // called by "mesh build"
 	(*builder.Worker).Run,    // takes the job from the queue
 	(*builder.Builder).Build, // clone, read, plan, build, verify, publish
 	clone.Get,
 	(*registry.Client).PublishManifest,
 	(*bus.Conn).Publish,     // the result, to the exchange
-	(*builds.Builds).Record, // once
+	(*builds.Builds).Record, // ignores duplicates
 
 	// Declared.
-	delivery.Compose, // a node's facts, read in one transaction
-	compose.Compose,  // what follows from them
+	delivery.Compose, // reads a node's inputs in one transaction
+	compose.Compose,  // computes the declaration
 
 	// Pushed.
-	api.DeliveryPush.Path, // what "mesh push" calls
+	api.DeliveryPush.Path, // called by "mesh push"
 	delivery.Sign,
 	delivery.Record,
 

@@ -14,8 +14,8 @@ import (
 
 func TestMain(m *testing.M) { testenv.Run(m) }
 
-// goIn runs the go tool in a directory of the repository.
-func goIn(t *testing.T, dir string, args ...string) (string, error) {
+// runGo runs the go tool in a directory of the repository.
+func runGo(t *testing.T, dir string, args ...string) (string, error) {
 	t.Helper()
 	command := exec.CommandContext(t.Context(), "go", args...)
 	command.Dir = dir
@@ -23,11 +23,10 @@ func goIn(t *testing.T, dir string, args ...string) (string, error) {
 	return string(out), err
 }
 
-// A plugin is a Go module of its own, compiled into a controller of one's own: it imports nothing of ours
-// but the contract, and its tests are green.
-func TestS2_005_037_APluginIsAModuleOfItsOwn(t *testing.T) {
+// The example plugin is a separate Go module that imports only the extension contract.
+func TestExamplePluginBuildsAndPassesItsTests(t *testing.T) {
 	const dir = "examples/plugin-widgets"
-	out, err := goIn(t, dir, "list", "-f", `{{join .Imports "\n"}}`, ".")
+	out, err := runGo(t, dir, "list", "-f", `{{join .Imports "\n"}}`, ".")
 	if err != nil {
 		t.Fatal(out, err)
 	}
@@ -38,7 +37,7 @@ func TestS2_005_037_APluginIsAModuleOfItsOwn(t *testing.T) {
 	}
 	program := testenv.Program(t, dir+"/controller")
 	if out, err := exec.CommandContext(t.Context(), program, "serve", "--help").CombinedOutput(); err != nil || !strings.Contains(string(out), "--config") {
-		t.Errorf("the controller with the plugin says %s, %v", out, err)
+		t.Errorf("serve --help = %q, %v; want the --config flag", out, err)
 	}
 	main, err := os.ReadFile(filepath.Join(dir, "controller", "main.go"))
 	if err != nil {
@@ -46,19 +45,18 @@ func TestS2_005_037_APluginIsAModuleOfItsOwn(t *testing.T) {
 	}
 	_, code, _ := strings.Cut(string(main), "package main")
 	if lines := strings.Count(code, "\n"); lines > 10 {
-		t.Errorf("its main has %d lines", lines)
+		t.Errorf("main.go has %d lines of code, want at most 10", lines)
 	}
 	args := []string{"test", "-vet=off", "./..."} // vet would analyse every dependency
 	if testing.Short() {
 		args = []string{"vet", "./..."}
 	}
-	if out, err := goIn(t, dir, args...); err != nil {
+	if out, err := runGo(t, dir, args...); err != nil {
 		t.Errorf("go %s: %s\n%v", strings.Join(args, " "), out, err)
 	}
 }
 
-// A method that is not there, and an input that is another's, do not compile.
-func TestS2_036_TheClientIsTyped(t *testing.T) {
+func TestAPIClientMisuseDoesNotCompile(t *testing.T) {
 	t.Parallel()
 	for body, want := range map[string]string{
 		`_, _ = api.NodeShow.Do(nil, nil, api.NodeRef{Node: "n1"})`:          "",
@@ -68,11 +66,11 @@ func TestS2_036_TheClientIsTyped(t *testing.T) {
 	} {
 		dir := t.TempDir()
 		source, overlay := filepath.Join(dir, "x.go"), filepath.Join(dir, "overlay.json")
-		there, err := filepath.Abs("reconcile/api/typed/x.go") // a place where nothing is
+		virtual, err := filepath.Abs("reconcile/api/typed/x.go") // exists only in the overlay
 		if err != nil {
 			t.Fatal(err)
 		}
-		text, err := json.Marshal(map[string]map[string]string{"Replace": {there: source}})
+		text, err := json.Marshal(map[string]map[string]string{"Replace": {virtual: source}})
 		if err == nil {
 			err = os.WriteFile(overlay, text, 0o600)
 		}
@@ -82,9 +80,9 @@ func TestS2_036_TheClientIsTyped(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		out, err := goIn(t, ".", "build", "-overlay", overlay, "./reconcile/api/typed")
+		out, err := runGo(t, ".", "build", "-overlay", overlay, "./reconcile/api/typed")
 		if (err == nil) != (want == "") || !strings.Contains(out, want) {
-			t.Errorf("%s: %s, %v", body, out, err)
+			t.Errorf("compile %s: got %q, %v; want %q", body, out, err, want)
 		}
 	}
 }

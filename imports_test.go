@@ -13,9 +13,8 @@ import (
 
 const module = "github.com/mesh-control/mesh/"
 
-// Who may import whom. A row says which packages of ours, or which library, may be imported
-// directly only by the packages listed (a trailing slash means everything beneath). Test
-// files are free.
+// onlyImportedBy restricts which packages may import a library directly. A trailing slash
+// includes subpackages. Test files are exempt.
 var onlyImportedBy = []struct {
 	imported string
 	by       []string
@@ -23,30 +22,30 @@ var onlyImportedBy = []struct {
 }{
 	{"github.com/compose-spec/compose-go/v2", []string{"internal/composefile", "reconcile/host"}, "the command line reads Compose files, and the host their env files"},
 	{"github.com/moby/buildkit/client", []string{"builder/internal/"}, "only the builder talks to buildkitd"},
-	{"github.com/jackc/pgx/v5", []string{"catalogue/", "reconcile/", "internal/store", "internal/testenv", "genesis/"}, "the database belongs to catalogue and controller; genesis makes their roles"},
+	{"github.com/jackc/pgx/v5", []string{"catalogue/", "reconcile/", "internal/store", "internal/testenv", "genesis/"}, "the database belongs to catalogue and controller; genesis creates their roles"},
 	{"github.com/rabbitmq/amqp091-go", []string{"internal/bus"}, "one package speaks AMQP"},
 	{"github.com/google/go-containerregistry", []string{"registry/", "builder/internal/", "internal/carried/"}, "one package speaks OCI; carried images are written as layouts"},
-	{"github.com/distribution/distribution/v3", []string{"registry/server"}, "who only asks a registry links none"},
+	{"github.com/distribution/distribution/v3", []string{"registry/server"}, "registry clients must not link the server"},
 	{"github.com/go-git/go-git/v5", []string{"internal/git", "catalogue/source/", "builder/clone"}, "one package speaks git; two read what it fetched"},
 	{"github.com/coreos/go-systemd/v22", []string{"reconcile/host/systemd"}, "one package speaks to systemd"},
-	{"github.com/moby/moby", []string{"builder/engine/", "reconcile/host/engine/", "builder/buildertest"}, "a container engine stands behind one interface"},
+	{"github.com/moby/moby", []string{"builder/engine/", "reconcile/host/engine/", "builder/buildertest"}, "engines are used through one interface"},
 }
 
-// A package of the left column links, directly or not, nothing of the right one.
+// neverLinks lists forbidden direct and transitive dependencies.
 var neverLinks = []struct {
-	from string
-	what []string
-	why  string
+	from      string
+	forbidden []string
+	why       string
 }{
-	{"schema", []string{module}, "the documents are a leaf"},
-	{"internal/giturl", []string{module, "github.com/go-git/go-git/v5"}, "whoever shows or compares an address links no git"},
+	{"schema", []string{module}, "every program imports schema"},
+	{"internal/giturl", []string{module, "github.com/go-git/go-git/v5"}, "formatting a URL must not link go-git"},
 	{"reconcile/compose", []string{"github.com/jackc/pgx/v5", "github.com/rabbitmq/amqp091-go", module + "internal/"}, "composition does no I/O"},
 	{"reconcile/host", []string{"github.com/jackc/pgx/v5"}, "a host has no database"},
-	{"reconcile/placement", []string{module, "github.com/jackc/pgx/v5", "net"}, "a plan follows from what it is given and nothing else"},
+	{"reconcile/placement", []string{module, "github.com/jackc/pgx/v5", "net"}, "placement is a pure function"},
 	{"cmd/mesh-host", []string{"github.com/jackc/pgx/v5", "github.com/distribution/distribution/v3"}, "a host has no database and no registry, and runs on every machine"},
 	{"cmd/mesh-builder", []string{"github.com/jackc/pgx/v5"}, "a builder has no database"},
 	{"cmd/mesh", []string{"github.com/jackc/pgx/v5", "github.com/rabbitmq/amqp091-go", "github.com/moby/moby", module + "registry"}, "the command line speaks HTTPS to the controller only"},
-	{"cmd/mesh-controller", []string{module + "builder", module + "reconcile/host", "github.com/moby/moby"}, "the controller builds nothing and holds no engine"},
+	{"cmd/mesh-controller", []string{module + "builder", module + "reconcile/host", "github.com/moby/moby"}, "the controller neither builds nor uses a container engine"},
 }
 
 type goPackage struct {
@@ -55,7 +54,7 @@ type goPackage struct {
 	Deps       []string
 }
 
-func packages(t *testing.T) map[string]goPackage {
+func listPackages(t *testing.T) map[string]goPackage {
 	t.Helper()
 	out, err := exec.Command("go", "list", "-json=ImportPath,Imports,Deps", "./...").Output()
 	if err != nil {
@@ -73,15 +72,15 @@ func packages(t *testing.T) map[string]goPackage {
 	return found
 }
 
-func under(name, pattern string) bool {
+func matchesPattern(name, pattern string) bool {
 	return name == strings.TrimSuffix(pattern, "/") || strings.HasSuffix(pattern, "/") && strings.HasPrefix(name, pattern)
 }
 
 func TestImports(t *testing.T) {
-	all := packages(t)
+	all := listPackages(t)
 	for _, row := range onlyImportedBy {
 		for name, p := range all {
-			allowed := slices.ContainsFunc(row.by, func(by string) bool { return under(name, by) })
+			allowed := slices.ContainsFunc(row.by, func(by string) bool { return matchesPattern(name, by) })
 			for _, imported := range p.Imports {
 				if !allowed && (imported == row.imported || strings.HasPrefix(imported, row.imported+"/")) {
 					t.Errorf("%s imports %s: %s", name, imported, row.why)
@@ -95,8 +94,8 @@ func TestImports(t *testing.T) {
 			t.Errorf("there is no package %s; the table is out of date", row.from)
 		}
 		for _, dep := range p.Deps {
-			for _, what := range row.what {
-				if dep == what || strings.HasPrefix(dep, strings.TrimSuffix(what, "/")+"/") {
+			for _, forbidden := range row.forbidden {
+				if dep == forbidden || strings.HasPrefix(dep, strings.TrimSuffix(forbidden, "/")+"/") {
 					t.Errorf("%s links %s: %s", row.from, dep, row.why)
 				}
 			}
@@ -104,12 +103,12 @@ func TestImports(t *testing.T) {
 	}
 }
 
-// contract is all of ours that an extension may import.
+// contract lists the Mesh packages that an extension may import.
 var contract = []string{module + "reconcile/extension", module + "reconcile/api", module + "reconcile/command", module + "schema"}
 
-// Each of these could be somebody else's: it uses nothing that a plugin could not.
-func TestS2_001_ExtensionsHaveNoPrivateWayIn(t *testing.T) {
-	all := packages(t)
+// These built-in extensions use only the API that is available to plugins.
+func TestExtensionsImportOnlyTheContract(t *testing.T) {
+	all := listPackages(t)
 	for _, name := range []string{"nodes", "tenancy", "quorum", "iam", "events", "fleet", "rollout", "audit", "auditsinks"} {
 		p, ok := all["reconcile/"+name]
 		if !ok {
@@ -117,15 +116,15 @@ func TestS2_001_ExtensionsHaveNoPrivateWayIn(t *testing.T) {
 		}
 		for _, imported := range p.Imports {
 			if strings.HasPrefix(imported, module) && !slices.Contains(contract, imported) {
-				t.Errorf("reconcile/%s imports %s, which is not of the public contract", name, imported)
+				t.Errorf("reconcile/%s imports %s, which is outside the public contract", name, imported)
 			}
 		}
 	}
 }
 
-// What plugins are asked within a plan gets no context, clock or transaction, and the plan has none.
-func TestS3_012_PlansHaveNoOutside(t *testing.T) {
-	for _, imported := range packages(t)["reconcile/placement"].Imports {
+// Placement hooks receive no context, clock or transaction.
+func TestPlacementCannotDoIO(t *testing.T) {
+	for _, imported := range listPackages(t)["reconcile/placement"].Imports {
 		if slices.Contains([]string{"os", "net", "net/http", "database/sql", "crypto/rand", "log/slog"}, imported) || strings.HasPrefix(imported, module) {
 			t.Errorf("reconcile/placement imports %s", imported)
 		}
@@ -133,24 +132,23 @@ func TestS3_012_PlansHaveNoOutside(t *testing.T) {
 	for _, hook := range []reflect.Type{reflect.TypeFor[placement.Filter](), reflect.TypeFor[placement.Scorer](), reflect.TypeFor[placement.Picker]()} {
 		for i := range hook.NumField() {
 			if f := hook.Field(i).Type; f.Kind() == reflect.Func && slices.ContainsFunc(slices.Collect(f.Ins()), func(in reflect.Type) bool { return in.Kind() == reflect.Interface }) {
-				t.Errorf("a %s is given something that may reach outside", hook)
+				t.Errorf("%s receives an interface value, which could do I/O", hook)
 			}
 		}
 	}
 }
 
-// What is linked through CUE may hold sockets; composition itself imports nothing that could.
-func TestComposeImportsNothingOfTheOutside(t *testing.T) {
-	for _, imported := range packages(t)["reconcile/compose"].Imports {
+// Only direct imports are checked, because CUE depends on package net.
+func TestComposeCannotDoIO(t *testing.T) {
+	for _, imported := range listPackages(t)["reconcile/compose"].Imports {
 		if slices.Contains([]string{"os", "os/exec", "net", "net/http", "time", "math/rand", "math/rand/v2"}, imported) {
 			t.Errorf("reconcile/compose imports %s: composition does no I/O and has no clock", imported)
 		}
 	}
 }
 
-// The controller builds nothing and holds no engine: it links neither.
-func TestS1_024_ControllerLinksNoBuilderAndNoEngine(t *testing.T) {
-	controller, ok := packages(t)["cmd/mesh-controller"]
+func TestControllerLinksNoBuilderAndNoEngine(t *testing.T) {
+	controller, ok := listPackages(t)["cmd/mesh-controller"]
 	if !ok {
 		t.Fatal("there is no cmd/mesh-controller")
 	}
