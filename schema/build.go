@@ -13,15 +13,15 @@ type Job struct {
 	Path       string `json:"path"`
 	Ref        string `json:"ref,omitempty"` // resolved by the builder when it builds; "" is the remote's HEAD
 	Module     string `json:"module,omitempty"`
-	// Credentials is what reading a private repository takes, a [RepositoryCredential] sealed
-	// to each builder that may get the job, by the builder's name.
+	// Credentials maps the name of each builder that may receive the job to a [RepositoryCredential] sealed
+	// to that builder. It is set for private repositories.
 	Credentials map[string]Sealed `json:"credentials,omitempty"`
-	Recipe      string            `json:"recipe,omitempty"` // wanted recipe version; a builder with another one refuses
+	Recipe      string            `json:"recipe,omitempty"` // required recipe version; a builder with a different one refuses the job
 	Deadline    time.Time         `json:"deadline,omitzero"`
-	// Verify asks for every artifact to be made twice and compared.
+	// Verify builds every artifact twice and compares the results.
 	Verify bool `json:"verify,omitempty"`
-	// Current is the digest, Tree and Recipe of the manifest the mesh holds; when a build
-	// would give the same, the outcome is unchanged.
+	// Current identifies the module's current manifest. If the build's tree and recipe match it, the outcome
+	// is [OutcomeUnchanged].
 	Current *CurrentManifest `json:"current,omitempty"`
 	// NoCache bypasses the layer and mount caches.
 	NoCache bool `json:"noCache,omitempty"`
@@ -45,27 +45,27 @@ type RegistryLogin struct {
 	Password string `json:"password"`
 }
 
-// RepositoryCredential is what reading a private repository takes. It travels sealed only.
+// RepositoryCredential grants read access to a private repository. Builders only receive it sealed.
 type RepositoryCredential struct {
 	User     string `json:"user,omitempty"`
-	Password string `json:"password,omitempty"` // or a token; with PrivateKey its passphrase
+	Password string `json:"password,omitempty"` // password, token, or the passphrase of PrivateKey
 	// PrivateKey is an OpenSSH private key (PEM), for ssh addresses.
 	PrivateKey string `json:"privateKey,omitempty"`
 	// HostKeys are the ssh server's public keys, as lines of authorized_keys. Any other is refused.
 	HostKeys []string `json:"hostKeys,omitempty"`
 }
 
-// CurrentManifest identifies what the mesh already holds of a module.
+// CurrentManifest identifies a module's current manifest and the inputs it was built from.
 type CurrentManifest struct {
 	Digest string `json:"digest"`
 	Tree   string `json:"tree"`
 	Recipe string `json:"recipe"`
 }
 
-// Outcome of a build.
+// Outcome is the final state of a build.
 type Outcome string
 
-// The outcomes.
+// Build outcomes.
 const (
 	OutcomeBuilt     Outcome = "built"
 	OutcomeUnchanged Outcome = "unchanged"
@@ -74,7 +74,7 @@ const (
 	OutcomeRefused   Outcome = "refused"
 )
 
-// Phase names a part of a build. Phases is their order.
+// Phase is a stage of a build. See [Phases] for the order.
 type Phase string
 
 // The phases of a build.
@@ -91,7 +91,7 @@ const (
 // Phases lists every phase in the order a build passes through them.
 var Phases = []Phase{PhaseClone, PhaseRead, PhasePlan, PhaseBuild, PhaseVerify, PhasePublish, PhaseAnnounce}
 
-// Result is the one recorded answer to a [Job].
+// Result is a builder's response to a [Job]. Exactly one is recorded per job.
 type Result struct {
 	Schema     int         `json:"schema"`
 	ID         string      `json:"id"`
@@ -102,12 +102,12 @@ type Result struct {
 	Module     string      `json:"module,omitempty"`
 	Commit     string      `json:"commit,omitempty"`
 	Tree       string      `json:"tree,omitempty"`
-	Digest     string      `json:"digest,omitempty"`   // of the manifest
-	Manifest   *Manifest   `json:"manifest,omitempty"` // none unless built or unchanged
+	Digest     string      `json:"digest,omitempty"`   // manifest digest
+	Manifest   *Manifest   `json:"manifest,omitempty"` // nil unless the outcome is built or unchanged
 	Phases     []PhaseTime `json:"phases,omitempty"`
 	// Provenance is the digest of the signed statement attached to the manifest.
 	Provenance string `json:"provenance,omitempty"`
-	// Reproducible is what building twice showed, by artifact; nil when it was not asked for.
+	// Reproducible holds the result of building twice, by artifact name. It is nil unless Job.Verify was set.
 	Reproducible map[string]Reproduction `json:"reproducible,omitempty"`
 	Log          string                  `json:"log,omitempty"` // tail, at most 64 KiB
 	Error        *BuildError             `json:"error,omitempty"`
@@ -116,8 +116,8 @@ type Result struct {
 	Ended        time.Time               `json:"ended"`
 }
 
-// Reproduction says whether an artifact made twice was the same both times, and if not,
-// where the first difference lies: layer, file, and what differs.
+// Reproduction reports whether two builds of an artifact were identical. If not, Difference describes the
+// first differing layer and file.
 type Reproduction struct {
 	Same       bool   `json:"same"`
 	Difference string `json:"difference,omitempty"`
@@ -134,18 +134,18 @@ type PhaseTime struct {
 	Millis   int64  `json:"millis"`
 }
 
-// ReasonBaseNotPublished is the [BuildError] of what is made on an image that another module has
-// yet to build. It is no verdict on the source: the same is built once that module was.
+// ReasonBaseNotPublished is the [BuildError] reason for a base image that another module has not built yet.
+// The source is not at fault, and can be built once the base is published.
 const ReasonBaseNotPublished = "BaseNotPublished"
 
-// BuildError says why, and what to do. Reason is a constant such as "RepositoryUnreachable".
+// BuildError explains why a build failed and how to fix it. Reason is a code such as "RepositoryUnreachable".
 type BuildError struct {
 	Reason  string `json:"reason"`
 	Message string `json:"message"`
 	Remedy  string `json:"remedy,omitempty"`
 }
 
-// Progress is one line of a build under way, sent with key build.progress.<id>.
+// Progress is one log line of a running build, published with routing key build.progress.<id>.
 type Progress struct {
 	ID       string    `json:"id"`
 	Phase    Phase     `json:"phase,omitempty"`
@@ -155,7 +155,7 @@ type Progress struct {
 	At       time.Time `json:"at"`
 }
 
-// Report is what a host says of itself, with key report.<node>.
+// Report is a host's status report, published with routing key report.<node>.
 type Report struct {
 	Schema       int                        `json:"schema"`
 	Node         string                     `json:"node"`
@@ -164,81 +164,82 @@ type Report struct {
 	Applied      int64                      `json:"applied"` // last generation applied
 	AppliedHash  string                     `json:"appliedHash,omitempty"`
 	Sequence     int64                      `json:"sequence"`          // monotonic
-	Outcome      string                     `json:"outcome,omitempty"` // of the last apply: applied, rolled-back, failed, refused
-	Cause        string                     `json:"cause,omitempty"`   // its first cause
-	Refused      int64                      `json:"refused,omitempty"` // generation refused since
+	Outcome      string                     `json:"outcome,omitempty"` // result of the last apply: applied, rolled-back, failed or refused
+	Cause        string                     `json:"cause,omitempty"`   // first error of the last apply
+	Refused      int64                      `json:"refused,omitempty"` // generation that the host refused, if any
 	Resources    []ResourceStatus           `json:"resources"`
 	Agent        Agent                      `json:"agent"`
 	Capabilities []string                   `json:"capabilities"`
 	Inventory    map[string]json.RawMessage `json:"inventory,omitempty"`
 }
 
-// InventoryMachine is where a report's inventory says which machine it comes from: a [Machine].
+// InventoryMachine is the report inventory key for the sender's [Machine].
 const InventoryMachine = "machine"
 
-// Machine tells one machine from another that has the same identity, such as a copy of its disk.
+// Machine distinguishes machines that share a node identity, for example because a disk was cloned.
 type Machine struct {
-	Session  string `json:"session"`           // names its connection to the broker; another after each loss
-	Hostname string `json:"hostname"`          //
-	ID       string `json:"id,omitempty"`      // of its hardware where that can be read, else /etc/machine-id
-	Address  string `json:"address,omitempty"` // from which it reaches the broker
+	Session  string `json:"session"` // identifies the broker connection; changes on every reconnect
+	Hostname string `json:"hostname"`
+	ID       string `json:"id,omitempty"`      // hardware ID if readable, otherwise /etc/machine-id
+	Address  string `json:"address,omitempty"` // source address of the broker connection
 }
 
-// InventoryBroker is where a host's answer to a local question says how it stands with the
-// broker: a [BrokerStatus]. No report has it: one that arrives says enough.
+// InventoryBroker is the inventory key for a [BrokerStatus]. It appears only in responses to local status
+// queries, because a report that reaches the controller already proves connectivity.
 const InventoryBroker = "broker"
 
-// BrokerStatus is a host's connection to the broker. Fix is what helps, where that is known.
+// BrokerStatus is the state of a host's broker connection. Fix suggests a remedy for Problem, if one is
+// known.
 type BrokerStatus struct {
 	Connected bool   `json:"connected"`
 	Problem   string `json:"problem,omitempty"`
 	Fix       string `json:"fix,omitempty"`
 }
 
-// InventoryDevices is where a report's inventory lists the machine's devices, each a [Device].
+// InventoryDevices is the report inventory key for the machine's list of [Device] values.
 const InventoryDevices = "devices"
 
-// Device is a device node that a container can be given and not every machine has.
+// Device is an optional device node, such as a GPU, that can be passed to a container.
 type Device struct {
-	// Class is gpu, nvidia, kvm, tun, fuse, serial or video, or what the machine's operator calls it.
+	// Class is gpu, nvidia, kvm, tun, fuse, serial, video or an operator-defined name.
 	Class string `json:"class"`
 	Path  string `json:"path"`
-	// Attributes are what the kernel says of it, of a GPU the PCI ids "vendor" and "device", and the operator.
+	// Attributes come from the kernel (for a GPU, the PCI IDs "vendor" and "device") and from the operator.
 	Attributes map[string]string `json:"attributes,omitempty"`
-	// Links are the paths of the devices of its class that it is linked to, by kind of link, as "nvlink".
-	// Each of two that are linked names the other.
+	// Links maps a link type, such as "nvlink", to the paths of the connected devices of the same class.
+	// Links are symmetric.
 	Links map[string][]string `json:"links,omitempty"`
-	// Sharing is how several can use it at once, in the word by which it is asked for; "" is one that is
-	// not shared.
+	// Sharing is the name of the sharing mode, as used in device requests. It is empty for an exclusive
+	// device.
 	Sharing string `json:"sharing,omitempty"`
 }
 
-// InventoryCapacity is where a report's inventory says what the machine has in all: a [Capacity].
+// InventoryCapacity is the report inventory key for the machine's [Capacity].
 const InventoryCapacity = "capacity"
 
-// Capacity is what a machine has in all, free or not; 0 is not known. Of a machine that is a container
-// it is what that may use.
+// Capacity is a machine's total resources, including those in use. Zero means unknown. If the machine is
+// itself a container, the values are its limits.
 type Capacity struct {
 	CPU    int64 `json:"cpu,omitempty"`    // thousandths of a core
 	Memory int64 `json:"memory,omitempty"` // bytes
-	// Disk is the size in bytes of the file system that holds the host's state, and the engine's images where
-	// nobody has put them elsewhere.
+	// Disk is the size in bytes of the file system that holds the host's state and, by default, container
+	// images.
 	Disk int64 `json:"disk,omitempty"`
 }
 
-// InventoryImages is where a report's inventory lists the images that the container engine has ready,
-// out of those that the declaration names for containers and in site.cacheImages: a sorted []string of
-// references as they stand there. It is absent while no engine answers.
+// InventoryImages is the report inventory key for the declared images (of containers and in site.cacheImages)
+// that are already pulled. The value is a sorted []string of references, spelled as in the declaration. The
+// key is absent while the container engine is unreachable.
 const InventoryImages = "images"
 
-// CapabilityContainers is reported by a host while a container engine answers it.
+// CapabilityContainers is reported by a host while its container engine is reachable.
 const CapabilityContainers = "container-runtime"
 
-// CapabilitySignedAnswers is reported by a host that signs what it answers to commands.
+// CapabilitySignedAnswers is reported by a host that signs its command responses.
 const CapabilitySignedAnswers = "signed-answers"
 
-// CapabilityTunnel is reported by a host that may lay a tunnel on its machine, and a machine that
-// has what it takes.
+// CapabilityTunnel is reported by a host that has the privileges and system support to create a network
+// tunnel.
 const CapabilityTunnel = "tunnel"
 
 // ResourceStatus is one resource as the host sees it. Phase is one of applied, running,
@@ -251,17 +252,17 @@ type ResourceStatus struct {
 	Restarts int       `json:"restarts,omitempty"`
 	Since    time.Time `json:"since,omitzero"`
 	LastExit *int      `json:"lastExit,omitempty"`
-	Message  string    `json:"message,omitempty"` // last lines on failure
+	Message  string    `json:"message,omitempty"` // last lines of output, on failure
 	Drift    string    `json:"drift,omitempty"`
 }
 
-// Failing says whether it does not run as it was told to.
+// Failing reports whether the phase is failing or failed.
 func (s ResourceStatus) Failing() bool { return s.Phase == "failing" || s.Phase == "failed" }
 
 // Agent describes the host program and its machine. Memory and disk in bytes.
 type Agent struct {
 	Version    string    `json:"version"`
-	Schema     int       `json:"schema"` // newest schema it knows
+	Schema     int       `json:"schema"` // newest supported schema version
 	Clock      time.Time `json:"clock"`
 	Platform   string    `json:"platform"` // linux/amd64
 	Address    string    `json:"address,omitempty"`

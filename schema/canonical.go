@@ -10,8 +10,8 @@ import (
 	jsonv1 "github.com/go-json-experiment/json/v1"
 )
 
-// Canonical encodes a value as RFC 8785 says: one value, one sequence of bytes, wherever
-// it is encoded. A nil slice or map is written empty, so that it equals an empty one.
+// Canonical encodes v as canonical JSON (RFC 8785), so equal values always produce the same bytes. Nil slices
+// and maps are encoded like empty ones.
 func Canonical(v any) ([]byte, error) {
 	data, err := json.Marshal(v, jsonv1.DefaultOptionsV1(),
 		json.FormatNilSliceAsNull(false), json.FormatNilMapAsNull(false))
@@ -25,15 +25,14 @@ func Canonical(v any) ([]byte, error) {
 	return text, nil
 }
 
-// Digest is "sha256:" and the lower-case hex of the bytes' SHA-256.
+// Digest returns the SHA-256 of data in the form "sha256:<lower-case hex>".
 func Digest(data []byte) string {
 	sum := sha256.Sum256(data)
 	return "sha256:" + hex.EncodeToString(sum[:])
 }
 
-// HashDeclaration is the digest of what a node should be: the canonical declaration with
-// epoch, generation, hash and signature left out, so that composing the same state again
-// gives the same hash.
+// HashDeclaration returns the digest of the canonical declaration without its epoch, generation, hash and
+// signature, so the same desired state always has the same hash.
 func HashDeclaration(d Declaration) (string, error) {
 	content := struct {
 		Declaration

@@ -21,7 +21,7 @@ type Declaration struct {
 	Signature  []byte            `json:"signature,omitempty"`
 }
 
-// HostSection is merged key by key over all extensions.
+// HostSection is the host configuration contributed by extensions, merged by key.
 type HostSection struct {
 	Config    map[string]json.RawMessage `json:"config"`
 	Telemetry map[string]json.RawMessage `json:"telemetry"`
@@ -31,7 +31,7 @@ type HostSection struct {
 // ConfigArtifactStore is the key of host.config whose value is an [ArtifactStore].
 const ConfigArtifactStore = "artifact-store"
 
-// ArtifactStore tells a host where registry.mesh is.
+// ArtifactStore gives a host the address and credentials for [RegistryName].
 type ArtifactStore struct {
 	URL         string  `json:"url"` // https://host:port
 	CA          string  `json:"ca"`  // PEM
@@ -44,20 +44,20 @@ type DeviceSection struct {
 	Assignments []json.RawMessage `json:"assignments"`
 }
 
-// DeviceAssignment says whose devices of the node are. The containers of Module are given them; without one
-// they are only kept.
+// DeviceAssignment grants devices to the containers of Module. If Module is empty, the devices are only
+// reserved.
 type DeviceAssignment struct {
 	AllocationID string   `json:"allocationId"`
 	Module       string   `json:"module,omitempty"`
 	Devices      []Device `json:"devices"`
 }
 
-// SiteSection is decided field by field.
+// SiteSection holds site settings contributed by extensions, merged by field.
 type SiteSection struct {
 	CacheImages []string `json:"cacheImages"`
 }
 
-// Credential is the content of every credential file, absent fields absent.
+// Credential is the JSON content of a credential file. Empty fields are omitted.
 type Credential struct {
 	URL         string `json:"url,omitempty"`
 	Host        string `json:"host,omitempty"`
@@ -69,24 +69,23 @@ type Credential struct {
 	Fingerprint string `json:"fingerprint,omitempty"` // sha256:<hex> of the server's public key
 }
 
-// ModuleNode is one of the nodes that have a module, as the module's resources are told of them
-// by ${module.nodes}: a list by node, with the node that is told.
+// ModuleNode is an element of ${module.nodes}, which lists all nodes that a module is assigned to, including
+// the current one, sorted by name.
 type ModuleNode struct {
 	Node    string `json:"node"`
 	Address string `json:"address"`
-	// Private is its address on the private network, which it can be reached at from every other
-	// node that has one. Empty: it is not on it.
+	// Private is the node's address on the private network, or empty if it is not a member.
 	Private string `json:"private,omitempty"`
-	// Keys are the public halves of the module's key pairs there, in base64, by the secret's name.
+	// Keys holds the base64 public keys of the module's key pairs on this node, by secret name.
 	Keys map[string]string `json:"keys,omitempty"`
 }
 
-// Grant is one file of a provider's grants directory: what a consumer asks of it. The
-// file's name is "<consumer>.<node>.json".
+// Grant is a consumer's request for an account with a provider. It is delivered as the file
+// "<consumer>.<node>.json" in the provider's grants directory.
 type Grant struct {
 	Schema    int               `json:"schema"`
-	Consumer  string            `json:"consumer"` // module
-	Node      string            `json:"node"`     // the consumer's
+	Consumer  string            `json:"consumer"` // module name
+	Node      string            `json:"node"`     // the consumer's node
 	Provision string            `json:"provision"`
 	User      string            `json:"user"`
 	Password  string            `json:"password"`

@@ -1,26 +1,25 @@
-// Package schema holds the documents that cross borders, as values: module.json
-// ([Module]), the built [Manifest], the [Declaration] of a node, the build [Job] with its
-// [Result], a host's [Report], and what people decided about a whole [Mesh]. It imports nothing
-// of ours, and every parser here is strict: an unknown field, a duplicate key, a case-folded
-// key, trailing data, invalid UTF-8 and oversize are refused with file:line:column.
+// Package schema defines and parses the documents that Mesh components exchange: module.json
+// ([Module]), the built [Manifest], a node's [Declaration], a build [Job] and its [Result], a
+// host's [Report], and mesh.json ([Mesh]). It imports no other Mesh package.
 //
-// The Go types give the shape; the CUE definitions embedded beside them give the values
-// that are allowed; `mesh schema` publishes both as JSON Schema.
+// The Go types define the structure, and the embedded CUE definitions constrain the values.
+// `mesh schema` publishes both as JSON Schema.
 //
-// Parsing is a pipeline, and an error is told by the first step that sees it:
+// The parsers are strict, and report errors with file:line:column. They run these steps:
 //
-//  1. scan: tokens. Size, depth and list caps, duplicate keys, trailing text, UTF-8,
-//     numbers no canonical form can carry; every value remembers where it stood.
-//  2. checker.shape: names. Renamed, unknown and case-folded fields, fields of another
-//     type of resource or kind of artifact, each with the nearest name there is.
-//  3. checker.values: values, one CUE definition per object, told in the words of the
-//     definition's @expect at the line of the text.
-//  4. Decoding into the Go type, which by now cannot fail.
-//  5. Meaning: what refers to what, and what cannot stand together (meaning*.go).
+//  1. scan tokenises the input and records each value's position. It enforces size, depth and
+//     length limits, and rejects duplicate keys, trailing data, invalid UTF-8 and numbers that
+//     canonical JSON cannot represent.
+//  2. checker.checkShape checks JSON kinds and field names. For an unknown, renamed, miscased
+//     or misplaced field, it suggests the closest valid name.
+//  3. checker.checkValues validates each object against its CUE definition. Messages come from
+//     the definition's @expect attributes.
+//  4. The input is decoded into the Go type. This cannot fail if the earlier steps passed.
+//  5. Semantic checks (validate*.go) find dangling references and conflicting fields.
 //
-// One error per path, at most [MaxErrors], in the order of the text. Every parser is safe
-// for concurrent use; the definitions are compiled at the first parse.
+// A parser returns the first error for each path, in source order, up to [MaxErrors]. Parsers
+// are safe for concurrent use. The CUE definitions are compiled on first use.
 package schema
 
-// Version is the number every document carries in its field "schema".
+// Version is the current value of every document's "schema" field.
 const Version = 1

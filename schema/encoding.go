@@ -8,9 +8,9 @@ import (
 	"unicode/utf8"
 )
 
-// wideEncoding recognises JSON in UTF-16 or UTF-32, by its byte order mark or by the zero
+// detectWideEncoding recognises JSON in UTF-16 or UTF-32, by its byte order mark or by the zero
 // bytes around its first character. It returns "" for any other text.
-func wideEncoding(data []byte) string {
+func detectWideEncoding(data []byte) string {
 	if len(data) < 4 {
 		return ""
 	}
@@ -24,9 +24,9 @@ func wideEncoding(data []byte) string {
 	return ""
 }
 
-// lookalike describes the first character of text if it resembles JSON syntax or is
+// describeConfusableChar describes the first character of text if it resembles JSON syntax or is
 // invisible, as happens in text pasted from a web page. Otherwise it returns "".
-func lookalike(text []byte) string {
+func describeConfusableChar(text []byte) string {
 	switch r, _ := utf8.DecodeRune(text); {
 	case r < utf8.RuneSelf:
 		return ""

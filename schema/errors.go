@@ -7,12 +7,11 @@ import (
 	"strings"
 )
 
-// MaxErrors is how many errors of one document are told; fixing those usually fixes the rest.
+// MaxErrors limits the errors reported for one document. Fixing the first ones usually fixes the rest.
 const MaxErrors = 20
 
-// Error is one refusal, at a place in the text as its author wrote it. Line and Column
-// start at 1; Column counts characters, not bytes. Path is like "resources[2].restart-on"
-// and empty for the document itself.
+// Error is a validation error at a position in the source text. Line and Column start at 1, and Column counts
+// characters, not bytes. Path looks like "resources[2].restart-on" and is empty for the document root.
 type Error struct {
 	File    string
 	Line    int
@@ -21,7 +20,7 @@ type Error struct {
 	Message string
 }
 
-// Error reads like a compiler's: file:line:column: path: message.
+// Error formats the error as file:line:column: path: message.
 func (e *Error) Error() string {
 	if e.Path == "" {
 		return fmt.Sprintf("%s:%d:%d: %s", e.File, e.Line, e.Column, e.Message)
@@ -29,31 +28,31 @@ func (e *Error) Error() string {
 	return fmt.Sprintf("%s:%d:%d: %s: %s", e.File, e.Line, e.Column, e.Path, e.Message)
 }
 
-// Errors is what every parser here returns when it refuses: at least one and at most
-// [MaxErrors] errors, sorted by place, one per path.
+// Errors is the error type that all parsers return. It holds between one and [MaxErrors] errors, sorted by
+// position, with at most one per path.
 type Errors []*Error
 
-// Error is one line per error, and one that says so when there may be more.
+// Error returns one line per error, followed by a note if the list may be truncated.
 func (e Errors) Error() string {
 	lines := make([]string, len(e), len(e)+1)
-	for i, one := range e {
-		lines[i] = one.Error()
+	for i, err := range e {
+		lines[i] = err.Error()
 	}
 	if len(e) == MaxErrors {
-		lines = append(lines, fmt.Sprintf("only the first %d are told; there may be more", MaxErrors))
+		lines = append(lines, fmt.Sprintf("only the first %d errors are shown; there may be more", MaxErrors))
 	}
 	return strings.Join(lines, "\n")
 }
 
-// finding is an error on its way: a place by offset, turned into a line at the end.
+// finding is an error whose byte offset has not yet been converted to a line and column.
 type finding struct {
 	offset  int
 	path    string
 	message string
 }
 
-// findings collects in the order of the pipeline: the first to speak of a path is the one
-// that is kept, because later steps see only the consequences.
+// findings collects errors. It keeps only the first for each path, because errors from later steps are
+// consequences of that one.
 type findings struct {
 	list  []finding
 	paths map[string]bool
@@ -70,8 +69,8 @@ func (f *findings) add(offset int, path, format string, args ...any) {
 	f.list = append(f.list, finding{offset, path, fmt.Sprintf(format, args...)})
 }
 
-// errors gives the collected findings as [Errors], or nil.
-func (f *findings) errors(file string, data []byte) error {
+// toErrors returns the findings as [Errors], or nil if there are none.
+func (f *findings) toErrors(file string, data []byte) error {
 	if len(f.list) == 0 {
 		return nil
 	}
@@ -80,23 +79,23 @@ func (f *findings) errors(file string, data []byte) error {
 	})
 	list := f.list[:min(len(f.list), MaxErrors)]
 	out := make(Errors, 0, len(list))
-	at := position{data: data}
-	for _, one := range list {
-		line, column := at.of(one.offset)
-		out = append(out, &Error{File: file, Line: line, Column: column, Path: one.path, Message: one.message})
+	counter := lineCounter{data: data}
+	for _, item := range list {
+		line, column := counter.lineAndColumn(item.offset)
+		out = append(out, &Error{File: file, Line: line, Column: column, Path: item.path, Message: item.message})
 	}
 	return out
 }
 
-// position turns growing offsets into lines and columns in one pass over the text.
-type position struct {
+// lineCounter converts increasing byte offsets to lines and columns in one pass over the text.
+type lineCounter struct {
 	data  []byte
 	next  int // offset already counted
 	line  int // lines before next
 	start int // offset of the current line
 }
 
-func (p *position) of(offset int) (line, column int) {
+func (p *lineCounter) lineAndColumn(offset int) (line, column int) {
 	offset = min(offset, len(p.data))
 	for ; p.next < offset; p.next++ {
 		if p.data[p.next] == '\n' {

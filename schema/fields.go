@@ -12,8 +12,8 @@ import (
 
 type jsonKind = jsontext.Kind
 
-// The fields each type of resource has beside id, type and after. What a resource carries
-// (artifact, or source, digest, image, sealed) differs by document: see carried.
+// resourceFields lists the fields of each resource type, other than id, type and after. See payloadFields for
+// those that depend on the document type.
 var resourceFields = map[string][]string{
 	TypeDirectory: {"path", "mode", "owner"},
 	TypeFile:      {"path", "mode", "owner", "content"},
@@ -25,8 +25,9 @@ var resourceFields = map[string][]string{
 	TypeService: {"exec", "args", "env", "user", "directory", "restart", "restart-on", "stop-signal", "stop-timeout", "health"},
 }
 
-// carried is what a resource of a type carries in a document beside its ordinary fields.
-func carried(doc document, kind string) []string {
+// payloadFields returns the fields that hold a resource's built or sealed content. They differ between
+// module.json, manifests and declarations.
+func payloadFields(doc document, kind string) []string {
 	switch {
 	case doc == documentModule && (kind == TypeArchive || kind == TypeContainer):
 		return []string{"artifact"}
@@ -49,7 +50,7 @@ func containerFileFields(doc document) []string {
 	return []string{"target", "data", "content", "mode", "owner"}
 }
 
-// The fields each kind of artifact has beside kind.
+// artifactFields lists the fields of each artifact kind, other than kind itself.
 var artifactFields = map[string][]string{
 	KindImage:    {"dockerfile", "context", "args", "target", "platforms", "secrets", "network"},
 	KindBundle:   {"path", "language", "package", "base", "entrypoint", "cgo", "files", "secrets", "network"},
@@ -62,13 +63,14 @@ var (
 	artifactKinds = []string{KindImage, KindBundle, KindArchive, KindUpstream}
 )
 
-// renames is the table of old names: per type, old to new.
-var renames = map[reflect.Type]map[string]string{
+// renamedFields maps old field names to current ones, per type.
+var renamedFields = map[reflect.Type]map[string]string{
 	reflect.TypeFor[Module](): {"needs": "own-secrets"},
 }
 
-// hints name the field a stranger most likely means when spelling gives no clue.
-var hints = map[reflect.Type]map[string]string{
+// fieldHints maps common wrong field names to the intended field, where the spelling is too different to
+// match.
+var fieldHints = map[reflect.Type]map[string]string{
 	reflect.TypeFor[Artifact](): {"type": "kind", "image": "reference", "directory": "path"},
 	reflect.TypeFor[Resource](): {"kind": "type", "name": "id", "volumes": "mounts", "environment": "env",
 		"depends-on": "after", "depends_on": "after", "dependsOn": "after", "healthcheck": "health",
@@ -78,7 +80,7 @@ var hints = map[reflect.Type]map[string]string{
 	reflect.TypeFor[Module](): {"dependencies": "requires", "depends": "requires", "secret": "own-secrets"},
 }
 
-// fieldSet is what one object may hold, given its type or kind and its document.
+// fieldSet holds the fields allowed in one object, which depend on its type or kind and on the document.
 type fieldSet struct {
 	doc     document
 	goType  reflect.Type
@@ -87,19 +89,19 @@ type fieldSet struct {
 	allowed []string // names in order
 }
 
-// fields finds what an object may hold, refusing a type or kind that is not one.
-func (c *checker) fields(n *node, s *shape, path string, doc document) fieldSet {
+// allowedFields returns the fields that n may have. It records an error if n's type or kind is invalid.
+func (c *checker) allowedFields(n *node, s *shape, path string, doc document) fieldSet {
 	set := fieldSet{doc: doc, goType: s.goType, noun: s.noun, allowed: s.names}
 	switch s.goType {
 	case reflect.TypeFor[Resource]():
-		set.kind = c.discriminator(n, path, "type", "type of resource", resourceTypes)
+		set.kind = c.readDiscriminator(n, path, "type", "resource type", resourceTypes)
 		if set.kind == "" {
 			return set
 		}
 		set.noun = withArticle(set.kind)
-		set.allowed = slices.Concat([]string{"id", "type", "after"}, carried(doc, set.kind), resourceFields[set.kind])
+		set.allowed = slices.Concat([]string{"id", "type", "after"}, payloadFields(doc, set.kind), resourceFields[set.kind])
 	case reflect.TypeFor[Artifact]():
-		set.kind = c.discriminator(n, path, "kind", "kind of artifact", artifactKinds)
+		set.kind = c.readDiscriminator(n, path, "kind", "artifact kind", artifactKinds)
 		if set.kind == "" {
 			return set
 		}
@@ -111,39 +113,40 @@ func (c *checker) fields(n *node, s *shape, path string, doc document) fieldSet 
 	return set
 }
 
-func (c *checker) discriminator(n *node, path, field, what string, values []string) string {
+func (c *checker) readDiscriminator(n *node, path, field, description string, values []string) string {
 	d := n.member(field)
 	if d == nil {
-		c.found.add(n.start, joinPath(path, field), "missing; it says which %s this is: %s", what, orList(values))
+		c.found.add(n.start, joinPath(path, field), "missing; specify the %s: %s", description, joinWithOr(values))
 		return ""
 	}
 	if d.kind != '"' {
-		return "" // told by the shape of the field itself
+		return "" // checkShape reports this when it visits the field
 	}
 	if !slices.Contains(values, d.text) {
 		hint := ""
-		if near := nearest(d.text, values); near != "" {
+		if near := closestName(d.text, values); near != "" {
 			hint = fmt.Sprintf("; did you mean %q?", near)
 		}
-		c.found.add(d.start, joinPath(path, field), "%s is no %s: it is one of %s%s", quote(d.text), what, orList(values), hint)
+		c.found.add(d.start, joinPath(path, field), "%s is not a valid %s: expected %s%s", quote(d.text), description, joinWithOr(values), hint)
 		d.dropped = true
 		return ""
 	}
 	return d.text
 }
 
-// refusal says why a field is not one, and what to write instead. Form gives the value as the field
-// that was meant has it, "" where it can stay as it is; of "artifacts" it is one of them.
-func (f fieldSet) refusal(name string, form func(meant string) string) string {
-	if renamed := renames[f.goType][name]; renamed != "" {
+// unknownFieldMessage explains why name is not allowed and suggests a replacement. suggest returns the value
+// converted for the intended field, or "" if it needs no change. For "artifacts" it returns a single
+// artifact.
+func (f fieldSet) unknownFieldMessage(name string, suggest func(intended string) string) string {
+	if renamed := renamedFields[f.goType][name]; renamed != "" {
 		return fmt.Sprintf("is called %q now; rename it", renamed)
 	}
 	if f.goType == reflect.TypeFor[Resource]() {
-		if told := f.carriedElsewhere(name); told != "" {
-			if wanted := form("artifacts"); name == "image" && wanted != "" {
-				told += `; under "artifacts" it is ` + wanted
+		if message := f.misplacedFieldMessage(name); message != "" {
+			if wanted := suggest("artifacts"); name == "image" && wanted != "" {
+				message += `; define it under "artifacts" as ` + wanted
 			}
-			return told
+			return message
 		}
 	}
 	for _, field := range f.allowed {
@@ -152,49 +155,50 @@ func (f fieldSet) refusal(name string, form func(meant string) string) string {
 		}
 	}
 	message := "not a field of " + f.noun
-	if owners := f.owners(name); len(owners) > 0 {
-		message += fmt.Sprintf(" (%s)", orAnd(owners))
+	if owners := f.typesWithField(name); len(owners) > 0 {
+		message += fmt.Sprintf(" (%s)", describeFieldOwners(owners))
 	}
-	if hint := hints[f.goType][name]; hint != "" && slices.Contains(f.allowed, hint) {
-		return message + didYouMean(hint, form(hint))
+	if hint := fieldHints[f.goType][name]; hint != "" && slices.Contains(f.allowed, hint) {
+		return message + didYouMean(hint, suggest(hint))
 	}
-	if near := nearest(name, f.allowed); near != "" {
-		return message + didYouMean(near, form(near))
+	if near := closestName(name, f.allowed); near != "" {
+		return message + didYouMean(near, suggest(near))
 	}
 	if len(f.allowed) <= 14 {
-		return message + "; it has " + strings.Join(f.allowed, ", ")
+		return message + "; valid fields are " + strings.Join(f.allowed, ", ")
 	}
 	return message
 }
 
-func didYouMean(field, form string) string {
-	if form != "" {
-		return fmt.Sprintf("; did you mean %q: %s?", field, form)
+func didYouMean(field, suggestion string) string {
+	if suggestion != "" {
+		return fmt.Sprintf("; did you mean %q: %s?", field, suggestion)
 	}
 	return fmt.Sprintf("; did you mean %q?", field)
 }
 
-// carriedElsewhere answers the fields that say what a resource carries in another document.
-func (f fieldSet) carriedElsewhere(name string) string {
+// misplacedFieldMessage returns the message for a payload field that belongs in another document type, or ""
+// for any other field.
+func (f fieldSet) misplacedFieldMessage(name string) string {
 	switch {
 	case f.doc == documentModule && slices.Contains([]string{"source", "digest", "image"}, name):
-		return fmt.Sprintf("module.json cannot carry %q: what is built has no digest yet; name it with \"artifact\", and the built manifest carries the rest", name)
+		return fmt.Sprintf("module.json cannot contain %q: the build sets this field; refer to the build output with \"artifact\" instead", name)
 	case f.doc == documentModule && name == "sealed":
-		return `module.json cannot carry "sealed": secrets are declared under "secrets" and "own-secrets", and sealed for each node`
+		return `module.json cannot contain "sealed": secrets are declared under "secrets" and "own-secrets", and sealed for each node`
 	case f.doc == documentManifest && name == "sealed":
-		return `a manifest cannot carry "sealed": secrets are sealed for each node, in its declaration`
+		return `a manifest cannot contain "sealed": secrets are sealed for each node, in its declaration`
 	case f.doc != documentModule && name == "artifact":
-		return artifactLeft(f.doc)
+		return unresolvedArtifactMessage(f.doc)
 	}
 	return ""
 }
 
-func artifactLeft(doc document) string {
-	return fmt.Sprintf("%s must not carry \"artifact\": every artifact is replaced by its digest when it is built", nouns[documentTypes[doc]])
+func unresolvedArtifactMessage(doc document) string {
+	return fmt.Sprintf("%s must not contain \"artifact\": every artifact is replaced by its digest when it is built", nouns[documentTypes[doc]])
 }
 
-// owners names the other types that do have the field.
-func (f fieldSet) owners(name string) []string {
+// typesWithField returns the plural names of the other resource types or artifact kinds that have the field.
+func (f fieldSet) typesWithField(name string) []string {
 	var table map[string][]string
 	var order []string
 	switch f.goType {
@@ -206,13 +210,13 @@ func (f fieldSet) owners(name string) []string {
 	var owners []string
 	for _, kind := range order {
 		if kind != f.kind && slices.Contains(table[kind], name) {
-			owners = append(owners, plural(kind))
+			owners = append(owners, pluralize(kind))
 		}
 	}
 	return owners
 }
 
-func plural(kind string) string {
+func pluralize(kind string) string {
 	if kind == TypeDirectory {
 		return "directories"
 	}
@@ -226,27 +230,27 @@ func withArticle(noun string) string {
 	return "a " + noun
 }
 
-func orList(values []string) string {
+func joinWithOr(values []string) string {
 	return strings.Join(values[:len(values)-1], ", ") + " or " + values[len(values)-1]
 }
 
-func orAnd(owners []string) string {
+func describeFieldOwners(owners []string) string {
 	if len(owners) == 1 {
 		return owners[0] + " have it"
 	}
 	return strings.Join(owners[:len(owners)-1], ", ") + " and " + owners[len(owners)-1] + " have it"
 }
 
-// nearest is the candidate within a third of the name's length in edits, or one that the
-// name starts with or is the start of; "" when none is near.
-func nearest(name string, candidates []string) string {
+// closestName returns the candidate with the smallest edit distance to name, up to a third of name's length.
+// Failing that, it returns a prefix match in either direction, or "".
+func closestName(name string, candidates []string) string {
 	if len(name) > 64 {
 		return ""
 	}
 	folded := strings.ToLower(strings.ReplaceAll(name, "_", "-"))
 	best, least := "", len(folded)/3+1
 	for _, candidate := range candidates {
-		if d := distance(folded, strings.ToLower(candidate)); d < least {
+		if d := editDistance(folded, strings.ToLower(candidate)); d < least {
 			best, least = candidate, d
 		}
 	}
@@ -261,8 +265,8 @@ func nearest(name string, candidates []string) string {
 	return ""
 }
 
-// distance counts the edits (insert, delete, replace, swap neighbours) between two names.
-func distance(a, b string) int {
+// editDistance counts the insertions, deletions, substitutions and adjacent swaps needed to turn a into b.
+func editDistance(a, b string) int {
 	before, above, row := make([]int, len(b)+1), make([]int, len(b)+1), make([]int, len(b)+1)
 	for j := range above {
 		above[j] = j
@@ -284,5 +288,5 @@ func distance(a, b string) int {
 	return above[len(b)]
 }
 
-// sortedKeys gives a map's keys in order, so that errors come in one order.
+// sortedKeys returns the keys of m in order, which keeps errors deterministic.
 func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }

@@ -9,10 +9,10 @@ import (
 	"golang.org/x/tools/txtar"
 )
 
-// fuzzParser holds for any text: no panic; refused with Errors at places inside the text,
-// or accepted, and then its canonical form is accepted too and is its own canonical form.
+// fuzzParser checks that the parser never panics, that errors point inside the input, and that accepted input
+// round-trips through its canonical form.
 func fuzzParser(f *testing.F, doc string) {
-	for _, data := range accepted(f)[doc] {
+	for _, data := range loadValidDocuments(f)[doc] {
 		f.Add(data)
 	}
 	for _, name := range []string{doc, "text"} {
@@ -25,16 +25,16 @@ func fuzzParser(f *testing.F, doc string) {
 	f.Fuzz(func(t *testing.T, data []byte) {
 		_, err := parseAs(doc, "fuzz", data)
 		if err == nil {
-			again(t, doc, "fuzz", data)
+			checkRoundTrip(t, doc, "fuzz", data)
 			return
 		}
 		list, ok := errors.AsType[Errors](err)
 		if !ok || len(list) == 0 || len(list) > MaxErrors {
-			t.Fatalf("refused with %T %v", err, err)
+			t.Fatalf("error = %T %v, want Errors with 1 to MaxErrors entries", err, err)
 		}
-		for _, one := range list {
-			if one.Line < 1 || one.Column < 1 || one.Line > strings.Count(string(data), "\n")+1 || one.Message == "" {
-				t.Fatalf("no place in the text: %v", one)
+		for _, e := range list {
+			if e.Line < 1 || e.Column < 1 || e.Line > strings.Count(string(data), "\n")+1 || e.Message == "" {
+				t.Fatalf("error has no message or an invalid position: %v", e)
 			}
 		}
 	})

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// The JSON Schemas are generated from the CUE definitions by `make generate`; a test holds
-// them to those. Generating at run time would link an encoder into every program.
+// jsonSchemas are generated from the CUE definitions by `make generate`, and a test checks that they
+// are current. Generating them at run time would link the encoder into every program.
 //
 //go:embed jsonschema/*.schema.json
 var jsonSchemas embed.FS
@@ -16,12 +16,12 @@ var jsonSchemas embed.FS
 // jsonSchemaNames are the documents [JSONSchema] knows.
 var jsonSchemaNames = []string{"module", "manifest", "declaration", "job", "result", "report", "mesh"}
 
-// JSONSchema gives the JSON Schema (draft 2020-12) of module, manifest, declaration, job,
-// result, report or mesh, for editors to complete and check by. The parsers here refuse more:
-// duplicate keys, and what only the whole document shows.
+// JSONSchema returns the JSON Schema (draft 2020-12) for module, manifest, declaration, job, result, report
+// or mesh, for use in editors. The parsers are stricter: they also reject duplicate keys and inconsistencies
+// between fields.
 func JSONSchema(doc string) ([]byte, error) {
 	if !slices.Contains(jsonSchemaNames, doc) {
-		return nil, fmt.Errorf("no document is called %s; there are %s", quote(doc), strings.Join(jsonSchemaNames, ", "))
+		return nil, fmt.Errorf("unknown document type %s: expected one of %s", quote(doc), strings.Join(jsonSchemaNames, ", "))
 	}
 	return jsonSchemas.ReadFile("jsonschema/" + doc + ".schema.json")
 }

@@ -15,13 +15,13 @@ import (
 	"cuelang.org/go/encoding/jsonschema"
 )
 
-var update = flag.Bool("update", false, "write the golden files and the JSON Schemas anew")
+var update = flag.Bool("update", false, "regenerate the golden files and JSON Schemas")
 
-// generateJSONSchema is the generator: a CUE definition as JSON Schema, indented.
+// generateJSONSchema converts a document's CUE definition to indented JSON Schema.
 func generateJSONSchema(t *testing.T, doc string) []byte {
 	t.Helper()
 	e := newEngine()
-	definition := e.definition(strings.ToUpper(doc[:1]) + doc[1:])
+	definition := e.lookupDefinition(strings.ToUpper(doc[:1]) + doc[1:])
 	expr, err := jsonschema.Generate(definition, &jsonschema.GenerateConfig{Version: jsonschema.VersionDraft2020_12})
 	if err != nil {
 		t.Fatal(err)
@@ -40,7 +40,7 @@ func generateJSONSchema(t *testing.T, doc string) []byte {
 	return out.Bytes()
 }
 
-func TestJSONSchemasAreThoseOfTheDefinitions(t *testing.T) {
+func TestJSONSchemasAreUpToDate(t *testing.T) {
 	t.Parallel()
 	for _, doc := range jsonSchemaNames {
 		want := generateJSONSchema(t, doc)
@@ -55,7 +55,7 @@ func TestJSONSchemasAreThoseOfTheDefinitions(t *testing.T) {
 			t.Fatal(err)
 		}
 		if !bytes.Equal(got, want) {
-			t.Errorf("jsonschema/%s.schema.json is not what the definitions give; run go test ./schema -run JSONSchemas -update", doc)
+			t.Errorf("jsonschema/%s.schema.json is out of date; run go test ./schema -run JSONSchemas -update", doc)
 		}
 	}
 	if _, err := JSONSchema("modul"); err == nil {
@@ -63,11 +63,11 @@ func TestJSONSchemasAreThoseOfTheDefinitions(t *testing.T) {
 	}
 }
 
-// What the parser accepts the published schema accepts, and what it refuses by name or
-// value the schema refuses too: the schema is read back by CUE to check documents.
+// The published schema must accept the valid documents and reject unknown fields. The test imports it back
+// into CUE to validate them.
 func TestJSONSchemaAgreesWithTheParser(t *testing.T) {
 	t.Parallel()
-	for doc, texts := range accepted(t) {
+	for doc, texts := range loadValidDocuments(t) {
 		e := newEngine()
 		text, err := JSONSchema(doc)
 		if err != nil {

@@ -8,14 +8,14 @@ const (
 	MediaTypeTar      = "application/vnd.oci.image.layer.v1.tar"
 )
 
-// RegistryName stands in every reference for the mesh's registry. It is a name, not an
-// address: hosts and builders resolve it from what the mesh says of `artifact-store`.
+// RegistryName is the placeholder host name used in all references to the mesh's registry. Hosts and builders
+// replace it with the address from their `artifact-store` configuration.
 const RegistryName = "registry.mesh"
 
-// Manifest is the built manifest: the module.json with every artifact replaced by what it
-// became. Derived, digest-pinned, free of times, hosts and builders.
+// Manifest is the output of a build: the module.json with every artifact resolved to a digest. It contains no
+// timestamps, host names or builder names.
 type Manifest struct {
-	Schema       int                  `json:"schema"` // Version
+	Schema       int                  `json:"schema"` // see [Version]
 	Module       string               `json:"module"`
 	Description  string               `json:"description,omitempty"`
 	Provides     []Provision          `json:"provides,omitempty"`
@@ -29,19 +29,19 @@ type Manifest struct {
 	Inputs       []string             `json:"inputs,omitempty"`
 	Source       Source               `json:"source"`
 	Artifacts    map[string]Built     `json:"artifacts,omitempty"`
-	Recipe       string               `json:"recipe"` // sha256:<hex> of what else decides the outcome
+	Recipe       string               `json:"recipe"` // sha256:<hex> of the build inputs other than the source
 }
 
 // Source is where a manifest came from.
 type Source struct {
-	Repository string `json:"repository"` // the URL the mesh watches, whatever was cloned from
+	Repository string `json:"repository"` // the watched URL, even if the builder cloned from elsewhere
 	Path       string `json:"path"`       // "" is the root
 	Ref        string `json:"ref"`        // full name, refs/heads/main
 	Commit     string `json:"commit"`     // 40 hex
 	Tree       string `json:"tree"`       // hash of the path's git tree, 40 hex
 }
 
-// Built is what an artifact became.
+// Built describes a built artifact.
 type Built struct {
 	Kind      string   `json:"kind"`
 	Digest    string   `json:"digest"` // sha256:<hex>; of the blob, or of the image's manifest or index
@@ -51,14 +51,14 @@ type Built struct {
 	// Language of a bundle, and the version of the toolchain it was compiled with.
 	Language  string `json:"language,omitempty"`
 	Toolchain string `json:"toolchain,omitempty"`
-	// Image is the digest of the image a bundle became, when a container uses it.
+	// Image is the digest of the image created from a bundle, if a container uses the bundle.
 	Image    string         `json:"image,omitempty"`
 	Upstream *BuiltUpstream `json:"upstream,omitempty"`
-	// Bases are the images that a Dockerfile names, as it names them, with the digest each had.
+	// Bases maps each image reference in a Dockerfile, as written, to its digest at build time.
 	Bases map[string]string `json:"bases,omitempty"`
 }
 
-// BuiltUpstream records what was mirrored: the reference as written and the digest it had.
+// BuiltUpstream records a mirrored image's original reference and the digest it resolved to.
 type BuiltUpstream struct {
 	Reference string `json:"reference"`
 	Digest    string `json:"digest"`

@@ -12,18 +12,18 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 )
 
-// Mesh is a mesh.json: what people decided about a whole mesh, and nothing that follows from it.
-// A list that is nil is left as the mesh has it; an empty one says that there is none.
+// Mesh is a mesh.json: the operator-managed configuration of a whole mesh, without derived state. A nil list
+// leaves that part of the configuration unchanged, whereas an empty list specifies that it has no entries.
 type Mesh struct {
 	Schema       int              `json:"schema"`
 	Repositories []MeshRepository `json:"repositories,omitzero"`
 	Nodes        []MeshNode       `json:"nodes,omitzero"`
 	Assignments  []MeshAssignment `json:"assignments,omitzero"`
 	Placements   []MeshPlacement  `json:"placements,omitzero"`
-	Suspended    []string         `json:"suspended,omitzero"` // modules that building what is behind leaves alone
+	Suspended    []string         `json:"suspended,omitzero"` // modules that `mesh build --behind` skips
 }
 
-// MeshRepository is a repository that is watched. What it is read with is never here.
+// MeshRepository is a watched repository. It never includes credentials.
 type MeshRepository struct {
 	URL       string `json:"url"`
 	Ref       string `json:"ref,omitempty"` // "" follows the remote's HEAD
@@ -36,8 +36,8 @@ type MeshNode struct {
 	Labels map[string]string `json:"labels,omitempty"`
 }
 
-// MeshAssignment puts a module on a node. Bindings map a provision to "module@node". At is the
-// digest of the manifest that it stays at, whatever is built; "" gets the newest.
+// MeshAssignment assigns a module to a node. Bindings map a provision to "module@node". At pins the module to
+// a manifest digest; if empty, the module follows the newest manifest.
 type MeshAssignment struct {
 	Module   string            `json:"module"`
 	Node     string            `json:"node"`
@@ -46,17 +46,17 @@ type MeshAssignment struct {
 	At       string            `json:"at,omitempty"`
 }
 
-// MeshPlacement has the mesh choose nodes for as many replicas of a module. What it does not say of them follows
+// MeshPlacement asks the scheduler to choose nodes for a module's replicas. Omitted requirements are derived
 // from the module.
 type MeshPlacement struct {
 	Module       string            `json:"module"`
-	Pool         string            `json:"pool,omitempty"` // "" is the pool "default"
+	Pool         string            `json:"pool,omitempty"` // empty means [DefaultPool]
 	Tenant       string            `json:"tenant,omitempty"`
 	Project      string            `json:"project,omitempty"`
 	Replicas     int               `json:"replicas"`
-	Spread       string            `json:"spread,omitempty"`  // a label: over nodes that differ in it
-	Where        map[string]string `json:"where,omitempty"`   // labels that a node has to have
-	Exclude      []string          `json:"exclude,omitempty"` // nodes
+	Spread       string            `json:"spread,omitempty"`  // node label to spread replicas over
+	Where        map[string]string `json:"where,omitempty"`   // required node labels
+	Exclude      []string          `json:"exclude,omitempty"` // node names
 	Capabilities []string          `json:"capabilities,omitempty"`
 	CPUs         float64           `json:"cpus,omitzero"`
 	Memory       int64             `json:"memory,omitzero"` // bytes
@@ -69,22 +69,22 @@ type MeshPlacement struct {
 	To           time.Time         `json:"to,omitzero"`
 	Settings     map[string]string `json:"settings,omitempty"`
 	Bindings     map[string]string `json:"bindings,omitempty"`
-	At           string            `json:"at,omitempty"` // as that of an assignment
+	At           string            `json:"at,omitempty"` // see [MeshAssignment]
 }
 
 // MeshDevice asks for devices of a class.
 type MeshDevice struct {
 	Class   string            `json:"class"`
 	Count   int               `json:"count"`
-	Where   map[string]string `json:"where,omitempty"`  // attributes that each has to have
-	Linked  string            `json:"linked,omitempty"` // by which each has to be linked to every other, as nvlink
+	Where   map[string]string `json:"where,omitempty"`  // required device attributes
+	Linked  string            `json:"linked,omitempty"` // link type required between all the devices, such as nvlink
 	Sharing string            `json:"sharing,omitempty"`
 }
 
-// DefaultPool is where a placement is that names no pool.
+// DefaultPool is the pool used by placements that do not specify one.
 const DefaultPool = "default"
 
-// Name tells a placement from all others: a module has one in each pool.
+// Name returns the placement's unique name. A module has at most one placement per pool.
 func (p MeshPlacement) Name() string {
 	if p.Pool == "" || p.Pool == DefaultPool {
 		return p.Module
@@ -92,26 +92,26 @@ func (p MeshPlacement) Name() string {
 	return p.Module + " in " + p.Pool
 }
 
-// Text is the document as it is kept in git: in one order, whatever order it was made in, and
-// one entry a line, so that a change of one is a line of the diff.
+// Text formats the document for storage in git: sorted, with one entry per line, so that changing an entry
+// produces a one-line diff.
 func (m Mesh) Text() ([]byte, error) {
 	out := &bytes.Buffer{}
 	fmt.Fprintf(out, "{\n  \"schema\": %d", m.Schema)
 	err := cmp.Or(
-		entries(out, "repositories", m.Repositories, func(a, b MeshRepository) int { return strings.Compare(a.URL, b.URL) }),
-		entries(out, "nodes", m.Nodes, func(a, b MeshNode) int { return strings.Compare(a.Name, b.Name) }),
-		entries(out, "assignments", m.Assignments, func(a, b MeshAssignment) int {
+		writeSortedList(out, "repositories", m.Repositories, func(a, b MeshRepository) int { return strings.Compare(a.URL, b.URL) }),
+		writeSortedList(out, "nodes", m.Nodes, func(a, b MeshNode) int { return strings.Compare(a.Name, b.Name) }),
+		writeSortedList(out, "assignments", m.Assignments, func(a, b MeshAssignment) int {
 			return cmp.Or(strings.Compare(a.Node, b.Node), strings.Compare(a.Module, b.Module))
 		}),
-		entries(out, "placements", m.Placements, func(a, b MeshPlacement) int { return strings.Compare(a.Name(), b.Name()) }),
-		entries(out, "suspended", m.Suspended, strings.Compare),
+		writeSortedList(out, "placements", m.Placements, func(a, b MeshPlacement) int { return strings.Compare(a.Name(), b.Name()) }),
+		writeSortedList(out, "suspended", m.Suspended, strings.Compare),
 	)
 	out.WriteString("\n}\n")
 	return out.Bytes(), err
 }
 
-// entries writes a list with an entry a line; nothing of a nil one.
-func entries[E any](out *bytes.Buffer, name string, list []E, order func(a, b E) int) error {
+// writeSortedList writes list with one entry per line. It omits a nil list.
+func writeSortedList[E any](out *bytes.Buffer, name string, list []E, order func(a, b E) int) error {
 	if list == nil {
 		return nil
 	}
@@ -134,41 +134,41 @@ func entries[E any](out *bytes.Buffer, name string, list []E, order func(a, b E)
 	return nil
 }
 
-func (c *checker) mesh(m *Mesh) {
-	once := c.once()
+func (c *checker) checkMesh(m *Mesh) {
+	checkUnique := c.newUniquenessCheck()
 	for i, r := range m.Repositories {
-		at := place{"repositories", i, "url"}
-		// The address is not shown again: what is wrong with it is a secret.
+		at := location{"repositories", i, "url"}
+		// Do not include the URL in the error, because it contains a secret.
 		if scheme, rest, ok := strings.Cut(r.URL, "://"); ok {
-			user, _, given := strings.Cut(strings.SplitN(rest, "/", 2)[0], "@")
-			if given && (strings.HasPrefix(scheme, "http") || strings.Contains(user, ":")) {
-				c.tell(at, "carries a credential; leave it out, and give it with mesh repo credential")
+			user, _, hasUser := strings.Cut(strings.SplitN(rest, "/", 2)[0], "@")
+			if hasUser && (strings.HasPrefix(scheme, "http") || strings.Contains(user, ":")) {
+				c.addError(at, "contains a credential; remove it and set it with mesh repo credential")
 				continue
 			}
 		}
-		once(at, r.URL)
+		checkUnique(at, r.URL)
 	}
 	for i, n := range m.Nodes {
-		once(place{"nodes", i, "name"}, n.Name)
+		checkUnique(location{"nodes", i, "name"}, n.Name)
 	}
 	for i, a := range m.Assignments {
-		once(place{"assignments", i}, a.Module+"@"+a.Node)
+		checkUnique(location{"assignments", i}, a.Module+"@"+a.Node)
 	}
 	for i, p := range m.Placements {
-		once(place{"placements", i}, p.Name())
+		checkUnique(location{"placements", i}, p.Name())
 	}
 	for i, module := range m.Suspended {
-		once(place{"suspended", i}, module)
+		checkUnique(location{"suspended", i}, module)
 	}
 }
 
-// once tells of an entry that its list has already.
-func (c *checker) once() func(at place, name string) {
+// newUniquenessCheck returns a function that records an error if a name appears twice in the same list.
+func (c *checker) newUniquenessCheck() func(at location, name string) {
 	first := map[[2]string]int{}
-	return func(at place, name string) {
+	return func(at location, name string) {
 		key := [2]string{at[0].(string), name}
 		if before, ok := first[key]; ok {
-			c.tell(at, "%s is there already, as %s", quote(name), place{at[0], before}.path())
+			c.addError(at, "%s duplicates %s", quote(name), location{at[0], before}.path())
 			return
 		}
 		first[key] = at[1].(int)

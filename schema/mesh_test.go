@@ -6,8 +6,7 @@ import (
 	"testing"
 )
 
-// A document in another order is written as the one that is kept in git, to the byte.
-func TestMeshTextIsOneWhateverTheOrder(t *testing.T) {
+func TestMeshTextIsCanonical(t *testing.T) {
 	t.Parallel()
 	want, err := os.ReadFile("testdata/accepted/mesh-small.json")
 	if err != nil {
@@ -26,11 +25,11 @@ func TestMeshTextIsOneWhateverTheOrder(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got, err := m.Text(); err != nil || string(got) != string(want) {
-		t.Errorf("%v\n%s", err, got)
+		t.Errorf("Text() = %s, %v; want %s", got, err, want)
 	}
 }
 
-func TestMeshTellsNoListFromAnEmptyOne(t *testing.T) {
+func TestMeshDistinguishesAbsentAndEmptyLists(t *testing.T) {
 	t.Parallel()
 	const text = "{\n  \"schema\": 1,\n  \"assignments\": []\n}\n"
 	m, err := ParseMesh("mesh.json", []byte(text))
@@ -38,18 +37,17 @@ func TestMeshTellsNoListFromAnEmptyOne(t *testing.T) {
 		t.Fatal(err)
 	}
 	if m.Assignments == nil || m.Nodes != nil {
-		t.Errorf("assignments %#v, nodes %#v", m.Assignments, m.Nodes)
+		t.Errorf("assignments = %#v, nodes = %#v; want empty and nil", m.Assignments, m.Nodes)
 	}
 	if got, err := m.Text(); err != nil || string(got) != text {
-		t.Errorf("%v\n%s", err, got)
+		t.Errorf("Text() = %s, %v; want %s", got, err, text)
 	}
 }
 
-// What is refused for a credential in it does not show the credential.
-func TestMeshRefusalShowsNoCredential(t *testing.T) {
+func TestParseMeshErrorOmitsCredential(t *testing.T) {
 	t.Parallel()
 	_, err := ParseMesh("mesh.json", []byte(`{"schema": 1, "repositories": [{"url": "https://s3cret@git.example/a.git"}]}`))
 	if err == nil || strings.Contains(err.Error(), "s3cret") {
-		t.Errorf("%v", err)
+		t.Errorf("err = %v, want an error that omits the credential", err)
 	}
 }

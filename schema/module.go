@@ -2,7 +2,7 @@ package schema
 
 import "encoding/json"
 
-// Module is a module.json, as a person writes it beside the source it describes.
+// Module is a module.json, the file that describes how to build and run the source next to it.
 type Module struct {
 	Schema       string              `json:"$schema,omitempty"`
 	Name         string              `json:"name"`
@@ -14,29 +14,29 @@ type Module struct {
 	Settings     map[string]Setting  `json:"settings,omitempty"`
 	Artifacts    map[string]Artifact `json:"artifacts,omitempty"`
 	Resources    []Resource          `json:"resources,omitempty"`
-	// Secrets maps a required provision to the path where its credential lands.
+	// Secrets maps a required provision to the path of its credential file.
 	Secrets map[string]string `json:"secrets,omitempty"`
-	// OwnSecrets maps a name of the module's choosing to where its value lands.
+	// OwnSecrets declares, by name, the secrets that belong to the module rather than to a provision.
 	OwnSecrets map[string]OwnSecret `json:"own-secrets,omitempty"`
 	// Inputs are further paths, from the repository's root, that builds can read. A change
 	// in one makes the module behind.
 	Inputs []string `json:"inputs,omitempty"`
 }
 
-// Provision is a named thing a module provides. Scope is "node" or "mesh".
+// Provision is a named service that a module offers to other modules. Scope is "node" or "mesh".
 type Provision struct {
 	Name  string `json:"name"`
 	Scope string `json:"scope"`
 	Port  int    `json:"port,omitempty"`
-	// Host is the IP address where consumers reach it; empty is the node's.
+	// Host is the IP address that consumers connect to. It defaults to the node's address.
 	Host string `json:"host,omitempty"`
-	// Grants is the directory on the provider's node where consumers' requests arrive
-	// as sealed files, each a [Grant]. Empty: consumers get an address and no credential.
+	// Grants is the directory on the provider's node that receives one sealed [Grant] file per consumer. If
+	// it is empty, consumers get an address but no credential.
 	Grants string `json:"grants,omitempty"`
 }
 
-// Requirement is something a module needs provided. In module.json a bare string is
-// short for {"name": string}.
+// Requirement names a provision that a module depends on. In module.json a bare string is short for {"name":
+// string}.
 type Requirement struct {
 	Name     string `json:"name"`
 	Optional bool   `json:"optional,omitempty"`
@@ -52,8 +52,8 @@ type Claim struct {
 	Topology string `json:"topology,omitempty"`
 }
 
-// Setting is a typed, defaulted value an assignment may give. Type is one of "string",
-// "integer", "number", "boolean".
+// Setting is a typed parameter, with an optional default, that an assignment can set. Type is "string",
+// "integer", "number" or "boolean".
 type Setting struct {
 	Type        string          `json:"type"`
 	Description string          `json:"description,omitempty"`
@@ -71,23 +71,22 @@ const (
 	KindUpstream = "upstream"
 )
 
-// Artifact is a recipe: what a module has built, or borrows.
+// Artifact describes something that a module builds, or an upstream image that it mirrors.
 type Artifact struct {
 	Kind string `json:"kind"`
-	// Path is relative to the module's path (archive, bundle). "." is all of it.
+	// Path is the source directory of an archive or bundle, relative to the module. "." is the whole module.
 	Path string `json:"path,omitempty"`
 	// Language of a bundle: "go", "node", "rust", "python". Implied by the files in Path
 	// when there is exactly one of go.mod, package.json, Cargo.toml, pyproject.toml.
 	Language string `json:"language,omitempty"`
 	// Package is the main package a Go bundle is built from, as "./cmd/x"; default ".".
 	Package string `json:"package,omitempty"`
-	// Base names an upstream artifact of this module that a bundle used by a container is
-	// laid on, or is [BaseScratch]. Empty is the language's default base.
+	// Base is the base image for a bundle that runs in a container: the name of one of the module's upstream
+	// artifacts, or [BaseScratch]. The default depends on the language.
 	Base string `json:"base,omitempty"`
 	// Entrypoint of a bundle used by a container; default is the one program built.
 	Entrypoint []string `json:"entrypoint,omitempty"`
-	// Dockerfile, Context and Args describe an image. Context is the directory, default
-	// the Dockerfile's.
+	// Dockerfile, Context and Args describe an image build. Context defaults to the Dockerfile's directory.
 	Dockerfile string            `json:"dockerfile,omitempty"`
 	Context    string            `json:"context,omitempty"`
 	Args       map[string]string `json:"args,omitempty"`
@@ -116,16 +115,17 @@ const (
 // BaseScratch is the Base that selects the empty image, unless an artifact has that name.
 const BaseScratch = "scratch"
 
-// OwnSecret is where a module's own secret lands. In module.json a bare string is the path.
+// OwnSecret declares a secret that belongs to the module. In module.json a bare string is short for {"path":
+// string}.
 type OwnSecret struct {
 	// Path is empty for a secret that is used only as ${secret.NAME}.
 	Path string `json:"path,omitempty"`
 	// Owner and Mode apply to the file at Path.
 	Owner string `json:"owner,omitempty"`
 	Mode  string `json:"mode,omitempty"`
-	// Given: the value comes from outside and is never generated.
+	// Given means that an operator must supply the value; it is never generated.
 	Given bool `json:"given,omitempty"`
-	// KeyPair, "x25519", makes it the private half of a key pair, in base64. The public half is
-	// in ${module.nodes}.
+	// KeyPair, if set to "x25519", makes the secret a base64 private key. The public key is available in
+	// ${module.nodes}.
 	KeyPair string `json:"key-pair,omitempty"`
 }

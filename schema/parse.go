@@ -8,7 +8,7 @@ import (
 	jsonv1 "github.com/go-json-experiment/json/v1"
 )
 
-// document is which of the documents is being read.
+// document identifies the type of document being parsed.
 type document int
 
 const (
@@ -27,44 +27,44 @@ var documentTypes = [...]reflect.Type{
 	reflect.TypeFor[Mesh](),
 }
 
-// ParseModule reads a module.json. file is how errors name it.
+// ParseModule parses and validates a module.json. file is used only in error messages.
 func ParseModule(file string, data []byte) (*Module, error) {
-	return parse(file, data, documentModule, (*checker).module)
+	return parseDocument(file, data, documentModule, (*checker).checkModule)
 }
 
 // ParseManifest reads a built manifest.
 func ParseManifest(file string, data []byte) (*Manifest, error) {
-	return parse(file, data, documentManifest, (*checker).manifest)
+	return parseDocument(file, data, documentManifest, (*checker).checkManifest)
 }
 
 // ParseDeclaration reads a node's declaration. Hash and signature are not verified here.
 func ParseDeclaration(file string, data []byte) (*Declaration, error) {
-	return parse(file, data, documentDeclaration, (*checker).declaration)
+	return parseDocument(file, data, documentDeclaration, (*checker).checkDeclaration)
 }
 
 // ParseJob reads a build request.
 func ParseJob(file string, data []byte) (*Job, error) {
-	return parse(file, data, documentJob, (func(*checker, *Job))(nil))
+	return parseDocument(file, data, documentJob, (func(*checker, *Job))(nil))
 }
 
-// ParseResult reads a build's result, and the manifest inside as strictly as by itself.
+// ParseResult parses a build result. An embedded manifest is validated as by [ParseManifest].
 func ParseResult(file string, data []byte) (*Result, error) {
-	return parse(file, data, documentResult, (*checker).result)
+	return parseDocument(file, data, documentResult, (*checker).checkResult)
 }
 
 // ParseReport reads a host's report.
 func ParseReport(file string, data []byte) (*Report, error) {
-	return parse(file, data, documentReport, (func(*checker, *Report))(nil))
+	return parseDocument(file, data, documentReport, (func(*checker, *Report))(nil))
 }
 
 // ParseMesh reads a mesh.json.
 func ParseMesh(file string, data []byte) (*Mesh, error) {
-	return parse(file, data, documentMesh, (*checker).mesh)
+	return parseDocument(file, data, documentMesh, (*checker).checkMesh)
 }
 
-// parse is the pipeline: tokens, names, values, decoding, meaning. Each step sees only
-// what the earlier ones let through, and the first to speak of a path is the one heard.
-func parse[T any](file string, data []byte, doc document, meaning func(*checker, *T)) (*T, error) {
+// parseDocument runs the steps described in the package comment. Each step skips the values that earlier
+// steps rejected.
+func parseDocument[T any](file string, data []byte, doc document, validate func(*checker, *T)) (*T, error) {
 	limit := limits{maxDocumentBytes, maxItems}
 	if doc == documentModule {
 		limit = limits{maxModuleBytes, maxModuleItems}
@@ -72,25 +72,25 @@ func parse[T any](file string, data []byte, doc document, meaning func(*checker,
 	found := &findings{}
 	root := scan(data, limit, found)
 	if root == nil {
-		return nil, found.errors(file, data)
+		return nil, found.toErrors(file, data)
 	}
 	c := &checker{document: doc, found: found, root: root}
-	c.shape(root, shapes()[doc], "", doc)
-	c.values()
+	c.checkShape(root, shapes()[doc], "", doc)
+	c.checkValues()
 	value := new(T)
 	if !root.dropped {
 		err := json.Unmarshal(data, value, jsonv1.DefaultOptionsV1(), json.MatchCaseInsensitiveNames(false))
 		switch {
-		case err == nil && meaning != nil:
-			meaning(c, value)
+		case err == nil && validate != nil:
+			validate(c, value)
 		case err != nil:
-			c.refused = cmp.Or(c.refused, clip(err.Error()))
+			c.fallbackError = cmp.Or(c.fallbackError, truncate(err.Error()))
 		}
 	}
-	if len(found.list) == 0 && c.refused != "" {
-		found.add(root.start, "", "%s", c.refused)
+	if len(found.list) == 0 && c.fallbackError != "" {
+		found.add(root.start, "", "%s", c.fallbackError)
 	}
-	if err := found.errors(file, data); err != nil {
+	if err := found.toErrors(file, data); err != nil {
 		return nil, err
 	}
 	return value, nil

@@ -7,31 +7,30 @@ import (
 	"strings"
 )
 
-// The kinds of [OwnedPath] beside the types of resource.
+// Kinds of [OwnedPath], in addition to the resource types.
 const (
 	PathSecret = "secret"
 	PathGrants = "grants"
 )
 
-// OwnedPath is a path on a machine with what stands there: a directory, file or archive
-// resource, a secret, or a provision's grants directory. Owner is how errors name it.
+// OwnedPath is a path on a node that is managed by a directory, file or archive resource, a secret, or a
+// provision's grants directory. Owner describes it in error messages.
 type OwnedPath struct {
 	Path  string
 	Kind  string
 	Owner string
 }
 
-// PathConflict says that two entries cannot both have their paths; First and Second are
-// indexes into what was checked, Second the one to tell of it.
+// PathConflict describes two entries with incompatible paths. First and Second are indexes into the checked
+// slice; the error should be reported at Second.
 type PathConflict struct {
 	First, Second int
 	Message       string
 }
 
-// PathConflicts finds the paths with two owners: the same path twice, anything inside an
-// archive (which is replaced as a whole) and anything below a file. Only a grants directory
-// may also be declared as a directory, for its mode and owner. Paths holding a reference
-// are not known yet and are passed over.
+// PathConflicts finds duplicate paths, paths inside an archive (which is replaced as a whole) and paths below
+// a file. As an exception, a grants directory may also be declared as a directory, to set its mode and owner.
+// Paths with unexpanded references are skipped.
 func PathConflicts(paths []OwnedPath) []PathConflict {
 	order := make([]int, 0, len(paths))
 	for i, p := range paths {
@@ -39,17 +38,17 @@ func PathConflicts(paths []OwnedPath) []PathConflict {
 			order = append(order, i)
 		}
 	}
-	// With "/" before every other character, what is inside a path follows it directly.
+	// Sorting "/" before all other characters puts a path's descendants directly after it.
 	slices.SortStableFunc(order, func(a, b int) int { return comparePaths(paths[a].Path, paths[b].Path) })
 	var conflicts []PathConflict
-	var outer []int // the paths the current one is inside of, outermost first
+	var outer []int // ancestors of the current path, outermost first
 	for _, i := range order {
-		for len(outer) > 0 && !within(paths[i].Path, paths[outer[len(outer)-1]].Path) {
+		for len(outer) > 0 && !isWithin(paths[i].Path, paths[outer[len(outer)-1]].Path) {
 			outer = outer[:len(outer)-1]
 		}
 		for _, o := range outer {
-			if message := conflict(paths[o], paths[i]); message != "" {
-				// Told of the later one, unless the place matters more than the order.
+			if message := describeConflict(paths[o], paths[i]); message != "" {
+				// Report the conflict at the entry that was declared later.
 				conflicts = append(conflicts, PathConflict{min(o, i), max(o, i), message})
 				break
 			}
@@ -62,24 +61,24 @@ func PathConflicts(paths []OwnedPath) []PathConflict {
 	return conflicts
 }
 
-// conflict says why inner cannot be at or below outer, or nothing.
-func conflict(outer, inner OwnedPath) string {
+// describeConflict explains why inner cannot be at or below outer. It returns "" if there is no conflict.
+func describeConflict(outer, inner OwnedPath) string {
 	switch {
 	case outer.Path == inner.Path:
 		if outer.Kind != inner.Kind && min(outer.Kind, inner.Kind) == TypeDirectory && max(outer.Kind, inner.Kind) == PathGrants {
 			return ""
 		}
-		return fmt.Sprintf("%s has two owners, %s and %s; a path on the machine has one", clip(inner.Path), outer.Owner, inner.Owner)
+		return fmt.Sprintf("%s has two owners, %s and %s; a path can have only one", truncate(inner.Path), outer.Owner, inner.Owner)
 	case outer.Kind == TypeArchive:
-		return fmt.Sprintf("%s (%s) is inside %s, which %s replaces as a whole; put it beside", clip(inner.Path), inner.Owner, clip(outer.Path), outer.Owner)
+		return fmt.Sprintf("%s (%s) is inside %s, which %s replaces as a whole; move it outside the archive", truncate(inner.Path), inner.Owner, truncate(outer.Path), outer.Owner)
 	case outer.Kind == TypeFile, outer.Kind == PathSecret:
-		return fmt.Sprintf("%s (%s) is below %s, which is a file (%s)", clip(inner.Path), inner.Owner, clip(outer.Path), outer.Owner)
+		return fmt.Sprintf("%s (%s) is below %s, which is a file (%s)", truncate(inner.Path), inner.Owner, truncate(outer.Path), outer.Owner)
 	}
 	return ""
 }
 
-// within says whether path is dir or below it.
-func within(path, dir string) bool {
+// isWithin reports whether path is dir or a descendant of it.
+func isWithin(path, dir string) bool {
 	return path == dir || dir == "/" || strings.HasPrefix(path, dir) && path[len(dir)] == '/'
 }
 

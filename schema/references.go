@@ -6,14 +6,18 @@ import (
 	"strings"
 )
 
-// RefKind is what a reference asks for.
+// RefKind is the kind of value that a [Reference] resolves to.
 type RefKind string
 
-// The kinds of reference: ${name} is a setting, ${node.name}, ${node.address} and
-// ${node.private-address} the node, ${module.commit} the commit that the module's manifest was
-// built from, ${module.nodes} where else it is, as a list of [ModuleNode], ${provision.<name>.host}
-// and .port a required provision, ${secret.<name>.path} where a secret lands.
-// ${secret.<name>} and ${provision.<name>.url}, .user, .password and .database are secret values.
+// The kinds of reference:
+//
+//   - ${name}: a setting.
+//   - ${node.name}, ${node.address}, ${node.private-address}: the current node.
+//   - ${module.commit}: the commit that the manifest was built from.
+//   - ${module.nodes}: the module's nodes, as a list of [ModuleNode].
+//   - ${provision.<name>.host}, .port: the address of a required provision.
+//   - ${provision.<name>.url}, .user, .password, .database: its credential, which is secret.
+//   - ${secret.<name>}, ${secret.<name>.path}: a secret's value and file path.
 const (
 	RefSetting   RefKind = "setting"
 	RefNode      RefKind = "node"
@@ -22,19 +26,19 @@ const (
 	RefSecret    RefKind = "secret"
 )
 
-// ModuleNodes is the reference that stands in the content of a file only: others have to be told
-// when the list changes, and are found by it.
+// ModuleNodes is allowed only in file content. When the list changes, the controller searches file content
+// for this string to find the modules to update.
 const ModuleNodes = "${module.nodes}"
 
-// Reference is one ${…} in a string value of a resource. Name is empty for the node and the
-// module, Field for a setting and for a secret's value.
+// Reference is one ${…} in a resource's string value. Name is empty for node and module references. Field
+// is empty for settings and secret values.
 type Reference struct {
 	Kind  RefKind
 	Name  string
 	Field string
 }
 
-// String is the reference as written.
+// String returns the reference in ${…} syntax.
 func (r Reference) String() string {
 	switch r.Kind {
 	case RefSetting:
@@ -65,8 +69,8 @@ func (r Reference) SecretKey() string {
 // text that ends in "$", because the two would read as an escape.
 func Escape(s string) string { return strings.ReplaceAll(s, "${", "$${") }
 
-// Expand replaces every ${…} of a string by what value gives for it, and "$${" by a
-// literal "${". What a value holds is not expanded again.
+// Expand replaces each ${…} in s with the result of value, and each "$${" with a literal "${". Substituted
+// text is not expanded again.
 func Expand(s string, value func(Reference) (string, error)) (string, error) {
 	if !strings.Contains(s, "${") {
 		return s, nil
@@ -127,7 +131,7 @@ func parseReference(inside string) (Reference, error) {
 		len(parts) == 3 && parts[0] == "secret" && parts[2] == "path":
 		return Reference{Kind: RefKind(parts[0]), Name: parts[1], Field: parts[2]}, nil
 	}
-	return Reference{}, fmt.Errorf("%s refers to nothing known: there are ${<setting>}, ${node.name}, ${node.address}, ${node.private-address}, "+
+	return Reference{}, fmt.Errorf("%s is not a valid reference: valid forms are ${<setting>}, ${node.name}, ${node.address}, ${node.private-address}, "+
 		"${module.commit}, ${module.nodes}, ${provision.<name>.host} (also .port, .url, .user, .password and .database), "+
 		"${secret.<name>} and ${secret.<name>.path}; write \"$${\" for a literal \"${\"",
 		quote("${"+inside+"}"))

@@ -11,16 +11,16 @@ const (
 	TypeService   = "service"
 )
 
-// Resource is one typed entry of a module.json, a manifest or a declaration. Which fields
-// a type has is in the comment of each; the parser refuses the others by name.
+// Resource is one entry in the resources of a module.json, manifest or declaration. The field comments list
+// the types that each field applies to; the parser rejects it for other types.
 //
-// A reference to something built is written three ways, one per document: in module.json
-// Artifact; in manifest and declaration Source and Digest (archive) or Image (container).
+// A module.json refers to build output by Artifact. Manifests and declarations use Source and Digest for
+// archives, and Image for containers.
 type Resource struct {
 	// ID is unique in its module; in a declaration it is "<module>/<id>".
 	ID    string   `json:"id"`
 	Type  string   `json:"type"`
-	After []string `json:"after,omitempty"` // ids of the same document
+	After []string `json:"after,omitempty"` // IDs of the resources to apply first
 
 	Artifact string `json:"artifact,omitempty"` // module.json only
 
@@ -46,7 +46,7 @@ type Resource struct {
 	Mounts       []Mount           `json:"mounts,omitempty"`
 	Ports        []Port            `json:"ports,omitempty"`
 	Networks     []string          `json:"networks,omitempty"` // "host", or names; default the engine's bridge
-	DNS          []string          `json:"dns,omitempty"`      // IP addresses to ask for names, before the node's own
+	DNS          []string          `json:"dns,omitempty"`      // DNS server addresses, tried before the node's own
 	Devices      []string          `json:"devices,omitempty"`
 	Limits       *Limits           `json:"limits,omitempty"`
 	User         string            `json:"user,omitempty"` // container, service
@@ -109,36 +109,36 @@ type Port struct {
 	Protocol  string `json:"protocol,omitempty"` // "tcp" (default) or "udp"
 }
 
-// Published is where on the node a port is published, with the defaults filled in and without
-// Container: two ports of which it is the same cannot both be.
+// Published returns the node side of the port mapping, with defaults filled in. Two ports conflict if their
+// results are equal.
 func (p Port) Published() Port {
 	return Port{Host: cmp.Or(p.Host, p.Container), Address: p.Address, Protocol: cmp.Or(p.Protocol, "tcp")}
 }
 
-// Limits of a container. Memory in bytes, CPUs in cores, PIDs a count; 0 is none.
+// Limits holds a container's resource limits. Memory is in bytes and CPUs in cores. Zero means unlimited.
 type Limits struct {
 	Memory int64   `json:"memory,omitempty"`
 	CPUs   float64 `json:"cpus,omitempty"`
 	PIDs   int64   `json:"pids,omitempty"`
 }
 
-// Health says how to see that a container or service works; exactly one of HTTP, TCP, Exec,
-// Path and Disable. Interval, Timeout and Window are seconds.
+// Health is the health check of a container or service. Set exactly one of HTTP, TCP, Exec, Path and Disable.
+// Interval, Timeout and Window are in seconds.
 type Health struct {
-	HTTP     string   `json:"http,omitempty"`   // URL; 2xx is healthy, or what Status says
-	Status   []int    `json:"status,omitempty"` // of HTTP: the answers that are healthy, such as 200 and 401
-	TCP      string   `json:"tcp,omitempty"`    // host:port; accepting is healthy, of a container and keeping the connection
+	HTTP     string   `json:"http,omitempty"`   // URL to request
+	Status   []int    `json:"status,omitempty"` // healthy HTTP status codes; the default is any 2xx
+	TCP      string   `json:"tcp,omitempty"`    // host:port that must accept a connection and, for a container, keep it open
 	Exec     []string `json:"exec,omitempty"`   // exit 0 is healthy
 	Interval int      `json:"interval,omitempty"`
 	Window   int      `json:"window,omitempty"`  // how long it may take to become healthy
-	Timeout  int      `json:"timeout,omitempty"` // of one check
+	Timeout  int      `json:"timeout,omitempty"` // timeout of a single check
 	Path     string   `json:"path,omitempty"`    // container: HTTP path, requested from the container directly
 	Port     int      `json:"port,omitempty"`    // container port for Path; by default the first published or exposed one
 	Disable  bool     `json:"disable,omitempty"` // container: ignore the image's HEALTHCHECK
 }
 
-// Sealed is bytes only one node can open (HPKE, X25519, base mode). Info binds mesh, node,
-// key fingerprint, module, secret and version, so that it cannot be moved to another field.
+// Sealed is data encrypted to a single recipient (HPKE, X25519, base mode). Info binds it to the mesh, node,
+// key fingerprint, module, secret and version, so it cannot be reused in another field.
 type Sealed struct {
 	Recipient string `json:"recipient"` // fingerprint of the sealing key, sha256:<hex>
 	Info      string `json:"info"`

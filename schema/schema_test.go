@@ -14,17 +14,17 @@ import (
 	"pgregory.net/rapid"
 )
 
-func TestAcceptedDocumentsEncodeAndAreAcceptedAgain(t *testing.T) {
+func TestValidDocumentsRoundTrip(t *testing.T) {
 	t.Parallel()
-	for doc, texts := range accepted(t) {
+	for doc, texts := range loadValidDocuments(t) {
 		for file, data := range texts {
-			again(t, doc, file, data)
+			checkRoundTrip(t, doc, file, data)
 		}
 	}
 }
 
-// again parses what is acceptable, encodes it, and parses that: the same value.
-func again(t *testing.T, doc, file string, data []byte) {
+// checkRoundTrip verifies that a valid document's canonical form parses and re-encodes to the same bytes.
+func checkRoundTrip(t *testing.T, doc, file string, data []byte) {
 	t.Helper()
 	value, err := parseAs(doc, file, data)
 	if err != nil {
@@ -38,7 +38,7 @@ func again(t *testing.T, doc, file string, data []byte) {
 	}
 	value, err = parseAs(doc, "canonical", first)
 	if err != nil {
-		t.Errorf("%s %s: its canonical form %s is refused: %v", doc, file, first, err)
+		t.Errorf("%s %s: parse canonical form %s: %v", doc, file, first, err)
 		return
 	}
 	second, err := Canonical(value)
@@ -55,18 +55,16 @@ func TestShortFormsEncodeAsObjects(t *testing.T) {
 	}
 	got, err := Canonical(m)
 	if want := `{"claims":[{"role":"c"}],"name":"a","own-secrets":{"d":{"path":"/d"}},"requires":[{"name":"b"}]}`; err != nil || string(got) != want {
-		t.Errorf("%s, %v; want %s", got, err, want)
+		t.Errorf("Canonical = %s, %v; want %s", got, err, want)
 	}
 }
 
-// The tables by which fields are told apart and the definitions by which values are
-// checked must speak of the same fields.
-func TestFieldTablesAreThoseOfTheDefinitions(t *testing.T) {
+func TestFieldTablesMatchCUEDefinitions(t *testing.T) {
 	t.Parallel()
 	e := newEngine()
 	fieldsOf := func(name string) []string {
 		var names []string
-		fields, err := e.definition(name).Fields(cue.Optional(true))
+		fields, err := e.lookupDefinition(name).Fields(cue.Optional(true))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -76,7 +74,7 @@ func TestFieldTablesAreThoseOfTheDefinitions(t *testing.T) {
 		slices.Sort(names)
 		return names
 	}
-	same := func(name string, fields []string) {
+	checkFields := func(name string, fields []string) {
 		t.Helper()
 		slices.Sort(fields)
 		if got := fieldsOf(name); !slices.Equal(got, fields) {
@@ -92,7 +90,7 @@ func TestFieldTablesAreThoseOfTheDefinitions(t *testing.T) {
 			seen[s] = true
 			inline := []string{"Claim", "Resource", "Artifact", "ContainerFile", "DeviceSection", "SiteSection"}
 			if s.kind == shapeObject && !slices.Contains(inline, s.goType.Name()) {
-				same(s.goType.Name(), slices.Clone(s.names))
+				checkFields(s.goType.Name(), slices.Clone(s.names))
 			}
 			walk(s.elem, seen)
 			for _, field := range s.fields {
@@ -103,20 +101,20 @@ func TestFieldTablesAreThoseOfTheDefinitions(t *testing.T) {
 	}
 	for _, kind := range artifactKinds {
 		n := &node{kind: '{', children: []*node{{kind: '"', key: "kind", text: kind}}}
-		same(definitionOf(n, shapes()[documentModule].fields["artifacts"].elem, documentModule), append([]string{"kind"}, artifactFields[kind]...))
+		checkFields(definitionNameFor(n, shapes()[documentModule].fields["artifacts"].elem, documentModule), append([]string{"kind"}, artifactFields[kind]...))
 	}
 	for _, doc := range []document{documentModule, documentManifest, documentDeclaration} {
 		for _, kind := range resourceTypes {
 			n := &node{kind: '{', children: []*node{{kind: '"', key: "type", text: kind}}}
-			fields := slices.Concat([]string{"id", "type", "after"}, carried(doc, kind), resourceFields[kind])
+			fields := slices.Concat([]string{"id", "type", "after"}, payloadFields(doc, kind), resourceFields[kind])
 			if doc == documentManifest && kind == TypeContainer {
 				fields = append(fields, "secrets") // manifests share the declaration's definition
 			}
-			same(definitionOf(n, shapes()[doc].fields["resources"].elem, doc), fields)
+			checkFields(definitionNameFor(n, shapes()[doc].fields["resources"].elem, doc), fields)
 		}
 	}
-	same("ModuleContainerFile", containerFileFields(documentModule))
-	same("ContainerFile", containerFileFields(documentManifest))
+	checkFields("ModuleContainerFile", containerFileFields(documentModule))
+	checkFields("ContainerFile", containerFileFields(documentManifest))
 }
 
 func TestCanonicalIsRFC8785(t *testing.T) {
@@ -134,7 +132,6 @@ func TestCanonicalIsRFC8785(t *testing.T) {
 	}
 }
 
-// Another implementation of RFC 8785 gives the same bytes.
 func TestCanonicalAgreesWithAnotherImplementation(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -156,12 +153,12 @@ func TestCanonicalAgreesWithAnotherImplementation(t *testing.T) {
 			t.Fatal(err)
 		}
 		if !bytes.Equal(got, want) && !bytes.Contains(text, []byte(":null")) {
-			t.Fatalf("%s is %s here and %s there", text, got, want)
+			t.Fatalf("Canonical(%s) = %s, want %s", text, got, want)
 		}
 	})
 }
 
-func TestHashLeavesOutWhatAPushDecides(t *testing.T) {
+func TestHashDeclarationIgnoresPushMetadata(t *testing.T) {
 	t.Parallel()
 	d := Declaration{Schema: Version, Node: "n1"}
 	first, err := HashDeclaration(d)
@@ -171,8 +168,8 @@ func TestHashLeavesOutWhatAPushDecides(t *testing.T) {
 	pushed := d
 	pushed.Epoch, pushed.Generation, pushed.Hash, pushed.Signature = 2, 42, first, []byte{1}
 	pushed.Modules, pushed.Resources = map[string]string{}, []Resource{}
-	if again, err := HashDeclaration(pushed); err != nil || again != first {
-		t.Errorf("hash of the pushed declaration is %s, %v; want %s", again, err, first)
+	if got, err := HashDeclaration(pushed); err != nil || got != first {
+		t.Errorf("hash of the pushed declaration is %s, %v; want %s", got, err, first)
 	}
 	pushed.Node = "n2"
 	if other, err := HashDeclaration(pushed); err != nil || other == first {
@@ -180,9 +177,9 @@ func TestHashLeavesOutWhatAPushDecides(t *testing.T) {
 	}
 }
 
-func TestParsersServeManyAtOnce(t *testing.T) {
+func TestParsersAreSafeForConcurrentUse(t *testing.T) {
 	t.Parallel()
-	all := accepted(t)
+	all := loadValidDocuments(t)
 	var group sync.WaitGroup
 	for range 16 {
 		group.Go(func() {
@@ -219,8 +216,7 @@ func TestExpand(t *testing.T) {
 	}
 }
 
-// The quick check for conflicts finds exactly the pairs a check of all pairs finds.
-func TestPathConflictsAreThoseOfAllPairs(t *testing.T) {
+func TestPathConflictsMatchesBruteForce(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		path := rapid.StringMatching(`(/[ab.-]){1,4}`)
@@ -228,31 +224,31 @@ func TestPathConflictsAreThoseOfAllPairs(t *testing.T) {
 		list := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) OwnedPath {
 			return OwnedPath{Path: path.Draw(t, "path"), Kind: kind.Draw(t, "kind")}
 		}), 0, 8).Draw(t, "paths")
-		told := make(map[int]bool)
+		reported := make(map[int]bool)
 		for _, c := range PathConflicts(list) {
-			told[c.First], told[c.Second] = true, true
+			reported[c.First], reported[c.Second] = true, true
 		}
 		for i, outer := range list {
 			for j, inner := range list {
-				if i != j && within(inner.Path, outer.Path) && conflict(outer, inner) != "" && !told[i] && !told[j] {
-					t.Fatalf("%v and %v are not told of", outer, inner)
+				if i != j && isWithin(inner.Path, outer.Path) && describeConflict(outer, inner) != "" && !reported[i] && !reported[j] {
+					t.Fatalf("conflict between %v and %v was not reported", outer, inner)
 				}
 			}
 		}
 	})
 }
 
-func TestErrorsThatAreCutShortSaySo(t *testing.T) {
+func TestErrorsNoteTruncation(t *testing.T) {
 	t.Parallel()
-	const said = "there may be more"
+	const note = "there may be more"
 	for count, more := range map[int]bool{MaxErrors - 1: false, MaxErrors + 1: true} {
 		fields := make([]string, count)
 		for i := range fields {
 			fields[i] = fmt.Sprintf(`"field-%d": 1`, i)
 		}
 		_, err := ParseModule("module.json", []byte(`{"name": "web", `+strings.Join(fields, ", ")+`}`))
-		if err == nil || strings.HasSuffix(err.Error(), said) != more {
-			t.Errorf("%d errors: %v", count, err)
+		if err == nil || strings.HasSuffix(err.Error(), note) != more {
+			t.Errorf("%d invalid fields: err = %v, want truncation note: %v", count, err, more)
 		}
 	}
 }

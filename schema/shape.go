@@ -11,18 +11,17 @@ import (
 	"time"
 )
 
-// A shape says which fields an object has and of what JSON kind each is. It is read off
-// the Go types, so that a field cannot be decoded without being known here; the values
-// allowed inside are CUE's matter.
+// A shape describes an object's fields and their JSON kinds. Shapes are derived from the Go types, so every
+// decodable field is covered. The CUE definitions constrain the values.
 type shape struct {
-	kind   shapeKind
-	noun   string            // "an artifact"
-	fields map[string]*shape // of an object
-	names  []string          // its fields in order
-	elem   *shape            // of a list or map
-	short  bool              // a bare string stands for the object
-	empty  bool              // null is read as empty: a list or map Go may leave nil
-	goType reflect.Type
+	kind      shapeKind
+	noun      string            // "an artifact"
+	fields    map[string]*shape // set for objects
+	names     []string          // field names, in declaration order
+	elem      *shape            // set for lists and maps
+	shorthand bool              // a bare string is accepted as shorthand for the object
+	nullable  bool              // null is treated as empty, because Go encodes a nil list or map that way
+	goType    reflect.Type
 }
 
 type shapeKind int
@@ -42,8 +41,8 @@ func (k shapeKind) String() string {
 	return [...]string{"any value", "an object", "an object", "a list", "a string", "an integer", "a number", "true or false"}[k]
 }
 
-// takes says whether a value of a JSON kind can be of the shape's.
-func (k shapeKind) takes(kind jsonKind) bool {
+// acceptsJSONKind reports whether a value of the given JSON kind is valid for k.
+func (k shapeKind) acceptsJSONKind(kind jsonKind) bool {
 	kinds := [...]string{`nft"0{[`, "{", "{", "[", `"`, "0", "0", "tf"}[k]
 	return strings.ContainsRune(kinds, rune(kind))
 }
@@ -88,8 +87,8 @@ var nouns = map[reflect.Type]string{
 	reflect.TypeFor[MeshDevice]():      "a device",
 }
 
-// shapeOf reads a type's shape, once per type.
-func shapeOf(t reflect.Type, known map[reflect.Type]*shape) *shape {
+// buildShape derives the shape of t, caching results in known.
+func buildShape(t reflect.Type, known map[reflect.Type]*shape) *shape {
 	if s := known[t]; s != nil {
 		return s
 	}
@@ -105,7 +104,7 @@ func shapeOf(t reflect.Type, known map[reflect.Type]*shape) *shape {
 	switch t.Kind() {
 	case reflect.Pointer:
 		delete(known, t)
-		return shapeOf(t.Elem(), known)
+		return buildShape(t.Elem(), known)
 	case reflect.String:
 		s.kind = shapeString
 	case reflect.Bool:
@@ -115,22 +114,22 @@ func shapeOf(t reflect.Type, known map[reflect.Type]*shape) *shape {
 	case reflect.Float64:
 		s.kind = shapeNumber
 	case reflect.Slice:
-		s.kind, s.elem = shapeList, shapeOf(t.Elem(), known)
+		s.kind, s.elem = shapeList, buildShape(t.Elem(), known)
 	case reflect.Map:
-		s.kind, s.elem = shapeMap, shapeOf(t.Elem(), known)
+		s.kind, s.elem = shapeMap, buildShape(t.Elem(), known)
 	case reflect.Struct:
 		s.kind, s.noun = shapeObject, nouns[t]
-		s.short = t == reflect.TypeFor[Requirement]() || t == reflect.TypeFor[Claim]() || t == reflect.TypeFor[OwnSecret]()
+		s.shorthand = t == reflect.TypeFor[Requirement]() || t == reflect.TypeFor[Claim]() || t == reflect.TypeFor[OwnSecret]()
 		s.fields = make(map[string]*shape)
 		for field := range t.Fields() {
 			name, options, _ := strings.Cut(field.Tag.Get("json"), ",")
-			below := shapeOf(field.Type, known)
-			if !strings.Contains(options, "omit") && (below.kind == shapeList || below.kind == shapeMap) {
-				copied := *below
-				copied.empty = true
-				below = &copied
+			fieldShape := buildShape(field.Type, known)
+			if !strings.Contains(options, "omit") && (fieldShape.kind == shapeList || fieldShape.kind == shapeMap) {
+				copied := *fieldShape
+				copied.nullable = true
+				fieldShape = &copied
 			}
-			s.fields[name] = below
+			s.fields[name] = fieldShape
 			s.names = append(s.names, name)
 		}
 	default:
@@ -139,81 +138,80 @@ func shapeOf(t reflect.Type, known map[reflect.Type]*shape) *shape {
 	return s
 }
 
-// shapes holds the shape of every document, made at the first parse.
+// shapes returns the shape of every document type, computed on first use.
 var shapes = sync.OnceValue(func() map[document]*shape {
 	known := make(map[reflect.Type]*shape)
 	return map[document]*shape{
-		documentModule:      shapeOf(reflect.TypeFor[Module](), known),
-		documentManifest:    shapeOf(reflect.TypeFor[Manifest](), known),
-		documentDeclaration: shapeOf(reflect.TypeFor[Declaration](), known),
-		documentJob:         shapeOf(reflect.TypeFor[Job](), known),
-		documentResult:      shapeOf(reflect.TypeFor[Result](), known),
-		documentReport:      shapeOf(reflect.TypeFor[Report](), known),
-		documentMesh:        shapeOf(reflect.TypeFor[Mesh](), known),
+		documentModule:      buildShape(reflect.TypeFor[Module](), known),
+		documentManifest:    buildShape(reflect.TypeFor[Manifest](), known),
+		documentDeclaration: buildShape(reflect.TypeFor[Declaration](), known),
+		documentJob:         buildShape(reflect.TypeFor[Job](), known),
+		documentResult:      buildShape(reflect.TypeFor[Result](), known),
+		documentReport:      buildShape(reflect.TypeFor[Report](), known),
+		documentMesh:        buildShape(reflect.TypeFor[Mesh](), known),
 	}
 })
 
-// checker carries one document through the steps.
+// checker holds the validation state for one document.
 type checker struct {
-	document document
-	found    *findings
-	root     *node
-	engine   *engine // lent while values are checked
-	refused  string  // what CUE said last, should nothing better be found
+	document      document
+	found         *findings
+	root          *node
+	engine        *engine // set only during checkValues
+	fallbackError string  // raw CUE or decoding error, reported only if there are no findings
 }
 
-// shape checks a value's kind and an object's field names, all the way down. What it
-// refuses is dropped from the tree.
-func (c *checker) shape(n *node, s *shape, path string, doc document) {
+// checkShape recursively checks JSON kinds and field names. It marks rejected values as dropped.
+func (c *checker) checkShape(n *node, s *shape, path string, doc document) {
 	if n.dropped || s.kind == shapeAny {
 		return
 	}
-	if !c.kind(n, s, path) {
+	if !c.checkKind(n, s, path) {
 		n.dropped = true
 		return
 	}
 	switch {
 	case n.kind == '[':
 		for i, child := range n.children {
-			c.shape(child, s.elem, joinPath(path, i), doc)
+			c.checkShape(child, s.elem, joinPath(path, i), doc)
 		}
 	case s.kind == shapeMap && n.kind == '{':
 		for _, child := range n.children {
-			c.shape(child, s.elem, joinPath(path, child.key), doc)
+			c.checkShape(child, s.elem, joinPath(path, child.key), doc)
 		}
 	case s.kind == shapeObject && n.kind == '{':
 		if s.goType == reflect.TypeFor[Manifest]() {
 			doc = documentManifest
 		}
-		fields := c.fields(n, s, path, doc)
+		fields := c.allowedFields(n, s, path, doc)
 		for _, child := range n.children {
 			if child.dropped {
 				continue
 			}
-			below := joinPath(path, child.key)
+			childPath := joinPath(path, child.key)
 			if !slices.Contains(fields.allowed, child.key) {
-				c.found.add(child.keyStart, below, "%s", fields.refusal(child.key, func(meant string) string {
-					if meant == "artifacts" {
-						return c.form(child, shapes()[documentModule].fields[meant].elem)
+				c.found.add(child.keyStart, childPath, "%s", fields.unknownFieldMessage(child.key, func(intended string) string {
+					if intended == "artifacts" {
+						return c.suggestValue(child, shapes()[documentModule].fields[intended].elem)
 					}
-					return c.form(child, s.fields[meant])
+					return c.suggestValue(child, s.fields[intended])
 				}))
 				child.dropped = true
 				continue
 			}
-			c.shape(child, s.fields[child.key], below, doc)
+			c.checkShape(child, s.fields[child.key], childPath, doc)
 		}
 	}
 }
 
-// kind says whether the value is of the shape's JSON kind, and tells when not.
-func (c *checker) kind(n *node, s *shape, path string) bool {
-	want, ok := s.kind.String(), s.kind.takes(n.kind)
-	if s.short {
+// checkKind reports whether n has the JSON kind that s requires, and records an error if not.
+func (c *checker) checkKind(n *node, s *shape, path string) bool {
+	want, ok := s.kind.String(), s.kind.acceptsJSONKind(n.kind)
+	if s.shorthand {
 		want, ok = "a string or an object", ok || n.kind == '"'
 	}
 	if ok && s.kind == shapeInteger && strings.ContainsAny(n.text, ".eE") {
-		c.found.add(n.start, path, "must be an integer, not %s", clip(n.text))
+		c.found.add(n.start, path, "must be an integer, not %s", truncate(n.text))
 		return false
 	}
 	if ok && s.goType == reflect.TypeFor[time.Time]() {
@@ -228,16 +226,16 @@ func (c *checker) kind(n *node, s *shape, path string) bool {
 			return false
 		}
 	}
-	if n.kind == 'n' && s.empty {
+	if n.kind == 'n' && s.nullable {
 		n.kind = map[shapeKind]jsonKind{shapeList: '[', shapeMap: '{'}[s.kind]
 		return true
 	}
 	if !ok {
-		got, form := kindName(n.kind), c.form(n, s)
+		got, form := kindName(n.kind), c.suggestValue(n, s)
 		if form != "" || n.kind == 't' || n.kind == 'f' {
-			got = shown(n)
+			got = describeValue(n)
 		}
-		c.found.add(n.start, path, "must be %s, not %s%s", want, got, write(form))
+		c.found.add(n.start, path, "must be %s, not %s%s", want, got, suggestionSuffix(form))
 	}
 	return ok
 }

@@ -25,9 +25,9 @@ var definitionFiles embed.FS
 // definitionNames are the embedded files.
 var definitionNames = []string{"names.cue", "module.cue", "manifest.cue", "declaration.cue", "job.cue", "report.cue", "mesh.cue"}
 
-// engine is one CUE context with the definitions compiled. A context is not safe for
-// concurrent use and keeps every label it has ever seen, so engines are lent to one parse
-// at a time and retired after engineUses documents: memory stays flat however many pass.
+// engine is a CUE context with the compiled definitions. A context is not safe for concurrent use and retains
+// every label it sees. Each engine therefore serves one parse at a time, and is discarded after maxEngineUses
+// documents to bound memory.
 type engine struct {
 	ctx    *cue.Context
 	root   cue.Value
@@ -35,26 +35,26 @@ type engine struct {
 	uses   int
 }
 
-const engineUses = 2000
+const maxEngineUses = 2000
 
-// engines keeps idle engines, one per processor at most.
-var engines = sync.OnceValue(func() chan *engine { return make(chan *engine, runtime.GOMAXPROCS(0)) })
+// idleEngines returns the pool of idle engines, which holds at most one per processor.
+var idleEngines = sync.OnceValue(func() chan *engine { return make(chan *engine, runtime.GOMAXPROCS(0)) })
 
-func borrowEngine() *engine {
+func acquireEngine() *engine {
 	select {
-	case e := <-engines():
+	case e := <-idleEngines():
 		return e
 	default:
 		return newEngine()
 	}
 }
 
-func (e *engine) giveBack() {
-	if e.uses++; e.uses >= engineUses {
+func (e *engine) returnToPool() {
+	if e.uses++; e.uses >= maxEngineUses {
 		return
 	}
 	select {
-	case engines() <- e:
+	case idleEngines() <- e:
 	default:
 	}
 }
@@ -89,7 +89,7 @@ func addFile(instance *build.Instance, name string, text []byte) error {
 	return nil
 }
 
-func (e *engine) definition(name string) cue.Value {
+func (e *engine) lookupDefinition(name string) cue.Value {
 	v, ok := e.byName[name]
 	if !ok {
 		v = e.root.LookupPath(cue.MakePath(cue.Def(name)))
@@ -101,34 +101,34 @@ func (e *engine) definition(name string) cue.Value {
 	return v
 }
 
-// values checks every object against its own CUE definition. Dispatching by type and kind
-// here, rather than by disjunctions there, is faster and gives errors with a place.
-func (c *checker) values() {
+// checkValues validates every object against its CUE definition. Selecting the definition in Go is faster
+// than using CUE disjunctions, and yields errors with a position.
+func (c *checker) checkValues() {
 	if c.root.dropped {
 		return
 	}
-	c.engine = borrowEngine()
-	defer func() { c.engine.giveBack(); c.engine = nil }()
-	c.value(c.root, shapes()[c.document], "", c.document)
+	c.engine = acquireEngine()
+	defer func() { c.engine.returnToPool(); c.engine = nil }()
+	c.checkAgainstDefinition(c.root, shapes()[c.document], "", c.document)
 }
 
-// ownDefinition are the types whose values are checked one by one.
-var ownDefinition = map[reflect.Type]bool{
+// checkedSeparately holds the types that are validated individually instead of as part of their parent.
+var checkedSeparately = map[reflect.Type]bool{
 	reflect.TypeFor[Manifest](): true, reflect.TypeFor[Resource](): true, reflect.TypeFor[Artifact](): true,
 	reflect.TypeFor[Requirement](): true, reflect.TypeFor[Claim](): true, reflect.TypeFor[OwnSecret](): true,
 	reflect.TypeFor[MeshRepository](): true, reflect.TypeFor[MeshNode](): true, reflect.TypeFor[MeshAssignment](): true,
 	reflect.TypeFor[MeshPlacement](): true,
 }
 
-// definitionOf picks the definition for an object, "" when it does not say what it is.
-func definitionOf(n *node, s *shape, doc document) string {
+// definitionNameFor returns the name of the CUE definition for n, or "" if its type or kind is unknown.
+func definitionNameFor(n *node, s *shape, doc document) string {
 	switch s.goType {
 	case reflect.TypeFor[Resource]():
 		kind := n.member("type")
 		if kind == nil {
 			return ""
 		}
-		variant := doc == documentModule
+		inModule := doc == documentModule
 		switch kind.text {
 		case TypeDirectory:
 			return "Directory"
@@ -138,9 +138,9 @@ func definitionOf(n *node, s *shape, doc document) string {
 			}
 			return "File"
 		case TypeArchive:
-			return map[bool]string{true: "ModuleArchive", false: "Archive"}[variant]
+			return map[bool]string{true: "ModuleArchive", false: "Archive"}[inModule]
 		case TypeContainer:
-			return map[bool]string{true: "ModuleContainer", false: "Container"}[variant]
+			return map[bool]string{true: "ModuleContainer", false: "Container"}[inModule]
 		case TypeService:
 			return "Service"
 		}
@@ -165,31 +165,32 @@ func definitionOf(n *node, s *shape, doc document) string {
 	return s.goType.Name()
 }
 
-// value checks one object with a definition of its own, then those inside it.
-func (c *checker) value(n *node, s *shape, path string, doc document) {
+// checkAgainstDefinition validates n, and then the nested objects that are checked separately.
+func (c *checker) checkAgainstDefinition(n *node, s *shape, path string, doc document) {
 	if s.goType == reflect.TypeFor[Manifest]() {
 		doc = documentManifest
 	}
-	var inside []func()
-	expr := c.expr(n, s, path, doc, &inside, true)
-	if name := definitionOf(n, s, doc); name != "" {
-		definition := c.engine.definition(name)
+	var nestedChecks []func()
+	expr := c.toCUEExpr(n, s, path, doc, &nestedChecks, true)
+	if name := definitionNameFor(n, s, doc); name != "" {
+		definition := c.engine.lookupDefinition(name)
 		err := c.engine.ctx.BuildExpr(expr).Unify(definition).Validate(cue.Concrete(true), cue.All())
 		if err != nil {
-			c.refused = clip(err.Error())
-			for _, one := range cueerrors.Errors(err) {
-				c.valueError(one, n, path, definition)
+			c.fallbackError = truncate(err.Error())
+			for _, cueErr := range cueerrors.Errors(err) {
+				c.addCUEError(cueErr, n, path, definition)
 			}
-			c.missing(n, s, path, definition)
+			c.checkRequiredFields(n, s, path, definition)
 		}
 	}
-	for _, check := range inside {
+	for _, check := range nestedChecks {
 		check()
 	}
 }
 
-// missing tells the required fields an object lacks: CUE does not, once a value is wrong.
-func (c *checker) missing(n *node, s *shape, path string, definition cue.Value) {
+// checkRequiredFields records an error for each missing required field. CUE omits these errors when another
+// value is invalid.
+func (c *checker) checkRequiredFields(n *node, s *shape, path string, definition cue.Value) {
 	if s.kind == shapeObject && n.kind == '{' {
 		fields, err := definition.Fields(cue.Optional(true))
 		if err != nil {
@@ -197,11 +198,11 @@ func (c *checker) missing(n *node, s *shape, path string, definition cue.Value) 
 		}
 		for fields.Next() {
 			name := fields.Selector().Unquoted()
-			if fields.FieldType()&cue.RequiredConstraint == 0 || slices.ContainsFunc(n.children, func(child *node) bool { return meant(child, name) }) {
+			if fields.FieldType()&cue.RequiredConstraint == 0 || slices.ContainsFunc(n.children, func(child *node) bool { return intendedAsField(child, name) }) {
 				continue
 			}
 			message := "missing"
-			if wanted := expectation(fields.Value()); wanted != "" {
+			if wanted := expectText(fields.Value()); wanted != "" {
 				message += "; it must be " + wanted
 			}
 			c.found.add(n.start, joinPath(path, name), "%s", message)
@@ -215,39 +216,41 @@ func (c *checker) missing(n *node, s *shape, path string, definition cue.Value) 
 		if s.kind == shapeObject {
 			inner = s.fields[child.key]
 		}
-		if child.dropped || inner == nil || ownDefinition[inner.goType] {
+		if child.dropped || inner == nil || checkedSeparately[inner.goType] {
 			continue
 		}
-		if next, badKey := below(definition, step); !badKey {
-			c.missing(child, inner, joinPath(path, step), next)
+		if next, badKey := childConstraint(definition, step); !badKey {
+			c.checkRequiredFields(child, inner, joinPath(path, step), next)
 		}
 	}
 }
 
-// meant says whether a field is there, or was refused for a spelling or a form of it.
-func meant(child *node, name string) bool {
+// intendedAsField reports whether child is the named field, or a misspelling or variant of it that was
+// already rejected.
+func intendedAsField(child *node, name string) bool {
 	if child.key == name {
 		return true
 	}
-	carries := []string{"artifact", "source", "digest", "image", "sealed", "content"}
-	return child.dropped && (nearest(child.key, []string{name}) != "" ||
-		slices.Contains(carries, child.key) && slices.Contains(carries, name))
+	payload := []string{"artifact", "source", "digest", "image", "sealed", "content"}
+	return child.dropped && (closestName(child.key, []string{name}) != "" ||
+		slices.Contains(payload, child.key) && slices.Contains(payload, name))
 }
 
-// expr gives a value as CUE, leaving out what was refused and what is checked by itself.
-func (c *checker) expr(n *node, s *shape, path string, doc document, inside *[]func(), top bool) ast.Expr {
-	if !top && ownDefinition[s.goType] {
-		*inside = append(*inside, func() { c.value(n, s, path, doc) })
+// toCUEExpr converts n to a CUE expression. It omits rejected values, and defers separately checked objects
+// to nestedChecks.
+func (c *checker) toCUEExpr(n *node, s *shape, path string, doc document, nestedChecks *[]func(), top bool) ast.Expr {
+	if !top && checkedSeparately[s.goType] {
+		*nestedChecks = append(*nestedChecks, func() { c.checkAgainstDefinition(n, s, path, doc) })
 		return nil
 	}
 	switch n.kind {
 	case '"':
-		if s.kind == shapeObject && s.short {
+		if s.kind == shapeObject && s.shorthand {
 			return ast.NewStruct(&ast.Field{Label: ast.NewString(s.names[0]), Value: ast.NewString(n.text)})
 		}
 		return ast.NewString(n.text)
 	case '0':
-		return number(n.text)
+		return numberLiteral(n.text)
 	case 't', 'f':
 		return ast.NewBool(n.kind == 't')
 	case '[':
@@ -258,7 +261,7 @@ func (c *checker) expr(n *node, s *shape, path string, doc document, inside *[]f
 		for i, child := range n.children {
 			if child.dropped {
 				list.Elts = append(list.Elts, ast.NewIdent("_"))
-			} else if e := c.expr(child, s.elem, joinPath(path, i), doc, inside, false); e != nil {
+			} else if e := c.toCUEExpr(child, s.elem, joinPath(path, i), doc, nestedChecks, false); e != nil {
 				list.Elts = append(list.Elts, e)
 			}
 		}
@@ -269,14 +272,14 @@ func (c *checker) expr(n *node, s *shape, path string, doc document, inside *[]f
 			return object
 		}
 		for _, child := range n.children {
-			below := s.elem
+			childShape := s.elem
 			if s.kind == shapeObject {
-				below = s.fields[child.key]
+				childShape = s.fields[child.key]
 			}
-			if child.dropped || below == nil {
+			if child.dropped || childShape == nil {
 				continue
 			}
-			if e := c.expr(child, below, joinPath(path, child.key), doc, inside, false); e != nil {
+			if e := c.toCUEExpr(child, childShape, joinPath(path, child.key), doc, nestedChecks, false); e != nil {
 				object.Elts = append(object.Elts, &ast.Field{Label: ast.NewString(child.key), Value: e})
 			}
 		}
@@ -285,11 +288,11 @@ func (c *checker) expr(n *node, s *shape, path string, doc document, inside *[]f
 	return ast.NewNull()
 }
 
-func number(text string) ast.Expr {
+func numberLiteral(text string) ast.Expr {
 	digits, negative := strings.CutPrefix(text, "-")
 	kind := token.INT
 	if strings.ContainsAny(digits, ".eE") {
-		// Through float64, as every reader of JSON sees it: exponents stay small.
+		// Round to float64, as other JSON parsers do. This also bounds the exponent.
 		kind = token.FLOAT
 		value, _ := strconv.ParseFloat(digits, 64)
 		digits = strconv.FormatFloat(value, 'e', -1, 64)
@@ -301,10 +304,10 @@ func number(text string) ast.Expr {
 	return e
 }
 
-// valueError tells one of CUE's errors in the words of the definition's @expect, at the
-// place in the text the value came from.
-func (c *checker) valueError(err cueerrors.Error, base *node, path string, definition cue.Value) {
-	at, constraint, whole, key := base, definition, true, false
+// addCUEError records err at the source position of the offending value, using the definition's @expect text
+// as the message.
+func (c *checker) addCUEError(err cueerrors.Error, base *node, path string, definition cue.Value) {
+	at, constraint, exists, badKey := base, definition, true, false
 	for _, label := range err.Path() {
 		if unquoted, e := strconv.Unquote(label); e == nil {
 			label = unquoted
@@ -314,34 +317,35 @@ func (c *checker) valueError(err cueerrors.Error, base *node, path string, defin
 		if e == nil && at.kind == '[' {
 			step = index
 		}
-		if at.kind != '"' { // else: the only field of a short form, which the text leaves out
+		if at.kind != '"' { // a shorthand string has no field name in the source to add to the path
 			path = joinPath(path, step)
-			if whole {
-				at, whole = at.walk(step)
+			if exists {
+				at, exists = at.lookupPath(step)
 			}
 		}
-		if constraint, key = below(constraint, step); key {
-			break // nothing is known of what is inside
+		if constraint, badKey = childConstraint(constraint, step); badKey {
+			break // an invalid key has no constraints to descend into
 		}
 	}
 	format, args := err.Msg()
 	message := fmt.Sprintf(format, args...)
-	wanted := expectation(constraint)
+	wanted := expectText(constraint)
 	switch {
-	case !whole: // told by missing
-	case key:
-		if of := attribute(constraint, "key"); of != "" {
-			c.found.add(at.keyStart, path, "%s is not %s", quote(at.key), of)
+	case !exists: // reported by checkRequiredFields
+	case badKey:
+		if expected := attributeText(constraint, "key"); expected != "" {
+			c.found.add(at.keyStart, path, "%s is not %s", quote(at.key), expected)
 		}
 	case wanted != "":
-		c.found.add(at.start, path, "must be %s, not %s%s", wanted, shown(at), write(c.policy(at)))
+		c.found.add(at.start, path, "must be %s, not %s%s", wanted, describeValue(at), suggestionSuffix(c.suggestRestartPolicy(at)))
 	default:
-		c.found.add(at.start, path, "%s", clip(message))
+		c.found.add(at.start, path, "%s", truncate(message))
 	}
 }
 
-// below follows a definition one step. badKey says that no field or pattern takes the name.
-func below(v cue.Value, step any) (next cue.Value, badKey bool) {
+// childConstraint returns the constraint for a field or element of v. badKey is true if no field or pattern
+// matches.
+func childConstraint(v cue.Value, step any) (next cue.Value, badKey bool) {
 	selectors := []cue.Selector{cue.AnyIndex}
 	if name, ok := step.(string); ok {
 		label := cue.Str(name)
@@ -355,19 +359,19 @@ func below(v cue.Value, step any) (next cue.Value, badKey bool) {
 	return v, true
 }
 
-// expectation is the @expect of a field, or of the definition its value refers to.
-func expectation(v cue.Value) string {
-	if text := attribute(v, "expect"); text != "" {
+// expectText returns the @expect text of a field, or of the definition that it refers to.
+func expectText(v cue.Value) string {
+	if text := attributeText(v, "expect"); text != "" {
 		return text
 	}
 	if root, path := v.ReferencePath(); root.Exists() {
-		return attribute(root.LookupPath(path), "expect")
+		return attributeText(root.LookupPath(path), "expect")
 	}
 	return ""
 }
 
-// attribute is the text of @name("…") on a field, or nothing.
-func attribute(v cue.Value, name string) string {
+// attributeText returns the text of a field's @name("…") attribute, or "".
+func attributeText(v cue.Value, name string) string {
 	found := v.Attribute(name)
 	if found.Err() != nil {
 		return ""
@@ -379,13 +383,14 @@ func attribute(v cue.Value, name string) string {
 	return text
 }
 
-// shown is a value as an error shows it: short, and never a secret's bytes.
-func shown(n *node) string {
+// describeValue formats n for an error message. It truncates scalars and never prints the contents of objects
+// or lists.
+func describeValue(n *node) string {
 	switch n.kind {
 	case '"':
 		return quote(n.text)
 	case '0':
-		return clip(n.text)
+		return truncate(n.text)
 	case 't':
 		return "true"
 	case 'f':

@@ -13,7 +13,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 )
 
-// The caps of the token pass. A document beyond them is refused before anything is decoded.
+// Scanner limits. A document that exceeds them is rejected before decoding.
 const (
 	maxModuleBytes   = 256 << 10
 	maxDocumentBytes = 16 << 20
@@ -29,13 +29,13 @@ const (
 	MaxDocumentBytes = maxDocumentBytes // every other document
 )
 
-// limits are the caps of one document.
+// limits holds the size limits for one document type.
 type limits struct {
 	bytes int
 	items int
 }
 
-// node is one value of the text and where it stands.
+// node is a JSON value and its position in the source text.
 type node struct {
 	kind     jsontext.Kind // '{', '[', '"', '0', 't', 'f' or 'n'
 	start    int
@@ -44,10 +44,10 @@ type node struct {
 	keyStart int
 	text     string // decoded string, or the number as written
 	children []*node
-	dropped  bool // refused already; later steps do not look at it
+	dropped  bool // already rejected, so later steps skip it
 }
 
-// member gives an object's value by name, or nil.
+// member returns the value of the named object field, or nil.
 func (n *node) member(name string) *node {
 	if n == nil || n.kind != '{' {
 		return nil
@@ -60,8 +60,9 @@ func (n *node) member(name string) *node {
 	return nil
 }
 
-// walk follows names and indexes as far as the text goes, and gives the last node found.
-func (n *node) walk(steps ...any) (found *node, whole bool) {
+// lookupPath follows field names and indexes from n. It returns the deepest node found and whether the full
+// path exists.
+func (n *node) lookupPath(steps ...any) (found *node, exists bool) {
 	for _, step := range steps {
 		var next *node
 		switch step := step.(type) {
@@ -80,7 +81,7 @@ func (n *node) walk(steps ...any) (found *node, whole bool) {
 	return n, true
 }
 
-// kindName says what a value is, as a person would.
+// kindName describes a JSON kind for error messages.
 func kindName(kind jsontext.Kind) string {
 	switch kind {
 	case '{':
@@ -97,8 +98,7 @@ func kindName(kind jsontext.Kind) string {
 	return "null"
 }
 
-// joinPath gives the path of a step below path: a name after a dot, quoted when it could
-// be misread, or an index in brackets.
+// joinPath appends a field name or index to path. Names with special characters are quoted.
 func joinPath(path string, step any) string {
 	switch step := step.(type) {
 	case int:
@@ -107,33 +107,33 @@ func joinPath(path string, step any) string {
 		if step == "" || strings.ContainsFunc(step, func(r rune) bool {
 			return !strings.ContainsRune("-_$", r) && (r < '0' || r > '9') && (r < 'a' || r > 'z') && (r < 'A' || r > 'Z')
 		}) {
-			return path + "[" + strconv.Quote(clip(step)) + "]"
+			return path + "[" + strconv.Quote(truncate(step)) + "]"
 		}
 		if path == "" {
-			return clip(step)
+			return truncate(step)
 		}
-		return path + "." + clip(step)
+		return path + "." + truncate(step)
 	}
 	return path
 }
 
-// clip keeps what an error quotes short.
-func clip(s string) string {
-	const most = 80
-	if len(s) <= most {
+// truncate shortens s for use in an error message.
+func truncate(s string) string {
+	const maxBytes = 80
+	if len(s) <= maxBytes {
 		return s
 	}
-	cut := most
+	cut := maxBytes
 	for cut > 0 && !utf8.RuneStart(s[cut]) {
 		cut--
 	}
 	return s[:cut] + "…"
 }
 
-// quote is a value as errors show it.
-func quote(s string) string { return strconv.Quote(clip(s)) }
+// quote truncates and quotes s for use in an error message.
+func quote(s string) string { return strconv.Quote(truncate(s)) }
 
-// scanner is the token pass: text to tree, refusing what encoding/json lets through.
+// scanner parses JSON into a tree of nodes. It is stricter than encoding/json.
 type scanner struct {
 	data  []byte
 	dec   *jsontext.Decoder
@@ -141,45 +141,45 @@ type scanner struct {
 	found *findings
 }
 
-// errStop ends the token pass; its finding is already recorded.
+// errStop aborts the scan after a finding has been recorded.
 var errStop = errors.New("stopped")
 
-// scan reads one value and nothing after it. A nil tree means the text is not JSON or is
-// beyond a cap; the finding says where.
+// scan parses exactly one JSON value. If the input is malformed or exceeds a limit, it records a finding and
+// returns nil.
 func scan(data []byte, limit limits, found *findings) *node {
 	if len(data) > limit.bytes {
-		found.add(limit.bytes, "", "the document has %d bytes; at most %d are read", len(data), limit.bytes)
+		found.add(limit.bytes, "", "the document has %d bytes; the limit is %d", len(data), limit.bytes)
 		return nil
 	}
 	if bytes.HasPrefix(data, []byte("\xef\xbb\xbf")) {
 		found.add(0, "", "starts with a byte order mark; save the file as plain UTF-8")
 		return nil
 	}
-	if encoding := wideEncoding(data); encoding != "" {
+	if encoding := detectWideEncoding(data); encoding != "" {
 		found.add(0, "", "is encoded as %s; save the file as plain UTF-8", encoding)
 		return nil
 	}
 	s := &scanner{data: data, limit: limit, found: found,
 		dec: jsontext.NewDecoder(bytes.NewBuffer(data), jsontext.AllowDuplicateNames(true))}
-	root, err := s.value("", 0)
+	root, err := s.scanValue("", 0)
 	if err == nil {
 		if _, err = s.dec.ReadToken(); errors.Is(err, io.EOF) {
 			return root
 		}
 		if err == nil || !errors.Is(err, errStop) {
-			rest := s.skip(root.end)
-			found.add(rest, "", "there is %s", cmp.Or(lookalike(data[rest:]), "more text after the end of the document"))
+			rest := s.skipSeparators(root.end)
+			found.add(rest, "", "there is %s", cmp.Or(describeConfusableChar(data[rest:]), "more text after the end of the document"))
 			return nil
 		}
 	}
 	if !errors.Is(err, errStop) {
-		s.syntax(err)
+		s.addSyntaxError(err)
 	}
 	return nil
 }
 
-// skip moves an offset over white space and the separators between values.
-func (s *scanner) skip(offset int) int {
+// skipSeparators advances offset past white space, commas and colons.
+func (s *scanner) skipSeparators(offset int) int {
 	for offset < len(s.data) {
 		switch s.data[offset] {
 		case ' ', '\t', '\r', '\n', ',', ':':
@@ -191,7 +191,7 @@ func (s *scanner) skip(offset int) int {
 	return offset
 }
 
-func (s *scanner) syntax(err error) {
+func (s *scanner) addSyntaxError(err error) {
 	offset := int(s.dec.InputOffset())
 	message := err.Error()
 	var syntactic *jsontext.SyntacticError
@@ -208,25 +208,26 @@ func (s *scanner) syntax(err error) {
 		s.found.add(offset, "", "invalid UTF-8 in a string")
 	case offset < len(s.data) && (s.data[offset] == '/' || s.data[offset] == '#'):
 		s.found.add(offset, "", "not JSON: comments are not allowed")
-	case offset < len(s.data) && s.data[offset] == ',' && trailingComma(s.data[offset+1:]):
+	case offset < len(s.data) && s.data[offset] == ',' && isTrailingComma(s.data[offset+1:]):
 		s.found.add(offset, "", "not JSON: a comma after the last entry")
-	case offset < len(s.data) && lookalike(s.data[offset:]) != "":
-		s.found.add(offset, "", "not JSON: %s", lookalike(s.data[offset:]))
+	case offset < len(s.data) && describeConfusableChar(s.data[offset:]) != "":
+		s.found.add(offset, "", "not JSON: %s", describeConfusableChar(s.data[offset:]))
 	case offset < len(s.data) && s.data[offset] == '\'':
-		s.found.add(offset, "", "not JSON: names and strings stand in double quotes")
+		s.found.add(offset, "", "not JSON: field names and strings must use double quotes")
 	default:
-		s.found.add(offset, "", "not JSON: %s", clip(strings.TrimPrefix(message, "jsontext: ")))
+		s.found.add(offset, "", "not JSON: %s", truncate(strings.TrimPrefix(message, "jsontext: ")))
 	}
 }
 
-func trailingComma(rest []byte) bool {
+func isTrailingComma(rest []byte) bool {
 	rest = bytes.TrimLeft(rest, " \t\r\n")
 	return len(rest) > 0 && (rest[0] == '}' || rest[0] == ']')
 }
 
-// value reads one value at depth. It returns errStop for a cap, a decoder's error for syntax.
-func (s *scanner) value(path string, depth int) (*node, error) {
-	start := s.skip(int(s.dec.InputOffset()))
+// scanValue reads one value. It returns errStop if a limit is exceeded, or the decoder's error for invalid
+// syntax.
+func (s *scanner) scanValue(path string, depth int) (*node, error) {
+	start := s.skipSeparators(int(s.dec.InputOffset()))
 	token, err := s.dec.ReadToken()
 	if err != nil {
 		return nil, err
@@ -240,46 +241,47 @@ func (s *scanner) value(path string, depth int) (*node, error) {
 	case '"':
 		n.text = token.String()
 		if strings.ContainsRune(n.text, 0) {
-			s.found.add(start, path, "contains the character NUL (\\u0000), which nothing here can store")
+			s.found.add(start, path, "contains the character NUL (\\u0000), which is not allowed")
 		}
 	case '0':
 		n.text = token.String()
-		s.number(n, path)
+		s.checkNumber(n, path)
 	case '{':
-		err = s.object(n, path, depth)
+		err = s.scanObject(n, path, depth)
 	case '[':
-		err = s.list(n, path, depth)
+		err = s.scanList(n, path, depth)
 	}
 	n.end = int(s.dec.InputOffset())
 	return n, err
 }
 
-// number refuses what no canonical form can carry: other readers would see another number.
-func (s *scanner) number(n *node, path string) {
+// checkNumber rejects numbers that canonical JSON cannot represent, which other parsers would read
+// differently.
+func (s *scanner) checkNumber(n *node, path string) {
 	value, err := strconv.ParseFloat(n.text, 64)
 	if err != nil {
-		s.found.add(n.start, path, "%s is out of the range of numbers", clip(n.text))
+		s.found.add(n.start, path, "%s is outside the supported number range", truncate(n.text))
 		return
 	}
 	if !strings.ContainsAny(n.text, ".eE") && (value > maxSafeInteger || value < -maxSafeInteger) {
-		s.found.add(n.start, path, "%s is beyond ±%d, where integers stop being exact in JSON", clip(n.text), int64(maxSafeInteger))
+		s.found.add(n.start, path, "%s is beyond ±%d, where integers stop being exact in JSON", truncate(n.text), int64(maxSafeInteger))
 	}
 }
 
-func (s *scanner) object(n *node, path string, depth int) error {
+func (s *scanner) scanObject(n *node, path string, depth int) error {
 	var seen map[string]*node
 	for s.dec.PeekKind() != '}' {
-		keyStart := s.skip(int(s.dec.InputOffset()))
+		keyStart := s.skipSeparators(int(s.dec.InputOffset()))
 		token, err := s.dec.ReadToken()
 		if err != nil {
 			return err
 		}
 		if token.Kind() != '"' {
-			return fmt.Errorf("a field name in quotes is missing")
+			return fmt.Errorf("expected a quoted field name")
 		}
 		key := token.String()
-		below := joinPath(path, key)
-		child, err := s.value(below, depth+1)
+		childPath := joinPath(path, key)
+		child, err := s.scanValue(childPath, depth+1)
 		if err != nil {
 			return err
 		}
@@ -288,14 +290,14 @@ func (s *scanner) object(n *node, path string, depth int) error {
 			seen = make(map[string]*node, 8)
 		}
 		if first := seen[key]; first != nil {
-			line, _ := (&position{data: s.data}).of(first.keyStart)
-			s.found.add(keyStart, below, "given twice; the first is on line %d", line)
+			line, _ := (&lineCounter{data: s.data}).lineAndColumn(first.keyStart)
+			s.found.add(keyStart, childPath, "given twice; the first is on line %d", line)
 			child.dropped = true
 		} else {
 			seen[key] = child
 		}
 		if strings.ContainsRune(key, 0) {
-			s.found.add(keyStart, below, "the name contains the character NUL (\\u0000), which nothing here can store")
+			s.found.add(keyStart, childPath, "the name contains the character NUL (\\u0000), which is not allowed")
 		}
 		if n.children = append(n.children, child); len(n.children) > s.limit.items {
 			s.found.add(n.start, path, "has more than %d fields", s.limit.items)
@@ -306,9 +308,9 @@ func (s *scanner) object(n *node, path string, depth int) error {
 	return err
 }
 
-func (s *scanner) list(n *node, path string, depth int) error {
+func (s *scanner) scanList(n *node, path string, depth int) error {
 	for i := 0; s.dec.PeekKind() != ']'; i++ {
-		child, err := s.value(joinPath(path, i), depth+1)
+		child, err := s.scanValue(joinPath(path, i), depth+1)
 		if err != nil {
 			return err
 		}

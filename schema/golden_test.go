@@ -14,9 +14,8 @@ import (
 
 var errorLine = regexp.MustCompile(`^[a-z0-9-]+\.json:[1-9][0-9]*:[1-9][0-9]*: \S`)
 
-// Every refusal there is, as its author would read it: testdata/refused/<document>.txtar
-// holds each text and what it is answered with.
-func TestRefusalsReadAsWritten(t *testing.T) {
+// Each testdata/refused/<document>.txtar holds pairs of an invalid document and its expected errors.
+func TestParseErrorsMatchGoldenFiles(t *testing.T) {
 	t.Parallel()
 	files, err := filepath.Glob("testdata/refused/*.txtar")
 	if err != nil || len(files) == 0 {
@@ -33,11 +32,11 @@ func TestRefusalsReadAsWritten(t *testing.T) {
 		}
 		for i := 0; i+1 < len(archive.Files); i += 2 {
 			input, want := archive.Files[i], &archive.Files[i+1]
-			got := refusal(t, doc, input.Name, bytes.TrimSuffix(input.Data, []byte("\n")))
+			got := parseInvalid(t, doc, input.Name, bytes.TrimSuffix(input.Data, []byte("\n")))
 			if *update {
 				want.Data = []byte(got)
 			} else if got != string(want.Data) {
-				t.Errorf("%s: %s is answered\n%swant\n%s", file, input.Name, got, want.Data)
+				t.Errorf("%s: %s: got\n%swant\n%s", file, input.Name, got, want.Data)
 			}
 		}
 		if *update {
@@ -48,26 +47,26 @@ func TestRefusalsReadAsWritten(t *testing.T) {
 	}
 }
 
-// refusal parses what must be refused, and holds what is true of every refusal.
-func refusal(t *testing.T, doc, name string, data []byte) string {
+// parseInvalid parses an invalid document, checks the invariants of [Errors] and returns the error text.
+func parseInvalid(t *testing.T, doc, name string, data []byte) string {
 	t.Helper()
 	_, err := parseAs(doc, name, data)
 	if err == nil {
-		t.Errorf("%s %s: accepted", doc, name)
+		t.Errorf("%s %s: parse succeeded, want an error", doc, name)
 		return ""
 	}
 	list, ok := errors.AsType[Errors](err)
 	if !ok || len(list) == 0 || len(list) > MaxErrors {
-		t.Errorf("%s %s: not Errors, or not 1 to %d of them: %v", doc, name, MaxErrors, err)
+		t.Errorf("%s %s: want Errors with 1 to %d entries, got %v", doc, name, MaxErrors, err)
 	}
 	paths := make(map[string]bool)
-	for i, one := range list {
-		if paths[one.Path] {
-			t.Errorf("%s %s: two errors for %q", doc, name, one.Path)
+	for i, e := range list {
+		if paths[e.Path] {
+			t.Errorf("%s %s: two errors for %q", doc, name, e.Path)
 		}
-		paths[one.Path] = true
-		if i > 0 && (one.Line < list[i-1].Line || one.Line == list[i-1].Line && one.Column < list[i-1].Column) {
-			t.Errorf("%s %s: not in the order of the text: %v", doc, name, one)
+		paths[e.Path] = true
+		if i > 0 && (e.Line < list[i-1].Line || e.Line == list[i-1].Line && e.Column < list[i-1].Column) {
+			t.Errorf("%s %s: error is not in source order: %v", doc, name, e)
 		}
 	}
 	for line := range strings.Lines(err.Error()) {

@@ -5,8 +5,8 @@ import (
 	"encoding/json"
 )
 
-// The short forms of module.json: a bare string where an object with one telling field
-// would do. Encoding always writes the object.
+// In module.json, some objects can be abbreviated to a string that holds their main field. Encoding always
+// writes the full object.
 
 // UnmarshalJSON reads a requirement, or its name alone.
 func (r *Requirement) UnmarshalJSON(data []byte) error {

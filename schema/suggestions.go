@@ -15,111 +15,111 @@ import (
 	jsonv1 "github.com/go-json-experiment/json/v1"
 )
 
-// Compose files say much of what a module.json says in another form, which people write from
-// habit. A refusal shows the form wanted, with the values that were written.
+// Users often write Docker Compose syntax in module.json out of habit. The functions in this file convert
+// such values so that errors can suggest the correct form.
 
-// mostShown is how long a form may be that a refusal shows.
-const mostShown = 300
+// maxSuggestionBytes limits the length of a suggestion in an error message.
+const maxSuggestionBytes = 300
 
-// form writes a value in the form of a shape. It is "" where the value has that form, or none that
-// is known.
-func (c *checker) form(n *node, s *shape) string {
-	if c.document != documentModule || s == nil || fits(n, s) && n.key != "test" {
+// suggestValue returns n rewritten as JSON of shape s. It returns "" if n already has that shape or no
+// conversion is known.
+func (c *checker) suggestValue(n *node, s *shape) string {
+	if c.document != documentModule || s == nil || matchesShape(n, s) && n.key != "test" {
 		return ""
 	}
-	if form := compact(c.instead(n, s)); form != "" {
+	if form := formatSuggestion(c.convertToShape(n, s)); form != "" {
 		return form
 	}
-	return examples[s.goType]
+	return fallbackExamples[s.goType]
 }
 
-// examples stand for what a value in another form cannot be turned into, such as a range of ports.
-var examples = map[reflect.Type]string{
+// fallbackExamples are suggested for values that cannot be converted, such as a port range.
+var fallbackExamples = map[reflect.Type]string{
 	reflect.TypeFor[Port]():  `for example {"container": 80, "host": 8080}`,
 	reflect.TypeFor[Mount](): `for example {"source": "/srv/web", "target": "/data"}`,
 }
 
-// telling are the fields whose texts are names that a number is not.
-var telling = []string{"name", "kind", "type", "id"}
+// identifierFields hold names, so quoting a number in one of them is not a useful suggestion.
+var identifierFields = []string{"name", "kind", "type", "id"}
 
-func compact(value any) string {
+func formatSuggestion(value any) string {
 	if value == nil {
 		return ""
 	}
 	text, err := json.Marshal(value, jsonv1.DefaultOptionsV1(), jsontext.EscapeForHTML(false), jsontext.SpaceAfterColon(true), jsontext.SpaceAfterComma(true))
-	if err != nil || len(text) > mostShown {
+	if err != nil || len(text) > maxSuggestionBytes {
 		return ""
 	}
 	return string(text)
 }
 
-// write is how a refusal ends that shows a form.
-func write(form string) string {
-	if form == "" {
+// suggestionSuffix returns the text to append to an error message, or "" if there is no suggestion.
+func suggestionSuffix(suggestion string) string {
+	if suggestion == "" {
 		return ""
 	}
-	return "; write " + form
+	return "; write " + suggestion
 }
 
-// policy is what a restart policy of Compose is called here.
-func (c *checker) policy(n *node) string {
+// suggestRestartPolicy returns the module.json equivalent of a Compose restart policy, or "".
+func (c *checker) suggestRestartPolicy(n *node) string {
 	if c.document != documentModule || n.key != "restart" {
 		return ""
 	}
-	return compact(restartOf(n))
+	return formatSuggestion(convertRestartPolicy(n))
 }
 
-// fits says whether a value and what is in it are of a shape's kinds.
-func fits(n *node, s *shape) bool {
-	return s.kind.takes(n.kind) && (s.elem == nil || !slices.ContainsFunc(n.children, func(child *node) bool { return !fits(child, s.elem) }))
+// matchesShape reports whether n and its elements have the JSON kinds that s requires.
+func matchesShape(n *node, s *shape) bool {
+	return s.kind.acceptsJSONKind(n.kind) && (s.elem == nil || !slices.ContainsFunc(n.children, func(child *node) bool { return !matchesShape(child, s.elem) }))
 }
 
-// instead gives a value in the form of a shape, nil when it is no form that is known.
-func (c *checker) instead(n *node, s *shape) any {
+// convertToShape converts a Compose-style value to shape s. It returns nil if no conversion is known.
+func (c *checker) convertToShape(n *node, s *shape) any {
 	scalar := n.kind == '"' || n.kind == '0'
 	switch {
 	case scalar && s.goType == reflect.TypeFor[Port]():
-		return portOf(n.text)
+		return parseComposePort(n.text)
 	case n.kind == '"' && s.goType == reflect.TypeFor[Mount]():
-		return mountOf(n.text)
+		return parseComposeMount(n.text)
 	case n.kind == '"' && s.goType == reflect.TypeFor[Artifact]():
-		return Artifact{Kind: KindUpstream, Reference: tagged(n.text)}
-	case n.kind == '"' && s.short:
+		return Artifact{Kind: KindUpstream, Reference: withDefaultTag(n.text)}
+	case n.kind == '"' && s.shorthand:
 		return n.text
 	case s.kind == shapeList:
-		return c.listOf(n, s.elem)
+		return c.convertToList(n, s.elem)
 	case s.kind == shapeMap && s.elem.kind == shapeString:
-		return variablesOf(n)
-	case s.kind == shapeString && !slices.Contains(telling, n.key):
-		return textOf(n)
+		return convertToStringMap(n)
+	case s.kind == shapeString && !slices.Contains(identifierFields, n.key):
+		return convertToString(n)
 	case n.kind == '"' && (s.kind == shapeInteger || s.kind == shapeNumber):
-		return amountOf(n.key, n.text, s.kind)
+		return parseQuantity(n.key, n.text, s.kind)
 	}
 	return nil
 }
 
-// tagged gives an image the tag it has where none is named.
-func tagged(image string) string {
+// withDefaultTag appends ":latest" to an image reference that has no tag or digest.
+func withDefaultTag(image string) string {
 	if strings.ContainsAny(path.Base(image), ":@") {
 		return image
 	}
 	return image + ":latest"
 }
 
-// listOf takes a list whose items have another form, a command line, one item alone, and the names
-// that something depends on, each with its condition.
-func (c *checker) listOf(n *node, elem *shape) any {
+// convertToList accepts a list of Compose-style items, a command line, a single item, or a depends_on map of
+// names to conditions.
+func (c *checker) convertToList(n *node, elem *shape) any {
 	var list []any
 	switch {
 	case n.kind == '"' && elem.kind == shapeString:
-		return wordsOf(n.text)
+		return splitCommandLine(n.text)
 	case n.kind == '{' && elem.kind == shapeString:
 		for _, child := range n.children {
 			list = append(list, child.key)
 		}
 	case n.kind == '[':
 		for _, child := range n.children {
-			list = append(list, c.instead(child, elem))
+			list = append(list, c.convertToShape(child, elem))
 		}
 		if n.key == "test" && len(list) > 1 && list[0] == "CMD" {
 			list = list[1:]
@@ -127,7 +127,7 @@ func (c *checker) listOf(n *node, elem *shape) any {
 			list = []any{"/bin/sh", "-c", list[1]}
 		}
 	case n.kind != '{':
-		list = append(list, c.instead(n, elem))
+		list = append(list, c.convertToShape(n, elem))
 	}
 	for _, item := range list {
 		if item == nil {
@@ -140,8 +140,8 @@ func (c *checker) listOf(n *node, elem *shape) any {
 	return list
 }
 
-// wordsOf is a command line as a list. Where a shell has something to do there, a shell does it.
-func wordsOf(line string) any {
+// splitCommandLine converts a command line to arguments. A line that uses shell syntax is wrapped in sh -c.
+func splitCommandLine(line string) any {
 	if strings.ContainsAny(line, "'\"\\`$&|;<>()*?[]#~\n") {
 		return []string{"/bin/sh", "-c", line}
 	}
@@ -151,14 +151,14 @@ func wordsOf(line string) any {
 	return nil
 }
 
-// variablesOf takes NAME=value from a list, and values that are no texts from an object.
-func variablesOf(n *node) any {
+// convertToStringMap accepts a list of NAME=value entries, or an object with scalar values.
+func convertToStringMap(n *node) any {
 	values := map[string]any{}
 	for _, child := range n.children {
-		name, value := child.key, textOf(child)
+		name, value := child.key, convertToString(child)
 		if n.kind == '[' {
-			var given bool
-			if name, value, given = strings.Cut(child.text, "="); !given { // else the shell's own, which a machine has not
+			var hasValue bool
+			if name, value, hasValue = strings.Cut(child.text, "="); !hasValue { // a bare NAME inherits from the user's shell, which has no equivalent
 				return nil
 			}
 		}
@@ -173,21 +173,22 @@ func variablesOf(n *node) any {
 	return values
 }
 
-// textOf is a value without a structure as text.
-func textOf(n *node) any {
+// convertToString returns a scalar as a string, or nil for any other value.
+func convertToString(n *node) any {
 	switch {
 	case n.key == "restart" && n.kind != '0':
-		return restartOf(n)
+		return convertRestartPolicy(n)
 	case n.kind == '"' || n.kind == '0':
 		return n.text
 	case n.kind == 't' || n.kind == 'f':
-		return shown(n)
+		return describeValue(n)
 	}
 	return nil
 }
 
-// restartOf translates a policy. YAML reads a bare no as false.
-func restartOf(n *node) any {
+// convertRestartPolicy translates a Compose restart policy. It accepts false because YAML parses an unquoted
+// no that way.
+func convertRestartPolicy(n *node) any {
 	policy, _, _ := strings.Cut(n.text, ":")
 	switch {
 	case n.kind == 'f':
@@ -200,14 +201,14 @@ func restartOf(n *node) any {
 	return nil
 }
 
-// portOf reads [[address:]host:]container[/protocol]. Ranges are left to their author.
-func portOf(text string) any {
+// parseComposePort parses [[address:]host:]container[/protocol]. It returns nil for port ranges.
+func parseComposePort(text string) any {
 	text, protocol, _ := strings.Cut(text, "/")
 	if protocol == "tcp" {
 		protocol = ""
 	}
-	rest, container := cutLast(text)
-	address, host := cutLast(rest)
+	rest, container := cutLastColon(text)
+	address, host := cutLastColon(rest)
 	port := Port{Address: strings.Trim(address, "[]"), Protocol: protocol}
 	var err error
 	if port.Container, err = strconv.Atoi(container); err != nil {
@@ -222,13 +223,13 @@ func portOf(text string) any {
 	return port
 }
 
-func cutLast(text string) (before, after string) {
+func cutLastColon(text string) (before, after string) {
 	at := strings.LastIndexByte(text, ':')
 	return text[:max(at, 0)], text[at+1:]
 }
 
-// mountOf reads source:target[:options]. A source that is not an absolute path becomes a volume.
-func mountOf(text string) any {
+// parseComposeMount parses source:target[:options]. A source that is not an absolute path becomes a volume.
+func parseComposeMount(text string) any {
 	parts := strings.Split(text, ":")
 	if len(parts) < 2 || len(parts) > 3 || !strings.HasPrefix(parts[1], "/") {
 		return nil
@@ -245,8 +246,9 @@ func mountOf(text string) any {
 	return mount
 }
 
-// amountOf reads a number with or without a unit: bytes of memory, else seconds.
-func amountOf(field, text string, kind shapeKind) any {
+// parseQuantity parses a number with an optional unit. The result is in bytes for memory fields and in
+// seconds otherwise.
+func parseQuantity(field, text string, kind shapeKind) any {
 	if n, err := strconv.ParseFloat(text, 64); err == nil {
 		if kind == shapeInteger && n != math.Trunc(n) {
 			return nil

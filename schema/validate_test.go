@@ -8,23 +8,23 @@ import (
 	"testing"
 )
 
-// refused fails unless the text is refused with exactly the lines.
-func refused(t *testing.T, err error, lines ...string) {
+// wantErrorLines fails the test unless err consists of exactly the given lines.
+func wantErrorLines(t *testing.T, err error, lines ...string) {
 	t.Helper()
 	if err == nil {
-		t.Fatal("accepted")
+		t.Fatal("parse succeeded, want an error")
 	}
 	if got := err.Error(); got != strings.Join(lines, "\n") {
-		t.Errorf("refused with\n%s\nwant\n%s", got, strings.Join(lines, "\n"))
+		t.Errorf("got error\n%s\nwant\n%s", got, strings.Join(lines, "\n"))
 	}
 }
 
-func TestS1_001_FeaturesAreRefusedAsUnknownByName(t *testing.T) {
+func TestParseModuleRejectsUnknownFields(t *testing.T) {
 	t.Parallel()
 	for _, field := range []string{"features", "submodules", "targets", "nodes"} {
 		_, err := ParseModule("m/module.json", fmt.Appendf(nil, "{\"name\": \"web\",\n  %q: []}", field))
 		if err == nil || !strings.HasPrefix(err.Error(), "m/module.json:2:3: "+field+": not a field of module.json") {
-			t.Errorf("%s: %v", field, err)
+			t.Errorf("%s: err = %v, want an unknown field error", field, err)
 		}
 	}
 }
@@ -40,9 +40,8 @@ func TestModuleThatOnlyRequiresIsValid(t *testing.T) {
 	}
 }
 
-// What is not an artifact's recipe survives into the manifest: the manifest has a field of
-// the same name and type for everything in module.json but the recipes, the editor's
-// $schema and the name, which it holds as "module".
+// The exceptions are the artifact definitions, the editor's $schema, and the name, which a manifest stores as
+// "module".
 func TestManifestHoldsEveryFieldOfModuleJSON(t *testing.T) {
 	t.Parallel()
 	manifest := make(map[string]reflect.Type)
@@ -70,7 +69,7 @@ func TestArtifactPathsLeavingTheModuleAreRefused(t *testing.T) {
 		} {
 			text := fmt.Sprintf("{\"name\": \"web\", \"artifacts\": {\n\"a\": "+artifact+"}}", path)
 			if _, err := ParseModule("module.json", []byte(text)); err == nil || !strings.Contains(err.Error(), `must be a path inside the module: relative, and without ".."`) {
-				t.Errorf("%s: %v", text, err)
+				t.Errorf("%s: err = %v, want a path error", text, err)
 			}
 		}
 	}
@@ -82,22 +81,22 @@ func TestArtifactPathsLeavingTheModuleAreRefused(t *testing.T) {
 	}
 }
 
-func TestS1_015_ResourceNamingNoArtifactIsRefused(t *testing.T) {
+func TestParseModuleRejectsUndefinedArtifact(t *testing.T) {
 	t.Parallel()
 	_, err := ParseModule("module.json", []byte(`{"name": "web",
  "artifacts": {"server": {"kind": "upstream", "reference": "nginx:1"}},
  "resources": [{"id": "run", "type": "container", "artifact": "serve"}]}`))
-	refused(t, err, `module.json:3:63: resources[0].artifact: resource "run" names the artifact "serve", which is not under "artifacts"; did you mean "server"?`)
+	wantErrorLines(t, err, `module.json:3:63: resources[0].artifact: resource "run" names the artifact "serve", which is not under "artifacts"; did you mean "server"?`)
 }
 
-func TestS1_017_ModuleJSONCarriesNoDigestAndNoSource(t *testing.T) {
+func TestParseModuleRejectsBuildOutputFields(t *testing.T) {
 	t.Parallel()
 	for _, field := range []string{"digest", "source", "image", "sealed"} {
 		for _, kind := range resourceTypes {
 			text := fmt.Sprintf("{\"name\": \"web\", \"resources\": [{\"id\": \"a\", \"type\": %q,\n%q: \"x\"}]}", kind, field)
 			_, err := ParseModule("module.json", []byte(text))
-			if want := fmt.Sprintf("module.json:2:1: resources[0].%s: module.json cannot carry %q", field, field); err == nil || !strings.Contains(err.Error(), want) {
-				t.Errorf("%s in a %s: %v", field, kind, err)
+			if want := fmt.Sprintf("module.json:2:1: resources[0].%s: module.json cannot contain %q", field, field); err == nil || !strings.Contains(err.Error(), want) {
+				t.Errorf("%s in a %s: err = %v, want %q", field, kind, err, want)
 			}
 		}
 	}
@@ -111,30 +110,30 @@ func TestDeclarationAndManifestRefuseArtifactAtAnyDepth(t *testing.T) {
 		inside := []any{"", "", "", ""}
 		inside[i] = `"artifact": "sha256:` + strings.Repeat("0", 64) + `"`
 		_, err := ParseDeclaration("declaration", fmt.Appendf(nil, declaration, inside...))
-		if err == nil || !strings.Contains(err.Error(), ": "+path+`: a declaration must not carry "artifact"`) {
-			t.Errorf("%s: %v", path, err)
+		if err == nil || !strings.Contains(err.Error(), ": "+path+`: a declaration must not contain "artifact"`) {
+			t.Errorf("%s: err = %v, want the artifact key rejected", path, err)
 		}
 		inside[i] = `"artifact-store": "sha256:` + strings.Repeat("0", 64) + `"`
 		if _, err := ParseDeclaration("declaration", fmt.Appendf(nil, declaration, inside...)); err != nil {
-			t.Errorf("artifact-store is fine, and is refused: %v", err)
+			t.Errorf("valid key artifact-store was rejected: %v", err)
 		}
 	}
 }
 
-func TestS1_095_ArtifactIsOfOneOfFourKinds(t *testing.T) {
+func TestParseModuleValidatesArtifactKind(t *testing.T) {
 	t.Parallel()
 	_, err := ParseModule("module.json", []byte(`{"name": "web", "artifacts": {
   "a": {"kind": "binary", "path": "x"}}}`))
-	refused(t, err, `module.json:2:17: artifacts.a.kind: "binary" is no kind of artifact: it is one of image, bundle, archive or upstream`)
+	wantErrorLines(t, err, `module.json:2:17: artifacts.a.kind: "binary" is not a valid artifact kind: expected image, bundle, archive or upstream`)
 	m, err := ParseModule("module.json", []byte(`{"name": "web", "artifacts": {
   "a": {"kind": "image", "dockerfile": "Dockerfile"}, "b": {"kind": "bundle", "path": "b"},
   "c": {"kind": "archive", "path": "c"}, "d": {"kind": "upstream", "reference": "nginx:1"}}}`))
 	if err != nil || len(m.Artifacts) != 4 {
-		t.Errorf("the four kinds: %v, %v", m, err)
+		t.Errorf("ParseModule = %v, %v; want four artifacts", m, err)
 	}
 }
 
-func TestS1_103_UpstreamNeedsTagOrDigest(t *testing.T) {
+func TestUpstreamRequiresTagOrDigest(t *testing.T) {
 	t.Parallel()
 	digest := "@sha256:" + strings.Repeat("0a", 32)
 	for reference, ok := range map[string]bool{
@@ -151,36 +150,35 @@ func TestS1_103_UpstreamNeedsTagOrDigest(t *testing.T) {
 	}
 }
 
-func TestS1_112_SecretsAreKeyedByARequiredProvision(t *testing.T) {
+func TestSecretsKeyMustBeRequiredProvision(t *testing.T) {
 	t.Parallel()
 	_, err := ParseModule("module.json", []byte(`{"name": "web", "requires": ["postgresql"],
  "secrets": {
   "postgresql": "/etc/web/db",
   "session": "/etc/web/session"}}`))
-	refused(t, err, `module.json:4:3: secrets.session: no "requires" names "session": "secrets" says where the credential of a required provision lands; a secret of the module's own goes under "own-secrets"`)
+	wantErrorLines(t, err, `module.json:4:3: secrets.session: "requires" does not list "session": "secrets" sets the credential path of a required provision; declare other secrets under "own-secrets"`)
 }
 
-func TestS1_113_NeedsIsAnsweredWithItsNewName(t *testing.T) {
+func TestParseModuleReportsRenamedField(t *testing.T) {
 	t.Parallel()
 	_, err := ParseModule("module.json", []byte("{\"name\": \"web\",\n  \"needs\": {\"session\": \"/etc/web/session\"}}"))
-	refused(t, err, `module.json:2:3: needs: is called "own-secrets" now; rename it`)
+	wantErrorLines(t, err, `module.json:2:3: needs: is called "own-secrets" now; rename it`)
 }
 
-func TestS1_132_ContainerWithRestartOnIsRefusedByName(t *testing.T) {
+func TestContainerRejectsRestartOn(t *testing.T) {
 	t.Parallel()
 	_, err := ParseModule("module.json", []byte(`{"name": "web", "artifacts": {"a": {"kind": "upstream", "reference": "nginx:1"}}, "resources": [
  {"id": "conf", "type": "file", "path": "/etc/web/conf", "content": ""},
  {"id": "run", "type": "container", "artifact": "a",
   "restart-on": ["conf"]}]}`))
-	refused(t, err, `module.json:4:3: resources[1].restart-on: not a field of a container (services have it); did you mean "restart"?`)
+	wantErrorLines(t, err, `module.json:4:3: resources[1].restart-on: not a field of a container (services have it); did you mean "restart"?`)
 	_, err = ParseDeclaration("declaration", []byte(`{"schema": 1, "node": "n1", "epoch": 1, "generation": 1, "modules": {}, "resources": [
  {"id": "web/run", "type": "container", "image": "registry.mesh/a@sha256:`+strings.Repeat("0", 64)+`", "restart-on": ["web/run"]}],
  "host": {"config": {}, "telemetry": {}, "access": {}}, "devices": {"assignments": []}, "instances": [], "site": {"cacheImages": []}}`))
-	refused(t, err, `declaration:2:141: resources[0].restart-on: not a field of a container (services have it); did you mean "restart"?`)
+	wantErrorLines(t, err, `declaration:2:141: resources[0].restart-on: not a field of a container (services have it); did you mean "restart"?`)
 }
 
-// What a stranger does wrong first, each told at its place.
-func TestFirstMistakesOfAStranger(t *testing.T) {
+func TestParseModuleLocatesCommonMistakes(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{
 		"{\"name\": \"web\",\n \"colour\": \"red\"}":                                                        "module.json:2:2: colour: not a field of module.json",
@@ -194,7 +192,7 @@ func TestFirstMistakesOfAStranger(t *testing.T) {
 		"{\"name\": \"web\"}\n\n{}":                                                                         "module.json:3:1: there is more text after the end of the document",
 	} {
 		if _, err := ParseModule("module.json", []byte(text)); err == nil || !strings.HasPrefix(err.Error(), want) {
-			t.Errorf("%s:\n%v\nwant %s", clip(text), err, want)
+			t.Errorf("%s:\n%v\nwant %s", truncate(text), err, want)
 		}
 	}
 }

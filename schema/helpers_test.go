@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// accepted reads testdata/accepted/<document>-<name>.json, by document and file.
-func accepted(t testing.TB) map[string]map[string][]byte {
+// loadValidDocuments reads testdata/accepted/<document>-<name>.json, keyed by document type and file name.
+func loadValidDocuments(t testing.TB) map[string]map[string][]byte {
 	t.Helper()
 	files, err := filepath.Glob("testdata/accepted/*.json")
 	if err != nil || len(files) == 0 {
@@ -29,7 +29,7 @@ func accepted(t testing.TB) map[string]map[string][]byte {
 	return all
 }
 
-// parseAs parses a document of any kind to a value that encodes again.
+// parseAs parses data with the parser for the named document type.
 func parseAs(doc, file string, data []byte) (any, error) {
 	switch doc {
 	case "module":
@@ -47,5 +47,5 @@ func parseAs(doc, file string, data []byte) (any, error) {
 	case "mesh":
 		return ParseMesh(file, data)
 	}
-	panic("no document " + doc)
+	panic("unknown document type " + doc)
 }

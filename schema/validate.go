@@ -1,0 +1,303 @@
+package schema
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+)
+
+// This file holds the semantic checks, which find dangling references and conflicting fields.
+
+var namePattern = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[a-z][a-z0-9-]{0,62}$`) })
+
+// location is a path into the document, as a sequence of field names and list indexes.
+type location []any
+
+func (p location) child(steps ...any) location { return append(slices.Clip(p), steps...) }
+
+// addError records an error at the value at p, or at its closest existing ancestor.
+func (c *checker) addError(p location, format string, args ...any) {
+	if n, _ := c.root.lookupPath(p...); !c.alreadyRejected(p) {
+		c.found.add(n.start, p.path(), format, args...)
+	}
+}
+
+// addKeyError is like addError but points at the field name instead of the value.
+func (c *checker) addKeyError(p location, format string, args ...any) {
+	n, exists := c.root.lookupPath(p...)
+	offset := n.start
+	if exists && n.key != "" {
+		offset = n.keyStart
+	}
+	if !c.alreadyRejected(p) {
+		c.found.add(offset, p.path(), format, args...)
+	}
+}
+
+// alreadyRejected reports whether p is inside a value that an earlier step rejected.
+func (c *checker) alreadyRejected(p location) bool {
+	n := c.root
+	for _, step := range p {
+		at := -1
+		switch step := step.(type) {
+		case string:
+			at = slices.IndexFunc(n.children, func(child *node) bool { return child.key == step })
+		case int:
+			at = step
+		}
+		if at < 0 || at >= len(n.children) {
+			return false
+		}
+		if n = n.children[at]; n.dropped {
+			return true
+		}
+	}
+	return false
+}
+
+func (p location) path() string {
+	path := ""
+	for _, step := range p {
+		path = joinPath(path, step)
+	}
+	return path
+}
+
+// moduleChecker validates the fields that module.json and manifests share.
+type moduleChecker struct {
+	*checker
+	at         location
+	provides   []Provision
+	requires   []Requirement
+	claims     []Claim
+	settings   map[string]Setting
+	resources  []Resource
+	secrets    map[string]string
+	ownSecrets map[string]OwnSecret
+}
+
+func (c *checker) checkModule(m *Module) {
+	if m.Name == "artifact" {
+		c.addError(location{"name"}, `"artifact" is reserved and cannot be used as a module name`)
+	}
+	c.visitArtifactKeys(c.root, nil, func(n *node, path string) {
+		if isResourceField := strings.HasPrefix(path, "resources[") && strings.Count(path, ".") == 1; !isResourceField {
+			c.found.add(n.keyStart, path, `"artifact" is reserved and cannot be used as a name`)
+		}
+	})
+	mc := moduleChecker{c, nil, m.Provides, m.Requires, m.Claims, m.Settings, m.Resources, m.Secrets, m.OwnSecrets}
+	c.checkArtifacts(m)
+	c.checkSourcePaths(m)
+	mc.checkAll()
+}
+
+func (c *checker) checkManifest(m *Manifest) { c.checkManifestAt(nil, m) }
+
+func (c *checker) checkManifestAt(at location, m *Manifest) {
+	base, exists := c.root.lookupPath(at...)
+	if !exists {
+		return
+	}
+	c.visitArtifactKeys(base, at, func(n *node, path string) {
+		c.found.add(n.keyStart, path, "%s", unresolvedArtifactMessage(documentManifest))
+	})
+	mc := moduleChecker{c, at, m.Provides, m.Requires, m.Claims, m.Settings, m.Resources, m.Secrets, m.OwnSecrets}
+	mc.checkAll()
+}
+
+// checkSourcePaths rejects paths outside the module's directory. If the module declares inputs, the builder
+// does this check instead, because only it knows where the module is in its repository.
+func (c *checker) checkSourcePaths(m *Module) {
+	if len(m.Inputs) > 0 {
+		return
+	}
+	check := func(path string, at ...any) {
+		if slices.Contains(strings.Split(path, "/"), "..") {
+			c.addError(at, `must be a path inside the module: relative, and without "..", not %s; to use other parts of the repository, list them under "inputs"`, quote(path))
+		}
+	}
+	for name, a := range m.Artifacts {
+		check(a.Path, "artifacts", name, "path")
+		check(a.Dockerfile, "artifacts", name, "dockerfile")
+		check(a.Context, "artifacts", name, "context")
+	}
+	for i, r := range m.Resources {
+		for j, f := range r.Files {
+			check(f.Source, "resources", i, "files", j, "source")
+		}
+	}
+}
+
+// visitArtifactKeys calls visit for every key named "artifact", at any depth.
+func (c *checker) visitArtifactKeys(n *node, at location, visit func(n *node, path string)) {
+	var walk func(n *node, path string)
+	walk = func(n *node, path string) {
+		for i, child := range n.children {
+			childPath := joinPath(path, i)
+			if n.kind == '{' {
+				childPath = joinPath(path, child.key)
+				if child.key == "artifact" {
+					visit(child, childPath)
+				}
+			}
+			walk(child, childPath)
+		}
+	}
+	walk(n, at.path())
+}
+
+// checkArtifacts validates the artifact definitions and the resources' references to them.
+func (c *checker) checkArtifacts(m *Module) {
+	for _, name := range sortedKeys(m.Artifacts) {
+		if !namePattern().MatchString(name) || strings.HasSuffix(name, "-") {
+			c.addKeyError(location{"artifacts", name}, "%s is not a valid artifact name: use up to 63 lower-case letters, digits and dashes, starting with a letter and not ending with a dash", quote(name))
+		}
+		base := m.Artifacts[name].Base
+		if base == "" {
+			continue
+		}
+		switch baseArtifact, known := m.Artifacts[base]; {
+		case !known && base == BaseScratch:
+		case !known:
+			c.addError(location{"artifacts", name, "base"}, "unknown artifact %s%s", quote(base), c.suggestName(base, sortedKeys(m.Artifacts)))
+		case slices.Contains(artifactKinds, baseArtifact.Kind) && baseArtifact.Kind != KindUpstream:
+			c.addError(location{"artifacts", name, "base"}, "a bundle's base must be an upstream artifact; %s is %s", quote(base), withArticle(baseArtifact.Kind))
+		}
+	}
+	allowedKinds := map[string][]string{TypeArchive: {KindArchive, KindBundle}, TypeContainer: {KindImage, KindUpstream, KindBundle}}
+	for i, r := range m.Resources {
+		if r.Artifact == "" {
+			continue
+		}
+		artifact, known := m.Artifacts[r.Artifact]
+		switch {
+		case !known:
+			c.addError(location{"resources", i, "artifact"}, "resource %s names the artifact %s, which is not under \"artifacts\"%s",
+				quote(r.ID), quote(r.Artifact), c.suggestName(r.Artifact, sortedKeys(m.Artifacts)))
+		case slices.Contains(artifactKinds, artifact.Kind) && allowedKinds[r.Type] != nil && !slices.Contains(allowedKinds[r.Type], artifact.Kind):
+			c.addError(location{"resources", i, "artifact"}, "%s requires an artifact of kind %s; %s is %s",
+				withArticle(r.Type), joinWithOr(allowedKinds[r.Type]), quote(r.Artifact), withArticle(artifact.Kind))
+		}
+	}
+}
+
+func (c *checker) suggestName(name string, names []string) string {
+	if near := closestName(name, names); near != "" {
+		return fmt.Sprintf("; did you mean %q?", near)
+	}
+	return ""
+}
+
+func (mc moduleChecker) checkAll() {
+	required := make(map[string]bool)
+	for i, r := range mc.requires {
+		if required[r.Name] {
+			mc.addError(mc.at.child("requires", i), "%s is required twice", quote(r.Name))
+		}
+		required[r.Name] = true
+	}
+	provided := make(map[string]bool)
+	for i, p := range mc.provides {
+		if provided[p.Name] {
+			mc.addError(mc.at.child("provides", i, "name"), "%s is provided twice", quote(p.Name))
+		}
+		provided[p.Name] = true
+	}
+	mc.checkClaims()
+	mc.checkSettings()
+	mc.checkSecrets(required)
+	for i, r := range mc.resources {
+		if r.ID != "" && !namePattern().MatchString(r.ID) {
+			mc.addError(mc.at.child("resources", i, "id"), "must be a name: lower-case letters, digits and dashes, starting with a letter, at most 63 of them, not %s", quote(r.ID))
+		}
+	}
+	mc.checkResources(mc.at.child("resources"), mc.resources)
+	mc.checkPaths()
+	mc.checkReferences(required)
+}
+
+func (mc moduleChecker) checkClaims() {
+	claimed := make(map[Claim]bool)
+	for i, claim := range mc.claims {
+		at := mc.at.child("claims", i)
+		n, _ := mc.root.lookupPath(at...)
+		kinds := 0
+		for _, kind := range []string{"role", "port", "device"} {
+			if n.member(kind) != nil {
+				kinds++
+			}
+		}
+		if kinds != 1 && n.kind == '{' {
+			mc.addError(at, `a claim needs exactly one of "role", "port" and "device"; this has %d of them`, kinds)
+		}
+		for _, field := range []string{"count", "topology"} {
+			if n.member("device") == nil && n.member(field) != nil {
+				mc.addKeyError(at.child(field), "applies only to a device claim")
+			}
+		}
+		claim.Count, claim.Topology = 0, ""
+		if claimed[claim] && kinds <= 1 && claim != (Claim{}) {
+			mc.addError(at, "claimed twice")
+		}
+		claimed[claim] = true
+	}
+}
+
+func (mc moduleChecker) checkSettings() {
+	for _, name := range sortedKeys(mc.settings) {
+		s, at := mc.settings[name], mc.at.child("settings", name)
+		numeric := s.Type == "integer" || s.Type == "number"
+		if s.Type != "" && !numeric && (s.Minimum != nil || s.Maximum != nil) {
+			mc.addError(at, "minimum and maximum apply only to integers and numbers; this is %s", withArticle(s.Type))
+		}
+		if s.Type != "" && s.Type != "string" && len(s.Enum) > 0 {
+			mc.addError(at.child("enum"), "enum applies only to strings; this is %s", withArticle(s.Type))
+		}
+		if s.Minimum != nil && s.Maximum != nil && *s.Minimum > *s.Maximum {
+			mc.addError(at.child("maximum"), "is below the minimum")
+		}
+		if s.Default != nil && s.Type != "" {
+			if err := s.Check(s.Default); err != nil {
+				mc.addError(at.child("default"), "%s", err)
+			}
+		}
+	}
+}
+
+func (mc moduleChecker) checkSecrets(required map[string]bool) {
+	for _, name := range sortedKeys(mc.secrets) {
+		at := mc.at.child("secrets", name)
+		if !required[name] {
+			mc.addKeyError(at, "\"requires\" does not list %s: \"secrets\" sets the credential path of a required provision; declare other secrets under \"own-secrets\"%s",
+				quote(name), mc.suggestName(name, sortedKeys(required)))
+		}
+		mc.rejectReferences(at, mc.secrets[name])
+	}
+	for _, name := range sortedKeys(mc.ownSecrets) {
+		at := mc.at.child("own-secrets", name)
+		if !namePattern().MatchString(name) {
+			mc.addKeyError(at, "%s is not a valid secret name: use up to 63 lower-case letters, digits and dashes, starting with a letter", quote(name))
+		}
+		if _, both := mc.secrets[name]; both {
+			mc.addKeyError(at, `%s is also declared under "secrets"; ${secret.%s.path} would be ambiguous`, quote(name), name)
+		}
+		mc.rejectReferences(at, mc.ownSecrets[name].Path)
+		if s := mc.ownSecrets[name]; s.Path == "" && (s.Owner != "" || s.Mode != "") {
+			mc.addError(at, `"owner" and "mode" apply to a file; add a "path" or remove them`)
+		}
+		if mc.ownSecrets[name].Given && mc.ownSecrets[name].KeyPair != "" {
+			mc.addError(at.child("key-pair"), "cannot be combined with \"given\": key pairs are always generated")
+		}
+	}
+	for i, p := range mc.provides {
+		mc.rejectReferences(mc.at.child("provides", i, "grants"), p.Grants)
+	}
+}
+
+func (c *checker) rejectReferences(at location, value string) {
+	if strings.Contains(value, "${") {
+		c.addError(at, "${…} references are allowed only in resource values")
+	}
+}
