@@ -2,46 +2,48 @@ package api
 
 import "strings"
 
-// AssignIn puts a module on a node. Settings are strings, converted to their declared type.
-// Bindings map a provision to "module@node". Those of before that are not named stay; Unset
-// names settings and provisions that are to be left to the module and the mesh again.
+// AssignIn assigns a module to a node. Settings are strings and are converted to their declared type.
+// Bindings map a provision to "module@node". Existing settings and bindings are kept unless Unset lists them,
+// which resets them to their defaults.
 type AssignIn struct {
 	Module   string            `json:"module"`
 	Node     string            `json:"node"`
 	Settings map[string]string `json:"settings,omitempty"`
 	Bindings map[string]string `json:"bindings,omitempty"`
 	Unset    []string          `json:"unset,omitempty"`
-	At       string            `json:"at,omitempty"`       // pins it to a manifest, by digest or a unique prefix of one
-	Latest   bool              `json:"latest,omitempty"`   // releases it: it gets the newest again
-	Cordoned bool              `json:"cordoned,omitempty"` // also to a node that takes no new module
+	At       string            `json:"at,omitempty"`       // manifest digest, or unique prefix, to pin the module to
+	Latest   bool              `json:"latest,omitempty"`   // remove the pin and follow the newest manifest
+	Cordoned bool              `json:"cordoned,omitempty"` // assign even if the node is cordoned
 }
 
-// AssignOut says what the assignment brought along and what it waits for.
+// AssignOut is the stored assignment, with notes on added dependencies and on anything that blocks it.
 type AssignOut struct {
 	Assignment Assignment `json:"assignment"`
 	Notes      []string   `json:"notes,omitempty"`
 }
 
-// UnassignIn takes a module off a node.
+// UnassignIn removes a module from a node.
 type UnassignIn struct {
 	Module string `json:"module"`
 	Node   string `json:"node"`
 }
 
-// UnassignOut says what goes with it: modules that were brought along for it, as postgres@n1.
+// UnassignOut lists the automatically added dependencies that were removed with the module, such as
+// postgres@n1.
 type UnassignOut struct {
 	Dropped []string `json:"dropped"`
 }
 
-// Assignment is a module on a node.
+// Assignment specifies that a module should run on a node.
 type Assignment struct {
 	Module   string            `json:"module"`
 	Node     string            `json:"node"`
 	Settings map[string]string `json:"settings,omitempty"`
 	Bindings map[string]string `json:"bindings,omitempty"`
-	Origin   string            `json:"origin"`       // "hand", "placer", "genesis", or "brought"
-	At       string            `json:"at,omitempty"` // digest of the manifest it is pinned to; "" gets the newest
-	// RolledBack is the manifest that a rollback took away: At holds until a newer one is built.
+	Origin   string            `json:"origin"`       // "hand" (manual), "placer", "genesis" or "brought" (added as a dependency)
+	At       string            `json:"at,omitempty"` // digest of the pinned manifest; empty follows the newest
+	// RolledBack is the digest of the manifest that a rollback replaced. If set, the pin in At ends when a
+	// newer manifest is built.
 	RolledBack string `json:"rolledBack,omitempty"`
 }
 
@@ -50,15 +52,16 @@ type AssignmentListOut struct {
 	Assignments []Assignment `json:"assignments"`
 }
 
-// Pin keeps a module on a node at one manifest, whatever is built.
+// Pin fixes an assignment to one manifest, regardless of newer builds.
 type Pin struct {
 	At     string `json:"at"`               // the manifest's digest
-	Newest string `json:"newest,omitempty"` // of the manifests of the module
-	// RolledBack is the manifest that a rollback took away: the pin ends once a newer one is built.
+	Newest string `json:"newest,omitempty"` // digest of the module's newest manifest
+	// RolledBack is the digest of the manifest that a rollback replaced. If set, the pin ends when a newer
+	// manifest is built.
 	RolledBack string `json:"rolledBack,omitempty"`
 }
 
-// String says in words what a pin does.
+// String describes the pin for display.
 func (p Pin) String() string {
 	switch {
 	case p.RolledBack != "":
@@ -69,7 +72,7 @@ func (p Pin) String() string {
 	return "pinned to " + Short(p.At) + ", the newest"
 }
 
-// Short is a digest or a commit as people read it: the first twelve digits.
+// Short abbreviates a digest or commit hash to its first twelve hex digits.
 func Short(hash string) string {
 	hash = strings.TrimPrefix(hash, "sha256:")
 	return hash[:min(len(hash), 12)]

@@ -2,19 +2,19 @@ package api
 
 import "time"
 
-// AuditListIn asks for records before one, or the newest.
+// AuditListIn requests the audit records numbered below Before, or the newest records if Before is 0.
 type AuditListIn struct {
 	Before int64  `json:"before,omitempty"`
-	Caller string `json:"caller,omitempty"` // only what this operator did
-	Limit  int    `json:"limit,omitempty"`  // 50 where 0, 500 at most
+	Caller string `json:"caller,omitempty"` // filter by operator
+	Limit  int    `json:"limit,omitempty"`  // default 50, maximum 500
 }
 
-// AuditListOut is records, newest first.
+// AuditListOut lists audit records, newest first.
 type AuditListOut struct {
 	Records []AuditRecord `json:"records"`
 }
 
-// AuditRecord is one call that changed something, or that was forbidden.
+// AuditRecord describes one mutating or forbidden API call.
 type AuditRecord struct {
 	Number    int64     `json:"number"`
 	At        time.Time `json:"at"`
@@ -24,21 +24,21 @@ type AuditRecord struct {
 	Outcome   string    `json:"outcome"` // DONE, BEGUN or FORBIDDEN
 }
 
-// AuditVerifyIn asks for the part of the log after a record; an answer says where the next one begins.
+// AuditVerifyIn requests verification of one page of the audit log, starting after the given record number.
 type AuditVerifyIn struct {
 	After int64 `json:"after,omitempty"`
 }
 
-// AuditVerifyOut is what was found in a part of the log.
+// AuditVerifyOut is the result of verifying one page of the audit log.
 type AuditVerifyOut struct {
-	Records     int            `json:"records"`     // that were looked at
-	Chained     int            `json:"chained"`     // of those, that are in the chain
-	Checkpoints int            `json:"checkpoints"` // whose seals were looked at
+	Records     int            `json:"records"`     // number of records checked
+	Chained     int            `json:"chained"`     // number of checked records that are in the hash chain
+	Checkpoints int            `json:"checkpoints"` // number of checkpoints checked
 	Problems    []AuditProblem `json:"problems"`
-	Next        int64          `json:"next,omitempty"` // to ask for what follows; 0 at the end
+	Next        int64          `json:"next,omitempty"` // After value for the next page; 0 at the end of the log
 }
 
-// AuditProblem is a record that is not as it was written.
+// AuditProblem describes an audit record that failed verification.
 type AuditProblem struct {
 	Record  int64  `json:"record"`
 	Message string `json:"message"`

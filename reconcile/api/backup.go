@@ -6,43 +6,43 @@ import (
 	"time"
 )
 
-// File is an answer that is bytes and no document. A call of it goes through [Fetch].
+// File is a response that streams raw bytes instead of JSON. Use [Fetch] to call a method that returns one.
 type File func(ctx context.Context, w io.Writer) error
 
-// Fetcher brings a method's input to a controller, and gives the file that it answers.
+// Fetcher sends a request to a controller and returns the response as a stream.
 type Fetcher interface {
 	Fetch(ctx context.Context, path string, body []byte) (io.ReadCloser, error)
 }
 
-// Fetch calls a method that answers a file. What comes without an error up to io.EOF is whole.
+// Fetch calls a method that returns a file. The file is complete if reading reaches io.EOF without an error.
 func Fetch(ctx context.Context, via Fetcher, call Call[None, File]) (io.ReadCloser, error) {
 	return via.Fetch(ctx, call.Path(), []byte("{}"))
 }
 
-// RecoveryKeyIn is the public half of a recovery key. Another one is replaced only where that is
-// said, since its backups open with its private half alone.
+// RecoveryKeyIn sets the public recovery key. Replacing an existing key requires Replace, because earlier
+// backups can only be decrypted with the old private key.
 type RecoveryKeyIn struct {
 	Recipient string `json:"recipient"`
 	Replace   bool   `json:"replace,omitempty"`
 }
 
-// RecoveryKey is what backups are encrypted to.
+// RecoveryKey is the public key that backups are encrypted to.
 type RecoveryKey struct {
 	Recipient string    `json:"recipient"`
 	MadeBy    string    `json:"madeBy"`
 	Made      time.Time `json:"made"`
 }
 
-// Backups is what there is to know before a backup, and of those before.
+// Backups describes the contents of the next backup and lists previous backups.
 type Backups struct {
 	Mesh    string       `json:"mesh"`
 	Key     *RecoveryKey `json:"key,omitempty"`
-	Held    []string     `json:"held"`    // modules whose artifacts a backup has
-	Rebuilt []string     `json:"rebuilt"` // modules that a restored mesh builds again
-	Backups []Backup     `json:"backups"` // the newest first
+	Held    []string     `json:"held"`    // modules whose artifacts are included in a backup
+	Rebuilt []string     `json:"rebuilt"` // modules that must be rebuilt after a restore
+	Backups []Backup     `json:"backups"` // newest first
 }
 
-// Backup is one that was written whole.
+// Backup describes a completed backup.
 type Backup struct {
 	ID      string    `json:"id"`
 	By      string    `json:"by"`

@@ -2,8 +2,8 @@ package api
 
 import "time"
 
-// Batch is commands for many nodes that change much. Its commands are held until Required operators
-// beside the one who asked have approved it. State is pending, approved, expired or cancelled.
+// Batch is a group of high-impact commands for several nodes. The commands are held until Required operators
+// other than the requester have approved it. State is pending, approved, expired or cancelled.
 type Batch struct {
 	ID        string      `json:"id"`
 	Tenant    string      `json:"tenant,omitempty"`
@@ -12,7 +12,7 @@ type Batch struct {
 	By        string      `json:"by"`
 	State     string      `json:"state"`
 	Required  int         `json:"required"`
-	Approvals []string    `json:"approvals"` // by whom
+	Approvals []string    `json:"approvals"` // operators who approved
 	Created   time.Time   `json:"created"`
 	NotAfter  time.Time   `json:"notAfter"`
 }
@@ -25,14 +25,14 @@ const (
 	BatchCancelled = "cancelled"
 )
 
-// BatchLeaf is a command that a batch may have: of a kind, for a node.
+// BatchLeaf permits one command in a batch, identified by node (Subject) and command kind.
 type BatchLeaf struct {
 	Subject string `json:"subject"`
 	Kind    string `json:"kind"`
 }
 
-// BatchOut says of a new batch whether it is held, how many approvals it needs, and how many
-// commands it may have.
+// BatchOut describes a new batch: whether it is held for approval, how many approvals it needs, and its
+// maximum number of commands.
 type BatchOut struct {
 	BatchID  string `json:"batchId"`
 	Held     bool   `json:"held"`

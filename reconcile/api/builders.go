@@ -2,20 +2,20 @@ package api
 
 import "time"
 
-// BuilderIssueOut says which account was made; nothing secret.
+// BuilderIssueOut names the broker account created for a builder. It contains no secrets.
 type BuilderIssueOut struct {
 	Node    string `json:"node"`
 	Account string `json:"account"`
 }
 
-// Builder is a node's builder. Connected: it consumes the queue at this moment.
+// Builder describes the builder on a node. Connected reports whether it is consuming the build queue.
 type Builder struct {
 	Node      string    `json:"node"`
 	Account   string    `json:"account"`
 	Connected bool      `json:"connected"`
 	LastBuild time.Time `json:"lastBuild,omitzero"`
-	// Key is the fingerprint of what is sealed to it alone, such as private repositories'
-	// credentials; "" of one that was issued before builders had keys.
+	// Key is the fingerprint of the builder's sealing key, to which secrets such as repository credentials
+	// are encrypted. It is empty for builders issued by releases without builder keys.
 	Key string `json:"key,omitempty"`
 	// Outdated is set for a connected builder that is too old for some jobs.
 	Outdated bool `json:"outdated,omitempty"`

@@ -6,8 +6,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// BuildRequestIn asks for builds: either Behind, or Repository with Path and Ref, or
-// Modules by name. Retry includes modules whose last build of this very input failed.
+// BuildRequestIn requests builds. Set one of Behind, Modules, or Repository with Path and Ref. Retry includes
+// modules whose last build of the same input failed.
 type BuildRequestIn struct {
 	Behind     bool     `json:"behind,omitempty"`
 	Retry      bool     `json:"retry,omitempty"`
@@ -15,19 +15,18 @@ type BuildRequestIn struct {
 	Repository string   `json:"repository,omitempty"`
 	Path       string   `json:"path,omitempty"`
 	Ref        string   `json:"ref,omitempty"`
-	Verify     bool     `json:"verify,omitempty"`  // make every artifact twice and compare
+	Verify     bool     `json:"verify,omitempty"`  // build every artifact twice and compare the results
 	NoCache    bool     `json:"noCache,omitempty"` // build even if unchanged, without layer and mount caches
 }
 
-// BuildRequestOut names the builds requested. Consumers is the number of builders taking
-// work at this moment; 0 means nobody is.
+// BuildRequestOut lists the requested builds. Consumers is the number of connected builders.
 type BuildRequestOut struct {
 	Builds    []Build `json:"builds"`
 	Consumers int     `json:"consumers"`
 }
 
-// Build is one request and, when it has ended, its one result. State is queued, running,
-// cancelling or an outcome.
+// Build is a build request and, once finished, its result. State is queued, running, cancelling or a build
+// outcome.
 type Build struct {
 	ID         string             `json:"id"`
 	Repository string             `json:"repository"`
@@ -37,28 +36,28 @@ type Build struct {
 	State      string             `json:"state"`
 	Digest     string             `json:"digest,omitempty"`
 	Commit     string             `json:"commit,omitempty"`
-	Noticed    string             `json:"noticed,omitempty"` // the source's commit when it was asked for, by the catalogue
-	Moved      bool               `json:"moved,omitempty"`   // the module's files were others by the time it was built
+	Noticed    string             `json:"noticed,omitempty"` // commit known to the catalogue when the build was requested
+	Moved      bool               `json:"moved,omitempty"`   // the module's files changed between the request and the build
 	Error      *schema.BuildError `json:"error,omitempty"`
 	Phases     []schema.PhaseTime `json:"phases,omitempty"`
 	Builder    string             `json:"builder,omitempty"`
 	Requested  time.Time          `json:"requested"`
 	Started    time.Time          `json:"started,omitzero"`
 	Ended      time.Time          `json:"ended,omitzero"`
-	// Joined says of a build just asked for that it was waiting already.
+	// Joined reports that the request was merged into a build that was already queued.
 	Joined bool `json:"joined,omitempty"`
-	// Reproducible is what making each artifact twice showed, where that was asked for.
+	// Reproducible holds the result of building each artifact twice, if Verify was requested.
 	Reproducible map[string]schema.Reproduction `json:"reproducible,omitempty"`
 	Provenance   string                         `json:"provenance,omitempty"` // digest of the signed statement
 }
 
-// BuildCancelIn names a build by id, or a unique prefix of one, or by its module: then it is the
-// one that has not ended.
+// BuildCancelIn selects a build by ID, unique ID prefix or module name. A module name selects the module's
+// unfinished build.
 type BuildCancelIn struct {
 	ID string `json:"id"`
 }
 
-// BuildListIn limits a listing; Limit 0 is 50. Module "" is all.
+// BuildListIn filters builds. An empty Module matches all modules. Limit defaults to 50.
 type BuildListIn struct {
 	Module string `json:"module,omitempty"`
 	Limit  int    `json:"limit,omitempty"`
@@ -69,8 +68,8 @@ type BuildListOut struct {
 	Builds []Build `json:"builds"`
 }
 
-// BuildShowIn names a build by id, or a unique prefix of one, or by its module: then it is the
-// newest, or with Open one that has not ended, where there is one.
+// BuildShowIn selects a build by ID, unique ID prefix or module name. A module name selects the module's
+// newest build; with Open, an unfinished build is preferred.
 type BuildShowIn struct {
 	ID   string `json:"id"`
 	Open bool   `json:"open,omitempty"`
@@ -83,13 +82,13 @@ type BuildShowOut struct {
 	Log       string                  `json:"log,omitempty"`
 }
 
-// BuildWatchIn waits up to 10 s for news of the builds named, after the cursor.
+// BuildWatchIn waits up to 10 s for updates to the given builds after Cursor.
 type BuildWatchIn struct {
 	IDs    []string `json:"ids"`
 	Cursor int64    `json:"cursor,omitempty"`
 }
 
-// BuildWatchOut is what has happened since the cursor, and every build's state now.
+// BuildWatchOut holds the progress since the cursor and the current state of each build.
 type BuildWatchOut struct {
 	Builds    []Build           `json:"builds"`
 	Progress  []schema.Progress `json:"progress,omitempty"`

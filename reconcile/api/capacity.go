@@ -7,75 +7,77 @@ import (
 	"github.com/mesh-control/mesh/reconcile/placement"
 )
 
-// Wanted says what a reservation needs of a node, and when.
+// Wanted specifies a reservation's node requirements and time range.
 type Wanted struct {
 	Tenant  string            `json:"tenant,omitempty"`
-	Pool    string            `json:"pool,omitempty"` // "" is the pool "default"
+	Pool    string            `json:"pool,omitempty"` // empty means "default"
 	Project string            `json:"project,omitempty"`
-	Where   map[string]string `json:"where,omitempty"` // labels the node has to carry, with exactly these values
+	Where   map[string]string `json:"where,omitempty"` // labels that the node must match exactly
 	Exclude []string          `json:"exclude,omitempty"`
-	// Resources are what the containers of the module are limited to, where an amount is 0.
+	// Resources are the amounts to reserve. A zero amount defaults to the module's container limits.
 	Resources    placement.Amounts         `json:"resources,omitzero"`
 	Devices      []placement.DeviceRequest `json:"devices,omitempty"`
 	Capabilities []string                  `json:"capabilities,omitempty"`
-	// Gang books so many nodes or none; Topology is a label whose value all of them share.
+	// Gang is the number of nodes to book atomically. Topology is a label that must have the same value on
+	// all of them.
 	Gang     int    `json:"gang,omitempty"`
 	Topology string `json:"topology,omitempty"`
-	// Apart is a label: replicas go where fewest are that have its value in common.
+	// Apart is a label to spread replicas over: each goes to the label value that has the fewest replicas.
 	Apart string `json:"apart,omitempty"`
-	// WholeNode takes nodes that nobody else has anything on, with all they have.
+	// WholeNode reserves otherwise unused nodes exclusively, with all their resources.
 	WholeNode bool `json:"wholeNode,omitempty"`
 	Priority  int  `json:"priority,omitempty"`
-	// Spot gives way to what has a higher priority and fits nowhere else.
+	// Spot allows preemption by a higher-priority reservation that fits nowhere else.
 	Spot bool      `json:"spot,omitempty"`
-	From time.Time `json:"from,omitzero"` // zero is now
-	To   time.Time `json:"to,omitzero"`   // zero is until it is released
+	From time.Time `json:"from,omitzero"` // zero means now
+	To   time.Time `json:"to,omitzero"`   // zero means until released
 }
 
-// ReservationIn reserves once. Without a module nothing runs there: others are only kept out.
+// ReservationIn creates one reservation. If Module is empty, capacity is reserved but nothing is deployed.
 type ReservationIn struct {
 	Module string `json:"module,omitempty"`
 	Wanted Wanted `json:"wanted"`
 }
 
-// PlaceIn says how many times a module is to run in a pool. What is there already stays where it is as long as
-// that will do.
+// PlaceIn sets the number of replicas of a module in a pool. Existing replicas stay on their nodes as long as
+// those still meet the requirements.
 type PlaceIn struct {
 	Module   string            `json:"module"`
-	Pool     string            `json:"pool,omitempty"`     // "" is the pool "default"
-	Tenant   string            `json:"tenant,omitempty"`   // whose they are, and stay
-	Replicas *int              `json:"replicas,omitempty"` // none keeps as many as there are, or makes one; 0 takes all of them away
-	Wanted   *Wanted           `json:"wanted,omitempty"`   // its pool and tenant are ignored; none leaves what there is as it is
+	Pool     string            `json:"pool,omitempty"`     // empty means "default"
+	Tenant   string            `json:"tenant,omitempty"`   // owner of the replicas; cannot be changed later
+	Replicas *int              `json:"replicas,omitempty"` // nil keeps the current count (1 if new); 0 removes all replicas
+	Wanted   *Wanted           `json:"wanted,omitempty"`   // nil keeps the current requirements; its Pool and Tenant are ignored
 	Settings map[string]string `json:"settings,omitempty"`
 	Bindings map[string]string `json:"bindings,omitempty"` // provision to module@node
-	Unset    []string          `json:"unset,omitempty"`    // settings and provisions that go back to their defaults
-	At       string            `json:"at,omitempty"`       // pins it to a manifest, by digest or a unique prefix of one
-	Latest   bool              `json:"latest,omitempty"`   // releases it: it gets the newest again
+	Unset    []string          `json:"unset,omitempty"`    // settings and bindings to reset to their defaults
+	At       string            `json:"at,omitempty"`       // manifest digest, or unique prefix, to pin the module to
+	Latest   bool              `json:"latest,omitempty"`   // remove the pin and follow the newest manifest
 	// RelocateStateful lets a stateful module start on another node without its data.
 	RelocateStateful bool `json:"relocateStateful,omitempty"`
 }
 
-// PlaceOut says where it runs and what waits.
+// PlaceOut lists the module's reservations, both placed and pending.
 type PlaceOut struct {
 	Reservations []Reservation `json:"reservations"`
-	// ByHand are nodes that somebody assigned the module to. They are none of its replicas, and stay.
+	// ByHand lists the nodes that the module was assigned to manually. They do not count as replicas and are
+	// not changed.
 	ByHand []string `json:"byHand,omitempty"`
 }
 
 // The states of a [Reservation].
 const (
-	ReservationQueued  = "queued"  // a scheduler will place it
-	ReservationPending = "pending" // it fits nowhere; Reason says why
-	ReservationBooked  = "booked"  // its place is kept
-	ReservationBound   = "bound"   // what it was booked for is there
+	ReservationQueued  = "queued"  // waiting for the scheduler
+	ReservationPending = "pending" // no node fits; see Reason
+	ReservationBooked  = "booked"  // capacity is reserved
+	ReservationBound   = "bound"   // capacity is in use by its workload
 	ReservationEnded   = "ended"
 )
 
-// Reservation keeps a place.
+// Reservation reserves capacity on one or more nodes.
 type Reservation struct {
 	ID          string       `json:"id"`
 	State       string       `json:"state"`
-	Reason      string       `json:"reason,omitempty"` // why it waits, or ended
+	Reason      string       `json:"reason,omitempty"` // why the reservation is pending or has ended
 	Module      string       `json:"module,omitempty"`
 	Wanted      Wanted       `json:"wanted"`
 	Allocations []Allocation `json:"allocations,omitempty"` // one for each node
@@ -85,7 +87,7 @@ type Reservation struct {
 	Ended       time.Time    `json:"ended,omitzero"`
 }
 
-// Allocation is what a reservation has on one node.
+// Allocation is the capacity that a reservation holds on one node.
 type Allocation struct {
 	ID        string            `json:"id"`
 	Node      string            `json:"node"`
@@ -93,26 +95,26 @@ type Allocation struct {
 	Devices   []Booked          `json:"devices,omitempty"`
 }
 
-// Booked is a device of an allocation.
+// Booked identifies a device reserved by an allocation.
 type Booked struct {
 	Class string `json:"class"`
 	Name  string `json:"name"`
 }
 
-// ReservationRef names a reservation. Who may act in one pool only has to name that as well.
+// ReservationRef names a reservation. Callers whose permissions are scoped to a pool must also set Pool.
 type ReservationRef struct {
 	ID   string `json:"id"`
 	Pool string `json:"pool,omitempty"`
 }
 
-// ReservationListIn chooses reservations; what is empty chooses all.
+// ReservationListIn filters reservations. An empty field matches all.
 type ReservationListIn struct {
 	Module string `json:"module,omitempty"`
 	Node   string `json:"node,omitempty"`
 	Tenant string `json:"tenant,omitempty"`
 	Pool   string `json:"pool,omitempty"`
 	State  string `json:"state,omitempty"`
-	Ended  bool   `json:"ended,omitempty"` // also those that ended, for as long as they are kept
+	Ended  bool   `json:"ended,omitempty"` // include ended reservations that are still retained
 }
 
 // ReservationListOut lists reservations, the oldest first.
@@ -120,42 +122,43 @@ type ReservationListOut struct {
 	Reservations []Reservation `json:"reservations"`
 }
 
-// ExplainOut says how every node of the pool does for a request. Nothing is booked.
+// ExplainOut reports how well each node in the pool fits a request. No capacity is reserved.
 type ExplainOut struct {
-	Nodes   []NodeFit          `json:"nodes"`             // those that fit first, the best at the top
+	Nodes   []NodeFit          `json:"nodes"`             // eligible nodes first, best first
 	Weights map[string]float64 `json:"weights"`           // by scorer
-	TopN    int                `json:"topN"`              // among how many of the best one is drawn
-	Message string             `json:"message,omitempty"` // why it fits nowhere
+	TopN    int                `json:"topN"`              // the scheduler picks at random among this many top nodes
+	Message string             `json:"message,omitempty"` // why no node fits
 }
 
-// NodeFit is how a node does: either it has scores, or it was turned down.
+// NodeFit holds either a node's scores or the reason it was rejected.
 type NodeFit struct {
 	Node    string             `json:"node"`
 	Total   float64            `json:"total,omitempty"`
 	Scores  map[string]float64 `json:"scores,omitempty"` // by scorer, unweighted
-	Peers   int                `json:"peers,omitempty"`  // replicas that share its value of [Wanted.Apart]: fewer stand before any score
+	Peers   int                `json:"peers,omitempty"`  // replicas with the same [Wanted.Apart] value; fewer peers outrank any score
 	Devices []Booked           `json:"devices,omitempty"`
-	Filter  string             `json:"filter,omitempty"` // what turned it down
+	Filter  string             `json:"filter,omitempty"` // filter that rejected the node
 	Reason  string             `json:"reason,omitempty"`
 	Detail  string             `json:"detail,omitempty"`
 }
 
-// Pool is a set of nodes that reservations are placed in: those that carry its labels and have a device of its
-// class, if it names any. The pool "default" has every node until somebody says otherwise.
+// Pool is a set of nodes in which reservations are placed. A node belongs to it if it matches the labels in
+// Where and, if Class is set, has a device of that class. The pool "default" contains every node unless it is
+// redefined.
 type Pool struct {
 	Name    string            `json:"name"`
-	Tenant  string            `json:"tenant,omitempty"` // whose it is; only it may reserve there
+	Tenant  string            `json:"tenant,omitempty"` // if set, only this tenant may reserve in the pool
 	Where   map[string]string `json:"where,omitempty"`
 	Class   string            `json:"class,omitempty"`
-	Sharing string            `json:"sharing,omitempty"` // of the devices of Class
-	// Policy is for extensions to read, but for [PolicyPrewarmImages].
+	Sharing string            `json:"sharing,omitempty"` // sharing mode for devices of Class
+	// Policy holds settings for extensions. Mesh itself reads only [PolicyPrewarmImages].
 	Policy   map[string]json.RawMessage `json:"policy,omitempty"`
-	Archived time.Time                  `json:"archived,omitzero"` // takes no new reservation since
-	Nodes    []string                   `json:"nodes,omitempty"`   // ignored when it is put
+	Archived time.Time                  `json:"archived,omitzero"` // when the pool stopped accepting reservations
+	Nodes    []string                   `json:"nodes,omitempty"`   // output only
 }
 
-// PolicyPrewarmImages is where a pool's policy lists modules, and images by reference, that its nodes fetch
-// before anybody needs them.
+// PolicyPrewarmImages is the pool policy key that lists the modules and image references that the pool's
+// nodes pull in advance.
 const PolicyPrewarmImages = "prewarmImages"
 
 // PoolRef names a pool.
@@ -168,28 +171,28 @@ type PoolListOut struct {
 	Pools []Pool `json:"pools"`
 }
 
-// CapacityIn chooses what is shown; "" is everything.
+// CapacityIn filters by pool. An empty Pool matches all nodes.
 type CapacityIn struct {
 	Pool string `json:"pool,omitempty"`
 }
 
-// CapacityOut says what there is, what is free of it and who has the rest.
+// CapacityOut reports each node's total and used capacity, and its holders.
 type CapacityOut struct {
 	Nodes []NodeCapacity `json:"nodes"`
 }
 
-// NodeCapacity is a node's. A resource that its host does not report is not in Total.
+// NodeCapacity is the capacity of one node. Total omits resources that the host does not report.
 type NodeCapacity struct {
 	Node    string            `json:"node"`
-	Closed  string            `json:"closed,omitempty"` // why it takes nothing new
-	By      string            `json:"by,omitempty"`     // who has it as a whole
+	Closed  string            `json:"closed,omitempty"` // why the node accepts no new reservations
+	By      string            `json:"by,omitempty"`     // holder of a whole-node reservation
 	Total   placement.Amounts `json:"total,omitzero"`
 	Used    placement.Amounts `json:"used,omitzero"`
 	Devices []DeviceCapacity  `json:"devices,omitempty"`
 	Claims  []ClaimHeld       `json:"claims,omitempty"`
 }
 
-// DeviceCapacity is a device, with who has it now.
+// DeviceCapacity is a device and its current holder.
 type DeviceCapacity struct {
 	Class string    `json:"class"`
 	Name  string    `json:"name"`
@@ -197,18 +200,19 @@ type DeviceCapacity struct {
 	Until time.Time `json:"until,omitzero"`
 }
 
-// ClaimHeld is a port or a role of a node, with who has it.
+// ClaimHeld is a claimed port or role on a node, and its holder.
 type ClaimHeld struct {
 	Claim string `json:"claim"`
 	By    string `json:"by"`
 }
 
-// Quota bounds what a tenant may reserve at a time: "cpu", "memory" and "disk" as in [placement.Amounts],
-// devices by their class, whole "nodes", and "reservations". What is not in Limits is not bounded.
+// Quota limits how much a tenant may reserve at once. The keys are "cpu", "memory" and "disk" (in the units
+// of [placement.Amounts]), a device class, "nodes" (whole nodes) and "reservations". A missing key means no
+// limit.
 type Quota struct {
 	Tenant string           `json:"tenant"`
 	Limits map[string]int64 `json:"limits"`
-	Used   map[string]int64 `json:"used,omitempty"` // ignored when it is set
+	Used   map[string]int64 `json:"used,omitempty"` // output only
 }
 
 // QuotaListOut lists quotas by tenant.
@@ -216,14 +220,14 @@ type QuotaListOut struct {
 	Quotas []Quota `json:"quotas"`
 }
 
-// UsageIn chooses a tenant, "" being the mesh's own, and a time.
+// UsageIn selects a tenant and a time range. An empty Tenant selects reservations that have no tenant.
 type UsageIn struct {
 	Tenant string    `json:"tenant,omitempty"`
-	From   time.Time `json:"from,omitzero"` // zero is a day ago
-	To     time.Time `json:"to,omitzero"`   // zero is now
+	From   time.Time `json:"from,omitzero"` // zero means 24 hours ago
+	To     time.Time `json:"to,omitzero"`   // zero means now
 }
 
-// UsageOut is what was reserved, times hours; by the same names as in a [Quota].
+// UsageOut reports reserved amounts multiplied by hours. Used has the same keys as a [Quota].
 type UsageOut struct {
 	Tenant string             `json:"tenant"`
 	From   time.Time          `json:"from"`
@@ -231,12 +235,13 @@ type UsageOut struct {
 	Used   map[string]float64 `json:"used"`
 }
 
-// RebalanceOut are moves that would place what runs better. Nobody makes them unasked.
+// RebalanceOut lists moves that would improve placement. They are suggestions and are never applied
+// automatically.
 type RebalanceOut struct {
 	Moves []Move `json:"moves"`
 }
 
-// Move is a reservation that would do better elsewhere; Gain is by how much its score would grow.
+// Move suggests a better node for a reservation. Gain is the resulting increase in score.
 type Move struct {
 	Reservation string  `json:"reservation"`
 	Module      string  `json:"module,omitempty"`

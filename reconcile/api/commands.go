@@ -5,23 +5,23 @@ import (
 	"time"
 )
 
-// Target says which containers and services: a module's, or one of them, on every node that
-// was told to run it, or on one.
+// Target selects a module's containers and services on every node it was pushed to. Resource and Node narrow
+// the selection.
 type Target struct {
 	Module   string `json:"module"`
 	Resource string `json:"resource,omitempty"`
 	Node     string `json:"node,omitempty"`
-	// Within is for how many seconds a host may begin it: as long as somebody waits. 0 is 15 minutes.
+	// Within is the deadline, in seconds, for a host to start the command. Set it to the time the caller will
+	// wait. The default is 15 minutes.
 	Within int `json:"within,omitempty"`
 }
 
-// ResourceRunningOut is what a target means, by node.
+// ResourceRunningOut lists the resources that match a [Target], grouped by node.
 type ResourceRunningOut struct {
 	Nodes []NodeResources `json:"nodes"`
 }
 
-// NodeResources are containers and services that a node was told to run, in the order of its
-// declaration.
+// NodeResources lists containers and services from a node's last pushed declaration, in declaration order.
 type NodeResources struct {
 	Node      string            `json:"node"`
 	Resources []RunningResource `json:"resources"`
@@ -33,13 +33,13 @@ type RunningResource struct {
 	Type string `json:"type"`
 }
 
-// ResourceLogsIn asks for what containers and services wrote.
+// ResourceLogsIn requests container and service logs.
 type ResourceLogsIn struct {
 	Target
-	Tail  int       `json:"tail"`           // lines of each; 0 is as many as an answer carries
-	Since time.Time `json:"since,omitzero"` // nothing older
-	Wait  int       `json:"wait,omitempty"` // seconds to wait for something new
-	// Cursors say by node and resource up to where was read before, as an answer gave them.
+	Tail  int       `json:"tail"`           // lines per resource; 0 means as many as fit in a response
+	Since time.Time `json:"since,omitzero"` // omit older lines
+	Wait  int       `json:"wait,omitempty"` // seconds to wait for new lines
+	// Cursors holds the read positions from the previous response, keyed by node and then resource.
 	Cursors map[string]map[string]string `json:"cursors,omitempty"`
 }
 
@@ -48,47 +48,48 @@ type ResourceExecIn struct {
 	Target
 	Command []string `json:"command"`
 	Input   []byte   `json:"input,omitempty"`
-	Seconds int      `json:"seconds,omitempty"` // it is ended after so long; 0, or more than 600, is 600
+	Seconds int      `json:"seconds,omitempty"` // timeout; the default and maximum is 600
 }
 
-// NodeCommandIn asks something of a node's host itself.
+// NodeCommandIn requests a command that applies to a whole node.
 type NodeCommandIn struct {
 	Node   string `json:"node"`
 	Within int    `json:"within,omitempty"` // as in [Target]
 }
 
-// Command is work for one node's host, and what came of it.
+// Command is a one-off operation sent to a node's host, with its state and result.
 type Command struct {
 	ID      string          `json:"id"`
 	Node    string          `json:"node"`
 	Kind    string          `json:"kind"`
 	State   string          `json:"state"` // pending, sent, accepted; succeeded, failed, expired, timed-out, cancelled
 	Ended   bool            `json:"ended"`
-	Note    string          `json:"note,omitempty"`    // why it waits
-	Reason  string          `json:"reason,omitempty"`  // of one that failed: one of docs/reference/reasons.md
-	Message string          `json:"message,omitempty"` // in words
-	Result  json.RawMessage `json:"result,omitempty"`  // of the kind's form; for ten minutes
+	Note    string          `json:"note,omitempty"`    // why the command is still waiting
+	Reason  string          `json:"reason,omitempty"`  // failure code from docs/reference/reasons.md
+	Message string          `json:"message,omitempty"` // human-readable form of Reason
+	Result  json.RawMessage `json:"result,omitempty"`  // format depends on Kind; retained for ten minutes
 }
 
-// CommandsOut is commands, by node. Known is what a later watch needs to see what is new.
+// CommandsOut lists commands by node. Known summarises their state; pass it to [CommandWatch] to wait for a
+// change.
 type CommandsOut struct {
 	Commands []Command `json:"commands"`
 	Known    string    `json:"known,omitempty"`
 }
 
-// CommandWatchIn waits up to 10 s for something to be other than Known, of the caller's own
-// commands.
+// CommandWatchIn waits up to 10 s for the state of the given commands to differ from Known. Callers can only
+// watch their own commands.
 type CommandWatchIn struct {
 	IDs   []string `json:"ids"`
 	Known string   `json:"known,omitempty"`
 }
 
-// CommandRef names commands of the caller's.
+// CommandRef names commands that the caller issued.
 type CommandRef struct {
 	IDs []string `json:"ids"`
 }
 
-// NodePruneManyIn asks many hosts to tidy up, as one batch.
+// NodePruneManyIn prunes several nodes in one batch.
 type NodePruneManyIn struct {
 	Nodes  []string `json:"nodes"`
 	Reason string   `json:"reason"`

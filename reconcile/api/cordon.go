@@ -2,14 +2,14 @@ package api
 
 import "slices"
 
-// NodeCordonIn names a node that is to get no new module.
+// NodeCordonIn blocks new assignments to a node.
 type NodeCordonIn struct {
 	Node   string `json:"node"`
 	Reason string `json:"reason,omitempty"`
 }
 
-// NodeDrainIn takes modules off a node. They are those of [DrainPlan.Off]: when others could be taken off
-// by now, it is refused.
+// NodeDrainIn removes modules from a node. Modules must equal [DrainPlan.Off]; the drain is rejected if that
+// set has changed since it was planned.
 type NodeDrainIn struct {
 	Node    string   `json:"node"`
 	Reason  string   `json:"reason,omitempty"`
@@ -18,36 +18,36 @@ type NodeDrainIn struct {
 	RelocateStateful bool `json:"relocateStateful,omitempty"`
 }
 
-// DrainPlan says what becomes of each module of a node that is drained, by name.
+// DrainPlan describes the effect of a drain on each of a node's modules, sorted by name.
 type DrainPlan struct {
 	Node    string          `json:"node"`
 	Modules []DrainedModule `json:"modules"`
 }
 
-// Off are the names of the modules that a drain takes off.
+// Off returns the names of the modules that the drain removes.
 func (p DrainPlan) Off() []string {
-	off := []string{}
+	removed := []string{}
 	for _, m := range p.Modules {
 		if m.Stays == "" {
-			off = append(off, m.Module)
+			removed = append(removed, m.Module)
 		}
 	}
-	return off
+	return removed
 }
 
-// Instead is another place for a module: a node, or why none will do.
+// Instead is the replacement node for a drained module or, in Waits, the reason none is available.
 type Instead struct{ Node, Waits string }
 
-// Moved notes where modules go, by their names.
+// Moved records the replacement nodes in the plan. The map is keyed by module name.
 func (p DrainPlan) Moved(to map[string]Instead) {
 	for i, m := range p.Modules {
-		if instead, ok := to[m.Module]; ok && m.Stays == "" {
-			p.Modules[i].To, p.Modules[i].Waits = instead.Node, instead.Waits
+		if replacement, ok := to[m.Module]; ok && m.Stays == "" {
+			p.Modules[i].To, p.Modules[i].Waits = replacement.Node, replacement.Waits
 		}
 	}
 }
 
-// Involved are the node, and those that get something instead of it.
+// Involved returns the drained node and the nodes that its modules move to.
 func (p DrainPlan) Involved() []string {
 	nodes := []string{p.Node}
 	for _, m := range p.Modules {
@@ -58,18 +58,18 @@ func (p DrainPlan) Involved() []string {
 	return nodes
 }
 
-// DrainedModule is a module of a node that is drained.
+// DrainedModule describes the effect of a drain on one module.
 type DrainedModule struct {
 	Module    string   `json:"module"`
-	Stays     string   `json:"stays,omitempty"`     // why it cannot be taken off
-	Elsewhere []string `json:"elsewhere,omitempty"` // nodes that have it as well; none means that nobody does its work meanwhile
-	To        string   `json:"to,omitempty"`        // of one that was placed: the node that gets it instead
-	Waits     string   `json:"waits,omitempty"`     // of one that was placed: why none would do
-	Data      []string `json:"data,omitempty"`      // volumes and paths with its data, which stay on the machine
-	Secrets   []string `json:"secrets,omitempty"`   // that were given for it on this node, and are kept for its return
+	Stays     string   `json:"stays,omitempty"`     // why the module cannot be removed
+	Elsewhere []string `json:"elsewhere,omitempty"` // other nodes that run the module; empty means downtime
+	To        string   `json:"to,omitempty"`        // replacement node, for a module placed by the scheduler
+	Waits     string   `json:"waits,omitempty"`     // why the scheduler found no replacement node
+	Data      []string `json:"data,omitempty"`      // data volumes and paths that remain on the machine
+	Secrets   []string `json:"secrets,omitempty"`   // operator-supplied secrets, retained for the module's return
 }
 
-// NodeUncordonOut says what was put back on the node, and what follows from that.
+// NodeUncordonOut lists the drained modules that were reassigned to the node, with notes on side effects.
 type NodeUncordonOut struct {
 	Back  []string `json:"back"`
 	Notes []string `json:"notes,omitempty"`

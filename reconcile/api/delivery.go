@@ -5,26 +5,27 @@ import (
 	"time"
 )
 
-// PlanIn asks what a push would change: nodes by name, or every node that is behind.
+// PlanIn requests a preview of a push, either for the named nodes or for every node that is behind.
 type PlanIn struct {
 	Nodes  []string `json:"nodes,omitempty"`
 	Behind bool     `json:"behind,omitempty"`
 }
 
-// PlanOut is the plan per node. Empty: nothing would change.
+// PlanOut holds one plan per node. It is empty if nothing would change.
 type PlanOut struct {
 	Nodes []NodePlan `json:"nodes"`
 }
 
-// NodePlan is what a push would change on a node. Hash locks a push to it.
+// NodePlan lists the changes that a push would make on a node. Pass Hash in [PushIn] to push exactly this
+// plan.
 type NodePlan struct {
 	Node      string    `json:"node"`
 	Hash      string    `json:"hash"`
 	Changes   []Change  `json:"changes"`
-	Behind    bool      `json:"behind"` // a push would tell it something new, or again what it has not applied
+	Behind    bool      `json:"behind"` // a push would send a new declaration or resend an unapplied one
 	Blocked   []Blocked `json:"blocked,omitempty"`
-	Suspended string    `json:"suspended,omitempty"` // by whom, when and why: no push takes it
-	// Pins are the modules that do not get their newest manifest, by name.
+	Suspended string    `json:"suspended,omitempty"` // who suspended pushes to the node, when and why
+	// Pins holds the pinned modules, keyed by module name.
 	Pins     map[string]Pin `json:"pins,omitempty"`
 	Warnings []PlanWarning  `json:"warnings,omitempty"`
 }
@@ -36,7 +37,7 @@ type PlanWarning struct {
 	Remedy  string `json:"remedy,omitempty"`
 }
 
-// Change is one resource's. Action is create, update, recreate, restart, retry or remove.
+// Change is a planned change to one resource. Action is create, update, recreate, restart, retry or remove.
 type Change struct {
 	Resource string `json:"resource"`
 	Type     string `json:"type"`
@@ -46,15 +47,15 @@ type Change struct {
 	Interrupts bool `json:"interrupts,omitempty"`
 }
 
-// Blocked says why a module does not go out, and what to do.
+// Blocked explains why a module cannot be pushed and how to fix it.
 type Blocked struct {
 	Module  string `json:"module"`
-	Reason  string `json:"reason"` // one of docs/reference/reasons.md
+	Reason  string `json:"reason"` // code from docs/reference/reasons.md
 	Message string `json:"message"`
 	Remedy  string `json:"remedy,omitempty"`
 }
 
-// Messages says in one line why something is held back.
+// Messages joins the messages in blocked into one line.
 func Messages(blocked []Blocked) string {
 	texts := make([]string, len(blocked))
 	for i, b := range blocked {
@@ -63,34 +64,34 @@ func Messages(blocked []Blocked) string {
 	return strings.Join(texts, "; ")
 }
 
-// PushIn pushes exactly the plans shown: node to hash. A hash that no longer holds is a
-// conflict.
+// PushIn pushes previously reviewed plans. Plans maps a node name to its plan hash. An outdated hash results
+// in a conflict.
 type PushIn struct {
 	Plans map[string]string `json:"plans"`
 }
 
-// PushOut is one line per node.
+// PushOut holds the push result for each node.
 type PushOut struct {
 	Nodes []NodePush `json:"nodes"`
 }
 
-// NodePush says what happened to one node's push. State is pushed, applied, failed,
-// refused, rolled-back, waiting, conflict, suspended, superseded, or not-pushed of one whose wave never came.
+// NodePush is the status of a push to one node. State is pushed, applied, failed, refused, rolled-back,
+// waiting, conflict, suspended, superseded or not-pushed.
 type NodePush struct {
 	Node       string    `json:"node"`
 	Generation int64     `json:"generation,omitempty"`
 	State      string    `json:"state"`
-	Again      bool      `json:"again,omitempty"` // the generation was pushed before, and is still what the node should be
+	Again      bool      `json:"again,omitempty"` // the declaration is unchanged, so the existing generation was resent
 	Message    string    `json:"message,omitempty"`
 	Blocked    []Blocked `json:"blocked,omitempty"`
 	LastReport time.Time `json:"lastReport,omitzero"`
 }
 
-// The states of a [NodePush] beside those of a [Node].
+// States of a [NodePush], in addition to those of a [Node].
 const (
-	PushWaiting    = "waiting"    // the node has not settled on it
-	PushConflict   = "conflict"   // the node should be something else than the plan that was shown
-	PushLeft       = "not-pushed" // its wave never came
+	PushWaiting    = "waiting"    // the node has not reported a result yet
+	PushConflict   = "conflict"   // the desired state changed after the plan was made
+	PushLeft       = "not-pushed" // the push stopped before this node's wave
 	PushSuperseded = "superseded" // a newer generation replaced it before the node reported a result
 )
 
@@ -99,7 +100,8 @@ type DeliveryWatchIn struct {
 	Generations map[string]int64 `json:"generations"`
 }
 
-// DeliveryWatchOut is each node's state now; Done when every one has settled.
+// DeliveryWatchOut holds the current push status of each node. Done is set once every node has a final
+// result.
 type DeliveryWatchOut struct {
 	Nodes []NodePush `json:"nodes"`
 	Done  bool       `json:"done"`

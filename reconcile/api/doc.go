@@ -1,9 +1,9 @@
-// Package api is what the controller answers: every method's route, action, input and
-// output, as types shared by the server (the extensions) and its clients (the CLI). It
-// imports only schema, so that a client links no database driver.
+// Package api defines the controller's HTTP API: the route, permission, request and response type of every
+// method. The types are shared by the server (the extensions) and its clients (the CLI). The package imports
+// no server code, so clients do not link a database driver.
 //
-// A method is served at POST /api/mesh/{group}/{method}; bodies are JSON both ways, errors
-// are problem+json ([Error]). The operator's bearer token authenticates.
+// Methods are served at POST /api/mesh/{group}/{method} and authenticated with an operator's bearer token.
+// Requests and responses are JSON. Errors are problem+json; see [Error].
 package api
 
 // The kinds of method.
@@ -23,21 +23,21 @@ type Call[In, Out any] struct {
 // None is an input or output without fields.
 type None struct{}
 
-// Error is what a method answers when it does not do what was asked (problem+json).
+// Error is the problem+json response of a failed call.
 type Error struct {
 	Code    string `json:"code"` // INVALID_INPUT, NOT_FOUND, CONFLICT, BLOCKED, UNAUTHENTICATED, FORBIDDEN, UNAVAILABLE, INTERNAL, INVALID_CONFIG, UNSUPPORTED
 	Message string `json:"message"`
 	Remedy  string `json:"remedy,omitempty"`
-	// Later: nothing of the call was done, and the same may be asked again in a moment.
+	// Later reports that the call had no effect and is safe to retry shortly.
 	Later bool `json:"later,omitempty"`
 }
 
 // Error implements error.
 func (e *Error) Error() string { return e.Message }
 
-// NoNode refuses a node that the mesh does not have.
+// NoNode returns the error for an unknown node.
 func NoNode(name string) *Error {
-	return &Error{Code: CodeNotFound, Message: "there is no node " + name, Remedy: "mesh node ls"}
+	return &Error{Code: CodeNotFound, Message: "node " + name + " not found", Remedy: "mesh node ls"}
 }
 
 // Codes of [Error].

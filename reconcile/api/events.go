@@ -5,22 +5,23 @@ import (
 	"time"
 )
 
-// EventListIn asks for events after a cursor, or without one for the newest. Types are patterns whose
-// last part may be *, as node.*. With Wait it waits up to so many seconds, 10 at most, for the first.
+// EventListIn requests the events after Cursor, or the newest events if Cursor is empty. Types are patterns
+// whose last segment may be *, such as node.*. Wait is the number of seconds, at most 10, to wait for the
+// first event.
 type EventListIn struct {
 	Cursor string   `json:"cursor,omitempty"`
 	Types  []string `json:"types,omitempty"`
-	Limit  int      `json:"limit,omitempty"` // 100 where 0
+	Limit  int      `json:"limit,omitempty"` // default 100
 	Wait   int      `json:"wait,omitempty"`
 }
 
-// EventListOut is events in their order, and the cursor after them.
+// EventListOut lists events in order, with the cursor for the next request.
 type EventListOut struct {
 	Events []Event `json:"events"`
 	Cursor string  `json:"cursor"`
 }
 
-// Event is something that happened. Its id is the same wherever it is told.
+// Event records a change in the mesh. Its ID is the same in listings and webhook deliveries.
 type Event struct {
 	ID      string          `json:"id"`
 	Type    string          `json:"type"`
@@ -30,8 +31,8 @@ type Event struct {
 	Data    json.RawMessage `json:"data"`
 }
 
-// Webhook is an address that events are posted to. Waiting and Dead count what it has not taken: what is
-// tried again, and what was given up.
+// Webhook is a URL that events are posted to. Waiting counts the deliveries that will be retried, and Dead
+// those that ran out of retries.
 type Webhook struct {
 	ID      string    `json:"id"`
 	URL     string    `json:"url"`
@@ -39,17 +40,17 @@ type Webhook struct {
 	Created time.Time `json:"created"`
 	Waiting int       `json:"waiting"`
 	Dead    int       `json:"dead"`
-	Problem string    `json:"problem,omitempty"` // why the last try failed
+	Problem string    `json:"problem,omitempty"` // error from the last failed attempt
 }
 
-// WebhookAddIn adds one. Types are patterns as in [EventListIn]; none is every event.
+// WebhookAddIn creates a webhook. Types are patterns as in [EventListIn]; an empty list matches every event.
 type WebhookAddIn struct {
 	URL   string   `json:"url"`
 	Types []string `json:"types,omitempty"`
 }
 
-// WebhookAddOut has the secret that what is posted is signed with (Standard Webhooks). It is not shown
-// again.
+// WebhookAddOut holds the new webhook and its signing secret (Standard Webhooks). The secret is returned only
+// once.
 type WebhookAddOut struct {
 	Webhook Webhook `json:"webhook"`
 	Secret  string  `json:"secret"`
@@ -60,12 +61,12 @@ type WebhookRef struct {
 	ID string `json:"id"`
 }
 
-// WebhookReplayIn has what a webhook has not taken tried now, also what was given up.
+// WebhookReplayIn retries a webhook's pending and expired deliveries immediately.
 type WebhookReplayIn struct {
 	ID string `json:"id"`
 }
 
-// WebhookReplayOut says how many events that are.
+// WebhookReplayOut reports how many events were queued for redelivery.
 type WebhookReplayOut struct {
 	Events int `json:"events"`
 }

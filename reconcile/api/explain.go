@@ -2,30 +2,30 @@ package api
 
 import "time"
 
-// Codes of a [Fact] that stand in no other answer.
+// Reason codes that appear only in a [Fact].
 const (
-	NotAssigned = "NotAssigned" // the module is on no node, or not on the one asked about
-	NoBuilder   = "NoBuilder"   // a build waits, and nobody takes work
-	Failing     = "Failing"     // what a node runs does not stay up, or is not healthy
+	NotAssigned = "NotAssigned" // the module is not assigned to any node, or not to the requested one
+	NoBuilder   = "NoBuilder"   // a build is queued but no builder is connected
+	Failing     = "Failing"     // the module keeps crashing or is unhealthy
 
 	ReasonCatalogueSilent = "CatalogueSilent"
 	ReasonCatalogueAbsent = "CatalogueAbsent"
 )
 
-// WhyIn asks for the chain of facts of a module, on a node if given.
+// WhyIn requests an explanation of a module's deployment status, optionally for one node.
 type WhyIn struct {
 	Module string `json:"module"`
 	Node   string `json:"node,omitempty"`
 }
 
-// WhyOut is the chain of facts, oldest first, and the command that comes next.
+// WhyOut lists the module's deployment steps, oldest first, and suggests the next command to run.
 type WhyOut struct {
 	Facts []Fact `json:"facts"`
 	Next  string `json:"next,omitempty"`
 }
 
-// Fact is one durable fact with its time. One that is not as it should be has a reason, whose
-// codes docs/reference/reasons.md lists.
+// Fact is one recorded step of a module's deployment. If OK is false, Reason holds a code from
+// docs/reference/reasons.md.
 type Fact struct {
 	Fact    string    `json:"fact"` // seen, built, published, behind, declared, pushed, applied
 	Reason  string    `json:"reason,omitempty"`
@@ -34,15 +34,15 @@ type Fact struct {
 	OK      bool      `json:"ok"`
 }
 
-// TraceIn names what to follow: a commit or a manifest's digest (or at least four digits of
-// one), a module, or a node.
+// TraceIn names the subject to trace: a module, a node, a commit or a manifest digest. Hashes may be
+// abbreviated to four or more digits.
 type TraceIn struct {
 	Subject string `json:"subject"`
-	// SBOM asks for the lists of what bundles were made of.
+	// SBOM requests the software bills of materials of the bundles.
 	SBOM bool `json:"sbom,omitempty"`
 }
 
-// TraceOut is what became of it, one chain for each module it concerns.
+// TraceOut holds one chain for each module that the subject affects.
 type TraceOut struct {
 	Subject string       `json:"subject"`
 	Kind    string       `json:"kind"` // commit, digest, build, module, node
@@ -50,98 +50,97 @@ type TraceOut struct {
 	SBOMs   []SBOM       `json:"sboms,omitempty"`
 }
 
-// What the check of a manifest's provenance gave.
+// Results of verifying a manifest's provenance.
 const (
 	ProvenanceVerified    = "verified"
-	ProvenanceMissing     = "missing"     // none was recorded, or the registry has it no longer
-	ProvenanceUnreachable = "unreachable" // the registry cannot be asked
-	ProvenanceAltered     = "altered"     // bytes are not those that were signed, or no statement
-	ProvenanceUnknownKey  = "unknown-key" // signed by nobody the mesh issued a key
-	ProvenanceWithdrawn   = "withdrawn"   // signed with a key withdrawn before the build was recorded
-	ProvenanceContradicts = "contradicts" // signed, and says something else than the record
+	ProvenanceMissing     = "missing"     // never recorded, or no longer in the registry
+	ProvenanceUnreachable = "unreachable" // the registry is unreachable
+	ProvenanceAltered     = "altered"     // the signature does not match, or the statement is malformed
+	ProvenanceUnknownKey  = "unknown-key" // signed with a key that the mesh did not issue
+	ProvenanceWithdrawn   = "withdrawn"   // signed with a key revoked before the build was recorded
+	ProvenanceContradicts = "contradicts" // validly signed, but inconsistent with the build record
 )
 
-// ProvenanceCheck is what a builder signed of a build, held against what the mesh recorded.
-// Message says why it is not verified, or what to know of it. What a state forbids to believe
-// is absent.
+// ProvenanceCheck is the result of comparing a builder's signed statement with the build record. Message
+// explains a failure or adds a caveat. Fields that cannot be trusted in the given State are empty.
 type ProvenanceCheck struct {
 	State    string    `json:"state"`
 	Message  string    `json:"message,omitempty"`
-	Digest   string    `json:"digest,omitempty"`  // of the referrer in modules/<module>
-	Builder  string    `json:"builder,omitempty"` // whose key signed it
+	Digest   string    `json:"digest,omitempty"`  // digest of the OCI referrer in modules/<module>
+	Builder  string    `json:"builder,omitempty"` // owner of the signing key
 	Key      string    `json:"key,omitempty"`     // PEM, ed25519
 	Build    string    `json:"build,omitempty"`
 	Commit   string    `json:"commit,omitempty"`
 	Started  time.Time `json:"started,omitzero"`
 	Finished time.Time `json:"finished,omitzero"`
 	SBOMs    []SBOMRef `json:"sboms,omitempty"`
-	Envelope string    `json:"envelope,omitempty"` // DSSE, byte for byte as the registry has it
+	Envelope string    `json:"envelope,omitempty"` // DSSE envelope, exactly as stored in the registry
 }
 
-// SBOMRef is the list of what a bundle was made of, by the digest that its builder signed.
+// SBOMRef identifies a bundle's SBOM by the digest that the builder signed.
 type SBOMRef struct {
 	Artifact string `json:"artifact"`
 	Digest   string `json:"digest"`
 }
 
-// SBOM is a [SBOMRef] with its CycloneDX document. Signed is the state of the provenance that
-// vouches for it.
+// SBOM is an [SBOMRef] with its CycloneDX document. Signed is the verification state of the provenance that
+// references it.
 type SBOM struct {
 	Module   string `json:"module"`
 	Artifact string `json:"artifact"`
 	Manifest string `json:"manifest"`
 	Digest   string `json:"digest"`
 	Signed   string `json:"signed"`
-	Document string `json:"document"` // byte for byte
+	Document string `json:"document"` // exactly as stored in the registry
 }
 
-// TraceChain follows one module from a commit to the machines: commit, builds, manifest,
-// declarations, reports. What has not come about is absent.
+// TraceChain follows one module from a commit through builds, manifest and declarations to node reports.
+// Fields for steps that have not happened are empty.
 type TraceChain struct {
 	Module     string    `json:"module"`
 	Repository string    `json:"repository"`
 	Path       string    `json:"path"`
 	Commit     string    `json:"commit,omitempty"`
-	Seen       time.Time `json:"seen,omitzero"` // by the catalogue, as the source of the module
+	Seen       time.Time `json:"seen,omitzero"` // when the catalogue first saw the commit for this module
 	Builds     []Build   `json:"builds,omitempty"`
-	Digest     string    `json:"digest,omitempty"`     // of the manifest
-	Current    bool      `json:"current"`              // it is the manifest the mesh holds of the module
-	Provenance string    `json:"provenance,omitempty"` // digest, as its build recorded it
+	Digest     string    `json:"digest,omitempty"`     // manifest digest
+	Current    bool      `json:"current"`              // Digest is the module's current manifest
+	Provenance string    `json:"provenance,omitempty"` // provenance digest from the build record
 
 	Check  *ProvenanceCheck `json:"check,omitempty"`
 	Nodes  []TraceNode      `json:"nodes"`
-	Answer string           `json:"answer"` // did it go out
+	Answer string           `json:"answer"` // one-line summary of the deployment status
 	Next   string           `json:"next,omitempty"`
 }
 
-// TraceNode is how far the manifest has come on a node. State is running, failing, pushed,
+// TraceNode is the deployment status of the traced manifest on one node. State is running, failing, pushed,
 // declared, blocked, replaced or absent.
 type TraceNode struct {
 	Node       string    `json:"node"`
 	State      string    `json:"state"`
-	Generation int64     `json:"generation,omitempty"` // first pushed with it
+	Generation int64     `json:"generation,omitempty"` // first generation that included the manifest
 	PushedAt   time.Time `json:"pushedAt,omitzero"`
 	PushedBy   string    `json:"pushedBy,omitempty"`
 	AppliedAt  time.Time `json:"appliedAt,omitzero"`
-	Running    string    `json:"running,omitempty"` // manifest digest that runs there now
+	Running    string    `json:"running,omitempty"` // digest of the manifest that the node runs now
 	Note       string    `json:"note,omitempty"`
 }
 
-// GraphIn limits the graph to what a module brings along, or with Dependents to what needs
-// it. Module "" is all.
+// GraphIn limits the graph to a module's dependencies or, with Dependents, to the modules that depend on it.
+// An empty Module selects the whole graph.
 type GraphIn struct {
 	Module     string `json:"module,omitempty"`
 	Dependents bool   `json:"dependents,omitempty"`
 }
 
-// GraphOut is what modules provide and require, by name.
+// GraphOut is the module dependency graph, sorted by name.
 type GraphOut struct {
 	Modules []GraphModule `json:"modules"`
 	Edges   []GraphEdge   `json:"edges"`
-	Cycles  [][]string    `json:"cycles,omitempty"` // modules that require each other in a circle
+	Cycles  [][]string    `json:"cycles,omitempty"` // dependency cycles, as lists of module names
 }
 
-// GraphModule is one module.
+// GraphModule is a vertex of the dependency graph.
 type GraphModule struct {
 	Module   string   `json:"module"`
 	State    string   `json:"state"`
@@ -151,9 +150,9 @@ type GraphModule struct {
 
 // States of a requirement in the graph.
 const (
-	EdgeResolved   = "resolved"   // one module provides it
-	EdgeAmbiguous  = "ambiguous"  // several do: an assignment must bind one
-	EdgeUnresolved = "unresolved" // nobody does
+	EdgeResolved   = "resolved"   // exactly one provider
+	EdgeAmbiguous  = "ambiguous"  // several providers; an assignment must bind one
+	EdgeUnresolved = "unresolved" // no provider
 )
 
 // GraphEdge is one module's requirement.

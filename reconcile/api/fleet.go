@@ -2,12 +2,13 @@ package api
 
 import "time"
 
-// FleetDriftOut lists the nodes that are not as they were told, by name, as of the last look.
+// FleetDriftOut lists, by name, the nodes that differed from their last pushed declaration at the most recent
+// check.
 type FleetDriftOut struct {
 	Nodes []Drift `json:"nodes"`
 }
 
-// Drift is how a node differs from what it was told, and since when.
+// Drift describes how a node differs from its last pushed declaration, and since when.
 type Drift struct {
 	Node  string    `json:"node"`
 	What  string    `json:"what"`

@@ -2,65 +2,65 @@ package api
 
 import "time"
 
-// NodeHistoryIn limits a node's history to its newest generations; Limit 0 is 20.
+// NodeHistoryIn requests a node's newest generations. Limit defaults to 20.
 type NodeHistoryIn struct {
 	Node  string `json:"node"`
 	Limit int    `json:"limit,omitempty"`
 }
 
-// NodeHistoryOut is what a node was told, newest first.
+// NodeHistoryOut lists the declarations pushed to a node, newest first.
 type NodeHistoryOut struct {
 	Node        string       `json:"node"`
 	Generations []Generation `json:"generations"`
 }
 
-// Generation is one declaration that was pushed, and what became of it. State is applied, failed,
-// rolled-back or refused as the node said, pushed until it does, and superseded of one that a newer
-// one came after before the node said anything.
+// Generation is a pushed declaration and its outcome. State is pushed until the node reports applied, failed,
+// rolled-back or refused. It is superseded if a newer generation was pushed before the node reported.
 type Generation struct {
 	Generation int64     `json:"generation"`
 	Hash       string    `json:"hash"`
 	PushedAt   time.Time `json:"pushedAt"`
 	PushedBy   string    `json:"pushedBy"`
-	// Changes are of modules, from the generation kept before this one. None: its settings, secrets or
-	// sections changed, or nothing did.
+	// Changes lists the manifest changes since the previous retained generation. It does not cover settings,
+	// secrets or sections.
 	Changes      []ModuleChange `json:"changes"`
 	State        string         `json:"state"`
 	Cause        string         `json:"cause,omitempty"`
 	SettledAt    time.Time      `json:"settledAt,omitzero"`
-	RolledBackTo int64          `json:"rolledBackTo,omitempty"` // it restored that generation
+	RolledBackTo int64          `json:"rolledBackTo,omitempty"` // generation that this one restored, if it is a rollback
 }
 
-// ModuleChange is a module's manifest before and after; "" is that the node did not have it.
+// ModuleChange holds a module's manifest digest before and after a push. An empty digest means the module was
+// not on the node.
 type ModuleChange struct {
 	Module string `json:"module"`
 	From   string `json:"from,omitempty"`
 	To     string `json:"to,omitempty"`
 }
 
-// String is the change as people read it.
+// String describes the change for display.
 func (c ModuleChange) String() string {
 	switch {
 	case c.From == "":
-		return c.Module + " " + Short(c.To) + " came"
+		return c.Module + " " + Short(c.To) + " added"
 	case c.To == "":
-		return c.Module + " " + Short(c.From) + " went"
+		return c.Module + " " + Short(c.From) + " removed"
 	}
 	return c.Module + " " + Short(c.From) + " -> " + Short(c.To)
 }
 
-// RollbackIn names a generation of a node's whose assignments are to be restored; To 0 is the last
-// one applied that wanted something else. Hash locks a rollback to the plan that was shown.
+// RollbackIn restores a node's assignments from generation To. Zero selects the last applied generation whose
+// assignments differ. Hash must match the reviewed plan.
 type RollbackIn struct {
 	Node string `json:"node"`
 	To   int64  `json:"to,omitempty"`
 	Hash string `json:"hash,omitempty"`
 }
 
-// RollbackPlan is what a rollback would change on a node.
+// RollbackPlan lists the changes that a rollback would make on a node.
 type RollbackPlan struct {
 	To       int64     `json:"to"`
-	PushedAt time.Time `json:"pushedAt"` // generation To
+	PushedAt time.Time `json:"pushedAt"` // when generation To was pushed
 	PushedBy string    `json:"pushedBy"`
 	Plan     NodePlan  `json:"plan"`
 }

@@ -2,18 +2,18 @@ package api
 
 import "time"
 
-// Operator is a person or a program that may call the controller. Actions are patterns of what it may
-// do anywhere beside its grants.
+// Operator is a person or program that may call the controller. Actions are permission patterns that apply to
+// all resources, in addition to Grants.
 type Operator struct {
 	Name    string    `json:"name"`
 	Actions []string  `json:"actions"`
 	Grants  []Grant   `json:"grants"`
 	Created time.Time `json:"created"`
-	Expires time.Time `json:"expires,omitzero"` // when its token ends; zero is never
+	Expires time.Time `json:"expires,omitzero"` // token expiry; zero means never
 }
 
-// Grant gives an operator a role: everywhere where Scope is empty, or on one resource, as
-// module/shop or node/n1, on those of a tenant, tenant/a, or on those with a label, label/zone=eu.
+// Grant gives an operator a role. Scope limits it to one resource (module/shop, node/n1), a tenant (tenant/a)
+// or a label (label/zone=eu). An empty Scope covers all resources.
 type Grant struct {
 	Role  string `json:"role"`
 	Scope string `json:"scope,omitempty"`
@@ -26,7 +26,7 @@ func (g Grant) String() string {
 	return g.Role + " on " + g.Scope
 }
 
-// OperatorAddIn makes an operator. Days is how long its token is valid; 0 is without end.
+// OperatorAddIn creates an operator. Days is the token's lifetime; 0 means it never expires.
 type OperatorAddIn struct {
 	Name   string  `json:"name"`
 	Grants []Grant `json:"grants"`
@@ -39,14 +39,14 @@ type OperatorTokenIn struct {
 	Days int    `json:"days,omitempty"`
 }
 
-// OperatorToken is a new token. It is stored nowhere, and cannot be shown again.
+// OperatorToken is a newly issued token. The controller does not store it and cannot show it again.
 type OperatorToken struct {
 	Name    string    `json:"name"`
 	Token   string    `json:"token"`
 	Expires time.Time `json:"expires,omitzero"`
 }
 
-// OperatorGrantIn gives an operator a role, or takes it away.
+// OperatorGrantIn grants or revokes an operator's role.
 type OperatorGrantIn struct {
 	Name string `json:"name"`
 	Grant
@@ -62,7 +62,7 @@ type OperatorListOut struct {
 	Operators []Operator `json:"operators"`
 }
 
-// Role is a set of action patterns, as mesh:builds:* or mesh:*:read.
+// Role is a set of permission patterns, such as mesh:builds:* or mesh:*:read.
 type Role struct {
 	Name    string   `json:"name"`
 	Summary string   `json:"summary,omitempty"`
@@ -75,7 +75,7 @@ type RoleRef struct {
 	Name string `json:"name"`
 }
 
-// RoleListOut lists roles, those that are built in first, with all actions there are.
+// RoleListOut lists the roles, built-in ones first, and all known actions.
 type RoleListOut struct {
 	Roles   []Role   `json:"roles"`
 	Actions []string `json:"actions"`

@@ -14,23 +14,24 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// NodeInviteIn asks for the token with which one machine may become the node. Rejoin lets it
-// take the place of the machine that is the node now.
+// NodeInviteIn requests a single-use token that lets a machine join as Node. Rejoin allows it to replace the
+// node's current machine.
 type NodeInviteIn struct {
 	Node   string            `json:"node"`
 	Labels map[string]string `json:"labels,omitempty"`
 	Rejoin bool              `json:"rejoin,omitempty"`
 }
 
-// NodeInviteOut is the line to paste on the machine. Notes say what may keep it from joining.
+// NodeInviteOut holds the join command to run on the machine. Notes warn of conditions that may prevent
+// joining.
 type NodeInviteOut struct {
 	Node    string    `json:"node"`
-	Command string    `json:"command"` // holds the token; whoever has it can join
+	Command string    `json:"command"` // contains the join token, so treat it as a secret
 	Expires time.Time `json:"expires"`
 	Notes   []string  `json:"notes,omitempty"`
 }
 
-// NodeJoinIn is what a machine says of itself when it joins: public halves and an address.
+// NodeJoinIn is a machine's join request, with its public keys and address.
 type NodeJoinIn struct {
 	Node       string `json:"node"`
 	Nonce      string `json:"nonce"`
@@ -40,19 +41,20 @@ type NodeJoinIn struct {
 	Proof      []byte `json:"proof"` // see Sign
 }
 
-// NodeJoinOut is what a host has to be told. The same machine is answered the same again.
+// NodeJoinOut is the configuration for a joining host. Joining is idempotent: the same machine gets the same
+// response.
 type NodeJoinOut struct {
 	Mesh           string        `json:"mesh"`
 	DeclarationKey []byte        `json:"declarationKey"` // ed25519 public key
 	Epoch          int64         `json:"epoch"`
 	Broker         schema.Sealed `json:"broker"`         // a schema.Credential: the node's account
-	Heard          time.Time     `json:"heard,omitzero"` // when its host last reported
+	Heard          time.Time     `json:"heard,omitzero"` // when the node's host last reported
 }
 
-// Sign fills in the proof: a signature over everything else by the private half of Identity,
-// so that who saw a token and a public key still cannot speak for the machine.
+// Sign sets Proof to a signature over the other fields, using the private key for Identity. This prevents
+// anyone who has seen only the token and the public key from impersonating the machine.
 func (in *NodeJoinIn) Sign(key ed25519.PrivateKey) error {
-	message, err := in.signed()
+	message, err := in.signingPayload()
 	if err != nil {
 		return err
 	}
@@ -60,24 +62,24 @@ func (in *NodeJoinIn) Sign(key ed25519.PrivateKey) error {
 	return nil
 }
 
-// Proved says whether whoever holds the private half of Identity has said this.
+// Proved reports whether Proof is a valid signature by Identity.
 func (in NodeJoinIn) Proved() bool {
-	message, err := in.signed()
+	message, err := in.signingPayload()
 	return err == nil && len(in.Identity) == ed25519.PublicKeySize && ed25519.Verify(in.Identity, message, in.Proof)
 }
 
-func (in NodeJoinIn) signed() ([]byte, error) {
+func (in NodeJoinIn) signingPayload() ([]byte, error) {
 	in.Proof = nil
 	body, err := schema.Canonical(in)
 	if err != nil {
-		return nil, fmt.Errorf("encode what node %s says of itself: %w", in.Node, err)
+		return nil, fmt.Errorf("encode join request of node %s: %w", in.Node, err)
 	}
 	return bytes.Join([][]byte{[]byte("mesh-join/1"), body}, []byte{0}), nil
 }
 
-// JoinToken is what a machine is given to join a mesh: where the controller is, what has to
-// stand in the chain of its certificate, and the right to become one node, once. Expires is for
-// people: the controller's clock decides, since the machine's may be wrong.
+// JoinToken authorises one machine to join a mesh as Node. It holds the controller's URL and a fingerprint
+// that must appear in the controller's certificate chain. Expires is informational: the controller enforces
+// expiry, because the machine's clock may be wrong.
 type JoinToken struct {
 	Mesh        string    `json:"mesh"`
 	URL         string    `json:"url"`
@@ -87,30 +89,30 @@ type JoinToken struct {
 	Expires     time.Time `json:"expires"`
 }
 
-// checksum is how many bytes of a token's digest end it. They tell a token that was pasted
-// badly from one that is refused, and protect nothing.
-const checksum = 6
+// checksumSize is the number of SHA-256 bytes appended to a token. The checksum detects copy-and-paste errors
+// and provides no security.
+const checksumSize = 6
 
-// String is the token as it is pasted: one word of letters, digits, - and _.
+// String encodes the token as URL-safe base64.
 func (t JoinToken) String() string {
-	text, _ := json.Marshal(t) // strings and a time
+	text, _ := json.Marshal(t) // cannot fail: the fields are strings and a time
 	sum := sha256.Sum256(text)
-	return base64.RawURLEncoding.EncodeToString(append(text, sum[:checksum]...))
+	return base64.RawURLEncoding.EncodeToString(append(text, sum[:checksumSize]...))
 }
 
-// ErrToken says that a token is not whole.
-var ErrToken = errors.New("the token is cut short or altered: paste the whole line that mesh node invite printed")
+// ErrToken is returned for a truncated or corrupted join token.
+var ErrToken = errors.New("join token is truncated or corrupted: paste the whole line printed by mesh node invite")
 
-// ParseJoinToken reads what String wrote.
+// ParseJoinToken decodes a token produced by [JoinToken.String].
 func ParseJoinToken(text string) (JoinToken, error) {
 	var t JoinToken
 	data, err := base64.RawURLEncoding.DecodeString(strings.TrimSpace(text))
-	if err != nil || len(data) <= checksum {
+	if err != nil || len(data) <= checksumSize {
 		return t, ErrToken
 	}
-	body, end := data[:len(data)-checksum], data[len(data)-checksum:]
+	body, checksum := data[:len(data)-checksumSize], data[len(data)-checksumSize:]
 	sum := sha256.Sum256(body)
-	if !bytes.Equal(end, sum[:checksum]) || json.Unmarshal(body, &t) != nil {
+	if !bytes.Equal(checksum, sum[:checksumSize]) || json.Unmarshal(body, &t) != nil {
 		return t, ErrToken
 	}
 	return t, nil

@@ -22,7 +22,7 @@ const ImageChunkSize = 5 << 20
 // ImageChunkIn is the next chunk of a layer or config of the image that will be called Name.
 type ImageChunkIn struct {
 	Name    string `json:"name"`
-	Digest  string `json:"digest"`            // of the whole blob
+	Digest  string `json:"digest"`            // digest of the whole blob
 	Session string `json:"session,omitempty"` // from the previous chunk's response
 	Data    []byte `json:"data"`
 	Last    bool   `json:"last,omitempty"`

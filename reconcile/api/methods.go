@@ -1,6 +1,6 @@
 package api
 
-// The methods, by group. Names are the route's.
+// The API methods, grouped by route.
 var (
 	SystemStatus    = Call[None, Status]{"system", "status", "mesh:system:read", Query}
 	SystemSelfCheck = Call[None, SelfCheck]{"system", "selfCheck", "mesh:system:read", Query}
@@ -50,7 +50,7 @@ var (
 	NodeForget    = Call[NodeRef, None]{"nodes", "forget", "mesh:nodes:forget", Mutation}
 	NodeLabel     = Call[NodeLabelIn, Node]{"nodes", "label", "mesh:nodes:label", Mutation}
 	NodeInvite    = Call[NodeInviteIn, NodeInviteOut]{"nodes", "invite", "mesh:nodes:invite", Mutation}
-	NodeJoin      = Call[NodeJoinIn, NodeJoinOut]{"nodes", "join", "mesh:nodes:join", Mutation} // open: the token's nonce is who asks
+	NodeJoin      = Call[NodeJoinIn, NodeJoinOut]{"nodes", "join", "mesh:nodes:join", Mutation} // authenticated by the join token's nonce
 
 	AssignmentAdd    = Call[AssignIn, AssignOut]{"assignments", "add", "mesh:assignments:write", Mutation}
 	AssignmentRemove = Call[UnassignIn, UnassignOut]{"assignments", "remove", "mesh:assignments:write", Mutation}
@@ -83,8 +83,8 @@ var (
 	ImageUnmap    = Call[ImageRef, None]{"registries", "unmap", "mesh:registries:import", Mutation}
 	ImageMappings = Call[None, ImageMappingsOut]{"registries", "mappings", "mesh:registries:read", Query}
 
-	// What is asked of hosts: each answers at once with one command per node, and CommandWatch waits for
-	// what becomes of them.
+	// Host commands. Each method returns immediately with one command per node. Use CommandWatch to wait for
+	// the results.
 	ResourceLogs    = Call[ResourceLogsIn, CommandsOut]{"resources", "logs", "mesh:resources:logs", Mutation}
 	ResourceRestart = Call[Target, CommandsOut]{"resources", "restart", "mesh:resources:restart", Mutation}
 	ResourceExec    = Call[ResourceExecIn, CommandsOut]{"resources", "exec", "mesh:resources:exec", Mutation}
@@ -148,7 +148,7 @@ var (
 
 	BackupKey   = Call[RecoveryKeyIn, RecoveryKey]{"backups", "key", "mesh:backups:key", Mutation}
 	BackupShow  = Call[None, Backups]{"backups", "show", "mesh:backups:read", Query}
-	BackupWrite = Call[None, File]{"backups", "write", "mesh:backups:write", Mutation} // it has everything in it: the keys too
+	BackupWrite = Call[None, File]{"backups", "write", "mesh:backups:write", Mutation} // the backup includes private keys
 	// BackupWriteImages also includes the deployed, pinned and mapped images.
 	BackupWriteImages = Call[None, File]{"backups", "writeImages", "mesh:backups:write", Mutation}
 

@@ -2,9 +2,9 @@ package api
 
 import "time"
 
-// Reason is a machine-readable reason with the words a person reads.
+// Reason is a machine-readable code with a human-readable message.
 type Reason struct {
-	Code    string `json:"code"` // one of docs/reference/reasons.md
+	Code    string `json:"code"` // listed in docs/reference/reasons.md
 	Message string `json:"message"`
 }
 
@@ -15,16 +15,16 @@ type ModuleStatus struct {
 	Path       string   `json:"path"`
 	State      string   `json:"state"` // ok, behind, invalid, conflict, removed, failed, suspended
 	Reasons    []Reason `json:"reasons,omitempty"`
-	Commit     string   `json:"commit,omitempty"` // of the source
+	Commit     string   `json:"commit,omitempty"` // source commit
 	Tree       string   `json:"tree,omitempty"`
-	Digest     string   `json:"digest,omitempty"` // of the manifest
+	Digest     string   `json:"digest,omitempty"` // manifest digest
 	BuiltFrom  string   `json:"builtFrom,omitempty"`
-	Error      string   `json:"error,omitempty"`     // of the source, file:line:column
-	Suspended  string   `json:"suspended,omitempty"` // who left it alone: itself or its repository
-	Nodes      []string `json:"nodes,omitempty"`     // assigned to
+	Error      string   `json:"error,omitempty"`     // validation error in the source, with file:line:column
+	Suspended  string   `json:"suspended,omitempty"` // describes the suspension of the module or its repository
+	Nodes      []string `json:"nodes,omitempty"`     // nodes that the module is assigned to
 
-	Seen      time.Time `json:"seen,omitzero"`      // the source's commit, by the catalogue
-	Published time.Time `json:"published,omitzero"` // the manifest, as recorded here
+	Seen      time.Time `json:"seen,omitzero"`      // when the catalogue saw Commit
+	Published time.Time `json:"published,omitzero"` // when the controller recorded the manifest
 }
 
 // ModuleListOut lists modules by name.
@@ -32,24 +32,24 @@ type ModuleListOut struct {
 	Modules []ModuleStatus `json:"modules"`
 }
 
-// ModuleSuspendIn names a module that building what is behind is to leave alone, or take again.
+// ModuleSuspendIn suspends or resumes a module. `mesh build --behind` skips suspended modules.
 type ModuleSuspendIn struct {
 	Module    string `json:"module"`
 	Suspended bool   `json:"suspended"`
 }
 
-// BehindOut lists what is behind, and what makes the list less than sure: a catalogue that
-// does not look, and repositories that are not read.
+// BehindOut lists the modules and nodes that are behind (out of date). The list may be incomplete if the
+// catalogue is not polling or if Unread lists repositories that could not be read.
 type BehindOut struct {
 	Catalogue Catalogue      `json:"catalogue"`
 	Unread    []Repository   `json:"unread,omitempty"`
 	Modules   []ModuleStatus `json:"modules"`
 	Nodes     []BehindNode   `json:"nodes"`
 	State     *StateWatched  `json:"state,omitempty"`
-	Broken    []ModuleStatus `json:"broken,omitempty"` // source invalid or in conflict: cannot be built as it stands
+	Broken    []ModuleStatus `json:"broken,omitempty"` // modules that cannot be built because their source is invalid or conflicting
 }
 
-// BehindNode says why a node is behind.
+// BehindNode lists the reasons a node is behind.
 type BehindNode struct {
 	Node    string   `json:"node"`
 	Reasons []Reason `json:"reasons"`

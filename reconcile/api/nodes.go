@@ -6,7 +6,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// NodeAddIn records a node that genesis made or that has joined. Keys are public halves.
+// NodeAddIn registers a node that genesis installed or that has joined. Both keys are public keys.
 type NodeAddIn struct {
 	Name       string            `json:"name"`
 	Address    string            `json:"address"`
@@ -15,8 +15,8 @@ type NodeAddIn struct {
 	Labels     map[string]string `json:"labels,omitempty"`
 }
 
-// Node is a machine in the mesh. State is one of applied, behind, pushed, failed, refused,
-// rolled-back, silent, never-heard, cloned, or suspended where it would be one of the first three.
+// Node is a machine in the mesh. State is applied, behind, pushed, failed, refused, rolled-back, silent,
+// never-heard or cloned. A suspended node shows suspended instead of applied, behind or pushed.
 type Node struct {
 	Name         string            `json:"name"`
 	Address      string            `json:"address"`
@@ -24,26 +24,26 @@ type Node struct {
 	Reasons      []Reason          `json:"reasons,omitempty"`
 	Labels       map[string]string `json:"labels,omitempty"`
 	Capabilities []string          `json:"capabilities,omitempty"`
-	DeclaredAt   time.Time         `json:"declaredAt,omitzero"` // when what it should be last changed
+	DeclaredAt   time.Time         `json:"declaredAt,omitzero"` // when the desired state last changed
 	Pushed       int64             `json:"pushed"`              // generation last pushed
 	PushedAt     time.Time         `json:"pushedAt,omitzero"`
 	Applied      int64             `json:"applied"`            // generation last applied
-	AppliedAt    time.Time         `json:"appliedAt,omitzero"` // when it first said so
+	AppliedAt    time.Time         `json:"appliedAt,omitzero"` // when the node first reported it as applied
 	LastReport   time.Time         `json:"lastReport,omitzero"`
-	Host         string            `json:"host,omitempty"` // version of the host that reports
+	Host         string            `json:"host,omitempty"` // mesh-host version
 	Outcome      string            `json:"outcome,omitempty"`
 	Cause        string            `json:"cause,omitempty"`
-	Drift        []string          `json:"drift,omitempty"`     // what its host found changed and put right, by resource
-	Suspended    string            `json:"suspended,omitempty"` // by whom, when and why pushes leave it alone
-	Cordoned     string            `json:"cordoned,omitempty"`  // by whom, when and why it gets no new module
+	Drift        []string          `json:"drift,omitempty"`     // drift that the host detected and repaired, by resource
+	Suspended    string            `json:"suspended,omitempty"` // who suspended pushes to the node, when and why
+	Cordoned     string            `json:"cordoned,omitempty"`  // who cordoned the node, when and why
 	Modules      []NodeModule      `json:"modules,omitempty"`
-	Clones       []Machine         `json:"clones,omitempty"` // the machines that all say they are this node
+	Clones       []Machine         `json:"clones,omitempty"` // set if several machines report as this node
 }
 
 // SilentAfter is how old a node's last report may be before the node counts as silent.
 const SilentAfter = 90 * time.Second
 
-// The states of a [Node]. Those of its generations and of a push are among them.
+// States of a [Node]. [Generation] and [NodePush] use some of them too.
 const (
 	NodeApplied    = "applied"
 	NodeBehind     = "behind"
@@ -53,17 +53,16 @@ const (
 	NodeRolledBack = "rolled-back"
 	NodeSilent     = "silent"
 	NodeNeverHeard = "never-heard"
-	NodeCloned     = "cloned" // two machines say they are it
+	NodeCloned     = "cloned" // several machines report as this node
 	NodeSuspended  = "suspended"
 )
 
-// ApplyFailed says whether a node's outcome or state is that it tried what it was told, and did not
-// settle on it.
+// ApplyFailed reports whether a node outcome or state means that the node failed to apply its declaration.
 func ApplyFailed(outcome string) bool {
 	return outcome == NodeFailed || outcome == NodeRefused || outcome == NodeRolledBack
 }
 
-// On is a module on the node, nil when it neither is nor should be there.
+// On returns the status of module on the node, or nil if it is neither running nor assigned there.
 func (n Node) On(module string) *NodeModule {
 	for i := range n.Modules {
 		if n.Modules[i].Module == module {
@@ -73,25 +72,25 @@ func (n Node) On(module string) *NodeModule {
 	return nil
 }
 
-// Machine is one of several that say they are the same node.
+// Machine identifies one of several machines that report as the same node.
 type Machine struct {
 	Hostname string    `json:"hostname"`
 	ID       string    `json:"id,omitempty"`
-	Address  string    `json:"address,omitempty"` // from which it reaches the broker
+	Address  string    `json:"address,omitempty"` // source address of its broker connection
 	Heard    time.Time `json:"heard"`
 }
 
-// NodeModule is a module on a node: what runs and what would.
+// NodeModule is the actual and desired state of a module on a node.
 type NodeModule struct {
 	Module   string `json:"module"`
 	Running  string `json:"running,omitempty"`  // manifest digest applied
 	Told     string `json:"told,omitempty"`     // manifest digest last pushed
 	Declared string `json:"declared,omitempty"` // manifest digest composed now
 	State    string `json:"state"`              // running, failing, behind, blocked, pending
-	Cause    string `json:"cause,omitempty"`    // what its host says of the first of its resources that is not as told
-	// Blocked is why its newest manifest does not go out.
+	Cause    string `json:"cause,omitempty"`    // the host's message for the first failing resource
+	// Blocked explains why the newest manifest cannot be pushed.
 	Blocked []Blocked `json:"blocked,omitempty"`
-	Pin     *Pin      `json:"pin,omitempty"` // nil where it gets the newest manifest
+	Pin     *Pin      `json:"pin,omitempty"` // nil if the module follows the newest manifest
 	// Outcome is pushed, failed, refused or rolled-back while the module's last pushed definition, including
 	// settings and secrets, is not applied. Otherwise it is empty.
 	Outcome string `json:"outcome,omitempty"`
@@ -131,7 +130,7 @@ type NodeLabelIn struct {
 	Labels map[string]string `json:"labels"`
 }
 
-// NodeSuspendIn names a node that pushes are to leave alone, or take again.
+// NodeSuspendIn suspends or resumes pushes to a node.
 type NodeSuspendIn struct {
 	Node      string `json:"node"`
 	Suspended bool   `json:"suspended"`

@@ -2,32 +2,33 @@ package api
 
 import "time"
 
-// Registry is one that can hold what the mesh builds. The whole mesh uses one of them.
+// Registry is an OCI registry that can store build artifacts. A mesh uses one registry at a time.
 type Registry struct {
 	Name string `json:"name"`           // registry@n1, or foundation
-	Node string `json:"node,omitempty"` // "" of the foundation's
+	Node string `json:"node,omitempty"` // empty for the foundation registry
 	URL  string `json:"url"`
-	// Fingerprint is the pin of its certificate; several, with spaces between, while it changes.
+	// Fingerprint pins the registry's certificate. During rotation it holds several values separated by
+	// spaces.
 	Fingerprint string `json:"fingerprint"`
 	InUse       bool   `json:"inUse"`
-	// Told are the nodes whose last applied declaration names this registry.
+	// Told lists the nodes whose last applied declaration refers to this registry.
 	Told []string      `json:"told,omitempty"`
-	Copy *RegistryCopy `json:"copy,omitempty"` // the last one to it
+	Copy *RegistryCopy `json:"copy,omitempty"` // most recent copy into this registry
 }
 
-// RegistryCopy is everything of one registry being brought to another. State is copying,
-// waiting (for what Message says; it is tried again), or done.
+// RegistryCopy is the progress of copying one registry's contents to another. State is copying, waiting or
+// done. A waiting copy is retried, and Message gives the cause.
 type RegistryCopy struct {
 	From      string    `json:"from"`
-	Use       bool      `json:"use"` // it is a move
+	Use       bool      `json:"use"` // switch to the destination when done
 	State     string    `json:"state"`
-	Done      int       `json:"done"` // manifests
+	Done      int       `json:"done"` // manifests copied
 	Total     int       `json:"total"`
-	Bytes     int64     `json:"bytes"` // that had to be sent
+	Bytes     int64     `json:"bytes"` // bytes transferred
 	Message   string    `json:"message,omitempty"`
 	Asked     time.Time `json:"asked"`
-	Completed time.Time `json:"completed,omitzero"` // when the other last had everything
-	// Missing are the things that the registry copied from has lost itself.
+	Completed time.Time `json:"completed,omitzero"` // when the destination was last fully in sync
+	// Missing lists content that could not be copied because the source registry has lost it.
 	Missing []string `json:"missing,omitempty"`
 }
 
@@ -43,11 +44,11 @@ type RegistryListOut struct {
 	Registries []Registry `json:"registries"`
 }
 
-// RegistryCopyIn names the registry that everything is brought to, by its node, or "foundation".
+// RegistryCopyIn starts a copy. To is the destination registry's node, or "foundation".
 type RegistryCopyIn struct {
 	To string `json:"to"`
-	// Use makes it the registry of the mesh once it has everything.
+	// Use switches the mesh to the destination once the copy is complete.
 	Use bool `json:"use,omitempty"`
-	// Lost says that the registry in use is gone: the other is used as it is.
+	// Lost declares the current registry lost, so the mesh switches to the destination without copying.
 	Lost bool `json:"lost,omitempty"`
 }

@@ -6,13 +6,13 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// RepositoryAddIn asks the catalogue to watch a repository. Ref "" is the remote's HEAD.
-// Watch is a bare repository's directory on the catalogue's machine, for fsnotify.
+// RepositoryAddIn adds a repository to the catalogue. An empty Ref follows the remote's HEAD. Watch is the
+// path of a bare repository on the catalogue's machine, to be watched with fsnotify.
 type RepositoryAddIn struct {
 	URL   string `json:"url"`
 	Ref   string `json:"ref,omitempty"`
 	Watch string `json:"watch,omitempty"`
-	// Decides: its mesh.json says what the mesh should be, as [RepositoryState] has it.
+	// Decides makes the repository's mesh.json the desired state of the mesh, as [RepositoryState] does.
 	Decides bool `json:"decides,omitempty"`
 }
 
@@ -21,21 +21,21 @@ type RepositoryRef struct {
 	URL string `json:"url"`
 }
 
-// RepositorySuspendIn names a repository that is to be left alone, or looked at again.
+// RepositorySuspendIn suspends or resumes polling of a repository.
 type RepositorySuspendIn struct {
 	URL       string `json:"url"`
 	Suspended bool   `json:"suspended"`
 }
 
-// RepositoryStateIn names the repository whose mesh.json says what the mesh should be, or ends that.
+// RepositoryStateIn sets or unsets the repository whose mesh.json is the desired state of the mesh.
 type RepositoryStateIn struct {
 	URL     string `json:"url"`
 	Decides bool   `json:"decides"`
 }
 
-// Repository as the catalogue last read it. State is "ok", "new", "suspended" or a reason such
-// as Unreachable, AuthenticationFailed, RefNotFound, EmptyRepository, TooLarge; Remedy is what
-// to do about one.
+// Repository is a repository's status as of the catalogue's last poll. State is "ok", "new", "suspended" or a
+// failure reason such as Unreachable, AuthenticationFailed, RefNotFound, EmptyRepository or TooLarge. Remedy
+// suggests how to fix a failure.
 type Repository struct {
 	URL         string    `json:"url"`
 	Ref         string    `json:"ref"` // "" follows the remote's HEAD
@@ -47,13 +47,13 @@ type Repository struct {
 	Modules     int       `json:"modules"`
 	LastChecked time.Time `json:"lastChecked,omitzero"`
 	LastSuccess time.Time `json:"lastSuccess,omitzero"`
-	// Credential is what a private repository is read with; nil when it has none.
+	// Credential describes the credential of a private repository, if any.
 	Credential *RepositoryCredentialInfo `json:"credential,omitempty"`
-	// Hook is its webhook; nil when it has none.
+	// Hook describes the repository's incoming webhook, if any.
 	Hook *RepositoryHookInfo `json:"hook,omitempty"`
 }
 
-// RepositorySuspended is shown as the state of a repository that is suspended, in place of the one it had then.
+// RepositorySuspended is the state shown for a suspended repository, in place of its last polled state.
 const RepositorySuspended = "suspended"
 
 // Kinds of credential.
@@ -62,54 +62,55 @@ const (
 	CredentialSSHKey = "ssh-key"
 )
 
-// RepositoryCredentialIn gives what a private repository is read with: a token for http, a
-// private key with pinned host keys for ssh. It travels once, over TLS, and is sealed before
-// it is stored.
+// RepositoryCredentialIn sets the credential of a private repository: a token for HTTP, or a private key and
+// pinned host keys for SSH. It is sent once, over TLS, and sealed before it is stored.
 type RepositoryCredentialIn struct {
 	URL        string                      `json:"url"`
 	Credential schema.RepositoryCredential `json:"credential"`
 }
 
-// RepositoryCredentialOut says what kind was given; nothing secret.
+// RepositoryCredentialOut reports the kind of credential that was stored. It contains no secrets.
 type RepositoryCredentialOut struct {
 	URL  string `json:"url"`
 	Kind string `json:"kind"`
 }
 
-// RepositoryCredentialInfo describes a credential, never its value. Builders are those that
-// can open it.
+// RepositoryCredentialInfo describes a credential without its value. Builders lists the builders that can
+// decrypt it.
 type RepositoryCredentialInfo struct {
 	Kind     string    `json:"kind"`
 	Given    time.Time `json:"given"`
 	Builders []string  `json:"builders,omitempty"`
 }
 
-// RepositoryHookIn makes a repository's webhook. Secret is what its notices are proved by: 16 to
-// 256 printable characters, known to the caller and to the forge alone. It travels once, over
-// TLS, and is sealed before it is stored. Unless Rotate is set, a hook that is there stays.
+// RepositoryHookIn creates a repository's incoming webhook. Secret authenticates its requests and must be 16
+// to 256 printable characters, known only to the caller and the forge. It is sent once, over TLS, and sealed
+// before it is stored. An existing webhook is replaced only if Rotate is set.
 type RepositoryHookIn struct {
 	URL    string `json:"url"`
 	Secret string `json:"secret"`
 	Rotate bool   `json:"rotate,omitempty"`
 }
 
-// RepositoryHookOut says where a forge sends its notices: each catalogue's URL, or only its
-// path where none says under which URL it is reached. Empty while no catalogue takes any.
+// RepositoryHookOut lists the webhook URLs to configure in the forge, one per catalogue. It holds only the
+// path if no catalogue has an external URL, and is empty if no catalogue accepts webhooks.
 type RepositoryHookOut struct {
 	URL       string   `json:"url"`
 	Addresses []string `json:"addresses"`
 }
 
-// RepositoryHookInfo describes a webhook, never its secret.
+// RepositoryHookInfo describes an incoming webhook without its secret.
 type RepositoryHookInfo struct {
 	Given   time.Time     `json:"given"`
 	Notices []NoticeCount `json:"notices,omitempty"`
 }
 
-// NoticeCount counts the notices of forges by what became of them. Subject is what the sender of
-// an unmatched one calls its repository; "" elsewhere. Outcome is accepted, ignored (proved, and
-// no push), bad-signature, sealed-away (no running catalogue can open the secret), unsigned,
-// unmatched, malformed, too-large, too-slow or failed; Forge is github, gitlab, gitea or generic.
+// NoticeCount counts incoming webhook requests with one outcome.
+//
+// Outcome is accepted, ignored (authenticated, but not a push), bad-signature, sealed-away (no running
+// catalogue can decrypt the secret), unsigned, unmatched, malformed, too-large, too-slow or failed. Forge is
+// github, gitlab, gitea or generic. Subject is the repository name in an unmatched request, and otherwise
+// empty.
 type NoticeCount struct {
 	Subject string    `json:"subject,omitempty"`
 	Outcome string    `json:"outcome"`
@@ -119,8 +120,8 @@ type NoticeCount struct {
 	Last    time.Time `json:"last"`
 }
 
-// RepositoryListOut lists repositories by URL. Notices are those that were of none of them, the
-// latest first.
+// RepositoryListOut lists repositories by URL. Notices counts the incoming webhooks that matched no
+// repository, newest first.
 type RepositoryListOut struct {
 	Repositories []Repository  `json:"repositories"`
 	Notices      []NoticeCount `json:"notices,omitempty"`
@@ -129,15 +130,15 @@ type RepositoryListOut struct {
 // The states of the catalogue.
 const (
 	CatalogueOK     = "ok"
-	CatalogueSilent = "silent" // it has looked at repositories, and has not for long
-	CatalogueAbsent = "absent" // it never has
+	CatalogueSilent = "silent" // has not polled recently
+	CatalogueAbsent = "absent" // has never polled
 )
 
-// Catalogue says whether anybody looks at the repositories. Unless State is ok, what is behind
-// is known only as of Spoke.
+// Catalogue is the status of the service that polls repositories. Unless State is ok, source information is
+// only current as of Spoke, the last heartbeat.
 type Catalogue struct {
 	State   string    `json:"state"`
 	Message string    `json:"message,omitempty"`
 	Spoke   time.Time `json:"spoke,omitzero"`
-	Poll    int       `json:"poll,omitempty"` // seconds between two looks
+	Poll    int       `json:"poll,omitempty"` // poll interval in seconds
 }

@@ -2,93 +2,94 @@ package api
 
 import "time"
 
-// What a retention goes by where nobody says otherwise.
+// Default retention settings.
 const (
 	DefaultKeep  = 5
 	DefaultGrace = 7 * 24 * time.Hour
 )
 
-// RegistryPlanIn asks what the registry holds that nothing needs. With the ID of a plan asked
-// for before it waits up to 10 s for that one.
+// RegistryPlanIn requests a plan for deleting unreferenced registry content. If ID names an earlier request,
+// the call waits up to 10 s for that plan instead.
 type RegistryPlanIn struct {
 	ID      string `json:"id,omitempty"`
-	Keep    int    `json:"keep,omitempty"`    // newest manifests of each module that stay; at least 1
-	Grace   int64  `json:"grace,omitempty"`   // seconds that something stays once nothing needs it
-	Carried bool   `json:"carried,omitempty"` // carried images that no tag of theirs names go as well
+	Keep    int    `json:"keep,omitempty"`    // number of recent manifests to keep per module; at least 1
+	Grace   int64  `json:"grace,omitempty"`   // seconds to keep content after it becomes unreferenced
+	Carried bool   `json:"carried,omitempty"` // also delete imported images that are no longer tagged
 }
 
-// RegistryRetainIn has what a plan shows deleted, and waits up to 10 s for news of it. Asked
-// again it only waits.
+// RegistryRetainIn starts the deletions in a plan and waits up to 10 s for progress. Repeating the call only
+// waits.
 type RegistryRetainIn struct {
 	ID string `json:"id"`
 }
 
 // States of a [Retention].
 const (
-	RetentionLooking    = "looking"    // the registry is being read
-	RetentionPlanned    = "planned"    // the plan can be seen, and nothing is done
-	RetentionDeleting   = "deleting"   // what goes is being deleted
-	RetentionCollecting = "collecting" // the registry frees what nothing names any more
+	RetentionLooking    = "looking"    // scanning the registry
+	RetentionPlanned    = "planned"    // the plan is ready; nothing has been deleted
+	RetentionDeleting   = "deleting"   // deleting the planned manifests
+	RetentionCollecting = "collecting" // the registry is garbage-collecting unreferenced blobs
 	RetentionDone       = "done"
-	RetentionFailed     = "failed" // Trouble says why; what was deleted stays so
+	RetentionFailed     = "failed" // see Trouble; completed deletions are not undone
 )
 
-// Retention is one look at what the registry holds, and what became of its plan.
+// Retention is one registry cleanup run: its settings, plan and progress.
 type Retention struct {
 	ID      string         `json:"id"`
 	State   string         `json:"state"`
 	Keep    int            `json:"keep"`
 	Grace   int64          `json:"grace"` // seconds
 	Carried bool           `json:"carried,omitempty"`
-	AskedBy string         `json:"askedBy,omitempty"` // "" of one the controller made by itself
+	AskedBy string         `json:"askedBy,omitempty"` // empty if the controller started the run
 	AskedAt time.Time      `json:"askedAt"`
 	Plan    *RetentionPlan `json:"plan,omitempty"`
-	Deleted int            `json:"deleted"`           // of what goes
-	Left    int            `json:"left,omitempty"`    // of what goes: its module was built meanwhile, or something came to need it
-	Failed  int            `json:"failed,omitempty"`  // of what goes: the registry would not
-	Trouble string         `json:"trouble,omitempty"` // what holds it up, or why something failed
-	Freed   *Freed         `json:"freed,omitempty"`   // by the registry, where it does so itself
+	Deleted int            `json:"deleted"`           // planned items deleted
+	Left    int            `json:"left,omitempty"`    // planned items skipped because they are now referenced or their module was rebuilt
+	Failed  int            `json:"failed,omitempty"`  // planned items that the registry failed to delete
+	Trouble string         `json:"trouble,omitempty"` // cause of a delay or failure
+	Freed   *Freed         `json:"freed,omitempty"`   // set if the registry supports online garbage collection
 }
 
-// Freed is what no manifest named, and was removed from the disk.
+// Freed counts the unreferenced blobs that garbage collection removes.
 type Freed struct {
 	Blobs int   `json:"blobs"`
 	Bytes int64 `json:"bytes"`
-	Young int   `json:"young,omitempty"` // blobs that the registry leaves for now
+	Young int   `json:"young,omitempty"` // blobs too recent to remove
 }
 
-// RetentionPlan is what a registry holds, by whether it goes.
+// RetentionPlan divides the registry's manifests into those to keep (Kept), those still in the grace period
+// (Waits) and those to delete (Goes).
 type RetentionPlan struct {
 	Kept  int   `json:"kept"`
 	Waits int   `json:"waits"`
 	Goes  int   `json:"goes"`
-	Bytes int64 `json:"bytes"` // that only what goes names
-	// Next is when the first of what waits is old enough.
+	Bytes int64 `json:"bytes"` // space that the deletions would free
+	// Next is the earliest time at which a grace period ends.
 	Next time.Time `json:"next,omitzero"`
-	// Unnamed is what no manifest names by now, as broken-off publications leave it.
+	// Unnamed counts blobs that no manifest references, such as those left by interrupted uploads.
 	Unnamed Freed `json:"unnamed"`
-	// ByHand says that this registry frees nothing while it runs.
+	// ByHand reports that the registry has no online garbage collection, so space must be freed manually.
 	ByHand       bool                  `json:"byHand,omitempty"`
 	Repositories []RetentionRepository `json:"repositories"`
-	// Items are what goes, in the order in which it does; as the plan is shown, and not again with
-	// news of it.
+	// Items lists the manifests to delete, in deletion order. It is omitted from progress responses.
 	Items []RetentionItem `json:"items,omitempty"`
 }
 
-// Why something stays: what names it, or what it waits for.
+// Reasons for keeping a manifest in the registry.
 const (
-	StaysDeclared = "declared" // by what a node is told now, was last told, runs, or ran before
-	StaysRunning  = "running"  // by a node's report
-	StaysCurrent  = "current"  // by the manifest the mesh holds of a module
-	StaysGenesis  = "genesis"  // by what genesis built
+	StaysDeclared = "declared" // in a node's desired, pushed, applied or previously applied declaration
+	StaysRunning  = "running"  // reported as running by a node
+	StaysCurrent  = "current"  // referenced by a module's current manifest
+	StaysGenesis  = "genesis"  // built during installation
 	StaysRecent   = "recent"   // one of the newest manifests of its module
-	StaysCarried  = "carried"  // it stands for an image outside
-	StaysPinned   = "pinned"   // builders have settled on this toolchain image
+	StaysCarried  = "carried"  // an imported copy of an external image
+	StaysPinned   = "pinned"   // a toolchain image that builders have pinned
 	StaysBuilding = "building" // its module is being built
-	StaysYoung    = "young"    // nothing needs it, and not for long enough
+	StaysYoung    = "young"    // unreferenced, but still in the grace period
 )
 
-// RetentionRepository sums up a repository. Why counts what stays by its reason.
+// RetentionRepository summarises the plan for one registry repository. Why counts the kept manifests by
+// reason.
 type RetentionRepository struct {
 	Repository string         `json:"repository"`
 	Kept       int            `json:"kept"`
@@ -98,11 +99,11 @@ type RetentionRepository struct {
 	Why        map[string]int `json:"why,omitempty"`
 }
 
-// RetentionItem is a manifest or index that goes. Bytes are those that nothing else names and
-// no item before it.
+// RetentionItem is a manifest or index to delete. Bytes excludes blobs shared with retained content or
+// counted for an earlier item.
 type RetentionItem struct {
 	Repository string    `json:"repository"`
 	Digest     string    `json:"digest"`
 	Bytes      int64     `json:"bytes"`
-	Since      time.Time `json:"since"` // when it was first seen that nothing needs it
+	Since      time.Time `json:"since"` // when the item was first found unreferenced
 }

@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-// RolloutStartIn has the controller push exactly the plans shown, node to hash, so many nodes at a time.
+// RolloutStartIn starts pushing previously reviewed plans in waves. Plans maps a node name to its plan hash.
 type RolloutStartIn struct {
 	Plans map[string]string `json:"plans"`
-	Wave  string            `json:"wave"`           // as [WaveSize] reads it
-	Soak  int               `json:"soak,omitempty"` // seconds that a wave has to work before the next goes out
+	Wave  string            `json:"wave"`           // see [WaveSize]
+	Soak  int               `json:"soak,omitempty"` // seconds that a wave must stay healthy before the next starts
 }
 
 // Rollout is a push in waves that the controller carries out. State is running, paused, done or cancelled.
@@ -25,14 +25,14 @@ type Rollout struct {
 	Nodes   []RolloutNode `json:"nodes"`
 }
 
-// RolloutNode is a node's part. State is waiting, pushed or applied.
+// RolloutNode is the progress of a rollout on one node. State is waiting, pushed or applied.
 type RolloutNode struct {
 	Node       string    `json:"node"`
 	Wave       int       `json:"wave"`
 	Hash       string    `json:"hash"`
 	State      string    `json:"state"`
 	Generation int64     `json:"generation,omitempty"`
-	Since      time.Time `json:"since,omitzero"` // of the state
+	Since      time.Time `json:"since,omitzero"` // when State last changed
 }
 
 // The states of a [Rollout].
@@ -43,7 +43,8 @@ const (
 	RolloutCancelled = "cancelled"
 )
 
-// RolloutWaiting is the state of a node whose wave has not come; the others are those of a [Node].
+// RolloutWaiting is the state of a [RolloutNode] whose wave has not started. Its other states are those of a
+// [Node].
 const RolloutWaiting = "waiting"
 
 // RolloutRef names a rollout by its id.
@@ -51,8 +52,8 @@ type RolloutRef struct {
 	ID string `json:"id"`
 }
 
-// RolloutResumeIn goes on with a paused rollout. Plans take the place of those of nodes that have not
-// applied theirs.
+// RolloutResumeIn resumes a paused rollout. Plans replaces the plan hashes of nodes that have not applied
+// their plan yet.
 type RolloutResumeIn struct {
 	ID    string            `json:"id"`
 	Plans map[string]string `json:"plans,omitempty"`
@@ -63,8 +64,8 @@ type RolloutListOut struct {
 	Rollouts []Rollout `json:"rollouts"`
 }
 
-// WaveSize is how many of so many nodes are pushed at once, by a number or a share such as 10%; all of them
-// where nothing is said.
+// WaveSize returns the number of nodes to push at once. text is a count or a percentage of nodes, such as
+// 10%. An empty text means all nodes.
 func WaveSize(text string, nodes int) (int, error) {
 	if text == "" {
 		return max(nodes, 1), nil
@@ -73,7 +74,7 @@ func WaveSize(text string, nodes int) (int, error) {
 	n, err := strconv.Atoi(share)
 	switch {
 	case err != nil || n < 1 || percent && n > 100:
-		return 0, &Error{Code: CodeInvalidInput, Message: fmt.Sprintf("a wave of %s: expected a number of nodes, or a share of them as 10%%", text)}
+		return 0, &Error{Code: CodeInvalidInput, Message: fmt.Sprintf("invalid wave size %s: expected a number of nodes or a percentage such as 10%%", text)}
 	case percent:
 		return max(1, (nodes*n+99)/100), nil
 	}

@@ -2,8 +2,8 @@ package api
 
 import "time"
 
-// SecretGiveIn gives a module's own secret on a node. The value travels once, over TLS, and
-// is sealed before it is stored.
+// SecretGiveIn sets the value of a module's secret on a node. The value is sent once, over TLS, and sealed
+// before it is stored.
 type SecretGiveIn struct {
 	Module string `json:"module"`
 	Name   string `json:"name"`
@@ -11,21 +11,22 @@ type SecretGiveIn struct {
 	Value  []byte `json:"value"`
 }
 
-// SecretRotateIn names a secret as [SecretInfo] does: a module's own, or by the provision that it
-// is for the credential with which the module uses somebody else's.
+// SecretRotateIn selects the secret to rotate. Name is either a secret that the module declares or a
+// provision that it requires; the latter selects its credential for the provider.
 type SecretRotateIn struct {
 	Module string `json:"module"`
 	Name   string `json:"name"`
 	Node   string `json:"node"`
 }
 
-// SecretRotateOut says which nodes have the old value until they are pushed.
+// SecretRotateOut lists the nodes that need a push to receive the new value.
 type SecretRotateOut struct {
 	Nodes []string `json:"nodes"`
 }
 
-// SecretInfo describes a secret, never its value. Origin is generated or given. Provider is who
-// grants it, as postgres@n1, of a credential that bears the name of its provision; "" of a module's own.
+// SecretInfo describes a secret without its value. Origin is generated or given (set by an operator). For a
+// provision credential, Name is the provision and Provider is its provider, such as postgres@n1. Otherwise
+// Provider is empty.
 type SecretInfo struct {
 	Node     string    `json:"node"`
 	Module   string    `json:"module"`

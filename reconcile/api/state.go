@@ -1,12 +1,12 @@
 package api
 
-// StateExportOut is the document, in its one order.
+// StateExportOut holds the mesh's configuration as a mesh.json in canonical order.
 type StateExportOut struct {
 	Document []byte `json:"document"`
 }
 
-// StateIn is a mesh.json and how its errors name it, or asks for that of the repository named for
-// it (Behind). Unless Prune is set, what the mesh has and the document has not stays.
+// StateIn supplies a mesh.json. File names Document in error messages. If Behind is set, the state
+// repository's mesh.json is used instead. Prune also removes entries that the document omits.
 type StateIn struct {
 	File     string `json:"file,omitempty"`
 	Document []byte `json:"document,omitempty"`
@@ -16,9 +16,9 @@ type StateIn struct {
 	RelocateStateful bool `json:"relocateStateful,omitempty"`
 }
 
-// StateWatched is the mesh.json of the repository that an operator named for it, as last read, and
-// in how many things the mesh differs from it. Commit is where its text was first seen. Error is
-// why it cannot be applied. Unused are other repositories with one, which counts for nothing.
+// StateWatched is the status of the state repository's mesh.json as last read. Commit is the first commit
+// seen with the current content. Differences counts the changes needed to apply it, and Error explains why it
+// cannot be applied. Unused lists other repositories whose mesh.json is ignored.
 type StateWatched struct {
 	Repository  string   `json:"repository"`
 	Commit      string   `json:"commit,omitempty"`
@@ -27,19 +27,18 @@ type StateWatched struct {
 	Unused      []string `json:"unused,omitempty"`
 }
 
-// StateApplyIn applies exactly the plan that was shown. A hash that no longer holds is a conflict.
+// StateApplyIn applies a previously reviewed plan. An outdated Hash results in a conflict.
 type StateApplyIn struct {
 	StateIn
 	Hash string `json:"hash"`
 }
 
-// StateOut is what applying a document changes, or has changed. While something is missing, it
-// changes nothing.
+// StateOut lists the planned or applied changes for a mesh.json. Nothing is applied unless Missing is empty.
 type StateOut struct {
 	Hash    string         `json:"hash"`
 	Changes []StateChange  `json:"changes"`
 	Missing []StateMissing `json:"missing,omitempty"`
-	Notes   []string       `json:"notes,omitempty"` // what follows, as modules that are brought along
+	Notes   []string       `json:"notes,omitempty"` // side effects, such as modules added as dependencies
 }
 
 // The actions of a [StateChange].
@@ -58,10 +57,10 @@ type StateChange struct {
 	Detail string `json:"detail,omitempty"`
 }
 
-// StateMissing is what a document names and the mesh does not have.
+// StateMissing describes a node or module that a mesh.json refers to but that does not exist.
 type StateMissing struct {
-	Reason  string `json:"reason"` // one of docs/reference/reasons.md
-	Name    string `json:"name"`   // of the node or module
+	Reason  string `json:"reason"` // code from docs/reference/reasons.md
+	Name    string `json:"name"`   // node or module name
 	Message string `json:"message"`
 	Remedy  string `json:"remedy"`
 }

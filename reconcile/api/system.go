@@ -1,12 +1,12 @@
 package api
 
-// Status is the mesh at a glance.
+// Status is an overview of the mesh.
 type Status struct {
 	Mesh         string         `json:"mesh"`
 	Version      string         `json:"version"`
 	Catalogue    Catalogue      `json:"catalogue"`
 	Repositories []Repository   `json:"repositories"`
-	Notices      []NoticeCount  `json:"notices,omitempty"` // of no watched repository
+	Notices      []NoticeCount  `json:"notices,omitempty"` // incoming webhooks that matched no repository
 	Modules      []ModuleStatus `json:"modules"`
 	Nodes        []Node         `json:"nodes"`
 	Builders     []Builder      `json:"builders"`
@@ -20,7 +20,7 @@ type SelfCheck struct {
 	Findings []Finding `json:"findings"`
 }
 
-// Finding is something an operator can act on. Severity is error, warning or info.
+// Finding is one result of a self-check. Severity is error, warning or info.
 type Finding struct {
 	Check    string `json:"check"`
 	Severity string `json:"severity"`
@@ -29,7 +29,7 @@ type Finding struct {
 	Count    int    `json:"count,omitempty"`
 }
 
-// VersionInfo of the controller.
+// VersionInfo identifies the controller's version and mesh.
 type VersionInfo struct {
 	Version string `json:"version"`
 	Mesh    string `json:"mesh"`
@@ -39,11 +39,11 @@ type VersionInfo struct {
 type CLICommand struct {
 	Name    string `json:"name"`
 	Summary string `json:"summary"`
-	Group   string `json:"group,omitempty"` // under which it stands in the help; "" is Extensions
-	Method  string `json:"method"`          // its route below the base path, as plugins/acme/widgets/poke
+	Group   string `json:"group,omitempty"` // heading in the help output; defaults to Extensions
+	Method  string `json:"method"`          // route relative to the base path, such as plugins/acme/widgets/poke
 }
 
-// CLICommands lists those of all extensions.
+// CLICommands lists the commands added by all extensions.
 type CLICommands struct {
 	Commands []CLICommand `json:"commands"`
 }

@@ -2,15 +2,15 @@ package api
 
 import "time"
 
-// Tenant is one that is not as every other: State is suspended or deleted. One that nothing was said of
-// is active, and is in no list.
+// Tenant describes a suspended or deleted tenant. Tenants are active by default, and active tenants are not
+// listed.
 type Tenant struct {
 	Name   string    `json:"name"`
 	State  string    `json:"state"`
 	Reason string    `json:"reason,omitempty"`
 	By     string    `json:"by"`
 	Since  time.Time `json:"since"`
-	// TornDown is when everything that was held for a deleted one was given up.
+	// TornDown is when a deleted tenant's resources were fully released.
 	TornDown time.Time `json:"tornDown,omitzero"`
 }
 
@@ -26,7 +26,7 @@ type TenantRef struct {
 	Name string `json:"name"`
 }
 
-// TenantSuspendIn has grants by tenant not count, or count again.
+// TenantSuspendIn suspends or resumes a tenant. Grants scoped to a suspended tenant have no effect.
 type TenantSuspendIn struct {
 	Name      string `json:"name"`
 	Suspended bool   `json:"suspended"`

@@ -1,4 +1,4 @@
-// Package apiclient calls a controller over HTTPS, as package api describes it.
+// Package apiclient is an HTTPS client for the controller methods defined in package api.
 package apiclient
 
 import (
@@ -20,8 +20,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
-// ContextFile says how to reach a mesh: the controller's URL, the fingerprint its
-// certificate is checked against, and the operator's token. It is kept at mode 0600.
+// ContextFile holds the connection settings for a mesh: the controller's URL, its pinned certificate
+// fingerprint and the operator's token. The file must have mode 0600.
 type ContextFile struct {
 	Mesh        string `json:"mesh"`
 	URL         string `json:"url"`
@@ -29,7 +29,7 @@ type ContextFile struct {
 	Token       string `json:"token"`
 }
 
-// ReadContext reads a context file, and refuses one that others can read.
+// ReadContext reads a context file. It fails if other users can access the file.
 func ReadContext(path string) (ContextFile, error) {
 	var file ContextFile
 	info, err := os.Stat(path)
@@ -47,7 +47,7 @@ func ReadContext(path string) (ContextFile, error) {
 		return file, fmt.Errorf("read context %s: %w", path, err)
 	}
 	if file.URL == "" || file.Token == "" || file.Fingerprint == "" {
-		return file, fmt.Errorf("read context %s: url, fingerprint and token are all needed", path)
+		return file, fmt.Errorf("read context %s: url, fingerprint and token are required", path)
 	}
 	return file, nil
 }
@@ -59,17 +59,17 @@ type Client struct {
 	token string
 	http  *http.Client
 
-	// Patience is how long a call waits for a controller that is away, as for the moment in which it
-	// is replaced. Only what no controller has begun is said again. 0 waits for nobody.
+	// Patience is how long a call retries while the controller is unavailable, for example during an upgrade.
+	// Only requests that the controller has not started processing are retried. Zero disables retries.
 	Patience time.Duration
-	// Waiting is told, once for each call that waits, why it does.
+	// Waiting, if set, is called once with the current error when a call has been retrying for two seconds.
 	Waiting func(why error)
 }
 
-// maxAnswer bounds what a client reads of one answer, in bytes.
-const maxAnswer = 64 << 20
+// maxResponseBytes limits the size of a buffered response.
+const maxResponseBytes = 64 << 20
 
-// New makes a client for the mesh a context file describes.
+// New returns a client for the mesh that file describes.
 func New(file ContextFile) *Client {
 	config := pki.ClientConfig(file.Fingerprint)
 	config.ServerName = pki.ControllerName
@@ -83,74 +83,73 @@ func New(file ContextFile) *Client {
 	return &Client{url: file.URL, token: file.Token, http: &http.Client{Transport: transport}}
 }
 
-// Close gives the client's connections back.
+// Close closes the client's idle connections.
 func (c *Client) Close() { c.http.CloseIdleConnections() }
 
-// ErrUnreachable is in the chain of an error when the controller did not answer at all.
+// ErrUnreachable is wrapped by errors for calls that received no complete response.
 var ErrUnreachable = errors.New("the controller did not answer")
 
-// Post calls a method by its path, with its input, and gives its answer. An error is an
-// [*api.Error] where the controller gave one, and has [ErrUnreachable] in its chain where it
-// gave no answer.
+// Post sends body to the method at path and returns the response body. The error is an [*api.Error] if the
+// controller reported one, or wraps [ErrUnreachable] if it did not respond.
 func (c *Client) Post(ctx context.Context, path string, body []byte) ([]byte, error) {
-	for began, told := time.Now(), false; ; {
-		answer, begun, err := c.post(ctx, path, body)
-		if err == nil || begun || time.Since(began) > c.Patience {
-			return answer, err
+	for start, notified := time.Now(), false; ; {
+		response, started, err := c.postOnce(ctx, path, body)
+		if err == nil || started || time.Since(start) > c.Patience {
+			return response, err
 		}
-		if !told && c.Waiting != nil && time.Since(began) > quiet {
+		if !notified && c.Waiting != nil && time.Since(start) > notifyWaitingAfter {
 			c.Waiting(err)
-			told = true
+			notified = true
 		}
 		select {
 		case <-ctx.Done():
 			return nil, err
-		case <-time.After(again):
+		case <-time.After(retryInterval):
 		}
 	}
 }
 
-// A call that waits tries every so often, and says nothing of a short wait.
 const (
-	again = 200 * time.Millisecond
-	quiet = 2 * time.Second
+	retryInterval      = 200 * time.Millisecond
+	notifyWaitingAfter = 2 * time.Second
 )
 
-// post calls once. A controller that was not there, or that refuses calls while it starts or stops, has
-// not begun.
-func (c *Client) post(ctx context.Context, path string, body []byte) (answer []byte, begun bool, err error) {
+// postOnce makes one attempt. On error, started is false if the request is safe to retry because the
+// controller was not listening, or rejected it while starting or stopping.
+func (c *Client) postOnce(ctx context.Context, path string, body []byte) (response []byte, started bool, err error) {
 	sent := false
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteHeaders: func() { sent = true }})
-	answer, err = c.call(ctx, path, body)
+	response, err = c.fetchBody(ctx, path, body)
 	problem := (*api.Error)(nil)
 	switch {
 	case errors.As(err, &problem):
-		begun = !problem.Later
+		started = !problem.Later
 	case err != nil:
-		begun = sent || !away(err)
+		started = sent || !isRestartError(err)
 	}
-	return answer, begun, err
+	return response, started, err
 }
 
-// away says whether err is of a controller that has just let go of its port, or has not taken it yet.
-func away(err error) bool {
+// isRestartError reports whether err is typical of a controller that has just closed its port or not yet
+// opened it.
+func isRestartError(err error) bool {
 	return errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, io.EOF)
 }
 
-func (c *Client) call(ctx context.Context, path string, body []byte) ([]byte, error) {
-	answer, err := c.Fetch(ctx, path, body)
+func (c *Client) fetchBody(ctx context.Context, path string, body []byte) ([]byte, error) {
+	response, err := c.Fetch(ctx, path, body)
 	if err != nil {
 		return nil, err
 	}
-	defer answer.Close()
-	text, err := io.ReadAll(io.LimitReader(answer, maxAnswer))
+	defer response.Close()
+	text, err := io.ReadAll(io.LimitReader(response, maxResponseBytes))
 	if err != nil {
-		return nil, fmt.Errorf("%w whole: %w", ErrUnreachable, err)
+		return nil, fmt.Errorf("%w completely: %w", ErrUnreachable, err)
 	}
 	return text, nil
 }
 
-// Fetch is [Client.Post] for an answer of any size, which it gives as it comes.
+// Fetch is like [Client.Post] but streams a response of any size and does not retry.
 func (c *Client) Fetch(ctx context.Context, path string, body []byte) (io.ReadCloser, error) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, c.url+path, bytes.NewReader(body))
 	if err != nil {
@@ -169,13 +168,13 @@ func (c *Client) Fetch(ctx context.Context, path string, body []byte) (io.ReadCl
 		return response.Body, nil
 	}
 	defer response.Body.Close()
-	answer, err := io.ReadAll(io.LimitReader(response.Body, maxAnswer))
+	text, err := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes))
 	if err != nil {
-		return nil, fmt.Errorf("%w whole: %w", ErrUnreachable, err)
+		return nil, fmt.Errorf("%w completely: %w", ErrUnreachable, err)
 	}
 	problem := &api.Error{}
-	if json.Unmarshal(answer, problem) != nil || problem.Message == "" {
-		problem = &api.Error{Code: api.CodeInternal, Message: fmt.Sprintf("the controller answered %s", response.Status)}
+	if json.Unmarshal(text, problem) != nil || problem.Message == "" {
+		problem = &api.Error{Code: api.CodeInternal, Message: fmt.Sprintf("the controller returned %s", response.Status)}
 	}
 	return nil, problem
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
 
-// place is where a controller will listen, and a client that knows it.
-func place(t *testing.T) (address string, certificate tls.Certificate, client *apiclient.Client) {
+// newEndpoint returns a free address, a controller certificate and a client configured for both.
+func newEndpoint(t *testing.T) (address string, certificate tls.Certificate, client *apiclient.Client) {
 	t.Helper()
 	ca, err := pki.NewCA("lab")
 	if err != nil {
@@ -36,7 +36,7 @@ func place(t *testing.T) (address string, certificate tls.Certificate, client *a
 	return address, certificate, client
 }
 
-func serve(t *testing.T, address string, certificate tls.Certificate, handler http.HandlerFunc) {
+func startTLSServer(t *testing.T, address string, certificate tls.Certificate, handler http.HandlerFunc) {
 	t.Helper()
 	listener, err := net.Listen("tcp", address)
 	if err != nil {
@@ -48,12 +48,12 @@ func serve(t *testing.T, address string, certificate tls.Certificate, handler ht
 	t.Cleanup(func() { _ = server.Close() })
 }
 
-func TestACallWaitsForTheControllerThatFollows(t *testing.T) {
+func TestPostRetriesUntilControllerIsReady(t *testing.T) {
 	t.Parallel()
-	address, certificate, client := place(t)
+	address, certificate, client := newEndpoint(t)
 	var calls atomic.Int32
 	time.AfterFunc(500*time.Millisecond, func() {
-		serve(t, address, certificate, func(w http.ResponseWriter, _ *http.Request) {
+		startTLSServer(t, address, certificate, func(w http.ResponseWriter, _ *http.Request) {
 			if calls.Add(1) < 3 {
 				w.WriteHeader(http.StatusServiceUnavailable)
 				fmt.Fprint(w, `{"code":"UNAVAILABLE","message":"starting","later":true}`)
@@ -62,21 +62,21 @@ func TestACallWaitsForTheControllerThatFollows(t *testing.T) {
 			fmt.Fprint(w, "{}")
 		})
 	})
-	if answer, err := client.Post(t.Context(), "/x", nil); err != nil || string(answer) != "{}" || calls.Load() != 3 {
-		t.Errorf("after %d calls: %q, %v", calls.Load(), answer, err)
+	if response, err := client.Post(t.Context(), "/x", nil); err != nil || string(response) != "{}" || calls.Load() != 3 {
+		t.Errorf("after %d calls, Post = %q, %v; want {} after 3 calls", calls.Load(), response, err)
 	}
 }
 
-// It may have been done.
-func TestACallThatWasBegunIsNotMadeAgain(t *testing.T) {
+// The request may already have taken effect.
+func TestPostDoesNotRetrySentRequest(t *testing.T) {
 	t.Parallel()
-	address, certificate, client := place(t)
+	address, certificate, client := newEndpoint(t)
 	var calls atomic.Int32
-	serve(t, address, certificate, func(http.ResponseWriter, *http.Request) {
+	startTLSServer(t, address, certificate, func(http.ResponseWriter, *http.Request) {
 		calls.Add(1)
 		panic(http.ErrAbortHandler)
 	})
 	if _, err := client.Post(t.Context(), "/x", []byte("{}")); !errors.Is(err, apiclient.ErrUnreachable) || calls.Load() != 1 {
-		t.Errorf("%d calls, %v", calls.Load(), err)
+		t.Errorf("calls = %d, err = %v; want 1 call and ErrUnreachable", calls.Load(), err)
 	}
 }

@@ -16,8 +16,8 @@ import (
 
 func TestClientTunnelsThroughProxyAndKeepsItsPin(t *testing.T) {
 	t.Parallel()
-	address, certificate, _ := place(t)
-	serve(t, address, certificate, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "{}") })
+	address, certificate, _ := newEndpoint(t)
+	startTLSServer(t, address, certificate, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "{}") })
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		controller, err := net.Dial("tcp", address)
 		if err != nil {
@@ -43,7 +43,7 @@ func TestClientTunnelsThroughProxyAndKeepsItsPin(t *testing.T) {
 	if err := post(certificate); err != nil {
 		t.Error(err)
 	}
-	_, other, _ := place(t)
+	_, other, _ := newEndpoint(t)
 	if err := post(other); err == nil || !strings.Contains(err.Error(), "NO_PROXY=controller.test") {
 		t.Errorf("error with another pin = %v, want one that names the proxy", err)
 	}
