@@ -9,7 +9,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// ClaimLabel is how an exclusive claim is named; "" for a device, which is booked by count.
+// ClaimLabel returns the name of an exclusive claim. It returns "" for a device claim, because devices are
+// allocated by count.
 func ClaimLabel(claim schema.Claim) string {
 	switch {
 	case claim.Role != "":
@@ -20,7 +21,7 @@ func ClaimLabel(claim schema.Claim) string {
 	return ""
 }
 
-// MissingCapabilities are those a module needs and a node does not report.
+// MissingCapabilities returns the capabilities that a module requires and the node does not report.
 func MissingCapabilities(document schema.Manifest, node Node) []string {
 	var missing []string
 	for _, capability := range document.Capabilities {
@@ -31,59 +32,60 @@ func MissingCapabilities(document schema.Manifest, node Node) []string {
 	return missing
 }
 
-// resources makes a module's resources with everything filled in, secrets first.
-func (c *composer) resources(placed Placed) ([]schema.Resource, []api.Blocked) {
+// buildResources returns a module's expanded resources and secret files in dependency order, or the reasons
+// it is blocked.
+func (c *composer) buildResources(placed Placed) ([]schema.Resource, []api.Blocked) {
 	name := placed.Assignment.Module
 	manifest, ok := c.input.Mesh.Manifest(placed.Assignment)
 	if !ok {
 		return nil, []api.Blocked{{
-			Module: name, Reason: NotBuilt, Message: "nothing was built of it yet",
+			Module: name, Reason: NotBuilt, Message: "the module has not been built yet",
 			Remedy: "mesh why " + name,
 		}}
 	}
 	blocked := slices.Clone(placed.Blocked)
-	blocked = append(blocked, c.fits(name, manifest.Document)...)
-	given, err := settings(manifest.Document.Settings, placed.Assignment.Settings)
+	blocked = append(blocked, c.checkCompatibility(name, manifest.Document)...)
+	settings, err := resolveSettings(manifest.Document.Settings, placed.Assignment.Settings)
 	if err != nil {
 		blocked = append(blocked, api.Blocked{
 			Module: name, Reason: SettingInvalid, Message: err.Error(),
 			Remedy: fmt.Sprintf("mesh assign %s --node %s --set …", name, c.node.Name),
 		})
 	}
-	files, sealedValues, missing := c.sealed(placed, manifest.Document)
+	files, sealedValues, missing := c.collectSecrets(placed, manifest.Document)
 	if blocked = append(blocked, missing...); len(blocked) > 0 {
 		return nil, blocked
 	}
-	v := values{module: name, document: manifest.Document, composer: c, settings: given, bindings: placed.Bindings, sealedValues: sealedValues}
+	v := expander{module: name, document: manifest.Document, composer: c, settings: settings, bindings: placed.Bindings, sealedValues: sealedValues}
 	out := make([]schema.Resource, 0, len(manifest.Document.Resources)+len(files))
 	for _, resource := range manifest.Document.Resources {
 		v.resource = name + "/" + resource.ID
-		expanded, problem := v.expand(resource)
+		expanded, problem := v.expandResource(resource)
 		if problem != nil {
 			blocked = append(blocked, *problem)
 			continue
 		}
-		out = append(out, c.local(name, expanded, files))
+		out = append(out, c.qualifyResource(name, expanded, files))
 	}
 	if len(blocked) > 0 {
 		return nil, blocked
 	}
 	for i := range files {
-		files[i].Path, _ = v.text(files[i].Path)
+		files[i].Path, _ = v.expandText(files[i].Path)
 	}
 	out, cyclic := sortResources(append(files, out...))
 	if len(cyclic) > 0 {
 		return nil, []api.Blocked{{
 			Module: name, Reason: DependencyCycle,
-			Message: "resources wait for each other: " + strings.Join(cyclic, ", "),
+			Message: "dependency cycle between resources: " + strings.Join(cyclic, ", "),
 		}}
 	}
 	return out, c.checkHostSupport(name, out)
 }
 
-// local names a resource, and what it comes after, by the declaration's ids. A program
-// starts after every secret of its module has landed.
-func (c *composer) local(module string, resource schema.Resource, files []schema.Resource) schema.Resource {
+// qualifyResource prefixes the resource's ID and dependencies with the module name. It also makes containers
+// and services depend on the module's secret files.
+func (c *composer) qualifyResource(module string, resource schema.Resource, files []schema.Resource) schema.Resource {
 	resource.ID = module + "/" + resource.ID
 	after := make([]string, 0, len(resource.After)+len(files))
 	for _, id := range resource.After {
@@ -109,16 +111,16 @@ func (c *composer) local(module string, resource schema.Resource, files []schema
 	return resource
 }
 
-// fits checks a manifest against the node: schema, capabilities, platform, claims, and that
-// nothing in it still waits to be built.
-func (c *composer) fits(name string, document schema.Manifest) []api.Blocked {
+// checkCompatibility checks a manifest against the node's schema version, capabilities, platform and existing
+// claims. It also rejects unresolved artifact references.
+func (c *composer) checkCompatibility(name string, document schema.Manifest) []api.Blocked {
 	var blocked []api.Blocked
 	block := func(reason, remedy, format string, args ...any) {
 		blocked = append(blocked, api.Blocked{Module: name, Reason: reason, Message: fmt.Sprintf(format, args...), Remedy: remedy})
 	}
 	if c.node.Schema != 0 && document.Schema > c.node.Schema {
 		block(SchemaTooNew, "upgrade mesh-host on "+c.node.Name,
-			"its manifest has schema %d and %s knows %d", document.Schema, c.node.Name, c.node.Schema)
+			"the manifest uses schema %d, but %s supports only schema %d", document.Schema, c.node.Name, c.node.Schema)
 	}
 	for _, capability := range MissingCapabilities(document, c.node) {
 		block(CapabilityMissing, "mesh unassign "+name+" --node "+c.node.Name,
@@ -131,23 +133,23 @@ func (c *composer) fits(name string, document schema.Manifest) []api.Blocked {
 		}
 	}
 	for artifact, built := range document.Artifacts {
-		if c.node.Platform != "" && !supports(built.Platforms, c.node.Platform) {
+		if c.node.Platform != "" && !supportsPlatform(built.Platforms, c.node.Platform) {
 			block(PlatformMissing, "build "+name+" for "+c.node.Platform,
-				"artifact %s is for %s and node %s is %s", artifact, strings.Join(built.Platforms, ", "), c.node.Name, c.node.Platform)
+				"artifact %s is built for %s, but node %s is %s", artifact, strings.Join(built.Platforms, ", "), c.node.Name, c.node.Platform)
 		}
 	}
 	for _, resource := range document.Resources {
 		if resource.Artifact != "" {
 			block(ArtifactKeyword, "mesh build "+document.Source.Repository+" "+document.Source.Path,
-				"resource %s of its manifest still says artifact %q", resource.ID, resource.Artifact)
+				"manifest resource %s has an unresolved reference to artifact %q", resource.ID, resource.Artifact)
 		}
 	}
 	return blocked
 }
 
-// supports says whether a node of platform os/arch finds itself in a list; a variant
-// (linux/arm64/v8) counts as its architecture. No list is every platform.
-func supports(platforms []string, platform string) bool {
+// supportsPlatform reports whether platforms includes the given os/arch. A variant such as linux/arm64/v8
+// matches its architecture, and an empty list matches everything.
+func supportsPlatform(platforms []string, platform string) bool {
 	if len(platforms) == 0 {
 		return true
 	}

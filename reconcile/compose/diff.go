@@ -22,48 +22,48 @@ const (
 	actionRemove   = "remove"
 )
 
-// Diff says what turns before into after, resource by resource in the order of after,
-// removals last. before may be nil. Secrets and contents are never shown, only that they differ.
+// Diff lists the changes from before to after, in the resource order of after, followed by removals. before
+// may be nil. It reports that secrets and file contents changed but never includes their values.
 func Diff(before, after *schema.Declaration) []api.Change {
 	var changes []api.Change
-	had := map[string]schema.Resource{}
+	existing := map[string]schema.Resource{}
 	if before != nil {
 		for _, resource := range before.Resources {
-			had[resource.ID] = resource
+			existing[resource.ID] = resource
 		}
 	}
 	wanted := map[string]bool{}
 	for _, resource := range after.Resources {
 		wanted[resource.ID] = true
-		previous, existed := had[resource.ID]
+		previous, existed := existing[resource.ID]
 		if !existed {
-			changes = append(changes, api.Change{Resource: resource.ID, Type: resource.Type, Action: actionCreate, Detail: created(resource)})
+			changes = append(changes, api.Change{Resource: resource.ID, Type: resource.Type, Action: actionCreate, Detail: describeCreation(resource)})
 			continue
 		}
-		if change := changed(previous, resource, before, after); change.Detail != "" {
+		if change := diffResource(previous, resource, before, after); change.Detail != "" {
 			changes = append(changes, change)
 		}
 	}
 	if before == nil {
-		return append(changes, sections(Empty(after.Node), *after)...)
+		return append(changes, diffSections(Empty(after.Node), *after)...)
 	}
 	for i := len(before.Resources) - 1; i >= 0; i-- {
 		if resource := before.Resources[i]; !wanted[resource.ID] {
-			changes = append(changes, api.Change{Resource: resource.ID, Type: resource.Type, Action: actionRemove, Detail: removed(resource), Interrupts: isProgram(resource)})
+			changes = append(changes, api.Change{Resource: resource.ID, Type: resource.Type, Action: actionRemove, Detail: describeRemoval(resource), Interrupts: isProgram(resource)})
 		}
 	}
-	return append(changes, sections(*before, *after)...)
+	return append(changes, diffSections(*before, *after)...)
 }
 
-// changed compares two versions of a resource. Detail is empty if the push does not affect it.
-func changed(was, is schema.Resource, before, after *schema.Declaration) api.Change {
-	detail := fields(was, is)
-	change := api.Change{Resource: is.ID, Type: is.Type, Action: actionUpdate, Interrupts: isProgram(was) && !sameDefinition(was, is)}
+// diffResource compares two versions of a resource. Detail is empty if the push does not affect it.
+func diffResource(old, updated schema.Resource, before, after *schema.Declaration) api.Change {
+	detail := diffFields(old, updated)
+	change := api.Change{Resource: updated.ID, Type: updated.Type, Action: actionUpdate, Interrupts: isProgram(old) && !sameDefinition(old, updated)}
 	switch {
-	case is.Type != was.Type, is.Type == schema.TypeContainer && change.Interrupts:
+	case updated.Type != old.Type, updated.Type == schema.TypeContainer && change.Interrupts:
 		change.Action = actionRecreate
-	case isProgram(is) && !change.Interrupts:
-		if causes := restartCauses(was, is, before, after); len(causes) > 0 {
+	case isProgram(updated) && !change.Interrupts:
+		if causes := restartCauses(old, updated, before, after); len(causes) > 0 {
 			change.Action, change.Interrupts = actionRestart, true
 			detail = append(detail, strings.Join(causes, ", ")+" changed")
 		}
@@ -72,7 +72,7 @@ func changed(was, is schema.Resource, before, after *schema.Declaration) api.Cha
 	return change
 }
 
-func created(resource schema.Resource) string {
+func describeCreation(resource schema.Resource) string {
 	switch {
 	case resource.Image != "":
 		return resource.Image
@@ -82,20 +82,20 @@ func created(resource schema.Resource) string {
 	return resource.Path
 }
 
-// removed says of a directory what a host does with it: data is nobody's to delete but the machine's owner's.
-func removed(resource schema.Resource) string {
+// describeRemoval notes that a removed directory remains on disk, because hosts never delete its data.
+func describeRemoval(resource schema.Resource) string {
 	if resource.Type == schema.TypeDirectory {
 		return resource.Path + " stays, with its files"
 	}
 	return ""
 }
 
-// fields compares two resources field by field.
-func fields(before, after schema.Resource) []string {
+// diffFields describes each field that differs between two resources.
+func diffFields(before, after schema.Resource) []string {
 	if reflect.DeepEqual(before, after) {
 		return nil
 	}
-	a, b := object(before), object(after)
+	a, b := toJSONFields(before), toJSONFields(after)
 	var out []string
 	names := maps.Clone(a)
 	maps.Copy(names, b)
@@ -115,14 +115,14 @@ func fields(before, after schema.Resource) []string {
 		case "env":
 			out = append(out, "env: "+strings.Join(changedKeys(before.Env, after.Env), ", ")+" changed")
 		default:
-			was, is := apart(shown(a[name]), shown(b[name]))
-			out = append(out, fmt.Sprintf("%s: %s -> %s", name, was, is))
+			old, updated := elideCommonText(formatFieldValue(a[name]), formatFieldValue(b[name]))
+			out = append(out, fmt.Sprintf("%s: %s -> %s", name, old, updated))
 		}
 	}
 	return out
 }
 
-func shown(value json.RawMessage) string {
+func formatFieldValue(value json.RawMessage) string {
 	if len(value) == 0 {
 		return "none"
 	}
@@ -133,11 +133,11 @@ func shown(value json.RawMessage) string {
 	return string(value)
 }
 
-// apart leaves of two long texts what differs, with a little of what stands around it.
-func apart(before, after string) (was, is string) {
-	const long, around = 160, 24
+// elideCommonText shortens two long strings to the part that differs, plus some context.
+func elideCommonText(before, after string) (old, updated string) {
+	const maxLength, contextLength = 160, 24
 	a, b := []rune(before), []rune(after)
-	if max(len(a), len(b)) <= long {
+	if max(len(a), len(b)) <= maxLength {
 		return before, after
 	}
 	shortest := min(len(a), len(b))
@@ -149,7 +149,7 @@ func apart(before, after string) (was, is string) {
 	for back < shortest-front && a[len(a)-1-back] == b[len(b)-1-back] {
 		back++
 	}
-	front, back = max(0, front-around), max(0, back-around)
+	front, back = max(0, front-contextLength), max(0, back-contextLength)
 	cut := func(text []rune) string {
 		middle := string(text[front : len(text)-back])
 		if front > 0 {
@@ -163,7 +163,7 @@ func apart(before, after string) (was, is string) {
 	return cut(a), cut(b)
 }
 
-func object(value any) map[string]json.RawMessage {
+func toJSONFields(value any) map[string]json.RawMessage {
 	out := map[string]json.RawMessage{}
 	data, err := schema.Canonical(value)
 	if err == nil {
@@ -198,8 +198,8 @@ func changedKeys[V any](before, after map[string]V) []string {
 	return slices.Sorted(maps.Keys(names))
 }
 
-// sections compares what is not a resource.
-func sections(before, after schema.Declaration) []api.Change {
+// diffSections compares the parts of two declarations other than their resources.
+func diffSections(before, after schema.Declaration) []api.Change {
 	var changes []api.Change
 	compare := func(name string, a, b any) {
 		x, errX := schema.Canonical(a)

@@ -1,11 +1,9 @@
-// Package compose decides what a node should be: assignments, manifests, settings, sealed
-// secrets and the foundation in, a [schema.Declaration] or the reasons why not out. It does
-// no I/O, reads no clock and holds no state, so the same inputs, in any order, give the same
-// hash.
+// Package compose computes a node's desired state, a [schema.Declaration], from assignments, manifests,
+// settings, sealed secrets and foundation resources. It does no I/O, reads no clock and holds no state, so
+// the same inputs in any order produce the same hash.
 //
-// [Resolve] answers which modules a node has (those assigned and those brought along by what
-// they require) and which provider each requirement is bound to. [Compose] turns that into
-// resources. A module that cannot go out is [api.Blocked] with a constant reason; what the
-// node was last told of it stays as it was, and the node's other modules go out. [Diff]
-// compares two declarations and shows no secret.
+// [Resolve] determines a node's modules, including dependencies, and binds each requirement to a provider.
+// [Compose] turns the result into resources. A module that cannot be composed is reported as [api.Blocked]
+// with a reason code. It keeps its last pushed resources and does not block other modules. [Diff] compares
+// two declarations without revealing secrets.
 package compose

@@ -6,7 +6,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Empty is a declaration of nothing, every collection present.
+// Empty returns a declaration whose maps and slices are all empty but non-nil.
 func Empty(node string) schema.Declaration {
 	return schema.Declaration{
 		Schema: schema.Version, Node: node,

@@ -28,7 +28,7 @@ func UpgradeHost(node string) string {
 	return fmt.Sprintf("mesh build host && mesh assign host --node %s --latest && mesh push %s", node, node)
 }
 
-// checkHostSupport holds back a module that needs a newer host.
+// checkHostSupport blocks a module that needs a newer host.
 func (c *composer) checkHostSupport(module string, resources []schema.Resource) []api.Blocked {
 	fields := strings.Join(c.node.unsupportedFields(resources), ", ")
 	if fields == "" {

@@ -9,73 +9,72 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// index answers what resolving a node asks of the whole mesh.
+// index holds the mesh-wide lookup tables used to resolve nodes.
 type index struct {
-	nodes     map[string]Node
-	assigned  map[string][]Assignment // by node
-	providers map[string][]Binding    // provision to mesh-scoped, assigned providers
-	known     map[string][]string     // provision to modules that could provide it
-	places    map[string][]string     // module to the nodes it is assigned to
-	private   map[string]string       // node to its address on the private network; none if it is not on it
+	nodes             map[string]Node
+	assigned          map[string][]Assignment // by node
+	providers         map[string][]Binding    // provision to mesh-scoped, assigned providers
+	possibleProviders map[string][]string     // provision to modules that could provide it
+	moduleNodes       map[string][]string     // module to the nodes it is assigned to
+	privateAddresses  map[string]string       // by node; empty for nodes outside the private network
 }
 
-// Indexed is the mesh prepared for being asked about many of its nodes. It must not be changed
-// afterwards.
+// Indexed returns m with lookup tables that speed up resolving many nodes. The result must not be modified.
 func (m Mesh) Indexed() Mesh {
 	if m.index != nil {
 		return m
 	}
 	x := &index{
 		nodes: map[string]Node{}, assigned: map[string][]Assignment{},
-		providers: map[string][]Binding{}, known: map[string][]string{},
-		places: map[string][]string{}, private: map[string]string{},
+		providers: map[string][]Binding{}, possibleProviders: map[string][]string{},
+		moduleNodes: map[string][]string{}, privateAddresses: map[string]string{},
 	}
 	for _, node := range m.Nodes {
 		x.nodes[node.Name] = node
 	}
 	for _, module := range slices.Sorted(maps.Keys(m.Manifests)) {
 		for _, provision := range m.Manifests[module].Document.Provides {
-			x.known[provision.Name] = append(x.known[provision.Name], module)
+			x.possibleProviders[provision.Name] = append(x.possibleProviders[provision.Name], module)
 		}
 	}
 	for _, assignment := range m.Assignments {
 		x.assigned[assignment.Node] = append(x.assigned[assignment.Node], assignment)
-		x.places[assignment.Module] = append(x.places[assignment.Module], assignment.Node)
+		x.moduleNodes[assignment.Module] = append(x.moduleNodes[assignment.Module], assignment.Node)
 		manifest, _ := m.Manifest(assignment)
 		for _, provision := range manifest.Document.Provides {
 			if provision.Name == PrivateNetwork {
-				x.private[assignment.Node] = x.nodes[assignment.Node].privateAddress()
+				x.privateAddresses[assignment.Node] = x.nodes[assignment.Node].privateAddress()
 			}
 			if provision.Scope == scopeMesh {
-				x.providers[provision.Name] = append(x.providers[provision.Name], x.binding(assignment.Module, assignment.Node, provision))
+				x.providers[provision.Name] = append(x.providers[provision.Name], x.newBinding(assignment.Module, assignment.Node, provision))
 			}
 		}
 	}
 	for _, list := range x.providers {
-		slices.SortFunc(list, func(a, b Binding) int { return strings.Compare(a.label(), b.label()) })
+		slices.SortFunc(list, func(a, b Binding) int { return strings.Compare(a.providerName(), b.providerName()) })
 	}
 	m.index = x
 	return m
 }
 
-func (x *index) binding(module, node string, provision schema.Provision) Binding {
+func (x *index) newBinding(module, node string, provision schema.Provision) Binding {
 	return Binding{
 		Provision: provision.Name, Module: module, Node: node,
 		Host: cmp.Or(provision.Host, x.nodes[node].Address), Port: provision.Port, Grants: provision.Grants,
 	}
 }
 
-// provides finds what a module provides on a node by name.
-func (m Mesh) provides(module, node, provision string) (schema.Provision, bool) {
-	for _, one := range m.On(module, node).Document.Provides {
-		if one.Name == provision {
-			return one, true
+// findProvision looks up a provision by name in the manifest that module uses on node.
+func (m Mesh) findProvision(module, node, provision string) (schema.Provision, bool) {
+	for _, p := range m.On(module, node).Document.Provides {
+		if p.Name == provision {
+			return p, true
 		}
 	}
 	return schema.Provision{}, false
 }
 
-// Shared lists the modules that provide something to the whole mesh.
+// Shared lists the modules that have a mesh-scoped provision.
 func (m Mesh) Shared() []string {
 	var shared []string
 	for module, manifest := range m.Manifests {

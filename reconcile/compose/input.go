@@ -2,20 +2,20 @@ package compose
 
 import "github.com/mesh-control/mesh/schema"
 
-// FoundationModule is the name under which resources that genesis laid, and provisions that
-// no module provides, stand.
+// FoundationModule is the pseudo-module that owns the resources installed by genesis and the provisions that
+// no real module provides.
 const FoundationModule = "foundation"
 
-// Node is what composition knows of a machine. Empty Platform and zero Schema mean that the
-// node has not said yet.
+// Node holds the node properties that affect composition. Platform and Schema are zero until the node first
+// reports.
 type Node struct {
 	Name         string
 	Address      string
 	Platform     string // os/arch
-	Schema       int    // newest document schema its host knows
+	Schema       int    // newest schema version that its host supports
 	Capabilities []string
-	Fingerprint  string // of its current sealing key
-	Number       int    // its own for good; 0 is none
+	Fingerprint  string // fingerprint of its current sealing key
+	Number       int    // permanent unique number that determines its private address; 0 if unset
 }
 
 // Assignment is a module on a node.
@@ -24,7 +24,7 @@ type Assignment struct {
 	Node     string
 	Settings map[string]string
 	Bindings map[string]string // provision to "module@node"
-	Pinned   *Manifest         // in place of the newest; nil gets that
+	Pinned   *Manifest         // nil follows the newest manifest
 }
 
 // Manifest is a built manifest with its digest.
@@ -33,8 +33,8 @@ type Manifest struct {
 	Document schema.Manifest
 }
 
-// InUse is the one provider of a mesh-scoped provision that the whole mesh uses, whoever else
-// could provide it: what it holds is nowhere else, so an assignment alone never takes its place.
+// InUse fixes the provider of a mesh-scoped provision for the whole mesh. That provider holds the only copy
+// of its data, so merely assigning another provider never replaces it.
 type InUse struct {
 	Provision string
 	Module    string // or FoundationModule
@@ -43,7 +43,7 @@ type InUse struct {
 	Port      int
 }
 
-// Mesh is what bindings are decided from.
+// Mesh is the mesh-wide state needed to bind requirements to providers.
 type Mesh struct {
 	Nodes       []Node
 	Assignments []Assignment
@@ -53,7 +53,8 @@ type Mesh struct {
 	index *index // see Indexed
 }
 
-// Manifest is the one that an assignment gets; ok is false where nothing was built yet.
+// Manifest returns the assignment's pinned manifest, or else the module's newest. ok is false if the module
+// has never been built.
 func (m Mesh) Manifest(a Assignment) (manifest Manifest, ok bool) {
 	if a.Pinned != nil {
 		return *a.Pinned, true
@@ -62,7 +63,7 @@ func (m Mesh) Manifest(a Assignment) (manifest Manifest, ok bool) {
 	return manifest, ok
 }
 
-// On is the manifest that a node gets of a module, or would if the module were assigned to it.
+// On returns the manifest that module uses on node, or the newest one if it is not assigned there.
 func (m Mesh) On(module, node string) Manifest {
 	assignment := Assignment{Module: module}
 	for _, a := range m.Indexed().index.assigned[node] {
@@ -91,7 +92,7 @@ type Credential struct {
 	Sealed       schema.Sealed
 }
 
-// Grant is what a consumer anywhere asks of a provider on the node being composed.
+// Grant is a consumer's sealed account request, addressed to a provider on the node being composed.
 type Grant struct {
 	Provider     string
 	Provision    string
@@ -100,17 +101,16 @@ type Grant struct {
 	Sealed       schema.Sealed
 }
 
-// Input is everything a node's declaration follows from.
+// Input is everything that determines a node's declaration.
 type Input struct {
 	Mesh          Mesh
 	Node          string
 	Secrets       []Secret
 	Credentials   []Credential
 	Grants        []Grant
-	PublicKeys    []PublicKey       // of the node's modules, on every node
+	PublicKeys    []PublicKey       // keys of this node's modules, from all nodes that run them
 	Foundation    []schema.Resource // ids "foundation/<id>"
 	ArtifactStore *schema.ArtifactStore
-	// Previous is what the node was last told; nil if never. A module that is blocked now
-	// stays as it was told then.
+	// Previous is the last pushed declaration, or nil. Blocked modules keep their resources from it.
 	Previous *schema.Declaration
 }

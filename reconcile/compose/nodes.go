@@ -12,14 +12,14 @@ import (
 // PrivateNetwork is the provision whose providers put their node on the mesh's private network.
 const PrivateNetwork = "private-network"
 
-// PublicKey is the public half of a key pair among a module's own secrets on a node.
+// PublicKey is the public key of a module's key-pair secret on one node.
 type PublicKey struct {
 	Node, Module, Name string
 	Key                string // base64
 }
 
-// privateAddress is what the mesh allots a node on its private network: its number, counted in
-// 100.80.0.0/12. "" for a node that cannot make a tunnel.
+// privateAddress returns the node's private network address, which is its number as an offset into
+// 100.80.0.0/12. It returns "" if the node cannot create a tunnel.
 func (n Node) privateAddress() string {
 	if n.Number == 0 || !slices.Contains(n.Capabilities, schema.CapabilityTunnel) {
 		return ""
@@ -27,34 +27,33 @@ func (n Node) privateAddress() string {
 	return fmt.Sprintf("100.%d.%d.%d", 80+n.Number>>16&15, n.Number>>8&255, n.Number&255)
 }
 
-// Listed lists the modules of which it matters to other nodes where they are: those told by
-// ${module.nodes}, in their newest manifest or one that is pinned, and those that give a node its
-// private address.
+// Listed returns the modules whose assignments affect other nodes: those that use ${module.nodes} in their
+// newest or a pinned manifest, and those that provide the private network.
 func (m Mesh) Listed(pinned []schema.Manifest) []string {
 	listed := map[string]bool{}
 	for module, manifest := range m.Manifests {
-		if isTold(manifest.Document) || slices.ContainsFunc(manifest.Document.Provides, func(p schema.Provision) bool { return p.Name == PrivateNetwork }) {
+		if usesModuleNodes(manifest.Document) || slices.ContainsFunc(manifest.Document.Provides, func(p schema.Provision) bool { return p.Name == PrivateNetwork }) {
 			listed[module] = true
 		}
 	}
 	for _, manifest := range pinned {
-		if isTold(manifest) {
+		if usesModuleNodes(manifest) {
 			listed[manifest.Module] = true
 		}
 	}
 	return slices.Collect(maps.Keys(listed))
 }
 
-// isTold says whether a module is told by ${module.nodes} where it is.
-func isTold(manifest schema.Manifest) bool {
+// usesModuleNodes reports whether the manifest refers to ${module.nodes}.
+func usesModuleNodes(manifest schema.Manifest) bool {
 	lists := func(content *string) bool { return content != nil && strings.Contains(*content, schema.ModuleNodes) }
 	return slices.ContainsFunc(manifest.Resources, func(r schema.Resource) bool {
 		return lists(r.Content) || slices.ContainsFunc(r.Files, func(f schema.ContainerFile) bool { return lists(f.Content) })
 	})
 }
 
-// nodes is what ${module.nodes} stands for.
-func (c *composer) nodes(module string) (string, error) {
+// moduleNodesJSON returns the value of ${module.nodes}.
+func (c *composer) moduleNodesJSON(module string) (string, error) {
 	x := c.input.Mesh.index
 	keys := map[string]map[string]string{}
 	for _, key := range c.input.PublicKeys {
@@ -66,8 +65,8 @@ func (c *composer) nodes(module string) (string, error) {
 		}
 	}
 	all := []schema.ModuleNode{}
-	for _, node := range slices.Sorted(slices.Values(x.places[module])) {
-		all = append(all, schema.ModuleNode{Node: node, Address: x.nodes[node].Address, Private: x.private[node], Keys: keys[node]})
+	for _, node := range slices.Sorted(slices.Values(x.moduleNodes[module])) {
+		all = append(all, schema.ModuleNode{Node: node, Address: x.nodes[node].Address, Private: x.privateAddresses[node], Keys: keys[node]})
 	}
 	text, err := schema.Canonical(all)
 	return string(text), err

@@ -9,8 +9,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// sortResources orders a module's resources: after what they name, and a directory before
-// what lies in it. Ties are broken by id. The second result names what waits for itself.
+// sortResources sorts a module's resources topologically, by their After lists and with directories before
+// their contents. Ties are broken by ID. If there is a cycle, cyclic lists the IDs that could not be ordered.
 func sortResources(resources []schema.Resource) (ordered []schema.Resource, cyclic []string) {
 	slices.SortFunc(resources, func(a, b schema.Resource) int {
 		if a.ID < b.ID {
@@ -18,12 +18,12 @@ func sortResources(resources []schema.Resource) (ordered []schema.Resource, cycl
 		}
 		return 1
 	})
-	waits := map[string][]string{}
+	dependencies := map[string][]string{}
 	for _, resource := range resources {
-		waits[resource.ID] = append(waits[resource.ID], resource.After...)
+		dependencies[resource.ID] = append(dependencies[resource.ID], resource.After...)
 		for _, other := range resources {
-			if other.Type == schema.TypeDirectory && owns(resource) && within(path.Clean(resource.Path), path.Clean(other.Path)) {
-				waits[resource.ID] = append(waits[resource.ID], other.ID)
+			if other.Type == schema.TypeDirectory && ownsPath(resource) && isBelow(path.Clean(resource.Path), path.Clean(other.Path)) {
+				dependencies[resource.ID] = append(dependencies[resource.ID], other.ID)
 			}
 		}
 	}
@@ -32,14 +32,14 @@ func sortResources(resources []schema.Resource) (ordered []schema.Resource, cycl
 		present[resource.ID] = true
 	}
 	placed := map[string]bool{}
-	free := func(resource schema.Resource) bool {
+	ready := func(resource schema.Resource) bool {
 		if placed[resource.ID] {
 			return false
 		}
-		return !slices.ContainsFunc(waits[resource.ID], func(id string) bool { return present[id] && !placed[id] })
+		return !slices.ContainsFunc(dependencies[resource.ID], func(id string) bool { return present[id] && !placed[id] })
 	}
 	for len(ordered) < len(resources) {
-		next := slices.IndexFunc(resources, free)
+		next := slices.IndexFunc(resources, ready)
 		if next < 0 {
 			for _, resource := range resources {
 				if !placed[resource.ID] {
@@ -54,28 +54,28 @@ func sortResources(resources []schema.Resource) (ordered []schema.Resource, cycl
 	return ordered, nil
 }
 
-// ordered is every module's resources, providers first. Nothing can listen at a private address
-// before there is one, so a program that speaks of it begins after those that provide it. What was
-// kept of a blocked module may wait for something that is no longer there.
-func (c *composer) ordered() []schema.Resource {
+// orderedResources returns all modules' resources, providers first. A program that uses the private address
+// is made to depend on the private network's programs, because it cannot bind that address earlier.
+// Dependencies on missing resources, which a blocked module may carry over, are dropped.
+func (c *composer) orderedResources() []schema.Resource {
 	var all []schema.Resource
-	var providing []string
+	var networkPrograms []string
 	placed := map[string]bool{}
 	for _, module := range sortModules(slices.Sorted(maps.Keys(c.groups)), c.depends) {
 		provides := false
-		if len(c.onPrivate) > 0 {
-			_, provides = c.input.Mesh.provides(module, c.input.Node, PrivateNetwork)
+		if len(c.usesPrivateAddress) > 0 {
+			_, provides = c.input.Mesh.findProvision(module, c.input.Node, PrivateNetwork)
 		}
 		for _, resource := range c.groups[module] {
 			program := resource.Type == schema.TypeContainer || resource.Type == schema.TypeService
-			if program && c.onPrivate[resource.ID] {
-				resource.After = slices.Sorted(slices.Values(slices.Concat(resource.After, providing)))
+			if program && c.usesPrivateAddress[resource.ID] {
+				resource.After = slices.Sorted(slices.Values(slices.Concat(resource.After, networkPrograms)))
 			}
 			resource.After = slices.DeleteFunc(slices.Clone(resource.After), func(id string) bool {
 				return !strings.HasPrefix(id, module+"/") && !placed[id]
 			})
 			if program && provides {
-				providing = append(providing, resource.ID)
+				networkPrograms = append(networkPrograms, resource.ID)
 			}
 			all, placed[resource.ID] = append(all, resource), true
 		}

@@ -1,22 +1,21 @@
 package compose
 
-// Reasons a module does not go out. They are stored, shown and documented; a person has to
-// do something about each.
+// Reason codes for a blocked module. They are stored, shown to operators and documented with a remedy.
 const (
-	SecretNotGiven    = "SecretNotGiven"    // declared as given, and nobody gave it
-	SecretNotMade     = "SecretNotMade"     // generated or granted, and not made yet
+	SecretNotGiven    = "SecretNotGiven"    // an operator must supply the secret and has not
+	SecretNotMade     = "SecretNotMade"     // the controller has not generated the secret or credential yet
 	SecretNotUsable   = "SecretNotUsable"   // sealed to a key the node no longer has
-	Unresolved        = "Unresolved"        // nothing provides what it requires
-	Ambiguous         = "Ambiguous"         // several provide it and the assignment binds none
-	NotBuilt          = "NotBuilt"          // nothing was built of it yet
-	CapabilityMissing = "CapabilityMissing" // the node does not report what it needs
+	Unresolved        = "Unresolved"        // a requirement has no provider
+	Ambiguous         = "Ambiguous"         // a requirement has several providers and no binding
+	NotBuilt          = "NotBuilt"          // the module has no manifest
+	CapabilityMissing = "CapabilityMissing" // the node lacks a required capability
 	ClaimHeld         = "ClaimHeld"         // another module of the node holds its claim
 	PathConflict      = "PathConflict"      // another resource owns its path
 	SettingMissing    = "SettingMissing"    // a setting without default has no value
 	SettingInvalid    = "SettingInvalid"    // a value is not of the setting's type or range
-	UnknownReference  = "UnknownReference"  // a ${…} names nothing
+	UnknownReference  = "UnknownReference"  // a ${…} reference cannot be resolved
 	PlatformMissing   = "PlatformMissing"   // not built for the node's platform
-	ArtifactKeyword   = "ArtifactKeyword"   // a manifest still says "artifact"
-	SchemaTooNew      = "SchemaTooNew"      // the node's host does not know the document yet
-	DependencyCycle   = "DependencyCycle"   // its resources wait for each other
+	ArtifactKeyword   = "ArtifactKeyword"   // the manifest has an unresolved "artifact" field
+	SchemaTooNew      = "SchemaTooNew"      // the node's host is too old for the manifest
+	DependencyCycle   = "DependencyCycle"   // the module's resources depend on each other in a cycle
 )

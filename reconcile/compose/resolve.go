@@ -16,31 +16,31 @@ const (
 	scopeMesh = "mesh"
 )
 
-// Binding is the provider a requirement is met by.
+// Binding identifies the provider that satisfies a requirement.
 type Binding struct {
 	Provision string
 	Module    string // or FoundationModule
 	Node      string // empty for the foundation
 	Host      string
 	Port      int
-	Grants    string // directory on the provider's node; empty gives no credential
-	Token     bool   // the credential is a token of the mesh, which the provider believes and nobody grants
+	Grants    string // grants directory on the provider's node; empty if it creates no accounts
+	Token     bool   // the credential is a controller-issued token that the provider trusts, so no grant is needed
 }
 
-// Placed is a module on the node, with what its requirements are bound to.
+// Placed is a module on a node, with the bindings of its requirements.
 type Placed struct {
 	Assignment Assignment
-	Brought    bool // by a requirement, not by an assignment
+	Brought    bool // added as a dependency rather than assigned
 	Bindings   map[string]Binding
 	Blocked    []api.Blocked
 }
 
-// Resolution is which modules a node has, sorted by name.
+// Resolution lists a node's modules, sorted by name.
 type Resolution struct {
 	Modules []Placed
 }
 
-// Brought lists the assignments that follow from requirements and are not made yet.
+// Brought returns the assignments that must be created to satisfy dependencies.
 func (r Resolution) Brought() []Assignment {
 	var out []Assignment
 	for _, placed := range r.Modules {
@@ -51,18 +51,23 @@ func (r Resolution) Brought() []Assignment {
 	return out
 }
 
-// Resolve decides a node's modules. A requirement is met, in this order, by what the
-// assignment binds, by the provider the whole mesh uses, by a module on the node, by a
-// mesh-scoped provider on any node, and otherwise by bringing along the one module that
-// provides it. Several at the same step are ambiguous.
+// Resolve determines a node's modules and binds each requirement to the first of:
+//
+//  1. the assignment's explicit binding;
+//  2. the provider in use by the whole mesh (see [InUse]);
+//  3. a module on the same node;
+//  4. a mesh-scoped provider on any node;
+//  5. the only module that provides it, which is added as a dependency.
+//
+// Several candidates at the same step make the requirement ambiguous.
 func Resolve(mesh Mesh, node string) Resolution {
 	r := newResolver(mesh, node)
-	r.closure()
+	r.addDependencies()
 	var out Resolution
-	for _, name := range slices.Sorted(maps.Keys(r.here)) {
-		placed := Placed{Assignment: r.here[name], Brought: r.brought[name], Bindings: map[string]Binding{}}
-		for _, requirement := range r.document(placed.Assignment).Requires {
-			binding, blocked := r.bind(placed.Assignment, requirement.Name)
+	for _, name := range slices.Sorted(maps.Keys(r.assignments)) {
+		placed := Placed{Assignment: r.assignments[name], Brought: r.dependencies[name], Bindings: map[string]Binding{}}
+		for _, requirement := range r.manifestFor(placed.Assignment).Requires {
+			binding, blocked := r.bindRequirement(placed.Assignment, requirement.Name)
 			switch {
 			case binding != nil:
 				placed.Bindings[requirement.Name] = *binding
@@ -77,42 +82,43 @@ func Resolve(mesh Mesh, node string) Resolution {
 }
 
 type resolver struct {
-	mesh    Mesh // indexed
-	node    string
-	here    map[string]Assignment // modules of the node
-	brought map[string]bool       // those of here that no assignment made
+	mesh         Mesh // indexed
+	node         string
+	assignments  map[string]Assignment // the node's assignments, by module
+	dependencies map[string]bool       // modules that the resolver added
 }
 
 func newResolver(mesh Mesh, node string) *resolver {
-	r := &resolver{mesh: mesh.Indexed(), node: node, here: map[string]Assignment{}, brought: map[string]bool{}}
+	r := &resolver{mesh: mesh.Indexed(), node: node, assignments: map[string]Assignment{}, dependencies: map[string]bool{}}
 	for _, assignment := range r.mesh.index.assigned[node] {
-		r.here[assignment.Module] = assignment
+		r.assignments[assignment.Module] = assignment
 	}
 	return r
 }
 
-func (r *resolver) document(a Assignment) schema.Manifest {
+func (r *resolver) manifestFor(a Assignment) schema.Manifest {
 	manifest, _ := r.mesh.Manifest(a)
 	return manifest.Document
 }
 
-func (b Binding) label() string {
+func (b Binding) providerName() string {
 	if b.Module == FoundationModule {
 		return FoundationModule
 	}
 	return b.Module + "@" + b.Node
 }
 
-// closure adds, round by round, the only known provider of whatever nothing present meets.
-// A round looks at the state before it, so the order of modules decides nothing.
-func (r *resolver) closure() {
+// addDependencies repeatedly adds the only possible provider of each unmet requirement. Each round sees only
+// the previous round's state, so the result does not depend on iteration order.
+func (r *resolver) addDependencies() {
 	for {
 		add := map[string]bool{}
-		for _, assignment := range r.here {
-			for _, requirement := range r.document(assignment).Requires {
-				module := r.bring(assignment, requirement)
-				// One that is there and pinned to a manifest without the provision stays as it is.
-				if _, present := r.here[module]; module != "" && !present {
+		for _, assignment := range r.assignments {
+			for _, requirement := range r.manifestFor(assignment).Requires {
+				module := r.dependencyFor(assignment, requirement)
+				// Do not replace a module that is already assigned, even if its pinned manifest lacks the
+				// provision.
+				if _, present := r.assignments[module]; module != "" && !present {
 					add[module] = true
 				}
 			}
@@ -121,58 +127,58 @@ func (r *resolver) closure() {
 			return
 		}
 		for module := range add {
-			r.here[module] = Assignment{Module: module, Node: r.node}
-			r.brought[module] = true
+			r.assignments[module] = Assignment{Module: module, Node: r.node}
+			r.dependencies[module] = true
 		}
 	}
 }
 
-// bring names the module to bring along for a requirement, or "".
-func (r *resolver) bring(assignment Assignment, requirement schema.Requirement) string {
-	if r.inUse(requirement.Name) != nil {
+// dependencyFor returns the module to add to satisfy a requirement, or "".
+func (r *resolver) dependencyFor(assignment Assignment, requirement schema.Requirement) string {
+	if r.meshWideProvider(requirement.Name) != nil {
 		return ""
 	}
 	if bound, ok := assignment.Bindings[requirement.Name]; ok {
 		module, node, _ := strings.Cut(bound, "@")
-		if _, provides := r.mesh.provides(module, r.node, requirement.Name); !provides || node != r.node {
+		if _, provides := r.mesh.findProvision(module, r.node, requirement.Name); !provides || node != r.node {
 			return ""
 		}
 		return module
 	}
-	if requirement.Optional || len(r.candidates(requirement.Name)) > 0 {
+	if requirement.Optional || len(r.candidateProviders(requirement.Name)) > 0 {
 		return ""
 	}
-	if known := r.mesh.index.known[requirement.Name]; len(known) == 1 {
+	if known := r.mesh.index.possibleProviders[requirement.Name]; len(known) == 1 {
 		return known[0]
 	}
 	return ""
 }
 
-// candidates are the present providers at the first step that has any.
-func (r *resolver) candidates(provision string) []Binding {
-	if used := r.inUse(provision); used != nil {
+// candidateProviders returns the existing providers from the first step of [Resolve] that has any.
+func (r *resolver) candidateProviders(provision string) []Binding {
+	if used := r.meshWideProvider(provision); used != nil {
 		return []Binding{*used}
 	}
 	var local []Binding
-	for _, module := range slices.Sorted(maps.Keys(r.here)) {
-		if declared, ok := r.mesh.provides(module, r.node, provision); ok && declared.Scope != scopeMesh {
-			local = append(local, r.mesh.index.binding(module, r.node, declared))
+	for _, module := range slices.Sorted(maps.Keys(r.assignments)) {
+		if declared, ok := r.mesh.findProvision(module, r.node, provision); ok && declared.Scope != scopeMesh {
+			local = append(local, r.mesh.index.newBinding(module, r.node, declared))
 		}
 	}
 	if len(local) > 0 {
 		return local
 	}
 	all := slices.Clone(r.mesh.index.providers[provision])
-	for _, module := range slices.Sorted(maps.Keys(r.brought)) {
-		if declared, ok := r.mesh.provides(module, r.node, provision); ok && declared.Scope == scopeMesh {
-			all = append(all, r.mesh.index.binding(module, r.node, declared))
+	for _, module := range slices.Sorted(maps.Keys(r.dependencies)) {
+		if declared, ok := r.mesh.findProvision(module, r.node, provision); ok && declared.Scope == scopeMesh {
+			all = append(all, r.mesh.index.newBinding(module, r.node, declared))
 		}
 	}
 	return all
 }
 
-// inUse is the provider that the whole mesh uses, of a provision that has such a one.
-func (r *resolver) inUse(provision string) *Binding {
+// meshWideProvider returns the provision's [InUse] provider, or nil.
+func (r *resolver) meshWideProvider(provision string) *Binding {
 	for _, used := range r.mesh.InUse {
 		if used.Provision == provision {
 			return &Binding{Provision: provision, Module: used.Module, Node: used.Node, Host: used.Host, Port: used.Port, Token: true}
@@ -181,72 +187,72 @@ func (r *resolver) inUse(provision string) *Binding {
 	return nil
 }
 
-func (r *resolver) bind(assignment Assignment, provision string) (*Binding, *api.Blocked) {
+func (r *resolver) bindRequirement(assignment Assignment, provision string) (*Binding, *api.Blocked) {
 	if bound, ok := assignment.Bindings[provision]; ok {
-		return r.bound(assignment, provision, bound)
+		return r.resolveExplicitBinding(assignment, provision, bound)
 	}
-	candidates := r.candidates(provision)
+	candidates := r.candidateProviders(provision)
 	switch len(candidates) {
 	case 1:
 		return &candidates[0], nil
 	case 0:
-		return nil, r.unmet(assignment, provision)
+		return nil, r.explainUnmetRequirement(assignment, provision)
 	}
 	labels := make([]string, len(candidates))
 	for i, candidate := range candidates {
-		labels[i] = candidate.label()
+		labels[i] = candidate.providerName()
 	}
-	return nil, ambiguous(assignment, provision, labels, labels[0])
+	return nil, explainAmbiguousRequirement(assignment, provision, labels, labels[0])
 }
 
-// bound is the provider an assignment names itself.
-func (r *resolver) bound(assignment Assignment, provision, bound string) (*Binding, *api.Blocked) {
-	if used := r.inUse(provision); used != nil {
-		if used.label() == bound {
+// resolveExplicitBinding validates the provider that an assignment names as "module@node".
+func (r *resolver) resolveExplicitBinding(assignment Assignment, provision, resolveExplicitBinding string) (*Binding, *api.Blocked) {
+	if used := r.meshWideProvider(provision); used != nil {
+		if used.providerName() == resolveExplicitBinding {
 			return used, nil
 		}
 		return nil, &api.Blocked{
 			Module: assignment.Module, Reason: Unresolved,
-			Message: fmt.Sprintf("%s is bound to %s, and the whole mesh uses that of %s", provision, bound, used.label()),
+			Message: fmt.Sprintf("%s is bound to %s, but the whole mesh must use %s", provision, resolveExplicitBinding, used.providerName()),
 			Remedy:  fmt.Sprintf("mesh assign %s --node %s without binding it", assignment.Module, assignment.Node),
 		}
 	}
-	module, node, _ := strings.Cut(bound, "@")
+	module, node, _ := strings.Cut(resolveExplicitBinding, "@")
 	unmet := &api.Blocked{
 		Module: assignment.Module, Reason: Unresolved,
-		Remedy: fmt.Sprintf("mesh assign %s --node %s, or bind %s to another", module, node, provision),
+		Remedy: fmt.Sprintf("mesh assign %s --node %s, or bind %s to another provider", module, node, provision),
 	}
-	declared, ok := r.mesh.provides(module, node, provision)
+	declared, ok := r.mesh.findProvision(module, node, provision)
 	if !ok {
-		unmet.Message = fmt.Sprintf("%s is bound to %s, which does not provide it", provision, bound)
+		unmet.Message = fmt.Sprintf("%s is bound to %s, which does not provide it", provision, resolveExplicitBinding)
 		return nil, unmet
 	}
 	if node != r.node && declared.Scope != scopeMesh {
-		unmet.Message = fmt.Sprintf("%s is bound to %s, but its scope is the node", provision, bound)
+		unmet.Message = fmt.Sprintf("%s is bound to %s, but a node-scoped provider must be on the same node", provision, resolveExplicitBinding)
 		return nil, unmet
 	}
 	present := false
 	if node == r.node {
-		_, present = r.here[module]
+		_, present = r.assignments[module]
 	}
 	for _, other := range r.mesh.index.assigned[node] {
 		present = present || other.Module == module
 	}
 	if !present {
-		unmet.Message = fmt.Sprintf("%s is bound to %s, which is not assigned", provision, bound)
+		unmet.Message = fmt.Sprintf("%s is bound to %s, which is not assigned", provision, resolveExplicitBinding)
 		return nil, unmet
 	}
-	binding := r.mesh.index.binding(module, node, declared)
+	binding := r.mesh.index.newBinding(module, node, declared)
 	return &binding, nil
 }
 
-func (r *resolver) unmet(assignment Assignment, provision string) *api.Blocked {
-	if known := r.mesh.index.known[provision]; len(known) > 1 {
-		return ambiguous(assignment, provision, known, known[0]+"@"+r.node)
+func (r *resolver) explainUnmetRequirement(assignment Assignment, provision string) *api.Blocked {
+	if known := r.mesh.index.possibleProviders[provision]; len(known) > 1 {
+		return explainAmbiguousRequirement(assignment, provision, known, known[0]+"@"+r.node)
 	}
 	remedy := fmt.Sprintf("build and assign a module that provides %s", provision)
-	if like := r.mesh.Manifests[provision].Document.Provides; len(like) > 0 {
-		remedy = fmt.Sprintf("what module %s provides is named %s; require that", provision, like[0].Name)
+	if provisions := r.mesh.Manifests[provision].Document.Provides; len(provisions) > 0 {
+		remedy = fmt.Sprintf("%s is a module; require its provision %s instead", provision, provisions[0].Name)
 	}
 	return &api.Blocked{
 		Module: assignment.Module, Reason: Unresolved,
@@ -254,7 +260,7 @@ func (r *resolver) unmet(assignment Assignment, provision string) *api.Blocked {
 	}
 }
 
-func ambiguous(assignment Assignment, provision string, labels []string, first string) *api.Blocked {
+func explainAmbiguousRequirement(assignment Assignment, provision string, labels []string, first string) *api.Blocked {
 	return &api.Blocked{
 		Module: assignment.Module, Reason: Ambiguous,
 		Message: fmt.Sprintf("%s is provided by %s", provision, strings.Join(labels, ", ")),

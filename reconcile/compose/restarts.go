@@ -19,12 +19,12 @@ func isProgram(resource schema.Resource) bool {
 // sameDefinition ignores the fields that a host changes without replacing the resource.
 func sameDefinition(a, b schema.Resource) bool {
 	a.After, a.Health, a.RestartOn, a.Source = b.After, b.Health, b.RestartOn, b.Source
-	return len(fields(a, b)) == 0
+	return len(diffFields(a, b)) == 0
 }
 
-// covers reports whether name is the directory or is below it.
-func covers(directory, name string) bool {
-	return directory != "" && name != "" && (path.Clean(name) == path.Clean(directory) || within(path.Clean(name), path.Clean(directory)))
+// containsPath reports whether name is the directory or is below it.
+func containsPath(directory, name string) bool {
+	return directory != "" && name != "" && (path.Clean(name) == path.Clean(directory) || isBelow(path.Clean(name), path.Clean(directory)))
 }
 
 // restartsFor reports whether a change in other restarts the program.
@@ -33,16 +33,18 @@ func restartsFor(program, other schema.Resource) bool {
 	case slices.Contains(program.RestartOn, other.ID):
 		return true
 	case other.Type == schema.TypeArchive:
-		return covers(other.Path, program.Exec) || slices.ContainsFunc(program.Mounts, func(m schema.Mount) bool { return covers(other.Path, m.Source) || covers(other.SyncTo, m.Source) }) ||
-			slices.ContainsFunc(program.EnvFiles, func(name string) bool { return covers(other.Path, name) })
+		return containsPath(other.Path, program.Exec) || slices.ContainsFunc(program.Mounts, func(m schema.Mount) bool {
+			return containsPath(other.Path, m.Source) || containsPath(other.SyncTo, m.Source)
+		}) ||
+			slices.ContainsFunc(program.EnvFiles, func(name string) bool { return containsPath(other.Path, name) })
 	case other.Type == schema.TypeFile:
-		return slices.ContainsFunc(program.EnvFiles, func(name string) bool { return covers(other.Path, name) })
+		return slices.ContainsFunc(program.EnvFiles, func(name string) bool { return containsPath(other.Path, name) })
 	}
 	return false
 }
 
 // restartCauses returns the ids of the other resources whose changes restart a program.
-func restartCauses(was, is schema.Resource, before, after *schema.Declaration) []string {
+func restartCauses(previous, updated schema.Resource, before, after *schema.Declaration) []string {
 	triggers := func(program schema.Resource, d *schema.Declaration) map[string]schema.Resource {
 		found := map[string]schema.Resource{}
 		for _, other := range d.Resources {
@@ -57,8 +59,8 @@ func restartCauses(was, is schema.Resource, before, after *schema.Declaration) [
 		}
 		return found
 	}
-	old, now := triggers(was, before), triggers(is, after)
-	if is.Type == schema.TypeService && (len(old) == 0 || len(now) == 0) {
+	old, now := triggers(previous, before), triggers(updated, after)
+	if updated.Type == schema.TypeService && (len(old) == 0 || len(now) == 0) {
 		return nil // gaining the first trigger or losing the last restarts nothing
 	}
 	return changedKeys(old, now)
@@ -78,7 +80,7 @@ func UnseenFileChanges(before, after *schema.Declaration) []api.PlanWarning {
 			continue
 		}
 		for _, container := range after.Resources {
-			mounts := slices.ContainsFunc(container.Mounts, func(m schema.Mount) bool { return covers(m.Source, file.Path) })
+			mounts := slices.ContainsFunc(container.Mounts, func(m schema.Mount) bool { return containsPath(m.Source, file.Path) })
 			if change := changes[container.ID]; !mounts || change.Interrupts || change.Action == actionCreate {
 				continue
 			}

@@ -12,21 +12,21 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// What the mesh lands for a module has ids of its own: "<module>/secret.<name>",
-// "<module>/credential.<provision>" and "<module>/grant.<provision>.<consumer>.<node>". An id
-// in module.json has no dot, so they never meet.
+// Generated secret files have the IDs "<module>/secret.<name>", "<module>/credential.<provision>" and
+// "<module>/grant.<provision>.<consumer>.<node>". IDs in module.json cannot contain a dot, so they never
+// collide with these.
 const (
 	secretPrefix     = "/secret."
 	credentialPrefix = "/credential."
 	grantPrefix      = "/grant."
 )
 
-// secretMode: read by root, from the first byte, and by whom root hands it to.
+// secretMode makes a secret file readable only by its owner, which is root by default.
 const secretMode = "0400"
 
-// sealed returns the files for a module's secrets, credentials and grants, and the sealed values by
+// collectSecrets returns the files for a module's secrets, credentials and grants, and the sealed values by
 // [schema.Reference.SecretKey]. A secret or credential without a path gets no file.
-func (c *composer) sealed(placed Placed, document schema.Manifest) (files []schema.Resource, byKey map[string]schema.Sealed, blocked []api.Blocked) {
+func (c *composer) collectSecrets(placed Placed, document schema.Manifest) (files []schema.Resource, byKey map[string]schema.Sealed, blocked []api.Blocked) {
 	name := placed.Assignment.Module
 	byKey = map[string]schema.Sealed{}
 	add := func(reference schema.Reference, file schema.Resource, problem *api.Blocked) {
@@ -42,7 +42,7 @@ func (c *composer) sealed(placed Placed, document schema.Manifest) (files []sche
 		}
 	}
 	for _, secret := range slices.Sorted(maps.Keys(document.OwnSecrets)) {
-		file, problem := c.ownSecret(name, secret, document.OwnSecrets[secret])
+		file, problem := c.ownSecretFile(name, secret, document.OwnSecrets[secret])
 		add(schema.Reference{Kind: schema.RefSecret, Name: secret}, file, problem)
 	}
 	for _, provision := range CredentialsUsed(document) {
@@ -50,17 +50,17 @@ func (c *composer) sealed(placed Placed, document schema.Manifest) (files []sche
 		if !bound {
 			continue // already refused as unresolved, or optional
 		}
-		file, problem := c.credential(name, binding, document.Secrets[provision])
+		file, problem := c.credentialFile(name, binding, document.Secrets[provision])
 		add(schema.Reference{Kind: schema.RefProvision, Name: provision, Field: "url"}, file, problem)
 	}
-	return append(files, c.grants(name, document)...), byKey, blocked
+	return append(files, c.grantFiles(name, document)...), byKey, blocked
 }
 
 // hasCredential reports whether consumers get a sealed credential, and not only an address.
 func (b Binding) hasCredential() bool { return b.Grants != "" || b.Token }
 
-// canOpen reports whether all sealed values of a resource are sealed to the node's current key.
-func (n Node) canOpen(resource schema.Resource) bool {
+// canUnseal reports whether all sealed values of a resource are sealed to the node's current key.
+func (n Node) canUnseal(resource schema.Resource) bool {
 	for _, sealed := range resource.Secrets {
 		if sealed.Recipient != n.Fingerprint {
 			return false
@@ -69,7 +69,7 @@ func (n Node) canOpen(resource schema.Resource) bool {
 	return resource.Sealed == nil || resource.Sealed.Recipient == n.Fingerprint
 }
 
-// GiveAgain is the command that gives a secret which the mesh cannot make.
+// GiveAgain returns the command that sets a secret that the controller cannot generate.
 func GiveAgain(module, name, node string) string {
 	switch {
 	case module == "builder" && (name == "broker" || name == "key"):
@@ -80,27 +80,27 @@ func GiveAgain(module, name, node string) string {
 	return fmt.Sprintf("mesh secret give %s %s --node %s", module, name, node)
 }
 
-func (c *composer) ownSecret(module, name string, declared schema.OwnSecret) (schema.Resource, *api.Blocked) {
+func (c *composer) ownSecretFile(module, name string, declared schema.OwnSecret) (schema.Resource, *api.Blocked) {
 	remedy := GiveAgain(module, name, c.node.Name)
 	secret, ok := c.secrets[[2]string{module, name}]
 	if ok && declared.Given && !secret.Given {
-		ok = false // a generated value never stands for one that has to come from outside
+		ok = false // never use a generated value for a secret that an operator must supply
 	}
 	switch {
 	case !ok && declared.Given:
 		return schema.Resource{}, &api.Blocked{
 			Module: module, Reason: SecretNotGiven, Remedy: remedy,
-			Message: fmt.Sprintf("secret %q was declared and never given", name),
+			Message: fmt.Sprintf("secret %q is required but has not been set", name),
 		}
 	case !ok:
 		return schema.Resource{}, &api.Blocked{
 			Module: module, Reason: SecretNotMade,
-			Message: fmt.Sprintf("secret %q was declared and is not made yet", name),
-			Remedy:  "the controller makes it by itself; if this stays, mesh doctor",
+			Message: fmt.Sprintf("secret %q has not been generated yet", name),
+			Remedy:  "the controller generates it automatically; if this persists, run mesh doctor",
 		}
 	case secret.Sealed.Recipient != c.node.Fingerprint:
 		if !secret.Given {
-			remedy = "the controller makes it anew by itself; if this stays, mesh doctor"
+			remedy = "the controller regenerates it automatically; if this persists, run mesh doctor"
 		}
 		return schema.Resource{}, &api.Blocked{
 			Module: module, Reason: SecretNotUsable, Remedy: remedy,
@@ -112,7 +112,7 @@ func (c *composer) ownSecret(module, name string, declared schema.OwnSecret) (sc
 	return file, nil
 }
 
-func (c *composer) credential(module string, binding Binding, landing string) (schema.Resource, *api.Blocked) {
+func (c *composer) credentialFile(module string, binding Binding, filePath string) (schema.Resource, *api.Blocked) {
 	id := module + credentialPrefix + binding.Provision
 	if !binding.hasCredential() {
 		data, err := schema.Canonical(schema.Credential{Host: binding.Host, Port: binding.Port})
@@ -120,28 +120,28 @@ func (c *composer) credential(module string, binding Binding, landing string) (s
 			return schema.Resource{}, &api.Blocked{Module: module, Reason: SecretNotMade, Message: err.Error()}
 		}
 		content := string(data)
-		return schema.Resource{ID: id, Type: schema.TypeFile, Path: landing, Mode: secretMode, Content: &content}, nil
+		return schema.Resource{ID: id, Type: schema.TypeFile, Path: filePath, Mode: secretMode, Content: &content}, nil
 	}
 	credential, ok := c.credentials[[2]string{module, binding.Provision}]
 	if !ok || credential.Provider != binding.Module || credential.ProviderNode != binding.Node {
 		return schema.Resource{}, &api.Blocked{
 			Module: module, Reason: SecretNotMade,
-			Message: fmt.Sprintf("the credential for %s of %s is not made yet", binding.Provision, binding.label()),
-			Remedy:  "the controller makes it by itself; if this stays, mesh doctor",
+			Message: fmt.Sprintf("the %s credential for %s has not been generated yet", binding.Provision, binding.providerName()),
+			Remedy:  "the controller generates it automatically; if this persists, run mesh doctor",
 		}
 	}
 	if credential.Sealed.Recipient != c.node.Fingerprint {
 		return schema.Resource{}, &api.Blocked{
 			Module: module, Reason: SecretNotUsable,
 			Message: fmt.Sprintf("the credential for %s is sealed to a key that node %s no longer has", binding.Provision, c.node.Name),
-			Remedy:  "the controller makes it anew by itself; if this stays, mesh doctor",
+			Remedy:  "the controller regenerates it automatically; if this persists, run mesh doctor",
 		}
 	}
-	return sealedFile(id, landing, credential.Sealed), nil
+	return sealedFile(id, filePath, credential.Sealed), nil
 }
 
-// grants are the files a provider finds in its grants directory, one per consumer.
-func (c *composer) grants(module string, document schema.Manifest) []schema.Resource {
+// grantFiles returns the files for a provider's grants directory, one per consumer.
+func (c *composer) grantFiles(module string, document schema.Manifest) []schema.Resource {
 	directories := map[string]string{}
 	for _, provision := range document.Provides {
 		directories[provision.Name] = provision.Grants
@@ -159,6 +159,6 @@ func (c *composer) grants(module string, document schema.Manifest) []schema.Reso
 	return files
 }
 
-func sealedFile(id, landing string, sealed schema.Sealed) schema.Resource {
-	return schema.Resource{ID: id, Type: schema.TypeFile, Path: landing, Mode: secretMode, Sealed: &sealed}
+func sealedFile(id, filePath string, sealed schema.Sealed) schema.Resource {
+	return schema.Resource{ID: id, Type: schema.TypeFile, Path: filePath, Mode: secretMode, Sealed: &sealed}
 }

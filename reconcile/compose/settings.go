@@ -11,10 +11,10 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// SettingValue checks a value given as text against its declaration and returns the text
-// that stands in for ${name}. The error says what was expected.
+// SettingValue validates raw against the setting's definition and returns the normalised text to substitute
+// for ${name}.
 func SettingValue(name string, setting schema.Setting, raw string) (string, error) {
-	refuse := func(expected string) error {
+	invalid := func(expected string) error {
 		return fmt.Errorf("setting %s: %q is not %s", name, raw, expected)
 	}
 	var number float64
@@ -23,37 +23,37 @@ func SettingValue(name string, setting schema.Setting, raw string) (string, erro
 	case "integer":
 		parsed, err := strconv.ParseInt(raw, 10, 64)
 		if err != nil {
-			return "", refuse("an integer")
+			return "", invalid("an integer")
 		}
 		number, value = float64(parsed), strconv.FormatInt(parsed, 10)
 	case "number":
 		parsed, err := strconv.ParseFloat(raw, 64)
 		if err != nil {
-			return "", refuse("a number")
+			return "", invalid("a number")
 		}
 		number = parsed
 	case "boolean":
 		parsed, err := strconv.ParseBool(raw)
 		if err != nil {
-			return "", refuse("true or false")
+			return "", invalid("true or false")
 		}
 		value = strconv.FormatBool(parsed)
 	}
 	if setting.Type == "integer" || setting.Type == "number" {
 		if setting.Minimum != nil && number < *setting.Minimum {
-			return "", refuse(fmt.Sprintf("at least %v", *setting.Minimum))
+			return "", invalid(fmt.Sprintf("at least %v", *setting.Minimum))
 		}
 		if setting.Maximum != nil && number > *setting.Maximum {
-			return "", refuse(fmt.Sprintf("at most %v", *setting.Maximum))
+			return "", invalid(fmt.Sprintf("at most %v", *setting.Maximum))
 		}
 	}
 	if len(setting.Enum) > 0 && !slices.Contains(setting.Enum, value) {
-		return "", refuse("one of " + strings.Join(setting.Enum, ", "))
+		return "", invalid("one of " + strings.Join(setting.Enum, ", "))
 	}
 	return value, nil
 }
 
-// CheckSettings checks every value an assignment gives against a module's declarations.
+// CheckSettings validates an assignment's settings against those that the module declares.
 func CheckSettings(declared map[string]schema.Setting, given map[string]string) error {
 	for _, name := range slices.Sorted(maps.Keys(given)) {
 		raw := given[name]
@@ -63,7 +63,7 @@ func CheckSettings(declared map[string]schema.Setting, given map[string]string) 
 			if len(declared) > 0 {
 				known = strings.Join(slices.Sorted(maps.Keys(declared)), ", ")
 			}
-			return fmt.Errorf("setting %s: the module has no such setting; it has %s", name, known)
+			return fmt.Errorf("setting %s: the module has no such setting; available settings: %s", name, known)
 		}
 		if _, err := SettingValue(name, setting, raw); err != nil {
 			return err
@@ -72,8 +72,8 @@ func CheckSettings(declared map[string]schema.Setting, given map[string]string) 
 	return nil
 }
 
-// settings gives the value of each setting that has one, and the first that is not valid.
-func settings(declared map[string]schema.Setting, given map[string]string) (map[string]string, error) {
+// resolveSettings returns each setting's assigned or default value. It fails on the first invalid value.
+func resolveSettings(declared map[string]schema.Setting, given map[string]string) (map[string]string, error) {
 	values := map[string]string{}
 	for _, name := range slices.Sorted(maps.Keys(declared)) {
 		setting := declared[name]

@@ -25,7 +25,7 @@ func LocalData(document schema.Manifest) []string {
 	}
 	for _, resource := range document.Resources {
 		exempt := func(m schema.Mount) bool {
-			return covers(m.Source, resource.Path) && (m.Disposable || m.ReadOnly && !hasService)
+			return containsPath(m.Source, resource.Path) && (m.Disposable || m.ReadOnly && !hasService)
 		}
 		if resource.Type == schema.TypeDirectory && !slices.ContainsFunc(mounts, exempt) {
 			data = append(data, resource.Path)

@@ -13,11 +13,11 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// values is what ${…} can stand for in one module's resources.
-type values struct {
+// expander resolves the ${…} references in one module's resources.
+type expander struct {
 	*composer
 	module   string
-	resource string // its id in the declaration
+	resource string // qualified ID of the resource being expanded
 	document schema.Manifest
 	settings map[string]string
 	bindings map[string]Binding
@@ -25,73 +25,73 @@ type values struct {
 	sealedValues map[string]schema.Sealed
 }
 
-// lookup returns the value of a reference that is not sealed.
-func (v values) lookup(reference schema.Reference) (string, *api.Blocked) {
+// lookupReference returns the value of a reference that is not sealed.
+func (e expander) lookupReference(reference schema.Reference) (string, *api.Blocked) {
 	name := reference.Name
 	switch reference.Kind {
 	case schema.RefSetting:
-		if value, ok := v.settings[name]; ok {
+		if value, ok := e.settings[name]; ok {
 			return value, nil
 		}
-		if _, ok := v.document.Settings[name]; ok {
+		if _, ok := e.document.Settings[name]; ok {
 			return "", &api.Blocked{
-				Module: v.module, Reason: SettingMissing,
+				Module: e.module, Reason: SettingMissing,
 				Message: fmt.Sprintf("setting %q has neither a value nor a default", name),
-				Remedy:  fmt.Sprintf("mesh assign %s --node %s --set %s=…", v.module, v.node.Name, name),
+				Remedy:  fmt.Sprintf("mesh assign %s --node %s --set %s=…", e.module, e.node.Name, name),
 			}
 		}
 	case schema.RefNode:
-		return v.nodeField(reference.Field), nil
+		return e.nodeField(reference.Field), nil
 	case schema.RefModule:
 		if reference.Field == "commit" {
-			return v.document.Source.Commit, nil
+			return e.document.Source.Commit, nil
 		}
-		text, err := v.nodes(v.module)
+		text, err := e.moduleNodesJSON(e.module)
 		if err != nil {
-			return "", v.badReference(err.Error())
+			return "", e.badReference(err.Error())
 		}
 		return text, nil
 	case schema.RefProvision:
-		if value, ok := v.provision(name, reference.Field); ok {
+		if value, ok := e.provisionField(name, reference.Field); ok {
 			return value, nil
 		}
 	case schema.RefSecret:
-		if path := cmp.Or(v.document.OwnSecrets[name].Path, v.document.Secrets[name]); path != "" && reference.Field == "path" {
+		if path := cmp.Or(e.document.OwnSecrets[name].Path, e.document.Secrets[name]); path != "" && reference.Field == "path" {
 			return path, nil
 		}
 	}
-	return "", v.badReference(reference.String() + " is not a setting, provision or secret that the module can use here")
+	return "", e.badReference(reference.String() + " is not a setting, provision or secret that the module can use here")
 }
 
-func (v values) badReference(message string) *api.Blocked {
-	return &api.Blocked{Module: v.module, Reason: UnknownReference, Message: message, Remedy: "correct the reference in module.json, build and push"}
+func (e expander) badReference(message string) *api.Blocked {
+	return &api.Blocked{Module: e.module, Reason: UnknownReference, Message: message, Remedy: "correct the reference in module.json, build and push"}
 }
 
-func (v values) nodeField(field string) string {
+func (e expander) nodeField(field string) string {
 	switch field {
 	case "name":
-		return v.node.Name
+		return e.node.Name
 	case "private-address":
-		v.onPrivate[v.resource] = true
-		return cmp.Or(v.input.Mesh.index.private[v.node.Name], v.node.Address)
+		e.usesPrivateAddress[e.resource] = true
+		return cmp.Or(e.input.Mesh.index.privateAddresses[e.node.Name], e.node.Address)
 	}
-	return v.node.Address
+	return e.node.Address
 }
 
-// provision returns a public field of a provision that the module requires or provides. All fields of an
+// provisionField returns a public field of a provision that the module requires or provides. All fields of an
 // unmet optional requirement are empty.
-func (v values) provision(name, field string) (string, bool) {
+func (e expander) provisionField(name, field string) (string, bool) {
 	host, port, ok := "", 0, false
-	if binding, bound := v.bindings[name]; bound {
+	if binding, bound := e.bindings[name]; bound {
 		host, port, ok = binding.Host, binding.Port, true
 	}
-	for _, provides := range v.document.Provides {
+	for _, provides := range e.document.Provides {
 		if !ok && provides.Name == name {
-			host, port, ok = cmp.Or(provides.Host, v.node.Address), provides.Port, true
+			host, port, ok = cmp.Or(provides.Host, e.node.Address), provides.Port, true
 		}
 	}
 	if !ok {
-		for _, requirement := range v.document.Requires {
+		for _, requirement := range e.document.Requires {
 			if requirement.Name == name && requirement.Optional {
 				return "", true
 			}
@@ -104,22 +104,22 @@ func (v values) provision(name, field string) (string, bool) {
 	case "port":
 		return strconv.Itoa(port), true
 	}
-	return schema.Credential{Host: host, Port: port}.Field(name, field), !v.bindings[name].hasCredential()
+	return schema.Credential{Host: host, Port: port}.Field(name, field), !e.bindings[name].hasCredential()
 }
 
-// expand replaces the references in a resource's string values, without changing the manifest. If the resource
+// expandResource replaces the references in a resource's string values, without changing the manifest. If the resource
 // uses sealed values, its env and file contents become templates for the host.
-func (v values) expand(resource schema.Resource) (schema.Resource, *api.Blocked) {
-	secrets, content := v.secretsOf(resource), v.text
+func (e expander) expandResource(resource schema.Resource) (schema.Resource, *api.Blocked) {
+	secrets, content := e.referencedSecrets(resource), e.expandText
 	if secrets != nil {
-		content = v.template
+		content = e.buildHostTemplate
 	}
 	out := resource
 	out.Env, out.Files = nil, slices.Clone(resource.Files)
 	for i := range out.Files {
 		out.Files[i].Content = nil
 	}
-	blocked := replaceStrings(reflect.ValueOf(&out).Elem(), v.text)
+	blocked := replaceStrings(reflect.ValueOf(&out).Elem(), e.expandText)
 	out.Env, out.Secrets = resource.Env, secrets
 	blocked = cmp.Or(blocked, replaceStrings(reflect.ValueOf(&out.Env).Elem(), content))
 	for i := range out.Files {
@@ -156,39 +156,41 @@ func replaceStrings(x reflect.Value, expand func(string) (string, *api.Blocked))
 		}
 	case reflect.Pointer:
 		if !x.IsNil() {
-			own := reflect.New(x.Type().Elem())
-			own.Elem().Set(x.Elem())
-			fill(own.Elem())
-			x.Set(own)
+			clone := reflect.New(x.Type().Elem())
+			clone.Elem().Set(x.Elem())
+			fill(clone.Elem())
+			x.Set(clone)
 		}
 	case reflect.Slice:
 		if x.Len() > 0 && x.Type().Elem().Kind() != reflect.Uint8 {
-			own := reflect.MakeSlice(x.Type(), x.Len(), x.Len())
-			reflect.Copy(own, x)
-			for i := range own.Len() {
-				fill(own.Index(i))
+			clone := reflect.MakeSlice(x.Type(), x.Len(), x.Len())
+			reflect.Copy(clone, x)
+			for i := range clone.Len() {
+				fill(clone.Index(i))
 			}
-			x.Set(own)
+			x.Set(clone)
 		}
-	case reflect.Map: // of strings: variables and labels
+	case reflect.Map: // only string maps, such as env and labels, can hold references
 		texts, _ := x.Interface().(map[string]string)
-		own := make(map[string]string, len(texts))
+		clone := make(map[string]string, len(texts))
 		for _, key := range slices.Sorted(maps.Keys(texts)) {
 			text := texts[key]
 			fill(reflect.ValueOf(&text).Elem())
-			own[key] = text
+			clone[key] = text
 		}
 		if texts != nil {
-			x.Set(reflect.ValueOf(own))
+			x.Set(reflect.ValueOf(clone))
 		}
 	}
 	return first
 }
 
-func (v values) text(text string) (string, *api.Blocked) { return v.replace(text, v.lookup) }
+func (e expander) expandText(expandText string) (string, *api.Blocked) {
+	return e.expandWith(expandText, e.lookupReference)
+}
 
-// replace runs [schema.Expand] and returns the first reference that lookup cannot resolve.
-func (v values) replace(text string, lookup func(schema.Reference) (string, *api.Blocked)) (string, *api.Blocked) {
+// expandWith runs [schema.Expand] and returns the first reference that lookup cannot resolve.
+func (e expander) expandWith(text string, lookup func(schema.Reference) (string, *api.Blocked)) (string, *api.Blocked) {
 	var first *api.Blocked
 	out, err := schema.Expand(text, func(reference schema.Reference) (string, error) {
 		value, blocked := lookup(reference)
@@ -196,7 +198,7 @@ func (v values) replace(text string, lookup func(schema.Reference) (string, *api
 		return value, nil
 	})
 	if err != nil {
-		return text, v.badReference(err.Error())
+		return text, e.badReference(err.Error())
 	}
 	return out, first
 }

@@ -48,11 +48,11 @@ func CredentialsUsed(document schema.Manifest) []string {
 	return slices.Compact(names)
 }
 
-// secretsOf returns the sealed values that a resource refers to, or nil if there are none.
-func (v values) secretsOf(resource schema.Resource) map[string]schema.Sealed {
+// referencedSecrets returns the sealed values that a resource refers to, or nil if there are none.
+func (e expander) referencedSecrets(resource schema.Resource) map[string]schema.Sealed {
 	var used map[string]schema.Sealed
 	for _, reference := range secretReferences(resource) {
-		if sealed, ok := v.sealedValues[reference.SecretKey()]; ok {
+		if sealed, ok := e.sealedValues[reference.SecretKey()]; ok {
 			if used == nil {
 				used = map[string]schema.Sealed{}
 			}
@@ -62,13 +62,13 @@ func (v values) secretsOf(resource schema.Resource) map[string]schema.Sealed {
 	return used
 }
 
-// template expands everything but references to sealed values, and escapes the text between those. The host
+// buildHostTemplate expands everything but references to sealed values, and escapes the text between those. The host
 // expands the result, so a setting's value must not be able to form a reference.
-func (v values) template(text string) (string, *api.Blocked) {
+func (e expander) buildHostTemplate(text string) (string, *api.Blocked) {
 	var deferred []schema.Reference
-	expanded, blocked := v.replace(text, func(reference schema.Reference) (string, *api.Blocked) {
-		if _, sealed := v.sealedValues[reference.SecretKey()]; !sealed {
-			return v.lookup(reference)
+	expanded, blocked := e.expandWith(text, func(reference schema.Reference) (string, *api.Blocked) {
+		if _, sealed := e.sealedValues[reference.SecretKey()]; !sealed {
+			return e.lookupReference(reference)
 		}
 		deferred = append(deferred, reference)
 		return secretMarker, nil
@@ -82,7 +82,7 @@ func (v values) template(text string) (string, *api.Blocked) {
 		literal, expanded, _ = strings.Cut(expanded, secretMarker)
 		if strings.HasSuffix(literal, "$") {
 			return "", &api.Blocked{
-				Module: v.module, Reason: SettingInvalid,
+				Module: e.module, Reason: SettingInvalid,
 				Message: fmt.Sprintf(`%s directly follows a value that ends in "$"`, reference),
 				Remedy:  "change the setting, or separate the two references in module.json",
 			}

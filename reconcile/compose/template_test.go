@@ -11,23 +11,23 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// shop returns a module with the given resources on an up-to-date host. It has a setting v, a secret key without
+// newShopInput returns a module with the given resources on an up-to-date host. It has a setting v, a secret key without
 // a path, a credential for postgresql, a provision http without credentials, and an unmet optional cache.
-func shop(setting string, resources ...schema.Resource) Input {
-	n := node("n1")
+func newShopInput(setting string, resources ...schema.Resource) Input {
+	n := newNode("n1")
 	n.Capabilities = append(n.Capabilities, schema.CapabilityApplications)
-	in := input([]Node{n}, []Assignment{{Module: "shop", Node: "n1", Settings: map[string]string{"v": setting}}},
-		manifest("shop", func(m *schema.Manifest) {
+	in := newInput([]Node{n}, []Assignment{{Module: "shop", Node: "n1", Settings: map[string]string{"v": setting}}},
+		newManifest("shop", func(m *schema.Manifest) {
 			m.Settings = map[string]schema.Setting{"v": {Type: "string"}}
 			m.Requires = []schema.Requirement{{Name: "postgresql"}, {Name: "http"}, {Name: "cache", Optional: true}}
 			m.OwnSecrets = map[string]schema.OwnSecret{"key": {}}
 			m.Resources = resources
 		}),
-		manifest("db", func(m *schema.Manifest) {
+		newManifest("db", func(m *schema.Manifest) {
 			m.Provides = []schema.Provision{{Name: "postgresql", Scope: "mesh", Port: 5432, Grants: "/grants"}, {Name: "http", Scope: "mesh", Port: 80}}
 		}))
-	in.Secrets = []Secret{{Module: "shop", Name: "key", Sealed: sealed("key")}}
-	in.Credentials = []Credential{{Consumer: "shop", Provision: "postgresql", Provider: "db", ProviderNode: "n1", Sealed: sealed("login")}}
+	in.Secrets = []Secret{{Module: "shop", Name: "key", Sealed: newSealed("key")}}
+	in.Credentials = []Credential{{Consumer: "shop", Provision: "postgresql", Provider: "db", ProviderNode: "n1", Sealed: newSealed("login")}}
 	return in
 }
 
@@ -42,11 +42,11 @@ func TestExpandWithoutSecrets(t *testing.T) {
 		"${provision.http.url}":  "http://10.0.0.1:80",
 		"${provision.cache.url}": "",
 	} {
-		app := container("app", map[string]string{"A": text})
+		app := newContainer("app", map[string]string{"A": text})
 		app.Command, app.Files = []string{text}, []schema.ContainerFile{{Target: "/f", Content: &text}}
-		d := must(t, shop("80", app, schema.Resource{ID: "f", Type: schema.TypeFile, Path: "/f", Content: &text})).Declaration
-		app = find(t, d, "shop/app")
-		got := []string{app.Env["A"], app.Command[0], *app.Files[0].Content, *find(t, d, "shop/f").Content}
+		d := mustCompose(t, newShopInput("80", app, schema.Resource{ID: "f", Type: schema.TypeFile, Path: "/f", Content: &text})).Declaration
+		app = findResource(t, d, "shop/app")
+		got := []string{app.Env["A"], app.Command[0], *app.Files[0].Content, *findResource(t, d, "shop/f").Content}
 		if !slices.Equal(got, slices.Repeat([]string{want}, 4)) || app.Secrets != nil {
 			t.Errorf("%q = %q with secrets %v, want %q and none", text, got, app.Secrets, want)
 		}
@@ -55,14 +55,14 @@ func TestExpandWithoutSecrets(t *testing.T) {
 
 func TestContainerGetsOnlyTheSecretsItUses(t *testing.T) {
 	t.Parallel()
-	app := container("app", map[string]string{"URL": "${provision.postgresql.url}", "HOME": "$${HOME}"})
+	app := newContainer("app", map[string]string{"URL": "${provision.postgresql.url}", "HOME": "$${HOME}"})
 	app.Command, app.Ulimits = []string{"$${HOME}"}, map[string]schema.Ulimit{"nofile": {Soft: 1, Hard: 2}}
-	worker := container("worker", nil)
+	worker := newContainer("worker", nil)
 	worker.Files = []schema.ContainerFile{{Target: "/${v}", Content: new("${v}=${secret.key}")}, {Target: "/raw", Data: []byte("${v}")}}
-	got := must(t, shop("x", app, worker)).Declaration.Resources
+	got := mustCompose(t, newShopInput("x", app, worker)).Declaration.Resources
 
-	app.ID, app.Command, app.Secrets = "shop/app", []string{"${HOME}"}, map[string]schema.Sealed{"provision.postgresql": sealed("login")}
-	worker.ID, worker.Secrets = "shop/worker", map[string]schema.Sealed{"secret.key": sealed("key")}
+	app.ID, app.Command, app.Secrets = "shop/app", []string{"${HOME}"}, map[string]schema.Sealed{"provision.postgresql": newSealed("login")}
+	worker.ID, worker.Secrets = "shop/worker", map[string]schema.Sealed{"secret.key": newSealed("key")}
 	worker.Files = []schema.ContainerFile{{Target: "/x", Content: new("x=${secret.key}")}, {Target: "/raw", Data: []byte("${v}")}}
 	if want := []schema.Resource{app, worker}; !reflect.DeepEqual(got, want) {
 		t.Errorf("resources = %+v, want %+v", got, want)
@@ -73,42 +73,42 @@ func TestSettingStaysLiteralInTemplate(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(r *rapid.T) {
 		setting := strings.Join(rapid.SliceOf(rapid.SampledFrom([]string{"$", "{", "}", "${secret.key}", "a"})).Draw(r, "setting"), "")
-		out := must(t, shop(setting, container("app", map[string]string{"A": "${v}{secret.key}${secret.key}${v}${v}"})))
-		got, err := schema.Expand(find(t, out.Declaration, "shop/app").Env["A"], func(schema.Reference) (string, error) { return "VALUE", nil })
+		out := mustCompose(t, newShopInput(setting, newContainer("app", map[string]string{"A": "${v}{secret.key}${secret.key}${v}${v}"})))
+		got, err := schema.Expand(findResource(t, out.Declaration, "shop/app").Env["A"], func(schema.Reference) (string, error) { return "VALUE", nil })
 		if want := setting + "{secret.key}VALUE" + setting + setting; err != nil || got != want {
 			r.Fatalf("expanded = %q, %v, want %q", got, err, want)
 		}
 	})
-	out := must(t, shop("5$", container("app", map[string]string{"A": "${v}${secret.key}"})))
-	if got := reasons(out.Blocked); got != "shop:SettingInvalid" {
+	out := mustCompose(t, newShopInput("5$", newContainer("app", map[string]string{"A": "${v}${secret.key}"})))
+	if got := blockedReasons(out.Blocked); got != "shop:SettingInvalid" {
 		t.Errorf("blocked = %q, want shop:SettingInvalid", got)
 	}
 }
 
 func TestSecretFileOwnerAndMode(t *testing.T) {
 	t.Parallel()
-	in := shop("")
+	in := newShopInput("")
 	in.Mesh.Manifests["shop"].Document.OwnSecrets["key"] = schema.OwnSecret{Path: "/key", Owner: "70:70", Mode: "0440"}
-	if got := find(t, must(t, in).Declaration, "shop/secret.key"); got.Owner != "70:70" || got.Mode != "0440" {
+	if got := findResource(t, mustCompose(t, in).Declaration, "shop/secret.key"); got.Owner != "70:70" || got.Mode != "0440" {
 		t.Errorf("owner, mode = %q, %q, want 70:70, 0440", got.Owner, got.Mode)
 	}
 }
 
 func TestOldHostNeverGetsNewFields(t *testing.T) {
 	t.Parallel()
-	old := must(t, shop("", container("app", nil))).Declaration
-	in := shop("", container("app", map[string]string{"A": "${secret.key}"}))
-	current := must(t, in).Declaration
-	in.Mesh.Nodes, in.Previous = []Node{node("n1")}, &old
-	out := must(t, in)
-	if reasons(out.Blocked) != "shop:SchemaTooNew" || !strings.Contains(out.Blocked[0].Remedy, "mesh assign host --node n1") {
+	old := mustCompose(t, newShopInput("", newContainer("app", nil))).Declaration
+	in := newShopInput("", newContainer("app", map[string]string{"A": "${secret.key}"}))
+	current := mustCompose(t, in).Declaration
+	in.Mesh.Nodes, in.Previous = []Node{newNode("n1")}, &old
+	out := mustCompose(t, in)
+	if blockedReasons(out.Blocked) != "shop:SchemaTooNew" || !strings.Contains(out.Blocked[0].Remedy, "mesh assign host --node n1") {
 		t.Errorf("blocked = %+v, want shop with the upgrade command", out.Blocked)
 	}
 	if out.Declaration.Hash != old.Hash {
 		t.Errorf("changes = %+v, want none", Diff(&old, &out.Declaration))
 	}
 	in.Previous = &current
-	if got := ids(must(t, in).Declaration); len(got) != 0 {
+	if got := resourceIDs(mustCompose(t, in).Declaration); len(got) != 0 {
 		t.Errorf("resources for a downgraded host = %v, want none", got)
 	}
 }

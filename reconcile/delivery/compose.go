@@ -18,17 +18,17 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// composeNode is the reconciler node.compose.
+// composeNode implements the node.compose reconciler.
 func (d *Delivery) composeNode(ctx context.Context, run *extension.Run, node string) (string, error) {
-	others, err := sections(ctx, run.Context, node)
+	sections, err := collectExtensionSections(ctx, run.Context, node)
 	if errors.Is(err, pgx.ErrNoRows) {
-		return extension.Done, nil // forgotten meanwhile
+		return extension.Done, nil // the node has been removed
 	}
 	if err != nil {
 		return "", err
 	}
 	return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
-		stale, err := Compose(ctx, tx, d.config.Secrets, others, node)
+		stale, err := Compose(ctx, tx, d.config.Secrets, sections, node)
 		if err != nil {
 			if errors.Is(err, secrets.ErrNoNode) {
 				return nil
@@ -39,14 +39,14 @@ func (d *Delivery) composeNode(ctx context.Context, run *extension.Run, node str
 	})
 }
 
-// Compose composes a node and stores what came out. It answers the nodes that have to be composed
-// again because of it: the providers whose grants changed, and whoever is bound to what it brought along.
-func Compose(ctx context.Context, tx pgx.Tx, keeper *secrets.Secrets, others extension.Section, node string) ([]string, error) {
-	mesh, stale, err := bringAlong(ctx, tx, node)
+// Compose computes and stores a node's declaration. It returns the other nodes that must be recomposed as a
+// result: providers whose grants changed, and consumers of newly added dependencies.
+func Compose(ctx context.Context, tx pgx.Tx, secretStore *secrets.Secrets, sections extension.Section, node string) ([]string, error) {
+	mesh, stale, err := assignDependencies(ctx, tx, node)
 	if err != nil {
 		return nil, err
 	}
-	kept, err := keeper.Ensure(ctx, tx, mesh, node)
+	ensured, err := secretStore.Ensure(ctx, tx, mesh, node)
 	if err != nil {
 		return nil, err
 	}
@@ -54,55 +54,55 @@ func Compose(ctx context.Context, tx pgx.Tx, keeper *secrets.Secrets, others ext
 	if err != nil {
 		return nil, err
 	}
-	previous, err := holdPushed(ctx, tx, node)
+	previous, err := lockLastPushed(ctx, tx, node)
 	if err == nil && previous != nil {
-		err = takeDevices(*previous) // what is kept of it gets them anew, if it still has them
+		err = removeAssignedDevices(*previous) // mergeSections adds back the devices that are still assigned
 	}
 	if err != nil {
 		return nil, err
 	}
 	out, err := compose.Compose(compose.Input{
-		Mesh: mesh, Node: node, Secrets: kept.Secrets, Credentials: kept.Credentials, Grants: kept.Grants, PublicKeys: kept.PublicKeys,
-		Foundation: foundation, ArtifactStore: kept.ArtifactStore, Previous: previous,
+		Mesh: mesh, Node: node, Secrets: ensured.Secrets, Credentials: ensured.Credentials, Grants: ensured.Grants, PublicKeys: ensured.PublicKeys,
+		Foundation: foundation, ArtifactStore: ensured.ArtifactStore, Previous: previous,
 	})
 	if err != nil {
 		return nil, err
 	}
-	declaration, err := merge(out.Declaration, others)
+	declaration, err := mergeSections(out.Declaration, sections)
 	if err != nil {
 		return nil, err
 	}
-	if err := keep(ctx, tx, declaration, out.Blocked); err != nil {
+	if err := storeComposedDeclaration(ctx, tx, declaration, out.Blocked); err != nil {
 		return nil, err
 	}
-	return append(stale, kept.Stale...), keepAssignments(ctx, tx, node)
+	return append(stale, ensured.Stale...), storeAssignmentSnapshot(ctx, tx, node)
 }
 
-// bringAlong records what a node's modules require and nothing provides yet, and answers what the
-// node is composed from then, and the other nodes that this bears on.
-func bringAlong(ctx context.Context, tx pgx.Tx, node string) (compose.Mesh, []string, error) {
-	mesh, brought, err := inventory.BringAlong(ctx, tx, node)
-	if err != nil || len(brought) == 0 {
+// assignDependencies assigns providers for the node's unmet requirements. It returns the updated mesh state
+// and the other nodes that are affected.
+func assignDependencies(ctx context.Context, tx pgx.Tx, node string) (compose.Mesh, []string, error) {
+	mesh, added, err := inventory.BringAlong(ctx, tx, node)
+	if err != nil || len(added) == 0 {
 		return mesh, nil, err
 	}
-	modules := make([]string, len(brought))
-	for i, a := range brought {
+	modules := make([]string, len(added))
+	for i, a := range added {
 		modules[i] = a.Module
 	}
 	stale, err := inventory.Round(ctx, tx, node, modules...)
 	return mesh, slices.DeleteFunc(stale, func(other string) bool { return other == node }), err
 }
 
-// merge adds the other extensions' sections to the composed one.
-func merge(declaration schema.Declaration, others extension.Section) (schema.Declaration, error) {
+// mergeSections adds the other extensions' sections to the composed one.
+func mergeSections(declaration schema.Declaration, sections extension.Section) (schema.Declaration, error) {
 	merged := extension.Merge(extension.Section{
 		Modules: declaration.Modules, Resources: declaration.Resources, Host: declaration.Host,
 		Devices: declaration.Devices, Instances: declaration.Instances, Site: declaration.Site, Daemon: declaration.Daemon,
-	}, others)
+	}, sections)
 	declaration.Modules, declaration.Resources, declaration.Host = merged.Modules, merged.Resources, merged.Host
 	declaration.Devices, declaration.Instances = merged.Devices, merged.Instances
 	declaration.Site, declaration.Daemon = merged.Site, merged.Daemon
-	if err := giveDevices(declaration); err != nil {
+	if err := addAssignedDevices(declaration); err != nil {
 		return declaration, err
 	}
 	var err error
@@ -110,15 +110,15 @@ func merge(declaration schema.Declaration, others extension.Section) (schema.Dec
 	return declaration, err
 }
 
-// giveDevices gives the containers of modules the devices that were assigned to them.
-func giveDevices(declaration schema.Declaration) error {
-	return eachDevice(declaration, func(devices []string, path string) []string { return append(slices.Clip(devices), path) })
+// addAssignedDevices adds the devices assigned to each module to its containers.
+func addAssignedDevices(declaration schema.Declaration) error {
+	return updateContainerDevices(declaration, func(devices []string, path string) []string { return append(slices.Clip(devices), path) })
 }
 
-// takeDevices takes them back.
-func takeDevices(declaration schema.Declaration) error {
-	return eachDevice(declaration, func(devices []string, path string) []string {
-		for i, device := range slices.Backward(devices) { // those of the module itself stand first
+// removeAssignedDevices undoes addAssignedDevices.
+func removeAssignedDevices(declaration schema.Declaration) error {
+	return updateContainerDevices(declaration, func(devices []string, path string) []string {
+		for i, device := range slices.Backward(devices) { // assigned devices come after those that the module lists itself
 			if device == path {
 				return slices.Concat(devices[:i], devices[i+1:])
 			}
@@ -127,12 +127,13 @@ func takeDevices(declaration schema.Declaration) error {
 	})
 }
 
-// eachDevice changes the devices of each container by each path that was assigned to its module.
-func eachDevice(declaration schema.Declaration, change func(devices []string, path string) []string) error {
+// updateContainerDevices applies change to each container's device list, once per device assigned to its
+// module.
+func updateContainerDevices(declaration schema.Declaration, change func(devices []string, path string) []string) error {
 	for _, text := range declaration.Devices.Assignments {
 		var assigned schema.DeviceAssignment
 		if err := json.Unmarshal(text, &assigned); err != nil {
-			return fmt.Errorf("devices of %s: %w", declaration.Node, err)
+			return fmt.Errorf("decode device assignment of %s: %w", declaration.Node, err)
 		}
 		for i, r := range declaration.Resources {
 			if module, _, _ := strings.Cut(r.ID, "/"); r.Type != schema.TypeContainer || module != assigned.Module {
@@ -146,7 +147,7 @@ func eachDevice(declaration schema.Declaration, change func(devices []string, pa
 	return nil
 }
 
-func keep(ctx context.Context, tx pgx.Tx, declaration schema.Declaration, blocked []api.Blocked) error {
+func storeComposedDeclaration(ctx context.Context, tx pgx.Tx, declaration schema.Declaration, blocked []api.Blocked) error {
 	document, err := schema.Canonical(declaration)
 	if err != nil {
 		return fmt.Errorf("store declaration of %s: %w", declaration.Node, err)
@@ -165,32 +166,32 @@ WHERE s.hash <> excluded.hash OR s.blocked <> excluded.blocked`, declaration.Nod
 	return nil
 }
 
-// keepAssignments records what a node was composed from, for whoever wants to go back to it.
-func keepAssignments(ctx context.Context, tx pgx.Tx, node string) error {
-	here, err := inventory.AssignmentsOf(ctx, tx, node)
+// storeAssignmentSnapshot records the assignments that the node was composed from, for later rollbacks.
+func storeAssignmentSnapshot(ctx context.Context, tx pgx.Tx, node string) error {
+	assignments, err := inventory.AssignmentsOf(ctx, tx, node)
 	if err != nil {
 		return err
 	}
-	if here == nil {
-		here = []api.Assignment{}
+	if assignments == nil {
+		assignments = []api.Assignment{}
 	}
-	_, err = tx.Exec(ctx, `UPDATE mesh.node_state SET assignments = $2 WHERE node = $1 AND assignments IS DISTINCT FROM $2`, node, here)
+	_, err = tx.Exec(ctx, `UPDATE mesh.node_state SET assignments = $2 WHERE node = $1 AND assignments IS DISTINCT FROM $2`, node, assignments)
 	if err != nil {
-		return fmt.Errorf("store what %s follows from: %w", node, err)
+		return fmt.Errorf("store assignment snapshot of %s: %w", node, err)
 	}
 	return nil
 }
 
-// holdPushed is [LastPushed], which stays the last until the transaction ends: what is held back would
-// otherwise be put back to what the node was told before.
-func holdPushed(ctx context.Context, tx pgx.Tx, node string) (*schema.Declaration, error) {
+// lockLastPushed is like [LastPushed] but blocks pushes until the transaction ends. Otherwise a concurrent
+// push could cause a blocked module to revert to an older declaration.
+func lockLastPushed(ctx context.Context, tx pgx.Tx, node string) (*schema.Declaration, error) {
 	if _, err := tx.Exec(ctx, `SELECT FROM mesh.node_state WHERE node = $1 FOR UPDATE`, node); err != nil {
-		return nil, fmt.Errorf("hold state of %s: %w", node, err)
+		return nil, fmt.Errorf("lock state of %s: %w", node, err)
 	}
 	return LastPushed(ctx, tx, node)
 }
 
-// LastPushed is the declaration a node was last told, nil if never.
+// LastPushed returns the last declaration pushed to a node, or nil if there is none.
 func LastPushed(ctx context.Context, q inventory.Queryer, node string) (*schema.Declaration, error) {
 	var body []byte
 	err := q.QueryRow(ctx, `SELECT body FROM mesh.declarations WHERE node = $1 ORDER BY epoch DESC, generation DESC LIMIT 1`, node).Scan(&body)
@@ -207,8 +208,8 @@ func LastPushed(ctx context.Context, q inventory.Queryer, node string) (*schema.
 	return &declaration, nil
 }
 
-// composed is a row of mesh.node_state.
-type composed struct {
+// composedState is a row of mesh.node_state.
+type composedState struct {
 	node        string
 	declaration schema.Declaration
 	blocked     []api.Blocked
@@ -216,12 +217,12 @@ type composed struct {
 	pushedHash  string
 }
 
-func readComposed(ctx context.Context, q inventory.Queryer, node string, lock bool) (*composed, error) {
+func readComposedState(ctx context.Context, q inventory.Queryer, node string, lock bool) (*composedState, error) {
 	sql := `SELECT document, blocked, pushed, pushed_hash FROM mesh.node_state WHERE node = $1`
 	if lock {
 		sql += ` FOR UPDATE`
 	}
-	c := composed{node: node}
+	c := composedState{node: node}
 	var document []byte
 	err := q.QueryRow(ctx, sql, node).Scan(&document, &c.blocked, &c.pushed, &c.pushedHash)
 	if errors.Is(err, pgx.ErrNoRows) {
@@ -236,9 +237,9 @@ func readComposed(ctx context.Context, q inventory.Queryer, node string, lock bo
 	return &c, nil
 }
 
-// refreshing says whether a node is about to be composed anew, something that was built is on its way to
-// the registry in use, or modules are being placed.
-func refreshing(ctx context.Context, q inventory.Queryer, nodes []string) (bool, error) {
+// hasPendingComposition reports whether queued work may still change the nodes' declarations: composition,
+// placement, or copying a build to the active registry.
+func hasPendingComposition(ctx context.Context, q inventory.Queryer, nodes []string) (bool, error) {
 	var busy bool
 	err := q.QueryRow(ctx, `
 SELECT EXISTS (SELECT FROM mesh.work WHERE (kind = $1 AND ($2::text[] IS NULL OR key = ANY($2)) OR kind IN ($3, $4)) AND attempts = 0 AND due <= mesh.mesh_now())`,
@@ -246,20 +247,20 @@ SELECT EXISTS (SELECT FROM mesh.work WHERE (kind = $1 AND ($2::text[] IS NULL OR
 	return busy, err
 }
 
-// Composed is a node's declaration as it was last composed, with what is not in it.
+// Composed returns a node's most recently composed declaration and its blocked modules.
 func Composed(ctx context.Context, q inventory.Queryer, node string) (schema.Declaration, []api.Blocked, error) {
-	c, err := readComposed(ctx, q, node, false)
+	c, err := readComposedState(ctx, q, node, false)
 	if err != nil {
 		return schema.Declaration{}, nil, err
 	}
 	if c == nil {
-		return schema.Declaration{}, nil, fmt.Errorf("read state of %s: it was never composed", node)
+		return schema.Declaration{}, nil, fmt.Errorf("read state of %s: no declaration has been composed yet", node)
 	}
 	return c.declaration, c.blocked, nil
 }
 
-// sections are the other extensions' shares of a node's declaration.
-func sections(ctx context.Context, c *extension.Context, node string) (extension.Section, error) {
+// collectExtensionSections returns the other extensions' contributions to a node's declaration.
+func collectExtensionSections(ctx context.Context, c *extension.Context, node string) (extension.Section, error) {
 	labels := map[string]string{}
 	err := c.Store.QueryRow(ctx, `SELECT labels FROM mesh.nodes WHERE name = $1`, node).Scan(&labels)
 	if err != nil {

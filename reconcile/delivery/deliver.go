@@ -14,17 +14,18 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// The work kinds of this extension, beside node.compose.
+// Work kinds of this extension, in addition to node.compose.
 const (
 	workDeliver = "node.deliver"
 	workSweep   = "node.deliver-sweep"
 )
 
-// resendAfter is how long a declaration that nobody acknowledged is left alone.
+// resendAfter is how long to wait before resending an unacknowledged declaration.
 const resendAfter = 30 * time.Second
 
-// deliver gives a node's newest declaration to the broker if the node has not seen it.
-func (d *Delivery) deliver(ctx context.Context, run *extension.Run, node string) (string, error) {
+// publishDeclaration publishes a node's newest declaration to the broker, unless the node has acknowledged
+// it.
+func (d *Delivery) publishDeclaration(ctx context.Context, run *extension.Run, node string) (string, error) {
 	var body []byte
 	var epoch, generation int64
 	var acknowledged *time.Time
@@ -37,7 +38,8 @@ WHERE node = $1 ORDER BY epoch DESC, generation DESC LIMIT 1`, node).Scan(&epoch
 	if err != nil {
 		return "", fmt.Errorf("read declaration of %s: %w", node, err)
 	}
-	// Two machines share the queue: chance would say which of them changes. The sweep comes back.
+	// Cloned machines share one queue, so an arbitrary one would get the declaration. Skip the node; the
+	// sweep retries later.
 	if machines, err := inventory.Clones(ctx, run.Store, node); err != nil || machines != nil {
 		return extension.Done, err
 	}
@@ -63,8 +65,8 @@ UPDATE mesh.declarations SET published_at = mesh.mesh_now() WHERE node = $1 AND 
 	})
 }
 
-// sweep delivers again what was pushed, given to the broker, and acknowledged by nobody.
-func (d *Delivery) sweep(ctx context.Context, run *extension.Run, _ string) (string, error) {
+// resendUnacknowledged requeues declarations that have gone unacknowledged for resendAfter.
+func (d *Delivery) resendUnacknowledged(ctx context.Context, run *extension.Run, _ string) (string, error) {
 	return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
 		rows, err := tx.Query(ctx, `
 SELECT DISTINCT node FROM mesh.declarations
@@ -80,8 +82,7 @@ WHERE acknowledged_at IS NULL AND coalesce(published_at, pushed_at) < mesh.mesh_
 	})
 }
 
-// onReport marks as acknowledged what a node says it has seen or refused: neither is told
-// again by itself.
+// onReport acknowledges the declarations that a node has seen or refused, so that they are not resent.
 func (d *Delivery) onReport(ctx context.Context, c *extension.Context, tx pgx.Tx, report schema.Report) error {
 	_, err := tx.Exec(ctx, `
 UPDATE mesh.declarations SET acknowledged_at = mesh.mesh_now()
@@ -90,6 +91,6 @@ WHERE node = $1 AND acknowledged_at IS NULL AND
 	if err != nil {
 		return fmt.Errorf("acknowledge declarations of %s: %w", report.Node, err)
 	}
-	c.AfterCommit(tx, d.changed)
-	return noteOutcome(ctx, tx, report)
+	c.AfterCommit(tx, d.notifyWatchers)
+	return recordOutcomes(ctx, tx, report)
 }

@@ -8,8 +8,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// What a module keeps of the declaration before has no device that it was given there: it may be another's by now.
-func TestDevicesAreGivenOnceAndTakenBack(t *testing.T) {
+// Resources carried over from the previous declaration must lose their assigned devices, which may now belong
+// to another module.
+func TestAddAndRemoveAssignedDevices(t *testing.T) {
 	t.Parallel()
 	declaration := schema.Declaration{
 		Resources: []schema.Resource{
@@ -21,13 +22,15 @@ func TestDevicesAreGivenOnceAndTakenBack(t *testing.T) {
 		do   func(schema.Declaration) error
 		want []string
 	}{
-		{giveDevices, []string{"/dev/fuse", "/dev/gpu0", "/dev/fuse"}}, {takeDevices, []string{"/dev/fuse"}}, {giveDevices, []string{"/dev/fuse", "/dev/gpu0", "/dev/fuse"}},
+		{addAssignedDevices, []string{"/dev/fuse", "/dev/gpu0", "/dev/fuse"}},
+		{removeAssignedDevices, []string{"/dev/fuse"}},
+		{addAssignedDevices, []string{"/dev/fuse", "/dev/gpu0", "/dev/fuse"}},
 	} {
 		if err := step.do(declaration); err != nil || !slices.Equal(declaration.Resources[0].Devices, step.want) {
-			t.Errorf("%v, expected %v (%v)", declaration.Resources[0].Devices, step.want, err)
+			t.Errorf("devices = %v, want %v (err = %v)", declaration.Resources[0].Devices, step.want, err)
 		}
 	}
 	if len(declaration.Resources[1].Devices)+len(declaration.Resources[2].Devices) > 0 {
-		t.Errorf("others have devices: %+v", declaration.Resources)
+		t.Errorf("resources = %+v, want devices only on web/server", declaration.Resources)
 	}
 }

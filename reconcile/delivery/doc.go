@@ -1,19 +1,17 @@
-// Package delivery is the extension that turns assignments into what each node is told.
+// Package delivery is the extension that composes declarations and pushes them to nodes.
 //
-// The reconciler node.compose composes a node in one transaction: it brings along what is
-// required, makes the secrets that are missing, composes, merges the other extensions'
-// sections, and stores declaration and hash. Composing moves the hash and nothing else. A
-// plan compares it with what the node was last told. A push is of a plan that was shown: it
-// allots the next generation, signs, and stores the declaration; a hash that no longer holds
-// is a conflict.
+// The node.compose reconciler computes a node's declaration in one transaction: it assigns dependencies,
+// generates missing secrets, merges in the other extensions' sections, and stores the result with its hash.
+// This sends nothing to the node. A plan compares the result with the last pushed declaration. A push takes a
+// plan's hash, allocates the next generation, and signs and stores the declaration. An outdated hash is a
+// conflict.
 //
-// The reconciler node.deliver hands the newest declaration to the broker until the node has
-// reported that it saw it. A message that was lost, or a queue that was emptied, is healed by
-// the sweep that looks for what nobody acknowledged.
+// The node.deliver reconciler publishes the newest declaration to the broker. A periodic sweep resends it
+// until the node acknowledges it, which recovers from lost messages and purged queues.
 //
-// Beside a declaration stands what it followed from: a rollback restores that, composes and
-// pushes in one transaction, and shows its plan by the same means in one that is given up.
+// Each declaration is stored with its assignments. A rollback restores them, composes and pushes in one
+// transaction. A rollback plan runs the same restore in a transaction that is then aborted.
 //
-// Pushed, seen and applied are three facts: the first is recorded here, the others are the
-// host's report. [api.Node.State] is the one word for them, and it never says more than is known.
+// The pushed generation is recorded here, while the seen and applied generations come from the host's report.
+// [api.Node.State] summarises the three and never assumes unreported progress.
 package delivery

@@ -12,12 +12,12 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// defaultHistory is how many generations are listed where nobody says otherwise.
-const defaultHistory = 20
+// defaultHistoryLimit is the default number of generations to list.
+const defaultHistoryLimit = 20
 
-// wanted is the digest of what a declaration makes of a node by its operators' will: its modules
-// with their settings and bindings, and not how they came to be pinned, nor secrets.
-func wanted(modules map[string]string, assignments []api.Assignment) (string, error) {
+// hashAssignments returns a digest of the operator-controlled inputs of a declaration: manifests, settings
+// and bindings. It ignores pins and secrets.
+func hashAssignments(modules map[string]string, assignments []api.Assignment) (string, error) {
 	type placed struct {
 		Module             string
 		Settings, Bindings map[string]string
@@ -30,37 +30,37 @@ func wanted(modules map[string]string, assignments []api.Assignment) (string, er
 	return schema.Digest(text), err
 }
 
-// noteOutcome records what a node says of the generation it runs, and of the one it tried.
-func noteOutcome(ctx context.Context, tx pgx.Tx, report schema.Report) error {
-	note := func(generation int64, outcome, cause string) error {
+// recordOutcomes stores the reported outcomes of the applied generation and of the last attempted one.
+func recordOutcomes(ctx context.Context, tx pgx.Tx, report schema.Report) error {
+	store := func(generation int64, outcome, cause string) error {
 		_, err := tx.Exec(ctx, `
 UPDATE mesh.declarations SET outcome = $4, cause = $5, settled_at = mesh.mesh_now()
 WHERE node = $1 AND epoch = $2 AND generation = $3 AND outcome <> 'applied' AND (outcome, cause) <> ($4, $5)
   AND ($4 <> 'applied' OR $6 IN ('', hash))`,
 			report.Node, report.Epoch, generation, outcome, cause, report.AppliedHash)
 		if err != nil {
-			return fmt.Errorf("record what became of generation %d of %s: %w", generation, report.Node, err)
+			return fmt.Errorf("record outcome of generation %d of %s: %w", generation, report.Node, err)
 		}
 		return nil
 	}
-	err := note(report.Applied, api.NodeApplied, "")
+	err := store(report.Applied, api.NodeApplied, "")
 	if err == nil && report.Refused > 0 {
-		err = note(report.Refused, api.NodeRefused, report.Cause)
+		err = store(report.Refused, api.NodeRefused, report.Cause)
 	}
 	if err == nil && report.Seen != report.Applied && report.Refused == 0 && api.ApplyFailed(report.Outcome) {
-		err = note(report.Seen, report.Outcome, report.Cause)
+		err = store(report.Seen, report.Outcome, report.Cause)
 	}
 	return err
 }
 
-// history lists what a node was told, newest first.
-func (d *Delivery) history(ctx context.Context, q inventory.Queryer, in api.NodeHistoryIn) (api.NodeHistoryOut, error) {
+// listHistory lists the generations pushed to a node, newest first.
+func (d *Delivery) listHistory(ctx context.Context, q inventory.Queryer, in api.NodeHistoryIn) (api.NodeHistoryOut, error) {
 	out := api.NodeHistoryOut{Node: in.Node, Generations: []api.Generation{}}
 	if err := inventory.RequireNode(ctx, q, in.Node); err != nil {
 		return out, err
 	}
 	if in.Limit <= 0 {
-		in.Limit = defaultHistory
+		in.Limit = defaultHistoryLimit
 	}
 	rows, err := q.Query(ctx, `
 SELECT generation, hash, pushed_at, pushed_by, outcome, cause, settled_at, coalesce(rolled_back_to, 0), coalesce(body->'modules', '{}')
@@ -74,16 +74,16 @@ FROM mesh.declarations WHERE node = $1 ORDER BY epoch DESC, generation DESC LIMI
 		var settled *time.Time
 		var modules map[string]string
 		err = row.Scan(&g.Generation, &g.Hash, &g.PushedAt, &g.PushedBy, &g.State, &g.Cause, &settled, &g.RolledBackTo, &modules)
-		if g.SettledAt = orZero(settled); g.State == "" {
+		if g.SettledAt = timeOrZero(settled); g.State == "" {
 			g.State = api.PushSuperseded
 			if len(out.Generations) == 0 {
 				g.State = api.NodePushed
 			}
 		}
 		if last := len(out.Generations); last > 0 {
-			out.Generations[last-1].Changes = differences(modules, after)
+			out.Generations[last-1].Changes = diffModules(modules, after)
 		}
-		g.Changes, after = differences(nil, modules), modules
+		g.Changes, after = diffModules(nil, modules), modules
 		out.Generations = append(out.Generations, g)
 		return none, err
 	})
@@ -94,9 +94,9 @@ FROM mesh.declarations WHERE node = $1 ORDER BY epoch DESC, generation DESC LIMI
 	return out, nil
 }
 
-func differences(before, after map[string]string) []api.ModuleChange {
+func diffModules(before, after map[string]string) []api.ModuleChange {
 	changes := []api.ModuleChange{}
-	for _, module := range union(before, after) {
+	for _, module := range sortedKeyUnion(before, after) {
 		if before[module] != after[module] {
 			changes = append(changes, api.ModuleChange{Module: module, From: before[module], To: after[module]})
 		}

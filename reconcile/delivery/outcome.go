@@ -14,9 +14,9 @@ import (
 // rolledBackPrefix starts a host's message about a resource that it rolled back.
 const rolledBackPrefix = "put back"
 
-// outcome returns the result that the last report gives for one generation, or "" if it gives none.
+// generationOutcome returns the result that the last report gives for one generation, or "" if it gives none.
 // A report's Outcome describes the refused generation if there is one, otherwise the last one seen.
-func (f facts) outcome(generation int64) (outcome, cause string) {
+func (f nodeStatus) generationOutcome(generation int64) (generationOutcome, cause string) {
 	switch r := f.report; {
 	case generation == 0:
 	case r.Refused == generation:
@@ -36,10 +36,10 @@ type release struct {
 	partial []string // see [api.NodeModule.Partial]
 }
 
-// releases returns the state of each module. A generation that fails still applies the modules that work, so the
+// moduleReleases returns the state of each module. A generation that fails still applies the modules that work, so the
 // last applied generation alone does not determine what runs.
-func (f facts) releases() map[string]release {
-	outcome, _ := f.outcome(f.Pushed)
+func (f nodeStatus) moduleReleases() map[string]release {
+	outcome, _ := f.generationOutcome(f.Pushed)
 	var reported map[string]string // older hosts report none
 	if f.report.Applied != f.Pushed {
 		_ = json.Unmarshal(f.report.Inventory[schema.InventoryReleases], &reported)
@@ -49,33 +49,33 @@ func (f facts) releases() map[string]release {
 		running = reported
 	}
 	all := map[string]release{}
-	for _, module := range union(running, f.Told) {
+	for _, module := range sortedKeyUnion(running, f.PushedModules) {
 		r := release{running: running[module]}
-		changed := r.running != f.Told[module] || slices.ContainsFunc(f.Changed, func(id string) bool { return moduleOf(id) == module })
+		changed := r.running != f.PushedModules[module] || slices.ContainsFunc(f.Changed, func(id string) bool { return moduleOf(id) == module })
 		switch {
 		case f.report.Applied == f.Pushed || !changed:
 		case outcome == "" || outcome == api.NodeRefused:
 			r.outcome = cmp.Or(outcome, api.NodePushed)
-		case f.failedElsewhere(module) && (reported == nil || r.running == f.Told[module]):
-			r.running = f.Told[module]
+		case f.failureCausedByOtherModule(module) && (reported == nil || r.running == f.PushedModules[module]):
+			r.running = f.PushedModules[module]
 		default:
-			r.outcome, r.partial = f.failure(module, reported != nil)
+			r.outcome, r.partial = f.describeFailedUpdate(module, reported != nil)
 		}
 		all[module] = r
 	}
 	return all
 }
 
-// failedElsewhere reports whether the host blames another module for a failed push and reports no problem with this one.
-func (f facts) failedElsewhere(module string) bool {
+// failureCausedByOtherModule reports whether the host blames another module for a failed push and reports no problem with this one.
+func (f nodeStatus) failureCausedByOtherModule(module string) bool {
 	culprit := moduleOf(f.report.Cause)
-	known := f.Told[culprit] != "" || f.Running[culprit] != "" || culprit == compose.FoundationModule
-	return known && culprit != module && len(f.report.Resources) > 0 && f.cause(module) == "" && !f.failing(module)
+	known := f.PushedModules[culprit] != "" || f.Running[culprit] != "" || culprit == compose.FoundationModule
+	return known && culprit != module && len(f.report.Resources) > 0 && f.moduleFailureCause(module) == "" && !f.isModuleFailing(module)
 }
 
-// failure returns how a module's update failed, and the updated resources that remain in place.
+// describeFailedUpdate returns how a module's update failed, and the updated resources that remain in place.
 // atomic is set for hosts that roll back a module as a unit.
-func (f facts) failure(module string, atomic bool) (outcome string, partial []string) {
+func (f nodeStatus) describeFailedUpdate(module string, atomic bool) (outcome string, partial []string) {
 	outcome = f.report.Outcome
 	for _, status := range f.report.Resources {
 		switch {
@@ -87,7 +87,7 @@ func (f facts) failure(module string, atomic bool) (outcome string, partial []st
 		}
 	}
 	// Without a cause that names a resource the pass did not finish, and the statuses may be from before it.
-	if atomic && outcome == api.NodeRolledBack || f.Told[moduleOf(f.report.Cause)] == "" {
+	if atomic && outcome == api.NodeRolledBack || f.PushedModules[moduleOf(f.report.Cause)] == "" {
 		partial = nil
 	}
 	return outcome, partial

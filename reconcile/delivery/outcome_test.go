@@ -21,12 +21,12 @@ func TestPushReportsOnlyItsOwnGeneration(t *testing.T) {
 		"applied, then one refused": {schema.Report{Seen: 2, Applied: 2, Refused: 3, Outcome: "refused"}, "applied"},
 		"same number, another hash": {schema.Report{Seen: 2, Applied: 2, AppliedHash: "other", Outcome: "applied"}, "waiting"},
 	} {
-		r := record{Pushed: 2, PushedHash: "h", Report: &test.report}
-		f := facts{record: r, heard: true, report: r.said()}
-		if push, done := f.settled(2, f.received); push.State != test.want || done == (test.want == "waiting") {
+		r := statusRow{Pushed: 2, PushedHash: "h", Report: &test.report}
+		f := nodeStatus{statusRow: r, hasReport: true, report: r.effectiveReport()}
+		if push, done := f.pushStatus(2, f.received); push.State != test.want || done == (test.want == "waiting") {
 			t.Errorf("%s: state = %s, done = %t, want %s", name, push.State, done, test.want)
 		}
-		if got := f.node(f.received).Outcome; test.want == "waiting" && got != "" {
+		if got := f.toAPINode(f.received).Outcome; test.want == "waiting" && got != "" {
 			t.Errorf("%s: node outcome = %q, want none", name, got)
 		}
 	}

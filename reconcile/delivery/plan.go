@@ -22,13 +22,13 @@ import (
 type planner struct {
 	q inventory.Queryer
 	// Both are read on first use, once for all nodes.
-	volumes []api.Volume
-	homes   map[string][]string // by module, the nodes that ever received it
+	volumes   []api.Volume
+	pastNodes map[string][]string // by module, the nodes that ever received it
 }
 
-// plan returns what a push would change on a node, or nil if the node was never composed.
-func (p *planner) plan(ctx context.Context, f facts) (*api.NodePlan, error) {
-	now, err := readComposed(ctx, p.q, f.Name, false)
+// planNode returns what a push would change on a node, or nil if the node was never composed.
+func (p *planner) planNode(ctx context.Context, f nodeStatus) (*api.NodePlan, error) {
+	now, err := readComposedState(ctx, p.q, f.Name, false)
 	if err != nil || now == nil {
 		return nil, err
 	}
@@ -36,7 +36,7 @@ func (p *planner) plan(ctx context.Context, f facts) (*api.NodePlan, error) {
 	if err != nil {
 		return nil, err
 	}
-	before, err := p.baseline(ctx, f, pushed)
+	before, err := p.baselineDeclaration(ctx, f, pushed)
 	if err != nil {
 		return nil, err
 	}
@@ -48,18 +48,18 @@ func (p *planner) plan(ctx context.Context, f facts) (*api.NodePlan, error) {
 	if pushed != nil {
 		f.addRetries(plan, pushed, after)
 	}
-	empty, err := p.emptyStorage(ctx, f, before, after)
+	empty, err := p.emptyStorageWarnings(ctx, f, before, after)
 	plan.Warnings = append(plan.Warnings, empty...)
 	return plan, err
 }
 
-// baseline returns the declaration that a plan is compared with: the last one pushed, in which each module
+// baselineDeclaration returns the declaration that a plan is compared with: the last one pushed, in which each module
 // that the host refused or rolled back has the resources that still run.
-func (p *planner) baseline(ctx context.Context, f facts, pushed *schema.Declaration) (*schema.Declaration, error) {
+func (p *planner) baselineDeclaration(ctx context.Context, f nodeStatus, pushed *schema.Declaration) (*schema.Declaration, error) {
 	if pushed == nil {
 		return nil, nil
 	}
-	before, releases := *pushed, f.releases()
+	before, releases := *pushed, f.moduleReleases()
 	for _, module := range slices.Sorted(maps.Keys(releases)) {
 		r := releases[module]
 		if r.outcome != api.NodeRolledBack && r.outcome != api.NodeRefused {
@@ -76,18 +76,18 @@ ORDER BY outcome = 'applied' DESC, epoch DESC, generation DESC LIMIT 1`, f.Name,
 		if err != nil && r.running != "" {
 			continue // its declaration is no longer stored
 		}
-		reverted := func(one schema.Resource) bool {
-			return moduleOf(one.ID) == module && !slices.Contains(r.partial, one.ID)
+		reverted := func(resource schema.Resource) bool {
+			return moduleOf(resource.ID) == module && !slices.Contains(r.partial, resource.ID)
 		}
 		before.Resources = append(slices.DeleteFunc(slices.Clone(before.Resources), reverted),
-			slices.DeleteFunc(earlier, func(one schema.Resource) bool { return !reverted(one) })...)
+			slices.DeleteFunc(earlier, func(resource schema.Resource) bool { return !reverted(resource) })...)
 	}
 	return &before, nil
 }
 
 // addRetries adds the work left from the last push. With each new generation a host tries again everything that failed.
-func (f facts) addRetries(plan *api.NodePlan, pushed, after *schema.Declaration) {
-	outcome, cause := f.outcome(f.Pushed)
+func (f nodeStatus) addRetries(plan *api.NodePlan, pushed, after *schema.Declaration) {
+	outcome, cause := f.generationOutcome(f.Pushed)
 	if outcome == "" {
 		plan.Warnings = append(plan.Warnings, api.PlanWarning{
 			Message: fmt.Sprintf("generation %d is not applied yet; its changes come in addition to these", f.Pushed),
@@ -96,10 +96,10 @@ func (f facts) addRetries(plan *api.NodePlan, pushed, after *schema.Declaration)
 	if !api.ApplyFailed(outcome) {
 		return
 	}
-	releases := f.releases()
+	releases := f.moduleReleases()
 	for _, module := range slices.Sorted(maps.Keys(after.Modules)) {
 		if r := releases[module]; r.outcome != "" && sameResources(module, pushed, after) {
-			line, _, _ := strings.Cut(cmp.Or(f.cause(module), cause), "\n")
+			line, _, _ := strings.Cut(cmp.Or(f.moduleFailureCause(module), cause), "\n")
 			plan.Warnings = append(plan.Warnings, api.PlanWarning{
 				Module:  module,
 				Message: fmt.Sprintf("this push retries the release of %s from generation %d (%s: %s)", module, f.Pushed, r.outcome, line),

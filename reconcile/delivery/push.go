@@ -16,15 +16,14 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// settle is how long a plan waits for nodes that are about to be composed anew.
-const settle = 10 * time.Second
+// composeTimeout limits how long a plan waits for pending composition.
+const composeTimeout = 10 * time.Second
 
-// plan says what a push would change. It waits for what was changed just before to be
-// composed.
-func (d *Delivery) plan(ctx context.Context, c *extension.Context, in api.PlanIn) (api.PlanOut, error) {
+// planPush returns the changes that a push would make. It first waits for recent changes to be composed.
+func (d *Delivery) planPush(ctx context.Context, c *extension.Context, in api.PlanIn) (api.PlanOut, error) {
 	out := api.PlanOut{Nodes: []api.NodePlan{}}
 	if in.Behind == (len(in.Nodes) > 0) {
-		return out, &api.Error{Code: api.CodeInvalidInput, Message: "say which nodes, or those that are behind", Remedy: "mesh plan, or mesh plan NODE"}
+		return out, &api.Error{Code: api.CodeInvalidInput, Message: "specify either node names or all nodes that are behind", Remedy: "mesh plan, or mesh plan NODE"}
 	}
 	known, err := inventory.NodeNames(ctx, c.Store)
 	if err != nil {
@@ -44,34 +43,34 @@ func (d *Delivery) plan(ctx context.Context, c *extension.Context, in api.PlanIn
 	if err := d.Await(ctx, c, names); err != nil {
 		return out, err
 	}
-	all, err := readFacts(ctx, c.Store, names)
+	all, err := readNodeStatuses(ctx, c.Store, names)
 	if err != nil {
 		return out, err
 	}
 	planner := planner{q: c.Store}
 	for _, f := range all {
-		if in.Behind && len(f.behind()) == 0 && len(f.Blocked) == 0 {
+		if in.Behind && len(f.behindReasons()) == 0 && len(f.Blocked) == 0 {
 			continue
 		}
-		plan, err := planner.plan(ctx, f)
+		plan, err := planner.planNode(ctx, f)
 		if err != nil {
 			return out, err
 		}
-		if plan == nil || in.Behind && len(f.behind()) == 0 && len(plan.Blocked) == 0 {
+		if plan == nil || in.Behind && len(f.behindReasons()) == 0 && len(plan.Blocked) == 0 {
 			continue
 		}
-		plan.Behind, plan.Suspended = len(f.behind()) > 0, f.suspended
+		plan.Behind, plan.Suspended = len(f.behindReasons()) > 0, f.suspended
 		out.Nodes = append(out.Nodes, *plan)
 	}
 	return out, nil
 }
 
-// Await returns when none of the nodes, nil for all, is about to be composed anew, or after a
-// while: so that what a caller is told follows from what it did just before.
+// Await waits, for at most 10 s, until the named nodes (all, if names is nil) have no pending composition.
+// This lets callers see the effect of their own recent changes.
 func (d *Delivery) Await(ctx context.Context, c *extension.Context, names []string) error {
-	deadline := time.Now().Add(settle)
+	deadline := time.Now().Add(composeTimeout)
 	for {
-		busy, err := refreshing(ctx, c.Store, names)
+		busy, err := hasPendingComposition(ctx, c.Store, names)
 		if err != nil || !busy || time.Now().After(deadline) {
 			return err
 		}
@@ -83,9 +82,8 @@ func (d *Delivery) Await(ctx context.Context, c *extension.Context, names []stri
 	}
 }
 
-// push sends each node the plan that was shown, if it still holds. One node's conflict
-// leaves the others to go out.
-func (d *Delivery) push(ctx context.Context, c *extension.MethodContext, in api.PushIn) (api.PushOut, error) {
+// pushPlans pushes each plan whose hash is still current. A conflict on one node does not block the others.
+func (d *Delivery) pushPlans(ctx context.Context, c *extension.MethodContext, in api.PushIn) (api.PushOut, error) {
 	out := api.PushOut{Nodes: []api.NodePush{}}
 	if len(in.Plans) == 0 {
 		return out, &api.Error{Code: api.CodeInvalidInput, Message: "no plan was given", Remedy: "mesh push --behind, or mesh push NODE"}
@@ -100,35 +98,35 @@ func (d *Delivery) push(ctx context.Context, c *extension.MethodContext, in api.
 	return out, nil
 }
 
-// pushNode pushes what a node should be if that is still what has the hash given.
+// pushNode pushes the node's composed declaration if it still has the given hash.
 func (d *Delivery) pushNode(ctx context.Context, c *extension.MethodContext, node, hash string) (api.NodePush, error) {
-	now, err := readComposed(ctx, c.Tx, node, true)
+	current, err := readComposedState(ctx, c.Tx, node, true)
 	if err != nil {
 		return api.NodePush{}, err
 	}
-	if now == nil {
+	if current == nil {
 		return api.NodePush{Node: node, State: api.PushConflict, Message: "there is no plan for this node"}, nil
 	}
-	result := api.NodePush{Node: node, Generation: now.pushed, State: api.NodePushed, Blocked: now.blocked}
-	if now.declaration.Hash != hash {
+	result := api.NodePush{Node: node, Generation: current.pushed, State: api.NodePushed, Blocked: current.blocked}
+	if current.declaration.Hash != hash {
 		result.Generation = 0 // clients wait for the generation given, and would report the previous push's result
-		result.State, result.Message = api.PushConflict, "what the node should be changed after the plan was shown"
+		result.State, result.Message = api.PushConflict, "the node's desired state changed after the plan was shown"
 		return result, nil
 	}
-	why, err := suspended(ctx, c.Tx, node)
+	suspension, err := describeSuspension(ctx, c.Tx, node)
 	if err != nil {
 		return result, err
 	}
-	if why != "" {
-		return api.NodePush{Node: node, State: api.NodeSuspended, Message: why + "; mesh node resume " + node}, nil
+	if suspension != "" {
+		return api.NodePush{Node: node, State: api.NodeSuspended, Message: suspension + "; mesh node resume " + node}, nil
 	}
-	seen, failed, err := reported(ctx, c.Tx, node, now.pushed, now.pushedHash)
+	seen, failed, err := readReportedProgress(ctx, c.Tx, node, current.pushed, current.pushedHash)
 	if err != nil {
 		return result, err
 	}
-	result.Again = now.pushed > 0 && now.pushedHash == hash && !failed && seen <= now.pushed
+	result.Again = current.pushed > 0 && current.pushedHash == hash && !failed && seen <= current.pushed
 	if !result.Again {
-		signed, err := Sign(d.config.Key, d.config.Epoch, now.declaration, max(now.pushed, seen)+1)
+		signed, err := Sign(d.config.Key, d.config.Epoch, current.declaration, max(current.pushed, seen)+1)
 		if err != nil {
 			return result, err
 		}
@@ -146,11 +144,10 @@ func (d *Delivery) pushNode(ctx context.Context, c *extension.MethodContext, nod
 	return result, c.Work.Enqueue(ctx, c.Tx, workDeliver, node, time.Time{})
 }
 
-// reported says which generation the node has seen, and whether it tried the one given and did
-// not settle on it, so that pushing it again means trying again. A machine that was forgotten
-// and joined again has seen more than was ever pushed to the node it is now, and obeys only
-// what comes after.
-func reported(ctx context.Context, q inventory.Queryer, node string, generation int64, hash string) (seen int64, failed bool, err error) {
+// readReportedProgress returns the last generation that the node has seen, and whether it failed to apply the
+// given one, in which case a repeated push is a retry. A machine that was removed and rejoined may have seen
+// a higher generation than was ever pushed to its new node record, and accepts only later ones.
+func readReportedProgress(ctx context.Context, q inventory.Queryer, node string, generation int64, hash string) (seen int64, failed bool, err error) {
 	err = q.QueryRow(ctx, `
 SELECT coalesce(max(seen), 0), coalesce(bool_or(
   seen = $2 AND outcome IN ('failed', 'rolled-back') OR (body->>'refused')::bigint = $2
@@ -162,7 +159,7 @@ FROM mesh.reports WHERE node = $1`, node, generation, hash).Scan(&seen, &failed)
 	return seen, failed, nil
 }
 
-// Sign makes a composed declaration one that a host obeys.
+// Sign sets the declaration's epoch and generation and signs it, so that a host accepts it.
 func Sign(key []byte, epoch int64, declaration schema.Declaration, generation int64) (schema.Declaration, error) {
 	declaration.Epoch, declaration.Generation = epoch, generation
 	if err := pki.SignDeclaration(key, &declaration); err != nil {
@@ -171,23 +168,23 @@ func Sign(key []byte, epoch int64, declaration schema.Declaration, generation in
 	return declaration, nil
 }
 
-// Record stores a signed declaration as the one the node was last told.
+// Record stores a signed declaration as the node's last pushed one.
 func Record(ctx context.Context, tx pgx.Tx, signed schema.Declaration, by string) error {
 	body, err := schema.Canonical(signed)
 	if err != nil {
 		return fmt.Errorf("record declaration of %s: %w", signed.Node, err)
 	}
-	var assignments []api.Assignment // nil where it was never composed
+	var assignments []api.Assignment // nil if the node was never composed
 	if err := tx.QueryRow(ctx, `SELECT assignments FROM mesh.node_state WHERE node = $1`, signed.Node).Scan(&assignments); err != nil {
 		return fmt.Errorf("record declaration of %s: %w", signed.Node, err)
 	}
-	wants, err := wanted(signed.Modules, assignments)
+	assignmentsHash, err := hashAssignments(signed.Modules, assignments)
 	if err != nil {
 		return fmt.Errorf("record declaration of %s: %w", signed.Node, err)
 	}
 	_, err = tx.Exec(ctx, `
 INSERT INTO mesh.declarations (node, epoch, generation, hash, body, pushed_by, assignments, wanted) VALUES ($1, $2, $3, $4, $5, $6, $7, $8)`,
-		signed.Node, signed.Epoch, signed.Generation, signed.Hash, body, by, assignments, wants)
+		signed.Node, signed.Epoch, signed.Generation, signed.Hash, body, by, assignments, assignmentsHash)
 	if err != nil {
 		return fmt.Errorf("record declaration of %s: %w", signed.Node, err)
 	}

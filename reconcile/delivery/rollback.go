@@ -16,11 +16,11 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// errShown ends a transaction that was there to see what would come of it.
-var errShown = errors.New("shown, and not done")
+// errDryRun aborts a transaction that was run only to compute a plan.
+var errDryRun = errors.New("dry run")
 
-// earlier is a generation that a node can be put back to.
-type earlier struct {
+// rollbackTarget is a past generation that a node can be rolled back to.
+type rollbackTarget struct {
 	generation  int64
 	pushedAt    time.Time
 	pushedBy    string
@@ -28,60 +28,60 @@ type earlier struct {
 	assignments []api.Assignment
 }
 
-// restored is a node composed from the assignments of an earlier generation.
-type restored struct {
-	earlier
-	now  *composed
-	lock string
+// restoredState is the result of composing a node from a past generation's assignments.
+type restoredState struct {
+	rollbackTarget
+	current  *composedState
+	planHash string
 }
 
-// rollbackPlan says what a rollback would change, by doing it in a transaction that is given up.
-func (d *Delivery) rollbackPlan(ctx context.Context, c *extension.MethodContext, in api.RollbackIn) (api.RollbackPlan, error) {
+// planRollback previews a rollback by performing it in a transaction that is then aborted.
+func (d *Delivery) planRollback(ctx context.Context, c *extension.MethodContext, in api.RollbackIn) (api.RollbackPlan, error) {
 	var out api.RollbackPlan
 	if err := d.Await(ctx, c.Context, []string{in.Node}); err != nil {
 		return out, err
 	}
-	err := d.restored(ctx, c, in, func(c *extension.MethodContext, back restored) error {
-		all, err := readFacts(ctx, c.Tx, []string{in.Node})
+	err := d.withRestoredGeneration(ctx, c, in, func(c *extension.MethodContext, state restoredState) error {
+		all, err := readNodeStatuses(ctx, c.Tx, []string{in.Node})
 		if err != nil {
 			return err
 		}
-		plan, err := (&planner{q: c.Tx}).plan(ctx, all[0])
+		plan, err := (&planner{q: c.Tx}).planNode(ctx, all[0])
 		if err != nil {
 			return err
 		}
-		plan.Hash, plan.Behind = back.lock, true
-		out = api.RollbackPlan{To: back.generation, PushedAt: back.pushedAt, PushedBy: back.pushedBy, Plan: *plan}
-		return errShown
+		plan.Hash, plan.Behind = state.planHash, true
+		out = api.RollbackPlan{To: state.generation, PushedAt: state.pushedAt, PushedBy: state.pushedBy, Plan: *plan}
+		return errDryRun
 	})
-	if errors.Is(err, errShown) {
+	if errors.Is(err, errDryRun) {
 		err = nil
 	}
 	return out, err
 }
 
-// rollback restores what an earlier generation followed from, if that still gives the plan that was
-// shown, and pushes what follows from it now.
-func (d *Delivery) rollback(ctx context.Context, c *extension.MethodContext, in api.RollbackIn) (api.PushOut, error) {
+// rollBackNode restores a past generation's assignments and pushes the result, provided that it still matches
+// the reviewed plan.
+func (d *Delivery) rollBackNode(ctx context.Context, c *extension.MethodContext, in api.RollbackIn) (api.PushOut, error) {
 	var out api.PushOut
-	err := d.restored(ctx, c, in, func(c *extension.MethodContext, back restored) error {
-		if back.lock != in.Hash {
+	err := d.withRestoredGeneration(ctx, c, in, func(c *extension.MethodContext, state restoredState) error {
+		if state.planHash != in.Hash {
 			return &api.Error{
-				Code: api.CodeConflict, Message: "what the node should be changed after the plan was shown; nothing was pushed",
-				Remedy: fmt.Sprintf("mesh rollback %s --to %d shows what it would be now", in.Node, back.generation),
+				Code: api.CodeConflict, Message: "the node's desired state changed after the plan was shown; nothing was pushed",
+				Remedy: fmt.Sprintf("mesh rollback %s --to %d shows the current plan", in.Node, state.generation),
 			}
 		}
-		pushed, err := d.pushNode(ctx, c, in.Node, back.now.declaration.Hash)
+		pushed, err := d.pushNode(ctx, c, in.Node, state.current.declaration.Hash)
 		if err != nil {
 			return err
 		}
-		if pushed.State != api.NodePushed { // suspended meanwhile: then nothing is restored either
+		if pushed.State != api.NodePushed { // suspended concurrently, so undo the restore too
 			return &api.Error{Code: api.CodeConflict, Message: in.Node + " was not rolled back: " + pushed.Message}
 		}
 		out.Nodes = []api.NodePush{pushed}
 		if !pushed.Again {
 			_, err = c.Tx.Exec(ctx, `UPDATE mesh.declarations SET rolled_back_to = $4 WHERE node = $1 AND epoch = $2 AND generation = $3`,
-				in.Node, d.config.Epoch, pushed.Generation, back.generation)
+				in.Node, d.config.Epoch, pushed.Generation, state.generation)
 			if err != nil {
 				return fmt.Errorf("record rollback of %s: %w", in.Node, err)
 			}
@@ -91,70 +91,70 @@ func (d *Delivery) rollback(ctx context.Context, c *extension.MethodContext, in 
 	return out, err
 }
 
-// restored runs fn in a transaction, the one of its context, in which a node is what follows from an
-// earlier generation.
-func (d *Delivery) restored(ctx context.Context, c *extension.MethodContext, in api.RollbackIn, fn func(*extension.MethodContext, restored) error) error {
+// withRestoredGeneration restores a past generation in a new transaction and calls fn, whose MethodContext
+// holds that transaction.
+func (d *Delivery) withRestoredGeneration(ctx context.Context, c *extension.MethodContext, in api.RollbackIn, fn func(*extension.MethodContext, restoredState) error) error {
 	if err := inventory.RequireNode(ctx, c.Store, in.Node); err != nil {
 		return err
 	}
-	why, err := suspended(ctx, c.Store, in.Node)
+	suspension, err := describeSuspension(ctx, c.Store, in.Node)
 	if err != nil {
 		return err
 	}
-	if why != "" {
-		return &api.Error{Code: api.CodeBlocked, Message: in.Node + " is " + why, Remedy: "mesh node resume " + in.Node}
+	if suspension != "" {
+		return &api.Error{Code: api.CodeBlocked, Message: in.Node + " is " + suspension, Remedy: "mesh node resume " + in.Node}
 	}
-	others, err := sections(ctx, c.Context, in.Node)
+	sections, err := collectExtensionSections(ctx, c.Context, in.Node)
 	if err != nil {
 		return err
 	}
 	return c.Transact(ctx, func(tx pgx.Tx) error {
-		within := &extension.MethodContext{Context: c.Context, Caller: c.Caller, Tx: tx}
-		back, err := d.restore(ctx, within, others, in)
+		txContext := &extension.MethodContext{Context: c.Context, Caller: c.Caller, Tx: tx}
+		state, err := d.restoreGeneration(ctx, txContext, sections, in)
 		if err != nil {
 			return err
 		}
-		return fn(within, back)
+		return fn(txContext, state)
 	})
 }
 
-// restore makes a node's assignments those of an earlier generation, with the manifests of then, and
-// composes it. Secrets are those of now.
-func (d *Delivery) restore(ctx context.Context, c *extension.MethodContext, others extension.Section, in api.RollbackIn) (restored, error) {
-	var back restored
+// restoreGeneration resets a node's assignments and manifests to those of a past generation and recomposes
+// it. Secrets keep their current values.
+func (d *Delivery) restoreGeneration(ctx context.Context, c *extension.MethodContext, sections extension.Section, in api.RollbackIn) (restoredState, error) {
+	var state restoredState
 	var err error
-	if back.earlier, err = findEarlier(ctx, c.Tx, in.Node, in.To); err != nil {
-		return back, err
+	if state.rollbackTarget, err = findRollbackTarget(ctx, c.Tx, in.Node, in.To); err != nil {
+		return state, err
 	}
-	if err := inventory.Restore(ctx, c, in.Node, back.assignments, back.modules); err != nil {
-		return back, err
+	if err := inventory.Restore(ctx, c, in.Node, state.assignments, state.modules); err != nil {
+		return state, err
 	}
-	stale, err := Compose(ctx, c.Tx, d.config.Secrets, others, in.Node)
+	stale, err := Compose(ctx, c.Tx, d.config.Secrets, sections, in.Node)
 	if err == nil {
 		err = c.Work.EnqueueMany(ctx, c.Tx, extension.ComposeKind, stale)
 	}
 	if err != nil {
-		return back, err
+		return state, err
 	}
-	if back.now, err = readComposed(ctx, c.Tx, in.Node, true); err != nil {
-		return back, err
+	if state.current, err = readComposedState(ctx, c.Tx, in.Node, true); err != nil {
+		return state, err
 	}
-	for _, blocked := range back.now.blocked {
-		if back.modules[blocked.Module] != "" {
-			return back, &api.Error{
+	for _, blocked := range state.current.blocked {
+		if state.modules[blocked.Module] != "" {
+			return state, &api.Error{
 				Code:    api.CodeBlocked,
-				Message: fmt.Sprintf("%s cannot be what it was in generation %d: %s", blocked.Module, back.generation, blocked.Message),
+				Message: fmt.Sprintf("cannot roll back %s to generation %d: %s", blocked.Module, state.generation, blocked.Message),
 				Remedy:  blocked.Remedy,
 			}
 		}
 	}
-	back.lock, err = lock(back.now.declaration)
-	return back, err
+	state.planHash, err = hashWithoutSecrets(state.current.declaration)
+	return state, err
 }
 
-// lock is the digest of what a plan shows of a declaration. Secrets that had to be made for it are
-// made anew each time, and never shown.
-func lock(declaration schema.Declaration) (string, error) {
+// hashWithoutSecrets hashes a declaration without its ciphertexts. Secrets that a rollback must generate
+// differ between the dry run and the real run, and plans never show them.
+func hashWithoutSecrets(declaration schema.Declaration) (string, error) {
 	declaration.Resources = slices.Clone(declaration.Resources)
 	for i, resource := range declaration.Resources {
 		if resource.Sealed != nil {
@@ -168,27 +168,33 @@ func lock(declaration schema.Declaration) (string, error) {
 	return schema.HashDeclaration(declaration)
 }
 
-// findEarlier finds a generation by its number, or with 0 the last one applied that wanted something
-// else than the node was last told.
-func findEarlier(ctx context.Context, tx pgx.Tx, node string, generation int64) (earlier, error) {
-	var e earlier
-	var told bool
+// findRollbackTarget looks up a generation by number. Zero selects the last applied generation whose
+// assignments differ from the last pushed ones.
+func findRollbackTarget(ctx context.Context, tx pgx.Tx, node string, generation int64) (rollbackTarget, error) {
+	var e rollbackTarget
+	var hasSnapshot bool
 	err := tx.QueryRow(ctx, `
-WITH told AS (SELECT wanted FROM mesh.declarations WHERE node = $1 ORDER BY epoch DESC, generation DESC LIMIT 1)
+WITH latest AS (SELECT wanted FROM mesh.declarations WHERE node = $1 ORDER BY epoch DESC, generation DESC LIMIT 1)
 SELECT d.generation, d.pushed_at, d.pushed_by, coalesce(d.body->'modules', '{}'), coalesce(d.assignments, '[]'), d.assignments IS NOT NULL
-FROM mesh.declarations d, told
-WHERE node = $1 AND CASE WHEN $2 > 0 THEN generation = $2 ELSE d.wanted <> told.wanted AND outcome = 'applied' AND assignments IS NOT NULL END
-ORDER BY epoch DESC, generation DESC LIMIT 1`, node, generation).Scan(&e.generation, &e.pushedAt, &e.pushedBy, &e.modules, &e.assignments, &told)
+FROM mesh.declarations d, latest
+WHERE node = $1 AND CASE WHEN $2 > 0 THEN generation = $2 ELSE d.wanted <> latest.wanted AND outcome = 'applied' AND assignments IS NOT NULL END
+ORDER BY epoch DESC, generation DESC LIMIT 1`, node, generation).Scan(&e.generation, &e.pushedAt, &e.pushedBy, &e.modules, &e.assignments, &hasSnapshot)
 	history := "mesh node history " + node
 	switch {
 	case errors.Is(err, pgx.ErrNoRows) && generation > 0:
-		return e, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("generation %d of %s is not there, or not kept any more", generation, node), Remedy: history}
+		return e, &api.Error{
+			Code: api.CodeNotFound, Remedy: history,
+			Message: fmt.Sprintf("generation %d of %s does not exist or is no longer retained", generation, node),
+		}
 	case errors.Is(err, pgx.ErrNoRows):
-		return e, &api.Error{Code: api.CodeNotFound, Message: node + " has applied nothing else that it could go back to", Remedy: history}
+		return e, &api.Error{Code: api.CodeNotFound, Message: node + " has no earlier applied configuration to roll back to", Remedy: history}
 	case err != nil:
 		return e, fmt.Errorf("find generation of %s: %w", node, err)
-	case !told:
-		return e, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("generation %d of %s is older than the record of what generations follow from", generation, node), Remedy: history}
+	case !hasSnapshot:
+		return e, &api.Error{
+			Code: api.CodeNotFound, Remedy: history,
+			Message: fmt.Sprintf("generation %d of %s is too old to roll back to: its assignments were not recorded", generation, node),
+		}
 	}
 	return e, nil
 }

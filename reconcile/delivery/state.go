@@ -14,7 +14,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Codes of the reasons a node is behind, or not as it should be.
+// Reason codes for a node that is behind or needs attention.
 const (
 	NeverPushed        = "NeverPushed"
 	DeclarationChanged = "DeclarationChanged"
@@ -24,16 +24,17 @@ const (
 	Cloned             = "Cloned"
 	ClockSkew          = "ClockSkew"
 	Suspended          = "Suspended"
-	Cordoned           = "Cordoned"     // nor for that
-	PlainNetwork       = "PlainNetwork" // it is not behind for that
+	Cordoned           = "Cordoned"     // informational; does not make the node behind
+	PlainNetwork       = "PlainNetwork" // informational; does not make the node behind
 )
 
-// maxSkew is how far a node's clock may be from the mesh's. A report's way is part of what is
-// seen, and takes longer only while no controller runs.
+// maxSkew is the tolerated difference between a node's clock and the controller's. The measurement includes
+// the report's transit time, which is significant only while no controller is running.
 const maxSkew = 30 * time.Second
 
-// skew says how a node's clock was off when it last reported; "" when it was not.
-func (f facts) skew() string {
+// describeClockSkew describes the node's clock offset at its last report, or returns "" if it is within
+// maxSkew.
+func (f nodeStatus) describeClockSkew() string {
 	off := f.report.Agent.Clock.Sub(f.received).Round(time.Second)
 	switch {
 	case off > maxSkew:
@@ -44,9 +45,9 @@ func (f facts) skew() string {
 	return ""
 }
 
-// behind says why a node is behind: its declaration is not the one last pushed, or the one
-// last pushed is not the one applied.
-func (f facts) behind() []api.Reason {
+// behindReasons explains why a node is behind: its declaration has changed since the last push, or the last
+// push is not applied.
+func (f nodeStatus) behindReasons() []api.Reason {
 	var reasons []api.Reason
 	switch {
 	case f.Hash == "":
@@ -55,9 +56,9 @@ func (f facts) behind() []api.Reason {
 	case f.PushedHash == "":
 		reasons = append(reasons, api.Reason{Code: DeclarationChanged, Message: "the mesh was restored from a backup since the last push"})
 	case f.Hash != f.PushedHash:
-		reasons = append(reasons, api.Reason{Code: DeclarationChanged, Message: f.changed()})
+		reasons = append(reasons, api.Reason{Code: DeclarationChanged, Message: f.describeUnpushedChanges()})
 	}
-	if f.Pushed > 0 && (!f.heard || f.report.Applied != f.Pushed) {
+	if f.Pushed > 0 && (!f.hasReport || f.report.Applied != f.Pushed) {
 		message := "generation " + strconv.FormatInt(f.Pushed, 10) + " was pushed"
 		if f.PushedBy != "" {
 			message += " by " + f.PushedBy
@@ -70,10 +71,10 @@ func (f facts) behind() []api.Reason {
 	return reasons
 }
 
-// changed says which modules differ from what was pushed, and how.
-func (f facts) changed() string {
+// describeUnpushedChanges summarises the module changes since the last push.
+func (f nodeStatus) describeUnpushedChanges() string {
 	var parts []string
-	for _, change := range differences(f.Told, f.Composed) {
+	for _, change := range diffModules(f.PushedModules, f.Composed) {
 		switch {
 		case change.From == "":
 			parts = append(parts, change.Module+" was assigned")
@@ -89,21 +90,21 @@ func (f facts) changed() string {
 	return strings.Join(parts, ", ")
 }
 
-func union(a, b map[string]string) []string {
+func sortedKeyUnion(a, b map[string]string) []string {
 	both := map[string]string{}
 	maps.Copy(both, a)
 	maps.Copy(both, b)
 	return slices.Sorted(maps.Keys(both))
 }
 
-// state is the one word for a node. Silence outweighs what was last said, a failed apply
-// outweighs being behind, and sent is not applied.
-func (f facts) state(now time.Time) string {
-	outcome, _ := f.outcome(f.Pushed)
+// overallState returns the value of [api.Node.State]. A silent node's last report is ignored, a failed apply
+// takes precedence over being behind, and a push counts as applied only once reported.
+func (f nodeStatus) overallState(now time.Time) string {
+	outcome, _ := f.generationOutcome(f.Pushed)
 	switch {
 	case f.Clones != nil:
 		return api.NodeCloned
-	case !f.heard:
+	case !f.hasReport:
 		return api.NodeNeverHeard
 	case now.Sub(f.received) > api.SilentAfter:
 		return api.NodeSilent
@@ -119,12 +120,12 @@ func (f facts) state(now time.Time) string {
 	return api.NodeApplied
 }
 
-// node is the node as an operator sees it.
-func (f facts) node(now time.Time) api.Node {
+// toAPINode converts the status to its API representation.
+func (f nodeStatus) toAPINode(now time.Time) api.Node {
 	node := api.Node{
-		Name: f.Name, Address: f.Address, State: f.state(now), Reasons: f.behind(), Labels: f.Labels,
-		Capabilities: f.Capabilities, DeclaredAt: orZero(f.ComposedAt), Pushed: f.Pushed, PushedAt: orZero(f.PushedAt), AppliedAt: orZero(f.AppliedAt),
-		Suspended: f.suspended, Cordoned: inventory.ByWhom("cordoned", f.CordonedBy, orZero(f.CordonedAt), f.CordonedReason),
+		Name: f.Name, Address: f.Address, State: f.overallState(now), Reasons: f.behindReasons(), Labels: f.Labels,
+		Capabilities: f.Capabilities, DeclaredAt: timeOrZero(f.ComposedAt), Pushed: f.Pushed, PushedAt: timeOrZero(f.PushedAt), AppliedAt: timeOrZero(f.AppliedAt),
+		Suspended: f.suspended, Cordoned: inventory.ByWhom("cordoned", f.CordonedBy, timeOrZero(f.CordonedAt), f.CordonedReason),
 	}
 	if node.Cordoned != "" {
 		node.Reasons = append(node.Reasons, api.Reason{Code: Cordoned, Message: node.Cordoned})
@@ -140,51 +141,51 @@ func (f facts) node(now time.Time) api.Node {
 	}
 	switch node.State {
 	case api.NodeCloned:
-		node.Reasons = append([]api.Reason{{Code: Cloned, Message: f.cloned() + "; " + f.keepOne()}}, node.Reasons...)
+		node.Reasons = append([]api.Reason{{Code: Cloned, Message: f.describeClones() + "; " + f.cloneRemedy()}}, node.Reasons...)
 	case api.NodeNeverHeard:
 		node.Reasons = append(node.Reasons, api.Reason{Code: NeverHeard, Message: "its host has never reported"})
 	case api.NodeSilent:
-		node.Reasons = append(node.Reasons, api.Reason{Code: Silent, Message: "last heard " + f.received.UTC().Format(time.RFC3339)})
+		node.Reasons = append(node.Reasons, api.Reason{Code: Silent, Message: "last report at " + f.received.UTC().Format(time.RFC3339)})
 	}
-	if skew := f.skew(); f.heard && skew != "" {
+	if skew := f.describeClockSkew(); f.hasReport && skew != "" {
 		node.Reasons = append(node.Reasons, api.Reason{Code: ClockSkew, Message: skew})
 	}
-	if f.Plain && f.heard {
-		node.Reasons = append(node.Reasons, api.Reason{Code: PlainNetwork, Message: "it cannot lay a tunnel: its private network is the plain one, not encrypted"})
+	if f.LacksTunnel && f.hasReport {
+		node.Reasons = append(node.Reasons, api.Reason{Code: PlainNetwork, Message: "the node cannot create a tunnel, so its private network traffic is not encrypted"})
 	}
-	if f.heard {
+	if f.hasReport {
 		node.Applied, node.LastReport, node.Outcome, node.Cause = f.report.Applied, f.received, f.report.Outcome, f.report.Cause
-		if outcome, _ := f.outcome(f.Pushed); outcome == "" && f.Pushed > 0 {
+		if outcome, _ := f.generationOutcome(f.Pushed); outcome == "" && f.Pushed > 0 {
 			node.Outcome, node.Cause = "", "" // they describe another generation
 		}
 		node.Host = f.report.Agent.Version
 	}
-	node.Modules = f.modules()
+	node.Modules = f.moduleStatuses()
 	return node
 }
 
-func (f facts) cloned() string {
-	return "several machines are " + f.Name + ": " + inventory.DescribeMachines(f.Clones)
+func (f nodeStatus) describeClones() string {
+	return "several machines report as " + f.Name + ": " + inventory.DescribeMachines(f.Clones)
 }
 
-// keepOne is what to do about two machines that are one node.
-func (f facts) keepOne() string {
+// cloneRemedy explains how to fix several machines that share one node identity.
+func (f nodeStatus) cloneRemedy() string {
 	return strings.ReplaceAll(reasons.Nodes.Helps(Cloned), "NODE", f.Name)
 }
 
-// modules returns, for each module, the release that runs and the one that should.
-func (f facts) modules() []api.NodeModule {
+// moduleStatuses returns, for each module, the release that runs and the one that should.
+func (f nodeStatus) moduleStatuses() []api.NodeModule {
 	blocked := map[string][]api.Blocked{}
 	for _, b := range f.Blocked {
 		blocked[b.Module] = append(blocked[b.Module], b)
 	}
-	releases, running := f.releases(), map[string]string{}
+	releases, running := f.moduleReleases(), map[string]string{}
 	for name, r := range releases {
 		if r.running != "" {
 			running[name] = r.running
 		}
 	}
-	names := union(running, f.Composed)
+	names := sortedKeyUnion(running, f.Composed)
 	for name := range blocked {
 		if !slices.Contains(names, name) {
 			names = append(names, name)
@@ -193,7 +194,10 @@ func (f facts) modules() []api.NodeModule {
 	slices.Sort(names)
 	var out []api.NodeModule
 	for _, name := range names {
-		module := api.NodeModule{Module: name, Running: running[name], Told: f.Told[name], Declared: f.Composed[name], Blocked: blocked[name], Cause: f.cause(name)}
+		module := api.NodeModule{
+			Module: name, Running: running[name], Told: f.PushedModules[name], Declared: f.Composed[name],
+			Blocked: blocked[name], Cause: f.moduleFailureCause(name),
+		}
 		module.Outcome, module.Partial = releases[name].outcome, releases[name].partial
 		if module.Outcome == api.NodePushed || module.Outcome == api.NodeRefused {
 			module.Cause = "" // it describes an earlier generation
@@ -202,7 +206,7 @@ func (f facts) modules() []api.NodeModule {
 			module.Pin = &pin
 		}
 		switch {
-		case f.failing(name):
+		case f.isModuleFailing(name):
 			module.State = api.NodeModuleFailing
 		case len(module.Blocked) > 0:
 			module.State = api.NodeModuleBlocked
@@ -218,8 +222,9 @@ func (f facts) modules() []api.NodeModule {
 	return out
 }
 
-// cause is why the module is not as the node was told. The node's own cause may be another module's.
-func (f facts) cause(module string) string {
+// moduleFailureCause returns the host's error message for module. The report's overall cause may belong to a
+// different module.
+func (f nodeStatus) moduleFailureCause(module string) string {
 	for _, resource := range f.report.Resources { // prefer the resource that caused the failure to those rolled back with it
 		if moduleOf(resource.ID) == module && resource.Message != "" && strings.HasPrefix(f.report.Cause, resource.ID+":") {
 			return resource.ID + ": " + resource.Message
@@ -233,7 +238,7 @@ func (f facts) cause(module string) string {
 	return ""
 }
 
-func (f facts) failing(module string) bool {
+func (f nodeStatus) isModuleFailing(module string) bool {
 	for _, resource := range f.report.Resources {
 		// Hosts report a rolled-back file or archive as failed, although the previous one works.
 		restored := strings.HasPrefix(resource.Message, rolledBackPrefix) && resource.Type != schema.TypeContainer && resource.Type != schema.TypeService

@@ -15,8 +15,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// emptyStorage warns about containers that would start without data that exists under another name or on another node.
-func (p *planner) emptyStorage(ctx context.Context, f facts, before, after *schema.Declaration) ([]api.PlanWarning, error) {
+// emptyStorageWarnings warns about containers that would start without data that exists under another name or on another node.
+func (p *planner) emptyStorageWarnings(ctx context.Context, f nodeStatus, before, after *schema.Declaration) ([]api.PlanWarning, error) {
 	manifests, err := inventory.Documents(ctx, p.q, slices.Collect(maps.Values(after.Modules)))
 	if err != nil {
 		return nil, err
@@ -32,18 +32,18 @@ func (p *planner) emptyStorage(ctx context.Context, f facts, before, after *sche
 		if before != nil {
 			check.before = before.Resources
 		}
-		if f.Told[module] == "" && len(check.directories()) > 0 {
-			if check.homes, err = p.homesOf(ctx, module); err != nil {
+		if f.PushedModules[module] == "" && len(check.dataDirectories()) > 0 {
+			if check.pastNodes, err = p.nodesThatReceived(ctx, module); err != nil {
 				return nil, err
 			}
 		}
-		warnings = append(warnings, check.warnings()...)
+		warnings = append(warnings, check.collectWarnings()...)
 	}
 	return warnings, nil
 }
 
-func (p *planner) homesOf(ctx context.Context, module string) ([]string, error) {
-	if nodes, ok := p.homes[module]; ok {
+func (p *planner) nodesThatReceived(ctx context.Context, module string) ([]string, error) {
+	if nodes, ok := p.pastNodes[module]; ok {
 		return nodes, nil
 	}
 	var nodes []string
@@ -51,40 +51,40 @@ func (p *planner) homesOf(ctx context.Context, module string) ([]string, error) 
 	if err != nil {
 		return nil, fmt.Errorf("list the nodes that ran %s: %w", module, err)
 	}
-	if p.homes == nil {
-		p.homes = map[string][]string{}
+	if p.pastNodes == nil {
+		p.pastNodes = map[string][]string{}
 	}
-	p.homes[module] = nodes
+	p.pastNodes[module] = nodes
 	return nodes, nil
 }
 
 // storageCheck compares one module's storage on a node before and after a push.
 type storageCheck struct {
-	module   string
-	manifest schema.Manifest
-	before   []schema.Resource
-	after    *schema.Declaration
-	volumes  []api.Volume // of all nodes
-	homes    []string     // nodes that ever received the module; set only if it is new here and has directories
+	module    string
+	manifest  schema.Manifest
+	before    []schema.Resource
+	after     *schema.Declaration
+	volumes   []api.Volume // of all nodes
+	pastNodes []string     // nodes that ever received the module; set only if it is new here and has directories
 }
 
-func (s storageCheck) warnings() []api.PlanWarning {
+func (s storageCheck) collectWarnings() []api.PlanWarning {
 	var messages []string
 	for _, container := range s.after.Resources {
 		if moduleOf(container.ID) != s.module || container.Type != schema.TypeContainer {
 			continue
 		}
 		for i, mount := range container.Mounts {
-			if !mount.ReadOnly && !s.disposable(container.ID, i) {
+			if !mount.ReadOnly && !s.isMountDisposable(container.ID, i) {
 				messages = append(messages, s.checkMount(container.ID, mount))
 			}
 		}
 		messages = append(messages, s.checkImageVolumes(container))
 		messages = append(messages, s.checkRemovedMounts(container)...)
 	}
-	if len(s.homes) > 0 && !slices.Contains(s.homes, s.after.Node) {
+	if len(s.pastNodes) > 0 && !slices.Contains(s.pastNodes, s.after.Node) {
 		messages = append(messages, fmt.Sprintf("%s starts without its data in %s; the existing data stays on %s",
-			s.module, strings.Join(s.directories(), ", "), s.homes[0]))
+			s.module, strings.Join(s.dataDirectories(), ", "), s.pastNodes[0]))
 	}
 	var warnings []api.PlanWarning
 	for _, message := range messages {
@@ -95,13 +95,13 @@ func (s storageCheck) warnings() []api.PlanWarning {
 	return warnings
 }
 
-// directories returns the paths on the node in which the module stores data.
-func (s storageCheck) directories() []string {
+// dataDirectories returns the paths on the node in which the module stores data.
+func (s storageCheck) dataDirectories() []string {
 	return slices.DeleteFunc(compose.LocalData(s.manifest), func(name string) bool { return strings.HasPrefix(name, "volume ") })
 }
 
-// disposable reads the flag from the manifest, because declarations omit it.
-func (s storageCheck) disposable(id string, mount int) bool {
+// isMountDisposable reads the flag from the manifest, because declarations omit it.
+func (s storageCheck) isMountDisposable(id string, mount int) bool {
 	mounts := resourceByID(s.manifest.Resources, strings.TrimPrefix(id, s.module+"/")).Mounts
 	return mount < len(mounts) && mounts[mount].Disposable
 }
@@ -109,24 +109,24 @@ func (s storageCheck) disposable(id string, mount int) bool {
 // checkMount returns the warning for a writable mount, or "".
 func (s storageCheck) checkMount(id string, mount schema.Mount) string {
 	here := func(v api.Volume) bool { return v.Node == s.after.Node && v.Module == s.module }
-	if mounted(s.before, s.module, mount) || s.locate(func(v api.Volume) bool { return here(v) && v.Name == mount.Volume }) != "" {
+	if moduleHasMount(s.before, s.module, mount) || s.describeMatchingVolume(func(v api.Volume) bool { return here(v) && v.Name == mount.Volume }) != "" {
 		return ""
 	}
-	old := s.locate(func(v api.Volume) bool { return here(v) && v.Resource == id && v.Target == path.Clean(mount.Target) })
+	old := s.describeMatchingVolume(func(v api.Volume) bool { return here(v) && v.Resource == id && v.Target == path.Clean(mount.Target) })
 	for _, container := range s.before {
-		for _, was := range container.Mounts {
-			dropped := !mounted(s.after.Resources, moduleOf(container.ID), was)
-			sameTarget := path.Clean(was.Target) == path.Clean(mount.Target)
-			renamed := moduleOf(container.ID) == s.module && was.Volume != "" && mount.Volume != ""
-			if !was.ReadOnly && (was.Source == "" || was.Source != mount.Source) && (sameTarget && container.ID == id || dropped && (sameTarget || renamed)) {
-				old = cmp.Or(was.Source, "volume "+moduleOf(container.ID)+"/"+was.Volume)
+		for _, oldMount := range container.Mounts {
+			dropped := !moduleHasMount(s.after.Resources, moduleOf(container.ID), oldMount)
+			sameTarget := path.Clean(oldMount.Target) == path.Clean(mount.Target)
+			renamed := moduleOf(container.ID) == s.module && oldMount.Volume != "" && mount.Volume != ""
+			if !oldMount.ReadOnly && (oldMount.Source == "" || oldMount.Source != mount.Source) && (sameTarget && container.ID == id || dropped && (sameTarget || renamed)) {
+				old = cmp.Or(oldMount.Source, "volume "+moduleOf(container.ID)+"/"+oldMount.Volume)
 			}
 		}
 	}
 	gets := "the directory " + mount.Source
 	if mount.Volume != "" {
 		gets = "the empty volume " + mount.Volume
-		old = cmp.Or(old, s.locate(func(v api.Volume) bool {
+		old = cmp.Or(old, s.describeMatchingVolume(func(v api.Volume) bool {
 			return v.Name == mount.Volume && (v.Module == s.module || v.Node == s.after.Node && s.after.Modules[v.Module] == "")
 		}))
 	}
@@ -139,11 +139,11 @@ func (s storageCheck) checkMount(id string, mount schema.Mount) string {
 // checkImageVolumes returns the warning for a new container whose image had a VOLUME on another node or under
 // another name, or "".
 func (s storageCheck) checkImageVolumes(container schema.Resource) string {
-	known := s.locate(func(v api.Volume) bool { return v.Node == s.after.Node && v.Resource == container.ID })
+	known := s.describeMatchingVolume(func(v api.Volume) bool { return v.Node == s.after.Node && v.Resource == container.ID })
 	if known != "" || resourceByID(s.before, container.ID).ID != "" {
 		return ""
 	}
-	old := s.locate(func(v api.Volume) bool {
+	old := s.describeMatchingVolume(func(v api.Volume) bool {
 		removed := v.Node == s.after.Node && resourceByID(s.before, v.Resource).ID != "" && resourceByID(s.after.Resources, v.Resource).ID == ""
 		return v.Resource == container.ID || removed && (v.Module == s.module || path.Base(v.Resource) == path.Base(container.ID))
 	})
@@ -156,17 +156,17 @@ func (s storageCheck) checkImageVolumes(container schema.Resource) string {
 // checkRemovedMounts returns a warning for each volume that the container loses without a replacement.
 func (s storageCheck) checkRemovedMounts(container schema.Resource) []string {
 	var messages []string
-	for _, was := range resourceByID(s.before, container.ID).Mounts {
-		replaced := slices.ContainsFunc(container.Mounts, func(m schema.Mount) bool { return m.Target == was.Target || m.Volume == was.Volume })
-		if was.Volume != "" && !was.ReadOnly && !replaced {
-			messages = append(messages, fmt.Sprintf("%s loses its mount at %s; the existing data stays in volume %s/%s", container.ID, was.Target, s.module, was.Volume))
+	for _, oldMount := range resourceByID(s.before, container.ID).Mounts {
+		replaced := slices.ContainsFunc(container.Mounts, func(m schema.Mount) bool { return m.Target == oldMount.Target || m.Volume == oldMount.Volume })
+		if oldMount.Volume != "" && !oldMount.ReadOnly && !replaced {
+			messages = append(messages, fmt.Sprintf("%s loses its mount at %s; the existing data stays in volume %s/%s", container.ID, oldMount.Target, s.module, oldMount.Volume))
 		}
 	}
 	return messages
 }
 
-// locate describes the first volume that matches, or returns "".
-func (s storageCheck) locate(match func(api.Volume) bool) string {
+// describeMatchingVolume describes the first volume that matches, or returns "".
+func (s storageCheck) describeMatchingVolume(match func(api.Volume) bool) string {
 	i := slices.IndexFunc(s.volumes, match)
 	if i < 0 {
 		return ""
@@ -174,8 +174,8 @@ func (s storageCheck) locate(match func(api.Volume) bool) string {
 	return fmt.Sprintf("volume %s/%s on %s", s.volumes[i].Module, s.volumes[i].Name, s.volumes[i].Node)
 }
 
-// mounted reports whether a container of the module mounts the same volume or path as mount.
-func mounted(resources []schema.Resource, module string, mount schema.Mount) bool {
+// moduleHasMount reports whether a container of the module mounts the same volume or path as mount.
+func moduleHasMount(resources []schema.Resource, module string, mount schema.Mount) bool {
 	return slices.ContainsFunc(resources, func(r schema.Resource) bool {
 		return moduleOf(r.ID) == module && slices.ContainsFunc(r.Mounts, func(m schema.Mount) bool {
 			return m.Volume == mount.Volume && path.Clean(m.Source) == path.Clean(mount.Source)

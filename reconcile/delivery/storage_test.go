@@ -40,7 +40,7 @@ func TestPlanWarnsAboutEmptyStorage(t *testing.T) {
 		warnings := storageCheck{
 			module: "m", manifest: schema.Manifest{Resources: app("app", test.after[0].Mounts...)}, before: test.before, volumes: test.volumes,
 			after: &schema.Declaration{Node: "n1", Modules: map[string]string{"m": "1"}, Resources: test.after},
-		}.warnings()
+		}.collectWarnings()
 		got := ""
 		for _, warning := range warnings {
 			_, where, _ := strings.Cut(warning.Message, "stays in ")

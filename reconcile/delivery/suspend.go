@@ -12,7 +12,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
-// suspendNode makes pushes leave a node alone, or takes it again. Said again, the newest reason stands.
+// suspendNode suspends or resumes pushes to a node. Suspending it again replaces the reason.
 func suspendNode(ctx context.Context, tx pgx.Tx, caller string, in api.NodeSuspendIn) error {
 	if err := inventory.RequireNode(ctx, tx, in.Node); err != nil {
 		return err
@@ -40,8 +40,8 @@ ON CONFLICT (node) DO UPDATE SET reason = excluded.reason, suspended_by = exclud
 	return nil
 }
 
-// suspended gives the suspension of a node.
-func suspended(ctx context.Context, q inventory.Queryer, node string) (string, error) {
+// describeSuspension returns who suspended a node, when and why, or "" if it is not suspended.
+func describeSuspension(ctx context.Context, q inventory.Queryer, node string) (string, error) {
 	var by, reason string
 	var at time.Time
 	err := q.QueryRow(ctx, `SELECT suspended_by, suspended_at, reason FROM mesh.suspended_nodes WHERE node = $1`, node).Scan(&by, &at, &reason)

@@ -15,50 +15,49 @@ import (
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
-// The limits of a watch.
+// Long-poll timing for watchPushes.
 const (
-	watchFor  = 10 * time.Second
-	watchPoll = 500 * time.Millisecond // beneath the wake-ups, for what another process recorded
+	watchTimeout      = 10 * time.Second
+	watchPollInterval = 500 * time.Millisecond // fallback for reports that another process recorded
 )
 
-// changed wakes whoever watches.
-func (d *Delivery) changed() {
+// notifyWatchers wakes all pending watchPushes calls.
+func (d *Delivery) notifyWatchers() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	close(d.news)
-	d.news = make(chan struct{})
+	close(d.changed)
+	d.changed = make(chan struct{})
 }
 
-func (d *Delivery) wake() <-chan struct{} {
+func (d *Delivery) changeSignal() <-chan struct{} {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.news
+	return d.changed
 }
 
-// watch waits until every node has settled on its generation, or something changed, or for a
-// while.
-func (d *Delivery) watch(ctx context.Context, c *extension.Context, in api.DeliveryWatchIn) (api.DeliveryWatchOut, error) {
-	ctx, cancel := c.Linger(ctx, watchFor)
+// watchPushes waits until every node has a final result, any node's state changes, or watchTimeout expires.
+func (d *Delivery) watchPushes(ctx context.Context, c *extension.Context, in api.DeliveryWatchIn) (api.DeliveryWatchOut, error) {
+	ctx, cancel := c.Linger(ctx, watchTimeout)
 	defer cancel()
 	names := slices.Sorted(maps.Keys(in.Generations))
 	var before string
 	for round := 0; ; round++ {
-		wake := d.wake()
-		all, err := readFacts(context.WithoutCancel(ctx), c.Store, names)
+		wake := d.changeSignal()
+		all, err := readNodeStatuses(context.WithoutCancel(ctx), c.Store, names)
 		if err != nil {
 			return api.DeliveryWatchOut{}, err
 		}
 		out := api.DeliveryWatchOut{Nodes: []api.NodePush{}, Done: true}
 		states := ""
 		for _, f := range all {
-			push, settled := f.settled(in.Generations[f.Name], c.Clock.Now())
+			push, done := f.pushStatus(in.Generations[f.Name], c.Clock.Now())
 			if push.State == api.PushSuperseded {
-				if err := recordedOutcome(context.WithoutCancel(ctx), c.Store, f.ToldEpoch, &push); err != nil {
+				if err := loadRecordedOutcome(context.WithoutCancel(ctx), c.Store, f.PushedEpoch, &push); err != nil {
 					return out, err
 				}
 			}
 			out.Nodes = append(out.Nodes, push)
-			out.Done = out.Done && settled
+			out.Done = out.Done && done
 			states += push.State + " "
 		}
 		if round == 0 {
@@ -70,26 +69,25 @@ func (d *Delivery) watch(ctx context.Context, c *extension.Context, in api.Deliv
 		select {
 		case <-ctx.Done():
 		case <-wake:
-		case <-time.After(watchPoll):
+		case <-time.After(watchPollInterval):
 		}
 	}
 }
 
-// settled says what became of a generation on a node, and whether there is anything to wait
-// for: not on a node that is silent. A newer generation that the node has seen supersedes an
-// older one.
-func (f facts) settled(generation int64, now time.Time) (api.NodePush, bool) {
+// pushStatus returns the status of a pushed generation and whether the caller should stop waiting, as it
+// should for a silent node. A generation is superseded once the node has seen a newer one.
+func (f nodeStatus) pushStatus(generation int64, now time.Time) (api.NodePush, bool) {
 	push := api.NodePush{Node: f.Name, Generation: generation, State: api.PushWaiting, Blocked: f.Blocked}
-	if f.heard {
+	if f.hasReport {
 		push.LastReport = f.received
 	}
-	outcome, cause := f.outcome(generation)
+	outcome, cause := f.generationOutcome(generation)
 	switch {
 	case f.Clones != nil:
-		push.Message = f.cloned() + "; neither is told anything new: " + f.keepOne()
+		push.Message = f.describeClones() + "; delivery is paused: " + f.cloneRemedy()
 		return push, true
-	case !f.heard:
-		push.Message = "its host has never reported; it takes what was pushed when it does"
+	case !f.hasReport:
+		push.Message = "its host has never reported; the push will be applied when it connects"
 		return push, true
 	case outcome != "":
 		push.State, push.Message = outcome, cause
@@ -102,18 +100,18 @@ func (f facts) settled(generation int64, now time.Time) (api.NodePush, bool) {
 		push.Message = fmt.Sprintf("generation %d replaced it before the node reported a result; see mesh node history %s", max(f.report.Seen, f.Pushed), f.Name)
 		return push, true
 	case now.Sub(f.received) > api.SilentAfter:
-		push.Message = "its host is silent, last heard " + f.received.UTC().Format(time.RFC3339) + "; it takes what was pushed when it is back"
+		push.Message = "its host is silent, last report at " + f.received.UTC().Format(time.RFC3339) + "; the push will be applied when it reconnects"
 		return push, true
 	case f.report.Seen < generation:
-		push.Message = "sent, and not seen by its host yet"
+		push.Message = "sent, but not yet received by the host"
 	default:
-		push.Message = "seen, and not applied yet"
+		push.Message = "received, but not yet applied"
 	}
 	return push, false
 }
 
-// recordedOutcome fills in the result of a superseded push, if the node reported one earlier.
-func recordedOutcome(ctx context.Context, q inventory.Queryer, epoch int64, push *api.NodePush) error {
+// loadRecordedOutcome fills in the result of a superseded push, if the node reported one earlier.
+func loadRecordedOutcome(ctx context.Context, q inventory.Queryer, epoch int64, push *api.NodePush) error {
 	err := q.QueryRow(ctx, `SELECT outcome, cause FROM mesh.declarations WHERE node = $1 AND epoch = $2 AND generation = $3 AND outcome <> ''`,
 		push.Node, epoch, push.Generation).Scan(&push.State, &push.Message)
 	if err != nil && !errors.Is(err, pgx.ErrNoRows) {

@@ -10,7 +10,7 @@ import (
 )
 
 func (d *Delivery) selfCheck(ctx context.Context, c *extension.Context) ([]api.Finding, error) {
-	all, err := readFacts(ctx, c.Store, nil)
+	all, err := readNodeStatuses(ctx, c.Store, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -19,7 +19,7 @@ func (d *Delivery) selfCheck(ctx context.Context, c *extension.Context) ([]api.F
 		for _, b := range f.Blocked {
 			findings = append(findings, api.Finding{
 				Check: "delivery.blocked", Severity: extension.SeverityWarning, Fix: b.Remedy,
-				Message: f.Name + ": module " + b.Module + " does not go out (" + b.Reason + "): " + b.Message,
+				Message: f.Name + ": module " + b.Module + " is blocked (" + b.Reason + "): " + b.Message,
 			})
 		}
 		if f.suspended != "" {
@@ -27,15 +27,15 @@ func (d *Delivery) selfCheck(ctx context.Context, c *extension.Context) ([]api.F
 				Check: "delivery.suspended", Severity: extension.SeverityInfo, Message: "node " + f.Name + " is " + f.suspended, Fix: "mesh node resume " + f.Name,
 			})
 		}
-		if skew := f.skew(); f.heard && skew != "" {
+		if skew := f.describeClockSkew(); f.hasReport && skew != "" {
 			findings = append(findings, api.Finding{
 				Check: "node.clock", Severity: extension.SeverityWarning, Message: "node " + f.Name + ": " + skew, Fix: reasons.Nodes.Helps(ClockSkew),
 			})
 		}
-		state := f.state(c.Clock.Now())
+		state := f.overallState(c.Clock.Now())
 		switch state {
 		case api.NodeCloned:
-			findings = append(findings, api.Finding{Check: "node.cloned", Severity: extension.SeverityError, Message: f.cloned(), Fix: f.keepOne()})
+			findings = append(findings, api.Finding{Check: "node.cloned", Severity: extension.SeverityError, Message: f.describeClones(), Fix: f.cloneRemedy()})
 		case api.NodeSilent, api.NodeNeverHeard:
 			findings = append(findings, api.Finding{
 				Check: "delivery.silent", Severity: extension.SeverityWarning, Message: "node " + f.Name + " does not report",
@@ -43,7 +43,7 @@ func (d *Delivery) selfCheck(ctx context.Context, c *extension.Context) ([]api.F
 			})
 		case api.NodeFailed, api.NodeRefused, api.NodeRolledBack:
 			fix := "mesh node show " + f.Name
-			if module, _, found := strings.Cut(f.report.Cause, "/"); found && f.Told[module] != "" {
+			if module, _, found := strings.Cut(f.report.Cause, "/"); found && f.PushedModules[module] != "" {
 				fix = "mesh why " + module + " " + f.Name
 			}
 			findings = append(findings, api.Finding{
@@ -51,14 +51,14 @@ func (d *Delivery) selfCheck(ctx context.Context, c *extension.Context) ([]api.F
 				Message: "node " + f.Name + ": last apply " + f.report.Outcome + ": " + f.report.Cause,
 			})
 		default:
-			findings = append(findings, f.failures()...)
+			findings = append(findings, f.failingResourceFindings()...)
 		}
 	}
 	return findings, nil
 }
 
-// failures are findings of what was applied, and does not work any more.
-func (f facts) failures() []api.Finding {
+// failingResourceFindings returns a finding for each applied resource that is now failing.
+func (f nodeStatus) failingResourceFindings() []api.Finding {
 	var findings []api.Finding
 	for _, resource := range f.report.Resources {
 		if !resource.Failing() {

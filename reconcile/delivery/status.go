@@ -15,37 +15,37 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// facts are everything recorded of one node's delivery.
-type facts struct {
-	record
-	suspended string // by whom, when and why; "" of a node that is not
-	heard     bool   // its host has reported; else report is empty
+// nodeStatus holds all recorded delivery state for one node.
+type nodeStatus struct {
+	statusRow
+	suspended string // who suspended the node, when and why; empty if not suspended
+	hasReport bool   // if false, report is empty
 	report    schema.Report
 	received  time.Time
 }
 
-// record is a row of the query in [readFacts], whose columns have the names of its fields. Modules
-// are digests of manifests by name.
-type record struct {
+// statusRow is a row of the query in [readNodeStatuses]. Columns are matched to fields by name. The module
+// maps hold manifest digests by module name.
+type statusRow struct {
 	Name         string
 	Address      string
 	Labels       map[string]string
 	Capabilities []string
-	Plain        bool          // it has what provides the private network, and no tunnel
-	Clones       []api.Machine // where there are several
+	LacksTunnel  bool          // assigned a private network provider but unable to create a tunnel
+	Clones       []api.Machine // set if several machines report as this node
 
-	Hash       string // composed; "" is never
+	Hash       string // hash of the composed declaration; empty if never composed
 	Composed   map[string]string
 	Blocked    []api.Blocked
 	Pins       map[string]api.Pin
 	ComposedAt *time.Time
 
-	Pushed     int64 // generation; 0 is none
-	PushedHash string
-	PushedBy   string
-	PushedAt   *time.Time
-	Told       map[string]string // modules as last pushed
-	ToldEpoch  int64             // epoch of the generation last pushed
+	Pushed        int64 // last pushed generation; 0 if none
+	PushedHash    string
+	PushedBy      string
+	PushedAt      *time.Time
+	PushedModules map[string]string // modules as last pushed
+	PushedEpoch   int64             // epoch of the generation last pushed
 
 	Report     *schema.Report
 	ReceivedAt *time.Time
@@ -53,34 +53,34 @@ type record struct {
 	Running    map[string]string // modules of the generation last applied
 	Changed    []string          // ids of the resources that differ between that generation and the last one pushed
 
-	SuspendedBy     string // "" of a node that is not
+	SuspendedBy     string // empty if not suspended
 	SuspendedAt     *time.Time
 	SuspendedReason string
 
-	CordonedBy     string // "" of a node that is not
+	CordonedBy     string // empty if not cordoned
 	CordonedAt     *time.Time
 	CordonedReason string
 }
 
-// orZero is a time that the database may not have.
-func orZero(t *time.Time) time.Time {
+// timeOrZero converts a nullable timestamp to a time.Time.
+func timeOrZero(t *time.Time) time.Time {
 	if t == nil {
 		return time.Time{}
 	}
 	return *t
 }
 
-// readFacts reads the delivery of the nodes named, or of all, by name.
-func readFacts(ctx context.Context, q inventory.Queryer, names []string) ([]facts, error) {
+// readNodeStatuses returns the status of the named nodes, or of all nodes if names is nil, sorted by name.
+func readNodeStatuses(ctx context.Context, q inventory.Queryer, names []string) ([]nodeStatus, error) {
 	rows, err := q.Query(ctx, `
 SELECT n.name, n.address, n.labels, n.capabilities, `+inventory.ClonesColumn()+` AS clones,
   NOT n.capabilities @> ARRAY[$2::text] AND EXISTS (SELECT FROM mesh.assignments a WHERE a.node = n.name AND a.module = ANY(ARRAY(
-    SELECT module FROM mesh.placed_manifests, jsonb_array_elements(document->'provides') p WHERE p->>'name' = $3))) AS plain,
+    SELECT module FROM mesh.placed_manifests, jsonb_array_elements(document->'provides') p WHERE p->>'name' = $3))) AS lacks_tunnel,
   coalesce(s.hash, '') AS hash, coalesce(s.document->'modules', '{}') AS composed, coalesce(s.blocked, '[]') AS blocked, s.composed_at,
   coalesce((SELECT jsonb_object_agg(a.module, jsonb_build_object('at', a.pinned, 'newest', m.digest, 'rolledBack', a.rolled_back))
     FROM mesh.assignments a JOIN mesh.manifests m USING (module) WHERE a.node = n.name AND a.pinned IS NOT NULL), '{}') AS pins,
   coalesce(s.pushed, 0) AS pushed, coalesce(s.pushed_hash, '') AS pushed_hash, coalesce(s.pushed_by, '') AS pushed_by, s.pushed_at,
-  coalesce(t.modules, '{}') AS told, coalesce(t.epoch, 0) AS told_epoch,
+  coalesce(t.modules, '{}') AS pushed_modules, coalesce(t.epoch, 0) AS pushed_epoch,
   r.body AS report, r.received_at, r.applied_at,
   coalesce(ran.body->'modules', '{}') AS running,
   CASE WHEN t.hash IS DISTINCT FROM ran.hash THEN ARRAY(
@@ -97,25 +97,25 @@ WHERE $1::text[] IS NULL OR n.name = ANY($1) ORDER BY n.name`, names, schema.Cap
 	if err != nil {
 		return nil, fmt.Errorf("read nodes: %w", err)
 	}
-	records, err := pgx.CollectRows(rows, pgx.RowToStructByName[record])
+	records, err := pgx.CollectRows(rows, pgx.RowToStructByName[statusRow])
 	if err != nil {
 		return nil, fmt.Errorf("read nodes: %w", err)
 	}
-	all := make([]facts, len(records))
+	all := make([]nodeStatus, len(records))
 	for i, r := range records {
-		all[i] = facts{record: r, suspended: inventory.ByWhom("suspended", r.SuspendedBy, orZero(r.SuspendedAt), r.SuspendedReason)}
+		all[i] = nodeStatus{statusRow: r, suspended: inventory.ByWhom("suspended", r.SuspendedBy, timeOrZero(r.SuspendedAt), r.SuspendedReason)}
 		if r.Report != nil {
-			all[i].heard, all[i].report, all[i].received = true, r.said(), orZero(r.ReceivedAt)
+			all[i].hasReport, all[i].report, all[i].received = true, r.effectiveReport(), timeOrZero(r.ReceivedAt)
 		}
 	}
 	return all, nil
 }
 
-// said is the node's report. The generations of an epoch before the one it was told last are others of the
-// same numbers: what became of them says nothing of those that were pushed since.
-func (r record) said() schema.Report {
+// effectiveReport returns the node's report with stale results cleared. Generation numbers repeat across
+// epochs, so results from an earlier epoch do not apply to the current one.
+func (r statusRow) effectiveReport() schema.Report {
 	report := *r.Report
-	if report.Epoch < r.ToldEpoch {
+	if report.Epoch < r.PushedEpoch {
 		report.Seen, report.Applied, report.AppliedHash, report.Refused, report.Outcome, report.Cause = 0, 0, "", 0, "", ""
 	}
 	// A machine that was forgotten and joined again may have applied another declaration with this number.
@@ -125,28 +125,28 @@ func (r record) said() schema.Report {
 	return report
 }
 
-// Nodes lists the nodes named, or all, as an operator sees them.
+// Nodes returns the status of the named nodes, or of all nodes if names is nil.
 func (d *Delivery) Nodes(ctx context.Context, q inventory.Queryer, names []string, now time.Time) ([]api.Node, error) {
-	all, err := readFacts(ctx, q, names)
+	all, err := readNodeStatuses(ctx, q, names)
 	if err != nil {
 		return nil, err
 	}
 	out := make([]api.Node, 0, len(all))
 	for _, f := range all {
-		out = append(out, f.node(now))
+		out = append(out, f.toAPINode(now))
 	}
 	return out, nil
 }
 
-// Behind lists the nodes that are behind, with why.
+// Behind lists the nodes that are behind, with the reasons.
 func (d *Delivery) Behind(ctx context.Context, q inventory.Queryer) ([]api.BehindNode, error) {
-	all, err := readFacts(ctx, q, nil)
+	all, err := readNodeStatuses(ctx, q, nil)
 	if err != nil {
 		return nil, err
 	}
 	out := []api.BehindNode{}
 	for _, f := range all {
-		if reasons := f.behind(); len(reasons) > 0 {
+		if reasons := f.behindReasons(); len(reasons) > 0 {
 			if f.suspended != "" {
 				reasons = append(reasons, api.Reason{Code: Suspended, Message: f.suspended})
 			}
@@ -156,18 +156,18 @@ func (d *Delivery) Behind(ctx context.Context, q inventory.Queryer) ([]api.Behin
 	return out, nil
 }
 
-func (d *Delivery) show(ctx context.Context, q inventory.Queryer, node string, now time.Time) (api.NodeShowOut, error) {
-	all, err := readFacts(ctx, q, []string{node})
+func (d *Delivery) showNode(ctx context.Context, q inventory.Queryer, node string, now time.Time) (api.NodeShowOut, error) {
+	all, err := readNodeStatuses(ctx, q, []string{node})
 	if err != nil {
 		return api.NodeShowOut{}, err
 	}
 	if len(all) == 0 {
 		return api.NodeShowOut{}, api.NoNode(node)
 	}
-	out := api.NodeShowOut{Node: all[0].node(now), Resources: all[0].report.Resources, Agent: all[0].report.Agent}
+	out := api.NodeShowOut{Node: all[0].toAPINode(now), Resources: all[0].report.Resources, Agent: all[0].report.Agent}
 	for i, reason := range out.Node.Reasons {
 		if reason.Code == Silent || reason.Code == NeverHeard {
-			out.Node.Reasons[i].Message += d.unheard(ctx, node)
+			out.Node.Reasons[i].Message += d.diagnoseSilentHost(ctx, node)
 		}
 	}
 	if out.Resources == nil {
@@ -176,8 +176,9 @@ func (d *Delivery) show(ctx context.Context, q inventory.Queryer, node string, n
 	return out, nil
 }
 
-// unheard is what the broker knows of a host that does not report; "" when it does not say.
-func (d *Delivery) unheard(ctx context.Context, node string) string {
+// diagnoseSilentHost returns a message suffix that describes the host's broker connection, or "" if the
+// broker cannot be queried.
+func (d *Delivery) diagnoseSilentHost(ctx context.Context, node string) string {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
 	if _, err := d.config.Admin.Account(ctx, bus.NodeName(node)); errors.Is(err, bus.ErrNotFound) {
@@ -192,5 +193,5 @@ func (d *Delivery) unheard(ctx context.Context, node string) string {
 			return "; it is connected to the broker from " + connection.Peer
 		}
 	}
-	return "; it is not connected to the broker: mesh-host status on the machine says why"
+	return "; it is not connected to the broker: run mesh-host status on the machine for details"
 }

@@ -1,0 +1,83 @@
+package compose
+
+import (
+	"fmt"
+	"path"
+	"strings"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// ownership tracks the owner of each path and port on a node. Each has one owner, and no other resource may
+// be inside an archive.
+type ownership struct {
+	owned []ownedPath
+	ports map[schema.Port]string // published port to resource ID
+}
+
+type ownedPath struct {
+	path, id, module string
+	archive          bool
+}
+
+func (p *ownership) addResource(module string, resource schema.Resource) {
+	for _, port := range resource.Ports {
+		if p.ports == nil {
+			p.ports = map[schema.Port]string{}
+		}
+		p.ports[port.Published()] = resource.ID
+	}
+	if ownsPath(resource) {
+		p.owned = append(p.owned, ownedPath{path.Clean(resource.Path), resource.ID, module, resource.Type == schema.TypeArchive})
+	}
+}
+
+func ownsPath(resource schema.Resource) bool {
+	switch resource.Type {
+	case schema.TypeDirectory, schema.TypeFile, schema.TypeArchive:
+		return resource.Path != ""
+	}
+	return false
+}
+
+// findConflicts returns the module's conflicts with existing owners and among its own paths. It checks ports
+// too, because a duplicate port makes the host refuse the whole declaration, which would block every other
+// module.
+func (p *ownership) findConflicts(module string, resources []schema.Resource) []api.Blocked {
+	var blocked []api.Blocked
+	tentative := ownership{owned: p.owned[:len(p.owned):len(p.owned)]}
+	for _, resource := range resources {
+		for _, port := range resource.Ports {
+			port = port.Published()
+			if holder := p.ports[port]; holder != "" {
+				blocked = append(blocked, api.Blocked{
+					Module: module, Reason: ClaimHeld,
+					Message: fmt.Sprintf("resource %s publishes port %d/%s, which %s already uses", resource.ID, port.Host, port.Protocol, holder),
+					Remedy:  "change one of the host ports in module.json, then build and push",
+				})
+			}
+		}
+		if !ownsPath(resource) {
+			continue
+		}
+		at := path.Clean(resource.Path)
+		for _, other := range tentative.owned {
+			inside := other.archive && isBelow(at, other.path) || resource.Type == schema.TypeArchive && isBelow(other.path, at)
+			if at == other.path || inside {
+				blocked = append(blocked, api.Blocked{
+					Module: module, Reason: PathConflict,
+					Message: fmt.Sprintf("resource %s at %s conflicts with %s at %s", resource.ID, at, other.id, other.path),
+					Remedy:  "change one of the paths in module.json, then build and push",
+				})
+			}
+		}
+		tentative.addResource(module, resource)
+	}
+	return blocked
+}
+
+// isBelow reports whether name is a descendant of directory.
+func isBelow(name, directory string) bool {
+	return strings.HasPrefix(name, strings.TrimSuffix(directory, "/")+"/")
+}
