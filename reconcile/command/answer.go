@@ -2,23 +2,23 @@ package command
 
 import "encoding/json"
 
-// Topic is what an answer is reported under: report.<node>.command.
+// Topic is the last segment of the routing key for command responses: report.<node>.command.
 const Topic = "command"
 
-// The states of a command. The first four are open, the others final.
+// Command states. All but the first four are final.
 const (
-	StateHeld      = "held"      // its batch is not approved
-	StatePending   = "pending"   // in the database; no host has been given it
-	StateSent      = "sent"      // given to the broker while the node's host was there
-	StateAccepted  = "accepted"  // on the host's disk
-	StateSucceeded = "succeeded" // done
-	StateFailed    = "failed"    // tried or refused: see its reason
-	StateExpired   = "expired"   // no host accepted it in time; none begins it afterwards
-	StateTimedOut  = "timed-out" // accepted, and no answer within its kind's time
-	StateCancelled = "cancelled" // whoever asked no longer wants it
+	StateHeld      = "held"      // waiting for its batch to be approved
+	StatePending   = "pending"   // stored but not yet sent
+	StateSent      = "sent"      // published while the node's host was connected
+	StateAccepted  = "accepted"  // persisted by the host
+	StateSucceeded = "succeeded" // completed without error
+	StateFailed    = "failed"    // failed or refused; see the reason code
+	StateExpired   = "expired"   // not accepted before its deadline; it will never start
+	StateTimedOut  = "timed-out" // accepted, but no result within the kind's timeout
+	StateCancelled = "cancelled" // cancelled by the requester
 )
 
-// The reasons of a command that failed, as in docs/reference/reasons.md.
+// Reason codes for a failed command; see docs/reference/reasons.md.
 const (
 	Failed         = "Failed"
 	Malformed      = "Malformed"
@@ -34,11 +34,12 @@ const (
 	Refused        = "Refused"
 )
 
-// Answer is what a host says of a command: that it accepted it, and later what came of it.
+// Answer is a host's response to a command. The host sends one on accepting the command and another with the
+// result.
 type Answer struct {
 	ID      string          `json:"id"`
 	State   string          `json:"state"` // accepted, succeeded or failed
 	Reason  string          `json:"reason,omitempty"`
 	Message string          `json:"message,omitempty"`
-	Result  json.RawMessage `json:"result,omitempty"` // of the kind's own form
+	Result  json.RawMessage `json:"result,omitempty"` // format depends on the command kind
 }

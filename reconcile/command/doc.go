@@ -1,13 +1,14 @@
-// Package command is a command as the controller and a host both know it: its kinds, the order
-// that travels to one node, and the answer that comes back.
+// Package command defines the protocol for one-off commands from the controller to a host: the command kinds,
+// the request ([Order]) and the response ([Answer]).
 //
-// An order is signed with the declaration key for one node, one epoch and until one moment. A
-// host refuses every other by name. Both ways a message is small: what a command prints is cut
-// at the front where it is longer than [MaxOutput], and the answer says so.
+// An order is signed with the declaration key and is valid for one node and epoch, until a deadline. A host
+// refuses any other order with a reason code. Output longer than [MaxOutput] is truncated from the front, and
+// the response is flagged.
 package command
 
-// MaxOutput is how much text one answer carries, in bytes. The broker's limit is far above.
+// MaxOutput is the maximum output in one response, in bytes. It is well below the broker's message size
+// limit.
 const MaxOutput = 512 << 10
 
-// MaxBundle is how large a support bundle may be, in bytes.
+// MaxBundle is the maximum size of a support bundle, in bytes.
 const MaxBundle = 4 << 20

@@ -8,23 +8,23 @@ import (
 // Exec runs one command inside a container.
 var Exec = Kind{Name: "resource.exec", Lane: LaneProvision, Attested: true, Timeout: 15 * time.Minute, Payload: ExecIn{}}
 
-// MaxInput is how much standard input a command may be given, in bytes.
+// MaxInput is the maximum size of a command's standard input, in bytes.
 const MaxInput = 1 << 20
 
-// ExecIn is what to run, and in which container.
+// ExecIn specifies a command and the container to run it in.
 type ExecIn struct {
 	Resource string   `json:"resource"`
 	Command  []string `json:"command"`
 	Input    []byte   `json:"input,omitempty"`
-	Seconds  int      `json:"seconds"` // it is ended after so long
+	Seconds  int      `json:"seconds"` // timeout
 }
 
-// ExecOut is how it ended and the end of what it wrote.
+// ExecOut holds a command's exit code and the tail of its output.
 type ExecOut struct {
 	ExitCode int    `json:"exitCode"`
 	Stdout   []byte `json:"stdout"`
 	Stderr   []byte `json:"stderr"`
-	Cut      bool   `json:"cut,omitempty"` // it wrote more before that than an answer carries
+	Cut      bool   `json:"cut,omitempty"` // earlier output was dropped to fit [MaxOutput]
 }
 
 // Truncation describes the lost output, or returns "" if the output is complete.

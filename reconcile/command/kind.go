@@ -9,11 +9,12 @@ import (
 	"github.com/go-json-experiment/json"
 )
 
-// The lanes. A host runs each on a fixed number of workers, so that a full one delays no other.
+// Lanes are a host's command queues. Each has its own fixed set of workers, so a busy lane does not delay the
+// others.
 const (
-	LaneControl   = "control"   // short changes to what runs
-	LaneProvision = "provision" // what may take minutes
-	LaneBulk      = "bulk"      // what is read in quantity
+	LaneControl   = "control"   // quick changes to running resources
+	LaneProvision = "provision" // operations that may take minutes
+	LaneBulk      = "bulk"      // large reads, such as logs
 )
 
 // Lanes lists every lane.
@@ -25,38 +26,37 @@ const RoleNode = "node"
 // Roles lists every role.
 var Roles = []string{RoleNode}
 
-// Kind is one kind of command. An extension registers those it sends.
+// Kind describes a type of command. Each extension registers the kinds that it sends.
 type Kind struct {
 	Name string
 	Lane string
-	// RetrySafe: a host that was ended between accepting and completing it runs it again.
+	// RetrySafe commands are rerun if the host stops between accepting and completing them.
 	RetrySafe bool
-	// SelfTerminating: it ends the host's program, and is complete when the host is back.
+	// SelfTerminating commands stop the host process, and complete when it has restarted.
 	SelfTerminating bool
-	// Attested: nothing is believed of it but what the node has signed.
+	// Attested commands require the node to sign its responses.
 	Attested bool
-	// Destructive: it removes what is on the machine. None without a signature is done, and neither is any other.
+	// Destructive commands delete data from the machine. Like all commands, they run only if signed.
 	Destructive bool
-	// Roles of the agents that may do it; none is RoleNode alone.
+	// Roles lists the agent roles that may run the command. Empty means only [RoleNode].
 	Roles []string
-	// Timeout is how long it may take once a host has accepted it.
+	// Timeout limits the run time, measured from when the host accepts the command.
 	Timeout time.Duration
 	// Payload is a value of the type that its payload is decoded into.
 	Payload any
 }
 
-// For says whether agents of a role may do it.
+// For reports whether agents with the given role may run this kind of command.
 func (k Kind) For(role string) bool {
 	return slices.Contains(k.Roles, role) || len(k.Roles) == 0 && role == RoleNode
 }
 
-// Check says what is wrong with a payload: it is not one JSON value of the kind's fields.
+// Check returns an error unless payload decodes strictly into the kind's payload type.
 func (k Kind) Check(payload []byte) error {
 	return Decode(payload, reflect.New(reflect.TypeOf(k.Payload)).Interface())
 }
 
-// Decode reads a payload strictly: an unknown field, one given twice and anything after the
-// value are refused.
+// Decode unmarshals a JSON payload, rejecting unknown fields, duplicate fields and trailing data.
 func Decode(payload []byte, into any) error {
 	if err := json.Unmarshal(payload, into, json.RejectUnknownMembers(true)); err != nil {
 		return fmt.Errorf("payload: %w", err)

@@ -2,22 +2,22 @@ package command
 
 import "time"
 
-// Logs reads what containers and services wrote.
+// Logs reads container and service logs.
 var Logs = Kind{Name: "resource.logs", Lane: LaneBulk, RetrySafe: true, Timeout: time.Minute, Payload: LogsIn{}}
 
-// LogsIn says what to read.
+// LogsIn selects the logs to read.
 type LogsIn struct {
-	Resources []string  `json:"resources"`        // whole ids
-	Tail      int       `json:"tail"`             // lines of each at most; 0 is as many as fit
-	Since     time.Time `json:"since,omitzero"`   // nothing older
-	Cursors   Cursors   `json:"cursors,omitzero"` // read on from here instead, where a resource has one
-	Wait      int       `json:"wait,omitempty"`   // seconds to wait for something to be there
+	Resources []string  `json:"resources"`        // IDs of the form "<module>/<id>"
+	Tail      int       `json:"tail"`             // maximum lines per resource; 0 means as many as fit
+	Since     time.Time `json:"since,omitzero"`   // omit older lines
+	Cursors   Cursors   `json:"cursors,omitzero"` // positions to resume from, overriding Tail and Since
+	Wait      int       `json:"wait,omitempty"`   // seconds to wait for new lines
 }
 
-// Cursors say, by resource, up to where somebody has read.
+// Cursors maps a resource ID to a read position in its log.
 type Cursors map[string]string
 
-// LogsOut is what was read, in the order asked for.
+// LogsOut holds the logs, in the requested order.
 type LogsOut struct {
 	Resources []Log `json:"resources"`
 }
@@ -26,7 +26,7 @@ type LogsOut struct {
 type Log struct {
 	Resource string `json:"resource"`
 	Text     string `json:"text"`             // whole lines
-	Cut      bool   `json:"cut,omitempty"`    // there was more before it than an answer carries
-	Cursor   string `json:"cursor,omitempty"` // to read on from
-	Note     string `json:"note,omitempty"`   // why there is nothing, or less than was asked for
+	Cut      bool   `json:"cut,omitempty"`    // earlier lines were dropped to fit [MaxOutput]
+	Cursor   string `json:"cursor,omitempty"` // position for the next request
+	Note     string `json:"note,omitempty"`   // why the log is empty or incomplete
 }

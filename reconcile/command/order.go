@@ -11,22 +11,22 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Order is a command on its way to a node.
+// Order is the signed message that delivers a command to a node.
 type Order struct {
 	Schema    int             `json:"schema"`
 	ID        string          `json:"id"`
 	Node      string          `json:"node"`
 	Epoch     int64           `json:"epoch"`
 	Kind      string          `json:"kind"`
-	By        string          `json:"by"`      // who asked for it
-	Expires   time.Time       `json:"expires"` // not begun after this
+	By        string          `json:"by"`      // requesting operator
+	Expires   time.Time       `json:"expires"` // deadline for starting the command
 	Payload   json.RawMessage `json:"payload"`
 	Signature []byte          `json:"signature,omitempty"`
 }
 
-// Sign puts the signature into an order.
+// Sign sets the order's Signature.
 func (o *Order) Sign(key ed25519.PrivateKey) error {
-	message, err := o.signed()
+	message, err := o.signingPayload()
 	if err != nil {
 		return err
 	}
@@ -34,28 +34,28 @@ func (o *Order) Sign(key ed25519.PrivateKey) error {
 	return nil
 }
 
-// signed prefixes the bytes with their purpose: the same key signs declarations.
-func (o *Order) signed() ([]byte, error) {
-	bare := *o
-	bare.Signature = nil
-	body, err := schema.Canonical(bare)
+// signingPayload adds a domain separation prefix, because the same key also signs declarations.
+func (o *Order) signingPayload() ([]byte, error) {
+	unsigned := *o
+	unsigned.Signature = nil
+	body, err := schema.Canonical(unsigned)
 	if err != nil {
 		return nil, fmt.Errorf("encode command %s: %w", o.ID, err)
 	}
 	return bytes.Join([][]byte{[]byte("mesh-command/1"), body}, []byte{0}), nil
 }
 
-// A Refusal is why a command was not done. Reason is one of docs/reference/reasons.md.
+// A Refusal is a command error with a reason code from docs/reference/reasons.md.
 type Refusal struct{ Reason, Message string }
 
 func (r *Refusal) Error() string { return r.Message }
 
-// Refuse makes a refusal.
+// Refuse returns a [*Refusal] with a formatted message.
 func Refuse(reason, format string, args ...any) error {
 	return &Refusal{Reason: reason, Message: fmt.Sprintf(format, args...)}
 }
 
-// ReasonOf is the reason an error gives; Failed of one that gives none.
+// ReasonOf returns the reason code of the [*Refusal] in err's chain, or [Failed] if there is none.
 func ReasonOf(err error) string {
 	var refusal *Refusal
 	if errors.As(err, &refusal) {
@@ -64,41 +64,41 @@ func ReasonOf(err error) string {
 	return Failed
 }
 
-// Verifier decides whether bytes are an order this node obeys.
+// Verifier authenticates the orders that a node receives.
 type Verifier struct {
 	Node  string
 	Key   ed25519.PublicKey
-	Epoch int64 // of the newest declaration seen
+	Epoch int64 // epoch of the newest declaration seen
 }
 
-// Verify decodes strictly and checks signature, node and epoch, in that order. Whether an order
-// has expired is asked when it is to be begun: [Order.Due].
+// Verify strictly decodes an order and checks its signature, node and epoch, in that order. Use [Order.Due]
+// to check expiry just before starting the command.
 func (v Verifier) Verify(data []byte) (Order, error) {
 	var o Order
 	if err := Decode(data, &o); err != nil {
-		return o, Refuse(Malformed, "the command cannot be read: %v", err)
+		return o, Refuse(Malformed, "malformed command: %v", err)
 	}
-	message, err := o.signed()
+	message, err := o.signingPayload()
 	if err != nil {
-		return o, Refuse(Malformed, "the command cannot be read: %v", err)
+		return o, Refuse(Malformed, "malformed command: %v", err)
 	}
 	switch {
 	case len(v.Key) != ed25519.PublicKeySize || !ed25519.Verify(v.Key, message, o.Signature):
 		return o, Refuse(WrongSignature, "the command is not signed by this mesh's declaration key")
 	case o.Node != v.Node:
-		return o, Refuse(OtherNode, "the command is for node %q, this is %q", o.Node, v.Node)
+		return o, Refuse(OtherNode, "the command is for node %q, but this node is %q", o.Node, v.Node)
 	case o.Schema > schema.Version:
-		return o, Refuse(Malformed, "the command is written in schema %d, this host knows %d", o.Schema, schema.Version)
+		return o, Refuse(Malformed, "the command uses schema %d, but this host supports only schema %d", o.Schema, schema.Version)
 	case o.Epoch < v.Epoch:
-		return o, Refuse(OldEpoch, "the command is of epoch %d, this node has seen %d", o.Epoch, v.Epoch)
+		return o, Refuse(OldEpoch, "the command is from epoch %d, but this node is at epoch %d", o.Epoch, v.Epoch)
 	}
 	return o, nil
 }
 
-// Due says whether an order may still be begun.
+// Due returns an error if the order has expired.
 func (o Order) Due(now time.Time) error {
 	if now.After(o.Expires) {
-		return Refuse(Expired, "the command was to be begun before %s, and by this machine's clock it is %s",
+		return Refuse(Expired, "the command expired at %s; this machine's clock reads %s",
 			o.Expires.UTC().Format(time.RFC3339), now.UTC().Format(time.RFC3339))
 	}
 	return nil

@@ -5,18 +5,18 @@ import "time"
 // Restart stops and starts containers and services, one after another.
 var Restart = Kind{Name: "resource.restart", Lane: LaneControl, Timeout: 15 * time.Minute, Payload: RestartIn{}}
 
-// RestartIn names whole ids. Their order is the declaration's.
+// RestartIn lists the resources to restart, as "<module>/<id>" in declaration order.
 type RestartIn struct {
 	Resources []string `json:"resources"`
 }
 
-// RestartOut is what became of each. After one that does not work the others are left alone.
+// RestartOut holds the result for each resource. After a failure, the remaining resources are skipped.
 type RestartOut struct {
 	Resources []Restarted `json:"resources"`
 }
 
-// Restarted is one resource. State is healthy (its health check says so), running (it has none),
-// failed, or untouched.
+// Restarted is the result for one resource. State is healthy (passed its health check), running (has no
+// health check), failed or untouched (skipped).
 type Restarted struct {
 	Resource string `json:"resource"`
 	State    string `json:"state"`
@@ -24,7 +24,7 @@ type Restarted struct {
 	Millis   int64  `json:"millis,omitempty"`
 }
 
-// The states of a [Restarted], beside [StateFailed].
+// States of a [Restarted], in addition to [StateFailed].
 const (
 	Healthy   = "healthy"
 	Running   = "running"

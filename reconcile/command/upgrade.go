@@ -2,14 +2,13 @@ package command
 
 import "time"
 
-// Upgrade has the host start anew with the program that is to run on the machine, which a package may have
-// replaced meanwhile.
+// Upgrade restarts the host with the currently installed binary, for example after a package upgrade.
 var Upgrade = Kind{
 	Name: "daemon.upgrade", Lane: LaneControl, RetrySafe: true, SelfTerminating: true, Timeout: 15 * time.Minute,
 	Roles: []string{RoleNode}, Payload: NodeIn{},
 }
 
-// UpgradeOut is which version of the host ran, and which runs.
+// UpgradeOut holds the host version before and after the upgrade.
 type UpgradeOut struct {
 	Before string `json:"before"`
 	After  string `json:"after"`

@@ -13,19 +13,19 @@ import (
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
-// Answered records what a node's host says of a command. It is an [inventory.Topic]: whose host
-// it is was checked. A host has no word about another node's commands.
+// Answered records a host's response to a command. It is an [inventory.Topic] handler, so the sender is
+// already authenticated as node. It ignores responses to other nodes' commands.
 func Answered(ctx context.Context, c *extension.Context, node string, d bus.Delivery) error {
 	var answer command.Answer
 	if err := command.Decode(d.Body, &answer); err != nil {
 		return inventory.Refuse(ctx, c.Store, d, err.Error())
 	}
 	answer.ID, answer.Reason = store.Text(answer.ID), store.Text(answer.Reason)
-	counts, err := believed(ctx, c, node, answer, d)
+	trusted, err := isTrustedAnswer(ctx, c, node, answer, d)
 	if err != nil {
 		return err
 	}
-	if !counts {
+	if !trusted {
 		return inventory.Refuse(ctx, c.Store, d, fmt.Sprintf("%s did not sign this answer to command %s", node, answer.ID))
 	}
 	return c.Transact(ctx, func(tx pgx.Tx) error {
@@ -39,8 +39,8 @@ UPDATE mesh.commands SET state = $3, accepted_at = mesh.mesh_now(), note = '' WH
 			}
 			return nil
 		case command.StateSucceeded, command.StateFailed:
-			return end(ctx, c, tx, node, answer.ID, outcome{answer.State, answer.Reason, answer.Message, answer.Result})
+			return finishCommand(ctx, c, tx, node, answer.ID, outcome{answer.State, answer.Reason, answer.Message, answer.Result})
 		}
-		return inventory.Refuse(ctx, c.Store, d, fmt.Sprintf("%q is no state that a host gives a command", answer.State))
+		return inventory.Refuse(ctx, c.Store, d, fmt.Sprintf("invalid command state %q in host response", answer.State))
 	})
 }

@@ -12,9 +12,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// believed says whether an answer may change anything: where the command's kind is attested, the node has to have
-// signed it.
-func believed(ctx context.Context, c *extension.Context, node string, answer command.Answer, d bus.Delivery) (bool, error) {
+// isTrustedAnswer reports whether a response may be recorded. Responses to attested commands must be signed
+// by the node.
+func isTrustedAnswer(ctx context.Context, c *extension.Context, node string, answer command.Answer, d bus.Delivery) (bool, error) {
 	var name string
 	var identity []byte
 	var signs bool
@@ -22,7 +22,7 @@ func believed(ctx context.Context, c *extension.Context, node string, answer com
 SELECT c.kind, n.identity, n.signs FROM mesh.commands c JOIN mesh.nodes n ON n.name = c.node
 WHERE c.node = $1 AND c.id = $2`, node, answer.ID).Scan(&name, &identity, &signs)
 	if errors.Is(err, pgx.ErrNoRows) {
-		return true, nil // it is of no command, and changes none
+		return true, nil // unknown command, so recording the response has no effect
 	}
 	if err != nil {
 		return false, fmt.Errorf("read command %s: %w", answer.ID, err)
@@ -32,7 +32,7 @@ WHERE c.node = $1 AND c.id = $2`, node, answer.ID).Scan(&name, &identity, &signs
 	}
 	signature, signed := d.Headers[command.SignatureHeader].([]byte)
 	if !signed && !signs {
-		// A host of an earlier version does one attested kind, and says of the others that it does not know them.
+		// Older hosts do not sign. Exec is the only attested kind they run; they report the others as failed.
 		return name == command.Exec.Name || answer.State == command.StateFailed, nil
 	}
 	return command.Attested(identity, node, d.Body, signature), nil

@@ -16,16 +16,16 @@ func (d *Dispatch) CreateBatch(ctx context.Context, tx pgx.Tx, b extension.Batch
 	for _, leaf := range b.Scope {
 		kind, known := d.host.Registry.CommandKind(leaf.Kind)
 		if !known {
-			return api.BatchOut{}, unknownKind(leaf.Kind)
+			return api.BatchOut{}, unknownKindError(leaf.Kind)
 		}
 		if !kind.Destructive {
-			return api.BatchOut{}, &api.Error{Code: api.CodeInvalidInput, Message: leaf.Kind + " destroys nothing", Remedy: "enqueue it without a batch"}
+			return api.BatchOut{}, &api.Error{Code: api.CodeInvalidInput, Message: leaf.Kind + " is not a destructive command", Remedy: "enqueue it without a batch"}
 		}
 	}
 	return d.host.Quorum.Create(ctx, tx, b)
 }
 
-// ReleaseBatch lets the held commands of a batch go out.
+// ReleaseBatch queues the held commands of an approved batch for delivery.
 func (d *Dispatch) ReleaseBatch(ctx context.Context, tx pgx.Tx, id string) error {
 	rows, err := tx.Query(ctx, `UPDATE mesh.commands SET state = $2, note = '' WHERE batch = $1 AND state = $3 RETURNING node`, id, command.StatePending, command.StateHeld)
 	if err != nil {
@@ -38,21 +38,21 @@ func (d *Dispatch) ReleaseBatch(ctx context.Context, tx pgx.Tx, id string) error
 	return d.host.Work.EnqueueMany(ctx, tx, workDeliver, nodes)
 }
 
-// CancelBatch ends the held commands of a batch.
-func (d *Dispatch) CancelBatch(ctx context.Context, tx pgx.Tx, id, why string) error {
+// CancelBatch cancels the held commands of a batch.
+func (d *Dispatch) CancelBatch(ctx context.Context, tx pgx.Tx, id, reason string) error {
 	_, err := tx.Exec(ctx, `
 UPDATE mesh.commands SET state = $2, message = $3, ended_at = mesh.mesh_now(), payload = NULL, note = '' WHERE batch = $1 AND state = $4`,
-		id, command.StateCancelled, why, command.StateHeld)
+		id, command.StateCancelled, reason, command.StateHeld)
 	if err != nil {
 		return fmt.Errorf("cancel batch %s: %w", id, err)
 	}
 	return nil
 }
 
-// pruneMany has many nodes tidied up as one batch: what an earlier declaration needed has to be fetched
-// again to go back to it.
-func (d *Dispatch) pruneMany(ctx context.Context, c *extension.MethodContext, in api.NodePruneManyIn) (api.BatchOut, error) {
-	batch := extension.Batch{Reason: in.Reason, By: c.Caller.Name, NotAfter: notAfter(c, int(batchWithin.Seconds()))}
+// handlePruneMany prunes several nodes as one batch. Pruning is destructive because a later rollback has to
+// download its artifacts again.
+func (d *Dispatch) handlePruneMany(ctx context.Context, c *extension.MethodContext, in api.NodePruneManyIn) (api.BatchOut, error) {
+	batch := extension.Batch{Reason: in.Reason, By: c.Caller.Name, NotAfter: startDeadline(c, int(batchStartTimeout.Seconds()))}
 	for _, node := range in.Nodes {
 		batch.Scope = append(batch.Scope, api.BatchLeaf{Subject: node, Kind: command.Prune.Name})
 	}

@@ -14,19 +14,19 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// notConnected is why a command waits whose node nobody speaks for.
+// notConnected is the note on a pending command whose node's queue has no consumer.
 const notConnected = "its host is not connected"
 
-// deliver gives a node's pending commands to the broker, once its host is there to take them.
-func (d *Dispatch) deliver(ctx context.Context, run *extension.Run, node string) (string, error) {
-	orders, err := pending(ctx, run.Context, node)
+// deliverCommands publishes a node's pending commands once its host is connected.
+func (d *Dispatch) deliverCommands(ctx context.Context, run *extension.Run, node string) (string, error) {
+	orders, err := readPendingOrders(ctx, run.Context, node)
 	if err != nil || len(orders) == 0 {
 		return extension.Done, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	queue, err := d.config.Bus.Inspect(ctx, bus.CommandQueue(node))
-	if errors.Is(err, bus.ErrNotFound) { // a broker that lost its data
+	if errors.Is(err, bus.ErrNotFound) { // the broker lost its data
 		err = bus.DeclareNode(ctx, d.config.Bus, node)
 	}
 	if err != nil {
@@ -39,7 +39,7 @@ func (d *Dispatch) deliver(ctx context.Context, run *extension.Run, node string)
 		})
 	}
 	for _, order := range orders {
-		if err := d.send(ctx, order); err != nil {
+		if err := d.signAndPublishOrder(ctx, order); err != nil {
 			return "", err
 		}
 		err := run.Tx(ctx, func(tx pgx.Tx) error {
@@ -54,7 +54,7 @@ func (d *Dispatch) deliver(ctx context.Context, run *extension.Run, node string)
 	return extension.Done, nil
 }
 
-func pending(ctx context.Context, c *extension.Context, node string) ([]command.Order, error) {
+func readPendingOrders(ctx context.Context, c *extension.Context, node string) ([]command.Order, error) {
 	rows, err := c.Store.Query(ctx, `
 SELECT id, kind, payload, asked_by, not_after FROM mesh.commands
 WHERE node = $1 AND state = $2 AND not_after > mesh.mesh_now() ORDER BY asked_at, id`, node, command.StatePending)
@@ -73,7 +73,7 @@ WHERE node = $1 AND state = $2 AND not_after > mesh.mesh_now() ORDER BY asked_at
 	return orders, nil
 }
 
-func (d *Dispatch) send(ctx context.Context, order command.Order) error {
+func (d *Dispatch) signAndPublishOrder(ctx context.Context, order command.Order) error {
 	order.Epoch = d.config.Epoch
 	if err := order.Sign(d.config.Key); err != nil {
 		return err

@@ -16,13 +16,13 @@ import (
 //go:embed migrations/*.sql
 var migrationFiles embed.FS
 
-// The work kinds of this extension. The key of the first is a node.
+// Work kinds of this extension. workDeliver is keyed by node name.
 const (
 	workDeliver = "command.deliver"
 	workSweep   = "command.sweep"
 )
 
-// Config of the extension.
+// Config holds the dependencies of the dispatch extension.
 type Config struct {
 	Bus   *bus.Conn
 	Key   ed25519.PrivateKey // the declaration key
@@ -35,24 +35,24 @@ type Dispatch struct {
 	host   *extension.Context
 }
 
-// New makes the extension's state.
+// New returns a Dispatch with the given configuration.
 func New(config Config) *Dispatch { return &Dispatch{config: config} }
 
-// Extension is what the controller registers.
+// Extension returns the extension to register with the controller.
 func (d *Dispatch) Extension() extension.Extension {
 	return extension.Extension{
-		Name:         "commands", // as its table and its methods
+		Name:         "commands", // matches the table and API group names
 		Requires:     []string{"inventory", "delivery", "quorum"},
 		Migrations:   store.Embedded(migrationFiles, "commands"),
 		CommandKinds: []command.Kind{command.Logs, command.Restart, command.Exec, command.Prune, command.Collect, command.RemoveVolume},
 		Gives:        extension.Ports{Commands: d},
 		API: func(host *extension.Context) []extension.Method {
 			d.host = host
-			return d.methods()
+			return d.apiMethods()
 		},
 		Reconcilers: []extension.Reconciler{
-			{Name: workDeliver, ShardBy: extension.ShardNode, Run: d.deliver},
-			{Name: workSweep, ShardBy: extension.ShardNone, Run: d.sweep, Periodic: []extension.Periodic{{Key: "all", Every: 5 * time.Second}}},
+			{Name: workDeliver, ShardBy: extension.ShardNode, Run: d.deliverCommands},
+			{Name: workSweep, ShardBy: extension.ShardNone, Run: d.sweepCommands, Periodic: []extension.Periodic{{Key: "all", Every: 5 * time.Second}}},
 		},
 		Catalog: extension.Catalog{Actions: []string{
 			api.ResourceLogs.Action, api.ResourceRestart.Action, api.ResourceExec.Action, api.ResourceRunning.Action, api.NodePrune.Action, api.NodeCollect.Action, api.NodeUpgrade.Action,
@@ -61,26 +61,26 @@ func (d *Dispatch) Extension() extension.Extension {
 	}
 }
 
-func (d *Dispatch) methods() []extension.Method {
+func (d *Dispatch) apiMethods() []extension.Method {
 	type mc = extension.MethodContext
 	node := extension.Options{Resources: extension.On("node", func(in api.NodeCommandIn) string { return in.Node })}
 	return []extension.Method{
-		extension.Handle(api.ResourceLogs, extension.Options{Resources: extension.On("module", func(in api.ResourceLogsIn) string { return in.Module })}, logs),
-		extension.Handle(api.ResourceRestart, extension.Options{Resources: extension.On("module", func(in api.Target) string { return in.Module })}, restart),
-		extension.Handle(api.ResourceExec, extension.Options{Resources: extension.On("module", func(in api.ResourceExecIn) string { return in.Module })}, exec),
+		extension.Handle(api.ResourceLogs, extension.Options{Resources: extension.On("module", func(in api.ResourceLogsIn) string { return in.Module })}, handleLogs),
+		extension.Handle(api.ResourceRestart, extension.Options{Resources: extension.On("module", func(in api.Target) string { return in.Module })}, handleRestart),
+		extension.Handle(api.ResourceExec, extension.Options{Resources: extension.On("module", func(in api.ResourceExecIn) string { return in.Module })}, handleExec),
 		extension.Handle(api.ResourceRunning, extension.Options{Resources: extension.On("module", func(in api.Target) string { return in.Module })}, func(ctx context.Context, m *mc, in api.Target) (api.ResourceRunningOut, error) {
-			nodes, err := running(ctx, m.Tx, in)
+			nodes, err := resolveTarget(ctx, m.Tx, in)
 			return api.ResourceRunningOut{Nodes: nodes}, err
 		}),
 		extension.Handle(api.VolumeList, extension.Options{}, listVolumes),
 		extension.Handle(api.VolumeRemove, extension.Options{Resources: extension.OnAll(volumeScope, "module", "node")}, removeVolume),
-		extension.Handle(api.NodePrune, node, ofNode(command.Prune)),
-		extension.Handle(api.NodePruneMany, extension.Options{}, d.pruneMany),
-		extension.Handle(api.NodeUpgrade, node, ofNode(command.Upgrade)),
-		extension.Handle(api.NodeCollect, node, ofNode(command.Collect)),
-		extension.Handle(api.CommandWatch, extension.Options{LongPoll: true, Own: true}, watch),
+		extension.Handle(api.NodePrune, node, nodeCommandHandler(command.Prune)),
+		extension.Handle(api.NodePruneMany, extension.Options{}, d.handlePruneMany),
+		extension.Handle(api.NodeUpgrade, node, nodeCommandHandler(command.Upgrade)),
+		extension.Handle(api.NodeCollect, node, nodeCommandHandler(command.Collect)),
+		extension.Handle(api.CommandWatch, extension.Options{LongPoll: true, Own: true}, watchCommands),
 		extension.Handle(api.CommandCancel, extension.Options{Own: true}, func(ctx context.Context, m *mc, in api.CommandRef) (api.None, error) {
-			return api.None{}, cancel(ctx, m.Tx, in.IDs, m.Caller.Name)
+			return api.None{}, cancelCommands(ctx, m.Tx, in.IDs, m.Caller.Name)
 		}),
 	}
 }

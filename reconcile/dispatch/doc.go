@@ -1,12 +1,10 @@
-// Package dispatch is the extension that has hosts do something once: read a log, restart a
-// container. What a node should be is none of its business; that is declared.
+// Package dispatch is the extension that sends one-off commands to hosts, such as reading logs or restarting
+// a container. Desired state is handled by package delivery instead.
 //
-// A command is a row, written in the transaction of whoever enqueues it. The reconciler
-// command.deliver signs it and gives it to the broker while the node's host reads its queue,
-// and only then: nothing waits in a queue that nobody can take it back from. The host says that
-// it accepted a command, and later what came of it.
+// A command is a database row, written in the caller's transaction. The command.deliver reconciler signs and
+// publishes it only while the host is consuming its queue, because a message waiting in the broker could not
+// be cancelled. The host responds when it accepts the command, and again with the result.
 //
-// The sweeper ends what no host accepted in time, and what a host accepted and did not answer;
-// it has a command delivered again that was given to the broker and accepted by nobody. A host
-// knows a command by its id, so that one delivered twice is done once.
+// A periodic sweep expires commands that were not accepted or completed in time, and resends those that were
+// published but not accepted. Hosts deduplicate by command ID, so a command delivered twice runs once.
 package dispatch

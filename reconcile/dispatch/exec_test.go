@@ -8,7 +8,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func TestACommandRunsInOneContainer(t *testing.T) {
+func TestSelectSingleContainer(t *testing.T) {
 	t.Parallel()
 	server := api.RunningResource{ID: "db/server", Type: schema.TypeContainer}
 	backup := api.RunningResource{ID: "db/backup", Type: schema.TypeContainer}
@@ -16,22 +16,22 @@ func TestACommandRunsInOneContainer(t *testing.T) {
 	on := func(node string, resources ...api.RunningResource) api.NodeResources {
 		return api.NodeResources{Node: node, Resources: resources}
 	}
-	if node, resource, err := oneContainer([]api.NodeResources{on("n1", daemon, server)}); err != nil || node != "n1" || resource != "db/server" {
-		t.Errorf("it is %s on %s: %v", resource, node, err)
+	if node, resource, err := selectSingleContainer([]api.NodeResources{on("n1", daemon, server)}); err != nil || node != "n1" || resource != "db/server" {
+		t.Errorf("selected %s on %s, err = %v; want db/server on n1", resource, node, err)
 	}
 	for _, c := range []struct {
 		found           []api.NodeResources
 		message, remedy string
 	}{
-		{[]api.NodeResources{on("n1", server), on("n2", server)}, "db runs on n1, n2", "say which: --node n1"},
-		{[]api.NodeResources{on("n1", server, backup)}, "db has 2 containers", "say which: db/server, or db/backup"},
+		{[]api.NodeResources{on("n1", server), on("n2", server)}, "db runs on n1, n2", "choose one: --node n1"},
+		{[]api.NodeResources{on("n1", server, backup)}, "db has 2 containers", "choose one: db/server, or db/backup"},
 		// Choosing a node would not help.
-		{[]api.NodeResources{on("n1", daemon), on("n2", daemon)}, "db/daemon is a service: it runs on the machine itself, where the mesh runs no commands", "log in to n1"},
+		{[]api.NodeResources{on("n1", daemon), on("n2", daemon)}, "db/daemon is a service: exec works only in containers", "log in to n1"},
 	} {
-		_, _, err := oneContainer(c.found)
+		_, _, err := selectSingleContainer(c.found)
 		var problem *api.Error
 		if !errors.As(err, &problem) || problem.Message != c.message || problem.Remedy != c.remedy {
-			t.Errorf("%v: %+v", c.found, err)
+			t.Errorf("%v: err = %#v, want message %q and remedy %q", c.found, err, c.message, c.remedy)
 		}
 	}
 }

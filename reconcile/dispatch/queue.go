@@ -17,12 +17,12 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// Enqueue writes a pending command in the caller's transaction. The same key on the same node
-// gives the command that is there.
+// Enqueue stores a command in the caller's transaction and returns its ID. If the node already has a command
+// with the same non-empty key, it returns that command's ID.
 func (d *Dispatch) Enqueue(ctx context.Context, tx pgx.Tx, in extension.Command) (string, error) {
 	kind, known := d.host.Registry.CommandKind(in.Kind)
 	if !known {
-		return "", unknownKind(in.Kind)
+		return "", unknownKindError(in.Kind)
 	}
 	payload, err := json.Marshal(in.Payload)
 	if err == nil {
@@ -42,7 +42,7 @@ func (d *Dispatch) Enqueue(ctx context.Context, tx pgx.Tx, in extension.Command)
 		}
 	}
 	id := rand.Text()
-	// The update changes nothing; it is there for the row to be returned.
+	// The no-op update makes RETURNING yield the existing row on conflict.
 	err = tx.QueryRow(ctx, `
 INSERT INTO mesh.commands (id, node, kind, key, payload, asked_by, not_after, timeout, batch, state, note) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)
 ON CONFLICT (node, key) WHERE key <> '' DO UPDATE SET key = excluded.key RETURNING id`,
@@ -53,18 +53,18 @@ ON CONFLICT (node, key) WHERE key <> '' DO UPDATE SET key = excluded.key RETURNI
 	return id, d.host.Work.Enqueue(ctx, tx, workDeliver, in.Node, time.Time{})
 }
 
-func unknownKind(name string) error {
+func unknownKindError(name string) error {
 	return &api.Error{Code: api.CodeInvalidInput, Message: "no extension registers the command kind " + name}
 }
 
-// Cancel ends a command. One that its host has accepted is done all the same, and what comes of
-// it is not recorded.
+// Cancel cancels a command. If the host has already accepted it, it still runs, but its result is discarded.
 func (d *Dispatch) Cancel(ctx context.Context, tx pgx.Tx, id string) error {
-	return cancel(ctx, tx, []string{id}, "")
+	return cancelCommands(ctx, tx, []string{id}, "")
 }
 
-// cancel ends the open ones among commands: of one asker, or whoever's where by is empty.
-func cancel(ctx context.Context, tx pgx.Tx, ids []string, by string) error {
+// cancelCommands cancels the unfinished commands in ids. If by is set, only that requester's commands are
+// affected.
+func cancelCommands(ctx context.Context, tx pgx.Tx, ids []string, by string) error {
 	_, err := tx.Exec(ctx, `
 UPDATE mesh.commands SET state = $3, ended_at = mesh.mesh_now(), payload = NULL
 WHERE id = ANY($1) AND ended_at IS NULL AND ($2 = '' OR asked_by = $2)`, ids, by, command.StateCancelled)
@@ -74,32 +74,33 @@ WHERE id = ANY($1) AND ended_at IS NULL AND ($2 = '' OR asked_by = $2)`, ids, by
 	return nil
 }
 
-// outcome is how a command ends.
+// outcome is the final state and result of a command.
 type outcome struct {
 	state, reason, message string
 	result                 []byte
 }
 
-// end records the end of an open command and wakes the reconciler that its key begins with.
-func end(ctx context.Context, c *extension.Context, tx pgx.Tx, node, id string, o outcome) error {
+// finishCommand records a command's outcome. If its key has the form "<reconciler>:<work key>:...", that
+// reconciler is queued.
+func finishCommand(ctx context.Context, c *extension.Context, tx pgx.Tx, node, id string, o outcome) error {
 	var key string
 	err := tx.QueryRow(ctx, `
 UPDATE mesh.commands SET state = $3, reason = $4, message = $5, result = $6, ended_at = mesh.mesh_now(), payload = NULL, note = ''
 WHERE node = $1 AND id = $2 AND ended_at IS NULL RETURNING key`, node, id, o.state, o.reason, store.Text(o.message), o.result).Scan(&key)
 	if errors.Is(err, pgx.ErrNoRows) {
-		return nil // it has ended, and stays as it did
+		return nil // already finished; keep the first outcome
 	}
 	if err != nil {
-		return fmt.Errorf("end command %s: %w", id, err)
+		return fmt.Errorf("record outcome of command %s: %w", id, err)
 	}
 	if o.state == command.StateExpired || o.state == command.StateTimedOut {
-		if err := c.Desired.Invalidate(ctx, tx, node); err != nil { // the node's own controller looks at it
+		if err := c.Desired.Invalidate(ctx, tx, node); err != nil { // have the node's state reconciled again
 			return err
 		}
 	}
 	reconciler, rest, _ := strings.Cut(key, ":")
-	if of, _, found := strings.Cut(rest, ":"); found && of != "" && c.Registry.Reconciles(reconciler) {
-		return c.Work.Enqueue(ctx, tx, reconciler, of, time.Time{})
+	if workKey, _, found := strings.Cut(rest, ":"); found && workKey != "" && c.Registry.Reconciles(reconciler) {
+		return c.Work.Enqueue(ctx, tx, reconciler, workKey, time.Time{})
 	}
 	return nil
 }

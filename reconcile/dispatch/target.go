@@ -14,8 +14,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// running gives the containers and services of a target that nodes were told to run, by node.
-func running(ctx context.Context, q inventory.Queryer, t api.Target) ([]api.NodeResources, error) {
+// resolveTarget returns the containers and services that match t in each node's last pushed declaration.
+func resolveTarget(ctx context.Context, q inventory.Queryer, t api.Target) ([]api.NodeResources, error) {
 	rows, err := q.Query(ctx, `
 SELECT d.node, r->>'id', r->>'type'
 FROM (SELECT DISTINCT ON (node) node, body FROM mesh.declarations WHERE $1 = '' OR node = $1 ORDER BY node, epoch DESC, generation DESC) d,
@@ -44,43 +44,43 @@ WHERE split_part(r->>'id', '/', 1) = $2 ORDER BY d.node, place`, t.Node, t.Modul
 		return nil, fmt.Errorf("read declarations: %w", err)
 	}
 	if len(found) == 0 {
-		told := len(others) > 0
-		if !told { // or it has no resources at all
+		pushed := len(others) > 0
+		if !pushed { // the module may have been pushed without any resources
 			err = q.QueryRow(ctx, `
 SELECT EXISTS (SELECT FROM (SELECT DISTINCT ON (node) body FROM mesh.declarations WHERE $1 = '' OR node = $1 ORDER BY node, epoch DESC, generation DESC) d
-  WHERE d.body->'modules' ? $2)`, t.Node, t.Module).Scan(&told)
+  WHERE d.body->'modules' ? $2)`, t.Node, t.Module).Scan(&pushed)
 			if err != nil {
 				return nil, fmt.Errorf("read declarations: %w", err)
 			}
 		}
-		return nil, notRunning(t, told, others)
+		return nil, targetNotFoundError(t, pushed, others)
 	}
 	return found, nil
 }
 
-// notRunning says why a target is nothing that runs. told is whether a node has the module at all,
-// others are its resources, by type.
-func notRunning(t api.Target, told bool, others map[string]string) error {
+// targetNotFoundError explains why t matches no container or service. pushed reports whether the module was
+// pushed to a matching node, and others maps its remaining resource names to their types.
+func targetNotFoundError(t api.Target, pushed bool, others map[string]string) error {
 	problem := &api.Error{Code: api.CodeNotFound, Remedy: "mesh status lists modules and the nodes that have them"}
-	kind, there := others[t.Resource]
+	kind, exists := others[t.Resource]
 	switch {
-	case !told && t.Node != "":
-		problem.Message = "node " + t.Node + " was not told to run module " + t.Module
-	case !told:
-		problem.Message = "no node was told to run module " + t.Module
+	case !pushed && t.Node != "":
+		problem.Message = "module " + t.Module + " is not deployed on node " + t.Node
+	case !pushed:
+		problem.Message = "module " + t.Module + " is not deployed on any node"
 	case t.Resource == "" || len(others) == 0:
 		problem.Message = "module " + t.Module + " has neither containers nor services"
 		problem.Remedy = "mesh graph shows the modules that it requires"
-	case there && kind != schema.TypeContainer && kind != schema.TypeService:
-		problem.Message = fmt.Sprintf("%s/%s is no container and no service: it is of type %s", t.Module, t.Resource, kind)
+	case exists && kind != schema.TypeContainer && kind != schema.TypeService:
+		problem.Message = fmt.Sprintf("%s/%s is not a container or service: its type is %s", t.Module, t.Resource, kind)
 	default:
 		problem.Message = fmt.Sprintf("module %s has no resource %q", t.Module, t.Resource)
-		problem.Remedy = "there are " + strings.Join(slices.Sorted(maps.Keys(others)), ", ")
+		problem.Remedy = "available resources: " + strings.Join(slices.Sorted(maps.Keys(others)), ", ")
 	}
 	return problem
 }
 
-func idsOf(resources []api.RunningResource) []string {
+func resourceIDs(resources []api.RunningResource) []string {
 	ids := make([]string, len(resources))
 	for i, resource := range resources {
 		ids[i] = resource.ID

@@ -7,7 +7,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/command"
 )
 
-func TestTruncatedExecIsNoSuccess(t *testing.T) {
+func TestTruncatedExecFails(t *testing.T) {
 	t.Parallel()
 	for result, want := range map[string]string{
 		`{"exitCode":0}`:            command.StateSucceeded,

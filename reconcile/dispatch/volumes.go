@@ -38,7 +38,7 @@ func removeVolume(ctx context.Context, c *extension.MethodContext, in api.Volume
 	if err := checkRemovable(ctx, c, in); err != nil {
 		return api.CommandsOut{}, err
 	}
-	out, err := enqueue(ctx, c, command.RemoveVolume, in.Within, map[string]any{in.Node: command.RemoveVolumeIn{Module: in.Module, Name: in.Name}})
+	out, err := enqueuePerNode(ctx, c, command.RemoveVolume, in.Within, map[string]any{in.Node: command.RemoveVolumeIn{Module: in.Module, Name: in.Name}})
 	if err != nil {
 		return out, err
 	}

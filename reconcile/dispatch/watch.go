@@ -13,32 +13,32 @@ import (
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
-// How long a watch waits for news, and how often it looks for them: any controller may have
-// taken the host's answer.
+// Long-poll timing for watchCommands. It polls the database because another controller may have recorded the
+// response.
 const (
-	watchFor  = 10 * time.Second
-	watchPoll = 50 * time.Millisecond
+	watchTimeout      = 10 * time.Second
+	watchPollInterval = 50 * time.Millisecond
 )
 
-// watch waits until something is other than the caller knows, or for a while. A result is read
-// by whoever asked for it, and by nobody else.
-func watch(ctx context.Context, c *extension.MethodContext, in api.CommandWatchIn) (api.CommandsOut, error) {
-	ctx, cancel := c.Linger(ctx, watchFor)
+// watchCommands waits until the commands' state differs from in.Known or watchTimeout expires. Callers see
+// only their own commands.
+func watchCommands(ctx context.Context, c *extension.MethodContext, in api.CommandWatchIn) (api.CommandsOut, error) {
+	ctx, cancel := c.Linger(ctx, watchTimeout)
 	defer cancel()
 	for {
-		out, err := read(context.WithoutCancel(ctx), c.Store, in.IDs, c.Caller.Name)
+		out, err := readCommands(context.WithoutCancel(ctx), c.Store, in.IDs, c.Caller.Name)
 		if err != nil || out.Known != in.Known || ctx.Err() != nil {
 			return out, err
 		}
 		select {
 		case <-ctx.Done():
 			return out, nil
-		case <-time.After(watchPoll):
+		case <-time.After(watchPollInterval):
 		}
 	}
 }
 
-func read(ctx context.Context, q inventory.Queryer, ids []string, by string) (api.CommandsOut, error) {
+func readCommands(ctx context.Context, q inventory.Queryer, ids []string, by string) (api.CommandsOut, error) {
 	out := api.CommandsOut{Commands: []api.Command{}}
 	rows, err := q.Query(ctx, `
 SELECT id, node, kind, state, ended_at IS NOT NULL, note, reason, message, result FROM mesh.commands
@@ -47,13 +47,13 @@ WHERE id = ANY($1) AND asked_by = $2 ORDER BY node, id`, ids, by)
 		return out, fmt.Errorf("read commands: %w", err)
 	}
 	var known strings.Builder
-	out.Commands, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (one api.Command, err error) {
+	out.Commands, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (cmd api.Command, err error) {
 		var result []byte
-		err = row.Scan(&one.ID, &one.Node, &one.Kind, &one.State, &one.Ended, &one.Note, &one.Reason, &one.Message, &result)
-		one.Result = result
-		failIfTruncated(&one)
-		fmt.Fprintf(&known, "%s %s %s;", one.ID, one.State, one.Note)
-		return one, err
+		err = row.Scan(&cmd.ID, &cmd.Node, &cmd.Kind, &cmd.State, &cmd.Ended, &cmd.Note, &cmd.Reason, &cmd.Message, &result)
+		cmd.Result = result
+		failIfTruncated(&cmd)
+		fmt.Fprintf(&known, "%s %s %s;", cmd.ID, cmd.State, cmd.Note)
+		return cmd, err
 	})
 	if err != nil {
 		return out, fmt.Errorf("read commands: %w", err)
