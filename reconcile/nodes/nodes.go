@@ -1,5 +1,5 @@
-// Package nodes is the extension node-controllers. It says in events how nodes fare: that one fails or
-// has recovered, falls silent or is heard again.
+// Package nodes implements the node-controllers extension. It tracks node health and publishes an event when
+// a node fails, recovers, stops reporting or reports again.
 package nodes
 
 import (
@@ -19,69 +19,70 @@ import (
 //go:embed migrations/*.sql
 var migrations embed.FS
 
-// Extension is what the controller registers.
+// Extension returns the extension to register with the controller.
 func Extension() extension.Extension {
-	var began time.Time // when this controller began to hear of nodes
+	var startedAt time.Time // when this controller started receiving reports
 	return extension.Extension{
 		Name:           "node-controllers",
 		Requires:       []string{"inventory"},
 		Migrations:     extension.Migrations(migrations, "node-controllers"),
-		StatusHandlers: []extension.StatusHandler{health},
+		StatusHandlers: []extension.StatusHandler{updateNodeHealth},
 		Reconcilers: []extension.Reconciler{{
 			Name: "node.silence", ShardBy: extension.ShardNone, Run: func(ctx context.Context, run *extension.Run, _ string) (string, error) {
-				if run.Clock.Now().Sub(began) < api.SilentAfter {
-					return extension.Done, nil // while no controller was there nobody was heard
+				if run.Clock.Now().Sub(startedAt) < api.SilentAfter {
+					return extension.Done, nil // give nodes time to report after controller downtime
 				}
-				return extension.Done, silence(ctx, run)
+				return extension.Done, markSilentNodes(ctx, run)
 			}, Periodic: []extension.Periodic{{Key: "all", Every: 15 * time.Second}},
 		}},
-		Start: func(_ context.Context, c *extension.Context) error { began = c.Clock.Now(); return nil },
+		Start: func(_ context.Context, c *extension.Context) error { startedAt = c.Clock.Now(); return nil },
 	}
 }
 
-func about(node string) extension.Resource { return extension.Resource{Type: "node", ID: node} }
+func eventSubject(node string) extension.Resource { return extension.Resource{Type: "node", ID: node} }
 
-// fares is how a node was when it last reported.
-type fares struct {
+// nodeHealth is a node's health as of its last report.
+type nodeHealth struct {
 	healthy, silent bool
 	cause           string
 }
 
-// health compares a report with the one before.
-func health(ctx context.Context, c *extension.Context, tx pgx.Tx, report schema.Report) error {
-	now := fares{healthy: true}
+// updateNodeHealth stores the health derived from a report and publishes events for any change.
+func updateNodeHealth(ctx context.Context, c *extension.Context, tx pgx.Tx, report schema.Report) error {
+	current := nodeHealth{healthy: true}
 	if api.ApplyFailed(report.Outcome) {
-		now = fares{cause: report.Cause}
+		current = nodeHealth{cause: report.Cause}
 	}
 	for _, resource := range report.Resources {
-		if now.healthy && resource.Failing() {
-			now = fares{cause: resource.ID + ": " + resource.Message}
+		if current.healthy && resource.Failing() {
+			current = nodeHealth{cause: resource.ID + ": " + resource.Message}
 		}
 	}
-	before := fares{healthy: true}
+	before := nodeHealth{healthy: true}
 	err := tx.QueryRow(ctx, `SELECT healthy, silent, cause FROM mesh.node_health WHERE node = $1 FOR UPDATE`, report.Node).
 		Scan(&before.healthy, &before.silent, &before.cause)
 	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
-		return fmt.Errorf("read how node %s fared: %w", report.Node, err)
+		return fmt.Errorf("read health of node %s: %w", report.Node, err)
 	}
 	_, err = tx.Exec(ctx, `
 INSERT INTO mesh.node_health (node, healthy, cause) VALUES ($1, $2, left($3, 2000))
-ON CONFLICT (node) DO UPDATE SET healthy = excluded.healthy, cause = excluded.cause, silent = false, silent_since = NULL, heard = excluded.heard`, report.Node, now.healthy, now.cause)
+ON CONFLICT (node) DO UPDATE SET healthy = excluded.healthy, cause = excluded.cause, silent = false, silent_since = NULL, heard = excluded.heard`,
+		report.Node, current.healthy, current.cause)
 	if err != nil {
-		return fmt.Errorf("record how node %s fares: %w", report.Node, err)
+		return fmt.Errorf("record health of node %s: %w", report.Node, err)
 	}
 	var events []extension.Event
 	if before.silent {
-		events = append(events, extension.Event{Type: "node.heard", Subject: about(report.Node)})
+		events = append(events, extension.Event{Type: "node.heard", Subject: eventSubject(report.Node)})
 	}
-	if before.healthy != now.healthy {
-		event := extension.Event{Type: "node.recovered", Subject: about(report.Node)}
-		if !now.healthy {
-			event.Type, event.Data = "node.failing", map[string]string{"cause": now.cause}
+	if before.healthy != current.healthy {
+		event := extension.Event{Type: "node.recovered", Subject: eventSubject(report.Node)}
+		if !current.healthy {
+			event.Type, event.Data = "node.failing", map[string]string{"cause": current.cause}
 		}
 		events = append(events, event)
 	}
-	if before.silent { // something may have waited for it
+	if before.silent { // pending placements may be waiting for this node
 		if err := c.Work.Enqueue(ctx, tx, extension.PlaceKind, extension.PlaceKey, time.Time{}); err != nil {
 			return err
 		}
@@ -89,33 +90,33 @@ ON CONFLICT (node) DO UPDATE SET healthy = excluded.healthy, cause = excluded.ca
 	return c.Events.Publish(ctx, tx, events...)
 }
 
-// silence finds the nodes that have not been heard of for too long, and forgets those that are no more.
-func silence(ctx context.Context, run *extension.Run) error {
+// markSilentNodes flags the nodes whose last report is too old, and deletes the health rows of removed nodes.
+func markSilentNodes(ctx context.Context, run *extension.Run) error {
 	return run.Tx(ctx, func(tx pgx.Tx) error {
 		_, err := tx.Exec(ctx, `
 DELETE FROM mesh.node_health h WHERE NOT EXISTS (SELECT FROM mesh.nodes n WHERE n.name = h.node)`)
 		if err != nil {
-			return fmt.Errorf("forget nodes: %w", err)
+			return fmt.Errorf("delete health of removed nodes: %w", err)
 		}
 		rows, err := tx.Query(ctx, `
 UPDATE mesh.node_health SET silent = true, silent_since = mesh.mesh_now() WHERE NOT silent AND heard < mesh.mesh_now() - $1::interval RETURNING node`, api.SilentAfter)
 		if err != nil {
-			return fmt.Errorf("look for silent nodes: %w", err)
+			return fmt.Errorf("mark silent nodes: %w", err)
 		}
 		silent, err := pgx.CollectRows(rows, pgx.RowTo[string])
 		if err != nil {
-			return fmt.Errorf("look for silent nodes: %w", err)
+			return fmt.Errorf("mark silent nodes: %w", err)
 		}
-		// Where most are silent it is rather the mesh that hears nobody. Once that is over nobody is to be taken
-		// for lost who has not spoken yet.
+		// If most nodes are silent, the fault is probably in the control plane. Keep resetting their timers,
+		// so that they are not treated as lost before they can report again.
 		_, err = tx.Exec(ctx, `
 UPDATE mesh.node_health SET silent_since = mesh.mesh_now()
 WHERE silent AND (SELECT 2 * count(*) FILTER (WHERE silent) > count(*) FROM mesh.node_health)`)
 		if err != nil {
-			return fmt.Errorf("look for silent nodes: %w", err)
+			return fmt.Errorf("reset silence timers: %w", err)
 		}
 		for _, node := range silent {
-			if err := run.Events.Publish(ctx, tx, extension.Event{Type: "node.silent", Subject: about(node)}); err != nil {
+			if err := run.Events.Publish(ctx, tx, extension.Event{Type: "node.silent", Subject: eventSubject(node)}); err != nil {
 				return err
 			}
 		}

@@ -1,9 +1,10 @@
-// Package rollout is the extension that pushes to many nodes in waves, whether or not anybody watches.
+// Package rollout is the extension that pushes to many nodes in waves, without a client having to stay
+// connected.
 //
-// A wave goes out when every node of those before has applied what it was told and has worked since, for as
-// long as was asked. Where one does not, or would become something else than the plan that was shown, the
-// rollout pauses and says why; nobody's push is undone, since each host puts back by itself what does not
-// work. It does what an operator could do by hand, through the same methods.
+// A wave starts once every node of the earlier waves has applied its declaration and stayed healthy for the
+// soak time. If a node fails, or its desired state no longer matches the reviewed plan, the rollout pauses
+// and records why. It undoes no pushes, because each host rolls back its own failed updates. Rollouts use the
+// same API methods as an operator.
 package rollout
 
 import (
@@ -28,18 +29,18 @@ import (
 //go:embed migrations/*.sql
 var migrations embed.FS
 
-// The reconciler and its periodic key. Whichever key it is woken by, it looks at every rollout.
+// The reconciler's name and periodic key. It processes all rollouts, regardless of the key.
 const (
-	kind = "rollout"
-	all  = "all"
+	workKind    = "rollout"
+	periodicKey = "all"
 )
 
-// Extension is what the controller registers.
+// Extension returns the extension to register with the controller.
 func Extension() extension.Extension {
 	type mc = extension.MethodContext
 	change := func(from []string, to string) func(context.Context, *mc, api.RolloutRef) (api.Rollout, error) {
 		return func(ctx context.Context, c *mc, in api.RolloutRef) (api.Rollout, error) {
-			return turn(ctx, c, in.ID, from, to)
+			return transitionRollout(ctx, c, in.ID, from, to)
 		}
 	}
 	return extension.Extension{
@@ -49,24 +50,26 @@ func Extension() extension.Extension {
 		API: func(*extension.Context) []extension.Method {
 			return []extension.Method{
 				extension.Handle(api.RolloutList, extension.Options{}, func(ctx context.Context, c *mc, _ api.None) (api.RolloutListOut, error) {
-					rollouts, err := read(ctx, c.Tx, `ORDER BY created DESC, id LIMIT 50`)
+					rollouts, err := queryRollouts(ctx, c.Tx, `ORDER BY created DESC, id LIMIT 50`)
 					return api.RolloutListOut{Rollouts: rollouts}, err
 				}),
-				extension.Handle(api.RolloutStart, extension.Options{Resources: extension.OnEach("node", func(in api.RolloutStartIn) []string { return slices.Sorted(maps.Keys(in.Plans)) })}, start),
-				extension.Handle(api.RolloutResume, extension.Options{}, resume),
+				extension.Handle(api.RolloutStart, extension.Options{
+					Resources: extension.OnEach("node", func(in api.RolloutStartIn) []string { return slices.Sorted(maps.Keys(in.Plans)) }),
+				}, startRollout),
+				extension.Handle(api.RolloutResume, extension.Options{}, resumeRollout),
 				extension.Handle(api.RolloutPause, extension.Options{}, change([]string{api.RolloutRunning}, api.RolloutPaused)),
 				extension.Handle(api.RolloutCancel, extension.Options{}, change([]string{api.RolloutRunning, api.RolloutPaused}, api.RolloutCancelled)),
 			}
 		},
 		Reconcilers: []extension.Reconciler{{
-			Name: kind, ShardBy: extension.ShardNone, Run: reconcile, Periodic: []extension.Periodic{{Key: all, Every: 30 * time.Second}},
+			Name: workKind, ShardBy: extension.ShardNone, Run: reconcileRollouts, Periodic: []extension.Periodic{{Key: periodicKey, Every: 30 * time.Second}},
 		}},
-		StatusHandlers: []extension.StatusHandler{hear},
+		StatusHandlers: []extension.StatusHandler{wakeOnReport},
 		CommandKinds:   []command.Kind{command.Upgrade},
 		Catalog:        extension.Catalog{Actions: []string{api.RolloutList.Action, api.RolloutStart.Action}},
 		SelfCheck: func(ctx context.Context, c *extension.Context) (findings []api.Finding, err error) {
 			err = c.Transact(ctx, func(tx pgx.Tx) error {
-				paused, err := read(ctx, tx, `WHERE state = 'paused' ORDER BY created`)
+				paused, err := queryRollouts(ctx, tx, `WHERE state = 'paused' ORDER BY created`)
 				for _, r := range paused {
 					findings = append(findings, api.Finding{
 						Check: "rollout.paused", Severity: extension.SeverityWarning, Message: "rollout " + r.ID + " is paused: " + r.Message, Fix: "mesh rollout resume " + r.ID,
@@ -79,19 +82,19 @@ func Extension() extension.Extension {
 	}
 }
 
-// hear goes on at once when a node of the present wave reports.
-func hear(ctx context.Context, c *extension.Context, tx pgx.Tx, report schema.Report) error {
-	var waited bool
-	err := tx.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.rollout_nodes WHERE node = $1 AND state = 'pushed')`, report.Node).Scan(&waited)
-	if err != nil || !waited {
+// wakeOnReport queues the reconciler as soon as a node of the current wave reports.
+func wakeOnReport(ctx context.Context, c *extension.Context, tx pgx.Tx, report schema.Report) error {
+	var inCurrentWave bool
+	err := tx.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.rollout_nodes WHERE node = $1 AND state = 'pushed')`, report.Node).Scan(&inCurrentWave)
+	if err != nil || !inCurrentWave {
 		return err
 	}
-	return c.Work.Enqueue(ctx, tx, kind, all, time.Time{})
+	return c.Work.Enqueue(ctx, tx, workKind, periodicKey, time.Time{})
 }
 
-func about(id string) extension.Resource { return extension.Resource{Type: "rollout", ID: id} }
+func eventSubject(id string) extension.Resource { return extension.Resource{Type: "rollout", ID: id} }
 
-func start(ctx context.Context, c *extension.MethodContext, in api.RolloutStartIn) (api.Rollout, error) {
+func startRollout(ctx context.Context, c *extension.MethodContext, in api.RolloutStartIn) (api.Rollout, error) {
 	if len(in.Plans) == 0 {
 		return api.Rollout{}, &api.Error{Code: api.CodeInvalidInput, Message: "no plan was given", Remedy: "mesh rollout start --behind"}
 	}
@@ -100,7 +103,7 @@ func start(ctx context.Context, c *extension.MethodContext, in api.RolloutStartI
 		return api.Rollout{}, err
 	}
 	id, names := strings.ToLower(rand.Text()[:8]), slices.Sorted(maps.Keys(in.Plans))
-	// Of two that start at once, the second sees which nodes the first has taken.
+	// Serialise starts, so that two rollouts cannot include the same node.
 	if _, err := c.Tx.Exec(ctx, `SELECT pg_advisory_xact_lock(hashtext('mesh.rollouts'))`); err != nil {
 		return api.Rollout{}, fmt.Errorf("start a rollout: %w", err)
 	}
@@ -129,17 +132,17 @@ SELECT $1, n.node, (n.place - 1) / $4 + 1, n.hash, $5 FROM unnest($2::text[], $3
 	if err != nil {
 		return api.Rollout{}, fmt.Errorf("start a rollout: %w", err)
 	}
-	if err := c.Events.Publish(ctx, c.Tx, extension.Event{Type: "rollout.started", Subject: about(id), Data: map[string]string{"by": c.Caller.Name}}); err != nil {
+	if err := c.Events.Publish(ctx, c.Tx, extension.Event{Type: "rollout.started", Subject: eventSubject(id), Data: map[string]string{"by": c.Caller.Name}}); err != nil {
 		return api.Rollout{}, err
 	}
-	if err := c.Work.Enqueue(ctx, c.Tx, kind, all, time.Time{}); err != nil {
+	if err := c.Work.Enqueue(ctx, c.Tx, workKind, periodicKey, time.Time{}); err != nil {
 		return api.Rollout{}, err
 	}
-	return one(ctx, c.Tx, id)
+	return lockRollout(ctx, c.Tx, id)
 }
 
-func resume(ctx context.Context, c *extension.MethodContext, in api.RolloutResumeIn) (api.Rollout, error) {
-	// What was pushed and did not work is pushed again.
+func resumeRollout(ctx context.Context, c *extension.MethodContext, in api.RolloutResumeIn) (api.Rollout, error) {
+	// Retry the nodes that were pushed but have not applied the plan.
 	_, err := c.Tx.Exec(ctx, `UPDATE mesh.rollout_nodes SET state = 'waiting', since = mesh.mesh_now() WHERE rollout = $1 AND state = 'pushed'`, in.ID)
 	if err != nil {
 		return api.Rollout{}, fmt.Errorf("resume rollout %s: %w", in.ID, err)
@@ -153,33 +156,34 @@ func resume(ctx context.Context, c *extension.MethodContext, in api.RolloutResum
 			return api.Rollout{}, &api.Error{Code: api.CodeConflict, Message: "nothing is left to push to " + node + " in rollout " + in.ID, Remedy: "mesh rollout ls"}
 		}
 	}
-	return turn(ctx, c, in.ID, []string{api.RolloutPaused}, api.RolloutRunning)
+	return transitionRollout(ctx, c, in.ID, []string{api.RolloutPaused}, api.RolloutRunning)
 }
 
-// turn has an operator change a rollout's state.
-func turn(ctx context.Context, c *extension.MethodContext, id string, from []string, to string) (api.Rollout, error) {
-	now, err := one(ctx, c.Tx, id)
+// transitionRollout handles an operator's request to change a rollout's state. The current state must be in
+// from.
+func transitionRollout(ctx context.Context, c *extension.MethodContext, id string, from []string, to string) (api.Rollout, error) {
+	current, err := lockRollout(ctx, c.Tx, id)
 	if err != nil {
-		return now, err
+		return current, err
 	}
-	if !slices.Contains(from, now.State) {
-		return now, &api.Error{Code: api.CodeConflict, Message: "rollout " + id + " is " + now.State, Remedy: "mesh rollout ls"}
+	if !slices.Contains(from, current.State) {
+		return current, &api.Error{Code: api.CodeConflict, Message: "rollout " + id + " is " + current.State, Remedy: "mesh rollout ls"}
 	}
 	message := ""
 	if to != api.RolloutRunning {
 		message = "by " + c.Caller.Name
 	}
-	if err := settle(ctx, c.Context, c.Tx, id, to, message); err != nil {
-		return now, err
+	if err := setRolloutState(ctx, c.Context, c.Tx, id, to, message); err != nil {
+		return current, err
 	}
-	if err := c.Work.Enqueue(ctx, c.Tx, kind, all, time.Time{}); err != nil {
-		return now, err
+	if err := c.Work.Enqueue(ctx, c.Tx, workKind, periodicKey, time.Time{}); err != nil {
+		return current, err
 	}
-	return one(ctx, c.Tx, id)
+	return lockRollout(ctx, c.Tx, id)
 }
 
-// settle records a rollout's state, and says it.
-func settle(ctx context.Context, c *extension.Context, tx pgx.Tx, id, state, message string) error {
+// setRolloutState stores a rollout's state and publishes the matching event.
+func setRolloutState(ctx context.Context, c *extension.Context, tx pgx.Tx, id, state, message string) error {
 	if _, err := tx.Exec(ctx, `UPDATE mesh.rollouts SET state = $2, message = $3 WHERE id = $1`, id, state, message); err != nil {
 		return fmt.Errorf("record that rollout %s is %s: %w", id, state, err)
 	}
@@ -187,15 +191,15 @@ func settle(ctx context.Context, c *extension.Context, tx pgx.Tx, id, state, mes
 	if state == api.RolloutRunning {
 		event = "resumed"
 	}
-	return c.Events.Publish(ctx, tx, extension.Event{Type: "rollout." + event, Subject: about(id), Data: map[string]string{"message": message}})
+	return c.Events.Publish(ctx, tx, extension.Event{Type: "rollout." + event, Subject: eventSubject(id), Data: map[string]string{"message": message}})
 }
 
-// one reads a rollout, which nobody else changes until the transaction ends.
-func one(ctx context.Context, tx pgx.Tx, id string) (api.Rollout, error) {
+// lockRollout reads a rollout and locks it until the transaction ends.
+func lockRollout(ctx context.Context, tx pgx.Tx, id string) (api.Rollout, error) {
 	if _, err := tx.Exec(ctx, `SELECT FROM mesh.rollouts WHERE id = $1 FOR UPDATE`, id); err != nil {
 		return api.Rollout{}, fmt.Errorf("read rollout %s: %w", id, err)
 	}
-	found, err := read(ctx, tx, `WHERE id = $1`, id)
+	found, err := queryRollouts(ctx, tx, `WHERE id = $1`, id)
 	if err != nil {
 		return api.Rollout{}, err
 	}
@@ -205,7 +209,7 @@ func one(ctx context.Context, tx pgx.Tx, id string) (api.Rollout, error) {
 	return found[0], nil
 }
 
-func read(ctx context.Context, tx pgx.Tx, where string, args ...any) ([]api.Rollout, error) {
+func queryRollouts(ctx context.Context, tx pgx.Tx, where string, args ...any) ([]api.Rollout, error) {
 	rows, err := tx.Query(ctx, `
 SELECT id, by, state, message, soak, created, (SELECT jsonb_agg(jsonb_build_object(
   'node', n.node, 'wave', n.wave, 'hash', n.hash, 'state', n.state, 'generation', n.generation, 'since', n.since) ORDER BY n.wave, n.node)

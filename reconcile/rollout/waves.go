@@ -13,17 +13,17 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// patience is how long a node may take for what it was pushed before the rollout pauses.
-const patience = 15 * time.Minute
+// applyTimeout is how long a node may take to apply a push before the rollout pauses.
+const applyTimeout = 15 * time.Minute
 
-// slack is what two readings of the clock may be apart.
-const slack = 200 * time.Millisecond
+// clockTolerance is added to the soak timer to allow for small differences between clock readings.
+const clockTolerance = 200 * time.Millisecond
 
-// reconcile goes on with every rollout that runs.
-func reconcile(ctx context.Context, run *extension.Run, _ string) (string, error) {
+// reconcileRollouts advances every running rollout.
+func reconcileRollouts(ctx context.Context, run *extension.Run, _ string) (string, error) {
 	var running []api.Rollout
 	err := run.Tx(ctx, func(tx pgx.Tx) (err error) {
-		running, err = read(ctx, tx, `WHERE state = 'running' ORDER BY created`)
+		running, err = queryRollouts(ctx, tx, `WHERE state = 'running' ORDER BY created`)
 		return err
 	})
 	if err != nil || len(running) == 0 {
@@ -39,60 +39,60 @@ func reconcile(ctx context.Context, run *extension.Run, _ string) (string, error
 	}
 	var failures []error
 	for _, rollout := range running {
-		if err := advance(ctx, run, rollout, known); err != nil {
+		if err := advanceRollout(ctx, run, rollout, known); err != nil {
 			failures = append(failures, fmt.Errorf("rollout %s: %w", rollout.ID, err))
 		}
 	}
 	return extension.Done, errors.Join(failures...)
 }
 
-// advance looks at the waves in their order and does the one next thing.
-func advance(ctx context.Context, run *extension.Run, rollout api.Rollout, known map[string]api.Node) error {
-	end := func(state, message string) error {
+// advanceRollout checks the waves in order and takes the next step: push a wave, wait, pause or finish.
+func advanceRollout(ctx context.Context, run *extension.Run, rollout api.Rollout, known map[string]api.Node) error {
+	setState := func(state, message string) error {
 		return run.Tx(ctx, func(tx pgx.Tx) error {
-			now, err := one(ctx, tx, rollout.ID)
-			if err != nil || now.State != api.RolloutRunning {
-				return err // an operator was faster
+			current, err := lockRollout(ctx, tx, rollout.ID)
+			if err != nil || current.State != api.RolloutRunning {
+				return err // an operator changed the state first
 			}
-			return settle(ctx, run.Context, tx, rollout.ID, state, message)
+			return setRolloutState(ctx, run.Context, tx, rollout.ID, state, message)
 		})
 	}
 	soaked := run.Clock.Now().Add(-time.Duration(rollout.Soak) * time.Second)
-	// A node that was forgotten meanwhile is waited for by nobody.
-	there := slices.DeleteFunc(rollout.Nodes, func(n api.RolloutNode) bool { return known[n.Node].Name == "" })
-	for _, wave := range waves(there) {
+	// Skip nodes that have been removed from the mesh.
+	remaining := slices.DeleteFunc(rollout.Nodes, func(n api.RolloutNode) bool { return known[n.Node].Name == "" })
+	for _, wave := range groupByWave(remaining) {
 		if slices.ContainsFunc(wave, func(n api.RolloutNode) bool { return n.State == api.RolloutWaiting }) {
-			problem, err := push(ctx, run, rollout, wave)
+			problem, err := pushWave(ctx, run, rollout, wave)
 			if err == nil && problem != "" {
-				return end(api.RolloutPaused, problem)
+				return setState(api.RolloutPaused, problem)
 			}
 			return err
 		}
 		var applied []string
-		waits := false
+		waiting := false
 		for _, node := range wave {
-			problem, done := look(node, known[node.Node], run.Clock.Now())
+			problem, done := checkNodeProgress(node, known[node.Node], run.Clock.Now())
 			if problem != "" {
-				return end(api.RolloutPaused, problem)
+				return setState(api.RolloutPaused, problem)
 			}
 			switch {
 			case !done:
-				waits = true
+				waiting = true
 			case node.State != api.NodeApplied:
-				applied, waits = append(applied, node.Node), waits || rollout.Soak > 0
+				applied, waiting = append(applied, node.Node), waiting || rollout.Soak > 0
 			case node.Since.After(soaked):
-				waits = true
+				waiting = true
 			}
 		}
-		if err := settled(ctx, run, rollout, applied); err != nil || waits {
+		if err := markNodesApplied(ctx, run, rollout, applied); err != nil || waiting {
 			return err
 		}
 	}
-	return end(api.RolloutDone, "")
+	return setState(api.RolloutDone, "")
 }
 
-// waves are a rollout's nodes, which are in the order of their waves.
-func waves(nodes []api.RolloutNode) [][]api.RolloutNode {
+// groupByWave splits nodes, which must be sorted by wave, into one slice per wave.
+func groupByWave(nodes []api.RolloutNode) [][]api.RolloutNode {
 	var out [][]api.RolloutNode
 	for i, node := range nodes {
 		if i == 0 || nodes[i-1].Wave != node.Wave {
@@ -103,11 +103,11 @@ func waves(nodes []api.RolloutNode) [][]api.RolloutNode {
 	return out
 }
 
-// push sends a wave the plans that were shown. What was pushed already is not pushed again, so that a
-// controller that ends in between does no harm.
-func push(ctx context.Context, run *extension.Run, rollout api.Rollout, wave []api.RolloutNode) (problem string, err error) {
-	// An operator may have paused it since it was read. The push is a call of its own: who does so in the same
-	// moment still sees this wave go out.
+// pushWave pushes the reviewed plans to a wave's nodes. It is idempotent, so it is safe to repeat after a
+// controller crash.
+func pushWave(ctx context.Context, run *extension.Run, rollout api.Rollout, wave []api.RolloutNode) (problem string, err error) {
+	// An operator may have paused the rollout since it was read. The push runs in a separate transaction, so
+	// a pause just after this check does not stop this wave.
 	var running bool
 	if err := run.Store.QueryRow(ctx, `SELECT state = 'running' FROM mesh.rollouts WHERE id = $1`, rollout.ID).Scan(&running); err != nil || !running {
 		return "", err
@@ -139,43 +139,43 @@ func push(ctx context.Context, run *extension.Run, rollout api.Rollout, wave []a
 	return problem, err
 }
 
-// look says what is wrong with a node, or whether it has applied its part.
-func look(part api.RolloutNode, node api.Node, now time.Time) (problem string, done bool) {
+// checkNodeProgress returns a problem that should pause the rollout, or reports whether the node has applied
+// its generation.
+func checkNodeProgress(target api.RolloutNode, node api.Node, now time.Time) (problem string, done bool) {
 	switch {
 	case api.ApplyFailed(node.State):
-		return part.Node + " did not apply it: " + node.Cause, false
-	case part.State != api.NodeApplied && node.Applied > part.Generation:
-		return fmt.Sprintf("%s: generation %d replaced the rollout's generation %d", part.Node, node.Applied, part.Generation), false
-	case node.Applied < part.Generation:
-		if now.Sub(part.Since) > patience {
-			return part.Node + " has not applied what it was pushed: it is " + node.State, false
+		return target.Node + " did not apply the push: " + node.Cause, false
+	case target.State != api.NodeApplied && node.Applied > target.Generation:
+		return fmt.Sprintf("%s: generation %d replaced the rollout's generation %d", target.Node, node.Applied, target.Generation), false
+	case node.Applied < target.Generation:
+		if now.Sub(target.Since) > applyTimeout {
+			return target.Node + " has not applied the push in time: its state is " + node.State, false
 		}
 		return "", false
 	}
 	if node.State == api.NodeSilent {
-		return part.Node + " stopped reporting after it applied the rollout", false
+		return target.Node + " stopped reporting after it applied the rollout", false
 	}
 	for _, module := range node.Modules {
 		if module.State == api.NodeModuleFailing {
-			return part.Node + ": " + module.Module + " fails: " + module.Cause, false
+			return target.Node + ": " + module.Module + " is failing: " + module.Cause, false
 		}
 	}
 	return "", true
 }
 
-// settled records the nodes that have applied their part, and comes back when they have worked for long
-// enough.
-func settled(ctx context.Context, run *extension.Run, rollout api.Rollout, applied []string) error {
+// markNodesApplied records the nodes as applied and schedules a check for the end of the soak time.
+func markNodesApplied(ctx context.Context, run *extension.Run, rollout api.Rollout, applied []string) error {
 	if len(applied) == 0 {
 		return nil
 	}
 	return run.Tx(ctx, func(tx pgx.Tx) error {
 		_, err := tx.Exec(ctx, `UPDATE mesh.rollout_nodes SET state = 'applied', since = mesh.mesh_now() WHERE rollout = $1 AND node = ANY($2)`, rollout.ID, applied)
 		if err != nil {
-			return fmt.Errorf("record what was applied: %w", err)
+			return fmt.Errorf("mark rollout nodes as applied: %w", err)
 		}
-		// A key of its own: the one that runs now would be due at once.
-		again := run.Clock.Now().Add(time.Duration(rollout.Soak)*time.Second + slack)
-		return run.Work.Enqueue(ctx, tx, kind, fmt.Sprintf("%s/%d", rollout.ID, again.UnixMilli()), again)
+		// Use a unique key, because enqueueing the key that is running now would make it due immediately.
+		soakEnd := run.Clock.Now().Add(time.Duration(rollout.Soak)*time.Second + clockTolerance)
+		return run.Work.Enqueue(ctx, tx, workKind, fmt.Sprintf("%s/%d", rollout.ID, soakEnd.UnixMilli()), soakEnd)
 	})
 }

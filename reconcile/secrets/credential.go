@@ -14,11 +14,12 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// credentialRow is what is stored of one relation.
+// credentialRow is the stored credential of one consumer for one provision. variant identifies the inputs it
+// was generated from; if they change, it is regenerated.
 type credentialRow struct {
 	provider, providerNode, variant string
-	landing                         schema.Sealed
-	request                         *schema.Sealed
+	credential                      schema.Sealed
+	grant                           *schema.Sealed
 	version                         int
 }
 
@@ -27,22 +28,22 @@ func readCredential(ctx context.Context, tx pgx.Tx, consumer, node, provision st
 	err := tx.QueryRow(ctx, `
 SELECT provider, provider_node, variant, landing, request, version FROM mesh.credentials
 WHERE consumer = $1 AND node = $2 AND provision = $3 FOR UPDATE`, consumer, node, provision).
-		Scan(&r.provider, &r.providerNode, &r.variant, &r.landing, &r.request, &r.version)
+		Scan(&r.provider, &r.providerNode, &r.variant, &r.credential, &r.grant, &r.version)
 	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
 		return r, fmt.Errorf("read credential of %s for %s on %s: %w", consumer, provision, node, err)
 	}
 	return r, nil
 }
 
-// credential makes the credential of one relation, or leaves it if it is as it would be
-// made. It answers the providers' nodes whose grants it changed.
-func (s *Secrets) credential(ctx context.Context, tx pgx.Tx, to recipient, consumer string, binding compose.Binding) ([]string, error) {
+// ensureCredential generates a consumer's credential unless the stored one is up to date. It returns the
+// provider nodes whose grants changed.
+func (s *Secrets) ensureCredential(ctx context.Context, tx pgx.Tx, to recipient, consumer string, binding compose.Binding) ([]string, error) {
 	before, err := readCredential(ctx, tx, consumer, to.node, binding.Provision)
 	if err != nil {
 		return nil, err
 	}
 	if binding.Token {
-		return s.storeCredential(ctx, tx, to, consumer, binding, before)
+		return s.ensureRegistryCredential(ctx, tx, to, consumer, binding, before)
 	}
 	provider, err := lockRecipient(ctx, tx, binding.Node)
 	if err != nil {
@@ -50,27 +51,27 @@ func (s *Secrets) credential(ctx context.Context, tx pgx.Tx, to recipient, consu
 	}
 	variant := binding.Host + ":" + strconv.Itoa(binding.Port) + binding.Grants
 	same := before.provider == binding.Module && before.providerNode == binding.Node && before.variant == variant
-	if same && before.landing.Recipient == to.fingerprint && before.request != nil && before.request.Recipient == provider.fingerprint {
+	if same && before.credential.Recipient == to.fingerprint && before.grant != nil && before.grant.Recipient == provider.fingerprint {
 		return nil, nil
 	}
-	user, password := account(consumer, to.node), generate()
-	landing := schema.Credential{Host: binding.Host, Port: binding.Port, User: user, Password: password, Database: user}
-	landing.URL = landing.ConnectionURL(binding.Provision)
-	request := schema.Grant{
+	user, password := accountName(consumer, to.node), generateSecret()
+	credential := schema.Credential{Host: binding.Host, Port: binding.Port, User: user, Password: password, Database: user}
+	credential.URL = credential.ConnectionURL(binding.Provision)
+	grant := schema.Grant{
 		Schema: schema.Version, Consumer: consumer, Node: to.node, Provision: binding.Provision,
 		User: user, Password: password, Database: user,
 	}
 	after := credentialRow{provider: binding.Module, providerNode: binding.Node, variant: variant, version: before.version + 1}
-	if after.landing, err = s.sealDocument(to, consumer, "credential."+binding.Provision, after.version, landing); err != nil {
+	if after.credential, err = s.sealDocument(to, consumer, "credential."+binding.Provision, after.version, credential); err != nil {
 		return nil, err
 	}
 	name := "grant." + binding.Provision + "." + consumer + "." + to.node
-	sealed, err := s.sealDocument(provider, binding.Module, name, after.version, request)
+	sealed, err := s.sealDocument(provider, binding.Module, name, after.version, grant)
 	if err != nil {
 		return nil, err
 	}
-	after.request = &sealed
-	if err := put(ctx, tx, consumer, to.node, binding.Provision, after); err != nil {
+	after.grant = &sealed
+	if err := upsertCredential(ctx, tx, consumer, to.node, binding.Provision, after); err != nil {
 		return nil, err
 	}
 	changed := []string{binding.Node}
@@ -80,36 +81,36 @@ func (s *Secrets) credential(ctx context.Context, tx pgx.Tx, to recipient, consu
 	return changed, nil
 }
 
-// storeCredential makes the credential for the registry in use: nobody has to grant it, because
-// the registry believes the token.
-func (s *Secrets) storeCredential(ctx context.Context, tx pgx.Tx, to recipient, consumer string, binding compose.Binding, before credentialRow) ([]string, error) {
+// ensureRegistryCredential is ensureCredential for the active registry. It needs no grant, because the
+// registry verifies the token's signature.
+func (s *Secrets) ensureRegistryCredential(ctx context.Context, tx pgx.Tx, to recipient, consumer string, binding compose.Binding, before credentialRow) ([]string, error) {
 	registry, err := inventory.RegistryInUse(ctx, tx)
 	if err != nil {
 		return nil, err
 	}
 	if registry == nil || binding.Provision != schema.ConfigArtifactStore {
-		return nil, fmt.Errorf("make credential of %s: the mesh uses nothing that provides %s", consumer, binding.Provision)
+		return nil, fmt.Errorf("create credential for %s: no active provider of %s", consumer, binding.Provision)
 	}
 	credential := schema.Credential{URL: registry.URL, CA: registry.CA, Fingerprint: registry.Fingerprint}
-	facts, err := schema.Canonical(credential)
+	encoded, err := schema.Canonical(credential)
 	if err != nil {
-		return nil, fmt.Errorf("make credential of %s: %w", consumer, err)
+		return nil, fmt.Errorf("create credential for %s: %w", consumer, err)
 	}
-	variant := schema.Digest(append(facts, s.config.TokenKey...))
+	variant := schema.Digest(append(encoded, s.config.TokenKey...))
 	same := before.provider == binding.Module && before.providerNode == binding.Node
-	if same && before.variant == variant && before.landing.Recipient == to.fingerprint {
+	if same && before.variant == variant && before.credential.Recipient == to.fingerprint {
 		return nil, nil
 	}
 	credential.Password = s.config.Token(consumer+"/"+to.node, slices.Contains(s.config.Pushes, consumer))
 	after := credentialRow{provider: binding.Module, providerNode: binding.Node, variant: variant, version: before.version + 1}
-	if after.landing, err = s.sealDocument(to, consumer, "credential."+binding.Provision, after.version, credential); err != nil {
+	if after.credential, err = s.sealDocument(to, consumer, "credential."+binding.Provision, after.version, credential); err != nil {
 		return nil, err
 	}
 	var changed []string
-	if before.request != nil { // it was granted before
+	if before.grant != nil { // the previous provider loses its grant
 		changed = append(changed, before.providerNode)
 	}
-	return changed, put(ctx, tx, consumer, to.node, binding.Provision, after)
+	return changed, upsertCredential(ctx, tx, consumer, to.node, binding.Provision, after)
 }
 
 func (s *Secrets) sealDocument(to recipient, module, name string, version int, document any) (schema.Sealed, error) {
@@ -117,17 +118,17 @@ func (s *Secrets) sealDocument(to recipient, module, name string, version int, d
 	if err != nil {
 		return schema.Sealed{}, fmt.Errorf("seal %s of %s: %w", name, module, err)
 	}
-	return s.seal(to, module, name, version, plaintext)
+	return s.sealValue(to, module, name, version, plaintext)
 }
 
-func put(ctx context.Context, tx pgx.Tx, consumer, node, provision string, r credentialRow) error {
+func upsertCredential(ctx context.Context, tx pgx.Tx, consumer, node, provision string, r credentialRow) error {
 	_, err := tx.Exec(ctx, `
 INSERT INTO mesh.credentials (consumer, node, provision, provider, provider_node, variant, landing, request, version)
 VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9)
 ON CONFLICT (consumer, node, provision) DO UPDATE SET provider = excluded.provider,
   provider_node = excluded.provider_node, variant = excluded.variant, landing = excluded.landing,
   request = excluded.request, version = excluded.version, made_at = excluded.made_at`,
-		consumer, node, provision, r.provider, r.providerNode, r.variant, r.landing, r.request, r.version)
+		consumer, node, provision, r.provider, r.providerNode, r.variant, r.credential, r.grant, r.version)
 	if err != nil {
 		return fmt.Errorf("store credential of %s for %s on %s: %w", consumer, provision, node, err)
 	}

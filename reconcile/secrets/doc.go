@@ -1,17 +1,15 @@
-// Package secrets makes and keeps what only one node can open.
+// Package secrets generates and stores secrets that are sealed (encrypted) to a single node.
 //
-// A generated own secret is 32 random bytes, made once per node and kept; a given one comes
-// from outside and is never made here. A provision's credential belongs to one consumer on
-// one node at one provider, and is sealed twice: as a [schema.Credential] to the consumer's
-// node, and as a [schema.Grant] to the provider's. The plaintext lives in memory between two
-// calls of the sealing function and is stored nowhere.
+// A module's own secret is either generated, as 32 random bytes once per node, or given by an operator. A
+// provision credential belongs to one consumer, node and provider. It is sealed twice: as a
+// [schema.Credential] to the consumer's node and as a [schema.Grant] to the provider's node. The plaintext is
+// never stored.
 //
-// Sealing happens in the transaction that holds the row of the node whose key it uses, so a
-// node that rejoins meanwhile waits, and finds what was sealed to its old key remade, not
-// sent. What is generated is remade when the key, or what it was made from, has changed; what
-// was given is left as it is, and composition refuses it by name until it is given again.
+// Sealing locks the recipient node's row, so a concurrent rejoin waits and values sealed to the old key are
+// never sent. Generated values are regenerated when the key or their inputs change. Given values cannot be,
+// so the module is blocked until an operator supplies them again.
 //
-// [Ensure] brings a node's rows into agreement with what its modules declare and are bound
-// to; it is called by whoever composes the node, in the same transaction. A provider's grants are
-// those of consumers that are assigned now, whether or not their nodes were composed since.
+// [Secrets.Ensure] updates a node's secrets to match its modules and bindings, in the transaction that
+// composes the node. A provider receives grants only for currently assigned consumers, even if their nodes
+// have not been recomposed yet.
 package secrets

@@ -13,30 +13,30 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Kept is everything sealed that composition needs of a node, and the other nodes that have to be
-// told something new because of it: providers, and those that know a key of this one.
+// Kept holds the sealed values needed to compose a node. Stale lists the other nodes that must be recomposed:
+// providers whose grants changed, and nodes that use one of this node's changed public keys.
 type Kept struct {
 	Secrets       []compose.Secret
 	Credentials   []compose.Credential
 	Grants        []compose.Grant
-	PublicKeys    []compose.PublicKey // of the node's modules, wherever else they are
+	PublicKeys    []compose.PublicKey // keys of this node's modules, from all nodes that run them
 	ArtifactStore *schema.ArtifactStore
 	Stale         []string
 }
 
-// Ensure makes what the node's modules declare and lack, remakes what no longer opens,
-// withdraws the credentials of relations that ended, and reads the result.
+// Ensure generates the node's missing secrets, regenerates those sealed to an old key, deletes unused
+// credentials and returns the result.
 func (s *Secrets) Ensure(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, node string) (Kept, error) {
 	to, err := lockRecipient(ctx, tx, node)
 	if err != nil {
 		return Kept{}, err
 	}
-	var kept Kept
-	if kept.ArtifactStore, err = s.hostToken(ctx, tx, to); err != nil {
-		return kept, err
+	var result Kept
+	if result.ArtifactStore, err = s.ensureHostPullToken(ctx, tx, to); err != nil {
+		return result, err
 	}
 	stale := map[string]bool{}
-	wanted, paired := map[string]bool{}, map[string]bool{}
+	wanted, keyPairModules := map[string]bool{}, map[string]bool{}
 	for _, placed := range compose.Resolve(mesh, node).Modules {
 		module := placed.Assignment.Module
 		manifest, _ := mesh.Manifest(placed.Assignment)
@@ -45,17 +45,17 @@ func (s *Secrets) Ensure(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, node
 			if document.OwnSecrets[name].Given {
 				continue
 			}
-			changed, err := s.own(ctx, tx, to, module, name, document.OwnSecrets[name])
+			changed, err := s.ensureGeneratedSecret(ctx, tx, to, module, name, document.OwnSecrets[name])
 			if err != nil {
-				return kept, err
+				return result, err
 			}
 			if document.OwnSecrets[name].KeyPair == "" {
 				continue
 			}
-			paired[module] = true
+			keyPairModules[module] = true
 			if changed {
 				if err := inventory.HoldNodesOf(ctx, tx, module, stale); err != nil {
-					return kept, err
+					return result, err
 				}
 			}
 		}
@@ -65,38 +65,38 @@ func (s *Secrets) Ensure(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, node
 				continue
 			}
 			wanted[module+" "+provision] = true
-			changed, err := s.credential(ctx, tx, to, module, binding)
+			changed, err := s.ensureCredential(ctx, tx, to, module, binding)
 			if err != nil {
-				return kept, err
+				return result, err
 			}
 			for _, provider := range changed {
 				stale[provider] = true
 			}
 		}
 	}
-	if err := withdraw(ctx, tx, node, wanted, stale); err != nil {
-		return kept, err
+	if err := deleteUnusedCredentials(ctx, tx, node, wanted, stale); err != nil {
+		return result, err
 	}
 	delete(stale, node)
-	kept.Stale = slices.Sorted(maps.Keys(stale))
-	if kept.PublicKeys, err = publicKeys(ctx, tx, slices.Sorted(maps.Keys(paired))); err != nil {
-		return kept, err
+	result.Stale = slices.Sorted(maps.Keys(stale))
+	if result.PublicKeys, err = readPublicKeys(ctx, tx, slices.Sorted(maps.Keys(keyPairModules))); err != nil {
+		return result, err
 	}
-	return kept, load(ctx, tx, node, &kept)
+	return result, loadSealedValues(ctx, tx, node, &result)
 }
 
-// withdraw removes the credentials of relations that ended. An empty list of wanted ones arrives as
-// NULL, which would keep them all.
-func withdraw(ctx context.Context, tx pgx.Tx, node string, wanted, stale map[string]bool) error {
+// deleteUnusedCredentials deletes the node's credentials that are not in wanted, and adds their providers to
+// stale. The query needs coalesce because an empty list is sent as NULL, which would delete nothing.
+func deleteUnusedCredentials(ctx context.Context, tx pgx.Tx, node string, wanted, stale map[string]bool) error {
 	rows, err := tx.Query(ctx, `
 DELETE FROM mesh.credentials WHERE node = $1 AND NOT (consumer || ' ' || provision = ANY(coalesce($2::text[], '{}')))
 RETURNING provider_node`, node, slices.Sorted(maps.Keys(wanted)))
 	if err != nil {
-		return fmt.Errorf("withdraw credentials of %s: %w", node, err)
+		return fmt.Errorf("delete unused credentials of %s: %w", node, err)
 	}
 	providers, err := pgx.CollectRows(rows, pgx.RowTo[string])
 	if err != nil {
-		return fmt.Errorf("withdraw credentials of %s: %w", node, err)
+		return fmt.Errorf("delete unused credentials of %s: %w", node, err)
 	}
 	for _, provider := range providers {
 		if provider != "" {
@@ -106,14 +106,14 @@ RETURNING provider_node`, node, slices.Sorted(maps.Keys(wanted)))
 	return nil
 }
 
-func load(ctx context.Context, tx pgx.Tx, node string, kept *Kept) error {
+func loadSealedValues(ctx context.Context, tx pgx.Tx, node string, result *Kept) error {
 	rows, err := tx.Query(ctx, `
 SELECT module, name, origin = 'given', recipient, info, sealed FROM mesh.secrets
 WHERE node = $1 AND module <> $2 ORDER BY module, name`, node, compose.FoundationModule)
 	if err != nil {
 		return fmt.Errorf("read secrets of %s: %w", node, err)
 	}
-	kept.Secrets, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (compose.Secret, error) {
+	result.Secrets, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (compose.Secret, error) {
 		var s compose.Secret
 		err := row.Scan(&s.Module, &s.Name, &s.Given, &s.Sealed.Recipient, &s.Sealed.Info, &s.Sealed.Data)
 		return s, err
@@ -127,7 +127,7 @@ WHERE node = $1 ORDER BY consumer, provision`, node)
 	if err != nil {
 		return fmt.Errorf("read credentials of %s: %w", node, err)
 	}
-	kept.Credentials, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (compose.Credential, error) {
+	result.Credentials, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (compose.Credential, error) {
 		var c compose.Credential
 		err := row.Scan(&c.Consumer, &c.Provision, &c.Provider, &c.ProviderNode, &c.Sealed)
 		return c, err
@@ -143,7 +143,7 @@ ORDER BY provider, consumer, node`, node)
 	if err != nil {
 		return fmt.Errorf("read grants of %s: %w", node, err)
 	}
-	kept.Grants, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (compose.Grant, error) {
+	result.Grants, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (compose.Grant, error) {
 		var g compose.Grant
 		err := row.Scan(&g.Provider, &g.Provision, &g.Consumer, &g.ConsumerNode, &g.Sealed)
 		return g, err

@@ -18,10 +18,10 @@ import (
 //go:embed migrations/*.sql
 var migrationFiles embed.FS
 
-// maxValue bounds a given value, in bytes.
-const maxValue = 64 << 10
+// maxValueBytes limits the size of an operator-supplied secret.
+const maxValueBytes = 64 << 10
 
-// Extension is what the controller registers.
+// Extension returns the extension to register with the controller.
 func (s *Secrets) Extension() extension.Extension {
 	type mc = extension.MethodContext
 	return extension.Extension{
@@ -35,15 +35,15 @@ func (s *Secrets) Extension() extension.Extension {
 				extension.Handle(api.SecretGive, extension.Options{
 					Resources: extension.On("node", func(in api.SecretGiveIn) string { return in.Node }),
 				}, func(ctx context.Context, c *mc, in api.SecretGiveIn) (api.None, error) {
-					return api.None{}, s.give(ctx, c.Context, c.Tx, in)
+					return api.None{}, s.setOperatorSecret(ctx, c.Context, c.Tx, in)
 				}),
 				extension.Handle(api.SecretRotate, extension.Options{
 					Resources: extension.On("node", func(in api.SecretRotateIn) string { return in.Node }),
 				}, func(ctx context.Context, c *mc, in api.SecretRotateIn) (api.SecretRotateOut, error) {
-					return s.rotate(ctx, c.Context, c.Tx, in)
+					return s.rotateSecret(ctx, c.Context, c.Tx, in)
 				}),
 				extension.Handle(api.SecretList, extension.Options{}, func(ctx context.Context, c *mc, _ api.None) (api.SecretListOut, error) {
-					return list(ctx, c.Tx)
+					return listSecrets(ctx, c.Tx)
 				}),
 			}
 		},
@@ -54,10 +54,10 @@ func (s *Secrets) Extension() extension.Extension {
 	}
 }
 
-// give stores a value for an own secret that the module declares as given.
-func (s *Secrets) give(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.SecretGiveIn) error {
-	if len(in.Value) == 0 || len(in.Value) > maxValue {
-		return &api.Error{Code: api.CodeInvalidInput, Message: fmt.Sprintf("the value must have 1 to %d bytes", maxValue)}
+// setOperatorSecret validates and stores the value of a secret that the module declares with "given": true.
+func (s *Secrets) setOperatorSecret(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.SecretGiveIn) error {
+	if len(in.Value) == 0 || len(in.Value) > maxValueBytes {
+		return &api.Error{Code: api.CodeInvalidInput, Message: fmt.Sprintf("the secret value must be 1 to %d bytes long", maxValueBytes)}
 	}
 	mesh, err := inventory.MeshOf(ctx, tx, in.Node)
 	if err != nil {
@@ -65,7 +65,7 @@ func (s *Secrets) give(ctx context.Context, c *extension.Context, tx pgx.Tx, in 
 	}
 	manifest := mesh.On(in.Module, in.Node)
 	if manifest.Digest == "" {
-		return &api.Error{Code: api.CodeNotFound, Message: "the mesh holds no manifest of " + in.Module, Remedy: "mesh build --behind"}
+		return &api.Error{Code: api.CodeNotFound, Message: "no manifest has been built for module " + in.Module, Remedy: "mesh build --behind"}
 	}
 	declared, ok := manifest.Document.OwnSecrets[in.Name]
 	switch {
@@ -84,7 +84,7 @@ func (s *Secrets) give(ctx context.Context, c *extension.Context, tx pgx.Tx, in 
 	return c.Desired.Invalidate(ctx, tx, in.Node)
 }
 
-func list(ctx context.Context, q inventory.Queryer) (api.SecretListOut, error) {
+func listSecrets(ctx context.Context, q inventory.Queryer) (api.SecretListOut, error) {
 	rows, err := q.Query(ctx, `
 SELECT s.node, s.module, s.name, s.origin, s.made_at, s.recipient = n.fingerprint, ''
 FROM mesh.secrets s JOIN mesh.nodes n ON n.name = s.node WHERE s.module <> $1

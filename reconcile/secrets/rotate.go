@@ -13,9 +13,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
-// rotate makes another value of a generated secret, sealed to everybody who has to know it
-// before it answers. Nobody is told before a push.
-func (s *Secrets) rotate(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.SecretRotateIn) (api.SecretRotateOut, error) {
+// rotateSecret regenerates a secret and seals it to every node that needs it. The nodes receive it with the
+// next push.
+func (s *Secrets) rotateSecret(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.SecretRotateIn) (api.SecretRotateOut, error) {
 	out := api.SecretRotateOut{Nodes: []string{in.Node}}
 	mesh, err := inventory.MeshOf(ctx, tx, in.Node)
 	if err != nil {
@@ -32,34 +32,34 @@ func (s *Secrets) rotate(ctx context.Context, c *extension.Context, tx pgx.Tx, i
 	switch {
 	case own && declared.Given:
 		return out, &api.Error{
-			Code: api.CodeConflict, Message: fmt.Sprintf("secret %q of %s is given from outside: the mesh cannot make another", in.Name, in.Module),
+			Code: api.CodeConflict, Message: fmt.Sprintf("secret %q of %s is set by an operator and cannot be regenerated", in.Name, in.Module),
 			Remedy: compose.GiveAgain(in.Module, in.Name, in.Node),
 		}
 	case own:
-		// Like one that was sealed to a key the node no longer has.
+		// Clearing the recipient makes Ensure regenerate the secret, as after a key change.
 		_, err = tx.Exec(ctx, `UPDATE mesh.secrets SET recipient = '', origin = $4 WHERE node = $1 AND module = $2 AND name = $3`, in.Node, in.Module, in.Name, OriginGenerated)
 	case !slices.Contains(compose.CredentialsUsed(document), in.Name):
 		return out, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("module %s has no secret %q", in.Module, in.Name), Remedy: "mesh secret ls"}
 	case bound && binding.Token:
 		return out, &api.Error{
 			Code:    api.CodeConflict,
-			Message: fmt.Sprintf("the credential of %s for %s is a token that is believed by its signature: another one would not end it", in.Module, in.Name),
-			Remedy:  "see docs/secrets.md for what it allows",
+			Message: fmt.Sprintf("the credential of %s for %s is a signed token: rotating it would not revoke the old one", in.Module, in.Name),
+			Remedy:  "see docs/secrets.md for the token's permissions",
 		}
 	case !bound || binding.Grants == "":
 		return out, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s has no password for %s on %s", in.Module, in.Name, in.Node), Remedy: "mesh secret ls"}
 	default:
-		// Another variant is what a credential is made anew for.
+		// Clearing the variant makes Ensure regenerate the credential.
 		_, err = tx.Exec(ctx, `UPDATE mesh.credentials SET variant = '' WHERE consumer = $1 AND node = $2 AND provision = $3`, in.Module, in.Node, in.Name)
 	}
 	if err != nil {
 		return out, fmt.Errorf("rotate %s of %s on %s: %w", in.Name, in.Module, in.Node, err)
 	}
-	kept, err := s.Ensure(ctx, tx, mesh, in.Node)
+	ensured, err := s.Ensure(ctx, tx, mesh, in.Node)
 	if err != nil {
 		return out, err
 	}
-	out.Nodes = append(out.Nodes, kept.Stale...)
+	out.Nodes = append(out.Nodes, ensured.Stale...)
 	for _, node := range out.Nodes {
 		if err := c.Desired.Invalidate(ctx, tx, node); err != nil {
 			return out, err

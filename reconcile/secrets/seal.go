@@ -23,11 +23,11 @@ const (
 	OriginGiven     = "given"
 )
 
-// ErrNoNode says that there is no node of that name.
+// ErrNoNode is returned when sealing to a node that does not exist.
 var ErrNoNode = errors.New("no such node")
 
-// recipient is a node's sealing key, its row held so that the key cannot change until the
-// transaction ends.
+// recipient holds a node's sealing key. lockRecipient locks the node's row, so the key cannot change until
+// the transaction ends.
 type recipient struct {
 	node, address, fingerprint string
 	key                        []byte
@@ -44,14 +44,14 @@ func lockRecipient(ctx context.Context, tx pgx.Tx, node string) (recipient, erro
 		return r, fmt.Errorf("seal for %s: %w", node, err)
 	}
 	if pki.KeyFingerprint(r.key) != r.fingerprint {
-		return r, fmt.Errorf("seal for %s: its key and its fingerprint do not belong together", node)
+		return r, fmt.Errorf("seal for %s: the node's key does not match its fingerprint", node)
 	}
 	return r, nil
 }
 
-// seal binds a value to mesh, node, key, module, field and version. The module and the field
-// joined by a slash are the id of the resource that carries the value.
-func (s *Secrets) seal(r recipient, module, name string, version int, plaintext []byte) (schema.Sealed, error) {
+// sealValue encrypts plaintext to r and binds it to the mesh, node, key, module, name and version.
+// "<module>/<name>" is the ID of the resource that carries the value.
+func (s *Secrets) sealValue(r recipient, module, name string, version int, plaintext []byte) (schema.Sealed, error) {
 	info := pki.SealInfo(s.config.Mesh, r.node, r.fingerprint, module, name, strconv.Itoa(version))
 	sealed, err := pki.Seal(r.key, info, plaintext)
 	if err != nil {
@@ -60,25 +60,24 @@ func (s *Secrets) seal(r recipient, module, name string, version int, plaintext 
 	return sealed, nil
 }
 
-// generate is 32 random bytes, in characters that need no quoting anywhere.
-func generate() string {
+// generateSecret returns 32 random bytes as URL-safe base64, which needs no quoting.
+func generateSecret() string {
 	var value [32]byte
 	_, _ = rand.Read(value[:]) // never fails
 	return base64.RawURLEncoding.EncodeToString(value[:])
 }
 
-// generatePair is a new X25519 key pair in base64, as WireGuard writes them.
-func generatePair() (private, public string, err error) {
+// generateKeyPair returns a new X25519 key pair in WireGuard's base64 format.
+func generateKeyPair() (private, public string, err error) {
 	key, err := ecdh.X25519().GenerateKey(rand.Reader)
 	if err != nil {
-		return "", "", fmt.Errorf("make a key pair: %w", err)
+		return "", "", fmt.Errorf("generate key pair: %w", err)
 	}
 	return base64.StdEncoding.EncodeToString(key.Bytes()), base64.StdEncoding.EncodeToString(key.PublicKey().Bytes()), nil
 }
 
-// account is the user and database name of a consumer at a provider, at most 63 bytes, which
-// is the longest identifier PostgreSQL keeps.
-func account(consumer, node string) string {
+// accountName returns a consumer's user and database name. It fits PostgreSQL's identifier limit of 63 bytes.
+func accountName(consumer, node string) string {
 	name := consumer + "_" + node
 	if len(name) <= 63 {
 		return name

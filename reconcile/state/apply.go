@@ -15,36 +15,36 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Why a document cannot be applied.
+// Reason codes for a mesh.json that cannot be applied.
 const (
 	NodeNotJoined   = "NodeNotJoined"
 	ModuleUnknown   = "ModuleUnknown"
 	ManifestUnknown = "ManifestUnknown"
 )
 
-// missing lists the nodes and modules that a document names and the mesh does not have. A module
-// may be of a repository that the same document has watched: then it cannot be known yet.
-func missing(ctx context.Context, tx pgx.Tx, now standing, wanted schema.Mesh, differs difference) ([]api.StateMissing, error) {
+// findMissingReferences lists the nodes, manifests and modules in the document that do not exist. Modules are
+// not checked if the document adds a repository, which may contain them.
+func findMissingReferences(ctx context.Context, tx pgx.Tx, current snapshot, wanted schema.Mesh, changes changeSet) ([]api.StateMissing, error) {
 	var out []api.StateMissing
-	told := map[string]bool{}
-	for _, n := range now.nodes {
-		told["node "+n.Name] = true
+	seen := map[string]bool{}
+	for _, n := range current.nodes {
+		seen["node "+n.Name] = true
 	}
-	node := func(name string) {
-		if !told["node "+name] {
-			told["node "+name] = true
+	checkNode := func(name string) {
+		if !seen["node "+name] {
+			seen["node "+name] = true
 			out = append(out, api.StateMissing{
 				Reason: NodeNotJoined, Name: name, Message: "node " + name + " has not joined", Remedy: "mesh node invite " + name,
 			})
 		}
 	}
 	for _, n := range wanted.Nodes {
-		node(n.Name)
+		checkNode(n.Name)
 	}
 	for _, a := range wanted.Assignments {
-		node(a.Node)
+		checkNode(a.Node)
 	}
-	for _, a := range differs.put {
+	for _, a := range changes.assign {
 		if a.At == "" {
 			continue
 		}
@@ -55,27 +55,28 @@ func missing(ctx context.Context, tx pgx.Tx, now standing, wanted schema.Mesh, d
 			return nil, err
 		}
 	}
-	if slices.ContainsFunc(differs.repositories, func(r repositoryChange) bool { return r.add != nil }) {
+	if slices.ContainsFunc(changes.repositories, func(r repositoryChange) bool { return r.add != nil }) {
 		return out, nil
 	}
-	for _, module := range differs.modules() {
+	for _, module := range changes.referencedModules() {
 		known, err := inventory.Known(ctx, tx, module)
 		if err != nil {
-			return nil, fmt.Errorf("look for module %s: %w", module, err)
+			return nil, fmt.Errorf("look up module %s: %w", module, err)
 		}
 		if !known {
 			out = append(out, api.StateMissing{
-				Reason: ModuleUnknown, Name: module, Message: "there is no module " + module, Remedy: "mesh status lists them; mesh repo add URL watches the repository of another",
+				Reason: ModuleUnknown, Name: module, Message: "there is no module " + module,
+				Remedy: "mesh status lists the known modules; mesh repo add URL adds a repository",
 			})
 		}
 	}
 	return out, nil
 }
 
-// modules are those that would be assigned, placed or suspended, each once.
-func (d difference) modules() []string {
+// referencedModules returns the distinct modules to be assigned, placed or suspended.
+func (d changeSet) referencedModules() []string {
 	var names []string
-	for _, a := range d.put {
+	for _, a := range d.assign {
 		names = append(names, a.Module)
 	}
 	for _, p := range d.place {
@@ -90,10 +91,10 @@ func (d difference) modules() []string {
 	return slices.Compact(names)
 }
 
-// apply does what the difference says, removals if prune is set, and says what follows.
-func (d difference) apply(ctx context.Context, c *extension.MethodContext, tx pgx.Tx, prune bool) ([]string, error) {
+// applyChanges executes the change set and returns notes on side effects. Removals require prune.
+func (d changeSet) applyChanges(ctx context.Context, c *extension.MethodContext, tx pgx.Tx, prune bool) ([]string, error) {
 	if !prune {
-		d.unwatch, d.unassign, d.displace = nil, nil, nil
+		d.unwatch, d.unassign, d.unplace = nil, nil, nil
 	}
 	for _, r := range d.repositories {
 		if err := r.apply(ctx, tx); err != nil {
@@ -115,15 +116,15 @@ func (d difference) apply(ctx context.Context, c *extension.MethodContext, tx pg
 			return nil, err
 		}
 	}
-	for _, p := range d.displace { // its ports may be wanted by what is assigned
+	for _, p := range d.unplace { // remove first, because new assignments may need the ports
 		if _, err := c.Capacity.Place(ctx, tx, c.Caller, p); err != nil {
 			return nil, err
 		}
 	}
 	var notes []string
-	if len(d.put)+len(d.unassign) > 0 {
+	if len(d.assign)+len(d.unassign) > 0 {
 		var err error
-		if notes, err = inventory.ChangeAssignments(ctx, c.Context, tx, d.put, d.unassign); err != nil {
+		if notes, err = inventory.ChangeAssignments(ctx, c.Context, tx, d.assign, d.unassign); err != nil {
 			return nil, err
 		}
 	}
@@ -132,18 +133,18 @@ func (d difference) apply(ctx context.Context, c *extension.MethodContext, tx pg
 		if err != nil {
 			return nil, err
 		}
-		notes = append(notes, waiting(p, out)...)
+		notes = append(notes, pendingReplicaNotes(p, out)...)
 	}
 	return notes, nil
 }
 
-// waiting says what has no place yet.
-func waiting(p api.PlaceIn, out api.PlaceOut) []string {
+// pendingReplicaNotes returns a note if some replicas could not be placed.
+func pendingReplicaNotes(p api.PlaceIn, out api.PlaceOut) []string {
 	pending := slices.DeleteFunc(slices.Clone(out.Reservations), func(r api.Reservation) bool { return r.State != api.ReservationPending })
 	if len(pending) == 0 {
 		return nil
 	}
-	return []string{fmt.Sprintf("%d of %d replicas of %s wait: %s", len(pending), len(out.Reservations), p.Module, pending[0].Reason)}
+	return []string{fmt.Sprintf("%d of %d replicas of %s are pending: %s", len(pending), len(out.Reservations), p.Module, pending[0].Reason)}
 }
 
 func (r repositoryChange) apply(ctx context.Context, tx pgx.Tx) error {
@@ -151,7 +152,7 @@ func (r repositoryChange) apply(ctx context.Context, tx pgx.Tx) error {
 		if _, err := builds.AddRepository(ctx, tx, *r.add); err != nil {
 			return err
 		}
-		if !r.suspended { // watching one anew resumes it
+		if !r.suspended { // adding a repository also resumes it
 			return nil
 		}
 	}

@@ -12,75 +12,73 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// difference is what has to be done for the mesh to be what a document says.
-type difference struct {
-	told         []api.StateChange
-	repositories []repositoryChange
-	labels       []api.NodeLabelIn
-	put          []api.Assignment
-	taken        map[string]bool // modules of which somebody assigns a replica by hand
-	place        []api.PlaceIn
-	suspend      []api.ModuleSuspendIn
-	unwatch      []string
-	unassign     []api.UnassignIn
-	displace     []api.PlaceIn
+// changeSet holds the operations that make the mesh match a mesh.json.
+type changeSet struct {
+	summary          []api.StateChange
+	repositories     []repositoryChange
+	labels           []api.NodeLabelIn
+	assign           []api.Assignment
+	replicaTakenOver map[string]bool // modules with a placed replica that becomes a manual assignment
+	place            []api.PlaceIn
+	suspend          []api.ModuleSuspendIn
+	unwatch          []string
+	unassign         []api.UnassignIn
+	unplace          []api.PlaceIn
 }
 
-// repositoryChange is a repository as it should be watched. Add is nil where only Suspended
-// changes.
+// repositoryChange adds or updates a watched repository. add is nil if only suspended changes.
 type repositoryChange struct {
 	url       string
 	add       *api.RepositoryAddIn
 	suspended bool
 }
 
-func (d *difference) tell(action, kind, name, detail string) {
-	d.told = append(d.told, api.StateChange{Action: action, Kind: kind, Name: name, Detail: detail})
+func (d *changeSet) addToSummary(action, kind, name, detail string) {
+	d.summary = append(d.summary, api.StateChange{Action: action, Kind: kind, Name: name, Detail: detail})
 }
 
-// compare finds how the mesh differs from a document. A list that the document does not have is
-// as it should be.
-func compare(now standing, wanted schema.Mesh) difference {
-	d := difference{told: []api.StateChange{}, taken: map[string]bool{}}
+// computeChanges compares the current state with a mesh.json. Lists that the document omits are not compared.
+func computeChanges(current snapshot, wanted schema.Mesh) changeSet {
+	d := changeSet{summary: []api.StateChange{}, replicaTakenOver: map[string]bool{}}
 	if wanted.Repositories != nil {
-		d.compareRepositories(now.repositories, wanted.Repositories)
+		d.compareRepositories(current.repositories, wanted.Repositories)
 	}
-	d.compareNodes(now.nodes, wanted.Nodes)
+	d.compareNodes(current.nodes, wanted.Nodes)
 	if wanted.Assignments != nil {
-		d.compareAssignments(now.assignments, wanted.Assignments)
+		d.compareAssignments(current.assignments, wanted.Assignments)
 	}
 	if wanted.Placements != nil {
-		d.comparePlacements(now, wanted.Placements)
+		d.comparePlacements(current, wanted.Placements)
 	}
 	if wanted.Suspended != nil {
-		d.compareSuspended(now.suspended, wanted.Suspended)
+		d.compareSuspended(current.suspended, wanted.Suspended)
 	}
 	return d
 }
 
-func (d *difference) compareRepositories(now []api.Repository, wanted []schema.MeshRepository) {
+func (d *changeSet) compareRepositories(current []api.Repository, wanted []schema.MeshRepository) {
 	watched := map[string]api.Repository{}
-	for _, r := range now {
-		watched[key(r.URL)] = r
+	for _, r := range current {
+		watched[repositoryKey(r.URL)] = r
 	}
 	for _, w := range wanted {
-		r, known := watched[key(w.URL)]
-		delete(watched, key(w.URL))
-		if known && r.Ref == w.Ref && suspended(r) == w.Suspended {
+		r, known := watched[repositoryKey(w.URL)]
+		delete(watched, repositoryKey(w.URL))
+		if known && r.Ref == w.Ref && isSuspended(r) == w.Suspended {
 			continue
 		}
 		change := repositoryChange{url: w.URL, suspended: w.Suspended}
-		state := map[bool]string{true: "suspended", false: "looked at"}
-		was := map[string]string{}
-		is := map[string]string{"ref": head(w.Ref)}
+		state := map[bool]string{true: "suspended", false: "active"}
+		previous := map[string]string{}
+		desired := map[string]string{"ref": refOrHEAD(w.Ref)}
 		if known {
 			change.url = r.URL
-			was["ref"] = head(r.Ref)
+			previous["ref"] = refOrHEAD(r.Ref)
 		}
-		if w.Suspended || known && suspended(r) != w.Suspended {
-			is["state"] = state[w.Suspended]
+		if w.Suspended || known && isSuspended(r) != w.Suspended {
+			desired["state"] = state[w.Suspended]
 			if known {
-				was["state"] = state[suspended(r)]
+				previous["state"] = state[isSuspended(r)]
 			}
 		}
 		action := api.StateUpdate
@@ -91,136 +89,136 @@ func (d *difference) compareRepositories(now []api.Repository, wanted []schema.M
 			change.add = &api.RepositoryAddIn{URL: change.url, Ref: w.Ref, Watch: r.Watch}
 		}
 		d.repositories = append(d.repositories, change)
-		d.tell(action, "repository", change.url, changes(was, is))
+		d.addToSummary(action, "repository", change.url, describeFieldChanges(previous, desired))
 	}
-	for _, r := range now {
-		if _, left := watched[key(r.URL)]; left {
+	for _, r := range current {
+		if _, left := watched[repositoryKey(r.URL)]; left {
 			d.unwatch = append(d.unwatch, r.URL)
-			d.tell(api.StateRemove, "repository", r.URL, "")
+			d.addToSummary(api.StateRemove, "repository", r.URL, "")
 		}
 	}
 }
 
-// key is the same for every spelling of a repository's address.
-func key(url string) string {
+// repositoryKey normalises a repository URL, so that equivalent spellings compare equal.
+func repositoryKey(url string) string {
 	if u, err := giturl.Parse(url); err == nil {
 		return u.Key()
 	}
 	return url
 }
 
-func head(ref string) string {
+func refOrHEAD(ref string) string {
 	if ref == "" {
 		return "HEAD"
 	}
 	return ref
 }
 
-// compareNodes compares labels. A machine comes by joining and goes by being forgotten, never
-// by a document.
-func (d *difference) compareNodes(now []inventory.NodeRow, wanted []schema.MeshNode) {
+// compareNodes compares only labels, because a mesh.json never adds or removes nodes.
+func (d *changeSet) compareNodes(current []inventory.NodeRow, wanted []schema.MeshNode) {
 	for _, w := range wanted {
-		at := slices.IndexFunc(now, func(n inventory.NodeRow) bool { return n.Name == w.Name })
-		if at < 0 || maps.Equal(now[at].Labels, w.Labels) {
+		at := slices.IndexFunc(current, func(n inventory.NodeRow) bool { return n.Name == w.Name })
+		if at < 0 || maps.Equal(current[at].Labels, w.Labels) {
 			continue
 		}
 		labels := maps.Clone(w.Labels)
 		if labels == nil {
 			labels = map[string]string{}
 		}
-		for name := range now[at].Labels {
+		for name := range current[at].Labels {
 			if _, stays := labels[name]; !stays {
 				labels[name] = ""
 			}
 		}
 		d.labels = append(d.labels, api.NodeLabelIn{Node: w.Name, Labels: labels})
-		d.tell(api.StateUpdate, "node", w.Name, changes(now[at].Labels, w.Labels))
+		d.addToSummary(api.StateUpdate, "node", w.Name, describeFieldChanges(current[at].Labels, w.Labels))
 	}
 }
 
-func (d *difference) compareAssignments(now []api.Assignment, wanted []schema.MeshAssignment) {
-	there := map[string]api.Assignment{}
-	for _, a := range now {
-		there[a.Module+"@"+a.Node] = a
+func (d *changeSet) compareAssignments(current []api.Assignment, wanted []schema.MeshAssignment) {
+	existing := map[string]api.Assignment{}
+	for _, a := range current {
+		existing[a.Module+"@"+a.Node] = a
 	}
 	for _, w := range wanted {
 		name := w.Module + "@" + w.Node
-		a, known := there[name]
-		delete(there, name)
-		if known && decided(a) && maps.Equal(a.Settings, w.Settings) && maps.Equal(a.Bindings, w.Bindings) && pinned(a) == w.At {
+		a, known := existing[name]
+		delete(existing, name)
+		if known && isManualAssignment(a) && maps.Equal(a.Settings, w.Settings) && maps.Equal(a.Bindings, w.Bindings) && explicitPin(a) == w.At {
 			continue
 		}
 		put := api.Assignment{Module: w.Module, Node: w.Node, Settings: w.Settings, Bindings: w.Bindings, Origin: inventory.OriginHand, At: w.At}
 		if w.At == "" && a.RolledBack != "" {
 			put.At, put.RolledBack = a.At, a.RolledBack
 		}
-		d.put = append(d.put, put)
-		detail := joined(changes(a.Settings, w.Settings), changes(a.Bindings, w.Bindings), changes(pin(pinned(a)), pin(w.At)))
-		d.taken[w.Module] = d.taken[w.Module] || known && a.Origin == inventory.OriginPlacer
+		d.assign = append(d.assign, put)
+		detail := joinNonEmpty(describeFieldChanges(a.Settings, w.Settings), describeFieldChanges(a.Bindings, w.Bindings),
+			describeFieldChanges(pinAsField(explicitPin(a)), pinAsField(w.At)))
+		d.replicaTakenOver[w.Module] = d.replicaTakenOver[w.Module] || known && a.Origin == inventory.OriginPlacer
 		switch {
 		case !known:
-			d.tell(api.StateAdd, "assignment", name, detail)
-		case decided(a):
-			d.tell(api.StateUpdate, "assignment", name, detail)
+			d.addToSummary(api.StateAdd, "assignment", name, detail)
+		case isManualAssignment(a):
+			d.addToSummary(api.StateUpdate, "assignment", name, detail)
 		default:
-			d.tell(api.StateUpdate, "assignment", name, joined(fmt.Sprintf("stays by itself (was %s)", origins[a.Origin]), detail))
+			d.addToSummary(api.StateUpdate, "assignment", name, joinNonEmpty(fmt.Sprintf("now assigned explicitly (was %s)", originDescriptions[a.Origin]), detail))
 		}
 	}
-	for _, a := range now {
-		if _, left := there[a.Module+"@"+a.Node]; left && decided(a) {
+	for _, a := range current {
+		if _, left := existing[a.Module+"@"+a.Node]; left && isManualAssignment(a) {
 			d.unassign = append(d.unassign, api.UnassignIn{Module: a.Module, Node: a.Node})
-			d.tell(api.StateRemove, "assignment", a.Module+"@"+a.Node, "")
+			d.addToSummary(api.StateRemove, "assignment", a.Module+"@"+a.Node, "")
 		}
 	}
 }
 
-func pin(at string) map[string]string {
+func pinAsField(at string) map[string]string {
 	if at == "" {
 		return nil
 	}
 	return map[string]string{"at": at}
 }
 
-// origins says how an assignment came about that nobody decided by itself.
-var origins = map[string]string{
-	inventory.OriginBrought: "brought along", inventory.OriginGenesis: "genesis's", inventory.OriginPlacer: "placed",
+// originDescriptions describes the origins of assignments that were created automatically.
+var originDescriptions = map[string]string{
+	inventory.OriginBrought: "added as a dependency", inventory.OriginGenesis: "installed by genesis", inventory.OriginPlacer: "placed",
 }
 
-func (d *difference) compareSuspended(now, wanted []string) {
+func (d *changeSet) compareSuspended(current, wanted []string) {
 	for _, module := range wanted {
-		if !slices.Contains(now, module) {
+		if !slices.Contains(current, module) {
 			d.suspend = append(d.suspend, api.ModuleSuspendIn{Module: module, Suspended: true})
-			d.tell(api.StateAdd, "suspension", module, "")
+			d.addToSummary(api.StateAdd, "suspension", module, "")
 		}
 	}
-	for _, module := range now {
+	for _, module := range current {
 		if !slices.Contains(wanted, module) {
 			d.suspend = append(d.suspend, api.ModuleSuspendIn{Module: module})
-			d.tell(api.StateUpdate, "suspension", module, "built again when it is behind")
+			d.addToSummary(api.StateUpdate, "suspension", module, "builds resumed")
 		}
 	}
 }
 
-// changes says how one set of values became another: name=value, with what it was.
-func changes(was, is map[string]string) string {
+// describeFieldChanges formats the differences between two maps as "name=value (was old)".
+func describeFieldChanges(previous, desired map[string]string) string {
 	var texts []string
-	for _, name := range slices.Sorted(maps.Keys(is)) {
-		before, had := was[name]
+	for _, name := range slices.Sorted(maps.Keys(desired)) {
+		before, existed := previous[name]
 		switch {
-		case !had:
-			texts = append(texts, name+"="+is[name])
-		case before != is[name]:
-			texts = append(texts, fmt.Sprintf("%s=%s (was %s)", name, is[name], before))
+		case !existed:
+			texts = append(texts, name+"="+desired[name])
+		case before != desired[name]:
+			texts = append(texts, fmt.Sprintf("%s=%s (was %s)", name, desired[name], before))
 		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(was)) {
-		if _, stays := is[name]; !stays {
-			texts = append(texts, fmt.Sprintf("no %s (was %s)", name, was[name]))
+	for _, name := range slices.Sorted(maps.Keys(previous)) {
+		if _, stays := desired[name]; !stays {
+			texts = append(texts, fmt.Sprintf("no %s (was %s)", name, previous[name]))
 		}
 	}
 	return strings.Join(texts, ", ")
 }
 
-func joined(texts ...string) string {
+func joinNonEmpty(texts ...string) string {
 	return strings.Join(slices.DeleteFunc(texts, func(text string) bool { return text == "" }), ", ")
 }

@@ -11,11 +11,11 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// linkedToAll is how the planner is asked for devices that are all linked.
+// linkedToAll is the topology suffix that requests fully interconnected devices.
 const linkedToAll = "-all"
 
-// written is a placement as a document has it.
-func written(p api.PlaceIn) schema.MeshPlacement {
+// toMeshPlacement converts a placement request to its mesh.json form.
+func toMeshPlacement(p api.PlaceIn) schema.MeshPlacement {
 	w := p.Wanted
 	out := schema.MeshPlacement{
 		Module: p.Module, Pool: p.Pool, Tenant: p.Tenant, Project: w.Project, Replicas: *p.Replicas, Spread: w.Apart, Where: w.Where, Exclude: w.Exclude,
@@ -33,8 +33,8 @@ func written(p api.PlaceIn) schema.MeshPlacement {
 	return out
 }
 
-// asked is what a document's placement asks of the mesh.
-func asked(p schema.MeshPlacement) api.PlaceIn {
+// toPlaceRequest converts a mesh.json placement to an API request.
+func toPlaceRequest(p schema.MeshPlacement) api.PlaceIn {
 	w := api.Wanted{
 		Project: p.Project, Where: p.Where, Exclude: p.Exclude, Capabilities: p.Capabilities, Apart: p.Spread,
 		Resources: placement.Amounts{CPU: int64(math.Round(p.CPUs * 1000)), Memory: p.Memory, Disk: p.Disk},
@@ -50,68 +50,69 @@ func asked(p schema.MeshPlacement) api.PlaceIn {
 	return api.PlaceIn{Module: p.Module, Pool: p.Pool, Tenant: p.Tenant, Replicas: &p.Replicas, Wanted: &w, Settings: p.Settings, Bindings: p.Bindings, At: p.At}
 }
 
-// comparePlacements compares what the mesh chooses nodes for.
-func (d *difference) comparePlacements(now standing, document []schema.MeshPlacement) {
-	there := map[string]schema.MeshPlacement{}
-	for _, p := range now.placements {
-		there[p.Name()] = p
+// comparePlacements records the placements to add, update and remove.
+func (d *changeSet) comparePlacements(current snapshot, document []schema.MeshPlacement) {
+	existing := map[string]schema.MeshPlacement{}
+	for _, p := range current.placements {
+		existing[p.Name()] = p
 	}
 	for _, p := range document {
-		if !p.To.IsZero() && !p.To.After(now.at) {
-			continue // it is over, as if it were not there any more
+		if !p.To.IsZero() && !p.To.After(current.readAt) {
+			continue // treat an expired placement as absent
 		}
-		p = written(asked(p)) // to the thousandth of a core, as the mesh has it
-		before, known := there[p.Name()]
-		delete(there, p.Name())
-		if !p.From.After(now.at) || known && before.From.IsZero() { // it has begun, and the mesh forgets when
+		p = toMeshPlacement(toPlaceRequest(p)) // round CPUs to millicores, as they are stored
+		before, known := existing[p.Name()]
+		delete(existing, p.Name())
+		if !p.From.After(current.readAt) || known && before.From.IsZero() { // the start time is not retained once a placement has started
 			p.From = time.Time{}
 		}
-		is := values(p)
+		desired := flattenPlacement(p)
 		if !known {
-			d.tell(api.StateAdd, "placement", p.Name(), changes(nil, is))
-		} else if told := changes(values(before), is); told != "" {
-			d.tell(api.StateUpdate, "placement", p.Name(), told)
-		} else if d.taken[p.Module] {
-			d.tell(api.StateUpdate, "placement", p.Name(), "another replica for the one that is assigned")
+			d.addToSummary(api.StateAdd, "placement", p.Name(), describeFieldChanges(nil, desired))
+		} else if detail := describeFieldChanges(flattenPlacement(before), desired); detail != "" {
+			d.addToSummary(api.StateUpdate, "placement", p.Name(), detail)
+		} else if d.replicaTakenOver[p.Module] {
+			d.addToSummary(api.StateUpdate, "placement", p.Name(), "replace the replica that is now assigned explicitly")
 		} else {
 			continue
 		}
-		d.place = append(d.place, asked(p))
+		d.place = append(d.place, toPlaceRequest(p))
 	}
-	for _, p := range now.placements {
-		if _, left := there[p.Name()]; left {
-			d.displace = append(d.displace, api.PlaceIn{Module: p.Module, Pool: p.Pool, Tenant: p.Tenant, Replicas: new(int)})
-			d.tell(api.StateRemove, "placement", p.Name(), "")
+	for _, p := range current.placements {
+		if _, left := existing[p.Name()]; left {
+			d.unplace = append(d.unplace, api.PlaceIn{Module: p.Module, Pool: p.Pool, Tenant: p.Tenant, Replicas: new(int)})
+			d.addToSummary(api.StateRemove, "placement", p.Name(), "")
 		}
 	}
 }
 
-// values are a placement's, each by its place in the document. What tells it from others is not among them.
-func values(p schema.MeshPlacement) map[string]string {
-	p.Pool, p.From, p.To = "", moment(p.From), moment(p.To)
-	text, _ := json.Marshal(p) // it has nothing that cannot be encoded
+// flattenPlacement returns a placement's values keyed by JSON path, without the module and pool that identify
+// it.
+func flattenPlacement(p schema.MeshPlacement) map[string]string {
+	p.Pool, p.From, p.To = "", normalizeTime(p.From), normalizeTime(p.To)
+	text, _ := json.Marshal(p) // cannot fail for this type
 	var fields map[string]json.RawMessage
 	_ = json.Unmarshal(text, &fields)
 	delete(fields, "module")
 	out := map[string]string{}
 	for name, field := range fields {
-		var below map[string]json.RawMessage
-		if json.Unmarshal(field, &below) != nil {
-			out[name] = plain(field)
+		var nested map[string]json.RawMessage
+		if json.Unmarshal(field, &nested) != nil {
+			out[name] = unquoteJSON(field)
 			continue
 		}
-		for key, value := range below {
-			out[name+"."+key] = plain(value)
+		for key, value := range nested {
+			out[name+"."+key] = unquoteJSON(value)
 		}
 	}
 	return out
 }
 
-// moment is a time as the mesh keeps it, however it is written.
-func moment(t time.Time) time.Time { return t.UTC().Truncate(time.Microsecond) }
+// normalizeTime converts t to the zone and precision that the database stores.
+func normalizeTime(t time.Time) time.Time { return t.UTC().Truncate(time.Microsecond) }
 
-// plain is a value without the quotes of a text.
-func plain(value json.RawMessage) string {
+// unquoteJSON returns the text of a JSON value, unquoted if it is a string.
+func unquoteJSON(value json.RawMessage) string {
 	var text string
 	if json.Unmarshal(value, &text) == nil {
 		return text

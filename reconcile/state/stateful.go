@@ -11,8 +11,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
-// locations returns the nodes of each module, including dependencies that are not recorded yet.
-func locations(ctx context.Context, tx pgx.Tx) (map[string][]string, error) {
+// nodesByModule returns the nodes of each module, including dependencies that are not recorded yet.
+func nodesByModule(ctx context.Context, tx pgx.Tx) (map[string][]string, error) {
 	mesh, err := inventory.Mesh(ctx, tx)
 	if err != nil {
 		return nil, err
@@ -36,7 +36,7 @@ func locations(ctx context.Context, tx pgx.Tx) (map[string][]string, error) {
 
 // refuseRelocations returns an error if a stateful module has lost a node and gained another since before.
 func refuseRelocations(ctx context.Context, tx pgx.Tx, before map[string][]string) error {
-	after, err := locations(ctx, tx)
+	after, err := nodesByModule(ctx, tx)
 	if err != nil {
 		return err
 	}

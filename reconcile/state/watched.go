@@ -12,8 +12,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Watched compares the mesh with the mesh.json of the repository that was named for it; nil where
-// none was.
+// Watched compares the mesh with the state repository's mesh.json. It returns nil if no state repository is
+// set.
 func Watched(ctx context.Context, c *extension.Context) (*api.StateWatched, error) {
 	file, err := builds.ReadMeshFile(ctx, c.Store)
 	if err != nil || file == nil {
@@ -23,16 +23,16 @@ func Watched(ctx context.Context, c *extension.Context) (*api.StateWatched, erro
 	if file.Error != "" {
 		return out, nil
 	}
-	wanted, err := decode(file)
+	wanted, err := decodeMeshFile(file)
 	if err != nil {
 		return nil, err
 	}
-	now, err := read(ctx, c, c.Store)
-	out.Differences = len(compare(now, *wanted).told)
+	current, err := readSnapshot(ctx, c, c.Store)
+	out.Differences = len(computeChanges(current, *wanted).summary)
 	return out, err
 }
 
-// selfCheck finds a mesh.json that counts and cannot be applied.
+// selfCheck warns if the state repository's mesh.json is unusable.
 func selfCheck(ctx context.Context, c *extension.Context) ([]api.Finding, error) {
 	file, err := builds.ReadMeshFile(ctx, c.Store)
 	if err != nil || file == nil || file.Error == "" {
@@ -44,8 +44,8 @@ func selfCheck(ctx context.Context, c *extension.Context) ([]api.Finding, error)
 	}}, nil
 }
 
-// decode reads a document that the catalogue found to be valid.
-func decode(file *builds.MeshFile) (*schema.Mesh, error) {
+// decodeMeshFile decodes a mesh.json that the catalogue has already validated.
+func decodeMeshFile(file *builds.MeshFile) (*schema.Mesh, error) {
 	wanted := &schema.Mesh{}
 	if err := json.Unmarshal(file.Document, wanted); err != nil {
 		return nil, fmt.Errorf("mesh.json of %s: %w", file.Repository, err)
@@ -53,8 +53,9 @@ func decode(file *builds.MeshFile) (*schema.Mesh, error) {
 	return wanted, nil
 }
 
-// document is what a request wants the mesh to be.
-func document(ctx context.Context, q inventory.Queryer, in api.StateIn) (*schema.Mesh, error) {
+// loadRequestedDocument returns the mesh.json from the request or, if in.Behind is set, from the state
+// repository.
+func loadRequestedDocument(ctx context.Context, q inventory.Queryer, in api.StateIn) (*schema.Mesh, error) {
 	if !in.Behind {
 		wanted, err := schema.ParseMesh(in.File, in.Document)
 		if err != nil {
@@ -68,10 +69,10 @@ func document(ctx context.Context, q inventory.Queryer, in api.StateIn) (*schema
 		return nil, err
 	case file == nil:
 		return nil, &api.Error{
-			Code: api.CodeNotFound, Message: "no repository says what the mesh should be", Remedy: "mesh repo state URL names one, whose mesh.json counts from then on",
+			Code: api.CodeNotFound, Message: "no state repository is set", Remedy: "mesh repo state URL selects the repository that holds mesh.json",
 		}
 	case file.Error != "":
-		return nil, &api.Error{Code: api.CodeConflict, Message: file.Repository + ": " + file.Error, Remedy: "correct it, and commit"}
+		return nil, &api.Error{Code: api.CodeConflict, Message: file.Repository + ": " + file.Error, Remedy: "correct mesh.json and commit"}
 	}
-	return decode(file)
+	return decodeMeshFile(file)
 }

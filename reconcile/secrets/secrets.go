@@ -13,36 +13,36 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Config of the extension.
+// Config configures the secrets extension.
 type Config struct {
 	Mesh   string
-	Key    []byte   // 32 bytes, for what extensions keep
+	Key    []byte   // 32-byte key that encrypts the secrets stored by extensions
 	Pushes []string // modules whose artifact-store credential may push
-	// Token makes a token that every registry of the mesh believes; it pulls, and pushes if push
-	// is set. TokenKey names the key it is signed with: another one remakes them.
+	// Token issues a token that all of the mesh's registries accept. It allows pulls, and also pushes if push
+	// is set. TokenKey identifies the signing key; changing it reissues all tokens.
 	Token    func(subject string, push bool) string
 	TokenKey string
 }
 
-// Secrets makes and keeps them.
+// Secrets generates, seals and stores secrets.
 type Secrets struct {
 	config Config
 	host   *extension.Context
 }
 
-// New makes the keeper.
+// New returns a Secrets with the given configuration.
 func New(config Config) *Secrets {
 	return &Secrets{config: config}
 }
 
-type row struct {
+type secretRow struct {
 	node, module, name, origin, variant string
 	sealed                              schema.Sealed
 	version                             int
 }
 
-func read(ctx context.Context, tx pgx.Tx, node, module, name string) (row, bool, error) {
-	r := row{node: node, module: module, name: name}
+func readSecretForUpdate(ctx context.Context, tx pgx.Tx, node, module, name string) (secretRow, bool, error) {
+	r := secretRow{node: node, module: module, name: name}
 	err := tx.QueryRow(ctx, `
 SELECT origin, variant, recipient, info, sealed, version FROM mesh.secrets
 WHERE node = $1 AND module = $2 AND name = $3 FOR UPDATE`, node, module, name).
@@ -56,14 +56,14 @@ WHERE node = $1 AND module = $2 AND name = $3 FOR UPDATE`, node, module, name).
 	return r, true, nil
 }
 
-// put seals a value and stores it as the next version.
-func (s *Secrets) put(ctx context.Context, tx pgx.Tx, to recipient, next row, plaintext []byte) error {
+// storeSecretVersion seals a value and stores it as the next version.
+func (s *Secrets) storeSecretVersion(ctx context.Context, tx pgx.Tx, to recipient, next secretRow, plaintext []byte) error {
 	next.version++
 	field := "secret." + next.name
 	if next.module == compose.FoundationModule {
 		field = next.name
 	}
-	sealed, err := s.seal(to, next.module, field, next.version, plaintext)
+	sealed, err := s.sealValue(to, next.module, field, next.version, plaintext)
 	if err != nil {
 		return err
 	}
@@ -80,25 +80,24 @@ ON CONFLICT (node, module, name) DO UPDATE SET origin = excluded.origin, variant
 	return nil
 }
 
-// Give stores a value from outside. It takes the place of whatever stands there, generated
-// or given.
+// Give seals and stores an externally supplied secret, replacing any existing value.
 func (s *Secrets) Give(ctx context.Context, tx pgx.Tx, node, module, name string, value []byte) error {
 	to, err := lockRecipient(ctx, tx, node)
 	if err != nil {
 		return err
 	}
-	before, _, err := read(ctx, tx, node, module, name)
+	before, _, err := readSecretForUpdate(ctx, tx, node, module, name)
 	if err != nil {
 		return err
 	}
 	before.origin, before.variant = OriginGiven, ""
-	return s.put(ctx, tx, to, before, value)
+	return s.storeSecretVersion(ctx, tx, to, before, value)
 }
 
-// own makes what is generated and missing, or sealed to a key the node no longer has, and says
-// whether it did. The variant of a key pair is its public half.
-func (s *Secrets) own(ctx context.Context, tx pgx.Tx, to recipient, module, name string, declared schema.OwnSecret) (bool, error) {
-	before, found, err := read(ctx, tx, to.node, module, name)
+// ensureGeneratedSecret generates a secret that is missing or sealed to an old key, and reports whether it
+// did so. For a key pair, the variant column holds the public key.
+func (s *Secrets) ensureGeneratedSecret(ctx context.Context, tx pgx.Tx, to recipient, module, name string, declared schema.OwnSecret) (bool, error) {
+	before, found, err := readSecretForUpdate(ctx, tx, to.node, module, name)
 	if err != nil {
 		return false, err
 	}
@@ -106,18 +105,18 @@ func (s *Secrets) own(ctx context.Context, tx pgx.Tx, to recipient, module, name
 	if found && (before.origin == OriginGiven || before.sealed.Recipient == to.fingerprint) && pair == (before.variant != "") {
 		return false, nil
 	}
-	value := generate()
+	value := generateSecret()
 	before.origin, before.variant = OriginGenerated, ""
 	if pair {
-		if value, before.variant, err = generatePair(); err != nil {
+		if value, before.variant, err = generateKeyPair(); err != nil {
 			return false, err
 		}
 	}
-	return true, s.put(ctx, tx, to, before, []byte(value))
+	return true, s.storeSecretVersion(ctx, tx, to, before, []byte(value))
 }
 
-// publicKeys are those of modules on every node that can still open its private half.
-func publicKeys(ctx context.Context, tx pgx.Tx, modules []string) ([]compose.PublicKey, error) {
+// readPublicKeys returns the modules' public keys from every node that can still unseal the private key.
+func readPublicKeys(ctx context.Context, tx pgx.Tx, modules []string) ([]compose.PublicKey, error) {
 	if len(modules) == 0 {
 		return nil, nil
 	}
@@ -134,23 +133,23 @@ WHERE s.module = ANY($1) AND s.variant <> '' ORDER BY s.node, s.module, s.name`,
 	return keys, nil
 }
 
-// hostToken makes the token a host pulls with, and gives what the host is told of the
-// registry.
-func (s *Secrets) hostToken(ctx context.Context, tx pgx.Tx, to recipient) (*schema.ArtifactStore, error) {
+// ensureHostPullToken issues the host's registry token if needed, and returns the registry configuration for
+// its declaration.
+func (s *Secrets) ensureHostPullToken(ctx context.Context, tx pgx.Tx, to recipient) (*schema.ArtifactStore, error) {
 	registry, err := inventory.RegistryInUse(ctx, tx)
 	if err != nil || registry == nil {
 		return nil, err
 	}
-	before, found, err := read(ctx, tx, to.node, compose.FoundationModule, schema.ConfigArtifactStore)
+	before, found, err := readSecretForUpdate(ctx, tx, to.node, compose.FoundationModule, schema.ConfigArtifactStore)
 	if err != nil {
 		return nil, err
 	}
 	if !found || before.variant != s.config.TokenKey || before.sealed.Recipient != to.fingerprint {
 		before.origin, before.variant = OriginGenerated, s.config.TokenKey
-		if err := s.put(ctx, tx, to, before, []byte(s.config.Token("host/"+to.node, false))); err != nil {
+		if err := s.storeSecretVersion(ctx, tx, to, before, []byte(s.config.Token("host/"+to.node, false))); err != nil {
 			return nil, err
 		}
-		if before, _, err = read(ctx, tx, to.node, compose.FoundationModule, schema.ConfigArtifactStore); err != nil {
+		if before, _, err = readSecretForUpdate(ctx, tx, to.node, compose.FoundationModule, schema.ConfigArtifactStore); err != nil {
 			return nil, err
 		}
 	}

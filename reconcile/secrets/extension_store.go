@@ -14,24 +14,24 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// Put implements [extension.Secrets]. The mesh's own store is the database, where a value is encrypted
-// under the controller's key and bound to its name.
+// Put implements [extension.Secrets]. By default the value is stored in the database, encrypted with the
+// controller's key and with its name as associated data.
 func (s *Secrets) Put(ctx context.Context, tx pgx.Tx, secret extension.Secret, value []byte) error {
 	if secret.Store != "" {
-		store, err := s.store(secret)
+		store, err := s.lookupExternalStore(secret)
 		if err != nil {
 			return err
 		}
 		return store.Put(ctx, secret.Name, value)
 	}
-	sealer, err := s.sealer()
+	aead, err := s.newAEAD()
 	if err != nil {
 		return err
 	}
 	_, err = tx.Exec(ctx, `INSERT INTO mesh.kept_secrets (name, value) VALUES ($1, $2) ON CONFLICT (name) DO UPDATE SET value = excluded.value`,
-		secret.Name, sealer.Seal(nil, nil, value, []byte(secret.Name))) //nolint:gosec // this cipher makes its own nonce
+		secret.Name, aead.Seal(nil, nil, value, []byte(secret.Name))) //nolint:gosec // this cipher makes its own nonce
 	if err != nil {
-		return fmt.Errorf("keep secret %s: %w", secret.Name, err)
+		return fmt.Errorf("store secret %s: %w", secret.Name, err)
 	}
 	return nil
 }
@@ -40,7 +40,7 @@ func (s *Secrets) Put(ctx context.Context, tx pgx.Tx, secret extension.Secret, v
 func (s *Secrets) Resolve(ctx context.Context, secret extension.Secret) ([]byte, error) {
 	missing := &api.Error{Code: api.CodeNotFound, Message: "there is no secret " + secret.Name}
 	if secret.Store != "" {
-		store, err := s.store(secret)
+		store, err := s.lookupExternalStore(secret)
 		if err != nil {
 			return nil, err
 		}
@@ -58,13 +58,13 @@ func (s *Secrets) Resolve(ctx context.Context, secret extension.Secret) ([]byte,
 	if err != nil {
 		return nil, fmt.Errorf("read secret %s: %w", secret.Name, err)
 	}
-	sealer, err := s.sealer()
+	aead, err := s.newAEAD()
 	if err != nil {
 		return nil, err
 	}
-	value, err := sealer.Open(nil, nil, sealed, []byte(secret.Name))
+	value, err := aead.Open(nil, nil, sealed, []byte(secret.Name))
 	if err != nil {
-		return nil, fmt.Errorf("open secret %s: it was changed, or encrypted under another key", secret.Name)
+		return nil, fmt.Errorf("decrypt secret %s: it is corrupted or was encrypted with a different key", secret.Name)
 	}
 	return value, nil
 }
@@ -72,17 +72,17 @@ func (s *Secrets) Resolve(ctx context.Context, secret extension.Secret) ([]byte,
 // Delete implements [extension.Secrets].
 func (s *Secrets) Delete(ctx context.Context, tx pgx.Tx, secret extension.Secret) error {
 	if secret.Store != "" {
-		store, err := s.store(secret)
+		store, err := s.lookupExternalStore(secret)
 		if err != nil {
 			return err
 		}
-		// A secret that stays because the process ended first does no harm; one that went with a
-		// transaction that was rolled back would be missed.
+		// Delete only after the commit. An orphan left by a crash is harmless, whereas a rollback could not
+		// restore a deleted secret.
 		s.host.AfterCommit(tx, func() {
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
 			defer cancel()
 			if err := store.Delete(ctx, secret.Name); err != nil {
-				s.host.Log.Warn("a secret was not deleted", "store", secret.Store, "name", secret.Name, "error", err)
+				s.host.Log.Warn("failed to delete secret", "store", secret.Store, "name", secret.Name, "error", err)
 			}
 		})
 		return nil
@@ -93,18 +93,20 @@ func (s *Secrets) Delete(ctx context.Context, tx pgx.Tx, secret extension.Secret
 	return nil
 }
 
-func (s *Secrets) store(secret extension.Secret) (extension.SecretStore, error) {
+func (s *Secrets) lookupExternalStore(secret extension.Secret) (extension.SecretStore, error) {
 	store, ok := extension.DriverOf[extension.SecretStore](s.host.Registry, secret.Store)
 	if !ok {
-		return nil, &api.Error{Code: api.CodeNotFound, Message: "no driver " + secret.Store + " keeps secrets", Remedy: "register it as a part of the controller"}
+		return nil, &api.Error{
+			Code: api.CodeNotFound, Message: "secret store driver " + secret.Store + " not found", Remedy: "register the driver with the controller",
+		}
 	}
 	return store, nil
 }
 
-func (s *Secrets) sealer() (cipher.AEAD, error) {
+func (s *Secrets) newAEAD() (cipher.AEAD, error) {
 	block, err := aes.NewCipher(s.config.Key)
 	if err != nil {
-		return nil, fmt.Errorf("read the key of secrets: %w", err)
+		return nil, fmt.Errorf("invalid secret encryption key: %w", err)
 	}
 	return cipher.NewGCMWithRandomNonce(block)
 }

@@ -1,0 +1,106 @@
+package state
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/catalogue"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/builds"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// snapshot is the current state of everything that a mesh.json can configure.
+type snapshot struct {
+	readAt       time.Time
+	repositories []api.Repository // nil (unknown) if no catalogue has started yet
+	nodes        []inventory.NodeRow
+	assignments  []api.Assignment // includes automatic assignments
+	placements   []schema.MeshPlacement
+	suspended    []string
+}
+
+// lockAssignmentsAndNodes blocks concurrent changes to assignments and labels until the transaction ends.
+func lockAssignmentsAndNodes(ctx context.Context, tx pgx.Tx) error {
+	if err := inventory.LockAssignments(ctx, tx); err != nil {
+		return fmt.Errorf("lock assignments: %w", err)
+	}
+	if _, err := tx.Exec(ctx, `SELECT FROM mesh.nodes ORDER BY name FOR NO KEY UPDATE`); err != nil {
+		return fmt.Errorf("lock nodes: %w", err)
+	}
+	return nil
+}
+
+func readSnapshot(ctx context.Context, c *extension.Context, q inventory.Queryer) (snapshot, error) {
+	current := snapshot{readAt: c.Clock.Now()}
+	var err error
+	if current.repositories, err = builds.Repositories(ctx, q); err != nil {
+		return current, err
+	}
+	if len(current.repositories) == 0 {
+		reader, err := builds.Catalogue(ctx, q)
+		if err != nil {
+			return current, err
+		}
+		if reader.State == api.CatalogueAbsent {
+			current.repositories = nil
+		}
+	}
+	if current.nodes, err = inventory.Nodes(ctx, q); err != nil {
+		return current, err
+	}
+	if current.assignments, err = inventory.Assignments(ctx, q); err != nil {
+		return current, err
+	}
+	placements, err := c.Capacity.Placements(ctx, q)
+	if err != nil {
+		return current, err
+	}
+	for _, p := range placements {
+		current.placements = append(current.placements, toMeshPlacement(p))
+	}
+	current.suspended, err = builds.SuspendedModules(ctx, q)
+	return current, err
+}
+
+// toMeshDocument returns the operator-managed part of the snapshot as a mesh.json.
+func (s snapshot) toMeshDocument() schema.Mesh {
+	m := schema.Mesh{
+		Schema: schema.Version, Nodes: []schema.MeshNode{},
+		Assignments: []schema.MeshAssignment{}, Placements: append([]schema.MeshPlacement{}, s.placements...), Suspended: append([]string{}, s.suspended...),
+	}
+	if s.repositories != nil {
+		m.Repositories = []schema.MeshRepository{}
+	}
+	for _, r := range s.repositories {
+		m.Repositories = append(m.Repositories, schema.MeshRepository{URL: r.URL, Ref: r.Ref, Suspended: isSuspended(r)})
+	}
+	for _, n := range s.nodes {
+		m.Nodes = append(m.Nodes, schema.MeshNode{Name: n.Name, Labels: n.Labels})
+	}
+	for _, a := range s.assignments {
+		if isManualAssignment(a) {
+			m.Assignments = append(m.Assignments, schema.MeshAssignment{Module: a.Module, Node: a.Node, Settings: a.Settings, Bindings: a.Bindings, At: explicitPin(a)})
+		}
+	}
+	return m
+}
+
+// isManualAssignment reports whether an operator created the assignment explicitly.
+func isManualAssignment(a api.Assignment) bool { return a.Origin == inventory.OriginHand }
+
+// explicitPin returns the manifest digest that an operator pinned, or "". It ignores the temporary pin set by
+// a rollback, which ends with the next build.
+func explicitPin(a api.Assignment) string {
+	if a.RolledBack != "" {
+		return ""
+	}
+	return a.At
+}
+
+func isSuspended(r api.Repository) bool { return r.State == catalogue.StateSuspended }
