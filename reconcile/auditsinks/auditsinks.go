@@ -1,6 +1,6 @@
-// Package auditsinks is the extension that gives audit records to whoever keeps them elsewhere. It is there
-// when some part is an audit sink. A sink is given every record in its order, some of them twice after a
-// controller ended.
+// Package auditsinks is the extension that forwards audit records to external sinks. It is registered only if
+// a sink is configured. Each sink receives every record in order and at least once; duplicates can occur
+// after a controller restart.
 package auditsinks
 
 import (
@@ -18,7 +18,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// Extension is what the controller registers where there is a sink.
+// Extension returns the extension that feeds the given sinks.
 func Extension(sinks map[string]extension.AuditSinkFunc) extension.Extension {
 	return extension.Extension{
 		Name: "audit-sinks",
@@ -27,7 +27,7 @@ func Extension(sinks map[string]extension.AuditSinkFunc) extension.Extension {
 	}
 }
 
-// Parse makes the sink that a configuration names: the path of a file, or an address.
+// Parse returns the sink for an absolute file path or an HTTP(S) URL.
 func Parse(text string) (extension.Part, error) {
 	u, err := url.Parse(text)
 	switch {
@@ -36,17 +36,17 @@ func Parse(text string) (extension.Part, error) {
 	case filepath.IsAbs(text):
 		return File(text), nil
 	}
-	return extension.Part{}, fmt.Errorf("%q is neither the whole path of a file nor an https address", text)
+	return extension.Part{}, fmt.Errorf("%q is neither an absolute file path nor an http(s) URL", text)
 }
 
-// File appends records to a file, as a line of JSON each.
+// File returns a sink that appends records to a file as newline-delimited JSON.
 func File(path string) extension.Part {
 	return extension.AuditSink("file:"+path, "1", func(_ context.Context, records []extension.AuditRecord) error {
 		file, err := os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 		if err != nil {
 			return err
 		}
-		_, err = file.Write(lines(records))
+		_, err = file.Write(encodeJSONLines(records))
 		if err == nil {
 			err = file.Sync()
 		}
@@ -54,10 +54,10 @@ func File(path string) extension.Part {
 	})
 }
 
-// HTTP posts records to an address, as a line of JSON each.
+// HTTP returns a sink that posts records to a URL as newline-delimited JSON.
 func HTTP(address string) extension.Part {
 	return extension.AuditSink(address, "1", func(ctx context.Context, records []extension.AuditRecord) error {
-		request, err := http.NewRequestWithContext(ctx, http.MethodPost, address, bytes.NewReader(lines(records)))
+		request, err := http.NewRequestWithContext(ctx, http.MethodPost, address, bytes.NewReader(encodeJSONLines(records)))
 		if err != nil {
 			return err
 		}
@@ -66,11 +66,11 @@ func HTTP(address string) extension.Part {
 	})
 }
 
-func lines(records []extension.AuditRecord) []byte {
+func encodeJSONLines(records []extension.AuditRecord) []byte {
 	var out bytes.Buffer
 	encoder := json.NewEncoder(&out)
 	for _, record := range records {
-		_ = encoder.Encode(record) // a record has nothing that cannot be encoded
+		_ = encoder.Encode(record) // cannot fail for this type
 	}
 	return out.Bytes()
 }

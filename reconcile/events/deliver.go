@@ -16,22 +16,23 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// The waits after an event was not taken, doubling from the first to the longest.
+// Bounds of the exponential backoff after a failed delivery.
 const (
-	firstWait = 5 * time.Second
-	mostWait  = 15 * time.Minute
+	minBackoff = 5 * time.Second
+	maxBackoff = 15 * time.Minute
 )
 
-// isDue is also true of what nobody can have meant: the clock was put back since.
+// isDue is the SQL condition for rows to process now. It includes times far beyond maxBackoff, which mean
+// that the clock was set back.
 const isDue = `(due <= mesh.mesh_now() OR due > mesh.mesh_now() + interval '2 hours')`
 
-// atOnce is how many subjects' first events one run takes up.
-const atOnce = 50
+// deliveriesPerRun limits the events that one run posts.
+const deliveriesPerRun = 50
 
-// longestRun is how long one webhook may keep a place among those that are posted to at a time.
-const longestRun = 3 * time.Second
+// maxRunTime limits how long one webhook occupies a worker.
+const maxRunTime = 3 * time.Second
 
-// delivery is the oldest event of a subject that a webhook has not taken.
+// delivery is a subject's oldest event that has not been delivered to a webhook.
 type delivery struct {
 	position int64
 	event    string
@@ -39,28 +40,29 @@ type delivery struct {
 	attempts int
 }
 
-// deliver posts what is due to one webhook, its key; the periodic key wakes those that have something due.
-func (e *events) deliver(ctx context.Context, run *extension.Run, key string) (string, error) {
-	if key == all {
+// deliverEvents posts the due events to the webhook whose ID is key. For the periodic key, it instead queues
+// every webhook that has due events.
+func (e *events) deliverEvents(ctx context.Context, run *extension.Run, key string) (string, error) {
+	if key == periodicKey {
 		return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
 			rows, err := tx.Query(ctx, `
 SELECT id FROM mesh.webhooks w WHERE `+isDue+`
 AND EXISTS (SELECT FROM mesh.webhook_deliveries WHERE webhook = w.id AND NOT dead AND `+isDue+`)`)
 			if err != nil {
-				return fmt.Errorf("look for events that are due: %w", err)
+				return fmt.Errorf("list webhooks with due events: %w", err)
 			}
 			webhooks, err := pgx.CollectRows(rows, pgx.RowTo[string])
 			if err != nil {
-				return fmt.Errorf("look for events that are due: %w", err)
+				return fmt.Errorf("list webhooks with due events: %w", err)
 			}
-			return run.Work.EnqueueMany(ctx, tx, deliver, webhooks)
+			return run.Work.EnqueueMany(ctx, tx, workDeliver, webhooks)
 		})
 	}
-	address, due, err := firsts(ctx, run, key)
+	address, due, err := readDueDeliveries(ctx, run, key)
 	if err != nil || len(due) == 0 {
 		return extension.Done, err
 	}
-	secret, err := run.Secrets.Resolve(ctx, secretOf(key))
+	secret, err := run.Secrets.Resolve(ctx, signingSecretRef(key))
 	if err != nil {
 		return "", err
 	}
@@ -68,40 +70,41 @@ AND EXISTS (SELECT FROM mesh.webhook_deliveries WHERE webhook = w.id AND NOT dea
 	if err != nil {
 		return "", fmt.Errorf("read the secret of webhook %s: %w", key, err)
 	}
-	began := time.Now()
+	start := time.Now()
 	for _, d := range due {
-		if time.Since(began) > longestRun {
-			break // others wait for this run to end
+		if time.Since(start) > maxRunTime {
+			break // yield to other webhooks
 		}
-		problem := post(ctx, signer, address, d, run.Clock.Now())
+		problem := postSignedEvent(ctx, signer, address, d, run.Clock.Now())
 		if ctx.Err() != nil {
 			return "", ctx.Err()
 		}
 		err := run.Tx(ctx, func(tx pgx.Tx) error {
-			if problem != nil && away(problem) {
-				return e.rest(ctx, tx, key, problem)
+			if problem != nil && isReceiverUnavailable(problem) {
+				return e.backOffWebhook(ctx, tx, key, problem)
 			}
-			return e.record(ctx, tx, key, d, problem)
+			return e.recordAttempt(ctx, tx, key, d, problem)
 		})
 		if err != nil {
-			return "", fmt.Errorf("record what webhook %s took: %w", key, err)
+			return "", fmt.Errorf("record delivery attempt for webhook %s: %w", key, err)
 		}
-		if problem != nil && away(problem) {
+		if problem != nil && isReceiverUnavailable(problem) {
 			return extension.Done, nil
 		}
 	}
 	return extension.SyncAgain, nil
 }
 
-// away says whether a receiver did not answer, or not for itself: then no other event need be tried.
-func away(problem error) bool {
+// isReceiverUnavailable reports whether the failure affects the whole receiver (no response, 5xx or 429), so
+// other events are not worth trying.
+func isReceiverUnavailable(problem error) bool {
 	var refused extension.Refused
 	return !errors.As(problem, &refused) || refused.Status >= http.StatusInternalServerError || refused.Status == http.StatusTooManyRequests
 }
 
-// firsts are the events that are due of a webhook, the oldest of each subject; none of one that is away or
-// was removed.
-func firsts(ctx context.Context, run *extension.Run, webhook string) (address string, due []delivery, err error) {
+// readDueDeliveries returns the oldest pending event of each subject, if it is due. It returns none if the
+// webhook is backing off or was removed.
+func readDueDeliveries(ctx context.Context, run *extension.Run, webhook string) (address string, due []delivery, err error) {
 	err = run.Tx(ctx, func(tx pgx.Tx) error {
 		err := tx.QueryRow(ctx, `SELECT url FROM mesh.webhooks WHERE id = $1 AND `+isDue, webhook).Scan(&address)
 		if errors.Is(err, pgx.ErrNoRows) {
@@ -113,27 +116,27 @@ func firsts(ctx context.Context, run *extension.Run, webhook string) (address st
 		rows, err := tx.Query(ctx, `
 SELECT position, event, body, attempts FROM (
   SELECT DISTINCT ON (subject) * FROM mesh.webhook_deliveries WHERE webhook = $1 AND NOT dead ORDER BY subject, position) AS first
-WHERE `+isDue+` ORDER BY position LIMIT $2`, webhook, atOnce)
+WHERE `+isDue+` ORDER BY position LIMIT $2`, webhook, deliveriesPerRun)
 		if err != nil {
-			return fmt.Errorf("read what webhook %s has not taken: %w", webhook, err)
+			return fmt.Errorf("read pending deliveries of webhook %s: %w", webhook, err)
 		}
 		due, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (d delivery, err error) {
 			err = row.Scan(&d.position, &d.event, &d.body, &d.attempts)
 			return d, err
 		})
 		if err != nil {
-			return fmt.Errorf("read what webhook %s has not taken: %w", webhook, err)
+			return fmt.Errorf("read pending deliveries of webhook %s: %w", webhook, err)
 		}
 		return nil
 	})
 	return address, due, err
 }
 
-// post sends an event, signed.
-func post(ctx context.Context, signer *standardwebhooks.Webhook, address string, d delivery, now time.Time) error {
+// postSignedEvent posts one event with Standard Webhooks signature headers.
+func postSignedEvent(ctx context.Context, signer *standardwebhooks.Webhook, address string, d delivery, now time.Time) error {
 	signature, err := signer.Sign(d.event, now, d.body)
 	if err != nil {
-		return fmt.Errorf("sign: %w", err)
+		return fmt.Errorf("sign event: %w", err)
 	}
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, address, bytes.NewReader(d.body))
 	if err != nil {
@@ -148,37 +151,38 @@ func post(ctx context.Context, signer *standardwebhooks.Webhook, address string,
 	return extension.Post(request)
 }
 
-// wait is how long after so many tries in a row the next one is.
-func wait(attempts int) time.Duration { return min(firstWait<<min(attempts, 20), mostWait) }
+// retryDelay returns the backoff after the given number of consecutive failures.
+func retryDelay(attempts int) time.Duration { return min(minBackoff<<min(attempts, 20), maxBackoff) }
 
-// record takes away what was taken; what was refused waits longer each time, and is a dead letter at last.
-func (e *events) record(ctx context.Context, tx pgx.Tx, webhook string, d delivery, problem error) error {
-	why := ""
+// recordAttempt deletes a successful delivery. A rejected one is retried with backoff and becomes a dead
+// letter after Config.GiveUp.
+func (e *events) recordAttempt(ctx context.Context, tx pgx.Tx, webhook string, d delivery, problem error) error {
+	message := ""
 	var err error
 	if problem == nil {
 		_, err = tx.Exec(ctx, `DELETE FROM mesh.webhook_deliveries WHERE position = $1`, d.position)
 	} else {
-		why = problem.Error()
+		message = problem.Error()
 		_, err = tx.Exec(ctx, `
 UPDATE mesh.webhook_deliveries SET attempts = attempts + 1, due = mesh.mesh_now() + $2::interval, dead = since <= mesh.mesh_now() - $3::interval WHERE position = $1`,
-			d.position, wait(d.attempts), e.config.GiveUp)
+			d.position, retryDelay(d.attempts), e.config.GiveUp)
 	}
 	if err == nil {
-		_, err = tx.Exec(ctx, `UPDATE mesh.webhooks SET attempts = 0, problem = left($2, 500) WHERE id = $1 AND (attempts, problem) <> (0, left($2, 500))`, webhook, why)
+		_, err = tx.Exec(ctx, `UPDATE mesh.webhooks SET attempts = 0, problem = left($2, 500) WHERE id = $1 AND (attempts, problem) <> (0, left($2, 500))`, webhook, message)
 	}
 	return err
 }
 
-// rest leaves a webhook that does not answer alone, longer each time. What has waited for too long is a dead
-// letter.
-func (e *events) rest(ctx context.Context, tx pgx.Tx, webhook string, problem error) error {
+// backOffWebhook postpones all deliveries to an unavailable receiver. Those older than Config.GiveUp become
+// dead letters.
+func (e *events) backOffWebhook(ctx context.Context, tx pgx.Tx, webhook string, problem error) error {
 	var attempts int
 	err := tx.QueryRow(ctx, `UPDATE mesh.webhooks SET attempts = attempts + 1, problem = left($2, 500) WHERE id = $1 RETURNING attempts`, webhook, problem.Error()).Scan(&attempts)
 	if errors.Is(err, pgx.ErrNoRows) {
-		return nil // it was removed meanwhile
+		return nil // the webhook was removed
 	}
 	if err == nil {
-		_, err = tx.Exec(ctx, `UPDATE mesh.webhooks SET due = mesh.mesh_now() + $2::interval WHERE id = $1`, webhook, wait(attempts-1))
+		_, err = tx.Exec(ctx, `UPDATE mesh.webhooks SET due = mesh.mesh_now() + $2::interval WHERE id = $1`, webhook, retryDelay(attempts-1))
 	}
 	if err == nil {
 		_, err = tx.Exec(ctx, `UPDATE mesh.webhook_deliveries SET dead = true WHERE webhook = $1 AND NOT dead AND since <= mesh.mesh_now() - $2::interval`, webhook, e.config.GiveUp)

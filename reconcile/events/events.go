@@ -1,10 +1,10 @@
-// Package events is the extension that tells what happens: to whoever watches, and to webhooks.
+// Package events is the extension that serves events to API clients and delivers them to webhooks.
 //
-// Events are in the outbox, written with what they tell of. The fan-out copies each to the webhooks that
-// want it, in its order, and moves its cursor in the same transaction, so that a controller that ends
-// anywhere loses none. Of one subject a webhook gets an event only when it has taken the one before, or that
-// one was given up; each is signed as Standard Webhooks says, has the same id every time, and may come
-// twice.
+// Events are written to an outbox in the same transaction as the change they describe. The fan-out reconciler
+// copies them, in order, to each matching webhook's queue and advances its cursor in the same transaction, so
+// a crash loses none. Delivery is ordered per subject: an event is sent only after the previous one was
+// accepted or became a dead letter. Events are signed according to Standard Webhooks and delivered at least
+// once, with a stable ID.
 package events
 
 import (
@@ -22,19 +22,20 @@ import (
 //go:embed migrations/*.sql
 var migrations embed.FS
 
-// The reconcilers' names, and the name under which the fan-out reads.
+// Reconciler names, and the name of the fan-out's outbox cursor.
 const (
-	fanout   = "events.fanout"
-	deliver  = "events.deliver"
-	prune    = "events.prune"
-	consumer = "webhooks"
+	workFanOut  = "events.fanout"
+	workDeliver = "events.deliver"
+	workPrune   = "events.prune"
+	cursorName  = "webhooks"
 )
 
-// Config of the extension.
+// Config configures the events extension.
 type Config struct {
-	// GiveUp is after how long an event that a webhook does not take is a dead letter; a day where 0.
+	// GiveUp is how long a delivery is retried before it becomes a dead letter. The default is one day.
 	GiveUp time.Duration
-	// Retention is how long dead letters stay; 30 days where 0, for ever where less.
+	// Retention is how long dead letters are kept. The default is 30 days; a negative value keeps them
+	// forever.
 	Retention time.Duration
 }
 
@@ -43,7 +44,7 @@ type events struct {
 	host   *extension.Context
 }
 
-// New is the extension as the controller registers it.
+// New returns the extension to register with the controller.
 func New(config Config) extension.Extension {
 	if config.GiveUp == 0 {
 		config.GiveUp = 24 * time.Hour
@@ -53,7 +54,7 @@ func New(config Config) extension.Extension {
 	}
 	e := &events{config: config}
 	every := func(name string, period time.Duration, run func(context.Context, *extension.Run, string) (string, error)) extension.Reconciler {
-		return extension.Reconciler{Name: name, ShardBy: extension.ShardNone, Run: run, Periodic: []extension.Periodic{{Key: all, Every: period}}}
+		return extension.Reconciler{Name: name, ShardBy: extension.ShardNone, Run: run, Periodic: []extension.Periodic{{Key: periodicKey, Every: period}}}
 	}
 	out := extension.Extension{
 		Name:       "events",
@@ -62,43 +63,43 @@ func New(config Config) extension.Extension {
 		API: func(c *extension.Context) []extension.Method {
 			e.host = c
 			return []extension.Method{
-				extension.Handle(api.EventList, extension.Options{LongPoll: true}, list),
+				extension.Handle(api.EventList, extension.Options{LongPoll: true}, listEvents),
 				extension.Handle(api.WebhookList, extension.Options{}, listWebhooks),
 				extension.Handle(api.WebhookAdd, extension.Options{Secret: true, Validate: extension.Valid(checkWebhook)}, addWebhook),
 				extension.Handle(api.WebhookRemove, extension.Options{}, removeWebhook),
-				extension.Handle(api.WebhookReplay, extension.Options{}, replay),
+				extension.Handle(api.WebhookReplay, extension.Options{}, replayWebhook),
 			}
 		},
-		Reconcilers: []extension.Reconciler{every(fanout, time.Second, fanOut), every(deliver, 2*time.Second, e.deliver)},
+		Reconcilers: []extension.Reconciler{every(workFanOut, time.Second, fanOutEvents), every(workDeliver, 2*time.Second, e.deliverEvents)},
 		Catalog:     extension.Catalog{Actions: []string{api.EventList.Action, api.WebhookAdd.Action}},
 		SelfCheck:   selfCheck,
-		Start:       anchor,
+		Start:       initOutboxCursor,
 	}
 	if config.Retention > 0 {
-		out.Reconcilers = append(out.Reconcilers, every(prune, time.Hour, e.prune))
+		out.Reconcilers = append(out.Reconcilers, every(workPrune, time.Hour, e.pruneDeadLetters))
 	}
 	return out
 }
 
-// all is the periodic key of each reconciler.
-const all = "all"
+// periodicKey is the work key for each reconciler's periodic run.
+const periodicKey = "all"
 
-// anchor has the fan-out begin with what comes, the first time: what happened before a mesh had webhooks
-// is nobody's news.
-func anchor(ctx context.Context, c *extension.Context) error {
+// initOutboxCursor moves a new fan-out cursor to the end of the outbox, so that past events are not
+// delivered.
+func initOutboxCursor(ctx context.Context, c *extension.Context) error {
 	return c.Transact(ctx, func(tx pgx.Tx) error {
-		cursor, err := extension.LoadCursor(ctx, tx, consumer)
+		cursor, err := extension.LoadCursor(ctx, tx, cursorName)
 		if err != nil || cursor != (extension.Cursor{}) {
 			return err
 		}
 		if cursor, err = extension.OutboxTail(ctx, tx); err != nil {
 			return err
 		}
-		return extension.SaveCursor(ctx, tx, consumer, cursor)
+		return extension.SaveCursor(ctx, tx, cursorName, cursor)
 	})
 }
 
-// dead counts the dead letters of every webhook.
+// selfCheck warns if any webhook has dead letters.
 func selfCheck(ctx context.Context, c *extension.Context) (findings []api.Finding, err error) {
 	err = c.Transact(ctx, func(tx pgx.Tx) error {
 		webhooks, err := readWebhooks(ctx, tx)
@@ -114,8 +115,8 @@ func selfCheck(ctx context.Context, c *extension.Context) (findings []api.Findin
 		if dead > 0 {
 			findings = append(findings, api.Finding{
 				Check: "events.webhook-dead-letters", Severity: extension.SeverityWarning, Count: dead,
-				Message: fmt.Sprintf("webhooks did not take %d events, which are no longer tried", dead),
-				Fix:     "look at mesh webhook ls, put the receiver right, then mesh webhook replay " + worst,
+				Message: fmt.Sprintf("%d events could not be delivered to webhooks and are no longer retried", dead),
+				Fix:     "check mesh webhook ls, fix the receiver, then run mesh webhook replay " + worst,
 			})
 		}
 		return nil

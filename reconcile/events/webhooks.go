@@ -15,16 +15,19 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// secretOf is where a webhook's secret is kept.
-func secretOf(id string) extension.Secret { return extension.Secret{Name: "webhook/" + id} }
+// signingSecretRef returns the reference to a webhook's stored signing secret.
+func signingSecretRef(id string) extension.Secret { return extension.Secret{Name: "webhook/" + id} }
 
 func checkWebhook(in api.WebhookAddIn) error {
 	u, err := url.Parse(in.URL)
 	if err != nil || u.Host == "" || u.Scheme != "https" && u.Scheme != "http" {
-		return &api.Error{Code: api.CodeInvalidInput, Message: fmt.Sprintf("%q is no address that events can be posted to", in.URL), Remedy: "give an https or http URL"}
+		return &api.Error{Code: api.CodeInvalidInput, Message: fmt.Sprintf("invalid webhook URL %q", in.URL), Remedy: "use an https or http URL"}
 	}
 	if u.User != nil {
-		return &api.Error{Code: api.CodeInvalidInput, Message: "the address holds a password, which everybody would see who lists webhooks", Remedy: "check the signature instead"}
+		return &api.Error{
+			Code: api.CodeInvalidInput, Message: "the URL contains credentials, which anyone who lists webhooks would see",
+			Remedy: "remove them and verify the webhook signature instead",
+		}
 	}
 	return nil
 }
@@ -42,40 +45,40 @@ func addWebhook(ctx context.Context, c *extension.MethodContext, in api.WebhookA
 	if err != nil {
 		return out, fmt.Errorf("add a webhook: %w", err)
 	}
-	return out, c.Secrets.Put(ctx, c.Tx, secretOf(out.Webhook.ID), []byte(out.Secret))
+	return out, c.Secrets.Put(ctx, c.Tx, signingSecretRef(out.Webhook.ID), []byte(out.Secret))
 }
 
 func removeWebhook(ctx context.Context, c *extension.MethodContext, in api.WebhookRef) (api.None, error) {
-	gone, err := c.Tx.Exec(ctx, `DELETE FROM mesh.webhooks WHERE id = $1`, in.ID)
+	deleted, err := c.Tx.Exec(ctx, `DELETE FROM mesh.webhooks WHERE id = $1`, in.ID)
 	if err != nil {
 		return api.None{}, fmt.Errorf("remove webhook %s: %w", in.ID, err)
 	}
-	if gone.RowsAffected() == 0 {
-		return api.None{}, noWebhook(in.ID)
+	if deleted.RowsAffected() == 0 {
+		return api.None{}, webhookNotFoundError(in.ID)
 	}
-	return api.None{}, c.Secrets.Delete(ctx, c.Tx, secretOf(in.ID))
+	return api.None{}, c.Secrets.Delete(ctx, c.Tx, signingSecretRef(in.ID))
 }
 
-func noWebhook(id string) error {
+func webhookNotFoundError(id string) error {
 	return &api.Error{Code: api.CodeNotFound, Message: "there is no webhook " + id, Remedy: "mesh webhook ls"}
 }
 
-// replay has what was not taken tried now, dead letters in their old places.
-func replay(ctx context.Context, c *extension.MethodContext, in api.WebhookReplayIn) (api.WebhookReplayOut, error) {
-	var there bool
-	if err := c.Tx.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.webhooks WHERE id = $1)`, in.ID).Scan(&there); err != nil {
+// replayWebhook makes all undelivered events due now, including dead letters, in their original order.
+func replayWebhook(ctx context.Context, c *extension.MethodContext, in api.WebhookReplayIn) (api.WebhookReplayOut, error) {
+	var exists bool
+	if err := c.Tx.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.webhooks WHERE id = $1)`, in.ID).Scan(&exists); err != nil {
 		return api.WebhookReplayOut{}, fmt.Errorf("replay for webhook %s: %w", in.ID, err)
 	}
-	if !there {
-		return api.WebhookReplayOut{}, noWebhook(in.ID)
+	if !exists {
+		return api.WebhookReplayOut{}, webhookNotFoundError(in.ID)
 	}
-	again, err := c.Tx.Exec(ctx, `
+	updated, err := c.Tx.Exec(ctx, `
 WITH again AS (UPDATE mesh.webhooks SET attempts = 0, due = mesh.mesh_now() WHERE id = $1)
 UPDATE mesh.webhook_deliveries SET dead = false, attempts = 0, since = mesh.mesh_now(), due = mesh.mesh_now() WHERE webhook = $1`, in.ID)
 	if err != nil {
 		return api.WebhookReplayOut{}, fmt.Errorf("replay for webhook %s: %w", in.ID, err)
 	}
-	return api.WebhookReplayOut{Events: int(again.RowsAffected())}, c.Work.Enqueue(ctx, c.Tx, deliver, in.ID, time.Time{})
+	return api.WebhookReplayOut{Events: int(updated.RowsAffected())}, c.Work.Enqueue(ctx, c.Tx, workDeliver, in.ID, time.Time{})
 }
 
 func listWebhooks(ctx context.Context, c *extension.MethodContext, _ api.None) (api.WebhookListOut, error) {
@@ -100,15 +103,15 @@ FROM mesh.webhooks w LEFT JOIN mesh.webhook_deliveries d ON d.webhook = w.id GRO
 	return webhooks, nil
 }
 
-// fanOut copies events to the webhooks that want them, and moves the cursor with them.
-func fanOut(ctx context.Context, run *extension.Run, _ string) (string, error) {
+// fanOutEvents copies new events to the matching webhooks' queues and advances the cursor, atomically.
+func fanOutEvents(ctx context.Context, run *extension.Run, _ string) (string, error) {
 	outcome := extension.Done
 	err := run.Tx(ctx, func(tx pgx.Tx) error {
-		cursor, err := extension.LoadCursor(ctx, tx, consumer)
+		cursor, err := extension.LoadCursor(ctx, tx, cursorName)
 		if err != nil {
 			return err
 		}
-		entries, err := extension.ReadOutbox(ctx, tx, cursor, page)
+		entries, err := extension.ReadOutbox(ctx, tx, cursor, pageSize)
 		if err != nil || len(entries) == 0 {
 			return err
 		}
@@ -116,38 +119,38 @@ func fanOut(ctx context.Context, run *extension.Run, _ string) (string, error) {
 		if err != nil {
 			return fmt.Errorf("read webhooks: %w", err)
 		}
-		webhooks, err := pgx.CollectRows(rows, pgx.RowToStructByPos[listener])
+		webhooks, err := pgx.CollectRows(rows, pgx.RowToStructByPos[subscription])
 		if err != nil {
 			return fmt.Errorf("read webhooks: %w", err)
 		}
 		for _, webhook := range webhooks {
-			if err := hand(ctx, run, tx, webhook, entries); err != nil {
+			if err := enqueueDeliveries(ctx, run, tx, webhook, entries); err != nil {
 				return err
 			}
 		}
-		if len(entries) == page {
+		if len(entries) == pageSize {
 			outcome = extension.SyncAgain
 		}
-		return extension.SaveCursor(ctx, tx, consumer, entries[len(entries)-1].Cursor)
+		return extension.SaveCursor(ctx, tx, cursorName, entries[len(entries)-1].Cursor)
 	})
 	return outcome, err
 }
 
-// listener is what the fan-out needs of a webhook.
-type listener struct {
+// subscription is a webhook's event filter. It matches only outbox IDs above After.
+type subscription struct {
 	ID    string
 	Types []string
 	After int64
 }
 
-// hand gives a webhook those events that it wants, and wakes who posts them.
-func hand(ctx context.Context, run *extension.Run, tx pgx.Tx, webhook listener, entries []extension.Entry) error {
+// enqueueDeliveries queues the matching entries for a webhook and schedules their delivery.
+func enqueueDeliveries(ctx context.Context, run *extension.Run, tx pgx.Tx, webhook subscription, entries []extension.Entry) error {
 	var ids, subjects []string
 	var bodies []map[string]any
 	for _, entry := range entries {
-		if wanted(webhook.Types, entry.Type) && entry.ID > webhook.After {
-			event := eventOf(entry)
-			ids, subjects, bodies = append(ids, event.ID), append(subjects, event.Subject), append(bodies, payload(event))
+		if matchesEventType(webhook.Types, entry.Type) && entry.ID > webhook.After {
+			event := toAPIEvent(entry)
+			ids, subjects, bodies = append(ids, event.ID), append(subjects, event.Subject), append(bodies, webhookPayload(event))
 		}
 	}
 	if len(ids) == 0 {
@@ -158,22 +161,22 @@ INSERT INTO mesh.webhook_deliveries (webhook, event, subject, body)
 SELECT $1, e.event, e.subject, e.body FROM unnest($2::text[], $3::text[], $4::jsonb[]) WITH ORDINALITY AS e (event, subject, body, place) ORDER BY e.place`,
 		webhook.ID, ids, subjects, bodies)
 	if err != nil {
-		return fmt.Errorf("hand events to webhook %s: %w", webhook.ID, err)
+		return fmt.Errorf("queue events for webhook %s: %w", webhook.ID, err)
 	}
-	return run.Work.Enqueue(ctx, tx, deliver, webhook.ID, time.Time{})
+	return run.Work.Enqueue(ctx, tx, workDeliver, webhook.ID, time.Time{})
 }
 
-// payload is an event as Standard Webhooks has it.
-func payload(e api.Event) map[string]any {
+// webhookPayload converts an event to the Standard Webhooks payload format.
+func webhookPayload(e api.Event) map[string]any {
 	return map[string]any{"type": e.Type, "timestamp": e.At, "tenant": e.Tenant, "subject": e.Subject, "data": e.Data}
 }
 
-// prune forgets dead letters that nobody had replayed.
-func (e *events) prune(ctx context.Context, run *extension.Run, _ string) (string, error) {
+// pruneDeadLetters deletes dead letters older than Config.Retention.
+func (e *events) pruneDeadLetters(ctx context.Context, run *extension.Run, _ string) (string, error) {
 	return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
 		_, err := tx.Exec(ctx, `DELETE FROM mesh.webhook_deliveries WHERE dead AND since < mesh.mesh_now() - $1::interval`, e.config.Retention)
 		if err != nil {
-			return fmt.Errorf("forget dead letters: %w", err)
+			return fmt.Errorf("delete old dead letters: %w", err)
 		}
 		return nil
 	})
