@@ -1,4 +1,4 @@
-// Package controller is the program mesh-controller, for whoever compiles one with plugins of his own:
+// Package controller implements the mesh-controller program. Import it to build a controller with plugins:
 //
 //	package main
 //
@@ -31,36 +31,37 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// Main is the whole program. It hosts the plugins beside what every controller has.
+// Main runs mesh-controller with the built-in extensions and the given plugins.
 func Main(plugins ...extension.Extension) {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	if err := command(plugins).ExecuteContext(ctx); err != nil {
+	if err := newRootCommand(plugins).ExecuteContext(ctx); err != nil {
 		fmt.Fprintln(os.Stderr, "mesh-controller:", err)
 		os.Exit(1)
 	}
 }
 
-func command(plugins []extension.Extension) *cobra.Command {
+func newRootCommand(plugins []extension.Extension) *cobra.Command {
 	root := &cobra.Command{
 		Use:           "mesh-controller",
-		Short:         "The mesh's control plane",
+		Short:         "Run the mesh's control plane",
 		SilenceUsage:  true,
 		SilenceErrors: true,
-		Version:       version(),
+		Version:       buildVersion(),
 	}
-	initialise := &cobra.Command{Use: "init", Short: "How a mesh begins"}
-	initialise.AddCommand(adopt())
-	root.AddCommand(serve(plugins), initialise)
+	initialise := &cobra.Command{Use: "init", Short: "Initialise a new mesh"}
+	initialise.AddCommand(newAdoptCommand())
+	root.AddCommand(newServeCommand(plugins), initialise)
 	return root
 }
 
-func serve(plugins []extension.Extension) *cobra.Command {
+func newServeCommand(plugins []extension.Extension) *cobra.Command {
 	var file, roles, level string
 	cmd := &cobra.Command{
-		Use:   "serve --config FILE|JSON",
-		Short: "Serve until ended by SIGTERM",
-		Args:  cobra.NoArgs,
+		Use:     "serve --config FILE|JSON",
+		Short:   "Run the controller until it receives SIGTERM",
+		Example: "  mesh-controller serve --config controller.json",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var threshold slog.Level
 			if err := threshold.UnmarshalText([]byte(level)); err != nil {
@@ -71,38 +72,38 @@ func serve(plugins []extension.Extension) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if v := version(); v != unversioned || config.Version == "" {
+			if v := buildVersion(); v != unversioned || config.Version == "" {
 				config.Version = v
 			}
-			if config.Roles, err = rolesOf(roles); err != nil {
+			if config.Roles, err = parseRoles(roles); err != nil {
 				return err
 			}
 			config.Plugins = plugins
-			return run(cmd.Context(), config, log)
+			return runController(cmd.Context(), config, log)
 		},
 	}
-	cmd.Flags().StringVar(&file, "config", "", "the configuration, JSON: its file, or the text itself")
-	cmd.Flags().StringVar(&roles, "roles", "all", "controllers, scheduler, both separated by a comma, or all")
-	cmd.Flags().StringVar(&level, "log-level", "info", "debug, info, warn or error")
+	cmd.Flags().StringVar(&file, "config", "", "path of the JSON configuration file, or the JSON itself")
+	cmd.Flags().StringVar(&roles, "roles", "all", "comma-separated roles to run: controllers, scheduler or all")
+	cmd.Flags().StringVar(&level, "log-level", "info", "minimum log level: debug, info, warn or error")
 	_ = cmd.MarkFlagRequired("config")
 	return cmd
 }
 
-// rolesOf reads --roles: nil is every role.
-func rolesOf(text string) ([]string, error) {
+// parseRoles parses the --roles flag. A nil result means all roles.
+func parseRoles(text string) ([]string, error) {
 	if text == "all" || text == "" {
 		return nil, nil
 	}
 	roles := strings.Split(text, ",")
 	for _, role := range roles {
 		if role != extension.RoleControllers && role != extension.RoleScheduler {
-			return nil, fmt.Errorf("--roles: %q is none of controllers, scheduler, all", role)
+			return nil, fmt.Errorf("--roles: unknown role %q: expected controllers, scheduler or all", role)
 		}
 	}
 	return roles, nil
 }
 
-func run(ctx context.Context, config reconcile.Config, log *slog.Logger) error {
+func runController(ctx context.Context, config reconcile.Config, log *slog.Logger) error {
 	controller, err := reconcile.New(ctx, config, log)
 	if err != nil {
 		if ctx.Err() != nil {
@@ -114,13 +115,13 @@ func run(ctx context.Context, config reconcile.Config, log *slog.Logger) error {
 	return controller.Serve(ctx)
 }
 
-// adopt reads a mesh's beginning as JSON and prints the first declaration.
-func adopt() *cobra.Command {
+func newAdoptCommand() *cobra.Command {
 	var file, state string
 	cmd := &cobra.Command{
-		Use:   "adopt --config FILE --state FILE",
-		Short: "Record a mesh's beginning and print the first declaration",
-		Args:  cobra.NoArgs,
+		Use:     "adopt --config FILE --state FILE",
+		Short:   "Import the installer's state into the database and print the first declaration",
+		Example: "  mesh-controller init adopt --config controller.json --state state.json",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, cancel := context.WithTimeout(cmd.Context(), 5*time.Minute)
 			defer cancel()
@@ -132,17 +133,17 @@ func adopt() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return adoptState(ctx, cmd.OutOrStdout(), config, data)
+			return importInstallerState(ctx, cmd.OutOrStdout(), config, data)
 		},
 	}
-	cmd.Flags().StringVar(&file, "config", "", "the configuration, JSON")
-	cmd.Flags().StringVar(&state, "state", "", "what genesis hands over, JSON")
+	cmd.Flags().StringVar(&file, "config", "", "path of the JSON configuration file")
+	cmd.Flags().StringVar(&state, "state", "", "path of the JSON file with the installer's state")
 	_ = cmd.MarkFlagRequired("config")
 	_ = cmd.MarkFlagRequired("state")
 	return cmd
 }
 
-func adoptState(ctx context.Context, out io.Writer, config reconcile.Config, data []byte) error {
+func importInstallerState(ctx context.Context, out io.Writer, config reconcile.Config, data []byte) error {
 	var in reconcile.AdoptInput
 	decoder := json.NewDecoder(strings.NewReader(string(data)))
 	decoder.DisallowUnknownFields()
@@ -165,11 +166,11 @@ func adoptState(ctx context.Context, out io.Writer, config reconcile.Config, dat
 	return nil
 }
 
-// unversioned is what Go calls a program that was built of no tagged module, as those are that
-// a mesh builds itself.
+// unversioned is the version that Go reports for a program not built from a tagged module, such as one that a
+// mesh builds itself.
 const unversioned = "(devel)"
 
-func version() string {
+func buildVersion() string {
 	info, ok := debug.ReadBuildInfo()
 	if !ok || info.Main.Version == "" {
 		return unversioned

@@ -1,4 +1,4 @@
-// Package widgets is a plugin of a mesh's controller: it keeps widgets for tenants, and counts them.
+// Package widgets is an example controller plugin that stores and counts widgets per tenant.
 package widgets
 
 import (
@@ -18,71 +18,71 @@ import (
 //go:embed migrations/*.sql
 var migrations embed.FS
 
-// ID is the plugin's: its routes, actions and tables begin with it.
+// ID identifies the plugin. It prefixes the plugin's routes, actions and table names.
 const ID = "acme"
 
 const (
-	count  = "acme.widgets" // the reconciler
-	sweep  = "sweep"        // its key for all tenants
-	prefix = "tenant/"      // before a tenant in any other, since one may be called sweep
-	batch  = 100            // how many rows one call gives up
+	reconcilerName  = "acme.widgets"
+	sweepKey        = "sweep"   // work key that recounts all tenants
+	tenantKeyPrefix = "tenant/" // keeps a tenant named "sweep" distinct from sweepKey
+	deleteBatchSize = 100       // rows deleted per call
 )
 
-// PokeIn names a widget of a tenant, which is made if it is not there.
+// PokeIn names a tenant's widget, which is created if it does not exist.
 type PokeIn struct {
 	TenantID string `json:"tenantId"`
 	WidgetID string `json:"widgetId"`
 }
 
-// PokeOut says which widget was poked.
+// PokeOut identifies the widget that was poked.
 type PokeOut struct {
 	Poked string `json:"poked"`
 }
 
-// Poke is called at a controller as Poke.At(ID).Do(ctx, client, in).
+// Poke is the plugin's API method. Call it with Poke.At(ID).Do(ctx, client, in).
 var Poke = api.Call[PokeIn, PokeOut]{Group: "widgets", Method: "poke", Action: "mesh:acme:poke", Kind: api.Mutation}
 
-// Plugin is what a controller is given.
+// Plugin returns the extension to pass to controller.Main.
 func Plugin() extension.Extension {
 	return extension.Plugin(ID, extension.Extension{
 		Migrations: extension.Migrations(migrations, ID),
 		API: func(*extension.Context) []extension.Method {
 			return []extension.Method{extension.Handle(Poke, extension.Options{
 				Resources: extension.On("tenant", func(in PokeIn) string { return in.TenantID }),
-				Validate:  extension.Valid(check),
-			}, poke)}
+				Validate:  extension.Valid(validatePoke),
+			}, handlePoke)}
 		},
 		Reconcilers: []extension.Reconciler{{
-			Name: count, ShardBy: extension.ShardNone, Run: recount, Periodic: []extension.Periodic{{Key: sweep, Every: 10 * time.Minute}},
+			Name: reconcilerName, ShardBy: extension.ShardNone, Run: recountWidgets, Periodic: []extension.Periodic{{Key: sweepKey, Every: 10 * time.Minute}},
 		}},
 		Catalog:       extension.Catalog{Actions: []string{Poke.Action, "mesh:acme:read"}},
 		CLI:           []api.CLICommand{{Name: "poke", Summary: "Poke a widget", Group: "Widgets", Method: "plugins/acme/widgets/poke"}},
 		SelfCheck:     selfCheck,
-		TenantDeleted: tenantDeleted,
+		TenantDeleted: deleteTenantWidgets,
 	})
 }
 
 var (
-	tenantForm = regexp.MustCompile(`^[A-Za-z0-9._:-]{1,128}$`)
-	widgetForm = regexp.MustCompile(`^[a-z0-9-]{1,64}$`)
+	tenantPattern = regexp.MustCompile(`^[A-Za-z0-9._:-]{1,128}$`)
+	widgetPattern = regexp.MustCompile(`^[a-z0-9-]{1,64}$`)
 )
 
-func check(in PokeIn) error {
+func validatePoke(in PokeIn) error {
 	switch {
-	case !tenantForm.MatchString(in.TenantID):
-		return fmt.Errorf("tenantId %q must match %s", in.TenantID, tenantForm)
-	case !widgetForm.MatchString(in.WidgetID):
-		return fmt.Errorf("widgetId %q must match %s", in.WidgetID, widgetForm)
+	case !tenantPattern.MatchString(in.TenantID):
+		return fmt.Errorf("tenantId %q must match %s", in.TenantID, tenantPattern)
+	case !widgetPattern.MatchString(in.WidgetID):
+		return fmt.Errorf("widgetId %q must match %s", in.WidgetID, widgetPattern)
 	}
 	return nil
 }
 
-// poke writes a row, an event and a wake-up: all of them, or none.
-func poke(ctx context.Context, c *extension.MethodContext, in PokeIn) (PokeOut, error) {
+// handlePoke inserts the widget, publishes an event and queues a recount, in one transaction.
+func handlePoke(ctx context.Context, c *extension.MethodContext, in PokeIn) (PokeOut, error) {
 	out := PokeOut{Poked: in.WidgetID}
 	_, err := c.Tx.Exec(ctx, `INSERT INTO mesh.plg_acme_widgets (id, tenant) VALUES ($1, $2) ON CONFLICT DO NOTHING`, in.WidgetID, in.TenantID)
 	if err != nil {
-		return out, fmt.Errorf("make widget %s: %w", in.WidgetID, err)
+		return out, fmt.Errorf("create widget %s: %w", in.WidgetID, err)
 	}
 	err = c.Events.Publish(ctx, c.Tx, extension.Event{
 		Type: "acme.widget-poked", Tenant: in.TenantID, Subject: extension.Resource{Type: "widget", ID: in.WidgetID}, Data: map[string]string{"widgetId": in.WidgetID},
@@ -90,17 +90,17 @@ func poke(ctx context.Context, c *extension.MethodContext, in PokeIn) (PokeOut, 
 	if err != nil {
 		return out, err
 	}
-	return out, c.Work.Enqueue(ctx, c.Tx, count, prefix+in.TenantID, time.Time{})
+	return out, c.Work.Enqueue(ctx, c.Tx, reconcilerName, tenantKeyPrefix+in.TenantID, time.Time{})
 }
 
-// recount makes the counts what the widgets say, of one tenant or of all. It looks at what is, not at what
-// happened: run twice it does nothing more.
-func recount(ctx context.Context, run *extension.Run, key string) (string, error) {
+// recountWidgets updates the count for one tenant or for all. It works from current state rather than from
+// events, so it is idempotent.
+func recountWidgets(ctx context.Context, run *extension.Run, key string) (string, error) {
 	return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
 		_, err := tx.Exec(ctx, `
 INSERT INTO mesh.plg_acme_counts (tenant, widgets)
 SELECT tenant, count(*) FROM mesh.plg_acme_widgets WHERE $1 = $2 OR tenant = $3 GROUP BY tenant
-ON CONFLICT (tenant) DO UPDATE SET widgets = excluded.widgets`, key, sweep, strings.TrimPrefix(key, prefix))
+ON CONFLICT (tenant) DO UPDATE SET widgets = excluded.widgets`, key, sweepKey, strings.TrimPrefix(key, tenantKeyPrefix))
 		if err != nil {
 			return fmt.Errorf("count the widgets of %s: %w", key, err)
 		}
@@ -124,13 +124,13 @@ func selfCheck(ctx context.Context, c *extension.Context) (findings []api.Findin
 	return findings, err
 }
 
-// tenantDeleted gives up so many widgets at a time.
-func tenantDeleted(ctx context.Context, c *extension.Context, tenant string) (string, error) {
+// deleteTenantWidgets removes a deleted tenant's widgets, one batch per call.
+func deleteTenantWidgets(ctx context.Context, c *extension.Context, tenant string) (string, error) {
 	outcome := extension.Done
 	err := c.Transact(ctx, func(tx pgx.Tx) error {
-		gone, err := tx.Exec(ctx, `
-DELETE FROM mesh.plg_acme_widgets WHERE id IN (SELECT id FROM mesh.plg_acme_widgets WHERE tenant = $1 LIMIT $2)`, tenant, batch)
-		if err == nil && gone.RowsAffected() == batch {
+		deleted, err := tx.Exec(ctx, `
+DELETE FROM mesh.plg_acme_widgets WHERE id IN (SELECT id FROM mesh.plg_acme_widgets WHERE tenant = $1 LIMIT $2)`, tenant, deleteBatchSize)
+		if err == nil && deleted.RowsAffected() == deleteBatchSize {
 			outcome = extension.SyncAgain
 			return nil
 		}

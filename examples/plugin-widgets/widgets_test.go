@@ -18,14 +18,14 @@ import (
 
 func TestMain(m *testing.M) { simulator.Main(m) }
 
-func hosted(t *testing.T) *simulator.Simulation {
+func newSimulation(t *testing.T) *simulator.Simulation {
 	t.Helper()
 	t.Parallel()
 	return simulator.New(t, extension.Config{Plugins: []extension.Extension{widgets.Plugin()}})
 }
 
-// row is one row's columns as a text.
-func row(t *testing.T, s *simulator.Simulation, sql string, args ...any) string {
+// queryText returns a query's result as text, with spaces between columns and "; " between rows.
+func queryText(t *testing.T, s *simulator.Simulation, sql string, args ...any) string {
 	t.Helper()
 	rows, err := s.Store.Query(t.Context(), sql, args...)
 	if err != nil {
@@ -41,43 +41,43 @@ func row(t *testing.T, s *simulator.Simulation, sql string, args ...any) string 
 	return strings.Join(found, "; ")
 }
 
-func poke(t *testing.T, s *simulator.Simulation, tenant, widget string) {
+func pokeWidget(t *testing.T, s *simulator.Simulation, tenant, widget string) {
 	t.Helper()
 	if _, err := widgets.Poke.At(widgets.ID).Do(t.Context(), s, widgets.PokeIn{TenantID: tenant, WidgetID: widget}); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func TestS2_037_044_045_APokeIsARowAnEventAndAWakeUp(t *testing.T) {
-	s := hosted(t)
-	answer, err := s.Post(t.Context(), "/api/mesh/plugins/acme/widgets/poke", []byte(`{"tenantId":"a","widgetId":"w"}`))
-	if err != nil || string(answer) != `{"poked":"w"}` {
-		t.Fatalf("answered %s, %v", answer, err)
+func TestPokeCreatesWidgetAndPublishesEvent(t *testing.T) {
+	s := newSimulation(t)
+	response, err := s.Post(t.Context(), "/api/mesh/plugins/acme/widgets/poke", []byte(`{"tenantId":"a","widgetId":"w"}`))
+	if err != nil || string(response) != `{"poked":"w"}` {
+		t.Fatalf("response = %s, %v; want widget w poked", response, err)
 	}
-	if got := row(t, s, `SELECT type, tenant, subject, data->>'widgetId' FROM mesh.outbox`); got != "acme.widget-poked a widget/w w" {
-		t.Errorf("the event is %s", got)
+	if got := queryText(t, s, `SELECT type, tenant, subject, data->>'widgetId' FROM mesh.outbox`); got != "acme.widget-poked a widget/w w" {
+		t.Errorf("event = %q, want acme.widget-poked for widget w of tenant a", got)
 	}
 	s.Settle()
-	if got := row(t, s, `SELECT * FROM mesh.plg_acme_counts`); got != "a 1" {
-		t.Errorf("counted %s", got)
+	if got := queryText(t, s, `SELECT * FROM mesh.plg_acme_counts`); got != "a 1" {
+		t.Errorf("counts = %q, want 1 for tenant a", got)
 	}
 }
 
-func TestS2_041_InputIsReadStrictly(t *testing.T) {
-	s := hosted(t)
+func TestPokeRejectsInvalidInput(t *testing.T) {
+	s := newSimulation(t)
 	for _, body := range []string{`{"tenantId":"a b","widgetId":"w"}`, `{"tenantId":"a","widgetId":"W"}`, `{"tenantId":"a","widgetId":"w","more":1}`} {
 		var refusal *api.Error
 		if _, err := s.Post(t.Context(), "/api/mesh/plugins/acme/widgets/poke", []byte(body)); !errors.As(err, &refusal) || refusal.Code != api.CodeInvalidInput {
-			t.Errorf("%s: %v", body, err)
+			t.Errorf("%s: err = %v, want INVALID_INPUT", body, err)
 		}
 	}
-	if got := row(t, s, `SELECT * FROM mesh.plg_acme_widgets`); got != "" {
-		t.Errorf("made %s", got)
+	if got := queryText(t, s, `SELECT * FROM mesh.plg_acme_widgets`); got != "" {
+		t.Errorf("widgets = %q, want none", got)
 	}
 }
 
-func TestS2_039_TheReferenceSaysWhatAMethodIs(t *testing.T) {
-	s := hosted(t)
+func TestOpenAPIDescribesPoke(t *testing.T) {
+	s := newSimulation(t)
 	text, err := s.Hosts[0].OpenAPI()
 	if err != nil {
 		t.Fatal(err)
@@ -95,36 +95,36 @@ func TestS2_039_TheReferenceSaysWhatAMethodIs(t *testing.T) {
 	}
 	poke := document.Paths["/api/mesh/plugins/acme/widgets/poke"]["post"]
 	if poke.Action != "mesh:acme:poke" || poke.Kind != api.Mutation || len(poke.Resources) != 1 || poke.Resources[0] != "tenant" || !poke.Validated {
-		t.Errorf("%+v", poke)
+		t.Errorf("operation = %+v, want a validated mesh:acme:poke mutation on a tenant", poke)
 	}
 }
 
-func TestS2_046_TheSweepComesEveryTenMinutes(t *testing.T) {
-	s := hosted(t)
+func TestSweepRunsEveryTenMinutes(t *testing.T) {
+	s := newSimulation(t)
 	s.Settle()
-	poke(t, s, "a", "w")
+	pokeWidget(t, s, "a", "w")
 	s.Settle()
-	// What nobody said is found by the sweep.
+	// Insert a widget without queueing work, so that only the sweep can find it.
 	if _, err := s.Store.Exec(t.Context(), `INSERT INTO mesh.plg_acme_widgets (id, tenant) VALUES ('v', 'a')`); err != nil {
 		t.Fatal(err)
 	}
 	s.Advance(9 * time.Minute)
-	if got := row(t, s, `SELECT * FROM mesh.plg_acme_counts`); got != "a 1" {
-		t.Errorf("after 9 minutes counted %s", got)
+	if got := queryText(t, s, `SELECT * FROM mesh.plg_acme_counts`); got != "a 1" {
+		t.Errorf("counts after 9 minutes = %q, want 1 for tenant a", got)
 	}
 	s.Advance(time.Minute)
-	if got := row(t, s, `SELECT * FROM mesh.plg_acme_counts`); got != "a 2" {
-		t.Errorf("after 10 minutes counted %s", got)
+	if got := queryText(t, s, `SELECT * FROM mesh.plg_acme_counts`); got != "a 2" {
+		t.Errorf("counts after 10 minutes = %q, want 2 for tenant a", got)
 	}
 }
 
-func TestS2_047_ASecondRunChangesNothing(t *testing.T) {
-	s := hosted(t)
-	poke(t, s, "a", "w")
+func TestRecountIsIdempotent(t *testing.T) {
+	s := newSimulation(t)
+	pokeWidget(t, s, "a", "w")
 	for range 2 {
 		s.Settle()
-		if got := row(t, s, `SELECT * FROM mesh.plg_acme_counts`); got != "a 1" {
-			t.Errorf("counted %s", got)
+		if got := queryText(t, s, `SELECT * FROM mesh.plg_acme_counts`); got != "a 1" {
+			t.Errorf("counts = %q, want 1 for tenant a", got)
 		}
 		err := s.Context().Transact(t.Context(), func(tx pgx.Tx) error {
 			return s.Context().Work.Enqueue(t.Context(), tx, "acme.widgets", "tenant/a", time.Time{})
@@ -135,21 +135,21 @@ func TestS2_047_ASecondRunChangesNothing(t *testing.T) {
 	}
 }
 
-func TestS2_048_MoreThanAMillionWidgetsAreAFinding(t *testing.T) {
-	s := hosted(t)
+func TestSelfCheckWarnsAboveOneMillionWidgets(t *testing.T) {
+	s := newSimulation(t)
 	for widgets, want := range map[int]int{1_000_000: 0, 1_000_001: 1} {
 		if _, err := s.Store.Exec(t.Context(), `INSERT INTO mesh.plg_acme_counts VALUES ('a', $1) ON CONFLICT (tenant) DO UPDATE SET widgets = $1`, widgets); err != nil {
 			t.Fatal(err)
 		}
 		found := s.Hosts[0].SelfCheck(t.Context()).Findings
 		if len(found) != want || want == 1 && (found[0].Check != "acme.widgets" || found[0].Severity != extension.SeverityWarning || found[0].Fix == "") {
-			t.Errorf("%d widgets: %+v", widgets, found)
+			t.Errorf("%d widgets: findings = %+v, want %d acme.widgets warnings", widgets, found, want)
 		}
 	}
 }
 
-func TestS2_034_244_ADeletedTenantsWidgetsGoAHundredAtATime(t *testing.T) {
-	s := hosted(t)
+func TestTenantDeletionRemovesWidgetsInBatches(t *testing.T) {
+	s := newSimulation(t)
 	for _, c := range []struct {
 		widgets int
 		want    string
@@ -166,7 +166,7 @@ func TestS2_034_244_ADeletedTenantsWidgetsGoAHundredAtATime(t *testing.T) {
 			outcomes = append(outcomes, outcome)
 		}
 		if got := strings.Join(outcomes, " "); got != c.want {
-			t.Errorf("%d widgets: %s", c.widgets, got)
+			t.Errorf("%d widgets: outcomes = %q, want %q", c.widgets, got, c.want)
 		}
 	}
 }

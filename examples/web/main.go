@@ -1,4 +1,5 @@
-// Command web greets, and counts its visits in a database that the mesh gave it an account in.
+// Command web is an example application that serves a greeting and counts visits in a database provisioned by
+// Mesh.
 package main
 
 import (
@@ -22,19 +23,19 @@ var greeting string
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	file := flag.String("database", "", "file with the database's credential")
+	file := flag.String("database", "", "path of the database credential file")
 	listen := flag.String("listen", ":8080", "address to listen on")
-	node := flag.String("node", "", "the node it runs on, to say")
+	node := flag.String("node", "", "node name to show in responses")
 	flag.Parse()
-	if err := serve(ctx, *file, *listen, *node); err != nil {
-		slog.Error("web ended", "error", err)
+	if err := serveHTTP(ctx, *file, *listen, *node); err != nil {
+		slog.Error("server failed", "error", err)
 		os.Exit(1)
 	}
 }
 
-// serve answers until ctx ends. The database is not waited for: until it answers, the service
-// says that it does not.
-func serve(ctx context.Context, file, listen, node string) error {
+// serveHTTP handles requests until ctx is cancelled. It does not wait for the database, and responds with 503
+// while that is unavailable.
+func serveHTTP(ctx context.Context, file, listen, node string) error {
 	visits, err := openVisits(file)
 	if err != nil {
 		return err
@@ -42,39 +43,39 @@ func serve(ctx context.Context, file, listen, node string) error {
 	defer visits.close()
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, r *http.Request) {
-		n, err := visits.count(r.Context())
+		n, err := visits.recordVisit(r.Context())
 		if err != nil {
-			unavailable(w, err)
+			respondUnavailable(w, err)
 			return
 		}
-		fmt.Fprintf(w, "%s\nvisit %d on %s, counted in database %s\n", strings.TrimSpace(greeting), n, node, visits.database())
+		fmt.Fprintf(w, "%s\nvisit %d on %s, counted in database %s\n", strings.TrimSpace(greeting), n, node, visits.databaseName())
 	})
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, r *http.Request) {
-		if err := visits.check(r.Context()); err != nil {
-			unavailable(w, err)
+		if err := visits.checkHealth(r.Context()); err != nil {
+			respondUnavailable(w, err)
 			return
 		}
 		fmt.Fprintln(w, "ok")
 	})
 	server := &http.Server{Addr: listen, Handler: mux, ReadHeaderTimeout: 5 * time.Second}
-	ended := make(chan error, 1)
-	go func() { ended <- server.ListenAndServe() }()
-	slog.Info("web listens", "address", listen)
+	done := make(chan error, 1)
+	go func() { done <- server.ListenAndServe() }()
+	slog.Info("listening", "address", listen)
 	select {
-	case err := <-ended:
+	case err := <-done:
 		return err
 	case <-ctx.Done():
 		timeout, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 		defer cancel()
 		err := server.Shutdown(timeout)
-		if ended := <-ended; !errors.Is(ended, http.ErrServerClosed) {
-			err = errors.Join(err, ended)
+		if serveErr := <-done; !errors.Is(serveErr, http.ErrServerClosed) {
+			err = errors.Join(err, serveErr)
 		}
 		return err
 	}
 }
 
-func unavailable(w http.ResponseWriter, err error) {
-	slog.Warn("database does not answer", "error", err)
-	http.Error(w, "the database does not answer", http.StatusServiceUnavailable)
+func respondUnavailable(w http.ResponseWriter, err error) {
+	slog.Warn("database unavailable", "error", err)
+	http.Error(w, "database unavailable", http.StatusServiceUnavailable)
 }

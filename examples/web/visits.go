@@ -15,7 +15,7 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// credential is what the mesh lands for a required provision.
+// credential is the file that Mesh writes for a required provision.
 type credential struct {
 	URL      string `json:"url"`
 	Host     string `json:"host"`
@@ -25,8 +25,8 @@ type credential struct {
 	Database string `json:"database"`
 }
 
-// visits keeps the count. It holds one connection, and opens another when that is lost; the
-// credential is read each time, because the mesh may have changed it.
+// visits counts page views over one database connection. It rereads the credential on each reconnect, because
+// Mesh may have rotated it.
 type visits struct {
 	file string
 
@@ -34,16 +34,15 @@ type visits struct {
 	conn *pgx.Conn
 }
 
-// answers bounds how long the database may take.
-const answers = 3 * time.Second
+const queryTimeout = 3 * time.Second
 
 func openVisits(file string) (*visits, error) {
 	v := &visits{file: file}
-	_, err := v.credential()
+	_, err := v.readCredential()
 	return v, err
 }
 
-func (v *visits) credential() (credential, error) {
+func (v *visits) readCredential() (credential, error) {
 	var c credential
 	text, err := os.ReadFile(v.file)
 	if err != nil {
@@ -58,7 +57,7 @@ func (v *visits) credential() (credential, error) {
 	return c, nil
 }
 
-func (c credential) address() string {
+func (c credential) connectionURL() string {
 	if c.URL != "" {
 		return c.URL
 	}
@@ -69,55 +68,55 @@ func (c credential) address() string {
 	return u.String()
 }
 
-func (v *visits) database() string {
-	c, _ := v.credential()
+func (v *visits) databaseName() string {
+	c, _ := v.readCredential()
 	return c.Database
 }
 
-// count adds a visit and gives how many there were.
-func (v *visits) count(ctx context.Context) (n int64, err error) {
-	err = v.query(ctx, "INSERT INTO visits DEFAULT VALUES RETURNING id", &n)
+// recordVisit stores a visit and returns its number.
+func (v *visits) recordVisit(ctx context.Context) (n int64, err error) {
+	err = v.queryInt(ctx, "INSERT INTO visits DEFAULT VALUES RETURNING id", &n)
 	return n, err
 }
 
-// check asks the database something.
-func (v *visits) check(ctx context.Context) error {
+// checkHealth verifies that the database can be queried.
+func (v *visits) checkHealth(ctx context.Context) error {
 	var n int64
-	return v.query(ctx, "SELECT count(*) FROM visits", &n)
+	return v.queryInt(ctx, "SELECT count(*) FROM visits", &n)
 }
 
-func (v *visits) query(ctx context.Context, sql string, into *int64) error {
-	ctx, cancel := context.WithTimeout(ctx, answers)
+func (v *visits) queryInt(ctx context.Context, sql string, into *int64) error {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	conn, err := v.connection(ctx)
+	conn, err := v.ensureConnected(ctx)
 	if err != nil {
 		return err
 	}
 	if err := conn.QueryRow(ctx, sql).Scan(into); err != nil {
 		_ = conn.Close(context.WithoutCancel(ctx))
 		v.conn = nil
-		return fmt.Errorf("ask the database: %w", err)
+		return fmt.Errorf("query database: %w", err)
 	}
 	return nil
 }
 
-func (v *visits) connection(ctx context.Context) (*pgx.Conn, error) {
+func (v *visits) ensureConnected(ctx context.Context) (*pgx.Conn, error) {
 	if v.conn != nil {
 		return v.conn, nil
 	}
-	c, err := v.credential()
+	c, err := v.readCredential()
 	if err != nil {
 		return nil, err
 	}
-	conn, err := pgx.Connect(ctx, c.address())
+	conn, err := pgx.Connect(ctx, c.connectionURL())
 	if err != nil {
-		return nil, fmt.Errorf("connect to %s:%d: no connection", c.Host, c.Port) // the driver's words hold the user
+		return nil, fmt.Errorf("connect to %s:%d: no connection", c.Host, c.Port) // omit the driver's error, which contains the user name
 	}
 	if _, err := conn.Exec(ctx, "CREATE TABLE IF NOT EXISTS visits (id bigserial PRIMARY KEY, at timestamptz NOT NULL DEFAULT now())"); err != nil {
 		_ = conn.Close(context.WithoutCancel(ctx))
-		return nil, fmt.Errorf("make the table: %w", err)
+		return nil, fmt.Errorf("create visits table: %w", err)
 	}
 	v.conn = conn
 	return conn, nil

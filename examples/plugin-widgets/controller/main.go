@@ -1,4 +1,4 @@
-// Command controller is a mesh's controller with the plugin widgets.
+// Command controller is mesh-controller built with the widgets plugin.
 package main
 
 import (
