@@ -21,30 +21,31 @@ const nodesFile = "mesh-nodes"
 
 // openAccess unseals the job's registry logins and build secrets, and hides them from the log.
 // Registry calls use the logins through the returned context.
-func (r *run) openAccess(ctx context.Context) (context.Context, error) {
+func (r *buildRun) openAccess(ctx context.Context) (context.Context, error) {
 	if sealed, ok := r.job.Access[r.builder.Name]; ok {
 		if err := r.unsealAccess(sealed); err != nil {
-			return nil, fault.Refused(ReasonCredential, "mesh builder issue --node "+r.builder.Name+" and push it, then build again", "open the build's credentials: %w", err)
+			return nil, fault.Refused(ReasonCredential, "mesh builder issue --node "+r.builder.Name+" and push it, then build again",
+				"open the build's credentials: %w", err)
 		}
 	}
 	for _, password := range r.builder.Network.passwords() {
-		r.journal.hide(password)
+		r.log.addSecret(password)
 	}
 	for _, login := range r.access.Registries {
-		r.journal.hide(login.Password)
+		r.log.addSecret(login.Password)
 	}
 	for _, secret := range r.access.Secrets {
-		r.journal.hideParts(string(secret))
+		r.log.addSecretParts(string(secret))
 	}
 	if err := r.writeNodes(); err != nil {
 		return nil, fault.Failed(ReasonWorkingDirectory, "", "write the list of nodes: %w", err)
 	}
 	return registry.WithUpstream(ctx, registry.UpstreamOptions{
-		Access: r.access, Platforms: r.job.Platforms, Note: func(line string) { r.say("", "%s", line) },
+		Access: r.access, Platforms: r.job.Platforms, Note: func(line string) { r.logf("", "%s", line) },
 	}), nil
 }
 
-func (r *run) unsealAccess(sealed schema.Sealed) error {
+func (r *buildRun) unsealAccess(sealed schema.Sealed) error {
 	if r.builder.OpenAccess == nil {
 		return errors.New("this builder has no key")
 	}
@@ -58,15 +59,15 @@ func (r *run) unsealAccess(sealed schema.Sealed) error {
 	return nil
 }
 
-func (r *run) writeNodes() error {
+func (r *buildRun) writeNodes() error {
 	if len(r.access.Nodes) == 0 {
 		return nil
 	}
 	return files.Write(filepath.Join(r.builder.Work, nodesFile), []byte(strings.Join(r.access.Nodes, "\n")+"\n"), 0o644, files.KeepOwner)
 }
 
-// secrets returns the build secrets that an artifact lists.
-func (r *run) secrets(s plan.Step) (map[string][]byte, error) {
+// artifactSecrets returns the build secrets that an artifact lists.
+func (r *buildRun) artifactSecrets(s plan.Step) (map[string][]byte, error) {
 	granted := map[string][]byte{}
 	for _, name := range s.Artifact.Secrets {
 		value, ok := r.access.Secrets[name]

@@ -21,8 +21,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// program makes a static program of a Go source file.
-func program(t testing.TB, source string) string {
+// compileProgram compiles Go source and returns the content of the static binary.
+func compileProgram(t testing.TB, source string) string {
 	t.Helper()
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "main.go"), []byte(source), 0o644); err != nil {
@@ -32,7 +32,7 @@ func program(t testing.TB, source string) string {
 	cmd.Dir = dir
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS=")
 	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
+		t.Fatalf("go build: %v: %s", err, out)
 	}
 	program, err := os.ReadFile(filepath.Join(dir, "prog"))
 	if err != nil {
@@ -49,8 +49,8 @@ func writeProgram(t testing.TB, repo *testenv.Repo, path, content string) {
 	}
 }
 
-// start runs an image of the mesh's registry, as "modules/x/y@sha256:…", and gives its output.
-func (r *rig) start(image string, command ...string) string {
+// runImage runs an image from the mesh's registry, such as "modules/x/y@sha256:…", and returns its output.
+func (r *rig) runImage(image string, command ...string) string {
 	r.t.Helper()
 	tag := r.Engine.Tag("run-" + strings.ToLower(filepath.Base(r.t.Name())))
 	pr, pw := io.Pipe()
@@ -69,18 +69,18 @@ func (r *rig) start(image string, command ...string) string {
 	var lines []string
 	err := r.Engine.Run(r.t.Context(), engine.RunSpec{Image: tag, Command: command, Network: "none"}, func(line string) { lines = append(lines, line) })
 	if err != nil {
-		r.t.Fatalf("%v: %q", err, lines)
+		r.t.Fatalf("run container: %v: %q", err, lines)
 	}
 	return strings.Join(lines, "\n")
 }
 
-func TestS1_095_ArtifactIsOfOneOfFourKinds(t *testing.T) {
+func TestBuildRejectsUnknownArtifactKind(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "one", registrytest.Start(t))
 	repo := testenv.Git(t)
 	repo.Write("module.json", `{"name": "x", "artifacts": {"x": {"kind": "rpm", "path": "."}}}`)
 	repo.Commit("a fifth kind")
-	result := r.failed(schema.Job{Repository: repo.URL()}, schema.OutcomeFailed, builder.ReasonInvalidModule)
+	result := r.mustFail(schema.Job{Repository: repo.URL()}, schema.OutcomeFailed, builder.ReasonInvalidModule)
 	for _, kind := range []string{"rpm", schema.KindImage, schema.KindBundle, schema.KindArchive, schema.KindUpstream} {
 		if !strings.Contains(result.Error.Message, kind) {
 			t.Errorf("message does not name %s: %s", kind, result.Error.Message)
@@ -88,7 +88,7 @@ func TestS1_095_ArtifactIsOfOneOfFourKinds(t *testing.T) {
 	}
 }
 
-func TestS1_103_AnUpstreamWithNeitherTagNorDigestIsNotBuilt(t *testing.T) {
+func TestBuildRejectsUpstreamWithoutTagOrDigest(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "one", registrytest.Start(t))
 	repo := testenv.Git(t)
@@ -97,15 +97,16 @@ func TestS1_103_AnUpstreamWithNeitherTagNorDigestIsNotBuilt(t *testing.T) {
 	}
 	repo.Commit("whatever latest means")
 	for _, name := range []string{"bare", "port"} {
-		result := r.failed(schema.Job{Repository: repo.URL(), Path: name}, schema.OutcomeFailed, builder.ReasonInvalidModule)
+		result := r.mustFail(schema.Job{Repository: repo.URL(), Path: name}, schema.OutcomeFailed, builder.ReasonInvalidModule)
 		if !strings.Contains(result.Error.Message, "with a tag or a digest") {
-			t.Errorf("%s: %s", name, result.Error.Message)
+			t.Errorf("%s: message = %q, want it to ask for a tag or a digest", name, result.Error.Message)
 		}
 	}
 }
 
-// sayWhere prints what it can see, and fails where there is a network.
-const sayWhere = `package main
+// probeSource is a program that lists the directory in its argument and prints $WHO. It fails if it has a
+// network.
+const probeSource = `package main
 
 import (
 	"fmt"
@@ -134,7 +135,7 @@ func main() {
 }
 `
 
-func TestS1_096_ImageIsBuiltFromADockerfileInTheModuleAndRuns(t *testing.T) {
+func TestDockerfileImageBuildsAndRuns(t *testing.T) {
 	t.Parallel()
 	testenv.EachEngine(t, func(t *testing.T, address string) {
 		r := newRig(t, "one", registrytest.Start(t)).withEngine(address).withBuildKit()
@@ -147,36 +148,36 @@ func TestS1_096_ImageIsBuiltFromADockerfileInTheModuleAndRuns(t *testing.T) {
 		for _, name := range []string{"a.log", "kept.log", "ignored/x", "plain"} {
 			repo.Write("m/admin/"+name, name)
 		}
-		writeProgram(t, repo, "m/admin/bin/prog", program(t, sayWhere))
+		writeProgram(t, repo, "m/admin/bin/prog", compileProgram(t, probeSource))
 		repo.Write("Dockerfile", "FROM scratch\n")
 		repo.Write("out/module.json", `{"name": "out", "artifacts": {"admin": {"kind": "image", "dockerfile": "../Dockerfile"}}}`)
 		repo.Commit("an image")
 
-		// RUN /prog in it fails where there is a network.
-		result := r.built(schema.Job{Repository: repo.URL(), Path: "m"})
-		got := r.start("modules/m/admin@"+result.Manifest.Artifacts["admin"].Digest, "/prog", "/data")
+		// The RUN step fails if it has a network.
+		result := r.mustBuild(schema.Job{Repository: repo.URL(), Path: "m"})
+		got := r.runImage("modules/m/admin@"+result.Manifest.Artifacts["admin"].Digest, "/prog", "/data")
 		if want := ".dockerignore\nDockerfile\nbin\nkept.log\nplain\narg me"; got != want {
-			t.Errorf("the container says %q, want %q", got, want)
+			t.Errorf("container output = %q, want %q", got, want)
 		}
-		r.failed(schema.Job{Repository: repo.URL(), Path: "out"}, schema.OutcomeFailed, builder.ReasonInvalidModule)
+		r.mustFail(schema.Job{Repository: repo.URL(), Path: "out"}, schema.OutcomeFailed, builder.ReasonInvalidModule)
 
 		repo.Write("m/admin/Dockerfile", "FROM scratch AS first\nCOPY . /data\nFROM scratch\nCOPY --from=first /data /data\nCOPY none /\n")
 		repo.Commit("fails in its last step")
-		r.failed(schema.Job{Repository: repo.URL(), Path: "m"}, schema.OutcomeFailed, builder.ReasonImage)
-		if left := r.inEngine(); len(left) > 0 {
+		r.mustFail(schema.Job{Repository: repo.URL(), Path: "m"}, schema.OutcomeFailed, builder.ReasonImage)
+		if left := r.engineObjects(); len(left) > 0 {
 			t.Errorf("left in the engine: %q", left)
 		}
 	})
 }
 
-// Dockerfiles that were written for several platforms are built as they stand, for this one.
-func TestDockerfilesMaySayWhichPlatform(t *testing.T) {
+// A multi-platform Dockerfile builds unmodified for the builder's own platform.
+func TestDockerfilePlatformArguments(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "one", registrytest.Start(t)).withEngine(testenv.Engine(t)).withBuildKit()
-	carryTiny(t, r.client)
+	pushTinyImage(t, r.client)
 	repo := testenv.Git(t)
 	repo.Write("module.json", `{"name": "m", "artifacts": {"i": {"kind": "image", "dockerfile": "Dockerfile"}}}`)
-	writeProgram(t, repo, "prog", program(t, sayWhere))
+	writeProgram(t, repo, "prog", compileProgram(t, probeSource))
 	repo.Write("Dockerfile", `# syntax=docker/dockerfile:1
 ARG VERSION=1.0
 FROM --platform=$BUILDPLATFORM docker.io/library/tiny:${VERSION} AS build
@@ -190,18 +191,18 @@ COPY --from=build /prog-linux-$TARGETARCH /prog
 COPY --from=docker.io/library/tiny:1.0 /etc/tiny /etc/tiny
 `)
 	repo.Commit("several platforms")
-	built := r.built(schema.Job{Repository: repo.URL()}).Manifest.Artifacts["i"]
+	built := r.mustBuild(schema.Job{Repository: repo.URL()}).Manifest.Artifacts["i"]
 	_, architecture, _ := strings.Cut(platform, "/")
-	if got, want := r.start("modules/m/i@"+built.Digest, "/prog", "/etc"), "arg "+architecture+"-of-its-own"; !strings.HasSuffix(got, want) || !strings.Contains(got, "tiny") {
-		t.Errorf("the container says %q, want %q", got, want)
+	if got, want := r.runImage("modules/m/i@"+built.Digest, "/prog", "/etc"), "arg "+architecture+"-of-its-own"; !strings.HasSuffix(got, want) || !strings.Contains(got, "tiny") {
+		t.Errorf("container output = %q, want %q", got, want)
 	}
 }
 
-func TestS1_098_BundleNeedsNoDockerfileAndItsContainerStarts(t *testing.T) {
+func TestBundleRunsWithoutDockerfile(t *testing.T) {
 	t.Parallel()
 	testenv.EachEngine(t, func(t *testing.T, address string) {
 		r := newRig(t, "one", registrytest.Start(t)).withEngine(address)
-		carryTiny(t, r.client)
+		pushTinyImage(t, r.client)
 		repo := testenv.Git(t)
 		repo.Write("module.json", `{"name": "m", "artifacts": {
     "base": {"kind": "upstream", "reference": "docker.io/library/tiny:1.0"},
@@ -209,26 +210,26 @@ func TestS1_098_BundleNeedsNoDockerfileAndItsContainerStarts(t *testing.T) {
     "based": {"kind": "bundle", "path": "src", "package": "./cmd/hello", "base": "base", "entrypoint": ["/hello", "/etc"]}},
   "resources": [{"id": "bare", "type": "container", "artifact": "bare"}, {"id": "based", "type": "container", "artifact": "based"}]}`)
 		repo.Write("src/go.mod", "module example.org/m\n\ngo 1.24\n")
-		repo.Write("src/cmd/hello/main.go", sayWhere)
+		repo.Write("src/cmd/hello/main.go", probeSource)
 		repo.Commit("a bundle")
-		result := r.built(schema.Job{Repository: repo.URL()})
+		result := r.mustBuild(schema.Job{Repository: repo.URL()})
 		bare, based := result.Manifest.Artifacts["bare"], result.Manifest.Artifacts["based"]
 		if bare.Digest != based.Digest || bare.Image == based.Image {
-			t.Errorf("one program gave the bundles %s and %s, and the images %s and %s", bare.Digest, based.Digest, bare.Image, based.Image)
+			t.Errorf("bundles = %s, %s; images = %s, %s; want equal bundles and different images", bare.Digest, based.Digest, bare.Image, based.Image)
 		}
-		if got := r.start("modules/m/bare@"+bare.Image, "/hello"); got != "arg" {
-			t.Errorf("on the empty image it says %q", got)
+		if got := r.runImage("modules/m/bare@"+bare.Image, "/hello"); got != "arg" {
+			t.Errorf("output on the default base = %q, want arg", got)
 		}
-		if got := r.start("modules/m/based@"+based.Image, "/hello", "/etc"); !strings.Contains(got, "tiny\n") {
-			t.Errorf("on its base it says %q", got)
+		if got := r.runImage("modules/m/based@"+based.Image, "/hello", "/etc"); !strings.Contains(got, "tiny\n") {
+			t.Errorf("output on the named base = %q, want it to list tiny", got)
 		}
 	})
 }
 
-func TestS1_099_ArchiveIsTheDirectoryAsItStands(t *testing.T) {
+func TestArchiveMatchesCommittedFiles(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "one", registrytest.Start(t))
-	r.Toolchains = nil // a toolchain that is started would fail the build
+	r.Toolchains = nil // any use of a toolchain now fails the build
 	repo := testenv.Git(t)
 	files := map[string]string{
 		"go.mod": "module broken\n\ngo 1.24\n", "main.go": "this does not compile", "crlf": "a\r\nb\r\n", "$Id$": "$Id$\n",
@@ -244,7 +245,7 @@ func TestS1_099_ArchiveIsTheDirectoryAsItStands(t *testing.T) {
 		t.Fatal(err)
 	}
 	repo.Commit("an archive")
-	result := r.built(schema.Job{Repository: repo.URL()})
+	result := r.mustBuild(schema.Job{Repository: repo.URL()})
 	built := result.Manifest.Artifacts["a"]
 	body, size, err := r.client.Blob(t.Context(), "modules/m", built.Digest)
 	if err != nil {
@@ -256,59 +257,59 @@ func TestS1_099_ArchiveIsTheDirectoryAsItStands(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name := range files {
-		// What was committed is what git holds, not what the work tree's attributes make of it.
+		// Compare with the blob, because .gitattributes would alter a checkout.
 		want := repo.Run("rev-parse", "HEAD:a/"+name)
 		if got := repo.Run("hash-object", "--no-filters", filepath.Join(dir, name)); got != want {
-			t.Errorf("%s has hash %s, committed was %s", name, got, want)
+			t.Errorf("hash of %s = %s, want %s", name, got, want)
 		}
 	}
 	if info, err := os.Stat(filepath.Join(dir, "run")); err != nil || info.Mode().Perm() != 0o755 {
-		t.Errorf("run: %v %v", info, err)
+		t.Errorf("stat run = %v, %v; want mode 0755", info, err)
 	}
 	if target, err := os.Readlink(filepath.Join(dir, "link")); err != nil || target != "deep/er/file" {
-		t.Errorf("link: %q %v", target, err)
+		t.Errorf("link target = %q, %v; want deep/er/file", target, err)
 	}
 }
 
-// borrowed is the way to a registry that is not the mesh's; it can be cut.
-type borrowed struct {
+// upstreamTransport authenticates to an external registry and can simulate an outage.
+type upstreamTransport struct {
 	http.RoundTripper
-	token string
-	cut   atomic.Bool
+	token   string
+	offline atomic.Bool
 }
 
-func (b *borrowed) RoundTrip(req *http.Request) (*http.Response, error) {
-	if b.cut.Load() {
-		return nil, errors.New("the outside is cut")
+func (b *upstreamTransport) RoundTrip(req *http.Request) (*http.Response, error) {
+	if b.offline.Load() {
+		return nil, errors.New("upstream registry is offline")
 	}
 	req = req.Clone(req.Context())
 	req.Header.Set("Authorization", "Bearer "+b.token)
 	return b.RoundTripper.RoundTrip(req)
 }
 
-func TestS1_100_UpstreamIsMirroredAndPullableWithTheOutsideCut(t *testing.T) {
+func TestMirroredImageSurvivesUpstreamOutage(t *testing.T) {
 	t.Parallel()
-	own, outside := registrytest.Start(t), registrytest.Start(t)
-	image, err := outside.Client(t).PushImageLayout(t.Context(), "library/tiny", tinyLayout(t, outside.Client(t)))
+	local, upstream := registrytest.Start(t), registrytest.Start(t)
+	image, err := upstream.Client(t).PushImageLayout(t.Context(), "library/tiny", writeTinyLayout(t, upstream.Client(t)))
 	if err != nil {
 		t.Fatal(err)
 	}
-	way := &borrowed{RoundTripper: trusting(t, outside), token: outside.Token("*", registry.ActionPull)}
-	config := own.Config()
-	config.Outside, config.Attempts = way, 2
-	r := newRig(t, "one", own)
+	transport := &upstreamTransport{RoundTripper: registryTransport(t, upstream), token: upstream.Token("*", registry.ActionPull)}
+	config := local.Config()
+	config.Outside, config.Attempts = transport, 2
+	r := newRig(t, "one", local)
 	r.Registry = registrytest.Client(t, config)
 	repo := testenv.Git(t)
 	repo.Write("module.json", fmt.Sprintf(`{"name": "m", "artifacts": {"tiny": {"kind": "upstream", "reference": "%s/library/tiny:%s"}},
-  "resources": [{"id": "tiny", "type": "container", "artifact": "tiny"}]}`, outside.Address, registry.ContentTag(image.Digest)))
+  "resources": [{"id": "tiny", "type": "container", "artifact": "tiny"}]}`, upstream.Address, registry.ContentTag(image.Digest)))
 	repo.Commit("borrows an image")
-	built := r.built(schema.Job{Repository: repo.URL()}).Manifest.Artifacts["tiny"]
+	built := r.mustBuild(schema.Job{Repository: repo.URL()}).Manifest.Artifacts["tiny"]
 	if built.Digest != image.Digest || built.Upstream == nil || built.Upstream.Digest != image.Digest {
-		t.Fatalf("recorded %+v, upstream is %s", built, image.Digest)
+		t.Fatalf("artifact = %+v, want digest %s", built, image.Digest)
 	}
-	way.cut.Store(true)
+	transport.offline.Store(true)
 	if _, err := r.Registry.SaveImage(t.Context(), "registry.mesh/modules/m/tiny@"+built.Digest, platform, "x", t.TempDir(), io.Discard); err != nil {
-		t.Errorf("with the outside cut: %v", err)
+		t.Errorf("pull during the upstream outage: %v", err)
 	}
-	r.failed(schema.Job{Repository: repo.URL()}, schema.OutcomeFailed, builder.ReasonUpstream)
+	r.mustFail(schema.Job{Repository: repo.URL()}, schema.OutcomeFailed, builder.ReasonUpstream)
 }

@@ -12,12 +12,12 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// attest attaches to the manifest that is about to be published the lists of what its bundles
-// were made of, and what this builder says of the build and of them, signed.
-func (r *run) attest(ctx context.Context, subject registry.Subject) error {
-	var used, lists []provenance.Resource
-	for _, inside := range r.clone.Submodules() {
-		used = append(used, provenance.Commit(inside.Repository, "", inside.Commit))
+// attachProvenance attaches the bundles' SBOMs and the signed provenance statement to the manifest that is
+// about to be published.
+func (r *buildRun) attachProvenance(ctx context.Context, subject registry.Subject) error {
+	var used, sbomRefs []provenance.Resource
+	for _, submodule := range r.clone.Submodules() {
+		used = append(used, provenance.Commit(submodule.Repository, "", submodule.Commit))
 	}
 	sboms := registry.Attachment{ArtifactType: provenance.MediaTypeSBOM}
 	for _, name := range slices.Sorted(maps.Keys(r.staged)) {
@@ -26,16 +26,16 @@ func (r *run) attest(ctx context.Context, subject registry.Subject) error {
 		if s.sbom == nil {
 			continue
 		}
-		lists = append(lists, provenance.SBOM(name, schema.Digest(s.sbom)))
+		sbomRefs = append(sbomRefs, provenance.SBOM(name, schema.Digest(s.sbom)))
 		sboms.Files = append(sboms.Files, registry.AttachedFile{Name: name, MediaType: provenance.MediaTypeSBOM, Data: s.sbom})
 	}
-	if len(lists) > 0 {
+	if len(sbomRefs) > 0 {
 		if _, err := r.builder.Registry.Attach(ctx, subject, sboms); err != nil {
 			return err
 		}
 	}
 	if r.builder.SigningKey == nil {
-		r.say("", "no provenance: the builder was started without --key")
+		r.logf("", "no provenance: the builder was started without --key")
 		return nil
 	}
 	key, err := r.builder.SigningKey()
@@ -46,7 +46,7 @@ func (r *run) attest(ctx context.Context, subject registry.Subject) error {
 	envelope, err := provenance.Sign(key, provenance.New(provenance.Build{
 		ID: r.job.ID, Builder: r.builder.Name, Module: m.Module, Digest: subject.Digest, Artifacts: m.Artifacts, Source: m.Source, Recipe: m.Recipe,
 		Toolchains: r.versions, Engine: r.engine, Network: slices.Contains(slices.Collect(maps.Values(r.networked)), true),
-		Started: r.result.Started, Finished: time.Now(), Used: used, SBOMs: lists,
+		Started: r.result.Started, Finished: time.Now(), Used: used, SBOMs: sbomRefs,
 	}))
 	if err != nil {
 		return err
@@ -57,7 +57,7 @@ func (r *run) attest(ctx context.Context, subject registry.Subject) error {
 		Files:        []registry.AttachedFile{{Name: "provenance.json", MediaType: provenance.MediaTypeEnvelope, Data: envelope}},
 	})
 	if err == nil {
-		r.say("", "signed provenance %s", r.result.Provenance)
+		r.logf("", "signed provenance %s", r.result.Provenance)
 	}
 	return err
 }

@@ -22,46 +22,46 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// recorded is what a mesh keeps of a build.
-func recorded(r schema.Result) provenance.Build {
+// buildRecord converts a result to the record that the controller would store.
+func buildRecord(r schema.Result) provenance.Build {
 	m := r.Manifest
 	return provenance.Build{ID: r.ID, Builder: r.Builder, Module: r.Module, Digest: r.Digest, Artifacts: m.Artifacts, Source: m.Source, Recipe: m.Recipe}
 }
 
-// signed gives what a rig's builder signed of a build.
-func (r *rig) signed(result schema.Result) provenance.Statement {
+// verifyProvenance fetches a build's provenance, checks it against the result and returns the statement.
+func (r *rig) verifyProvenance(result schema.Result) provenance.Statement {
 	r.t.Helper()
 	a, subject, err := r.client.Attachment(r.t.Context(), registry.ManifestRepository(result.Module), result.Provenance)
 	if err != nil {
 		r.t.Fatal(err)
 	}
 	if subject != result.Digest || a.ArtifactType != provenance.MediaTypeStatement || len(a.Files) != 1 || a.Files[0].MediaType != provenance.MediaTypeEnvelope {
-		r.t.Fatalf("provenance %+v is of %s, the manifest is %s", a, subject, result.Digest)
+		r.t.Fatalf("attachment = %+v on %s, want one provenance envelope on %s", a, subject, result.Digest)
 	}
 	key := provenance.Key{Builder: r.Name, Public: signingKey.Public().(ed25519.PublicKey)}
 	s, by, err := provenance.Open(a.Files[0].Data, []provenance.Key{key}, time.Now())
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	if found := provenance.Differences(s, by.Builder, recorded(result)); len(found) > 0 {
-		r.t.Errorf("the statement says something else than the result: %q", found)
+	if found := provenance.Differences(s, by.Builder, buildRecord(result)); len(found) > 0 {
+		r.t.Errorf("provenance differs from the result: %q", found)
 	}
 	return s
 }
 
-// sbom gives the list of what a bundle was made of.
-func (r *rig) sbom(result schema.Result, artifact string) []byte {
+// fetchSBOM returns the SBOM of a bundle.
+func (r *rig) fetchSBOM(result schema.Result, artifact string) []byte {
 	r.t.Helper()
 	repository := registry.ManifestRepository(result.Module)
 	listed, err := r.client.Referrers(r.t.Context(), repository, result.Digest)
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	for _, one := range listed {
-		if one.ArtifactType != provenance.MediaTypeSBOM {
+	for _, referrer := range listed {
+		if referrer.ArtifactType != provenance.MediaTypeSBOM {
 			continue
 		}
-		a, _, err := r.client.Attachment(r.t.Context(), repository, one.Digest)
+		a, _, err := r.client.Attachment(r.t.Context(), repository, referrer.Digest)
 		if err != nil {
 			r.t.Fatal(err)
 		}
@@ -71,38 +71,38 @@ func (r *rig) sbom(result schema.Result, artifact string) []byte {
 			}
 		}
 	}
-	r.t.Fatalf("no list of what %s was made of among %+v", artifact, listed)
+	r.t.Fatalf("no SBOM for %s among %+v", artifact, listed)
 	return nil
 }
 
-func TestProvenanceSaysWhatWasBuiltOfWhatByWhom(t *testing.T) {
+func TestProvenanceRecordsSourceBuilderAndArtifacts(t *testing.T) {
 	t.Parallel()
 	reg := registrytest.Start(t)
 	one := newRig(t, "one", reg)
-	carryTiny(t, one.client)
+	pushTinyImage(t, one.client)
 	repo := testenv.Git(t)
 	repo.Write("m/module.json", `{"name": "all", "artifacts": {"tiny": {"kind": "upstream", "reference": "docker.io/library/tiny:1.0"},
   "site": {"kind": "archive", "path": "site"}, "program": {"kind": "bundle", "path": "program"}},
   "resources": [{"id": "program", "type": "container", "artifact": "program"}]}`)
 	repo.Write("m/site/index.html", "hello")
-	for name, text := range samples(t)[compile.Go].files {
+	for name, text := range sampleProjects(t)[compile.Go].files {
 		repo.Write("m/program/"+name, text)
 	}
 	commit := repo.Commit("all kinds that take no engine")
 	job := schema.Job{Repository: repo.URL(), Path: "m", ID: "b-7"}
 	before := time.Now()
-	result := one.built(job)
-	s := one.signed(result)
+	result := one.mustBuild(job)
+	s := one.verifyProvenance(result)
 
 	definition, run := s.Predicate.BuildDefinition, s.Predicate.RunDetails
 	if p := definition.ExternalParameters; p.Repository != repo.URL() || p.Commit != commit || p.Path != "m" || p.Module != "all" || p.Ref != result.Ref || p.Recipe != result.Manifest.Recipe {
-		t.Errorf("external parameters %+v", p)
+		t.Errorf("external parameters = %+v, want the job's source and recipe", p)
 	}
 	if run.Builder.ID != "https://controller.mesh/builders/one" || run.Metadata.InvocationID != "b-7" {
-		t.Errorf("run details %+v", run)
+		t.Errorf("run details = %+v, want builder one and build b-7", run)
 	}
 	if m := run.Metadata; m.StartedOn.Before(before.Add(-time.Second)) || m.FinishedOn.Before(m.StartedOn) {
-		t.Errorf("started %s, finished %s", m.StartedOn, m.FinishedOn)
+		t.Errorf("started %s, finished %s; want the times of this build", m.StartedOn, m.FinishedOn)
 	}
 	artifacts := result.Manifest.Artifacts
 	var subjects []string
@@ -119,33 +119,34 @@ func TestProvenanceSaysWhatWasBuiltOfWhatByWhom(t *testing.T) {
 	}
 	if d := definition.ResolvedDependencies; len(d) != 2 || d[0].Digest["gitCommit"] != commit || d[1].URI != "docker.io/library/tiny:1.0" ||
 		"sha256:"+d[1].Digest["sha256"] != artifacts["tiny"].Upstream.Digest {
-		t.Errorf("dependencies %+v", d)
+		t.Errorf("dependencies = %+v, want the commit and the upstream image", d)
 	}
-	list := one.sbom(result, "program")
-	if b := run.Byproducts; len(b) != 1 || b[0].Name != "program" || "sha256:"+b[0].Digest["sha256"] != schema.Digest(list) {
-		t.Errorf("byproducts %+v", b)
+	sbom := one.fetchSBOM(result, "program")
+	if b := run.Byproducts; len(b) != 1 || b[0].Name != "program" || "sha256:"+b[0].Digest["sha256"] != schema.Digest(sbom) {
+		t.Errorf("byproducts = %+v, want the SBOM of program", b)
 	}
 
-	// Another builder, and another registry: the same digests, another signature.
+	// Another builder with its own registry produces the same digests, but different provenance.
 	elsewhere := newRig(t, "two", registrytest.Start(t))
-	carryTiny(t, elsewhere.client)
-	other := elsewhere.built(job)
+	pushTinyImage(t, elsewhere.client)
+	other := elsewhere.mustBuild(job)
 	if other.Digest != result.Digest || other.Provenance == result.Provenance {
-		t.Errorf("built elsewhere: manifest %s provenance %s, here %s %s", other.Digest, other.Provenance, result.Digest, result.Provenance)
+		t.Errorf("second builder: manifest %s, provenance %s; want manifest %s and a provenance other than %s",
+			other.Digest, other.Provenance, result.Digest, result.Provenance)
 	}
-	if elsewhere.signed(other).Predicate.RunDetails.Builder.ID != "https://controller.mesh/builders/two" {
-		t.Error("signed in another's name")
+	if elsewhere.verifyProvenance(other).Predicate.RunDetails.Builder.ID != "https://controller.mesh/builders/two" {
+		t.Error("the second builder's provenance has the wrong builder ID")
 	}
-	if !bytes.Equal(elsewhere.sbom(other, "program"), list) {
-		t.Error("the list of what the bundle was made of differs from one builder to the other")
+	if !bytes.Equal(elsewhere.fetchSBOM(other, "program"), sbom) {
+		t.Error("the SBOM differs between builders")
 	}
-	// Built again: what was said before is still there.
-	again := one.built(job)
-	one.signed(result)
-	one.signed(again)
+	// A rebuild keeps the earlier provenance.
+	again := one.mustBuild(job)
+	one.verifyProvenance(result)
+	one.verifyProvenance(again)
 }
 
-func TestWithoutItsSignatureNothingIsPublished(t *testing.T) {
+func TestBuildFailsIfSigningFails(t *testing.T) {
 	t.Parallel()
 	reg := registrytest.Start(t)
 	r := newRig(t, "one", reg)
@@ -154,25 +155,25 @@ func TestWithoutItsSignatureNothingIsPublished(t *testing.T) {
 	repo.Commit("a module")
 	job := schema.Job{Repository: repo.URL()}
 	r.SigningKey = func() (ed25519.PrivateKey, error) { return nil, errors.New("the key is gone") }
-	if failed := r.failed(job, schema.OutcomeFailed, builder.ReasonPublish); !strings.Contains(failed.Error.Message, "the key is gone") || failed.Provenance != "" {
-		t.Errorf("failed with %+v, provenance %q", failed.Error, failed.Provenance)
+	if failed := r.mustFail(job, schema.OutcomeFailed, builder.ReasonPublish); !strings.Contains(failed.Error.Message, "the key is gone") || failed.Provenance != "" {
+		t.Errorf("error = %+v, provenance = %q; want the key error and no provenance", failed.Error, failed.Provenance)
 	}
 	r.SigningKey = func() (ed25519.PrivateKey, error) { return signingKey, nil }
-	front := newFront(t, reg)
-	front.left.Store(1 << 40)
+	front := newRegistryProxy(t, reg)
+	front.countdown.Store(1 << 40)
 	r.Registry = front.client
-	result := r.built(job)
+	result := r.mustBuild(job)
 	if err := r.client.Resolve(t.Context(), "modules/a", result.Digest); err != nil {
 		t.Error(err)
 	}
 	r.SigningKey = nil
-	if unsigned := r.built(job); unsigned.Provenance != "" || unsigned.Digest != result.Digest || !strings.Contains(unsigned.Log, "no provenance") {
-		t.Errorf("without a key: %+v\n%s", unsigned.Provenance, unsigned.Log)
+	if unsigned := r.mustBuild(job); unsigned.Provenance != "" || unsigned.Digest != result.Digest || !strings.Contains(unsigned.Log, "no provenance") {
+		t.Errorf("without a key: provenance = %q, want none, the same manifest and a log line\n%s", unsigned.Provenance, unsigned.Log)
 	}
 }
 
-// Each language's list has the one dependency of its sample, as scanners know it.
-func TestBundleSaysWhatItWasMadeOf(t *testing.T) {
+// Each SBOM lists the sample's one dependency by its package URL.
+func TestBundleSBOMListsDependencies(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "one", registrytest.Start(t))
 	repo := testenv.Git(t)
@@ -180,7 +181,7 @@ func TestBundleSaysWhatItWasMadeOf(t *testing.T) {
 		compile.Go: "pkg:golang/example.org/greeting@v1.0.0", compile.Node: "pkg:npm/greeting@1.0.0",
 		compile.Rust: "pkg:cargo/greeting@1.0.0", compile.Python: "pkg:pypi/greeting@1.0",
 	}
-	for language, s := range samples(t) {
+	for language, s := range sampleProjects(t) {
 		repo.Write(language+"/module.json", `{"name": "`+language+`", "artifacts": {"program": {"kind": "bundle", "path": "."}}}`)
 		for name, text := range s.files {
 			repo.Write(language+"/"+name, text)
@@ -189,34 +190,34 @@ func TestBundleSaysWhatItWasMadeOf(t *testing.T) {
 	commit := repo.Commit("one of each language")
 	for _, language := range slices.Sorted(maps.Keys(want)) {
 		if r.Toolchains[language] == nil {
-			t.Logf("not on this machine: %s", language)
+			t.Logf("skipping %s: toolchain not installed", language)
 			continue
 		}
-		result := r.built(schema.Job{Repository: repo.URL(), Path: language})
-		list := r.sbom(result, "program")
+		result := r.mustBuild(schema.Job{Repository: repo.URL(), Path: language})
+		sbom := r.fetchSBOM(result, "program")
 		bom := &cdx.BOM{}
-		if err := cdx.NewBOMDecoder(bytes.NewReader(list), cdx.BOMFileFormatJSON).Decode(bom); err != nil {
+		if err := cdx.NewBOMDecoder(bytes.NewReader(sbom), cdx.BOMFileFormatJSON).Decode(bom); err != nil {
 			t.Fatal(err)
 		}
 		var purls []string
 		for _, c := range *bom.Components {
 			purls = append(purls, c.PackageURL)
 			if c.PackageURL == want[language] && language != compile.Go && (c.Hashes == nil || len(*c.Hashes) != 1) {
-				t.Errorf("%s has the hashes %v", c.PackageURL, c.Hashes)
+				t.Errorf("%s: hashes = %v, want exactly one", c.PackageURL, c.Hashes)
 			}
 		}
 		if !slices.Contains(purls, want[language]) || slices.ContainsFunc(purls, func(p string) bool { return strings.Contains(p, "hello") }) {
-			t.Errorf("%s is made of %q, want %s and nothing of its own", language, purls, want[language])
+			t.Errorf("%s: components = %q, want %s and not the project itself", language, purls, want[language])
 		}
-		about := bom.Metadata.Component
-		if about.Version != commit || about.Group != language || "sha256:"+(*about.Hashes)[0].Value != result.Manifest.Artifacts["program"].Digest {
-			t.Errorf("%s: the list is about %+v", language, about)
+		subject := bom.Metadata.Component
+		if subject.Version != commit || subject.Group != language || "sha256:"+(*subject.Hashes)[0].Value != result.Manifest.Artifacts["program"].Digest {
+			t.Errorf("%s: SBOM subject = %+v, want the bundle", language, subject)
 		}
-		if bom.SerialNumber != "" || !json.Valid(list) {
-			t.Errorf("%s: serial number %q", language, bom.SerialNumber)
+		if bom.SerialNumber != "" || !json.Valid(sbom) {
+			t.Errorf("%s: serial number = %q, want valid JSON without one", language, bom.SerialNumber)
 		}
 		if at, err := time.Parse(time.RFC3339, bom.Metadata.Timestamp); err != nil || at.Unix() != committedAt(t, repo) {
-			t.Errorf("%s: time %s, %v", language, bom.Metadata.Timestamp, err)
+			t.Errorf("%s: timestamp = %s, %v; want the commit time", language, bom.Metadata.Timestamp, err)
 		}
 	}
 }

@@ -16,14 +16,14 @@ import (
 
 // baseImages resolves the images that one artifact is built from, and records them.
 type baseImages struct {
-	run      *run
+	run      *buildRun
 	artifact string
 	digests  map[string]string              // by reference
 	layers   map[string]registry.StoredBlob // by digest
 	resolved map[[2]string]buildkit.Base    // by reference and platform
 }
 
-func newBaseImages(r *run, artifact string) *baseImages {
+func newBaseImages(r *buildRun, artifact string) *baseImages {
 	return &baseImages{
 		run: r, artifact: artifact,
 		digests: map[string]string{}, layers: map[string]registry.StoredBlob{}, resolved: map[[2]string]buildkit.Base{},
@@ -38,44 +38,44 @@ func (b *baseImages) resolve(ctx context.Context, reference, platform string) (b
 	if base, ok := b.resolved[key]; ok {
 		return base, nil
 	}
-	kept, err := b.keep(ctx, reference, platform)
+	stored, err := b.storeImage(ctx, reference, platform)
 	if err != nil {
 		return buildkit.Base{}, err
 	}
 	client := b.run.builder.Registry
-	image, err := client.ReadImage(ctx, kept.Repository, kept.Digest, platform)
+	image, err := client.ReadImage(ctx, stored.Repository, stored.Digest, platform)
 	if err != nil {
-		return buildkit.Base{}, unavailable(err)
+		return buildkit.Base{}, upstreamFailure(err)
 	}
 	for _, layer := range image.Layers {
 		b.layers[layer.Digest] = layer
 	}
 	b.resolved[key] = buildkit.Base{Manifest: image.Manifest, Config: image.Config, Open: func(ctx context.Context, digest string) (io.ReadCloser, error) {
-		body, _, err := client.Blob(ctx, kept.Repository, digest)
+		body, _, err := client.Blob(ctx, stored.Repository, digest)
 		return body, err
 	}}
 	return b.resolved[key], nil
 }
 
-// keep stores an image in the mesh's registry and records its digest.
-func (b *baseImages) keep(ctx context.Context, reference, platform string) (registry.Base, error) {
+// storeImage stores an image in the mesh's registry and records its digest.
+func (b *baseImages) storeImage(ctx context.Context, reference, platform string) (registry.Base, error) {
 	r := b.run
 	if r.builder.Registry == nil {
 		return registry.Base{}, fault.Refused(ReasonUpstream, "start the builder with --store-credential", "FROM %s needs the mesh's registry", reference)
 	}
-	if err := r.apart(ctx, "FROM", reference); err != nil {
+	if err := r.checkImageCycle(ctx, "FROM", reference); err != nil {
 		return registry.Base{}, err
 	}
-	r.say(b.artifact, "resolving %s for %s", reference, platform)
-	kept, err := r.builder.Registry.KeepBase(ctx, reference, []string{platform})
+	r.logf(b.artifact, "resolving %s for %s", reference, platform)
+	stored, err := r.builder.Registry.KeepBase(ctx, reference, []string{platform})
 	if err != nil {
-		return kept, unavailable(err)
+		return stored, upstreamFailure(err)
 	}
-	if earlier, ok := b.digests[reference]; ok && earlier != kept.Upstream {
-		return kept, fault.Failed(ReasonUpstream, "build again", "the tag moved from %s to %s during the build", earlier, kept.Upstream)
+	if earlier, ok := b.digests[reference]; ok && earlier != stored.Upstream {
+		return stored, fault.Failed(ReasonUpstream, "build again", "the tag moved from %s to %s during the build", earlier, stored.Upstream)
 	}
-	b.digests[reference] = kept.Upstream
-	return kept, nil
+	b.digests[reference] = stored.Upstream
+	return stored, nil
 }
 
 func (b *baseImages) resources() (used []provenance.Resource) {

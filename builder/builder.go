@@ -21,35 +21,34 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// RecipeVersion is the version of the rules this builder follows.
+// RecipeVersion is the version of the build rules that this builder implements.
 const RecipeVersion = recipe.Version
 
-// DefaultDeadline bounds a build whose job names no deadline.
+// DefaultDeadline is the time limit for a job that sets no deadline.
 const DefaultDeadline = time.Hour
 
-// DefaultMaxArtifact is the largest artifact in bytes when [Builder] names none.
+// DefaultMaxArtifact is the default size limit of an artifact, in bytes.
 const DefaultMaxArtifact = 8 << 30
 
-// DefaultMinFree is how many bytes a build leaves free when [Builder] says nothing.
+// DefaultMinFree is the default for [Builder.MinFree], in bytes.
 const DefaultMinFree = 1 << 30
 
-// Directories in a builder's working directory: Builds is swept at the start, what is in Caches
-// is kept for a time.
+// Subdirectories of a builder's working directory. Builds is emptied at startup, and Caches expires after
+// [toolchain.CacheAge].
 const (
 	Builds = "builds"
 	Caches = "cache"
 )
 
-// Builder makes builds. Name, Work and Registry are required. Make one, [Builder.Start] it,
-// and use it for one build at a time.
+// Builder builds modules, one at a time. Name and Work are required, and so is Registry for publishing. Call
+// [Builder.Start] before the first build.
 type Builder struct {
 	Name string
-	// Work is a directory of this builder alone; builds/ in it is swept at the start.
+	// Work is the working directory. It must not be shared with another builder.
 	Work string
-	// Registry takes what is built. Nil builds without publishing.
+	// Registry stores the build output. If it is nil, nothing is published.
 	Registry *registry.Client
-	// Renew is called before each build, which begins with the registry as it is now; nil where it
-	// never moves.
+	// Renew, if set, is called before each build so that the caller can pick up a changed registry address.
 	Renew func()
 	// BuildKit is the address of a buildkitd, such as unix:///run/buildkit/buildkitd.sock. Without
 	// one, image artifacts fail.
@@ -61,57 +60,57 @@ type Builder struct {
 	//
 	// Deprecated: BuildKit confines the builds of all repositories.
 	Trust []string
-	// Toolchains compile bundles, by language; a bundle of any other language fails.
+	// Toolchains maps each supported bundle language to its toolchain.
 	Toolchains map[string]toolchain.Toolchain
-	// AllowLocal lets repositories be directories of this machine: a builder started by hand.
+	// AllowLocal permits local directories as repositories. It is for builders run from the command line.
 	AllowLocal bool
 	// CloneFrom maps a repository's URL to the local directory it is read from instead; the
 	// manifest records the URL. Needs AllowLocal.
 	CloneFrom map[string]string
-	// Open opens the credential of the repository at url, sealed to this builder; nil refuses
-	// jobs with one.
+	// Open decrypts the sealed credential of the repository at url. If it is nil, jobs with a credential are
+	// refused.
 	Open func(url string, sealed schema.Sealed) ([]byte, error)
-	// OpenAccess opens a job's sealed [schema.BuildAccess]; nil refuses jobs with one.
+	// OpenAccess decrypts a job's sealed [schema.BuildAccess]. If it is nil, jobs that have one are refused.
 	OpenAccess func(url string, sealed schema.Sealed) ([]byte, error)
-	// SigningKey gives the key that provenance is signed with; nil publishes without.
+	// SigningKey returns the key that signs provenance. If it is nil, no provenance is published.
 	SigningKey  func() (ed25519.PrivateKey, error)
 	MaxArtifact int64
 	MaxClone    int64
-	// MinFree is how many bytes stay free on the disks a build writes to; a build that takes
-	// more is ended. Zero is DefaultMinFree, or a twentieth of a small disk.
+	// MinFree is the number of bytes that must stay free on each disk that a build writes to. The build is
+	// aborted below that. Zero means DefaultMinFree or 5% of the disk, whichever is less.
 	MinFree int64
-	// Limits bound image builds and compilers in containers.
+	// Limits are the resource limits of image builds and toolchain containers.
 	Limits engine.Limits
-	// OnPhase is called as each phase begins. It is for tests that end a builder there.
+	// OnPhase is called at the start of each phase. Tests use it to stop a builder at that point.
 	OnPhase func(schema.Phase)
 	Log     *slog.Logger
 
 	lock *os.File
 }
 
-// Start takes the working directory for this process and removes what an earlier life left.
+// Start locks the working directory and removes the leftovers of previous runs.
 func (b *Builder) Start(ctx context.Context) error {
 	if b.Log == nil {
 		b.Log = slog.New(slog.DiscardHandler)
 	}
-	if err := os.MkdirAll(b.builds(), 0o700); err != nil {
-		return fmt.Errorf("make working directory: %w", err)
+	if err := os.MkdirAll(b.buildsDir(), 0o700); err != nil {
+		return fmt.Errorf("create working directory: %w", err)
 	}
-	held, err := lock.Exclusive(filepath.Join(b.Work, "lock"))
+	lockFile, err := lock.Exclusive(filepath.Join(b.Work, "lock"))
 	if errors.Is(err, lock.ErrHeld) {
 		return fmt.Errorf("lock working directory %s: another builder uses it", b.Work)
 	}
 	if err != nil {
 		return fmt.Errorf("lock working directory: %w", err)
 	}
-	b.lock = held
-	left, err := os.ReadDir(b.builds())
+	b.lock = lockFile
+	leftovers, err := os.ReadDir(b.buildsDir())
 	if err != nil {
-		return fmt.Errorf("sweep working directory: %w", err)
+		return fmt.Errorf("clean working directory: %w", err)
 	}
-	for _, dir := range left {
-		if err := removeAll(filepath.Join(b.builds(), dir.Name())); err != nil {
-			return fmt.Errorf("sweep working directory: %w", err)
+	for _, dir := range leftovers {
+		if err := removeAll(filepath.Join(b.buildsDir(), dir.Name())); err != nil {
+			return fmt.Errorf("clean working directory: %w", err)
 		}
 		b.Log.Info("removed an unfinished build", "build", dir.Name())
 	}
@@ -121,14 +120,14 @@ func (b *Builder) Start(ctx context.Context) error {
 			err = b.Engine.Sweep(ctx)
 		}
 		if err != nil {
-			// Builds that need the engine will say so; the others need not wait for it.
-			b.Log.Warn("engine cannot be swept", "error", err)
+			// Not fatal: only the builds that need the container engine will fail.
+			b.Log.Warn("failed to remove leftovers from the container engine", "error", err)
 		}
 	}
 	return nil
 }
 
-// Close gives the working directory back.
+// Close unlocks the working directory.
 func (b *Builder) Close() error {
 	if b.lock == nil {
 		return nil
@@ -147,10 +146,10 @@ func (b *Builder) AboutImages() string {
 	return "image builds on BuildKit, network off"
 }
 
-func (b *Builder) builds() string { return filepath.Join(b.Work, Builds) }
+func (b *Builder) buildsDir() string { return filepath.Join(b.Work, Builds) }
 
-// expireCaches removes what the machine's own toolchains keep in the working directory, once it
-// is of [toolchain.CacheAge]. A file says since when it is kept.
+// expireCaches deletes the caches in the working directory once they are older than [toolchain.CacheAge]. The
+// modification time of the file "since" records when they were created.
 func (b *Builder) expireCaches() error {
 	dir := filepath.Join(b.Work, Caches)
 	since := filepath.Join(dir, "since")
@@ -170,12 +169,12 @@ func (b *Builder) expireCaches() error {
 	return os.WriteFile(since, nil, 0o600)
 }
 
-// Build makes one build and says how it ended. Progress, which may be nil, is called with
-// every line, one call at a time.
+// Build runs a job and returns its result. If progress is not nil, it is called with every log line, never
+// concurrently.
 func (b *Builder) Build(ctx context.Context, job schema.Job, progress func(schema.Progress)) (result schema.Result) {
-	r := &run{
+	r := &buildRun{
 		builder: b, job: job, networked: map[string]bool{},
-		journal: &journal{builder: b.Name, id: job.ID, listener: progress},
+		log: &buildLog{builder: b.Name, id: job.ID, listener: progress},
 		result: schema.Result{
 			Schema: schema.Version, ID: job.ID, Repository: giturl.Redact(job.Repository), Path: job.Path, Ref: job.Ref,
 			Module: job.Module, Builder: b.Name, Started: time.Now().UTC(),
@@ -187,7 +186,7 @@ func (b *Builder) Build(ctx context.Context, job schema.Job, progress func(schem
 	}
 	ctx, cancel := context.WithDeadlineCause(ctx, limit, errDeadline)
 	defer cancel()
-	if b.enough(b.Work) != nil {
+	if b.checkFreeSpace(b.Work) != nil {
 		b.pruneBuildCache(ctx)
 	}
 	watched, stop := b.watchDisks(ctx)
@@ -196,36 +195,36 @@ func (b *Builder) Build(ctx context.Context, job schema.Job, progress func(schem
 		b.Renew()
 	}
 	if err := b.expireCaches(); err != nil {
-		b.log().Warn("caches cannot be begun anew", "error", err)
+		b.logger().Warn("failed to expire build caches", "error", err)
 	}
-	result = r.finish(watched, r.guarded(watched))
+	result = r.finalizeResult(watched, r.runWithRecover(watched))
 	if result.Error != nil && result.Error.Reason == ReasonDiskShort && r.engine != "" {
 		b.pruneBuildCache(ctx)
 	}
 	return result
 }
 
-var errDeadline = errors.New("deadline of the build")
+var errDeadline = errors.New("build deadline exceeded")
 
-// guarded turns a panic, which is a mistake of ours about one job, into that job's failure.
-func (r *run) guarded(ctx context.Context) (err error) {
+// runWithRecover runs the build and converts a panic to an error, so that a bug fails only this job.
+func (r *buildRun) runWithRecover(ctx context.Context) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			r.builder.log().Error("build panicked", "build", r.job.ID, "error", p, "stack", string(debug.Stack()))
+			r.builder.logger().Error("build panicked", "build", r.job.ID, "error", p, "stack", string(debug.Stack()))
 			err = fault.Failed(ReasonInternal, "", "builder panicked: %v", p)
 		}
 	}()
-	return r.all(ctx)
+	return r.runPhases(ctx)
 }
 
-func (b *Builder) log() *slog.Logger {
+func (b *Builder) logger() *slog.Logger {
 	if b.Log == nil {
 		return slog.New(slog.DiscardHandler)
 	}
 	return b.Log
 }
 
-// removeAll removes a directory even where a toolchain made its files read-only.
+// removeAll is like [os.RemoveAll], but also removes directories that a toolchain made read-only.
 func removeAll(dir string) error {
 	if err := os.RemoveAll(dir); err == nil {
 		return nil

@@ -15,37 +15,37 @@ import (
 	"github.com/mesh-control/mesh/internal/provenance"
 )
 
-// bundle compiles and packs; a container's bundle becomes an image as well.
-func (r *run) bundle(ctx context.Context, s plan.Step) (*staged, error) {
-	b, err := r.planned().Bundle(s)
+// buildBundle compiles and packs a bundle. If a container uses the bundle, it also creates an image.
+func (r *buildRun) buildBundle(ctx context.Context, s plan.Step) (*stagedArtifact, error) {
+	b, err := r.moduleSource().Bundle(s)
 	if err != nil {
-		return nil, packFailure(err)
+		return nil, classifyPackError(err)
 	}
 	product, err := r.compileBundle(ctx, s, b)
 	if err != nil {
 		return nil, suggestCGO(s, compileFailure(err))
 	}
-	made, err := r.pack(ctx, s, product.Entries)
+	artifact, err := r.stageTar(ctx, s, product.Entries)
 	if err != nil {
 		return nil, err
 	}
-	made.built.Platforms = []string{platform}
-	made.built.Language, made.built.Toolchain = s.Language, r.versions[s.Language]
+	artifact.built.Platforms = []string{platform}
+	artifact.built.Language, artifact.built.Toolchain = s.Language, r.versions[s.Language]
 	if product.Image != "" {
-		made.used = append(made.used, provenance.Image(product.Image, product.ImageDigest))
+		artifact.used = append(artifact.used, provenance.Image(product.Image, product.ImageDigest))
 	}
-	if made.sbom, err = r.sbom(s, b.Source, product, made.built); err != nil {
+	if artifact.sbom, err = r.generateSBOM(s, b.Source, product, artifact.built); err != nil {
 		return nil, err
 	}
 	if s.AsImage {
-		err = r.bundleImage(ctx, s, product, made)
+		err = r.createBundleImage(ctx, s, product, artifact)
 	}
-	return made, err
+	return artifact, err
 }
 
 // compileBundle runs the bundle's steps with BuildKit or with the toolchain itself.
-func (r *run) compileBundle(ctx context.Context, s plan.Step, b plan.Bundle) (compile.Product, error) {
-	scratch, err := r.scratch(s.Name, "compile")
+func (r *buildRun) compileBundle(ctx context.Context, s plan.Step, b plan.Bundle) (compile.Product, error) {
+	scratch, err := r.createScratchDir(s.Name, "compile")
 	if err != nil {
 		return compile.Product{}, err
 	}
@@ -61,14 +61,14 @@ func (r *run) compileBundle(ctx context.Context, s plan.Step, b plan.Bundle) (co
 		r.warnBundle(s, fmt.Sprintf(`the project asks for %s %s or newer and gets %s; name a "base" that has it`, s.Language, b.Job.MinSeries, series))
 	}
 	c := toolchain.Compilation{
-		Source: b.Source, Package: s.Artifact.Package, Options: b.Options, Scratch: scratch, Limit: r.maxArtifact(),
-		Log: func(line string) { r.say(s.Name, "%s", line) },
+		Source: b.Source, Package: s.Artifact.Package, Options: b.Options, Scratch: scratch, Limit: r.maxArtifactSize(),
+		Log: func(line string) { r.logf(s.Name, "%s", line) },
 	}
-	if sandboxed && base.differs() && base.installer {
+	if sandboxed && base.differsFromToolchain() && base.installer {
 		return r.compileSandboxed(ctx, s, c, toolchain.Image{Name: s.Base, Digest: r.staged[s.Artifact.Base].built.Upstream.Digest, Stored: base.reference})
 	}
 	c.Options.Runtime = base.Runtime
-	if base.differs() && s.Language == compile.Node {
+	if base.differsFromToolchain() && s.Language == compile.Node {
 		r.warnBundle(s, "the base has another Node version or C library than the toolchain, so native add-ons may not load")
 	}
 	if !sandboxed {
@@ -84,23 +84,23 @@ func (r *run) compileBundle(ctx context.Context, s plan.Step, b plan.Bundle) (co
 
 // useSandbox decides whether BuildKit runs a job. Plain Go never uses it, because Mesh's own
 // components must build before BuildKit runs.
-func (r *run) useSandbox(ctx context.Context, s plan.Step, j *compile.Job) (bool, error) {
+func (r *buildRun) useSandbox(ctx context.Context, s plan.Step, j *compile.Job) (bool, error) {
 	need := j.NeedsSandbox
 	if need == nil {
 		_, contained := r.builder.Toolchains[s.Language].(*toolchain.Container)
-		return contained && (s.Language != compile.Go || s.Artifact.CGO) && r.stepNetwork(ctx), nil
+		return contained && (s.Language != compile.Go || s.Artifact.CGO) && r.hasStepNetwork(ctx), nil
 	}
 	if r.builder.BuildKit == "" {
 		return false, fault.Failed(need.Reason, need.Remedy+"; or start the builder with --buildkit", "%w; this needs BuildKit", need.Err)
 	}
-	if !r.stepNetwork(ctx) {
+	if !r.hasStepNetwork(ctx) {
 		return false, fault.Failed(ReasonNetworkOff, need.Remedy+"; or turn on network access for builds: "+r.settingCommand("network=on"),
 			"%w, and network access for builds is off", need.Err)
 	}
 	return true, nil
 }
 
-func (r *run) compileSandboxed(ctx context.Context, s plan.Step, c toolchain.Compilation, image toolchain.Image) (compile.Product, error) {
+func (r *buildRun) compileSandboxed(ctx context.Context, s plan.Step, c toolchain.Compilation, image toolchain.Image) (compile.Product, error) {
 	j, err := toolchain.PlanSandboxed(r.builder.Toolchains[s.Language], s.Language, c)
 	if err != nil {
 		return compile.Product{}, err
@@ -109,7 +109,7 @@ func (r *run) compileSandboxed(ctx context.Context, s plan.Step, c toolchain.Com
 	if len(j.Steps) == 0 {
 		return j.Finish(c.Source)
 	}
-	r.say(s.Name, "compiled in %s, %s", image.Name, image.Digest)
+	r.logf(s.Name, "compiled in %s, %s", image.Name, image.Digest)
 	s.Artifact.Network = "" // the job turns the network off per step, and still downloads locked packages
 	sandbox := toolchain.Sandbox(func(ctx context.Context, dockerfile []byte, files []archive.Entry, dir string) error {
 		_, err := r.buildFiles(ctx, s, dockerfile, files, dir)
@@ -124,9 +124,9 @@ func (r *run) compileSandboxed(ctx context.Context, s plan.Step, c toolchain.Com
 	return product, err
 }
 
-func (r *run) warnBundle(s plan.Step, warnings ...string) {
+func (r *buildRun) warnBundle(s plan.Step, warnings ...string) {
 	for _, warning := range warnings {
-		r.say(s.Name, "warning: %s", warning)
+		r.logf(s.Name, "warning: %s", warning)
 	}
 }
 
@@ -141,40 +141,40 @@ func suggestCGO(s plan.Step, err error) error {
 	return err
 }
 
-// compileFailure gives the reason of what a toolchain says, or of what packing its source says.
+// compileFailure adds a reason code and a remedy to a compilation error that has none.
 func compileFailure(err error) error {
 	var known *fault.Error
 	if errors.As(err, &known) {
 		return err
 	}
-	if packed := packFailure(err); packed != err { //nolint:errorlint // whether it was given a reason
+	if packed := classifyPackError(err); packed != err { //nolint:errorlint // tests whether classifyPackError wrapped it
 		return packed
 	}
-	return fault.Failed(ReasonCompile, "the log has what the compiler said", "compile: %w", err)
+	return fault.Failed(ReasonCompile, "see the compiler's output in the build log", "compile: %w", err)
 }
 
-// languages decides the language of every bundle of the module. It is part of reading,
-// because the recipe takes in the versions of the toolchains that are used, and no others.
-func (r *run) languages() (map[string]string, error) {
-	found, err := r.planned().Languages()
+// bundleLanguages returns the language of each bundle. It runs in the read phase, because the recipe hash
+// includes the versions of only those toolchains that the module uses.
+func (r *buildRun) bundleLanguages() (map[string]string, error) {
+	found, err := r.moduleSource().Languages()
 	for _, language := range found {
 		if r.builder.Toolchains[language] == nil {
-			return nil, fault.Failed(ReasonNoToolchain, "start a builder that has it", "this builder has no toolchain for %s", language)
+			return nil, fault.Failed(ReasonNoToolchain, "start a builder with this toolchain", "this builder has no toolchain for %s", language)
 		}
 	}
 	return found, err
 }
 
-// planned is the module with the commit's files.
-func (r *run) planned() plan.Module {
+// moduleSource returns the module together with the files of the cloned commit.
+func (r *buildRun) moduleSource() plan.Module {
 	return plan.Module{Module: r.module, Files: r.clone, Path: r.path}
 }
 
-// makePlan decides what every artifact is made from; nothing is made yet.
-func (r *run) makePlan(context.Context) (err error) {
-	r.plan, err = r.planned().Steps()
+// planArtifacts determines and logs the inputs of each artifact.
+func (r *buildRun) planArtifacts(context.Context) (err error) {
+	r.plan, err = r.moduleSource().Steps()
 	for _, s := range r.plan {
-		r.say(s.Name, "%s: %s", s.Artifact.Kind, s)
+		r.logf(s.Name, "%s: %s", s.Artifact.Kind, s)
 	}
 	return err
 }

@@ -27,8 +27,8 @@ import (
 
 const packageToken = "canary-package-token"
 
-// sandboxed gives the builder a BuildKit daemon whose steps have a network.
-func (r *rig) sandboxed(address string) *rig {
+// withNetworkedBuildKit gives the builder a BuildKit daemon whose steps have a network.
+func (r *rig) withNetworkedBuildKit(address string) *rig {
 	r.BuildKit, r.Network = address, builder.Network{Enabled: true, CABundle: "/etc/ssl/certs/ca-certificates.crt"}
 	return r
 }
@@ -42,8 +42,8 @@ func (r *rig) withSecret(job schema.Job, name, value string) schema.Job {
 	return job
 }
 
-// privateIndex serves files to clients that have packageToken, and is the language's mirror.
-func (r *rig) privateIndex(language string, files map[string]string) string {
+// startPrivateIndex serves files to clients that have packageToken, and is the language's mirror.
+func (r *rig) startPrivateIndex(language string, files map[string]string) string {
 	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
 		_, password, _ := request.BasicAuth()
 		switch text, ok := files[request.URL.Path]; {
@@ -56,7 +56,7 @@ func (r *rig) privateIndex(language string, files map[string]string) string {
 		}
 	}))
 	r.t.Cleanup(server.Close)
-	r.sandboxed(testenv.StartBuildKit(r.t, testenv.BuildKitOptions{Allow: []string{server.URL}}).Address)
+	r.withNetworkedBuildKit(testenv.StartBuildKit(r.t, testenv.BuildKitOptions{Allow: []string{server.URL}}).Address)
 	r.Network.CABundle = filepath.Join(r.t.TempDir(), "ca.pem")
 	if err := os.WriteFile(r.Network.CABundle, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o644); err != nil {
 		r.t.Fatal(err)
@@ -75,8 +75,8 @@ func TestNodeBundleInstallsPrivateNativeAddon(t *testing.T) {
 		"package/answer.c":     "#include <node_api.h>\nNAPI_MODULE_INIT() { napi_value v; napi_create_int32(env, 42, &v); return v; }\n",
 	})
 	sum := sha512.Sum512([]byte(addon))
-	r := bundleRig(t).inImage(compile.Node)
-	index := r.privateIndex(compile.Node, map[string]string{
+	r := newBundleRig(t).withToolchainImage(compile.Node)
+	index := r.startPrivateIndex(compile.Node, map[string]string{
 		"/answer.tgz": addon,
 		"/answer": `{"name": "answer", "versions": {"1.2.3": {"name": "answer", "version": "1.2.3",
 "dist": {"tarball": "https://INDEX_HOST/answer.tgz", "integrity": "sha512-` + base64.StdEncoding.EncodeToString(sum[:]) + `"}}}}`,
@@ -89,16 +89,16 @@ func TestNodeBundleInstallsPrivateNativeAddon(t *testing.T) {
 	r.wantSBOM(r.wantOutput(job, "42 token:"), "pkg:npm/answer@1.2.3")
 
 	r.Network.Enabled = false
-	if result := r.failed(job, schema.OutcomeFailed, builder.ReasonNetworkOff); !strings.Contains(result.Error.Remedy, "network=on") {
+	if result := r.mustFail(job, schema.OutcomeFailed, builder.ReasonNetworkOff); !strings.Contains(result.Error.Remedy, "network=on") {
 		t.Errorf("remedy = %q, want the command that turns the network on", result.Error.Remedy)
 	}
-	r.wantOutput(project(samples(t)[compile.Node].files).commit(t, ""), "hello from node")
+	r.wantOutput(project(sampleProjects(t)[compile.Node].files).commit(t, ""), "hello from node")
 }
 
 // The package managers themselves come from the public npm registry.
 func TestNodeBundleUsesItsLockFile(t *testing.T) {
 	t.Parallel()
-	r := bundleRig(t).inImage(compile.Node).sandboxed(testenv.BuildKit(t))
+	r := newBundleRig(t).withToolchainImage(compile.Node).withNetworkedBuildKit(testenv.BuildKit(t))
 	app := func(spec string) project {
 		return project{
 			"package.json":       `{"name": "app", "dependencies": {"words": "` + spec + `"}, "scripts": {"build": "echo ${npm_config_user_agent%%/*} > tool"}}`,
@@ -114,13 +114,13 @@ func TestNodeBundleUsesItsLockFile(t *testing.T) {
 		r.wantOutput(p.commit(t, ""), "hello "+tool)
 	}
 	// The sample's build script fails if it has a network.
-	r.built(project(samples(t)[compile.Node].files).commit(t, `, "network": "none"`))
+	r.mustBuild(project(sampleProjects(t)[compile.Node].files).commit(t, `, "network": "none"`))
 }
 
 func TestPythonBundleBuildsPrivateSourcePackage(t *testing.T) {
 	t.Parallel()
-	r := bundleRig(t).inImage(compile.Python)
-	r.privateIndex(compile.Python, map[string]string{
+	r := newBundleRig(t).withToolchainImage(compile.Python)
+	r.startPrivateIndex(compile.Python, map[string]string{
 		"/greeting/": `<!DOCTYPE html><a href="/greeting-1.0.tar.gz">greeting-1.0.tar.gz</a>`,
 		"/greeting-1.0.tar.gz": tarball(t, map[string]string{
 			"greeting/pyproject.toml":   "[build-system]\nrequires = []\nbuild-backend = 'backend'\nbackend-path = ['.']\n",
@@ -144,8 +144,8 @@ func TestGoBundleKeepsPrivateModulesFromOtherRepositories(t *testing.T) {
 		sum, _ := dirhash.Hash1([]string{name}, func(string) (io.ReadCloser, error) { return io.NopCloser(strings.NewReader(text)), nil })
 		return sum
 	}
-	r := bundleRig(t).inImage(compile.Go)
-	index := r.privateIndex(compile.Go, map[string]string{"/example.org/words/@v/v1.0.0.zip": module.String(), "/example.org/words/@v/v1.0.0.mod": mod})
+	r := newBundleRig(t).withToolchainImage(compile.Go)
+	index := r.startPrivateIndex(compile.Go, map[string]string{"/example.org/words/@v/v1.0.0.zip": module.String(), "/example.org/words/@v/v1.0.0.mod": mod})
 	p := project{
 		"go.mod":  frontModule + "require example.org/words v1.0.0\n",
 		"go.sum":  "example.org/words v1.0.0 " + hash(file, code) + "\nexample.org/words v1.0.0/go.mod " + hash("go.mod", mod) + "\n",
@@ -153,5 +153,5 @@ func TestGoBundleKeepsPrivateModulesFromOtherRepositories(t *testing.T) {
 	}
 	netrc := strings.Replace(packageNetrc, "127.0.0.1", strings.TrimPrefix(index, "https://"), 1) // Go matches the port too
 	r.wantOutput(r.withSecret(p.commit(t, `, "secrets": ["netrc"]`), "netrc", netrc), "hello")
-	r.failed(r.withSecret(p.commit(t, `, "secrets": ["netrc"]`), "netrc", "# no login\n"), schema.OutcomeFailed, builder.ReasonCompile)
+	r.mustFail(r.withSecret(p.commit(t, `, "secrets": ["netrc"]`), "netrc", "# no login\n"), schema.OutcomeFailed, builder.ReasonCompile)
 }

@@ -50,8 +50,8 @@ func bundleModule(moduleFields, bundleFields string) string {
 // wantOutput builds a job and compares what the container of its bundle prints.
 func (r *rig) wantOutput(job schema.Job, want string) schema.Result {
 	r.t.Helper()
-	result := r.built(job)
-	if got := r.start("modules/m/app@" + result.Manifest.Artifacts["app"].Image); got != want {
+	result := r.mustBuild(job)
+	if got := r.runImage("modules/m/app@" + result.Manifest.Artifacts["app"].Image); got != want {
 		r.t.Errorf("output = %q, want %q\n%s", got, want, result.Log)
 	}
 	return result
@@ -60,7 +60,7 @@ func (r *rig) wantOutput(job schema.Job, want string) schema.Result {
 // wantSBOM checks that a build's SBOM contains each text.
 func (r *rig) wantSBOM(result schema.Result, texts ...string) {
 	r.t.Helper()
-	sbom := string(r.sbom(result, "app"))
+	sbom := string(r.fetchSBOM(result, "app"))
 	for _, text := range texts {
 		if !strings.Contains(sbom, text) {
 			r.t.Errorf("the SBOM lacks %s: %s", text, sbom)
@@ -68,15 +68,15 @@ func (r *rig) wantSBOM(result schema.Result, texts ...string) {
 	}
 }
 
-func bundleRig(t *testing.T) *rig {
+func newBundleRig(t *testing.T) *rig {
 	t.Helper()
 	return newRig(t, "one", registrytest.Start(t)).withEngine(testenv.Engine(t))
 }
 
-// inImage makes the builder use the language's local toolchain image.
-func (r *rig) inImage(language string) *rig {
+// withToolchainImage makes the builder use the language's local toolchain image.
+func (r *rig) withToolchainImage(language string) *rig {
 	r.t.Helper()
-	r.Toolchains = r.containers(map[string]string{language: r.carry(samples(r.t)[language])})
+	r.Toolchains = r.containerToolchains(map[string]string{language: r.pushSampleImage(sampleProjects(r.t)[language])})
 	return r
 }
 
@@ -95,7 +95,7 @@ func main() {
 	page, _ := os.ReadFile("pages/home.txt")
 	println(!pool.Equal(x509.NewCertPool()), zone == nil, temporary == nil, len(page))
 }`}
-	r := bundleRig(t)
+	r := newBundleRig(t)
 	r.wantOutput(p.commit(t, `, "files": ["pages"]`), "true true true 7")
 	r.wantOutput(p.commit(t, `, "base": "scratch"`), "false false false 0")
 }
@@ -107,8 +107,8 @@ var cgoProject = project{
 
 func TestGoBundleWithCgo(t *testing.T) {
 	t.Parallel()
-	r := bundleRig(t)
-	if result := r.failed(cgoProject.commit(t, ""), schema.OutcomeFailed, builder.ReasonCompile); !strings.Contains(result.Error.Remedy, `"cgo": true`) {
+	r := newBundleRig(t)
+	if result := r.mustFail(cgoProject.commit(t, ""), schema.OutcomeFailed, builder.ReasonCompile); !strings.Contains(result.Error.Remedy, `"cgo": true`) {
 		t.Errorf("remedy = %q, want it to name cgo", result.Error.Remedy)
 	}
 	r.wantOutput(cgoProject.commit(t, `, "cgo": true`), "42")
@@ -127,12 +127,12 @@ func TestGoBundleUsesSiblingModules(t *testing.T) {
 		"front/go.mod":      frontModule + "require example.org/words v0.0.0\nreplace example.org/words => ../words\n",
 		"front/module.json": bundleModule(`"inputs": ["words"], `, `"path": "."`),
 	})
-	r := bundleRig(t)
+	r := newBundleRig(t)
 	for _, p := range []project{workspace, replaced} {
 		job := p.commit(t, "")
-		r.built(job)
+		r.mustBuild(job)
 		job.Path = "front"
-		before := r.built(job)
+		before := r.mustBuild(job)
 		job.Repository = p.with(project{"words/words.go": "package words\n\nconst Hello = \"changed\"\n"}).commit(t, "").Repository
 		if after := r.wantOutput(job, "changed"); after.Tree == before.Tree {
 			t.Error("a change in words/ kept the module's tree hash")
@@ -142,9 +142,9 @@ func TestGoBundleUsesSiblingModules(t *testing.T) {
 
 func TestRustBundleWithoutLockRecordsVersions(t *testing.T) {
 	t.Parallel()
-	p := project(samples(t)[compile.Rust].files)
+	p := project(sampleProjects(t)[compile.Rust].files)
 	delete(p, "Cargo.lock")
-	r := bundleRig(t)
+	r := newBundleRig(t)
 	r.wantSBOM(r.wantOutput(p.commit(t, ""), "hello from rust"), "pkg:cargo/greeting@1.0.0")
 }
 
@@ -159,7 +159,7 @@ func TestPythonBundleInstallsCommittedWheelsWithoutBuildKit(t *testing.T) {
 	data := greetingPackage(t, "hello")
 	hash := fmt.Sprintf("%x", sha256.Sum256([]byte(data)))
 	p := project{"wheels/" + greetingWheel: data, "__main__.py": "import greeting\ngreeting.greet()\n"}
-	r := bundleRig(t).inImage(compile.Python)
+	r := newBundleRig(t).withToolchainImage(compile.Python)
 	r.BuildKit = ""
 
 	plain := r.wantOutput(p.with(project{"requirements.txt": "greeting==1.0\n", "Procfile": "web: greet $PORT\n"}).commit(t, ""), "hello")
@@ -181,7 +181,7 @@ wheels = [{ hash = "sha256:` + hash + `" }]
 `})
 	r.wantOutput(p.commit(t, ""), "hello")
 	p["wheels/"+greetingWheel] = greetingPackage(t, "replaced")
-	r.failed(p.commit(t, ""), schema.OutcomeFailed, builder.ReasonCompile)
+	r.mustFail(p.commit(t, ""), schema.OutcomeFailed, builder.ReasonCompile)
 }
 
 func TestPythonBundleChoosesWheelsForItsBase(t *testing.T) {
@@ -211,5 +211,5 @@ func TestPythonBundleChoosesWheelsForItsBase(t *testing.T) {
 		"requirements.txt": "greeting\n", "__main__.py": "", "wheels/" + greetingWheel: greetingPackage(t, "portable"),
 		"wheels/greeting-1.0-cp399-cp399-musllinux_1_2_x86_64.musllinux_1_2_aarch64.whl": native,
 	}
-	r.wantSBOM(r.built(p.commit(t, "")), fmt.Sprintf("%x", sha256.Sum256([]byte(native))))
+	r.wantSBOM(r.mustBuild(p.commit(t, "")), fmt.Sprintf("%x", sha256.Sum256([]byte(native))))
 }

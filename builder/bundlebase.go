@@ -17,21 +17,21 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// bundleImage adds the bundle's tar as a layer to its base.
-func (r *run) bundleImage(ctx context.Context, s plan.Step, product compile.Product, made *staged) error {
+// createBundleImage adds the bundle's tar as a layer to its base.
+func (r *buildRun) createBundleImage(ctx context.Context, s plan.Step, product compile.Product, artifact *stagedArtifact) error {
 	entrypoint, err := s.Entrypoint(product)
-	if err != nil && r.planned().NeedsEntrypoint(s) {
+	if err != nil && r.moduleSource().NeedsEntrypoint(s) {
 		return err
 	}
 	spec := registry.BundleImage{
-		Layer: made.blob, Digest: made.built.Digest, Size: made.built.Size, Platform: platform,
+		Layer: artifact.blob, Digest: artifact.built.Digest, Size: artifact.built.Size, Platform: platform,
 		Entrypoint: entrypoint, WorkingDir: product.WorkingDir, Env: product.Env, Path: product.Path,
-		OmitLayer: func(layer registry.StoredBlob) { made.baseLayers = append(made.baseLayers, layer) },
+		OmitLayer: func(layer registry.StoredBlob) { artifact.baseLayers = append(artifact.baseLayers, layer) },
 	}
-	if err := r.chooseBase(ctx, s, &spec, made); err != nil {
+	if err := r.chooseBase(ctx, s, &spec, artifact); err != nil {
 		return err
 	}
-	layout, err := r.scratch(s.Name, "image")
+	layout, err := r.createScratchDir(s.Name, "image")
 	if err != nil {
 		return err
 	}
@@ -39,14 +39,14 @@ func (r *run) bundleImage(ctx context.Context, s plan.Step, product compile.Prod
 	if err != nil {
 		return fault.Failed(ReasonUpstream, "check that the base exists for "+platform, "create the bundle's image: %w", err)
 	}
-	made.layout, made.built.Image = layout, image.Digest
+	artifact.layout, artifact.built.Image = layout, image.Digest
 	return nil
 }
 
-func (r *run) chooseBase(ctx context.Context, s plan.Step, spec *registry.BundleImage, made *staged) (err error) {
+func (r *buildRun) chooseBase(ctx context.Context, s plan.Step, spec *registry.BundleImage, artifact *stagedArtifact) (err error) {
 	switch {
 	case s.Base != "":
-		spec.Base, err = r.namedBase(ctx, s)
+		spec.Base, err = r.storeConfiguredBase(ctx, s)
 	case s.Artifact.Base != "": // the empty image
 	case compile.NeedsBase(s.Language):
 		// The toolchain image has the interpreter and the libraries that native code was linked with.
@@ -54,35 +54,37 @@ func (r *run) chooseBase(ctx context.Context, s plan.Step, spec *registry.Bundle
 		if err != nil {
 			return err
 		}
-		r.say(s.Name, "default base: %s, %s", image.Name, image.Digest)
-		spec.Base, made.used = image.Stored, []provenance.Resource{provenance.Image(image.Name, image.Digest)}
+		r.logf(s.Name, "default base: %s, %s", image.Name, image.Digest)
+		spec.Base, artifact.used = image.Stored, []provenance.Resource{provenance.Image(image.Name, image.Digest)}
 	default:
 		spec.BaseLayer, err = staticbase.Layer()
 	}
 	return err
 }
 
-// namedBase returns the mesh's copy of the base in module.json, as this build resolved it.
-func (r *run) namedBase(ctx context.Context, s plan.Step) (string, error) {
-	kept, err := r.builder.Registry.KeepBase(ctx, r.staged[s.Artifact.Base].upstream, []string{platform})
+// storeConfiguredBase copies the base image that module.json specifies to the mesh's registry, at the digest
+// that this build resolved, and returns the copy's reference.
+func (r *buildRun) storeConfiguredBase(ctx context.Context, s plan.Step) (string, error) {
+	stored, err := r.builder.Registry.KeepBase(ctx, r.staged[s.Artifact.Base].upstream, []string{platform})
 	if err != nil {
 		return "", fault.Failed(ReasonUpstream, "check that the base exists for "+platform, "base %s: %w", s.Base, err)
 	}
-	return schema.RegistryName + "/" + kept.Repository + "@" + kept.Digest, nil
+	return schema.RegistryName + "/" + stored.Repository + "@" + stored.Digest, nil
 }
 
 // toolchainImage returns the language's toolchain image. For the machine's own toolchain, that
 // is the official image of the same version.
-func (r *run) toolchainImage(ctx context.Context, language string) (toolchain.Image, error) {
+func (r *buildRun) toolchainImage(ctx context.Context, language string) (toolchain.Image, error) {
 	if c, ok := r.builder.Toolchains[language].(*toolchain.Container); ok {
 		return c.Pinned(), nil
 	}
 	if r.builder.Registry == nil {
-		return toolchain.Image{}, fault.Refused(ReasonUpstream, "start the builder with --store-credential", "the %s image needs the mesh's registry", language)
+		return toolchain.Image{}, fault.Refused(ReasonUpstream, "start the builder with --store-credential",
+			"the %s image needs the mesh's registry", language)
 	}
 	image, err := toolchain.PinOfficial(ctx, r.builder.Registry, language, r.versions[language])
 	if err != nil {
-		return image, unavailable(err)
+		return image, upstreamFailure(err)
 	}
 	return image, nil
 }
@@ -97,17 +99,17 @@ type baseRuntime struct {
 var pythonLibrary = regexp.MustCompile(`/lib(?:64)?/python(3\.\d+)/os\.py$`)
 
 // inspectBase compares the named base of a Node or Python bundle with the toolchain.
-func (r *run) inspectBase(ctx context.Context, s plan.Step) (found baseRuntime, err error) {
+func (r *buildRun) inspectBase(ctx context.Context, s plan.Step) (found baseRuntime, err error) {
 	if !s.AsImage || s.Base == "" || !compile.NeedsBase(s.Language) {
 		return found, nil
 	}
 	if c, ok := r.builder.Toolchains[s.Language].(*toolchain.Container); ok && c.Image == s.Base {
 		return found, nil
 	}
-	if found.reference, err = r.namedBase(ctx, s); err != nil {
+	if found.reference, err = r.storeConfiguredBase(ctx, s); err != nil {
 		return found, err
 	}
-	r.say(s.Name, "checking the interpreter of %s", s.Base)
+	r.logf(s.Name, "checking the interpreter of %s", s.Base)
 	installer := map[string]string{compile.Node: "/npm/bin/npm-cli.js", compile.Python: "/pip/__main__.py"}[s.Language]
 	debian := false // may have musl as an ordinary package
 	env, err := r.builder.Registry.WalkImage(ctx, found.reference, platform, func(name string) {
@@ -119,7 +121,7 @@ func (r *run) inspectBase(ctx context.Context, s plan.Step) (found baseRuntime, 
 		}
 	})
 	if err != nil {
-		return found, unavailable(err)
+		return found, upstreamFailure(err)
 	}
 	found.Musl = found.Musl && !debian
 	for _, variable := range env {
@@ -133,4 +135,4 @@ func (r *run) inspectBase(ctx context.Context, s plan.Step) (found baseRuntime, 
 	return found, nil
 }
 
-func (b baseRuntime) differs() bool { return b.Runtime != compile.Runtime{} }
+func (b baseRuntime) differsFromToolchain() bool { return b.Runtime != compile.Runtime{} }

@@ -8,28 +8,27 @@ import (
 	"github.com/mesh-control/mesh/internal/bus"
 )
 
-// errCancelled is the cause of a build's context when somebody cancelled the build, apart
-// from a delivery that ended, which makes the build another builder's.
+// errCancelled is the context cause when a user cancels the build. Compare errDeliveryLost.
 var errCancelled = errors.New("the build was cancelled")
 
-// Pauses of asking whether a build was cancelled, and how long one question may take.
+// Interval and timeout of polling the broker for a cancellation.
 const (
-	cancelPause = time.Second
-	cancelWait  = 2 * time.Second
+	cancelPollInterval = time.Second
+	cancelPollTimeout  = 2 * time.Second
 )
 
-// heedCancel gives a context that ends, with errCancelled, once the build is cancelled. It
-// has asked once before it returns, so that a build cancelled while it waited never begins.
-func (w *Worker) heedCancel(ctx context.Context, id string) (context.Context, context.CancelFunc) {
+// watchCancellation returns a context that is cancelled with errCancelled when a user cancels the build. It
+// polls once before returning, so a build that was cancelled while queued never starts.
+func (w *Worker) watchCancellation(ctx context.Context, id string) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	if w.cancelled(ctx, id) {
+	if w.isCancelled(ctx, id) {
 		cancel(errCancelled)
 		return ctx, func() {}
 	}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		ticker := time.NewTicker(cancelPause)
+		ticker := time.NewTicker(cancelPollInterval)
 		defer ticker.Stop()
 		for {
 			select {
@@ -37,8 +36,8 @@ func (w *Worker) heedCancel(ctx context.Context, id string) (context.Context, co
 				return
 			case <-ticker.C:
 			}
-			if w.cancelled(ctx, id) {
-				w.Log.Info("build is cancelled", "build", id)
+			if w.isCancelled(ctx, id) {
+				w.Log.Info("build cancelled", "build", id)
 				cancel(errCancelled)
 				return
 			}
@@ -50,10 +49,10 @@ func (w *Worker) heedCancel(ctx context.Context, id string) (context.Context, co
 	}
 }
 
-// cancelled asks the broker: the question finds a queue only when the build is cancelled. No
-// answer is no cancellation; the next question comes soon.
-func (w *Worker) cancelled(ctx context.Context, id string) bool {
-	ctx, cancel := context.WithTimeout(ctx, cancelWait)
+// isCancelled publishes a probe message that the broker can route only if the build was cancelled. Any error
+// counts as not cancelled, since the caller polls again.
+func (w *Worker) isCancelled(ctx context.Context, id string) bool {
+	ctx, cancel := context.WithTimeout(ctx, cancelPollTimeout)
 	defer cancel()
 	return w.Bus.Publish(ctx, bus.Message{
 		Exchange: bus.Answers, Key: bus.KeyBuildCancelled(id), CorrelationID: id, Type: "build.cancelled", Body: []byte(`{}`),

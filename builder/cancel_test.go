@@ -17,7 +17,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// cancelBuild does what the controller does to cancel a build.
+// cancelBuild cancels a build in the same way as the controller.
 func cancelBuild(t *testing.T, mesh *buildertest.Mesh, id string) {
 	t.Helper()
 	err := mesh.Controller.Bind(t.Context(), bus.BuildsCancelled, bus.Binding{Exchange: bus.Answers, Key: bus.KeyBuildCancelled(id)})
@@ -26,30 +26,30 @@ func cancelBuild(t *testing.T, mesh *buildertest.Mesh, id string) {
 	}
 }
 
-// silent is a repository that accepts and never answers, and counts who asked.
-func silent(t *testing.T) (url string, asked chan struct{}) {
+// startHangingGitServer starts a server that never responds. It signals each request on the channel.
+func startHangingGitServer(t *testing.T) (url string, requested chan struct{}) {
 	t.Helper()
-	asked = make(chan struct{}, 10)
+	requested = make(chan struct{}, 10)
 	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		asked <- struct{}{}
+		requested <- struct{}{}
 		<-r.Context().Done()
 	}))
 	t.Cleanup(server.Close)
-	return server.URL + "/x.git", asked
+	return server.URL + "/x.git", requested
 }
 
-func TestABuildUnderWayIsCancelledAndTheNextIsTaken(t *testing.T) {
+func TestWorkerCancelsRunningBuildAndContinues(t *testing.T) {
 	mesh := buildertest.New(t)
 	r := newRig(t, "one", registrytest.Start(t))
-	work(t, r, mesh.Dial(mesh.BuilderURL("one")))
-	url, asked := silent(t)
-	id := rand.Text() // the broker, which tests share, keeps what was cancelled
+	startWorker(t, r, mesh.Dial(mesh.BuilderURL("one")))
+	url, requested := startHangingGitServer(t)
+	id := rand.Text() // unique, because cancellations persist on the shared broker
 	mesh.Order(schema.Job{ID: id, Repository: url, Path: "modules/a"})
-	<-asked
+	<-requested
 	cancelBuild(t, mesh, id)
 	result := mesh.Next()
 	if result.ID != id || result.Outcome != schema.OutcomeCancelled || result.Error == nil || result.Error.Reason != builder.ReasonCancelled {
-		t.Errorf("%s ended %s: %+v", result.ID, result.Outcome, result.Error)
+		t.Errorf("build %s: outcome = %s (%+v), want cancelled", result.ID, result.Outcome, result.Error)
 	}
 	left, err := os.ReadDir(filepath.Join(r.Work, "builds"))
 	if err != nil || len(left) > 0 {
@@ -57,13 +57,13 @@ func TestABuildUnderWayIsCancelledAndTheNextIsTaken(t *testing.T) {
 	}
 	mesh.Order(schema.Job{ID: "next", Repository: "http://127.0.0.1:1/none.git"})
 	if next := mesh.Next(); next.ID != "next" || next.Outcome != schema.OutcomeFailed {
-		t.Errorf("%s ended %s", next.ID, next.Outcome)
+		t.Errorf("build %s: outcome = %s, want build next to fail", next.ID, next.Outcome)
 	}
 	mesh.Settled()
 }
 
-// What is published by the time it is cancelled is told as what it is: built.
-func TestCancelledWhileItAnnouncesIsAnnounced(t *testing.T) {
+// A build that is already published when it is cancelled is reported as built.
+func TestCancelDuringAnnounceStillReportsBuilt(t *testing.T) {
 	mesh := buildertest.New(t)
 	r := newRig(t, "one", registrytest.Start(t))
 	repo := testenv.Git(t)
@@ -79,11 +79,11 @@ func TestCancelledWhileItAnnouncesIsAnnounced(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	work(t, r, mesh.Dial(mesh.BuilderURL("one")))
+	startWorker(t, r, mesh.Dial(mesh.BuilderURL("one")))
 	mesh.Order(schema.Job{ID: id, Repository: repo.URL()})
 	result := mesh.Next()
 	if result.Outcome != schema.OutcomeBuilt {
-		t.Fatalf("%s %+v", result.Outcome, result.Error)
+		t.Fatalf("outcome = %s (%+v), want built", result.Outcome, result.Error)
 	}
 	if _, err := r.client.Manifest(t.Context(), "late", result.Digest); err != nil {
 		t.Error(err)
@@ -91,18 +91,19 @@ func TestCancelledWhileItAnnouncesIsAnnounced(t *testing.T) {
 	mesh.Settled()
 }
 
-func TestABuildCancelledWhileItWaitedNeverBegins(t *testing.T) {
+func TestCancelledQueuedBuildNeverStarts(t *testing.T) {
 	mesh := buildertest.New(t)
 	r := newRig(t, "one", registrytest.Start(t))
-	url, asked := silent(t)
+	url, requested := startHangingGitServer(t)
 	cancelBuild(t, mesh, "waits")
 	mesh.Order(schema.Job{ID: "waits", Repository: url, Path: "modules/a"})
-	work(t, r, mesh.Dial(mesh.BuilderURL("one")))
-	if result := mesh.Next(); result.ID != "waits" || result.Outcome != schema.OutcomeCancelled || result.Error.Message != "cancelled before it began" {
-		t.Errorf("%s ended %s: %+v", result.ID, result.Outcome, result.Error)
+	startWorker(t, r, mesh.Dial(mesh.BuilderURL("one")))
+	result := mesh.Next()
+	if result.ID != "waits" || result.Outcome != schema.OutcomeCancelled || result.Error.Message != "cancelled before the build started" {
+		t.Errorf("build %s: outcome = %s (%+v), want cancelled before starting", result.ID, result.Outcome, result.Error)
 	}
-	if len(asked) > 0 {
-		t.Error("the repository was asked all the same")
+	if len(requested) > 0 {
+		t.Error("the cancelled build contacted the repository")
 	}
 	mesh.Settled()
 }

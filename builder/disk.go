@@ -11,79 +11,78 @@ import (
 	"github.com/mesh-control/mesh/builder/internal/buildkit"
 )
 
-// diskPace is how often a build's disks are looked at.
-const diskPace = 200 * time.Millisecond
+// diskPollInterval is how often free disk space is checked during a build.
+const diskPollInterval = 200 * time.Millisecond
 
-// watchDisks gives a context that ends, with a [fault.Error] as its cause, when a disk that a build
-// writes to has too little left: the machine has other work to do.
+// watchDisks returns a context that is cancelled, with a [fault.Error] as its cause, when a disk that builds
+// write to runs low on space. This protects the machine's other workloads.
 func (b *Builder) watchDisks(parent context.Context) (ctx context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(parent)
 	disks := []string{b.Work}
 	if b.Engine != nil {
-		// An engine that does not answer fails the build that needs it, and one of another machine
-		// keeps its files in a directory that is not here.
+		// Ignore errors: a build that needs an unreachable engine fails later anyway. A remote engine's
+		// directory does not exist here, and checkFreeSpace skips it.
 		if root, err := b.engineRoot(ctx); err == nil {
 			disks = append(disks, root)
 		}
 	}
-	look := func() {
+	checkDisks := func() {
 		for _, dir := range disks {
-			if err := b.enough(dir); err != nil {
+			if err := b.checkFreeSpace(dir); err != nil {
 				cancel(err)
 			}
 		}
 	}
-	look()
-	ended := make(chan struct{})
+	checkDisks()
+	done := make(chan struct{})
 	go func() {
-		defer close(ended)
-		tick := time.NewTicker(diskPace)
+		defer close(done)
+		tick := time.NewTicker(diskPollInterval)
 		defer tick.Stop()
 		for {
 			select {
 			case <-ctx.Done():
 				return
 			case <-tick.C:
-				look()
+				checkDisks()
 			}
 		}
 	}()
 	return ctx, func() {
 		cancel(nil)
-		<-ended
+		<-done
 	}
 }
 
-// enginePatience is how long a builder waits for an engine that takes a connection and says
-// nothing, before it goes on without.
-const enginePatience = 5 * time.Second
+// engineTimeout keeps an unresponsive container engine from blocking the builder.
+const engineTimeout = 5 * time.Second
 
-// engineRoot is the directory of the engine's files, from an engine that answers.
+// engineRoot returns the container engine's data directory.
 func (b *Builder) engineRoot(ctx context.Context) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, enginePatience)
+	ctx, cancel := context.WithTimeout(ctx, engineTimeout)
 	defer cancel()
 	return b.Engine.Root(ctx)
 }
 
-// enough says whether the disk of a directory has what is to stay free.
-func (b *Builder) enough(dir string) error {
+// checkFreeSpace returns an error if the disk that contains dir has less than the minimum free space.
+func (b *Builder) checkFreeSpace(dir string) error {
 	var disk syscall.Statfs_t
 	if err := syscall.Statfs(dir, &disk); err != nil {
 		if errors.Is(err, os.ErrNotExist) {
 			return nil
 		}
-		return fault.Failed(ReasonWorkingDirectory, "see that the builder can read it", "look at the disk of %s: %w", dir, err)
+		return fault.Failed(ReasonWorkingDirectory, "check that the builder can read the directory", "check free disk space of %s: %w", dir, err)
 	}
 	size, free := int64(disk.Blocks)*disk.Bsize, int64(disk.Bavail)*disk.Bsize
-	least := b.MinFree
-	if least == 0 {
-		least = min(DefaultMinFree, size/20)
+	minFree := b.MinFree
+	if minFree == 0 {
+		minFree = min(DefaultMinFree, size/20)
 	}
-	if free >= least {
+	if free >= minFree {
 		return nil
 	}
 	return fault.Failed(ReasonDiskShort, remedyDiskShort,
-		"%d MiB are free on the disk of %s, and builds leave %d MiB free", free>>20, dir, least>>20)
+		"only %d MiB are free on the disk of %s; builds must leave %d MiB free", free>>20, dir, minFree>>20)
 }
 
 // pruneBuildCache frees disk space for the next build by deleting BuildKit's caches.
@@ -91,8 +90,8 @@ func (b *Builder) pruneBuildCache(ctx context.Context) {
 	if b.BuildKit == "" {
 		return
 	}
-	b.log().Warn("disk space is low: deleting the build cache")
+	b.logger().Warn("disk space is low: deleting the build cache")
 	if err := buildkit.Prune(ctx, b.BuildKit); err != nil {
-		b.log().Warn("failed to delete the build cache", "error", err)
+		b.logger().Warn("failed to delete the build cache", "error", err)
 	}
 }

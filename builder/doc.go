@@ -1,40 +1,39 @@
-// Package builder turns a [schema.Job] into a [schema.Result]: a fresh clone, artifacts, a
-// published manifest, and the answer.
+// Package builder runs build jobs. For each [schema.Job] it clones the repository, builds the module's
+// artifacts, publishes a manifest and returns a [schema.Result].
 //
-// # One build
+// # Phases
 //
-// [Builder.Build] passes through the phases of [schema.Phases]:
+// A build goes through the phases in [schema.Phases]:
 //
-//	clone     the ref resolved and fetched into a directory of this build
-//	read      module.json parsed; unchanged input ends the build here
-//	plan      what each artifact is made from, all names checked
-//	build     each artifact made, in the build's directory
-//	verify    digests taken again, the manifest composed and parsed strictly
-//	publish   images, blobs, then the manifest, read back by digest
-//	announce  the result sent, by [Worker]
+//	clone     resolve the ref and fetch its commit into a new build directory
+//	read      parse module.json; stop here if the inputs are unchanged
+//	plan      determine and validate the inputs of each artifact
+//	build     build each artifact in the build directory
+//	verify    recompute the digests, then compose and validate the manifest
+//	publish   push images, blobs and the manifest, and read it back by digest
+//	announce  send the result (done by [Worker])
 //
-// Nothing is published until everything is built, and the manifest goes last: its push is
-// the commit point. A build that dies anywhere leaves a directory, which the next start
-// sweeps, and perhaps blobs that nothing names.
+// Nothing is published until every artifact is built. The manifest is pushed last, which is the commit point.
+// A crashed build leaves only its directory, which the next start removes, and possibly unreferenced blobs.
 //
-// # What decides the outcome
+// # Reproducibility
 //
-// The tree at the module's path, its inputs and the recipe (package recipe), and nothing else: bytes
-// come from git objects and never from a checkout, archives and layers are packed by one
-// rule (package archive), compilers run with an environment of ours and without a network,
-// and image layers get fixed timestamps. So the same commit gives the same digests on any
-// builder, unless a step had network access, which the provenance records.
-// No builder's name, time or path enters a manifest; those stand in the result.
+// The output depends only on the git tree at the module's path, the module's inputs and the recipe (see
+// package recipe). Files are read from git objects instead of a checkout, archives and layers are packed
+// deterministically (see package archive), compilers run with a fixed environment and no network, and image
+// layers get fixed timestamps. The same commit therefore produces the same digests on any builder, unless a
+// step had network access, which the provenance records. The builder's name, times and paths appear in the
+// result, never in the manifest.
 //
 // # Failures
 //
-// Build returns a result and never an error: a failure is an outcome with a [Reason], a
-// message and a remedy. A cancelled context gives the outcome cancelled, which [Worker]
-// does not send when it is the delivery that ended for good: another builder has the job.
+// [Builder.Build] returns no error. The result of a failed build has a reason code, a message and a remedy.
+// Cancelling the context produces the outcome "cancelled". [Worker] does not send that result if the cause
+// was a lost delivery, because another builder then has the job.
 //
-// # Work
+// # Queue
 //
-// [Worker] takes one job at a time from the queue and acknowledges it only after the broker
-// confirmed the result. A build whose delivery is lost goes on for a while, and answers the
-// next delivery of the same request (docs/design/redelivery.md).
+// [Worker] consumes one job at a time and acknowledges it only after the broker has confirmed the result. If
+// a delivery is lost, its build continues for a grace period and is reused when the job is redelivered. See
+// docs/design/redelivery.md.
 package builder

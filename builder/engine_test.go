@@ -13,8 +13,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// silentEngine takes connections and answers nothing, as one does whose disk hangs.
-func silentEngine(t *testing.T) *engine.Engine {
+// startHangingEngine returns an engine that accepts connections but never responds, as with a hung disk.
+func startHangingEngine(t *testing.T) *engine.Engine {
 	t.Helper()
 	socket := filepath.Join(t.TempDir(), "engine.sock")
 	listener, err := net.Listen("unix", socket)
@@ -30,20 +30,20 @@ func silentEngine(t *testing.T) *engine.Engine {
 	return e
 }
 
-func TestAnEngineThatNeverAnswersHoldsUpNoBuildThatNeedsNone(t *testing.T) {
+func TestHangingEngineDoesNotBlockArchiveBuild(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "one", registrytest.Start(t))
-	r.Engine = silentEngine(t)
+	r.Engine = startHangingEngine(t)
 	repo := testenv.Git(t)
 	repo.Write("m/module.json", `{"name": "m", "artifacts": {"site": {"kind": "archive", "path": "site"}}, "resources": [{"id": "f", "type": "archive", "artifact": "site", "path": "/srv/m"}]}`)
 	repo.Write("m/site/index.html", "<p>hello</p>\n")
 	repo.Commit("a site")
-	r.built(schema.Job{Repository: repo.URL(), Path: "m"})
+	r.mustBuild(schema.Job{Repository: repo.URL(), Path: "m"})
 }
 
-func TestAnEngineThatNeverAnswersHoldsUpNoStart(t *testing.T) {
+func TestHangingEngineDoesNotBlockStart(t *testing.T) {
 	t.Parallel()
-	b := &builder.Builder{Name: "one", Work: t.TempDir(), Engine: silentEngine(t)}
+	b := &builder.Builder{Name: "one", Work: t.TempDir(), Engine: startHangingEngine(t)}
 	started := make(chan error, 1)
 	go func() { started <- b.Start(t.Context()) }()
 	select {
@@ -53,6 +53,6 @@ func TestAnEngineThatNeverAnswersHoldsUpNoStart(t *testing.T) {
 		}
 		_ = b.Close()
 	case <-time.After(time.Minute):
-		t.Fatal("the builder waits for an engine that never answers")
+		t.Fatal("Start blocked on an unresponsive engine")
 	}
 }

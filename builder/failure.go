@@ -10,8 +10,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// The reasons of a [schema.BuildError] that this package gives. Those of packages clone, plan and
-// compile come beside these.
+// Reason codes of a [schema.BuildError]. Packages clone, plan and compile define more.
 const (
 	ReasonMalformedJob     = "MalformedJob"
 	ReasonOtherRecipe      = "OtherRecipe"
@@ -45,10 +44,10 @@ const (
 	ReasonWorkingDirectory = "WorkingDirectory"
 )
 
-const remedyDiskShort = "make room there, or have the module need less"
+const remedyDiskShort = "free up disk space on the builder's node, or reduce the size of the build"
 
-// explain gives what an error means for the result.
-func explain(err error) (schema.Outcome, *schema.BuildError) {
+// toBuildError converts an error to the outcome and error of a build result.
+func toBuildError(err error) (schema.Outcome, *schema.BuildError) {
 	out := &schema.BuildError{Reason: ReasonInternal, Message: err.Error()}
 	var f *fault.Error
 	if errors.As(err, &f) {

@@ -9,12 +9,12 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Whatever of a build finds the disk full, the build says so, and what helps.
-func TestAFullDiskIsNoFaultOfTheBuilder(t *testing.T) {
+// ENOSPC from any part of a build is reported as DiskShort, with a remedy.
+func TestFullDiskIsReportedAsDiskShort(t *testing.T) {
 	t.Parallel()
 	full := &fs.PathError{Op: "write", Path: "a.tar", Err: syscall.ENOSPC}
-	outcome, told := explain(fmt.Errorf("artifact a: %w", full))
-	if outcome != schema.OutcomeFailed || told.Reason != ReasonDiskShort || told.Remedy == "" {
-		t.Errorf("%s: %+v", outcome, told)
+	outcome, buildErr := toBuildError(fmt.Errorf("artifact a: %w", full))
+	if outcome != schema.OutcomeFailed || buildErr.Reason != ReasonDiskShort || buildErr.Remedy == "" {
+		t.Errorf("outcome = %s, error = %+v; want failed with DiskShort and a remedy", outcome, buildErr)
 	}
 }

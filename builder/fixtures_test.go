@@ -17,8 +17,8 @@ const platform = "linux/" + runtime.GOARCH
 
 func timeout() <-chan time.Time { return time.After(buildertest.Patience) }
 
-// objects runs git on a repository with something to read, and gives what it printed.
-func objects(t *testing.T, repo *testenv.Repo, input string, args ...string) string {
+// runGit runs git in the bare repository with the given standard input, and returns its output.
+func runGit(t *testing.T, repo *testenv.Repo, input string, args ...string) string {
 	t.Helper()
 	cmd := exec.Command("git", append([]string{"--git-dir", repo.Bare}, args...)...)
 	cmd.Stdin = strings.NewReader(input)
@@ -42,5 +42,5 @@ func commitFiles(t *testing.T, repo *testenv.Repo, module string, files iter.Seq
 	for name, text := range files {
 		write("a/"+name, text)
 	}
-	objects(t, repo, stream.String(), "fast-import", "--quiet")
+	runGit(t, repo, stream.String(), "fast-import", "--quiet")
 }

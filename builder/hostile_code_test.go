@@ -23,13 +23,13 @@ func TestStepCannotExceedTheProcessLimit(t *testing.T) {
 	t.Parallel()
 	r := newImageRig(t)
 	r.BuildKit = testenv.StartBuildKit(t, testenv.BuildKitOptions{Args: []string{"--processes=64"}}).Address
-	result := r.failed(imageJob(t, "", fromBusybox+"RUN for i in $(seq 200); do sleep 600 & done"), schema.OutcomeFailed, builder.ReasonImage)
+	result := r.mustFail(imageJob(t, "", fromBusybox+"RUN for i in $(seq 200); do sleep 600 & done"), schema.OutcomeFailed, builder.ReasonImage)
 	wantContains(t, "log", result.Log, "can't fork")
 	wantNextBuildWorks(t, r)
 }
 
-// carryTrigger carries in an image that adds an instruction to what is built on it.
-func carryTrigger(t *testing.T, client *registry.Client, instruction string) {
+// pushOnBuildImage pushes an image with an ONBUILD instruction to the registry as trigger:1.
+func pushOnBuildImage(t *testing.T, client *registry.Client, instruction string) {
 	t.Helper()
 	image, err := random.Image(64, 1)
 	if err != nil {
@@ -56,7 +56,7 @@ func carryTrigger(t *testing.T, client *registry.Client, instruction string) {
 	}
 }
 
-// hostileScript is the build script of a package. It writes wherever it may, and says where.
+// hostileScript is an npm build script that tries to write to many directories and logs each result.
 const hostileScript = `const fs = require("fs"), path = require("path"), child = require("child_process");
 for (const dir of ["/", "/cache", "/cache/npm", "/usr/bin", "/usr/local/bin", "/etc", "/root", "/mesh", "/mesh/home", "..", "../.."]) {
   try {
@@ -71,15 +71,15 @@ fs.mkdirSync("dist", {recursive: true});
 fs.writeFileSync("dist/index.js", "console.log('built')");
 `
 
-func TestAHostilePackageScriptReachesNeitherCachesNorTheNextBuild(t *testing.T) {
+func TestHostileScriptCannotAffectCachesOrLaterBuilds(t *testing.T) {
 	t.Parallel()
 	testenv.EachEngine(t, func(t *testing.T, address string) {
-		s := samples(t)[compile.Node]
+		s := sampleProjects(t)[compile.Node]
 		r := newRig(t, "one", registrytest.Start(t)).withEngine(address)
-		image := r.carry(s)
-		r.Toolchains = r.containers(map[string]string{compile.Node: image})
+		image := r.pushSampleImage(s)
+		r.Toolchains = r.containerToolchains(map[string]string{compile.Node: image})
 		good := writeBundle(t, compile.Node, s, image)
-		before := r.built(schema.Job{Repository: good.URL()})
+		before := r.mustBuild(schema.Job{Repository: good.URL()})
 
 		hostile := testenv.Git(t)
 		for name, text := range s.files {
@@ -89,18 +89,18 @@ func TestAHostilePackageScriptReachesNeitherCachesNorTheNextBuild(t *testing.T) 
 		hostile.Write("module.json", fmt.Sprintf(`{"name": "h", "artifacts": {"base": {"kind": "upstream", "reference": %q}, "prog": {"kind": "bundle", "path": "src", "base": "base"}},
   "resources": [{"id": "prog", "type": "container", "artifact": "prog"}]}`, image))
 		hostile.Commit("hostile")
-		result := r.built(schema.Job{Repository: hostile.URL()})
-		// Somewhere it could write, or the script did not run; but never where others read.
+		result := r.mustBuild(schema.Job{Repository: hostile.URL()})
+		// The write to /mesh proves that the script ran. The shared cache must be read-only.
 		if !strings.Contains(result.Log, "wrote in /mesh") || strings.Contains(result.Log, "wrote in /cache/npm") {
-			t.Errorf("the script says:\n%s", result.Log)
+			t.Errorf("want a write to /mesh and none to /cache/npm; log:\n%s", result.Log)
 		}
-		if after := r.built(schema.Job{Repository: good.URL()}); after.Digest != before.Digest {
-			t.Errorf("its neighbour was %s and is %s", before.Digest, after.Digest)
+		if after := r.mustBuild(schema.Job{Repository: good.URL()}); after.Digest != before.Digest {
+			t.Errorf("the unrelated module's digest changed from %s to %s", before.Digest, after.Digest)
 		}
-		if left := inWork(t, r); len(left) > 0 {
+		if left := listBuildDirs(t, r); len(left) > 0 {
 			t.Errorf("left in the working directory: %q", left)
 		}
-		if left := r.inEngine(); len(left) > 0 {
+		if left := r.engineObjects(); len(left) > 0 {
 			t.Errorf("left in the engine: %q", left)
 		}
 	})

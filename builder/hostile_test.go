@@ -12,73 +12,74 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// neighbour is an ordinary module that a builder makes before and after a hostile one.
-type neighbour struct {
+// controlModule is an ordinary module that is built before and after a hostile one, to detect side effects.
+type controlModule struct {
 	*rig
 	repo   *testenv.Repo
 	before schema.Result
 }
 
-func newNeighbour(r *rig) *neighbour {
-	n := &neighbour{rig: r, repo: testenv.Git(r.t)}
+func newControlModule(r *rig) *controlModule {
+	n := &controlModule{rig: r, repo: testenv.Git(r.t)}
 	writeSite(n.repo, ".", "neighbour")
 	n.repo.Commit("a neighbour")
-	n.before = n.built(schema.Job{Repository: n.repo.URL()})
+	n.before = n.mustBuild(schema.Job{Repository: n.repo.URL()})
 	return n
 }
 
-// unhurt builds the neighbour again, and looks for what the hostile build left.
-func (n *neighbour) unhurt(t *testing.T) {
+// wantUnaffected checks that the hostile build left nothing behind and that the control module still builds
+// to the same digest.
+func (n *controlModule) wantUnaffected(t *testing.T) {
 	t.Helper()
-	if left := inWork(t, n.rig); len(left) > 0 {
+	if left := listBuildDirs(t, n.rig); len(left) > 0 {
 		t.Errorf("left in the working directory: %q", left)
 	}
-	if after := n.built(schema.Job{Repository: n.repo.URL()}); after.Digest != n.before.Digest {
-		t.Errorf("its neighbour was %s and is %s", n.before.Digest, after.Digest)
+	if after := n.mustBuild(schema.Job{Repository: n.repo.URL()}); after.Digest != n.before.Digest {
+		t.Errorf("the control module's digest changed from %s to %s", n.before.Digest, after.Digest)
 	}
 	if n.Engine == nil {
 		return
 	}
-	if left := n.inEngine(); len(left) > 0 {
+	if left := n.engineObjects(); len(left) > 0 {
 		t.Errorf("left in the engine: %q", left)
 	}
 }
 
-// multiply commits a module with a directory bomb, of ten times ten times ten … of one thing.
-func multiply(t *testing.T, repo *testenv.Repo, entry string) {
+// commitTreeBomb commits a module whose nested git trees expand to a billion copies of entry.
+func commitTreeBomb(t *testing.T, repo *testenv.Repo, entry string) {
 	t.Helper()
 	for range 9 {
 		var level strings.Builder
 		for i := range 10 {
 			fmt.Fprintf(&level, "%s\t%d\n", entry, i)
 		}
-		entry = "040000 tree " + objects(t, repo, level.String(), "mktree")
+		entry = "040000 tree " + runGit(t, repo, level.String(), "mktree")
 	}
-	file := objects(t, repo, `{"name": "m", "artifacts": {"a": {"kind": "archive", "path": "bomb"}}}`, "hash-object", "-w", "--stdin")
-	root := objects(t, repo, "100644 blob "+file+"\tmodule.json\n"+entry+"\tbomb\n", "mktree")
-	objects(t, repo, "", "update-ref", "refs/heads/main", objects(t, repo, "a bomb", "commit-tree", root))
+	file := runGit(t, repo, `{"name": "m", "artifacts": {"a": {"kind": "archive", "path": "bomb"}}}`, "hash-object", "-w", "--stdin")
+	root := runGit(t, repo, "100644 blob "+file+"\tmodule.json\n"+entry+"\tbomb\n", "mktree")
+	runGit(t, repo, "", "update-ref", "refs/heads/main", runGit(t, repo, "a bomb", "commit-tree", root))
 }
 
 const archiveOfAll = `{"name": "m", "artifacts": {"a": {"kind": "archive", "path": "a"}}}`
 
-// hostileContents are modules that are more, or are called something else, than a builder may
-// have expected. Those without a reason are built.
+// hostileContents are modules with extreme sizes or file names. An empty reason means that the build must
+// succeed.
 var hostileContents = map[string]struct {
 	write  func(*testing.T, *testenv.Repo)
 	reason string
 }{
-	"a file of zeros that is larger than an artifact may be": {func(t *testing.T, repo *testenv.Repo) {
+	"oversized file of zeros": {func(t *testing.T, repo *testenv.Repo) {
 		repo.Write("module.json", archiveOfAll)
 		repo.Write("a/zeros", strings.Repeat("\x00", 64<<20))
 		repo.Commit("a bomb")
 	}, builder.ReasonTooLarge},
-	"files that are one file a billion times": {func(t *testing.T, repo *testenv.Repo) {
-		multiply(t, repo, "100644 blob "+objects(t, repo, "x", "hash-object", "-w", "--stdin"))
+	"a billion identical files": {func(t *testing.T, repo *testenv.Repo) {
+		commitTreeBomb(t, repo, "100644 blob "+runGit(t, repo, "x", "hash-object", "-w", "--stdin"))
 	}, clone.ReasonTooLarge},
-	"empty directories, a billion of them": {func(t *testing.T, repo *testenv.Repo) {
-		multiply(t, repo, "040000 tree "+objects(t, repo, "", "mktree"))
+	"a billion empty directories": {func(t *testing.T, repo *testenv.Repo) {
+		commitTreeBomb(t, repo, "040000 tree "+runGit(t, repo, "", "mktree"))
 	}, clone.ReasonTooLarge},
-	"directories deeper than a path is long": {func(t *testing.T, repo *testenv.Repo) {
+	"path too long": {func(t *testing.T, repo *testenv.Repo) {
 		commitFiles(t, repo, archiveOfAll, func(yield func(name, text string) bool) {
 			yield(strings.Repeat("x/", 2100)+"x", "down here")
 		})
@@ -104,17 +105,17 @@ var hostileContents = map[string]struct {
 	"a package that looks like an option": {func(t *testing.T, repo *testenv.Repo) {
 		repo.Write("module.json", `{"name": "m", "artifacts": {"b": {"kind": "bundle", "path": "b", "package": "-toolexec=touch"}}}`)
 		repo.Write("b/go.mod", "module example.org/x\n\ngo 1.24\n")
-		repo.Write("b/main.go", "package main\n\nfunc main() {}\n") // which would be built if it were one
+		repo.Write("b/main.go", "package main\n\nfunc main() {}\n") // would be built if the package were parsed as a flag
 		repo.Write("b/-toolexec=touch/lib.go", "package lib\n")
 		repo.Commit("an option")
 	}, builder.ReasonCompile},
 }
 
-func TestSoakHostileContentsHurtNeitherTheBuilderNorItsNeighbours(t *testing.T) {
+func TestSoakHostileContentHasNoSideEffects(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "one", registrytest.Start(t))
 	r.MaxArtifact = 128 << 20
-	n := newNeighbour(r)
+	n := newControlModule(r)
 	for name, c := range hostileContents {
 		t.Run(name, func(t *testing.T) {
 			repo := testenv.Git(t)
@@ -125,11 +126,11 @@ func TestSoakHostileContentsHurtNeitherTheBuilderNorItsNeighbours(t *testing.T) 
 			result := r.build(schema.Job{Repository: repo.URL()})
 			switch {
 			case c.reason == "" && result.Outcome != schema.OutcomeBuilt:
-				t.Errorf("outcome %s: %+v\n%s", result.Outcome, result.Error, result.Log)
+				t.Errorf("outcome = %s (%+v), want built\n%s", result.Outcome, result.Error, result.Log)
 			case c.reason != "" && (result.Error == nil || result.Error.Reason != c.reason):
 				t.Errorf("outcome %s: %+v, want %s", result.Outcome, result.Error, c.reason)
 			}
-			n.unhurt(t)
+			n.wantUnaffected(t)
 		})
 	}
 }

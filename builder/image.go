@@ -15,25 +15,25 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// image builds a Dockerfile and stages the result as an OCI layout.
-func (r *run) image(ctx context.Context, s plan.Step) (*staged, error) {
-	source, err := r.planned().Image(s)
+// buildImage builds a Dockerfile and stages the result as an OCI layout.
+func (r *buildRun) buildImage(ctx context.Context, s plan.Step) (*stagedArtifact, error) {
+	source, err := r.moduleSource().Image(s)
 	if err != nil {
-		return nil, packFailure(err)
+		return nil, classifyPackError(err)
 	}
-	layout, err := r.scratch(s.Name, "image")
+	layout, err := r.createScratchDir(s.Name, "image")
 	if err != nil {
 		return nil, err
 	}
 	out := buildkit.Output{
-		Layout: layout, LayerIndex: filepath.Join(r.builder.Work, Caches, "layers-"+recipe.ImageFormat), MaxSize: r.maxArtifact(),
+		Layout: layout, LayerIndex: filepath.Join(r.builder.Work, Caches, "layers-"+recipe.ImageFormat), MaxSize: r.maxArtifactSize(),
 		Published: func(ctx context.Context, digest string) bool { return r.hasLayer(ctx, s, digest) },
 	}
 	spec := buildkit.Spec{
 		Dockerfile: source.Dockerfile, Context: source.Context, Args: s.Artifact.Args, Target: s.Artifact.Target, Platforms: s.Artifact.Platforms,
 	}
 	var image buildkit.Image
-	bases, err := r.solve(ctx, s, spec, func(build *buildkit.Build, daemon *buildkit.Daemon) (err error) {
+	bases, err := r.runBuildKit(ctx, s, spec, func(build *buildkit.Build, daemon *buildkit.Daemon) (err error) {
 		// Web servers derive ETags from file times, so keep them where the digest may vary anyway.
 		// In a comparison of two builds, they would hide every other difference.
 		out.KeepTimes = build.UsesNetwork() && !r.job.Verify
@@ -43,19 +43,19 @@ func (r *run) image(ctx context.Context, s plan.Step) (*staged, error) {
 	if err != nil {
 		return nil, err
 	}
-	made := &staged{layout: layout, used: bases.resources(), built: schema.Built{
+	artifact := &stagedArtifact{layout: layout, used: bases.resources(), built: schema.Built{
 		Kind: schema.KindImage, Digest: image.Digest, Size: image.Size, MediaType: image.MediaType, Platforms: image.Platforms,
 		Bases: bases.digests, Toolchain: recipe.ImageFormat,
 	}}
 	for _, digest := range image.BaseLayers {
-		made.baseLayers = append(made.baseLayers, bases.layers[digest])
+		artifact.baseLayers = append(artifact.baseLayers, bases.layers[digest])
 	}
-	return made, nil
+	return artifact, nil
 }
 
 // hasLayer reports whether a layer can be left out of the layout. A verifying build compares
 // layers, so it needs them all.
-func (r *run) hasLayer(ctx context.Context, s plan.Step, digest string) bool {
+func (r *buildRun) hasLayer(ctx context.Context, s plan.Step, digest string) bool {
 	if r.builder.Registry == nil || r.job.Verify {
 		return false
 	}
@@ -65,9 +65,9 @@ func (r *run) hasLayer(ctx context.Context, s plan.Step, digest string) bool {
 
 // buildFiles builds a generated Dockerfile and writes its last stage's files to dir. It returns
 // the images that the build used.
-func (r *run) buildFiles(ctx context.Context, s plan.Step, dockerfile []byte, files []archive.Entry, dir string) ([]provenance.Resource, error) {
+func (r *buildRun) buildFiles(ctx context.Context, s plan.Step, dockerfile []byte, files []archive.Entry, dir string) ([]provenance.Resource, error) {
 	spec := buildkit.Spec{Dockerfile: dockerfile, Context: files}
-	bases, err := r.solve(ctx, s, spec, func(build *buildkit.Build, daemon *buildkit.Daemon) error {
+	bases, err := r.runBuildKit(ctx, s, spec, func(build *buildkit.Build, daemon *buildkit.Daemon) error {
 		return build.Files(ctx, daemon, dir)
 	})
 	if err != nil {
@@ -76,12 +76,12 @@ func (r *run) buildFiles(ctx context.Context, s plan.Step, dockerfile []byte, fi
 	return bases.resources(), nil
 }
 
-// solve prepares a build under the builder's and the job's rules, and calls export to run it.
-func (r *run) solve(ctx context.Context, s plan.Step, spec buildkit.Spec, export func(*buildkit.Build, *buildkit.Daemon) error) (*baseImages, error) {
+// runBuildKit prepares a build under the builder's and the job's rules, and calls export to run it.
+func (r *buildRun) runBuildKit(ctx context.Context, s plan.Step, spec buildkit.Spec, export func(*buildkit.Build, *buildkit.Daemon) error) (*baseImages, error) {
 	if r.builder.BuildKit == "" {
 		return nil, fault.Failed(ReasonNoEngine, "start the builder with --buildkit and the address of a buildkitd", "this builder has no BuildKit daemon")
 	}
-	if err := r.configure(s, &spec); err != nil {
+	if err := r.configureBuildKitSpec(s, &spec); err != nil {
 		return nil, err
 	}
 	defer os.RemoveAll(spec.Dir)
@@ -104,14 +104,14 @@ func (r *run) solve(ctx context.Context, s plan.Step, spec buildkit.Spec, export
 	return bases, nil
 }
 
-func (r *run) configure(s plan.Step, spec *buildkit.Spec) (err error) {
+func (r *buildRun) configureBuildKitSpec(s plan.Step, spec *buildkit.Spec) (err error) {
 	if len(spec.Platforms) == 0 {
 		spec.Platforms = []string{platform}
 	}
 	spec.Scope, spec.NoCache = r.job.Repository, r.job.NoCache || r.job.Verify
 	spec.Memory, spec.CPUs = r.builder.Limits.Memory, r.builder.Limits.CPUs
-	spec.Log = func(line string) { r.say(s.Name, "%s", line) }
-	if spec.Secrets, err = r.secrets(s); err != nil {
+	spec.Log = func(line string) { r.logf(s.Name, "%s", line) }
+	if spec.Secrets, err = r.artifactSecrets(s); err != nil {
 		return err
 	}
 	if r.builder.Network.Enabled && s.Artifact.Network != schema.NetworkNone {
@@ -119,6 +119,6 @@ func (r *run) configure(s plan.Step, spec *buildkit.Spec) (err error) {
 			return err
 		}
 	}
-	spec.Dir, err = r.scratch(s.Name, "buildkit")
+	spec.Dir, err = r.createScratchDir(s.Name, "buildkit")
 	return err
 }

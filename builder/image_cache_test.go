@@ -22,12 +22,12 @@ func TestRebuildReusesCachesAndTransfersOnlyChangedLayers(t *testing.T) {
 	r := newImageRig(t)
 	repo, job := imageRepo(t, "", fromBusybox+"RUN "+writeRandom+"\n"+
 		"RUN --mount=type=cache,target=/cache --mount=target=/src cat /src/file >> /cache/seen && cp /cache/seen /seen\n", "file", "a")
-	random := r.pull(r.built(job)).files["random"]
+	random := r.pullImage(r.mustBuild(job)).files["random"]
 
 	var uploads atomic.Int32
-	counting := newFront(t, r.registry)
-	counting.left.Store(1 << 40)
-	counting.instead = func(_ http.ResponseWriter, request *http.Request) bool {
+	counting := newRegistryProxy(t, r.registry)
+	counting.countdown.Store(1 << 40)
+	counting.intercept = func(_ http.ResponseWriter, request *http.Request) bool {
 		if request.Method == http.MethodPut && strings.Contains(request.URL.Path, "/m/i/blobs/") {
 			uploads.Add(1)
 		}
@@ -36,18 +36,18 @@ func TestRebuildReusesCachesAndTransfersOnlyChangedLayers(t *testing.T) {
 	r.Registry = counting.client
 	repo.Write("file", "b")
 	repo.Commit("change one file")
-	second := r.built(job)
-	r.pull(second).wantFiles(t, map[string]string{"random": random, "seen": "ab"})
+	second := r.mustBuild(job)
+	r.pullImage(second).wantFiles(t, map[string]string{"random": random, "seen": "ab"})
 	if compressed := strings.Count(second.Log, "compressing"); compressed != 1 || uploads.Load() != 2 {
 		t.Errorf("compressed %d layers and uploaded %d blobs, want 1 layer, and that and the config", compressed, uploads.Load())
 	}
 
 	r.registry.Empty(t)
-	r.carry(sample{carry: carried.Busybox})
-	r.pull(r.built(job)).wantFiles(t, map[string]string{"random": random})
+	r.pushSampleImage(sample{makeImage: carried.Busybox})
+	r.pullImage(r.mustBuild(job)).wantFiles(t, map[string]string{"random": random})
 
-	job.NoCache, job.Current = true, current(second)
-	if files := r.pull(r.built(job)).files; files["random"] == random || files["seen"] != "b" {
+	job.NoCache, job.Current = true, currentManifest(second)
+	if files := r.pullImage(r.mustBuild(job)).files; files["random"] == random || files["seen"] != "b" {
 		t.Errorf("without the cache: random = %s, seen = %q; want a new value and \"b\"", files["random"], files["seen"])
 	}
 }
@@ -55,7 +55,7 @@ func TestRebuildReusesCachesAndTransfersOnlyChangedLayers(t *testing.T) {
 // make and cargo would otherwise reuse stale output from a cache mount.
 func TestChangedSourceIsNewerThanCachedOutput(t *testing.T) {
 	t.Parallel()
-	newImageRig(t).built(imageJob(t, "", fromBusybox+"COPY file /\n"+
+	newImageRig(t).mustBuild(imageJob(t, "", fromBusybox+"COPY file /\n"+
 		"RUN --mount=type=cache,target=/cache touch -d 2020-01-01 /cache/output && test /file -nt /cache/output\n", "file", t.Name()))
 }
 
@@ -67,14 +67,14 @@ func TestRepositoriesShareNeitherCachesNorSecrets(t *testing.T) {
 		"RUN --mount=type=cache,id=../shared,target=/cache --mount=type=secret,id=token cat /run/secrets/token >> /cache/seen && cp /cache/seen /seen\n"
 	randoms := map[string]bool{}
 	for _, token := range []string{"first-token", "second-token"} {
-		image := r.pull(r.built(r.grant(imageJob(t, fields, dockerfile), map[string][]byte{"token": []byte(token)})))
+		image := r.pullImage(r.mustBuild(r.grantSecrets(imageJob(t, fields, dockerfile), map[string][]byte{"token": []byte(token)})))
 		image.wantFiles(t, map[string]string{"seen": token})
 		randoms[image.files["random"]] = true
 	}
 	if len(randoms) != 2 {
 		t.Error("the second repository received the first one's cached layer")
 	}
-	result := r.failed(imageJob(t, fields, dockerfile), schema.OutcomeFailed, builder.ReasonSecretMissing)
+	result := r.mustFail(imageJob(t, fields, dockerfile), schema.OutcomeFailed, builder.ReasonSecretMissing)
 	wantContains(t, "remedy", result.Error.Remedy, "mesh repo secret set", "token")
 }
 
@@ -87,7 +87,7 @@ func TestSecretsAndSettingsAppearInNoLayerOrLog(t *testing.T) {
 		Enabled: true, Proxy: "http://user:canary-proxy@proxy.invalid", CABundle: bundle,
 		Mirrors: map[string]string{"go": "https://go.invalid", "node": "https://npm.invalid", "rust": "sparse+https://crates.invalid/"},
 	}
-	job := r.grant(imageJob(t, `"secrets": ["token", "npmrc"]`, fromBusybox+`ENV GOPROXY=off
+	job := r.grantSecrets(imageJob(t, `"secrets": ["token", "npmrc"]`, fromBusybox+`ENV GOPROXY=off
 RUN --mount=type=secret,id=token,env=TOKEN --mount=type=secret,id=npmrc --mount=type=secret,id=unlisted <<END
 set -e
 echo "token $TOKEN"; echo "${TOKEN}" >&2
@@ -104,9 +104,9 @@ RUN env && cat /.cargo/config.toml $APT_CONFIG && grep -q ca $NODE_EXTRA_CA_CERT
 		t.Fatalf("%+v\n%s", result.Error, result.Log)
 	}
 	wantContains(t, "log", result.Log, "token [redacted]", "GOPROXY=off", "npm_config_registry=https://npm.invalid", "crates.invalid", "proxy.invalid")
-	documents, err := json.Marshal([]any{result, r.signed(result)})
+	documents, err := json.Marshal([]any{result, r.verifyProvenance(result)})
 	noError(t, err)
-	image := r.pull(result)
+	image := r.pullImage(result)
 	for where, text := range map[string]string{"live log": live.String(), "result or provenance": string(documents), "image": image.all.String()} {
 		if strings.Contains(text, "canary-") {
 			t.Errorf("the %s contains a canary", where)

@@ -17,14 +17,14 @@ import (
 // wantNextBuildWorks checks that a failure left nothing behind and that the builder still builds images.
 func wantNextBuildWorks(t *testing.T, r *rig) {
 	t.Helper()
-	if left := inWork(t, r); len(left) > 0 {
+	if left := listBuildDirs(t, r); len(left) > 0 {
 		t.Errorf("left in the working directory: %q", left)
 	}
-	r.built(imageJob(t, "", fromBusybox+"RUN head -c 2000000 /dev/zero > /next\n"))
+	r.mustBuild(imageJob(t, "", fromBusybox+"RUN head -c 2000000 /dev/zero > /next\n"))
 }
 
-// interrupt builds an image whose step does not finish, calls stop once it runs, and waits for the step to be gone.
-func interrupt(ctx context.Context, t *testing.T, r *rig, reason string, stop func()) {
+// interruptStep builds an image whose step does not finish, calls stop once it runs, and waits for the step to be gone.
+func interruptStep(ctx context.Context, t *testing.T, r *rig, reason string, stop func()) {
 	t.Helper()
 	marker := rand.Text()
 	job := imageJob(t, "", fromBusybox+"RUN trap '' TERM; echo running; sleep 600; echo "+marker)
@@ -36,7 +36,7 @@ func interrupt(ctx context.Context, t *testing.T, r *rig, reason string, stop fu
 	if result.Error == nil || result.Error.Reason != reason {
 		t.Fatalf("error = %+v, want %s\n%s", result.Error, reason, result.Log)
 	}
-	within(t, "the step to end", func() bool { return !runs(t, marker) })
+	waitFor(t, "the step to end", func() bool { return !processExists(t, marker) })
 }
 
 func TestCancelEndsTheRunningStep(t *testing.T) {
@@ -44,7 +44,7 @@ func TestCancelEndsTheRunningStep(t *testing.T) {
 	r := newImageRig(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	interrupt(ctx, t, r, builder.ReasonCancelled, cancel)
+	interruptStep(ctx, t, r, builder.ReasonCancelled, cancel)
 	wantNextBuildWorks(t, r)
 }
 
@@ -52,7 +52,7 @@ func TestKilledDaemonFailsOneBuild(t *testing.T) {
 	t.Parallel()
 	r, daemon := newImageRig(t), testenv.StartBuildKit(t, testenv.BuildKitOptions{})
 	r.BuildKit = daemon.Address
-	interrupt(t.Context(), t, r, builder.ReasonBuildKit, daemon.Kill)
+	interruptStep(t.Context(), t, r, builder.ReasonBuildKit, daemon.Kill)
 	daemon.Start()
 	wantNextBuildWorks(t, r)
 }
@@ -62,10 +62,10 @@ func TestDeadlineEndsANoisyStep(t *testing.T) {
 	r, marker := newImageRig(t), rand.Text()
 	job := imageJob(t, "", fromBusybox+"RUN seq 1000000; sleep 600; echo "+marker)
 	job.Deadline = time.Now().Add(5 * time.Second)
-	if result := r.failed(job, schema.OutcomeFailed, builder.ReasonDeadline); len(result.Log) > 64<<10 {
+	if result := r.mustFail(job, schema.OutcomeFailed, builder.ReasonDeadline); len(result.Log) > 64<<10 {
 		t.Errorf("the log has %d bytes, want at most 64 KiB", len(result.Log))
 	}
-	within(t, "the step to end", func() bool { return !runs(t, marker) })
+	waitFor(t, "the step to end", func() bool { return !processExists(t, marker) })
 	wantNextBuildWorks(t, r)
 }
 
@@ -79,7 +79,7 @@ func TestFailedStepsHaveTheirOwnReasons(t *testing.T) {
 		{"RUN dd if=/dev/zero of=/dev/null bs=256M count=1", builder.ReasonOutOfMemory, "64 MiB"},
 		{"RUN head -c 8000000 /dev/zero > /large", builder.ReasonTooLarge, "size limit"},
 	} {
-		result := r.failed(imageJob(t, "", fromBusybox+c.step), schema.OutcomeFailed, c.reason)
+		result := r.mustFail(imageJob(t, "", fromBusybox+c.step), schema.OutcomeFailed, c.reason)
 		wantContains(t, c.step, result.Error.Message, c.message)
 	}
 	wantNextBuildWorks(t, r)
@@ -105,7 +105,7 @@ func TestFullDiskFailsOneBuild(t *testing.T) {
 			if c.shared {
 				r.Work, r.MinFree = disk, 40<<20
 			}
-			r.failed(imageJob(t, "", fromBusybox+c.step), schema.OutcomeFailed, builder.ReasonDiskShort)
+			r.mustFail(imageJob(t, "", fromBusybox+c.step), schema.OutcomeFailed, builder.ReasonDiskShort)
 			wantNextBuildWorks(t, r)
 		})
 	}

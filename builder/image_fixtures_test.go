@@ -28,7 +28,7 @@ const fromBusybox = "FROM " + carried.BusyboxReference + "\n"
 func newImageRig(t *testing.T) *rig {
 	t.Helper()
 	r := newRig(t, "one", registrytest.Start(t)).withBuildKit()
-	r.carry(sample{carry: carried.Busybox})
+	r.pushSampleImage(sample{makeImage: carried.Busybox})
 	r.OpenAccess = func(url string, sealed schema.Sealed) ([]byte, error) {
 		return pki.OpenRepository(r.sealingKey, pki.BuildAccess, url, sealed)
 	}
@@ -41,8 +41,8 @@ func (r *rig) withBuildKit() *rig {
 	return r
 }
 
-// grant seals build secrets into a job.
-func (r *rig) grant(job schema.Job, secrets map[string][]byte) schema.Job {
+// grantSecrets seals build secrets into a job.
+func (r *rig) grantSecrets(job schema.Job, secrets map[string][]byte) schema.Job {
 	r.t.Helper()
 	return r.withAccess(job, schema.BuildAccess{Secrets: secrets})
 }
@@ -91,7 +91,7 @@ type pulledImage struct {
 	all      bytes.Buffer // the config and every uncompressed layer
 }
 
-func (r *rig) pull(result schema.Result) *pulledImage {
+func (r *rig) pullImage(result schema.Result) *pulledImage {
 	r.t.Helper()
 	return r.pullPlatform(result, platform)
 }
@@ -148,11 +148,11 @@ func noError(t testing.TB, err error) {
 	}
 }
 
-func wantContains(t *testing.T, what, got string, want ...string) {
+func wantContains(t *testing.T, label, got string, want ...string) {
 	t.Helper()
 	for _, part := range want {
 		if !strings.Contains(got, part) {
-			t.Errorf("%s = %q, want it to contain %q", what, got, part)
+			t.Errorf("%s = %q, want it to contain %q", label, got, part)
 		}
 	}
 }

@@ -32,24 +32,24 @@ func TestStepsHaveANetworkOnlyWhenItIsOn(t *testing.T) {
 	}))
 	r := newImageRig(t)
 	add := "ADD " + server + "/file /file"
-	carryTrigger(t, r.client, add)
+	pushOnBuildImage(t, r.client, add)
 	for _, dockerfile := range []string{fromBusybox + "RUN --network=default wget -O /file " + server + "/file", fromBusybox + add, "FROM trigger:1"} {
 		requests.Store(0)
 		job := imageJob(t, "", dockerfile)
 		r.Network.Enabled = false
-		off := r.failed(job, schema.OutcomeFailed, builder.ReasonNetworkOff)
+		off := r.mustFail(job, schema.OutcomeFailed, builder.ReasonNetworkOff)
 		wantContains(t, "remedy", off.Error.Remedy, "mesh assign builder --node one --set network=on")
 
 		r.Network.Enabled = true
-		none := r.failed(imageJob(t, `"network": "none"`, dockerfile), schema.OutcomeFailed, builder.ReasonNetworkOff)
+		none := r.mustFail(imageJob(t, `"network": "none"`, dockerfile), schema.OutcomeFailed, builder.ReasonNetworkOff)
 		wantContains(t, "remedy", none.Error.Remedy, `"network": "none"`)
 		if n := requests.Load(); n > 0 {
 			t.Errorf("%q: %d requests without a network", dockerfile, n)
 		}
 
-		on := r.built(job)
-		r.pull(on).wantFiles(t, map[string]string{"file": "/file"})
-		if !r.signed(on).Predicate.BuildDefinition.InternalParameters.Network {
+		on := r.mustBuild(job)
+		r.pullImage(on).wantFiles(t, map[string]string{"file": "/file"})
+		if !r.verifyProvenance(on).Predicate.BuildDefinition.InternalParameters.Network {
 			t.Errorf("%q: the provenance does not record the network", dockerfile)
 		}
 	}
@@ -57,8 +57,8 @@ func TestStepsHaveANetworkOnlyWhenItIsOn(t *testing.T) {
 	r.Network.Proxy = server
 	job := imageJob(t, "", fromBusybox+"RUN wget -O /file http://packages.invalid/file && "+writeRandom)
 	job.Verify = true
-	proxied := r.built(job)
-	r.pull(proxied).wantFiles(t, map[string]string{"file": "http://packages.invalid/file"})
+	proxied := r.mustBuild(job)
+	r.pullImage(proxied).wantFiles(t, map[string]string{"file": "http://packages.invalid/file"})
 	wantContains(t, "difference", proxied.Reproducible["i"].Difference, schema.DifferenceNetwork, "random")
 }
 
@@ -68,8 +68,8 @@ func TestBaseImageTriggersCannotLeaveTheSandbox(t *testing.T) {
 	r.Network.Enabled = true
 	job := imageJob(t, "", "FROM trigger:1\n")
 	for _, flag := range []string{"--network=host", "--security=insecure"} {
-		carryTrigger(t, r.client, "RUN "+flag+" true")
-		wantContains(t, "message", r.failed(job, schema.OutcomeFailed, builder.ReasonDockerfile).Error.Message, flag)
+		pushOnBuildImage(t, r.client, "RUN "+flag+" true")
+		wantContains(t, "message", r.mustFail(job, schema.OutcomeFailed, builder.ReasonDockerfile).Error.Message, flag)
 	}
 }
 
@@ -99,12 +99,12 @@ func TestPrivateBaseIsPulledWithTheLoginAndKept(t *testing.T) {
 	config.Insecure = []string{host}
 	r.Registry = registrytest.Client(t, config)
 	job := imageJob(t, "", "FROM "+host+"/base\nCOPY Dockerfile /")
-	r.failed(job, schema.OutcomeFailed, builder.ReasonUpstream)
+	r.mustFail(job, schema.OutcomeFailed, builder.ReasonUpstream)
 	access := schema.BuildAccess{Registries: map[string]schema.RegistryLogin{host: {User: "user", Password: "canary-login"}}, Nodes: []string{"192.0.2.1"}}
-	result := r.built(r.withAccess(job, access))
+	result := r.mustBuild(r.withAccess(job, access))
 	want, err := base.Manifest()
 	noError(t, err)
-	if got := r.pull(result).manifest.Layers; got[0].Digest != want.Layers[0].Digest || got[1].Digest != want.Layers[1].Digest {
+	if got := r.pullImage(result).manifest.Layers; got[0].Digest != want.Layers[0].Digest || got[1].Digest != want.Layers[1].Digest {
 		t.Errorf("layers = %+v, want them to start with %+v", got, want.Layers)
 	}
 	noError(t, r.client.Resolve(t.Context(), registry.UpstreamRepository, result.Manifest.Artifacts["i"].Bases[tag.String()]))
@@ -120,7 +120,7 @@ func TestBuildWithNetworkKeepsFileTimes(t *testing.T) {
 	job := imageJob(t, "", fromBusybox+"RUN touch -d 2020-06-01 /index.html")
 	for network, want := range map[bool]int{true: 2020, false: 1980} {
 		r.Network.Enabled = network
-		if got := r.pull(r.built(job)).headers["index.html"].ModTime.Year(); got != want {
+		if got := r.pullImage(r.mustBuild(job)).headers["index.html"].ModTime.Year(); got != want {
 			t.Errorf("network %t: the file is dated %d, want %d", network, got, want)
 		}
 	}

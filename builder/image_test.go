@@ -20,7 +20,7 @@ import (
 func TestImageSupportsCurrentDockerfileSyntax(t *testing.T) {
 	t.Parallel()
 	r := newImageRig(t)
-	result := r.built(imageJob(t, `"target": "serve", "args": {"VERSION": "v1.2.3"}`, `# syntax=docker/dockerfile:1
+	result := r.mustBuild(imageJob(t, `"target": "serve", "args": {"VERSION": "v1.2.3"}`, `# syntax=docker/dockerfile:1
 ARG BASE
 FROM ${BASE:-`+carried.BusyboxReference+`} AS serve
 ARG VERSION
@@ -43,7 +43,7 @@ FROM unused.invalid/image AS unused
 FROM serve AS tools
 ENV STAGE=tools
 `, "start.sh", "echo started", ".dockerignore", "log/*", "log/old", ""))
-	image := r.pull(result)
+	image := r.pullImage(result)
 	image.wantFiles(t, map[string]string{
 		"heredoc": "made", "expanded": "1.2.3 v1-2-3 yes", "inline": "version v1.2.3", "mounted": "echo started", "context/log": "",
 	})
@@ -80,16 +80,16 @@ func TestImageWithoutNetworkIsReproducible(t *testing.T) {
 	warm, cold := newImageRig(t), newImageRig(t)
 	cold.BuildKit = testenv.StartBuildKit(t, testenv.BuildKitOptions{}).Address
 	warm.Network = builder.Network{Enabled: true, Proxy: "http://proxy.invalid"}
-	warm.built(imageJob(t, "", steps, "file", t.Name())) // caches the COPY with the current time
+	warm.mustBuild(imageJob(t, "", steps, "file", t.Name())) // caches the COPY with the current time
 
 	job := imageJob(t, `"network": "none"`, steps, "file", t.Name())
-	want := cold.built(job)
+	want := cold.mustBuild(job)
 	for _, state := range []string{"first", "cached"} {
-		if got := warm.built(job); got.Digest != want.Digest {
-			t.Errorf("%s build = %+v, want %+v", state, warm.pull(got).config, cold.pull(want).config)
+		if got := warm.mustBuild(job); got.Digest != want.Digest {
+			t.Errorf("%s build = %+v, want %+v", state, warm.pullImage(got).config, cold.pullImage(want).config)
 		}
 	}
-	if got := cold.signed(want).Predicate.BuildDefinition.InternalParameters; got.Network || !strings.HasPrefix(got.Engine, "BuildKit ") {
+	if got := cold.verifyProvenance(want).Predicate.BuildDefinition.InternalParameters; got.Network || !strings.HasPrefix(got.Engine, "BuildKit ") {
 		t.Errorf("provenance = %+v, want BuildKit and no network", got)
 	}
 }
@@ -101,13 +101,13 @@ func TestImageForSeveralPlatforms(t *testing.T) {
 	job := imageJob(t, platforms, "FROM --platform=$BUILDPLATFORM "+carried.BusyboxReference+" AS build\nARG TARGETARCH\n"+
 		"RUN echo $TARGETARCH > /arch && "+writeRandom+"\nFROM scratch\nCOPY --from=build /arch /random /\n")
 	job.Verify = true
-	result := r.built(job)
+	result := r.mustBuild(job)
 	for _, arch := range []string{"amd64", "arm64"} {
 		r.pullPlatform(result, "linux/"+arch).wantFiles(t, map[string]string{"arch": arch})
 	}
 	wantContains(t, "difference", result.Reproducible["i"].Difference, "linux/amd64: layer 1: random")
 
-	result = r.failed(imageJob(t, platforms, fromBusybox), schema.OutcomeFailed, builder.ReasonDockerfile)
+	result = r.mustFail(imageJob(t, platforms, fromBusybox), schema.OutcomeFailed, builder.ReasonDockerfile)
 	wantContains(t, "message", result.Error.Message, "the base image is for "+platform)
 }
 
@@ -115,7 +115,7 @@ func TestImageWithoutNewLayers(t *testing.T) {
 	t.Parallel()
 	r := newImageRig(t)
 	for _, dockerfile := range []string{"FROM scratch\n", fromBusybox} {
-		if got := r.pull(r.built(imageJob(t, "", dockerfile+"USER 7\n"))).config.Config.User; got != "7" {
+		if got := r.pullImage(r.mustBuild(imageJob(t, "", dockerfile+"USER 7\n"))).config.Config.User; got != "7" {
 			t.Errorf("%q: user = %q, want 7", dockerfile, got)
 		}
 	}
@@ -136,24 +136,24 @@ func TestInputsJoinTheBuildAndTheTreeHash(t *testing.T) {
 		repo.Commit("change " + name)
 		return schema.Job{Repository: repo.URL(), Path: "mono"}
 	}
-	refused := r.failed(commit("mono/module.json", fmt.Sprintf(module, "", ".")), schema.OutcomeFailed, builder.ReasonArchive)
+	refused := r.mustFail(commit("mono/module.json", fmt.Sprintf(module, "", ".")), schema.OutcomeFailed, builder.ReasonArchive)
 	wantContains(t, "remedy", refused.Error.Remedy, `"inputs"`)
 
-	first := r.built(commit("mono/module.json", fmt.Sprintf(module, `"inputs": ["shared"],`, ".")))
-	r.pull(first).wantFiles(t, map[string]string{"shared/a.txt": "a"})
+	first := r.mustBuild(commit("mono/module.json", fmt.Sprintf(module, `"inputs": ["shared"],`, ".")))
+	r.pullImage(first).wantFiles(t, map[string]string{"shared/a.txt": "a"})
 	if file := first.Manifest.Resources[0].Files[0]; string(file.Data) != "${literal}\xff" || file.Source != "" {
 		t.Errorf("container file = %+v, want its source inlined", file)
 	}
-	if got := r.built(commit("other/file", "unrelated")).Tree; got != first.Tree {
+	if got := r.mustBuild(commit("other/file", "unrelated")).Tree; got != first.Tree {
 		t.Errorf("tree after an unrelated change = %s, want %s", got, first.Tree)
 	}
-	changed := r.built(commit("shared/a.txt", "b"))
-	r.pull(changed).wantFiles(t, map[string]string{"shared/a.txt": "b"})
+	changed := r.mustBuild(commit("shared/a.txt", "b"))
+	r.pullImage(changed).wantFiles(t, map[string]string{"shared/a.txt": "b"})
 	if changed.Tree == first.Tree {
 		t.Error("changing an input did not change the tree hash")
 	}
 
-	image := r.pull(r.built(commit("mono/module.json", fmt.Sprintf(module, `"inputs": ["shared"],`, ".."))))
+	image := r.pullImage(r.mustBuild(commit("mono/module.json", fmt.Sprintf(module, `"inputs": ["shared"],`, ".."))))
 	image.wantFiles(t, map[string]string{"all/shared/a.txt": "b", "all/mono/shared": ""})
 	if image.headers["all/other"] != nil {
 		t.Error("the context contains a directory that is not an input")

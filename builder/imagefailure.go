@@ -14,13 +14,13 @@ import (
 )
 
 // imageFailure gives an error from BuildKit a reason and a remedy. reason is the fallback.
-func (r *run) imageFailure(s plan.Step, reason string, err error) error {
+func (r *buildRun) imageFailure(s plan.Step, reason string, err error) error {
 	var known *fault.Error
 	var refused *archive.Refused
 	var step *buildkit.StepError
 	switch {
 	case errors.As(err, &known), errors.As(err, &refused):
-		return packFailure(err)
+		return classifyPackError(err)
 	case errors.Is(err, buildkit.ErrUnavailable):
 		return fault.Failed(ReasonBuildKit, "build again; if it keeps failing, check the builder's buildkit service on node "+r.builder.Name, "%w", err)
 	case errors.Is(err, buildkit.ErrTooLarge):
@@ -37,7 +37,7 @@ func (r *run) imageFailure(s plan.Step, reason string, err error) error {
 	return fault.Failed(reason, "", "%w", err)
 }
 
-func (r *run) stepFailure(s plan.Step, reason string, step *buildkit.StepError) error {
+func (r *buildRun) stepFailure(s plan.Step, reason string, step *buildkit.StepError) error {
 	remedy, enableNetwork := "see the step's output in the build log", r.networkRemedy(s)
 	switch limit := r.builder.Limits.Memory; {
 	case step.DiskFull():
@@ -60,7 +60,7 @@ func (r *run) stepFailure(s plan.Step, reason string, step *buildkit.StepError) 
 }
 
 // networkRemedy explains how to give an artifact's steps a network; "" if they have one.
-func (r *run) networkRemedy(s plan.Step) string {
+func (r *buildRun) networkRemedy(s plan.Step) string {
 	switch {
 	case s.Artifact.Network == schema.NetworkNone:
 		return plan.RemedyNetworkNone
@@ -71,7 +71,7 @@ func (r *run) networkRemedy(s plan.Step) string {
 }
 
 // settingCommand returns the command that changes one of this builder's settings.
-func (r *run) settingCommand(setting string) string {
+func (r *buildRun) settingCommand(setting string) string {
 	if r.builder.AllowLocal {
 		return "mesh-builder build --" + setting
 	}

@@ -44,8 +44,8 @@ func writeAllKinds(repo *testenv.Repo) string {
 	return repo.Commit("all kinds")
 }
 
-// tinyLayout makes a small image on disk.
-func tinyLayout(t testing.TB, client *registry.Client) string {
+// writeTinyLayout writes a small image as an OCI layout and returns its directory.
+func writeTinyLayout(t testing.TB, client *registry.Client) string {
 	t.Helper()
 	dir := t.TempDir()
 	var tar bytes.Buffer
@@ -65,30 +65,30 @@ func tinyLayout(t testing.TB, client *registry.Client) string {
 	return layout
 }
 
-// carryTiny carries it into the registry as docker.io/library/tiny:1.0.
-func carryTiny(t testing.TB, client *registry.Client) {
+// pushTinyImage pushes a small image to the mesh's registry as docker.io/library/tiny:1.0.
+func pushTinyImage(t testing.TB, client *registry.Client) {
 	t.Helper()
-	if _, err := client.PushLayout(t.Context(), tinyLayout(t, client), "docker.io/library/tiny:1.0"); err != nil {
+	if _, err := client.PushLayout(t.Context(), writeTinyLayout(t, client), "docker.io/library/tiny:1.0"); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func TestS1_016_EveryReferenceOfTheManifestIsADigestThatResolves(t *testing.T) {
+func TestManifestReferencesResolveByDigest(t *testing.T) {
 	t.Parallel()
 	reg := registrytest.Start(t)
 	r := newRig(t, "one", reg).withBuildKit()
-	carryTiny(t, r.client)
+	pushTinyImage(t, r.client)
 	repo := testenv.Git(t)
 	writeAllKinds(repo)
 
-	result := r.built(schema.Job{Repository: repo.URL(), Path: "modules/all"})
+	result := r.mustBuild(schema.Job{Repository: repo.URL(), Path: "modules/all"})
 
 	manifest, err := r.client.Manifest(t.Context(), "all", result.Digest)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if len(manifest.Resources) != 4 {
-		t.Fatalf("%d resources", len(manifest.Resources))
+		t.Fatalf("got %d resources, want 4", len(manifest.Resources))
 	}
 	for _, res := range manifest.Resources {
 		built := manifest.Artifacts[res.ID]
@@ -100,7 +100,7 @@ func TestS1_016_EveryReferenceOfTheManifestIsADigestThatResolves(t *testing.T) {
 			}
 			body, size, err := r.client.Blob(t.Context(), "modules/all", res.Digest)
 			if err != nil || size != built.Size {
-				t.Errorf("%s: %d bytes, %v", res.ID, size, err)
+				t.Errorf("%s: blob size = %d, %v; want %d", res.ID, size, err, built.Size)
 				continue
 			}
 			body.Close()

@@ -26,21 +26,19 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// sample is a bundle's source with a dependency that it brings along, so that building it
-// takes no network, and what its container says.
+// sample is a bundle's source with one vendored dependency, so that it builds offline.
 type sample struct {
-	files map[string]string
-	says  string
-	carry func(context.Context, string) (carried.Image, error)
+	files      map[string]string
+	wantOutput string
+	makeImage  func(context.Context, string) (carried.Image, error)
 }
 
-// noNetwork, in the language of a script, ends the build where an interface but the
-// loopback is there.
+// noNetworkJS is JavaScript that fails the build if there is a network interface other than loopback.
 const noNetworkJS = `const up = Object.keys(require("os").networkInterfaces()).filter(n => n !== "lo");
 if (up.length) { console.error("there is a network:", up); process.exit(3); }
 `
 
-func samples(t testing.TB) map[string]sample {
+func sampleProjects(t testing.TB) map[string]sample {
 	t.Helper()
 	tgz := tarball(t, map[string]string{
 		"package/package.json": `{"name": "greeting", "version": "1.0.0", "main": "index.js", "scripts": {"install": "exit 9"}}`,
@@ -51,13 +49,13 @@ func samples(t testing.TB) map[string]sample {
 	integrity := "sha512-" + base64.StdEncoding.EncodeToString(sum512[:])
 	crate := strings.Repeat("ab", 32)
 	return map[string]sample{
-		compile.Go: {says: "hello from go", carry: carried.Toolchain, files: map[string]string{
+		compile.Go: {wantOutput: "hello from go", makeImage: carried.Toolchain, files: map[string]string{
 			"go.mod":                               "module example.org/hello\n\ngo 1.24\n\nrequire example.org/greeting v1.0.0\n",
 			"main.go":                              "package main\n\nimport (\n\t\"fmt\"\n\n\t\"example.org/greeting\"\n)\n\nfunc main() { fmt.Println(greeting.From(\"go\")) }\n",
 			"vendor/modules.txt":                   "# example.org/greeting v1.0.0\n## explicit; go 1.24\nexample.org/greeting\n",
 			"vendor/example.org/greeting/hello.go": "package greeting\n\nfunc From(who string) string { return \"hello from \" + who }\n",
 		}},
-		compile.Node: {says: "hello from node", carry: carried.Node, files: map[string]string{
+		compile.Node: {wantOutput: "hello from node", makeImage: carried.Node, files: map[string]string{
 			"package.json": `{"name": "hello", "version": "1.0.0", "main": "dist/index.js", "scripts": {"build": "node build.js"},
   "dependencies": {"greeting": "file:greeting-1.0.0.tgz"}}`,
 			"package-lock.json": fmt.Sprintf(`{"name": "hello", "version": "1.0.0", "lockfileVersion": 3, "requires": true, "packages": {
@@ -66,7 +64,7 @@ func samples(t testing.TB) map[string]sample {
 			"greeting-1.0.0.tgz": tgz,
 			"build.js":           noNetworkJS + `require("fs").mkdirSync("dist"); require("fs").writeFileSync("dist/index.js", 'console.log(require("greeting")("node"))');`,
 		}},
-		compile.Rust: {says: "hello from rust", carry: carried.Rust, files: map[string]string{
+		compile.Rust: {wantOutput: "hello from rust", makeImage: carried.Rust, files: map[string]string{
 			"Cargo.toml": "[package]\nname = \"hello\"\nversion = \"1.0.0\"\nedition = \"2021\"\n\n[dependencies]\ngreeting = \"1\"\n",
 			"Cargo.lock": "version = 3\n\n[[package]]\nname = \"greeting\"\nversion = \"1.0.0\"\nsource = \"registry+https://github.com/rust-lang/crates.io-index\"\nchecksum = \"" + crate + "\"\n\n" +
 				"[[package]]\nname = \"hello\"\nversion = \"1.0.0\"\ndependencies = [\n \"greeting\",\n]\n",
@@ -77,7 +75,7 @@ func samples(t testing.TB) map[string]sample {
 			"vendor/greeting/src/lib.rs":           "pub fn from(who: &str) -> String { assert!(!who.is_empty()); format!(\"hello from {}\", who) }\n",
 			"vendor/greeting/.cargo-checksum.json": `{"files": {}, "package": "` + crate + `"}`,
 		}},
-		compile.Python: {says: "hello from python", carry: carried.Python, files: map[string]string{
+		compile.Python: {wantOutput: "hello from python", makeImage: carried.Python, files: map[string]string{
 			"pyproject.toml":                       "[project]\nname = \"hello\"\nversion = \"1.0\"\ndependencies = [\"greeting==1.0\"]\n\n[project.scripts]\nhello = \"hello.cli:main\"\n",
 			"requirements.txt":                     "greeting==1.0 \\\n    --hash=sha256:" + hex.EncodeToString(sum256[:]) + "\n",
 			"wheels/greeting-1.0-py3-none-any.whl": whl,
@@ -99,7 +97,7 @@ func tarball(t testing.TB, files map[string]string) string {
 		_, _ = w.Write([]byte(files[name]))
 	}
 	if w.Close() != nil || z.Close() != nil {
-		t.Fatal("cannot pack")
+		t.Fatal("failed to close the tarball")
 	}
 	return b.String()
 }
@@ -132,12 +130,12 @@ func wheel(t testing.TB, name, version string, files map[string]string) string {
 	return b.String()
 }
 
-// carry brings the toolchain image of a language into the registry and gives its reference.
-func (r *rig) carry(s sample) string {
+// pushSampleImage pushes the sample's toolchain image to the registry and returns its reference.
+func (r *rig) pushSampleImage(s sample) string {
 	r.t.Helper()
-	image, err := s.carry(r.t.Context(), filepath.Join(cache(r.t), "carried"))
+	image, err := s.makeImage(r.t.Context(), filepath.Join(sharedCacheDir(r.t), "carried"))
 	if err != nil {
-		r.t.Skipf("no toolchain to carry: %v", err)
+		r.t.Skipf("cannot assemble the toolchain image: %v", err)
 	}
 	if _, err := r.client.PushLayout(r.t.Context(), image.Dir, image.Reference); err != nil {
 		r.t.Fatal(err)
@@ -145,8 +143,8 @@ func (r *rig) carry(s sample) string {
 	return image.Reference
 }
 
-// writeBundle commits a sample as a module whose bundle a container starts on a base, where
-// its language needs one.
+// writeBundle commits a sample as a module with one container. base is used only if the language needs a base
+// image.
 func writeBundle(t testing.TB, language string, s sample, base string) *testenv.Repo {
 	t.Helper()
 	repo := testenv.Git(t)
@@ -163,44 +161,44 @@ func writeBundle(t testing.TB, language string, s sample, base string) *testenv.
 	return repo
 }
 
-func TestS1_097_BundleOfEachLanguageIsCompiledWithoutNamingAToolchainAndRuns(t *testing.T) {
+func TestBundleBuildsAndRunsInEachLanguage(t *testing.T) {
 	t.Parallel()
-	languages := samples(t)
+	languages := sampleProjects(t)
 	if want := compile.Languages(); !slices.Equal(slices.Sorted(maps.Keys(languages)), want) {
-		t.Fatalf("there are samples of %v, and the languages are %v", slices.Sorted(maps.Keys(languages)), want)
+		t.Fatalf("sample languages = %v, want %v", slices.Sorted(maps.Keys(languages)), want)
 	}
 	for language, s := range languages {
 		t.Run(language, func(t *testing.T) {
 			t.Parallel()
 			r := newRig(t, "one", registrytest.Start(t)).withEngine(testenv.Engine(t))
-			image := r.carry(s)
+			image := r.pushSampleImage(s)
 			repo := writeBundle(t, language, s, image)
-			host := r.built(schema.Job{Repository: repo.URL()})
-			made := host.Manifest.Artifacts["prog"]
-			if got := r.start("modules/m/prog@" + made.Image); got != s.says {
-				t.Errorf("its container says %q, want %q", got, s.says)
+			host := r.mustBuild(schema.Job{Repository: repo.URL()})
+			local := host.Manifest.Artifacts["prog"]
+			if got := r.runImage("modules/m/prog@" + local.Image); got != s.wantOutput {
+				t.Errorf("container output = %q, want %q", got, s.wantOutput)
 			}
-			if made.Language != language || made.Toolchain == "" {
-				t.Errorf("the manifest records %q, version %q", made.Language, made.Toolchain)
+			if local.Language != language || local.Toolchain == "" {
+				t.Errorf("manifest has language %q and toolchain %q, want the sample's language and a version", local.Language, local.Toolchain)
 			}
-			r.Toolchains = r.containers(map[string]string{language: image})
-			contained := r.built(schema.Job{Repository: repo.URL()}).Manifest.Artifacts["prog"]
-			if contained.Digest != made.Digest {
-				t.Errorf("compiled on the machine it is %s, in a container %s", made.Digest, contained.Digest)
+			r.Toolchains = r.containerToolchains(map[string]string{language: image})
+			contained := r.mustBuild(schema.Job{Repository: repo.URL()}).Manifest.Artifacts["prog"]
+			if contained.Digest != local.Digest {
+				t.Errorf("digest = %s with the local toolchain and %s in a container, want equal", local.Digest, contained.Digest)
 			}
-			if language != compile.Python && contained.Toolchain != made.Toolchain { // Debian's, and whatever is on PATH
-				t.Errorf("one toolchain has the versions %q and %q", made.Toolchain, contained.Toolchain)
+			if language != compile.Python && contained.Toolchain != local.Toolchain { // the image's Python may differ from PATH's
+				t.Errorf("toolchain version = %q locally and %q in a container, want equal", local.Toolchain, contained.Toolchain)
 			}
 		})
 	}
 }
 
-// containers are toolchains in containers of the rig's engine, by language.
-func (r *rig) containers(images map[string]string) map[string]toolchain.Toolchain {
+// containerToolchains returns a container toolchain for each language's image.
+func (r *rig) containerToolchains(images map[string]string) map[string]toolchain.Toolchain {
 	r.t.Helper()
 	found := map[string]toolchain.Toolchain{}
 	for language, image := range images {
-		owner := r.owner // nobody else's, though others test with the same engine
+		owner := r.owner // unique, because tests share the engine
 		found[language] = &toolchain.Container{
 			Language: language, Engine: r.Engine, Registry: r.client, Owner: owner, Image: image, Work: r.t.TempDir(),
 		}
@@ -217,7 +215,7 @@ func (r *rig) containers(images map[string]string) map[string]toolchain.Toolchai
 	return found
 }
 
-func TestS1_097_SeveralLanguagesWithoutLanguageAreRefused(t *testing.T) {
+func TestBuildRejectsAmbiguousLanguage(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "one", registrytest.Start(t))
 	repo := testenv.Git(t)
@@ -241,12 +239,12 @@ func TestS1_097_SeveralLanguagesWithoutLanguageAreRefused(t *testing.T) {
 			continue
 		}
 		tried++
-		result := r.failed(schema.Job{Repository: repo.URL(), Path: dir.Name()}, schema.OutcomeFailed, "LanguageUnclear")
+		result := r.mustFail(schema.Job{Repository: repo.URL(), Path: dir.Name()}, schema.OutcomeFailed, "LanguageUnclear")
 		if !strings.Contains(result.Error.Remedy, "language") {
-			t.Errorf("%s: remedy %q", dir.Name(), result.Error.Remedy)
+			t.Errorf("%s: remedy = %q, want it to mention language", dir.Name(), result.Error.Remedy)
 		}
 	}
 	if tried != len(files)*(len(files)-1)/2 {
-		t.Errorf("%d pairs were tried", tried)
+		t.Errorf("tested %d pairs of languages, want all", tried)
 	}
 }

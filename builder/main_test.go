@@ -23,21 +23,21 @@ import (
 
 func TestMain(m *testing.M) { testenv.Run(m, registrytest.Leaks()) }
 
-// signingKey is that of every rig.
+// signingKey signs the provenance of every test builder.
 var signingKey = ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
 
-// rig is a builder with its surroundings.
+// rig is a builder under test, together with its registry and container engine.
 type rig struct {
 	*builder.Builder
 	t          testing.TB
 	registry   *registrytest.Registry
 	client     *registry.Client
-	address    string // of the engine
-	owner      string // of what is made in the engine, which all tests share
-	sealingKey []byte // opens what grant sealed
+	address    string // container engine address
+	owner      string // unique label for this builder's objects in the shared engine
+	sealingKey []byte // decrypts the secrets sealed by grantSecrets
 }
 
-// hostToolchains are the machine's own, trusted with the tests' sources.
+// hostToolchains returns the locally installed toolchains, configured to run project code.
 func hostToolchains(t testing.TB) map[string]toolchain.Toolchain {
 	t.Helper()
 	found := map[string]toolchain.Toolchain{}
@@ -51,7 +51,7 @@ func hostToolchains(t testing.TB) map[string]toolchain.Toolchain {
 		}
 		caches := map[string]string{}
 		for _, name := range compile.Caches(language) {
-			caches[name] = filepath.Join(cache(t), language, name)
+			caches[name] = filepath.Join(sharedCacheDir(t), language, name)
 		}
 		if language == compile.Go { // the standard library is already compiled there
 			dir, err := exec.Command("go", "env", "GOCACHE").Output()
@@ -82,8 +82,8 @@ func newRig(t testing.TB, name string, reg *registrytest.Registry) *rig {
 	return r
 }
 
-// cache is shared by the tests of a run: compiling the standard library once is enough.
-func cache(t testing.TB) string {
+// sharedCacheDir returns a cache directory that all tests share, to avoid repeated compilation.
+func sharedCacheDir(t testing.TB) string {
 	t.Helper()
 	dir := filepath.Join(os.TempDir(), "mesh-builder-test-cache")
 	if err := os.MkdirAll(dir, 0o755); err != nil {
@@ -105,13 +105,13 @@ func (r *rig) withEngine(address string) *rig {
 	return r
 }
 
-// build makes one build and logs what it said.
+// build runs a job. It prints the build log if the test has failed or is verbose.
 func (r *rig) build(job schema.Job) schema.Result {
 	r.t.Helper()
-	return r.buildIn(r.t.Context(), job)
+	return r.buildWithContext(r.t.Context(), job)
 }
 
-func (r *rig) buildIn(ctx context.Context, job schema.Job) schema.Result {
+func (r *rig) buildWithContext(ctx context.Context, job schema.Job) schema.Result {
 	r.t.Helper()
 	job.Schema = schema.Version
 	if job.ID == "" {
@@ -124,25 +124,25 @@ func (r *rig) buildIn(ctx context.Context, job schema.Job) schema.Result {
 	return result
 }
 
-// built makes a build that must end well.
-func (r *rig) built(job schema.Job) schema.Result {
+// mustBuild runs a job and fails the test unless the outcome is "built".
+func (r *rig) mustBuild(job schema.Job) schema.Result {
 	r.t.Helper()
 	result := r.build(job)
 	if result.Outcome != schema.OutcomeBuilt {
-		r.t.Fatalf("outcome %s: %+v\n%s", result.Outcome, result.Error, result.Log)
+		r.t.Fatalf("outcome = %s (%+v), want built\n%s", result.Outcome, result.Error, result.Log)
 	}
 	return result
 }
 
-// failed makes a build that must fail for a reason.
-func (r *rig) failed(job schema.Job, outcome schema.Outcome, reason string) schema.Result {
+// mustFail runs a job and fails the test unless it has the given outcome and reason.
+func (r *rig) mustFail(job schema.Job, outcome schema.Outcome, reason string) schema.Result {
 	r.t.Helper()
 	result := r.build(job)
 	if result.Error == nil || result.Outcome != outcome || result.Error.Reason != reason {
 		r.t.Fatalf("outcome %s: %+v, want %s %s\n%s", result.Outcome, result.Error, outcome, reason, result.Log)
 	}
 	if result.Manifest != nil || result.Digest != "" {
-		r.t.Error("a result that is not built has a manifest")
+		r.t.Error("the result of an unsuccessful build has a manifest")
 	}
 	return result
 }

@@ -15,15 +15,15 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// compose derives the manifest from module.json and what its artifacts became. It is pure.
-func compose(m *schema.Module, source schema.Source, recipe string, built map[string]schema.Built) (*schema.Manifest, error) {
+// composeManifest creates the manifest from module.json and the built artifacts. It has no side effects.
+func composeManifest(m *schema.Module, source schema.Source, recipe string, built map[string]schema.Built) (*schema.Manifest, error) {
 	manifest := &schema.Manifest{
 		Schema: schema.Version, Module: m.Name, Description: m.Description, Provides: m.Provides, Requires: m.Requires,
 		Claims: m.Claims, Capabilities: m.Capabilities, Settings: m.Settings, Secrets: m.Secrets, OwnSecrets: m.OwnSecrets,
 		Inputs: m.Inputs, Source: source, Artifacts: built, Recipe: recipe,
 	}
 	for _, resource := range m.Resources {
-		if err := replace(m.Name, &resource, built); err != nil {
+		if err := resolveArtifact(m.Name, &resource, built); err != nil {
 			return nil, err
 		}
 		manifest.Resources = append(manifest.Resources, resource)
@@ -31,8 +31,8 @@ func compose(m *schema.Module, source schema.Source, recipe string, built map[st
 	return manifest, nil
 }
 
-// replace puts what was built where the resource named an artifact.
-func replace(module string, resource *schema.Resource, built map[string]schema.Built) error {
+// resolveArtifact replaces the resource's artifact name with the built image reference or archive URL.
+func resolveArtifact(module string, resource *schema.Resource, built map[string]schema.Built) error {
 	name := resource.Artifact
 	if name == "" {
 		return nil
@@ -51,8 +51,8 @@ func replace(module string, resource *schema.Resource, built map[string]schema.B
 		resource.Source = "https://" + schema.RegistryName + "/v2/" + registry.ManifestRepository(module) + "/blobs/" + b.Digest
 		resource.Digest = b.Digest
 	default:
-		return fault.Failed(ReasonInvalidModule, "an archive resource takes an archive or a bundle, a container an image, upstream or bundle",
-			"resource %s of type %s cannot carry the %s %s", resource.ID, resource.Type, b.Kind, name)
+		return fault.Failed(ReasonInvalidModule, "use an archive or bundle for an archive resource, and an image, upstream or bundle for a container",
+			"resource %s of type %s cannot use the %s artifact %s", resource.ID, resource.Type, b.Kind, name)
 	}
 	return nil
 }
@@ -61,9 +61,8 @@ func imageReference(module, artifact, digest string) string {
 	return schema.RegistryName + "/" + registry.ImageRepository(module, artifact) + "@" + digest
 }
 
-// verify takes every digest again from what lies on disk, composes the manifest and reads it
-// the way everyone will.
-func (r *run) verify(ctx context.Context) error {
+// verifyOutput recomputes the digests of the staged blobs, composes the manifest and checks that it parses.
+func (r *buildRun) verifyOutput(ctx context.Context) error {
 	built := map[string]schema.Built{}
 	for _, name := range slices.Sorted(maps.Keys(r.staged)) {
 		s := r.staged[name]
@@ -74,7 +73,7 @@ func (r *run) verify(ctx context.Context) error {
 		}
 		built[name] = s.built
 	}
-	manifest, err := compose(r.module, schema.Source{
+	manifest, err := composeManifest(r.module, schema.Source{
 		Repository: r.result.Repository, Path: r.path, Ref: r.clone.Ref, Commit: r.clone.Commit, Tree: r.result.Tree,
 	}, r.recipe, built)
 	if err != nil {
@@ -85,7 +84,7 @@ func (r *run) verify(ctx context.Context) error {
 		return fmt.Errorf("encode manifest: %w", err)
 	}
 	if r.result.Manifest, err = schema.ParseManifest("manifest of "+r.module.Name, data); err != nil {
-		return fault.Failed(ReasonInternal, "", "manifest is not one: %w", err)
+		return fault.Failed(ReasonInternal, "", "generated manifest is invalid: %w", err)
 	}
 	return nil
 }
@@ -96,24 +95,24 @@ func checkBlob(ctx context.Context, name, digest string) error {
 		return err
 	}
 	defer f.Close()
-	w := &measured{ctx: ctx, w: io.Discard, hash: sha256.New(), left: 1 << 62}
+	w := &digestWriter{ctx: ctx, w: io.Discard, hash: sha256.New(), remaining: 1 << 62}
 	if _, err := io.Copy(w, f); err != nil {
 		return err
 	}
 	if got := "sha256:" + hex.EncodeToString(w.hash.Sum(nil)); got != digest {
-		return fmt.Errorf("has digest %s, made with %s", got, digest)
+		return fmt.Errorf("digest on disk is %s, expected %s", got, digest)
 	}
 	return nil
 }
 
 // publish pushes images, then blobs and the manifest, which is the commit point.
-func (r *run) publish(ctx context.Context) error {
-	if r.unchanged != nil { // built only to be compared
-		r.stay()
+func (r *buildRun) publish(ctx context.Context) error {
+	if r.unchanged != nil { // rebuilt only to check reproducibility
+		r.finishUnchanged()
 		return nil
 	}
 	if r.builder.Registry == nil {
-		r.say("", "not published: the builder was started without a registry")
+		r.logf("", "not published: the builder was started without a registry")
 		r.result.Outcome = schema.OutcomeBuilt
 		return nil
 	}
@@ -121,7 +120,7 @@ func (r *run) publish(ctx context.Context) error {
 	for _, name := range slices.Sorted(maps.Keys(r.staged)) {
 		s := r.staged[name]
 		if err := r.publishImage(ctx, name, s); err != nil {
-			return fault.Failed(ReasonPublish, "build again when the registry answers", "publish artifact %s: %w", name, err)
+			return fault.Failed(ReasonPublish, "build again when the registry is reachable", "publish artifact %s: %w", name, err)
 		}
 		if s.blob != "" {
 			layers = append(layers, registry.Layer{
@@ -130,16 +129,16 @@ func (r *run) publish(ctx context.Context) error {
 			})
 		}
 	}
-	digest, err := r.builder.Registry.PublishManifest(ctx, *r.result.Manifest, layers, r.attest)
+	digest, err := r.builder.Registry.PublishManifest(ctx, *r.result.Manifest, layers, r.attachProvenance)
 	if err != nil {
-		return fault.Failed(ReasonPublish, "build again when the registry answers", "%w", err)
+		return fault.Failed(ReasonPublish, "build again when the registry is reachable", "%w", err)
 	}
 	r.result.Digest, r.result.Outcome = digest, schema.OutcomeBuilt
-	r.say("", "published manifest %s", digest)
+	r.logf("", "published manifest %s", digest)
 	return nil
 }
 
-func (r *run) publishImage(ctx context.Context, name string, s *staged) error {
+func (r *buildRun) publishImage(ctx context.Context, name string, s *stagedArtifact) error {
 	repository := registry.ImageRepository(r.module.Name, name)
 	want := s.built.Digest
 	var pushed registry.Image
@@ -166,8 +165,8 @@ func (r *run) publishImage(ctx context.Context, name string, s *staged) error {
 		return err
 	}
 	if pushed.Digest != want {
-		return fmt.Errorf("registry holds %s, %s was built", pushed.Digest, want)
+		return fmt.Errorf("pushed image has digest %s, expected %s", pushed.Digest, want)
 	}
-	r.say(name, "pushed %s@%s", repository, pushed.Digest)
+	r.logf(name, "pushed %s@%s", repository, pushed.Digest)
 	return nil
 }

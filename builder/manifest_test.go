@@ -10,8 +10,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Every field a module.json has that is no artifact's recipe reads back from the manifest.
-func TestS1_007_WhatIsNoRecipeSurvivesIntoTheManifest(t *testing.T) {
+// Every field of module.json, except the artifact definitions, is copied to the manifest.
+func TestManifestPreservesModuleFields(t *testing.T) {
 	t.Parallel()
 	const text = `{
   "name": "whole",
@@ -35,7 +35,7 @@ func TestS1_007_WhatIsNoRecipeSurvivesIntoTheManifest(t *testing.T) {
 	repo.Write("whole/module.json", text)
 	repo.Write("whole/files/a", "a\n")
 	repo.Commit("every field")
-	result := r.built(schema.Job{Repository: repo.URL(), Path: "whole"})
+	result := r.mustBuild(schema.Job{Repository: repo.URL(), Path: "whole"})
 	manifest, err := r.client.Manifest(t.Context(), "whole", result.Digest)
 	if err != nil {
 		t.Fatal(err)
@@ -48,7 +48,7 @@ func TestS1_007_WhatIsNoRecipeSurvivesIntoTheManifest(t *testing.T) {
 	for i := range want.NumField() {
 		name := want.Type().Field(i).Name
 		if name == "Schema" || name == "Name" || name == "Artifacts" || name == "Resources" {
-			continue // compared below, or nothing to do with what is built
+			continue // compared below, or not copied
 		}
 		field := got.FieldByName(name)
 		if !field.IsValid() {
@@ -62,13 +62,13 @@ func TestS1_007_WhatIsNoRecipeSurvivesIntoTheManifest(t *testing.T) {
 		}
 	}
 	if manifest.Module != "whole" || len(manifest.Resources) != 3 {
-		t.Fatalf("module %s with %d resources", manifest.Module, len(manifest.Resources))
+		t.Fatalf("module = %s with %d resources, want whole with 3", manifest.Module, len(manifest.Resources))
 	}
 	for i, resource := range module.Resources {
 		built := manifest.Resources[i]
 		if resource.Artifact != "" {
 			if built.Digest != result.Manifest.Artifacts[resource.Artifact].Digest || built.Source == "" {
-				t.Errorf("%s: source %s, digest %s", resource.ID, built.Source, built.Digest)
+				t.Errorf("%s: source = %s, digest = %s; want those of the built artifact", resource.ID, built.Source, built.Digest)
 			}
 			resource.Artifact, built.Source, built.Digest = "", "", ""
 		}
@@ -78,11 +78,10 @@ func TestS1_007_WhatIsNoRecipeSurvivesIntoTheManifest(t *testing.T) {
 	}
 }
 
-// goldenManifest is the digest of the manifest below under recipe 2. It changes with the recipe's
-// version and with nothing else.
+// goldenManifest is the digest of the manifest below. It may change only with the recipe version.
 const goldenManifest = "sha256:4e30871384e4ffcf015eed15d1f7fe7f857a616842a8e15d69540d57a35fd022"
 
-func TestS1_091_ManifestHasTheGoldenDigest(t *testing.T) {
+func TestManifestGoldenDigest(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "init", registrytest.Start(t))
 	const url = "https://git.example.org/golden.git"
@@ -92,7 +91,7 @@ func TestS1_091_ManifestHasTheGoldenDigest(t *testing.T) {
   "resources": [{"id": "a", "type": "archive", "artifact": "a", "path": "/srv/golden"}]}`, func(yield func(name, text string) bool) {
 		yield("index.html", "<p>golden</p>\n")
 	})
-	if got := r.built(schema.Job{Repository: url}).Digest; got != goldenManifest {
-		t.Errorf("manifest %s, golden %s", got, goldenManifest)
+	if got := r.mustBuild(schema.Job{Repository: url}).Digest; got != goldenManifest {
+		t.Errorf("manifest digest = %s, want %s", got, goldenManifest)
 	}
 }

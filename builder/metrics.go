@@ -6,7 +6,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// metrics of a worker; nil measures nothing.
+// metrics holds a worker's Prometheus metrics. A nil *metrics records nothing.
 type metrics struct {
 	builds   *prometheus.CounterVec
 	seconds  *prometheus.HistogramVec
@@ -16,22 +16,22 @@ type metrics struct {
 func newMetrics(registry prometheus.Registerer) *metrics {
 	m := &metrics{
 		builds: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "mesh_builder_builds_total", Help: "Builds that ended, by outcome and, of those that failed, reason.",
+			Name: "mesh_builder_builds_total", Help: "Finished builds, by outcome and failure reason.",
 		}, []string{"outcome", "reason"}),
 		seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "mesh_builder_build_seconds", Help: "Time of the builds that ended, by outcome.",
+			Name: "mesh_builder_build_seconds", Help: "Duration of finished builds, by outcome.",
 			Buckets: prometheus.ExponentialBuckets(0.1, 4, 8),
 		}, []string{"outcome"}),
 		building: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "mesh_builder_building", Help: "Builds under way.",
+			Name: "mesh_builder_building", Help: "Builds in progress.",
 		}),
 	}
 	registry.MustRegister(m.builds, m.seconds, m.building)
 	return m
 }
 
-// begun counts a build as under way until the function it gives is called.
-func (m *metrics) begun() (done func()) {
+// trackRunning counts a build as in progress until the caller calls done.
+func (m *metrics) trackRunning() (done func()) {
 	if m == nil {
 		return func() {}
 	}
@@ -39,7 +39,7 @@ func (m *metrics) begun() (done func()) {
 	return m.building.Dec
 }
 
-func (m *metrics) ended(result schema.Result) {
+func (m *metrics) observeResult(result schema.Result) {
 	if m == nil {
 		return
 	}

@@ -34,8 +34,8 @@ const (
 // maxCABundle is BuildKit's size limit for a secret.
 const maxCABundle = 500 << 10
 
-// stepNetwork reports whether this builder can run steps with network access.
-func (r *run) stepNetwork(context.Context) bool {
+// hasStepNetwork reports whether this builder can run steps with network access.
+func (r *buildRun) hasStepNetwork(context.Context) bool {
 	return r.builder.BuildKit != "" && r.builder.Network.Enabled
 }
 

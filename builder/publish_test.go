@@ -22,11 +22,11 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func current(r schema.Result) *schema.CurrentManifest {
+func currentManifest(r schema.Result) *schema.CurrentManifest {
 	return &schema.CurrentManifest{Digest: r.Digest, Tree: r.Tree, Recipe: r.Manifest.Recipe}
 }
 
-func TestS1_092_RebuildOfTheSameSourceIsUnchanged(t *testing.T) {
+func TestRebuildOfSameSourceIsUnchanged(t *testing.T) {
 	t.Parallel()
 	reg := registrytest.Start(t)
 	r := newRig(t, "one", reg)
@@ -35,13 +35,13 @@ func TestS1_092_RebuildOfTheSameSourceIsUnchanged(t *testing.T) {
 	repo.Commit("a module")
 	url := repo.URL()
 	job := schema.Job{Repository: url, Path: "modules/a"}
-	first := r.built(job)
-	if again := r.built(job); again.Digest != first.Digest {
-		t.Errorf("built again without knowing: %s, before %s", again.Digest, first.Digest)
+	first := r.mustBuild(job)
+	if again := r.mustBuild(job); again.Digest != first.Digest {
+		t.Errorf("digest of a rebuild without Current = %s, want %s", again.Digest, first.Digest)
 	}
-	before := snapshot(t, reg.Dir)
+	before := snapshotDir(t, reg.Dir)
 
-	job.Current = current(first)
+	job.Current = currentManifest(first)
 	for _, change := range []string{"", "elsewhere"} {
 		if change != "" {
 			repo.Write(change, change)
@@ -49,47 +49,47 @@ func TestS1_092_RebuildOfTheSameSourceIsUnchanged(t *testing.T) {
 		}
 		result := r.build(job)
 		if result.Outcome != schema.OutcomeUnchanged || result.Digest != first.Digest || result.Manifest.Source.Commit != first.Commit {
-			t.Errorf("outcome %s %+v, manifest %s", result.Outcome, result.Error, result.Digest)
+			t.Errorf("outcome = %s (%+v), manifest = %s; want unchanged with the first manifest", result.Outcome, result.Error, result.Digest)
 		}
 		if result.Commit != strings.TrimSpace(repo.Run("rev-parse", "HEAD")) {
-			t.Errorf("result has commit %s", result.Commit)
+			t.Errorf("commit = %s, want HEAD", result.Commit)
 		}
 	}
-	if !maps.Equal(before, snapshot(t, reg.Dir)) {
+	if !maps.Equal(before, snapshotDir(t, reg.Dir)) {
 		t.Error("an unchanged build wrote to the registry")
 	}
 
 	repo.Write("modules/a/site/index.html", "changed")
 	repo.Commit("a change")
-	if second := r.built(job); second.Digest == first.Digest {
-		t.Error("a change gave the same manifest")
+	if second := r.mustBuild(job); second.Digest == first.Digest {
+		t.Error("changed source produced the same manifest")
 	}
-	// What is no longer there has to be built, whatever the job says the mesh holds.
-	last := r.built(job)
+	// Content that is missing from the registry is rebuilt, even if the job names it as current.
+	last := r.mustBuild(job)
 	job.Current = &schema.CurrentManifest{Digest: "sha256:" + strings.Repeat("0", 64), Tree: last.Tree, Recipe: first.Manifest.Recipe}
-	r.built(job)
-	job.Current = current(last)
+	r.mustBuild(job)
+	job.Current = currentManifest(last)
 	reg.Lose(t, last.Manifest.Artifacts["site"].Digest)
-	r.built(job)
+	r.mustBuild(job)
 	if lacks, err := reg.Client(t).Lacks(t.Context(), "modules/a", last.Digest); err != nil || len(lacks) > 0 {
-		t.Errorf("built again, it is still without %v: %v", lacks, err)
+		t.Errorf("after the rebuild, the registry still lacks %v: %v", lacks, err)
 	}
 }
 
-// The manifest says where the module is from, and the mesh believes it only of the place it asked for.
-func TestAModuleWhoseRepositoryMovedIsBuiltFromTheNewPlace(t *testing.T) {
+// The controller accepts a manifest only if its source matches the job, so a moved module must be rebuilt.
+func TestMovedModuleIsRebuilt(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "one", registrytest.Start(t))
 	repo := testenv.Git(t)
 	writeSite(repo, "a", "a")
 	writeSite(repo, "b", "a")
 	repo.Commit("the module twice")
-	first := r.built(schema.Job{Repository: repo.URL(), Path: "a"})
+	first := r.mustBuild(schema.Job{Repository: repo.URL(), Path: "a"})
 	moved := repo.URLBehind(func(w http.ResponseWriter, _ *http.Request) http.ResponseWriter { return w })
 	for _, job := range []schema.Job{{Repository: moved, Path: "a"}, {Repository: repo.URL(), Path: "b"}} {
-		job.Current = current(first)
-		if source := r.built(job).Manifest.Source; source.Repository != job.Repository || source.Path != job.Path {
-			t.Errorf("asked for %s %s, the manifest is of %s %s", job.Repository, job.Path, source.Repository, source.Path)
+		job.Current = currentManifest(first)
+		if source := r.mustBuild(job).Manifest.Source; source.Repository != job.Repository || source.Path != job.Path {
+			t.Errorf("job source is %s %s, but manifest source is %s %s", job.Repository, job.Path, source.Repository, source.Path)
 		}
 	}
 }
@@ -101,37 +101,37 @@ func TestOtherRecipeIsRefused(t *testing.T) {
 	writeSite(repo, ".", "a")
 	repo.Commit("a module")
 	url := repo.URL()
-	built := r.built(schema.Job{Repository: url, Recipe: builder.RecipeVersion})
-	r.built(schema.Job{Repository: url, Recipe: built.Manifest.Recipe})
+	built := r.mustBuild(schema.Job{Repository: url, Recipe: builder.RecipeVersion})
+	r.mustBuild(schema.Job{Repository: url, Recipe: built.Manifest.Recipe})
 	for _, other := range []string{"0", "sha256:" + strings.Repeat("0", 64)} {
-		r.failed(schema.Job{Repository: url, Recipe: other}, schema.OutcomeRefused, builder.ReasonOtherRecipe)
+		r.mustFail(schema.Job{Repository: url, Recipe: other}, schema.OutcomeRefused, builder.ReasonOtherRecipe)
 	}
 }
 
-func TestS1_093_NothingIsPublishedUntilEverythingIsBuilt(t *testing.T) {
+func TestFailedBuildPublishesNothing(t *testing.T) {
 	t.Parallel()
 	reg := registrytest.Start(t)
 	r := newRig(t, "one", reg).withBuildKit()
-	carryTiny(t, r.client)
+	pushTinyImage(t, r.client)
 	repo := testenv.Git(t)
 	writeAllKinds(repo)
 	// Images are built last: an upstream, an archive and a bundle are done by then.
 	repo.Write("modules/all/image/Dockerfile", "FROM docker.io/library/tiny:1.0\nCOPY none /none\n")
 	repo.Commit("the last artifact fails")
-	before := snapshot(t, reg.Dir)
-	result := r.failed(schema.Job{Repository: repo.URL(), Path: "modules/all"}, schema.OutcomeFailed, builder.ReasonImage)
-	if n := strings.Count(result.Log, "\nmade sha256:"); n != 3 {
-		t.Fatalf("%d artifacts were made before it failed:\n%s", n, result.Log)
+	before := snapshotDir(t, reg.Dir)
+	result := r.mustFail(schema.Job{Repository: repo.URL(), Path: "modules/all"}, schema.OutcomeFailed, builder.ReasonImage)
+	if n := strings.Count(result.Log, "\nbuilt sha256:"); n != 3 {
+		t.Fatalf("built %d artifacts before failing, want 3:\n%s", n, result.Log)
 	}
-	if !maps.Equal(before, snapshot(t, reg.Dir)) {
+	if !maps.Equal(before, snapshotDir(t, reg.Dir)) {
 		t.Error("the registry changed")
 	}
-	if left := inWork(t, r); len(left) > 0 {
+	if left := listBuildDirs(t, r); len(left) > 0 {
 		t.Errorf("left over: %q", left)
 	}
 }
 
-func TestS1_094_PublishingBrokenOffAnywhereLeavesNoHalfModule(t *testing.T) {
+func TestPublishIsAtomicUnderRequestFailures(t *testing.T) {
 	t.Parallel()
 	reg := registrytest.Start(t)
 	repo := testenv.Git(t)
@@ -142,48 +142,48 @@ func TestS1_094_PublishingBrokenOffAnywhereLeavesNoHalfModule(t *testing.T) {
 	repo.Commit("two artifacts")
 	url := repo.URL()
 	direct := reg.Client(t)
-	carryTiny(t, direct)
-	front := newFront(t, reg)
+	pushTinyImage(t, direct)
+	front := newRegistryProxy(t, reg)
 	r := newRig(t, "one", reg)
 	r.Registry = front.client
 
-	broken := 0
+	failures := 0
 	for n := int64(1); ; n++ {
-		// A store without the module, and its n-th request of the publishing fails.
+		// Remove the module from the registry, then fail the nth request of the publish phase.
 		if err := os.RemoveAll(filepath.Join(reg.Dir, "docker/registry/v2/repositories/modules")); err != nil {
 			t.Fatal(err)
 		}
-		front.left.Store(1 << 40)
+		front.countdown.Store(1 << 40)
 		r.OnPhase = func(p schema.Phase) {
 			if p == schema.PhasePublish {
-				front.left.Store(n)
+				front.countdown.Store(n)
 			}
 		}
 		result := r.build(schema.Job{Repository: url})
-		done := front.left.Load() > 0 // publishing takes fewer requests than that
-		front.left.Store(1 << 40)
-		checkWhole(t, reg, direct)
+		done := front.countdown.Load() > 0 // publishing made fewer than n requests
+		front.countdown.Store(1 << 40)
+		checkManifestsComplete(t, reg, direct)
 		if done {
 			break
 		}
 		if result.Outcome == schema.OutcomeBuilt {
-			continue // this one had another way
+			continue // the client had a fallback for this request
 		}
-		broken++
+		failures++
 		if result.Outcome != schema.OutcomeFailed || result.Error.Reason != builder.ReasonPublish {
-			t.Fatalf("request %d fails: %s %+v", n, result.Outcome, result.Error)
+			t.Fatalf("failing request %d: outcome = %s (%+v), want PublishFailed", n, result.Outcome, result.Error)
 		}
 		r.OnPhase = nil
-		r.built(schema.Job{Repository: url}) // a retry succeeds on what is left
-		checkWhole(t, reg, direct)
+		r.mustBuild(schema.Job{Repository: url}) // a retry succeeds despite the partial upload
+		checkManifestsComplete(t, reg, direct)
 	}
-	if broken < 8 {
-		t.Errorf("publishing was broken off at %d requests only", broken)
+	if failures < 8 {
+		t.Errorf("only %d injected faults failed the build, want at least 8", failures)
 	}
 }
 
-// checkWhole fails when a manifest of the module resolves that names something missing.
-func checkWhole(t *testing.T, reg *registrytest.Registry, client *registry.Client) {
+// checkManifestsComplete fails the test if a published manifest refers to missing content.
+func checkManifestsComplete(t *testing.T, reg *registrytest.Registry, client *registry.Client) {
 	t.Helper()
 	tags, err := filepath.Glob(filepath.Join(reg.Dir, "docker/registry/v2/repositories/modules/all/_manifests/tags/m-*"))
 	if err != nil {
@@ -192,7 +192,7 @@ func checkWhole(t *testing.T, reg *registrytest.Registry, client *registry.Clien
 	for _, tag := range tags {
 		digest := "sha256:" + strings.TrimPrefix(filepath.Base(tag), "m-")
 		if _, _, err := client.Attachment(t.Context(), "modules/all", digest); err == nil {
-			continue // a whole one: what is not is no module's manifest either
+			continue // a complete attachment; an incomplete one fails the manifest check below
 		}
 		manifest, err := client.Manifest(t.Context(), "all", digest)
 		if err != nil {
@@ -211,32 +211,32 @@ func checkWhole(t *testing.T, reg *registrytest.Registry, client *registry.Clien
 	}
 }
 
-// front stands before a registry and answers 500 to one request, the one that brings left to 0.
-// Instead, when set, may answer any other.
-type front struct {
-	left    atomic.Int64
-	instead func(http.ResponseWriter, *http.Request) bool
-	client  *registry.Client
+// registryProxy injects faults between a client and a registry. Each request decrements countdown, and the
+// one that reaches 0 gets status 500. intercept, if set, may handle any other request.
+type registryProxy struct {
+	countdown atomic.Int64
+	intercept func(http.ResponseWriter, *http.Request) bool
+	client    *registry.Client
 }
 
-func newFront(t *testing.T, reg *registrytest.Registry) *front {
+func newRegistryProxy(t *testing.T, reg *registrytest.Registry) *registryProxy {
 	t.Helper()
-	f := &front{}
+	f := &registryProxy{}
 	target, err := url.Parse(reg.URL)
 	if err != nil {
 		t.Fatal(err)
 	}
-	transport := trusting(t, reg)
+	transport := registryTransport(t, reg)
 	proxy := &httputil.ReverseProxy{Transport: transport, Rewrite: func(r *httputil.ProxyRequest) {
 		r.SetURL(target)
 		r.Out.Host = r.In.Host
 	}}
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-		if f.left.Add(-1) == 0 {
-			http.Error(w, "broken off", http.StatusInternalServerError)
+		if f.countdown.Add(-1) == 0 {
+			http.Error(w, "injected failure", http.StatusInternalServerError)
 			return
 		}
-		if f.instead != nil && f.instead(w, req) {
+		if f.intercept != nil && f.intercept(w, req) {
 			return
 		}
 		proxy.ServeHTTP(w, req)
@@ -262,8 +262,8 @@ func newFront(t *testing.T, reg *registrytest.Registry) *front {
 	return f
 }
 
-// trusting speaks to a registry by its CA.
-func trusting(t *testing.T, reg *registrytest.Registry) http.RoundTripper {
+// registryTransport returns a transport that trusts the registry's CA.
+func registryTransport(t *testing.T, reg *registrytest.Registry) http.RoundTripper {
 	t.Helper()
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM([]byte(reg.CA))

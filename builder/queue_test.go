@@ -16,26 +16,26 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// The tests of this file share the one queue of builds and do not run in parallel.
+// Tests that use the broker share its build queue, so they do not run in parallel.
 
-func TestS1_004_AModuleOfRequirementsAloneBuildsToAManifest(t *testing.T) {
+func TestModuleWithOnlyRequirementsBuilds(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "one", registrytest.Start(t))
 	repo := testenv.Git(t)
 	repo.Write("networking/module.json", `{"name": "networking", "requires": ["private-network", "name-resolution"]}`)
 	repo.Commit("nothing but requirements")
-	result := r.built(schema.Job{Repository: repo.URL(), Path: "networking"})
+	result := r.mustBuild(schema.Job{Repository: repo.URL(), Path: "networking"})
 	manifest, err := r.client.Manifest(t.Context(), "networking", result.Digest)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if len(manifest.Artifacts) != 0 || len(manifest.Resources) != 0 || len(manifest.Requires) != 2 || manifest.Requires[0].Name != "private-network" {
-		t.Errorf("manifest %+v", manifest)
+		t.Errorf("manifest = %+v, want only the two requirements", manifest)
 	}
 }
 
-// Requests are not addressed: whichever builder is free takes the next, and each is done once.
-func TestS1_031_AllBuildersReadTheOneQueue(t *testing.T) {
+// Any idle builder takes the next job, and each job runs once.
+func TestBuildersShareOneQueue(t *testing.T) {
 	const builders, requests = 3, 20
 	mesh := buildertest.New(t)
 	reg := registrytest.Start(t)
@@ -56,63 +56,63 @@ func TestS1_031_AllBuildersReadTheOneQueue(t *testing.T) {
 				mu.Unlock()
 			}
 		}
-		work(t, r, mesh.Dial(mesh.BuilderURL(name)))
+		startWorker(t, r, mesh.Dial(mesh.BuilderURL(name)))
 	}
 	for i := range requests {
 		mesh.Order(schema.Job{ID: fmt.Sprintf("job-%d", i), Repository: repo.URL(), Path: fmt.Sprintf("m%d", i)})
 	}
-	results, by := map[string]int{}, map[string]int{}
+	results, byBuilder := map[string]int{}, map[string]int{}
 	for range requests {
 		result := mesh.Next()
 		results[result.ID]++
-		by[result.Builder]++
+		byBuilder[result.Builder]++
 		if result.Outcome != schema.OutcomeBuilt {
-			t.Errorf("%s: %s %+v", result.ID, result.Outcome, result.Error)
+			t.Errorf("build %s: outcome = %s (%+v), want built", result.ID, result.Outcome, result.Error)
 		}
 	}
 	mesh.Settled()
 	if len(results) != requests || clones != requests {
-		t.Errorf("%d requests gave results for %d, with %d clones", requests, len(results), clones)
+		t.Errorf("%d jobs produced %d results and %d clones, want one of each per job", requests, len(results), clones)
 	}
-	if len(by) != builders {
-		t.Errorf("builds by %v, of %d builders", by, builders)
+	if len(byBuilder) != builders {
+		t.Errorf("builds per builder = %v, want %d builders", byBuilder, builders)
 	}
 	select {
-	case again := <-mesh.Results:
-		t.Errorf("one result more: %s", again.ID)
+	case extra := <-mesh.Results:
+		t.Errorf("unexpected extra result: %s", extra.ID)
 	default:
 	}
 }
 
-func TestS1_032_EachRequestIsDoneByOneBuilder(t *testing.T) {
+func TestJobRunsOnOneBuilder(t *testing.T) {
 	mesh := buildertest.New(t)
 	reg := registrytest.Start(t)
 	repo := testenv.Git(t)
 	writeSite(repo, "m", "m")
 	repo.Commit("a module")
-	begun := make(chan string, 4)
+	started := make(chan string, 4)
 	for _, name := range []string{"one", "two"} {
 		r := newRig(t, name, reg)
 		r.OnPhase = func(p schema.Phase) {
 			if p == schema.PhaseClone {
-				begun <- name
+				started <- name
 			}
 		}
-		work(t, r, mesh.Dial(mesh.BuilderURL(name)))
+		startWorker(t, r, mesh.Dial(mesh.BuilderURL(name)))
 	}
 	mesh.Order(schema.Job{ID: "only", Repository: repo.URL(), Path: "m"})
 	result := mesh.Next()
 	mesh.Settled()
-	if first := <-begun; result.Builder != first {
-		t.Errorf("begun by %s, answered by %s", first, result.Builder)
+	if first := <-started; result.Builder != first {
+		t.Errorf("builder %s started the job, but %s sent the result", first, result.Builder)
 	}
-	if len(begun) != 0 {
-		t.Errorf("begun by another too: %s", <-begun)
+	if len(started) != 0 {
+		t.Errorf("builder %s also started the job", <-started)
 	}
 }
 
-// listening counts the sockets this process accepts connections on.
-func listening(t *testing.T) []string {
+// listeningAddresses returns the addresses of this process's listening TCP sockets.
+func listeningAddresses(t *testing.T) []string {
 	t.Helper()
 	var found []string
 	inodes := map[string]bool{}
@@ -130,8 +130,8 @@ func listening(t *testing.T) []string {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for line := range strings.Lines(string(text)) {
-			fields := strings.Fields(line)
+		for relay := range strings.Lines(string(text)) {
+			fields := strings.Fields(relay)
 			if len(fields) > 9 && fields[3] == "0A" && inodes[fields[9]] {
 				found = append(found, fields[1])
 			}
@@ -141,45 +141,45 @@ func listening(t *testing.T) []string {
 	return found
 }
 
-func TestS1_026_ABuilderTakesWorkFromTheBrokerAndFromNowhereElse(t *testing.T) {
+func TestWorkerReceivesJobsOnlyFromBroker(t *testing.T) {
 	mesh := buildertest.New(t)
 	r := newRig(t, "one", registrytest.Start(t))
 	repo := testenv.Git(t)
 	writeSite(repo, "m", "m")
 	repo.Commit("a module")
 	url := repo.URL()
-	line := testenv.StartRelay(t, "127.0.0.1:0", mesh.Host)
-	before := listening(t)
-	begun := make(chan struct{}, 4)
+	relay := testenv.StartRelay(t, "127.0.0.1:0", mesh.Host)
+	before := listeningAddresses(t)
+	started := make(chan struct{}, 4)
 	r.OnPhase = func(p schema.Phase) {
 		if p == schema.PhaseClone {
-			begun <- struct{}{}
+			started <- struct{}{}
 		}
 	}
-	conn := mesh.Dial(strings.Replace(mesh.BuilderURL("one"), mesh.Host, line.Address, 1))
-	work(t, r, conn)
+	conn := mesh.Dial(strings.Replace(mesh.BuilderURL("one"), mesh.Host, relay.Address, 1))
+	startWorker(t, r, conn)
 	mesh.Order(schema.Job{ID: "first", Repository: url, Path: "m"})
 	if first := mesh.Next(); first.ID != "first" {
-		t.Fatalf("result %s", first.ID)
+		t.Fatalf("result ID = %s, want first", first.ID)
 	}
-	<-begun
-	if now := listening(t); !slices.Equal(now, before) {
-		t.Errorf("a builder at work accepts connections on %v, without one on %v", now, before)
+	<-started
+	if now := listeningAddresses(t); !slices.Equal(now, before) {
+		t.Errorf("listening addresses with a worker = %v, want %v", now, before)
 	}
 
-	line.Cut()
+	relay.Cut()
 	mesh.Order(schema.Job{ID: "second", Repository: url, Path: "m"})
 	waiting := func() bool {
 		state, err := mesh.Controller.Inspect(t.Context(), bus.Builds)
 		return err == nil && state.Ready == 1 && state.Consumers == 0
 	}
 	testenv.Eventually(t, buildertest.Patience, "the build waits in the queue", waiting)
-	if len(begun) != 0 {
-		t.Error("a build began with the broker cut off")
+	if len(started) != 0 {
+		t.Error("a build started while the broker was unreachable")
 	}
-	line.Mend()
+	relay.Mend()
 	if second := mesh.Next(); second.ID != "second" {
-		t.Errorf("after the line healed: %s", second.ID)
+		t.Errorf("result ID after reconnecting = %s, want second", second.ID)
 	}
 	mesh.Settled()
 }

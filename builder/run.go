@@ -22,44 +22,44 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// moduleFile is the name of the file that makes a path a module.
+// moduleFile is the file that defines a module.
 const moduleFile = "module.json"
 
-// run is one build under way.
-type run struct {
+// buildRun holds the state of one build.
+type buildRun struct {
 	builder *Builder
 	job     schema.Job
-	journal *journal
+	log     *buildLog
 	result  schema.Result
 
-	dir       string // of this build alone
+	dir       string // this build's temporary directory
 	phase     schema.Phase
 	clone     *clone.Clone
-	path      string // of the module, "" is the root
+	path      string // module directory in the repository; "" is the root
 	module    *schema.Module
-	versions  map[string]string // of the toolchains used, by language
+	versions  map[string]string // versions of the toolchains in use, by language
 	recipe    string
-	engine    string // that built images, once one did
+	engine    string // BuildKit's name and version; empty until the build uses it
 	access    schema.BuildAccess
 	networked map[string]bool // by artifact: whether a step had network access
 	plan      []plan.Step
-	staged    map[string]*staged
-	// unchanged is the mesh's manifest when it was made from the same input.
+	staged    map[string]*stagedArtifact
+	// unchanged is the current manifest, if it was built from the same inputs.
 	unchanged *schema.Manifest
-	done      bool // nothing is left to do
+	done      bool // skip the remaining phases
 }
 
-// all passes through the phases. The directory is removed however it ends.
-func (r *run) all(ctx context.Context) (err error) {
-	if r.dir, err = r.directory(); err != nil {
-		return fault.Failed(ReasonWorkingDirectory, "", "make a directory for the build: %w", err)
+// runPhases runs the build's phases in order, and always removes the build directory afterwards.
+func (r *buildRun) runPhases(ctx context.Context) (err error) {
+	if r.dir, err = r.createBuildDir(); err != nil {
+		return fault.Failed(ReasonWorkingDirectory, "", "create build directory: %w", err)
 	}
 	defer func() {
 		if r.clone != nil {
 			_ = r.clone.Close()
 		}
-		if left := removeAll(r.dir); left != nil {
-			r.builder.log().Warn("directory of a build cannot be removed", "build", r.job.ID, "error", left)
+		if removeErr := removeAll(r.dir); removeErr != nil {
+			r.builder.logger().Warn("failed to remove the build directory", "build", r.job.ID, "error", removeErr)
 		}
 	}()
 	if ctx, err = r.openAccess(ctx); err != nil {
@@ -69,26 +69,26 @@ func (r *run) all(ctx context.Context) (err error) {
 		phase schema.Phase
 		do    func(context.Context) error
 	}{
-		{schema.PhaseClone, r.fetch},
-		{schema.PhaseRead, r.read},
-		{schema.PhasePlan, r.makePlan},
-		{schema.PhaseBuild, r.build},
-		{schema.PhaseVerify, r.verify},
+		{schema.PhaseClone, r.cloneRepository},
+		{schema.PhaseRead, r.readModule},
+		{schema.PhasePlan, r.planArtifacts},
+		{schema.PhaseBuild, r.buildArtifacts},
+		{schema.PhaseVerify, r.verifyOutput},
 		{schema.PhasePublish, r.publish},
 	}
 	for _, s := range steps {
 		if r.done {
 			return nil
 		}
-		if err := r.during(ctx, s.phase, "", s.do); err != nil {
+		if err := r.runPhase(ctx, s.phase, "", s.do); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// during runs one phase, timed and announced.
-func (r *run) during(ctx context.Context, phase schema.Phase, artifact string, do func(context.Context) error) error {
+// runPhase reports the start of a phase, runs it and records its duration.
+func (r *buildRun) runPhase(ctx context.Context, phase schema.Phase, artifact string, do func(context.Context) error) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -97,7 +97,7 @@ func (r *run) during(ctx context.Context, phase schema.Phase, artifact string, d
 		if r.builder.OnPhase != nil {
 			r.builder.OnPhase(phase)
 		}
-		r.say("", "")
+		r.logf("", "")
 	}
 	started := time.Now()
 	err := do(ctx)
@@ -105,38 +105,39 @@ func (r *run) during(ctx context.Context, phase schema.Phase, artifact string, d
 	return err
 }
 
-func (r *run) say(artifact, format string, args ...any) {
+func (r *buildRun) logf(artifact, format string, args ...any) {
 	line := format
 	if len(args) > 0 {
 		line = fmt.Sprintf(format, args...)
 	}
-	r.journal.say(r.phase, artifact, line)
+	r.log.writeLine(r.phase, artifact, line)
 }
 
-func (r *run) directory() (string, error) {
-	if err := os.MkdirAll(r.builder.builds(), 0o700); err != nil {
+func (r *buildRun) createBuildDir() (string, error) {
+	if err := os.MkdirAll(r.builder.buildsDir(), 0o700); err != nil {
 		return "", err
 	}
 	var suffix [6]byte
 	_, _ = rand.Read(suffix[:])
-	dir := filepath.Join(r.builder.builds(), hex.EncodeToString(suffix[:]))
+	dir := filepath.Join(r.builder.buildsDir(), hex.EncodeToString(suffix[:]))
 	return dir, os.Mkdir(dir, 0o700)
 }
 
-// fetch brings the commit the ref stands for now.
-func (r *run) fetch(ctx context.Context) error {
+// cloneRepository fetches the commit that the job's ref currently points to.
+func (r *buildRun) cloneRepository(ctx context.Context) error {
 	if strings.HasPrefix(r.job.Path, "/") || strings.Contains("/"+r.job.Path+"/", "/../") {
-		return fault.Refused(ReasonPathOutside, "give the path relative to the repository's root", "path %q leads out of the repository", r.job.Path)
+		return fault.Refused(ReasonPathOutside, "use a path relative to the repository's root", "path %q is outside the repository", r.job.Path)
 	}
 	r.path = strings.Trim(path.Clean("/"+r.job.Path), "/")
 	if w := r.job.Recipe; w != "" && !strings.HasPrefix(w, "sha256:") && w != RecipeVersion {
-		return fault.Refused(ReasonOtherRecipe, "bring builder and controller to one release", "recipe %s is wanted, this builder follows %s", w, RecipeVersion)
+		return fault.Refused(ReasonOtherRecipe, "upgrade the builder and controller to the same release",
+			"the job requires recipe version %s, but this builder has version %s", w, RecipeVersion)
 	}
 	req := clone.Request{
 		Repository: r.job.Repository, From: r.builder.CloneFrom[r.job.Repository], Ref: r.job.Ref, Directory: r.dir,
 		AllowLocal: r.builder.AllowLocal, Limit: r.builder.MaxClone,
 	}
-	if err := r.credential(&req); err != nil {
+	if err := r.unsealGitCredential(&req); err != nil {
 		return err
 	}
 	c, err := clone.Get(ctx, req)
@@ -145,18 +146,18 @@ func (r *run) fetch(ctx context.Context) error {
 	}
 	r.clone = c
 	r.result.Commit, r.result.Ref = c.Commit, c.Ref
-	r.say("", "cloned %s at %s, commit %s, into %s", r.result.Repository, c.Ref, c.Commit, filepath.Base(r.dir))
+	r.logf("", "cloned %s at %s, commit %s, into %s", r.result.Repository, c.Ref, c.Commit, filepath.Base(r.dir))
 	return nil
 }
 
-func (r *run) credential(req *clone.Request) error {
+func (r *buildRun) unsealGitCredential(req *clone.Request) error {
 	if len(r.job.Credentials) == 0 {
-		return nil // public, or given no credential: the server says which
+		return nil // clone anonymously; the server refuses if the repository is private
 	}
 	sealed, ok := r.job.Credentials[r.builder.Name]
 	if !ok || r.builder.Open == nil {
 		return fault.Refused(ReasonCredential, "mesh builder issue --node "+r.builder.Name+" and push it, then build again",
-			"repository's credential is not sealed to builder %s", r.builder.Name)
+			"the repository credential is not sealed to builder %s", r.builder.Name)
 	}
 	data, err := r.builder.Open(r.job.Repository, sealed)
 	if err != nil {
@@ -164,63 +165,65 @@ func (r *run) credential(req *clone.Request) error {
 	}
 	var c git.Credential
 	if err := json.Unmarshal(data, &c); err != nil {
-		return fault.Refused(ReasonCredential, "give the repository's credential again", "repository credential cannot be read")
+		return fault.Refused(ReasonCredential, "set the repository's credential again", "decode repository credential: invalid JSON")
 	}
 	for _, secret := range git.Secrets(&c) {
-		r.journal.hide(secret)
+		r.log.addSecret(secret)
 	}
 	req.Credential = &c
 	return nil
 }
 
-// read parses module.json and ends the build when the mesh already holds what it would give.
-func (r *run) read(ctx context.Context) error {
+// readModule parses module.json, computes the tree and recipe hashes, and finishes the build early if they
+// are unchanged.
+func (r *buildRun) readModule(ctx context.Context) error {
 	file := path.Join(r.path, moduleFile)
 	data, err := r.clone.Read(file)
 	if errors.Is(err, clone.ErrNotFound) {
-		return fault.Failed(ReasonNoModule, "give the path of a directory that has a "+moduleFile,
+		return fault.Failed(ReasonNoModule, "specify a directory that contains a "+moduleFile,
 			"no %s at path %q of repository %s, commit %s (looked for %s)", moduleFile, r.path, r.result.Repository, r.clone.Commit, file)
 	}
 	if err != nil {
 		return err
 	}
 	if r.module, err = schema.ParseModule(file, data); err != nil {
-		return fault.Failed(ReasonInvalidModule, "mesh module check shows the same before a commit", "%w", err)
+		return fault.Failed(ReasonInvalidModule, "run mesh module check to find such errors before committing", "%w", err)
 	}
 	if r.job.Module != "" && r.module.Name != r.job.Module {
-		r.say("", "module is called %s here, the job calls it %s", r.module.Name, r.job.Module)
+		r.logf("", "module.json names the module %s, but the job names it %s", r.module.Name, r.job.Module)
 	}
 	r.result.Module = r.module.Name
-	if err := r.planned().CheckInputs(); err != nil {
+	if err := r.moduleSource().CheckInputs(); err != nil {
 		return err
 	}
 	if r.result.Tree, err = r.clone.SourceHash(r.path, r.module.Inputs); err != nil {
 		return err
 	}
-	if r.module.Resources, err = r.planned().InlineFiles(); err != nil {
+	if r.module.Resources, err = r.moduleSource().InlineFiles(); err != nil {
 		return err
 	}
-	if r.versions, err = r.toolchains(ctx); err != nil {
+	if r.versions, err = r.toolchainVersions(ctx); err != nil {
 		return err
 	}
 	r.recipe = recipe.For(r.versions)
 	if w := r.job.Recipe; strings.HasPrefix(w, "sha256:") && w != r.recipe {
-		return fault.Refused(ReasonOtherRecipe, "bring builder and controller to one release", "recipe %s is wanted, this builder's is %s", w, r.recipe)
+		return fault.Refused(ReasonOtherRecipe, "upgrade the builder and controller to the same release",
+			"the job requires recipe %s, but this builder computed %s", w, r.recipe)
 	}
-	r.say("", "module %s, tree %s, recipe %s", r.module.Name, r.result.Tree, r.recipe)
-	return r.compare(ctx)
+	r.logf("", "module %s, tree %s, recipe %s", r.module.Name, r.result.Tree, r.recipe)
+	return r.skipIfUnchanged(ctx)
 }
 
-// compare ends the build when the manifest the mesh holds was made from the same tree by the
-// same recipe and is still there, whole.
-func (r *run) compare(ctx context.Context) error {
+// skipIfUnchanged finishes the build early if the current manifest was built from the same tree and recipe,
+// and the registry still has all of its content.
+func (r *buildRun) skipIfUnchanged(ctx context.Context) error {
 	current := r.job.Current
 	if current == nil || r.job.NoCache || r.builder.Registry == nil || current.Tree != r.result.Tree || current.Recipe != r.recipe {
 		return nil
 	}
-	lacks, err := r.builder.Registry.Lacks(ctx, registry.ManifestRepository(r.module.Name), current.Digest)
-	if len(lacks) > 0 {
-		r.say("", "the registry no longer has %s: building it again", strings.Join(lacks, ", "))
+	missing, err := r.builder.Registry.Lacks(ctx, registry.ManifestRepository(r.module.Name), current.Digest)
+	if len(missing) > 0 {
+		r.logf("", "the registry no longer has %s: building it again", strings.Join(missing, ", "))
 		return nil
 	}
 	var manifest schema.Manifest
@@ -228,70 +231,72 @@ func (r *run) compare(ctx context.Context) error {
 		manifest, err = r.builder.Registry.Manifest(ctx, r.module.Name, current.Digest)
 	}
 	if err != nil {
-		return fault.Failed(ReasonPublish, "see that the registry answers", "%w", err)
+		return fault.Failed(ReasonPublish, "check that the registry is reachable", "%w", err)
 	}
 	if manifest.Source.Repository != r.job.Repository || manifest.Source.Path != r.job.Path {
-		r.say("", "the same tree was built of %s %s: building it from here", manifest.Source.Repository, manifest.Source.Path)
+		r.logf("", "the current manifest was built from another source (%s %s): building it again", manifest.Source.Repository, manifest.Source.Path)
 		return nil
 	}
 	if format, ok := recipe.Used(&manifest)[recipe.Images]; ok && format != recipe.ImageFormat {
-		r.say("", "its images were built by another release's recipe: building them again")
+		r.logf("", "the current manifest's images use another release's image format: building them again")
 		return nil
 	}
-	moved, err := r.rebased(ctx, &manifest)
+	changedBase, err := r.findChangedBase(ctx, &manifest)
 	if err != nil {
-		return fault.Failed(ReasonPublish, "see that the registry answers", "%w", err)
+		return fault.Failed(ReasonPublish, "check that the registry is reachable", "%w", err)
 	}
-	if moved != "" {
-		r.say("", "%s is another image now than when this tree was built: building it again", moved)
+	if changedBase != "" {
+		r.logf("", "base image %s has changed since the last build: building it again", changedBase)
 		return nil
 	}
-	// It may have been published before there was a newest, or another since that the mesh never took.
+	// Mark the current manifest as the newest. It may predate that marker, or the marker may point to a later
+	// manifest that the controller never accepted.
 	if err := r.builder.Registry.SetNewest(ctx, r.module.Name, current.Digest); err != nil {
-		return fault.Failed(ReasonPublish, "see that the registry answers", "%w", err)
+		return fault.Failed(ReasonPublish, "check that the registry is reachable", "%w", err)
 	}
-	r.say("", "unchanged: manifest %s was built from this tree by this recipe", current.Digest)
+	r.logf("", "unchanged: manifest %s was built from this tree by this recipe", current.Digest)
 	r.unchanged = &manifest
 	if !r.job.Verify {
-		r.stay()
+		r.finishUnchanged()
 	}
 	return nil
 }
 
-// stay ends a build whose input is what the mesh's manifest was made from. The inputs decide,
-// and not what came out: a module that is not reproducible would be another each time.
-func (r *run) stay() {
+// finishUnchanged finishes the build with the current manifest as its result. "Unchanged" depends on the
+// inputs, not the output: otherwise a non-reproducible module would change with every build.
+func (r *buildRun) finishUnchanged() {
 	r.result.Outcome, r.result.Digest, r.result.Manifest = schema.OutcomeUnchanged, r.job.Current.Digest, r.unchanged
 	r.done = true
 }
 
-// finish completes the result.
-func (r *run) finish(ctx context.Context, err error) schema.Result {
+// finalizeResult adds the error, log and end time to the result and returns it.
+func (r *buildRun) finalizeResult(ctx context.Context, err error) schema.Result {
 	if err != nil {
 		r.result.Digest, r.result.Manifest, r.result.Provenance = "", nil, ""
-		r.result.Outcome, r.result.Error = r.outcome(ctx, err)
-		r.result.Error.Message = r.journal.redact(r.result.Error.Message)
-		r.say("", "%s: %s: %s", r.result.Outcome, r.result.Error.Reason, r.result.Error.Message)
+		r.result.Outcome, r.result.Error = r.classifyFailure(ctx, err)
+		r.result.Error.Message = r.log.redact(r.result.Error.Message)
+		r.logf("", "%s: %s: %s", r.result.Outcome, r.result.Error.Reason, r.result.Error.Message)
 	}
-	r.result.Log = r.journal.log()
+	r.result.Log = r.log.tailText()
 	r.result.Ended = time.Now().UTC()
 	return r.result
 }
 
-func (r *run) outcome(ctx context.Context, err error) (schema.Outcome, *schema.BuildError) {
-	var short *fault.Error
+func (r *buildRun) classifyFailure(ctx context.Context, err error) (schema.Outcome, *schema.BuildError) {
+	var diskErr *fault.Error
 	switch {
 	case ctx.Err() == nil:
-		return explain(err)
-	case errors.As(context.Cause(ctx), &short):
-		return explain(short)
+		return toBuildError(err)
+	case errors.As(context.Cause(ctx), &diskErr):
+		return toBuildError(diskErr)
 	case errors.Is(context.Cause(ctx), errDeadline):
 		return schema.OutcomeFailed, &schema.BuildError{
-			Reason: ReasonDeadline, Message: "deadline passed in phase " + string(r.phase), Remedy: "give the build more time, or its artifacts less to do",
+			Reason: ReasonDeadline, Message: "deadline exceeded in phase " + string(r.phase),
+			Remedy: "raise the build's time limit, or make the build faster",
 		}
 	}
 	if r.phase == "" {
-		return schema.OutcomeCancelled, &schema.BuildError{Reason: ReasonCancelled, Message: "cancelled before it began"}
+		return schema.OutcomeCancelled, &schema.BuildError{Reason: ReasonCancelled, Message: "cancelled before the build started"}
 	}
 	return schema.OutcomeCancelled, &schema.BuildError{Reason: ReasonCancelled, Message: "cancelled in phase " + string(r.phase)}
 }

@@ -16,12 +16,12 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// sbomVersion of CycloneDX is what tools of today read.
+// sbomVersion is the CycloneDX version to write, chosen for its wide tool support.
 const sbomVersion = cdx.SpecVersion1_6
 
-// sbom lists what a bundle was made of. The same commit gives the same bytes: the one time in
-// it is the commit's, and it has no serial number.
-func (r *run) sbom(s plan.Step, source []archive.Entry, product compile.Product, built schema.Built) ([]byte, error) {
+// generateSBOM returns a bundle's SBOM. The output is reproducible: its only timestamp is the commit time,
+// and it has no serial number.
+func (r *buildRun) generateSBOM(s plan.Step, source []archive.Entry, product compile.Product, built schema.Built) ([]byte, error) {
 	parts, err := compile.Components(s.Language, source, product)
 	if err != nil {
 		return nil, compileFailure(err)
@@ -37,23 +37,23 @@ func (r *run) sbom(s plan.Step, source []archive.Entry, product compile.Product,
 	}
 	components := make([]cdx.Component, 0, len(parts))
 	for _, part := range parts {
-		components = append(components, component(part))
+		components = append(components, toCycloneDX(part))
 	}
 	bom.Components = &components
 	var out bytes.Buffer
 	if err := cdx.NewBOMEncoder(&out, cdx.BOMFileFormatJSON).SetEscapeHTML(false).EncodeVersion(bom, sbomVersion); err != nil {
-		return nil, fmt.Errorf("write the list of what %s was made of: %w", s.Name, err)
+		return nil, fmt.Errorf("encode SBOM of %s: %w", s.Name, err)
 	}
 	return out.Bytes(), nil
 }
 
-func component(part compile.Component) cdx.Component {
+func toCycloneDX(part compile.Component) cdx.Component {
 	purl := packageurl.NewPackageURL(part.Type, part.Namespace, part.Name, part.Version, nil, "").ToString()
 	c := cdx.Component{
 		BOMRef: purl, PackageURL: purl, Type: cdx.ComponentTypeLibrary, Name: part.Name, Version: part.Version, Scope: cdx.ScopeRequired,
 	}
 	switch part.Type {
-	case packageurl.TypeGolang: // whose modules are known by their whole path
+	case packageurl.TypeGolang: // a Go module's name is its full path
 		c.Name = path.Join(part.Namespace, part.Name)
 	default:
 		c.Group = part.Namespace

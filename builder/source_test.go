@@ -17,18 +17,18 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// site is a module of one archive.
-func site(name string) string {
+// siteModuleJSON returns a module.json with one archive.
+func siteModuleJSON(name string) string {
 	return fmt.Sprintf(`{"name": %q, "artifacts": {"site": {"kind": "archive", "path": "site"}},
   "resources": [{"id": "site", "type": "archive", "artifact": "site", "path": "/srv/%s"}]}`, name, name)
 }
 
 func writeSite(repo *testenv.Repo, dir, name string) {
-	repo.Write(filepath.Join(dir, "module.json"), site(name))
+	repo.Write(filepath.Join(dir, "module.json"), siteModuleJSON(name))
 	repo.Write(filepath.Join(dir, "site/index.html"), "<p>"+name+"</p>\n")
 }
 
-func digests(r schema.Result) map[string]string {
+func artifactDigests(r schema.Result) map[string]string {
 	all := map[string]string{}
 	for name, built := range r.Manifest.Artifacts {
 		all[name] = built.Digest
@@ -36,23 +36,23 @@ func digests(r schema.Result) map[string]string {
 	return all
 }
 
-func TestS1_010_PathAndRepositoryTogetherNameTheModule(t *testing.T) {
+func TestJobPathSelectsModule(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "one", registrytest.Start(t))
 	repo := testenv.Git(t)
 	writeSite(repo, "modules/a", "a")
 	writeSite(repo, "modules/b", "b")
 	repo.Commit("two modules")
-	result := r.built(schema.Job{Repository: repo.URL(), Path: "modules/b"})
+	result := r.mustBuild(schema.Job{Repository: repo.URL(), Path: "modules/b"})
 	if result.Module != "b" || result.Manifest.Module != "b" || result.Manifest.Source.Path != "modules/b" {
-		t.Errorf("built %+v", result.Manifest)
+		t.Errorf("manifest = %+v, want module b from modules/b", result.Manifest)
 	}
 	if _, err := r.client.Manifest(t.Context(), "a", result.Digest); err == nil {
 		t.Error("module a was published too")
 	}
 }
 
-func TestS1_011_EverythingComesFromBeneathThePath(t *testing.T) {
+func TestBuildReadsOnlyModuleDirectory(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "one", registrytest.Start(t))
 	repo := testenv.Git(t)
@@ -77,22 +77,22 @@ func TestS1_011_EverythingComesFromBeneathThePath(t *testing.T) {
 	for _, name := range []string{"up", "abs", "docker", "ctx", "bundle"} {
 		result := r.build(schema.Job{Repository: url, Path: "modules/" + name})
 		if result.Outcome != schema.OutcomeFailed || result.Error.Reason != builder.ReasonInvalidModule && result.Error.Reason != builder.ReasonPathOutside {
-			t.Errorf("%s: %s %+v", name, result.Outcome, result.Error)
+			t.Errorf("%s: outcome = %s (%+v), want InvalidModule or PathOutsideModule", name, result.Outcome, result.Error)
 		}
 	}
-	r.failed(schema.Job{Repository: url, Path: "modules/link"}, schema.OutcomeFailed, builder.ReasonArchive)
-	r.failed(schema.Job{Repository: url, Path: "../x"}, schema.OutcomeRefused, builder.ReasonPathOutside)
+	r.mustFail(schema.Job{Repository: url, Path: "modules/link"}, schema.OutcomeFailed, builder.ReasonArchive)
+	r.mustFail(schema.Job{Repository: url, Path: "../x"}, schema.OutcomeRefused, builder.ReasonPathOutside)
 
-	before := r.built(schema.Job{Repository: url, Path: "modules/good"})
+	before := r.mustBuild(schema.Job{Repository: url, Path: "modules/good"})
 	repo.Write("outside/secret", "another secret")
 	repo.Commit("outside of the path")
-	after := r.built(schema.Job{Repository: url, Path: "modules/good"})
-	if !maps.Equal(digests(before), digests(after)) || before.Tree != after.Tree {
+	after := r.mustBuild(schema.Job{Repository: url, Path: "modules/good"})
+	if !maps.Equal(artifactDigests(before), artifactDigests(after)) || before.Tree != after.Tree {
 		t.Error("a file outside the path changed a digest")
 	}
 }
 
-func TestS1_012_ModuleAtTheRootIsNothingSpecial(t *testing.T) {
+func TestRootAndNestedModulesBuildIdentically(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "one", registrytest.Start(t))
 	root, folder := testenv.Git(t), testenv.Git(t)
@@ -100,17 +100,17 @@ func TestS1_012_ModuleAtTheRootIsNothingSpecial(t *testing.T) {
 	writeSite(folder, "modules/x", "x")
 	root.Commit("at the root")
 	folder.Commit("in a folder")
-	a := r.built(schema.Job{Repository: root.URL()})
-	b := r.built(schema.Job{Repository: folder.URL(), Path: "modules/x"})
-	if !maps.Equal(digests(a), digests(b)) || a.Tree != b.Tree {
-		t.Errorf("at the root %v, in a folder %v", digests(a), digests(b))
+	a := r.mustBuild(schema.Job{Repository: root.URL()})
+	b := r.mustBuild(schema.Job{Repository: folder.URL(), Path: "modules/x"})
+	if !maps.Equal(artifactDigests(a), artifactDigests(b)) || a.Tree != b.Tree {
+		t.Errorf("digests = %v at the root and %v in a subdirectory, want equal digests and trees", artifactDigests(a), artifactDigests(b))
 	}
 	if a.Manifest.Source.Path != "" {
-		t.Errorf("path of the root is %q", a.Manifest.Source.Path)
+		t.Errorf("source path = %q, want empty", a.Manifest.Source.Path)
 	}
 }
 
-func TestS1_013_EveryModuleOfARepositoryOfManyBuilds(t *testing.T) {
+func TestRepositoryWithManyModulesBuilds(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "one", registrytest.Start(t))
 	repo := testenv.Git(t)
@@ -123,13 +123,13 @@ func TestS1_013_EveryModuleOfARepositoryOfManyBuilds(t *testing.T) {
 	}
 	repo.Commit("67 folders and the root")
 	for path, name := range paths {
-		if result := r.built(schema.Job{Repository: repo.URL(), Path: path}); result.Module != name {
-			t.Errorf("path %q gave module %q", path, result.Module)
+		if result := r.mustBuild(schema.Job{Repository: repo.URL(), Path: path}); result.Module != name {
+			t.Errorf("path %q: module = %q, want %q", path, result.Module, name)
 		}
 	}
 }
 
-func TestS1_014_PathWithoutModuleSaysWhatWasLookedForAndWhere(t *testing.T) {
+func TestMissingModuleErrorNamesLocation(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "one", registrytest.Start(t))
 	repo := testenv.Git(t)
@@ -137,20 +137,20 @@ func TestS1_014_PathWithoutModuleSaysWhatWasLookedForAndWhere(t *testing.T) {
 	repo.Commit("folders only")
 	url := repo.URL()
 	for _, path := range []string{"", "modules", "modules/none"} {
-		result := r.failed(schema.Job{Repository: url, Path: path}, schema.OutcomeFailed, builder.ReasonNoModule)
+		result := r.mustFail(schema.Job{Repository: url, Path: path}, schema.OutcomeFailed, builder.ReasonNoModule)
 		for _, part := range []string{"module.json", fmt.Sprintf("path %q", path), url} {
 			if !strings.Contains(result.Error.Message, part) {
 				t.Errorf("message %q does not name %q", result.Error.Message, part)
 			}
 		}
 		if result.Repository != url || result.Path != path {
-			t.Errorf("result keeps %q %q", result.Repository, result.Path)
+			t.Errorf("result has repository %q and path %q, want the job's", result.Repository, result.Path)
 		}
 	}
-	r.built(schema.Job{Repository: url, Path: "modules/a"})
+	r.mustBuild(schema.Job{Repository: url, Path: "modules/a"})
 }
 
-func TestS1_017_ModuleFileCannotCarryWhatIsBuilt(t *testing.T) {
+func TestModuleFileRejectsGeneratedFields(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "one", registrytest.Start(t))
 	repo := testenv.Git(t)
@@ -160,31 +160,31 @@ func TestS1_017_ModuleFileCannotCarryWhatIsBuilt(t *testing.T) {
 	}
 	repo.Commit("too much said")
 	for _, field := range []string{"digest", "source"} {
-		result := r.failed(schema.Job{Repository: repo.URL(), Path: field}, schema.OutcomeFailed, builder.ReasonInvalidModule)
+		result := r.mustFail(schema.Job{Repository: repo.URL(), Path: field}, schema.OutcomeFailed, builder.ReasonInvalidModule)
 		if !strings.Contains(result.Error.Message, field) || !strings.Contains(result.Error.Message, field+"/module.json:1:") {
 			t.Errorf("message %q does not point at the field", result.Error.Message)
 		}
 	}
 }
 
-func TestS1_018_BuildingWritesNothingBack(t *testing.T) {
+func TestBuildDoesNotModifyRepository(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "one", registrytest.Start(t))
 	repo := testenv.Git(t)
 	writeSite(repo, "modules/a", "a")
 	repo.Commit("a module")
 	url := repo.URL()
-	before := snapshot(t, repo.Bare)
-	r.built(schema.Job{Repository: url, Path: "modules/a"})
+	before := snapshotDir(t, repo.Bare)
+	r.mustBuild(schema.Job{Repository: url, Path: "modules/a"})
 	r.AllowLocal = true
-	r.built(schema.Job{Repository: repo.Bare, Path: "modules/a"})
-	if after := snapshot(t, repo.Bare); !maps.Equal(before, after) {
+	r.mustBuild(schema.Job{Repository: repo.Bare, Path: "modules/a"})
+	if after := snapshotDir(t, repo.Bare); !maps.Equal(before, after) {
 		t.Errorf("repository changed: %v", after)
 	}
 }
 
-// snapshot gives every file of a directory with its content.
-func snapshot(t *testing.T, dir string) map[string]string {
+// snapshotDir returns the content of every file under dir, by path.
+func snapshotDir(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	files := map[string]string{}
 	err := filepath.WalkDir(dir, func(p string, d os.DirEntry, err error) error {
@@ -196,12 +196,12 @@ func snapshot(t *testing.T, dir string) map[string]string {
 		return err
 	})
 	if err != nil || len(files) == 0 {
-		t.Fatalf("%d files, %v", len(files), err)
+		t.Fatalf("snapshot has %d files, %v; want at least one", len(files), err)
 	}
 	return files
 }
 
-func TestS1_019_ManifestRecordsTheCommitItCameFrom(t *testing.T) {
+func TestManifestRecordsSourceCommit(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "one", registrytest.Start(t))
 	repo := testenv.Git(t)
@@ -219,21 +219,21 @@ func TestS1_019_ManifestRecordsTheCommitItCameFrom(t *testing.T) {
 		"v1":              {"refs/tags/v1", first},
 		second:            {"refs/heads/main", second},
 	} {
-		result := r.built(schema.Job{Repository: url, Path: "modules/a", Ref: ref})
+		result := r.mustBuild(schema.Job{Repository: url, Path: "modules/a", Ref: ref})
 		source := result.Manifest.Source
 		if source.Ref != want[0] || source.Commit != want[1] || result.Commit != want[1] {
-			t.Errorf("ref %q gave %+v, want %v", ref, source, want)
+			t.Errorf("ref %q: source = %+v, want %v", ref, source, want)
 		}
 		if tree := repo.Run("rev-parse", want[1]+":modules/a"); source.Tree != tree {
 			t.Errorf("ref %q: tree %s, want %s", ref, source.Tree, tree)
 		}
 		if source.Repository != url {
-			t.Errorf("repository %q", source.Repository)
+			t.Errorf("repository = %q, want %q", source.Repository, url)
 		}
 	}
 }
 
-func TestRefsThatAreNotThere(t *testing.T) {
+func TestCloneFailureReasons(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "one", registrytest.Start(t))
 	repo, empty := testenv.Git(t), testenv.Git(t)
@@ -242,33 +242,33 @@ func TestRefsThatAreNotThere(t *testing.T) {
 	repo.Write("x", "x")
 	repo.Commit("second")
 	url := repo.URL()
-	r.failed(schema.Job{Repository: url, Ref: "none"}, schema.OutcomeFailed, clone.ReasonRef)
-	r.failed(schema.Job{Repository: url, Ref: strings.Repeat("1", 40)}, schema.OutcomeFailed, clone.ReasonRef)
-	r.failed(schema.Job{Repository: empty.URL()}, schema.OutcomeFailed, clone.ReasonEmpty)
-	r.failed(schema.Job{Repository: "http://127.0.0.1:1/x.git"}, schema.OutcomeFailed, clone.ReasonUnreachable)
-	r.failed(schema.Job{Repository: "ext::sh -c id"}, schema.OutcomeRefused, clone.ReasonAddress)
-	r.failed(schema.Job{Repository: "ftp://example.org/x"}, schema.OutcomeRefused, clone.ReasonAddress)
-	if result := r.built(schema.Job{Repository: url, Path: "modules/a", Ref: old}); result.Commit != old {
-		t.Errorf("a commit that is no tip gave %s", result.Commit)
+	r.mustFail(schema.Job{Repository: url, Ref: "none"}, schema.OutcomeFailed, clone.ReasonRef)
+	r.mustFail(schema.Job{Repository: url, Ref: strings.Repeat("1", 40)}, schema.OutcomeFailed, clone.ReasonRef)
+	r.mustFail(schema.Job{Repository: empty.URL()}, schema.OutcomeFailed, clone.ReasonEmpty)
+	r.mustFail(schema.Job{Repository: "http://127.0.0.1:1/x.git"}, schema.OutcomeFailed, clone.ReasonUnreachable)
+	r.mustFail(schema.Job{Repository: "ext::sh -c id"}, schema.OutcomeRefused, clone.ReasonAddress)
+	r.mustFail(schema.Job{Repository: "ftp://example.org/x"}, schema.OutcomeRefused, clone.ReasonAddress)
+	if result := r.mustBuild(schema.Job{Repository: url, Path: "modules/a", Ref: old}); result.Commit != old {
+		t.Errorf("commit = %s, want the older commit %s", result.Commit, old)
 	}
 }
 
-func TestS1_065_LocalPathIsRefusedWithItsReasonAndAURLBuilds(t *testing.T) {
+func TestLocalRepositoryIsRefusedByDefault(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "one", registrytest.Start(t))
 	repo := testenv.Git(t)
 	writeSite(repo, "modules/a", "a")
 	repo.Commit("a module")
 	for _, local := range []string{repo.Dir, repo.Bare, "file://" + repo.Bare, "./repo", "../repo"} {
-		result := r.failed(schema.Job{Repository: local, Path: "modules/a"}, schema.OutcomeRefused, clone.ReasonLocal)
-		if !strings.Contains(result.Error.Message, "does not see its node's files") || !strings.Contains(result.Error.Remedy, "by hand") {
-			t.Errorf("%s: %+v", local, result.Error)
+		result := r.mustFail(schema.Job{Repository: local, Path: "modules/a"}, schema.OutcomeRefused, clone.ReasonLocal)
+		if !strings.Contains(result.Error.Message, "cannot access its node's files") || !strings.Contains(result.Error.Remedy, "mesh-builder build") {
+			t.Errorf("%s: error = %+v, want an explanation and the command for local builds", local, result.Error)
 		}
 	}
-	r.built(schema.Job{Repository: repo.URL(), Path: "modules/a"})
+	r.mustBuild(schema.Job{Repository: repo.URL(), Path: "modules/a"})
 }
 
-func TestClonedFromElsewhereRecordsTheWatchedURL(t *testing.T) {
+func TestCloneFromRecordsOriginalURL(t *testing.T) {
 	t.Parallel()
 	reg := registrytest.Start(t)
 	r := newRig(t, "init", reg)
@@ -277,14 +277,14 @@ func TestClonedFromElsewhereRecordsTheWatchedURL(t *testing.T) {
 	repo.Commit("a module")
 	url := repo.URL()
 	r.AllowLocal, r.CloneFrom = true, map[string]string{url: repo.Bare}
-	local := r.built(schema.Job{Repository: url, Path: "modules/a"})
-	remote := newRig(t, "ordinary", reg).built(schema.Job{Repository: url, Path: "modules/a"})
+	local := r.mustBuild(schema.Job{Repository: url, Path: "modules/a"})
+	remote := newRig(t, "ordinary", reg).mustBuild(schema.Job{Repository: url, Path: "modules/a"})
 	if local.Digest != remote.Digest {
-		t.Errorf("init builder %s, ordinary %s", local.Digest, remote.Digest)
+		t.Errorf("digest with CloneFrom = %s, want %s", local.Digest, remote.Digest)
 	}
 }
 
-func TestS1_086_EveryBuildClonesAfreshAndLeavesNothing(t *testing.T) {
+func TestEachBuildUsesFreshCloneAndCleansUp(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "one", registrytest.Start(t))
 	repo := testenv.Git(t)
@@ -293,13 +293,13 @@ func TestS1_086_EveryBuildClonesAfreshAndLeavesNothing(t *testing.T) {
 	var during []string
 	r.OnPhase = func(p schema.Phase) {
 		if p == schema.PhaseVerify {
-			during = append(during, inWork(t, r)...)
+			during = append(during, listBuildDirs(t, r)...)
 		}
 	}
 	for range 2 {
-		result := r.built(schema.Job{Repository: repo.URL(), Path: "modules/a"})
+		result := r.mustBuild(schema.Job{Repository: repo.URL(), Path: "modules/a"})
 		if n := strings.Count(result.Log, "cloned "); n != 1 {
-			t.Errorf("log tells of %d clones:\n%s", n, result.Log)
+			t.Errorf("log shows %d clones, want 1:\n%s", n, result.Log)
 		}
 		if last := during[len(during)-1]; !strings.Contains(result.Log, "into "+last) {
 			t.Errorf("log does not name directory %s:\n%s", last, result.Log)
@@ -308,13 +308,13 @@ func TestS1_086_EveryBuildClonesAfreshAndLeavesNothing(t *testing.T) {
 	if len(during) != 2 || during[0] == during[1] {
 		t.Errorf("directories %q, want two", during)
 	}
-	r.failed(schema.Job{Repository: repo.URL(), Path: "none"}, schema.OutcomeFailed, builder.ReasonNoModule)
-	if left := inWork(t, r); len(left) > 0 {
+	r.mustFail(schema.Job{Repository: repo.URL(), Path: "none"}, schema.OutcomeFailed, builder.ReasonNoModule)
+	if left := listBuildDirs(t, r); len(left) > 0 {
 		t.Errorf("directories left: %q", left)
 	}
 }
 
-func inWork(t *testing.T, r *rig) []string {
+func listBuildDirs(t *testing.T, r *rig) []string {
 	t.Helper()
 	entries, err := os.ReadDir(filepath.Join(r.Work, "builds"))
 	if err != nil {
@@ -327,24 +327,24 @@ func inWork(t *testing.T, r *rig) []string {
 	return names
 }
 
-func TestS1_087_NothingAnEarlierBuildLeftHelps(t *testing.T) {
+func TestBuildCannotSeeEarlierOutput(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "one", registrytest.Start(t)).withBuildKit()
 	repo := testenv.Git(t)
-	// The first build would leave "made" behind for the second, if anything were left.
+	// These builds could succeed only if the binary x leaked from another build or artifact.
 	repo.Write("module.json", `{"name": "x", "artifacts": {"prog": {"kind": "bundle", "path": "."}, "image": {"kind": "image", "dockerfile": "Dockerfile"}}}`)
 	repo.Write("go.mod", "module example.org/x\n\ngo 1.24\n")
 	repo.Write("main.go", "package main\n\nimport _ \"embed\"\n\n//go:embed x\nvar made []byte\n\nfunc main() { _ = made }\n")
 	repo.Write("Dockerfile", "FROM scratch\n")
 	repo.Commit("needs a file that only a build makes")
 	for range 2 {
-		r.failed(schema.Job{Repository: repo.URL()}, schema.OutcomeFailed, builder.ReasonCompile)
+		r.mustFail(schema.Job{Repository: repo.URL()}, schema.OutcomeFailed, builder.ReasonCompile)
 	}
 	repo.Write("main.go", "package main\n\nfunc main() {}\n")
 	repo.Write("Dockerfile", "FROM scratch\nCOPY x /x\n")
 	repo.Commit("the program is there now, for an image that copies it")
 	for range 2 {
-		r.failed(schema.Job{Repository: repo.URL()}, schema.OutcomeFailed, builder.ReasonImage)
+		r.mustFail(schema.Job{Repository: repo.URL()}, schema.OutcomeFailed, builder.ReasonImage)
 	}
 }
 
@@ -358,11 +358,11 @@ func TestLFSPointersAndSubmodulesFail(t *testing.T) {
 	head := repo.Commit("a pointer")
 	repo.Run("update-index", "--add", "--cacheinfo", "160000,"+head+",sub/site/module")
 	repo.Run("commit", "--quiet", "--message", "a submodule")
-	r.failed(schema.Job{Repository: repo.URL(), Path: "lfs"}, schema.OutcomeFailed, clone.ReasonLFS)
-	r.failed(schema.Job{Repository: repo.URL(), Path: "sub"}, schema.OutcomeFailed, clone.ReasonSubmodule)
+	r.mustFail(schema.Job{Repository: repo.URL(), Path: "lfs"}, schema.OutcomeFailed, clone.ReasonLFS)
+	r.mustFail(schema.Job{Repository: repo.URL(), Path: "sub"}, schema.OutcomeFailed, clone.ReasonSubmodule)
 }
 
-func TestLanguageIsImpliedByOneFile(t *testing.T) {
+func TestLanguageDetectionFailures(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "one", registrytest.Start(t))
 	delete(r.Toolchains, compile.Node)
@@ -376,6 +376,6 @@ func TestLanguageIsImpliedByOneFile(t *testing.T) {
 	repo.Commit("languages")
 	want := map[string]string{"none": builder.ReasonLanguage, "two": builder.ReasonLanguage, "node": builder.ReasonNoToolchain}
 	for _, name := range slices.Sorted(maps.Keys(want)) {
-		r.failed(schema.Job{Repository: repo.URL(), Path: name}, schema.OutcomeFailed, want[name])
+		r.mustFail(schema.Job{Repository: repo.URL(), Path: name}, schema.OutcomeFailed, want[name])
 	}
 }

@@ -20,33 +20,33 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// staged is an artifact that is made and not yet published.
-type staged struct {
+// stagedArtifact is an artifact that has been built but not yet published.
+type stagedArtifact struct {
 	built      schema.Built
-	blob       string                // file of an archive or bundle
-	layout     string                // OCI layout of an image, or of the image a bundle became
+	blob       string                // path of an archive's or bundle's tar file
+	layout     string                // OCI layout directory of an image, or of a bundle's image
 	baseLayers []registry.StoredBlob // layers that the layout omits
-	upstream   string                // reference by digest, of what is to be mirrored
-	used       []provenance.Resource // images it was made with and on
-	sbom       []byte                // list of what a bundle was made of
+	upstream   string                // digest reference of the upstream image to mirror
+	used       []provenance.Resource // base and toolchain images
+	sbom       []byte                // set only for bundles
 }
 
-// platform is what this builder compiles for.
+// platform is the target platform of this builder.
 var platform = "linux/" + runtime.GOARCH
 
-// build makes every artifact, one after the other.
-func (r *run) build(ctx context.Context) error {
-	r.staged = map[string]*staged{}
+// buildArtifacts builds the planned artifacts sequentially.
+func (r *buildRun) buildArtifacts(ctx context.Context) error {
+	r.staged = map[string]*stagedArtifact{}
 	for _, s := range r.plan {
-		err := r.during(ctx, schema.PhaseBuild, s.Name, func(ctx context.Context) error {
-			made, err := r.make(ctx, s)
+		err := r.runPhase(ctx, schema.PhaseBuild, s.Name, func(ctx context.Context) error {
+			artifact, err := r.buildArtifact(ctx, s)
 			if err != nil {
 				return fmt.Errorf("artifact %s: %w", s.Name, err)
 			}
-			r.staged[s.Name] = made
-			r.say(s.Name, "made %s, %d bytes", made.built.Digest, made.built.Size)
+			r.staged[s.Name] = artifact
+			r.logf(s.Name, "built %s, %d bytes", artifact.built.Digest, artifact.built.Size)
 			if r.job.Verify {
-				return r.again(ctx, s, made)
+				return r.checkReproducible(ctx, s, artifact)
 			}
 			return nil
 		})
@@ -57,109 +57,110 @@ func (r *run) build(ctx context.Context) error {
 	return nil
 }
 
-func (r *run) make(ctx context.Context, s plan.Step) (*staged, error) {
+func (r *buildRun) buildArtifact(ctx context.Context, s plan.Step) (*stagedArtifact, error) {
 	switch s.Artifact.Kind {
 	case schema.KindUpstream:
-		return r.lookUp(ctx, s)
+		return r.resolveUpstream(ctx, s)
 	case schema.KindArchive:
-		entries, err := r.planned().Entries(s.Path)
+		entries, err := r.moduleSource().Entries(s.Path)
 		if err != nil {
-			return nil, packFailure(err)
+			return nil, classifyPackError(err)
 		}
-		return r.pack(ctx, s, entries)
+		return r.stageTar(ctx, s, entries)
 	case schema.KindBundle:
-		return r.bundle(ctx, s)
+		return r.buildBundle(ctx, s)
 	}
-	return r.image(ctx, s)
+	return r.buildImage(ctx, s)
 }
 
-func (r *run) maxArtifact() int64 {
+func (r *buildRun) maxArtifactSize() int64 {
 	if r.builder.MaxArtifact > 0 {
 		return r.builder.MaxArtifact
 	}
 	return DefaultMaxArtifact
 }
 
-// scratch gives a directory of the build for one artifact and purpose.
-func (r *run) scratch(artifact, purpose string) (string, error) {
+// createScratchDir creates a subdirectory of the build directory for one artifact and purpose.
+func (r *buildRun) createScratchDir(artifact, purpose string) (string, error) {
 	dir := filepath.Join(r.dir, artifact+"."+purpose)
 	return dir, os.MkdirAll(dir, 0o700)
 }
 
-// pack stages entries as one tar.
-func (r *run) pack(ctx context.Context, s plan.Step, entries []archive.Entry) (*staged, error) {
+// stageTar packs entries into a tar file in the build directory.
+func (r *buildRun) stageTar(ctx context.Context, s plan.Step, entries []archive.Entry) (*stagedArtifact, error) {
 	name := filepath.Join(r.dir, s.Name+".tar")
 	f, err := os.Create(name)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
-	w := &measured{ctx: ctx, w: f, hash: sha256.New(), left: r.maxArtifact()}
+	w := &digestWriter{ctx: ctx, w: f, hash: sha256.New(), remaining: r.maxArtifactSize()}
 	if err := archive.Pack(w, entries); err != nil {
-		return nil, packFailure(err)
+		return nil, classifyPackError(err)
 	}
 	if err := f.Close(); err != nil {
 		return nil, err
 	}
-	return &staged{blob: name, built: schema.Built{
+	return &stagedArtifact{blob: name, built: schema.Built{
 		Kind: s.Artifact.Kind, Digest: w.digest(), Size: w.size, MediaType: schema.MediaTypeTar,
 	}}, nil
 }
 
-func packFailure(err error) error {
-	var rule *archive.Refused
+func classifyPackError(err error) error {
+	var refused *archive.Refused
 	switch {
-	case errors.As(err, &rule):
+	case errors.As(err, &refused):
 		return fault.Failed(ReasonArchive, plan.RemedyArchive, "%w", err)
 	case errors.Is(err, errTooLarge):
-		return fault.Failed(ReasonTooLarge, "raise the builder's limit or make it smaller", "%w", err)
+		return fault.Failed(ReasonTooLarge, "raise the builder's limit or make the artifact smaller", "%w", err)
 	}
 	return err
 }
 
-var errTooLarge = errors.New("artifact is larger than this builder makes")
+var errTooLarge = errors.New("artifact exceeds the builder's size limit")
 
-// measured counts and hashes what passes, up to a limit, while its context lasts.
-type measured struct {
-	ctx  context.Context
-	w    io.Writer
-	hash hash.Hash
-	size int64
-	left int64
+// digestWriter counts and hashes the bytes written to w. Writes fail once the size limit is exceeded or ctx
+// is cancelled.
+type digestWriter struct {
+	ctx       context.Context
+	w         io.Writer
+	hash      hash.Hash
+	size      int64
+	remaining int64
 }
 
-func (m *measured) Write(p []byte) (int, error) {
-	if err := m.ctx.Err(); err != nil {
+func (d *digestWriter) Write(p []byte) (int, error) {
+	if err := d.ctx.Err(); err != nil {
 		return 0, err
 	}
-	if m.left -= int64(len(p)); m.left < 0 {
+	if d.remaining -= int64(len(p)); d.remaining < 0 {
 		return 0, errTooLarge
 	}
-	n, err := m.w.Write(p)
-	m.size += int64(n)
-	m.hash.Write(p[:n])
+	n, err := d.w.Write(p)
+	d.size += int64(n)
+	d.hash.Write(p[:n])
 	return n, err
 }
 
-func (m *measured) digest() string { return "sha256:" + hex.EncodeToString(m.hash.Sum(nil)) }
+func (d *digestWriter) digest() string { return "sha256:" + hex.EncodeToString(d.hash.Sum(nil)) }
 
-// lookUp fixes what an upstream reference means now. The copying is part of publishing.
-func (r *run) lookUp(ctx context.Context, s plan.Step) (*staged, error) {
+// resolveUpstream pins an upstream image to its current digest. The image is copied in the publish phase.
+func (r *buildRun) resolveUpstream(ctx context.Context, s plan.Step) (*stagedArtifact, error) {
 	if r.builder.Registry == nil {
 		return nil, fault.Refused(ReasonUpstream, "start the builder with --store-credential", "an upstream image needs the mesh's registry")
 	}
-	if err := r.apart(ctx, "upstream", s.Artifact.Reference); err != nil {
+	if err := r.checkImageCycle(ctx, "upstream", s.Artifact.Reference); err != nil {
 		return nil, err
 	}
 	found, err := r.builder.Registry.Inspect(ctx, s.Artifact.Reference, s.Artifact.Platforms)
 	if err != nil {
-		return nil, unavailable(err)
+		return nil, upstreamFailure(err)
 	}
 	ref, err := registry.ParseReference(s.Artifact.Reference)
 	if err != nil {
 		return nil, fault.Failed(ReasonUpstream, "", "%w", err)
 	}
-	return &staged{
+	return &stagedArtifact{
 		upstream: ref.Host + "/" + ref.Path + "@" + found.Upstream,
 		built: schema.Built{
 			Kind: s.Artifact.Kind, Digest: found.Digest, Size: found.Size, MediaType: found.MediaType, Platforms: found.Platforms,

@@ -10,10 +10,10 @@ import (
 	"github.com/mesh-control/mesh/registry"
 )
 
-// toolchains gives the versions the recipe takes in.
-func (r *run) toolchains(ctx context.Context) (map[string]string, error) {
+// toolchainVersions returns the version of each toolchain that the module uses, by language.
+func (r *buildRun) toolchainVersions(ctx context.Context) (map[string]string, error) {
 	versions := map[string]string{}
-	languages, err := r.languages()
+	languages, err := r.bundleLanguages()
 	if err != nil {
 		return nil, err
 	}
@@ -22,17 +22,17 @@ func (r *run) toolchains(ctx context.Context) (map[string]string, error) {
 			continue
 		}
 		if c, ok := r.builder.Toolchains[language].(*toolchain.Container); ok {
-			if err := r.apart(ctx, language+" is compiled in", c.Image); err != nil {
+			if err := r.checkImageCycle(ctx, language+" toolchain image", c.Image); err != nil {
 				return nil, err
 			}
 		}
 		version, err := r.builder.Toolchains[language].Version(ctx)
 		var missing *registry.UnpublishedError
 		if errors.As(err, &missing) {
-			return nil, unavailable(fmt.Errorf("%s is compiled in an image of the mesh: %w", language, err))
+			return nil, upstreamFailure(fmt.Errorf("resolve the %s toolchain image: %w", language, err))
 		}
 		if err != nil {
-			return nil, fault.Failed(ReasonNoToolchain, "see that the toolchain of this builder works", "ask the %s toolchain for its version: %w", language, err)
+			return nil, fault.Failed(ReasonNoToolchain, "check that the builder's toolchain works", "get the %s toolchain's version: %w", language, err)
 		}
 		versions[language] = version
 	}

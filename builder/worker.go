@@ -15,81 +15,81 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// progressBuffer is how many lines may wait for the broker before newer ones are dropped. The
-// result has the log's tail whatever was dropped.
+// progressBuffer is the number of log lines that can be queued for the broker before new ones are dropped.
+// Dropping does not affect the log in the build result.
 const progressBuffer = 512
 
-// Worker takes builds from the queue, one at a time. A job is acknowledged only after the
-// broker confirmed its result, so a builder that dies leaves the job to another. A build that
-// outlasts the broker's patience with an acknowledgement goes on, and answers the request's
-// next delivery.
+// Worker consumes build jobs from the queue, one at a time. It acknowledges a job only after the broker has
+// confirmed the result, so the job of a crashed builder is redelivered. A build that exceeds the broker's
+// acknowledgement timeout keeps running and is reused for the redelivered job.
 type Worker struct {
 	Builder *Builder
 	Bus     *bus.Conn
 	Log     *slog.Logger
-	// Grace is how long a build goes on without its delivery; zero is DefaultGrace.
+	// Grace is how long a build keeps running while it waits for its job to be redelivered. Zero means
+	// DefaultGrace.
 	Grace time.Duration
 
-	current *underway
-	measure *metrics
+	current *activeBuild
+	metrics *metrics
 }
 
-// Measure counts builds where an operator's tools read them. It comes before Run.
+// Measure registers the worker's metrics. Call it before Run.
 func (w *Worker) Measure(registry prometheus.Registerer) {
-	w.measure = newMetrics(registry)
+	w.metrics = newMetrics(registry)
 }
 
-// Run works until the context ends. A build under way then is given back to the queue.
+// Run processes jobs until ctx is cancelled. A job that is then in progress is requeued.
 func (w *Worker) Run(ctx context.Context) error {
 	if w.Log == nil {
 		w.Log = slog.New(slog.DiscardHandler)
 	}
-	defer w.drop()
-	return w.Bus.Consume(ctx, bus.Builds, 1, w.handle)
+	defer w.stopCurrentBuild()
+	return w.Bus.Consume(ctx, bus.Builds, 1, w.handleDelivery)
 }
 
-// handle answers one delivery. Its context ends when the delivery's channel closes: then the
-// broker gives the request to a builder again. When that is this one the build has gone on;
-// until then it announces nothing, and without its request it ends.
-func (w *Worker) handle(ctx context.Context, d bus.Delivery) error {
-	u := w.take(ctx, d)
-	if u.wait(ctx) != nil {
-		return w.leave(u, context.Cause(ctx))
+// handleDelivery builds one job and publishes the result. ctx is cancelled when the delivery's channel
+// closes, after which the broker redelivers the job. The build continues meanwhile, but its result is
+// published only if this worker receives the job again within the grace period.
+func (w *Worker) handleDelivery(ctx context.Context, d bus.Delivery) error {
+	active := w.startOrResumeBuild(ctx, d)
+	if active.wait(ctx) != nil {
+		return w.requeueWithGrace(active, context.Cause(ctx))
 	}
-	result := u.result
-	if err := w.announce(ctx, d, result); err != nil {
-		return w.leave(u, err)
+	result := active.result
+	if err := w.publishResult(ctx, d, result); err != nil {
+		return w.requeueWithGrace(active, err)
 	}
-	w.drop()
-	w.Log.Info("build ended", "build", result.ID, "module", result.Module, "outcome", result.Outcome, "manifest", result.Digest)
+	w.stopCurrentBuild()
+	w.Log.Info("build finished", "build", result.ID, "module", result.Module, "outcome", result.Outcome, "manifest", result.Digest)
 	return nil
 }
 
-// build reads the job and makes it. What cannot be read is refused, with the correlation id
-// it came under.
-func (w *Worker) build(ctx context.Context, d bus.Delivery) schema.Result {
+// runJob parses the job and builds it. A malformed job is refused, using the delivery's correlation ID as the
+// build ID.
+func (w *Worker) runJob(ctx context.Context, d bus.Delivery) schema.Result {
 	job, err := schema.ParseJob("job", d.Body)
 	if err == nil && d.CorrelationID != "" && job.ID != d.CorrelationID {
-		err = fmt.Errorf("job %q came under the correlation id %q", job.ID, d.CorrelationID)
+		err = fmt.Errorf("job ID %q does not match the correlation ID %q", job.ID, d.CorrelationID)
 	}
 	if err != nil {
 		now := time.Now().UTC()
 		return schema.Result{
 			Schema: schema.Version, ID: d.CorrelationID, Outcome: schema.OutcomeRefused, Builder: w.Builder.Name, Started: now, Ended: now,
-			Error: &schema.BuildError{Reason: ReasonMalformedJob, Message: err.Error(), Remedy: "bring builder and controller to one release"},
+			Error: &schema.BuildError{Reason: ReasonMalformedJob, Message: err.Error(), Remedy: "upgrade the builder and controller to the same release"},
 		}
 	}
-	w.Log.Info("build begins", "build", job.ID, "repository", job.Repository, "path", job.Path, "attempt", d.Attempts)
-	live := w.progress(ctx, job.ID)
-	defer live.close()
-	// Progress goes on under the whole build's context: a cancelled build still says so.
-	building, stop := w.heedCancel(ctx, job.ID)
+	w.Log.Info("build started", "build", job.ID, "repository", job.Repository, "path", job.Path, "attempt", d.Attempts)
+	progress := w.startProgressSender(ctx, job.ID)
+	defer progress.close()
+	// Progress uses the outer context, so that a cancelled build can still send its last lines.
+	buildCtx, stop := w.watchCancellation(ctx, job.ID)
 	defer stop()
-	return w.Builder.Build(building, *job, live.send)
+	return w.Builder.Build(buildCtx, *job, progress.send)
 }
 
-// announce publishes the result and returns once the broker has it.
-func (w *Worker) announce(ctx context.Context, d bus.Delivery, result schema.Result) error {
+// publishResult publishes the result and waits for the broker's confirmation.
+func (w *Worker) publishResult(ctx context.Context, d bus.Delivery, result schema.Result) error {
 	if w.Builder.OnPhase != nil {
 		w.Builder.OnPhase(schema.PhaseAnnounce)
 	}
@@ -105,33 +105,33 @@ func (w *Worker) announce(ctx context.Context, d bus.Delivery, result schema.Res
 		Exchange: bus.Answers, Key: bus.KeyBuildResult, CorrelationID: id, Type: "build.result", Body: body,
 	})
 	if err != nil {
-		return fmt.Errorf("announce build %s: %w", result.ID, err)
+		return fmt.Errorf("publish result of build %s: %w", result.ID, err)
 	}
 	return nil
 }
 
-// live carries progress to the broker beside the build, so that a slow broker costs lines and
-// not time.
-type live struct {
+// progressSender publishes log lines in the background. If the broker is slow, it drops lines instead of
+// blocking the build.
+type progressSender struct {
 	lines   chan schema.Progress
 	dropped atomic.Int64
 	done    chan struct{}
 }
 
-func (w *Worker) progress(ctx context.Context, id string) *live {
-	l := &live{lines: make(chan schema.Progress, progressBuffer), done: make(chan struct{})}
+func (w *Worker) startProgressSender(ctx context.Context, id string) *progressSender {
+	s := &progressSender{lines: make(chan schema.Progress, progressBuffer), done: make(chan struct{})}
 	go func() {
-		defer close(l.done)
-		for p := range l.lines {
-			if n := l.dropped.Swap(0); n > 0 {
-				left := p
-				left.Line = fmt.Sprintf("… %d lines left out here", n)
-				w.sendProgress(ctx, id, left)
+		defer close(s.done)
+		for p := range s.lines {
+			if n := s.dropped.Swap(0); n > 0 {
+				notice := p
+				notice.Line = fmt.Sprintf("… %d lines omitted", n)
+				w.sendProgress(ctx, id, notice)
 			}
 			w.sendProgress(ctx, id, p)
 		}
 	}()
-	return l
+	return s
 }
 
 func (w *Worker) sendProgress(ctx context.Context, id string, p schema.Progress) {
@@ -142,21 +142,21 @@ func (w *Worker) sendProgress(ctx context.Context, id string, p schema.Progress)
 	err = w.Bus.Publish(ctx, bus.Message{
 		Exchange: bus.Answers, Key: bus.KeyBuildProgress(id), CorrelationID: id, Type: "build.progress", Body: body,
 	})
-	if err != nil && ctx.Err() == nil && !errors.Is(err, bus.ErrUnrouted) { // unrouted: nobody listens
-		w.Log.Debug("progress not sent", "build", id, "error", err)
+	if err != nil && ctx.Err() == nil && !errors.Is(err, bus.ErrUnrouted) { // ErrUnrouted means that there is no subscriber
+		w.Log.Debug("failed to publish build progress", "build", id, "error", err)
 	}
 }
 
-func (l *live) send(p schema.Progress) {
+func (s *progressSender) send(p schema.Progress) {
 	select {
-	case l.lines <- p:
+	case s.lines <- p:
 	default:
-		l.dropped.Add(1)
+		s.dropped.Add(1)
 	}
 }
 
-// close waits until what was said is sent, so that no progress comes after the result.
-func (l *live) close() {
-	close(l.lines)
-	<-l.done
+// close flushes the queued lines, so that no progress arrives after the result.
+func (s *progressSender) close() {
+	close(s.lines)
+	<-s.done
 }

@@ -17,15 +17,15 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// The tests of this file share the one queue of builds and do not run in parallel.
+// These tests share the broker's build queue, so they do not run in parallel.
 
-// work runs a worker until the test ends, or until stop is called.
-func work(t *testing.T, r *rig, conn *bus.Conn) (stop func()) {
+// startWorker runs a worker until the test ends, or until stop is called.
+func startWorker(t *testing.T, r *rig, conn *bus.Conn) (stop func()) {
 	t.Helper()
-	return run(t, &builder.Worker{Builder: r.Builder, Bus: conn})
+	return runWorker(t, &builder.Worker{Builder: r.Builder, Bus: conn})
 }
 
-func run(t *testing.T, worker *builder.Worker) (stop func()) {
+func runWorker(t *testing.T, worker *builder.Worker) (stop func()) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
@@ -43,10 +43,10 @@ func run(t *testing.T, worker *builder.Worker) (stop func()) {
 	return stop
 }
 
-func TestS1_033_ResultCarriesTheIDOfItsRequestHoweverItEnded(t *testing.T) {
+func TestResultHasJobIDForEachOutcome(t *testing.T) {
 	mesh := buildertest.New(t)
 	r := newRig(t, "one", registrytest.Start(t))
-	work(t, r, mesh.Dial(mesh.BuilderURL("one")))
+	startWorker(t, r, mesh.Dial(mesh.BuilderURL("one")))
 	repo := testenv.Git(t)
 	writeSite(repo, "modules/a", "a")
 	repo.Commit("a module")
@@ -56,9 +56,9 @@ func TestS1_033_ResultCarriesTheIDOfItsRequestHoweverItEnded(t *testing.T) {
 	mesh.Order(schema.Job{ID: "bad", Repository: url, Path: "modules/none"})
 	mesh.Order(schema.Job{ID: "local", Repository: repo.Bare, Path: "modules/a"})
 	for range 3 {
-		result := mesh.Next() // which also compares the message's correlation id
+		result := mesh.Next() // the fixture also checks the correlation ID
 		if result.Outcome != want[result.ID] {
-			t.Errorf("%s: %s %+v", result.ID, result.Outcome, result.Error)
+			t.Errorf("build %s: outcome = %s (%+v), want %s", result.ID, result.Outcome, result.Error, want[result.ID])
 		}
 		delete(want, result.ID)
 	}
@@ -68,15 +68,15 @@ func TestS1_033_ResultCarriesTheIDOfItsRequestHoweverItEnded(t *testing.T) {
 	mesh.Settled()
 }
 
-// A request may name a queue to answer to; nobody looks at it.
-func TestS1_038_TheResultComesThroughTheMeshExchangeWhateverTheRequestNames(t *testing.T) {
+// Results always go to the mesh's exchange, even if the job names a reply queue.
+func TestWorkerIgnoresReplyTo(t *testing.T) {
 	mesh := buildertest.New(t)
 	if err := bus.Declare(t.Context(), mesh.Controller, bus.NodeTopology("elsewhere")); err != nil {
 		t.Fatal(err)
 	}
 	queue := bus.CommandQueue("elsewhere")
 	r := newRig(t, "one", registrytest.Start(t))
-	work(t, r, mesh.Dial(mesh.BuilderURL("one")))
+	startWorker(t, r, mesh.Dial(mesh.BuilderURL("one")))
 	err := mesh.Controller.Publish(t.Context(), bus.Message{
 		Exchange: bus.Orders, Key: bus.KeyBuildRequest, CorrelationID: "named", ReplyTo: queue,
 		Body: []byte(`{"schema": 1, "id": "named", "repository": "http://127.0.0.1:1/none.git", "path": ""}`),
@@ -84,16 +84,16 @@ func TestS1_038_TheResultComesThroughTheMeshExchangeWhateverTheRequestNames(t *t
 	if err != nil {
 		t.Fatal(err)
 	}
-	if result := mesh.Next(); result.ID != "named" { // which also looks by which exchange it came
-		t.Errorf("the result of %s", result.ID)
+	if result := mesh.Next(); result.ID != "named" { // the fixture also checks the exchange
+		t.Errorf("result ID = %s, want named", result.ID)
 	}
 	mesh.Settled()
 	if state, err := mesh.Controller.Inspect(t.Context(), queue); err != nil || state.Ready != 0 {
-		t.Errorf("the queue it named has %+v, %v", state, err)
+		t.Errorf("reply queue = %+v, %v; want empty", state, err)
 	}
 }
 
-func TestS1_043_OneBuilderRunsOneBuildAtATime(t *testing.T) {
+func TestWorkerRunsOneBuildAtATime(t *testing.T) {
 	mesh := buildertest.New(t)
 	r := newRig(t, "one", registrytest.Start(t))
 	repo := testenv.Git(t)
@@ -105,26 +105,26 @@ func TestS1_043_OneBuilderRunsOneBuildAtATime(t *testing.T) {
 	for i := range jobs {
 		mesh.Order(schema.Job{ID: fmt.Sprintf("job-%d", i), Repository: repo.URL(), Path: fmt.Sprintf("m%d", i)})
 	}
-	begun := 0
+	started := 0
 	r.OnPhase = func(p schema.Phase) {
 		if p != schema.PhaseBuild {
 			return
 		}
-		// Those not begun wait in the queue: none is at the builder unacknowledged beside this one.
-		begun++
+		// The worker must not prefetch: every job that has not started is still ready in the queue.
+		started++
 		state, err := mesh.Controller.Inspect(context.Background(), bus.Builds)
-		if err != nil || state.Ready != jobs-begun {
-			t.Errorf("build %d: %+v in the queue, %v", begun, state, err)
+		if err != nil || state.Ready != jobs-started {
+			t.Errorf("during build %d: queue = %+v, %v; want all remaining jobs ready", started, state, err)
 		}
 	}
-	work(t, r, mesh.Dial(mesh.BuilderURL("one")))
+	startWorker(t, r, mesh.Dial(mesh.BuilderURL("one")))
 	var results []schema.Result
 	for range jobs {
 		results = append(results, mesh.Next())
 	}
 	for i, a := range results {
 		if a.Outcome != schema.OutcomeBuilt || !a.Started.Before(a.Ended) {
-			t.Errorf("%s: %s %v %v", a.ID, a.Outcome, a.Started, a.Ended)
+			t.Errorf("build %s: outcome = %s from %v to %v, want built with a positive duration", a.ID, a.Outcome, a.Started, a.Ended)
 		}
 		for _, b := range results[:i] {
 			if a.Started.Before(b.Ended) && b.Started.Before(a.Ended) {
@@ -135,7 +135,7 @@ func TestS1_043_OneBuilderRunsOneBuildAtATime(t *testing.T) {
 	mesh.Settled()
 }
 
-func TestS1_044_FailedBuildSaysWhyToWhoeverAsked(t *testing.T) {
+func TestRequesterReceivesProgressAndFailure(t *testing.T) {
 	mesh := buildertest.New(t)
 	r := newRig(t, "one", registrytest.Start(t)).withBuildKit()
 	repo := testenv.Git(t)
@@ -150,18 +150,18 @@ func TestS1_044_FailedBuildSaysWhyToWhoeverAsked(t *testing.T) {
 	done := make(chan error, 1)
 	go func() { done <- replies.Run(ctx) }()
 	defer func() { cancel(); <-done }()
-	answers, stop, err := replies.Ask(ctx, "why")
+	responses, stop, err := replies.Ask(ctx, "why")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = stop(context.Background()) }()
-	work(t, r, mesh.Dial(mesh.BuilderURL("one")))
+	startWorker(t, r, mesh.Dial(mesh.BuilderURL("one")))
 	mesh.Order(schema.Job{ID: "why", Repository: repo.URL()})
 
 	phases := map[schema.Phase]bool{}
 	var result *schema.Result
 	for result == nil {
-		d := <-answers
+		d := <-responses
 		if d.Key == bus.KeyBuildResult {
 			if result, err = schema.ParseResult("result", d.Body); err != nil {
 				t.Fatal(err)
@@ -171,11 +171,11 @@ func TestS1_044_FailedBuildSaysWhyToWhoeverAsked(t *testing.T) {
 		phases[progressPhase(t, d.Body)] = true
 	}
 	if result.Outcome != schema.OutcomeFailed || result.Error == nil || result.Error.Reason != builder.ReasonImage {
-		t.Fatalf("outcome %s %+v", result.Outcome, result.Error)
+		t.Fatalf("outcome = %s (%+v), want ImageBuildFailed", result.Outcome, result.Error)
 	}
 	for _, text := range []string{result.Error.Message, result.Log} {
 		if !strings.Contains(text, "nowhere-to-be-found") {
-			t.Errorf("%q does not say why", text)
+			t.Errorf("%q does not name the missing file", text)
 		}
 	}
 	if result.Error.Remedy == "" {
@@ -183,7 +183,7 @@ func TestS1_044_FailedBuildSaysWhyToWhoeverAsked(t *testing.T) {
 	}
 	for _, phase := range []schema.Phase{schema.PhaseClone, schema.PhaseRead, schema.PhasePlan, schema.PhaseBuild} {
 		if !phases[phase] {
-			t.Errorf("no progress of phase %s reached the asker", phase)
+			t.Errorf("received no progress for phase %s", phase)
 		}
 	}
 	mesh.Next()
@@ -201,10 +201,10 @@ func progressPhase(t *testing.T, body []byte) schema.Phase {
 	return ""
 }
 
-func TestS1_045_RequestThatCannotBeReadEndsInARefusal(t *testing.T) {
+func TestWorkerRefusesMalformedJobs(t *testing.T) {
 	mesh := buildertest.New(t)
 	r := newRig(t, "one", registrytest.Start(t))
-	work(t, r, mesh.Dial(mesh.BuilderURL("one")))
+	startWorker(t, r, mesh.Dial(mesh.BuilderURL("one")))
 	repo := testenv.Git(t)
 	writeSite(repo, ".", "a")
 	repo.Commit("a module")
@@ -217,70 +217,70 @@ func TestS1_045_RequestThatCannotBeReadEndsInARefusal(t *testing.T) {
 		mesh.Send(id, []byte(body))
 		result := mesh.Next()
 		if result.ID != id || result.Outcome != schema.OutcomeRefused || result.Error.Reason != builder.ReasonMalformedJob {
-			t.Errorf("%s: %s %s %+v", id, result.ID, result.Outcome, result.Error)
+			t.Errorf("job %s: result %s has outcome %s (%+v), want refused with MalformedJob", id, result.ID, result.Outcome, result.Error)
 		}
 	}
 	mesh.Settled()
 }
 
-func TestS1_041_RequestIsUnacknowledgedUntilItsResultIsConfirmed(t *testing.T) {
+func TestJobIsAcknowledgedOnlyAfterResultIsConfirmed(t *testing.T) {
 	mesh := buildertest.New(t)
-	line := testenv.StartRelay(t, "127.0.0.1:0", mesh.Host)
+	relay := testenv.StartRelay(t, "127.0.0.1:0", mesh.Host)
 	r := newRig(t, "one", registrytest.Start(t))
-	// From the announcement on the builder hears nothing from the broker: its result arrives
-	// and the confirmation does not.
+	// From the announce phase on, drop traffic from the broker. The result is delivered, but its confirmation
+	// is lost.
 	r.OnPhase = func(p schema.Phase) {
 		if p == schema.PhaseAnnounce {
-			line.Deafen()
+			relay.Deafen()
 		}
 	}
-	conn := mesh.Dial(strings.Replace(mesh.BuilderURL("one"), mesh.Host, line.Address, 1))
-	// Every channel the connection may publish on is open before that: opening one takes an answer.
+	conn := mesh.Dial(strings.Replace(mesh.BuilderURL("one"), mesh.Host, relay.Address, 1))
+	// Open all publishing channels first, because opening one needs a response from the broker.
 	for range 64 {
 		err := conn.Publish(t.Context(), bus.Message{Exchange: bus.Answers, Key: bus.KeyBuildProgress("warm"), Body: []byte("{}")})
 		if !errors.Is(err, bus.ErrUnrouted) {
 			t.Fatal(err)
 		}
 	}
-	stop := work(t, r, conn)
+	stop := startWorker(t, r, conn)
 	repo := testenv.Git(t)
 	writeSite(repo, ".", "a")
 	repo.Commit("a module")
 	mesh.Order(schema.Job{ID: "safe", Repository: repo.URL()})
 	if result := mesh.Next(); result.Outcome != schema.OutcomeBuilt {
-		t.Fatalf("%s %+v", result.Outcome, result.Error)
+		t.Fatalf("outcome = %s (%+v), want built", result.Outcome, result.Error)
 	}
-	// Had it been acknowledged it would be gone; it comes to the next reader when the builder goes.
-	line.Cut()
+	// The job is still unacknowledged, so the broker redelivers it when the builder disconnects.
+	relay.Cut()
 	stop()
-	again := make(chan bus.Delivery, 1)
-	mesh.Receive(bus.Builds, func(d bus.Delivery) { again <- d })
+	redelivered := make(chan bus.Delivery, 1)
+	mesh.Receive(bus.Builds, func(d bus.Delivery) { redelivered <- d })
 	select {
-	case d := <-again:
+	case d := <-redelivered:
 		if d.CorrelationID != "safe" || !d.Redelivered {
-			t.Errorf("delivery %+v", d)
+			t.Errorf("delivery = %+v, want job safe, redelivered", d)
 		}
 	case <-timeout():
-		t.Fatal("the request is gone although its result was never confirmed")
+		t.Fatal("the job was not redelivered, although its result was never confirmed")
 	}
 }
 
-func TestCredentialsAppearNowhere(t *testing.T) {
+func TestResultRedactsCredentials(t *testing.T) {
 	mesh := buildertest.New(t)
 	r := newRig(t, "one", registrytest.Start(t))
 	const canary = "canary-3141592653"
 	r.Open = func(string, schema.Sealed) ([]byte, error) {
 		return []byte(`{"user": "u", "password": "` + canary + `"}`), nil
 	}
-	work(t, r, mesh.Dial(mesh.BuilderURL("one")))
+	startWorker(t, r, mesh.Dial(mesh.BuilderURL("one")))
 	sealed := map[string]schema.Sealed{"one": {Recipient: "sha256:" + strings.Repeat("0", 64), Info: "x", Data: []byte("x")}}
 	mesh.Order(schema.Job{ID: "a", Repository: "http://token-" + canary + "@127.0.0.1:1/x.git", Credentials: sealed})
 	mesh.Order(schema.Job{ID: "b", Repository: "http://127.0.0.1:1/" + canary + ".git", Credentials: sealed})
-	// An address with a token in it is refused unread; the other is tried.
+	// The URL with an embedded token is rejected without connecting. The other one fails to connect.
 	for _, reason := range []string{clone.ReasonAddress, clone.ReasonUnreachable} {
 		result := mesh.Next()
 		if result.Error == nil || result.Error.Reason != reason {
-			t.Errorf("%s %+v", result.Outcome, result.Error)
+			t.Errorf("outcome = %s (%+v), want reason %s", result.Outcome, result.Error, reason)
 		}
 		if text := fmt.Sprintf("%+v %+v", result.Error, result.Log); strings.Contains(text, canary) {
 			t.Errorf("a credential is in the result: %s", text)

@@ -29,23 +29,23 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-func program(name, text string) archive.Entry {
+func executableEntry(name, text string) archive.Entry {
 	e := archive.Text(name, text)
 	e.Kind = archive.Executable
 	return e
 }
 
-func link(name, target string) archive.Entry {
+func linkEntry(name, target string) archive.Entry {
 	return archive.Entry{Name: name, Kind: archive.Link, Target: target}
 }
 
-// sample has everything an archive may hold, names the order of which is easily got wrong,
-// a name and a link longer than ustar has room for, and one outside ASCII.
-func sample() []archive.Entry {
+// sampleEntries covers every entry kind, names that are easy to sort wrongly, a name and a link target too
+// long for ustar, and a non-ASCII name.
+func sampleEntries() []archive.Entry {
 	long := strings.Repeat("long/", 40) + strings.Repeat("n", 120)
 	return []archive.Entry{
-		archive.Text("a.txt", "a"), archive.Text("a/x", "x"), archive.Text("a-b", "ab"), program("bin/run", "#!/bin/sh\n"),
-		link("bin/link", "../a/x"), link("dangling", "nowhere"), archive.Text(long, "deep"), link("l", long),
+		archive.Text("a.txt", "a"), archive.Text("a/x", "x"), archive.Text("a-b", "ab"), executableEntry("bin/run", "#!/bin/sh\n"),
+		linkEntry("bin/link", "../a/x"), linkEntry("dangling", "nowhere"), archive.Text(long, "deep"), linkEntry("l", long),
 		archive.Text("zz/\u00fcml\u00e4ut", "utf-8"), {Name: "empty", Kind: archive.Directory}, archive.Text("none", ""),
 	}
 }
@@ -64,47 +64,48 @@ func digest(data []byte) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// goldenSample is the digest of sample. It may never change: nodes would be behind for nothing.
+// goldenSample is the digest of sampleEntries. It must never change, or unchanged modules would be
+// redeployed.
 const goldenSample = "5961173dfa5bd04db870073680d787b214e42ad494858448e071b57e8e9ad6c9"
 
-func TestS1_091_ArchiveHasTheGoldenDigest(t *testing.T) {
+func TestPackGoldenDigest(t *testing.T) {
 	t.Parallel()
-	if got := digest(pack(t, sample())); got != goldenSample {
+	if got := digest(pack(t, sampleEntries())); got != goldenSample {
 		t.Errorf("digest %s, want %s", got, goldenSample)
 	}
 }
 
-func TestS1_088_EntriesAreInOneOrderWhateverTheirOrderWas(t *testing.T) {
+func TestPackSortsEntries(t *testing.T) {
 	t.Parallel()
-	want := pack(t, sample())
+	want := pack(t, sampleEntries())
 	for range 20 {
-		shuffled := sample()
+		shuffled := sampleEntries()
 		rand.Shuffle(len(shuffled), func(i, j int) { shuffled[i], shuffled[j] = shuffled[j], shuffled[i] })
 		if !bytes.Equal(pack(t, shuffled), want) {
 			t.Fatal("the order of entries changes the archive")
 		}
 	}
 	var names []string
-	for _, h := range headers(t, want) {
+	for _, h := range readHeaders(t, want) {
 		names = append(names, h.Name)
 	}
-	if !slices.IsSorted(names) || len(names) < len(sample()) {
+	if !slices.IsSorted(names) || len(names) < len(sampleEntries()) {
 		t.Errorf("names are not sorted by bytes: %q", names)
 	}
 }
 
-func TestS1_089_EntriesHaveNoTime(t *testing.T) {
+func TestPackOmitsTimestamps(t *testing.T) {
 	t.Parallel()
-	for _, h := range headers(t, pack(t, sample())) {
+	for _, h := range readHeaders(t, pack(t, sampleEntries())) {
 		if !h.ModTime.Equal(time.Unix(0, 0)) || !h.AccessTime.IsZero() || !h.ChangeTime.IsZero() {
 			t.Errorf("%s has a time: %v %v %v", h.Name, h.ModTime, h.AccessTime, h.ChangeTime)
 		}
 	}
 }
 
-func TestS1_090_EntriesHaveNoOwnerAndNoOriginalPath(t *testing.T) {
+func TestPackOmitsOwnersAndSourcePaths(t *testing.T) {
 	t.Parallel()
-	for _, h := range headers(t, pack(t, sample())) {
+	for _, h := range readHeaders(t, pack(t, sampleEntries())) {
 		if h.Uid != 0 || h.Gid != 0 || h.Uname != "" || h.Gname != "" {
 			t.Errorf("%s has an owner: %+v", h.Name, h)
 		}
@@ -113,13 +114,13 @@ func TestS1_090_EntriesHaveNoOwnerAndNoOriginalPath(t *testing.T) {
 		}
 		for key := range h.PAXRecords {
 			if key != "path" && key != "linkpath" {
-				t.Errorf("%s has the record %s", h.Name, key)
+				t.Errorf("%s has unexpected PAX record %s", h.Name, key)
 			}
 		}
 	}
 }
 
-func headers(t testing.TB, data []byte) []*tar.Header {
+func readHeaders(t testing.TB, data []byte) []*tar.Header {
 	t.Helper()
 	var all []*tar.Header
 	for r := tar.NewReader(bytes.NewReader(data)); ; {
@@ -134,18 +135,18 @@ func headers(t testing.TB, data []byte) []*tar.Header {
 	}
 }
 
-func TestUnpackGivesWhatWasPacked(t *testing.T) {
+func TestPackUnpackRoundTrip(t *testing.T) {
 	t.Parallel()
-	data := pack(t, sample())
+	data := pack(t, sampleEntries())
 	dir := filepath.Join(t.TempDir(), "out")
 	if err := archive.Unpack(bytes.NewReader(data), dir, int64(len(data)), 0); err != nil {
 		t.Fatal(err)
 	}
 	want := map[string]string{}
-	for _, h := range headers(t, data) {
+	for _, h := range readHeaders(t, data) {
 		want[strings.TrimSuffix(h.Name, "/")] = fs.FileMode(h.Mode).Perm().String()
 	}
-	for _, e := range sample() {
+	for _, e := range sampleEntries() {
 		full := filepath.Join(dir, e.Name)
 		info, err := os.Lstat(full)
 		if err != nil {
@@ -155,11 +156,11 @@ func TestUnpackGivesWhatWasPacked(t *testing.T) {
 		switch e.Kind {
 		case archive.Link:
 			if got, _ := os.Readlink(full); got != e.Target {
-				t.Errorf("%s leads to %q", e.Name, got)
+				t.Errorf("%s: target = %q, want %q", e.Name, got, e.Target)
 			}
 		case archive.Directory:
 			if info.Mode().Perm() != 0o755 {
-				t.Errorf("%s has mode %v", e.Name, info.Mode())
+				t.Errorf("%s has mode %v, want 0755", e.Name, info.Mode())
 			}
 		default:
 			if info.Mode().Perm().String() != want[e.Name] {
@@ -168,14 +169,14 @@ func TestUnpackGivesWhatWasPacked(t *testing.T) {
 			r, _ := e.Open()
 			text, _ := io.ReadAll(r)
 			if got, err := os.ReadFile(full); err != nil || !bytes.Equal(got, text) {
-				t.Errorf("%s holds %q, %v", e.Name, got, err)
+				t.Errorf("%s: content = %q, %v; want %q", e.Name, got, err, text)
 			}
 		}
 		delete(want, e.Name)
 	}
 	for name := range want {
 		if info, err := os.Stat(filepath.Join(dir, name)); err != nil || !info.IsDir() || info.Mode().Perm() != 0o755 {
-			t.Errorf("%s: %v %v", name, info, err)
+			t.Errorf("stat %s = %v, %v; want a directory with mode 0755", name, info, err)
 		}
 	}
 }
@@ -183,25 +184,25 @@ func TestUnpackGivesWhatWasPacked(t *testing.T) {
 func TestUnpackDropsLeadingComponents(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	data := pack(t, []archive.Entry{archive.Text("top/a/x", "x"), link("top/l", "a/x")})
+	data := pack(t, []archive.Entry{archive.Text("top/a/x", "x"), linkEntry("top/l", "a/x")})
 	if err := archive.Unpack(bytes.NewReader(data), dir, 1<<20, 1); err != nil {
 		t.Fatal(err)
 	}
 	if text, err := os.ReadFile(filepath.Join(dir, "l")); err != nil || string(text) != "x" {
-		t.Errorf("%q, %v", text, err)
+		t.Errorf("content = %q, %v; want x", text, err)
 	}
 	err := archive.Unpack(bytes.NewReader(data), t.TempDir(), 1<<20, 2)
 	wantRefusal(t, err, "leading components")
 }
 
-func TestUnpackRefusesADirectoryInUse(t *testing.T) {
+func TestUnpackRefusesNonEmptyDirectory(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "mine"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := archive.Unpack(bytes.NewReader(pack(t, sample())), dir, 1<<20, 0); err == nil {
-		t.Error("unpacked over somebody's file")
+	if err := archive.Unpack(bytes.NewReader(pack(t, sampleEntries())), dir, 1<<20, 0); err == nil {
+		t.Error("Unpack accepted a non-empty directory")
 	}
 }
 
@@ -209,11 +210,11 @@ func wantRefusal(t testing.TB, err error, text string) {
 	t.Helper()
 	var r *archive.Refused
 	if !errors.As(err, &r) || !strings.Contains(err.Error(), text) {
-		t.Errorf("error %v, want a refusal saying %q", err, text)
+		t.Errorf("error = %v, want a Refused error containing %q", err, text)
 	}
 }
 
-func TestPackRefusesWhatHostsWould(t *testing.T) {
+func TestPackRefusesInvalidEntries(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		entries []archive.Entry
@@ -222,23 +223,26 @@ func TestPackRefusesWhatHostsWould(t *testing.T) {
 		"absolute":       {[]archive.Entry{archive.Text("/etc/passwd", "")}, "absolute"},
 		"up":             {[]archive.Entry{archive.Text("a/../../b", "")}, `".."`},
 		"unclean":        {[]archive.Entry{archive.Text("a//b", "")}, "clean"},
-		"nothing":        {[]archive.Entry{archive.Text("", "")}, "not a name"},
+		"empty name":     {[]archive.Entry{archive.Text("", "")}, "not a valid file name"},
 		"twice":          {[]archive.Entry{archive.Text("a", ""), archive.Text("a", "")}, "twice"},
 		"file and dir":   {[]archive.Entry{archive.Text("a", ""), archive.Text("a/b", "")}, "twice"},
 		"case":           {[]archive.Entry{archive.Text("Read", ""), archive.Text("read", "")}, "only in case"},
 		"case of dir":    {[]archive.Entry{archive.Text("A/x", ""), archive.Text("a/y", "")}, "only in case"},
-		"link absolute":  {[]archive.Entry{link("l", "/etc")}, "absolute"},
-		"link up":        {[]archive.Entry{link("d/l", "../../x")}, "outside"},
-		"link by link":   {[]archive.Entry{link("a/b/up", "../.."), link("m", "a/b/up/../x")}, "outside"},
-		"link circle":    {[]archive.Entry{link("a", "b"), link("b", "a")}, "never ends"},
-		"link empty":     {[]archive.Entry{link("a", "")}, "nothing"},
-		"through a link": {[]archive.Entry{link("a", "b"), archive.Text("a/x", "")}, "twice"},
+		"link absolute":  {[]archive.Entry{linkEntry("l", "/etc")}, "absolute"},
+		"link up":        {[]archive.Entry{linkEntry("d/l", "../../x")}, "outside"},
+		"link by link":   {[]archive.Entry{linkEntry("a/b/up", "../.."), linkEntry("m", "a/b/up/../x")}, "outside"},
+		"link loop":      {[]archive.Entry{linkEntry("a", "b"), linkEntry("b", "a")}, "too many levels of symbolic links"},
+		"link empty":     {[]archive.Entry{linkEntry("a", "")}, "empty target"},
+		"through a link": {[]archive.Entry{linkEntry("a", "b"), archive.Text("a/x", "")}, "twice"},
 		"long component": {[]archive.Entry{archive.Text("a/"+strings.Repeat("x", 256), "")}, "255 bytes"},
 		"long path":      {[]archive.Entry{archive.Text(strings.Repeat("x/", 2048)+"x", "")}, "4096 bytes"},
-		"long target":    {[]archive.Entry{link("a", strings.Repeat("./", 2048)+"b")}, "4096 bytes"},
-		"long way":       {[]archive.Entry{link("a", strings.Repeat("b/", 600)+"c"), link(strings.Repeat("b/", 600)+"c", strings.Repeat("../", 600)+"d/"+strings.Repeat("e/", 500))}, "never ends"},
-		"many names":     {manyNames(), "64 MiB"},
-		"not UTF-8":      {[]archive.Entry{archive.Text("\xff", "")}, "UTF-8"},
+		"long target":    {[]archive.Entry{linkEntry("a", strings.Repeat("./", 2048)+"b")}, "4096 bytes"},
+		"long resolution": {[]archive.Entry{
+			linkEntry("a", strings.Repeat("b/", 600)+"c"),
+			linkEntry(strings.Repeat("b/", 600)+"c", strings.Repeat("../", 600)+"d/"+strings.Repeat("e/", 500)),
+		}, "too many path components"},
+		"many names": {entriesOverNameLimit(), "64 MiB"},
+		"not UTF-8":  {[]archive.Entry{archive.Text("\xff", "")}, "UTF-8"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -250,8 +254,8 @@ func TestPackRefusesWhatHostsWould(t *testing.T) {
 	}
 }
 
-// manyNames are names that together are more than an archive may have.
-func manyNames() []archive.Entry {
+// entriesOverNameLimit returns entries whose names together exceed archive.MaxNames.
+func entriesOverNameLimit() []archive.Entry {
 	deep := strings.Repeat(strings.Repeat("x", 250)+"/", 15)
 	var all []archive.Entry
 	for i := range archive.MaxNames / len(deep) {
@@ -260,11 +264,11 @@ func manyNames() []archive.Entry {
 	return all
 }
 
-// A way that is long and whose links all lead inside is no reason to refuse.
+// Deep paths are valid as long as their links stay inside the archive.
 func TestDeepTreesArePackedAndUnpacked(t *testing.T) {
 	t.Parallel()
 	deep := strings.Repeat("x/", 300)
-	entries := []archive.Entry{archive.Text(deep+"file", "down here"), link("link", deep+"file")}
+	entries := []archive.Entry{archive.Text(deep+"file", "down here"), linkEntry("link", deep+"file")}
 	for i := range 20 {
 		entries = append(entries, archive.Text(fmt.Sprint(deep, "n", i), ""))
 	}
@@ -277,11 +281,11 @@ func TestDeepTreesArePackedAndUnpacked(t *testing.T) {
 		t.Fatal(err)
 	}
 	if text, err := os.ReadFile(filepath.Join(dir, "link")); err != nil || string(text) != "down here" {
-		t.Errorf("through the link: %q %v", text, err)
+		t.Errorf("content through the link = %q, %v; want the file's", text, err)
 	}
 }
 
-func TestPackNoticesAChangedSize(t *testing.T) {
+func TestPackRejectsWrongSize(t *testing.T) {
 	t.Parallel()
 	for _, size := range []int64{1, 5} {
 		e := archive.Text("a", "abc")
@@ -324,7 +328,7 @@ func TestUnpackRefuses(t *testing.T) {
 			t.Parallel()
 			root := t.TempDir()
 			dir := filepath.Join(root, "in", "here")
-			err := archive.Unpack(bytes.NewReader(raw(t, c.headers)), dir, 1<<20, 0)
+			err := archive.Unpack(bytes.NewReader(rawTar(t, c.headers)), dir, 1<<20, 0)
 			wantRefusal(t, err, c.text)
 			if _, err := os.Lstat(filepath.Join(root, "x")); err == nil {
 				t.Error("something was written outside")
@@ -333,13 +337,13 @@ func TestUnpackRefuses(t *testing.T) {
 	}
 }
 
-func raw(t testing.TB, headers []*tar.Header) []byte {
+func rawTar(t testing.TB, headers []*tar.Header) []byte {
 	t.Helper()
 	var b bytes.Buffer
 	w := tar.NewWriter(&b)
 	for _, h := range headers {
 		if h.PAXRecords != nil {
-			// The writer refuses to write what must be refused: put it in by name.
+			// tar.Writer does not write sparse records, so use a placeholder key and replace it below.
 			h = &tar.Header{Typeflag: h.Typeflag, Name: h.Name, Format: tar.FormatPAX, PAXRecords: map[string]string{"XXX.sparse.x": "1"}}
 		}
 		if err := w.WriteHeader(h); err != nil {
@@ -354,7 +358,7 @@ func raw(t testing.TB, headers []*tar.Header) []byte {
 
 func TestUnpackAcceptsDotSlashAndInnerLinks(t *testing.T) {
 	t.Parallel()
-	data := raw(t, []*tar.Header{
+	data := rawTar(t, []*tar.Header{
 		{Typeflag: tar.TypeDir, Name: "./", Mode: 0o700}, {Typeflag: tar.TypeDir, Name: "./a/", Mode: 0o700},
 		{Typeflag: tar.TypeReg, Name: "./a/x", Mode: 0o600}, {Typeflag: tar.TypeSymlink, Name: "./a/l", Linkname: "./x"},
 		{Typeflag: tar.TypeSymlink, Name: "./up", Linkname: "a/../a/l"},
@@ -369,7 +373,7 @@ func TestUnpackAcceptsDotSlashAndInnerLinks(t *testing.T) {
 	}
 }
 
-func TestUnpackStopsAtTheAnnouncedSize(t *testing.T) {
+func TestUnpackEnforcesSizeLimit(t *testing.T) {
 	t.Parallel()
 	data := pack(t, []archive.Entry{archive.Text("big", strings.Repeat("x", 1<<16))})
 	if err := archive.Unpack(bytes.NewReader(data), t.TempDir(), int64(len(data)), 0); err != nil {
@@ -378,15 +382,15 @@ func TestUnpackStopsAtTheAnnouncedSize(t *testing.T) {
 	for _, limit := range []int64{0, 100, 1 << 16, int64(len(data)) - 1} {
 		err := archive.Unpack(bytes.NewReader(data), t.TempDir(), limit, 0)
 		if !errors.Is(err, archive.ErrTooLarge) {
-			t.Errorf("limit %d: %v", limit, err)
+			t.Errorf("limit %d: error = %v, want ErrTooLarge", limit, err)
 		}
 	}
 }
 
-func TestUmaskHasNoSay(t *testing.T) {
+func TestPackAndUnpackIgnoreUmask(t *testing.T) {
 	old := syscall.Umask(0o077)
 	defer syscall.Umask(old)
-	data := pack(t, sample())
+	data := pack(t, sampleEntries())
 	if got := digest(data); got != goldenSample {
 		t.Errorf("umask changes the archive: %s", got)
 	}
@@ -396,20 +400,20 @@ func TestUmaskHasNoSay(t *testing.T) {
 	}
 	for name, want := range map[string]fs.FileMode{"a": 0o755, "a/x": 0o644, "bin/run": 0o755, "empty": 0o755} {
 		if info, err := os.Stat(filepath.Join(dir, name)); err != nil || info.Mode().Perm() != want {
-			t.Errorf("%s: %v %v", name, info, err)
+			t.Errorf("stat %s = %v, %v; want mode %v", name, info, err, want)
 		}
 	}
 }
 
 func FuzzUnpack(f *testing.F) {
-	f.Add(pack(f, sample()), uint8(0))
-	f.Add(raw(f, []*tar.Header{{Typeflag: tar.TypeSymlink, Name: "d", Linkname: ".."}, {Typeflag: tar.TypeReg, Name: "d/x"}}), uint8(0))
-	f.Add(raw(f, []*tar.Header{{Typeflag: tar.TypeReg, Name: "../x"}}), uint8(1))
+	f.Add(pack(f, sampleEntries()), uint8(0))
+	f.Add(rawTar(f, []*tar.Header{{Typeflag: tar.TypeSymlink, Name: "d", Linkname: ".."}, {Typeflag: tar.TypeReg, Name: "d/x"}}), uint8(0))
+	f.Add(rawTar(f, []*tar.Header{{Typeflag: tar.TypeReg, Name: "../x"}}), uint8(1))
 	f.Fuzz(func(t *testing.T, data []byte, strip uint8) {
 		root := t.TempDir()
 		dir := filepath.Join(root, "in")
 		if archive.Unpack(bytes.NewReader(data), dir, int64(len(data)), int(strip%4)) == nil {
-			checkInside(t, dir)
+			checkSafeTree(t, dir)
 		}
 		if names, err := os.ReadDir(root); err != nil || len(names) > 1 {
 			t.Fatalf("written outside: %v %v", names, err)
@@ -417,19 +421,19 @@ func FuzzUnpack(f *testing.F) {
 	})
 }
 
-// checkInside fails when anything in dir is special, or leads out.
-func checkInside(t *testing.T, dir string) {
+// checkSafeTree fails the test if dir contains a special file or a link that escapes it.
+func checkSafeTree(t *testing.T, dir string) {
 	t.Helper()
 	err := filepath.WalkDir(dir, func(p string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
 		if d.Type()&^(fs.ModeDir|fs.ModeSymlink) != 0 {
-			t.Errorf("%s is %v", p, d.Type())
+			t.Errorf("%s has unexpected file type %v", p, d.Type())
 		}
 		if d.Type()&fs.ModeSymlink != 0 {
 			if target, err := filepath.EvalSymlinks(p); err == nil && target != dir && !strings.HasPrefix(target, dir+"/") {
-				t.Errorf("%s leads to %s", p, target)
+				t.Errorf("link %s escapes to %s", p, target)
 			}
 		}
 		return nil

@@ -39,8 +39,8 @@ func packDirectory(args ...string) error {
 	return err
 }
 
-// packs compares packing a directory, digest included, with tar and sha256sum in the same run.
-func packs(b *testing.B, dir string) {
+// benchmarkPack compares packing and hashing a directory with tar and sha256sum.
+func benchmarkPack(b *testing.B, dir string) {
 	var ours, tars testenv.Costs
 	for b.Loop() {
 		ours.Measure(b, testenv.Child(b, "pack", dir))
@@ -63,23 +63,23 @@ func BenchmarkPack10000Files(b *testing.B) {
 			b.Fatal(err)
 		}
 	}
-	packs(b, dir)
+	benchmarkPack(b, dir)
 }
 
 // BenchmarkPack2GBFile packs one file.
-func BenchmarkPack2GBFile(b *testing.B) { packs(b, sparse(b, 2<<30)) }
+func BenchmarkPack2GBFile(b *testing.B) { benchmarkPack(b, sparseFileDir(b, 2<<30)) }
 
-// A file passes through in pieces, whatever its size.
+// Files are streamed, so memory use does not depend on their size.
 func TestLargeFileIsPackedInLittleMemory(t *testing.T) {
 	t.Parallel()
-	cost := testenv.Measure(t, testenv.Child(t, "pack", sparse(t, 256<<20)))
+	cost := testenv.Measure(t, testenv.Child(t, "pack", sparseFileDir(t, 256<<20)))
 	if cost.MiB() > 64 {
-		t.Errorf("a file of 256 MiB took %.0f MiB of memory; at most 64 are right", cost.MiB())
+		t.Errorf("packing 256 MiB used %.0f MiB of memory, want at most 64", cost.MiB())
 	}
 }
 
-// sparse is a directory with one file of size bytes that takes no room on the disk.
-func sparse(t testing.TB, size int64) string {
+// sparseFileDir returns a directory that contains one sparse file of the given size.
+func sparseFileDir(t testing.TB, size int64) string {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "large")
 	if err := os.WriteFile(file, nil, 0o644); err != nil {

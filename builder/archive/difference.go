@@ -8,13 +8,13 @@ import (
 	"io"
 )
 
-// Difference says where two tars written in one order first differ, in words: which file, and
-// what about it. It is "" where they hold the same.
+// Difference describes the first difference between two tars whose entries are sorted by name. It returns ""
+// if their contents are equal.
 func Difference(first, second io.Reader) (string, error) {
 	a, b := tar.NewReader(first), tar.NewReader(second)
 	for {
-		ha, errA := next(a)
-		hb, errB := next(b)
+		ha, errA := nextHeader(a)
+		hb, errB := nextHeader(b)
 		if err := errors.Join(errA, errB); err != nil {
 			return "", err
 		}
@@ -26,23 +26,23 @@ func Difference(first, second io.Reader) (string, error) {
 		case ha == nil || ha.Name > hb.Name:
 			return fmt.Sprintf("%s is only in the second", hb.Name), nil
 		}
-		if what := headerDifference(ha, hb); what != "" {
-			return ha.Name + ": " + what, nil
+		if diff := headerDifference(ha, hb); diff != "" {
+			return ha.Name + ": " + diff, nil
 		}
-		what, err := contentDifference(a, b)
-		if what != "" || err != nil {
-			return ha.Name + ": " + what, err
+		diff, err := contentDifference(a, b)
+		if diff != "" || err != nil {
+			return ha.Name + ": " + diff, err
 		}
 	}
 }
 
-// next is the next entry, nil at the end.
-func next(r *tar.Reader) (*tar.Header, error) {
+// nextHeader returns the next entry's header, or nil at the end of the archive.
+func nextHeader(r *tar.Reader) (*tar.Header, error) {
 	h, err := r.Next()
-	return h, notEnd(err)
+	return h, ignoreEOF(err)
 }
 
-func notEnd(err error) error {
+func ignoreEOF(err error) error {
 	if errors.Is(err, io.EOF) {
 		return nil
 	}
@@ -52,34 +52,34 @@ func notEnd(err error) error {
 func headerDifference(a, b *tar.Header) string {
 	switch {
 	case a.Typeflag != b.Typeflag:
-		return fmt.Sprintf("is of type %q and %q", a.Typeflag, b.Typeflag)
+		return fmt.Sprintf("has type %q and %q", a.Typeflag, b.Typeflag)
 	case a.Linkname != b.Linkname:
 		return fmt.Sprintf("links to %q and %q", a.Linkname, b.Linkname)
 	case a.Mode != b.Mode:
 		return fmt.Sprintf("has mode %04o and %04o", a.Mode, b.Mode)
 	case a.Uid != b.Uid || a.Gid != b.Gid:
-		return fmt.Sprintf("belongs to %d:%d and %d:%d", a.Uid, a.Gid, b.Uid, b.Gid)
+		return fmt.Sprintf("has owner %d:%d and %d:%d", a.Uid, a.Gid, b.Uid, b.Gid)
 	case a.Devmajor != b.Devmajor || a.Devminor != b.Devminor:
-		return "is another device"
+		return "has different device numbers"
 	}
 	for key, value := range a.PAXRecords {
 		if other, ok := b.PAXRecords[key]; key != "size" && (!ok || other != value) {
-			return "has another " + key
+			return "has different values for " + key
 		}
 	}
 	return ""
 }
 
-// excerpt is how many bytes of a difference are shown.
-const excerpt = 24
+// excerptSize is the number of bytes shown from each side of a difference.
+const excerptSize = 24
 
-// contentDifference compares what is left of two files, and shows where they part.
+// contentDifference describes the first offset at which two readers differ, or returns "".
 func contentDifference(a, b io.Reader) (string, error) {
 	var x, y [64 << 10]byte
-	for at := int64(0); ; {
+	for offset := int64(0); ; {
 		n, errA := io.ReadFull(a, x[:])
 		m, errB := io.ReadFull(b, y[:])
-		if err := errors.Join(notShort(errA), notShort(errB)); err != nil {
+		if err := errors.Join(ignoreShortRead(errA), ignoreShortRead(errB)); err != nil {
 			return "", err
 		}
 		if !bytes.Equal(x[:n], y[:m]) {
@@ -87,18 +87,18 @@ func contentDifference(a, b io.Reader) (string, error) {
 			for i < min(n, m) && x[i] == y[i] {
 				i++
 			}
-			return fmt.Sprintf("differs at byte %d, %q and %q", at+int64(i), x[i:min(n, i+excerpt)], y[i:min(m, i+excerpt)]), nil
+			return fmt.Sprintf("differs at byte %d, %q and %q", offset+int64(i), x[i:min(n, i+excerptSize)], y[i:min(m, i+excerptSize)]), nil
 		}
 		if n < len(x) {
 			return "", nil
 		}
-		at += int64(n)
+		offset += int64(n)
 	}
 }
 
-func notShort(err error) error {
+func ignoreShortRead(err error) error {
 	if errors.Is(err, io.ErrUnexpectedEOF) {
 		return nil
 	}
-	return notEnd(err)
+	return ignoreEOF(err)
 }

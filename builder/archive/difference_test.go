@@ -9,13 +9,13 @@ import (
 	"github.com/mesh-control/mesh/builder/archive"
 )
 
-func TestDifferenceNamesTheFirstFileAndWhatOfIt(t *testing.T) {
+func TestDifferenceDescribesFirstMismatch(t *testing.T) {
 	t.Parallel()
 	write := func(headers ...tar.Header) []byte {
 		var b bytes.Buffer
 		w := tar.NewWriter(&b)
 		for _, h := range headers {
-			body := h.Gname // stands for the content here
+			body := h.Gname // the test cases pass the file content in Gname
 			h.Gname, h.Size = "", int64(len(body))
 			if h.Typeflag == 0 {
 				h.Typeflag = tar.TypeReg
@@ -40,11 +40,11 @@ func TestDifferenceNamesTheFirstFileAndWhatOfIt(t *testing.T) {
 		"b: differs at byte 102400":         write(tar.Header{Name: "a", Mode: 0o644, Gname: "one"}, tar.Header{Name: "b", Mode: 0o644, Gname: long + "END"}),
 		"b is only in the first":            write(tar.Header{Name: "a", Mode: 0o644, Gname: "one"}),
 		"aa is only in the second":          write(tar.Header{Name: "a", Mode: 0o644, Gname: "one"}, tar.Header{Name: "aa", Mode: 0o644}),
-		"a: is of type":                     write(tar.Header{Name: "a", Mode: 0o644, Typeflag: tar.TypeSymlink, Linkname: "b"}),
+		"a: has type":                       write(tar.Header{Name: "a", Mode: 0o644, Typeflag: tar.TypeSymlink, Linkname: "b"}),
 	} {
 		got, err := archive.Difference(bytes.NewReader(base), bytes.NewReader(other))
 		if err != nil || !strings.HasPrefix(got, want) || (want == "") != (got == "") {
-			t.Errorf("%q, %v, want %q", got, err, want)
+			t.Errorf("Difference = %q, %v; want %q", got, err, want)
 		}
 	}
 }

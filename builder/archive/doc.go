@@ -1,25 +1,23 @@
-// Package archive packs files into a tar that is the same wherever it is packed, and
-// unpacks one without trusting it.
+// Package archive writes deterministic tar archives and safely unpacks untrusted ones.
 //
 // # Packing
 //
-// The rule is fixed, and golden digests in the tests hold it across releases: PAX headers,
-// entries sorted by the bytes of their names as written (a directory's ends in a slash, so
-// it precedes what it holds), every implied directory present with mode 0755, files 0644
-// or 0755, links verbatim and only where they lead inside, time and owner zero, no devices,
-// no extended attributes, a hard link as one more file. No compression: compressors change
-// their output between releases.
+// The format is fixed, and golden digests in the tests keep it stable across releases. Archives use PAX
+// headers. Entries are sorted bytewise by name; a directory's name ends in a slash, so it precedes its
+// contents. Every parent directory has an entry with mode 0755, and files have mode 0644 or 0755. Symbolic
+// links are stored verbatim and must point inside the archive. Times and owners are zero. There are no
+// devices or extended attributes, and a hard link becomes a separate file. Archives are not compressed,
+// because compressor output changes between releases.
 //
-// What is packed is a list of [Entry], not a directory: callers make it from git objects,
-// so umask, file systems and check-out filters have no say.
+// The input is a list of [Entry] values instead of a directory. Callers create it from git objects, so the
+// umask, file system and checkout filters cannot affect the output.
 //
 // # Unpacking
 //
-// [Unpack] reads once, writes only beneath one empty directory and makes links last, so
-// that nothing can be written through one. It refuses absolute names, "..", links that
-// leave (also by way of other links), devices, set-user-id and sticky bits, hard links,
-// duplicates, names that differ only in case, and more bytes than it was promised. After a
-// refusal the directory holds an unfinished tree: the caller removes it.
+// [Unpack] reads the archive once and writes only under one empty directory. It creates symbolic links last,
+// so nothing can be written through them. It rejects absolute names, "..", links that escape (also through
+// other links), devices, setuid and sticky bits, hard links, duplicates, names that differ only in case, and
+// archives that exceed their declared size. After an error, the caller must remove the partial tree.
 //
-// The package knows neither git nor registries; the host imports it.
+// The host imports this package, so it must not depend on git or registry code.
 package archive

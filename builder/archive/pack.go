@@ -12,11 +12,10 @@ import (
 	"time"
 )
 
-// Kind says what an [Entry] is.
+// Kind is the file type of an [Entry].
 type Kind uint8
 
-// The kinds of entry. Directories are implied by the names of the others; Directory is for
-// one that would otherwise be empty.
+// Entry kinds. Parent directories are added automatically, so Directory is needed only for empty ones.
 const (
 	File Kind = iota
 	Executable
@@ -24,8 +23,8 @@ const (
 	Directory
 )
 
-// Entry is one thing to pack. Name is a clean relative slash path. Size and Open describe
-// a file's bytes, Target a link's.
+// Entry is a file, symbolic link or directory to pack. Name is a clean, relative, slash-separated path. Size
+// and Open apply to files, and Target to links.
 type Entry struct {
 	Name   string
 	Kind   Kind
@@ -34,34 +33,34 @@ type Entry struct {
 	Open   func() (io.ReadCloser, error)
 }
 
-// Text is a file that is held in memory.
+// Text returns a file entry with the given content.
 func Text(name, content string) Entry {
 	return Entry{Name: name, Size: int64(len(content)), Open: func() (io.ReadCloser, error) {
 		return io.NopCloser(strings.NewReader(content)), nil
 	}}
 }
 
-// OnDisk is what stands at a place on disk, a link as itself. Its bytes are read when it is packed.
-func OnDisk(name, at string) (Entry, error) {
-	info, err := os.Lstat(at)
+// OnDisk returns an entry for the file or symbolic link at diskPath, without following the link. The content
+// is read when the entry is packed.
+func OnDisk(name, diskPath string) (Entry, error) {
+	info, err := os.Lstat(diskPath)
 	if err != nil {
 		return Entry{}, err
 	}
-	e := Entry{Name: name, Size: info.Size(), Open: func() (io.ReadCloser, error) { return os.Open(at) }}
+	e := Entry{Name: name, Size: info.Size(), Open: func() (io.ReadCloser, error) { return os.Open(diskPath) }}
 	switch {
 	case info.Mode()&fs.ModeSymlink != 0:
 		e.Kind, e.Size, e.Open = Link, 0, nil
-		e.Target, err = os.Readlink(at)
+		e.Target, err = os.Readlink(diskPath)
 	case !info.Mode().IsRegular():
-		err = fmt.Errorf("%s is neither file nor link", name)
+		err = fmt.Errorf("%s is not a regular file or symbolic link", name)
 	case info.Mode()&0o111 != 0:
 		e.Kind = Executable
 	}
 	return e, err
 }
 
-// Refused says that an archive, or what was to become one, breaks a rule. Name is the
-// entry at fault.
+// Refused is the error for an entry that violates the archive rules. Name identifies the entry.
 type Refused struct {
 	Name string
 	Why  string
@@ -69,7 +68,7 @@ type Refused struct {
 
 func (r *Refused) Error() string { return fmt.Sprintf("%.200q: %s", r.Name, r.Why) }
 
-func refuse(name, format string, args ...any) error {
+func refuseEntry(name, format string, args ...any) error {
 	return &Refused{Name: name, Why: fmt.Sprintf(format, args...)}
 }
 
@@ -77,56 +76,56 @@ func refuse(name, format string, args ...any) error {
 // deterministic tar. The order of entries does not matter.
 func Pack(w io.Writer, entries []Entry) error { return pack(w, entries, true) }
 
-// PackContext is [Pack] for a tar that is read by a container engine and not by [Unpack]:
-// names that differ only in case are fine there.
+// PackContext is like [Pack], but allows names that differ only in case. Use it for a tar that a container
+// engine reads.
 func PackContext(w io.Writer, entries []Entry) error { return pack(w, entries, false) }
 
-func pack(w io.Writer, entries []Entry, caseless bool) error {
-	all, err := checked(entries, caseless)
+func pack(w io.Writer, entries []Entry, foldCase bool) error {
+	all, err := validateEntries(entries, foldCase)
 	if err != nil {
 		return err
 	}
-	return write(w, all)
+	return writeTar(w, all)
 }
 
-// Check says what [Pack] would refuse, without reading a file.
+// Check validates entries as [Pack] does, without reading their content.
 func Check(entries []Entry) error {
-	_, err := checked(entries, true)
+	_, err := validateEntries(entries, true)
 	return err
 }
 
-func checked(entries []Entry, caseless bool) ([]Entry, error) {
-	all, tree, err := checkNames(entries, caseless)
+func validateEntries(entries []Entry, foldCase bool) ([]Entry, error) {
+	all, tree, err := checkNames(entries, foldCase)
 	if err != nil {
 		return nil, err
 	}
 	return all, tree.checkLinks()
 }
 
-func checkNames(entries []Entry, caseless bool) ([]Entry, *tree, error) {
-	all, err := arrange(entries)
+func checkNames(entries []Entry, foldCase bool) ([]Entry, *tree, error) {
+	all, err := sortWithParents(entries)
 	if err != nil {
 		return nil, nil, err
 	}
 	tree := newTree()
 	for _, e := range all {
-		if err := tree.add(e.Name, e.Kind, e.Target, caseless); err != nil {
+		if err := tree.add(e.Name, e.Kind, e.Target, foldCase); err != nil {
 			return nil, nil, err
 		}
 	}
 	return all, tree, nil
 }
 
-// arrange returns the entries with every implied directory, in the order they are written.
-func arrange(entries []Entry) ([]Entry, error) {
+// sortWithParents adds the entries' parent directories and returns everything in tar order.
+func sortWithParents(entries []Entry) ([]Entry, error) {
 	dirs := map[string]bool{}
 	all := make([]Entry, 0, len(entries)+len(entries)/4)
 	for _, e := range entries {
-		if why := badName(e.Name); why != "" {
-			return nil, refuse(e.Name, "%s", why)
+		if problem := nameProblem(e.Name); problem != "" {
+			return nil, refuseEntry(e.Name, "%s", problem)
 		}
 		if e.Name != path.Clean(e.Name) {
-			return nil, refuse(e.Name, "is not a clean path")
+			return nil, refuseEntry(e.Name, "is not a clean path")
 		}
 		for dir := path.Dir(e.Name); dir != "."; dir = path.Dir(dir) {
 			if dirs[dir] {
@@ -143,23 +142,24 @@ func arrange(entries []Entry) ([]Entry, error) {
 	for dir := range dirs {
 		all = append(all, Entry{Name: dir, Kind: Directory})
 	}
-	slices.SortFunc(all, func(a, b Entry) int { return strings.Compare(written(a), written(b)) })
+	slices.SortFunc(all, func(a, b Entry) int { return strings.Compare(tarName(a), tarName(b)) })
 	return all, nil
 }
 
-// written is the entry's name as it stands in the tar.
-func written(e Entry) string {
+// tarName returns the entry's name in the tar header.
+func tarName(e Entry) string {
 	if e.Kind == Directory {
 		return e.Name + "/"
 	}
 	return e.Name
 }
 
-// copyBuffer is what files pass through. All share one: a tree has thousands, most of them small.
-const copyBuffer = 128 << 10
+// copyBufferSize is the size of the buffer that all files of an archive share, which avoids an allocation for
+// each of thousands of small files.
+const copyBufferSize = 128 << 10
 
-func write(w io.Writer, entries []Entry) error {
-	tw, buffer := tar.NewWriter(w), make([]byte, copyBuffer)
+func writeTar(w io.Writer, entries []Entry) error {
+	tw, buffer := tar.NewWriter(w), make([]byte, copyBufferSize)
 	for _, e := range entries {
 		if err := writeEntry(tw, e, buffer); err != nil {
 			return fmt.Errorf("pack %s: %w", e.Name, err)
@@ -169,7 +169,7 @@ func write(w io.Writer, entries []Entry) error {
 }
 
 func writeEntry(tw *tar.Writer, e Entry, buffer []byte) error {
-	header := &tar.Header{Name: written(e), Format: tar.FormatPAX, ModTime: time.Unix(0, 0)}
+	header := &tar.Header{Name: tarName(e), Format: tar.FormatPAX, ModTime: time.Unix(0, 0)}
 	switch e.Kind {
 	case Directory:
 		header.Typeflag, header.Mode = tar.TypeDir, 0o755
@@ -180,7 +180,7 @@ func writeEntry(tw *tar.Writer, e Entry, buffer []byte) error {
 	case File:
 		header.Typeflag, header.Mode, header.Size = tar.TypeReg, 0o644, e.Size
 	default:
-		return refuse(e.Name, "has unknown kind %d", e.Kind)
+		return refuseEntry(e.Name, "has unknown kind %d", e.Kind)
 	}
 	if err := tw.WriteHeader(header); err != nil {
 		return err
@@ -193,10 +193,10 @@ func writeEntry(tw *tar.Writer, e Entry, buffer []byte) error {
 		return err
 	}
 	defer r.Close()
-	// Only a Reader: a file would bring a buffer of its own.
+	// Hide WriteTo: an *os.File would ignore the buffer and allocate its own.
 	n, err := io.CopyBuffer(tw, struct{ io.Reader }{r}, buffer)
 	if err == nil && n != e.Size {
-		err = fmt.Errorf("has %d bytes, %d were announced", n, e.Size)
+		err = fmt.Errorf("read %d bytes, expected %d", n, e.Size)
 	}
 	return err
 }

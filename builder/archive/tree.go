@@ -8,26 +8,26 @@ import (
 	"unicode/utf8"
 )
 
-// What one archive may hold at most. A few small git trees that name each other over and over
-// can stand for more names than there is memory.
+// Limits for one archive. Without them, a few small git trees that reference each other repeatedly could
+// expand to more paths than fit in memory.
 const (
 	MaxEntries = 1 << 20  // files, links and directories
-	MaxNames   = 64 << 20 // bytes of their names and of links' targets
-	MaxPath    = 4096     // bytes of one name
-	maxName    = 255      // bytes between two slashes
+	MaxNames   = 64 << 20 // total bytes of paths and link targets
+	MaxPath    = 4096     // bytes of one path
+	maxName    = 255      // bytes of one path component
 )
 
-// A link's resolution passes through as many links as in the kernel, and through as many names
-// as anything but an attack has.
+// Limits for resolving one symbolic link. maxLinks matches the kernel's limit. maxSteps counts path
+// components, and only a malicious archive reaches it.
 const (
 	maxLinks = 40
 	maxSteps = 1024
 )
 
-// Budget counts entries against what an archive may hold.
+// Budget counts entries against the archive limits.
 type Budget struct{ entries, bytes int }
 
-// Take counts one entry, and says what is too much of it, or "".
+// Take counts one entry. It returns a description of the limit that the entry exceeds, or "".
 func (b *Budget) Take(name, target string) string {
 	b.entries++
 	b.bytes += len(name) + len(target)
@@ -35,33 +35,33 @@ func (b *Budget) Take(name, target string) string {
 	case len(name) > MaxPath || len(target) > MaxPath:
 		return fmt.Sprintf("has a path of more than %d bytes", MaxPath)
 	case b.entries > MaxEntries:
-		return fmt.Sprintf("is one of more than %d files and directories", MaxEntries)
+		return fmt.Sprintf("exceeds the limit of %d files and directories", MaxEntries)
 	case b.bytes > MaxNames:
-		return fmt.Sprintf("is one of more names than fit %d MiB", MaxNames>>20)
+		return fmt.Sprintf("exceeds the limit of %d MiB for all file names together", MaxNames>>20)
 	}
 	return ""
 }
 
-// tree is what an archive would make, kept by name to check each entry against the others.
+// tree indexes an archive's entries by name, to detect conflicts between them.
 type tree struct {
-	kinds   map[string]Kind
-	stated  map[string]bool   // named by an entry of its own, not only implied
-	folded  map[string]string // case-folded name to the name that took it
-	targets map[string]string
-	budget  Budget
+	kinds    map[string]Kind
+	explicit map[string]bool   // has its own entry, as opposed to being an implied parent
+	folded   map[string]string // original name by case-folded name
+	targets  map[string]string
+	budget   Budget
 }
 
 func newTree() *tree {
-	return &tree{kinds: map[string]Kind{}, stated: map[string]bool{}, folded: map[string]string{}, targets: map[string]string{}}
+	return &tree{kinds: map[string]Kind{}, explicit: map[string]bool{}, folded: map[string]string{}, targets: map[string]string{}}
 }
 
-// badName says what is wrong with an entry's name, or "".
-func badName(name string) string {
+// nameProblem describes why an entry name is invalid, or returns "".
+func nameProblem(name string) string {
 	switch {
 	case name == "" || name == ".":
-		return "is not a name"
+		return "is not a valid file name"
 	case strings.HasPrefix(name, "/"):
-		return "is an absolute name"
+		return "is an absolute path"
 	case strings.ContainsRune(name, 0):
 		return "contains a NUL byte"
 	case !utf8.ValidString(name):
@@ -74,41 +74,42 @@ func badName(name string) string {
 	return ""
 }
 
-// add records a clean name. With caseless set, names that differ only in case are refused.
-func (t *tree) add(name string, kind Kind, target string, caseless bool) error {
-	if why := t.budget.Take(name, target); why != "" {
-		return refuse(name, "%s", why)
+// add records an entry whose name is a clean path. If foldCase is set, it rejects names that differ only in
+// case.
+func (t *tree) add(name string, kind Kind, target string, foldCase bool) error {
+	if problem := t.budget.Take(name, target); problem != "" {
+		return refuseEntry(name, "%s", problem)
 	}
 	for dir := path.Dir(name); dir != "."; dir = path.Dir(dir) {
 		k, known := t.kinds[dir]
 		if known && k != Directory {
-			return refuse(name, "lies beneath %q, which is not a directory", dir)
+			return refuseEntry(name, "is under %q, which is not a directory", dir)
 		}
-		if known { // and so are the directories it lies in
+		if known { // its parents are already recorded too
 			break
 		}
-		if err := t.note(dir, Directory, caseless); err != nil {
+		if err := t.recordName(dir, Directory, foldCase); err != nil {
 			return err
 		}
 	}
-	if had, ok := t.kinds[name]; ok && (had != Directory || kind != Directory || t.stated[name]) {
-		return refuse(name, "appears twice")
+	if existing, ok := t.kinds[name]; ok && (existing != Directory || kind != Directory || t.explicit[name]) {
+		return refuseEntry(name, "appears twice")
 	}
-	if err := t.note(name, kind, caseless); err != nil {
+	if err := t.recordName(name, kind, foldCase); err != nil {
 		return err
 	}
-	t.stated[name] = true
+	t.explicit[name] = true
 	if kind == Link {
 		t.targets[name] = target
 	}
 	return nil
 }
 
-func (t *tree) note(name string, kind Kind, caseless bool) error {
-	if caseless {
+func (t *tree) recordName(name string, kind Kind, foldCase bool) error {
+	if foldCase {
 		folded := strings.ToLower(strings.ToUpper(name))
 		if other, ok := t.folded[folded]; ok && other != name {
-			return refuse(name, "differs only in case from %q", other)
+			return refuseEntry(name, "differs only in case from %q", other)
 		}
 		t.folded[folded] = name
 	}
@@ -116,36 +117,36 @@ func (t *tree) note(name string, kind Kind, caseless bool) error {
 	return nil
 }
 
-// checkLinks resolves every link through all others and refuses one that leaves.
+// checkLinks rejects symbolic links that escape the archive, directly or through other links.
 func (t *tree) checkLinks() error {
 	for _, name := range sortedKeys(t.targets) {
 		target := t.targets[name]
 		switch {
 		case target == "":
-			return refuse(name, "is a link to nothing")
+			return refuseEntry(name, "is a link with an empty target")
 		case strings.HasPrefix(target, "/"):
-			return refuse(name, "is a link to the absolute path %q", target)
+			return refuseEntry(name, "is a link to the absolute path %q", target)
 		case strings.ContainsRune(target, 0):
-			return refuse(name, "is a link whose target contains a NUL byte")
+			return refuseEntry(name, "is a link whose target contains a NUL byte")
 		}
-		if why := t.resolve(name); why != "" {
-			return refuse(name, "is a link to %q, which %s", target, why)
+		if problem := t.linkProblem(name); problem != "" {
+			return refuseEntry(name, "is a link to %q, which %s", target, problem)
 		}
 	}
 	return nil
 }
 
-// resolve follows the link the way the kernel would and says what is wrong, or "". A
-// dangling link that stays inside is fine.
-func (t *tree) resolve(name string) string {
-	at := "" // where resolution stands, a directory
+// linkProblem resolves a link as the kernel would, and describes why it is invalid or returns "". A dangling
+// link is valid if it stays inside the archive.
+func (t *tree) linkProblem(name string) string {
+	current := "" // the directory resolved so far
 	if dir := path.Dir(name); dir != "." {
-		at = dir
+		current = dir
 	}
 	todo := strings.Split(t.targets[name], "/")
 	for followed, steps := 1, 1; len(todo) > 0; steps++ {
 		if steps > maxSteps {
-			return "never ends"
+			return "has too many path components"
 		}
 		part := todo[0]
 		todo = todo[1:]
@@ -153,26 +154,26 @@ func (t *tree) resolve(name string) string {
 		case "", ".":
 			continue
 		case "..":
-			if at == "" {
-				return "leads outside"
+			if current == "" {
+				return "leads outside the archive"
 			}
-			at = at[:max(strings.LastIndexByte(at, '/'), 0)]
+			current = current[:max(strings.LastIndexByte(current, '/'), 0)]
 			continue
 		}
-		here := part
-		if at != "" {
-			here = at + "/" + part
+		next := part
+		if current != "" {
+			next = current + "/" + part
 		}
-		target, link := t.targets[here]
+		target, link := t.targets[next]
 		if !link {
-			at = here
+			current = next
 			continue
 		}
 		if followed++; followed > maxLinks {
-			return "never ends"
+			return "has too many levels of symbolic links"
 		}
 		if strings.HasPrefix(target, "/") {
-			return "leads outside"
+			return "leads outside the archive"
 		}
 		todo = append(strings.Split(target, "/"), todo...)
 	}

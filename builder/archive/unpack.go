@@ -10,16 +10,15 @@ import (
 	"strings"
 )
 
-// ErrTooLarge is returned when an archive holds more bytes than it was announced to.
-var ErrTooLarge = errors.New("archive is larger than announced")
+// ErrTooLarge is returned when an archive exceeds its declared size.
+var ErrTooLarge = errors.New("archive is larger than its declared size")
 
-// Unpack writes the tar in r beneath dir, which is made when missing and must be empty. At
-// most limit bytes are read and written: the announced size of the archive. The first
-// strip components of every name are dropped; a file that has no more than those is
-// refused, a directory is passed over.
+// Unpack extracts the tar in r into dir, which is created if missing and must be empty. It reads and writes
+// at most limit bytes, the archive's declared size. It removes the first strip components of each name; if
+// nothing remains, a file is rejected and a directory is skipped.
 //
-// A broken rule is a [*Refused]. Nothing is synced to disk: the caller does that before it
-// switches to the new tree.
+// An invalid entry causes a [*Refused] error. Unpack does not sync to disk, so the caller must do that before
+// switching to the new tree.
 func Unpack(r io.Reader, dir string, limit int64, strip int) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
@@ -29,12 +28,12 @@ func Unpack(r io.Reader, dir string, limit int64, strip int) error {
 		return err
 	}
 	defer root.Close()
-	if err := empty(root); err != nil {
+	if err := checkEmptyDir(root); err != nil {
 		return err
 	}
-	u := &unpacking{root: root, tree: newTree(), made: map[string]bool{}, strip: strip, left: limit}
-	bounded := &bounded{r: r, left: limit}
-	tr := tar.NewReader(bounded)
+	u := &unpacker{root: root, tree: newTree(), createdDirs: map[string]bool{}, strip: strip, remaining: limit}
+	limited := &limitedReader{r: r, remaining: limit}
+	tr := tar.NewReader(limited)
 	for {
 		header, err := tr.Next()
 		if err == io.EOF {
@@ -43,7 +42,7 @@ func Unpack(r io.Reader, dir string, limit int64, strip int) error {
 		if err != nil {
 			return fmt.Errorf("read archive: %w", err)
 		}
-		if err := u.entry(header, tr); err != nil {
+		if err := u.extractEntry(header, tr); err != nil {
 			return err
 		}
 	}
@@ -51,61 +50,61 @@ func Unpack(r io.Reader, dir string, limit int64, strip int) error {
 		return err
 	}
 	for _, name := range sortedKeys(u.tree.targets) {
-		if err := u.parent(name); err != nil {
+		if err := u.createParentDir(name); err != nil {
 			return err
 		}
 		if err := root.Symlink(u.tree.targets[name], name); err != nil {
 			return err
 		}
 	}
-	// What follows the end marker is padding; reading it keeps a digest taken by the
-	// caller over r complete, and counts.
-	_, err = io.Copy(io.Discard, bounded)
+	// Read the padding after the end marker, so that it counts against the limit and the caller's digest of r
+	// covers the whole stream.
+	_, err = io.Copy(io.Discard, limited)
 	return err
 }
 
-func empty(root *os.Root) error {
+func checkEmptyDir(root *os.Root) error {
 	d, err := root.Open(".")
 	if err != nil {
 		return err
 	}
 	defer d.Close()
 	if names, err := d.Readdirnames(1); err == nil {
-		return fmt.Errorf("unpack into %s: directory is not empty, it holds %s", root.Name(), names[0])
+		return fmt.Errorf("unpack into %s: directory is not empty: it contains %s", root.Name(), names[0])
 	} else if err != io.EOF {
 		return err
 	}
 	return nil
 }
 
-type unpacking struct {
-	root  *os.Root
-	tree  *tree
-	made  map[string]bool // directories
-	strip int
-	left  int64
+type unpacker struct {
+	root        *os.Root
+	tree        *tree
+	createdDirs map[string]bool
+	strip       int
+	remaining   int64
 }
 
-func (u *unpacking) entry(header *tar.Header, r io.Reader) error {
+func (u *unpacker) extractEntry(header *tar.Header, r io.Reader) error {
 	if header.Typeflag == tar.TypeXGlobalHeader {
 		return nil
 	}
-	if why := badName(header.Name); why != "" && header.Name != "." && header.Name != "./" {
-		return refuse(header.Name, "%s", why)
+	if problem := nameProblem(header.Name); problem != "" && header.Name != "." && header.Name != "./" {
+		return refuseEntry(header.Name, "%s", problem)
 	}
 	if header.Mode&0o7000 != 0 {
-		return refuse(header.Name, "has a set-user-id, set-group-id or sticky bit")
+		return refuseEntry(header.Name, "has a set-user-id, set-group-id or sticky bit")
 	}
 	for key := range header.PAXRecords {
 		if strings.HasPrefix(key, "GNU.sparse.") {
-			return refuse(header.Name, "is a sparse file")
+			return refuseEntry(header.Name, "is a sparse file")
 		}
 	}
 	kind, err := kindOf(header)
 	if err != nil {
 		return err
 	}
-	name, err := u.stripped(path.Clean(header.Name), kind)
+	name, err := u.stripComponents(path.Clean(header.Name), kind)
 	if err != nil || name == "" {
 		return err
 	}
@@ -114,11 +113,11 @@ func (u *unpacking) entry(header *tar.Header, r io.Reader) error {
 	}
 	switch kind {
 	case Directory:
-		return u.directory(name)
+		return u.createDir(name)
 	case Link:
-		return nil // made last
+		return nil // links are created last
 	}
-	return u.file(name, kind, header.Size, r)
+	return u.writeFile(name, kind, header.Size, r)
 }
 
 func kindOf(header *tar.Header) (Kind, error) {
@@ -133,15 +132,15 @@ func kindOf(header *tar.Header) (Kind, error) {
 		}
 		return File, nil
 	case tar.TypeLink:
-		return 0, refuse(header.Name, "is a hard link")
+		return 0, refuseEntry(header.Name, "is a hard link")
 	case tar.TypeChar, tar.TypeBlock, tar.TypeFifo:
-		return 0, refuse(header.Name, "is a device or pipe")
+		return 0, refuseEntry(header.Name, "is a device or pipe")
 	}
-	return 0, refuse(header.Name, "has entry type %q", header.Typeflag)
+	return 0, refuseEntry(header.Name, "has unsupported entry type %q", header.Typeflag)
 }
 
-// stripped drops leading components; "" means that the entry makes nothing.
-func (u *unpacking) stripped(name string, kind Kind) (string, error) {
+// stripComponents removes the leading path components. It returns "" if the entry should be skipped.
+func (u *unpacker) stripComponents(name string, kind Kind) (string, error) {
 	if name == "." {
 		return "", nil
 	}
@@ -152,34 +151,35 @@ func (u *unpacking) stripped(name string, kind Kind) (string, error) {
 	if kind == Directory {
 		return "", nil
 	}
-	return "", refuse(name, "has no more than the %d leading components to be dropped", u.strip)
+	return "", refuseEntry(name, "has no name left after stripping %d leading components", u.strip)
 }
 
-func (u *unpacking) directory(name string) error {
-	if name == "." || u.made[name] {
+func (u *unpacker) createDir(name string) error {
+	if name == "." || u.createdDirs[name] {
 		return nil
 	}
-	if err := u.directory(path.Dir(name)); err != nil {
+	if err := u.createDir(path.Dir(name)); err != nil {
 		return err
 	}
 	if err := u.root.Mkdir(name, 0o755); err != nil {
 		return err
 	}
-	u.made[name] = true
-	// The process's umask has no say in what an archive makes.
+	u.createdDirs[name] = true
+	// Set the mode explicitly, so that it does not depend on the umask.
 	return u.root.Chmod(name, 0o755)
 }
 
-// parent makes the directory a name lies in. All its parts are directories by then.
-func (u *unpacking) parent(name string) error {
-	return u.directory(path.Dir(name))
+// createParentDir creates the parent directories of name. tree.add has verified that none of them is a file
+// or link.
+func (u *unpacker) createParentDir(name string) error {
+	return u.createDir(path.Dir(name))
 }
 
-func (u *unpacking) file(name string, kind Kind, size int64, r io.Reader) error {
-	if u.left -= size; u.left < 0 {
+func (u *unpacker) writeFile(name string, kind Kind, size int64, r io.Reader) error {
+	if u.remaining -= size; u.remaining < 0 {
 		return fmt.Errorf("unpack %s: %w", name, ErrTooLarge)
 	}
-	if err := u.parent(name); err != nil {
+	if err := u.createParentDir(name); err != nil {
 		return err
 	}
 	mode := os.FileMode(0o644)
@@ -201,21 +201,21 @@ func (u *unpacking) file(name string, kind Kind, size int64, r io.Reader) error 
 	return f.Close()
 }
 
-// bounded fails, rather than ends, when more than left bytes are read.
-type bounded struct {
-	r    io.Reader
-	left int64
+// limitedReader is like [io.LimitedReader], but returns ErrTooLarge instead of EOF beyond the limit.
+type limitedReader struct {
+	r         io.Reader
+	remaining int64
 }
 
-func (b *bounded) Read(p []byte) (int, error) {
-	if b.left < 0 {
+func (b *limitedReader) Read(p []byte) (int, error) {
+	if b.remaining < 0 {
 		return 0, ErrTooLarge
 	}
-	if int64(len(p)) > b.left+1 {
-		p = p[:b.left+1]
+	if int64(len(p)) > b.remaining+1 {
+		p = p[:b.remaining+1]
 	}
 	n, err := b.r.Read(p)
-	if b.left -= int64(n); b.left < 0 {
+	if b.remaining -= int64(n); b.remaining < 0 {
 		return 0, ErrTooLarge
 	}
 	return n, err

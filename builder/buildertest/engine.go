@@ -14,7 +14,7 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
-func answers(ctx context.Context, host string) bool {
+func engineResponds(ctx context.Context, host string) bool {
 	e, err := engine.Open(host, "test")
 	if err != nil {
 		return false
@@ -23,14 +23,13 @@ func answers(ctx context.Context, host string) bool {
 	return e.Ping(ctx) == nil
 }
 
-// PrivateEngine starts an engine with images, containers and socket of its own. It has a
-// network namespace of its own, too: an engine told to have no bridge takes away the one it
-// finds. It ends with the test.
+// PrivateEngine starts a dedicated Docker daemon for the test and returns its address. The daemon runs in its
+// own network namespace, because with "--bridge none" it would delete the machine's bridge.
 func PrivateEngine(t testing.TB) string {
 	t.Helper()
 	dockerd, err := exec.LookPath("dockerd")
 	if err != nil || os.Getuid() != 0 {
-		t.Skip("a container engine of its own takes dockerd and root")
+		t.Skip("a private container engine requires dockerd and root")
 	}
 	// Not t.TempDir: the path of a socket must be short.
 	dir, err := os.MkdirTemp("", "eng")
@@ -46,15 +45,15 @@ func PrivateEngine(t testing.TB) string {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	ended := make(chan struct{})
-	go func() { defer close(ended); _ = cmd.Wait() }()
+	exited := make(chan struct{})
+	go func() { defer close(exited); _ = cmd.Wait() }()
 	t.Cleanup(func() {
-		_ = cmd.Process.Signal(syscall.SIGTERM) // it ends its containerd
+		_ = cmd.Process.Signal(syscall.SIGTERM) // lets dockerd stop its containerd
 		select {
-		case <-ended:
+		case <-exited:
 		case <-time.After(20 * time.Second):
 			_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
-			<-ended
+			<-exited
 		}
 		if err := testenv.RemoveMounted(dir); err != nil {
 			t.Errorf("remove engine: %v", err)
@@ -64,12 +63,12 @@ func PrivateEngine(t testing.TB) string {
 	defer cancel()
 	ticker := time.NewTicker(100 * time.Millisecond)
 	defer ticker.Stop()
-	for !answers(ctx, host) {
+	for !engineResponds(ctx, host) {
 		select {
-		case <-ended:
-			t.Skipf("no container engine can be started here: %s", log.String())
+		case <-exited:
+			t.Skipf("cannot start a container engine: %s", log.String())
 		case <-ctx.Done():
-			t.Fatal("container engine does not answer")
+			t.Fatal("timed out waiting for the container engine")
 		case <-ticker.C:
 		}
 	}

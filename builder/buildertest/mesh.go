@@ -1,5 +1,5 @@
-// Package buildertest gives tests of builders the other end of the wire: a real broker with
-// the mesh's queues, and an asker who sends jobs and reads results.
+// Package buildertest provides fixtures for testing builders: a real broker with the mesh's queues, and a
+// client that sends jobs and receives results as the controller does.
 package buildertest
 
 import (
@@ -14,10 +14,10 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Patience is how long anything may take on a slow machine.
+// Patience is the timeout for any single wait in a test. It allows for slow machines.
 const Patience = 4 * time.Minute
 
-// password is that of every account made here; the broker is the test's own.
+// password is shared by all accounts on the test broker.
 const password = "not-a-secret"
 
 // Mesh is a broker with the mesh's topology, and the controller's connection to it.
@@ -25,38 +25,38 @@ type Mesh struct {
 	testenv.BrokerInfo
 	Admin      bus.Admin
 	Controller *bus.Conn
-	// Results has every result as it arrives.
+	// Results receives every build result.
 	Results <-chan schema.Result
 
 	t testing.TB
 }
 
-// New declares the topology on an empty broker and reads results from now on.
+// New declares the topology on an empty broker and starts consuming results.
 func New(t testing.TB) *Mesh {
 	t.Helper()
 	return NewOn(t, testenv.CleanBroker(t))
 }
 
-// NewOn is [New] on a broker of the test's own.
+// NewOn is like [New], but uses the given broker.
 func NewOn(t testing.TB, info testenv.BrokerInfo) *Mesh {
 	t.Helper()
 	m := &Mesh{BrokerInfo: info, t: t, Admin: bus.Admin{URL: info.AdminURL, User: info.User, Password: info.Password}}
 	ctx, cancel := context.WithTimeout(t.Context(), Patience)
 	defer cancel()
-	m.check(m.Admin.PutAccount(ctx, bus.ControllerAccount(password)))
-	m.Controller = m.Dial(m.url(bus.ControllerName))
-	m.check(m.Controller.WaitReady(ctx))
-	m.check(bus.Declare(ctx, m.Controller, bus.MeshTopology()))
+	m.failOnError(m.Admin.PutAccount(ctx, bus.ControllerAccount(password)))
+	m.Controller = m.Dial(m.brokerURL(bus.ControllerName))
+	m.failOnError(m.Controller.WaitReady(ctx))
+	m.failOnError(bus.Declare(ctx, m.Controller, bus.MeshTopology()))
 	results := make(chan schema.Result, 100)
 	m.Results = results
 	m.Receive("build-results", func(d bus.Delivery) {
 		r, err := schema.ParseResult("result", d.Body)
 		if err != nil {
-			t.Errorf("result cannot be read: %v\n%s", err, d.Body)
+			t.Errorf("parse result: %v\n%s", err, d.Body)
 			return
 		}
 		if d.Exchange != bus.Answers || d.CorrelationID != r.ID {
-			t.Errorf("result %s came by exchange %q with correlation id %q", r.ID, d.Exchange, d.CorrelationID)
+			t.Errorf("result %s has unexpected exchange %q or correlation ID %q", r.ID, d.Exchange, d.CorrelationID)
 		}
 		if _, err := d.Builder(); err != nil {
 			t.Errorf("result %s: %v", r.ID, err)
@@ -66,25 +66,25 @@ func NewOn(t testing.TB, info testenv.BrokerInfo) *Mesh {
 	return m
 }
 
-func (m *Mesh) check(err error) {
+func (m *Mesh) failOnError(err error) {
 	m.t.Helper()
 	if err != nil {
 		m.t.Fatal(err)
 	}
 }
 
-func (m *Mesh) url(user string) string {
+func (m *Mesh) brokerURL(user string) string {
 	return (&url.URL{Scheme: "amqps", User: url.UserPassword(user, password), Host: m.Host, Path: "/"}).String()
 }
 
-// BuilderURL makes the account of the builder on a node and gives its URL.
+// BuilderURL creates the broker account for a node's builder and returns its URL.
 func (m *Mesh) BuilderURL(node string) string {
 	m.t.Helper()
-	m.check(m.Admin.PutAccount(m.t.Context(), bus.BuilderAccount(node, password)))
-	return m.url(bus.BuilderName(node))
+	m.failOnError(m.Admin.PutAccount(m.t.Context(), bus.BuilderAccount(node, password)))
+	return m.brokerURL(bus.BuilderName(node))
 }
 
-// Dial connects until the test ends.
+// Dial opens a broker connection that is closed when the test ends.
 func (m *Mesh) Dial(address string) *bus.Conn {
 	m.t.Helper()
 	conn := bus.Dial(context.Background(), bus.Config{
@@ -94,7 +94,7 @@ func (m *Mesh) Dial(address string) *bus.Conn {
 	return conn
 }
 
-// Receive hands a queue's messages to f until the test ends, or until stop is called.
+// Receive calls f for each message in a queue until the test ends or stop is called.
 func (m *Mesh) Receive(queue string, f func(bus.Delivery)) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
@@ -124,26 +124,26 @@ func (m *Mesh) Order(job schema.Job) {
 	m.t.Helper()
 	job.Schema = schema.Version
 	body, err := json.Marshal(job)
-	m.check(err)
+	m.failOnError(err)
 	m.Send(job.ID, body)
 }
 
-// Send sends whatever bytes as a job.
+// Send publishes an arbitrary body as a job.
 func (m *Mesh) Send(id string, body []byte) {
 	m.t.Helper()
 	ctx, cancel := context.WithTimeout(m.t.Context(), Patience)
 	defer cancel()
-	m.check(m.Controller.Publish(ctx, bus.Message{Exchange: bus.Orders, Key: bus.KeyBuildRequest, CorrelationID: id, Body: body}))
+	m.failOnError(m.Controller.Publish(ctx, bus.Message{Exchange: bus.Orders, Key: bus.KeyBuildRequest, CorrelationID: id, Body: body}))
 }
 
-// Next is the next result.
+// Next waits for the next build result.
 func (m *Mesh) Next() schema.Result {
 	m.t.Helper()
 	select {
 	case r := <-m.Results:
 		return r
 	case <-time.After(Patience):
-		m.t.Fatal("no result arrived")
+		m.t.Fatal("timed out waiting for a build result")
 		panic("unreachable")
 	}
 }
@@ -161,7 +161,7 @@ func (m *Mesh) Settled() {
 		}
 		select {
 		case <-deadline:
-			m.t.Fatalf("queue of builds still has %+v, %v", info, err)
+			m.t.Fatalf("timed out waiting for the build queue to drain: %+v, %v", info, err)
 		case <-ticker.C:
 		}
 	}

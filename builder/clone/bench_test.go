@@ -16,9 +16,9 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
-// history fills a repository: files of size bytes each, half of them text that compresses, and
-// commits that each change one file.
-func history(repo *testenv.Repo, files, size, commits int) {
+// generateHistory commits files of size bytes each, half of them compressible. Each later commit changes one
+// file.
+func generateHistory(repo *testenv.Repo, files, size, commits int) {
 	random := rand.New(rand.NewPCG(1, 2))
 	content := make([]byte, size)
 	repo.Import(func(stream *bufio.Writer) {
@@ -47,14 +47,13 @@ func history(repo *testenv.Repo, files, size, commits int) {
 	repo.Run("repack", "--quiet", "-a", "-d")
 }
 
-// clones compares cloning and packing, in a process of its own, with git clone --depth 1 of
-// the same repository in the same run.
-func clones(b *testing.B, repo *testenv.Repo) {
+// benchmarkClone compares cloning and packing in a child process with git clone --depth 1.
+func benchmarkClone(b *testing.B, repo *testenv.Repo) {
 	url := repo.URL()
 	var ours, gits testenv.Costs
 	for b.Loop() {
 		clone := testenv.Child(b, "clone", url, b.TempDir())
-		clone.Env = append(clone.Env, "GOGC=33") // as mesh-builder has it
+		clone.Env = append(clone.Env, "GOGC=33") // same as mesh-builder
 		ours.Measure(b, clone)
 		git := exec.Command("git", "clone", "--quiet", "--depth", "1", url, filepath.Join(b.TempDir(), "clone"))
 		git.Env = []string{"PATH=" + os.Getenv("PATH"), "GIT_CONFIG_NOSYSTEM=1", "GIT_CONFIG_GLOBAL=/dev/null"}
@@ -63,43 +62,42 @@ func clones(b *testing.B, repo *testenv.Repo) {
 	ours.Report(b, "git", gits)
 }
 
-// BenchmarkCloneAndPack5000Files clones files of random bytes and random letters, in which there is
-// nothing that repeats: more work to unpack than source is.
+// BenchmarkCloneAndPack5000Files clones files of random bytes and letters, which are slower to decompress
+// than source code.
 func BenchmarkCloneAndPack5000Files(b *testing.B) {
 	repo := testenv.Git(b)
-	history(repo, 5000, 8<<10, 500)
-	clones(b, repo)
+	generateHistory(repo, 5000, 8<<10, 500)
+	benchmarkClone(b, repo)
 }
 
-// BenchmarkCloneAndPackSource clones as many files of source as people write it: the first of Go's
-// own, which are 62 MB.
-func BenchmarkCloneAndPackSource(b *testing.B) { sourceClones(b, math.MaxInt64) }
+// BenchmarkCloneAndPackSource clones the first 5,000 files of Go's source tree (62 MB).
+func BenchmarkCloneAndPackSource(b *testing.B) { benchmarkCloneGoSource(b, math.MaxInt64) }
 
-// BenchmarkCloneAndPackSmallSource leaves out the largest tables and test data: 40 MB are left.
-func BenchmarkCloneAndPackSmallSource(b *testing.B) { sourceClones(b, 256<<10) }
+// BenchmarkCloneAndPackSmallSource omits large tables and test data, which leaves 40 MB.
+func BenchmarkCloneAndPackSmallSource(b *testing.B) { benchmarkCloneGoSource(b, 256<<10) }
 
-func sourceClones(b *testing.B, largest int64) {
+func benchmarkCloneGoSource(b *testing.B, maxSize int64) {
 	root, err := exec.Command("go", "env", "GOROOT").Output()
 	if err != nil {
 		b.Fatal(err)
 	}
 	repo := testenv.Git(b)
-	if err := sourceHistory(repo, filepath.Join(strings.TrimSpace(string(root)), "src"), largest, 5000, 500); err != nil {
+	if err := commitSourceTree(repo, filepath.Join(strings.TrimSpace(string(root)), "src"), maxSize, 5000, 500); err != nil {
 		b.Fatal(err)
 	}
-	clones(b, repo)
+	benchmarkClone(b, repo)
 }
 
-// sourceHistory commits so many files of a directory, none of them larger than largest, and then each of the first a second time
-// with one more line.
-func sourceHistory(repo *testenv.Repo, dir string, largest int64, files, commits int) error {
+// commitSourceTree commits the given number of files from dir, skipping those of maxSize bytes or more. Each
+// later commit appends a line to one file.
+func commitSourceTree(repo *testenv.Repo, dir string, maxSize int64, files, commits int) error {
 	var names []string
 	err := filepath.WalkDir(dir, func(name string, d fs.DirEntry, err error) error {
 		if err != nil || !d.Type().IsRegular() || len(names) == files {
 			return err
 		}
 		info, err := d.Info()
-		if err == nil && info.Size() < largest {
+		if err == nil && info.Size() < maxSize {
 			names = append(names, name)
 		}
 		return err
@@ -130,9 +128,9 @@ func writeCommit(stream *bufio.Writer, n int) {
 	fmt.Fprintf(stream, "commit refs/heads/main\ncommitter Author <author@example.org> %d +0000\ndata 1\nx\n", 1_700_000_000+n)
 }
 
-// The large one: a pack of about 600 MB, 750 MB unpacked.
+// BenchmarkCloneAndPack750MB clones a pack of about 600 MB, which is 750 MB uncompressed.
 func BenchmarkCloneAndPack750MB(b *testing.B) {
 	repo := testenv.Git(b)
-	history(repo, 750, 1<<20, 2)
-	clones(b, repo)
+	generateHistory(repo, 750, 1<<20, 2)
+	benchmarkClone(b, repo)
 }

@@ -19,8 +19,8 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
-// get clones and closes after the test, and looks that nothing stays.
-func get(t *testing.T, req clone.Request) *clone.Clone {
+// mustClone clones a repository. After the test, it closes the clone and checks that no files remain.
+func mustClone(t *testing.T, req clone.Request) *clone.Clone {
 	t.Helper()
 	req.Directory = t.TempDir()
 	c, err := clone.Get(t.Context(), req)
@@ -32,14 +32,14 @@ func get(t *testing.T, req clone.Request) *clone.Clone {
 			t.Error(err)
 		}
 		if left, err := os.ReadDir(req.Directory); err != nil || len(left) > 0 {
-			t.Errorf("left: %v, %v", left, err)
+			t.Errorf("files after Close = %v, %v; want none", left, err)
 		}
 	})
 	return c
 }
 
-// ways are the requests for a repository over every way there is to it.
-func ways(repo *testenv.Repo) map[string]clone.Request {
+// requestsByTransport returns a clone request for each transport that serves the repository.
+func requestsByTransport(repo *testenv.Repo) map[string]clone.Request {
 	requests := map[string]clone.Request{}
 	for _, r := range repo.Remotes() {
 		requests[r.Name] = clone.Request{Repository: r.URL, Credential: r.Credential, AllowLocal: true}
@@ -47,8 +47,8 @@ func ways(repo *testenv.Repo) map[string]clone.Request {
 	return requests
 }
 
-// pack gives the archive of a directory.
-func pack(t *testing.T, c *clone.Clone, dir string) ([]byte, error) {
+// packDir returns the tar of a directory in the clone.
+func packDir(t *testing.T, c *clone.Clone, dir string) ([]byte, error) {
 	t.Helper()
 	entries, err := c.Entries(dir)
 	if err != nil {
@@ -59,7 +59,7 @@ func pack(t *testing.T, c *clone.Clone, dir string) ([]byte, error) {
 	return out.Bytes(), err
 }
 
-// file is one of an archive.
+// file is an unpacked archive entry.
 type file struct {
 	mode    int64
 	content string
@@ -86,16 +86,16 @@ func unpack(t *testing.T, data []byte) map[string]file {
 	}
 }
 
-func packed(t *testing.T, c *clone.Clone, dir string) []byte {
+func mustPackDir(t *testing.T, c *clone.Clone, dir string) []byte {
 	t.Helper()
-	data, err := pack(t, c, dir)
+	data, err := packDir(t, c, dir)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return data
 }
 
-func reason(err error) string {
+func reasonCode(err error) string {
 	var e *fault.Error
 	if errors.As(err, &e) {
 		return e.Reason
@@ -103,31 +103,31 @@ func reason(err error) string {
 	return ""
 }
 
-func TestZooChangeOfModeAloneIsAChange(t *testing.T) {
+func TestModeChangeAltersArchive(t *testing.T) {
 	t.Parallel()
 	repo := testenv.Git(t)
 	repo.Write("a/run", "#!/bin/sh\n")
 	repo.Commit("plain")
-	requests, before := ways(repo), map[string][]byte{}
-	for way, request := range requests {
-		before[way] = packed(t, get(t, request), "a")
+	requests, before := requestsByTransport(repo), map[string][]byte{}
+	for transport, request := range requests {
+		before[transport] = mustPackDir(t, mustClone(t, request), "a")
 	}
 	if err := os.Chmod(filepath.Join(repo.Dir, "a/run"), 0o755); err != nil {
 		t.Fatal(err)
 	}
 	repo.Commit("executable")
-	for way, request := range requests {
-		after := packed(t, get(t, request), "a")
-		if bytes.Equal(before[way], after) {
-			t.Errorf("%s: the archive is the same", way)
+	for transport, request := range requests {
+		after := mustPackDir(t, mustClone(t, request), "a")
+		if bytes.Equal(before[transport], after) {
+			t.Errorf("%s: the archive is the same", transport)
 		}
-		if was, is := unpack(t, before[way])["run"].mode, unpack(t, after)["run"].mode; was != 0o644 || is != 0o755 {
-			t.Errorf("%s: mode was %o and is %o", way, was, is)
+		if was, is := unpack(t, before[transport])["run"].mode, unpack(t, after)["run"].mode; was != 0o644 || is != 0o755 {
+			t.Errorf("%s: mode changed from %o to %o, want 644 to 755", transport, was, is)
 		}
 	}
 }
 
-func TestZooLinksStayInsideOrAreRefused(t *testing.T) {
+func TestEscapingLinksAreRefused(t *testing.T) {
 	t.Parallel()
 	repo := testenv.Git(t)
 	links := map[string]string{
@@ -145,26 +145,26 @@ func TestZooLinksStayInsideOrAreRefused(t *testing.T) {
 		}
 	}
 	repo.Commit("links")
-	for way, request := range ways(repo) {
-		c := get(t, request)
+	for transport, request := range requestsByTransport(repo) {
+		c := mustClone(t, request)
 		for dir, target := range links {
-			data, err := pack(t, c, dir)
+			data, err := packDir(t, c, dir)
 			var refused *archive.Refused
 			switch {
 			case dir == "inside" && err != nil:
-				t.Errorf("%s: a link inside, beside bad ones elsewhere: %v", way, err)
+				t.Errorf("%s: pack a directory with a valid link: %v", transport, err)
 			case dir == "inside":
 				if got := unpack(t, data)["link"].content; got != target {
-					t.Errorf("%s: the link leads to %q, was committed as %q", way, got, target)
+					t.Errorf("%s: link target = %q, want %q", transport, got, target)
 				}
 			case !errors.As(err, &refused) || refused.Name != "link":
-				t.Errorf("%s, %s: %v", way, dir, err)
+				t.Errorf("%s, %s: error = %v, want the link to be refused", transport, dir, err)
 			}
 		}
 	}
 }
 
-func TestZooNamesAreTheBytesCommitted(t *testing.T) {
+func TestUnusualFileNamesArePreserved(t *testing.T) {
 	t.Parallel()
 	repo := testenv.Git(t)
 	names := []string{
@@ -177,27 +177,27 @@ func TestZooNamesAreTheBytesCommitted(t *testing.T) {
 		want[name] = file{0o644, name}
 	}
 	repo.Commit("names")
-	for way, request := range ways(repo) {
-		if got := unpack(t, packed(t, get(t, request), "x")); !maps.Equal(got, want) {
-			t.Errorf("%s: got %v, want %v", way, got, want)
+	for transport, request := range requestsByTransport(repo) {
+		if got := unpack(t, mustPackDir(t, mustClone(t, request), "x")); !maps.Equal(got, want) {
+			t.Errorf("%s: got %v, want %v", transport, got, want)
 		}
 	}
 }
 
-// Names that differ in case alone would be one file on some machines: an archive refuses them,
-// by both names; an image's context, which stays on Linux, has both.
-func TestZooTwinsThatDifferInCase(t *testing.T) {
+// Names that differ only in case collide on some file systems, so an archive rejects them and reports both.
+// An image's build context is used only on Linux, so it keeps both.
+func TestNamesDifferingOnlyInCase(t *testing.T) {
 	t.Parallel()
 	repo := testenv.Git(t)
 	repo.Write("x/Twin", "1")
 	repo.Write("x/twin", "2")
 	repo.Commit("twins")
-	for way, request := range ways(repo) {
-		c := get(t, request)
-		_, err := pack(t, c, "x")
+	for transport, request := range requestsByTransport(repo) {
+		c := mustClone(t, request)
+		_, err := packDir(t, c, "x")
 		var refused *archive.Refused
 		if !errors.As(err, &refused) || !strings.Contains(err.Error(), "Twin") || !strings.Contains(err.Error(), "twin") {
-			t.Errorf("%s: %v", way, err)
+			t.Errorf("%s: error = %v, want a refusal that names both files", transport, err)
 		}
 		entries, err := c.Entries("x")
 		if err != nil {
@@ -208,13 +208,13 @@ func TestZooTwinsThatDifferInCase(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := unpack(t, out.Bytes()); got["Twin"].content != "1" || got["twin"].content != "2" {
-			t.Errorf("%s: %v", way, got)
+			t.Errorf("%s: context = %v, want both files", transport, got)
 		}
 	}
 }
 
-// Whatever the machine and the repository say of line ends and filters, the bytes are the blobs'.
-func TestZooLineEndsAndFiltersChangeNothing(t *testing.T) {
+// Files have their blobs' exact content, regardless of line-ending and filter settings.
+func TestCloneIgnoresGitConfigAndAttributes(t *testing.T) {
 	home := t.TempDir()
 	marker := filepath.Join(home, "ran")
 	hostile := "[core]\n autocrlf = true\n eol = crlf\n hooksPath = " + home + "\n symlinks = false\n fileMode = false\n" +
@@ -234,17 +234,17 @@ func TestZooLineEndsAndFiltersChangeNothing(t *testing.T) {
 	repo.Write(".gitattributes", "* text eol=crlf ident filter=evil\nx/secret export-ignore\n")
 	repo.Run("add", ".gitattributes")
 	repo.Run("commit", "--quiet", "--message", "attributes")
-	requests := ways(repo)
+	requests := requestsByTransport(repo)
 	t.Setenv("HOME", home)
 	t.Setenv("XDG_CONFIG_HOME", home)
 	t.Setenv("GIT_CONFIG_GLOBAL", filepath.Join(home, ".gitconfig"))
 	t.Setenv("GIT_CONFIG_SYSTEM", filepath.Join(home, "system"))
 	t.Setenv("GIT_ASKPASS", "/bin/false")
-	for way, request := range requests {
-		got := unpack(t, packed(t, get(t, request), "x"))
+	for transport, request := range requests {
+		got := unpack(t, mustPackDir(t, mustClone(t, request), "x"))
 		for name, want := range map[string]string{"unix": "a\nb\n", "dos": "a\r\nb\r\n", "ident": "$Id$\n", "secret": "left out of exports\n"} {
 			if got[name].content != want {
-				t.Errorf("%s: %s is %q, was committed as %q", way, name, got[name].content, want)
+				t.Errorf("%s: %s = %q, want %q", transport, name, got[name].content, want)
 			}
 		}
 	}
@@ -253,7 +253,7 @@ func TestZooLineEndsAndFiltersChangeNothing(t *testing.T) {
 	}
 }
 
-func TestZooLFSPointersAreRefusedAndLookalikesShip(t *testing.T) {
+func TestOnlyRealLFSPointersAreRefused(t *testing.T) {
 	t.Parallel()
 	repo := testenv.Git(t)
 	pointer := "version https://git-lfs.github.com/spec/v1\noid sha256:" + strings.Repeat("0", 64) + "\nsize 1\n"
@@ -263,64 +263,64 @@ func TestZooLFSPointersAreRefusedAndLookalikesShip(t *testing.T) {
 	repo.Write("text/long", pointer+strings.Repeat("x", 2000))
 	repo.Write("text/short", "version")
 	repo.Commit("pointers")
-	for way, request := range ways(repo) {
-		c := get(t, request)
+	for transport, request := range requestsByTransport(repo) {
+		c := mustClone(t, request)
 		for _, dir := range []string{"pointer", "old"} {
-			if _, err := c.Entries(dir); reason(err) != clone.ReasonLFS || !strings.Contains(err.Error(), dir+"/x") {
-				t.Errorf("%s, %s: %v", way, dir, err)
+			if _, err := c.Entries(dir); reasonCode(err) != clone.ReasonLFS || !strings.Contains(err.Error(), dir+"/x") {
+				t.Errorf("%s, %s: error = %v, want LFSPointer with the file name", transport, dir, err)
 			}
 		}
-		if got := unpack(t, packed(t, c, "text")); len(got) != 3 {
-			t.Errorf("%s: packed %v", way, got)
+		if got := unpack(t, mustPackDir(t, c, "text")); len(got) != 3 {
+			t.Errorf("%s: packed %v, want 3 files", transport, got)
 		}
 	}
 }
 
-// exchange passes a server's answer on with every a in it a b.
-type exchange struct {
+// replacingWriter corrupts a response by replacing each occurrence of from with to.
+type replacingWriter struct {
 	http.ResponseWriter
-	a, b string
+	from, to string
 }
 
-func (e exchange) Write(p []byte) (int, error) {
-	if _, err := e.ResponseWriter.Write(bytes.ReplaceAll(p, []byte(e.a), []byte(e.b))); err != nil {
+func (e replacingWriter) Write(p []byte) (int, error) {
+	if _, err := e.ResponseWriter.Write(bytes.ReplaceAll(p, []byte(e.from), []byte(e.to))); err != nil {
 		return 0, err
 	}
 	return len(p), nil
 }
 
-// A file that is changed on its way is not found by its hash, and is in no archive.
-func TestAFileThatIsDamagedOnItsWayIsInNoArchive(t *testing.T) {
+// A blob that is altered in transit no longer matches its hash, so it cannot be read or packed.
+func TestFileCorruptedInTransitIsRejected(t *testing.T) {
 	t.Parallel()
 	repo := testenv.Git(t)
-	repo.Run("config", "core.compression", "0") // the bytes of a pack are those of its files
+	repo.Run("config", "core.compression", "0") // so that file content appears verbatim in the pack
 	repo.Write("small/file", strings.Repeat("committed ", 10))
 	repo.Write("large/file", strings.Repeat("committed ", 100<<10))
 	repo.Write("whole/file", "x")
 	repo.Commit("files")
 	url := repo.URLBehind(func(w http.ResponseWriter, r *http.Request) http.ResponseWriter {
 		if r.Method == http.MethodPost {
-			return exchange{w, "committed", "Committed"}
+			return replacingWriter{w, "committed", "Committed"}
 		}
 		return w
 	})
-	c := get(t, clone.Request{Repository: url})
+	c := mustClone(t, clone.Request{Repository: url})
 	for _, dir := range []string{"small", "large"} {
-		_, err := pack(t, c, dir)
-		if reason(err) != clone.ReasonUnreadable || !strings.Contains(err.Error(), dir+"/file") {
-			t.Errorf("%s: %v", dir, err)
+		_, err := packDir(t, c, dir)
+		if reasonCode(err) != clone.ReasonUnreadable || !strings.Contains(err.Error(), dir+"/file") {
+			t.Errorf("pack %s: error = %v, want RepositoryUnreadable with the file name", dir, err)
 		}
-		if _, err := c.Read(dir + "/file"); reason(err) != clone.ReasonUnreadable {
-			t.Errorf("reading %s: %v", dir, err)
+		if _, err := c.Read(dir + "/file"); reasonCode(err) != clone.ReasonUnreadable {
+			t.Errorf("read %s: error = %v, want RepositoryUnreadable", dir, err)
 		}
 	}
-	if got := unpack(t, packed(t, c, "whole")); got["file"].content != "x" {
-		t.Errorf("beside them: %v", got)
+	if got := unpack(t, mustPackDir(t, c, "whole")); got["file"].content != "x" {
+		t.Errorf("intact directory = %v, want its file unchanged", got)
 	}
 }
 
-// A repository of this machine is read where it lies, and a damaged byte there is not built either.
-func TestAFileThatIsDamagedOnDiskIsInNoArchive(t *testing.T) {
+// A local repository is read in place, so corruption on disk must be detected too.
+func TestFileCorruptedOnDiskIsRejected(t *testing.T) {
 	t.Parallel()
 	for _, packs := range []bool{false, true} {
 		repo := testenv.Git(t)
@@ -347,12 +347,12 @@ func TestAFileThatIsDamagedOnDiskIsInNoArchive(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		c := get(t, clone.Request{Repository: repo.Bare, AllowLocal: true})
+		c := mustClone(t, clone.Request{Repository: repo.Bare, AllowLocal: true})
 		for _, dir := range []string{"small", "large"} {
-			if data, err := pack(t, c, dir); err == nil {
-				t.Errorf("packs %t, %s: an archive of %d bytes", packs, dir, len(data))
-			} else if reason(err) != clone.ReasonUnreadable {
-				t.Errorf("packs %t, %s: %v", packs, dir, err)
+			if data, err := packDir(t, c, dir); err == nil {
+				t.Errorf("packs %t, %s: packed %d bytes, want an error", packs, dir, len(data))
+			} else if reasonCode(err) != clone.ReasonUnreadable {
+				t.Errorf("packs %t, %s: error = %v, want RepositoryUnreadable", packs, dir, err)
 			}
 		}
 	}

@@ -1,19 +1,17 @@
-// Package clone brings one commit of one repository to a builder, fresh every time.
+// Package clone fetches one commit of a repository for a build. Nothing is cached between builds.
 //
-// [Get] fetches the one ref, shallow, through package git, into memory or, when it is large,
-// into the build's own directory. Nothing is ever checked out: the bytes of a file are the
-// bytes of its blob, so the machine's git configuration, hooks, filters, line-end conversion,
-// credential helpers and umask cannot change what is built. What may be fetched is bounded.
+// [Get] makes a shallow, size-limited fetch of one ref into memory or, for a large repository, into the build
+// directory. Files are read directly from blobs and never checked out, so the machine's git configuration,
+// hooks, filters, line-ending conversion, credential helpers and umask cannot affect the build.
 //
-// A submodule is fetched at its recorded commit when something beneath its path is asked for,
-// within the same limit. Its address is one the mesh speaks; a repository of a server may not
-// name a path of the builder's machine; the job's credential goes to no other server than the
-// repository's own. A pointer into LFS storage is refused, wherever it lies.
+// A submodule is fetched at its recorded commit when a path in it is first accessed, and counts against the
+// same size limit. Its URL must use a supported scheme, and a remote repository may not refer to a local
+// path. The job's credential is sent only to the top-level repository's server. Git LFS pointers are always
+// rejected.
 //
-// Local directories are read only when the builder was started by hand. A builder that is
-// a module sees no file of its node, and a path from a job would be read with the
-// builder's eyes.
+// Local directories are allowed only for a builder run from the command line. Otherwise a job could read any
+// repository that the builder's process can access.
 //
-// Every failure is a [fault.Error] with a reason; text a server sent is capped and credentials are
-// cut out of it.
+// Failures are reported as a [fault.Error] with a reason code. Server messages are truncated and credentials
+// are redacted.
 package clone

@@ -7,7 +7,7 @@ import (
 	"github.com/mesh-control/mesh/internal/git"
 )
 
-// The reasons of a [fault.Error]. Those of package git come beside these, as they are.
+// Reason codes of a [fault.Error]. Other reasons from package git are passed through unchanged.
 const (
 	ReasonLocal          = "LocalRepositoryRefused"
 	ReasonAddress        = "AddressRefused"
@@ -23,29 +23,28 @@ const (
 	ReasonUnreadable     = "RepositoryUnreadable"
 )
 
-// renamed are the reasons of git that a build, which may fail for much else, tells apart by
-// saying what is meant.
-var renamed = map[git.Reason]string{
+// buildReasons replaces the git reasons that would be ambiguous in a build result, such as TooLarge.
+var buildReasons = map[git.Reason]string{
 	git.Unreachable: ReasonUnreachable, git.Invalid: ReasonAddress, git.TooLarge: ReasonTooLarge, git.Unreadable: ReasonUnreadable,
 }
 
-// unreadable explains an object that cannot be had: the repository lacks it, or it is damaged.
-func unreadable(err error) error {
+// unreadableObjectError wraps an error caused by a missing or corrupt git object.
+func unreadableObjectError(err error) error {
 	return fault.Failed(ReasonUnreadable, "run git fsck on the repository's server", "%w", err)
 }
 
-// explain turns what package git returned into a [fault.Error].
-func explain(err error) error {
-	var known *git.Error
-	if !errors.As(err, &known) {
+// wrapGitError converts an error from package git to a [fault.Error].
+func wrapGitError(err error) error {
+	var gitErr *git.Error
+	if !errors.As(err, &gitErr) {
 		return err
 	}
-	reason, ok := renamed[known.Reason]
+	reason, ok := buildReasons[gitErr.Reason]
 	if !ok {
-		reason = string(known.Reason)
+		reason = string(gitErr.Reason)
 	}
 	if reason == ReasonAddress {
-		return fault.Refused(reason, known.Remedy, "clone %s", known.Message)
+		return fault.Refused(reason, gitErr.Remedy, "clone %s", gitErr.Message)
 	}
-	return fault.Failed(reason, known.Remedy, "clone %s", known.Message)
+	return fault.Failed(reason, gitErr.Remedy, "clone %s", gitErr.Message)
 }

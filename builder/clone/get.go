@@ -11,38 +11,36 @@ import (
 	"github.com/mesh-control/mesh/internal/giturl"
 )
 
-// Request says what to bring. Repository is what the job names; From, when set, is the
-// local directory to read it from instead and needs AllowLocal. Directory is the build's
-// own and must exist.
+// Request specifies the commit to fetch. From, if set, is a local directory to read instead of Repository,
+// and requires AllowLocal. Directory is the build directory and must exist.
 type Request struct {
 	Repository string
 	From       string
-	Ref        string // "" is the remote's HEAD; a short name, a full one, or 40 hex
+	Ref        string // short or full ref name, or a commit hash; "" is the remote's HEAD
 	Directory  string
-	Credential *git.Credential // nil is none
+	Credential *git.Credential // nil for anonymous access
 	AllowLocal bool
-	Limit      int64 // bytes fetched at most, submodules included; 0 is [DefaultLimit]
+	Limit      int64 // maximum bytes to fetch, including submodules; 0 means [DefaultLimit]
 }
 
-// DefaultLimit is how many bytes are fetched at most when [Request] says nothing.
+// DefaultLimit is the default for [Request.Limit].
 const DefaultLimit = 4 << 30
 
-// Clone is one commit, with its objects and those of the submodules that were looked into.
+// Clone provides the files of one commit, including its submodules.
 type Clone struct {
 	Ref    string // full name
 	Commit string
-	// CommittedAt is the commit's own time.
+	// CommittedAt is the commit's timestamp.
 	CommittedAt time.Time
 
-	ctx     context.Context //nolint:containedctx // a clone lives for one build, whose context this is
-	request Request
-	fetched int64 // bytes, of all
-	top     *repository
-	inside  map[string]*repository // submodules, by the path at which they stand
+	ctx        context.Context //nolint:containedctx // the build's context, for fetching submodules on demand
+	request    Request
+	fetched    int64 // total bytes, including submodules
+	top        *repository
+	submodules map[string]*repository // fetched submodules, by path
 }
 
-// Get brings the commit the ref stands for now. Submodules are fetched when something in them
-// is asked for, until ctx ends.
+// Get fetches the commit that the ref currently points to. Submodules are fetched on demand using ctx.
 func Get(ctx context.Context, req Request) (*Clone, error) {
 	if req.Limit == 0 {
 		req.Limit = DefaultLimit
@@ -52,11 +50,11 @@ func Get(ctx context.Context, req Request) (*Clone, error) {
 		from = req.From
 	}
 	if !req.AllowLocal && isLocal(from) {
-		return nil, fault.Refused(ReasonLocal, "give the repository's URL (https:// or ssh://), or start mesh-builder by hand to build a directory",
-			"repository %s is a path on this machine, and this builder does not see its node's files", from)
+		return nil, fault.Refused(ReasonLocal, "use the repository's URL (https:// or ssh://), or run mesh-builder build to build a local directory",
+			"repository %s is a local path, but this builder cannot access its node's files", from)
 	}
-	c := &Clone{ctx: ctx, request: req, inside: map[string]*repository{}}
-	commit, err := c.fetch(func(client *git.Client) (*git.Commit, error) {
+	c := &Clone{ctx: ctx, request: req, submodules: map[string]*repository{}}
+	commit, err := c.fetchWithinLimit(func(client *git.Client) (*git.Commit, error) {
 		return client.Fetch(ctx, from, req.Ref, req.Credential)
 	})
 	if err != nil {
@@ -69,37 +67,36 @@ func Get(ctx context.Context, req Request) (*Clone, error) {
 	return c, nil
 }
 
-// memory is how much of unpacked files is held: those of most repositories, which are read in half
-// the time then. The others stay on disk.
-const memory = 96 << 20
+// memoryLimit is the uncompressed size up to which a repository is kept in memory, which halves the time to
+// read it. Larger repositories stay on disk.
+const memoryLimit = 96 << 20
 
-// fetch fetches one commit within what is left of the limit.
-func (c *Clone) fetch(get func(*git.Client) (*git.Commit, error)) (*git.Commit, error) {
+// fetchWithinLimit calls get with a client that may fetch only the remainder of the size limit.
+func (c *Clone) fetchWithinLimit(get func(*git.Client) (*git.Commit, error)) (*git.Commit, error) {
 	client, err := git.New(git.Config{
-		Dir: c.request.Directory, Keep: true, MaxBytes: max(c.request.Limit-c.fetched, 1), MemoryBytes: memory,
+		Dir: c.request.Directory, Keep: true, MaxBytes: max(c.request.Limit-c.fetched, 1), MemoryBytes: memoryLimit,
 		Received: func(n int) { c.fetched += int64(n) },
 	})
 	if err != nil {
-		return nil, fmt.Errorf("prepare git: %w", err)
+		return nil, fmt.Errorf("create git client: %w", err)
 	}
 	defer client.Close()
 	commit, err := get(client)
-	return commit, explain(err)
+	return commit, wrapGitError(err)
 }
 
-// isLocal says whether a repository is meant to be read from this machine, be it by an address
-// that nobody accepts.
+// isLocal reports whether repository refers to a local path, even if the address is malformed.
 func isLocal(repository string) bool {
 	_, local := giturl.Local(repository)
 	return local || strings.HasPrefix(repository, "file:") || !strings.Contains(repository, ":")
 }
 
-// Close lets go of the objects and of their directories.
+// Close releases the fetched objects and removes their directories.
 func (c *Clone) Close() error {
 	err := c.top.commit.Close()
-	for _, inside := range c.inside {
-		if closed := inside.commit.Close(); err == nil {
-			err = closed
+	for _, submodule := range c.submodules {
+		if closeErr := submodule.commit.Close(); err == nil {
+			err = closeErr
 		}
 	}
 	return err

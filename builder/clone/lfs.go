@@ -9,18 +9,18 @@ import (
 	"github.com/mesh-control/mesh/builder/fault"
 )
 
-// pointers are how a pointer into LFS storage begins, now and in its first releases.
-var pointers = [][]byte{
+// lfsPrefixes are the first lines of current and legacy Git LFS pointer files.
+var lfsPrefixes = [][]byte{
 	[]byte("version https://git-lfs.github.com/spec/v1\n"),
 	[]byte("version https://hawser.github.com/spec/v1\n"),
 }
 
-// maxPointer is the size an LFS pointer stays below, by its specification.
+// maxPointer is the maximum size of a Git LFS pointer file.
 const maxPointer = 1024
 
-// refusePointer refuses a file that only says where the file is.
-func refusePointer(name string, file archive.Entry) error {
-	if file.Size < int64(len(pointers[1])) || file.Size > maxPointer {
+// rejectLFSPointer returns an error if the file is a Git LFS pointer.
+func rejectLFSPointer(name string, file archive.Entry) error {
+	if file.Size < int64(len(lfsPrefixes[1])) || file.Size > maxPointer {
 		return nil
 	}
 	reader, err := file.Open()
@@ -28,13 +28,13 @@ func refusePointer(name string, file archive.Entry) error {
 		return fmt.Errorf("read %s: %w", name, err)
 	}
 	defer reader.Close()
-	start, err := io.ReadAll(io.LimitReader(reader, int64(len(pointers[0]))))
+	start, err := io.ReadAll(io.LimitReader(reader, int64(len(lfsPrefixes[0]))))
 	if err != nil {
 		return fmt.Errorf("read %s: %w", name, err)
 	}
-	for _, pointer := range pointers {
+	for _, pointer := range lfsPrefixes {
 		if bytes.HasPrefix(start, pointer) {
-			return fault.Failed(ReasonLFS, "commit the file itself", "%s is a pointer into LFS storage, not the file", name)
+			return fault.Failed(ReasonLFS, "commit the file without Git LFS", "%s is a Git LFS pointer, which builds do not support", name)
 		}
 	}
 	return nil

@@ -8,10 +8,10 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
-// A large file passes through the builder and is never in its memory, from the fetch to the tar.
+// A large file is streamed from the fetch to the tar, and never held in memory.
 func TestLargeFileIsClonedAndPackedInLittleMemory(t *testing.T) {
 	t.Parallel()
-	const size, most = 128 << 20, 64 << 20
+	const size, maxMemory = 128 << 20, 64 << 20
 	repo := testenv.Git(t)
 	repo.Import(func(stream *bufio.Writer) {
 		fmt.Fprintf(stream, "commit refs/heads/main\ncommitter Author <author@example.org> 1700000000 +0000\ndata 1\nx\n")
@@ -24,7 +24,7 @@ func TestLargeFileIsClonedAndPackedInLittleMemory(t *testing.T) {
 	})
 	cost := testenv.Measure(t, testenv.Child(t, "clone", repo.URL(), t.TempDir()))
 	t.Logf("%d MiB of file, %.0f MiB of memory", size>>20, cost.MiB())
-	if cost.Memory > most {
-		t.Errorf("a file of %d MiB took %.0f MiB of memory; at most %d are right", size>>20, cost.MiB(), most>>20)
+	if cost.Memory > maxMemory {
+		t.Errorf("a %d MiB file used %.0f MiB of memory, want at most %d", size>>20, cost.MiB(), maxMemory>>20)
 	}
 }

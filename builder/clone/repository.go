@@ -18,86 +18,87 @@ import (
 	"github.com/mesh-control/mesh/internal/giturl"
 )
 
-// The limits of submodules, which may have some themselves.
+// Limits on the number and nesting depth of submodules.
 const (
 	maxSubmodules = 100
 	maxNesting    = 8
 )
 
-// modulesFile names the repositories of a repository's submodules.
+// modulesFile maps submodule paths to URLs.
 const modulesFile = ".gitmodules"
 
-// repository is one commit of one repository: the one asked for, or that of a submodule.
+// repository is a fetched commit of the top-level repository or of a submodule.
 type repository struct {
-	address    string // it was read from
-	at         string // where it stands in the whole, "" for the one asked for
+	address    string // URL or path that it was fetched from
+	dir        string // path from the top-level repository's root; "" for that repository
 	nesting    int
 	commit     *git.Commit
 	root       *object.Tree
-	submodules map[string]string // addresses by path, as .gitmodules has them; nil until read
+	submodules map[string]string // URLs by path, from .gitmodules; nil until loaded
 }
 
-// Submodule is one that something was read of.
+// Submodule describes a fetched submodule.
 type Submodule struct {
-	Path       string // where it stands in the repository
-	Repository string // address, without what is secret in it
+	Path       string // relative to the top-level repository
+	Repository string // URL with credentials redacted
 	Commit     string
 }
 
-// Submodules lists those that something was read of, by path.
+// Submodules returns the submodules fetched so far, sorted by path.
 func (c *Clone) Submodules() []Submodule {
-	read := make([]Submodule, 0, len(c.inside))
-	for _, at := range slices.Sorted(maps.Keys(c.inside)) {
-		r := c.inside[at]
-		read = append(read, Submodule{Path: at, Repository: giturl.Redact(r.address), Commit: r.commit.Commit})
+	fetched := make([]Submodule, 0, len(c.submodules))
+	for _, dir := range slices.Sorted(maps.Keys(c.submodules)) {
+		r := c.submodules[dir]
+		fetched = append(fetched, Submodule{Path: dir, Repository: giturl.Redact(r.address), Commit: r.commit.Commit})
 	}
-	return read
+	return fetched
 }
 
-func newRepository(address, at string, commit *git.Commit) (*repository, error) {
+func newRepository(address, dir string, commit *git.Commit) (*repository, error) {
 	root, err := object.GetTree(commit.Objects, commit.Tree)
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("read tree of commit %s: %w", commit.Commit, unreadable(err)), commit.Close())
+		return nil, errors.Join(fmt.Errorf("read tree of commit %s: %w", commit.Commit, unreadableObjectError(err)), commit.Close())
 	}
-	return &repository{address: address, at: at, commit: commit, root: root}, nil
+	return &repository{address: address, dir: dir, commit: commit, root: root}, nil
 }
 
-// tree reads the tree of a hash; it is that of the directory at a path of the whole.
-func (r *repository) tree(hash plumbing.Hash, at string) (*object.Tree, error) {
+// readTree reads a tree object. dir is used only in error messages.
+func (r *repository) readTree(hash plumbing.Hash, dir string) (*object.Tree, error) {
 	tree, err := object.GetTree(r.commit.Objects, hash)
 	if err != nil {
-		return nil, fmt.Errorf("read directory %s: %w", at, unreadable(err))
+		return nil, fmt.Errorf("read directory %s: %w", dir, unreadableObjectError(err))
 	}
 	return tree, nil
 }
 
-// addressOf is where the submodule at a path of the whole comes from, as .gitmodules has it.
-func (r *repository) addressOf(at string) (string, error) {
+// submoduleURL returns the URL in .gitmodules for dir, which is relative to the top-level repository.
+func (r *repository) submoduleURL(dir string) (string, error) {
 	if r.submodules == nil {
-		if err := r.readModules(); err != nil {
+		if err := r.loadGitmodules(); err != nil {
 			return "", err
 		}
 	}
-	address := r.submodules[strings.TrimPrefix(strings.TrimPrefix(at, r.at), "/")]
+	address := r.submodules[strings.TrimPrefix(strings.TrimPrefix(dir, r.dir), "/")]
 	if address == "" {
-		return "", fault.Failed(ReasonSubmodule, "commit "+modulesFile+" with it, or the files themselves", "%s is a submodule that %s does not name", at, path.Join(r.at, modulesFile))
+		return "", fault.Failed(ReasonSubmodule, "add the submodule to "+modulesFile+", or commit its files directly",
+			"submodule %s is not listed in %s", dir, path.Join(r.dir, modulesFile))
 	}
 	return address, nil
 }
 
-func (r *repository) readModules() error {
+func (r *repository) loadGitmodules() error {
 	r.submodules = map[string]string{}
 	entry, err := r.root.FindEntry(modulesFile)
 	if err != nil || entry.Mode == filemode.Symlink || entry.Mode == filemode.Dir {
 		return nil //nolint:nilerr // without the file no submodule has an address
 	}
-	data, err := readFile(r, entry.Hash, path.Join(r.at, modulesFile))
+	data, err := readFile(r, entry.Hash, path.Join(r.dir, modulesFile))
 	if err != nil {
 		return err
 	}
 	modules := config.NewModules()
 	if err := modules.Unmarshal(data); err != nil {
-		return fault.Failed(ReasonSubmodule, "see git config --file "+modulesFile+" --list", "%s: %w", path.Join(r.at, modulesFile), err)
+		return fault.Failed(ReasonSubmodule, "see git config --file "+modulesFile+" --list", "%s: %w", path.Join(r.dir, modulesFile), err)
 	}
 	for _, m := range modules.Submodules {
 		r.submodules[path.Clean(m.Path)] = m.URL
@@ -105,56 +106,57 @@ func (r *repository) readModules() error {
 	return nil
 }
 
-// submodule fetches what a gitlink names, once. The commit is the one recorded, whatever its
-// branch has become.
-func (c *Clone) submodule(parent *repository, at string, link object.TreeEntry) (*repository, error) {
-	if known := c.inside[at]; known != nil {
+// fetchSubmodule fetches and caches the commit that a gitlink records, even if its branch has moved on.
+func (c *Clone) fetchSubmodule(parent *repository, dir string, link object.TreeEntry) (*repository, error) {
+	if known := c.submodules[dir]; known != nil {
 		return known, nil
 	}
-	if parent.nesting == maxNesting || len(c.inside) == maxSubmodules {
-		return nil, fault.Failed(ReasonSubmodule, "commit the files themselves", "%s: there are more than %d submodules, or some lie more than %d deep in others", at, maxSubmodules, maxNesting)
+	if parent.nesting == maxNesting || len(c.submodules) == maxSubmodules {
+		return nil, fault.Failed(ReasonSubmodule, "commit the files directly",
+			"%s: repository has more than %d submodules, or they are nested more than %d deep", dir, maxSubmodules, maxNesting)
 	}
-	written, err := parent.addressOf(at)
+	rawURL, err := parent.submoduleURL(dir)
 	if err != nil {
 		return nil, err
 	}
-	address, credential, err := c.permitted(parent, at, written)
+	address, credential, err := c.resolveSubmoduleURL(parent, dir, rawURL)
 	if err != nil {
 		return nil, err
 	}
-	commit, err := c.fetch(func(client *git.Client) (*git.Commit, error) {
+	commit, err := c.fetchWithinLimit(func(client *git.Client) (*git.Commit, error) {
 		return client.FetchCommit(c.ctx, address, link.Hash.String(), credential)
 	})
 	if err != nil {
-		return nil, fmt.Errorf("submodule %s: %w", at, err)
+		return nil, fmt.Errorf("submodule %s: %w", dir, err)
 	}
-	inside, err := newRepository(address, at, commit)
+	submodule, err := newRepository(address, dir, commit)
 	if err != nil {
-		return nil, fmt.Errorf("submodule %s: %w", at, err)
+		return nil, fmt.Errorf("submodule %s: %w", dir, err)
 	}
-	inside.nesting = parent.nesting + 1
-	c.inside[at] = inside
-	return inside, nil
+	submodule.nesting = parent.nesting + 1
+	c.submodules[dir] = submodule
+	return submodule, nil
 }
 
-// permitted is the address of a submodule, if its parent may name it, and the credential that
-// goes there: the job's own, to the server it was given for and to no other.
-func (c *Clone) permitted(parent *repository, at, written string) (string, *git.Credential, error) {
-	above, err := giturl.Parse(parent.address)
+// resolveSubmoduleURL resolves a submodule's URL against its parent's and checks that it is allowed. It
+// returns the job's credential only for the top-level repository's server.
+func (c *Clone) resolveSubmoduleURL(parent *repository, dir, rawURL string) (string, *git.Credential, error) {
+	parentURL, err := giturl.Parse(parent.address)
 	if err != nil {
-		return "", nil, fault.Failed(ReasonSubmodule, "", "submodule %s: its parent's address: %w", at, err)
+		return "", nil, fault.Failed(ReasonSubmodule, "", "submodule %s: parse the parent repository's URL: %w", dir, err)
 	}
-	address, err := above.Resolve(written)
+	address, err := parentURL.Resolve(rawURL)
 	if err != nil {
-		return "", nil, fault.Failed(ReasonSubmodule, "give it an address the mesh speaks", "submodule %s: %w", at, err)
+		return "", nil, fault.Failed(ReasonSubmodule, "use an https:// or ssh:// URL for the submodule",
+			"submodule %s: %w", dir, err)
 	}
-	if _, local := address.Local(); local && above.Scheme != giturl.File {
-		return "", nil, fault.Failed(ReasonSubmodule, "give it the address of a server",
-			"submodule %s is a path on the builder's machine; a repository of another machine may not name one", at)
+	if _, local := address.Local(); local && parentURL.Scheme != giturl.File {
+		return "", nil, fault.Failed(ReasonSubmodule, "use a remote URL for the submodule",
+			"submodule %s is a path on the builder's machine, which a remote repository may not refer to", dir)
 	}
 	top, err := giturl.Parse(c.top.address)
 	if err != nil || !top.SameServer(address) {
-		return address.String(), nil, nil //nolint:nilerr // no credential goes to a server that is another
+		return address.String(), nil, nil //nolint:nilerr // never send the credential to another server
 	}
 	return address.String(), c.request.Credential, nil
 }

@@ -14,21 +14,21 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
-// gitlink records a submodule at a commit, without asking whether there is such a one.
-func gitlink(repo *testenv.Repo, path, commit string) {
+// addGitlink stages a submodule entry without checking that the commit exists.
+func addGitlink(repo *testenv.Repo, path, commit string) {
 	repo.Run("update-index", "--add", "--cacheinfo", "160000,"+commit+","+path)
 }
 
-// commitLinks commits what is staged, and gitlinks, which have no directory in the work tree.
+// commitLinks commits the work tree together with the given gitlinks, which need no directory.
 func commitLinks(repo *testenv.Repo, links map[string]string) {
 	repo.Run("add", "--all")
 	for path, commit := range links {
-		gitlink(repo, path, commit)
+		addGitlink(repo, path, commit)
 	}
 	repo.Run("commit", "--quiet", "--message", "submodules")
 }
 
-func modules(addresses map[string]string) string {
+func formatGitmodules(addresses map[string]string) string {
 	var b strings.Builder
 	for path, url := range addresses {
 		fmt.Fprintf(&b, "[submodule %q]\n\tpath = %s\n\turl = %s\n", "name of "+path, path, url)
@@ -36,15 +36,15 @@ func modules(addresses map[string]string) string {
 	return b.String()
 }
 
-// beside puts a copy of a repository next to another, under a name.
-func beside(t *testing.T, repo, copied *testenv.Repo, name string) {
+// addSiblingRepo copies a repository next to repo, so that the URL ../name resolves to it.
+func addSiblingRepo(t *testing.T, repo, copied *testenv.Repo, name string) {
 	t.Helper()
 	if err := os.CopyFS(filepath.Join(filepath.Dir(repo.Bare), name), os.DirFS(copied.Bare)); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func TestZooSubmodulesAreReadAtTheirRecordedCommits(t *testing.T) {
+func TestSubmodulesUseRecordedCommits(t *testing.T) {
 	t.Parallel()
 	inner := testenv.Git(t)
 	inner.Write("deepest", "deepest")
@@ -52,7 +52,7 @@ func TestZooSubmodulesAreReadAtTheirRecordedCommits(t *testing.T) {
 	lib := testenv.Git(t)
 	lib.Write("version", "1")
 	lib.Write("sub/tool", "tool")
-	lib.Write(".gitmodules", modules(map[string]string{"third": "../inner.git"}))
+	lib.Write(".gitmodules", formatGitmodules(map[string]string{"third": "../inner.git"}))
 	commitLinks(lib, map[string]string{"third": innermost})
 	recorded := lib.Run("rev-parse", "HEAD")
 	lib.Write("version", "2")
@@ -60,36 +60,36 @@ func TestZooSubmodulesAreReadAtTheirRecordedCommits(t *testing.T) {
 	repo := testenv.Git(t)
 	repo.Write("m/module.json", "{}")
 	repo.Write("other/file", "x")
-	repo.Write(".gitmodules", modules(map[string]string{"m/lib": "../lib.git", "other/broken": "http://127.0.0.1:1/x.git"}))
+	repo.Write(".gitmodules", formatGitmodules(map[string]string{"m/lib": "../lib.git", "other/broken": "http://127.0.0.1:1/x.git"}))
 	commitLinks(repo, map[string]string{"m/lib": recorded, "other/broken": recorded})
-	beside(t, repo, lib, "lib.git")
-	beside(t, repo, inner, "inner.git")
-	requests := ways(repo)
-	requests["another's address"] = clone.Request{Repository: "https://watched.example.org/repo.git", From: repo.Bare, AllowLocal: true}
-	for way, req := range requests {
-		c := get(t, req)
-		got := unpack(t, packed(t, c, "m"))
+	addSiblingRepo(t, repo, lib, "lib.git")
+	addSiblingRepo(t, repo, inner, "inner.git")
+	requests := requestsByTransport(repo)
+	requests["local override"] = clone.Request{Repository: "https://watched.example.org/repo.git", From: repo.Bare, AllowLocal: true}
+	for transport, req := range requests {
+		c := mustClone(t, req)
+		got := unpack(t, mustPackDir(t, c, "m"))
 		for name, want := range map[string]string{"lib/version": "1", "lib/sub/tool": "tool", "lib/third/deepest": "deepest"} {
 			if got[name].content != want {
-				t.Errorf("%s: %s is %q, want %q", way, name, got[name].content, want)
+				t.Errorf("%s: %s is %q, want %q", transport, name, got[name].content, want)
 			}
 		}
-		if got := unpack(t, packed(t, c, "m/lib/sub")); got["tool"].content != "tool" {
-			t.Errorf("%s: a directory in a submodule holds %v", way, got)
+		if got := unpack(t, mustPackDir(t, c, "m/lib/sub")); got["tool"].content != "tool" {
+			t.Errorf("%s: submodule directory = %v, want the file tool", transport, got)
 		}
 		if data, err := c.Read("m/lib/version"); err != nil || string(data) != "1" {
-			t.Errorf("%s: read %q, %v", way, data, err)
+			t.Errorf("%s: Read = %q, %v; want 1", transport, data, err)
 		}
 		if !c.Exists("m/lib/sub") || c.Exists("m/lib/none") {
-			t.Errorf("%s: what exists in a submodule is wrong", req.Repository)
+			t.Errorf("%s: Exists must be true for m/lib/sub and false for m/lib/none", req.Repository)
 		}
-		if _, err := c.Entries("other"); reason(err) != clone.ReasonUnreachable || !strings.Contains(err.Error(), "submodule other/broken") {
-			t.Errorf("%s: a submodule that cannot be reached: %v", way, err)
+		if _, err := c.Entries("other"); reasonCode(err) != clone.ReasonUnreachable || !strings.Contains(err.Error(), "submodule other/broken") {
+			t.Errorf("%s: error = %v, want RepositoryUnreachable for submodule other/broken", transport, err)
 		}
 	}
 }
 
-func TestZooSubmodulesThatAreRefused(t *testing.T) {
+func TestUnsafeSubmoduleURLsAreRefused(t *testing.T) {
 	t.Parallel()
 	local := testenv.Git(t)
 	local.Write("secret", "of the builder's own disk")
@@ -104,39 +104,39 @@ func TestZooSubmodulesThatAreRefused(t *testing.T) {
 		links[path] = commit
 	}
 	repo.Write("plain/file", "x")
-	repo.Write(".gitmodules", modules(addresses))
+	repo.Write(".gitmodules", formatGitmodules(addresses))
 	commitLinks(repo, links)
 	url := repo.URL()
-	c := get(t, clone.Request{Repository: url, AllowLocal: true})
+	c := mustClone(t, clone.Request{Repository: url, AllowLocal: true})
 	for path := range links {
 		_, err := c.Entries(filepath.Dir(path))
-		if reason(err) != clone.ReasonSubmodule || !strings.Contains(err.Error(), path) || strings.Contains(err.Error(), "canary") {
-			t.Errorf("%s: %v", path, err)
+		if reasonCode(err) != clone.ReasonSubmodule || !strings.Contains(err.Error(), path) || strings.Contains(err.Error(), "canary") {
+			t.Errorf("%s: error = %v, want SubmoduleRefused with the path and no password", path, err)
 		}
 	}
-	if got := unpack(t, packed(t, c, "plain")); len(got) != 1 {
-		t.Errorf("a directory beside them holds %v", got)
+	if got := unpack(t, mustPackDir(t, c, "plain")); len(got) != 1 {
+		t.Errorf("unrelated directory = %v, want one file", got)
 	}
 }
 
-func TestZooSubmoduleThatNamesItselfEnds(t *testing.T) {
+func TestSubmoduleNestingIsLimited(t *testing.T) {
 	t.Parallel()
 	repo := testenv.Git(t)
 	repo.Write("file", "x")
 	first := repo.Commit("first")
-	// A commit cannot hold its own hash, so each level names the one before it.
+	// A commit cannot contain its own hash, so each level refers to the previous commit.
 	for range 12 {
-		repo.Write(".gitmodules", modules(map[string]string{"s": "./"}))
+		repo.Write(".gitmodules", formatGitmodules(map[string]string{"s": "./"}))
 		commitLinks(repo, map[string]string{"s": first})
 		first = repo.Run("rev-parse", "HEAD")
 	}
-	c := get(t, clone.Request{Repository: repo.URL()})
-	if _, err := c.Entries(""); reason(err) != clone.ReasonSubmodule || !strings.Contains(err.Error(), "deep in others") {
-		t.Errorf("%v", err)
+	c := mustClone(t, clone.Request{Repository: repo.URL()})
+	if _, err := c.Entries(""); reasonCode(err) != clone.ReasonSubmodule || !strings.Contains(err.Error(), "nested more than 8 deep") {
+		t.Errorf("error = %v, want the nesting limit", err)
 	}
 }
 
-func TestZooCredentialGoesToItsOwnServerAlone(t *testing.T) {
+func TestCredentialIsNotSentToOtherServers(t *testing.T) {
 	t.Parallel()
 	const token = "canary-token"
 	var mu sync.Mutex
@@ -155,15 +155,15 @@ func TestZooCredentialGoesToItsOwnServerAlone(t *testing.T) {
 	commit := lib.Commit("lib")
 	other := lib.URLBehind(gate("other"))
 	repo := testenv.Git(t)
-	beside(t, repo, lib, "lib.git")
-	repo.Write(".gitmodules", modules(map[string]string{"other": other, "own": "../lib.git"}))
+	addSiblingRepo(t, repo, lib, "lib.git")
+	repo.Write(".gitmodules", formatGitmodules(map[string]string{"other": other, "own": "../lib.git"}))
 	commitLinks(repo, map[string]string{"other": commit, "own": commit})
 	url := repo.URLBehind(gate("own"))
-	c := get(t, clone.Request{Repository: url, Credential: &git.Credential{Password: token}})
-	if got := unpack(t, packed(t, c, "")); len(got) != 3 {
-		t.Errorf("packed %v", got)
+	c := mustClone(t, clone.Request{Repository: url, Credential: &git.Credential{Password: token}})
+	if got := unpack(t, mustPackDir(t, c, "")); len(got) != 3 {
+		t.Errorf("packed %v, want 3 files", got)
 	}
 	if !seen["own"] || seen["other"] {
-		t.Errorf("the token went to %v", seen)
+		t.Errorf("servers that received the token = %v, want only own", seen)
 	}
 }

@@ -16,75 +16,75 @@ import (
 	"github.com/mesh-control/mesh/internal/git"
 )
 
-// maxRead is the most a single file read whole, as module.json, may have.
+// maxRead is the size limit for a file that is read into memory, such as module.json.
 const maxRead = 16 << 20
 
-// ErrNotFound is returned for a file that is not there.
+// ErrNotFound is returned for a file that does not exist.
 var ErrNotFound = errors.New("no such file")
 
-// place is what stands at a path: an entry, and the repository its hash is of. A submodule
-// is the directory of its root.
-type place struct {
+// treeNode is a file or directory, together with the repository that stores it. A submodule is represented by
+// its root directory.
+type treeNode struct {
 	*repository
 	mode filemode.FileMode
 	hash plumbing.Hash
 }
 
-// find walks down to a path, into submodules too.
-func (c *Clone) find(name string) (place, error) {
-	here := place{repository: c.top, mode: filemode.Dir, hash: c.top.root.Hash}
-	at := ""
+// findNode looks up a path, descending into submodules.
+func (c *Clone) findNode(name string) (treeNode, error) {
+	node := treeNode{repository: c.top, mode: filemode.Dir, hash: c.top.root.Hash}
+	fullPath := ""
 	for _, part := range strings.Split(path.Clean(name), "/") {
 		if part == "." {
 			continue
 		}
-		if here.mode != filemode.Dir {
-			return here, fmt.Errorf("%s: %w", name, ErrNotFound)
+		if node.mode != filemode.Dir {
+			return node, fmt.Errorf("%s: %w", name, ErrNotFound)
 		}
-		tree, err := here.tree(here.hash, at)
+		tree, err := node.readTree(node.hash, fullPath)
 		if err != nil {
-			return here, err
+			return node, err
 		}
 		entry, err := tree.FindEntry(part)
 		if err != nil {
-			return here, fmt.Errorf("%s: %w", name, ErrNotFound)
+			return node, fmt.Errorf("%s: %w", name, ErrNotFound)
 		}
-		at = path.Join(at, part)
-		if here, err = c.enter(here.repository, at, *entry); err != nil {
-			return here, err
+		fullPath = path.Join(fullPath, part)
+		if node, err = c.resolveEntry(node.repository, fullPath, *entry); err != nil {
+			return node, err
 		}
 	}
-	return here, nil
+	return node, nil
 }
 
-// enter is the place of an entry; a submodule's is in another repository.
-func (c *Clone) enter(r *repository, at string, entry object.TreeEntry) (place, error) {
+// resolveEntry returns the node for a tree entry, fetching it first if it is a submodule.
+func (c *Clone) resolveEntry(r *repository, fullPath string, entry object.TreeEntry) (treeNode, error) {
 	if entry.Mode != filemode.Submodule {
-		return place{repository: r, mode: entry.Mode, hash: entry.Hash}, nil
+		return treeNode{repository: r, mode: entry.Mode, hash: entry.Hash}, nil
 	}
-	inside, err := c.submodule(r, at, entry)
+	submodule, err := c.fetchSubmodule(r, fullPath, entry)
 	if err != nil {
-		return place{}, err
+		return treeNode{}, err
 	}
-	return place{repository: inside, mode: filemode.Dir, hash: inside.root.Hash}, nil
+	return treeNode{repository: submodule, mode: filemode.Dir, hash: submodule.root.Hash}, nil
 }
 
-// directory is the place of a directory.
-func (c *Clone) directory(dir string) (place, error) {
-	found, err := c.find(dir)
+// findDirectory is like findNode, but fails unless the path is a directory.
+func (c *Clone) findDirectory(dir string) (treeNode, error) {
+	found, err := c.findNode(dir)
 	if errors.Is(err, ErrNotFound) || err == nil && found.mode != filemode.Dir {
 		return found, fault.Failed(ReasonPath, "", "no directory %s at commit %s", dir, c.Commit)
 	}
 	return found, err
 }
 
-// TreeHash is the hash of the tree at a path; "" is the root.
+// TreeHash returns the git tree hash of a directory; "" is the root.
 func (c *Clone) TreeHash(dir string) (string, error) {
-	found, err := c.directory(dir)
+	found, err := c.findDirectory(dir)
 	return found.hash.String(), err
 }
 
-// SourceHash is the hash of the tree at a path together with a module's inputs.
+// SourceHash returns a hash of a module's directory and its inputs.
 func (c *Clone) SourceHash(dir string, inputs []string) (string, error) {
 	tree, err := c.TreeHash(dir)
 	if err != nil {
@@ -95,23 +95,23 @@ func (c *Clone) SourceHash(dir string, inputs []string) (string, error) {
 
 // Entry describes the file, link or directory at a path.
 func (c *Clone) Entry(name string) (archive.Entry, error) {
-	found, err := c.find(name)
+	found, err := c.findNode(name)
 	if err != nil || found.mode == filemode.Dir {
 		return archive.Entry{Name: name, Kind: archive.Directory}, err
 	}
-	return found.entry(name)
+	return found.archiveEntry(name)
 }
 
-// Exists says whether a file or directory stands at the path. One whose submodule cannot be
-// had is there too: whoever reads it is told why.
+// Exists reports whether a file or directory exists. It also returns true if the path's submodule cannot be
+// fetched, so that reading the path reports the real error.
 func (c *Clone) Exists(name string) bool {
-	_, err := c.find(name)
+	_, err := c.findNode(name)
 	return !errors.Is(err, ErrNotFound)
 }
 
 // Read returns the bytes of one file.
 func (c *Clone) Read(name string) ([]byte, error) {
-	found, err := c.find(name)
+	found, err := c.findNode(name)
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("read %w", err)
@@ -124,13 +124,13 @@ func (c *Clone) Read(name string) ([]byte, error) {
 }
 
 func readFile(r *repository, hash plumbing.Hash, name string) ([]byte, error) {
-	file := place{repository: r, hash: hash}
+	file := treeNode{repository: r, hash: hash}
 	size, err := file.size()
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", name, err)
 	}
 	if size > maxRead {
-		return nil, fault.Failed(ReasonTooLarge, "", "read %s: %d bytes are more than %d", name, size, maxRead)
+		return nil, fault.Failed(ReasonTooLarge, "", "read %s: file has %d bytes; the limit is %d", name, size, maxRead)
 	}
 	reader, err := file.open()
 	if err != nil {
@@ -144,19 +144,19 @@ func readFile(r *repository, hash plumbing.Hash, name string) ([]byte, error) {
 	return data, nil
 }
 
-// Entries lists everything beneath a directory, named relative to it, submodules included. An
-// unresolved LFS pointer is an error: it may not ship as what it is not.
+// Entries recursively lists the files under dir, including submodules, with names relative to dir. A Git LFS
+// pointer is an error, because it would be deployed in place of the real file.
 func (c *Clone) Entries(dir string) ([]archive.Entry, error) {
-	found, err := c.directory(dir)
+	found, err := c.findDirectory(dir)
 	if err != nil {
 		return nil, err
 	}
 	l := &listing{clone: c, base: path.Clean(dir)}
-	err = l.list(found, "")
+	err = l.addDirectory(found, "")
 	return l.entries, err
 }
 
-// listing is one call of [Clone.Entries].
+// listing holds the state of one call to [Clone.Entries].
 type listing struct {
 	clone   *Clone
 	base    string
@@ -164,102 +164,102 @@ type listing struct {
 	entries []archive.Entry
 }
 
-func (l *listing) list(dir place, name string) error {
+func (l *listing) addDirectory(dir treeNode, name string) error {
 	if err := l.clone.ctx.Err(); err != nil {
 		return err
 	}
-	tree, err := dir.tree(dir.hash, path.Join(l.base, name))
+	tree, err := dir.readTree(dir.hash, path.Join(l.base, name))
 	if err != nil {
 		return err
 	}
 	for _, entry := range tree.Entries {
-		// Not path.Join: it would make something else of a name such as "..".
+		// Do not use path.Join: it would clean away a malicious name such as "..".
 		inner := entry.Name
 		if name != "" {
 			inner = name + "/" + entry.Name
 		}
-		if why := l.budget.Take(inner, ""); why != "" {
-			return fault.Failed(ReasonTooLarge, "", "%.200q of %s %s", inner, l.base, why)
+		if problem := l.budget.Take(inner, ""); problem != "" {
+			return fault.Failed(ReasonTooLarge, "", "%.200q in %s %s", inner, l.base, problem)
 		}
-		if err := l.add(dir.repository, inner, entry); err != nil {
+		if err := l.addEntry(dir.repository, inner, entry); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (l *listing) add(r *repository, name string, entry object.TreeEntry) error {
+func (l *listing) addEntry(r *repository, name string, entry object.TreeEntry) error {
 	full := path.Join(l.base, name)
-	found, err := l.clone.enter(r, full, entry)
+	found, err := l.clone.resolveEntry(r, full, entry)
 	if err != nil {
 		return err
 	}
 	if found.mode == filemode.Dir {
-		return l.list(found, name)
+		return l.addDirectory(found, name)
 	}
-	e, err := found.entry(full)
+	e, err := found.archiveEntry(full)
 	e.Name = name
 	l.entries = append(l.entries, e)
 	return err
 }
 
-// entry describes the file or link at a place.
-func (p place) entry(name string) (archive.Entry, error) {
-	size, err := p.size()
+// archiveEntry converts a file or link to an archive entry.
+func (n treeNode) archiveEntry(name string) (archive.Entry, error) {
+	size, err := n.size()
 	if err != nil {
 		return archive.Entry{}, fmt.Errorf("read %s: %w", name, err)
 	}
-	e := archive.Entry{Name: name, Size: size, Open: p.open}
-	switch p.mode {
+	e := archive.Entry{Name: name, Size: size, Open: n.open}
+	switch n.mode {
 	case filemode.Executable:
 		e.Kind = archive.Executable
 	case filemode.Symlink:
 		e.Kind = archive.Link
-		if e.Target, err = target(e); err != nil {
+		if e.Target, err = readLinkTarget(e); err != nil {
 			return e, fmt.Errorf("read %s: %w", name, err)
 		}
 		return e, nil
 	}
-	return e, refusePointer(name, e)
+	return e, rejectLFSPointer(name, e)
 }
 
-// size is that of a file.
-func (p place) size() (int64, error) {
-	size, err := p.commit.Objects.EncodedObjectSize(p.hash)
+// size returns the file's size in bytes.
+func (n treeNode) size() (int64, error) {
+	size, err := n.commit.Objects.EncodedObjectSize(n.hash)
 	if err != nil {
-		return 0, unreadable(err)
+		return 0, unreadableObjectError(err)
 	}
 	return size, nil
 }
 
-// open reads a file. Nothing of it is held before: there may be more files than memory.
-func (p place) open() (io.ReadCloser, error) {
-	blob, err := object.GetBlob(p.commit.Objects, p.hash)
+// open opens the file. The blob is loaded only now, because all files together may not fit in memory.
+func (n treeNode) open() (io.ReadCloser, error) {
+	blob, err := object.GetBlob(n.commit.Objects, n.hash)
 	if err != nil {
-		return nil, unreadable(err)
+		return nil, unreadableObjectError(err)
 	}
 	reader, err := blob.Reader()
 	if err != nil {
-		return nil, unreadable(err)
+		return nil, unreadableObjectError(err)
 	}
-	return content{reader}, nil
+	return blobReader{reader}, nil
 }
 
-// content is that of a file, of which damage may show only as it is read.
-type content struct{ io.ReadCloser }
+// blobReader reports read errors as ReasonUnreadable, since corruption may be detected only while reading.
+type blobReader struct{ io.ReadCloser }
 
-func (c content) Read(b []byte) (int, error) {
+func (c blobReader) Read(b []byte) (int, error) {
 	n, err := c.ReadCloser.Read(b)
 	if err != nil && !errors.Is(err, io.EOF) {
-		err = unreadable(err)
+		err = unreadableObjectError(err)
 	}
 	return n, err
 }
 
-// target is where a link leads.
-func target(link archive.Entry) (string, error) {
+// readLinkTarget returns the target of a symbolic link.
+func readLinkTarget(link archive.Entry) (string, error) {
 	if link.Size > archive.MaxPath {
-		return "", errors.New("link target is longer than a path can be")
+		return "", errors.New("link target exceeds the maximum path length")
 	}
 	reader, err := link.Open()
 	if err != nil {

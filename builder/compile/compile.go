@@ -18,10 +18,9 @@ import (
 	"github.com/mesh-control/mesh/builder/fault"
 )
 
-// Product is what a bundle holds. Entrypoint is what a container of it starts when its
-// module.json names nothing; it is nil where there is no one thing to start, and Unclear
-// says why. Image is the reference of the toolchain image it was compiled in, with the digest
-// that it had; both are "" of the machine's own toolchain.
+// Product is the output of compiling a bundle. Entrypoint is the default start command of its containers. If
+// none can be determined, Entrypoint is nil and Unclear gives the reason. Image and ImageDigest identify the
+// toolchain image, and are empty for a locally installed toolchain.
 type Product struct {
 	Entries     []archive.Entry
 	Entrypoint  []string
@@ -37,7 +36,7 @@ type Product struct {
 	Components []Component
 }
 
-// The languages.
+// Supported languages.
 const (
 	Go     = "go"
 	Node   = "node"
@@ -45,11 +44,10 @@ const (
 	Python = "python"
 )
 
-// AppDirectory is where the files of a language that is not compiled to programs stand in
-// its bundle.
+// AppDirectory is the directory in a Node or Python bundle that contains the application.
 const AppDirectory = "app"
 
-// The reasons of a [fault.Error].
+// Reason codes of a [fault.Error].
 const (
 	ReasonNotLocked = "DependenciesNotLocked"
 	ReasonCompile   = "CompileFailed"
@@ -57,22 +55,22 @@ const (
 	ReasonUntrusted = "RunsCodeOfModule"
 )
 
-// language is what this package knows of one.
+// language describes how to detect and build projects in one language.
 type language struct {
-	file   string     // what its source is known by
-	based  bool       // its bundle needs a base image with an interpreter to start
-	caches []string   // names of the directories kept between compilations
-	path   []string   // directories a toolchain image has the programs in, beside /usr/bin
-	asks   [][]string // commands whose output is the version
-	plan   func(tree source, o Options, at Place) (*Job, error)
-	parse  func(lines []string) (string, error) // of what asks printed
+	file            string     // file that identifies a project, such as go.mod
+	needsBase       bool       // bundles need a base image with an interpreter
+	caches          []string   // names of the directories kept between compilations
+	path            []string   // PATH entries of the toolchain image, in addition to /usr/bin
+	versionCommands [][]string // commands that print the toolchain's version
+	plan            func(tree source, o Options, at Place) (*Job, error)
+	parseVersion    func(lines []string) (string, error) // parses the output of versionCommands
 
-	components func(source source, p Product) ([]Component, error) // for products that list none
+	components func(source source, p Product) ([]Component, error) // fallback if Product.Components is nil
 }
 
 var languages = map[string]language{Go: golang, Node: node, Rust: rust, Python: python}
 
-// Files maps the file a language's source is known by to the language.
+// Files returns a map from each project file name, such as go.mod, to its language.
 func Files() map[string]string {
 	files := map[string]string{}
 	for name, l := range languages {
@@ -96,45 +94,46 @@ func Detect(exists func(name string) bool) map[string]string {
 	return found
 }
 
-// Languages lists all of them, sorted.
+// Languages returns the supported languages, sorted.
 func Languages() []string { return slices.Sorted(maps.Keys(languages)) }
 
-// NeedsBase says whether a bundle of the language starts only on a base image that has its
-// interpreter.
-func NeedsBase(name string) bool { return languages[name].based }
+// NeedsBase reports whether the language's bundles need a base image with an interpreter.
+func NeedsBase(name string) bool { return languages[name].needsBase }
 
-// Caches lists the caches of a language.
+// Caches returns the names of a language's cache directories.
 func Caches(name string) []string { return languages[name].caches }
 
-// Path lists where a toolchain image of the language has its programs, beside /usr/bin.
+// Path returns the PATH entries of a language's toolchain image, in addition to /usr/bin.
 func Path(name string) []string { return languages[name].path }
 
-// Asks gives the commands whose output is the version of a language's toolchain, and the part
-// of their environment that keeps machines from differing.
+// Asks returns the commands that print a toolchain's version, and the environment variables that make their
+// output the same on every machine.
 func Asks(name string) (commands [][]string, env []string) {
-	env = slices.Clone(steady)
+	env = slices.Clone(reproducibleEnv)
 	if name == Go {
 		env = append(env, goEnvironment(false, "", "readonly")...)
 	}
-	return languages[name].asks, env
+	return languages[name].versionCommands, env
 }
 
-// Version makes the version of what the commands of [Asks] printed, one text each.
-func Version(name string, said []string) (string, error) { return languages[name].parse(said) }
+// Version parses a toolchain's version from the output of each command returned by [Asks].
+func Version(name string, outputs []string) (string, error) {
+	return languages[name].parseVersion(outputs)
+}
 
-// Place says where things stand for a step: on the machine, or in its container.
+// Place holds the directories and download settings of a job, as its steps see them.
 type Place struct {
 	Src, Out, Home, Tmp string
 	Cache               func(name string) string
-	Proxy               string // where dependencies are fetched from; "" is the language's default
+	Proxy               string // package mirror; "" is the language's default
 	Private             string // GOPRIVATE
-	Certificates        string // file of those trusted for that; "" is the system's
+	Certificates        string // CA bundle file for downloads; "" uses the system's
 }
 
-// Job is how one source is compiled.
+// Job is the plan for compiling one bundle.
 type Job struct {
 	Steps []Step
-	// Source is written to the place's Src before the first step. It includes generated files.
+	// Source is written to [Place.Src] before the first step. It includes generated files.
 	Source []archive.Entry
 	// NeedsSandbox is the reason why only BuildKit, with its step network on, may run the job.
 	NeedsSandbox *fault.Error
@@ -143,12 +142,12 @@ type Job struct {
 	Warnings []string
 	// MinSeries is the oldest interpreter that the project supports; see [Series].
 	MinSeries string
-	// Collect is the directory of the place that holds the product: its Src or Out. "" is
-	// the source as it is, with nothing run.
+	// Collect is the directory that contains the output, within [Place.Src] or [Place.Out]. It is empty if no
+	// steps run and the source is used as is.
 	Collect string
-	// RunsCode says which code of the module runs in a step; "" is none.
+	// RunsCode describes the project code that the steps execute, or is empty if there is none.
 	RunsCode string
-	// Finish makes the product of what was collected.
+	// Finish creates the product from the files in Collect.
 	Finish func(collected []archive.Entry) (Product, error)
 }
 
@@ -182,19 +181,19 @@ func (j *Job) warnUnlocked(cause, remedy string) {
 // Step is one command. Outside the sandbox, only steps that run no project or dependency code
 // have a network or may write to caches.
 type Step struct {
-	What    string // "compile"
+	What    string // description for messages, such as "compile"
 	Args    []string
 	Env     []string
 	Network bool
-	Caches  bool // writable; else the caches are there to be read
-	// Apart steps do not stand in the source, whose files their programs would take for settings,
-	// or for parts of themselves.
+	Caches  bool // mount the caches writable instead of read-only
+	// Apart runs the step outside the source directory, so that the tool does not load configuration or code
+	// from the project.
 	Apart   bool
 	Dir     string // working directory, relative to the source
 	Secrets bool   // receives the build secrets
 }
 
-// Directory is where a step stands.
+// Directory returns the step's working directory.
 func (s Step) Directory(at Place) string {
 	if s.Apart {
 		return at.Home
@@ -202,8 +201,8 @@ func (s Step) Directory(at Place) string {
 	return path.Join(at.Src, s.Dir)
 }
 
-// steady is the part of every step's environment that keeps machines from differing.
-var steady = []string{"LANG=C", "LC_ALL=C", "TZ=UTC", "SOURCE_DATE_EPOCH=315532800"}
+// reproducibleEnv is set for every step, so that the output does not depend on locale or time.
+var reproducibleEnv = []string{"LANG=C", "LC_ALL=C", "TZ=UTC", "SOURCE_DATE_EPOCH=315532800"}
 
 // Options describe a bundle and how it is built.
 type Options struct {
@@ -230,11 +229,11 @@ type Runtime struct {
 	Musl    bool
 }
 
-// online reports whether project code may use the network.
-func (o Options) online() bool { return o.Sandbox && !o.Hermetic }
+// allowsNetwork reports whether project code may use the network.
+func (o Options) allowsNetwork() bool { return o.Sandbox && !o.Hermetic }
 
-// defaultBase reports whether a container runs the bundle on the language's default base.
-func (o Options) defaultBase() bool { return o.Container && !o.OwnBase }
+// usesDefaultBase reports whether a container runs the bundle on the language's default base.
+func (o Options) usesDefaultBase() bool { return o.Container && !o.OwnBase }
 
 // Plan is [PlanWith] with no option but the package.
 func Plan(name string, files []archive.Entry, pkg string, at Place) (*Job, error) {
@@ -250,10 +249,10 @@ func Plan(name string, files []archive.Entry, pkg string, at Place) (*Job, error
 func PlanWith(name string, files []archive.Entry, o Options, at Place) (*Job, error) {
 	l, ok := languages[name]
 	if !ok {
-		return nil, fmt.Errorf("no language %q", name)
+		return nil, fmt.Errorf("unsupported language %q", name)
 	}
 	tree := newSource(files)
-	if err := o.validate(name, tree.sub(o.Dir)); err != nil {
+	if err := o.validate(name, tree.subtree(o.Dir)); err != nil {
 		return nil, err
 	}
 	j, err := l.plan(tree, o, at)
@@ -271,7 +270,7 @@ func PlanWith(name string, files []archive.Entry, o Options, at Place) (*Job, er
 		j.Steps = nil
 	}
 	for i := range j.Steps {
-		j.Steps[i].Env = slices.Concat(steady, j.Steps[i].Env)
+		j.Steps[i].Env = slices.Concat(reproducibleEnv, j.Steps[i].Env)
 	}
 	j.Source = tree.entries()
 	return j, nil

@@ -20,19 +20,19 @@ import (
 	"github.com/mesh-control/mesh/builder/fault"
 )
 
-// Component is a part that a bundle was made of and that its module did not write.
+// Component is a third-party dependency of a bundle, as listed in its SBOM.
 type Component struct {
-	Type      string // of a package URL: golang, npm, cargo, pypi
+	Type      string // package URL type: golang, npm, cargo or pypi
 	Namespace string
 	Name      string
 	Version   string
-	SHA256    string // hex; "" where nothing pins it, or several files may be it
+	SHA256    string // hex; empty if unpinned, or if several files could satisfy the pin
 	SHA512    string // hex
 	BuildOnly bool   // used while building, and not in the bundle
 }
 
-// Components lists what a bundle was made of, each part once, in the order of their names: of
-// Go by what the compiler wrote into the programs, of the others by what locks them.
+// Components returns a bundle's dependencies, sorted and deduplicated. They come from the binaries' build
+// information for Go, and from lock files or installed packages for other languages.
 func Components(language string, files []archive.Entry, p Product) ([]Component, error) {
 	found := slices.Clone(p.Components)
 	if found == nil {
@@ -41,7 +41,7 @@ func Components(language string, files []archive.Entry, p Product) ([]Component,
 			return nil, err
 		}
 	}
-	// What is shipped stands before the same part used for building, and is the one kept.
+	// Sort a runtime dependency before its build-only duplicate, so that CompactFunc keeps the former.
 	slices.SortStableFunc(found, func(a, b Component) int {
 		return cmp.Or(strings.Compare(a.key(), b.key()), strings.Compare(fmt.Sprint(a.BuildOnly), fmt.Sprint(b.BuildOnly)))
 	})
@@ -52,26 +52,26 @@ func (c Component) key() string {
 	return strings.Join([]string{c.Type, c.Namespace, c.Name, c.Version}, "\x00")
 }
 
-// goComponents reads what each program says of itself.
+// goComponents lists the modules in each binary's embedded build information.
 func goComponents(_ source, p Product) ([]Component, error) {
 	var found []Component
 	for _, e := range p.Entries {
 		info, err := readBuildInfo(e)
 		if err != nil {
-			return nil, fmt.Errorf("read which modules are in %s: %w", e.Name, err)
+			return nil, fmt.Errorf("read build information of %s: %w", e.Name, err)
 		}
 		found = append(found, Component{Type: "golang", Name: "stdlib", Version: strings.TrimPrefix(info.GoVersion, "go")})
 		for _, m := range info.Deps {
-			at, version, sum := m.Path, m.Version, m.Sum
+			modulePath, version, sum := m.Path, m.Version, m.Sum
 			if m.Replace != nil {
 				version, sum = m.Replace.Version, m.Replace.Sum
-				if version != "" { // a directory of the source has none, and no name of its own
-					at = m.Replace.Path
+				if version != "" { // a replacement by a local directory has no version or module path
+					modulePath = m.Replace.Path
 				}
 			}
-			namespace, name := path.Split(at)
+			namespace, name := path.Split(modulePath)
 			found = append(found, Component{
-				Type: "golang", Namespace: strings.TrimSuffix(namespace, "/"), Name: name, Version: version, SHA256: decoded(sum, "h1:"),
+				Type: "golang", Namespace: strings.TrimSuffix(namespace, "/"), Name: name, Version: version, SHA256: hashToHex(sum, "h1:"),
 			})
 		}
 	}
@@ -84,19 +84,19 @@ func readBuildInfo(e archive.Entry) (*buildinfo.BuildInfo, error) {
 		return nil, err
 	}
 	defer r.Close()
-	at, ok := r.(io.ReaderAt) // as files are
+	readerAt, ok := r.(io.ReaderAt) // true for files on disk
 	if !ok {
 		data, err := io.ReadAll(r)
 		if err != nil {
 			return nil, err
 		}
-		at = bytes.NewReader(data)
+		readerAt = bytes.NewReader(data)
 	}
-	return buildinfo.Read(at)
+	return buildinfo.Read(readerAt)
 }
 
-// decoded gives a base64 hash with a prefix in hex, or "" of another kind.
-func decoded(text, prefix string) string {
+// hashToHex converts a prefixed base64 hash to hex. It returns "" for another prefix or invalid base64.
+func hashToHex(text, prefix string) string {
 	encoded, ok := strings.CutPrefix(text, prefix)
 	sum, err := base64.StdEncoding.DecodeString(encoded)
 	if !ok || err != nil {
@@ -108,12 +108,12 @@ func decoded(text, prefix string) string {
 // nodeComponents lists the packages in npm's lock file. If a build script runs, it includes
 // development packages.
 func nodeComponents(src source, _ Product) ([]Component, error) {
-	name := lockFile(src)
+	name := npmLockFileName(src)
 	if !src.has(name) {
 		return nil, nil
 	}
 	var p packageJSON
-	if err := decode(src, "package.json", &p); err != nil {
+	if err := decodeJSON(src, "package.json", &p); err != nil {
 		return nil, err
 	}
 	lock, err := decodeLock(src)
@@ -132,8 +132,8 @@ func nodeComponents(src source, _ Product) ([]Component, error) {
 		}
 		namespace, base := path.Split(full)
 		c := Component{Type: "npm", Namespace: strings.TrimSuffix(namespace, "/"), Name: base, Version: entry.Version, BuildOnly: entry.Development}
-		for one := range strings.FieldsSeq(entry.Integrity) {
-			c.SHA512, c.SHA256 = max(c.SHA512, decoded(one, "sha512-")), max(c.SHA256, decoded(one, "sha256-"))
+		for hash := range strings.FieldsSeq(entry.Integrity) {
+			c.SHA512, c.SHA256 = max(c.SHA512, hashToHex(hash, "sha512-")), max(c.SHA256, hashToHex(hash, "sha256-"))
 		}
 		found = append(found, c)
 	}
@@ -148,12 +148,12 @@ func cutLast(text, separator string) (before, after string, ok bool) {
 	return text[:at], text[at+len(separator):], true
 }
 
-// cargoLock is what is read of a Cargo.lock.
+// cargoLock holds the fields of Cargo.lock that the SBOM needs.
 type cargoLock struct {
 	Package []struct {
 		Name     string `toml:"name"`
 		Version  string `toml:"version"`
-		Source   string `toml:"source"` // none of the workspace's own crates
+		Source   string `toml:"source"` // empty for workspace members
 		Checksum string `toml:"checksum"`
 	} `toml:"package"`
 }
@@ -181,7 +181,7 @@ func installedNodeComponents(app source) []Component {
 	found := []Component{}
 	for _, e := range app.entries() {
 		var p struct{ Name, Version string }
-		if !installedPackage.MatchString(e.Name) || decode(app, e.Name, &p) != nil || p.Name == "" {
+		if !installedPackage.MatchString(e.Name) || decodeJSON(app, e.Name, &p) != nil || p.Name == "" {
 			continue
 		}
 		namespace, name := path.Split(p.Name)
@@ -198,7 +198,7 @@ func pythonComponents(_ source, p Product) ([]Component, error) {
 	for _, e := range p.Entries {
 		if dir, ok := strings.CutSuffix(e.Name, ".dist-info/WHEEL"); ok {
 			name, version, _ := cutLast(path.Base(dir), "-")
-			found = append(found, Component{Type: "pypi", Name: normalName(name), Version: version})
+			found = append(found, Component{Type: "pypi", Name: normalizePackageName(name), Version: version})
 		}
 	}
 	return found, nil

@@ -10,8 +10,8 @@ import (
 	"github.com/mesh-control/mesh/builder/fault"
 )
 
-// decode reads a JSON file that must exist.
-func decode(src source, name string, into any) error {
+// decodeJSON reads a JSON file that must exist.
+func decodeJSON(src source, name string, into any) error {
 	if !src.has(name) {
 		return fault.Failed(ReasonSource, `commit it, or correct "path"`, "there is no %s", name)
 	}

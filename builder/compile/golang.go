@@ -11,15 +11,15 @@ import (
 
 var golang = language{
 	file: "go.mod", caches: []string{"build", "mod"}, path: []string{"/usr/local/go/bin"},
-	asks:  [][]string{{"go", "env", "GOVERSION"}},
-	parse: one,
-	plan:  planGo,
+	versionCommands: [][]string{{"go", "env", "GOVERSION"}},
+	parseVersion:    parseBareVersion,
+	plan:            planGo,
 
 	components: goComponents,
 }
 
-// goEnvironment is all a Go command sees, whatever the machine's is. Telemetry has no
-// variable: it goes to the home directory, which is the compilation's own.
+// goEnvironment returns the fixed environment for go commands. Telemetry cannot be disabled by a variable,
+// but it is written to the compilation's temporary home directory.
 func goEnvironment(network bool, proxy, mode string) []string {
 	if proxy == "" {
 		proxy = "https://proxy.golang.org,direct"
@@ -29,7 +29,7 @@ func goEnvironment(network bool, proxy, mode string) []string {
 	}
 	return []string{
 		"GOENV=off", "GOWORK=off", "GOTOOLCHAIN=local", "GO111MODULE=on", "GOFLAGS=-mod=" + mode + " -modcacherw",
-		"GOPROXY=" + proxy, "GOSUMDB=off", // go.sum decides: -mod=readonly takes nothing that is not in it
+		"GOPROXY=" + proxy, "GOSUMDB=off", // -mod=readonly already requires every module to be in go.sum
 		"CGO_ENABLED=0", "GOOS=linux", "GOARCH=" + runtime.GOARCH,
 	}
 }
@@ -40,9 +40,9 @@ func planGo(tree source, o Options, at Place) (*Job, error) {
 	if err != nil {
 		return nil, err
 	}
-	src := tree.sub(o.Dir)
+	src := tree.subtree(o.Dir)
 	j := &Job{Collect: at.Out, Warnings: project.warnings, Finish: func(collected []archive.Entry) (Product, error) {
-		p, err := programs(collected, src, remedyMain, "compile "+pkg+": it has no main package")
+		p, err := productFromBinaries(collected, src, remedyMain, "compile "+pkg+": it has no main package")
 		if err == nil {
 			p.Components, err = goComponents(src, p)
 		}

@@ -115,11 +115,11 @@ func (p *goProject) checkPackages(dir, pattern string, cgo bool) error {
 				continue
 			}
 			seen[imported] = true
-			switch local := p.locate(imported); {
-			case len(files[local]) > 0 && p.owns(local):
+			switch local := p.packageDir(imported); {
+			case len(files[local]) > 0 && p.ownsDir(local):
 				queue = append(queue, local)
-			case !p.provides(imported) && !slices.ContainsFunc(ancestors(local), p.tree.has): // not behind a link
-				return missingInput("", `run go mod tidy and commit go.sum; for a workspace, add go.work and the module's directory to "inputs"`,
+			case !p.providesPackage(imported) && !slices.ContainsFunc(ancestors(local), p.tree.has): // not behind a link
+				return missingInputError("", `run go mod tidy and commit go.sum; for a workspace, add go.work and the module's directory to "inputs"`,
 					"package %s imports %s, which neither the bundle's files nor go.sum provide", goPattern(queue[0]), imported)
 			case !cgo && (imported == "github.com/mattn/go-sqlite3" || imported == "gorm.io/driver/sqlite"):
 				p.warn("%s compiles without cgo but fails at run time; %s", imported, remedyCGO)
@@ -135,13 +135,13 @@ func (p *goProject) findMains(files map[string][]string, dir, pattern string, cg
 		return nil // the go command expands other wildcards
 	}
 	root = path.Join(dir, root)
-	if !recursive && (!p.tree.contains(root) || pattern != "." && !p.owns(root)) {
+	if !recursive && (!p.tree.contains(root) || pattern != "." && !p.ownsDir(root)) {
 		return fault.Failed(ReasonSource, remedyMain, "there is no package %s", pattern)
 	}
-	module, inModule := p.tree.nearest(root, "go.mod")
+	module, inModule := p.tree.nearestDirWith(root, "go.mod")
 	for _, at := range slices.Sorted(maps.Keys(files)) {
 		if at != root {
-			owner, _ := p.tree.nearest(at, "go.mod")
+			owner, _ := p.tree.nearestDirWith(at, "go.mod")
 			if !recursive || !slices.Contains(ancestors(at), root) || skippedByGo(strings.TrimPrefix(at, root+"/")) || inModule && owner != module {
 				continue
 			}
@@ -157,7 +157,7 @@ func (p *goProject) findMains(files map[string][]string, dir, pattern string, cg
 		return fault.Failed(ReasonCompile, remedyCGO, "package %s is built only with cgo, and %w", pattern, ErrNeedsCGO)
 	}
 	remedy := remedyMain
-	if found := GoPrograms(p.tree.sub(dir).entries()); len(found) > 0 {
+	if found := GoPrograms(p.tree.subtree(dir).entries()); len(found) > 0 {
 		remedy += ": " + strings.Join(found, ", ")
 	}
 	return fault.Failed(ReasonCompile, remedy, "compile %s: it has no main package", pattern)

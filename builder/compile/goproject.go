@@ -27,7 +27,7 @@ type goProject struct {
 // loadGoProject reads the module in dir and checks the packages that pattern selects. A module
 // at the root of the files uses go.work only if it cannot be built without.
 func loadGoProject(tree source, dir, pattern string, cgo bool) (*goProject, error) {
-	workDir, workspace := tree.nearest(dir, "go.work")
+	workDir, workspace := tree.nearestDirWith(dir, "go.work")
 	load := func(read func(*goProject) error) (*goProject, error) {
 		p := &goProject{tree: tree, local: map[string]string{}}
 		if err := read(p); err != nil {
@@ -45,7 +45,7 @@ func loadGoProject(tree source, dir, pattern string, cgo bool) (*goProject, erro
 }
 
 func (p *goProject) readStandalone(dir string) error {
-	root, ok := p.tree.nearest(dir, "go.mod")
+	root, ok := p.tree.nearestDirWith(dir, "go.mod")
 	if !ok {
 		return fault.Failed(ReasonSource, `run go mod init and commit go.mod, or set "path" to where it is`, "there is no go.mod")
 	}
@@ -69,18 +69,18 @@ func (p *goProject) readWorkspace(root, dir string) error {
 	}
 	var members []string
 	for _, use := range work.Use {
-		if member := resolve(root, use.Path); p.tree.has(path.Join(member, "go.mod")) {
+		if member := resolvePath(root, use.Path); p.tree.has(path.Join(member, "go.mod")) {
 			members = append(members, member)
 		} else if err := work.DropUse(use.Path); err != nil {
 			return err
 		}
 	}
-	if own, ok := p.tree.nearest(dir, "go.mod"); ok && !slices.Contains(members, own) {
+	if own, ok := p.tree.nearestDirWith(dir, "go.mod"); ok && !slices.Contains(members, own) {
 		return p.readStandalone(dir)
 	}
 	work.Cleanup()
 	p.workFile = name
-	p.tree.generate(name, string(modfile.Format(work.Syntax)))
+	p.tree.addFile(name, string(modfile.Format(work.Syntax)))
 	if err := errors.Join(p.readVendor(root), p.readSums(name+".sum")); err != nil {
 		return err
 	}
@@ -133,12 +133,12 @@ func (p *goProject) addReplacements(file string, replacements []*modfile.Replace
 		return nil
 	}
 	for _, r := range replacements {
-		dir := resolve(path.Dir(file), r.New.Path)
+		dir := resolvePath(path.Dir(file), r.New.Path)
 		switch {
 		case r.New.Version != "":
 			p.known = append(p.known, r.Old.Path)
 		case path.IsAbs(dir) || strings.HasPrefix(dir+"/", "../") || strings.HasPrefix(r.New.Path, "..") && !p.tree.contains(dir):
-			return missingInput(dir, remedyInputs+"; or run go mod vendor and commit vendor/",
+			return missingInputError(dir, remedyInputs+"; or run go mod vendor and commit vendor/",
 				"%s replaces %s by %s, which is outside of the bundle's path", file, r.Old.Path, r.New.Path)
 		default:
 			p.local[r.Old.Path] = dir
@@ -170,8 +170,8 @@ func (p *goProject) readVendor(dir string) error {
 	return err
 }
 
-// locate returns the directory of an imported package, or "" if it is not in the tree's modules.
-func (p *goProject) locate(imported string) string {
+// packageDir returns the directory of an imported package, or "" if it is not in the tree's modules.
+func (p *goProject) packageDir(imported string) string {
 	for _, module := range ancestors(imported) {
 		if dir, ok := p.local[module]; ok {
 			return path.Join(dir, imported[len(module):])
@@ -180,14 +180,14 @@ func (p *goProject) locate(imported string) string {
 	return ""
 }
 
-// owns reports whether a directory is in one of the project's modules, and not in a nested one.
-func (p *goProject) owns(dir string) bool {
-	root, _ := p.tree.nearest(dir, "go.mod")
+// ownsDir reports whether a directory is in one of the project's modules, and not in a nested one.
+func (p *goProject) ownsDir(dir string) bool {
+	root, _ := p.tree.nearestDirWith(dir, "go.mod")
 	return slices.Contains(slices.Collect(maps.Values(p.local)), root)
 }
 
-// provides reports whether the standard library or a locked module can have the package.
-func (p *goProject) provides(imported string) bool {
+// providesPackage reports whether the standard library or a locked module can have the package.
+func (p *goProject) providesPackage(imported string) bool {
 	host, _, _ := strings.Cut(imported, "/")
 	return !strings.Contains(host, ".") || slices.ContainsFunc(ancestors(imported), func(module string) bool { return slices.Contains(p.known, module) })
 }

@@ -12,10 +12,10 @@ import (
 )
 
 var node = language{
-	file: "package.json", based: true, caches: []string{"npm"}, path: []string{"/usr/local/bin"},
-	asks:  [][]string{{"node", "--version"}, {"npm", "--version"}},
-	parse: func(lines []string) (string, error) { return labelled(lines, "node", "npm") },
-	plan:  planNode,
+	file: "package.json", needsBase: true, caches: []string{"npm"}, path: []string{"/usr/local/bin"},
+	versionCommands: [][]string{{"node", "--version"}, {"npm", "--version"}},
+	parseVersion:    func(lines []string) (string, error) { return joinToolVersions(lines, "node", "npm") },
+	plan:            planNode,
 
 	components: nodeComponents,
 }
@@ -34,8 +34,8 @@ type packageJSON struct {
 	Workspaces   json.RawMessage   `json:"workspaces"`
 }
 
-// declared returns the dependencies of every kind.
-func (p packageJSON) declared() map[string]string {
+// allDependencies returns the dependencies of every kind.
+func (p packageJSON) allDependencies() map[string]string {
 	all := map[string]string{}
 	maps.Copy(all, p.Development)
 	maps.Copy(all, p.Optional)
@@ -64,7 +64,7 @@ func planNode(tree source, o Options, at Place) (*Job, error) {
 	}
 	engines, _ := n.pkg.Engines.(map[string]any)
 	wanted, _ := engines["node"].(string)
-	j := &Job{Finish: n.finish, MinSeries: minimumSeries(Node, wanted)}
+	j := &Job{Finish: n.assembleProduct, MinSeries: minimumSeries(Node, wanted)}
 	if err := n.addSteps(j, at); err != nil {
 		return nil, err
 	}
@@ -73,8 +73,8 @@ func planNode(tree source, o Options, at Place) (*Job, error) {
 	}
 	// Scripts may create the entry file, and packages may contain it.
 	generated := n.pkg.Scripts["build"] != "" || n.hasInstallScript()
-	start := n.start(func(file string) bool {
-		return generated || strings.Contains(file, "node_modules/") || n.resolves(tree, file)
+	start := n.chooseEntrypoint(func(file string) bool {
+		return generated || strings.Contains(file, "node_modules/") || n.entryFileExists(tree, file)
 	})
 	j.Unclear = start.Unclear
 	if o.Container && !o.OwnStart && n.command != "" && start.WorkingDir == "" && len(start.Entrypoint) == 2 && path.Join("/app", entryFile(n.command)) != start.Entrypoint[1] {
@@ -85,13 +85,13 @@ func planNode(tree source, o Options, at Place) (*Job, error) {
 
 func loadNodeProject(tree source, o Options) (*nodeProject, error) {
 	n := &nodeProject{Options: o, tree: tree, root: path.Clean(o.Dir)}
-	if err := decode(tree, path.Join(o.Dir, "package.json"), &n.pkg); err != nil {
+	if err := decodeJSON(tree, path.Join(o.Dir, "package.json"), &n.pkg); err != nil {
 		return nil, err
 	}
 	n.rootPkg = n.pkg
-	if root, ok := tree.nearest(o.Dir, nodeLockFiles...); ok && root != n.root {
+	if root, ok := tree.nearestDirWith(o.Dir, nodeLockFiles...); ok && root != n.root {
 		var parent packageJSON
-		if err := decode(tree, path.Join(root, "package.json"), &parent); err != nil {
+		if err := decodeJSON(tree, path.Join(root, "package.json"), &parent); err != nil {
 			return nil, err
 		}
 		if parent.Workspaces != nil || tree.has(path.Join(root, pnpmWorkspace)) {
@@ -99,18 +99,20 @@ func loadNodeProject(tree source, o Options) (*nodeProject, error) {
 		}
 	}
 	n.command, n.yarnLock = n.startCommand(), tree[path.Join(n.root, yarnLock)]
-	declared := n.pkg.declared()
+	declared := n.pkg.allDependencies()
 	for _, name := range slices.Sorted(maps.Keys(declared)) {
 		kind, target, _ := strings.Cut(declared[name], ":")
 		if strings.HasPrefix(kind, "../") {
 			kind, target = "file", kind
 		}
 		switch {
-		case n.vendored():
-		case (kind == "file" || kind == "link") && !within(tree, resolve(o.Dir, target)):
-			return nil, missingInput(resolve(o.Dir, target), remedyInputs, "package.json takes %s from %s, which is not among the bundle's files", name, target)
+		case n.isVendored():
+		case (kind == "file" || kind == "link") && !isInSource(tree, resolvePath(o.Dir, target)):
+			return nil, missingInputError(resolvePath(o.Dir, target), remedyInputs,
+				"package.json takes %s from %s, which is not among the bundle's files", name, target)
 		case kind == "workspace" && !n.inWorkspace():
-			return nil, missingInput("", `add the workspace's package.json, lock file, configuration and members to "inputs"`, "package.json takes %s from a workspace that is not among the bundle's files", name)
+			return nil, missingInputError("", `add the workspace's package.json, lock file, configuration and members to "inputs"`,
+				"package.json takes %s from a workspace that is not among the bundle's files", name)
 		}
 	}
 	return n, nil
@@ -126,43 +128,43 @@ func (n *nodeProject) inWorkspace() bool {
 	return n.rootPkg.Workspaces != nil || n.hasRootFile(pnpmWorkspace)
 }
 
-// vendored reports whether a committed node_modules takes the place of an installation.
-func (n *nodeProject) vendored() bool {
-	return !n.hasNPMLock() && n.tree.beneath(path.Join(n.root, "node_modules")) && len(n.missing(n.tree.contains)) == 0
+// isVendored reports whether a committed node_modules takes the place of an installation.
+func (n *nodeProject) isVendored() bool {
+	return !n.hasNPMLock() && n.tree.hasDir(path.Join(n.root, "node_modules")) && len(n.missingDependencies(n.tree.contains)) == 0
 }
 
-// missing lists the runtime dependencies that Node would not find.
-func (n *nodeProject) missing(exists func(name string) bool) []string {
+// missingDependencies lists the runtime dependencies that Node would not find.
+func (n *nodeProject) missingDependencies(exists func(name string) bool) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(n.pkg.Dependencies)), func(name string) bool {
 		_, optional := n.pkg.Optional[name]
 		return optional || slices.ContainsFunc(ancestors(n.Dir), func(dir string) bool { return exists(path.Join(dir, "node_modules", name)) })
 	})
 }
 
-func (n *nodeProject) finish(collected []archive.Entry) (Product, error) {
-	app := newSource(moved(collected, "", installerState))
+func (n *nodeProject) assembleProduct(collected []archive.Entry) (Product, error) {
+	app := newSource(prefixEntries(collected, "", isInstallerState))
 	if n.yarnLock.Name != "" {
 		app[n.yarnLock.Name] = n.yarnLock
 	}
-	if missing := n.missing(app.contains); len(missing) > 0 {
+	if missing := n.missingDependencies(app.contains); len(missing) > 0 {
 		return Product{}, fault.Failed(ReasonCompile, "update and commit the lock file, and check the package manager's configuration",
 			"package.json depends on %s, which the installation left out of node_modules", strings.Join(missing, ", "))
 	}
-	if !n.Sandbox && n.defaultBase() {
+	if !n.Sandbox && n.usesDefaultBase() {
 		if addon := unbuiltAddon(app); addon != "" {
 			return Product{}, fault.Failed(ReasonCompile, "build with BuildKit and its step network on", "the native add-on in %s was not compiled", addon)
 		}
 	}
-	p := n.start(func(file string) bool { return n.resolves(app, file) })
+	p := n.chooseEntrypoint(func(file string) bool { return n.entryFileExists(app, file) })
 	// A generated lock file names the mirror, which must stay out of the image.
-	p.Entries = moved(app.entries(), AppDirectory, func(name string) bool {
+	p.Entries = prefixEntries(app.entries(), AppDirectory, func(name string) bool {
 		return path.Dir(name) == n.root && slices.Contains(nodeLockFiles, path.Base(name)) && !n.tree.has(name)
 	})
 	p.Components = installedNodeComponents(app)
 	if n.managerName() != "npm" {
 		return p, nil
 	}
-	locked, err := nodeComponents(app.sub(n.root), p) // npm writes a lock file if there was none
+	locked, err := nodeComponents(app.subtree(n.root), p) // npm writes a lock file if there was none
 	p.Components = slices.Insert(p.Components, 0, locked...)
 	return p, err
 }
@@ -173,19 +175,19 @@ func unbuiltAddon(app source) string {
 	for _, e := range app.entries() {
 		dir := path.Dir(e.Name)
 		var p packageJSON
-		if path.Base(e.Name) != "binding.gyp" || dir != "." && !installedPackage.MatchString(dir+"/package.json") || decode(app, path.Join(dir, "package.json"), &p) != nil || len(p.Optional) > 0 {
+		if path.Base(e.Name) != "binding.gyp" || dir != "." && !installedPackage.MatchString(dir+"/package.json") || decodeJSON(app, path.Join(dir, "package.json"), &p) != nil || len(p.Optional) > 0 {
 			continue
 		}
-		if !slices.ContainsFunc(app.sub(dir).entries(), func(e archive.Entry) bool { return path.Ext(e.Name) == ".node" }) {
+		if !slices.ContainsFunc(app.subtree(dir).entries(), func(e archive.Entry) bool { return path.Ext(e.Name) == ".node" }) {
 			return dir
 		}
 	}
 	return ""
 }
 
-// installerState reports whether a file is a package manager's bookkeeping, which contains
+// isInstallerState reports whether a file is a package manager's bookkeeping, which contains
 // timestamps or links into the toolchain.
-func installerState(name string) bool {
+func isInstallerState(name string) bool {
 	name = "/" + name
 	return slices.ContainsFunc([]string{
 		"/node_modules/.package-lock.json", "/node_modules/.cache/", "/node_modules/.modules.yaml", "/node_modules/.pnpm-workspace-state",

@@ -40,20 +40,20 @@ func (n *nodeProject) managerName() string {
 }
 
 func (n *nodeProject) needsInstall() bool {
-	return n.hasNPMLock() || (len(n.pkg.declared()) > 0 || n.inWorkspace()) && !n.vendored()
+	return n.hasNPMLock() || (len(n.pkg.allDependencies()) > 0 || n.inWorkspace()) && !n.isVendored()
 }
 
 var gitHooks = regexp.MustCompile(`husky|lefthook|git-hooks|\bgit\s`)
 
-// prepares reports whether the "prepare" script builds the package. Most only install git hooks.
-func (n *nodeProject) prepares() bool {
+// hasPrepareBuild reports whether the "prepare" script builds the package. Most only install git hooks.
+func (n *nodeProject) hasPrepareBuild() bool {
 	script := n.pkg.Scripts["prepare"]
 	return script != "" && !gitHooks.MatchString(script)
 }
 
 func (n *nodeProject) hasInstallScript() bool {
 	s := n.pkg.Scripts
-	return s["preinstall"]+s["install"]+s["postinstall"] != "" || n.prepares() || n.tree.has(path.Join(n.Dir, "binding.gyp"))
+	return s["preinstall"]+s["install"]+s["postinstall"] != "" || n.hasPrepareBuild() || n.tree.has(path.Join(n.Dir, "binding.gyp"))
 }
 
 func (n *nodeProject) addSteps(j *Job, at Place) error {
@@ -63,7 +63,8 @@ func (n *nodeProject) addSteps(j *Job, at Place) error {
 	case "pnpm", "yarn":
 		return n.addManagerSteps(j, name, at)
 	default:
-		return fault.Failed(ReasonSource, "use a Dockerfile, or commit a lock file of npm, pnpm or Yarn", "the project uses %s, whose lock file bundles do not support", name)
+		return fault.Failed(ReasonSource, "use a Dockerfile, or commit a lock file of npm, pnpm or Yarn",
+			"the project uses %s, whose lock file bundles do not support", name)
 	}
 }
 
@@ -73,7 +74,7 @@ func (n *nodeProject) environment(at Place) []string {
 		"npm_config_logs_dir=" + at.Tmp + "/npm-logs",
 		"npm_config_update_notifier=false", "npm_config_audit=false", "npm_config_fund=false", "npm_config_loglevel=warn", "npm_config_yes=true",
 	}
-	if !n.online() {
+	if !n.allowsNetwork() {
 		// These override the source's .npmrc, which could name a program to run while fetching.
 		env = append(env, "npm_config_git=/nonexistent/git", "npm_config_install_links=false")
 	}
@@ -89,8 +90,8 @@ func (n *nodeProject) environment(at Place) []string {
 	return env
 }
 
-// withHeaders runs a command so that node-gyp uses the image's Node headers instead of downloading them.
-func withHeaders(args ...string) []string {
+// withNodeHeaders runs a command so that node-gyp uses the image's Node headers instead of downloading them.
+func withNodeHeaders(args ...string) []string {
 	const script = `p=$(command -v node); p=${p%/bin/node}; [ -f "$p/include/node/node.h" ] && export npm_config_nodedir="$p"; exec "$@"`
 	return append([]string{"/bin/sh", "-c", script, "sh"}, args...)
 }
@@ -101,20 +102,21 @@ func (n *nodeProject) readNPMLock(j *Job) (packageLock, error) {
 		return packageLock{}, nil
 	}
 	if !n.hasNPMLock() {
-		names := cmp.Or(strings.Join(slices.Sorted(maps.Keys(n.pkg.declared())), ", "), "its workspaces")
-		return packageLock{}, j.allowUnlocked(fault.Failed(ReasonNotLocked, remedyNPMLock, "package.json depends on %s, and there is no package-lock.json", names))
+		names := cmp.Or(strings.Join(slices.Sorted(maps.Keys(n.pkg.allDependencies())), ", "), "its workspaces")
+		return packageLock{}, j.allowUnlocked(fault.Failed(ReasonNotLocked, remedyNPMLock,
+			"package.json depends on %s, and there is no package-lock.json", names))
 	}
-	src := n.tree.sub(n.root)
+	src := n.tree.subtree(n.root)
 	lock, err := decodeLock(src)
 	if err != nil {
 		return lock, err
 	}
-	missing := n.missing(func(name string) bool {
+	missing := n.missingDependencies(func(name string) bool {
 		_, ok := lock.Packages[strings.TrimPrefix(name, n.root+"/")]
 		return ok
 	})
 	if len(missing) > 0 {
-		return lock, fault.Failed(ReasonNotLocked, remedyNPMLock, "%s is out of date: it lacks %s", lockFile(src), strings.Join(missing, ", "))
+		return lock, fault.Failed(ReasonNotLocked, remedyNPMLock, "%s is out of date: it lacks %s", npmLockFileName(src), strings.Join(missing, ", "))
 	}
 	return lock, j.allowUnlocked(lock.checkHashes(src))
 }
@@ -125,10 +127,10 @@ func (n *nodeProject) addNPMSteps(j *Job, at Place) error {
 		return err
 	}
 	env, unlocked, builds := n.environment(at), j.NeedsSandbox != nil, n.pkg.Scripts["build"] != ""
-	n.preferMain = !n.defaultBase() && !unlocked && n.Dir == ""
-	development := builds || n.keepsDevelopment() || n.Sandbox && n.hasInstallScript()
+	n.preferMain = !n.usesDefaultBase() && !unlocked && n.Dir == ""
+	development := builds || n.needsDevDependencies() || n.Sandbox && n.hasInstallScript()
 	if n.needsInstall() {
-		fetch := Step{What: "fetch dependencies", Dir: n.root, Env: env, Network: unlocked || lock.downloads(), Caches: true, Secrets: true}
+		fetch := Step{What: "fetch dependencies", Dir: n.root, Env: env, Network: unlocked || lock.needsDownload(), Caches: true, Secrets: true}
 		fetch.Args = []string{"npm", "ci", "--ignore-scripts", "--omit=dev"}
 		if !n.hasNPMLock() {
 			fetch.Args[1] = "install"
@@ -141,35 +143,37 @@ func (n *nodeProject) addNPMSteps(j *Job, at Place) error {
 		}
 		j.Steps = append(j.Steps, fetch)
 	}
-	if !n.online() {
+	if !n.allowsNetwork() {
 		env = mergeEnv(env, []string{"npm_config_cache=" + at.Tmp + "/npm", "npm_config_offline=true"})
 	}
 	run := func(what, dir string, args ...string) {
-		j.Steps = append(j.Steps, Step{What: what, Dir: dir, Args: args, Env: env, Network: n.online()})
+		j.Steps = append(j.Steps, Step{What: what, Dir: dir, Args: args, Env: env, Network: n.allowsNetwork()})
 	}
-	scripted := lock.scripted(development)
+	scripted := lock.packagesWithInstallScripts(development)
 	if n.hasInstallScript() {
 		scripted = append(scripted, "the project")
 	}
 	if n.Sandbox && (unlocked || len(scripted) > 0) {
-		run("run install scripts", n.root, withHeaders("npm", "rebuild", "--foreground-scripts")...)
+		run("run install scripts", n.root, withNodeHeaders("npm", "rebuild", "--foreground-scripts")...)
 	} else if len(scripted) > 0 {
 		j.warn("skipped the install scripts of %s: they run only with BuildKit and its step network on", strings.Join(scripted, ", "))
 	}
-	if n.Sandbox && n.prepares() {
+	if n.Sandbox && n.hasPrepareBuild() {
 		run(`run the script "prepare"`, n.Dir, "npm", "run", "prepare")
 	}
 	if builds {
 		j.RunsCode = `the script "build" of its package.json`
 		run(`run the script "build"`, n.Dir, "npm", "run", "build")
 	}
-	if n.needsInstall() && development && n.prunes() {
+	if n.needsInstall() && development && n.shouldPruneDevDependencies() {
 		run("remove development dependencies", n.root, "npm", "prune", "--omit=dev", "--ignore-scripts")
 	}
 	return nil
 }
 
-func (n *nodeProject) prunes() bool { return len(n.pkg.Development) > 0 && !n.keepsDevelopment() }
+func (n *nodeProject) shouldPruneDevDependencies() bool {
+	return len(n.pkg.Development) > 0 && !n.needsDevDependencies()
+}
 
 // nodeManager describes one generation of pnpm or Yarn.
 type nodeManager struct {
@@ -193,7 +197,7 @@ func (n *nodeProject) pinnedVersion(name string) string {
 	return ""
 }
 
-func (n *nodeProject) pnpm(lock []byte, at Place) nodeManager {
+func (n *nodeProject) pnpmManager(lock []byte, at Place) nodeManager {
 	version := "9" // the last one that runs install scripts without an allow-list
 	if n.hasRootFile(pnpmWorkspace) {
 		version = "10" // the first one that reads settings from this file
@@ -213,7 +217,7 @@ func (n *nodeProject) pnpm(lock []byte, at Place) nodeManager {
 	return m
 }
 
-func (n *nodeProject) yarn(lock []byte, at Place) nodeManager {
+func (n *nodeProject) yarnManager(lock []byte, at Place) nodeManager {
 	version := "1"
 	if m := yarnLockVersion.FindSubmatch(lock); m != nil {
 		// An immutable install fails if Yarn would write another format.
@@ -224,7 +228,7 @@ func (n *nodeProject) yarn(lock []byte, at Place) nodeManager {
 	if major == "1" {
 		// Yarn 1 downloads from the addresses in its lock file, whatever the registry is.
 		if name := path.Join(n.root, yarnLock); n.tree.has(name) && at.Proxy != "" {
-			n.tree.generate(name, publicRegistry.ReplaceAllLiteralString(string(lock), `resolved "`+strings.TrimSuffix(at.Proxy, "/")+"/"))
+			n.tree.addFile(name, publicRegistry.ReplaceAllLiteralString(string(lock), `resolved "`+strings.TrimSuffix(at.Proxy, "/")+"/"))
 		}
 		return nodeManager{
 			spec:    "yarn@" + version,
@@ -260,9 +264,9 @@ func hostname(address string) string {
 // addManagerSteps installs pnpm or Yarn from the npm registry and uses it. Both load code from
 // the project while they fetch, so they always need the sandbox.
 func (n *nodeProject) addManagerSteps(j *Job, name string, at Place) error {
-	describe, file := n.pnpm, pnpmLock
+	describe, file := n.pnpmManager, pnpmLock
 	if name == "yarn" {
-		describe, file = n.yarn, yarnLock
+		describe, file = n.yarnManager, yarnLock
 	}
 	lock, err := n.tree.read(path.Join(n.root, file))
 	if err != nil {
@@ -286,13 +290,13 @@ func (n *nodeProject) addManagerSteps(j *Job, name string, at Place) error {
 			What: "install " + name, Env: n.environment(at), Network: true, Secrets: true, Apart: true,
 			Args: []string{"npm", "install", "--global", "--prefix", path.Join(at.Home, toolsDirectory), m.spec},
 		},
-		Step{What: "install dependencies", Dir: n.root, Env: env, Network: true, Secrets: true, Args: withHeaders(m.install...)})
+		Step{What: "install dependencies", Dir: n.root, Env: env, Network: true, Secrets: true, Args: withNodeHeaders(m.install...)})
 	// Yarn fails on every command if its configuration names a variable that is not set.
 	if n.pkg.Scripts["build"] != "" {
 		j.Steps = append(j.Steps, Step{What: `run the script "build"`, Dir: n.Dir, Env: env, Network: true, Secrets: name == "yarn", Args: []string{name, "run", "build"}})
 	}
-	if n.prunes() && m.prune != nil {
-		j.Steps = append(j.Steps, Step{What: "remove development dependencies", Dir: n.root, Env: env, Network: true, Secrets: true, Args: withHeaders(m.prune...)})
+	if n.shouldPruneDevDependencies() && m.prune != nil {
+		j.Steps = append(j.Steps, Step{What: "remove development dependencies", Dir: n.root, Env: env, Network: true, Secrets: true, Args: withNodeHeaders(m.prune...)})
 	}
 	return nil
 }

@@ -18,7 +18,7 @@ var scriptCall = regexp.MustCompile(`((?:^|[&;|]\s*)(?:\w+=[^\s&;|]*\s+)*)(?:npm
 // is replaced by its text, so that the application receives the stop signal. Other calls go
 // through npm, because base images lack pnpm and current Yarn.
 func (n *nodeProject) startCommand() string {
-	command := cmp.Or(procfileCommand(n.tree.sub(n.Dir)), "npm start")
+	command := cmp.Or(procfileCommand(n.tree.subtree(n.Dir)), "npm start")
 	scripts := n.pkg.Scripts
 	var parts []string
 	for range len(scripts) + 1 { // scripts may call each other in a cycle
@@ -47,28 +47,28 @@ func (n *nodeProject) startCommand() string {
 			return m[1] + "npm run " + m[2] + " --"
 		case m[2] == "exec":
 			return m[1]
-		case m[2] == "node" || n.pkg.declared()[m[2]] != "":
+		case m[2] == "node" || n.pkg.allDependencies()[m[2]] != "":
 			return m[1] + m[2]
 		}
 		return call
 	})
 }
 
-// keepsDevelopment reports whether development packages may be needed at run time, as with a
+// needsDevDependencies reports whether development packages may be needed at run time, as with a
 // start command of "nest start" or "node -r ts-node/register app.ts".
-func (n *nodeProject) keepsDevelopment() bool {
+func (n *nodeProject) needsDevDependencies() bool {
 	for name := range n.pkg.Dependencies {
 		if n.pkg.Development[name] != "" { // npm counts it as a development package
 			return true
 		}
 	}
 	main, _ := n.pkg.mainFile()
-	if startsMain := n.preferMain && n.resolves(n.tree, main); startsMain || !n.Container || n.OwnStart {
+	if startsMain := n.preferMain && n.entryFileExists(n.tree, main); startsMain || !n.Container || n.OwnStart {
 		return false
 	}
 	for part := range strings.SplitSeq(n.command, "&&") {
 		for i, word := range strings.Fields(assignments.ReplaceAllString(strings.TrimSpace(part), "")) {
-			if n.namesDevelopmentPackage(word) || i == 0 && word != "node" && n.pkg.Dependencies[word] == "" {
+			if n.refersToDevPackage(word) || i == 0 && word != "node" && n.pkg.Dependencies[word] == "" {
 				return true
 			}
 		}
@@ -76,9 +76,9 @@ func (n *nodeProject) keepsDevelopment() bool {
 	return false
 }
 
-// namesDevelopmentPackage reports whether an argument, such as --import=@scope/name/register or
+// refersToDevPackage reports whether an argument, such as --import=@scope/name/register or
 // node_modules/.bin/vite, may refer to a development package.
-func (n *nodeProject) namesDevelopmentPackage(word string) bool {
+func (n *nodeProject) refersToDevPackage(word string) bool {
 	word = strings.Trim(word[strings.LastIndex(word, "=")+1:], `"'`)
 	if _, installed, ok := strings.Cut(word, "node_modules/"); ok {
 		word = installed
@@ -89,8 +89,8 @@ func (n *nodeProject) namesDevelopmentPackage(word string) bool {
 	return slices.ContainsFunc(ancestors(word), func(name string) bool { return n.pkg.Development[name] != "" })
 }
 
-// start returns a product with the start command and its environment.
-func (n *nodeProject) start(exists func(file string) bool) Product {
+// chooseEntrypoint returns a product with the start command and its environment.
+func (n *nodeProject) chooseEntrypoint(exists func(file string) bool) Product {
 	dir := path.Join("/", AppDirectory, n.Dir)
 	main, unclear := n.pkg.mainFile()
 	hasMain := unclear == "" && exists(main)
@@ -120,8 +120,8 @@ func (n *nodeProject) start(exists func(file string) bool) Product {
 	return p
 }
 
-// resolves reports whether `node file` would find something to run.
-func (n *nodeProject) resolves(app source, file string) bool {
+// entryFileExists reports whether `node file` would find something to run.
+func (n *nodeProject) entryFileExists(app source, file string) bool {
 	file = path.Join(n.Dir, file)
 	return slices.ContainsFunc(append(ancestors(file), file+".js", path.Join(file, "index.js"), path.Join(file, "package.json")), app.has)
 }

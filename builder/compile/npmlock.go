@@ -13,7 +13,7 @@ import (
 	"github.com/mesh-control/mesh/builder/fault"
 )
 
-// packageLock is what is read of a package-lock.json.
+// packageLock holds the relevant fields of package-lock.json.
 type packageLock struct {
 	Version  int                      `json:"lockfileVersion"`
 	Packages map[string]lockedPackage `json:"packages"`
@@ -28,7 +28,7 @@ type lockedV1 struct {
 }
 
 type lockedPackage struct {
-	Name      string `json:"name"` // where it is another than that of its directory
+	Name      string `json:"name"` // set only if it differs from the directory name
 	Version   string `json:"version"`
 	Resolved  string `json:"resolved"`
 	Integrity string `json:"integrity"`
@@ -42,8 +42,8 @@ type lockedPackage struct {
 	OS            json.RawMessage `json:"os"`
 }
 
-// lockFile is the name of the file that npm heeds.
-func lockFile(src source) string {
+// npmLockFileName returns the name of the lock file that npm will use.
+func npmLockFileName(src source) string {
 	if src.has("npm-shrinkwrap.json") {
 		return "npm-shrinkwrap.json"
 	}
@@ -53,7 +53,7 @@ func lockFile(src source) string {
 // decodeLock reads npm's lock file, and converts version 1 to the flat form.
 func decodeLock(src source) (packageLock, error) {
 	var lock packageLock
-	if err := decode(src, lockFile(src), &lock); err != nil {
+	if err := decodeJSON(src, npmLockFileName(src), &lock); err != nil {
 		return lock, err
 	}
 	if lock.Version < 2 {
@@ -65,82 +65,84 @@ func decodeLock(src source) (packageLock, error) {
 
 func (l packageLock) flatten(parent string, tree map[string]lockedV1) {
 	for name, p := range tree {
-		at := path.Join(parent, "node_modules", name)
-		l.Packages[at] = lockedPackage{
+		packagePath := path.Join(parent, "node_modules", name)
+		l.Packages[packagePath] = lockedPackage{
 			Version: p.Version, Resolved: p.Resolved, Integrity: p.Integrity, Development: p.Dev,
 			Link: strings.Contains(p.Version, ":"), // a location or alias instead of a version
 		}
-		l.flatten(at, p.Dependencies)
+		l.flatten(packagePath, p.Dependencies)
 	}
 }
 
 // checkHashes returns a [ReasonNotLocked] error unless a strong hash pins every package.
 func (l packageLock) checkHashes(src source) error {
-	name := lockFile(src)
+	name := npmLockFileName(src)
 	if l.Version < 2 {
-		return fault.Failed(ReasonNotLocked, "run npm install --package-lock-only with npm 7 or newer", "%s has version %d, for which npm asks the registry for further metadata", name, l.Version)
+		return fault.Failed(ReasonNotLocked, "run npm install --package-lock-only with npm 7 or newer",
+			"%s has version %d, for which npm asks the registry for further metadata", name, l.Version)
 	}
-	for _, at := range slices.Sorted(maps.Keys(l.Packages)) {
-		entry := l.Packages[at]
+	for _, packagePath := range slices.Sorted(maps.Keys(l.Packages)) {
+		entry := l.Packages[packagePath]
 		fetched := webAddress.MatchString(entry.Resolved)
-		workspace, _, _ := strings.Cut(at, "node_modules/")
-		if !fetched && !within(src, entry.Resolved) || !within(src, workspace) || at != "" && path.Clean(at) != at {
-			return fault.Failed(ReasonNotLocked, remedyNPM, "%s takes %s from %s, which is neither in the source nor an HTTP download", name, at, cmp.Or(entry.Resolved, at))
+		workspace, _, _ := strings.Cut(packagePath, "node_modules/")
+		if !fetched && !isInSource(src, entry.Resolved) || !isInSource(src, workspace) || packagePath != "" && path.Clean(packagePath) != packagePath {
+			return fault.Failed(ReasonNotLocked, remedyNPM, "%s takes %s from %s, which is neither in the source nor an HTTP download",
+				name, packagePath, cmp.Or(entry.Resolved, packagePath))
 		}
-		if l.installs(at) && (!strong(entry.Integrity) || fetched && cloned(entry.Resolved)) {
-			return fault.Failed(ReasonNotLocked, remedyNPM, "%s pins %s by no SHA-256 or stronger", name, at)
+		if l.installsArchive(packagePath) && (!hasStrongHash(entry.Integrity) || fetched && isGitURL(entry.Resolved)) {
+			return fault.Failed(ReasonNotLocked, remedyNPM, "%s does not pin %s with a SHA-256 or stronger hash", name, packagePath)
 		}
 	}
 	return nil
 }
 
-// installs reports whether npm unpacks an archive for the entry.
-func (l packageLock) installs(at string) bool {
-	return !l.Packages[at].Link && !l.bundled(at) && strings.Contains(at, "node_modules/")
+// installsArchive reports whether npm unpacks an archive for the entry.
+func (l packageLock) installsArchive(packagePath string) bool {
+	return !l.Packages[packagePath].Link && !l.isBundled(packagePath) && strings.Contains(packagePath, "node_modules/")
 }
 
-// downloads reports whether any package comes from outside the source.
-func (l packageLock) downloads() bool {
-	for at, entry := range l.Packages {
-		if l.installs(at) && !strings.HasPrefix(entry.Resolved, "file:") {
+// needsDownload reports whether any package comes from outside the source.
+func (l packageLock) needsDownload() bool {
+	for packagePath, entry := range l.Packages {
+		if l.installsArchive(packagePath) && !strings.HasPrefix(entry.Resolved, "file:") {
 			return true
 		}
 	}
 	return false
 }
 
-// scripted lists the packages that have install scripts on Linux.
-func (l packageLock) scripted(development bool) []string {
+// packagesWithInstallScripts lists the packages that have install scripts on Linux.
+func (l packageLock) packagesWithInstallScripts(development bool) []string {
 	var names []string
-	for at, entry := range l.Packages {
+	for packagePath, entry := range l.Packages {
 		os := string(entry.OS)
 		linux := os == "" || strings.Contains(os, "linux") || strings.Contains(os, "!")
-		if at != "" && entry.InstallScript && linux && (development || !entry.Development) {
-			names = append(names, strings.TrimPrefix(at, "node_modules/"))
+		if packagePath != "" && entry.InstallScript && linux && (development || !entry.Development) {
+			names = append(names, strings.TrimPrefix(packagePath, "node_modules/"))
 		}
 	}
 	slices.Sort(names)
 	return names
 }
 
-const remedyNPM = "depend on a published version or on a file: beneath the bundle's path"
+const remedyNPM = "depend on a published version, or on a file: path inside the bundle's directory"
 
-// within says whether something npm is to take from a directory lies in the source.
-func within(src source, resolved string) bool {
+// isInSource reports whether the path of a local npm dependency exists in the source.
+func isInSource(src source, resolved string) bool {
 	name, err := url.PathUnescape(strings.TrimPrefix(resolved, "file:"))
 	name = path.Clean(name)
-	return err == nil && (name == "." || src.has(name) || src.beneath(name))
+	return err == nil && (name == "." || src.has(name) || src.hasDir(name))
 }
 
-// bundled says whether a package comes inside of another, whose hash holds for both: npm
-// fetches what merely says so of itself.
-func (l packageLock) bundled(at string) bool {
-	entry := l.Packages[at]
+// isBundled reports whether a package ships inside another one, whose hash covers both. Its own inBundle flag
+// is not enough: npm downloads it unless an enclosing package declares bundleDependencies.
+func (l packageLock) isBundled(packagePath string) bool {
+	entry := l.Packages[packagePath]
 	if !entry.InBundle || entry.Resolved != "" {
 		return false
 	}
-	for outer, _, nested := cutLast(at, "/node_modules/"); nested; outer, _, nested = cutLast(outer, "/node_modules/") {
-		if strings.ContainsAny(string(l.Packages[outer].Bundles), `"t`) { // names, or true for all
+	for outer, _, nested := cutLast(packagePath, "/node_modules/"); nested; outer, _, nested = cutLast(outer, "/node_modules/") {
+		if strings.ContainsAny(string(l.Packages[outer].Bundles), `"t`) { // a non-empty list of names, or true
 			return true
 		}
 	}
@@ -153,15 +155,15 @@ var (
 	gitArchive = regexp.MustCompile(`(?i)^https?://github\.com/\w[\w.-]*/\w[\w.-]*/(archive|releases)/(\w[\w.-]*/)*\w[\w.-]*$`)
 )
 
-// cloned says whether npm takes an address for a git repository, for which it heeds no hash.
-func cloned(address string) bool {
+// isGitURL reports whether npm treats the address as a git repository, for which it ignores the hash.
+func isGitURL(address string) bool {
 	return gitHost.MatchString(address) && !gitArchive.MatchString(address)
 }
 
-// strong says whether a subresource integrity has a hash that holds.
-func strong(integrity string) bool {
-	for one := range strings.FieldsSeq(integrity) {
-		if strings.HasPrefix(one, "sha512-") || strings.HasPrefix(one, "sha384-") || strings.HasPrefix(one, "sha256-") {
+// hasStrongHash reports whether a Subresource Integrity value includes SHA-256 or a stronger hash.
+func hasStrongHash(integrity string) bool {
+	for hash := range strings.FieldsSeq(integrity) {
+		if strings.HasPrefix(hash, "sha512-") || strings.HasPrefix(hash, "sha384-") || strings.HasPrefix(hash, "sha256-") {
 			return true
 		}
 	}

@@ -40,7 +40,8 @@ func (p *pythonProject) readPoetryLock(file string) ([]lockEdge, error) {
 		d := pkg.distribution(append(pkg.Files, lock.Metadata.Files[pkg.Name]...))
 		switch {
 		case pkg.Groups == nil && graph[d.name] != nil:
-			return nil, fault.Failed(ReasonSource, "run poetry lock with Poetry 2", "%s has several versions of %s and no markers to choose by", file, pkg.Name)
+			return nil, fault.Failed(ReasonSource, "run poetry lock with Poetry 2",
+				"%s has several versions of %s and no markers to choose by", file, pkg.Name)
 		case pkg.Groups == nil:
 			graph[d.name] = d
 		case slices.Contains(pkg.Groups, "main") && !pkg.Optional:
@@ -48,7 +49,7 @@ func (p *pythonProject) readPoetryLock(file string) ([]lockEdge, error) {
 			if byGroup, ok := pkg.Markers.(map[string]any); ok {
 				marker, _ = byGroup["main"].(string)
 			}
-			roots = append(roots, lockEdge{to: d, marker: withExtra(marker, "")})
+			roots = append(roots, lockEdge{to: d, marker: evaluateExtraMarker(marker, "")})
 		}
 	}
 	if len(graph) == 0 {
@@ -56,19 +57,19 @@ func (p *pythonProject) readPoetryLock(file string) ([]lockEdge, error) {
 	}
 	// Poetry 1 records neither groups nor markers per package, so they follow from the graph.
 	for _, pkg := range lock.Package {
-		if d := graph[normalName(pkg.Name)]; d != nil {
-			d.edges = map[string][]lockEdge{"": graph.edges(pkg.Dependencies, "", nil)}
+		if d := graph[normalizePackageName(pkg.Name)]; d != nil {
+			d.edges = map[string][]lockEdge{"": graph.dependencyEdges(pkg.Dependencies, "", nil)}
 			for extra, members := range pkg.Extras {
-				d.edges[normalName(extra)] = graph.edges(pkg.Dependencies, extra, members)
+				d.edges[normalizePackageName(extra)] = graph.dependencyEdges(pkg.Dependencies, extra, members)
 			}
 		}
 	}
-	return graph.edges(p.Tool.Poetry.Dependencies, "", nil), nil
+	return graph.dependencyEdges(p.Tool.Poetry.Dependencies, "", nil), nil
 }
 
 func (pkg poetryPackage) distribution(files []lockedFile) *lockedDistribution {
 	d := &lockedDistribution{
-		name: normalName(pkg.Name), version: pkg.Version, hashes: hashesOf(files),
+		name: normalizePackageName(pkg.Name), version: pkg.Version, hashes: hashesOf(files),
 		hasWheel: slices.ContainsFunc(files, func(f lockedFile) bool { return strings.HasSuffix(f.File, ".whl") }),
 	}
 	switch s := pkg.Source; s.Type {
@@ -87,11 +88,11 @@ func (pkg poetryPackage) distribution(files []lockedFile) *lockedDistribution {
 // poetryGraph holds the distributions by normalized name.
 type poetryGraph map[string]*lockedDistribution
 
-// edges converts a dependency table. Optional entries count only if they are members of the extra.
-func (g poetryGraph) edges(dependencies map[string]any, extra string, members []string) []lockEdge {
+// dependencyEdges converts a dependency table. Optional entries count only if they are members of the extra.
+func (g poetryGraph) dependencyEdges(dependencies map[string]any, extra string, members []string) []lockEdge {
 	var edges []lockEdge
 	for _, name := range slices.Sorted(maps.Keys(dependencies)) {
-		to := g[normalName(name)]
+		to := g[normalizePackageName(name)]
 		if to == nil { // "python", or not needed by any supported Python version
 			continue
 		}
@@ -101,10 +102,10 @@ func (g poetryGraph) edges(dependencies map[string]any, extra string, members []
 		}
 		for _, alternative := range alternatives {
 			table, _ := alternative.(map[string]any)
-			if optional, _ := table["optional"].(bool); optional && !slices.ContainsFunc(members, func(m string) bool { return nameOf(m) == to.name }) {
+			if optional, _ := table["optional"].(bool); optional && !slices.ContainsFunc(members, func(m string) bool { return requirementPackageName(m) == to.name }) {
 				continue
 			}
-			edge := lockEdge{to: to, marker: withExtra(poetryMarker(table), extra)}
+			edge := lockEdge{to: to, marker: evaluateExtraMarker(poetryMarker(table), extra)}
 			extras, _ := table["extras"].([]any)
 			for _, e := range extras {
 				if e, ok := e.(string); ok {
@@ -139,11 +140,11 @@ func poetryMarker(table map[string]any) string {
 	return strings.Join(parts, " and ")
 }
 
-// withExtra evaluates a marker's tests of "extra". Markers have no literal for true or false.
-func withExtra(marker, extra string) string {
+// evaluateExtraMarker evaluates a marker's tests of "extra". Markers have no literal for true or false.
+func evaluateExtraMarker(marker, extra string) string {
 	return extraMarker.ReplaceAllStringFunc(marker, func(test string) string {
 		m := extraMarker.FindStringSubmatch(test)
-		if (normalName(m[2]) == normalName(extra)) == (m[1] == "==") {
+		if (normalizePackageName(m[2]) == normalizePackageName(extra)) == (m[1] == "==") {
 			return `os_name == "posix"`
 		}
 		return `os_name != "posix"`

@@ -11,9 +11,9 @@ import (
 
 const severalPrograms = "the bundle has several programs"
 
-// programs turns a compiler's output into a product. It starts the only program, or the one
+// productFromBinaries turns a compiler's output into a product. It starts the only program, or the one
 // that the Procfile names.
-func programs(collected []archive.Entry, src source, remedy, none string) (Product, error) {
+func productFromBinaries(collected []archive.Entry, src source, remedy, emptyMessage string) (Product, error) {
 	var p Product
 	for _, e := range collected {
 		if e.Kind != archive.Link && !strings.Contains(e.Name, "/") {
@@ -23,7 +23,7 @@ func programs(collected []archive.Entry, src source, remedy, none string) (Produ
 	}
 	switch len(p.Entries) {
 	case 0:
-		return p, fault.Failed(ReasonCompile, remedy, "%s", none)
+		return p, fault.Failed(ReasonCompile, remedy, "%s", emptyMessage)
 	case 1:
 		p.Entrypoint = []string{"/" + p.Entries[0].Name}
 		return p, nil
@@ -56,7 +56,8 @@ func withFiles(p Product, src source, patterns []string) (Product, error) {
 	files := src.match(patterns...)
 	for _, program := range p.Entries {
 		if files.contains(program.Name) {
-			return p, fault.Failed(ReasonSource, "rename one of them, or use a Dockerfile", "files: %s is also the name of a program in the bundle", program.Name)
+			return p, fault.Failed(ReasonSource, "rename one of them, or use a Dockerfile",
+				"files: %s is also the name of a program in the bundle", program.Name)
 		}
 	}
 	p.Entries, p.WorkingDir = append(p.Entries, files.entries()...), "/"

@@ -14,10 +14,10 @@ import (
 )
 
 var python = language{
-	file: "pyproject.toml", based: true, caches: []string{"pip"}, path: []string{"/usr/local/bin"},
-	asks:  [][]string{{"python3", "-c", "import platform; print(platform.python_version())"}},
-	parse: func(lines []string) (string, error) { return labelled(lines, "python") },
-	plan:  planPython,
+	file: "pyproject.toml", needsBase: true, caches: []string{"pip"}, path: []string{"/usr/local/bin"},
+	versionCommands: [][]string{{"python3", "-c", "import platform; print(platform.python_version())"}},
+	parseVersion:    func(lines []string) (string, error) { return joinToolVersions(lines, "python") },
+	plan:            planPython,
 
 	components: pythonComponents,
 }
@@ -67,26 +67,28 @@ type pythonProject struct {
 }
 
 func planPython(tree source, o Options, at Place) (*Job, error) {
-	p := &pythonProject{Options: o, tree: tree, src: tree.sub(o.Dir)}
+	p := &pythonProject{Options: o, tree: tree, src: tree.subtree(o.Dir)}
 	if err := decodeTOML(p.src, "pyproject.toml", &p.pyproject); err != nil {
 		return nil, err
 	}
-	p.offline = p.src.beneath(wheels)
+	p.offline = p.src.hasDir(wheels)
 	wanted, _ := p.Tool.Poetry.Dependencies["python"].(string)
 	j := &Job{MinSeries: minimumSeries(Python, cmp.Or(p.Project.Python, wanted))}
 	if err := p.readDependencies(j, at); err != nil {
 		return nil, err
 	}
-	own, err := p.layout(j)
+	product, err := p.chooseLayout(j)
 	if err != nil {
 		return nil, err
 	}
-	j.Unclear = own.Unclear
-	j.Finish = func([]archive.Entry) (Product, error) { return own, nil }
+	j.Unclear = product.Unclear
+	j.Finish = func([]archive.Entry) (Product, error) { return product, nil }
 	if p.hashed != "" || p.unhashed != nil {
 		p.addSteps(j, at)
-		j.Finish = func(collected []archive.Entry) (Product, error) { return p.finish(own, newSource(collected)) }
-	} else if missing := p.lacking(nil); missing != "" {
+		j.Finish = func(collected []archive.Entry) (Product, error) {
+			return p.addInstalledPackages(product, newSource(collected))
+		}
+	} else if missing := p.missingRequirements(nil); missing != "" {
 		return nil, fault.Failed(ReasonSource, "add it to "+requirements, "the start command needs %s, and the project declares no dependencies", missing)
 	}
 	return j, nil
@@ -95,10 +97,10 @@ func planPython(tree source, o Options, at Place) (*Job, error) {
 // readDependencies uses a requirements.txt with hashes, else uv.lock or poetry.lock, else
 // whatever the project declares.
 func (p *pythonProject) readDependencies(j *Job, at Place) error {
-	p.require(p.Project.Dependencies)
+	p.addRequirements(p.Project.Dependencies)
 	for name, spec := range p.Tool.Poetry.Dependencies {
 		if _, unconditional := spec.(string); unconditional && name != "python" {
-			p.require([]string{name})
+			p.addRequirements([]string{name})
 		}
 	}
 	data, err := p.src.read(requirements)
@@ -110,7 +112,7 @@ func (p *pythonProject) readDependencies(j *Job, at Place) error {
 		p.hashed = path.Join(p.Dir, requirements)
 		return p.checkListed(requirements, "run pip-compile --generate-hashes", listed)
 	}
-	if root, ok := p.tree.nearest(p.Dir, uvLock); ok {
+	if root, ok := p.tree.nearestDirWith(p.Dir, uvLock); ok {
 		return p.useLock(j, at, path.Join(root, uvLock), "run uv lock", p.readUVLock)
 	}
 	if p.src.has(poetryLock) {
@@ -119,7 +121,7 @@ func (p *pythonProject) readDependencies(j *Job, at Place) error {
 	return p.resolveUnlocked(j, unlocked)
 }
 
-func (p *pythonProject) require(lines []string) {
+func (p *pythonProject) addRequirements(lines []string) {
 	for _, line := range lines {
 		if name := requiredName(line); name != "" {
 			p.required = append(p.required, name)
@@ -127,20 +129,20 @@ func (p *pythonProject) require(lines []string) {
 	}
 }
 
-// lacking returns the required distributions that are not among the lines.
-func (p *pythonProject) lacking(lines []string) string {
+// missingRequirements returns the required distributions that are not among the lines.
+func (p *pythonProject) missingRequirements(lines []string) string {
 	missing := map[string]bool{}
 	for _, name := range p.required {
 		missing[name] = true
 	}
 	for _, line := range lines {
-		delete(missing, nameOf(line))
+		delete(missing, requirementPackageName(line))
 	}
 	return strings.Join(slices.Sorted(maps.Keys(missing)), ", ")
 }
 
 func (p *pythonProject) checkListed(file, remedy string, lines []string) error {
-	if missing := p.lacking(lines); missing != "" {
+	if missing := p.missingRequirements(lines); missing != "" {
 		return fault.Failed(ReasonNotLocked, remedy+" and commit "+file, "%s is out of date: it lacks %s, which pyproject.toml depends on", file, missing)
 	}
 	return nil
@@ -156,15 +158,16 @@ func (p *pythonProject) resolveUnlocked(j *Job, cause error) error {
 		p.unhashed = []string{"-r", requirements}
 	}
 	declared := slices.DeleteFunc(slices.Clone(p.Project.Dependencies), func(d string) bool {
-		return slices.ContainsFunc(lines, func(line string) bool { return nameOf(line) == nameOf(d) })
+		return slices.ContainsFunc(lines, func(line string) bool { return requirementPackageName(line) == requirementPackageName(d) })
 	})
-	p.require(lines)
+	p.addRequirements(lines)
 	switch {
 	case len(declared) > 0:
 		p.unhashed = slices.Concat(p.unhashed, []string{"--"}, declared)
-		cause = cmp.Or(cause, fault.Failed(ReasonNotLocked, remedyPython, "pyproject.toml depends on %s, and there is no lock file", strings.Join(declared, ", ")))
+		cause = cmp.Or(cause, fault.Failed(ReasonNotLocked, remedyPython,
+			"pyproject.toml depends on %s, and there is no lock file", strings.Join(declared, ", ")))
 	case cause != nil:
-	case p.needsBackend():
+	case p.needsBuildBackend():
 		p.unhashed, p.offline = []string{"."}, false
 		cause = fault.Failed(ReasonNotLocked, remedyPython, "only the project's build backend knows its dependencies")
 	case p.src.has("Pipfile") && !p.src.has(requirements):
@@ -180,8 +183,8 @@ func (p *pythonProject) resolveUnlocked(j *Job, cause error) error {
 	return nil
 }
 
-// needsBackend reports whether dependencies are declared in a form that pip cannot read itself.
-func (p *pythonProject) needsBackend() bool {
+// needsBuildBackend reports whether dependencies are declared in a form that pip cannot read itself.
+func (p *pythonProject) needsBuildBackend() bool {
 	for _, name := range []string{"setup.py", "setup.cfg"} {
 		if data, _ := p.src.read(name); strings.Contains(string(data), "install_requires") {
 			return true
@@ -209,11 +212,11 @@ func (p *pythonProject) addSteps(j *Job, at Place) {
 	collected, target := path.Join(at.Tmp, wheels), p.targetOptions()
 	// -I keeps the project's modules from shadowing those that pip imports.
 	pip := slices.Concat([]string{"python3", "-I", "-m", "pip", "download", "--only-binary=:all:", "-d", collected}, target)
-	if p.online() && target == nil {
+	if p.allowsNetwork() && target == nil {
 		pip = []string{"python3", "-I", "-m", "pip", "wheel", "--prefer-binary", "-w", collected}
 	}
 	pip = append(pip, p.options...)
-	if p.src.beneath(wheels) {
+	if p.src.hasDir(wheels) {
 		pip = append(pip, "--find-links", path.Join(at.Src, p.Dir, wheels))
 	}
 	fetch := Step{What: "fetch dependencies", Dir: p.Dir, Env: env, Network: !p.offline, Caches: !p.offline, Secrets: true}
@@ -229,7 +232,7 @@ func (p *pythonProject) addSteps(j *Job, at Place) {
 		j.Steps = append(j.Steps, fetch)
 	}
 	script := path.Join(generatedDirectory, "install_wheels.py")
-	p.tree.generate(script, installWheels)
+	p.tree.addFile(script, installWheels)
 	j.Collect = at.Out
 	j.Steps = append(j.Steps, Step{
 		What: "unpack dependencies", Apart: true, Env: uncached,

@@ -18,23 +18,23 @@ const packagesDirectory = ".packages"
 
 const pythonShebang = "#!/usr/bin/env python3\n"
 
-// layout returns the project's own files and its start command. Archives use the zipapp layout,
+// chooseLayout returns the project's own files and its start command. Archives use the zipapp layout,
 // and so do the containers that Mesh could build before it read start commands.
-func (p *pythonProject) layout(j *Job) (Product, error) {
-	own := maps.Clone(p.src)
-	maps.DeleteFunc(own, func(name string, _ archive.Entry) bool { return strings.HasPrefix(name, wheels+"/") })
+func (p *pythonProject) chooseLayout(j *Job) (Product, error) {
+	projectFiles := maps.Clone(p.src)
+	maps.DeleteFunc(projectFiles, func(name string, _ archive.Entry) bool { return strings.HasPrefix(name, wheels+"/") })
 	plainLock := p.unhashed == nil && !strings.HasPrefix(p.hashed, generatedDirectory)
 	if !p.Container || p.OwnBase && plainLock {
-		product, err := p.zipappLayout(maps.Clone(own))
+		product, err := p.zipappLayout(maps.Clone(projectFiles))
 		if err != nil || !p.Container || p.OwnStart || product.Unclear == "" {
-			if command := procfileCommand(own); p.Container && !p.OwnStart && command != "" {
+			if command := procfileCommand(projectFiles); p.Container && !p.OwnStart && command != "" {
 				j.warn(`the bundle names a "base", so it starts %s and not %q; set "entrypoint" to choose`, mainFile, command)
 			}
 			p.zipapp = true
 			return product, err
 		}
 	}
-	return p.projectLayout(own)
+	return p.projectLayout(projectFiles)
 }
 
 func (p *pythonProject) scripts() map[string]string {
@@ -51,38 +51,38 @@ func (p *pythonProject) scripts() map[string]string {
 }
 
 // zipappLayout is a directory that `python3 DIR` runs: the content of src/ if there is one.
-func (p *pythonProject) zipappLayout(own source) (Product, error) {
-	if own.beneath("src") {
-		files := own.match(p.Files...)
-		own = own.sub("src")
-		maps.Copy(own, files)
+func (p *pythonProject) zipappLayout(projectFiles source) (Product, error) {
+	if projectFiles.hasDir("src") {
+		files := projectFiles.match(p.Files...)
+		projectFiles = projectFiles.subtree("src")
+		maps.Copy(projectFiles, files)
 	}
 	product := Product{Entrypoint: []string{"python3", "/" + AppDirectory}}
 	if len(p.Files) > 0 {
 		product.WorkingDir = "/" + AppDirectory
 	}
 	switch scripts := p.scripts(); {
-	case own.has(mainFile):
+	case projectFiles.has(mainFile):
 	case len(scripts) == 1:
 		for name, target := range scripts {
-			text, err := launcher(name, target)
+			text, err := launcherScript(name, target)
 			if err != nil {
 				return product, err
 			}
-			own.generate(mainFile, text)
+			projectFiles.addFile(mainFile, text)
 		}
 	default:
 		product.Entrypoint, product.Unclear = nil, "there is no "+mainFile+", and pyproject.toml does not name exactly one script"
 	}
-	product.Entries = moved(own.entries(), AppDirectory, nil)
+	product.Entries = prefixEntries(projectFiles.entries(), AppDirectory, nil)
 	return product, nil
 }
 
 // projectLayout keeps the source as it is, and finds dependencies through the environment.
-func (p *pythonProject) projectLayout(own source) (Product, error) {
+func (p *pythonProject) projectLayout(projectFiles source) (Product, error) {
 	app, packages := "/"+AppDirectory, path.Join("/", AppDirectory, packagesDirectory)
 	search := []string{app, packages}
-	if own.beneath("src") {
+	if projectFiles.hasDir("src") {
 		search = slices.Insert(search, 1, app+"/src")
 	}
 	product := Product{WorkingDir: app, Path: []string{packages + "/bin"}, Env: []string{"PYTHONPATH=" + strings.Join(search, ":"), "PYTHONUNBUFFERED=1"}}
@@ -90,34 +90,36 @@ func (p *pythonProject) projectLayout(own source) (Product, error) {
 	switch file := entryFile(command); {
 	case command == "":
 		product.Unclear = "there is no Procfile, " + strings.Join(pythonEntryFiles, ", ") + " or single script in pyproject.toml"
-	case !own.contains(file):
+	case !projectFiles.contains(file):
 		product.Unclear = fmt.Sprintf("the start command %q runs %s, which does not exist", command, file)
 	default:
 		product.setCommand(command)
-		if server := applicationServer.FindStringSubmatch(command); server != nil && p.defaultBase() && !p.OwnStart {
-			p.require(server[1:])
+		if server := applicationServer.FindStringSubmatch(command); server != nil && p.usesDefaultBase() && !p.OwnStart {
+			p.addRequirements(server[1:])
 		}
 	}
 	for name, target := range p.scripts() {
-		text, err := launcher(name, target)
+		text, err := launcherScript(name, target)
 		if err != nil {
 			return product, err
 		}
-		script := executable(path.Join(packagesDirectory, "bin", path.Base(name)), pythonShebang+text)
-		own[script.Name] = script
+		script := executableEntry(path.Join(packagesDirectory, "bin", path.Base(name)), pythonShebang+text)
+		projectFiles[script.Name] = script
 	}
 	// PYTHONPATH alone does not process the .pth files that some packages install.
-	own.generate(packagesDirectory+"/sitecustomize.py", "import os\nimport site\n\nsite.addsitedir(os.path.dirname(__file__))\n")
+	projectFiles.addFile(packagesDirectory+"/sitecustomize.py", "import os\nimport site\n\nsite.addsitedir(os.path.dirname(__file__))\n")
 	if name, version := p.name(), cmp.Or(p.Project.Version, p.Tool.Poetry.Version); name != "" && version != "" {
 		// For importlib.metadata.version.
-		own.generate(fmt.Sprintf("%s/%s-%s.dist-info/METADATA", packagesDirectory, strings.ReplaceAll(name, "-", "_"), version),
+		projectFiles.addFile(fmt.Sprintf("%s/%s-%s.dist-info/METADATA", packagesDirectory, strings.ReplaceAll(name, "-", "_"), version),
 			fmt.Sprintf("Metadata-Version: 2.1\nName: %s\nVersion: %s\n", name, version))
 	}
-	product.Entries = moved(own.entries(), AppDirectory, nil)
+	product.Entries = prefixEntries(projectFiles.entries(), AppDirectory, nil)
 	return product, nil
 }
 
-func (p *pythonProject) name() string { return normalName(cmp.Or(p.Project.Name, p.Tool.Poetry.Name)) }
+func (p *pythonProject) name() string {
+	return normalizePackageName(cmp.Or(p.Project.Name, p.Tool.Poetry.Name))
+}
 
 var (
 	pythonEntryFiles  = []string{mainFile, "main.py", "app.py", "server.py"}
@@ -146,8 +148,8 @@ func (p *pythonProject) startCommand() string {
 	return ""
 }
 
-// launcher returns a program that calls the entry point of a script.
-func launcher(name, target string) (string, error) {
+// launcherScript returns a program that calls the entry point of a script.
+func launcherScript(name, target string) (string, error) {
 	m := entryPoint.FindStringSubmatch(strings.TrimSpace(target))
 	if m == nil {
 		return "", fault.Failed(ReasonSource, "", "pyproject.toml: script %s: %q is not module:function", name, target)
@@ -155,31 +157,32 @@ func launcher(name, target string) (string, error) {
 	return "import sys\nimport " + m[1] + "\n\nsys.exit(" + m[1] + "." + m[2] + "())\n", nil
 }
 
-func executable(name, text string) archive.Entry {
+func executableEntry(name, text string) archive.Entry {
 	e := archive.Text(name, text)
 	e.Kind = archive.Executable
 	return e
 }
 
-// finish adds the installed packages to the project's own files.
-func (p *pythonProject) finish(product Product, installed source) (Product, error) {
-	if err := decode(installed, wheelReport, &product.Components); err != nil {
+// addInstalledPackages adds the installed packages to the project's own files.
+func (p *pythonProject) addInstalledPackages(product Product, installed source) (Product, error) {
+	if err := decodeJSON(installed, wheelReport, &product.Components); err != nil {
 		return product, err
 	}
 	var names []string
 	for i := range product.Components {
 		c := &product.Components[i]
-		c.Type, c.Name = "pypi", normalName(c.Name)
+		c.Type, c.Name = "pypi", normalizePackageName(c.Name)
 		names = append(names, c.Name)
 	}
-	if missing := p.lacking(names); missing != "" {
-		return product, fault.Failed(ReasonCompile, "add it to the dependencies, and check its environment markers against the Python version", "the project depends on %s, which pip did not install", missing)
+	if missing := p.missingRequirements(names); missing != "" {
+		return product, fault.Failed(ReasonCompile, "add it to the dependencies, and check its environment markers against the Python version",
+			"the project depends on %s, which pip did not install", missing)
 	}
 	all, dir := newSource(product.Entries), path.Join(AppDirectory, packagesDirectory)
 	if p.zipapp {
 		dir = AppDirectory
 	}
-	for _, e := range moved(installed.entries(), "", p.leftByPip) {
+	for _, e := range prefixEntries(installed.entries(), "", p.isPipLeftover) {
 		name := e.Name
 		if strings.HasPrefix(name, "bin/") {
 			e = portableScript(installed, e)
@@ -194,8 +197,8 @@ func (p *pythonProject) finish(product Product, installed source) (Product, erro
 	return product, nil
 }
 
-// leftByPip reports whether an installed file depends on where pip ran.
-func (p *pythonProject) leftByPip(name string) bool {
+// isPipLeftover reports whether an installed file depends on where pip ran.
+func (p *pythonProject) isPipLeftover(name string) bool {
 	return name == wheelReport || p.zipapp && strings.HasPrefix(name, "bin/") || strings.HasSuffix(name, ".dist-info/RECORD") || strings.Contains("/"+name, "/__pycache__/")
 }
 
@@ -206,7 +209,7 @@ func portableScript(installed source, e archive.Entry) archive.Entry {
 	}
 	data, _ := installed.read(e.Name) // packing reports an unreadable file
 	if first, rest, _ := strings.Cut(string(data), "\n"); strings.HasPrefix(first, "#!") && strings.Contains(first, "python") {
-		return executable(e.Name, pythonShebang+rest)
+		return executableEntry(e.Name, pythonShebang+rest)
 	}
 	return e
 }

@@ -46,8 +46,8 @@ func (c *condition) add(term []string) bool {
 	return true
 }
 
-// suffix returns the condition as the end of a requirement.
-func (c condition) suffix() string {
+// markerSuffix returns the condition as the end of a requirement.
+func (c condition) markerSuffix() string {
 	var terms []string
 	for _, term := range c {
 		if len(term) == 0 {
@@ -62,9 +62,9 @@ func (c condition) suffix() string {
 // maxTerms bounds a condition, which can grow exponentially with the depth of the graph.
 const maxTerms = 256
 
-// reachable returns the distributions that the roots depend on, each with the condition under
+// reachableDistributions returns the distributions that the roots depend on, each with the condition under
 // which it is needed. It returns false if a condition grows too large.
-func reachable(roots []lockEdge) (map[*lockedDistribution]*condition, bool) {
+func reachableDistributions(roots []lockEdge) (map[*lockedDistribution]*condition, bool) {
 	type visit struct {
 		edges []lockEdge
 		term  []string
@@ -77,7 +77,7 @@ func reachable(roots []lockEdge) (map[*lockedDistribution]*condition, bool) {
 				term = append(slices.Clone(term), edge.marker)
 			}
 			for _, extra := range append([]string{""}, edge.extras...) {
-				extra = normalName(extra)
+				extra = normalizePackageName(extra)
 				if byExtra[extra] == nil {
 					byExtra[extra] = map[*lockedDistribution]*condition{}
 				}
@@ -105,7 +105,7 @@ func (p *pythonProject) useLock(j *Job, at Place, file, remedy string, read func
 	if err != nil {
 		return err
 	}
-	needed, ok := reachable(roots)
+	needed, ok := reachableDistributions(roots)
 	if !ok {
 		return fault.Failed(ReasonSource, "export it to requirements.txt with hashes", "%s has too many combinations of environment markers", file)
 	}
@@ -117,7 +117,7 @@ func (p *pythonProject) useLock(j *Job, at Place, file, remedy string, read func
 			continue
 		}
 		names = append(names, d.name)
-		line, err := p.requirement(j, at, file, d, needed[d].suffix())
+		line, err := p.requirementLine(j, at, file, d, needed[d].markerSuffix())
 		if err != nil {
 			return err
 		}
@@ -129,32 +129,33 @@ func (p *pythonProject) useLock(j *Job, at Place, file, remedy string, read func
 	}
 	if hashed != nil {
 		p.hashed = path.Join(generatedDirectory, "hashed.txt")
-		p.tree.generate(p.hashed, strings.Join(hashed, "\n")+"\n")
+		p.tree.addFile(p.hashed, strings.Join(hashed, "\n")+"\n")
 	}
 	if unhashed != nil {
 		name := path.Join(generatedDirectory, "unhashed.txt")
-		p.tree.generate(name, strings.Join(unhashed, "\n")+"\n")
+		p.tree.addFile(name, strings.Join(unhashed, "\n")+"\n")
 		p.unhashed = []string{"--no-deps", "-r", path.Join(at.Src, name)}
 	}
 	return p.checkListed(file, remedy, names)
 }
 
-// requirement returns the line for a distribution, and records where pip finds it.
-func (p *pythonProject) requirement(j *Job, at Place, file string, d *lockedDistribution, marker string) (string, error) {
+// requirementLine returns the line for a distribution, and records where pip finds it.
+func (p *pythonProject) requirementLine(j *Job, at Place, file string, d *lockedDistribution, marker string) (string, error) {
 	suffix := marker
 	for _, hash := range d.hashes {
 		suffix += " --hash=" + hash
 	}
 	line := d.name + "==" + cmp.Or(d.version, "0") + suffix
 	if !lockedLine.MatchString(line) || strings.ContainsFunc(d.url, unicode.IsSpace) {
-		return "", fault.Failed(ReasonSource, "generate the lock file again", "%s: package %q has an invalid name, version, URL, marker or hash", file, d.name)
+		return "", fault.Failed(ReasonSource, "generate the lock file again",
+			"%s: package %q has an invalid name, version, URL, marker or hash", file, d.name)
 	}
 	if !d.hasWheel && marker == "" || len(d.hashes) == 0 || d.url != "" {
 		j.requireSandbox(ReasonSource, "depend on a published wheel", "%s: %s is not a wheel with a hash, so fetching it can run its code", file, d.name)
 		p.offline = false
 	}
 	remote := strings.HasPrefix(d.index, "https://") || strings.HasPrefix(d.index, "http://")
-	local := resolve(path.Dir(file), cmp.Or(d.path, d.index))
+	local := resolvePath(path.Dir(file), cmp.Or(d.path, d.index))
 	switch {
 	case d.url != "":
 		return d.name + " @ " + d.url + suffix, nil
@@ -164,7 +165,8 @@ func (p *pythonProject) requirement(j *Job, at Place, file string, d *lockedDist
 			p.addOption("--extra-index-url=" + d.index)
 		}
 	case !p.tree.contains(local):
-		return "", missingInput(local, "commit it, or "+remedyInputs, "%s takes %s from %s, which is not among the bundle's files", file, d.name, local)
+		return "", missingInputError(local, "commit it, or "+remedyInputs,
+			"%s takes %s from %s, which is not among the bundle's files", file, d.name, local)
 	case d.index != "":
 		p.addOption("--find-links=" + path.Join(at.Src, local))
 	case strings.HasSuffix(local, ".whl"):
@@ -177,8 +179,8 @@ func (p *pythonProject) requirement(j *Job, at Place, file string, d *lockedDist
 }
 
 func (p *pythonProject) hasCommittedWheel(d *lockedDistribution) bool {
-	for file := range p.src.sub(wheels) {
-		if name, _, ok := strings.Cut(file, "-"+d.version+"-"); ok && normalName(name) == d.name {
+	for file := range p.src.subtree(wheels) {
+		if name, _, ok := strings.Cut(file, "-"+d.version+"-"); ok && normalizePackageName(name) == d.name {
 			return true
 		}
 	}

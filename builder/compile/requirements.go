@@ -20,16 +20,16 @@ var pin = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*(\[[^\]]*\])?\s*==\s*[^
 // checkPins returns a [ReasonNotLocked] error for the first line of a requirements.txt that is
 // anything but an exact version with a hash. pip obeys options before it checks hashes.
 func checkPins(data []byte) error {
-	joined, began := "", 0
+	joined, startLine := "", 0
 	for number, line := range strings.Split(string(data)+"\n", "\n") {
 		line = strings.TrimSuffix(line, "\r")
 		comment := strings.HasPrefix(strings.TrimSpace(line), "#")
 		encoding := encodingName.FindStringSubmatch(line)
-		if strings.ContainsFunc(line, dividesLines) || comment && number < 2 && encoding != nil && !strings.EqualFold(encoding[1], "utf-8") {
-			return notPinned(number, line)
+		if strings.ContainsFunc(line, mayBreakLine) || comment && number < 2 && encoding != nil && !strings.EqualFold(encoding[1], "utf-8") {
+			return notPinnedError(number, line)
 		}
 		if joined == "" {
-			began = number
+			startLine = number
 		}
 		if !comment {
 			joined += strings.TrimRight(line, `\`)
@@ -38,23 +38,23 @@ func checkPins(data []byte) error {
 			}
 		}
 		if joined = strings.TrimSpace(joined); joined != "" && (!pin.MatchString(joined) || !strings.Contains(joined, "--hash")) {
-			return notPinned(began, joined)
+			return notPinnedError(startLine, joined)
 		}
 		joined = ""
 	}
 	return nil
 }
 
-func notPinned(number int, line string) error {
+func notPinnedError(number int, line string) error {
 	return fault.Failed(ReasonNotLocked, remedyPython, "%s:%d: %q is not an exact version with a hash", requirements, number+1, line)
 }
 
-// dividesLines says whether pip may find another line behind a character than we do.
-func dividesLines(r rune) bool {
+// mayBreakLine reports whether pip might treat r as a line break, which would hide a line from checkPins.
+func mayBreakLine(r rune) bool {
 	return r != '\t' && unicode.IsControl(r) || r == '\u2028' || r == '\u2029' || r == utf8.RuneError
 }
 
-// encodingName is found in a comment that has pip read the file in an encoding of its choice.
+// encodingName matches a comment that makes pip decode the file with another encoding.
 var encodingName = regexp.MustCompile(`coding[:=]\s*([-\w.]+)`)
 
 var (
@@ -65,8 +65,8 @@ var (
 	trailingComment  = regexp.MustCompile(`(^|\s)#.*`)
 )
 
-// normalName normalizes a distribution's name as in PEP 503.
-func normalName(name string) string {
+// normalizePackageName normalizes a distribution's name as in PEP 503.
+func normalizePackageName(name string) string {
 	return nameSeparators.ReplaceAllString(strings.ToLower(name), "-")
 }
 
@@ -75,12 +75,12 @@ func requiredName(requirement string) string {
 	if strings.Contains(requirement, ";") {
 		return ""
 	}
-	return nameOf(requirement)
+	return requirementPackageName(requirement)
 }
 
-func nameOf(requirement string) string {
+func requirementPackageName(requirement string) string {
 	if m := requirementName.FindStringSubmatch(strings.TrimSpace(requirement)); m != nil && !strings.HasSuffix(m[1], ".whl") {
-		return normalName(m[1])
+		return normalizePackageName(m[1])
 	}
 	return ""
 }
@@ -101,12 +101,12 @@ func readRequirements(tree source, dir, file string, seen map[string]bool) ([]st
 		include, local := includeOption.FindStringSubmatch(line), localRequirement.FindStringSubmatch(line)
 		target := ""
 		if include != nil && !strings.Contains(include[2], "://") {
-			target = resolve(path.Dir(file), include[2])
+			target = resolvePath(path.Dir(file), include[2])
 		} else if local != nil {
-			target = resolve(dir, local[1])
+			target = resolvePath(dir, local[1])
 		}
 		if !tree.contains(target) {
-			return nil, missingInput(target, "commit it, or "+remedyInputs, "%s: %q names a path that is not among the bundle's files", file, line)
+			return nil, missingInputError(target, "commit it, or "+remedyInputs, "%s: %q names a path that is not among the bundle's files", file, line)
 		}
 		all = append(all, line)
 		if include != nil && strings.Contains(include[1], "-r") {

@@ -14,15 +14,15 @@ import (
 
 var rust = language{
 	file: "Cargo.toml", caches: []string{"cargo"}, path: []string{"/usr/local/cargo/bin", "/usr/local/bin"},
-	asks:  [][]string{{"rustc", "--version"}, {"cc", "-dumpfullversion"}},
-	parse: func(lines []string) (string, error) { return labelled(lines, "rustc", "cc") },
-	plan:  planRust,
+	versionCommands: [][]string{{"rustc", "--version"}, {"cc", "-dumpfullversion"}},
+	parseVersion:    func(lines []string) (string, error) { return joinToolVersions(lines, "rustc", "cc") },
+	plan:            planRust,
 
 	components: rustComponents,
 }
 
-// rustTarget is named although it is the compiler's own: only then are procedural macros,
-// which run while compiling, spared the flags of what is shipped.
+// rustTarget returns the native target triple. It is passed explicitly because only then does cargo omit
+// RUSTFLAGS, including static linking, when it compiles procedural macros.
 func rustTarget() string {
 	if runtime.GOARCH == "arm64" {
 		return "aarch64-unknown-linux-gnu"
@@ -34,7 +34,7 @@ func rustTarget() string {
 const rustOutput = ".mesh-install"
 
 func planRust(tree source, o Options, at Place) (*Job, error) {
-	src, crate := tree.sub(o.Dir), path.Join(o.Dir, o.Package)
+	src, crate := tree.subtree(o.Dir), path.Join(o.Dir, o.Package)
 	if !src.has("Cargo.toml") {
 		return nil, fault.Failed(ReasonSource, `set "path" to where it is`, "there is no Cargo.toml")
 	}
@@ -42,13 +42,13 @@ func planRust(tree source, o Options, at Place) (*Job, error) {
 	if err != nil {
 		return nil, err
 	}
-	workspace := tree.sub(root)
+	workspace := tree.subtree(root)
 	locked := workspace.has("Cargo.lock")
 	vendor := path.Join(root, "vendor")
-	if src.beneath("vendor") {
+	if src.hasDir("vendor") {
 		vendor = path.Join(o.Dir, "vendor")
 	}
-	vendored := tree.beneath(vendor)
+	vendored := tree.hasDir(vendor)
 	home := at.Cache("cargo")
 	if vendored {
 		home = path.Join(at.Home, "cargo")
@@ -65,7 +65,7 @@ func planRust(tree source, o Options, at Place) (*Job, error) {
 		env = append(env, "CARGO_HTTP_CAINFO="+at.Certificates)
 	}
 	j := &Job{Collect: path.Join(at.Out, "bin"), RunsCode: "build scripts and procedural macros of its crates, if it has any"}
-	if hasOneProgram(tree.sub(path.Join(o.Dir, o.Package))) {
+	if hasOneProgram(tree.subtree(path.Join(o.Dir, o.Package))) {
 		j.warnIgnoredArguments(src, o)
 	}
 	j.Finish = func(collected []archive.Entry) (Product, error) { return finishRust(collected, src, workspace, o) }
@@ -80,7 +80,7 @@ func planRust(tree source, o Options, at Place) (*Job, error) {
 		j.Collect, out, lockFlag = path.Join(at.Src, root), path.Join(at.Src, root, rustOutput), nil
 		j.Finish = func(collected []archive.Entry) (Product, error) {
 			built := newSource(collected)
-			return finishRust(built.sub(rustOutput+"/bin").entries(), src, built, o)
+			return finishRust(built.subtree(rustOutput+"/bin").entries(), src, built, o)
 		}
 	}
 	common := []string{"--target", rustTarget()}
@@ -91,19 +91,19 @@ func planRust(tree source, o Options, at Place) (*Job, error) {
 	}
 	if !vendored || !locked {
 		j.Steps = append(j.Steps, Step{
-			What: "fetch dependencies", Env: env, Dir: o.Dir, Network: !vendored, Caches: true, Secrets: true, Apart: !o.online(),
+			What: "fetch dependencies", Env: env, Dir: o.Dir, Network: !vendored, Caches: true, Secrets: true, Apart: !o.allowsNetwork(),
 			Args: slices.Concat([]string{"cargo", "fetch", "--manifest-path", path.Join(at.Src, crate, "Cargo.toml")}, lockFlag, common),
 		})
 	}
 	j.Steps = append(j.Steps, Step{
-		What: "compile", Env: env, Dir: o.Dir, Network: o.online(),
+		What: "compile", Env: env, Dir: o.Dir, Network: o.allowsNetwork(),
 		Args: append([]string{"cargo", "install", "--path", path.Join(at.Src, crate), "--root", out, "--no-track", "--locked", "--config", "net.offline=true"}, common...),
 	})
 	return j, nil
 }
 
 func finishRust(binaries []archive.Entry, src, workspace source, o Options) (Product, error) {
-	p, err := programs(binaries, src, remedyCrate, "the crate has no program")
+	p, err := productFromBinaries(binaries, src, remedyCrate, "the crate has no program")
 	if err == nil {
 		p.Components, err = rustComponents(workspace, p)
 	}
@@ -130,13 +130,13 @@ func checkCrate(tree source, crate string) (root string, err error) {
 	if err := decodeTOML(tree, file, &manifest); err != nil {
 		return "", err
 	}
-	if src := tree.sub(crate); manifest.Package == nil || len(manifest.Bin) == 0 && len(src.match("src/main.rs", "src/bin")) == 0 && !src.has("src") {
+	if src := tree.subtree(crate); manifest.Package == nil || len(manifest.Bin) == 0 && len(src.match("src/main.rs", "src/bin")) == 0 && !src.has("src") {
 		return "", fault.Failed(ReasonSource, remedyCrate, "%s defines no program", file)
 	}
 	for _, name := range slices.Sorted(maps.Keys(manifest.Dependencies)) {
 		table, _ := manifest.Dependencies[name].(map[string]any)
-		if dir, ok := table["path"].(string); ok && !tree.contains(resolve(crate, dir)) {
-			return "", missingInput(resolve(crate, dir), remedyInputs, "%s takes %s from %s, which is outside of the bundle's path", file, name, dir)
+		if dir, ok := table["path"].(string); ok && !tree.contains(resolvePath(crate, dir)) {
+			return "", missingInputError(resolvePath(crate, dir), remedyInputs, "%s takes %s from %s, which is outside of the bundle's path", file, name, dir)
 		}
 	}
 	for _, dir := range ancestors(crate) {

@@ -13,8 +13,7 @@ import (
 	"github.com/mesh-control/mesh/builder/fault"
 )
 
-// maxRead is the most a file that is read whole may have, in bytes: a lock file of a large
-// application has some megabytes.
+// maxRead is the size limit for a file that is read into memory. Large lock files have several megabytes.
 const maxRead = 64 << 20
 
 // source is a bundle's files by name.
@@ -33,8 +32,8 @@ func (s source) has(name string) bool {
 	return ok
 }
 
-// beneath says whether anything lies in a directory.
-func (s source) beneath(dir string) bool {
+// hasDir reports whether the source has any file under dir.
+func (s source) hasDir(dir string) bool {
 	for name := range s {
 		if strings.HasPrefix(name, dir+"/") {
 			return true
@@ -43,14 +42,14 @@ func (s source) beneath(dir string) bool {
 	return false
 }
 
-// read gives a file's bytes, or nil when there is none.
+// read returns a file's content, or nil if the file does not exist.
 func (s source) read(name string) ([]byte, error) {
 	e, ok := s[name]
 	if !ok {
 		return nil, nil
 	}
 	if e.Open == nil || e.Size > maxRead {
-		return nil, fault.Failed(ReasonSource, "", "%s is no file of at most %d bytes", name, maxRead)
+		return nil, fault.Failed(ReasonSource, "", "%s is not a regular file, or is larger than %d bytes", name, maxRead)
 	}
 	r, err := e.Open()
 	if err != nil {
@@ -64,8 +63,8 @@ func (s source) read(name string) ([]byte, error) {
 	return bytes.TrimPrefix(data, []byte("\ufeff")), nil
 }
 
-// moved gives entries beneath another directory, without those that skip names.
-func moved(entries []archive.Entry, dir string, skip func(name string) bool) []archive.Entry {
+// prefixEntries returns the entries with dir prepended to their names, omitting those that skip matches.
+func prefixEntries(entries []archive.Entry, dir string, skip func(name string) bool) []archive.Entry {
 	var out []archive.Entry
 	for _, e := range entries {
 		if skip == nil || !skip(e.Name) {
@@ -76,8 +75,8 @@ func moved(entries []archive.Entry, dir string, skip func(name string) bool) []a
 	return out
 }
 
-// sub returns the files under dir, named relative to it.
-func (s source) sub(dir string) source {
+// subtree returns the files under dir, named relative to it.
+func (s source) subtree(dir string) source {
 	if dir = path.Clean(dir); dir == "." {
 		return maps.Clone(s)
 	}
@@ -96,13 +95,13 @@ func (s source) entries() []archive.Entry {
 	return slices.SortedFunc(maps.Values(s), func(a, b archive.Entry) int { return strings.Compare(a.Name, b.Name) })
 }
 
-// generate adds or replaces a file.
-func (s source) generate(name, text string) { s[name] = archive.Text(name, text) }
+// addFile adds or replaces a file.
+func (s source) addFile(name, text string) { s[name] = archive.Text(name, text) }
 
 // contains reports whether name is a file or directory of the source.
 func (s source) contains(name string) bool {
 	name = path.Clean(name)
-	return name == "." || s.has(name) || s.beneath(name)
+	return name == "." || s.has(name) || s.hasDir(name)
 }
 
 // match returns the files that a path or glob pattern selects, directly or through a directory.
@@ -121,8 +120,8 @@ func (s source) match(patterns ...string) source {
 	return found
 }
 
-// nearest returns the closest directory, from dir upwards, that has one of the files.
-func (s source) nearest(dir string, files ...string) (string, bool) {
+// nearestDirWith returns the closest directory, from dir upwards, that has one of the files.
+func (s source) nearestDirWith(dir string, files ...string) (string, bool) {
 	for _, at := range ancestors(dir) {
 		if slices.ContainsFunc(files, func(file string) bool { return s.has(path.Join(at, file)) }) {
 			return at, true
@@ -140,8 +139,8 @@ func ancestors(name string) []string {
 	return all
 }
 
-// resolve joins a path found in a file of dir. Absolute paths stay absolute, so no source has them.
-func resolve(dir, name string) string {
+// resolvePath joins a path found in a file of dir. Absolute paths stay absolute, so no source has them.
+func resolvePath(dir, name string) string {
 	if path.IsAbs(name) {
 		return name
 	}
@@ -159,6 +158,6 @@ func (e *MissingInputError) Error() string { return e.message }
 
 const remedyInputs = `add its directory to "inputs" in module.json, as a path from the repository's root`
 
-func missingInput(name, remedy, format string, args ...any) error {
+func missingInputError(name, remedy, format string, args ...any) error {
 	return &fault.Error{Reason: ReasonSource, Remedy: remedy, Err: &MissingInputError{Path: name, message: fmt.Sprintf(format, args...)}}
 }

@@ -48,9 +48,9 @@ func needsShell(command string) bool {
 	return strings.ContainsAny(command, "|&;<>()$`\\\"'*?[#~\n") || assignments.FindString(command) != "" || strings.HasPrefix(command, "exec ")
 }
 
-// entrypoint converts a shell command. Where possible the program replaces the shell, so that
+// commandToEntrypoint converts a shell command. Where possible the program replaces the shell, so that
 // it receives the stop signal and the container's arguments.
-func entrypoint(command string) []string {
+func commandToEntrypoint(command string) []string {
 	command = strings.TrimSpace(command)
 	if !needsShell(command) {
 		return strings.Fields(command)
@@ -68,7 +68,7 @@ func entrypoint(command string) []string {
 
 // setCommand makes the product start a shell command. Procfiles rely on PORT being set.
 func (p *Product) setCommand(command string) {
-	p.Entrypoint = entrypoint(command)
+	p.Entrypoint = commandToEntrypoint(command)
 	if portVariable.MatchString(command) {
 		p.Env = append(p.Env, "PORT=8080")
 	}

@@ -40,7 +40,8 @@ func (p *pythonProject) readUVLock(file string) ([]lockEdge, error) {
 		return nil, err
 	}
 	if lock.Version != 1 {
-		return nil, fault.Failed(ReasonSource, "run uv export --no-dev --no-emit-project -o requirements.txt and commit it", "%s has version %d, and only version 1 is supported", file, lock.Version)
+		return nil, fault.Failed(ReasonSource, "run uv export --no-dev --no-emit-project -o requirements.txt and commit it",
+			"%s has version %d, and only version 1 is supported", file, lock.Version)
 	}
 	all := make([]lockedDistribution, len(lock.Package))
 	var roots []lockEdge
@@ -57,7 +58,7 @@ func (p *pythonProject) readUVLock(file string) ([]lockEdge, error) {
 				all[i].edges[extra] = append(all[i].edges[extra], lockEdge{to: &all[target], marker: d.Marker, extras: d.Extra})
 			}
 		}
-		if dir := cmp.Or(pkg.Source.Virtual, pkg.Source.Editable); dir != "" && resolve(path.Dir(file), dir) == path.Clean(p.Dir) {
+		if dir := cmp.Or(pkg.Source.Virtual, pkg.Source.Editable); dir != "" && resolvePath(path.Dir(file), dir) == path.Clean(p.Dir) {
 			all[i].virtual = true
 			roots = append(roots, lockEdge{to: &all[i]})
 		}
@@ -75,7 +76,7 @@ func (d uvDependency) matches(pkg uvPackage) bool {
 func (pkg uvPackage) distribution() lockedDistribution {
 	s := pkg.Source
 	d := lockedDistribution{
-		name: normalName(pkg.Name), version: pkg.Version, hashes: hashesOf(append(pkg.Wheels, pkg.Sdist)), hasWheel: len(pkg.Wheels) > 0,
+		name: normalizePackageName(pkg.Name), version: pkg.Version, hashes: hashesOf(append(pkg.Wheels, pkg.Sdist)), hasWheel: len(pkg.Wheels) > 0,
 		index: s.Registry, path: cmp.Or(s.Path, s.Directory, s.Editable), url: cmp.Or(s.URL, s.Git), virtual: s.Virtual != "",
 		edges: map[string][]lockEdge{},
 	}

@@ -7,22 +7,22 @@ import (
 	"strings"
 )
 
-// one takes the version from commands that print nothing else.
-func one(lines []string) (string, error) {
+// parseBareVersion returns the output of a single command that prints only the version.
+func parseBareVersion(lines []string) (string, error) {
 	if len(lines) != 1 || lines[0] == "" {
-		return "", fmt.Errorf("toolchain says %q of its version", lines)
+		return "", fmt.Errorf("unexpected toolchain version output %q", lines)
 	}
 	return lines[0], nil
 }
 
-// labelled joins what the commands printed, one line each, to "node v20.1.0 npm 10.2.0".
-func labelled(lines []string, names ...string) (string, error) {
+// joinToolVersions combines one line of output per tool into a string such as "node v20.1.0 npm 10.2.0".
+func joinToolVersions(lines []string, names ...string) (string, error) {
 	if len(lines) != len(names) {
-		return "", fmt.Errorf("toolchain says %q of its version", lines)
+		return "", fmt.Errorf("unexpected toolchain version output %q", lines)
 	}
 	var parts []string
 	for i, line := range lines {
-		// rustc says its own name and, in parentheses, its commit.
+		// Strip the name and commit that rustc prints around its version.
 		line = strings.TrimPrefix(strings.TrimSpace(line), names[i]+" ")
 		line, _, _ = strings.Cut(line, " ")
 		parts = append(parts, names[i]+" "+line)

@@ -11,8 +11,8 @@ import (
 	"github.com/moby/moby/client"
 )
 
-// BuildSpec is one classic build. Context is a tar; Network is "none" or the engine's
-// network.
+// BuildSpec describes a build with the engine's classic builder. Context is a tar stream. Network is "none"
+// or the name of an engine network.
 type BuildSpec struct {
 	Context    io.Reader
 	Dockerfile string
@@ -22,7 +22,7 @@ type BuildSpec struct {
 	Tag        string
 }
 
-// period is the time, in microseconds, of which a limit of processors is a share.
+// period is the CFS scheduling period for CPU limits, in microseconds.
 const period = 100_000
 
 func cpuPeriod(l Limits) int64 {
@@ -55,7 +55,7 @@ func (e *Engine) Build(ctx context.Context, spec BuildSpec, log func(string)) er
 	})
 	if err == nil {
 		defer res.Body.Close()
-		err = messages(res.Body, log)
+		err = logJSONStream(res.Body, log)
 	}
 	if err != nil {
 		return fmt.Errorf("build image: %w", cmp.Or(ctx.Err(), err))
@@ -63,35 +63,35 @@ func (e *Engine) Build(ctx context.Context, spec BuildSpec, log func(string)) er
 	return nil
 }
 
-// Findings are what [Engine.Probe] found out.
+// Findings is the result of [Engine.Probe].
 type Findings struct {
-	Engine string // name and version, as "Docker 20.10.24"
+	Engine string // name and version, such as "Docker 20.10.24"
 	Lacks  []Lack
 }
 
-// Lack is something that an engine does not do for image builds. Whoever writes a Dockerfile
-// can hurt its machine there.
+// Lack is a restriction that an engine does not enforce for image builds, which lets a malicious Dockerfile
+// harm the machine.
 type Lack string
 
-// What an engine may lack.
+// Restrictions that an engine may fail to enforce.
 const (
 	LacksNetwork Lack = "network"
 	LacksMemory  Lack = "memory"
 	LacksCancel  Lack = "cancel"
 )
 
-// Lacks lists all there are.
+// Lacks lists every [Lack] value.
 var Lacks = []Lack{LacksNetwork, LacksMemory, LacksCancel}
 
-// String says what is not done, after "does not".
+// String returns a phrase that completes "the engine does not ...".
 func (l Lack) String() string {
 	switch l {
 	case LacksNetwork:
 		return "keep the steps of an image build off the network"
 	case LacksMemory:
-		return "hold the memory limit of an image build"
+		return "enforce the memory limit of an image build"
 	}
-	return "end an image build that is cancelled"
+	return "stop a cancelled image build"
 }
 
 // Probe reports how [Engine.Build] confines a build, from the engine's own description.

@@ -1,10 +1,10 @@
-// Package engine is what a builder asks of the container engine on its machine: loading
-// toolchain images, and containers that live for one command.
+// Package engine is the builder's container engine client. It loads toolchain images and runs one-off
+// containers.
 //
-// It speaks the Docker API, whose version is negotiated and never pinned, so that Docker
-// and Podman both serve. Files travel through the archive API and never through bind
-// mounts: a builder that is itself a container shares no directory with the engine.
+// It negotiates the Docker API version, so it works with both Docker and Podman. Files are copied through the
+// archive API instead of bind mounts, because a builder that runs in a container shares no directory with the
+// engine.
 //
-// Everything made here is named or labelled after its builder, removed when its use ends,
-// and removed by [Engine.Sweep] when the use ended with the process.
+// Every object is named or labelled after its builder and removed after use. [Engine.Sweep] removes the
+// objects that a crashed builder left behind.
 package engine

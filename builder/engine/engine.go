@@ -22,7 +22,7 @@ import (
 	"github.com/mesh-control/mesh/registry"
 )
 
-// Label marks what a builder made; its value is the builder's name.
+// Label is the label on objects that a builder creates. Its value is the builder's name.
 const Label = registry.BuilderLabel
 
 // Engine is a connection to one container engine. Its methods may be used concurrently.
@@ -36,11 +36,11 @@ type Engine struct {
 	owner string
 
 	mu    sync.Mutex
-	about string // name and version, once asked for
+	about string // cached result of About
 }
 
-// Open makes an Engine for a socket such as "unix:///run/docker.sock". Owner is the
-// builder's name. Nothing is sent yet.
+// Open returns a client for a socket such as "unix:///run/docker.sock", without connecting. owner is the
+// builder's name.
 func Open(host, owner string) (*Engine, error) {
 	api, err := client.New(client.WithHost(host))
 	if err != nil {
@@ -49,29 +49,29 @@ func Open(host, owner string) (*Engine, error) {
 	return &Engine{api: api, owner: owner}, nil
 }
 
-// Close ends idle connections.
+// Close closes idle connections.
 func (e *Engine) Close() error { return e.api.Close() }
 
-// Owner is the builder's name.
+// Owner returns the builder's name.
 func (e *Engine) Owner() string { return e.owner }
 
-// Ping asks whether the engine answers.
+// Ping checks that the engine responds.
 func (e *Engine) Ping(ctx context.Context) error {
 	if _, err := e.api.Ping(ctx, client.PingOptions{}); err != nil {
-		return fmt.Errorf("reach container engine %s: %w", e.api.DaemonHost(), err)
+		return fmt.Errorf("ping container engine %s: %w", e.api.DaemonHost(), err)
 	}
 	return nil
 }
 
-// Tag is the name an image of this builder has inside the engine while it is needed.
+// Tag returns the temporary image tag for a build.
 func (e *Engine) Tag(build string) string {
 	return "mesh-build/" + e.owner + ":" + build
 }
 
-// messages reads the engine's stream to its end, and fails when it tells of a failure.
-func messages(r io.Reader, log func(string)) error {
-	said := &lines.Writer{Say: log}
-	defer said.Flush()
+// logJSONStream logs the engine's JSON message stream until EOF, and returns the first error in it.
+func logJSONStream(r io.Reader, log func(string)) error {
+	output := &lines.Writer{Say: log}
+	defer output.Flush()
 	dec := json.NewDecoder(r)
 	for {
 		var m jsonstream.Message
@@ -83,7 +83,7 @@ func messages(r io.Reader, log func(string)) error {
 		if m.Error != nil {
 			return errors.New(strings.TrimSpace(m.Error.Message))
 		}
-		_, _ = io.WriteString(said, m.Stream)
+		_, _ = io.WriteString(output, m.Stream)
 	}
 }
 
@@ -100,39 +100,39 @@ func (e *Engine) Save(ctx context.Context, image string, w io.Writer) error {
 	return nil
 }
 
-// Load reads a tar in the form of `docker save`. When ctx ends the tar breaks off, and no image is
-// made. An engine that has been given all of it makes the image whoever waits for that, so it is
-// heard out: whoever clears away afterwards finds what there is.
+// Load imports a tar in the format of `docker save`. Cancelling ctx aborts the upload. An engine that has
+// received the whole tar creates the image regardless, so Load waits briefly for its response. That way, a
+// later cleanup finds the image.
 func (e *Engine) Load(ctx context.Context, r io.Reader) error {
-	loading, hangUp := outlasting(ctx)
-	defer hangUp()
-	res, err := e.api.ImageLoad(loading, &breaking{ctx, r})
+	loadCtx, cancel := withDelayedCancel(ctx)
+	defer cancel()
+	res, err := e.api.ImageLoad(loadCtx, &contextReader{ctx, r})
 	if err != nil {
 		return fmt.Errorf("load image: %w", cmp.Or(ctx.Err(), err))
 	}
 	defer res.Close()
-	if err := messages(bufio.NewReader(res), func(string) {}); err != nil {
+	if err := logJSONStream(bufio.NewReader(res), func(string) {}); err != nil {
 		return fmt.Errorf("load image: %w", err)
 	}
 	return nil
 }
 
-// breaking breaks off when its context ends, unless that is after all of it: an engine does not
-// always notice that only the end is missing.
-type breaking struct {
+// contextReader fails once its context is cancelled, except at EOF: an engine does not always notice that
+// only the end of the stream is missing.
+type contextReader struct {
 	ctx context.Context
 	r   io.Reader
 }
 
-func (b *breaking) Read(p []byte) (int, error) {
-	n, err := b.r.Read(p)
-	if ended := b.ctx.Err(); ended != nil && err != io.EOF {
-		return 0, ended
+func (c *contextReader) Read(p []byte) (int, error) {
+	n, err := c.r.Read(p)
+	if ctxErr := c.ctx.Err(); ctxErr != nil && err != io.EOF {
+		return 0, ctxErr
 	}
 	return n, err
 }
 
-// Has says whether the engine holds an image by this name.
+// Has reports whether the engine has the named image.
 func (e *Engine) Has(ctx context.Context, image string) (bool, error) {
 	_, err := e.api.ImageInspect(ctx, image)
 	if errdefs.IsNotFound(err) {
@@ -144,51 +144,51 @@ func (e *Engine) Has(ctx context.Context, image string) (bool, error) {
 	return true, nil
 }
 
-// Label is what a Dockerfile puts on its stages for [Engine.Clear] to find what became of them.
+// Label returns the LABEL argument that lets [Engine.Clear] find a Dockerfile's intermediate images.
 func (e *Engine) Label() string { return fmt.Sprintf("%s=%q", Label, e.owner) }
 
-func (e *Engine) ours() client.Filters { return client.Filters{}.Add("label", Label+"="+e.owner) }
+func (e *Engine) ownerFilter() client.Filters {
+	return client.Filters{}.Add("label", Label+"="+e.owner)
+}
 
-// pace is how often the engine is asked whether it has let go of something.
-const pace = 50 * time.Millisecond
+// retryInterval is the delay before retrying a removal or listing.
+const retryInterval = 50 * time.Millisecond
 
-// pause waits until the engine may be asked again; false when ctx ended first.
-func pause(ctx context.Context) bool {
+// waitForRetry sleeps for retryInterval. It returns false if ctx is cancelled first.
+func waitForRetry(ctx context.Context) bool {
 	select {
 	case <-ctx.Done():
 		return false
-	case <-time.After(pace):
+	case <-time.After(retryInterval):
 		return true
 	}
 }
 
-// Clear removes what image builds of this builder left: the container of a step that a
-// cancelled build was at, and the images of steps, which have no name. It looks until nothing is
-// found. What an engine makes after that, for a builder that was killed or did not hear it out, is
-// found the next time.
+// Clear removes this builder's containers and untagged intermediate images, repeating until none remain.
+// Objects that the engine creates later, for a request that was abandoned, are removed by the next call.
 func (e *Engine) Clear(ctx context.Context) error {
 	for {
 		containers, err := e.removeContainers(ctx)
 		if err != nil {
 			return err
 		}
-		images, err := e.removeSteps(ctx)
+		images, err := e.removeDanglingImages(ctx)
 		if err != nil {
 			return err
 		}
 		if containers+images == 0 {
 			return nil
 		}
-		if !pause(ctx) {
-			return fmt.Errorf("%d containers and %d images of an image build are left: %w", containers, images, ctx.Err())
+		if !waitForRetry(ctx) {
+			return fmt.Errorf("clean up image build: %d containers and %d images remain: %w", containers, images, ctx.Err())
 		}
 	}
 }
 
-// removeSteps removes the images of steps, and says how many there were. One that is in use
-// stays: by a step that is still running, though no list has it.
-func (e *Engine) removeSteps(ctx context.Context) (int, error) {
-	images, err := e.images(ctx, e.ours().Add("dangling", "true"))
+// removeDanglingImages removes this builder's untagged images and returns how many it found. It skips images
+// in use, since a build step can still be running without appearing in the container list.
+func (e *Engine) removeDanglingImages(ctx context.Context) (int, error) {
+	images, err := e.listImages(ctx, e.ownerFilter().Add("dangling", "true"))
 	if err != nil {
 		return 0, err
 	}
@@ -200,68 +200,68 @@ func (e *Engine) removeSteps(ctx context.Context) (int, error) {
 	return len(images), nil
 }
 
-// images lists images. Podman fails when another goes away as it looks at them, and is asked
-// again.
-func (e *Engine) images(ctx context.Context, filters client.Filters) ([]image.Summary, error) {
+// listImages lists images. It retries when Podman fails because an image was removed concurrently.
+func (e *Engine) listImages(ctx context.Context, filters client.Filters) ([]image.Summary, error) {
 	for {
 		found, err := e.api.ImageList(ctx, client.ImageListOptions{Filters: filters})
 		if err == nil {
 			return found.Items, nil
 		}
-		if !strings.Contains(err.Error(), "image not known") || !pause(ctx) {
+		if !strings.Contains(err.Error(), "image not known") || !waitForRetry(ctx) {
 			return nil, fmt.Errorf("list images: %w", err)
 		}
 	}
 }
 
-// removeContainers removes this builder's containers, and says how many there were.
+// removeContainers removes this builder's containers and returns how many it found.
 func (e *Engine) removeContainers(ctx context.Context) (int, error) {
-	containers, err := e.api.ContainerList(ctx, client.ContainerListOptions{All: true, Filters: e.ours()})
+	containers, err := e.api.ContainerList(ctx, client.ContainerListOptions{All: true, Filters: e.ownerFilter()})
 	if err != nil {
 		return 0, fmt.Errorf("list containers: %w", err)
 	}
 	var errs []error
 	for _, c := range containers.Items {
-		if err := e.removeContainer(ctx, c.ID); !errdefs.IsConflict(err) { // else it is being removed
+		if err := e.removeContainer(ctx, c.ID); !errdefs.IsConflict(err) { // a conflict means that removal is in progress
 			errs = append(errs, err)
 		}
 	}
 	return len(containers.Items), errors.Join(errs...)
 }
 
-// Remove removes an image's name, and the image when that was its last. It waits for the end of
-// what uses the image: an engine goes on with a cancelled build for a moment.
+// Remove removes a tag, and the image if it has no other tags. It retries while the image is in use, because
+// a cancelled build takes a moment to stop.
 func (e *Engine) Remove(ctx context.Context, image string) error {
 	for {
 		err := e.removeImage(ctx, image)
-		if !errdefs.IsConflict(err) || !pause(ctx) {
+		if !errdefs.IsConflict(err) || !waitForRetry(ctx) {
 			return err
 		}
 	}
 }
 
-// plain is a name as it was given. Podman puts something before one that has no registry: that of an image that
-// was built comes to be Docker's, and that of one that was loaded this machine.
-func plain(name string) string {
+// trimDefaultRegistry removes the prefix that Podman adds to unqualified names: "docker.io/" for built images
+// and "localhost/" for loaded ones.
+func trimDefaultRegistry(name string) string {
 	return strings.TrimPrefix(strings.TrimPrefix(name, "localhost/"), "docker.io/")
 }
 
-// tagsOf are the tags of an image that begin so, name and all. Podman lists all others with them.
-func tagsOf(image image.Summary, begin string) []string {
-	return slices.DeleteFunc(slices.Clone(image.RepoTags), func(tag string) bool { return !strings.HasPrefix(plain(tag), begin) })
+// tagsWithPrefix returns the image's name:tag values that start with prefix. Podman returns all of an image's
+// tags, even those that the filter did not match.
+func tagsWithPrefix(image image.Summary, prefix string) []string {
+	return slices.DeleteFunc(slices.Clone(image.RepoTags), func(tag string) bool { return !strings.HasPrefix(trimDefaultRegistry(tag), prefix) })
 }
 
-// RemoveTags removes the tags of a name that begin with prefix, but for one image, and every image
-// of which that was the last. One that a container uses stays until it is asked for again.
-func (e *Engine) RemoveTags(ctx context.Context, name, prefix, but string) error {
-	found, err := e.images(ctx, client.Filters{}.Add("reference", name))
+// RemoveTags removes the tags of the named repository that start with prefix, except the reference keep.
+// Images left without a tag are removed too. Tags that a container uses are skipped.
+func (e *Engine) RemoveTags(ctx context.Context, name, prefix, keep string) error {
+	found, err := e.listImages(ctx, client.Filters{}.Add("reference", name))
 	if err != nil {
 		return err
 	}
 	var errs []error
 	for _, image := range found {
-		for _, tag := range tagsOf(image, name+":"+prefix) {
-			if plain(tag) == but {
+		for _, tag := range tagsWithPrefix(image, name+":"+prefix) {
+			if trimDefaultRegistry(tag) == keep {
 				continue
 			}
 			if err := e.removeImage(ctx, tag); !errdefs.IsConflict(err) {
@@ -280,17 +280,17 @@ func (e *Engine) removeImage(ctx context.Context, image string) error {
 	return nil
 }
 
-// Sweep removes the containers and images that earlier lives of this builder left.
+// Sweep removes the containers, images and temporary volumes left by previous runs of this builder.
 func (e *Engine) Sweep(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second) // an engine may never let go of something
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second) // an object may stay in use indefinitely
 	defer cancel()
 	errs := []error{e.Clear(ctx), e.sweepVolumes(ctx)}
-	images, err := e.images(ctx, client.Filters{}.Add("reference", strings.TrimSuffix(e.Tag(""), ":")))
+	images, err := e.listImages(ctx, client.Filters{}.Add("reference", strings.TrimSuffix(e.Tag(""), ":")))
 	if err != nil {
 		return err
 	}
 	for _, image := range images {
-		for _, tag := range tagsOf(image, e.Tag("")) {
+		for _, tag := range tagsWithPrefix(image, e.Tag("")) {
 			errs = append(errs, e.Remove(ctx, tag))
 		}
 	}
@@ -310,20 +310,20 @@ func (e *Engine) removeContainer(ctx context.Context, id string) error {
 	return nil
 }
 
-// lastWords is how long to wait for the engine's response after the caller has cancelled.
-const lastWords = 3 * time.Second
+// cancelGrace is how long to wait for the engine's response after the caller has cancelled.
+const cancelGrace = 3 * time.Second
 
-// outlasting gives a context that ends with end, or as long after ctx as an engine is heard out.
-func outlasting(ctx context.Context) (longer context.Context, end func()) {
-	longer, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	stop := context.AfterFunc(ctx, func() { time.AfterFunc(lastWords, cancel) })
-	return longer, func() {
+// withDelayedCancel returns a context that is cancelled cancelGrace after ctx, or when release is called.
+func withDelayedCancel(ctx context.Context) (delayed context.Context, release func()) {
+	delayed, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	stop := context.AfterFunc(ctx, func() { time.AfterFunc(cancelGrace, cancel) })
+	return delayed, func() {
 		stop()
 		cancel()
 	}
 }
 
-// About gives the engine's name and version, as "Podman 4.3.1".
+// About returns the engine's name and version, such as "Podman 4.3.1".
 func (e *Engine) About(ctx context.Context) (string, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -332,7 +332,7 @@ func (e *Engine) About(ctx context.Context) (string, error) {
 	}
 	found, err := e.api.ServerVersion(ctx, client.ServerVersionOptions{})
 	if err != nil {
-		return "", fmt.Errorf("ask container engine %s for its version: %w", e.api.DaemonHost(), err)
+		return "", fmt.Errorf("get version of container engine %s: %w", e.api.DaemonHost(), err)
 	}
 	name := "Docker"
 	for _, part := range found.Components {

@@ -20,7 +20,7 @@ import (
 
 func TestMain(m *testing.M) { testenv.Run(m) }
 
-func open(t *testing.T, address string) *engine.Engine {
+func openEngine(t *testing.T, address string) *engine.Engine {
 	t.Helper()
 	e, err := engine.Open(address, "one-"+strings.ToLower(rand.Text()))
 	if err != nil {
@@ -30,8 +30,8 @@ func open(t *testing.T, address string) *engine.Engine {
 	return e
 }
 
-// build makes a small image, which the engine has as "it".
-func build(ctx context.Context, t *testing.T, e *engine.Engine, log func(string)) error {
+// buildTestImage builds a small image with the tag e.Tag("it").
+func buildTestImage(ctx context.Context, t *testing.T, e *engine.Engine, log func(string)) error {
 	t.Helper()
 	var files bytes.Buffer
 	err := archive.PackContext(&files, []archive.Entry{
@@ -43,7 +43,7 @@ func build(ctx context.Context, t *testing.T, e *engine.Engine, log func(string)
 	return e.Build(ctx, engine.BuildSpec{Context: &files, Dockerfile: "Dockerfile", Tag: e.Tag("it")}, log)
 }
 
-func TestWhatAnEngineMakesWhileItsCallerEndsIsRemoved(t *testing.T) {
+func TestObjectCreatedDuringCancelIsRemoved(t *testing.T) {
 	t.Parallel()
 	for request, do := range map[string]func(context.Context, *engine.Engine) error{
 		"/containers/create": func(ctx context.Context, e *engine.Engine) error {
@@ -62,19 +62,19 @@ func TestWhatAnEngineMakesWhileItsCallerEndsIsRemoved(t *testing.T) {
 			testenv.EachEngine(t, func(t *testing.T, address string) {
 				ctx, cancel := context.WithCancel(t.Context())
 				defer cancel()
-				made := make(chan struct{})
-				e := open(t, address)
+				created := make(chan struct{})
+				e := openEngine(t, address)
 				t.Cleanup(func() { _ = e.Sweep(context.Background()) })
-				if err := build(t.Context(), t, e, func(string) {}); err != nil {
+				if err := buildTestImage(t.Context(), t, e, func(string) {}); err != nil {
 					t.Fatal(err)
 				}
 				before := buildertest.Held(t, address, e.Owner())
-				ending, err := engine.Open(testenv.BeforeEngine(t, address, func(engine *httputil.ReverseProxy) http.Handler {
+				proxied, err := engine.Open(testenv.BeforeEngine(t, address, func(engine *httputil.ReverseProxy) http.Handler {
 					return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 						if strings.HasSuffix(r.URL.Path, request) {
-							defer close(made)
+							defer close(created)
 							cancel()
-							r = r.WithContext(t.Context()) // as an engine does it, though its client hangs up
+							r = r.WithContext(t.Context()) // engines finish the request even if the client disconnects
 						}
 						engine.ServeHTTP(w, r)
 					})
@@ -82,11 +82,11 @@ func TestWhatAnEngineMakesWhileItsCallerEndsIsRemoved(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				defer ending.Close()
-				if err := do(ctx, ending); !errors.Is(err, context.Canceled) {
-					t.Errorf("ended with %v", err)
+				defer proxied.Close()
+				if err := do(ctx, proxied); !errors.Is(err, context.Canceled) {
+					t.Errorf("error = %v, want context.Canceled", err)
 				}
-				<-made
+				<-created
 				for _, left := range buildertest.Held(t, address, e.Owner()) {
 					if !slices.Contains(before, left) {
 						t.Errorf("left in the engine: %s", left)

@@ -7,18 +7,18 @@ import (
 	"github.com/moby/moby/client"
 )
 
-// Limits bound what a container or an image build uses. Zero is no limit.
+// Limits are the resource limits of a container or image build. Zero means unlimited.
 type Limits struct {
-	Memory    int64   // bytes; swap is not added to it
-	CPUs      float64 // processors
-	Processes int64   // of one container
+	Memory    int64   // bytes, including swap
+	CPUs      float64 // number of CPUs
+	Processes int64   // per container
 }
 
-// Root is the directory the engine keeps everything in, on its own machine.
+// Root returns the engine's data directory, as a path on the engine's machine.
 func (e *Engine) Root(ctx context.Context) (string, error) {
 	res, err := e.api.Info(ctx, client.InfoOptions{})
 	if err != nil {
-		return "", fmt.Errorf("ask container engine %s about itself: %w", e.api.DaemonHost(), err)
+		return "", fmt.Errorf("get system information of container engine %s: %w", e.api.DaemonHost(), err)
 	}
 	return res.Info.DockerRootDir, nil
 }

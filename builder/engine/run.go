@@ -15,12 +15,12 @@ import (
 	"github.com/mesh-control/mesh/builder/lines"
 )
 
-// removal bounds the removal of a container or volume, which can be slow on a busy disk.
-const removal = time.Minute
+// removeTimeout bounds the removal of a container or volume, which can be slow on a busy disk.
+const removeTimeout = time.Minute
 
-// RunSpec is a container that lives for one command; without one it runs the image's own. In
-// holds tars by the directory they are unpacked into before the start; Out, when set, is a path whose tar is handed to
-// Take after a successful end.
+// RunSpec describes a one-off container. An empty Command runs the image's default command. The tars in In
+// are extracted before the container starts. If Out is set and the command succeeds, Take receives a tar of
+// that path.
 type RunSpec struct {
 	Image     string
 	Command   []string
@@ -34,32 +34,32 @@ type RunSpec struct {
 	Take      func(io.Reader) error
 }
 
-// Mount is a named volume at a place in a container.
+// Mount mounts a named volume in a container.
 type Mount struct {
 	Volume   string
 	Target   string
 	ReadOnly bool
 }
 
-// Input is a tar and the directory it goes to.
+// Input is a tar to extract into a directory of the container.
 type Input struct {
 	Directory string
 	Tar       io.Reader
 }
 
-// ExitError says that the command ended with a status that is not zero.
+// ExitError reports a non-zero exit status.
 type ExitError struct{ Status int64 }
 
-func (e *ExitError) Error() string { return fmt.Sprintf("ended with status %d", e.Status) }
+func (e *ExitError) Error() string { return fmt.Sprintf("exited with status %d", e.Status) }
 
-// Run makes the container, runs its command to the end and removes it, whatever happens.
+// Run creates a container and runs it to completion. It always removes the container.
 func (e *Engine) Run(ctx context.Context, spec RunSpec, log func(string)) (err error) {
-	id, err := e.create(ctx, spec)
+	id, err := e.createContainer(ctx, spec)
 	if err != nil {
 		return err
 	}
 	defer func() {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), removal)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), removeTimeout)
 		defer cancel()
 		err = errors.Join(err, e.removeContainer(ctx, id))
 	}()
@@ -68,7 +68,7 @@ func (e *Engine) Run(ctx context.Context, spec RunSpec, log func(string)) (err e
 			return fmt.Errorf("copy into container: %w", err)
 		}
 	}
-	if err := e.finish(ctx, id, log); err != nil {
+	if err := e.startAndWait(ctx, id, log); err != nil {
 		return err
 	}
 	if spec.Out == "" {
@@ -82,7 +82,7 @@ func (e *Engine) Run(ctx context.Context, spec RunSpec, log func(string)) (err e
 	return spec.Take(out.Content)
 }
 
-func (e *Engine) create(ctx context.Context, spec RunSpec) (string, error) {
+func (e *Engine) createContainer(ctx context.Context, spec RunSpec) (string, error) {
 	host := &container.HostConfig{
 		NetworkMode: container.NetworkMode(spec.Network),
 		CapDrop:     []string{"ALL"},
@@ -103,22 +103,22 @@ func (e *Engine) create(ctx context.Context, spec RunSpec) (string, error) {
 	if len(spec.Command) > 0 {
 		config.Entrypoint, config.Cmd = spec.Command[:1], spec.Command[1:]
 	}
-	making, end := outlasting(ctx) // the engine makes it whoever waits for that
-	defer end()
-	res, err := e.api.ContainerCreate(making, client.ContainerCreateOptions{Config: config, HostConfig: host})
+	createCtx, cancel := withDelayedCancel(ctx) // the engine creates the container even if the request is cancelled
+	defer cancel()
+	res, err := e.api.ContainerCreate(createCtx, client.ContainerCreateOptions{Config: config, HostConfig: host})
 	if err != nil {
-		return "", fmt.Errorf("create container of %s: %w", spec.Image, err)
+		return "", fmt.Errorf("create container from %s: %w", spec.Image, err)
 	}
 	return res.ID, nil
 }
 
-// finish starts the container, follows its log, which ends with it, and asks how it ended. It is
-// not waited for any sooner: Podman misses an end that comes before it has begun to look.
-func (e *Engine) finish(ctx context.Context, id string, log func(string)) error {
+// startAndWait starts the container, streams its log until it exits and checks its exit status. ContainerWait
+// is called last, because Podman misses an exit that happens while it sets up the wait.
+func (e *Engine) startAndWait(ctx context.Context, id string, log func(string)) error {
 	if _, err := e.api.ContainerStart(ctx, id, client.ContainerStartOptions{}); err != nil {
 		return fmt.Errorf("start container: %w", err)
 	}
-	if err := e.follow(ctx, id, log); err != nil {
+	if err := e.streamLogs(ctx, id, log); err != nil {
 		return err
 	}
 	wait := e.api.ContainerWait(ctx, id, client.ContainerWaitOptions{Condition: container.WaitConditionNotRunning})
@@ -138,16 +138,16 @@ func (e *Engine) finish(ctx context.Context, id string, log func(string)) error 
 	}
 }
 
-func (e *Engine) follow(ctx context.Context, id string, log func(string)) error {
+func (e *Engine) streamLogs(ctx context.Context, id string, log func(string)) error {
 	logs, err := e.api.ContainerLogs(ctx, id, client.ContainerLogsOptions{ShowStdout: true, ShowStderr: true, Follow: true})
 	if err != nil {
-		return fmt.Errorf("follow container: %w", err)
+		return fmt.Errorf("stream container logs: %w", err)
 	}
 	defer logs.Close()
-	said := &lines.Writer{Say: log}
-	defer said.Flush()
-	if _, err := stdcopy.StdCopy(said, said, logs); err != nil {
-		return fmt.Errorf("follow container: %w", err)
+	output := &lines.Writer{Say: log}
+	defer output.Flush()
+	if _, err := stdcopy.StdCopy(output, output, logs); err != nil {
+		return fmt.Errorf("stream container logs: %w", err)
 	}
 	return nil
 }

@@ -22,8 +22,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// opened is an engine for a builder of the test's own.
-func opened(t *testing.T, address string) *Engine {
+// openEngine returns an engine client with a unique builder name.
+func openEngine(t *testing.T, address string) *Engine {
 	t.Helper()
 	e, err := Open(address, "one-"+strings.ToLower(rand.Text()))
 	if err != nil {
@@ -57,9 +57,9 @@ func savedBusybox(t *testing.T, tag string) io.Reader {
 	return &image
 }
 
-// late stands before an engine that is busy: it says that it waits for a container, and begins to
-// when the container has ended.
-func late(t *testing.T, address string) string {
+// startDelayedWaitProxy simulates a busy engine. It sends the response headers of a wait request at once, but
+// forwards the request only after the container has exited.
+func startDelayedWaitProxy(t *testing.T, address string) string {
 	t.Helper()
 	api, err := client.New(client.WithHost(address))
 	if err != nil {
@@ -71,7 +71,7 @@ func late(t *testing.T, address string) string {
 			if container, waits := strings.CutSuffix(r.URL.Path, "/wait"); waits {
 				w.WriteHeader(http.StatusOK)
 				_ = http.NewResponseController(w).Flush()
-				for pause(r.Context()) {
+				for waitForRetry(r.Context()) {
 					found, err := api.ContainerInspect(r.Context(), path.Base(container), client.ContainerInspectOptions{})
 					if err != nil || found.Container.State.Status == "exited" {
 						break
@@ -83,10 +83,10 @@ func late(t *testing.T, address string) string {
 	})
 }
 
-func TestTheEndOfACommandIsHeardHoweverSoonItComes(t *testing.T) {
+func TestRunDetectsImmediateExit(t *testing.T) {
 	t.Parallel()
 	testenv.EachEngine(t, func(t *testing.T, address string) {
-		e := opened(t, late(t, address))
+		e := openEngine(t, startDelayedWaitProxy(t, address))
 		image := e.Tag("run")
 		err := e.Load(t.Context(), savedBusybox(t, image))
 		if err != nil {
@@ -98,15 +98,15 @@ func TestTheEndOfACommandIsHeardHoweverSoonItComes(t *testing.T) {
 		err = e.Run(ctx, RunSpec{Image: image, Command: []string{"/busybox", "false"}, Network: "none"}, func(string) {})
 		var exit *ExitError
 		if !errors.As(err, &exit) || exit.Status != 1 {
-			t.Errorf("a command that fails: %v", err)
+			t.Errorf("Run = %v, want exit status 1", err)
 		}
 	})
 }
 
-func TestAVolumeGoesWhenItIsOld(t *testing.T) {
+func TestExpireVolume(t *testing.T) {
 	t.Parallel()
 	testenv.EachEngine(t, func(t *testing.T, address string) {
-		e := opened(t, address)
+		e := openEngine(t, address)
 		name, err := e.MakeVolume(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -119,21 +119,21 @@ func TestAVolumeGoesWhenItIsOld(t *testing.T) {
 			if err := e.ExpireVolume(t.Context(), name, step.age); err != nil {
 				t.Fatal(err)
 			}
-			found, err := e.api.VolumeList(t.Context(), client.VolumeListOptions{Filters: e.ours()})
+			found, err := e.api.VolumeList(t.Context(), client.VolumeListOptions{Filters: e.ownerFilter()})
 			if err != nil || len(found.Items) != step.left {
-				t.Errorf("of age %s and more: %d volumes are left, %v", step.age, len(found.Items), err)
+				t.Errorf("maximum age %s: %d volumes remain, %v; want %d", step.age, len(found.Items), err, step.left)
 			}
 		}
 	})
 }
 
-// atEnd calls a function when everything has been read.
-type atEnd struct {
+// eofHookReader calls a function when it reaches EOF.
+type eofHookReader struct {
 	io.Reader
 	call func()
 }
 
-func (r atEnd) Read(p []byte) (int, error) {
+func (r eofHookReader) Read(p []byte) (int, error) {
 	n, err := r.Reader.Read(p)
 	if err == io.EOF {
 		r.call()
@@ -141,19 +141,19 @@ func (r atEnd) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Whoever is told to end while an engine makes an image can remove it: it is there when Load is over.
-func TestAnImageThatAnEngineWasGivenIsThereWhenLoadEnds(t *testing.T) {
+// If ctx is cancelled after the upload, the image exists when Load returns, so the caller can remove it.
+func TestLoadCompletesIfCancelledAfterUpload(t *testing.T) {
 	t.Parallel()
 	testenv.EachEngine(t, func(t *testing.T, address string) {
-		e := opened(t, address)
+		e := openEngine(t, address)
 		image := savedBusybox(t, e.Tag("given"))
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		if err := e.Load(ctx, atEnd{image, cancel}); err != nil {
+		if err := e.Load(ctx, eofHookReader{image, cancel}); err != nil {
 			t.Error(err)
 		}
-		if there, err := e.Has(t.Context(), e.Tag("given")); err != nil || !there {
-			t.Errorf("the image is there: %v, %v", there, err)
+		if exists, err := e.Has(t.Context(), e.Tag("given")); err != nil || !exists {
+			t.Errorf("Has = %v, %v; want true", exists, err)
 		}
 		if err := e.Sweep(t.Context()); err != nil {
 			t.Error(err)

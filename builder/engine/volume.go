@@ -12,23 +12,23 @@ import (
 	"github.com/moby/moby/client"
 )
 
-// MakeVolume makes a volume for one use, which [Engine.RemoveVolume] ends.
+// MakeVolume creates a temporary volume. The caller must remove it with [Engine.RemoveVolume].
 func (e *Engine) MakeVolume(ctx context.Context) (string, error) {
 	var suffix [6]byte
 	_, _ = rand.Read(suffix[:])
 	name := "mesh-work-" + e.owner + "-" + hex.EncodeToString(suffix[:])
-	making, end := outlasting(ctx) // the engine makes it whoever waits for that
-	defer end()
-	_, err := e.api.VolumeCreate(making, client.VolumeCreateOptions{Name: name, Labels: map[string]string{Label: e.owner}})
+	createCtx, cancel := withDelayedCancel(ctx) // the engine creates the volume even if the request is cancelled
+	defer cancel()
+	_, err := e.api.VolumeCreate(createCtx, client.VolumeCreateOptions{Name: name, Labels: map[string]string{Label: e.owner}})
 	if err != nil {
-		return "", fmt.Errorf("make volume: %w", err)
+		return "", fmt.Errorf("create volume: %w", err)
 	}
 	return name, nil
 }
 
-// RemoveVolume removes a volume that no container uses any more, also when ctx has ended.
+// RemoveVolume removes an unused volume, even if ctx is already cancelled.
 func (e *Engine) RemoveVolume(ctx context.Context, name string) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), removal)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), removeTimeout)
 	defer cancel()
 	_, err := e.api.VolumeRemove(ctx, name, client.VolumeRemoveOptions{Force: true})
 	if err != nil && !errdefs.IsNotFound(err) {
@@ -37,7 +37,7 @@ func (e *Engine) RemoveVolume(ctx context.Context, name string) error {
 	return nil
 }
 
-// ExpireVolume removes a volume that was made longer ago than age, unless a container uses it.
+// ExpireVolume removes a volume that is older than age, unless a container uses it.
 func (e *Engine) ExpireVolume(ctx context.Context, name string, age time.Duration) error {
 	found, err := e.api.VolumeInspect(ctx, name, client.VolumeInspectOptions{})
 	if errdefs.IsNotFound(err) {
@@ -46,11 +46,11 @@ func (e *Engine) ExpireVolume(ctx context.Context, name string, age time.Duratio
 	if err != nil {
 		return fmt.Errorf("inspect volume %s: %w", name, err)
 	}
-	made, err := time.Parse(time.RFC3339, found.Volume.CreatedAt)
+	created, err := time.Parse(time.RFC3339, found.Volume.CreatedAt)
 	if err != nil {
-		return fmt.Errorf("inspect volume %s: when it was made: %w", name, err)
+		return fmt.Errorf("inspect volume %s: parse creation time: %w", name, err)
 	}
-	if time.Since(made) < age {
+	if time.Since(created) < age {
 		return nil
 	}
 	if err := e.RemoveVolume(ctx, name); !errdefs.IsConflict(err) {
@@ -59,10 +59,9 @@ func (e *Engine) ExpireVolume(ctx context.Context, name string, age time.Duratio
 	return nil
 }
 
-// sweepVolumes removes the volumes of uses that ended with their process. Caches have no
-// label and stay.
+// sweepVolumes removes leftover temporary volumes. Cache volumes have no label, so they remain.
 func (e *Engine) sweepVolumes(ctx context.Context) error {
-	found, err := e.api.VolumeList(ctx, client.VolumeListOptions{Filters: e.ours()})
+	found, err := e.api.VolumeList(ctx, client.VolumeListOptions{Filters: e.ownerFilter()})
 	if err != nil {
 		return fmt.Errorf("list volumes: %w", err)
 	}

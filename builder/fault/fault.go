@@ -1,15 +1,14 @@
-// Package fault has the one error by which a build says why it was not made. What is no fault is
-// the builder's own trouble.
+// Package fault defines the error type that gives a build failure a reason code and a remedy. Errors of other
+// types are reported as internal errors of the builder.
 package fault
 
 import "fmt"
 
-// Reason is one of the codes that docs/reference/reasons.md lists. Each package declares those it
-// gives.
+// Reason is a code listed in docs/reference/reasons.md. Each package declares the codes that it returns.
 type Reason = string
 
-// Error is a failure with its reason and what to do about it. Refused marks what is not done at
-// all, apart from what was tried and could not be.
+// Error is a build failure with a reason code and a remedy. Refused is true if the builder rejected the
+// operation instead of attempting it.
 type Error struct {
 	Reason  Reason
 	Remedy  string
@@ -20,12 +19,12 @@ type Error struct {
 func (e *Error) Error() string { return e.Err.Error() }
 func (e *Error) Unwrap() error { return e.Err }
 
-// Failed makes the error of something that was tried.
+// Failed returns an [Error] for an operation that was attempted and failed.
 func Failed(reason Reason, remedy, format string, args ...any) error {
 	return &Error{Reason: reason, Remedy: remedy, Err: fmt.Errorf(format, args...)}
 }
 
-// Refused makes the error of something that is not done.
+// Refused returns an [Error] for an operation that the builder will not attempt.
 func Refused(reason Reason, remedy, format string, args ...any) error {
 	return &Error{Reason: reason, Remedy: remedy, Refused: true, Err: fmt.Errorf(format, args...)}
 }

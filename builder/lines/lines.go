@@ -1,4 +1,4 @@
-// Package lines turns what a program prints into lines, in bounded memory whatever it prints.
+// Package lines splits a program's output into lines, using bounded memory.
 package lines
 
 import (
@@ -6,39 +6,38 @@ import (
 	"strings"
 )
 
-// Max is how many bytes of a line are kept; the rest of an overlong one is left out.
+// Max is the maximum line length in bytes. Longer lines are truncated.
 const Max = 64 << 10
 
-// Writer calls Say with every line written to it that is not blank, without the space at its
-// end. A carriage return ends a line too: progress bars write over theirs. It is not for use by
-// several at once.
+// Writer calls Say for each non-blank line, with trailing whitespace removed. A carriage return also ends a
+// line, because progress bars use it to redraw. A Writer is not safe for concurrent use.
 type Writer struct {
 	Say func(line string)
 
 	line []byte
 }
 
-// Write takes all of p and never fails.
+// Write implements [io.Writer]. It never fails.
 func (w *Writer) Write(p []byte) (int, error) {
 	n := len(p)
 	for len(p) > 0 {
 		end := bytes.IndexAny(p, "\r\n")
 		if end < 0 {
-			w.keep(p)
+			w.appendToLine(p)
 			break
 		}
-		w.keep(p[:end])
+		w.appendToLine(p[:end])
 		w.Flush()
 		p = p[end+1:]
 	}
 	return n, nil
 }
 
-func (w *Writer) keep(p []byte) {
+func (w *Writer) appendToLine(p []byte) {
 	w.line = append(w.line, p[:min(len(p), Max-len(w.line))]...)
 }
 
-// Flush says what was written since the last line's end.
+// Flush passes any buffered partial line to Say.
 func (w *Writer) Flush() {
 	if line := strings.TrimRight(string(w.line), " \t"); line != "" {
 		w.Say(line)

@@ -11,7 +11,7 @@ import (
 	"github.com/mesh-control/mesh/builder/lines"
 )
 
-func TestLinesAreWholeHoweverTheyAreWritten(t *testing.T) {
+func TestWriterJoinsLinesAcrossWrites(t *testing.T) {
 	const text = "one\r\n\n  two  \n10 %\r50 %\r100 %\nlast"
 	want := []string{"one", "  two", "10 %", "50 %", "100 %", "last"}
 	for size := 1; size <= len(text); size++ {
@@ -31,7 +31,7 @@ func TestLinesAreWholeHoweverTheyAreWritten(t *testing.T) {
 	}
 }
 
-func TestAnEndlessLineTakesNoMemoryAndHidesNothingAfterIt(t *testing.T) {
+func TestWriterTruncatesLongLineInBoundedMemory(t *testing.T) {
 	var got []string
 	w := &lines.Writer{Say: func(line string) { got = append(got, fmt.Sprint(len(line), " ", line[:3])) }}
 	piece := []byte(strings.Repeat("x", 1<<20))
@@ -43,7 +43,7 @@ func TestAnEndlessLineTakesNoMemoryAndHidesNothingAfterIt(t *testing.T) {
 	_, _ = io.WriteString(w, "\nthe end\n")
 	runtime.ReadMemStats(&after)
 	if want := []string{fmt.Sprint(lines.Max, " xxx"), "7 the"}; !slices.Equal(got, want) {
-		t.Errorf("said %q, want %q", got, want)
+		t.Errorf("lines = %q, want %q", got, want)
 	}
 	if used := after.TotalAlloc - before.TotalAlloc; used > 1<<20 {
 		t.Errorf("1 GiB without a newline allocated %d bytes", used)

@@ -12,11 +12,11 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func (m Module) bundle(s *Step) (err error) {
-	if s.Path, err = m.inside(s.Name, "path", s.Artifact.Path); err != nil {
+func (m Module) planBundle(s *Step) (err error) {
+	if s.Path, err = m.resolveArtifactPath(s.Name, "path", s.Artifact.Path); err != nil {
 		return err
 	}
-	if s.Language, err = m.language(s.Name, s.Artifact); err != nil {
+	if s.Language, err = m.bundleLanguage(s.Name, s.Artifact); err != nil {
 		return err
 	}
 	for _, res := range m.Resources {
@@ -36,14 +36,14 @@ func (m Module) bundle(s *Step) (err error) {
 	return nil
 }
 
-// Languages decides the language of every bundle, by artifact.
+// Languages returns the language of each bundle, by artifact name.
 func (m Module) Languages() (map[string]string, error) {
 	found := map[string]string{}
 	for name, a := range m.Artifacts {
 		if a.Kind != schema.KindBundle {
 			continue
 		}
-		language, err := m.language(name, a)
+		language, err := m.bundleLanguage(name, a)
 		if err != nil {
 			return nil, err
 		}
@@ -52,22 +52,25 @@ func (m Module) Languages() (map[string]string, error) {
 	return found, nil
 }
 
-// language is what module.json says, else what the files of the bundle's path say.
-func (m Module) language(name string, a schema.Artifact) (string, error) {
-	dir, err := m.inside(name, "path", a.Path)
+// bundleLanguage returns the language set in module.json, or detects it from the bundle's files.
+func (m Module) bundleLanguage(name string, a schema.Artifact) (string, error) {
+	dir, err := m.resolveArtifactPath(name, "path", a.Path)
 	if err != nil || a.Language != "" {
 		return a.Language, err
 	}
-	languages := compile.Detect(func(file string) bool { return m.reachable(join(dir, file)) && m.Files.Exists(join(dir, file)) })
+	languages := compile.Detect(func(file string) bool {
+		return m.isVisibleOrParent(joinRepoPath(dir, file)) && m.Files.Exists(joinRepoPath(dir, file))
+	})
 	found := slices.Sorted(maps.Keys(languages))
 	if len(found) == 1 {
 		return languages[found[0]], nil
 	}
 	all := strings.Join(slices.Sorted(maps.Keys(compile.Files())), ", ")
 	if len(found) == 0 {
-		return "", fault.Failed(ReasonLanguage, "add one, or set language", "bundle %s: %s has none of %s", name, show(dir), all)
+		return "", fault.Failed(ReasonLanguage, `add one of these files, or set "language"`, "bundle %s: %s has none of %s", name, displayDir(dir), all)
 	}
-	return "", fault.Failed(ReasonLanguage, `set "language"`, "bundle %s: %s has several of them: %s", name, show(dir), strings.Join(found, ", "))
+	return "", fault.Failed(ReasonLanguage, `set "language"`,
+		"bundle %s: %s has project files of several languages: %s", name, displayDir(dir), strings.Join(found, ", "))
 }
 
 // Bundle is the input of a bundle's compilation.
@@ -143,13 +146,14 @@ func (m Module) bundleWarnings(s Step) []string {
 	return job.Warnings
 }
 
-// Entrypoint is what a container of a bundle starts.
+// Entrypoint returns the start command for a container that runs the bundle.
 func (s Step) Entrypoint(product compile.Product) ([]string, error) {
 	if len(s.Artifact.Entrypoint) > 0 {
 		return s.Artifact.Entrypoint, nil
 	}
 	if len(product.Entrypoint) == 0 {
-		return nil, fault.Failed(ReasonInvalidModule, `set "entrypoint", or add a Procfile with a web process`, "it is not clear what a container of the bundle starts: %s", product.Unclear)
+		return nil, fault.Failed(ReasonInvalidModule, `set "entrypoint", or add a Procfile with a web process`,
+			"cannot determine the bundle's start command: %s", product.Unclear)
 	}
 	return product.Entrypoint, nil
 }

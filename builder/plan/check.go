@@ -11,27 +11,27 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Check says why artifacts of the module cannot be built, as far as their files decide it. A
-// build ends at the first; here each artifact has its own.
+// Check returns the build errors that can be found from the files alone. Unlike a build, which stops at the
+// first error, it reports one for each artifact.
 func (m Module) Check() []*fault.Error {
 	if err := m.CheckInputs(); err != nil {
-		return []*fault.Error{classify(err)}
+		return []*fault.Error{classifyError(err)}
 	}
 	var found []*fault.Error
 	for _, name := range slices.Sorted(maps.Keys(m.Artifacts)) {
 		s := Step{Name: name, Artifact: m.Artifacts[name]}
-		err := m.step(&s)
+		err := m.planStep(&s)
 		if err == nil {
-			if err = m.check(s); err != nil {
+			if err = m.checkArtifact(s); err != nil {
 				err = fmt.Errorf("artifact %s: %w", name, err)
 			}
 		}
 		if err != nil {
-			found = append(found, classify(err))
+			found = append(found, classifyError(err))
 		}
 	}
 	if _, err := m.InlineFiles(); err != nil {
-		found = append(found, classify(err))
+		found = append(found, classifyError(err))
 	}
 	return found
 }
@@ -41,17 +41,17 @@ func (m Module) Warnings() []string {
 	var all []string
 	for _, name := range slices.Sorted(maps.Keys(m.Artifacts)) {
 		s := Step{Name: name, Artifact: m.Artifacts[name]}
-		if m.step(&s) != nil {
+		if m.planStep(&s) != nil {
 			continue // Check reports it
 		}
-		for _, warning := range m.warnings(s) {
+		for _, warning := range m.artifactWarnings(s) {
 			all = append(all, "artifact "+name+": "+warning)
 		}
 	}
 	return all
 }
 
-func (m Module) warnings(s Step) []string {
+func (m Module) artifactWarnings(s Step) []string {
 	switch s.Artifact.Kind {
 	case schema.KindImage:
 		return m.imageWarnings(s)
@@ -61,8 +61,8 @@ func (m Module) warnings(s Step) []string {
 	return nil
 }
 
-// classify gives an error the reason and the remedy that a build would.
-func classify(err error) *fault.Error {
+// classifyError adds the reason code and remedy that a build would report.
+func classifyError(err error) *fault.Error {
 	var known *fault.Error
 	var entry *archive.Refused
 	switch {
@@ -74,7 +74,7 @@ func classify(err error) *fault.Error {
 	return &fault.Error{Reason: ReasonInvalidModule, Err: err}
 }
 
-func (m Module) check(s Step) error {
+func (m Module) checkArtifact(s Step) error {
 	switch s.Artifact.Kind {
 	case schema.KindArchive:
 		entries, err := m.Entries(s.Path)

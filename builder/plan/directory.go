@@ -21,47 +21,47 @@ import (
 // maxRead is the size limit for a file that is read whole, as in package clone.
 const maxRead = 16 << 20
 
-// directory is the content of one on disk.
+// directory implements [Files] for a directory on disk.
 type directory struct {
 	root  string
-	names map[string]bool // of files and links; false of the directories that hold them
-	lfs   map[string]bool // files of which a commit has a pointer only
+	names map[string]bool // true for files and links, false for their parent directories
+	lfs   map[string]bool // files tracked by Git LFS
 }
 
-// Directory gives the files that a commit of the directory would have. What git is told to
-// ignore is not among them, nor is a directory without files. Where git keeps no track of it,
-// because it is in no repository or ignored as a whole, that is everything.
+// Directory returns the files that a commit of root would contain, omitting ignored files and empty
+// directories. If root is outside a repository or is itself ignored, it returns all files.
 func Directory(root string) (Files, error) {
 	d := &directory{root: root, names: map[string]bool{}, lfs: map[string]bool{}}
 	if info, err := os.Stat(root); err != nil {
 		return nil, err
 	} else if !info.IsDir() {
-		return nil, fmt.Errorf("%s is no directory", root)
+		return nil, fmt.Errorf("%s is not a directory", root)
 	}
-	return d, d.list("")
+	return d, d.scanDir("")
 }
 
-func (d *directory) list(dir string) error {
-	names := d.git(dir, ".")
+func (d *directory) scanDir(dir string) error {
+	names := d.gitListFiles(dir, ".")
 	if len(names) == 0 {
-		return d.walk(dir)
+		return d.addAllFiles(dir)
 	}
 	for _, name := range names {
-		if err := d.add(name); err != nil {
+		if err := d.addPath(name); err != nil {
 			return err
 		}
 	}
-	for _, name := range d.git(dir, ":(attr:filter=lfs)") {
+	for _, name := range d.gitListFiles(dir, ":(attr:filter=lfs)") {
 		d.lfs[name] = true
 	}
 	return nil
 }
 
-// git lists what a commit would have beneath a directory, as far as a pathspec goes; nothing
-// where git does not answer.
-func (d *directory) git(dir, pathspec string) []string {
-	// Neither of the settings runs a program that the directory's own configuration names.
-	list := exec.Command("git", "-c", "core.fsmonitor=false", "-c", "safe.bareRepository=explicit", "ls-files", "-z", "--cached", "--others", "--exclude-standard", "--", pathspec)
+// gitListFiles lists the tracked and unignored files under dir that match pathspec. It returns nil if git
+// fails.
+func (d *directory) gitListFiles(dir, pathspec string) []string {
+	// The two settings stop git from running programs named in the directory's configuration.
+	list := exec.Command("git", "-c", "core.fsmonitor=false", "-c", "safe.bareRepository=explicit",
+		"ls-files", "-z", "--cached", "--others", "--exclude-standard", "--", pathspec)
 	list.Dir = filepath.Join(d.root, dir)
 	out, err := list.Output()
 	if err != nil {
@@ -76,9 +76,9 @@ func (d *directory) git(dir, pathspec string) []string {
 	return names
 }
 
-// add takes one name that git gave. A directory is a repository within: its files count as a
-// submodule's do. What is removed from the disk will be from the commit.
-func (d *directory) add(name string) error {
+// addPath adds a path that git listed. A directory is a nested repository, whose files are included like a
+// submodule's. A deleted file is skipped, because the next commit will not contain it.
+func (d *directory) addPath(name string) error {
 	info, err := os.Lstat(filepath.Join(d.root, name))
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -86,13 +86,13 @@ func (d *directory) add(name string) error {
 	case err != nil:
 		return err
 	case info.IsDir():
-		return d.list(name)
+		return d.scanDir(name)
 	}
-	d.take(name)
+	d.addFile(name)
 	return nil
 }
 
-func (d *directory) walk(dir string) error {
+func (d *directory) addAllFiles(dir string) error {
 	return filepath.WalkDir(filepath.Join(d.root, dir), func(at string, entry fs.DirEntry, err error) error {
 		switch {
 		case err != nil:
@@ -104,13 +104,13 @@ func (d *directory) walk(dir string) error {
 		}
 		name, err := filepath.Rel(d.root, at)
 		if err == nil {
-			d.take(filepath.ToSlash(name))
+			d.addFile(filepath.ToSlash(name))
 		}
 		return err
 	})
 }
 
-func (d *directory) take(name string) {
+func (d *directory) addFile(name string) {
 	d.names[name] = true
 	for dir := path.Dir(name); dir != "."; dir = path.Dir(dir) {
 		d.names[dir] = false
@@ -131,15 +131,15 @@ func (d *directory) Read(name string) ([]byte, error) {
 	return ReadFile(filepath.Join(d.root, name))
 }
 
-// ReadFile reads a file as a commit has it: neither through a link, nor a pipe or a device, which
-// may never end.
+// ReadFile reads a regular file. It rejects symbolic links, as a build does, and pipes and devices, which
+// could block forever.
 func ReadFile(name string) ([]byte, error) {
 	info, err := os.Lstat(name)
 	if err != nil {
 		return nil, err
 	}
 	if !info.Mode().IsRegular() {
-		return nil, fmt.Errorf("read %s: it is no file, but a link, a directory, a pipe or a device", name)
+		return nil, fmt.Errorf("read %s: not a regular file", name)
 	}
 	if filepath.Base(name) == "module.json" {
 		return input.ReadFile(name, schema.MaxModuleBytes)
@@ -150,7 +150,7 @@ func ReadFile(name string) ([]byte, error) {
 // Entries implements [Files].
 func (d *directory) Entries(dir string) ([]archive.Entry, error) {
 	if dir != "" && d.names[path.Clean(dir)] {
-		return nil, fmt.Errorf("%s is no directory", dir)
+		return nil, fmt.Errorf("%s is not a directory", dir)
 	}
 	var entries []archive.Entry
 	for name, file := range d.names {
@@ -161,7 +161,7 @@ func (d *directory) Entries(dir string) ([]archive.Entry, error) {
 		if !file || !beneath {
 			continue
 		}
-		entry, err := d.entry(name)
+		entry, err := d.fileEntry(name)
 		if err != nil {
 			return nil, err
 		}
@@ -177,12 +177,12 @@ func (d *directory) Entry(name string) (archive.Entry, error) {
 	if !d.names[name] {
 		return archive.Entry{Name: name, Kind: archive.Directory}, nil
 	}
-	return d.entry(name)
+	return d.fileEntry(name)
 }
 
-func (d *directory) entry(name string) (archive.Entry, error) {
+func (d *directory) fileEntry(name string) (archive.Entry, error) {
 	if d.lfs[name] {
-		return archive.Entry{}, fault.Failed(ReasonLFS, "commit the file itself", "%s is kept in LFS storage, and a commit has a pointer to it", name)
+		return archive.Entry{}, fault.Failed(ReasonLFS, "commit the file without Git LFS", "%s is tracked by Git LFS, which builds do not support", name)
 	}
 	return archive.OnDisk(name, filepath.Join(d.root, name))
 }

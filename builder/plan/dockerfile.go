@@ -94,11 +94,11 @@ func (d *Dockerfile) References() []string {
 func parseTarget(data []byte, args map[string]string, platform, target string) (*Dockerfile, error) {
 	parsed, err := parser.Parse(bytes.NewReader(data))
 	if err != nil {
-		return nil, invalidAt(nil, err)
+		return nil, dockerfileError(nil, err)
 	}
 	stages, globalArgs, err := instructions.Parse(parsed.AST, linter.New(&linter.Config{SkipAll: true}))
 	if err != nil {
-		return nil, invalidAt(nil, err)
+		return nil, dockerfileError(nil, err)
 	}
 	d := &Dockerfile{Args: map[string]string{}, text: data, lexer: shell.NewLex(parsed.EscapeToken)}
 	maps.Copy(d.Args, args)
@@ -160,8 +160,8 @@ func (d *Dockerfile) expandBases(args []instructions.ArgCommand, platform string
 		return value, err
 	}
 	for _, command := range args {
-		if err := d.declare(&command, d.globals, expand); err != nil {
-			return invalidAt(command.Location(), err)
+		if err := d.declareArgs(&command, d.globals, expand); err != nil {
+			return dockerfileError(command.Location(), err)
 		}
 	}
 	for _, s := range d.stages {
@@ -170,7 +170,7 @@ func (d *Dockerfile) expandBases(args []instructions.ArgCommand, platform string
 			err = fmt.Errorf(`FROM %s names no image: give the argument a default before FROM, or a value in "args"`, s.BaseName)
 		}
 		if err != nil {
-			return invalidAt(s.Location, err)
+			return dockerfileError(s.Location, err)
 		}
 		s.BaseName = name
 	}
@@ -183,7 +183,7 @@ func (d *Dockerfile) visit(s *stage) error {
 		return nil
 	}
 	if s.visiting {
-		return invalidAt(s.Location, errors.New("this stage depends on itself"))
+		return dockerfileError(s.Location, errors.New("this stage depends on itself"))
 	}
 	s.visiting = true
 	parent, err := d.dependOn(s.BaseName, d.stages[:s.index], s.Location)
@@ -195,7 +195,7 @@ func (d *Dockerfile) visit(s *stage) error {
 	}
 	for _, command := range s.Commands {
 		if err := d.evaluate(s, command); err != nil && !errors.Is(err, errUnknownValue) {
-			return invalidAt(command.Location(), err)
+			return dockerfileError(command.Location(), err)
 		}
 	}
 	s.visited = true
@@ -208,7 +208,7 @@ func (d *Dockerfile) dependOn(name string, stages []*stage, at []parser.Range) (
 		return s, d.visit(s)
 	}
 	if _, err := reference.ParseNormalizedNamed(name); err != nil {
-		return nil, invalidAt(at, fmt.Errorf("%q is neither a stage nor an image: %w", name, err))
+		return nil, dockerfileError(at, fmt.Errorf("%q is neither a stage nor an image: %w", name, err))
 	}
 	if name != "scratch" {
 		d.images = append(d.images, use{lineOf(at), name})
@@ -223,8 +223,8 @@ func lineOf(at []parser.Range) int {
 	return max(at[0].Start.Line, 1)
 }
 
-// invalidAt adds a line number and a reason to an error that has none.
-func invalidAt(at []parser.Range, err error) error {
+// dockerfileError adds a line number and a reason to an error that has none.
+func dockerfileError(at []parser.Range, err error) error {
 	var known *fault.Error
 	if errors.As(err, &known) {
 		return err

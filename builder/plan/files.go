@@ -17,11 +17,12 @@ func (m Module) InlineFiles() ([]schema.Resource, error) {
 		resource := &resources[i]
 		resource.Files = slices.Clone(resource.Files)
 		for j := range resource.Files {
-			if err := m.inline("resource "+resource.ID, &resource.Files[j]); err != nil {
+			if err := m.inlineFile("resource "+resource.ID, &resource.Files[j]); err != nil {
 				return nil, err
 			}
 			if total += len(resource.Files[j].Data); total > maxInlined {
-				return nil, fault.Failed(ReasonInvalidModule, remedyLargeFile, "resource %s: the module's files exceed %d bytes in total", resource.ID, maxInlined)
+				return nil, fault.Failed(ReasonInvalidModule, remedyLargeFile,
+					"resource %s: the module's files exceed %d bytes in total", resource.ID, maxInlined)
 			}
 		}
 	}
@@ -33,24 +34,25 @@ const maxInlined = 2 << 20
 
 const remedyLargeFile = "deliver it as an archive artifact and mount that, or copy it into the image"
 
-func (m Module) inline(owner string, file *schema.ContainerFile) error {
+func (m Module) inlineFile(owner string, file *schema.ContainerFile) error {
 	if file.Source == "" {
 		return nil
 	}
-	name, err := m.locate(owner, "source", file.Source)
+	name, err := m.resolvePath(owner, "source", file.Source)
 	if err == nil {
-		name, err = m.follow(name)
+		name, err = m.followLink(name)
 	}
 	if err != nil {
 		return err
 	}
-	switch entry, isFile, err := m.lookUp(name); {
+	switch entry, isFile, err := m.lookUpFile(name); {
 	case err != nil:
 		return err
 	case !isFile:
 		return fault.Failed(ReasonInvalidModule, remedyLargeFile, "%s: source %q is a directory", owner, file.Source)
 	case entry.Size > schema.MaxContainerFile:
-		return fault.Failed(ReasonInvalidModule, remedyLargeFile, "%s: source %q has %d bytes; the limit is %d", owner, file.Source, entry.Size, schema.MaxContainerFile)
+		return fault.Failed(ReasonInvalidModule, remedyLargeFile,
+			"%s: source %q has %d bytes; the limit is %d", owner, file.Source, entry.Size, schema.MaxContainerFile)
 	case entry.Kind == archive.Executable:
 		file.Mode = cmp.Or(file.Mode, "0755")
 	}

@@ -26,17 +26,17 @@ type Image struct {
 	parsed []*Dockerfile // one per platform
 }
 
-func (m Module) image(s *Step) (err error) {
-	if s.Dockerfile, err = m.inside(s.Name, "dockerfile", s.Artifact.Dockerfile); err != nil {
+func (m Module) planImage(s *Step) (err error) {
+	if s.Dockerfile, err = m.resolveArtifactPath(s.Name, "dockerfile", s.Artifact.Dockerfile); err != nil {
 		return err
 	}
-	s.Context, err = m.inside(s.Name, "context", cmp.Or(s.Artifact.Context, path.Dir(path.Clean(s.Artifact.Dockerfile))))
+	s.Context, err = m.resolveArtifactPath(s.Name, "context", cmp.Or(s.Artifact.Context, path.Dir(path.Clean(s.Artifact.Dockerfile))))
 	return err
 }
 
 // Image reads and validates an image step's Dockerfile and build context.
 func (m Module) Image(s Step) (*Image, error) {
-	text, err := m.read(s.Dockerfile)
+	text, err := m.readFile(s.Dockerfile)
 	if err != nil {
 		return nil, fault.Failed(ReasonDockerfile, `set "dockerfile" to a committed file`, "%w", err)
 	}
@@ -84,11 +84,11 @@ func (d *Dockerfile) checkAccess(a schema.Artifact) error {
 // ignorePatterns reads the Dockerfile's own ignore file, or else the context's. It returns nil if there is none.
 func (m Module) ignorePatterns(s Step) (*patternmatcher.PatternMatcher, error) {
 	names := []string{s.Dockerfile + ".dockerignore", path.Join(s.Context, ".dockerignore")}
-	found := slices.IndexFunc(names, func(name string) bool { return m.visible(name) && m.Files.Exists(name) })
+	found := slices.IndexFunc(names, func(name string) bool { return m.isVisibleToBuild(name) && m.Files.Exists(name) })
 	if found < 0 {
 		return nil, nil
 	}
-	data, err := m.read(names[found])
+	data, err := m.readFile(names[found])
 	if err != nil {
 		return nil, fault.Failed(ReasonDockerfile, "", "%w", err)
 	}
@@ -109,7 +109,7 @@ func (m Module) checkImage(s Step) error {
 	var missing []string
 	for _, parsed := range image.parsed {
 		for _, source := range parsed.sources {
-			if problem := fmt.Sprintf("Dockerfile line %d: %s", source.line, source.name); !image.has(source.name) && !slices.Contains(missing, problem) {
+			if problem := fmt.Sprintf("Dockerfile line %d: %s", source.line, source.name); !image.mayHaveSource(source.name) && !slices.Contains(missing, problem) {
 				missing = append(missing, problem)
 			}
 		}
@@ -118,11 +118,11 @@ func (m Module) checkImage(s Step) error {
 		return nil
 	}
 	return fault.Failed(ReasonImage, `commit it and check .dockerignore and "context"; list paths outside the module under "inputs"`,
-		"not found in the build context %s: %s", show(s.Context), strings.Join(missing, "; "))
+		"not found in the build context %s: %s", displayDir(s.Context), strings.Join(missing, "; "))
 }
 
-// has reports whether a COPY source may exist. A pattern is allowed to match nothing.
-func (i *Image) has(source string) bool {
+// mayHaveSource reports whether a COPY source may exist. A pattern is allowed to match nothing.
+func (i *Image) mayHaveSource(source string) bool {
 	name := path.Join("/", source)[1:]
 	return name == "" || strings.ContainsAny(name, `*?[\`) || slices.ContainsFunc(i.Context, func(e archive.Entry) bool {
 		return within(e.Name, name) || e.Kind == archive.Link && within(name, e.Name)
@@ -166,7 +166,7 @@ func (i *Image) emptyContextWarnings(s Step) []string {
 	for _, source := range i.parsed[0].sources {
 		if path.Join("/", source.name) == "/" {
 			return []string{fmt.Sprintf(`Dockerfile line %d copies the build context %s, which contains only Dockerfiles; set "context": "." to copy the module's directory`,
-				source.line, show(s.Context))}
+				source.line, displayDir(s.Context))}
 		}
 	}
 	return nil

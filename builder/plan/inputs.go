@@ -16,8 +16,8 @@ const remedyInputs = `list the path under "inputs" in module.json, relative to t
 // maxLinkDepth limits how many symbolic links are followed in a row.
 const maxLinkDepth = 8
 
-// join cleans a path from the repository's root, which is "".
-func join(elements ...string) string {
+// joinRepoPath cleans a path from the repository's root, which is "".
+func joinRepoPath(elements ...string) string {
 	if name := path.Join(elements...); name != "." {
 		return name
 	}
@@ -32,35 +32,36 @@ func within(name, dir string) bool {
 	return name == dir || strings.HasPrefix(name, dir+"/")
 }
 
-// roots returns the module's directory and its inputs, omitting any that is below another.
-func (m Module) roots() (roots []string) {
+// sourceRoots returns the module's directory and its inputs, omitting any that is below another.
+func (m Module) sourceRoots() (sourceRoots []string) {
 	all := []string{m.Path}
 	for _, name := range m.Inputs {
-		all = append(all, join(name))
+		all = append(all, joinRepoPath(name))
 	}
 	slices.Sort(all)
 	for _, name := range all {
-		if !slices.ContainsFunc(roots, func(root string) bool { return within(name, root) }) {
-			roots = append(roots, name)
+		if !slices.ContainsFunc(sourceRoots, func(root string) bool { return within(name, root) }) {
+			sourceRoots = append(sourceRoots, name)
 		}
 	}
-	return roots
+	return sourceRoots
 }
 
-// visible reports whether a build may read a path. Only these paths are covered by the module's tree hash.
-func (m Module) visible(name string) bool {
-	return slices.ContainsFunc(m.roots(), func(root string) bool { return within(name, root) })
+// isVisibleToBuild reports whether a build may read a path. Only these paths are covered by the module's tree hash.
+func (m Module) isVisibleToBuild(name string) bool {
+	return slices.ContainsFunc(m.sourceRoots(), func(root string) bool { return within(name, root) })
 }
 
-// reachable is like visible, but with inputs it also accepts the directories that lead to them.
-func (m Module) reachable(name string) bool {
-	return m.visible(name) || len(m.Inputs) > 0 && slices.ContainsFunc(m.roots(), func(root string) bool { return within(root, name) })
+// isVisibleOrParent is like isVisibleToBuild. If the module has inputs, it also accepts the parent
+// directories of visible paths.
+func (m Module) isVisibleOrParent(name string) bool {
+	return m.isVisibleToBuild(name) || len(m.Inputs) > 0 && slices.ContainsFunc(m.sourceRoots(), func(root string) bool { return within(root, name) })
 }
 
-// locate converts a path in module.json to one from the repository's root.
-func (m Module) locate(owner, field, name string) (string, error) {
-	full := join(m.Path, name)
-	if path.IsAbs(name) || !m.reachable(full) {
+// resolvePath converts a path in module.json to one from the repository's root.
+func (m Module) resolvePath(owner, field, name string) (string, error) {
+	full := joinRepoPath(m.Path, name)
+	if path.IsAbs(name) || !m.isVisibleOrParent(full) {
 		return "", fault.Failed(ReasonPathOutside, remedyInputs, "%s: %s %q leads out of the module's path", owner, field, name)
 	}
 	if full != "" && !m.Files.Exists(full) {
@@ -72,8 +73,9 @@ func (m Module) locate(owner, field, name string) (string, error) {
 // CheckInputs verifies that every input exists.
 func (m Module) CheckInputs() error {
 	for _, name := range m.Inputs {
-		if join(name) != "" && !m.Files.Exists(join(name)) {
-			return fault.Failed(ReasonInvalidModule, "commit it, or correct the path: inputs are relative to the repository's root", "input %q does not exist", name)
+		if joinRepoPath(name) != "" && !m.Files.Exists(joinRepoPath(name)) {
+			return fault.Failed(ReasonInvalidModule, "commit it, or correct the path: inputs are relative to the repository's root",
+				"input %q does not exist", name)
 		}
 	}
 	return nil
@@ -87,7 +89,7 @@ func (m Module) Checkout() ([]archive.Entry, error) { return m.Entries("") }
 func (m Module) Entries(dir string) ([]archive.Entry, error) { return m.entries(dir, nil) }
 
 func (m Module) entries(dir string, ignore *patternmatcher.PatternMatcher) ([]archive.Entry, error) {
-	if _, isFile, _ := m.lookUp(dir); isFile {
+	if _, isFile, _ := m.lookUpFile(dir); isFile {
 		return m.Files.Entries(dir) // reports that it is not a directory
 	}
 	l := &lister{Module: m, ignore: ignore}
@@ -95,8 +97,8 @@ func (m Module) entries(dir string, ignore *patternmatcher.PatternMatcher) ([]ar
 	return l.found, err
 }
 
-// lookUp returns the file or link at a path; isFile is false for a directory.
-func (m Module) lookUp(name string) (entry archive.Entry, isFile bool, err error) {
+// lookUpFile returns the file or link at a path; isFile is false for a directory.
+func (m Module) lookUpFile(name string) (entry archive.Entry, isFile bool, err error) {
 	if files, ok := m.Files.(interface {
 		Entry(name string) (archive.Entry, error)
 	}); ok {
@@ -107,15 +109,15 @@ func (m Module) lookUp(name string) (entry archive.Entry, isFile bool, err error
 	return archive.Text(name, string(data)), readErr == nil, nil
 }
 
-// follow resolves a symbolic link at name to a path in the module or its inputs.
-func (m Module) follow(name string) (string, error) {
+// followLink resolves a symbolic link at name to a path in the module or its inputs.
+func (m Module) followLink(name string) (string, error) {
 	for range maxLinkDepth {
-		entry, _, err := m.lookUp(name)
+		entry, _, err := m.lookUpFile(name)
 		if err != nil || entry.Kind != archive.Link {
 			return name, err
 		}
-		target := join(path.Dir(name), entry.Target)
-		if path.IsAbs(entry.Target) || !m.reachable(target) {
+		target := joinRepoPath(path.Dir(name), entry.Target)
+		if path.IsAbs(entry.Target) || !m.isVisibleOrParent(target) {
 			return "", fault.Failed(ReasonArchive, remedyInputs, "%q: is a link to %q, which leads outside the module", name, entry.Target)
 		}
 		if target != "" && !m.Files.Exists(target) {
@@ -123,29 +125,29 @@ func (m Module) follow(name string) (string, error) {
 		}
 		name = target
 	}
-	return "", linkLoop(name)
+	return "", linkLoopError(name)
 }
 
-func linkLoop(name string) error {
+func linkLoopError(name string) error {
 	return fault.Failed(ReasonArchive, "remove the link", "%q: too many levels of symbolic links", name)
 }
 
-func (m Module) read(name string) ([]byte, error) {
-	name, err := m.follow(name)
+func (m Module) readFile(name string) ([]byte, error) {
+	name, err := m.followLink(name)
 	if err != nil {
 		return nil, err
 	}
 	return m.Files.Read(name)
 }
 
-// list returns the visible files at or below a path, named from the repository's root.
-func (m Module) list(name string) (all []archive.Entry, err error) {
+// listFiles returns the visible files at or below a path, named from the repository's root.
+func (m Module) listFiles(name string) (all []archive.Entry, err error) {
 	roots := []string{name}
-	if !m.visible(name) {
-		roots = slices.DeleteFunc(m.roots(), func(root string) bool { return !within(root, name) })
+	if !m.isVisibleToBuild(name) {
+		roots = slices.DeleteFunc(m.sourceRoots(), func(root string) bool { return !within(root, name) })
 	}
 	for _, root := range roots {
-		entry, isFile, err := m.lookUp(root)
+		entry, isFile, err := m.lookUpFile(root)
 		if err != nil {
 			return nil, err
 		}
@@ -158,15 +160,15 @@ func (m Module) list(name string) (all []archive.Entry, err error) {
 			return nil, err
 		}
 		for _, entry := range entries {
-			entry.Name = concat(root, entry.Name)
+			entry.Name = joinUncleaned(root, entry.Name)
 			all = append(all, entry)
 		}
 	}
 	return all, nil
 }
 
-// concat joins without cleaning, so that a crafted name such as ".." is still refused later.
-func concat(dir, name string) string {
+// joinUncleaned joins without cleaning, so that a crafted name such as ".." is still refused later.
+func joinUncleaned(dir, name string) string {
 	if dir == "" || name == "" {
 		return dir + name
 	}
@@ -183,9 +185,9 @@ type lister struct {
 // add lists the file or directory at source under a new name.
 func (l *lister) add(source, name string, depth int) error {
 	if depth > maxLinkDepth {
-		return linkLoop(name)
+		return linkLoopError(name)
 	}
-	entries, err := l.list(source)
+	entries, err := l.listFiles(source)
 	if err != nil {
 		return err
 	}
@@ -194,7 +196,7 @@ func (l *lister) add(source, name string, depth int) error {
 		if source != "" {
 			relative = strings.TrimPrefix(full[len(source):], "/")
 		}
-		entry.Name = concat(name, relative)
+		entry.Name = joinUncleaned(name, relative)
 		if why := l.budget.Take(entry.Name, entry.Target); why != "" {
 			return &archive.Refused{Name: entry.Name, Why: why}
 		}
@@ -203,7 +205,7 @@ func (l *lister) add(source, name string, depth int) error {
 			return err
 		case ignored:
 			l.keepParent(entry.Name)
-		case entry.Kind == archive.Link && !path.IsAbs(entry.Target) && l.leaves(full, relative, entry.Target):
+		case entry.Kind == archive.Link && !path.IsAbs(entry.Target) && l.linkEscapes(full, relative, entry.Target):
 			if err := l.addTarget(full, entry.Name, depth); err != nil {
 				return err
 			}
@@ -214,14 +216,14 @@ func (l *lister) add(source, name string, depth int) error {
 	return nil
 }
 
-// leaves reports whether a link points out of the listed directory, or at a file that the listing omits.
-func (l *lister) leaves(full, relative, target string) bool {
-	resolved := join(path.Dir(full), target)
-	return within(join(path.Dir(relative), target), "..") || !l.reachable(resolved)
+// linkEscapes reports whether a link points out of the listed directory, or at a file that the listing omits.
+func (l *lister) linkEscapes(full, relative, target string) bool {
+	resolved := joinRepoPath(path.Dir(full), target)
+	return within(joinRepoPath(path.Dir(relative), target), "..") || !l.isVisibleOrParent(resolved)
 }
 
 func (l *lister) addTarget(link, name string, depth int) error {
-	target, err := l.follow(link)
+	target, err := l.followLink(link)
 	if err != nil {
 		return err
 	}

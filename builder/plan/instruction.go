@@ -30,7 +30,7 @@ func (d *Dockerfile) evaluate(s *stage, command instructions.Command) error {
 	expand := d.expander(s.env)
 	switch c := command.(type) {
 	case *instructions.ArgCommand:
-		return d.declare(c, s.env, expand)
+		return d.declareArgs(c, s.env, expand)
 	case *instructions.EnvCommand:
 		before := d.expander(maps.Clone(s.env))
 		for _, pair := range c.Env {
@@ -48,7 +48,7 @@ func (d *Dockerfile) evaluate(s *stage, command instructions.Command) error {
 	case *instructions.AddCommand:
 		return d.addSources(c, c.SourcePaths, c.Chmod, expand)
 	case *instructions.RunCommand:
-		return d.run(s, c, expand)
+		return d.evaluateRun(s, c, expand)
 	case instructions.SupportsSingleWordExpansion:
 		return c.Expand(expand)
 	}
@@ -80,7 +80,7 @@ func (v variables) set(name, word string, expand instructions.SingleWordExpander
 	return err
 }
 
-func (d *Dockerfile) declare(command *instructions.ArgCommand, env variables, expand instructions.SingleWordExpander) error {
+func (d *Dockerfile) declareArgs(command *instructions.ArgCommand, env variables, expand instructions.SingleWordExpander) error {
 	for _, arg := range command.Args {
 		if value, ok := d.Args[arg.Key]; ok {
 			env[arg.Key] = value
@@ -152,7 +152,7 @@ func (d *Dockerfile) addSources(command instructions.Command, paths []string, ch
 	return nil
 }
 
-func (d *Dockerfile) run(s *stage, c *instructions.RunCommand, expand instructions.SingleWordExpander) error {
+func (d *Dockerfile) evaluateRun(s *stage, c *instructions.RunCommand, expand instructions.SingleWordExpander) error {
 	switch {
 	case instructions.GetNetwork(c) == instructions.NetworkHost:
 		return errors.New("RUN --network=host is not allowed: steps cannot use the builder's network")
@@ -172,23 +172,23 @@ func (d *Dockerfile) run(s *stage, c *instructions.RunCommand, expand instructio
 		return err
 	}
 	for _, mount := range instructions.GetMounts(c) {
-		if err := d.mount(s, mount, c.Location()); err != nil {
+		if err := d.evaluateMount(s, mount, c.Location()); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (d *Dockerfile) mount(s *stage, mount *instructions.Mount, at []parser.Range) error {
+func (d *Dockerfile) evaluateMount(s *stage, evaluateMount *instructions.Mount, at []parser.Range) error {
 	switch {
-	case mount.From != "":
-		return d.copyFrom(s, mount.From, at)
-	case mount.Type == instructions.MountTypeBind:
-		d.sources = append(d.sources, use{lineOf(at), mount.Source})
-	case mount.Type == instructions.MountTypeSecret:
-		name := cmp.Or(mount.Source, mount.CacheID, path.Base(mount.Target))
-		d.secrets = append(d.secrets, secretUse{use{lineOf(at), name}, mount.Required})
-	case mount.Type == instructions.MountTypeSSH && mount.Required:
+	case evaluateMount.From != "":
+		return d.copyFrom(s, evaluateMount.From, at)
+	case evaluateMount.Type == instructions.MountTypeBind:
+		d.sources = append(d.sources, use{lineOf(at), evaluateMount.Source})
+	case evaluateMount.Type == instructions.MountTypeSecret:
+		name := cmp.Or(evaluateMount.Source, evaluateMount.CacheID, path.Base(evaluateMount.Target))
+		d.secrets = append(d.secrets, secretUse{use{lineOf(at), name}, evaluateMount.Required})
+	case evaluateMount.Type == instructions.MountTypeSSH && evaluateMount.Required:
 		return errors.New("RUN --mount=type=ssh is not supported: mount the key as a build secret")
 	}
 	return nil

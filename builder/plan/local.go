@@ -28,9 +28,9 @@ func Local(dir string, module *schema.Module) (Module, error) {
 		return Module{}, err
 	}
 	files := &directory{root: root, names: map[string]bool{}, lfs: map[string]bool{}}
-	m := Module{Module: module, Files: files, Path: join(filepath.ToSlash(relative))}
-	for _, name := range m.roots() {
-		if err := files.add(name); err != nil {
+	m := Module{Module: module, Files: files, Path: joinRepoPath(filepath.ToSlash(relative))}
+	for _, name := range m.sourceRoots() {
+		if err := files.addPath(name); err != nil {
 			return Module{}, err
 		}
 	}

@@ -1,7 +1,7 @@
-// Package plan decides what every artifact of a module is made from, and makes nothing. It
-// looks at files alone: the builder shows it those of a commit, `mesh module check` those of a
-// directory ([Local]), and both get one verdict ([Module.Check] gives all of it that needs
-// no compiler, no engine and no registry).
+// Package plan determines and validates the inputs of a module's artifacts without building them. It only
+// reads files: those of a commit in the builder, and those of a directory ([Local]) in `mesh module check`.
+// Both therefore report the same errors. [Module.Check] finds all that need no compiler, container engine or
+// registry.
 package plan
 
 import (
@@ -13,15 +13,15 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Files are those of a repository, by slash paths from its root, which is "".
+// Files provides a repository's files. Names are slash-separated paths from its root, which is "".
 type Files interface {
 	Exists(name string) bool
 	Read(name string) ([]byte, error)
-	// Entries lists everything beneath a directory, named relative to it.
+	// Entries recursively lists the files under dir, with names relative to it.
 	Entries(dir string) ([]archive.Entry, error)
 }
 
-// The reasons of a [fault.Error].
+// Reason codes of a [fault.Error].
 const (
 	ReasonNoModule      = "ModuleFileNotFound"
 	ReasonInvalidModule = "InvalidModule"
@@ -29,7 +29,7 @@ const (
 	ReasonLanguage      = "LanguageUnclear"
 	ReasonDockerfile    = "InvalidDockerfile"
 	ReasonArchive       = "ArchiveRefused"
-	ReasonLFS           = "LFSPointer" // package clone says the same of a commit
+	ReasonLFS           = "LFSPointer" // same as clone.ReasonLFS
 	ReasonImage         = "ImageBuildFailed"
 	ReasonNetworkOff    = "BuildNetworkOff"
 	ReasonSecretMissing = "BuildSecretMissing"
@@ -41,83 +41,83 @@ const (
 	RemedyListSecret  = `list it in the artifact's "secrets"`
 )
 
-// RemedyArchive goes with [ReasonArchive].
+// RemedyArchive is the remedy for [ReasonArchive].
 const RemedyArchive = "rename or remove it: hosts would refuse to unpack it"
 
-// Module is what is planned: a parsed module.json and the files it speaks of.
+// Module is a parsed module.json together with its repository's files.
 type Module struct {
 	*schema.Module
 	Files Files
-	Path  string // where in them it stands, "" is the root
+	Path  string // the module's directory in Files; "" is the root
 }
 
-// Step is how one artifact is made. Paths are from the repository's root.
+// Step is the plan for one artifact. Paths are relative to the repository's root.
 type Step struct {
 	Name     string
 	Artifact schema.Artifact
-	Path     string // archive, bundle: directory
-	Language string // bundle
-	AsImage  bool   // bundle that a container uses
-	Base     string // bundle as image: upstream reference, "" is the empty image
+	Path     string // source directory of an archive or bundle
+	Language string // a bundle's language
+	AsImage  bool   // a container uses the bundle, so it needs an image
+	Base     string // reference of a bundle's base image; "" for the default base or scratch
 
-	Dockerfile string // image: file
-	Context    string // image: directory
+	Dockerfile string // path of an image's Dockerfile
+	Context    string // an image's build context directory
 }
 
-// String says what the artifact is made from.
+// String describes the artifact's source.
 func (s Step) String() string {
 	switch s.Artifact.Kind {
 	case schema.KindUpstream:
 		return s.Artifact.Reference
 	case schema.KindBundle:
-		return s.Language + " in " + show(s.Path)
+		return s.Language + " in " + displayDir(s.Path)
 	case schema.KindImage:
-		return s.Dockerfile + " with context " + show(s.Context)
+		return s.Dockerfile + " with context " + displayDir(s.Context)
 	}
-	return show(s.Path)
+	return displayDir(s.Path)
 }
 
-func show(dir string) string {
+func displayDir(dir string) string {
 	if dir == "" {
 		return "."
 	}
 	return dir
 }
 
-// Steps plans every artifact, what is only looked up first: it is the cheapest to fail.
+// Steps plans every artifact. Upstream images come first: they are cheapest, so their errors appear early.
 func (m Module) Steps() ([]Step, error) {
 	var steps []Step
 	for _, name := range slices.Sorted(maps.Keys(m.Artifacts)) {
 		s := Step{Name: name, Artifact: m.Artifacts[name]}
-		if err := m.step(&s); err != nil {
+		if err := m.planStep(&s); err != nil {
 			return nil, err
 		}
 		steps = append(steps, s)
 	}
-	slices.SortStableFunc(steps, func(a, b Step) int { return order(a.Artifact.Kind) - order(b.Artifact.Kind) })
+	slices.SortStableFunc(steps, func(a, b Step) int { return buildOrder(a.Artifact.Kind) - buildOrder(b.Artifact.Kind) })
 	return steps, nil
 }
 
-func order(kind string) int {
+func buildOrder(kind string) int {
 	return slices.Index([]string{schema.KindUpstream, schema.KindArchive, schema.KindBundle, schema.KindImage}, kind)
 }
 
-func (m Module) step(s *Step) (err error) {
+func (m Module) planStep(s *Step) (err error) {
 	switch s.Artifact.Kind {
 	case schema.KindUpstream:
 		return nil
 	case schema.KindArchive:
-		s.Path, err = m.inside(s.Name, "path", s.Artifact.Path)
+		s.Path, err = m.resolveArtifactPath(s.Name, "path", s.Artifact.Path)
 		return err
 	case schema.KindBundle:
-		return m.bundle(s)
+		return m.planBundle(s)
 	case schema.KindImage:
-		return m.image(s)
+		return m.planImage(s)
 	}
-	return fault.Failed(ReasonInvalidModule, "", "artifact %s has kind %q; there are image, bundle, archive and upstream", s.Name, s.Artifact.Kind)
+	return fault.Failed(ReasonInvalidModule, "", "artifact %s has unknown kind %q: use image, bundle, archive or upstream", s.Name, s.Artifact.Kind)
 }
 
-// inside converts an artifact's path to one from the repository's root.
-func (m Module) inside(artifact, field, name string) (string, error) {
-	return m.locate("artifact "+artifact, field, name)
+// resolveArtifactPath converts an artifact's path to one from the repository's root.
+func (m Module) resolveArtifactPath(artifact, field, name string) (string, error) {
+	return m.resolvePath("artifact "+artifact, field, name)
 }

@@ -21,59 +21,59 @@ import (
 	"github.com/mesh-control/mesh/registry"
 )
 
-// Container compiles in containers of a toolchain image: each step in one of its own, all on
-// one volume that goes with the compilation. Files go in and out by the engine's archive API.
+// Container compiles in a toolchain image. Each step runs in its own container, and the steps share a
+// temporary volume. Files are copied in and out through the engine's archive API.
 type Container struct {
 	Language string
 	Engine   *engine.Engine
 	Registry *registry.Client
-	Owner    string // the builder's name; volumes are called after it
-	Image    string // reference with tag or digest, as "docker.io/library/golang:1.26@sha256:…", or an image of the mesh
-	Work     string // directory for the image on its way to the engine; what is left there is swept by its owner
-	Proxy    string // as of [Host]
-	Private  string // as of [Host]
-	CABundle string // as of [Host]
+	Owner    string // the builder's name, used in volume names and image tags
+	Image    string // public or mesh-built image, such as "docker.io/library/golang:1.26@sha256:…"
+	Work     string // directory for temporary image files; the caller removes leftovers after a crash
+	Proxy    string // see [Host]
+	Private  string // see [Host]
+	CABundle string // see [Host]
 	Limits   engine.Limits
-	Log      *slog.Logger // nil says nothing
+	Log      *slog.Logger // nil disables logging
 
 	mu      sync.Mutex
 	version string
-	pinned  string // reference that the version is of: Image, or what that means by digest where the mesh built it
-	digest  string // of the image
+	pinned  string // the reference that version belongs to: Image, resolved to a digest if the mesh built it
+	digest  string // digest of the toolchain image
 }
 
-// inside is where a compilation's volume stands in a container.
-const inside = "/mesh"
+// workMount is where the compilation's volume is mounted in a container.
+const workMount = "/mesh"
 
-// CachePath is where the cache of this name, one of [compile.Caches], stands in a container. It begins
-// with what an image has there.
+// CachePath returns the container path of a cache named by [compile.Caches]. A new cache is seeded with the
+// image's content at that path.
 func CachePath(name string) string { return path.Join("/cache", name) }
 
-// images is the name of a builder's toolchain images inside the engine; each has a tag.
-func images(owner string) string { return "mesh-toolchain/" + owner }
+// localImageName returns the engine's name, without a tag, for a builder's toolchain images.
+func localImageName(owner string) string { return "mesh-toolchain/" + owner }
 
-// tag is the name of the toolchain image inside the engine, once it is known which one it is.
-func (c *Container) tag() string {
-	return images(c.Owner) + ":" + c.Language + "-" + strings.TrimPrefix(c.digest, "sha256:")[:12]
+// imageTag returns the toolchain image's name and tag in the engine. c.digest must be set.
+func (c *Container) imageTag() string {
+	return localImageName(c.Owner) + ":" + c.Language + "-" + strings.TrimPrefix(c.digest, "sha256:")[:12]
 }
 
-// CacheAge is how long a cache is kept. Nothing in it says whether a module still needs it, so
-// it is begun anew, and holds what was fetched since.
+// CacheAge is the lifetime of a cache. Caches do not record which entries are still needed, so they are
+// deleted entirely at this age.
 const CacheAge = 30 * 24 * time.Hour
 
 func cacheVolume(owner, language, name string) string {
 	return "mesh-" + owner + "-" + language + "-" + name
 }
 
-// Forget removes from an engine what its builder kept there for languages that it has no toolchain
-// for any more.
-func Forget(ctx context.Context, e *engine.Engine, has map[string]Toolchain) error {
+// Forget removes the builder's toolchain images and cache volumes for every language that no longer has a
+// [Container] toolchain.
+func Forget(ctx context.Context, e *engine.Engine, configured map[string]Toolchain) error {
 	var errs []error
 	for _, language := range compile.Languages() {
-		if _, container := has[language].(*Container); container {
+		if _, container := configured[language].(*Container); container {
 			continue
 		}
-		errs = append(errs, e.RemoveTags(ctx, images(e.Owner()), language+"-", ""))
+		errs = append(errs, e.RemoveTags(ctx, localImageName(e.Owner()), language+"-", ""))
 		for _, name := range compile.Caches(language) {
 			errs = append(errs, e.RemoveVolume(ctx, cacheVolume(e.Owner(), language, name)))
 		}
@@ -81,21 +81,21 @@ func Forget(ctx context.Context, e *engine.Engine, has map[string]Toolchain) err
 	return errors.Join(errs...)
 }
 
-func (c *Container) path() string {
+func (c *Container) pathVariable() string {
 	return "PATH=" + strings.Join(append(slices.Clone(compile.Path(c.Language)), "/usr/bin", "/bin"), ":")
 }
 
-// Version implements [Toolchain]. The first call brings the image to the engine, from the
-// mesh's registry, where the reference is pinned to a digest for all builders. Of an image that
-// the mesh built each call takes the newest, and what is compiled until the next is compiled in that.
+// Version implements [Toolchain]. The first call loads the image from the mesh's registry, which pins it to
+// one digest for all builders. For a mesh-built image, each call selects the newest build, and Compile uses
+// that until the next call.
 func (c *Container) Version(ctx context.Context) (string, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.settle(ctx)
+	return c.resolveVersionLocked(ctx)
 }
 
-// settle is [Container.Version] for whoever holds the lock.
-func (c *Container) settle(ctx context.Context) (string, error) {
+// resolveVersionLocked implements [Container.Version]. The caller must hold c.mu.
+func (c *Container) resolveVersionLocked(ctx context.Context) (string, error) {
 	pinned, err := c.Registry.ByDigest(ctx, c.Image)
 	if err != nil {
 		return "", fmt.Errorf("find toolchain image %s: %w", c.Image, err)
@@ -104,17 +104,17 @@ func (c *Container) settle(ctx context.Context) (string, error) {
 		return c.version, nil
 	}
 	c.pinned, c.version = pinned, ""
-	if err := c.load(ctx); err != nil {
-		return "", fmt.Errorf("bring toolchain image %s to the engine: %w", c.Image, err)
+	if err := c.loadImage(ctx); err != nil {
+		return "", fmt.Errorf("load toolchain image %s into the container engine: %w", c.Image, err)
 	}
-	asks, steady := compile.Asks(c.Language)
-	env := append([]string{c.path(), "GOCACHE=off", "HOME=/dev/null", "npm_config_logs_max=0", "npm_config_cache=/tmp"}, steady...)
+	commands, versionEnv := compile.Asks(c.Language)
+	env := append([]string{c.pathVariable(), "GOCACHE=off", "HOME=/dev/null", "npm_config_logs_max=0", "npm_config_cache=/tmp"}, versionEnv...)
 	var lines []string
-	for _, ask := range asks {
+	for _, command := range commands {
 		var out []string
-		err := c.Engine.Run(ctx, engine.RunSpec{Image: c.tag(), Command: ask, Network: "none", Env: env}, func(line string) { out = append(out, line) })
+		err := c.Engine.Run(ctx, engine.RunSpec{Image: c.imageTag(), Command: command, Network: "none", Env: env}, func(line string) { out = append(out, line) })
 		if err != nil {
-			return "", fmt.Errorf("run %s in %s: %w: %s", strings.Join(ask, " "), c.Image, err, strings.Join(out, "; "))
+			return "", fmt.Errorf("run %s in %s: %w: %s", strings.Join(command, " "), c.Image, err, strings.Join(out, "; "))
 		}
 		lines = append(lines, strings.TrimSpace(strings.Join(out, "\n")))
 	}
@@ -126,37 +126,37 @@ func (c *Container) settle(ctx context.Context) (string, error) {
 	return version, nil
 }
 
-// stay sees that the image is in the engine, also in one that was tidied up since.
-func (c *Container) stay(ctx context.Context) error {
+// ensureImage loads the image if the engine does not have it, for example after a prune.
+func (c *Container) ensureImage(ctx context.Context) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.version == "" {
-		if _, err := c.settle(ctx); err != nil {
+		if _, err := c.resolveVersionLocked(ctx); err != nil {
 			return err
 		}
 	}
-	there, err := c.Engine.Has(ctx, c.tag())
-	if err != nil || there {
+	exists, err := c.Engine.Has(ctx, c.imageTag())
+	if err != nil || exists {
 		return err
 	}
-	if err := c.load(ctx); err != nil {
-		return fmt.Errorf("bring toolchain image %s to the engine: %w", c.Image, err)
+	if err := c.loadImage(ctx); err != nil {
+		return fmt.Errorf("load toolchain image %s into the container engine: %w", c.Image, err)
 	}
 	return nil
 }
 
-func (c *Container) load(ctx context.Context) error {
+func (c *Container) loadImage(ctx context.Context) error {
 	platform := "linux/" + runtime.GOARCH
-	pinned, err := c.Registry.Pin(ctx, c.pinned, platform, repository(c.Language))
+	pinned, err := c.Registry.Pin(ctx, c.pinned, platform, toolchainRepository(c.Language))
 	if err != nil {
 		return err
 	}
 	if c.Log != nil {
-		c.Log.Info("toolchain image", "language", c.Language, "image", c.Image, "digest", pinned.Digest)
+		c.Log.Info("using toolchain image", "language", c.Language, "image", c.Image, "digest", pinned.Digest)
 	}
 	c.digest = pinned.Digest
-	if there, err := c.Engine.Has(ctx, c.tag()); err != nil || there {
-		return errors.Join(err, c.forgetOthers(ctx))
+	if exists, err := c.Engine.Has(ctx, c.imageTag()); err != nil || exists {
+		return errors.Join(err, c.removeOldImages(ctx))
 	}
 	dir, err := os.MkdirTemp(c.Work, "toolchain-")
 	if err != nil {
@@ -166,31 +166,31 @@ func (c *Container) load(ctx context.Context) error {
 	r, w := io.Pipe()
 	saved := make(chan error, 1)
 	go func() {
-		_, err := c.Registry.SaveImage(ctx, pinnedImage(c.Language, c.Image, c.digest).Stored, platform, c.tag(), dir, w)
+		_, err := c.Registry.SaveImage(ctx, pinnedImage(c.Language, c.Image, c.digest).Stored, platform, c.imageTag(), dir, w)
 		w.CloseWithError(err)
 		saved <- err
 	}()
 	err = c.Engine.Load(ctx, r)
 	r.CloseWithError(io.ErrClosedPipe)
-	if why := <-saved; why != nil && !errors.Is(why, io.ErrClosedPipe) {
-		return why
+	if saveErr := <-saved; saveErr != nil && !errors.Is(saveErr, io.ErrClosedPipe) {
+		return saveErr
 	}
-	return errors.Join(err, c.forgetOthers(ctx))
+	return errors.Join(err, c.removeOldImages(ctx))
 }
 
-// forgetOthers removes the images that the language was compiled in before.
-func (c *Container) forgetOthers(ctx context.Context) error {
-	return c.Engine.RemoveTags(ctx, images(c.Owner), c.Language+"-", c.tag())
+// removeOldImages removes this language's previous toolchain images.
+func (c *Container) removeOldImages(ctx context.Context) error {
+	return c.Engine.RemoveTags(ctx, localImageName(c.Owner), c.Language+"-", c.imageTag())
 }
 
 // Compile implements [Toolchain].
 func (c *Container) Compile(ctx context.Context, job Compilation) (compile.Product, error) {
 	at := compile.Place{
-		Src: inside + "/src", Out: inside + "/out", Home: inside + "/home", Tmp: inside + "/tmp",
+		Src: workMount + "/src", Out: workMount + "/out", Home: workMount + "/home", Tmp: workMount + "/tmp",
 		Cache: CachePath, Proxy: c.Proxy, Private: c.Private,
 	}
 	if c.CABundle != "" {
-		at.Certificates = inside + "/ca.pem"
+		at.Certificates = workMount + "/ca.pem"
 	}
 	j, err := job.plan(c.Language, at)
 	if err != nil {
@@ -199,25 +199,25 @@ func (c *Container) Compile(ctx context.Context, job Compilation) (compile.Produ
 	if len(j.Steps) == 0 {
 		return j.Finish(job.Source)
 	}
-	if err := c.stay(ctx); err != nil {
+	if err := c.ensureImage(ctx); err != nil {
 		return compile.Product{}, err
 	}
 	job.Log("compiled in " + c.Image + ", " + c.digest)
 	product := filepath.Join(job.Scratch, "product")
-	if err := c.steps(ctx, job, at, j, product); err != nil {
+	if err := c.runSteps(ctx, job, at, j, product); err != nil {
 		return compile.Product{}, err
 	}
-	entries, err := walk(product)
+	entries, err := listFiles(product)
 	if err != nil {
 		return compile.Product{}, err
 	}
-	made, err := j.Finish(entries)
-	made.Image, made.ImageDigest = c.Image, c.digest
-	return made, err
+	result, err := j.Finish(entries)
+	result.Image, result.ImageDigest = c.Image, c.digest
+	return result, err
 }
 
-// steps runs them on a volume that holds the source, and takes what they leave.
-func (c *Container) steps(ctx context.Context, job Compilation, at compile.Place, j *compile.Job, product string) (err error) {
+// runSteps runs the job's steps on a temporary volume and extracts their output into productDir.
+func (c *Container) runSteps(ctx context.Context, job Compilation, at compile.Place, j *compile.Job, productDir string) (err error) {
 	input := filepath.Join(job.Scratch, "input.tar")
 	if err := c.writeInput(input, j.Source); err != nil {
 		return err
@@ -234,9 +234,9 @@ func (c *Container) steps(ctx context.Context, job Compilation, at compile.Place
 	}
 	for i, s := range j.Steps {
 		spec := engine.RunSpec{
-			Image: c.tag(), Command: s.Args, Directory: s.Directory(at), Limits: c.Limits, Network: "none",
-			Env:    append([]string{c.path(), "HOME=" + at.Home, "TMPDIR=" + at.Tmp}, s.Env...),
-			Mounts: []engine.Mount{{Volume: volume, Target: inside}},
+			Image: c.imageTag(), Command: s.Args, Directory: s.Directory(at), Limits: c.Limits, Network: "none",
+			Env:    append([]string{c.pathVariable(), "HOME=" + at.Home, "TMPDIR=" + at.Tmp}, s.Env...),
+			Mounts: []engine.Mount{{Volume: volume, Target: workMount}},
 		}
 		if s.Network {
 			spec.Network = "bridge"
@@ -251,28 +251,28 @@ func (c *Container) steps(ctx context.Context, job Compilation, at compile.Place
 			if in, err = os.Open(input); err != nil {
 				return err
 			}
-			spec.In = []engine.Input{{Directory: inside, Tar: in}}
+			spec.In = []engine.Input{{Directory: workMount, Tar: in}}
 		}
 		if i == len(j.Steps)-1 {
-			spec.Out, spec.Take = j.Collect, func(r io.Reader) error { return unpack(r, product, job.Limit) }
+			spec.Out, spec.Take = j.Collect, func(r io.Reader) error { return unpackOutput(r, productDir, job.Limit) }
 		}
-		said := &heard{log: job.Log}
-		err := c.Engine.Run(ctx, spec, said.say)
+		output := &stepOutput{log: job.Log}
+		err := c.Engine.Run(ctx, spec, output.writeLine)
 		if in != nil {
 			in.Close()
 		}
 		var exit *engine.ExitError
 		if errors.As(err, &exit) {
-			err = &exitError{program: s.Args[0], status: exit.Status, said: said.line}
+			err = &exitError{program: s.Args[0], status: exit.Status, summary: output.summary}
 		}
 		if err != nil {
-			return stepFailed(s, err)
+			return wrapStepError(s, err)
 		}
 	}
 	return nil
 }
 
-// writeInput packs what the volume begins with.
+// writeInput writes a tar with the volume's initial content.
 func (c *Container) writeInput(name string, source []archive.Entry) error {
 	all := make([]archive.Entry, 0, len(source)+5)
 	for _, e := range source {

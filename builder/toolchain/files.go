@@ -8,8 +8,8 @@ import (
 	"github.com/mesh-control/mesh/builder/archive"
 )
 
-// walk lists the files and links beneath a directory on disk.
-func walk(dir string) ([]archive.Entry, error) {
+// listFiles recursively lists the files and links under dir.
+func listFiles(dir string) ([]archive.Entry, error) {
 	var entries []archive.Entry
 	err := filepath.WalkDir(dir, func(name string, d os.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
@@ -26,13 +26,13 @@ func walk(dir string) ([]archive.Entry, error) {
 	return entries, err
 }
 
-// unpack writes a container's tar of one directory beneath dir, by the archive rules.
-func unpack(r io.Reader, dir string, limit int64) error {
+// unpackOutput extracts a tar of a container directory into dir, stripping the directory's own name.
+func unpackOutput(r io.Reader, dir string, limit int64) error {
 	return archive.Unpack(r, dir, limit, 1)
 }
 
-// writeOut writes entries to disk by way of the archive rules, which bound where they land.
-func writeOut(entries []archive.Entry, dir string) error {
+// writeEntries writes entries to dir. It uses archive.Unpack, which prevents writes outside dir.
+func writeEntries(entries []archive.Entry, dir string) error {
 	r, w := io.Pipe()
 	go func() { w.CloseWithError(archive.Pack(w, entries)) }()
 	defer r.Close()

@@ -14,28 +14,28 @@ import (
 	"github.com/mesh-control/mesh/builder/fault"
 )
 
-// Host compiles with the machine's own toolchain, in an environment of ours. A step without
-// a network has none where the machine lets us take it away, which root always may.
+// Host compiles with a locally installed toolchain in a fixed environment. Offline steps run in an empty
+// network namespace if the process can create one, which root always can.
 type Host struct {
 	Language string
-	// Program is the path of go, node, cargo or python3 itself, as [Find] gives it; what else
-	// belongs to the toolchain stands beside it.
+	// Program is the path of go, node, cargo or python3, as returned by [Find]. The toolchain's other
+	// programs are expected in the same directory.
 	Program string
-	// Caches are the directories kept between compilations, by the names of [compile.Caches].
+	// Caches maps each name in [compile.Caches] to a directory that persists between compilations.
 	Caches map[string]string
-	// Proxy is where dependencies are fetched from: a GOPROXY, a registry of npm or of
-	// crates, an index of Python packages. "" is the language's default.
+	// Proxy is the package mirror: a GOPROXY, an npm or crates registry, or a Python package index. If it is
+	// empty, the language's default is used.
 	Proxy    string
 	Private  string // GOPRIVATE: modules to fetch from their repositories
-	CABundle string // file of certificates for that; "" is the system's
-	// Trusted lets code of the source run here, with all rights of this process: for one's
-	// own source, in a builder started by hand.
+	CABundle string // CA bundle file for downloads; "" uses the system's
+	// Trusted allows project code to run with this process's permissions. It is for users who build their own
+	// code from the command line.
 	Trusted bool
 }
 
-// finders give, on standard output, the program that stands behind a name on PATH, which
-// may be a script that chooses between versions.
-var finders = map[string][]string{
+// locateCommands print where each toolchain is installed. The program on PATH may be only a version manager's
+// shim.
+var locateCommands = map[string][]string{
 	compile.Go:     {"go", "env", "GOROOT"},
 	compile.Node:   {"node", "-p", "process.execPath"},
 	compile.Rust:   {"rustc", "--print", "sysroot"},
@@ -43,63 +43,61 @@ var finders = map[string][]string{
 }
 
 // ErrNotInstalled is returned by [Find] on a machine without the language's toolchain.
-var ErrNotInstalled = errors.New("is not installed here")
+var ErrNotInstalled = errors.New("is not installed")
 
-// Find gives the program of a language's toolchain on this machine, with the environment of
-// whoever asks.
+// Find returns the path of a locally installed toolchain's main program, using this process's environment.
 func Find(ctx context.Context, name string) (string, error) {
-	ask := finders[name]
-	found, err := exec.LookPath(ask[0])
+	command := locateCommands[name]
+	found, err := exec.LookPath(command[0])
 	if err != nil {
 		return "", fmt.Errorf("toolchain for %s %w", name, ErrNotInstalled)
 	}
-	out, err := exec.CommandContext(ctx, found, ask[1:]...).Output()
+	out, err := exec.CommandContext(ctx, found, command[1:]...).Output()
 	if err != nil {
-		return "", fmt.Errorf("run %s: %w", strings.Join(ask, " "), err)
+		return "", fmt.Errorf("run %s: %w", strings.Join(command, " "), err)
 	}
-	at := strings.TrimSpace(string(out))
+	program := strings.TrimSpace(string(out))
 	switch name {
 	case compile.Go:
-		at = filepath.Join(at, "bin", "go")
+		program = filepath.Join(program, "bin", "go")
 	case compile.Rust:
-		at = filepath.Join(at, "bin", "cargo")
+		program = filepath.Join(program, "bin", "cargo")
 	}
-	if _, err := os.Stat(at); err != nil {
+	if _, err := os.Stat(program); err != nil {
 		return "", fmt.Errorf("toolchain for %s %w: %w", name, ErrNotInstalled, err)
 	}
-	return at, nil
+	return program, nil
 }
 
-func (h Host) path() string { return filepath.Dir(h.Program) + ":/usr/bin:/bin" }
+func (h Host) searchPath() string { return filepath.Dir(h.Program) + ":/usr/bin:/bin" }
 
 // Version implements [Toolchain].
 func (h Host) Version(ctx context.Context) (string, error) {
-	asks, steady := compile.Asks(h.Language)
-	// A home that cannot hold anything: go keeps counters in it, npm its logs.
-	env := append([]string{"HOME=/dev/null", "PATH=" + h.path(), "GOCACHE=off", "npm_config_logs_max=0", "npm_config_cache=/dev/null"}, steady...)
+	commands, versionEnv := compile.Asks(h.Language)
+	// An unwritable home keeps go from writing telemetry and npm from writing logs.
+	env := append([]string{"HOME=/dev/null", "PATH=" + h.searchPath(), "GOCACHE=off", "npm_config_logs_max=0", "npm_config_cache=/dev/null"}, versionEnv...)
 	var lines []string
-	for _, ask := range asks {
-		cmd := exec.CommandContext(ctx, h.find(ask[0]), ask[1:]...)
+	for _, command := range commands {
+		cmd := exec.CommandContext(ctx, h.findProgram(command[0]), command[1:]...)
 		cmd.Env, cmd.Dir = env, "/"
 		out, err := cmd.Output()
 		if err != nil {
-			return "", fmt.Errorf("run %s: %w", strings.Join(ask, " "), err)
+			return "", fmt.Errorf("run %s: %w", strings.Join(command, " "), err)
 		}
 		lines = append(lines, strings.TrimSpace(string(out)))
 	}
 	return compile.Version(h.Language, lines)
 }
 
-// find gives the path of one of the toolchain's programs: beside the main one, else the
-// system's.
-func (h Host) find(program string) string {
-	for _, dir := range filepath.SplitList(h.path()) {
-		at := filepath.Join(dir, program)
-		if info, err := os.Stat(at); err == nil && info.Mode().IsRegular() && info.Mode()&0o111 != 0 {
-			return at
+// findProgram looks for a program in the toolchain's directory, then in the system directories.
+func (h Host) findProgram(program string) string {
+	for _, dir := range filepath.SplitList(h.searchPath()) {
+		candidate := filepath.Join(dir, program)
+		if info, err := os.Stat(candidate); err == nil && info.Mode().IsRegular() && info.Mode()&0o111 != 0 {
+			return candidate
 		}
 	}
-	return filepath.Join(filepath.Dir(h.Program), program) // whose absence is then told
+	return filepath.Join(filepath.Dir(h.Program), program) // running it will report that it is missing
 }
 
 // Compile implements [Toolchain].
@@ -117,31 +115,31 @@ func (h Host) Compile(ctx context.Context, c Compilation) (compile.Product, erro
 		return j.Finish(c.Source)
 	}
 	if j.RunsCode != "" && !h.Trusted {
-		return compile.Product{}, fault.Refused(compile.ReasonUntrusted, "start the builder with --toolchain container, or build by hand what you trust",
-			"compiling this bundle runs code of its own on the builder's machine: %s", j.RunsCode)
+		return compile.Product{}, fault.Refused(compile.ReasonUntrusted, "start the builder with --toolchain container, or build trusted code with mesh-builder build",
+			"compiling this bundle would run project code directly on the builder's machine: %s", j.RunsCode)
 	}
-	if err := h.lay(j.Source, at); err != nil {
+	if err := h.prepareDirectories(j.Source, at); err != nil {
 		return compile.Product{}, err
 	}
 	for _, s := range j.Steps {
 		p := process{
-			program: h.find(s.Args[0]), args: s.Args, dir: s.Directory(at), network: s.Network,
-			env: append([]string{"HOME=" + at.Home, "TMPDIR=" + at.Tmp, "PATH=" + h.path()}, s.Env...),
+			program: h.findProgram(s.Args[0]), args: s.Args, dir: s.Directory(at), network: s.Network,
+			env: append([]string{"HOME=" + at.Home, "TMPDIR=" + at.Tmp, "PATH=" + h.searchPath()}, s.Env...),
 		}
 		if err := p.run(ctx, c.Log); err != nil {
-			return compile.Product{}, stepFailed(s, err)
+			return compile.Product{}, wrapStepError(s, err)
 		}
 	}
-	entries, err := walk(j.Collect)
+	entries, err := listFiles(j.Collect)
 	if err != nil {
 		return compile.Product{}, err
 	}
 	return j.Finish(entries)
 }
 
-// lay writes the source and makes the directories of a compilation.
-func (h Host) lay(source []archive.Entry, at compile.Place) error {
-	if err := writeOut(source, at.Src); err != nil {
+// prepareDirectories writes the source and creates the output, home, temporary and cache directories.
+func (h Host) prepareDirectories(source []archive.Entry, at compile.Place) error {
+	if err := writeEntries(source, at.Src); err != nil {
 		return err
 	}
 	dirs := []string{at.Out, at.Home, at.Tmp}
@@ -156,32 +154,33 @@ func (h Host) lay(source []archive.Entry, at compile.Place) error {
 	return nil
 }
 
-// stepFailed is the error of a step that ran and failed; any other is nobody's source's.
-func stepFailed(s compile.Step, err error) error {
+// wrapStepError reports a non-zero exit as a compile failure. Other errors are not caused by compiling, so
+// they do not get that reason.
+func wrapStepError(s compile.Step, err error) error {
 	var exit *exitError
 	if errors.As(err, &exit) {
-		return fault.Failed(compile.ReasonCompile, "the log has what "+s.Args[0]+" said", "%s: %w", s.What, err)
+		return fault.Failed(compile.ReasonCompile, "see the output of "+s.Args[0]+" in the build log", "%s: %w", s.What, err)
 	}
-	var rule *archive.Refused
-	if errors.As(err, &rule) || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
+	var refused *archive.Refused
+	if errors.As(err, &refused) || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return err
 	}
 	return fmt.Errorf("%s: %w", s.What, err)
 }
 
-// exitError says that a command ended with a status that is not zero.
+// exitError reports a non-zero exit status.
 type exitError struct {
 	program string
 	status  int64
-	said    string // the line that tells why, where there was one
+	summary string // the most relevant line of output, if any
 }
 
 func (e *exitError) Error() string {
 	if e.status == 137 {
-		return fmt.Sprintf("%s was killed, as where memory is short", e.program)
+		return fmt.Sprintf("%s was killed, probably because it ran out of memory", e.program)
 	}
-	if e.said != "" {
-		return fmt.Sprintf("%s ended with status %d: %s", e.program, e.status, e.said)
+	if e.summary != "" {
+		return fmt.Sprintf("%s exited with status %d: %s", e.program, e.status, e.summary)
 	}
-	return fmt.Sprintf("%s ended with status %d", e.program, e.status)
+	return fmt.Sprintf("%s exited with status %d", e.program, e.status)
 }

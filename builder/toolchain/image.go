@@ -16,10 +16,10 @@ type Image struct {
 	Stored string // reference of the mesh's copy
 }
 
-func repository(language string) string { return "modules/builder/toolchain-" + language }
+func toolchainRepository(language string) string { return "modules/builder/toolchain-" + language }
 
 func pinnedImage(language, name, digest string) Image {
-	return Image{Name: name, Digest: digest, Stored: schema.RegistryName + "/" + repository(language) + "@" + digest}
+	return Image{Name: name, Digest: digest, Stored: schema.RegistryName + "/" + toolchainRepository(language) + "@" + digest}
 }
 
 // Pinned returns the image that the last call of [Container.Version] resolved.
@@ -36,6 +36,6 @@ func PinOfficial(ctx context.Context, client *registry.Client, language, version
 		name = "golang"
 	}
 	name = "docker.io/library/" + name + ":" + compile.Series(language, version)
-	pinned, err := client.Pin(ctx, name, "linux/"+runtime.GOARCH, repository(language))
+	pinned, err := client.Pin(ctx, name, "linux/"+runtime.GOARCH, toolchainRepository(language))
 	return pinnedImage(language, name, pinned.Digest), err
 }

@@ -19,8 +19,8 @@ import (
 	"github.com/mesh-control/mesh/builder/lines"
 )
 
-// process is one command of a [Host]. It is a process group that ends with the context, and
-// with us; what left the group ends with it too.
+// process is one command of a [Host]. It runs in its own process group, and is killed when the context is
+// cancelled or the builder dies. Descendants that left the group are killed when it exits.
 type process struct {
 	program string
 	args    []string
@@ -29,9 +29,9 @@ type process struct {
 	network bool
 }
 
-// isolation takes the network away from a process: a network namespace of its own, with a
-// user namespace around it for whoever is not root. Nil where the machine allows neither.
-var isolation = sync.OnceValue(func() *syscall.SysProcAttr {
+// networkIsolation returns the attributes that start a process in a new network namespace, inside a user
+// namespace for non-root users. It returns nil if the machine does not allow that.
+var networkIsolation = sync.OnceValue(func() *syscall.SysProcAttr {
 	attr := &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET}
 	if os.Getuid() != 0 {
 		attr.Cloneflags |= syscall.CLONE_NEWUSER
@@ -51,48 +51,48 @@ func (p process) run(ctx context.Context, log func(string)) error {
 	mark := markName + "=" + rand.Text()
 	cmd.Dir, cmd.Env = p.dir, append(slices.Clip(p.env), mark)
 	cmd.SysProcAttr = &syscall.SysProcAttr{}
-	if apart := isolation(); apart != nil && !p.network {
-		*cmd.SysProcAttr = *apart
+	if attr := networkIsolation(); attr != nil && !p.network {
+		*cmd.SysProcAttr = *attr
 	}
 	cmd.SysProcAttr.Setpgid, cmd.SysProcAttr.Pdeathsig = true, syscall.SIGKILL
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	cmd.WaitDelay = 2 * time.Second
-	heard := &heard{log: log}
-	said := &lines.Writer{Say: heard.say}
-	cmd.Stdout, cmd.Stderr = said, said
-	// The death signal is bound to the thread that starts the process.
+	output := &stepOutput{log: log}
+	lineWriter := &lines.Writer{Say: output.writeLine}
+	cmd.Stdout, cmd.Stderr = lineWriter, lineWriter
+	// Pdeathsig is bound to the thread that starts the process.
 	runtime.LockOSThread()
 	err := cmd.Start()
 	if err == nil {
-		// Where memory is short it goes before anything that was here already.
+		// Make the OOM killer choose this process before the machine's other workloads.
 		_ = os.WriteFile(fmt.Sprintf("/proc/%d/oom_score_adj", cmd.Process.Pid), []byte("1000"), 0)
 		err = cmd.Wait()
 	}
 	runtime.UnlockOSThread()
-	// What the command left running ends with it.
+	// Kill any background processes that the command started.
 	if cmd.Process != nil {
 		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
-		endMarked(mark)
+		killMarkedProcesses(mark)
 	}
-	said.Flush()
+	lineWriter.Flush()
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
 	var exit *exec.ExitError
 	if errors.As(err, &exit) {
-		return &exitError{program: p.args[0], status: int64(exit.ExitCode()), said: heard.line}
+		return &exitError{program: p.args[0], status: int64(exit.ExitCode()), summary: output.summary}
 	}
 	return err
 }
 
-// markName is the variable by which the processes of a step are known: children have it from
-// their parents, in whatever group or session they are.
+// markName is the environment variable that identifies a step's processes. Children inherit it even if they
+// change their process group or session.
 const markName = "MESH_STEP"
 
-// endMarked kills every process that has the mark in its environment, and those it started
-// meanwhile.
-func endMarked(mark string) {
-	for range 100 { // more generations than that are somebody else's trouble
+// killMarkedProcesses kills every process that has mark in its environment. It repeats to catch processes
+// that were forked in the meantime.
+func killMarkedProcesses(mark string) {
+	for range 100 { // bounded, so that a fork bomb cannot block the builder
 		found, _ := filepath.Glob("/proc/[0-9]*/environ")
 		alive := false
 		for _, name := range found {

@@ -35,7 +35,7 @@ func (build Sandbox) Run(ctx context.Context, j *compile.Job, language, image st
 	if err := build(ctx, dockerfile, j.Source, dir); err != nil {
 		return compile.Product{}, err
 	}
-	entries, err := walk(dir)
+	entries, err := listFiles(dir)
 	if err != nil {
 		return compile.Product{}, err
 	}

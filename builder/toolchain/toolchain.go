@@ -12,17 +12,17 @@ import (
 
 // Toolchain compiles bundles of one language.
 type Toolchain interface {
-	// Version is what a recipe takes in: of the toolchain, never of the image it came in.
+	// Version returns the toolchain's version for the recipe hash. It does not depend on the image.
 	Version(ctx context.Context) (string, error)
 	Compile(ctx context.Context, c Compilation) (compile.Product, error)
 }
 
-// Compilation is one call of a [Toolchain].
+// Compilation holds the arguments of [Toolchain.Compile].
 type Compilation struct {
 	Source  []archive.Entry
-	Package string // as of [compile.Plan]
-	Scratch string // an empty directory, whose content lasts as long as the product is used
-	Limit   int64  // most bytes the product may have
+	Package string // see [compile.Options]
+	Scratch string // an empty directory, which must exist for as long as the product is used
+	Limit   int64  // maximum size of the product in bytes
 	Log     func(line string)
 	Options compile.Options
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/mesh-control/mesh/builder/toolchain"
 )
 
-func entries(files map[string]string) []archive.Entry {
+func toEntries(files map[string]string) []archive.Entry {
 	var all []archive.Entry
 	for name, text := range files {
 		all = append(all, archive.Text(name, text))
@@ -26,8 +26,8 @@ func entries(files map[string]string) []archive.Entry {
 	return all
 }
 
-// host is the machine's toolchain with caches of the test.
-func host(t *testing.T, language string) toolchain.Host {
+// newHostToolchain returns the locally installed toolchain with temporary caches.
+func newHostToolchain(t *testing.T, language string) toolchain.Host {
 	t.Helper()
 	program, err := toolchain.Find(t.Context(), language)
 	if errors.Is(err, toolchain.ErrNotInstalled) {
@@ -58,26 +58,26 @@ func TestUnlockedDependenciesAreRefusedOutsideTheSandbox(t *testing.T) {
 	cases := []struct {
 		name, language string
 		files          map[string]string
-		names          string // what the message must name
+		want           string // substring of the error
 	}{
 		{"no package-lock.json", compile.Node, map[string]string{"package.json": `{"devDependencies": {"left-pad": "1"}}`}, "left-pad"},
 		{"lock of npm 6", compile.Node, map[string]string{"package.json": `{}`, "package-lock.json": `{"lockfileVersion": 1}`}, "version 1"},
 		{"git dependency", compile.Node, lock(`"resolved": "git+ssh://git@example.org/a.git#0123"`), "node_modules/a"},
 		{"git dependency with a hash", compile.Node, lock(`"resolved": "git+ssh://git@example.org/a.git#0123", ` + strong), "git@example.org"},
 		{"git by HTTP with a hash", compile.Node, lock(`"resolved": "https://github.com/x/a", ` + strong), "node_modules/a"},
-		{"a file of the machine", compile.Node, lock(`"resolved": "file:/srv/a.tgz", ` + strong), "file:/srv/a.tgz"},
+		{"absolute file path", compile.Node, lock(`"resolved": "file:/srv/a.tgz", ` + strong), "file:/srv/a.tgz"},
 		{"a file beside the source", compile.Node, lock(`"resolved": "file:b/%2e%2e/../a.tgz", ` + strong), "a.tgz"},
 		{"a link out of the source", compile.Node, lock(`"resolved": "../a", "link": true`), "../a"},
-		{"said to be in a bundle", compile.Node, lock(`"resolved": "https://example.org/a.tgz", "inBundle": true`), "node_modules/a"},
+		{"false inBundle flag", compile.Node, lock(`"resolved": "https://example.org/a.tgz", "inBundle": true`), "node_modules/a"},
 		{"SHA-1 alone", compile.Node, lock(`"integrity": "sha1-2jmj7l5rSw0yVb/vlWAYkK/YBwk="`), "node_modules/a"},
 		{"no requirements.txt", compile.Python, map[string]string{"pyproject.toml": "[project]\ndependencies = [\"flask>=2\"]\n"}, "flask>=2"},
 		{"range", compile.Python, python("a>=1 --hash=sha256:00\n"), "requirements.txt:1"},
-		{"any of a version", compile.Python, python("# pins\na==1.* --hash=sha256:00\n"), "requirements.txt:2"},
+		{"wildcard version", compile.Python, python("# pins\na==1.* --hash=sha256:00\n"), "requirements.txt:2"},
 		{"another index", compile.Python, python("--index-url https://example.org\na==1 --hash=sha256:00\n"), "--index-url"},
 		{"from a path", compile.Python, python("-e .\n"), "-e ."},
-		{"behind a comment", compile.Python, python("# a \\\n-e /srv\n"), "-e /srv"},
-		{"behind what continues nothing", compile.Python, python("a==1 --hash=sha256:00 \\ \n-r /etc/x\n"), "-r /etc/x"},
-		{"on a line that is two", compile.Python, python("a==1\u2028-r /etc/x\n"), "-r /etc/x"},
+		{"option after a continued comment", compile.Python, python("# a \\\n-e /srv\n"), "-e /srv"},
+		{"option after a false continuation", compile.Python, python("a==1 --hash=sha256:00 \\ \n-r /etc/x\n"), "-r /etc/x"},
+		{"Unicode line separator", compile.Python, python("a==1\u2028-r /etc/x\n"), "-r /etc/x"},
 		{"in another encoding", compile.Python, python("# coding: utf-7\na==1 +AAo--e+ACA-/srv\n"), "utf-7"},
 		{"from a URL", compile.Python, python("a @ https://example.org/a.whl --hash=sha256:00\n"), "https://example.org/a.whl"},
 	}
@@ -85,23 +85,23 @@ func TestUnlockedDependenciesAreRefusedOutsideTheSandbox(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			h := toolchain.Host{Language: c.language, Program: "/nonexistent/program"}
-			_, err := h.Compile(t.Context(), toolchain.Compilation{Source: entries(c.files), Scratch: t.TempDir(), Limit: 1 << 20, Log: func(string) {}})
+			_, err := h.Compile(t.Context(), toolchain.Compilation{Source: toEntries(c.files), Scratch: t.TempDir(), Limit: 1 << 20, Log: func(string) {}})
 			var failure *fault.Error
 			var outside *compile.MissingInputError
 			if !errors.As(err, &failure) || failure.Reason != compile.ReasonNotLocked && !errors.As(err, &outside) || failure.Remedy == "" {
-				t.Fatalf("%v", err)
+				t.Fatalf("error = %v, want an unlocked or missing dependency with a remedy", err)
 			}
-			if !strings.Contains(err.Error(), c.names) {
-				t.Errorf("%q does not name %s", err, c.names)
+			if !strings.Contains(err.Error(), c.want) {
+				t.Errorf("%q does not name %s", err, c.want)
 			}
 		})
 	}
 }
 
-func TestLockFilesAsNPMWritesThem(t *testing.T) {
+func TestPlanAcceptsNPMLockVariants(t *testing.T) {
 	t.Parallel()
 	hash := `"integrity": "sha512-` + strings.Repeat("A", 86) + `=="`
-	_, err := compile.Plan(compile.Node, entries(map[string]string{
+	_, err := compile.Plan(compile.Node, toEntries(map[string]string{
 		"package.json": `{"workspaces": ["packages/*"]}`, "packages/w/package.json": `{"name": "w"}`, "a b.tgz": "",
 		"package-lock.json": `{"lockfileVersion": 3, "packages": {"": {}, "packages/w": {"version": "1.0.0"},
   "node_modules/w": {"resolved": "packages/w", "link": true},
@@ -118,13 +118,13 @@ func TestLockFilesAsNPMWritesThem(t *testing.T) {
 	}
 }
 
-// A bundle is compiled from what lies beneath its path, and not from what lies on the machine.
-func TestAReplacementOutsideOfTheBundleIsRefused(t *testing.T) {
+// A replace directive must not give a bundle access to files on the builder's machine.
+func TestGoReplaceOutsideBundleIsRefused(t *testing.T) {
 	t.Parallel()
 	try := func(replacement string, more map[string]string) error {
 		files := map[string]string{"go.mod": "module example.org/m\n\ngo 1.24\n\nrequire example.org/lib v0.0.0 // => ../x\n\n" + replacement + "\n", "main.go": "package main\n"}
 		maps.Copy(files, more)
-		_, err := compile.Plan(compile.Go, entries(files), "", compile.Place{Cache: func(name string) string { return name }})
+		_, err := compile.Plan(compile.Go, toEntries(files), "", compile.Place{Cache: func(name string) string { return name }})
 		return err
 	}
 	for _, outside := range []string{
@@ -133,7 +133,7 @@ func TestAReplacementOutsideOfTheBundleIsRefused(t *testing.T) {
 	} {
 		var failure *fault.Error
 		if err := try(outside, nil); !errors.As(err, &failure) || failure.Reason != compile.ReasonSource || !strings.Contains(err.Error(), "replaces example.org/lib") {
-			t.Errorf("%s: %v", outside, err)
+			t.Errorf("%s: error = %v, want SourceUnusable for the replacement", outside, err)
 		}
 		if err := try(outside, map[string]string{"vendor/modules.txt": "# example.org/lib v0.0.0\n"}); err != nil {
 			t.Errorf("%s, vendored: %v", outside, err)
@@ -146,27 +146,27 @@ func TestAReplacementOutsideOfTheBundleIsRefused(t *testing.T) {
 	}
 }
 
-func TestCodeOfAModuleRunsOnTheMachineOnlyWhereItIsTrusted(t *testing.T) {
+func TestUntrustedHostRefusesProjectCode(t *testing.T) {
 	t.Parallel()
 	for language, files := range map[string]map[string]string{
 		compile.Node: {"package.json": `{"scripts": {"build": "touch $HOME/../../ran"}}`, "index.js": ""},
 		compile.Rust: {"Cargo.toml": "[package]\nname = \"a\"\nversion = \"1.0.0\"\n", "Cargo.lock": "version = 3\n", "src/main.rs": "fn main() {}", "build.rs": "fn main() {}"},
 	} {
-		h := host(t, language)
-		_, err := h.Compile(t.Context(), toolchain.Compilation{Source: entries(files), Scratch: t.TempDir(), Limit: 1 << 20, Log: func(string) {}})
+		h := newHostToolchain(t, language)
+		_, err := h.Compile(t.Context(), toolchain.Compilation{Source: toEntries(files), Scratch: t.TempDir(), Limit: 1 << 20, Log: func(string) {}})
 		var failure *fault.Error
 		if !errors.As(err, &failure) || failure.Reason != compile.ReasonUntrusted || !failure.Refused {
-			t.Errorf("%s: %v", language, err)
+			t.Errorf("%s: error = %v, want refused with RunsCodeOfModule", language, err)
 		}
 	}
 }
 
-// While dependencies are fetched there is a network, and caches that other modules read: whatever of
-// the source the fetching programs could take for a program of theirs, they do not run.
-func TestNothingOfTheSourceRunsWhileDependenciesAreFetched(t *testing.T) {
+// The fetch step has a network and can write to shared caches, so a project must not be able to make the
+// package manager run its code there.
+func TestFetchStepRunsNoProjectCode(t *testing.T) {
 	t.Parallel()
-	nothing := httptest.NewServer(http.NotFoundHandler())
-	t.Cleanup(nothing.Close)
+	emptyIndex := httptest.NewServer(http.NotFoundHandler())
+	t.Cleanup(emptyIndex.Close)
 	ran := filepath.Join(t.TempDir(), "ran")
 	spy := "#!/bin/sh\ntr '\\0' ' ' < /proc/$PPID/cmdline >> " + ran + "\n"
 	for language, files := range map[string]map[string]string{
@@ -184,29 +184,29 @@ func TestNothingOfTheSourceRunsWhileDependenciesAreFetched(t *testing.T) {
 			"Cargo.toml": "[package]\nname = \"a\"\nversion = \"1.0.0\"\n", "Cargo.lock": "version = 3\n\n[[package]]\nname = \"a\"\nversion = \"1.0.0\"\n", "src/main.rs": "fn main() {}",
 		},
 	} {
-		source := entries(files)
+		source := toEntries(files)
 		for i := range source {
 			if source[i].Name == "spy" {
 				source[i].Kind = archive.Executable
 			}
 		}
-		h := host(t, language)
+		h := newHostToolchain(t, language)
 		if h.Trusted = language == compile.Rust; !h.Trusted {
-			h.Proxy = nothing.URL
+			h.Proxy = emptyIndex.URL
 		}
 		_, err := h.Compile(t.Context(), toolchain.Compilation{Source: source, Scratch: t.TempDir(), Limit: 1 << 30, Log: func(line string) { t.Log(line) }})
-		said, _ := os.ReadFile(ran)
+		callers, _ := os.ReadFile(ran)
 		_ = os.Remove(ran)
 		for _, fetching := range []string{"pip download", "npm ci", "ls-remote", "cargo fetch"} {
-			if strings.Contains(string(said), fetching) {
-				t.Errorf("%s: code of the source was run by %s (%v)", language, said, err)
+			if strings.Contains(string(callers), fetching) {
+				t.Errorf("%s: project code was run by %s (%v)", language, callers, err)
 			}
 		}
 	}
 }
 
-// A package without dependencies and build is packed as it stands; nothing runs.
-func TestPureSourceTakesNoStep(t *testing.T) {
+// A project without dependencies or a build script is packed as is.
+func TestPlainSourceNeedsNoSteps(t *testing.T) {
 	t.Parallel()
 	for language, c := range map[string]struct {
 		files map[string]string
@@ -223,7 +223,7 @@ func TestPureSourceTakesNoStep(t *testing.T) {
 		},
 	} {
 		h := toolchain.Host{Language: language, Program: "/nonexistent/program"}
-		product, err := h.Compile(t.Context(), toolchain.Compilation{Source: entries(c.files), Scratch: t.TempDir(), Limit: 1 << 20})
+		product, err := h.Compile(t.Context(), toolchain.Compilation{Source: toEntries(c.files), Scratch: t.TempDir(), Limit: 1 << 20})
 		if err != nil {
 			t.Errorf("%s: %v", language, err)
 			continue
@@ -234,13 +234,13 @@ func TestPureSourceTakesNoStep(t *testing.T) {
 		}
 		slices.Sort(names)
 		if !slices.Equal(names, c.want) || !slices.Equal(product.Entrypoint, c.start) {
-			t.Errorf("%s: holds %v and starts %v", language, names, product.Entrypoint)
+			t.Errorf("%s: files = %v, entrypoint = %v; want %v, %v", language, names, product.Entrypoint, c.want, c.start)
 		}
 	}
 }
 
-// What starts a bundle must be clear, or said to be unclear.
-func TestUnclearStart(t *testing.T) {
+// If the start command cannot be determined, Product.Unclear must give the reason.
+func TestUnknownStartCommandIsExplained(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		language string
@@ -252,14 +252,14 @@ func TestUnclearStart(t *testing.T) {
 		"a library":       {compile.Python, map[string]string{"pyproject.toml": "", "x.py": ""}},
 	} {
 		h := toolchain.Host{Language: c.language, Program: "/nonexistent/program"}
-		product, err := h.Compile(t.Context(), toolchain.Compilation{Source: entries(c.files), Scratch: t.TempDir(), Limit: 1 << 20})
+		product, err := h.Compile(t.Context(), toolchain.Compilation{Source: toEntries(c.files), Scratch: t.TempDir(), Limit: 1 << 20})
 		if err != nil || product.Entrypoint != nil || product.Unclear == "" {
-			t.Errorf("%s: starts %v, unclear %q: %v", name, product.Entrypoint, product.Unclear, err)
+			t.Errorf("%s: Entrypoint = %v, Unclear = %q, error = %v; want only Unclear set", name, product.Entrypoint, product.Unclear, err)
 		}
 	}
 }
 
-func TestAskingForTheVersionWritesIntoNoHome(t *testing.T) {
+func TestVersionDoesNotWriteToHome(t *testing.T) {
 	programs := map[string]string{}
 	for _, language := range compile.Languages() {
 		if program, err := toolchain.Find(t.Context(), language); err == nil {
@@ -267,7 +267,7 @@ func TestAskingForTheVersionWritesIntoNoHome(t *testing.T) {
 		}
 	}
 	if programs[compile.Go] == "" {
-		t.Fatal("these tests run without Go")
+		t.Fatal("Go toolchain not found")
 	}
 	home := t.TempDir()
 	t.Setenv("HOME", home)
@@ -282,7 +282,7 @@ func TestAskingForTheVersionWritesIntoNoHome(t *testing.T) {
 		t.Errorf("left in the home directory: %v %v", left, err)
 	}
 	if after, _ := filepath.Glob("/nonexistent/*"); len(after) > len(before) {
-		t.Errorf("left %v", after)
+		t.Errorf("Version created files: %v", after)
 	}
 }
 
@@ -294,10 +294,10 @@ func TestFetchingUsesTheBuildersProxy(t *testing.T) {
 	}))
 	t.Cleanup(proxy.Close)
 	t.Setenv("HTTP_PROXY", proxy.URL)
-	h := host(t, compile.Go)
+	h := newHostToolchain(t, compile.Go)
 	h.Proxy = "http://modules.invalid"
 	sum := " h1:" + strings.Repeat("A", 43) + "=\n"
-	_, err := h.Compile(t.Context(), toolchain.Compilation{Scratch: t.TempDir(), Log: func(string) {}, Source: entries(map[string]string{
+	_, err := h.Compile(t.Context(), toolchain.Compilation{Scratch: t.TempDir(), Log: func(string) {}, Source: toEntries(map[string]string{
 		"go.mod": "module m\ngo 1.22\nrequire example.org/a v1.0.0\n", "main.go": "package main\nimport _ \"example.org/a\"\n",
 		"go.sum": "example.org/a v1.0.0" + sum + "example.org/a v1.0.0/go.mod" + sum,
 	})})

@@ -41,7 +41,7 @@ func (b *Build) writeContext(ctx context.Context) (fsutil.FS, error) {
 		return nil, err
 	}
 	modified := time.Now()
-	if b.fixedTimes() {
+	if b.usesFixedTimes() {
 		modified = epoch
 	}
 	return fsutil.NewFilterFS(files, &fsutil.FilterOpt{Map: func(_ string, stat *fstypes.Stat) fsutil.MapResult {

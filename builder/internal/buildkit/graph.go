@@ -16,9 +16,9 @@ type node struct {
 	digest   string // after editing
 }
 
-// rewrite applies edit to every operation. Operations refer to their inputs by digest, and a
+// rewriteGraph applies edit to every operation. Operations refer to their inputs by digest, and a
 // definition lists inputs first, so one pass can update all references.
-func rewrite(graph *pb.Definition, edit func(*node) error) (*pb.Definition, error) {
+func rewriteGraph(graph *pb.Definition, edit func(*node) error) (*pb.Definition, error) {
 	out := &pb.Definition{
 		Metadata: map[string]*pb.OpMetadata{},
 		Source:   &pb.Source{Infos: graph.GetSource().GetInfos(), Locations: map[string]*pb.Locations{}},

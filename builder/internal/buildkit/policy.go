@@ -44,11 +44,11 @@ func (b *Build) applyPolicy(n *node) error {
 		b.usesNetwork = true
 		b.addSettings(step, b.spec.Network)
 	}
-	n.metadata.LinuxResources = b.resources()
+	n.metadata.LinuxResources = b.resourceLimits()
 	return nil
 }
 
-func (b *Build) resources() *pb.LinuxResources {
+func (b *Build) resourceLimits() *pb.LinuxResources {
 	limits := &pb.LinuxResources{Memory: b.spec.Memory, MemorySwap: b.spec.Memory}
 	if b.spec.CPUs > 0 {
 		limits.CpuPeriod, limits.CpuQuota = cpuPeriod, int64(b.spec.CPUs*cpuPeriod)
@@ -56,7 +56,7 @@ func (b *Build) resources() *pb.LinuxResources {
 	return limits
 }
 
-func (b *Build) scope() string { return digest.FromString(b.spec.Scope).Encoded() }
+func (b *Build) cacheScope() string { return digest.FromString(b.spec.Scope).Encoded() }
 
 func (b *Build) restrictSource(source *pb.SourceOp) error {
 	switch scheme, rest, _ := strings.Cut(source.Identifier, "://"); {
@@ -77,14 +77,14 @@ func (b *Build) restrictSource(source *pb.SourceOp) error {
 func (b *Build) scopeCaches(step *pb.ExecOp) {
 	for _, mount := range step.Mounts {
 		if mount.CacheOpt != nil {
-			mount.CacheOpt.ID = b.scope() + mount.CacheOpt.ID
+			mount.CacheOpt.ID = b.cacheScope() + mount.CacheOpt.ID
 			b.usesCacheMounts = true
 		}
 	}
 	// A step's cache key covers neither secret values nor the contents of cache mounts, so the same
 	// Dockerfile in another repository would receive this one's result. The ID of an optional secret
 	// that does not exist changes the key and is invisible to the step.
-	step.Mounts = append(step.Mounts, secretMount("/dev/mesh/scope", &pb.SecretOpt{ID: "scope/" + b.scope(), Optional: true}))
+	step.Mounts = append(step.Mounts, secretMount("/dev/mesh/scope", &pb.SecretOpt{ID: "scope/" + b.cacheScope(), Optional: true}))
 }
 
 // grantSecrets renames the secrets that a step mounts. The prefix keeps them apart from Mesh's

@@ -46,18 +46,18 @@ func Prepare(ctx context.Context, spec Spec) (*Build, error) {
 		return nil, err
 	}
 	for _, platform := range slices.Compact(slices.Sorted(slices.Values(spec.Platforms))) {
-		t, err := b.convert(ctx, platform)
+		t, err := b.convertDockerfile(ctx, platform)
 		if err != nil {
 			return nil, withLine(err)
 		}
-		if t.graph, err = rewrite(t.graph, b.applyPolicy); err != nil {
+		if t.graph, err = rewriteGraph(t.graph, b.applyPolicy); err != nil {
 			return nil, err
 		}
 		b.targets = append(b.targets, t)
 	}
-	if b.fixedTimes() {
+	if b.usesFixedTimes() {
 		for i := range b.targets {
-			if b.targets[i].graph, err = rewrite(b.targets[i].graph, fixCopyTimes); err != nil {
+			if b.targets[i].graph, err = rewriteGraph(b.targets[i].graph, fixCopyTimes); err != nil {
 				return nil, err
 			}
 		}
@@ -68,12 +68,12 @@ func Prepare(ctx context.Context, spec Spec) (*Build, error) {
 // UsesNetwork reports whether any step of the build has network access.
 func (b *Build) UsesNetwork() bool { return b.usesNetwork }
 
-// fixedTimes reports whether steps see the context's files with a constant modification time,
+// usesFixedTimes reports whether steps see the context's files with a constant modification time,
 // which reproducible builds need. Other builds see the current time, as after a git clone: make
 // and cargo compare timestamps, and would otherwise keep stale output from an earlier build.
-func (b *Build) fixedTimes() bool { return !b.usesNetwork && !b.usesCacheMounts }
+func (b *Build) usesFixedTimes() bool { return !b.usesNetwork && !b.usesCacheMounts }
 
-func (b *Build) convert(ctx context.Context, name string) (t target, err error) {
+func (b *Build) convertDockerfile(ctx context.Context, name string) (t target, err error) {
 	if t.platform, err = platforms.Parse(name); err != nil {
 		return t, err
 	}

@@ -42,11 +42,11 @@ func (b *Build) solve(ctx context.Context, d *Daemon, export client.ExportEntry)
 	response, err := d.client.Build(ctx, client.SolveOpt{
 		Exports:              []client.ExportEntry{export},
 		CompatibilityVersion: compatibilityVersion,
-		SharedKey:            b.scope(),
+		SharedKey:            b.cacheScope(),
 		LocalMounts:          map[string]fsutil.FS{dockerui.DefaultLocalNameContext: files},
 		OCIStores:            map[string]content.Store{b.id: b.bases},
 		Session:              []session.Attachable{secretsprovider.FromMap(b.secrets)},
-	}, "mesh", b.submit, statuses)
+	}, "mesh", b.submitGraphs, statuses)
 	logging.Wait()
 	if err != nil {
 		return nil, solveError(ctx, err, log)
@@ -54,8 +54,8 @@ func (b *Build) solve(ctx context.Context, d *Daemon, export client.ExportEntry)
 	return response, nil
 }
 
-// submit sends each platform's graph and image configuration to the daemon.
-func (b *Build) submit(ctx context.Context, c gateway.Client) (*gateway.Result, error) {
+// submitGraphs sends each platform's graph and image configuration to the daemon.
+func (b *Build) submitGraphs(ctx context.Context, c gateway.Client) (*gateway.Result, error) {
 	result := gateway.NewResult()
 	var exported exptypes.Platforms
 	for _, t := range b.targets {

@@ -30,15 +30,15 @@ nobody:x:65534:65534:nobody:/nonexistent:/sbin/nologin
 // digest does not depend on a compressor's version.
 func Layer() ([]byte, error) { return layer() }
 
-var layer = sync.OnceValues(build)
+var layer = sync.OnceValues(buildLayer)
 
-func build() ([]byte, error) {
+func buildLayer() ([]byte, error) {
 	files := map[string][]byte{
 		"etc/passwd":        []byte(passwd),
 		"etc/group":         []byte(group),
 		"etc/nsswitch.conf": []byte("passwd: files\ngroup: files\nhosts: files dns\n"),
 		// The only copy: a container that mounts /etc/ssl/certs trusts just the mounted roots.
-		"etc/ssl/certs/ca-certificates.crt": roots(),
+		"etc/ssl/certs/ca-certificates.crt": rootCertificates(),
 	}
 	zones, err := zoneDatabase()
 	if err != nil {
@@ -52,8 +52,8 @@ func build() ([]byte, error) {
 	return pack(files, map[string]int64{"tmp": 0o1777, "root": 0o700})
 }
 
-// roots returns Mozilla's roots, except those with a distrust date, which PEM cannot express.
-func roots() []byte {
+// rootCertificates returns Mozilla's roots, except those with a distrust date, which PEM cannot express.
+func rootCertificates() []byte {
 	var all []byte
 	for root := range bundle.Roots() {
 		if root.Constraint == nil {

@@ -15,11 +15,10 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// The broker waits two seconds for an acknowledgement; the build lasts until it has lost
-// patience and delivered the request again.
-func TestABuildThatOutlastsTheBrokersPatienceHasOneResultAndOnePublication(t *testing.T) {
+// The broker's acknowledgement timeout is two seconds, and the build blocks until the job is redelivered.
+func TestRedeliveredJobIsBuiltAndPublishedOnce(t *testing.T) {
 	broker := testenv.NewPrivateBroker(t)
-	// Read by each channel as it opens. The broker looks once in a tick.
+	// A channel reads these settings when it opens, and checks the timeout once per tick.
 	broker.Control(t, "eval", "application:set_env(rabbit, consumer_timeout, 2000), application:set_env(rabbit, channel_tick_interval, 500).")
 	mesh := buildertest.NewOn(t, broker.BrokerInfo)
 	reg := registrytest.Start(t)
@@ -35,41 +34,41 @@ func TestABuildThatOutlastsTheBrokersPatienceHasOneResultAndOnePublication(t *te
 			<-proceed
 		}
 	}
-	log := slog.New(&told{message: "request came again, its build goes on", then: sync.OnceFunc(func() { close(proceed) })})
-	run(t, &builder.Worker{Builder: r.Builder, Bus: mesh.Dial(mesh.BuilderURL("one")), Log: log})
+	log := slog.New(&logHook{message: "job redelivered; continuing its build", onMatch: sync.OnceFunc(func() { close(proceed) })})
+	runWorker(t, &builder.Worker{Builder: r.Builder, Bus: mesh.Dial(mesh.BuilderURL("one")), Log: log})
 	mesh.Order(schema.Job{ID: "slow", Repository: repo.URL()})
 	result := mesh.Next()
 	if result.ID != "slow" || result.Outcome != schema.OutcomeBuilt {
-		t.Fatalf("%s: %s %+v", result.ID, result.Outcome, result.Error)
+		t.Fatalf("build %s: outcome = %s (%+v), want slow to be built", result.ID, result.Outcome, result.Error)
 	}
 	mesh.Settled()
 	if builds.Load() != 1 {
-		t.Errorf("it was built %d times", builds.Load())
+		t.Errorf("built %d times, want 1", builds.Load())
 	}
 	manifests, err := filepath.Glob(filepath.Join(reg.Dir, "docker/registry/v2/repositories/modules/slow/_manifests/tags/m-*"))
-	if err != nil || len(manifests) != 2 { // the module's and its provenance's
-		t.Errorf("published %v, %v", manifests, err)
+	if err != nil || len(manifests) != 2 { // the module's manifest and its provenance
+		t.Errorf("manifests = %v, %v; want 2", manifests, err)
 	}
-	// The builder takes the next one, and nothing of the first comes again.
+	// The next result must belong to the next job, not be a duplicate of the first.
 	mesh.Order(schema.Job{ID: "next", Repository: repo.URL()})
 	if next := mesh.Next(); next.ID != "next" || next.Outcome != schema.OutcomeBuilt {
-		t.Errorf("%s: %s %+v", next.ID, next.Outcome, next.Error)
+		t.Errorf("build %s: outcome = %s (%+v), want next to be built", next.ID, next.Outcome, next.Error)
 	}
 	mesh.Settled()
 }
 
-// told is a log that calls then at a message.
-type told struct {
+// logHook is a slog.Handler that calls onMatch when message is logged.
+type logHook struct {
 	message string
-	then    func()
+	onMatch func()
 }
 
-func (l *told) Enabled(context.Context, slog.Level) bool { return true }
-func (l *told) WithAttrs([]slog.Attr) slog.Handler       { return l }
-func (l *told) WithGroup(string) slog.Handler            { return l }
-func (l *told) Handle(_ context.Context, r slog.Record) error {
+func (l *logHook) Enabled(context.Context, slog.Level) bool { return true }
+func (l *logHook) WithAttrs([]slog.Attr) slog.Handler       { return l }
+func (l *logHook) WithGroup(string) slog.Handler            { return l }
+func (l *logHook) Handle(_ context.Context, r slog.Record) error {
 	if r.Message == l.message {
-		l.then()
+		l.onMatch()
 	}
 	return nil
 }

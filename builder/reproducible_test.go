@@ -10,10 +10,10 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func TestVerifySaysWhichArtifactsAreTheSameWhenMadeTwiceAndWhereTheOthersPart(t *testing.T) {
+func TestVerifyReportsReproducibilityPerArtifact(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "one", registrytest.Start(t)).withBuildKit()
-	shell := r.carry(sample{carry: carried.Busybox})
+	shell := r.pushSampleImage(sample{makeImage: carried.Busybox})
 	repo := testenv.Git(t)
 	repo.Write("module.json", `{"name": "m", "artifacts": {
     "site":   {"kind": "archive", "path": "site"},
@@ -28,28 +28,29 @@ func TestVerifySaysWhichArtifactsAreTheSameWhenMadeTwiceAndWhereTheOthersPart(t 
 	repo.Write("stamped/Dockerfile", "FROM "+shell+"\nRUN echo same > /srv.a\nRUN mkdir /srv && echo same > /srv/a && cat /proc/sys/kernel/random/uuid > /srv/stamp && echo same > /srv/z\n")
 	repo.Commit("one of four is not reproducible")
 
-	first := r.built(schema.Job{Repository: repo.URL(), Verify: true})
+	first := r.mustBuild(schema.Job{Repository: repo.URL(), Verify: true})
 	for _, name := range []string{"site", "prog", "steady"} {
 		if got, ok := first.Reproducible[name]; !ok || !got.Same || got.Difference != "" {
-			t.Errorf("%s: %+v", name, got)
+			t.Errorf("%s: reproduction = %+v, want identical builds", name, got)
 		}
 	}
 	stamped := first.Reproducible["stamped"]
 	if stamped.Same || !strings.Contains(stamped.Difference, "layer 3") || !strings.Contains(stamped.Difference, "srv/stamp: differs at byte ") {
-		t.Errorf("stamped: %+v", stamped)
+		t.Errorf("stamped: reproduction = %+v, want a difference in srv/stamp of layer 3", stamped)
 	}
 
-	// The inputs are those of the manifest there is: it stays, whatever came out this time.
+	// The inputs are unchanged, so the current manifest is kept even though the output differs.
 	current := &schema.CurrentManifest{Digest: first.Digest, Tree: first.Tree, Recipe: first.Manifest.Recipe}
 	second := r.build(schema.Job{Repository: repo.URL(), Verify: true, Current: current})
 	if second.Outcome != schema.OutcomeUnchanged || second.Digest != first.Digest || len(second.Reproducible) != 4 || second.Reproducible["stamped"].Same {
-		t.Errorf("outcome %s, manifest %s and not %s: %+v %+v", second.Outcome, second.Digest, first.Digest, second.Reproducible, second.Error)
+		t.Errorf("outcome = %s, manifest = %s, want unchanged and %s with 4 comparisons; comparisons: %+v, error: %+v",
+			second.Outcome, second.Digest, first.Digest, second.Reproducible, second.Error)
 	}
-	if left, err := r.client.Manifest(t.Context(), "m", first.Digest); err != nil || left.Artifacts["stamped"].Digest != first.Manifest.Artifacts["stamped"].Digest {
-		t.Errorf("%+v, %v", left.Artifacts["stamped"], err)
+	if stored, err := r.client.Manifest(t.Context(), "m", first.Digest); err != nil || stored.Artifacts["stamped"].Digest != first.Manifest.Artifacts["stamped"].Digest {
+		t.Errorf("stored artifact = %+v, %v; want the first build's", stored.Artifacts["stamped"], err)
 	}
 	plain := r.build(schema.Job{Repository: repo.URL(), Current: current})
 	if plain.Outcome != schema.OutcomeUnchanged || plain.Reproducible != nil {
-		t.Errorf("without comparing: %s %+v", plain.Outcome, plain.Reproducible)
+		t.Errorf("without Verify: outcome = %s, comparisons = %+v; want unchanged and none", plain.Outcome, plain.Reproducible)
 	}
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
-// Careless stands before an engine and keeps from it all by which image builds are confined,
-// but for Docker's network. It gives its own address, and ends with the test.
+// Careless starts a container engine proxy that strips the namespace and memory options from image builds,
+// leaving only Docker's network option. It returns the proxy's address and stops with the test.
 //
 // Deprecated: images are no longer built by the engine.
 func Careless(t testing.TB, engine string) string {
@@ -27,9 +27,9 @@ func Careless(t testing.TB, engine string) string {
 	})
 }
 
-// Tell stands before an engine and calls done when it has begun to answer a request that makes
-// something there, with the end of the request's path, as "containers/create". It gives its own
-// address, and ends with the test.
+// Tell starts a container engine proxy that calls done when the response to a POST request starts. done
+// receives the last two path elements, such as "containers/create". Tell returns the proxy's address. The
+// proxy stops with the test.
 func Tell(t testing.TB, engine string, done func(request string)) string {
 	t.Helper()
 	return testenv.BeforeEngine(t, engine, func(engine *httputil.ReverseProxy) http.Handler {

@@ -11,8 +11,8 @@ import (
 	"github.com/mesh-control/mesh/builder/engine"
 )
 
-// Held lists what an engine holds of the builders with the given names, each as its kind, its id or
-// name, and what tells where it comes from, sorted.
+// Held returns sorted descriptions of the containers, volumes and images that the named builders own in a
+// container engine.
 func Held(t testing.TB, address string, builders ...string) (all []string) {
 	t.Helper()
 	api, err := client.New(client.WithHost(address))
@@ -38,7 +38,7 @@ func Held(t testing.TB, address string, builders ...string) (all []string) {
 		}
 		for _, filter := range []client.Filters{label, client.Filters{}.Add("reference", "mesh-build/"+builder)} {
 			images, err := api.ImageList(t.Context(), client.ImageListOptions{All: true, Filters: filter})
-			for err != nil && strings.Contains(err.Error(), "image not known") { // Podman, as another goes away
+			for err != nil && strings.Contains(err.Error(), "image not known") { // Podman fails if an image is removed concurrently
 				images, err = api.ImageList(t.Context(), client.ImageListOptions{All: true, Filters: filter})
 			}
 			if err != nil {

@@ -25,113 +25,114 @@ const (
 	toolchainImage = "registry.mesh/modules/toolchain/image"
 )
 
-// writeImage writes a module that is one image, on a base.
-func writeImage(repo *testenv.Repo, module, from string) {
+// writeImageModule writes a module with one image artifact that is based on from.
+func writeImageModule(repo *testenv.Repo, module, from string) {
 	repo.Write(module+"/module.json", `{"name": "`+module+`", "artifacts": {"image": {"kind": "image", "dockerfile": "Dockerfile"}}}`)
 	repo.Write(module+"/Dockerfile", "FROM "+from+"\nCOPY "+module+" /opt/"+module+"\n")
 	repo.Write(module+"/"+module, "of "+module)
 }
 
-// again asks for a build as the mesh does that holds a result.
-func again(repo *testenv.Repo, held schema.Result) schema.Job {
-	return schema.Job{Repository: repo.URL(), Path: held.Path, Current: &schema.CurrentManifest{
-		Digest: held.Digest, Tree: held.Tree, Recipe: held.Manifest.Recipe,
+// rebuildJob returns a job that rebuilds a module whose current manifest came from previous.
+func rebuildJob(repo *testenv.Repo, previous schema.Result) schema.Job {
+	return schema.Job{Repository: repo.URL(), Path: previous.Path, Current: &schema.CurrentManifest{
+		Digest: previous.Digest, Tree: previous.Tree, Recipe: previous.Manifest.Recipe,
 	}}
 }
 
-func TestS1_162_AToolchainIsBuiltOnceWhatItIsMadeFromIsPublished(t *testing.T) {
+func TestImageFollowsMeshBuiltBase(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "one", registrytest.Start(t)).withBuildKit()
-	carryTiny(t, r.client)
+	pushTinyImage(t, r.client)
 	repo := testenv.Git(t)
-	writeImage(repo, "sdk", "docker.io/library/tiny:1.0")
-	writeImage(repo, "toolchain", sdkImage)
+	writeImageModule(repo, "sdk", "docker.io/library/tiny:1.0")
+	writeImageModule(repo, "toolchain", sdkImage)
 	repo.Commit("a toolchain made from an SDK")
-	early := r.failed(schema.Job{Repository: repo.URL(), Path: "toolchain"}, schema.OutcomeFailed, builder.ReasonUnpublished)
+	early := r.mustFail(schema.Job{Repository: repo.URL(), Path: "toolchain"}, schema.OutcomeFailed, builder.ReasonUnpublished)
 	if !strings.Contains(early.Error.Message, sdkImage+" is not published yet") || !strings.Contains(early.Error.Remedy, "mesh build sdk") {
-		t.Errorf("%+v", early.Error)
+		t.Errorf("error = %+v, want an unpublished base and the command to build it", early.Error)
 	}
 
-	sdk := r.built(schema.Job{Repository: repo.URL(), Path: "sdk"})
-	toolchain := r.built(schema.Job{Repository: repo.URL(), Path: "toolchain"})
+	sdk := r.mustBuild(schema.Job{Repository: repo.URL(), Path: "sdk"})
+	toolchain := r.mustBuild(schema.Job{Repository: repo.URL(), Path: "toolchain"})
 	if got := toolchain.Manifest.Artifacts["image"].Bases; len(got) != 1 || got[sdkImage] != sdk.Manifest.Artifacts["image"].Digest {
-		t.Errorf("made on %v, the SDK is %s", got, sdk.Manifest.Artifacts["image"].Digest)
+		t.Errorf("bases = %v, want only the SDK at %s", got, sdk.Manifest.Artifacts["image"].Digest)
 	}
-	if result := r.build(again(repo, toolchain)); result.Outcome != schema.OutcomeUnchanged {
-		t.Errorf("of the same SDK again: %s, %+v", result.Outcome, result.Error)
+	if result := r.build(rebuildJob(repo, toolchain)); result.Outcome != schema.OutcomeUnchanged {
+		t.Errorf("rebuild with the same SDK: outcome = %s (%+v), want unchanged", result.Outcome, result.Error)
 	}
 
 	repo.Write("sdk/sdk", "of a newer sdk")
 	repo.Commit("a newer SDK")
-	newer := r.built(schema.Job{Repository: repo.URL(), Path: "sdk"})
-	toolchain = r.built(again(repo, toolchain))
+	newer := r.mustBuild(schema.Job{Repository: repo.URL(), Path: "sdk"})
+	toolchain = r.mustBuild(rebuildJob(repo, toolchain))
 	if got := toolchain.Manifest.Artifacts["image"].Bases[sdkImage]; got != newer.Manifest.Artifacts["image"].Digest {
-		t.Errorf("made on %s, the newer SDK is %s", got, newer.Manifest.Artifacts["image"].Digest)
+		t.Errorf("base = %s, want the newer SDK %s", got, newer.Manifest.Artifacts["image"].Digest)
 	}
 
-	// What the mesh holds is the newest, whatever was published since.
+	// An unchanged build marks the current manifest as the newest, even if a later one was published.
 	repo.Write("sdk/sdk", "of sdk")
 	repo.Commit("the SDK as it was")
-	if result := r.build(again(repo, sdk)); result.Outcome != schema.OutcomeUnchanged {
-		t.Errorf("the SDK as it was: %s, %+v", result.Outcome, result.Error)
+	if result := r.build(rebuildJob(repo, sdk)); result.Outcome != schema.OutcomeUnchanged {
+		t.Errorf("reverted SDK: outcome = %s (%+v), want unchanged", result.Outcome, result.Error)
 	}
 	if now, err := r.client.ResolveUpstream(t.Context(), sdkImage); err != nil || now != sdk.Manifest.Artifacts["image"].Digest {
-		t.Errorf("the mesh holds %s, the newest is %s: %v", sdk.Manifest.Artifacts["image"].Digest, now, err)
+		t.Errorf("current SDK image is %s, but the reference resolves to %s: %v", sdk.Manifest.Artifacts["image"].Digest, now, err)
 	}
 }
 
-func TestS1_161_WhatAToolchainIsMadeFromIsNeverBuiltInIt(t *testing.T) {
+func TestBuildRefusesImageCycles(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "one", registrytest.Start(t)).withEngine(testenv.Engine(t)).withBuildKit()
-	sample := samples(t)[compile.Node]
-	public := r.carry(sample)
-	r.Toolchains = r.containers(map[string]string{compile.Node: toolchainImage})
+	sample := sampleProjects(t)[compile.Node]
+	public := r.pushSampleImage(sample)
+	r.Toolchains = r.containerToolchains(map[string]string{compile.Node: toolchainImage})
 	repo := testenv.Git(t)
-	writeImage(repo, "sdk", public)
-	writeImage(repo, "toolchain", sdkImage)
+	writeImageModule(repo, "sdk", public)
+	writeImageModule(repo, "toolchain", sdkImage)
 	for file, text := range sample.files {
 		repo.Write("program/"+file, text)
 	}
 	repo.Write("program/module.json", `{"name": "program", "artifacts": {"prog": {"kind": "bundle", "path": "."}}}`)
 	repo.Commit("a toolchain, and what is compiled in it")
-	if early := r.failed(schema.Job{Repository: repo.URL(), Path: "program"}, schema.OutcomeFailed, builder.ReasonUnpublished); !strings.Contains(early.Error.Remedy, "mesh build toolchain") {
-		t.Errorf("%+v", early.Error)
+	early := r.mustFail(schema.Job{Repository: repo.URL(), Path: "program"}, schema.OutcomeFailed, builder.ReasonUnpublished)
+	if !strings.Contains(early.Error.Remedy, "mesh build toolchain") {
+		t.Errorf("error = %+v, want the command to build the toolchain", early.Error)
 	}
 
-	// The builder makes the SDK on a public image, and its manifest says which.
+	// The SDK is built on a public image, which its manifest records.
 	digest, err := r.client.ResolveUpstream(t.Context(), public)
 	if err != nil {
 		t.Fatal(err)
 	}
-	sdk := r.built(schema.Job{Repository: repo.URL(), Path: "sdk"})
+	sdk := r.mustBuild(schema.Job{Repository: repo.URL(), Path: "sdk"})
 	published, err := r.client.Manifest(t.Context(), "sdk", sdk.Digest)
 	if want := map[string]string{public: digest}; err != nil || !maps.Equal(published.Artifacts["image"].Bases, want) {
-		t.Errorf("the SDK is made on %v, want %v: %v", published.Artifacts["image"].Bases, want, err)
+		t.Errorf("SDK bases = %v, want %v: %v", published.Artifacts["image"].Bases, want, err)
 	}
-	toolchain := r.built(schema.Job{Repository: repo.URL(), Path: "toolchain"}).Manifest.Artifacts["image"].Digest
-	if program := r.built(schema.Job{Repository: repo.URL(), Path: "program"}); !strings.Contains(program.Log, "compiled in "+toolchainImage+", "+toolchain) {
-		t.Errorf("the log does not say what it was compiled in:\n%s", program.Log)
+	toolchain := r.mustBuild(schema.Job{Repository: repo.URL(), Path: "toolchain"}).Manifest.Artifacts["image"].Digest
+	if program := r.mustBuild(schema.Job{Repository: repo.URL(), Path: "program"}); !strings.Contains(program.Log, "compiled in "+toolchainImage+", "+toolchain) {
+		t.Errorf("the log does not name the toolchain image:\n%s", program.Log)
 	}
 
-	// A bundle of the SDK would be compiled in what is made from it, and so would the toolchain's own.
+	// A bundle in either module would be compiled in an image that derives from that module.
 	for _, module := range []string{"sdk", "toolchain"} {
 		repo.Write(module+"/package.json", sample.files["package.json"])
 		repo.Write(module+"/module.json", `{"name": "`+module+`", "artifacts": {"prog": {"kind": "bundle", "path": "."}}}`)
 	}
 	repo.Commit("in their own output")
-	for module, way := range map[string]string{"sdk": "sdk from toolchain from sdk", "toolchain": "toolchain from toolchain"} {
-		result := r.failed(schema.Job{Repository: repo.URL(), Path: module}, schema.OutcomeRefused, builder.ReasonOwnOutput)
-		if !strings.Contains(result.Error.Message, way) || !strings.Contains(result.Error.Remedy, "public image") {
-			t.Errorf("%s: %+v", module, result.Error)
+	for module, cycle := range map[string]string{"sdk": "sdk from toolchain from sdk", "toolchain": "toolchain from toolchain"} {
+		result := r.mustFail(schema.Job{Repository: repo.URL(), Path: module}, schema.OutcomeRefused, builder.ReasonOwnOutput)
+		if !strings.Contains(result.Error.Message, cycle) || !strings.Contains(result.Error.Remedy, "public image") {
+			t.Errorf("%s: error = %+v, want the cycle and advice to use a public image", module, result.Error)
 		}
 	}
-	writeImage(repo, "sdk", toolchainImage)
+	writeImageModule(repo, "sdk", toolchainImage)
 	repo.Commit("on its own output")
-	r.failed(schema.Job{Repository: repo.URL(), Path: "sdk"}, schema.OutcomeRefused, builder.ReasonOwnOutput)
+	r.mustFail(schema.Job{Repository: repo.URL(), Path: "sdk"}, schema.OutcomeRefused, builder.ReasonOwnOutput)
 }
 
-// publishGo publishes a tag of a repository as a version of a Go module, the way docs/modules.md has it.
-func publishGo(t *testing.T, repo *testenv.Repo, proxy, module, version string) {
+// publishGoModule publishes a git tag as a module version in a GOPROXY directory.
+func publishGoModule(t *testing.T, repo *testenv.Repo, proxy, module, version string) {
 	t.Helper()
 	at := filepath.Join(proxy, module, "@v", version)
 	if err := os.MkdirAll(filepath.Dir(at), 0o755); err != nil {
@@ -145,7 +146,7 @@ func publishGo(t *testing.T, repo *testenv.Repo, proxy, module, version string) 
 	}
 }
 
-func TestS1_163_AnSDKComesFromThePackageRegistryAndIsNoArtifactOfOurs(t *testing.T) {
+func TestGoDependencyFromProxyIsNotAnArtifact(t *testing.T) {
 	t.Parallel()
 	const module, version = "example.org/sdk", "v1.0.0"
 	served := t.TempDir()
@@ -158,7 +159,7 @@ func TestS1_163_AnSDKComesFromThePackageRegistryAndIsNoArtifactOfOurs(t *testing
 	sdk.Commit("an SDK")
 	sdk.Run("tag", version)
 
-	// A package client, which knows this registry and no other.
+	// client runs the go command with only this proxy.
 	repo := testenv.Git(t)
 	repo.Write("go.mod", "module example.org/program\n\ngo 1.24\n\nrequire "+module+" "+version+"\n")
 	repo.Write("main.go", "package main\n\nimport \""+module+"\"\n\nfunc main() { println(sdk.Greeting()) }\n")
@@ -170,14 +171,14 @@ func TestS1_163_AnSDKComesFromThePackageRegistryAndIsNoArtifactOfOurs(t *testing
 		return string(out), err
 	}
 	if out, err := client("mod", "download", module); err == nil || !strings.Contains(out, "404") {
-		t.Errorf("before it is published: %v: %s", err, out)
+		t.Errorf("download before publishing: %v: %s; want 404", err, out)
 	}
-	publishGo(t, sdk, filepath.Join(served, gitserve.GoProxy), module, version)
+	publishGoModule(t, sdk, filepath.Join(served, gitserve.GoProxy), module, version)
 	if out, err := client("mod", "tidy"); err != nil {
-		t.Fatalf("%v: %s", err, out)
+		t.Fatalf("go mod tidy: %v: %s", err, out)
 	}
 	if out, err := client("list", "-m", module); err != nil || strings.TrimSpace(out) != module+" "+version {
-		t.Errorf("%v: %s", err, out)
+		t.Errorf("go list -m: %v: %s; want the published version", err, out)
 	}
 
 	repo.Write("module.json", `{"name": "program", "artifacts": {"program": {"kind": "bundle", "path": "."}}}`)
@@ -186,18 +187,18 @@ func TestS1_163_AnSDKComesFromThePackageRegistryAndIsNoArtifactOfOurs(t *testing
 	host := r.Toolchains[compile.Go].(toolchain.Host)
 	host.Proxy, host.Caches = proxy, map[string]string{"build": host.Caches["build"], "mod": t.TempDir()}
 	r.Toolchains[compile.Go] = host
-	result := r.built(schema.Job{Repository: repo.URL()})
-	if list := string(r.sbom(result, "program")); !strings.Contains(list, module) {
-		t.Errorf("the program was made of %s", list)
+	result := r.mustBuild(schema.Job{Repository: repo.URL()})
+	if list := string(r.fetchSBOM(result, "program")); !strings.Contains(list, module) {
+		t.Errorf("the SBOM does not list the SDK: %s", list)
 	}
-	if made := slices.Collect(maps.Keys(result.Manifest.Artifacts)); !slices.Equal(made, []string{"program"}) {
-		t.Errorf("artifacts %q", made)
+	if names := slices.Collect(maps.Keys(result.Manifest.Artifacts)); !slices.Equal(names, []string{"program"}) {
+		t.Errorf("artifacts = %q, want only program", names)
 	}
 	document, err := schema.Canonical(result.Manifest)
 	if err != nil || strings.Contains(string(document), module) {
 		t.Errorf("the manifest lists the SDK: %s, %v", document, err)
 	}
 	if _, err := r.client.Newest(t.Context(), "sdk"); !registry.NotFound(err) {
-		t.Errorf("the artifact store has it: %v", err)
+		t.Errorf("Newest(sdk) = %v, want not found", err)
 	}
 }

@@ -1,0 +1,110 @@
+package builder
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/mesh-control/mesh/builder/fault"
+	"github.com/mesh-control/mesh/registry"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// checkImageCycle refuses a base or toolchain image that derives from the module being built, because such a
+// cycle could never be rebuilt from scratch. usage describes the image's role in error messages.
+func (r *buildRun) checkImageCycle(ctx context.Context, usage, reference string) error {
+	image, err := registry.ParseReference(reference)
+	if err != nil || r.builder.Registry == nil {
+		return nil //nolint:nilerr // resolving the image reports a more specific error
+	}
+	module, _, meshBuilt := image.Own()
+	if !meshBuilt {
+		return nil
+	}
+	chain, err := r.findBaseChain(ctx, module, map[string]bool{})
+	if err != nil {
+		return fault.Failed(ReasonUpstream, "check that the registry is reachable", "%s %s: %w", usage, reference, err)
+	}
+	if len(chain) == 0 {
+		return nil
+	}
+	remedy := "build " + r.module.Name + " on a public image: use an image artifact whose Dockerfile starts with FROM docker.io/…"
+	return fault.Refused(ReasonOwnOutput, remedy, "%s %s: module %s would be built from its own output (%s)",
+		usage, reference, r.module.Name, strings.Join(append([]string{r.module.Name}, chain...), " from "))
+}
+
+// findBaseChain follows base images through the newest manifests, starting at module. It returns the chain of
+// modules that leads to the module being built, or nil if there is none.
+func (r *buildRun) findBaseChain(ctx context.Context, module string, seen map[string]bool) ([]string, error) {
+	if module == r.module.Name {
+		return []string{module}, nil
+	}
+	if seen[module] {
+		return nil, nil
+	}
+	seen[module] = true
+	manifest, err := r.builder.Registry.Newest(ctx, module)
+	if registry.NotFound(err) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	for _, reference := range slices.Sorted(maps.Keys(meshBuiltBases(&manifest))) {
+		image, _ := registry.ParseReference(reference)
+		from, _, _ := image.Own()
+		if chain, err := r.findBaseChain(ctx, from, seen); err != nil || len(chain) > 0 {
+			return append([]string{module}, chain...), err
+		}
+	}
+	return nil, nil
+}
+
+// meshBuiltBases returns the manifest's base and upstream images that were built in this mesh, as a map from
+// reference to the digest that was used.
+func meshBuiltBases(m *schema.Manifest) map[string]string {
+	found := map[string]string{}
+	add := func(reference, digest string) {
+		image, err := registry.ParseReference(reference)
+		if _, _, meshBuilt := image.Own(); err == nil && meshBuilt {
+			found[reference] = digest
+		}
+	}
+	for _, built := range m.Artifacts {
+		for reference, digest := range built.Bases {
+			add(reference, digest)
+		}
+		if built.Upstream != nil {
+			add(built.Upstream.Reference, built.Upstream.Digest)
+		}
+	}
+	return found
+}
+
+// findChangedBase returns the first mesh-built base image whose digest has changed since m was built, or "".
+func (r *buildRun) findChangedBase(ctx context.Context, m *schema.Manifest) (string, error) {
+	bases := meshBuiltBases(m)
+	for _, reference := range slices.Sorted(maps.Keys(bases)) {
+		current, err := r.builder.Registry.ResolveUpstream(ctx, reference)
+		var missing *registry.UnpublishedError
+		switch {
+		case errors.As(err, &missing): // the base's module was removed; images built on it remain valid
+		case err != nil:
+			return "", err
+		case current != bases[reference]:
+			return reference, nil
+		}
+	}
+	return "", nil
+}
+
+// upstreamFailure adds a reason code and a remedy to an error from resolving or pulling an image.
+func upstreamFailure(err error) error {
+	var missing *registry.UnpublishedError
+	if errors.As(err, &missing) {
+		return fault.Failed(ReasonUnpublished, "mesh build "+missing.Module+", then build this module again", "%w", err)
+	}
+	return fault.Failed(ReasonUpstream, "check that the image exists and its registry is reachable", "%w", err)
+}

@@ -1,0 +1,70 @@
+package builder
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/mesh-control/mesh/builder/archive"
+	"github.com/mesh-control/mesh/builder/plan"
+	"github.com/mesh-control/mesh/registry"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// checkReproducible builds an artifact again in a separate directory and records whether the digests match.
+// Only the first build is published.
+func (r *buildRun) checkReproducible(ctx context.Context, s plan.Step, first *stagedArtifact) error {
+	second := *r
+	// The base name of a build directory identifies the build, so it must stay unique.
+	second.dir = filepath.Join(r.dir, filepath.Base(r.dir)+"-2")
+	if err := os.MkdirAll(second.dir, 0o700); err != nil {
+		return err
+	}
+	defer func() {
+		if err := removeAll(second.dir); err != nil {
+			r.builder.logger().Warn("failed to remove the rebuild directory", "build", r.job.ID, "error", err)
+		}
+	}()
+	r.logf(s.Name, "rebuilding to check reproducibility")
+	rebuilt, err := second.buildArtifact(ctx, s)
+	if err != nil {
+		return fmt.Errorf("rebuild for comparison: %w", err)
+	}
+	reproduction := schema.Reproduction{Same: rebuilt.built.Digest == first.built.Digest && rebuilt.built.Image == first.built.Image}
+	if !reproduction.Same {
+		if reproduction.Difference, err = describeDifference(first, rebuilt); err != nil {
+			return fmt.Errorf("compare the two builds: %w", err)
+		}
+		if r.networked[s.Name] {
+			reproduction.Difference = schema.DifferenceNetwork + reproduction.Difference
+		}
+		r.logf(s.Name, "not reproducible: %s", reproduction.Difference)
+	}
+	if r.result.Reproducible == nil {
+		r.result.Reproducible = map[string]schema.Reproduction{}
+	}
+	r.result.Reproducible[s.Name] = reproduction
+	return nil
+}
+
+// describeDifference describes the first difference between two builds of one artifact.
+func describeDifference(first, second *stagedArtifact) (string, error) {
+	switch {
+	case first.upstream != "":
+		return fmt.Sprintf("the image reference resolved to %s in the first build and %s in the second", first.built.Digest, second.built.Digest), nil
+	case first.blob == "" || first.built.Digest == second.built.Digest:
+		return registry.LayoutDifference(first.layout, second.layout, archive.Difference)
+	}
+	a, err := os.Open(first.blob)
+	if err != nil {
+		return "", err
+	}
+	defer a.Close()
+	b, err := os.Open(second.blob)
+	if err != nil {
+		return "", err
+	}
+	defer b.Close()
+	return archive.Difference(a, b)
+}
