@@ -27,7 +27,7 @@ func runPlugin(name string) error {
 	case command == "ADD":
 		err = requestAttach(id, os.Getenv("CNI_NETNS"))
 	case command == "DEL":
-		err = request(id, nil)
+		err = sendControlRequest(id, nil)
 	default:
 		err = fmt.Errorf("unsupported CNI command %q", command)
 	}

@@ -26,10 +26,10 @@ func requestAttach(id, namespace string) error {
 		return err
 	}
 	defer file.Close()
-	return request(id, unix.UnixRights(int(file.Fd())))
+	return sendControlRequest(id, unix.UnixRights(int(file.Fd())))
 }
 
-func request(id string, rights []byte) error {
+func sendControlRequest(id string, rights []byte) error {
 	conn, err := net.DialUnix("unix", nil, &net.UnixAddr{Name: filepath.Join(sandboxDir, controlFile)})
 	if err != nil {
 		return err

@@ -18,22 +18,22 @@ const BrokerReference = "docker.io/library/rabbitmq:3.10-management"
 //go:embed broker-entrypoint.sh
 var brokerEntrypoint string
 
-// Broker is RabbitMQ with its management plug-in, from Debian's packages, on their Erlang.
+// Broker assembles a RabbitMQ image with the management plugin from Debian's RabbitMQ and Erlang packages.
 func Broker(ctx context.Context, cache string) (Image, error) {
 	bin, err := foundation.BrokerBin()
 	if err != nil {
-		return Image{}, fmt.Errorf("carry RabbitMQ: %w", err)
+		return Image{}, fmt.Errorf("assemble image for RabbitMQ: %w", err)
 	}
-	key, err := packages(ctx)
+	key, err := installedPackagesKey(ctx)
 	if err != nil {
-		return Image{}, fmt.Errorf("carry RabbitMQ: %w", err)
+		return Image{}, fmt.Errorf("assemble image for RabbitMQ: %w", err)
 	}
-	return cached(cache, "rabbitmq", key+brokerEntrypoint, brokerReference(bin), func(dir string) error {
+	return cachedImage(cache, "rabbitmq", key+brokerEntrypoint, brokerReference(bin), func(dir string) error {
 		t, err := brokerTree(ctx)
 		if err != nil {
 			return err
 		}
-		return write(dir, t, v1.Config{
+		return writeImageLayout(dir, t, v1.Config{
 			Env: []string{
 				"PATH=" + bin + ":/usr/sbin:/usr/bin:/sbin:/bin", "LANG=C.UTF-8", "HOME=/var/lib/rabbitmq",
 				"RABBITMQ_LOGS=-", "RABBITMQ_MNESIA_BASE=/var/lib/rabbitmq/mnesia",
@@ -48,29 +48,29 @@ func Broker(ctx context.Context, cache string) (Image, error) {
 // brokerReference names the version whose programs are in bin, a path that ends in rabbitmq_server-VERSION/sbin.
 func brokerReference(bin string) string {
 	version := strings.TrimPrefix(filepath.Base(filepath.Dir(bin)), "rabbitmq_server-")
-	return "docker.io/library/rabbitmq:" + minor(version) + "-management"
+	return "docker.io/library/rabbitmq:" + majorMinor(version) + "-management"
 }
 
 func brokerTree(ctx context.Context) (tree, error) {
-	t := base("rabbitmq")
+	t := newBaseTree("rabbitmq")
 	var programs []string
 	for _, root := range []string{"/usr/lib/erlang", "/usr/lib/rabbitmq", "/usr/lib/locale/C.utf8"} {
-		found, err := t.directory(root, nothing)
+		found, err := t.addLocalDir(root, skipNone)
 		if err != nil {
 			return nil, err
 		}
 		programs = append(programs, found...)
 	}
-	if err := t.libraries(ctx, programs); err != nil {
+	if err := t.addSharedLibraries(ctx, programs); err != nil {
 		return nil, err
 	}
 	for _, name := range []string{"erl", "erlc", "escript", "epmd"} {
-		t.link("usr/bin/"+name, "../lib/erlang/bin/"+name)
+		t.addLink("usr/bin/"+name, "../lib/erlang/bin/"+name)
 	}
-	t.text("etc/rabbitmq/enabled_plugins", "[rabbitmq_management,rabbitmq_prometheus].\n", 0o644)
-	t.dir("etc/rabbitmq/conf.d", 0o755)
-	t.dir("var/lib/rabbitmq", 0o755)
-	t.dir("var/log/rabbitmq", 0o777)
-	t.text("usr/bin/docker-entrypoint.sh", brokerEntrypoint, 0o755)
-	return t, t.shell(ctx)
+	t.addText("etc/rabbitmq/enabled_plugins", "[rabbitmq_management,rabbitmq_prometheus].\n", 0o644)
+	t.addDir("etc/rabbitmq/conf.d", 0o755)
+	t.addDir("var/lib/rabbitmq", 0o755)
+	t.addDir("var/log/rabbitmq", 0o777)
+	t.addText("usr/bin/docker-entrypoint.sh", brokerEntrypoint, 0o755)
+	return t, t.addShell(ctx)
 }

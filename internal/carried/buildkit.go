@@ -19,10 +19,10 @@ func BuildKit(progress io.Writer) Maker {
 		if err != nil {
 			return Image{}, err
 		}
-		return cached(cache, "buildkit", program, BuildKitReference, func(dir string) error {
+		return cachedImage(cache, "buildkit", program, BuildKitReference, func(dir string) error {
 			t := tree{}
-			t.file("buildkitd", program, 0o755)
-			return write(dir, t, v1.Config{})
+			t.addFile("buildkitd", program, 0o755)
+			return writeImageLayout(dir, t, v1.Config{})
 		})
 	}
 }

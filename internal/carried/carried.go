@@ -22,17 +22,17 @@ type Image struct {
 	Dir       string `json:"directory"`
 }
 
-// format changes whenever what is written changes for the same files.
+// format is part of every cache key. Change it whenever the same input files would produce a different image.
 const format = "3"
 
-// Maker makes an image, or takes it from the cache.
+// Maker assembles an image, or returns it from the cache directory.
 type Maker func(ctx context.Context, cache string) (Image, error)
 
-// toolchains are the makers of images that bundles are compiled in.
+// toolchains maps each language to the Maker of its toolchain image.
 var toolchains = map[string]Maker{"go": Toolchain, "node": Node, "rust": Rust, "python": Python}
 
-// All makes what a mesh runs on, and the toolchains of the languages named, or of every one.
-// registry is the program of [Registry].
+// All assembles the images that a mesh needs, plus the toolchains of the given languages (all by default).
+// registry is the path of the mesh-registry binary.
 func All(ctx context.Context, cache, registry string, languages ...string) ([]Image, error) {
 	if len(languages) == 0 {
 		languages = slices.Collect(maps.Keys(toolchains))
@@ -57,7 +57,7 @@ func Toolchains(languages ...string) ([]Maker, error) {
 	return makers, nil
 }
 
-// Make makes images, several at a time.
+// Make runs the makers concurrently and returns their images in order.
 func Make(ctx context.Context, cache string, makers ...Maker) ([]Image, error) {
 	images := make([]Image, len(makers))
 	group, ctx := errgroup.WithContext(ctx)
@@ -70,51 +70,51 @@ func Make(ctx context.Context, cache string, makers ...Maker) ([]Image, error) {
 	return images, group.Wait()
 }
 
-// cached gives the layout for a key, made by fill when the cache has none. Half of one is
-// never seen: it is made beside and renamed.
-func cached(cache, name, key, reference string, fill func(dir string) error) (Image, error) {
+// cachedImage returns the cached image for key, calling fill to create it if necessary. fill writes to a
+// temporary directory that is then renamed, so a partial image is never visible.
+func cachedImage(cache, name, key, reference string, fill func(dir string) error) (Image, error) {
 	sum := sha256.Sum256([]byte(format + "\n" + reference + "\n" + key))
 	image := Image{Reference: reference, Dir: filepath.Join(cache, name+"-"+hex.EncodeToString(sum[:8]))}
 	if _, err := os.Stat(filepath.Join(image.Dir, "index.json")); err == nil {
 		return image, nil
 	}
 	if err := os.MkdirAll(cache, 0o755); err != nil {
-		return Image{}, fmt.Errorf("carry %s: %w", reference, err)
+		return Image{}, fmt.Errorf("assemble image %s: %w", reference, err)
 	}
 	dir, err := os.MkdirTemp(cache, "."+name+"-")
 	if err != nil {
-		return Image{}, fmt.Errorf("carry %s: %w", reference, err)
+		return Image{}, fmt.Errorf("assemble image %s: %w", reference, err)
 	}
 	defer os.RemoveAll(dir)
 	if err := fill(dir); err != nil {
-		return Image{}, fmt.Errorf("carry %s: %w", reference, err)
+		return Image{}, fmt.Errorf("assemble image %s: %w", reference, err)
 	}
 	if err := os.Rename(dir, image.Dir); err != nil {
-		if _, there := os.Stat(filepath.Join(image.Dir, "index.json")); there == nil {
+		if _, statErr := os.Stat(filepath.Join(image.Dir, "index.json")); statErr == nil {
 			return image, nil // another process was faster
 		}
-		return Image{}, fmt.Errorf("carry %s: %w", reference, err)
+		return Image{}, fmt.Errorf("assemble image %s: %w", reference, err)
 	}
 	return image, nil
 }
 
-// packages is the state of the machine's packages, as a key.
-func packages(ctx context.Context) (string, error) {
-	return output(ctx, "dpkg-query", "-W", "-f", "${Package} ${Version} ${Architecture}\n")
+// installedPackagesKey returns the list of installed Debian packages and versions, for use as a cache key.
+func installedPackagesKey(ctx context.Context) (string, error) {
+	return commandOutput(ctx, "dpkg-query", "-W", "-f", "${Package} ${Version} ${Architecture}\n")
 }
 
-func output(ctx context.Context, name string, args ...string) (string, error) {
-	return outputIn(ctx, "", name, args...)
+func commandOutput(ctx context.Context, name string, args ...string) (string, error) {
+	return commandOutputIn(ctx, "", name, args...)
 }
 
-func outputIn(ctx context.Context, dir, name string, args ...string) (string, error) {
+func commandOutputIn(ctx context.Context, dir, name string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, name, args...)
 	cmd.Dir, cmd.Env = dir, append(os.Environ(), "LC_ALL=C")
-	return said(cmd)
+	return runCommand(cmd)
 }
 
-// said runs a command and gives what it printed.
-func said(cmd *exec.Cmd) (string, error) {
+// runCommand runs cmd and returns its standard output. An error includes its standard error.
+func runCommand(cmd *exec.Cmd) (string, error) {
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()

@@ -25,7 +25,7 @@ import (
 
 func TestMain(m *testing.M) { testenv.Run(m, registrytest.Leaks()) }
 
-// docker runs the engine's command line and gives what it prints.
+// docker runs the docker CLI against the test engine and returns its output.
 func docker(t *testing.T, args ...string) string {
 	t.Helper()
 	out, err := dockerTry(t, args...)
@@ -37,13 +37,14 @@ func docker(t *testing.T, args ...string) string {
 
 func dockerTry(t *testing.T, args ...string) (string, error) {
 	t.Helper()
-	// Not the test's context: what a test made is removed when that has ended.
+	// Do not use t.Context: cleanup functions call this after it is cancelled.
 	out, err := exec.Command("docker", append([]string{"-H", testenv.Engine(t)}, args...)...).CombinedOutput()
 	return string(out), err
 }
 
-// pulled carries an image in, and has the engine pull it as a node does.
-func pulled(t *testing.T, image carried.Image) string {
+// pushAndPull pushes an image to a test registry, pulls it through the proxy as a node does, and returns its
+// reference.
+func pushAndPull(t *testing.T, image carried.Image) string {
 	t.Helper()
 	store := registrytest.Start(t)
 	pushed, err := store.Client(t).PushLayout(t.Context(), image.Dir, image.Reference)
@@ -52,7 +53,7 @@ func pulled(t *testing.T, image carried.Image) string {
 	}
 	mirrored, err := store.Client(t).Mirror(t.Context(), image.Reference, []string{"linux/amd64"}, "modules/test/server")
 	if err != nil || mirrored.Digest != pushed.Digest {
-		t.Fatalf("mirrored %+v, carried %+v: %v", mirrored, pushed, err)
+		t.Fatalf("mirrored image = %+v, want %+v: %v", mirrored, pushed, err)
 	}
 	proxy, err := registry.NewProxy("127.0.0.1:0", nil)
 	if err != nil {
@@ -73,8 +74,8 @@ func pulled(t *testing.T, image carried.Image) string {
 	return reference
 }
 
-// run starts a container that ends with the test.
-func run(t *testing.T, args ...string) string {
+// startContainer starts a container that is removed when the test ends.
+func startContainer(t *testing.T, args ...string) string {
 	t.Helper()
 	id := docker(t, append([]string{"run", "-d"}, args...)...)
 	t.Cleanup(func() {
@@ -87,7 +88,7 @@ func run(t *testing.T, args ...string) string {
 	return id
 }
 
-func eventually(t *testing.T, what string, f func() error) {
+func eventually(t *testing.T, description string, f func() error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -98,13 +99,13 @@ func eventually(t *testing.T, what string, f func() error) {
 		}
 		select {
 		case <-ctx.Done():
-			t.Fatalf("%s: %v", what, err)
+			t.Fatalf("%s: %v", description, err)
 		case <-time.After(100 * time.Millisecond):
 		}
 	}
 }
 
-func TestTheSameFilesGiveTheSameImage(t *testing.T) {
+func TestImageIsReproducibleAndCached(t *testing.T) {
 	t.Parallel()
 	first, err := carried.Busybox(t.Context(), t.TempDir())
 	if err != nil {
@@ -114,17 +115,17 @@ func TestTheSameFilesGiveTheSameImage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	a, b := content(t, first.Dir), content(t, second.Dir)
+	a, b := describeLayout(t, first.Dir), describeLayout(t, second.Dir)
 	if a != b || !strings.Contains(a, "index.json") {
-		t.Errorf("two layouts of one machine:\n%s\n%s", a, b)
+		t.Errorf("layouts differ or lack index.json:\n%s\n%s", a, b)
 	}
 	again, err := carried.Busybox(t.Context(), filepath.Dir(first.Dir))
 	if err != nil || again != first {
-		t.Errorf("from the cache: %+v, %v", again, err)
+		t.Errorf("cached image = %+v, %v; want the first image", again, err)
 	}
 }
 
-func content(t *testing.T, dir string) string {
+func describeLayout(t *testing.T, dir string) string {
 	t.Helper()
 	var all bytes.Buffer
 	err := filepath.WalkDir(dir, func(name string, d fs.DirEntry, err error) error {
@@ -150,8 +151,8 @@ func TestBusyboxRunsItsTools(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := docker(t, "run", "--rm", "--network", "none", pulled(t, image), "sh", "-c", "echo hello | tr a-z A-Z"); got != "HELLO" {
-		t.Errorf("got %q", got)
+	if got := docker(t, "run", "--rm", "--network", "none", pushAndPull(t, image), "sh", "-c", "echo hello | tr a-z A-Z"); got != "HELLO" {
+		t.Errorf("output = %q, want HELLO", got)
 	}
 }
 
@@ -161,7 +162,7 @@ func TestToolchainHasShellGitAndCgo(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	reference := pulled(t, image)
+	reference := pushAndPull(t, image)
 	id := docker(t, "create", "--network", "none", "-w", "/src", reference, "sh", "-c", "git init -q && GOCACHE=/cache/build go run -trimpath -ldflags=-extldflags=-static main.go")
 	t.Cleanup(func() { _, _ = dockerTry(t, "rm", "-f", id) })
 	dir := t.TempDir()
@@ -172,12 +173,12 @@ func TestToolchainHasShellGitAndCgo(t *testing.T) {
 	docker(t, "cp", dir+"/.", id+":/src")
 	want := "go" + image.Reference[strings.LastIndex(image.Reference, ":")+1:]
 	if got := docker(t, "start", "-a", id); !strings.HasPrefix(got, want) {
-		t.Errorf("it says %q, want %q", got, want)
+		t.Errorf("output = %q, want %q", got, want)
 	}
 }
 
-// A program that needs much of the standard library compiles nothing but itself.
-func TestTheToolchainHasTheStandardLibraryCompiled(t *testing.T) {
+// Building a program that imports net/http must compile only the program's own package.
+func TestToolchainHasPrecompiledStdlib(t *testing.T) {
 	t.Parallel()
 	image, err := carried.Toolchain(t.Context(), t.TempDir())
 	if err != nil {
@@ -193,27 +194,27 @@ func TestTheToolchainHasTheStandardLibraryCompiled(t *testing.T) {
 	}
 	volume := fmt.Sprintf("carried-cache-%d", os.Getpid())
 	id := docker(t, "create", "--network", "none", "-w", "/src", "-v", volume+":"+cache, "-e", "GOCACHE="+cache, "-e", "GOFLAGS=-mod=readonly", "-e", "CGO_ENABLED=0",
-		pulled(t, image), "go", "build", "-v", "-trimpath", "-buildvcs=false", "-o", "/dev/null", ".")
+		pushAndPull(t, image), "go", "build", "-v", "-trimpath", "-buildvcs=false", "-o", "/dev/null", ".")
 	t.Cleanup(func() { _, _ = dockerTry(t, "rm", "-f", id); _, _ = dockerTry(t, "volume", "rm", volume) })
 	docker(t, "cp", dir+"/.", id+":/src")
 	if got := docker(t, "start", "-a", id); got != "example.com/server" {
-		t.Errorf("it compiled\n%s", got)
+		t.Errorf("want only the main package to be compiled, got:\n%s", got)
 	}
 }
 
-func TestPostgresTakesTheEnvironmentOfThePublicImage(t *testing.T) {
+func TestPostgresSupportsOfficialImageVariables(t *testing.T) {
 	t.Parallel()
 	image, err := carried.Postgres(t.Context(), t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
-	reference := pulled(t, image)
+	reference := pushAndPull(t, image)
 	password := hex.EncodeToString([]byte(rand.Text()))
 	secrets, data := t.TempDir(), t.TempDir()
 	if err := os.WriteFile(filepath.Join(secrets, "superuser"), []byte(password), 0o400); err != nil {
 		t.Fatal(err)
 	}
-	id := run(t, "-p", "127.0.0.1::5432", "-v", secrets+":/secrets:ro", "-v", data+":/var/lib/postgresql/data",
+	id := startContainer(t, "-p", "127.0.0.1::5432", "-v", secrets+":/secrets:ro", "-v", data+":/var/lib/postgresql/data",
 		"-e", "POSTGRES_PASSWORD_FILE=/secrets/superuser", "-e", "POSTGRES_USER=boss", "-e", "POSTGRES_DB=shop", reference, "postgres", "-c", "max_connections=23")
 	connect := func(user, password, database string) (*pgx.Conn, error) {
 		address, err := dockerTry(t, "port", id, "5432/tcp")
@@ -238,15 +239,15 @@ func TestPostgresTakesTheEnvironmentOfThePublicImage(t *testing.T) {
 	}
 	var connections int
 	if err := first.QueryRow(t.Context(), "SELECT current_setting('max_connections')::int").Scan(&connections); err != nil || connections != 23 {
-		t.Errorf("max_connections is %d, %v: the command's own -c was not passed on", connections, err)
+		t.Errorf("max_connections = %d, %v; want 23 from the -c argument", connections, err)
 	}
 	_ = first.Close(t.Context())
 	if conn, err := connect("boss", "wrong", "shop"); err == nil {
 		_ = conn.Close(t.Context())
-		t.Error("a wrong password was taken")
+		t.Error("a wrong password was accepted")
 	}
 	if got := docker(t, "exec", id, "sh", "-c", "stat -c %u /proc/1; tr -d '\\0' </proc/1/comm"); !strings.HasPrefix(got, "999\npostgres") {
-		t.Errorf("process 1 is %q", got)
+		t.Errorf("process 1 = %q, want postgres running as user 999", got)
 	}
 	docker(t, "restart", "-t", "30", id)
 	eventually(t, "second start", try)
@@ -257,17 +258,17 @@ func TestPostgresTakesTheEnvironmentOfThePublicImage(t *testing.T) {
 	defer conn.Close(t.Context())
 	var n int
 	if err := conn.QueryRow(t.Context(), "SELECT count(*) FROM kept").Scan(&n); err != nil || n != 2 {
-		t.Errorf("%d rows after a restart, error %v", n, err)
+		t.Errorf("rows after a restart = %d, %v; want 2", n, err)
 	}
 }
 
-func TestTheBrokerTakesTheEnvironmentOfThePublicImage(t *testing.T) {
+func TestBrokerSupportsOfficialImageVariables(t *testing.T) {
 	t.Parallel()
 	image, err := carried.Broker(t.Context(), t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
-	id := run(t, "-e", "RABBITMQ_DEFAULT_USER=boss", "-e", "RABBITMQ_DEFAULT_PASS=secret", "-e", "RABBITMQ_NODENAME=mesh@localhost", pulled(t, image))
+	id := startContainer(t, "-e", "RABBITMQ_DEFAULT_USER=boss", "-e", "RABBITMQ_DEFAULT_PASS=secret", "-e", "RABBITMQ_NODENAME=mesh@localhost", pushAndPull(t, image))
 	eventually(t, "start", func() error {
 		out, err := dockerTry(t, "exec", id, "wget", "-q", "-O-", "http://boss:secret@127.0.0.1:15672/api/whoami")
 		if err != nil || !strings.Contains(out, `"administrator"`) {
@@ -277,17 +278,17 @@ func TestTheBrokerTakesTheEnvironmentOfThePublicImage(t *testing.T) {
 	})
 }
 
-// That it serves, the registry's module shows; here, that nothing beside the program is needed.
-func TestTheRegistryIsItsProgram(t *testing.T) {
+// This checks only that the binary needs no other files. The registry module's tests cover serving.
+func TestRegistryImageRuns(t *testing.T) {
 	t.Parallel()
 	image, err := carried.Registry(testenv.Program(t, "../../cmd/mesh-registry"))(t.Context(), t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
-	if out := docker(t, "run", "--rm", "--read-only", pulled(t, image), "--help"); !strings.Contains(out, "--token-key") {
-		t.Errorf("it says %q", out)
+	if out := docker(t, "run", "--rm", "--read-only", pushAndPull(t, image), "--help"); !strings.Contains(out, "--token-key") {
+		t.Errorf("help output = %q, want it to mention --token-key", out)
 	}
 	if _, err := carried.Registry(filepath.Join(t.TempDir(), "none"))(t.Context(), t.TempDir()); err == nil {
-		t.Error("an image of no program")
+		t.Error("Registry succeeded for a missing binary")
 	}
 }

@@ -17,51 +17,51 @@ var (
 		`/git-(daemon|shell|imap-send|http-(backend|fetch|push)|sh-i18n--envsubst)$`)
 )
 
-// debianPackages adds those of the named packages that are installed, with their dependencies.
-func (t tree) debianPackages(ctx context.Context, names ...string) error {
+// addDebianPackages adds those of the named packages that are installed, with their dependencies.
+func (t tree) addDebianPackages(ctx context.Context, names ...string) error {
 	all, err := withDependencies(ctx, names)
 	if err != nil || len(all) == 0 {
 		return err
 	}
-	list, err := output(ctx, "dpkg-query", append([]string{"-L"}, all...)...)
+	list, err := commandOutput(ctx, "dpkg-query", append([]string{"-L"}, all...)...)
 	if err != nil {
 		return err
 	}
 	for name := range strings.SplitSeq(list, "\n") {
-		if err := t.packageFile(name); err != nil {
+		if err := t.addPackageFile(name); err != nil {
 			return err
 		}
 	}
 	// Debian creates these links through update-alternatives, so no package lists them.
 	for link, program := range map[string]string{"cc": "gcc", "c++": "g++"} {
 		if _, ok := t["usr/bin/"+program]; ok {
-			t.link("usr/bin/"+link, program)
+			t.addLink("usr/bin/"+link, program)
 		}
 	}
 	return nil
 }
 
-func (t tree) packageFile(name string) error {
+func (t tree) addPackageFile(name string) error {
 	info, _ := os.Lstat(name) // dpkg also lists files that it was configured not to install
-	_, added := t[merged(name)]
+	_, added := t[mergedUsrPath(name)]
 	if info == nil || added || info.IsDir() || unneededFile.MatchString(name) {
 		return nil
 	}
 	if info.Mode()&fs.ModeSymlink == 0 {
-		return t.machine(name)
+		return t.addLocalFile(name)
 	}
 	to, err := os.Readlink(name)
-	t.link(merged(name), to)
+	t.addLink(mergedUsrPath(name), to)
 	return err
 }
 
 // withDependencies returns the installed packages among names and everything that they depend on.
 func withDependencies(ctx context.Context, names []string) ([]string, error) {
-	native, err := output(ctx, "dpkg", "--print-architecture")
+	native, err := commandOutput(ctx, "dpkg", "--print-architecture")
 	if err != nil {
 		return nil, err
 	}
-	list, err := output(ctx, "dpkg-query", "-W", "-f", "${db:Status-Status}\t${Package}\t${Architecture}\t${Depends},${Pre-Depends}\n")
+	list, err := commandOutput(ctx, "dpkg-query", "-W", "-f", "${db:Status-Status}\t${Package}\t${Architecture}\t${Depends},${Pre-Depends}\n")
 	if err != nil {
 		return nil, err
 	}

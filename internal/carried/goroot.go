@@ -14,9 +14,9 @@ import (
 
 const imageGoRoot = "usr/local/go"
 
-// goRoot adds a file or directory of a Go installation, without what only Go's own tests need. It follows
+// addGoRoot adds a file or directory of a Go installation, without what only Go's own tests need. It follows
 // symbolic links: in Debian's packages, src, lib and pkg/include are links that lead out of GOROOT.
-func (t tree) goRoot(root, relative string) error {
+func (t tree) addGoRoot(root, relative string) error {
 	switch relative {
 	case "api", "doc", "test", "misc", "pkg/obj":
 		return nil
@@ -29,7 +29,7 @@ func (t tree) goRoot(root, relative string) error {
 	case err != nil:
 		return err
 	case !info.IsDir():
-		t.file(path.Join(imageGoRoot, relative), name, imageMode(info))
+		t.addFile(path.Join(imageGoRoot, relative), name, imageMode(info))
 		return nil
 	}
 	entries, err := os.ReadDir(name)
@@ -37,7 +37,7 @@ func (t tree) goRoot(root, relative string) error {
 		return err
 	}
 	for _, entry := range entries {
-		if err := t.goRoot(root, path.Join(relative, entry.Name())); err != nil {
+		if err := t.addGoRoot(root, path.Join(relative, entry.Name())); err != nil {
 			return err
 		}
 	}
@@ -68,7 +68,7 @@ func (t tree) checkGo(ctx context.Context) error {
 	build := exec.CommandContext(ctx, filepath.Join(root, "bin", "go"), "build", "-trimpath", "-o", "program", "main.go")
 	build.Dir = dir
 	build.Env = append(os.Environ(), "GOROOT="+root, "GOTOOLCHAIN=local", "GO111MODULE=off", "GOFLAGS=", "CGO_ENABLED=0")
-	if _, err := said(build); err != nil {
+	if _, err := runCommand(build); err != nil {
 		return fmt.Errorf("the image's Go toolchain cannot compile a program; reinstall Go: %w", err)
 	}
 	return nil

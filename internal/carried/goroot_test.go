@@ -9,7 +9,7 @@ import (
 
 func TestGoRootFollowsLinksThatLeaveIt(t *testing.T) {
 	t.Parallel()
-	actual, err := output(t.Context(), "go", "env", "GOROOT")
+	actual, err := commandOutput(t.Context(), "go", "env", "GOROOT")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -21,7 +21,7 @@ func TestGoRootFollowsLinksThatLeaveIt(t *testing.T) {
 			}
 		}
 		image := tree{}
-		if err := image.goRoot(root, "."); err != nil {
+		if err := image.addGoRoot(root, "."); err != nil {
 			t.Fatal(err)
 		}
 		return image.checkGo(t.Context())

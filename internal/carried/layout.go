@@ -20,42 +20,45 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/types"
 )
 
-// tree is the content of a layer, by slash path without a leading slash.
+// tree is the content of an image layer. Keys are slash-separated paths without a leading slash.
 type tree map[string]entry
 
+// entry is a file, symbolic link or directory. It is a directory if from, text and link are all unset.
 type entry struct {
-	from string // a file of the machine, or
-	text []byte // its content, or
-	link string // where a symbolic link points; none of them is a directory
+	from string // path of a local file to copy
+	text []byte // literal file content
+	link string // target of a symbolic link
 	mode int64
 }
 
-func (t tree) file(name, from string, mode int64) { t[clean(name)] = entry{from: from, mode: mode} }
-
-func (t tree) text(name, text string, mode int64) {
-	t[clean(name)] = entry{text: []byte(text), mode: mode}
+func (t tree) addFile(name, from string, mode int64) {
+	t[cleanPath(name)] = entry{from: from, mode: mode}
 }
-func (t tree) link(name, to string)        { t[clean(name)] = entry{link: to, mode: 0o777} }
-func (t tree) dir(name string, mode int64) { t[clean(name)] = entry{mode: mode} }
-func clean(name string) string             { return strings.Trim(path.Clean("/"+name), "/") }
-func (e entry) isDir() bool                { return e.from == "" && e.text == nil && e.link == "" }
 
-// machine adds a file of the machine under its own path, links followed and execution kept.
-func (t tree) machine(name string) error {
+func (t tree) addText(name, addText string, mode int64) {
+	t[cleanPath(name)] = entry{text: []byte(addText), mode: mode}
+}
+func (t tree) addLink(name, to string)        { t[cleanPath(name)] = entry{link: to, mode: 0o777} }
+func (t tree) addDir(name string, mode int64) { t[cleanPath(name)] = entry{mode: mode} }
+func cleanPath(name string) string            { return strings.Trim(path.Clean("/"+name), "/") }
+func (e entry) isDir() bool                   { return e.from == "" && e.text == nil && e.link == "" }
+
+// addLocalFile adds a local file at the same path. It follows links and preserves the executable bit.
+func (t tree) addLocalFile(name string) error {
 	info, err := os.Stat(name)
 	if err != nil {
 		return err
 	}
 	if !info.Mode().IsRegular() {
-		return fmt.Errorf("%s is no file", name)
+		return fmt.Errorf("%s is not a regular file", name)
 	}
-	t.file(merged(name), name, imageMode(info))
+	t.addFile(mergedUsrPath(name), name, imageMode(info))
 	return nil
 }
 
-// merged returns the path of a machine's file in an image, where bin, lib, lib64 and sbin are links into usr.
-func merged(name string) string {
-	at := clean(name)
+// mergedUsrPath returns the path of a machine's file in an image, where bin, lib, lib64 and sbin are links into usr.
+func mergedUsrPath(name string) string {
+	at := cleanPath(name)
 	for _, dir := range []string{"bin/", "lib/", "lib64/", "sbin/"} {
 		if strings.HasPrefix(at, dir) {
 			return "usr/" + at
@@ -71,27 +74,27 @@ func imageMode(info os.FileInfo) int64 {
 	return 0o644
 }
 
-// base is what every image has: the links of a merged system, and accounts.
-func base(accounts ...string) tree {
+// newBaseTree returns the files that the images share: the merged-/usr links and the user accounts.
+func newBaseTree(accounts ...string) tree {
 	t := tree{}
 	for _, dir := range []string{"bin", "lib", "lib64", "sbin"} {
-		t.dir("usr/"+dir, 0o755)
-		t.link(dir, "usr/"+dir)
+		t.addDir("usr/"+dir, 0o755)
+		t.addLink(dir, "usr/"+dir)
 	}
 	passwd, group := "root:x:0:0:root:/root:/bin/sh\n", "root:x:0:\n"
 	for _, account := range accounts {
 		passwd += account + ":x:999:999:" + account + ":/var/lib/" + account + ":/bin/sh\n"
 		group += account + ":x:999:\n"
 	}
-	t.text("etc/passwd", passwd+"nobody:x:65534:65534:nobody:/:/bin/false\n", 0o644)
-	t.text("etc/group", group+"nogroup:x:65534:\n", 0o644)
-	t.dir("root", 0o700)
-	t.dir("tmp", 0o1777)
+	t.addText("etc/passwd", passwd+"nobody:x:65534:65534:nobody:/:/bin/false\n", 0o644)
+	t.addText("etc/group", group+"nogroup:x:65534:\n", 0o644)
+	t.addDir("root", 0o700)
+	t.addDir("tmp", 0o1777)
 	return t
 }
 
-// write makes the layout of an image with one layer.
-func write(dir string, t tree, config v1.Config) error {
+// writeImageLayout writes a single-layer image to dir as an OCI layout.
+func writeImageLayout(dir string, t tree, config v1.Config) error {
 	layer, err := writeLayer(dir, t)
 	if err != nil {
 		return err
@@ -148,12 +151,12 @@ func writeLayer(dir string, t tree) (v1.Descriptor, error) {
 	})
 }
 
-// withParents adds the directories that nobody named.
+// withParents adds any missing parent directories and returns t.
 func (t tree) withParents() tree {
 	for name := range maps.Clone(t) {
 		for parent := path.Dir(name); parent != "."; parent = path.Dir(parent) {
 			if _, ok := t[parent]; !ok {
-				t.dir(parent, 0o755)
+				t.addDir(parent, 0o755)
 			}
 		}
 	}

@@ -15,9 +15,9 @@ import (
 	"github.com/mesh-control/mesh/internal/foundation"
 )
 
-// directory adds what stands below a directory of the machine, without what skip names. It
-// gives the programs and libraries found, whose own libraries somebody has to add.
-func (t tree) directory(root string, skip func(base string) bool) ([]string, error) {
+// addLocalDir recursively adds a local directory at the same path, omitting base names that skip matches. It
+// returns the ELF files that it found, which the caller should pass to addSharedLibraries.
+func (t tree) addLocalDir(root string, skip func(base string) bool) ([]string, error) {
 	var programs []string
 	err := filepath.WalkDir(root, func(name string, d fs.DirEntry, err error) error {
 		switch {
@@ -29,20 +29,20 @@ func (t tree) directory(root string, skip func(base string) bool) ([]string, err
 			return nil
 		case d.Type()&fs.ModeSymlink != 0 && isDirectory(name):
 			to, err := os.Readlink(name)
-			t.link(name, to)
+			t.addLink(name, to)
 			return err
 		}
 		if isProgram(name) {
 			programs = append(programs, name)
 		}
-		return t.machine(name)
+		return t.addLocalFile(name)
 	})
 	return programs, err
 }
 
-// copied adds the files below a directory of the machine at another place, without what skip
-// names by its slash path below root. Links that stay inside are kept, other ones left out.
-func (t tree) copied(root, at string, skip func(relative string) bool) error {
+// copyLocalDir adds the files under root at dest, omitting relative paths that skip matches and links that
+// point outside root.
+func (t tree) copyLocalDir(root, dest string, skip func(relative string) bool) error {
 	return filepath.WalkDir(root, func(name string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
@@ -51,7 +51,7 @@ func (t tree) copied(root, at string, skip func(relative string) bool) error {
 		if err != nil {
 			return err
 		}
-		target := path.Join(at, filepath.ToSlash(relative))
+		target := path.Join(dest, filepath.ToSlash(relative))
 		switch {
 		case skip(filepath.ToSlash(relative)) && d.IsDir():
 			return fs.SkipDir
@@ -60,7 +60,7 @@ func (t tree) copied(root, at string, skip func(relative string) bool) error {
 		case d.Type()&fs.ModeSymlink != 0:
 			to, err := os.Readlink(name)
 			if err == nil && filepath.IsLocal(filepath.Join(filepath.Dir(relative), to)) {
-				t.link(target, to)
+				t.addLink(target, to)
 			}
 			return err
 		case !d.Type().IsRegular():
@@ -70,17 +70,17 @@ func (t tree) copied(root, at string, skip func(relative string) bool) error {
 		if err != nil {
 			return err
 		}
-		t.file(target, name, imageMode(info))
+		t.addFile(target, name, imageMode(info))
 		return nil
 	})
 }
 
-// certificates adds the machine's trusted ones, if it has any.
-func (t tree) certificates() error {
+// addCACertificates adds the machine's CA bundle, if it has one.
+func (t tree) addCACertificates() error {
 	const bundle = "/etc/ssl/certs/ca-certificates.crt"
 	text, err := os.ReadFile(bundle)
 	if err == nil {
-		t.text(bundle, string(text), 0o644)
+		t.addText(bundle, string(text), 0o644)
 	}
 	if os.IsNotExist(err) {
 		return nil
@@ -104,9 +104,9 @@ func isProgram(name string) bool {
 
 var lddLine = regexp.MustCompile(`(?m)^\s+(?:\S+ => )?(/\S+) \(0x`)
 
-// libraries adds every library that the programs load when they start.
-func (t tree) libraries(ctx context.Context, programs []string) error {
-	out, err := output(ctx, "ldd", programs...)
+// addSharedLibraries adds the shared libraries that ldd lists for the programs.
+func (t tree) addSharedLibraries(ctx context.Context, programs []string) error {
+	out, err := commandOutput(ctx, "ldd", programs...)
 	if err != nil {
 		return err
 	}
@@ -114,15 +114,15 @@ func (t tree) libraries(ctx context.Context, programs []string) error {
 		return fmt.Errorf("a library is missing on this machine: %.200s", missing)
 	}
 	for _, match := range lddLine.FindAllStringSubmatch(out, -1) {
-		if err := t.machine(match[1]); err != nil {
+		if err := t.addLocalFile(match[1]); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// installed says what to do when a file that a package brings is not there.
-func installed(file, packageName string) error {
+// checkInstalled returns an error with an installation hint if the package's file does not exist.
+func checkInstalled(file, packageName string) error {
 	if _, err := os.Stat(file); err != nil {
 		return fmt.Errorf("%s is not installed; apt-get install %s", packageName, packageName)
 	}
@@ -148,4 +148,4 @@ func CheckPackages(withBroker bool) error {
 	return nil
 }
 
-func nothing(string) bool { return false }
+func skipNone(string) bool { return false }

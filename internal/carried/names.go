@@ -24,7 +24,7 @@ func (i Image) LocalName() string {
 	return localHost + "/" + path.Base(i.Reference)
 }
 
-// InstalledName returns the name by which Mesh's own modules refer to the image, or "" if it is no server.
+// InstalledName returns the name by which Mesh's own modules refer to a server image, or "" for other images.
 func (i Image) InstalledName() string {
 	if i.Reference == RegistryReference {
 		return InstalledRegistry
@@ -37,7 +37,7 @@ func (i Image) InstalledName() string {
 	return ""
 }
 
-// Language returns the language that the image compiles, or "" if it is no toolchain.
+// Language returns the language of a toolchain image, or "" for other images.
 func (i Image) Language() string {
 	repository, _, _ := strings.Cut(i.Reference, ":")
 	return map[string]string{ToolchainReference: "go", NodeReference: "node", RustReference: "rust", PythonReference: "python"}[repository]

@@ -11,66 +11,64 @@ import (
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 )
 
-// NodeReference is the public image that [Node] stands for, without its tag, which is the
-// major version.
+// NodeReference is the public repository that [Node] replaces. The tag is the major version.
 const NodeReference = "docker.io/library/node"
 
-// Node is the Node that this machine's `node` is, with its npm and the shell npm runs
-// scripts in.
+// Node assembles an image from the `node` in PATH, with npm and a shell for npm scripts.
 func Node(ctx context.Context, cache string) (Image, error) {
-	out, err := output(ctx, "node", "-p", "process.execPath + ' ' + process.versions.node")
+	out, err := commandOutput(ctx, "node", "-p", "process.execPath + ' ' + process.versions.node")
 	if err != nil {
-		return Image{}, fmt.Errorf("carry Node: %w; apt-get install nodejs npm", err)
+		return Image{}, fmt.Errorf("assemble image for Node: %w; apt-get install nodejs npm", err)
 	}
 	program, version, _ := strings.Cut(strings.TrimSpace(out), " ")
 	major, _, _ := strings.Cut(version, ".")
 	reference := NodeReference + ":" + major
 	npm, err := findNPM(program)
 	if err != nil {
-		return Image{}, fmt.Errorf("carry %s: %w", reference, err)
+		return Image{}, fmt.Errorf("assemble image %s: %w", reference, err)
 	}
-	about, err := os.ReadFile(filepath.Join(npm, "package.json"))
+	npmManifest, err := os.ReadFile(filepath.Join(npm, "package.json"))
 	if err != nil {
-		return Image{}, fmt.Errorf("carry %s: %w", reference, err)
+		return Image{}, fmt.Errorf("assemble image %s: %w", reference, err)
 	}
-	key, err := packages(ctx)
+	key, err := installedPackagesKey(ctx)
 	if err != nil {
-		return Image{}, fmt.Errorf("carry %s: %w", reference, err)
+		return Image{}, fmt.Errorf("assemble image %s: %w", reference, err)
 	}
 	shell, err := findBusybox()
 	if err != nil {
-		return Image{}, fmt.Errorf("carry %s: %w", reference, err)
+		return Image{}, fmt.Errorf("assemble image %s: %w", reference, err)
 	}
-	return cached(cache, "node", key+program+version+string(about), reference, func(dir string) error {
-		t := base()
-		if err := t.addOnTools(ctx, program); err != nil {
+	return cachedImage(cache, "node", key+program+version+string(npmManifest), reference, func(dir string) error {
+		t := newBaseTree()
+		if err := t.addNodeGypTools(ctx, program); err != nil {
 			return err
 		}
-		if err := t.busybox(ctx, shell); err != nil {
+		if err := t.addBusybox(ctx, shell); err != nil {
 			return err
 		}
-		t.file("usr/local/bin/node", program, 0o755)
-		if err := t.libraries(ctx, []string{program}); err != nil {
+		t.addFile("usr/local/bin/node", program, 0o755)
+		if err := t.addSharedLibraries(ctx, []string{program}); err != nil {
 			return err
 		}
-		if err := t.copied(npm, "usr/local/lib/node_modules/npm", func(name string) bool {
+		if err := t.copyLocalDir(npm, "usr/local/lib/node_modules/npm", func(name string) bool {
 			return name == "docs" || name == "man" || name == ".npmrc"
 		}); err != nil {
 			return err
 		}
-		t.link("usr/local/bin/npm", "../lib/node_modules/npm/bin/npm-cli.js")
-		t.link("usr/local/bin/npx", "../lib/node_modules/npm/bin/npx-cli.js")
-		if err := t.certificates(); err != nil {
+		t.addLink("usr/local/bin/npm", "../lib/node_modules/npm/bin/npm-cli.js")
+		t.addLink("usr/local/bin/npx", "../lib/node_modules/npm/bin/npx-cli.js")
+		if err := t.addCACertificates(); err != nil {
 			return err
 		}
-		return write(dir, t, v1.Config{
+		return writeImageLayout(dir, t, v1.Config{
 			Env: []string{"PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}, Cmd: []string{"node"},
 		})
 	})
 }
 
-// addOnTools adds what node-gyp needs to compile native add-ons, if the machine has Node's headers.
-func (t tree) addOnTools(ctx context.Context, node string) error {
+// addNodeGypTools adds what node-gyp needs to compile native add-ons, if the machine has Node's headers.
+func (t tree) addNodeGypTools(ctx context.Context, node string) error {
 	headers := filepath.Join(filepath.Dir(node), "../include/node")
 	if !isDirectory(headers) {
 		return nil
@@ -78,13 +76,13 @@ func (t tree) addOnTools(ctx context.Context, node string) error {
 	otherSystems := func(name string) bool {
 		return filepath.Dir(name) == "openssl/archs" && !strings.HasPrefix(filepath.Base(name), "linux-")
 	}
-	if err := t.copied(headers, "usr/local/include/node", otherSystems); err != nil {
+	if err := t.copyLocalDir(headers, "usr/local/include/node", otherSystems); err != nil {
 		return err
 	}
-	return t.debianPackages(ctx, "g++", "make", "python3")
+	return t.addDebianPackages(ctx, "g++", "make", "python3")
 }
 
-// findNPM gives npm's directory: where Node's own distribution has it, or Debian's package.
+// findNPM returns npm's directory in the official Node distribution or in Debian's package.
 func findNPM(node string) (string, error) {
 	for _, dir := range []string{filepath.Join(filepath.Dir(node), "../lib/node_modules/npm"), "/usr/share/nodejs/npm"} {
 		if _, err := os.Stat(filepath.Join(dir, "bin/npm-cli.js")); err == nil {

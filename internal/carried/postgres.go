@@ -20,24 +20,24 @@ const PostgresReference = postgresRepository + ":15"
 //go:embed postgres-entrypoint.sh
 var postgresEntrypoint string
 
-// Postgres is the newest PostgreSQL among the machine's packages, tagged with its major version: its files, the
-// libraries they load, and busybox for the entrypoint. Just-in-time compilation is left out, which saves 100 MB.
+// Postgres assembles an image from the newest installed PostgreSQL package, tagged with its major version. It
+// includes the shared libraries, and busybox for the entrypoint. JIT support is omitted to save 100 MB.
 func Postgres(ctx context.Context, cache string) (Image, error) {
 	bin, err := foundation.PostgresBin()
 	if err != nil {
-		return Image{}, fmt.Errorf("carry PostgreSQL: %w", err)
+		return Image{}, fmt.Errorf("assemble image for PostgreSQL: %w", err)
 	}
 	major := filepath.Base(filepath.Dir(bin))
-	key, err := packages(ctx)
+	key, err := installedPackagesKey(ctx)
 	if err != nil {
-		return Image{}, fmt.Errorf("carry PostgreSQL: %w", err)
+		return Image{}, fmt.Errorf("assemble image for PostgreSQL: %w", err)
 	}
-	return cached(cache, "postgres", key+postgresEntrypoint, postgresRepository+":"+major, func(dir string) error {
+	return cachedImage(cache, "postgres", key+postgresEntrypoint, postgresRepository+":"+major, func(dir string) error {
 		t, err := postgresTree(ctx, major)
 		if err != nil {
 			return err
 		}
-		return write(dir, t, v1.Config{
+		return writeImageLayout(dir, t, v1.Config{
 			Env: []string{
 				"PATH=" + bin + ":/usr/sbin:/usr/bin:/sbin:/bin", "LANG=C.UTF-8",
 				"PG_MAJOR=" + major, "PGDATA=/var/lib/postgresql/data",
@@ -50,10 +50,10 @@ func Postgres(ctx context.Context, cache string) (Image, error) {
 }
 
 func postgresTree(ctx context.Context, major string) (tree, error) {
-	t := base("postgres")
+	t := newBaseTree("postgres")
 	var programs []string
 	for _, root := range []string{"/usr/lib/postgresql/" + major, "/usr/share/postgresql/" + major, "/usr/share/zoneinfo", "/usr/lib/locale/C.utf8"} {
-		found, err := t.directory(root, func(base string) bool {
+		found, err := t.addLocalDir(root, func(base string) bool {
 			switch base {
 			case "bitcode", "pgxs", "man", "posix", "right":
 				return true
@@ -65,11 +65,11 @@ func postgresTree(ctx context.Context, major string) (tree, error) {
 		}
 		programs = append(programs, found...)
 	}
-	if err := t.libraries(ctx, programs); err != nil {
+	if err := t.addSharedLibraries(ctx, programs); err != nil {
 		return nil, err
 	}
-	t.dir("var/lib/postgresql", 0o755)
-	t.dir("var/run/postgresql", 0o1777)
-	t.text("usr/bin/docker-entrypoint.sh", postgresEntrypoint, 0o755)
-	return t, t.shell(ctx)
+	t.addDir("var/lib/postgresql", 0o755)
+	t.addDir("var/run/postgresql", 0o1777)
+	t.addText("usr/bin/docker-entrypoint.sh", postgresEntrypoint, 0o755)
+	return t, t.addShell(ctx)
 }

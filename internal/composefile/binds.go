@@ -24,21 +24,21 @@ func (c *container) importBind(ctx context.Context, v types.ServiceVolumeConfig,
 	relative, inside := c.inModule(source)
 	switch persistent := c.persistentParent(source); {
 	case !filepath.IsAbs(v.Source):
-		c.fail(c.at("volumes"), "%s is not a Linux path; use a path in the project or on the node", v.Source)
+		c.fail(c.keyPath("volumes"), "%s is not a Linux path; use a path in the project or on the node", v.Source)
 	case !inside:
 		m.Source, m.Create = schema.Escape(filepath.Clean(v.Source)), createsSource(v)
-		c.note(c.at("volumes"), "%s is a path on the node; its content is not copied there", m.Source)
-	case isRegular(source) && fitsInline(source) && !c.writtenData(source):
+		c.note(c.keyPath("volumes"), "%s is a path on the node; its content is not copied there", m.Source)
+	case isRegular(source) && fitsInline(source) && !c.isWritableDataFile(source):
 		c.importFile(ctx, source, file, v.ReadOnly)
 		return
-	case isRegular(source) && !c.repository.commits(ctx, source):
+	case isRegular(source) && !c.repository.wouldCommit(ctx, source):
 		m.Source = c.projectPath(source)
-		c.note(c.at("volumes"), "git ignores %s; copy it to %s on the node before the first push", relative, m.Source)
+		c.note(c.keyPath("volumes"), "git ignores %s; copy it to %s on the node before the first push", relative, m.Source)
 	case persistent != "":
 		m.Source = c.projectPath(source)
 		c.usePersistent(ctx, persistent)
 		for _, dir := range append(c.missingMountPoints(ctx, c.service, v), source) {
-			if !c.repository.commits(ctx, dir) {
+			if !c.repository.wouldCommit(ctx, dir) {
 				c.usePersistent(ctx, dir)
 			}
 		}
@@ -47,7 +47,7 @@ func (c *container) importBind(ctx context.Context, v types.ServiceVolumeConfig,
 	default:
 		m.Source = c.useArchive(source, "")
 		if ignored := c.repository.firstIgnored(ctx, source); ignored != "" {
-			c.note(c.at("volumes"), "%s/ is mounted without the files that git ignores, such as %s; if the container needs them, commit them or mount a path on the node", relative, ignored)
+			c.note(c.keyPath("volumes"), "%s/ is mounted without the files that git ignores, such as %s; if the container needs them, commit them or mount a path on the node", relative, ignored)
 		}
 	}
 	c.resource.Mounts = append(c.resource.Mounts, m)
@@ -67,13 +67,13 @@ func (c *container) importFile(ctx context.Context, source string, file schema.C
 	}
 	if !readOnly {
 		mode |= 0o200
-		c.note(c.at("volumes"), "%s is imported as configuration, which each new container gets from the release; if writes must persist, mount its directory instead", relative)
+		c.note(c.keyPath("volumes"), "%s is imported as configuration, which each new container gets from the release; if writes must persist, mount its directory instead", relative)
 	}
 	file.Mode = cmp.Or(file.Mode, fmt.Sprintf("%04o", mode))
-	if c.repository.commits(ctx, source) {
+	if c.repository.wouldCommit(ctx, source) {
 		file.Source = relative
 	} else {
-		file.Content = c.secretContent(c.at("volumes"), relative, types.FileObjectConfig{File: source})
+		file.Content = c.secretContent(c.keyPath("volumes"), relative, types.FileObjectConfig{File: source})
 	}
 	c.resource.Files = append(c.resource.Files, file)
 }
@@ -86,9 +86,9 @@ func fitsInline(file string) bool {
 // configExtensions are those of files that applications only read.
 var configExtensions = []string{".conf", ".config", ".cnf", ".env", ".sh", ".sql", ".template", ".pem", ".crt", ".key"}
 
-// writtenData reports whether a file is mounted writable and may hold data. Most writable
+// isWritableDataFile reports whether a file is mounted writable and may hold data. Most writable
 // single-file mounts are configuration whose author left out ":ro".
-func (c *converter) writtenData(file string) bool {
+func (c *converter) isWritableDataFile(file string) bool {
 	for _, s := range c.services {
 		for _, v := range s.Volumes {
 			if v.Type != types.VolumeTypeBind || v.ReadOnly || realPath(v.Source) != file {

@@ -15,22 +15,22 @@ func (c *container) importEnvironment() {
 	c.resource.Env = map[string]string{}
 	for name, value := range sorted(c.service.Environment) {
 		if value == nil {
-			c.note(c.at("environment."+name), "not imported: its value comes from the shell; set it in .env and import again, or use ${secret.NAME}")
+			c.note(c.keyPath("environment."+name), "not imported: its value comes from the shell; set it in .env and import again, or use ${secret.NAME}")
 			continue
 		}
 		marked := c.variables.mark.Replace(*cmp.Or(c.variables.tagged.Services[c.service.Name].Environment[name], value))
 		c.resource.Env[name] = c.referenceSecrets(marked)
-		if marked == *value && sensitive(name, *value) {
-			c.note(c.at("environment."+name), "the value is readable in module.json; consider an own secret and ${secret.NAME}")
+		if marked == *value && isSensitive(name, *value) {
+			c.note(c.keyPath("environment."+name), "the value is readable in module.json; consider an own secret and ${secret.NAME}")
 		}
 	}
 }
 
 // referenceSecrets turns the marked variables in a text into references to given secrets.
 func (c *converter) referenceSecrets(marked string) string {
-	parts := literals(strings.Split(marked, "\x00"))
+	parts := escapeReferences(strings.Split(marked, "\x00"))
 	for i := 1; i < len(parts); i += 2 {
-		name := c.giveSecret("${"+parts[i]+"}", parts[i], secretSource{variable: parts[i]})
+		name := c.declareGivenSecret("${"+parts[i]+"}", parts[i], secretSource{variable: parts[i]})
 		parts[i] = "${secret." + name + "}"
 	}
 	return strings.Join(parts, "")
@@ -53,10 +53,10 @@ func (c *container) importEnvFiles() {
 	for _, file := range c.service.EnvFiles {
 		info, err := os.Stat(file.Path)
 		if err != nil && !bool(file.Required) || err == nil && info.Size() == 0 {
-			c.note(c.at("env_file"), "%s is not imported: it is empty, or optional and missing", displayPath(file.Path))
+			c.note(c.keyPath("env_file"), "%s is not imported: it is empty, or optional and missing", displayPath(file.Path))
 			continue
 		}
-		name := c.giveSecret(c.at("env_file"), c.service.Name+"-env", secretSource{file: file.Path, env: true})
+		name := c.declareGivenSecret(c.keyPath("env_file"), c.service.Name+"-env", secretSource{file: file.Path, env: true})
 		r.EnvFiles = append(r.EnvFiles, c.module.OwnSecrets[name].Path)
 		raw := file.Format == "raw"
 		if formats[raw] = true; !raw {
@@ -65,7 +65,7 @@ func (c *container) importEnvFiles() {
 		}
 	}
 	if len(formats) > 1 {
-		c.note(c.at("env_file.format"), "raw is not imported: all env files of a container have one format; put the raw values in single quotes")
+		c.note(c.keyPath("env_file.format"), "raw is not imported: all env files of a container have one format; put the raw values in single quotes")
 	}
 }
 
@@ -77,11 +77,11 @@ func (c *container) checkEnvFile(file string) {
 	}
 	_, err := readEnvFile(file, func(name string) (string, bool) {
 		if _, fromDotEnv := c.variables.dotEnv[name]; fromDotEnv && c.service.EnvFiles[0].Path != dotEnv {
-			c.note(c.at("env_file"), "%s takes %s from .env, which the node does not have; define it in the file that you give", displayPath(file), name)
+			c.note(c.keyPath("env_file"), "%s takes %s from .env, which the node does not have; define it in the file that you give", displayPath(file), name)
 		}
 		return name, true
 	})
 	if err != nil {
-		c.fail(c.at("env_file"), "%v", err)
+		c.fail(c.keyPath("env_file"), "%v", err)
 	}
 }

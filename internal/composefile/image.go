@@ -14,24 +14,24 @@ import (
 
 // importImage adds the artifact that a service runs, and returns its name.
 func (c *converter) importImage(s types.ServiceConfig) string {
-	s = c.buildOf(s)
+	s = c.serviceThatBuildsImage(s)
 	where, name := "services."+s.Name, c.serviceID(s.Name)
-	artifact := schema.Artifact{Kind: schema.KindUpstream, Reference: canonical(s.Image)}
+	artifact := schema.Artifact{Kind: schema.KindUpstream, Reference: canonicalImage(s.Image)}
 	if s.Build != nil {
 		artifact = c.importBuild(where+".build", name, s.Build)
 	} else if strings.HasSuffix(artifact.Reference, ":latest") && !strings.HasSuffix(s.Image, ":latest") {
 		c.note(where+".image", "%s has no tag, so the build pins the current :latest; prefer a version", s.Image)
 	}
 	if s.Platform != "" && len(artifact.Platforms) == 0 {
-		artifact.Platforms = []string{platform(s.Platform)}
+		artifact.Platforms = []string{normalizePlatform(s.Platform)}
 	}
 	c.module.Artifacts[name] = artifact
 	return name
 }
 
-// buildOf returns the service that builds the image of s, or s itself. A worker often names the
+// serviceThatBuildsImage returns the service that builds the image of s, or s itself. A worker often names the
 // image that another service builds, and no registry has that image.
-func (c *converter) buildOf(s types.ServiceConfig) types.ServiceConfig {
+func (c *converter) serviceThatBuildsImage(s types.ServiceConfig) types.ServiceConfig {
 	if s.Build != nil {
 		return s
 	}
@@ -40,15 +40,15 @@ func (c *converter) buildOf(s types.ServiceConfig) types.ServiceConfig {
 			continue
 		}
 		tags := append([]string{cmp.Or(other.Image, c.Name+"-"+name)}, other.Build.Tags...)
-		if slices.Contains(mapStrings(tags, canonical), canonical(s.Image)) {
+		if slices.Contains(mapStrings(tags, canonicalImage), canonicalImage(s.Image)) {
 			return other
 		}
 	}
 	return s
 }
 
-// canonical adds the default registry and tag to an image reference.
-func canonical(image string) string {
+// canonicalImage adds the default registry and tag to an image reference.
+func canonicalImage(image string) string {
 	named, err := reference.ParseNormalizedNamed(image)
 	if err != nil {
 		return image // the schema reports it
@@ -56,8 +56,8 @@ func canonical(image string) string {
 	return reference.TagNameOnly(named).String()
 }
 
-// platform normalises the spellings of a platform that the engine accepts.
-func platform(name string) string {
+// normalizePlatform normalises the spellings of a platform that the engine accepts.
+func normalizePlatform(name string) string {
 	if !strings.Contains(name, "/") {
 		name = "linux/" + name
 	}
@@ -65,7 +65,7 @@ func platform(name string) string {
 }
 
 func (c *converter) importBuild(where, name string, b *types.BuildConfig) schema.Artifact {
-	a := schema.Artifact{Kind: schema.KindImage, Target: b.Target, Platforms: mapStrings(b.Platforms, platform), Args: b.Args.ToMapping()}
+	a := schema.Artifact{Kind: schema.KindImage, Target: b.Target, Platforms: mapStrings(b.Platforms, normalizePlatform), Args: b.Args.ToMapping()}
 	var inside bool
 	if a.Context, inside = c.inModule(b.Context); !inside {
 		c.fail(where+".context", "%s is outside the repository, so the service would be missing; add it as a submodule, or use an image", b.Context)

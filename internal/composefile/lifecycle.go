@@ -19,10 +19,10 @@ func (c *container) importDependencies() {
 		}
 		c.resource.After = appendNew(c.resource.After, c.containerIDs(other)...)
 		if dependency.Restart {
-			c.note(c.at("depends_on."+name+".restart"), "not imported: an update of %s does not restart %s", name, c.service.Name)
+			c.note(c.keyPath("depends_on."+name+".restart"), "not imported: an update of %s does not restart %s", name, c.service.Name)
 		}
 		if !dependency.Required {
-			c.note(c.at("depends_on."+name+".required"), "not imported: %s does not start if %s fails", c.service.Name, name)
+			c.note(c.keyPath("depends_on."+name+".required"), "not imported: %s does not start if %s fails", c.service.Name, name)
 		}
 	}
 }
@@ -50,15 +50,15 @@ func (c *container) importRestart() {
 	case c.runsOnce(c.service):
 		c.resource.RunOnce = true
 		if policy != "" && policy != types.RestartPolicyNo {
-			c.note(c.at("restart"), "not imported: the container runs once, and its failure fails the push")
+			c.note(c.keyPath("restart"), "not imported: the container runs once, and its failure fails the push")
 		}
 	case policy == types.RestartPolicyNo, policy == types.RestartPolicyOnFailure:
 		c.resource.Restart = policy
 		if attempts != "" {
-			c.note(c.at("restart"), "the limit of %s attempts is not imported", attempts)
+			c.note(c.keyPath("restart"), "the limit of %s attempts is not imported", attempts)
 		}
 	case !slices.Contains([]string{"", "any", types.RestartPolicyAlways, types.RestartPolicyUnlessStopped}, policy):
-		c.fail(c.at("restart"), "%q is not one of no, always, on-failure and unless-stopped", policy)
+		c.fail(c.keyPath("restart"), "%q is not one of no, always, on-failure and unless-stopped", policy)
 	}
 }
 
@@ -106,19 +106,19 @@ func (c *container) importHealth() {
 		c.resource.Health = &schema.Health{Disable: true}
 		return
 	}
-	check := &schema.Health{Interval: seconds(h.Interval, defaultInterval), Timeout: seconds(h.Timeout, defaultTimeout)}
+	check := &schema.Health{Interval: roundUpSeconds(h.Interval, defaultInterval), Timeout: roundUpSeconds(h.Timeout, defaultTimeout)}
 	retries := defaultRetries
 	if h.Retries != nil && *h.Retries > 0 {
 		retries = int(min(*h.Retries, math.MaxInt32))
 	}
 	// The engine gives up after the start period and then this many failed checks.
-	check.Window = seconds(h.StartPeriod, 0) + retries*check.Interval + check.Timeout
+	check.Window = roundUpSeconds(h.StartPeriod, 0) + retries*check.Interval + check.Timeout
 	switch {
 	case len(h.Test) == 0: // the timings apply to the image's HEALTHCHECK
 	case h.Test[0] == "CMD-SHELL":
 		check.Exec = []string{"/bin/sh", "-c", schema.Escape(strings.Join(h.Test[1:], " "))}
 	default:
-		check.Exec = literals(h.Test[1:])
+		check.Exec = escapeReferences(h.Test[1:])
 	}
 	c.resource.Health = check
 }

@@ -21,9 +21,9 @@ func (c *container) importNetworks() {
 		r.Networks = []string{s.NetworkMode}
 	case shared:
 		networks = c.Services[other].Networks
-		c.note(c.at("network_mode"), "not imported: the container joins the networks of %s, but does not share its localhost, ports or routes (such as a VPN)", other)
+		c.note(c.keyPath("network_mode"), "not imported: the container joins the networks of %s, but does not share its localhost, ports or routes (such as a VPN)", other)
 	case !slices.Contains([]string{"", "bridge", "default"}, s.NetworkMode):
-		c.note(c.at("network_mode"), "%s is not imported: the container uses the engine's default bridge", s.NetworkMode)
+		c.note(c.keyPath("network_mode"), "%s is not imported: the container uses the engine's default bridge", s.NetworkMode)
 	}
 	for name := range sorted(networks) {
 		r.Networks = appendNew(r.Networks, c.networkName(name))
@@ -31,7 +31,7 @@ func (c *container) importNetworks() {
 	if len(networks) > 0 {
 		c.importAliases()
 	} else if s.ContainerName != "" {
-		c.note(c.at("container_name"), "not imported: Mesh names the container, and aliases need a named network")
+		c.note(c.keyPath("container_name"), "not imported: Mesh names the container, and aliases need a named network")
 	}
 }
 
@@ -61,7 +61,7 @@ func (c *container) importAliases() {
 		}
 		aliases = appendNew(aliases, network.Aliases...)
 		if len(s.Networks) > 1 {
-			c.note(c.at("networks."+name+".aliases"), "the aliases apply on all of the container's networks")
+			c.note(c.keyPath("networks."+name+".aliases"), "the aliases apply on all of the container's networks")
 		}
 	}
 	for _, other := range c.services {
@@ -80,15 +80,15 @@ func (c *container) importPorts() {
 		if protocol := strings.ToLower(p.Protocol); protocol == "udp" {
 			port.Protocol = protocol
 		} else if protocol != "tcp" {
-			c.note(c.at("ports.protocol"), "%d/%s is not imported: only tcp and udp are supported", p.Target, p.Protocol)
+			c.note(c.keyPath("ports.protocol"), "%d/%s is not imported: only tcp and udp are supported", p.Target, p.Protocol)
 			continue
 		}
 		host, err := strconv.Atoi(p.Published)
 		if err != nil || host == 0 {
 			host = c.chooseHostPort(p)
-			c.note(c.at("ports"), "Compose publishes %d on a free port; %s always uses %d", p.Target, c.resource.ID, host)
+			c.note(c.keyPath("ports"), "Compose publishes %d on a free port; %s always uses %d", p.Target, c.resource.ID, host)
 		} else if c.replica > 0 {
-			c.note(c.at("ports"), "only the first replica publishes port %d", host)
+			c.note(c.keyPath("ports"), "only the first replica publishes port %d", host)
 			continue
 		}
 		if host != port.Container {

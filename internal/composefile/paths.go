@@ -36,7 +36,7 @@ func (c *converter) reportRoot(given string) string {
 func (c *converter) projectPaths() []string {
 	var list []string
 	for _, s := range c.services {
-		if b := c.buildOf(s).Build; b != nil {
+		if b := c.serviceThatBuildsImage(s).Build; b != nil {
 			list = append(list, b.Context, absolute(b.Context, b.Dockerfile))
 		}
 		for _, config := range s.Configs {

@@ -32,10 +32,10 @@ func (c *converter) findPersistentDirectories(ctx context.Context) {
 			switch source := realPath(m.Source); {
 			case m.Type != types.VolumeTypeBind, !within(source, c.root):
 			case isRegular(source):
-				if c.writtenData(source) && c.repository.commits(ctx, source) {
+				if c.isWritableDataFile(source) && c.repository.wouldCommit(ctx, source) {
 					c.persistent = append(c.persistent, filepath.Dir(source))
 				}
-			case !m.ReadOnly, !c.repository.commits(ctx, source), len(c.missingMountPoints(ctx, s, m.ServiceVolumeConfig)) > 0:
+			case !m.ReadOnly, !c.repository.wouldCommit(ctx, source), len(c.missingMountPoints(ctx, s, m.ServiceVolumeConfig)) > 0:
 				c.persistent = append(c.persistent, source)
 			default:
 				readOnly = append(readOnly, source)
@@ -57,7 +57,7 @@ func (c *converter) missingMountPoints(ctx context.Context, s types.ServiceConfi
 	for _, inner := range s.Volumes {
 		below, nested := strings.CutPrefix(inner.Target, outer.Target+"/")
 		dir := filepath.Join(realPath(outer.Source), below)
-		if nested && outer.ReadOnly && (inner.Type != types.VolumeTypeBind || !isRegular(inner.Source)) && !c.repository.commits(ctx, dir) {
+		if nested && outer.ReadOnly && (inner.Type != types.VolumeTypeBind || !isRegular(inner.Source)) && !c.repository.wouldCommit(ctx, dir) {
 			missing = append(missing, dir)
 		}
 	}
@@ -82,11 +82,11 @@ func (c *container) usePersistent(ctx context.Context, dir string) {
 	r.Owner, r.Mode = c.permissions(dir)
 	c.addResource(r)
 	c.resource.After = appendNew(c.resource.After, r.ID)
-	if c.repository.commits(ctx, dir) {
+	if c.repository.wouldCommit(ctx, dir) {
 		c.useArchive(dir, r.ID)
-		c.note(c.at("volumes"), "%s persists at %s on the node; each release updates its committed files, and files that git ignores are not copied", relative+"/", r.Path)
+		c.note(c.keyPath("volumes"), "%s persists at %s on the node; each release updates its committed files, and files that git ignores are not copied", relative+"/", r.Path)
 	} else {
-		c.note(c.at("volumes"), "%s has no committed content and becomes the empty, persistent directory %s on the node; copy existing data there", relative, r.Path)
+		c.note(c.keyPath("volumes"), "%s has no committed content and becomes the empty, persistent directory %s on the node; copy existing data there", relative, r.Path)
 	}
 }
 

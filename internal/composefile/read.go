@@ -47,7 +47,7 @@ func (p *project) readCompose(file string) ([]byte, error) {
 	changed := false
 	for _, document := range documents {
 		changed = quoteDates(document) || changed
-		if err := p.scan(document, file, p.dir); err != nil {
+		if err := p.scanDocument(document, file, p.dir); err != nil {
 			return nil, err
 		}
 	}
@@ -57,21 +57,21 @@ func (p *project) readCompose(file string) ([]byte, error) {
 	return text, nil
 }
 
-// scan checks a document and the files that it includes or extends, whose paths start at dir.
+// scanDocument checks a document and the files that it includes or extends, whose paths start at dir.
 // compose-go reads those itself, without a size limit and with less helpful errors.
-func (p *project) scan(document *yaml.Node, file, dir string) error {
+func (p *project) scanDocument(document *yaml.Node, file, dir string) error {
 	p.noteRewrittenValues(document, file)
 	var referenced, envFiles []string
-	for key, value := range entries(document) {
+	for key, value := range mappingEntries(document) {
 		switch {
 		case key.Value == "extends":
-			referenced = append(referenced, p.paths(member(value, "file"), dir)...)
-		case value == member(document, "include"):
+			referenced = append(referenced, p.absolutePaths(mappingValue(value, "file"), dir)...)
+		case value == mappingValue(document, "include"):
 			for _, item := range value.Content {
-				included := p.paths(cmp.Or(member(item, "path"), item), dir)
+				included := p.absolutePaths(cmp.Or(mappingValue(item, "path"), item), dir)
 				referenced = append(referenced, included...)
-				envFiles = append(envFiles, p.paths(member(item, "env_file"), dir)...)
-				for _, home := range append(mapStrings(included, filepath.Dir), p.paths(member(item, "project_directory"), dir)...) {
+				envFiles = append(envFiles, p.absolutePaths(mappingValue(item, "env_file"), dir)...)
+				for _, home := range append(mapStrings(included, filepath.Dir), p.absolutePaths(mappingValue(item, "project_directory"), dir)...) {
 					envFiles = append(envFiles, filepath.Join(home, ".env"))
 				}
 			}
@@ -97,13 +97,13 @@ func (p *project) scanFile(file string) error {
 	p.scanned[realPath(file)] = true
 	_, documents, err := readYAML(file)
 	for _, document := range documents {
-		err = errors.Join(err, p.scan(document, file, filepath.Dir(file)))
+		err = errors.Join(err, p.scanDocument(document, file, filepath.Dir(file)))
 	}
 	return err
 }
 
-// paths returns the absolute paths in a string or a list of strings.
-func (p *project) paths(n *yaml.Node, dir string) []string {
+// absolutePaths returns the absolute paths in a string or a list of strings.
+func (p *project) absolutePaths(n *yaml.Node, dir string) []string {
 	if n == nil {
 		return nil
 	}
@@ -119,11 +119,11 @@ func (p *project) paths(n *yaml.Node, dir string) []string {
 
 // noteRewrittenValues warns of unquoted values that YAML changes, such as 1.10 and 0022.
 func (p *project) noteRewrittenValues(document *yaml.Node, file string) {
-	for section, mapping := range entries(document) {
+	for section, mapping := range mappingEntries(document) {
 		if !slices.Contains([]string{"environment", "args", "labels"}, section.Value) {
 			continue
 		}
-		for key, n := range entries(cmp.Or(mapping.Alias, mapping)) {
+		for key, n := range mappingEntries(cmp.Or(mapping.Alias, mapping)) {
 			var value any
 			if n.Kind == yaml.ScalarNode && n.Decode(&value) == nil && value != nil && fmt.Sprint(value) != n.Value {
 				p.note(fmt.Sprintf("%s:%d", displayPath(file), n.Line), "%s: Compose reads %s as %v; quote the value to keep it as written", key.Value, n.Value, value)

@@ -14,7 +14,7 @@ type repository string
 
 func findRepository(ctx context.Context, dir string) repository {
 	top, err := git(ctx, dir, "rev-parse", "--show-toplevel")
-	if found := repository(strings.TrimSuffix(top, "\n")); err == nil && found.commits(ctx, dir) {
+	if found := repository(strings.TrimSuffix(top, "\n")); err == nil && found.wouldCommit(ctx, dir) {
 		return found
 	}
 	return ""
@@ -23,8 +23,8 @@ func findRepository(ctx context.Context, dir string) repository {
 // placeholders only make git keep an otherwise empty directory.
 var placeholders = []string{".gitkeep", ".keep", ".gitignore"}
 
-// commits reports whether a commit would contain a file, or any content of a directory.
-func (r repository) commits(ctx context.Context, name string) bool {
+// wouldCommit reports whether a commit would contain a file, or any content of a directory.
+func (r repository) wouldCommit(ctx context.Context, name string) bool {
 	dir, pathspec := name, "."
 	if !isDirectory(name) {
 		dir, pathspec = filepath.Split(name)

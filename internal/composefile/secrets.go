@@ -18,8 +18,8 @@ type secretSource struct {
 	env      bool // an env file, which needs a path on the node
 }
 
-// giveSecret declares a secret that an operator gives, notes the command, and returns its name.
-func (c *converter) giveSecret(where, wanted string, from secretSource) string {
+// declareGivenSecret declares a secret that an operator gives, notes the command, and returns its name.
+func (c *converter) declareGivenSecret(where, wanted string, from secretSource) string {
 	name := c.secretNames.assign(fmt.Sprintf("%#v", from), slug(wanted))
 	if _, declared := c.module.OwnSecrets[name]; declared {
 		return name
@@ -44,7 +44,7 @@ func (c *converter) secretContent(where, wanted string, object types.FileObjectC
 	if object.External {
 		from.external = object.Name
 	}
-	return new("${secret." + c.giveSecret(where, wanted, from) + "}")
+	return new("${secret." + c.declareGivenSecret(where, wanted, from) + "}")
 }
 
 // containerFile returns the place and permissions of a secret or config. As in Compose, every

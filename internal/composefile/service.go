@@ -25,8 +25,8 @@ type container struct {
 	resource schema.Resource
 }
 
-// at returns the path of one of the service's keys.
-func (c *container) at(key string) string { return "services." + c.service.Name + "." + key }
+// keyPath returns the path of one of the service's keys.
+func (c *container) keyPath(key string) string { return "services." + c.service.Name + "." + key }
 
 func (c *converter) importService(ctx context.Context, s types.ServiceConfig) {
 	if s.Provider != nil {
@@ -61,7 +61,7 @@ func (c *converter) importService(ctx context.Context, s types.ServiceConfig) {
 
 func (c *container) importProcess() {
 	s, r := c.service, &c.resource
-	r.Command, r.Entrypoint = literals(s.Command), literals(s.Entrypoint)
+	r.Command, r.Entrypoint = escapeReferences(s.Command), escapeReferences(s.Entrypoint)
 	if s.Entrypoint != nil && len(s.Entrypoint) == 0 {
 		r.Entrypoint = []string{""} // the engine's way to clear the image's entrypoint
 	}
@@ -69,7 +69,7 @@ func (c *container) importProcess() {
 		r.WorkingDir = containerPath(s.WorkingDir)
 	}
 	r.Init, r.StdinOpen, r.TTY = s.Init != nil && *s.Init, s.StdinOpen, s.Tty
-	r.StopSignal, r.StopTimeout = strings.ToUpper(s.StopSignal), seconds(s.StopGracePeriod, 0)
+	r.StopSignal, r.StopTimeout = strings.ToUpper(s.StopSignal), roundUpSeconds(s.StopGracePeriod, 0)
 }
 
 func (c *container) importPrivileges() {
@@ -78,7 +78,7 @@ func (c *container) importPrivileges() {
 	r.Capabilities, r.DropCapabilities = mapStrings(s.CapAdd, strings.ToUpper), mapStrings(s.CapDrop, strings.ToUpper)
 	for _, option := range s.SecurityOpt {
 		if profile, ok := strings.CutPrefix(option, "seccomp"); ok && !slices.Contains([]string{"unconfined", "builtin"}, strings.TrimLeft(profile, ":=")) {
-			c.note(c.at("security_opt"), `%s is not imported: put the profile's JSON into "security-options", as "seccomp={…}"`, option)
+			c.note(c.keyPath("security_opt"), `%s is not imported: put the profile's JSON into "security-options", as "seccomp={…}"`, option)
 			continue
 		}
 		r.SecurityOptions = append(r.SecurityOptions, option)
@@ -86,14 +86,14 @@ func (c *container) importPrivileges() {
 	for _, device := range s.Devices {
 		switch {
 		case !path.IsAbs(device.Source):
-			c.note(c.at("devices"), "%s is not imported: name the device by its path", device.Source)
+			c.note(c.keyPath("devices"), "%s is not imported: name the device by its path", device.Source)
 		case device.Target == "" || device.Target == device.Source:
 			r.Devices = append(r.Devices, device.Source)
 		default:
 			r.Devices = append(r.Devices, device.Source+":"+device.Target)
 		}
 		if device.Permissions != "" && device.Permissions != "rwm" {
-			c.note(c.at("devices.permissions"), "not imported: %s gets rwm instead of %s", device.Source, device.Permissions)
+			c.note(c.keyPath("devices.permissions"), "not imported: %s gets rwm instead of %s", device.Source, device.Permissions)
 		}
 	}
 }
@@ -107,7 +107,7 @@ func (c *container) importLimits() {
 	if s.CPUQuota > 0 {
 		limits.CPUs = float64(s.CPUQuota) / float64(cmp.Or(s.CPUPeriod, defaultCPUPeriod))
 	} else if s.CPUPeriod != 0 {
-		c.note(c.at("cpu_period"), "not imported: it has no effect without cpu_quota")
+		c.note(c.keyPath("cpu_period"), "not imported: it has no effect without cpu_quota")
 	}
 	if s.Deploy != nil && s.Deploy.Resources.Limits != nil {
 		l := s.Deploy.Resources.Limits
@@ -127,12 +127,12 @@ func (c *container) importLabels() {
 	labels := types.Mapping{}
 	for _, file := range c.service.LabelFiles {
 		if _, inside := c.inModule(file); !inside { // its content would be committed
-			c.note(c.at("label_file"), "not imported: %s is outside the module's directory", displayPath(file))
+			c.note(c.keyPath("label_file"), "not imported: %s is outside the module's directory", displayPath(file))
 			continue
 		}
 		values, err := readEnvFile(file, labels.Resolve)
 		if err != nil {
-			c.fail(c.at("label_file"), "%v", err)
+			c.fail(c.keyPath("label_file"), "%v", err)
 		}
 		maps.Copy(labels, values)
 	}

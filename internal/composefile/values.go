@@ -43,14 +43,14 @@ func mapStrings(list []string, convert func(string) string) []string {
 	return out
 }
 
-// literals escapes "${", which a module would read as a reference.
-func literals(list []string) []string { return mapStrings(list, schema.Escape) }
+// escapeReferences escapes "${", which a module would read as a reference.
+func escapeReferences(list []string) []string { return mapStrings(list, schema.Escape) }
 
 // containerPath converts a path in a container to the form that the schema accepts.
 func containerPath(name string) string { return schema.Escape(path.Join("/", name)) }
 
-// seconds rounds a duration up to at least one second, since 0 selects a module's default.
-func seconds(d *types.Duration, unset int) int {
+// roundUpSeconds rounds a duration up to at least one second, since 0 selects a module's default.
+func roundUpSeconds(d *types.Duration, unset int) int {
 	if d == nil {
 		return unset
 	}

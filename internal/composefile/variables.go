@@ -35,7 +35,7 @@ var (
 	urlPassword   = regexp.MustCompile(`://[^/@\s:]*:[^/@\s]+@`)
 )
 
-func sensitive(name, value string) bool {
+func isSensitive(name, value string) bool {
 	return value != "" && sensitiveName.MatchString(name) || urlPassword.MatchString(value)
 }
 
@@ -51,9 +51,9 @@ func (p *project) readVariables(ctx context.Context, module string) error {
 	if v.dotEnv, err = readEnvFile(file, types.Mapping(v.values).Resolve); err != nil {
 		return err
 	}
-	ignored := !p.repository.commits(ctx, file)
+	ignored := !p.repository.wouldCommit(ctx, file)
 	for name, value := range v.dotEnv {
-		v.values[name], v.private[name] = value, ignored && sensitive(name, value)
+		v.values[name], v.private[name] = value, ignored && isSensitive(name, value)
 	}
 	return nil
 }

@@ -50,12 +50,12 @@ func (c *converter) mountsOf(s types.ServiceConfig, id string) []mount {
 }
 
 func (c *container) importMounts(ctx context.Context) {
-	c.resource.Tmpfs = literals(c.service.Tmpfs)
+	c.resource.Tmpfs = escapeReferences(c.service.Tmpfs)
 	for _, m := range c.mountsOf(c.service, c.resource.ID) {
 		m.Target = containerPath(m.Target)
 		switch {
 		case m.Volume != nil && m.Volume.Subpath != "":
-			c.fail(c.at("volumes.volume.subpath"), "not supported, and %s would show other data without it; use a separate volume", m.Target)
+			c.fail(c.keyPath("volumes.volume.subpath"), "not supported, and %s would show other data without it; use a separate volume", m.Target)
 		case m.Type == types.VolumeTypeVolume:
 			c.importVolume(m)
 		case m.Type == types.VolumeTypeBind:
@@ -63,7 +63,7 @@ func (c *container) importMounts(ctx context.Context) {
 		case m.Type == types.VolumeTypeTmpfs:
 			c.resource.Tmpfs = append(c.resource.Tmpfs, tmpfs(m.ServiceVolumeConfig))
 		default:
-			c.fail(c.at("volumes.type"), "%s is not supported, so the data at %s would be missing; use a volume or a bind mount", m.Type, m.Target)
+			c.fail(c.keyPath("volumes.type"), "%s is not supported, so the data at %s would be missing; use a volume or a bind mount", m.Type, m.Target)
 		}
 	}
 }

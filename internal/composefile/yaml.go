@@ -38,7 +38,7 @@ func parseYAML(text []byte) ([]*yaml.Node, error) {
 			return nil, explainSyntax(text, err)
 		}
 		// A misplaced no-break space can be valid YAML, as part of a key or a value.
-		for key, value := range entries(&document) {
+		for key, value := range mappingEntries(&document) {
 			if cause := invisibleCharacter(lineSyntax.FindString(value.Value)); cause != "" && value.Style == 0 && value.Line > key.Line {
 				return nil, fmt.Errorf("line %d %s", value.Line, cause)
 			}
@@ -103,7 +103,7 @@ func quoteDates(n *yaml.Node) bool {
 func encodeYAML(documents []*yaml.Node) ([]byte, error) {
 	var text []byte
 	for _, document := range documents {
-		for _, n := range entries(document) {
+		for _, n := range mappingEntries(document) {
 			// The encoder does not preserve empty values in {a: }, nor every folded string.
 			if n.ShortTag() == "!!null" && n.Kind == yaml.ScalarNode {
 				n.Value = "null"
@@ -120,8 +120,8 @@ func encodeYAML(documents []*yaml.Node) ([]byte, error) {
 	return text, nil
 }
 
-// entries iterates over the keys and values of every mapping in a node, at any depth.
-func entries(n *yaml.Node) iter.Seq2[*yaml.Node, *yaml.Node] {
+// mappingEntries iterates over the keys and values of every mapping in a node, at any depth.
+func mappingEntries(n *yaml.Node) iter.Seq2[*yaml.Node, *yaml.Node] {
 	return func(yield func(key, value *yaml.Node) bool) { walkEntries(n, yield) }
 }
 
@@ -134,8 +134,8 @@ func walkEntries(n *yaml.Node, yield func(key, value *yaml.Node) bool) bool {
 	return true
 }
 
-// member returns the value of a key in a mapping, or nil.
-func member(n *yaml.Node, key string) *yaml.Node {
+// mappingValue returns the value of a key in a mapping, or nil.
+func mappingValue(n *yaml.Node, key string) *yaml.Node {
 	n = cmp.Or(n.Alias, n)
 	for i := 1; n.Kind == yaml.MappingNode && i < len(n.Content); i += 2 {
 		if n.Content[i-1].Value == key {

@@ -6,13 +6,13 @@ import (
 	"slices"
 )
 
-// Differences says where a statement, signed by the builder named, says something else than
-// what is on record of its build. None means that it confirms the record.
+// Differences compares a statement, signed by the builder named signer, with the mesh's record of the build.
+// It returns one description per mismatch.
 func Differences(s Statement, signer string, record Build) []string {
 	var found []string
-	compare := func(what, said, recorded string) {
-		if said != recorded {
-			found = append(found, fmt.Sprintf("it says %s %q, on record is %q", what, said, recorded))
+	compare := func(field, stated, recorded string) {
+		if stated != recorded {
+			found = append(found, fmt.Sprintf("the provenance has %s %q, but the build record has %q", field, stated, recorded))
 		}
 	}
 	p := s.Predicate.BuildDefinition.ExternalParameters
@@ -25,29 +25,29 @@ func Differences(s Statement, signer string, record Build) []string {
 	compare("build", s.Predicate.RunDetails.Metadata.InvocationID, record.ID)
 	compare("builder", s.Predicate.RunDetails.Builder.ID, BuilderID(record.Builder))
 	if signer != record.Builder {
-		found = append(found, fmt.Sprintf("builder %s signed it, and the build is recorded of %s", signer, record.Builder))
+		found = append(found, fmt.Sprintf("the provenance was signed by builder %s, but the build record names %s", signer, record.Builder))
 	}
 	return append(found, subjectDifferences(s, record)...)
 }
 
 func subjectDifferences(s Statement, record Build) []string {
-	said := map[string]string{}
+	stated := map[string]string{}
 	var found []string
 	for _, subject := range s.Subject {
-		if _, twice := said[subject.Name]; twice {
-			found = append(found, "it is about "+subject.Name+" twice")
+		if _, twice := stated[subject.Name]; twice {
+			found = append(found, "the provenance lists subject "+subject.Name+" twice")
 		}
-		said[subject.Name] = subject.Digest["sha256"]
+		stated[subject.Name] = subject.Digest["sha256"]
 	}
-	for _, want := range subjects(record) {
+	for _, want := range statementSubjects(record) {
 		digest := want.Digest["sha256"]
-		if said[want.Name] != digest {
-			found = append(found, fmt.Sprintf("it is not about %s@sha256:%s", want.Name, digest))
+		if stated[want.Name] != digest {
+			found = append(found, fmt.Sprintf("the provenance does not list subject %s@sha256:%s", want.Name, digest))
 		}
-		delete(said, want.Name)
+		delete(stated, want.Name)
 	}
-	for _, name := range slices.Sorted(maps.Keys(said)) {
-		found = append(found, fmt.Sprintf("it is about %s too, which is not on record", name))
+	for _, name := range slices.Sorted(maps.Keys(stated)) {
+		found = append(found, fmt.Sprintf("the provenance lists subject %s, which is not in the build record", name))
 	}
 	return found
 }

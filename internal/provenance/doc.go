@@ -1,4 +1,4 @@
-// Package provenance is what a builder says of a build, and the check of it: an in-toto
-// Statement v1 with the predicate SLSA Provenance v1, signed as a DSSE envelope with the
-// builder's Ed25519 key, and the lists of what bundles were made of that it vouches for.
+// Package provenance creates and verifies build provenance: an in-toto Statement v1 with a SLSA Provenance v1
+// predicate, in a DSSE envelope signed with the builder's Ed25519 key. The statement also covers the digests
+// of the bundles' SBOMs.
 package provenance

@@ -14,11 +14,11 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Why an envelope is not believed.
+// Errors for an envelope that fails verification.
 var (
-	ErrAltered    = errors.New("it was altered after it was signed")
-	ErrUnknownKey = errors.New("it is signed with a key this mesh never issued")
-	ErrWithdrawn  = errors.New("it is signed with a key that was withdrawn before the build was recorded")
+	ErrAltered    = errors.New("the provenance was altered after it was signed")
+	ErrUnknownKey = errors.New("the provenance is signed with a key this mesh never issued")
+	ErrWithdrawn  = errors.New("the provenance is signed with a key that was withdrawn before the build was recorded")
 )
 
 // Key is a public key that a mesh issued to a builder. Withdrawn is zero while it is in use.
@@ -28,7 +28,7 @@ type Key struct {
 	Withdrawn time.Time
 }
 
-// Sign gives the DSSE envelope of a statement, as JSON.
+// Sign signs a statement and returns its DSSE envelope as JSON.
 func Sign(key ed25519.PrivateKey, statement Statement) ([]byte, error) {
 	body, err := schema.Canonical(statement)
 	if err != nil {
@@ -44,53 +44,54 @@ func Sign(key ed25519.PrivateKey, statement Statement) ([]byte, error) {
 	})
 }
 
-// Open gives what an envelope says and the key that signed it, if that is one of keys and was
-// in use when the build was recorded. A key that was withdrawn later vouches for what it had
-// signed until then. Its error is or wraps [ErrAltered], [ErrUnknownKey] or [ErrWithdrawn].
+// Open verifies an envelope and returns its statement and signing key. The key must be in keys and must have
+// been in use when the build was recorded; withdrawing it later does not invalidate the signature. Signature
+// errors wrap [ErrAltered], [ErrUnknownKey] or [ErrWithdrawn].
 func Open(envelope []byte, keys []Key, recorded time.Time) (Statement, Key, error) {
 	var e dsse.Envelope
 	if err := json.Unmarshal(envelope, &e); err != nil {
-		return Statement{}, Key{}, fmt.Errorf("%w: it is no DSSE envelope: %w", ErrAltered, err)
+		return Statement{}, Key{}, fmt.Errorf("%w: invalid DSSE envelope: %w", ErrAltered, err)
 	}
 	body, err := e.DecodeB64Payload()
 	if err != nil || len(e.Signatures) == 0 {
-		return Statement{}, Key{}, fmt.Errorf("%w: it is no DSSE envelope with a signature", ErrAltered)
+		return Statement{}, Key{}, fmt.Errorf("%w: the DSSE envelope has an invalid payload or no signature", ErrAltered)
 	}
-	key, err := signer(e, dsse.PAE(e.PayloadType, body), keys)
+	key, err := verifySignatures(e, dsse.PAE(e.PayloadType, body), keys)
 	if err != nil {
 		return Statement{}, Key{}, err
 	}
 	if !key.Withdrawn.IsZero() && recorded.After(key.Withdrawn) {
-		return Statement{}, key, fmt.Errorf("%w: that of builder %s, withdrawn %s", ErrWithdrawn, key.Builder, key.Withdrawn.UTC().Format(time.RFC3339))
+		return Statement{}, key, fmt.Errorf("%w: key of builder %s, withdrawn %s", ErrWithdrawn, key.Builder, key.Withdrawn.UTC().Format(time.RFC3339))
 	}
 	var s Statement
 	if err := json.Unmarshal(body, &s); err != nil || e.PayloadType != MediaTypeStatement {
-		return Statement{}, key, fmt.Errorf("builder %s signed something that is no in-toto statement (%s)", key.Builder, e.PayloadType)
+		return Statement{}, key, fmt.Errorf("builder %s signed a payload that is not an in-toto statement (%s)", key.Builder, e.PayloadType)
 	}
 	if s.Type != StatementType || s.PredicateType != PredicateType || s.Predicate.BuildDefinition.BuildType != BuildType {
-		return Statement{}, key, fmt.Errorf("builder %s signed a statement of another kind: %s, %s", key.Builder, s.PredicateType, s.Predicate.BuildDefinition.BuildType)
+		return Statement{}, key, fmt.Errorf("builder %s signed a statement of an unsupported type: %s, %s",
+			key.Builder, s.PredicateType, s.Predicate.BuildDefinition.BuildType)
 	}
 	return s, key, nil
 }
 
-// signer finds the key whose signature holds. What stands as key id is signed by nobody, so it
-// chooses among known keys and proves nothing.
-func signer(e dsse.Envelope, message []byte, keys []Key) (Key, error) {
-	named := ""
+// verifySignatures returns the first key with a valid signature. Key IDs are not signed, so they only select
+// which known key to try.
+func verifySignatures(e dsse.Envelope, message []byte, keys []Key) (Key, error) {
+	claimedBuilder := ""
 	for _, signature := range e.Signatures {
 		raw, err := base64.StdEncoding.DecodeString(signature.Sig)
 		for _, key := range keys {
 			if pki.KeyFingerprint(key.Public) != signature.KeyID {
 				continue
 			}
-			named = key.Builder
+			claimedBuilder = key.Builder
 			if err == nil && ed25519.Verify(key.Public, message, raw) {
 				return key, nil
 			}
 		}
 	}
-	if named != "" {
-		return Key{}, fmt.Errorf("%w: the signature of builder %s does not hold", ErrAltered, named)
+	if claimedBuilder != "" {
+		return Key{}, fmt.Errorf("%w: the signature of builder %s is invalid", ErrAltered, claimedBuilder)
 	}
 	return Key{}, fmt.Errorf("%w: %s", ErrUnknownKey, e.Signatures[0].KeyID)
 }

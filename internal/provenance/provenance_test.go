@@ -34,8 +34,8 @@ func newKey(t *testing.T) (ed25519.PrivateKey, provenance.Key) {
 
 func digest(text string) string { return schema.Digest([]byte(text)) }
 
-// build is one that has everything.
-func build() provenance.Build {
+// sampleBuild returns a build with artifacts, dependencies and an SBOM.
+func sampleBuild() provenance.Build {
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	return provenance.Build{
 		ID: "b-1", Builder: "n1", Module: "web", Digest: digest("manifest"), Recipe: digest("recipe"),
@@ -61,19 +61,19 @@ func sign(t *testing.T, key ed25519.PrivateKey, s provenance.Statement) []byte {
 	return envelope
 }
 
-func TestStatementIsOfTheSpecificationsForm(t *testing.T) {
+func TestStatementFollowsInTotoAndSLSA(t *testing.T) {
 	t.Parallel()
 	private, key := newKey(t)
-	envelope := sign(t, private, provenance.New(build()))
-	if again := sign(t, private, provenance.New(build())); !bytes.Equal(envelope, again) {
-		t.Error("the same build signed twice is not the same")
+	envelope := sign(t, private, provenance.New(sampleBuild()))
+	if again := sign(t, private, provenance.New(sampleBuild())); !bytes.Equal(envelope, again) {
+		t.Error("signing the same build twice produced different envelopes")
 	}
 	s, by, err := provenance.Open(envelope, []provenance.Key{key}, time.Now())
 	if err != nil || by.Builder != "n1" {
-		t.Fatalf("opened as %+v by %+v: %v", s, by, err)
+		t.Fatalf("Open = %+v, %+v, %v; want builder n1", s, by, err)
 	}
-	if found := provenance.Differences(s, by.Builder, build()); len(found) > 0 {
-		t.Errorf("%q", found)
+	if found := provenance.Differences(s, by.Builder, sampleBuild()); len(found) > 0 {
+		t.Errorf("differences = %q, want none", found)
 	}
 	var e dsse.Envelope
 	if err := json.Unmarshal(envelope, &e); err != nil || e.PayloadType != "application/vnd.in-toto+json" {
@@ -95,19 +95,19 @@ func TestStatementIsOfTheSpecificationsForm(t *testing.T) {
 		}
 	}
 	if n := strings.Count(string(body), "library/golang"); n != 1 {
-		t.Errorf("the toolchain's image is named %d times", n)
+		t.Errorf("the toolchain image is listed %d times, want 1", n)
 	}
 }
 
-// The way that docs/provenance.md shows.
-func TestOpenSSLVerifiesWhatWasSigned(t *testing.T) {
+// This follows the verification steps in docs/provenance.md.
+func TestOpenSSLVerifiesSignature(t *testing.T) {
 	t.Parallel()
 	if _, err := exec.LookPath("openssl"); err != nil {
 		t.Skip("no openssl on this machine")
 	}
 	private, _ := newKey(t)
 	var e dsse.Envelope
-	if err := json.Unmarshal(sign(t, private, provenance.New(build())), &e); err != nil {
+	if err := json.Unmarshal(sign(t, private, provenance.New(sampleBuild())), &e); err != nil {
 		t.Fatal(err)
 	}
 	der, err := x509.MarshalPKIXPublicKey(private.Public())
@@ -128,15 +128,15 @@ func TestOpenSSLVerifiesWhatWasSigned(t *testing.T) {
 	cmd := exec.CommandContext(t.Context(), "openssl", "pkeyutl", "-verify", "-pubin", "-inkey", "builder.pem", "-rawin", "-in", "signed.bin", "-sigfile", "signature.bin")
 	cmd.Dir = dir
 	if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), "Verified Successfully") {
-		t.Errorf("%v: %s", err, out)
+		t.Errorf("openssl pkeyutl -verify: %v: %s", err, out)
 	}
 }
 
-// Every byte of what was signed and of the signature counts, and no other key opens it.
-func TestAnyOtherByteIsNotWhatWasSigned(t *testing.T) {
+// Changing any byte of the payload or signature, or using another key, must fail verification.
+func TestOpenRejectsTampering(t *testing.T) {
 	t.Parallel()
 	private, key := newKey(t)
-	envelope := sign(t, private, provenance.New(build()))
+	envelope := sign(t, private, provenance.New(sampleBuild()))
 	var e dsse.Envelope
 	if err := json.Unmarshal(envelope, &e); err != nil {
 		t.Fatal(err)
@@ -157,13 +157,13 @@ func TestAnyOtherByteIsNotWhatWasSigned(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i := range body {
-		if err := open(func(e *dsse.Envelope) { e.Payload = flipped(body, i) }); !errors.Is(err, provenance.ErrAltered) {
-			t.Fatalf("byte %d of the payload: %v", i, err)
+		if err := open(func(e *dsse.Envelope) { e.Payload = flipBitAndEncode(body, i) }); !errors.Is(err, provenance.ErrAltered) {
+			t.Fatalf("payload byte %d changed: error = %v, want ErrAltered", i, err)
 		}
 	}
 	for i := range signature {
-		if err := open(func(e *dsse.Envelope) { e.Signatures[0].Sig = flipped(signature, i) }); !errors.Is(err, provenance.ErrAltered) {
-			t.Fatalf("byte %d of the signature: %v", i, err)
+		if err := open(func(e *dsse.Envelope) { e.Signatures[0].Sig = flipBitAndEncode(signature, i) }); !errors.Is(err, provenance.ErrAltered) {
+			t.Fatalf("signature byte %d changed: error = %v, want ErrAltered", i, err)
 		}
 	}
 	for name, c := range map[string]struct {
@@ -171,15 +171,15 @@ func TestAnyOtherByteIsNotWhatWasSigned(t *testing.T) {
 		want   error
 	}{
 		"another payload type": {func(e *dsse.Envelope) { e.PayloadType = "text/plain" }, provenance.ErrAltered},
-		"payload cut":          {func(e *dsse.Envelope) { e.Payload = e.Payload[:len(e.Payload)-4] }, provenance.ErrAltered},
-		"payload no base64":    {func(e *dsse.Envelope) { e.Payload = "!" }, provenance.ErrAltered},
-		"signature cut":        {func(e *dsse.Envelope) { e.Signatures[0].Sig = "AAAA" }, provenance.ErrAltered},
-		"signature no base64":  {func(e *dsse.Envelope) { e.Signatures[0].Sig = "!" }, provenance.ErrAltered},
+		"truncated payload":    {func(e *dsse.Envelope) { e.Payload = e.Payload[:len(e.Payload)-4] }, provenance.ErrAltered},
+		"payload not base64":   {func(e *dsse.Envelope) { e.Payload = "!" }, provenance.ErrAltered},
+		"truncated signature":  {func(e *dsse.Envelope) { e.Signatures[0].Sig = "AAAA" }, provenance.ErrAltered},
+		"signature not base64": {func(e *dsse.Envelope) { e.Signatures[0].Sig = "!" }, provenance.ErrAltered},
 		"signature empty":      {func(e *dsse.Envelope) { e.Signatures[0].Sig = "" }, provenance.ErrAltered},
 		"no signature":         {func(e *dsse.Envelope) { e.Signatures = nil }, provenance.ErrAltered},
-		"a key id of nobody's": {func(e *dsse.Envelope) { e.Signatures[0].KeyID = digest("nobody") }, provenance.ErrUnknownKey},
+		"unknown key id":       {func(e *dsse.Envelope) { e.Signatures[0].KeyID = digest("nobody") }, provenance.ErrUnknownKey},
 		"no key id":            {func(e *dsse.Envelope) { e.Signatures[0].KeyID = "" }, provenance.ErrUnknownKey},
-		"a stranger's in front": {func(e *dsse.Envelope) {
+		"unknown signature first": {func(e *dsse.Envelope) {
 			e.Signatures = append([]dsse.Signature{{KeyID: "x", Sig: "AAAA"}}, e.Signatures...)
 		}, nil},
 	} {
@@ -189,15 +189,15 @@ func TestAnyOtherByteIsNotWhatWasSigned(t *testing.T) {
 	}
 	for _, text := range []string{"", "null", "{}", "[]", `{"payload": 1}`, string(body)} {
 		if _, _, err := provenance.Open([]byte(text), []provenance.Key{key}, time.Now()); !errors.Is(err, provenance.ErrAltered) {
-			t.Errorf("opened %q: %v", text, err)
+			t.Errorf("Open(%q) = %v, want ErrAltered", text, err)
 		}
 	}
 	_, other := newKey(t)
 	if _, _, err := provenance.Open(envelope, []provenance.Key{other}, time.Now()); !errors.Is(err, provenance.ErrUnknownKey) {
-		t.Errorf("opened with another key: %v", err)
+		t.Errorf("Open with another key = %v, want ErrUnknownKey", err)
 	}
 	if _, _, err := provenance.Open(envelope, nil, time.Now()); !errors.Is(err, provenance.ErrUnknownKey) {
-		t.Errorf("opened without a key: %v", err)
+		t.Errorf("Open without keys = %v, want ErrUnknownKey", err)
 	}
 }
 
@@ -210,26 +210,26 @@ func mustDecode(t *testing.T, text string) []byte {
 	return data
 }
 
-func flipped(data []byte, at int) string {
+func flipBitAndEncode(data []byte, at int) string {
 	altered := append([]byte(nil), data...)
 	altered[at] ^= 1
 	return base64.StdEncoding.EncodeToString(altered)
 }
 
-func TestWithdrawnKeyVouchesForWhatWasRecordedBefore(t *testing.T) {
+func TestWithdrawnKeyIsValidOnlyForEarlierBuilds(t *testing.T) {
 	t.Parallel()
 	private, key := newKey(t)
-	envelope := sign(t, private, provenance.New(build()))
+	envelope := sign(t, private, provenance.New(sampleBuild()))
 	key.Withdrawn = time.Now()
 	if _, _, err := provenance.Open(envelope, []provenance.Key{key}, key.Withdrawn.Add(-time.Second)); err != nil {
 		t.Error(err)
 	}
 	if _, by, err := provenance.Open(envelope, []provenance.Key{key}, key.Withdrawn.Add(time.Second)); !errors.Is(err, provenance.ErrWithdrawn) || by.Builder != "n1" {
-		t.Errorf("recorded after it was withdrawn: %v by %+v", err, by)
+		t.Errorf("Open after withdrawal = %v with key %+v, want ErrWithdrawn and builder n1", err, by)
 	}
 }
 
-func TestSomethingElseSignedIsNoProvenance(t *testing.T) {
+func TestOpenRejectsOtherStatementTypes(t *testing.T) {
 	t.Parallel()
 	private, key := newKey(t)
 	for name, change := range map[string]func(*provenance.Statement){
@@ -237,38 +237,37 @@ func TestSomethingElseSignedIsNoProvenance(t *testing.T) {
 		"another predicate":  func(s *provenance.Statement) { s.PredicateType = "https://slsa.dev/provenance/v0.2" },
 		"another build type": func(s *provenance.Statement) { s.Predicate.BuildDefinition.BuildType = "https://example.org" },
 	} {
-		s := provenance.New(build())
+		s := provenance.New(sampleBuild())
 		change(&s)
 		if _, _, err := provenance.Open(sign(t, private, s), []provenance.Key{key}, time.Now()); err == nil {
-			t.Errorf("%s was taken", name)
+			t.Errorf("%s was accepted", name)
 		}
 	}
 }
 
-// What a statement says and the record does not is found, whatever it is.
-func TestEveryDifferenceToTheRecordIsFound(t *testing.T) {
+func TestDifferencesDetectsEachMismatch(t *testing.T) {
 	t.Parallel()
 	for name, change := range map[string]func(*provenance.Build){
-		"manifest":        func(b *provenance.Build) { b.Digest = digest("other") },
-		"module":          func(b *provenance.Build) { b.Module = "other" },
-		"repository":      func(b *provenance.Build) { b.Source.Repository = "https://forge.example/b.git" },
-		"path":            func(b *provenance.Build) { b.Source.Path = "" },
-		"commit":          func(b *provenance.Build) { b.Source.Commit = strings.Repeat("c", 40) },
-		"tree":            func(b *provenance.Build) { b.Source.Tree = strings.Repeat("c", 40) },
-		"recipe":          func(b *provenance.Build) { b.Recipe = digest("other") },
-		"build":           func(b *provenance.Build) { b.ID = "b-2" },
-		"builder":         func(b *provenance.Build) { b.Builder = "n2" },
-		"artifact":        func(b *provenance.Build) { b.Artifacts["program"] = schema.Built{Digest: digest("other")} },
-		"artifact's more": func(b *provenance.Build) { b.Artifacts["more"] = schema.Built{Digest: digest("more")} },
-		"artifact's less": func(b *provenance.Build) { delete(b.Artifacts, "pg") },
+		"manifest":         func(b *provenance.Build) { b.Digest = digest("other") },
+		"module":           func(b *provenance.Build) { b.Module = "other" },
+		"repository":       func(b *provenance.Build) { b.Source.Repository = "https://forge.example/b.git" },
+		"path":             func(b *provenance.Build) { b.Source.Path = "" },
+		"commit":           func(b *provenance.Build) { b.Source.Commit = strings.Repeat("c", 40) },
+		"tree":             func(b *provenance.Build) { b.Source.Tree = strings.Repeat("c", 40) },
+		"recipe":           func(b *provenance.Build) { b.Recipe = digest("other") },
+		"build":            func(b *provenance.Build) { b.ID = "b-2" },
+		"builder":          func(b *provenance.Build) { b.Builder = "n2" },
+		"artifact":         func(b *provenance.Build) { b.Artifacts["program"] = schema.Built{Digest: digest("other")} },
+		"extra artifact":   func(b *provenance.Build) { b.Artifacts["more"] = schema.Built{Digest: digest("more")} },
+		"missing artifact": func(b *provenance.Build) { delete(b.Artifacts, "pg") },
 	} {
-		said := build()
-		change(&said)
-		if found := provenance.Differences(provenance.New(said), "n1", build()); len(found) == 0 {
-			t.Errorf("another %s was not found", name)
+		stated := sampleBuild()
+		change(&stated)
+		if found := provenance.Differences(provenance.New(stated), "n1", sampleBuild()); len(found) == 0 {
+			t.Errorf("%s: mismatch not detected", name)
 		}
 	}
-	if found := provenance.Differences(provenance.New(build()), "n2", build()); len(found) != 1 {
-		t.Errorf("signed by another builder: %q", found)
+	if found := provenance.Differences(provenance.New(sampleBuild()), "n2", sampleBuild()); len(found) != 1 {
+		t.Errorf("signed by another builder: differences = %q, want one", found)
 	}
 }

@@ -7,22 +7,22 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// The types a statement bears, and those of what carries it.
+// Type URIs and media types of statements, envelopes and SBOMs.
 const (
 	StatementType = "https://in-toto.io/Statement/v1"
 	PredicateType = "https://slsa.dev/provenance/v1"
-	// BuildType says how the parameters are to be read.
+	// BuildType identifies the schema of the build parameters.
 	BuildType = "https://github.com/mesh-control/mesh/blob/main/docs/provenance.md#build-type-1"
 
 	// MediaTypeStatement is the payload's type, and the artifact type of the referrer.
 	MediaTypeStatement = "application/vnd.in-toto+json"
 	MediaTypeEnvelope  = "application/vnd.dsse.envelope.v1+json"
 	MediaTypeSBOM      = "application/vnd.cyclonedx+json"
-	// AnnotationPredicate tells one kind of statement from another before it is read.
+	// AnnotationPredicate is the annotation that lets clients select statements without downloading them.
 	AnnotationPredicate = "in-toto.io/predicate-type"
 )
 
-// BuilderID names a mesh's builder in a statement.
+// BuilderID returns the URI that identifies a builder in a statement.
 func BuilderID(name string) string { return "https://controller.mesh/builders/" + name }
 
 // Statement is an in-toto Statement v1 about a build.
@@ -48,7 +48,7 @@ type Predicate struct {
 	RunDetails      RunDetails      `json:"runDetails"`
 }
 
-// BuildDefinition is what went into a build.
+// BuildDefinition describes a build's inputs.
 type BuildDefinition struct {
 	BuildType            string             `json:"buildType"`
 	ExternalParameters   ExternalParameters `json:"externalParameters"`
@@ -56,48 +56,48 @@ type BuildDefinition struct {
 	ResolvedDependencies []Resource         `json:"resolvedDependencies"`
 }
 
-// ExternalParameters are what was asked for, resolved to a commit and a recipe.
+// ExternalParameters describe the build request, resolved to a commit and a recipe.
 type ExternalParameters struct {
 	Repository string `json:"repository"`
 	Ref        string `json:"ref"`
 	Commit     string `json:"commit"`
-	Path       string `json:"path"` // of the module in the repository; "" is the root
+	Path       string `json:"path"` // the module's directory in the repository; "" is the root
 	Module     string `json:"module"`
-	Recipe     string `json:"recipe"` // hash
+	Recipe     string `json:"recipe"` // recipe hash
 }
 
-// InternalParameters are the builder's own part.
+// InternalParameters are the parameters that the builder determined.
 type InternalParameters struct {
-	Tree       string            `json:"tree"`                 // of the module's path
+	Tree       string            `json:"tree"`                 // hash of the module's source tree
 	Toolchains map[string]string `json:"toolchains,omitempty"` // versions by language
-	Engine     string            `json:"engine,omitempty"`     // that built images, as "BuildKit v0.35.1"
+	Engine     string            `json:"engine,omitempty"`     // image builder, such as "BuildKit v0.35.1"
 	Network    bool              `json:"network"`              // whether a build step had network access
 }
 
-// RunDetails is who made the build and when.
+// RunDetails records which builder ran the build, and when.
 type RunDetails struct {
 	Builder struct {
 		ID string `json:"id"`
 	} `json:"builder"`
 	Metadata struct {
-		InvocationID string    `json:"invocationId"` // of the build
+		InvocationID string    `json:"invocationId"` // build ID
 		StartedOn    time.Time `json:"startedOn"`
 		FinishedOn   time.Time `json:"finishedOn"`
 	} `json:"metadata"`
-	Byproducts []Resource `json:"byproducts,omitempty"` // lists of what bundles were made of
+	Byproducts []Resource `json:"byproducts,omitempty"` // the bundles' SBOMs
 }
 
-// sha256Digest gives "sha256:<hex>" in the form of a statement.
+// sha256Digest converts "sha256:<hex>" to an in-toto digest set.
 func sha256Digest(digest string) map[string]string {
 	return map[string]string{"sha256": strings.TrimPrefix(digest, "sha256:")}
 }
 
-// Image is a [Resource] that is an image or another content of a registry.
+// Image returns the [Resource] for an image or other registry content.
 func Image(reference, digest string) Resource {
 	return Resource{URI: reference, Digest: sha256Digest(digest)}
 }
 
-// Commit is a [Resource] that is a commit of a repository; ref may be "".
+// Commit returns the [Resource] for a git commit. ref may be empty.
 func Commit(repository, ref, commit string) Resource {
 	uri := "git+" + repository
 	if ref != "" {
@@ -106,18 +106,17 @@ func Commit(repository, ref, commit string) Resource {
 	return Resource{URI: uri, Digest: map[string]string{"gitCommit": commit}}
 }
 
-// SBOM is a [Resource] that is the list of what the bundle of a name was made of.
+// SBOM returns the [Resource] for an artifact's SBOM.
 func SBOM(artifact, digest string) Resource {
 	return Resource{Name: artifact, Digest: sha256Digest(digest), MediaType: MediaTypeSBOM}
 }
 
-// Build is what a statement is made of, and, on the other side, what a mesh recorded of the
-// same build.
+// Build describes a build. It is the input of [New], and the record that [Differences] compares with.
 type Build struct {
 	ID         string
 	Builder    string
 	Module     string
-	Digest     string // of the manifest
+	Digest     string // manifest digest
 	Artifacts  map[string]schema.Built
 	Source     schema.Source
 	Recipe     string
@@ -126,20 +125,20 @@ type Build struct {
 	Network    bool
 	Started    time.Time
 	Finished   time.Time
-	Used       []Resource // submodules, and images built with and on, beside what Artifacts name
+	Used       []Resource // submodules, base images and toolchain images, in addition to those in Artifacts
 	SBOMs      []Resource
 }
 
-// New makes a build's statement.
+// New returns the statement for a build.
 func New(b Build) Statement {
-	s := Statement{Type: StatementType, PredicateType: PredicateType, Subject: subjects(b)}
+	s := Statement{Type: StatementType, PredicateType: PredicateType, Subject: statementSubjects(b)}
 	definition := &s.Predicate.BuildDefinition
 	definition.BuildType = BuildType
 	definition.ExternalParameters = ExternalParameters{
 		Repository: b.Source.Repository, Ref: b.Source.Ref, Commit: b.Source.Commit, Path: b.Source.Path, Module: b.Module, Recipe: b.Recipe,
 	}
 	definition.InternalParameters = InternalParameters{Tree: b.Source.Tree, Toolchains: b.Toolchains, Engine: b.Engine, Network: b.Network}
-	definition.ResolvedDependencies = dependencies(b)
+	definition.ResolvedDependencies = resolvedDependencies(b)
 	run := &s.Predicate.RunDetails
 	run.Builder.ID = BuilderID(b.Builder)
 	run.Metadata.InvocationID = b.ID

@@ -7,22 +7,23 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// subjects are the manifest and every content it names, the manifest first.
-func subjects(b Build) []Resource {
-	place := schema.RegistryName + "/modules/" + b.Module
-	all := []Resource{{Name: place, Digest: sha256Digest(b.Digest)}}
+// statementSubjects returns the manifest, followed by its artifacts and their images.
+func statementSubjects(b Build) []Resource {
+	repository := schema.RegistryName + "/modules/" + b.Module
+	all := []Resource{{Name: repository, Digest: sha256Digest(b.Digest)}}
 	for _, name := range slices.Sorted(maps.Keys(b.Artifacts)) {
 		built := b.Artifacts[name]
-		all = append(all, Resource{Name: place + "/" + name, Digest: sha256Digest(built.Digest), MediaType: built.MediaType})
+		all = append(all, Resource{Name: repository + "/" + name, Digest: sha256Digest(built.Digest), MediaType: built.MediaType})
 		if built.Image != "" {
-			all = append(all, Resource{Name: place + "/" + name + "#image", Digest: sha256Digest(built.Image)})
+			all = append(all, Resource{Name: repository + "/" + name + "#image", Digest: sha256Digest(built.Image)})
 		}
 	}
 	return all
 }
 
-// dependencies are the commit, what was mirrored, and whatever else was used, each once.
-func dependencies(b Build) []Resource {
+// resolvedDependencies returns the source commit, the upstream images and those of b.Used that are not
+// duplicates.
+func resolvedDependencies(b Build) []Resource {
 	all := []Resource{Commit(b.Source.Repository, b.Source.Ref, b.Source.Commit)}
 	for _, name := range slices.Sorted(maps.Keys(b.Artifacts)) {
 		if up := b.Artifacts[name].Upstream; up != nil {

@@ -1,14 +1,12 @@
-// Package recipe says what decides a build's outcome beside the source: the version of the
-// rules a builder follows, and the versions of the toolchains it compiles with. Versions,
-// never digests of toolchain images, so that a toolchain in a container and the same one on
-// the machine agree.
+// Package recipe hashes the inputs of a build other than its source: the version of the build rules and the
+// toolchain versions. It uses versions instead of image digests, so a toolchain has the same hash in a
+// container as on the machine.
 //
-// Only the toolchains of the languages a module's bundles are written in count: a new Node
-// makes no Go module behind. Which those are, the source's files say to whoever builds it,
-// and the manifest of the same source to everybody else.
+// Only the languages of a module's bundles count, so upgrading Node does not make a Go module out of date
+// ("behind"). The builder detects the languages from the source; other callers read them from the manifest.
 //
-// It is apart from the builder so that whoever decides what is behind can compute the same
-// hash without what a builder links.
+// The package is separate from the builder so that the controller can compute the hash without linking the
+// builder's dependencies.
 package recipe
 
 import (
@@ -27,11 +25,11 @@ import (
 // only one kind of artifact, as [ImageFormat] does.
 const Version = "2"
 
-// Go is the key of the Go toolchain's version in the map [For] takes; its value is what
-// `go env GOVERSION` prints, which is runtime.Version() of what it compiled.
+// Go is the key of the Go toolchain in the map passed to [For]. The value is the output of `go env
+// GOVERSION`, which equals runtime.Version() in the programs that it compiles.
 const Go = "go"
 
-// Images is the key of the image format in the maps that [Used] returns and [Again] takes.
+// Images is the key of the image format in the toolchain version maps.
 const Images = "dockerfile"
 
 // ImageFormat is recorded as the toolchain of image artifacts; those from the classic builder
@@ -39,7 +37,7 @@ const Images = "dockerfile"
 // manifest's recipe hash, which earlier controllers must be able to compute.
 const ImageFormat = "buildkit-1"
 
-// For is the recipe of a build with these toolchains, versions by language: "sha256:<hex>".
+// For returns the recipe hash, "sha256:<hex>", for the given toolchain versions by language.
 func For(used map[string]string) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "mesh build recipe %s\n", Version)
@@ -52,22 +50,22 @@ func For(used map[string]string) string {
 	return "sha256:" + hex.EncodeToString(sum[:])
 }
 
-// Again is the recipe the manifest's source would be built by with the toolchains there are
-// now. A language that is missing from the map counts as it was: nobody knows better.
-func Again(m *schema.Manifest, now map[string]string) string {
+// Again returns the recipe hash that rebuilding m with the current toolchain versions would produce. A
+// language missing from current is assumed to be unchanged.
+func Again(m *schema.Manifest, current map[string]string) string {
 	used := Used(m)
-	if format, ok := used[Images]; ok && now[Images] != "" && now[Images] != format {
-		used["next "+Images] = now[Images] // differs from every recorded recipe, so the module is behind
+	if format, ok := used[Images]; ok && current[Images] != "" && current[Images] != format {
+		used["next "+Images] = current[Images] // differs from every recorded recipe, so the module is behind
 	}
 	for language := range used {
-		if version, known := now[language]; known {
+		if version, known := current[language]; known {
 			used[language] = version
 		}
 	}
 	return For(used)
 }
 
-// Used are the versions of the toolchains a manifest was built with, by language.
+// Used returns the toolchain versions that m was built with, by language.
 func Used(m *schema.Manifest) map[string]string {
 	used := map[string]string{}
 	for _, a := range m.Artifacts {

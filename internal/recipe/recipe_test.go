@@ -7,8 +7,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// A toolchain that moves makes the modules written in its language behind, and no other.
-func TestOnlyTheToolchainsUsedCount(t *testing.T) {
+// A toolchain upgrade changes the recipe only for modules in that language.
+func TestRecipeDependsOnlyOnUsedToolchains(t *testing.T) {
 	t.Parallel()
 	manifest := &schema.Manifest{Artifacts: map[string]schema.Built{
 		"prog": {Kind: schema.KindBundle, Language: "go", Toolchain: "go1.26.1"},
@@ -25,12 +25,12 @@ func TestOnlyTheToolchainsUsedCount(t *testing.T) {
 		{map[string]string{"go": "go1.27.0", "node": "node v20"}, false},
 	} {
 		if again := recipe.Again(manifest, c.now); (again == built) != c.same {
-			t.Errorf("with %v: %s, built by %s", c.now, again, built)
+			t.Errorf("toolchains %v: recipe = %s, original = %s; want equal: %t", c.now, again, built, c.same)
 		}
 	}
 	archive := &schema.Manifest{Artifacts: map[string]schema.Built{"site": {Kind: schema.KindArchive}}}
 	if recipe.Again(archive, map[string]string{"go": "go1.27.0"}) != recipe.For(nil) {
-		t.Error("a toolchain counts for a module without a bundle")
+		t.Error("a toolchain changed the recipe of a module without bundles")
 	}
 }
 

@@ -19,10 +19,10 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func (p *project) bundle(from, language string) error {
+func (p *project) draftBundle(from, language string) error {
 	p.From, p.artifact = from, schema.Artifact{Kind: schema.KindBundle, Path: ".", Language: language}
 	p.noteUnusedDockerfiles()
-	processes, main := compile.ParseProcfile(p.text("Procfile"))
+	processes, main := compile.ParseProcfile(p.readFileStart("Procfile"))
 	for _, name := range slices.Sorted(maps.Keys(processes)) {
 		if name != main {
 			p.note(`the Procfile's %q process is not started; add a container with its own "entrypoint" for it`, name)
@@ -36,7 +36,7 @@ func (p *project) bundle(from, language string) error {
 		p.artifact.CGO = language == compile.Go && usesSQLite.MatchString(source)
 	case compile.Node:
 		var pkg struct{ Scripts map[string]string }
-		_ = json.Unmarshal([]byte(p.text("package.json")), &pkg) // the module check reports errors
+		_ = json.Unmarshal([]byte(p.readFileStart("package.json")), &pkg) // the module check reports errors
 		command += " " + pkg.Scripts["start"]
 	case compile.Python:
 		if command == "" {
@@ -45,7 +45,7 @@ func (p *project) bundle(from, language string) error {
 		}
 	}
 	if main == "" || main == "web" {
-		p.publish(command, source)
+		p.publishDetectedPort(command, source)
 	}
 	if !compile.NeedsBase(language) {
 		p.passArguments(command)
@@ -117,13 +117,13 @@ var webApplication = regexp.MustCompile(`(?m)^(\w+)(?:: *\w+)? *= *(?:\w+\.)?(Fl
 // pythonServer returns the command that serves a WSGI or ASGI application, or "" if the project
 // has none or declares how it starts.
 func (p *project) pythonServer() string {
-	declared := strings.ToLower(p.text("requirements.txt") + p.text("pyproject.toml"))
+	declared := strings.ToLower(p.readFileStart("requirements.txt") + p.readFileStart("pyproject.toml"))
 	if p.has("__main__.py") || strings.Contains(declared, ".scripts]") {
 		return ""
 	}
 	port := strconv.Itoa(defaultPort)
 	for _, file := range p.sourceFiles(compile.Python) {
-		text := p.text(file)
+		text := p.readFileStart(file)
 		m := webApplication.FindStringSubmatch(text)
 		if m == nil {
 			continue
@@ -154,7 +154,7 @@ func (p *project) pythonServer() string {
 // completeFromCheck turns on cgo and adds inputs for as long as the module check asks for them.
 func (p *project) completeFromCheck() error {
 	for {
-		p.assemble()
+		p.updateModule()
 		m, err := plan.Local(p.dir, p.Module)
 		if err != nil {
 			return err

@@ -24,8 +24,8 @@ var (
 // maxPortRange is the most ports of one range that a draft lists.
 const maxPortRange = 32
 
-// image publishes the ports that the Dockerfile's final stage exposes.
-func (p *project) image(dockerfile string) error {
+// draftImage publishes the ports that the Dockerfile's final stage exposes.
+func (p *project) draftImage(dockerfile string) error {
 	p.From, p.artifact = dockerfile, schema.Artifact{Kind: schema.KindImage, Dockerfile: dockerfile}
 	if path.Dir(dockerfile) != "." {
 		p.artifact.Context = "."
@@ -47,7 +47,7 @@ func (p *project) image(dockerfile string) error {
 		p.note(`%s has no EXPOSE in its final stage, so no port is published; add "ports" if the program listens on one`, dockerfile)
 	}
 	for _, spec := range exposed {
-		p.expose(spec)
+		p.publishExposedPort(spec)
 	}
 	first := slices.IndexFunc(p.container.Ports, func(port schema.Port) bool { return port.Protocol == "" })
 	if first >= 0 && !healthcheck.MatchString(final) {
@@ -56,8 +56,8 @@ func (p *project) image(dockerfile string) error {
 	return nil
 }
 
-// expose publishes one argument of EXPOSE, such as "53/udp" or "8000-8002".
-func (p *project) expose(spec string) {
+// publishExposedPort publishes one argument of EXPOSE, such as "53/udp" or "8000-8002".
+func (p *project) publishExposedPort(spec string) {
 	numbers, protocol, _ := strings.Cut(strings.TrimSuffix(strings.ToLower(spec), "/tcp"), "/")
 	from, to, _ := strings.Cut(numbers[strings.LastIndex(numbers, ":")+1:], "-")
 	first, last := portNumber(from), portNumber(cmp.Or(to, from))
@@ -89,7 +89,7 @@ var dockerfileName = regexp.MustCompile(`(^|[/.])(Dockerfile|Containerfile)(\.[\
 
 // noteUnusedDockerfiles lists the Dockerfiles that could build the project instead of a bundle.
 func (p *project) noteUnusedDockerfiles() {
-	found := slices.DeleteFunc(p.names(), func(name string) bool {
+	found := slices.DeleteFunc(p.fileNames(), func(name string) bool {
 		return !dockerfileName.MatchString(name) || path.Ext(name) == ".dockerignore" || auxiliary.MatchString(name)
 	})
 	if len(found) > 0 {

@@ -32,9 +32,9 @@ func firstPort(text string, patterns ...*regexp.Regexp) int {
 	return 0
 }
 
-// publish finds the port in the start command or the source. It adds a health check only if it
+// publishDetectedPort finds the port in the start command or the source. It adds a health check only if it
 // found evidence, because a wrong check would roll back a working program.
-func (p *project) publish(command, source string) {
+func (p *project) publishDetectedPort(command, source string) {
 	port := firstPort(command, commandPort)
 	fromCommand := port != 0 || readsPort.MatchString(command)
 	switch {

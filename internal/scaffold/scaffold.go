@@ -62,14 +62,14 @@ func New(dir, name string) (*Draft, error) {
 	for _, e := range entries {
 		p.files[e.Name] = e
 	}
-	if err := p.detect(); err != nil {
+	if err := p.detectProjectType(); err != nil {
 		return nil, err
 	}
-	p.assemble()
+	p.updateModule()
 	return &p.Draft, nil
 }
 
-func (p *project) assemble() {
+func (p *project) updateModule() {
 	p.Module.Artifacts, p.Module.Resources = map[string]schema.Artifact{server: p.artifact}, []schema.Resource{p.container}
 }
 
@@ -85,10 +85,10 @@ var otherSources = map[string]string{
 	"*.swift": "Swift", "pubspec.yaml": "Dart", "deno.json*": "Deno", "*.zig": "Zig", "*.pl": "Perl", "*.go": "Go", "*.rs": "Rust", "Procfile": "buildpack",
 }
 
-func (p *project) detect() error {
+func (p *project) detectProjectType() error {
 	for _, name := range []string{"Dockerfile", "Containerfile", "dockerfile"} {
 		if p.has(name) {
-			return p.image(name)
+			return p.draftImage(name)
 		}
 	}
 	for _, marker := range [][2]string{
@@ -96,23 +96,23 @@ func (p *project) detect() error {
 		{"__main__.py", compile.Python}, {"main.py", compile.Python}, {"app.py", compile.Python}, {"server.py", compile.Python}, {"pyproject.toml", compile.Python},
 	} {
 		if p.has(marker[0]) {
-			return p.bundle(marker[0], marker[1])
+			return p.draftBundle(marker[0], marker[1])
 		}
 	}
-	other := p.unsupported(otherProjects)
+	other := p.unsupportedError(otherProjects)
 	if other == nil && p.has("package.json") {
-		return p.bundle("package.json", compile.Node)
+		return p.draftBundle("package.json", compile.Node)
 	}
 	if found := p.glob("requirements.txt", "Pipfile", "*.py"); other == nil && found != nil {
-		return p.bundle(found[0], compile.Python)
+		return p.draftBundle(found[0], compile.Python)
 	}
 	if found := p.glob("docker/Dockerfile", "Dockerfile.*", "*.Dockerfile"); len(found) == 1 {
-		return p.image(found[0])
+		return p.draftImage(found[0])
 	}
-	return cmp.Or(other, p.unsupported(otherSources), ErrNoProject)
+	return cmp.Or(other, p.unsupportedError(otherSources), ErrNoProject)
 }
 
-func (p *project) unsupported(languages map[string]string) error {
+func (p *project) unsupportedError(languages map[string]string) error {
 	for _, pattern := range slices.Sorted(maps.Keys(languages)) {
 		if found := p.glob(pattern, "src/"+pattern); found != nil {
 			return &UnsupportedError{Language: languages[pattern], File: found[0]}
@@ -127,11 +127,11 @@ func (p *project) note(format string, args ...any) {
 
 func (p *project) has(name string) bool { return p.files[name].Name != "" }
 
-func (p *project) names() []string { return slices.Sorted(maps.Keys(p.files)) }
+func (p *project) fileNames() []string { return slices.Sorted(maps.Keys(p.files)) }
 
 // glob returns the matching files, in the order of the patterns.
 func (p *project) glob(patterns ...string) (found []string) {
-	names := p.names()
+	names := p.fileNames()
 	for _, pattern := range patterns {
 		for _, name := range names {
 			if ok, _ := path.Match(pattern, name); ok {
@@ -148,8 +148,8 @@ const (
 	maxSources = 4 << 20
 )
 
-// text returns the start of a file, or "" if it cannot be read.
-func (p *project) text(name string) string {
+// readFileStart returns the start of a file, or "" if it cannot be read.
+func (p *project) readFileStart(name string) string {
 	if p.files[name].Open == nil {
 		return ""
 	}
@@ -170,7 +170,7 @@ var (
 
 // sourceFiles lists the program's own source files, the least nested first.
 func (p *project) sourceFiles(language string) []string {
-	names := slices.DeleteFunc(p.names(), func(name string) bool {
+	names := slices.DeleteFunc(p.fileNames(), func(name string) bool {
 		return auxiliary.MatchString(name) || !slices.Contains(extensions[language], path.Ext(name)) && name != "bin/www"
 	})
 	slices.SortStableFunc(names, func(a, b string) int { return strings.Count(a, "/") - strings.Count(b, "/") })
@@ -182,7 +182,7 @@ func (p *project) sourceText(language string) string {
 	var all strings.Builder
 	for _, name := range p.sourceFiles(language) {
 		if all.Len() < maxSources {
-			all.WriteString(commentLine.ReplaceAllString(p.text(name), "") + "\n")
+			all.WriteString(commentLine.ReplaceAllString(p.readFileStart(name), "") + "\n")
 		}
 	}
 	return all.String()

@@ -29,7 +29,7 @@ var privateNetwork = netip.MustParsePrefix("100.80.0.0/12")
 // check returns an error if the destination is refused. If paths is not empty, only HTTP downloads below
 // those paths are allowed.
 func (p Policy) check(ctx context.Context, to netip.AddrPort) (paths []string, err error) {
-	refusal := p.refusal(ctx, to)
+	refusal := p.checkRestrictions(ctx, to)
 	if refusal == nil {
 		return nil, nil
 	}
@@ -45,7 +45,7 @@ func (p Policy) check(ctx context.Context, to netip.AddrPort) (paths []string, e
 	return paths, refusal
 }
 
-func (p Policy) refusal(ctx context.Context, to netip.AddrPort) error {
+func (p Policy) checkRestrictions(ctx context.Context, to netip.AddrPort) error {
 	if !to.Addr().IsGlobalUnicast() {
 		return errors.New("it is a loopback, link-local or multicast address")
 	}

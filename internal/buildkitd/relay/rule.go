@@ -31,7 +31,7 @@ var (
 // ParseRules parses a comma-separated list of networks, hosts, host:port pairs and URLs.
 func ParseRules(list string) ([]Rule, error) {
 	var rules []Rule
-	for i, entry := range split(list) {
+	for i, entry := range splitList(list) {
 		rule, ok := parseRule(entry)
 		if !ok {
 			// A URL may contain a password.
@@ -47,7 +47,7 @@ func ParseRules(list string) ([]Rule, error) {
 // no server, such as GOPROXY's "direct".
 func MirrorRules(list string) []Rule {
 	var rules []Rule
-	for _, entry := range split(list) {
+	for _, entry := range splitList(list) {
 		if rule, ok := parseRule(entry); ok && rule.port != 0 {
 			rules = append(rules, rule)
 		}
@@ -59,7 +59,7 @@ func MirrorRules(list string) []Rule {
 // modules and git repositories on one port, and builds must not read the repositories.
 func GoProxyRules(list string) []Rule {
 	var rules []Rule
-	for _, entry := range split(list) {
+	for _, entry := range splitList(list) {
 		for _, rule := range MirrorRules(entry) {
 			if u, err := url.Parse(entry); err == nil && u.Scheme == "http" {
 				rule.path = strings.TrimRight(u.Path, "/")
@@ -70,7 +70,7 @@ func GoProxyRules(list string) []Rule {
 	return rules
 }
 
-func split(list string) []string {
+func splitList(list string) []string {
 	return strings.FieldsFunc(list, func(r rune) bool { return r == ',' || r == '|' || unicode.IsSpace(r) })
 }
 
