@@ -44,30 +44,30 @@ func (n *node) useImage(config object) {
 		check(n.t, os.WriteFile(filepath.Join(layout, "blobs", strings.Replace(digest, ":", "/", 1)), data, 0o644))
 		return object{"mediaType": oci + mediaType, "digest": digest, "size": len(data)}
 	}
-	layers := []object{blob("layer.v1.tar", tarOf(n.t, map[string]string{"app*": app(n.t)})), blob("layer.v1.tar", extra.Bytes())}
+	layers := []object{blob("layer.v1.tar", buildTar(n.t, map[string]string{"app*": appBinary(n.t)})), blob("layer.v1.tar", extra.Bytes())}
 	config["Entrypoint"], config["Labels"] = []string{"/app"}, object{"test": n.name}
-	manifest := blob("manifest.v1+json", encode(n.t, object{
+	manifest := blob("manifest.v1+json", encodeJSON(n.t, object{
 		"schemaVersion": 2, "mediaType": oci + "manifest.v1+json", "layers": layers,
-		"config": blob("config.v1+json", encode(n.t, object{
+		"config": blob("config.v1+json", encodeJSON(n.t, object{
 			"architecture": "amd64", "os": "linux", "config": config, "created": "2020-01-01T00:00:00Z",
 			"rootfs": object{"type": "layers", "diff_ids": []any{layers[0]["digest"], layers[1]["digest"]}},
 		})),
 	}))
-	check(n.t, os.WriteFile(filepath.Join(layout, "index.json"), encode(n.t, object{"schemaVersion": 2, "manifests": []object{manifest}}), 0o644))
+	check(n.t, os.WriteFile(filepath.Join(layout, "index.json"), encodeJSON(n.t, object{"schemaVersion": 2, "manifests": []object{manifest}}), 0o644))
 	check(n.t, os.WriteFile(filepath.Join(layout, "oci-layout"), []byte(`{"imageLayoutVersion":"1.0.0"}`), 0o644))
 	n.image = n.pushLayout("modules/app/configured", layout)
 }
 
-// app declares a container without a network, which starts much faster than one with.
-func (n *node) app(id string, command ...string) schema.Resource {
+// appContainer declares a container without a network, which starts much faster than one with.
+func (n *node) appContainer(id string, command ...string) schema.Resource {
 	return schema.Resource{ID: id, Type: schema.TypeContainer, Image: n.image, Command: command, Networks: []string{"none"}}
 }
 
-// exec runs /app in a container and returns its output after the first line.
-func (n *node) exec(id string, args ...string) string {
+// execApp runs /app in a container and returns its output after the first line.
+func (n *node) execApp(id string, args ...string) string {
 	n.t.Helper()
 	var out strings.Builder
-	_, err := n.engine.Run(context.Background(), n.container(id).ID, append([]string{"/app"}, args...), nil, &out, &out)
+	_, err := n.engine.Run(context.Background(), n.inspectContainer(id).ID, append([]string{"/app"}, args...), nil, &out, &out)
 	check(n.t, err)
 	_, rest, _ := strings.Cut(out.String(), "\n")
 	return rest
@@ -89,25 +89,25 @@ func (n *node) engineClient() *client.Client {
 	return cli
 }
 
-// reported returns a part of the report's inventory, as a controller parses it.
-func reported[T any](n *node, part string) (value T) {
+// reportedInventory returns a part of the report's inventory, as a controller parses it.
+func reportedInventory[T any](n *node, part string) (value T) {
 	n.t.Helper()
-	report, err := schema.ParseReport("report", encode(n.t, n.host.Report(context.Background())))
+	report, err := schema.ParseReport("report", encodeJSON(n.t, n.host.Report(context.Background())))
 	check(n.t, err)
 	check(n.t, json.Unmarshal(report.Inventory[part], &value))
 	return value
 }
 
-func equal[T any](t testing.TB, what string, got, want T) {
+func equal[T any](t testing.TB, label string, got, want T) {
 	t.Helper()
 	if !reflect.DeepEqual(got, want) {
-		t.Errorf("%s = %#v, want %#v", what, got, want)
+		t.Errorf("%s = %#v, want %#v", label, got, want)
 	}
 }
 
-func contains(t testing.TB, what, got, want string) {
+func contains(t testing.TB, label, got, want string) {
 	t.Helper()
 	if !strings.Contains(got, want) {
-		t.Errorf("%s = %q, want it to contain %q", what, got, want)
+		t.Errorf("%s = %q, want it to contain %q", label, got, want)
 	}
 }

@@ -24,34 +24,36 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// An archive's path is a link to one version's directory beside it, ".<name>.<digest>-<strip>".
-// So switching is one rename, the link says which version is there, and the version before
-// stays for as long as it may be needed.
+// versionPattern matches the "<digest>-<strip>" suffix of an archive's version directory.
+//
+// An archive's path is a symlink to a sibling directory named ".<name>.<digest>-<strip>". Switching versions
+// is therefore a single rename, the link identifies the current version, and the previous version can stay
+// for a rollback.
 var versionPattern = regexp.MustCompile(`^[0-9a-f]{32}-\d+$`)
 
-func versionName(name string, r schema.Resource) string {
+func versionDirName(name string, r schema.Resource) string {
 	digest := strings.TrimPrefix(r.Digest, "sha256:")
 	return fmt.Sprintf(".%s.%.32s-%d", filepath.Base(name), digest, r.Strip)
 }
 
-// isVersion says whether a directory's name is one this host gives to versions of base.
-func isVersion(name, base string) bool {
+// isVersionDir reports whether name is a version directory of the archive named base.
+func isVersionDir(name, base string) bool {
 	rest, found := strings.CutPrefix(name, "."+base+".")
 	return found && versionPattern.MatchString(rest)
 }
 
-// stageArchive fetches, verifies and unpacks a version beside the path. A version that stands
-// there is complete, because it got its name last.
+// stageArchive downloads, verifies and unpacks an archive into its version directory. The directory is
+// renamed into place last, so an existing one is always complete.
 func (h *Host) stageArchive(ctx context.Context, w Wanted) error {
 	name := h.layout.Path(w.Path)
-	version := filepath.Join(filepath.Dir(name), versionName(name, w.Resource))
+	version := filepath.Join(filepath.Dir(name), versionDirName(name, w.Resource))
 	if _, err := os.Stat(version); err == nil {
 		return nil
 	}
 	if err := files.MakeParents(name); err != nil {
 		return err
 	}
-	tarball, size, err := h.fetch(ctx, w.Resource)
+	tarball, size, err := h.downloadArchive(ctx, w.Resource)
 	if err != nil {
 		return err
 	}
@@ -61,9 +63,9 @@ func (h *Host) stageArchive(ctx context.Context, w Wanted) error {
 		return err
 	}
 	defer f.Close()
-	// From here on there is something to take away, even if it never gets its place.
+	// Record ownership now, so that the directory is cleaned up even if it never becomes current.
 	if h.owned.get(w.ID).Path == "" {
-		if err := h.owned.set(w.ID, owned{Type: w.Type, Path: name}); err != nil {
+		if err := h.owned.set(w.ID, ownedResource{Type: w.Type, Path: name}); err != nil {
 			return err
 		}
 	}
@@ -86,36 +88,37 @@ func (h *Host) stageArchive(ctx context.Context, w Wanted) error {
 	if err := os.Rename(unfinished, version); err != nil {
 		return err
 	}
-	h.at(PointUnpacked)
+	h.callFaultHook(PointUnpacked)
 	return files.SyncDirectory(filepath.Dir(name))
 }
 
-// syncFilesystem is one call where syncing each of thousands of files would be thousands.
+// syncFilesystem flushes the file system that contains dir. That is cheaper than syncing thousands of files
+// one by one.
 func syncFilesystem(dir string) error {
 	d, err := os.Open(dir)
 	if err != nil {
 		return err
 	}
 	defer d.Close()
-	return unix.Syncfs(int(d.Fd())) //nolint:gosec // a descriptor
+	return unix.Syncfs(int(d.Fd())) //nolint:gosec // file descriptors are small integers
 }
 
-// stagingDirectory holds blobs while they are fetched; what is there when a host starts is of one
-// that was killed.
+// stagingDirectory holds downloads in progress. It is emptied at startup, in case the host was killed during
+// one.
 const stagingDirectory = "staging"
 
-// fetch downloads a blob into the state directory and checks that it is what was declared.
-func (h *Host) fetch(ctx context.Context, r schema.Resource) (name string, size int64, err error) {
-	body, announced, err := h.open(ctx, r)
+// downloadArchive downloads an archive into the staging directory and verifies its digest.
+func (h *Host) downloadArchive(ctx context.Context, r schema.Resource) (name string, size int64, err error) {
+	body, contentLength, err := h.openArchiveSource(ctx, r)
 	if err != nil {
 		return "", 0, err
 	}
 	defer body.Close()
-	dir := h.layout.state(stagingDirectory)
+	dir := h.layout.statePath(stagingDirectory)
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return "", 0, err
 	}
-	if err := files.NeedSpace(dir, announced); err != nil {
+	if err := files.NeedSpace(dir, contentLength); err != nil {
 		return "", 0, err
 	}
 	f, err := os.CreateTemp(dir, "archive-*.tar")
@@ -123,49 +126,50 @@ func (h *Host) fetch(ctx context.Context, r schema.Resource) (name string, size 
 		return "", 0, err
 	}
 	sum := sha256.New()
-	size, err = copyBounded(io.MultiWriter(f, sum), body, announced, dir)
+	size, err = copyBounded(io.MultiWriter(f, sum), body, contentLength, dir)
 	if err = errors.Join(err, f.Close()); err != nil {
 		return "", 0, errors.Join(fmt.Errorf("fetch %s: %w", r.Source, err), os.Remove(f.Name()))
 	}
 	if got := "sha256:" + hex.EncodeToString(sum.Sum(nil)); got != r.Digest {
-		err := fmt.Errorf("fetch %s: the bytes have digest %s, declared is %s", r.Source, got, r.Digest)
+		err := fmt.Errorf("fetch %s: content has digest %s, expected %s", r.Source, got, r.Digest)
 		return "", 0, errors.Join(err, os.Remove(f.Name()))
 	}
 	return f.Name(), size, nil
 }
 
-// copyBounded copies what was announced, or, from a server that announces nothing, no more than
-// the disk has room for.
-func copyBounded(to io.Writer, from io.Reader, announced int64, dir string) (int64, error) {
-	limit := announced
+// copyBounded copies at most contentLength bytes. If the length is unknown (0), the limit is the free space
+// in dir.
+func copyBounded(to io.Writer, from io.Reader, contentLength int64, dir string) (int64, error) {
+	limit := contentLength
 	if limit == 0 {
 		limit = max(0, files.FreeSpace(dir)-files.Spare)
 	}
 	n, err := io.Copy(to, io.LimitReader(from, limit+1))
 	if err == nil && n > limit {
-		err = fmt.Errorf("more than %d MB come, and there is no room for more in %s", limit>>20, dir)
+		err = fmt.Errorf("download exceeds the %d MB available for it in %s", limit>>20, dir)
 	}
 	return n, err
 }
 
-// open asks the mesh's registry for a source that names it, and any other server plainly.
-func (h *Host) open(ctx context.Context, r schema.Resource) (io.ReadCloser, int64, error) {
+// openArchiveSource returns an archive's content and length, from the mesh's registry or by an ordinary HTTP
+// GET.
+func (h *Host) openArchiveSource(ctx context.Context, r schema.Resource) (io.ReadCloser, int64, error) {
 	source, err := url.Parse(r.Source)
 	if err != nil {
-		return nil, 0, fmt.Errorf("source of %s: %w", r.ID, err)
+		return nil, 0, fmt.Errorf("parse source URL of %s: %w", r.ID, err)
 	}
 	if source.Host == schema.RegistryName {
 		repository, digest, found := strings.Cut(strings.TrimPrefix(source.Path, "/v2/"), "/blobs/")
 		if !found || digest != r.Digest {
-			return nil, 0, fmt.Errorf("source %s is not the blob %s", r.Source, r.Digest)
+			return nil, 0, fmt.Errorf("source %s does not refer to blob %s", r.Source, r.Digest)
 		}
-		return h.store.blob(ctx, repository, digest)
+		return h.store.openBlob(ctx, repository, digest)
 	}
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, r.Source, nil)
 	if err != nil {
 		return nil, 0, err
 	}
-	response, err := h.web.Do(request)
+	response, err := h.httpClient.Do(request)
 	if err != nil {
 		return nil, 0, fmt.Errorf("fetch %s: %w", r.Source, err)
 	}
@@ -176,12 +180,12 @@ func (h *Host) open(ctx context.Context, r schema.Resource) (io.ReadCloser, int6
 	return response.Body, max(0, response.ContentLength), nil
 }
 
-// switchArchive points the path at the staged version, in one step, and clears away versions
-// older than the one before.
+// switchArchive atomically points the archive's symlink at the staged version. It removes all other versions
+// except the previous one and the one in the module's release.
 func (h *Host) switchArchive(w Wanted) error {
 	name := h.layout.Path(w.Path)
 	previous, _ := os.Readlink(name)
-	current := versionName(name, w.Resource)
+	current := versionDirName(name, w.Resource)
 	if w.SyncTo != "" {
 		if err := h.syncArchive(w, filepath.Join(filepath.Dir(name), current)); err != nil {
 			return err
@@ -190,8 +194,8 @@ func (h *Host) switchArchive(w Wanted) error {
 	if err := files.Link(name, current); err != nil {
 		return err
 	}
-	h.at(PointArchive)
-	return clearVersions(name, current, previous, versionName(name, h.releases.find(w.ID).Resource))
+	h.callFaultHook(PointArchive)
+	return removeVersionsExcept(name, current, previous, versionDirName(name, h.releases.findResource(w.ID).Resource))
 }
 
 // syncArchive updates an archive's writable copy. The record is invalidated first, so that the next pass
@@ -206,9 +210,9 @@ func (h *Host) syncArchive(w Wanted, version string) error {
 	return dirsync.Sync(version, h.layout.Path(w.SyncTo))
 }
 
-// clearVersions removes every version of an archive but those kept.
-func clearVersions(name string, keep ...string) error {
-	old, err := otherVersions(name, keep...)
+// removeVersionsExcept removes the version directories of an archive that are not in keep.
+func removeVersionsExcept(name string, keep ...string) error {
+	old, err := listVersionsExcept(name, keep...)
 	if err != nil {
 		return err
 	}
@@ -220,36 +224,36 @@ func clearVersions(name string, keep ...string) error {
 	return nil
 }
 
-// otherVersions are the directories with versions of an archive but those to keep.
-func otherVersions(name string, keep ...string) ([]string, error) {
+// listVersionsExcept returns the version directories of an archive that are not in keep.
+func listVersionsExcept(name string, keep ...string) ([]string, error) {
 	entries, err := os.ReadDir(filepath.Dir(name))
 	if err != nil {
 		return nil, err
 	}
 	var others []string
 	for _, entry := range entries {
-		if !slices.Contains(keep, entry.Name()) && isVersion(strings.TrimSuffix(entry.Name(), ".unfinished"), filepath.Base(name)) {
+		if !slices.Contains(keep, entry.Name()) && isVersionDir(strings.TrimSuffix(entry.Name(), ".unfinished"), filepath.Base(name)) {
 			others = append(others, filepath.Join(filepath.Dir(name), entry.Name()))
 		}
 	}
 	return others, nil
 }
 
-// hasVersions says whether anything of an archive is there, in its place or not.
+// hasVersions reports whether any version directory of an archive exists, current or not.
 func hasVersions(name string) bool {
-	versions, _ := otherVersions(name)
+	versions, _ := listVersionsExcept(name)
 	return len(versions) > 0
 }
 
-// removeArchive takes away the link and every version.
+// removeArchive removes an archive's symlink and all its version directories.
 func removeArchive(name string) error {
 	target, err := os.Readlink(name)
-	if err == nil && isVersion(target, filepath.Base(name)) {
+	if err == nil && isVersionDir(target, filepath.Base(name)) {
 		if err := os.Remove(name); err != nil {
 			return err
 		}
 	}
-	if err := clearVersions(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := removeVersionsExcept(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil

@@ -13,56 +13,58 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// followBroker takes declarations from the node's queue and sends reports, until ctx ends. A
-// broker that is away changes nothing on the machine: the connection is made again for ever.
-func (h *Host) followBroker(ctx context.Context) {
+// runBrokerClient consumes declarations and commands and publishes reports until ctx is done. It reconnects
+// indefinitely; a broker outage changes nothing on the machine.
+func (h *Host) runBrokerClient(ctx context.Context) {
 	conn := bus.Dial(ctx, bus.Config{
 		URL: h.cfg.Broker.URL, Fingerprints: strings.Fields(h.cfg.Broker.Fingerprint),
 		Name: "mesh-host " + h.cfg.Node, Log: h.log,
 	})
 	defer conn.Close()
 	h.broker.Store(conn)
-	var parts sync.WaitGroup
-	defer parts.Wait()
-	parts.Go(func() { h.sendReports(ctx, conn) })
-	parts.Go(func() { h.followCommands(ctx, conn) })
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { h.sendReports(ctx, conn) })
+	wg.Go(func() { h.consumeCommands(ctx, conn) })
 	queue := bus.DeclareQueue(h.cfg.Node)
 	err := conn.Consume(ctx, queue, 1, func(_ context.Context, d bus.Delivery) error {
-		return h.receive(d)
+		return h.handleDeclaration(d)
 	})
 	if err != nil && ctx.Err() == nil {
-		h.log.Error("declarations are no longer received", "error", err)
+		h.log.Error("stopped consuming declarations", "error", err)
 	}
 }
 
-// tellBroker adds to a report for this machine how it stands with the broker.
-func (h *Host) tellBroker(r *schema.Report) {
+// addBrokerStatus adds the state of the broker connection to a local status report.
+func (h *Host) addBrokerStatus(r *schema.Report) {
 	if conn := h.broker.Load(); conn != nil {
-		inventory(r, schema.InventoryBroker, h.brokerStatus(conn.State()))
+		setInventory(r, schema.InventoryBroker, h.brokerStatus(conn.State()))
 	}
 }
 
 func (h *Host) brokerStatus(s bus.State) schema.BrokerStatus {
-	again := "mesh node invite " + h.cfg.Node + " --rejoin, where the mesh command works, and the line it prints on this machine"
+	rejoin := "run mesh node invite " + h.cfg.Node + " --rejoin on a machine with the mesh CLI, then run the printed command here"
 	switch {
 	case s.Cause == nil && s.Blocked != "":
-		return schema.BrokerStatus{Connected: true, Problem: "the broker takes no messages: " + s.Blocked, Fix: "mesh doctor, where the mesh command works"}
+		return schema.BrokerStatus{
+			Connected: true, Problem: "the broker is blocking publishers: " + s.Blocked, Fix: "run mesh doctor on a machine with the mesh CLI",
+		}
 	case s.Cause == nil:
 		return schema.BrokerStatus{Connected: s.Publishing}
 	case errors.Is(s.Cause, bus.ErrRefused):
 		return schema.BrokerStatus{
-			Problem: "the broker refuses this machine's account: the node was forgotten, or another machine has taken its place",
-			Fix:     again + "; without --rejoin once it was forgotten",
+			Problem: "the broker rejects this machine's credentials: the node was forgotten, or another machine has replaced it",
+			Fix:     rejoin + "; omit --rejoin if the node was forgotten",
 		}
 	case errors.Is(s.Cause, pki.ErrPin):
-		return schema.BrokerStatus{Problem: "another server than the mesh's broker answers, and was told nothing: " + s.LastError, Fix: again}
+		return schema.BrokerStatus{Problem: "the server is not this mesh's broker, so no credentials were sent: " + s.LastError, Fix: rejoin}
 	}
-	return schema.BrokerStatus{Problem: "the broker is not reached, and tried again by itself: " + s.LastError}
+	return schema.BrokerStatus{Problem: "the broker is unreachable, retrying automatically: " + s.LastError}
 }
 
-// receive acknowledges what was decided upon: accepted, passed over or refused. Only what
-// could not be kept on disk comes again.
-func (h *Host) receive(d bus.Delivery) error {
+// handleDeclaration acknowledges a declaration that was accepted, outdated or refused. It requeues one only
+// if it could not be saved to disk.
+func (h *Host) handleDeclaration(d bus.Delivery) error {
 	err := h.Accept("declaration", d.Body)
 	if err == nil || errors.Is(err, ErrOld) || errors.Is(err, ErrRefused) {
 		return nil
@@ -70,41 +72,42 @@ func (h *Host) receive(d bus.Delivery) error {
 	return bus.Requeue(err)
 }
 
-// Between two reports there is at least this long, however much changes.
-const reportPause = 250 * time.Millisecond
+// minReportInterval is the minimum time between two reports.
+const minReportInterval = 250 * time.Millisecond
 
 func (h *Host) sendReports(ctx context.Context, conn *bus.Conn) {
-	every := time.NewTicker(h.cfg.reportEvery())
-	defer every.Stop()
+	ticker := time.NewTicker(h.cfg.reportInterval())
+	defer ticker.Stop()
 	for {
 		report := h.Report(ctx)
-		h.introduce(&report, conn.State())
+		h.addMachineIdentity(&report, conn.State())
 		if err := h.sendReport(ctx, conn, report); err != nil && ctx.Err() == nil {
-			h.log.Debug("a report was not taken", "error", err)
+			h.log.Debug("failed to publish report", "error", err)
 		} else if err == nil {
-			h.reportedIn()
+			h.markBinaryHealthy()
 		}
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(reportPause):
+		case <-time.After(minReportInterval):
 		}
 		select {
 		case <-ctx.Done():
 			return
-		case <-h.tell:
-		case <-every.C:
+		case <-h.reportDue:
+		case <-ticker.C:
 		}
 	}
 }
 
-// sendReport waits until the broker has confirmed, but no longer than a report stays true.
+// sendReport publishes a report and waits for the broker's confirmation. It times out after one report
+// interval, when the report is stale.
 func (h *Host) sendReport(ctx context.Context, conn *bus.Conn, r schema.Report) error {
 	body, err := json.Marshal(r)
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, h.cfg.reportEvery())
+	ctx, cancel := context.WithTimeout(ctx, h.cfg.reportInterval())
 	defer cancel()
 	return conn.Publish(ctx, bus.Message{Exchange: bus.Answers, Key: bus.KeyReport(h.cfg.Node), Type: "report", Body: body})
 }

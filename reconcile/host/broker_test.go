@@ -20,7 +20,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// controller is the other side of the broker: it sends declarations and reads reports.
+// controller is a fake controller that sends declarations and collects reports through the broker.
 type controller struct {
 	n    *node
 	conn *bus.Conn
@@ -30,8 +30,9 @@ type controller struct {
 	users   map[string]bool
 }
 
-// join makes the node's account and queues, and tells the host of them.
-func (n *node) join(broker testenv.BrokerInfo) *controller {
+// connectToBroker creates the node's broker account and queues, configures the host to use them, and returns
+// a fake controller.
+func (n *node) connectToBroker(broker testenv.BrokerInfo) *controller {
 	n.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -44,28 +45,29 @@ func (n *node) join(broker testenv.BrokerInfo) *controller {
 	n.t.Cleanup(c.conn.Close)
 	check(n.t, bus.Declare(ctx, c.conn, bus.MeshTopology()))
 	check(n.t, bus.Declare(ctx, c.conn, bus.NodeTopology(n.name)))
-	// A queue for this node's reports alone: the mesh's own has those of every test that shares the broker.
+	// Use a dedicated queue, because the standard one receives the reports of all tests that share the
+	// broker.
 	reports := bus.Queue{Name: "reports." + n.name, Bindings: []bus.Binding{{Exchange: bus.Answers, Key: bus.KeyReport(n.name)}}}
 	check(n.t, bus.Declare(ctx, c.conn, bus.Topology{Queues: []bus.Queue{reports}}))
 	n.config.Broker = &schema.Credential{
 		URL: fmt.Sprintf("amqps://%s:secret@%s/", bus.NodeName(n.name), broker.Host), Fingerprint: broker.Fingerprint,
 	}
 	n.config.ReportSeconds = 1
-	n.close()
+	n.closeHost()
 	reading, stop := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		_ = c.conn.Consume(reading, reports.Name, 10, c.receive)
+		_ = c.conn.Consume(reading, reports.Name, 10, c.recordReport)
 	}()
 	n.t.Cleanup(func() { stop(); <-done })
 	return c
 }
 
-func (c *controller) receive(_ context.Context, d bus.Delivery) error {
+func (c *controller) recordReport(_ context.Context, d bus.Delivery) error {
 	report, err := schema.ParseReport("report", d.Body)
 	if err != nil {
-		c.n.t.Errorf("a report does not parse: %v", err)
+		c.n.t.Errorf("parse report: %v", err)
 		return nil
 	}
 	c.mu.Lock()
@@ -75,7 +77,7 @@ func (c *controller) receive(_ context.Context, d bus.Delivery) error {
 	return nil
 }
 
-func (c *controller) last() schema.Report {
+func (c *controller) lastReport() schema.Report {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.reports) == 0 {
@@ -89,11 +91,11 @@ func (c *controller) push(d schema.Declaration) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	queue := bus.DeclareQueue(c.n.name)
-	check(c.n.t, c.conn.Publish(ctx, bus.Message{Exchange: bus.Orders, Key: queue, Type: "declaration", Body: encode(c.n.t, d)}))
+	check(c.n.t, c.conn.Publish(ctx, bus.Message{Exchange: bus.Orders, Key: queue, Type: "declaration", Body: encodeJSON(c.n.t, d)}))
 }
 
-// run runs the host until the returned function is called.
-func (n *node) run() (stop func()) {
+// runHost runs the host until the returned function is called.
+func (n *node) runHost() (stop func()) {
 	n.t.Helper()
 	h, err := host.Open(n.config, n.layout, testLog(n.t))
 	check(n.t, err)
@@ -112,29 +114,29 @@ func (n *node) run() (stop func()) {
 	})
 }
 
-func TestHostThatWasDownAppliesExactlyTheNewest(t *testing.T) {
+func TestHostAppliesOnlyNewestDeclarationAfterDowntime(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
-	c := n.join(testenv.Broker(t))
+	c := n.connectToBroker(testenv.Broker(t))
 	file := func(content string) schema.Resource {
-		return schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/etc/mesh/m/f", Content: text(content)}
+		return schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/etc/mesh/m/f", Content: stringPtr(content)}
 	}
-	c.push(n.declaration(file("one")))
-	stop := n.run()
-	eventually(t, "the first is applied", func() bool { return c.last().Applied == 1 })
+	c.push(n.nextDeclaration(file("one")))
+	stop := n.runHost()
+	eventually(t, "generation 1 is applied", func() bool { return c.lastReport().Applied == 1 })
 	stop()
 	for _, content := range []string{"two", "three", "four"} {
-		c.push(n.declaration(file(content)))
+		c.push(n.nextDeclaration(file(content)))
 	}
-	stop = n.run()
-	eventually(t, "the newest is applied", func() bool { return c.last().Applied == 4 })
+	stop = n.runHost()
+	eventually(t, "generation 4 is applied", func() bool { return c.lastReport().Applied == 4 })
 	stop()
-	if got := n.read("/etc/mesh/m/f"); got != "four" {
-		t.Errorf("the file holds %q", got)
+	if got := n.readFile("/etc/mesh/m/f"); got != "four" {
+		t.Errorf("file = %q, want four", got)
 	}
 	previous, err := os.ReadFile(filepath.Join(n.layout.State, "declaration.previous.json"))
 	if err != nil || !strings.Contains(string(previous), `"generation": 1,`) {
-		t.Errorf("something between the first and the newest was accepted: %v", err)
+		t.Errorf("previous declaration is not generation 1, so an intermediate one was accepted (read error: %v)", err)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -144,46 +146,49 @@ func TestHostThatWasDownAppliesExactlyTheNewest(t *testing.T) {
 		}
 	}
 	if len(c.users) != 1 || !c.users[bus.NodeName(n.name)] {
-		t.Errorf("reports come from %v", c.users)
+		t.Errorf("report senders = %v, want only this node", c.users)
 	}
 	last := c.reports[len(c.reports)-1]
-	parts := []string{schema.InventoryCapacity, schema.InventoryDevices, schema.InventoryImages, schema.InventoryMachine, schema.InventoryReleases, schema.InventoryVolumes}
+	parts := []string{
+		schema.InventoryCapacity, schema.InventoryDevices, schema.InventoryImages,
+		schema.InventoryMachine, schema.InventoryReleases, schema.InventoryVolumes,
+	}
 	if got := slices.Sorted(maps.Keys(last.Inventory)); !slices.Equal(got, parts) {
-		t.Errorf("its inventory has %v", got)
+		t.Errorf("inventory sections = %v, want %v", got, parts)
 	}
 	if last.Outcome != host.OutcomeApplied || len(last.Resources) != 1 || !slices.Contains(last.Capabilities, schema.CapabilityContainers) {
-		t.Errorf("reported as %+v", last)
+		t.Errorf("report = %+v, want applied, with one resource and the containers capability", last)
 	}
 }
 
-func TestBrokerGoneEverythingRunsOn(t *testing.T) {
+func TestWorkloadsSurviveBrokerOutage(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	broker := testenv.Broker(t)
-	way := testenv.StartRelay(t, "127.0.0.1:0", broker.Host)
-	c := n.join(broker)
-	n.config.Broker.URL = strings.Replace(n.config.Broker.URL, broker.Host, way.Address, 1)
+	relay := testenv.StartRelay(t, "127.0.0.1:0", broker.Host)
+	c := n.connectToBroker(broker)
+	n.config.Broker.URL = strings.Replace(n.config.Broker.URL, broker.Host, relay.Address, 1)
 	one, two := n.twoVersions("")
-	c.push(n.declaration(one...))
-	stop := n.run()
+	c.push(n.nextDeclaration(one...))
+	stop := n.runHost()
 	defer stop()
-	eventually(t, "it is applied", func() bool { return c.last().Applied == 1 })
-	container := n.container("m/web")
-	way.Cut()
+	eventually(t, "generation 1 is applied", func() bool { return c.lastReport().Applied == 1 })
+	container := n.inspectContainer("m/web")
+	relay.Cut()
 	var pid int
-	_, err := fmt.Sscan(processID(t, n.root+"/srv/tree/app"), &pid)
+	_, err := fmt.Sscan(findProcessID(t, n.root+"/srv/tree/app"), &pid)
 	check(t, err)
 	check(t, syscall.Kill(pid, syscall.SIGKILL))
-	eventually(t, "a service that dies meanwhile is started again", func() bool {
-		return !errors.Is(syscall.Kill(pid, 0), nil) && get(t, n.service) == "1"
+	eventually(t, "the killed service restarts during the outage", func() bool {
+		return !errors.Is(syscall.Kill(pid, 0), nil) && httpGet(t, n.service) == "1"
 	})
-	if after := n.container("m/web"); after.ID != container.ID || !after.Running() {
-		t.Errorf("the container is %+v", after)
+	if after := n.inspectContainer("m/web"); after.ID != container.ID || !after.Running() {
+		t.Errorf("container = %+v, want the original one running", after)
 	}
-	way.Mend()
-	c.push(n.declaration(two...))
-	eventually(t, "it is applied", func() bool { return c.last().Applied == 2 })
-	if got := get(t, n.web); got != "2" {
-		t.Errorf("the container answers %q", got)
+	relay.Mend()
+	c.push(n.nextDeclaration(two...))
+	eventually(t, "generation 2 is applied", func() bool { return c.lastReport().Applied == 2 })
+	if got := httpGet(t, n.web); got != "2" {
+		t.Errorf("container response = %q, want 2", got)
 	}
 }

@@ -10,34 +10,36 @@ import (
 	"github.com/mesh-control/mesh/reconcile/host/commands"
 )
 
-// followCommands does what the controller asks for once, until ctx ends.
-func (h *Host) followCommands(ctx context.Context, conn *bus.Conn) {
-	machine := &commands.Machine{Node: h.cfg.Node, Engine: h.engine, Labels: h.labels(), ServiceLog: h.supervisor.LogOf, Redact: h.secrets.redact}
+// consumeCommands runs the one-off commands that the controller sends, until ctx is done.
+func (h *Host) consumeCommands(ctx context.Context, conn *bus.Conn) {
+	machine := &commands.Machine{Node: h.cfg.Node, Engine: h.engine, Labels: h.ownerLabels(), ServiceLog: h.supervisor.LogOf, Redact: h.secrets.redact}
 	var runner *commands.Runner
 	collect := func(ctx context.Context, _ command.Order) (any, error) {
-		return h.collect(ctx, machine, runner.Journal)
+		return h.collectSupportBundle(ctx, machine, runner.Journal)
 	}
 	runner, err := commands.Open(commands.Config{
-		Dir: h.layout.state("commands"), Node: h.cfg.Node, Key: ed25519.PublicKey(h.cfg.DeclarationKey),
-		Epoch: func() int64 { return h.remembered().Epoch },
+		Dir: h.layout.statePath("commands"), Node: h.cfg.Node, Key: ed25519.PublicKey(h.cfg.DeclarationKey),
+		Epoch: func() int64 { return h.snapshotState().Epoch },
 		Handlers: append(machine.Handlers(),
-			commands.Handler{Kind: command.Restart, Do: h.restart},
+			commands.Handler{Kind: command.Restart, Do: h.handleRestart},
 			commands.Handler{Kind: command.Prune, Do: func(ctx context.Context, _ command.Order) (any, error) { return h.Prune(ctx) }},
-			commands.Handler{Kind: command.RemoveVolume, Do: h.removeVolumeCommand},
+			commands.Handler{Kind: command.RemoveVolume, Do: h.handleRemoveVolume},
 			commands.Handler{Kind: command.Collect, Do: collect},
-			commands.Handler{Kind: command.Upgrade, Do: h.nextVersion, Leave: h.startAnew, Back: h.isBack},
+			commands.Handler{Kind: command.Upgrade, Do: h.prepareUpgrade, Leave: h.requestRestart, Back: h.verifyUpgrade},
 		),
 		Refuse: h.cfg.Refuse, Settings: h.layout.ConfigFile(),
 		Log: h.log,
-		Say: func(ctx context.Context, answer command.Answer) error { return h.answerCommand(ctx, conn, answer) },
+		Say: func(ctx context.Context, answer command.Answer) error {
+			return h.publishCommandResponse(ctx, conn, answer)
+		},
 	})
 	if err != nil {
-		h.log.Error("commands are not taken", "error", err)
+		h.log.Error("failed to start the command runner; commands are disabled", "error", err)
 		return
 	}
 	defer runner.Wait()
 	runner.Resume(ctx)
-	// What was taken goes on when the connection is lost, so it does not end with the delivery's context.
+	// An accepted command must survive a lost connection, so it uses ctx instead of the delivery's context.
 	err = conn.Consume(ctx, bus.CommandQueue(h.cfg.Node), 1, func(_ context.Context, d bus.Delivery) error {
 		if err := runner.Take(ctx, d.CorrelationID, d.Body); err != nil {
 			return bus.Requeue(err)
@@ -45,11 +47,11 @@ func (h *Host) followCommands(ctx context.Context, conn *bus.Conn) {
 		return nil
 	})
 	if err != nil && ctx.Err() == nil {
-		h.log.Error("commands are no longer received", "error", err)
+		h.log.Error("stopped consuming commands", "error", err)
 	}
 }
 
-func (h *Host) answerCommand(ctx context.Context, conn *bus.Conn, answer command.Answer) error {
+func (h *Host) publishCommandResponse(ctx context.Context, conn *bus.Conn, answer command.Answer) error {
 	body, err := json.Marshal(answer)
 	if err != nil {
 		return err

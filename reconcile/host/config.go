@@ -16,56 +16,57 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Config is what a host has to be told. It is a JSON file, 0600, written when the node joins.
+// Config is the host's configuration. It is written as a JSON file with mode 0600 when the node joins.
 type Config struct {
 	Mesh    string `json:"mesh"`
 	Node    string `json:"node"`
-	Address string `json:"address,omitempty"` // where others reach this node
-	// Broker is the node's account; without one only local commands are obeyed.
+	Address string `json:"address,omitempty"` // where other nodes reach this one
+	// Broker is the node's broker credential. If nil, the host only accepts local commands.
 	Broker *schema.Credential `json:"broker,omitempty"`
 	// DeclarationKey is the ed25519 public key that signs declarations.
 	DeclarationKey []byte `json:"declarationKey"`
-	// Engine is the container engine's address, as "unix:///run/docker.sock"; "" is none.
+	// Engine is the container engine's address, such as "unix:///run/docker.sock". Empty means no engine.
 	Engine string `json:"engine,omitempty"`
-	// Epoch is the lowest that is obeyed.
+	// Epoch is the lowest declaration epoch that the host accepts.
 	Epoch int64 `json:"epoch,omitempty"`
-	// ProxyPort of 127.0.0.1, where the engine finds the mesh's registry; 0 is 5055.
+	// ProxyPort is the port on 127.0.0.1 through which the engine pulls from the mesh's registry. The default
+	// is 5055.
 	ProxyPort int `json:"proxyPort,omitempty"`
-	// ReportSeconds between two reports when nothing changes; 0 is 15.
+	// ReportSeconds is the interval between reports when nothing changes. The default is 15.
 	ReportSeconds int `json:"reportSeconds,omitempty"`
-	// PruneSeconds is how long a declaration has been applied before the images and archives that
-	// only earlier ones needed are removed; 0 is 600, less is never.
+	// PruneSeconds is the delay between applying a declaration and removing the images and archives that only
+	// earlier ones needed. The default is 600; a negative value disables automatic pruning.
 	PruneSeconds int `json:"pruneSeconds,omitempty"`
-	// Refuse are kinds of commands that this host does not do, whoever asks, as "resource.exec".
+	// Refuse lists command kinds, such as "resource.exec", that this host rejects from any sender.
 	Refuse []string `json:"refuse,omitempty"`
 
 	Version string `json:"-"`
-	// Program is which one this is, as it was elected. With Succession another may follow it: whoever
-	// calls [Host.Run] then sees to that when it ends with [ErrSucceeded].
+	// Program identifies the running binary, as returned by [succession.Elect]. Succession enables
+	// self-upgrade: the caller of [Host.Run] must then start the next binary when Run returns [ErrSucceeded].
 	Program    succession.Program `json:"-"`
 	Succession bool               `json:"-"`
-	// Fault is called at every [Point]; tests end the program there.
+	// Fault, if set, is called at every [Point]. Tests use it to kill the process there.
 	Fault func(Point) `json:"-"`
 }
 
-// The defaults of a [Config].
+// Defaults for [Config].
 const (
-	defaultProxyPort   = 5055
-	defaultReportEvery = 15 * time.Second
-	// How often reality is looked at when nothing says that it has changed.
-	surveyEvery = 10 * time.Second
+	defaultProxyPort      = 5055
+	defaultReportInterval = 15 * time.Second
+	// pollInterval is how often the host checks the machine when no event signals a change.
+	pollInterval = 10 * time.Second
 )
 
-// LoadConfig reads a configuration.
+// LoadConfig reads and validates a configuration file.
 func LoadConfig(name string) (Config, error) {
 	var c Config
 	if err := files.ReadJSON(name, &c); err != nil {
 		return c, fmt.Errorf("load configuration: %w", err)
 	}
-	return c, c.check()
+	return c, c.validate()
 }
 
-// SaveConfig writes a configuration, 0600.
+// SaveConfig writes a configuration file with mode 0600.
 func SaveConfig(name string, c Config) error {
 	if err := os.MkdirAll(filepath.Dir(name), 0o700); err != nil {
 		return err
@@ -73,9 +74,9 @@ func SaveConfig(name string, c Config) error {
 	return files.WriteJSON(name, c)
 }
 
-func (c Config) check() error {
+func (c Config) validate() error {
 	if c.Node == "" {
-		return errors.New("configuration: node has no name")
+		return errors.New("configuration: node name is missing")
 	}
 	if len(c.DeclarationKey) != ed25519.PublicKeySize {
 		return errors.New("configuration: declarationKey is not an ed25519 public key")
@@ -83,51 +84,51 @@ func (c Config) check() error {
 	return nil
 }
 
-// ProxyAddress is where the engine finds the mesh's registry, and what its name for every image of
-// the mesh begins with.
+// ProxyAddress returns the address of the local registry proxy. In the engine, the name of every image from
+// the mesh's registry starts with it.
 func (c Config) ProxyAddress() string {
 	return net.JoinHostPort("127.0.0.1", strconv.Itoa(cmp.Or(c.ProxyPort, defaultProxyPort)))
 }
 
-func (c Config) reportEvery() time.Duration {
+func (c Config) reportInterval() time.Duration {
 	if c.ReportSeconds == 0 {
-		return defaultReportEvery
+		return defaultReportInterval
 	}
 	return time.Duration(c.ReportSeconds) * time.Second
 }
 
-// Point is a place in a pass between two changes to the machine.
+// Point is a fault injection point between two changes that a pass makes to the machine.
 type Point string
 
-// The points, in the order of a pass.
+// Fault injection points, in the order in which a pass reaches them.
 const (
-	PointAccepted    Point = "accepted"     // the declaration is on disk, not acknowledged
-	PointStaged      Point = "staged"       // everything fetched, nothing switched
-	PointFile        Point = "file"         // a file is in place, not recorded
-	PointUnpacked    Point = "unpacked"     // an archive stands beside, not switched
-	PointArchive     Point = "archive"      // an archive is switched, not recorded
-	PointCreated     Point = "created"      // the new container is made, the old one runs
-	PointSetAside    Point = "set-aside"    // the old container is stopped, the new one not in its place
-	PointStarted     Point = "started"      // the new container runs, and has not proved itself
-	PointHeld        Point = "held"         // a service's process is there, not recorded
-	PointRecorded    Point = "recorded"     // it is recorded, and does not run its program yet
-	PointService     Point = "service"      // a service runs, and has not proved itself
-	PointProved      Point = "proved"       // it proved itself, its predecessor is still there
+	PointAccepted    Point = "accepted"     // the declaration is on disk but not acknowledged
+	PointStaged      Point = "staged"       // everything is downloaded, nothing is switched yet
+	PointFile        Point = "file"         // a file is written but not recorded
+	PointUnpacked    Point = "unpacked"     // an archive is unpacked but its symlink is not switched
+	PointArchive     Point = "archive"      // an archive's symlink is switched but not recorded
+	PointCreated     Point = "created"      // the new container is created and the old one still runs
+	PointSetAside    Point = "set-aside"    // the old container is stopped and the new one is not renamed yet
+	PointStarted     Point = "started"      // the new container runs but has not passed its health check
+	PointHeld        Point = "held"         // a service's process exists but is not recorded
+	PointRecorded    Point = "recorded"     // the process is recorded but has not executed its program
+	PointService     Point = "service"      // a service runs but has not passed its health check
+	PointProved      Point = "proved"       // the health check passed and the previous version still exists
 	PointCommitted   Point = "committed"    // the module's new release is recorded, its old containers are still there
 	PointRollingBack Point = "rolling-back" // the rollback is recorded, nothing is restored
-	PointRolledBack  Point = "put-back"     // the previous release is back, the outcome is not recorded
-	PointRemoved     Point = "removed"      // something undeclared is gone, and still recorded
-	PointSettled     Point = "settled"      // everything done, the outcome not recorded
+	PointRolledBack  Point = "put-back"     // the previous release is restored but the outcome is not recorded
+	PointRemoved     Point = "removed"      // an undeclared resource is removed but still recorded
+	PointSettled     Point = "settled"      // all steps are done but the outcome is not recorded
 )
 
-// Points lists every point.
+// Points lists all fault injection points.
 var Points = []Point{
 	PointAccepted, PointStaged, PointFile, PointUnpacked, PointArchive, PointCreated, PointSetAside,
 	PointStarted, PointHeld, PointRecorded, PointService, PointProved, PointCommitted, PointRollingBack,
 	PointRolledBack, PointRemoved, PointSettled,
 }
 
-func (h *Host) at(p Point) {
+func (h *Host) callFaultHook(p Point) {
 	if h.cfg.Fault != nil {
 		h.cfg.Fault(p)
 	}

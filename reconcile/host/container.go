@@ -10,9 +10,9 @@ import (
 
 // switchContainer creates, replaces, restores, restarts or starts a container, and starts watching it.
 func (u *moduleUpdate) switchContainer(ctx context.Context, step Step, w Wanted) error {
-	current, previous := u.sight.containers[w.ID], u.sight.previous[w.ID]
+	current, previous := u.snapshot.containers[w.ID], u.snapshot.previous[w.ID]
 	id := current.ID
-	u.doubt(w, step)
+	u.markHealthPending(w, step)
 	var err error
 	switch {
 	case step.Action == Start:
@@ -27,7 +27,7 @@ func (u *moduleUpdate) switchContainer(ctx context.Context, step Step, w Wanted)
 	if err != nil {
 		return err
 	}
-	if err := u.owned.set(w.ID, owned{Type: w.Type, Spec: w.Spec, Trigger: w.Trigger}); err != nil {
+	if err := u.owned.set(w.ID, ownedResource{Type: w.Type, Spec: w.Spec, Trigger: w.Trigger}); err != nil {
 		return err
 	}
 	return u.watchContainer(ctx, w, id)
@@ -36,7 +36,7 @@ func (u *moduleUpdate) switchContainer(ctx context.Context, step Step, w Wanted)
 func (u *moduleUpdate) watchContainer(ctx context.Context, w Wanted, id string) error {
 	tail := func() string { return u.engine.Tail(ctx, id, tailLines) }
 	if w.RunOnce { // a rollback waits for it, so that a migration is not cut short
-		u.watch(u.current, w, func() error { return u.awaitCompletion(u.current, w, id) }, tail)
+		u.checkInBackground(u.current, w, func() error { return u.awaitCompletion(u.current, w, id) }, tail)
 		return nil
 	}
 	c, err := u.engine.Inspect(ctx, id)
@@ -44,22 +44,22 @@ func (u *moduleUpdate) watchContainer(ctx context.Context, w Wanted, id string) 
 		return err
 	}
 	if u.release.contains(w) || c.Labels[engine.LabelHealthcheck] == "" {
-		c.Healthcheck = nil // the image's check decides only about a new definition or new archives
+		c.Healthcheck = nil // an image's HEALTHCHECK only gates a new definition or new archives
 	}
-	look := func() (vital, error) { return u.containerVital(ctx, id) }
-	u.watch(u.active, w, func() error { return u.awaitHealth(w, u.paths.health(w, c), id, look) }, tail)
+	inspect := func() (runState, error) { return u.inspectContainerState(ctx, id) }
+	u.checkInBackground(u.active, w, func() error { return u.awaitHealth(w, u.paths.healthCheckFor(w, c), id, inspect) }, tail)
 	return nil
 }
 
 // resumeContainer starts an existing container. It recreates one that cannot start, as after a crash of the engine.
 func (u *moduleUpdate) resumeContainer(ctx context.Context, w Wanted, c engine.Container) (string, error) {
-	if ended(c) || c.Running() && c.Labels[engine.LabelRestart] == "no" { // it may have finished since it was observed
+	if hasFinished(c) || c.Running() && c.Labels[engine.LabelRestart] == "no" { // it may have finished since it was observed
 		return c.ID, nil
 	}
-	if when, byHand := stoppedByHand(c); byHand {
-		u.remember(func(s *state) { s.Stopped[w.ID] = when })
+	if when, manual := stoppedManually(c); manual {
+		u.updateState(func(s *state) { s.Stopped[w.ID] = when })
 	}
-	err := u.revive(ctx, c)
+	err := u.startWithDeclaredPolicy(ctx, c)
 	if err == nil || ctx.Err() != nil {
 		return c.ID, err
 	}
@@ -73,87 +73,89 @@ func (u *moduleUpdate) replaceContainer(ctx context.Context, w Wanted, vacate fu
 	if err != nil {
 		return "", err
 	}
-	u.at(PointCreated)
+	u.callFaultHook(PointCreated)
 	if err := vacate(); err != nil {
 		return "", err
 	}
-	u.at(PointSetAside)
+	u.callFaultHook(PointSetAside)
 	if err := u.engine.Rename(ctx, id, engine.Name(u.cfg.Node, w.ID)); err != nil {
 		return "", err
 	}
 	if err := u.startContainer(ctx, id); err != nil {
 		return "", err
 	}
-	u.at(PointStarted)
+	u.callFaultHook(PointStarted)
 	return id, nil
 }
 
 // vacateContainer frees a resource's container name. The release's container is stopped and set aside under
 // another name until the module commits; any other is removed.
 func (u *moduleUpdate) vacateContainer(ctx context.Context, resource string) error {
-	c, exists := u.sight.containers[resource]
+	c, exists := u.snapshot.containers[resource]
 	if !exists {
 		return nil
 	}
-	if !u.reversible() || u.release.find(resource).Spec != c.Labels[engine.LabelSpec] {
-		return u.retire(ctx, c)
+	if !u.canRollBack() || u.release.findResource(resource).Spec != c.Labels[engine.LabelSpec] {
+		return u.stopAndRemoveContainer(ctx, c)
 	}
-	if stale, ok := u.sight.previous[resource]; ok {
+	if stale, ok := u.snapshot.previous[resource]; ok {
 		if err := u.engine.Remove(ctx, stale.ID); err != nil {
 			return err
 		}
 	}
-	if !ended(c) && c.Labels[engine.LabelRestart] != "always" {
-		u.remember(func(s *state) { s.Suspended[resource] = true })
+	if !hasFinished(c) && c.Labels[engine.LabelRestart] != "always" {
+		u.updateState(func(s *state) { s.Suspended[resource] = true })
 	}
-	// The policy goes first, or an engine that restarts would run both versions.
+	// Clear the restart policy first, or a restart of the engine would run both versions.
 	if err := errors.Join(u.engine.SetRestart(ctx, c.ID, "no"), u.engine.Stop(ctx, c.ID)); err != nil {
 		return err
 	}
 	return u.engine.Rename(ctx, c.ID, engine.PreviousName(u.cfg.Node, resource))
 }
 
-// retire removes a container. It skips the graceful stop only for one that never worked and has no data to save.
-func (u *moduleUpdate) retire(ctx context.Context, c engine.Container) error {
-	unproven := u.sight.unproven[c.Resource()] == c.Labels[engine.LabelSpec] && c.Labels[engine.LabelRestart] != "no"
+// stopAndRemoveContainer skips the graceful stop only for a container that was never healthy and has no data
+// to save.
+func (u *moduleUpdate) stopAndRemoveContainer(ctx context.Context, c engine.Container) error {
+	unproven := u.snapshot.unproven[c.Resource()] == c.Labels[engine.LabelSpec] && c.Labels[engine.LabelRestart] != "no"
 	if c.Running() && (!unproven || slices.ContainsFunc(c.Mounts, func(m engine.Mount) bool { return m.Writable })) {
-		_ = u.engine.Stop(ctx, c.ID) // the removal kills one that does not stop
+		_ = u.engine.Stop(ctx, c.ID) // if this fails, Remove kills the container
 	}
 	return u.engine.Remove(ctx, c.ID)
 }
 
-// retireSuccessor removes the container that took the place of a set-aside one.
-func (u *moduleUpdate) retireSuccessor(ctx context.Context, resource string) error {
-	c, exists := u.sight.containers[resource]
-	if _, setAside := u.sight.previous[resource]; !exists || !setAside {
+// removeReplacementContainer removes the container that replaced a set-aside one.
+func (u *moduleUpdate) removeReplacementContainer(ctx context.Context, resource string) error {
+	c, exists := u.snapshot.containers[resource]
+	if _, setAside := u.snapshot.previous[resource]; !exists || !setAside {
 		return nil
 	}
-	return u.retire(ctx, c)
+	return u.stopAndRemoveContainer(ctx, c)
 }
 
 // restoreContainer returns a set-aside container to its place, and starts it unless it had finished by itself.
 // The rename comes last, so that an interrupted restore is repeated.
 func (u *moduleUpdate) restoreContainer(ctx context.Context, c engine.Container) error {
-	err := u.retireSuccessor(ctx, c.Resource())
+	err := u.removeReplacementContainer(ctx, c.Resource())
 	if err != nil {
 		return err
 	}
-	if !ended(c) || u.remembered().Suspended[c.Resource()] {
-		err = u.revive(ctx, c)
+	if !hasFinished(c) || u.snapshotState().Suspended[c.Resource()] {
+		err = u.startWithDeclaredPolicy(ctx, c)
 	}
 	err = errors.Join(err, u.engine.Rename(ctx, c.ID, engine.Name(u.cfg.Node, c.Resource())))
-	u.forgetSuspended(c.Resource())
+	u.clearSuspended(c.Resource())
 	return err
 }
 
-func (h *Host) forgetSuspended(resource string) {
-	if h.remembered().Suspended[resource] {
-		h.remember(func(s *state) { delete(s.Suspended, resource) })
+func (h *Host) clearSuspended(resource string) {
+	if h.snapshotState().Suspended[resource] {
+		h.updateState(func(s *state) { delete(s.Suspended, resource) })
 	}
 }
 
-// revive starts an existing container with its declared restart policy, which it loses when it is set aside.
-func (h *Host) revive(ctx context.Context, c engine.Container) error {
+// startWithDeclaredPolicy starts an existing container after restoring its restart policy, which is cleared
+// when it is set aside.
+func (h *Host) startWithDeclaredPolicy(ctx context.Context, c engine.Container) error {
 	policy := string(engine.RestartPolicy(c.Labels[engine.LabelRestart]))
 	if c.Policy != policy {
 		if err := h.engine.SetRestart(ctx, c.ID, policy); err != nil {
@@ -165,7 +167,7 @@ func (h *Host) revive(ctx context.Context, c engine.Container) error {
 
 // listContainers returns all versions of the module's containers.
 func (u *moduleUpdate) listContainers(ctx context.Context) ([]engine.Container, error) {
-	labels := u.labels()
+	labels := u.ownerLabels()
 	labels[engine.LabelModule] = u.module
 	return u.engine.List(ctx, labels)
 }
@@ -173,7 +175,7 @@ func (u *moduleUpdate) listContainers(ctx context.Context) ([]engine.Container, 
 // cleanUpContainers removes the containers of other versions if the module is complete, then the files and
 // permissions that only removed containers needed.
 func (u *moduleUpdate) cleanUpContainers(ctx context.Context, complete bool) (err error) {
-	all := u.sight.allContainers()
+	all := u.snapshot.allContainers()
 	if len(u.steps) > 0 {
 		if all, err = u.listContainers(ctx); err != nil {
 			return err
@@ -183,14 +185,14 @@ func (u *moduleUpdate) cleanUpContainers(ctx context.Context, complete bool) (er
 	for _, c := range all {
 		w, _ := findWanted(u.resources, c.Resource())
 		// After a rollback, a finished run of the failed version stays for its log.
-		abandonedRun := w.RunOnce && c.Labels[engine.LabelSpec] != w.Spec && (!u.restoring || !ended(c))
+		abandonedRun := w.RunOnce && c.Labels[engine.LabelSpec] != w.Spec && (!u.restoring || !hasFinished(c))
 		switch {
 		case c.Labels[engine.LabelModule] != u.module:
 		case c.Next || complete && (c.Previous || abandonedRun):
-			if err := u.retire(ctx, c); err != nil {
+			if err := u.stopAndRemoveContainer(ctx, c); err != nil {
 				return err
 			}
-			u.forgetSuspended(c.Resource())
+			u.clearSuspended(c.Resource())
 		default:
 			remaining = append(remaining, c)
 		}
@@ -198,19 +200,19 @@ func (u *moduleUpdate) cleanUpContainers(ctx context.Context, complete bool) (er
 	return errors.Join(u.pruneContainerFiles(u.module, remaining), u.shareSecretFiles(ctx, remaining))
 }
 
-func (h *Host) containerVital(ctx context.Context, id string) (vital, error) {
+func (h *Host) inspectContainerState(ctx context.Context, id string) (runState, error) {
 	c, err := h.engine.Inspect(ctx, id)
 	if err != nil {
-		return vital{}, err
+		return runState{}, err
 	}
-	return vitalOf(c), nil
+	return containerRunState(c), nil
 }
 
-func vitalOf(c engine.Container) vital {
-	v := vital{running: c.Running(), ended: ended(c), restarts: c.Restarts, problem: c.Error}
+func containerRunState(c engine.Container) runState {
+	v := runState{running: c.Running(), ended: hasFinished(c), restarts: c.Restarts, startError: c.Error}
 	if c.Status == "exited" || c.Status == "restarting" {
 		code := c.ExitCode
-		v.exit = &code
+		v.exitCode = &code
 	}
 	if policy := c.Labels[engine.LabelRestart]; c.Status == "exited" && policy == "no" {
 		v.ended = true

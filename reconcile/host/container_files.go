@@ -40,18 +40,18 @@ func (h *Host) writeContainerFiles(w Wanted) ([]schema.Mount, error) {
 }
 
 func (h *Host) writeContainerFile(name string, w Wanted, f schema.ContainerFile) (fs.FileMode, error) {
-	data, byDefault := f.Data, fs.FileMode(0o644)
+	data, defaultMode := f.Data, fs.FileMode(0o644)
 	if f.Content != nil {
-		text, err := w.expand(*f.Content)
+		text, err := w.expandSecrets(*f.Content)
 		if err != nil {
 			return 0, err
 		}
 		data = []byte(text)
 	}
 	if containsSecret(w, f) {
-		byDefault = 0o400
+		defaultMode = 0o400
 	}
-	mode, err := files.ParseMode(f.Mode, byDefault)
+	mode, err := files.ParseMode(f.Mode, defaultMode)
 	if err != nil {
 		return 0, err
 	}
@@ -107,7 +107,7 @@ func (h *Host) pruneContainerFiles(module string, containers []engine.Container)
 		name := filepath.Join(dir, version.Name())
 		if !slices.ContainsFunc(containers, func(c engine.Container) bool {
 			w := Wanted{Resource: schema.Resource{ID: c.Resource()}, Spec: c.Labels[engine.LabelSpec]}
-			return within(h.containerFile(w, 0), name)
+			return isWithinDir(h.containerFile(w, 0), name)
 		}) {
 			problems = append(problems, os.RemoveAll(name))
 		}

@@ -12,14 +12,15 @@ import (
 	"time"
 )
 
-// The control socket in the state directory answers local commands, to root only:
-// GET /status (a report), GET /healthz, GET /metrics, POST /plan and POST /apply with a
-// declaration, GET /plan for the target.
+// controlSocket is the Unix socket in the state directory on which the host serves local commands, to root
+// only. GET /status returns a report and GET /plan the plan for the current declaration. POST /plan and POST
+// /apply take a declaration. It also serves /healthz and /metrics.
 const controlSocket = "control.sock"
 
-// dirSocket names a socket by its directory's descriptor: the address of a Unix socket is at
-// most 107 bytes, the path of a state directory may be longer.
-func dirSocket(layout Layout) (address string, release func(), err error) {
+// controlSocketAddress returns the socket's address via /proc/self/fd, because a Unix socket address is
+// limited to 107 bytes and the state directory's path may be longer. The address is valid until release is
+// called.
+func controlSocketAddress(layout Layout) (address string, release func(), err error) {
 	dir, err := os.Open(layout.State)
 	if err != nil {
 		return "", nil, err
@@ -27,21 +28,21 @@ func dirSocket(layout Layout) (address string, release func(), err error) {
 	return fmt.Sprintf("/proc/self/fd/%d/%s", dir.Fd(), controlSocket), func() { dir.Close() }, nil
 }
 
-func (h *Host) serveControl() (stop func(), err error) {
-	address, release, err := dirSocket(h.layout)
+func (h *Host) serveControlSocket() (stop func(), err error) {
+	address, release, err := controlSocketAddress(h.layout)
 	if err != nil {
 		return nil, err
 	}
-	_ = os.Remove(h.layout.state(controlSocket))
+	_ = os.Remove(h.layout.statePath(controlSocket))
 	listener, err := net.Listen("unix", address)
 	if err != nil {
 		release()
 		return nil, fmt.Errorf("open control socket: %w", err)
 	}
-	if err := os.Chmod(h.layout.state(controlSocket), 0o600); err != nil {
+	if err := os.Chmod(h.layout.statePath(controlSocket), 0o600); err != nil {
 		return nil, err
 	}
-	server := &http.Server{Handler: h.control(), ReadHeaderTimeout: 10 * time.Second}
+	server := &http.Server{Handler: h.controlHandler(), ReadHeaderTimeout: 10 * time.Second}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -50,46 +51,46 @@ func (h *Host) serveControl() (stop func(), err error) {
 	return func() {
 		_ = server.Close()
 		<-done
-		_ = os.Remove(h.layout.state(controlSocket))
+		_ = os.Remove(h.layout.statePath(controlSocket))
 		release()
 	}, nil
 }
 
-func (h *Host) control() http.Handler {
+func (h *Host) controlHandler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /status", func(w http.ResponseWriter, r *http.Request) {
 		report := h.Report(r.Context())
-		h.tellBroker(&report)
-		answer(w, report, nil)
+		h.addBrokerStatus(&report)
+		writeResponse(w, report, nil)
 	})
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = io.WriteString(w, "ok\n")
 	})
-	mux.HandleFunc("GET /metrics", func(w http.ResponseWriter, r *http.Request) { h.metrics(r.Context(), w) })
+	mux.HandleFunc("GET /metrics", func(w http.ResponseWriter, r *http.Request) { h.writeMetrics(r.Context(), w) })
 	mux.HandleFunc("GET /plan", func(w http.ResponseWriter, r *http.Request) {
 		steps, err := h.Plan(r.Context())
-		answer(w, steps, err)
+		writeResponse(w, steps, err)
 	})
 	mux.HandleFunc("POST /plan", func(w http.ResponseWriter, r *http.Request) {
 		data, err := io.ReadAll(r.Body)
 		if err != nil {
-			answer(w, nil, err)
+			writeResponse(w, nil, err)
 			return
 		}
 		steps, err := h.PlanFor(r.Context(), "declaration", data)
-		answer(w, steps, err)
+		writeResponse(w, steps, err)
 	})
 	mux.HandleFunc("POST /apply", func(w http.ResponseWriter, r *http.Request) {
 		data, err := io.ReadAll(r.Body)
 		if err == nil {
 			err = h.Accept("declaration", data)
 		}
-		answer(w, h.remembered().Seen, err)
+		writeResponse(w, h.snapshotState().Seen, err)
 	})
 	return mux
 }
 
-func answer(w http.ResponseWriter, v any, err error) {
+func writeResponse(w http.ResponseWriter, v any, err error) {
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusUnprocessableEntity)
 		return
@@ -98,11 +99,11 @@ func answer(w http.ResponseWriter, v any, err error) {
 	_ = json.NewEncoder(w).Encode(v)
 }
 
-func (h *Host) metrics(ctx context.Context, w io.Writer) {
+func (h *Host) writeMetrics(ctx context.Context, w io.Writer) {
 	r := h.Report(ctx)
 	phases := map[string]int{}
-	for _, one := range r.Resources {
-		phases[one.Phase]++
+	for _, resource := range r.Resources {
+		phases[resource.Phase]++
 	}
 	fmt.Fprintf(w, "mesh_host_generation_seen %d\nmesh_host_generation_applied %d\n", r.Seen, r.Applied)
 	for _, phase := range []string{PhaseApplied, PhaseRunning, PhaseStarting, PhaseFailing, PhaseFailed, PhaseStopped} {
@@ -110,10 +111,10 @@ func (h *Host) metrics(ctx context.Context, w io.Writer) {
 	}
 }
 
-// Ask sends a local command to the host that runs on layout. With none there the error is in
-// the chain of [ErrNotRunning].
+// Ask sends a request to the control socket of the host for layout and decodes the JSON response. If no host
+// is running, the error wraps [ErrNotRunning].
 func Ask(ctx context.Context, layout Layout, method, path string, body io.Reader, into any) error {
-	address, release, err := dirSocket(layout)
+	address, release, err := controlSocketAddress(layout)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrNotRunning, err)
 	}
@@ -140,5 +141,5 @@ func Ask(ctx context.Context, layout Layout, method, path string, body io.Reader
 	return json.NewDecoder(response.Body).Decode(into)
 }
 
-// ErrNotRunning says that no host answers on a state directory.
+// ErrNotRunning means that no host is listening on the state directory's control socket.
 var ErrNotRunning = errors.New("no host is running here")

@@ -12,8 +12,8 @@ import (
 // errSuperseded ends a pass that a newer declaration interrupted.
 var errSuperseded = errors.New("a newer declaration arrived")
 
-// Converge runs one pass towards the target and returns its outcome. If a newer declaration interrupts
-// the pass, Converge continues with that one.
+// Converge runs one pass towards the current declaration and returns its outcome. If a newer declaration
+// interrupts the pass, Converge continues with that one.
 func (h *Host) Converge(ctx context.Context) (outcome, cause string, err error) {
 	for {
 		if outcome, cause, err = h.convergeOnce(ctx); !errors.Is(err, errSuperseded) {
@@ -23,7 +23,7 @@ func (h *Host) Converge(ctx context.Context) (outcome, cause string, err error) 
 }
 
 func (h *Host) convergeOnce(ctx context.Context) (outcome, cause string, err error) {
-	done, err := h.takeTurn(ctx)
+	done, err := h.lockMachine(ctx)
 	if err != nil {
 		return "", "", err
 	}
@@ -37,9 +37,9 @@ func (h *Host) convergeOnce(ctx context.Context) (outcome, cause string, err err
 		done()
 		return "", "", nil
 	}
-	stopSurveys := h.surveyPeriodically(current)
-	p, err := h.apply(ctx, current, *d)
-	stopSurveys()
+	stopRefreshing := h.refreshStatusesPeriodically(current)
+	p, err := h.runPass(ctx, current, *d)
+	stopRefreshing()
 	done()
 	switch {
 	case ctx.Err() != nil:
@@ -50,7 +50,7 @@ func (h *Host) convergeOnce(ctx context.Context) (outcome, cause string, err err
 		h.recordOutcome(*d, OutcomeFailed, err.Error())
 		return OutcomeFailed, err.Error(), err
 	}
-	if err := h.succeed(ctx, p); err != nil {
+	if err := h.handOverToDeclaredBinary(ctx, p); err != nil {
 		return "", "", err
 	}
 	outcome, cause = p.outcome()
@@ -59,18 +59,18 @@ func (h *Host) convergeOnce(ctx context.Context) (outcome, cause string, err err
 		h.failures = p.failures
 	}
 	h.mu.Unlock()
-	h.surveyTarget(current) // first, so that a report with the outcome also has what runs now
+	h.refreshStatuses(current) // first, so that the report with the outcome also has current statuses
 	h.recordOutcome(*d, outcome, cause)
 	return outcome, cause, nil
 }
 
 // recordOutcome stores the result of a pass. A report's outcome is always that of the newest generation.
 func (h *Host) recordOutcome(d schema.Declaration, outcome, cause string) {
-	s := h.remembered()
+	s := h.snapshotState()
 	if (!s.isCurrent(d) || s.Outcome == outcome && s.Cause == cause) && (outcome != OutcomeApplied || s.Epoch != d.Epoch || s.Applied == d.Generation) {
 		return
 	}
-	h.remember(func(s *state) {
+	h.updateState(func(s *state) {
 		if outcome == OutcomeApplied && s.Epoch == d.Epoch {
 			s.Applied, s.AppliedHash = d.Generation, d.Hash
 		}
@@ -79,11 +79,12 @@ func (h *Host) recordOutcome(d schema.Declaration, outcome, cause string) {
 		}
 	})
 	h.log.Info("pass ended", "node", d.Node, "generation", d.Generation, "outcome", outcome, "cause", cause)
-	nudge(h.tell)
+	trySignal(h.reportDue)
 }
 
-// supersede interrupts the running pass and withdraws the failures of the generation before. The caller holds h.mu.
-func (h *Host) supersede() {
+// supersedePass interrupts the running pass and clears the failures of the previous generation. The caller
+// holds h.mu.
+func (h *Host) supersedePass() {
 	if h.interrupt != nil {
 		h.interrupt()
 	}
@@ -98,8 +99,8 @@ func (h *Host) supersede() {
 	h.failures = map[string]failure{}
 }
 
-// surveyPeriodically keeps reports current during a long pass, until stop is called.
-func (h *Host) surveyPeriodically(ctx context.Context) (stop func()) {
+// refreshStatusesPeriodically keeps reports current during a long pass, until stop is called.
+func (h *Host) refreshStatusesPeriodically(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	running.Go(func() {
@@ -107,8 +108,8 @@ func (h *Host) surveyPeriodically(ctx context.Context) (stop func()) {
 			select {
 			case <-ctx.Done():
 				return
-			case <-time.After(surveyEvery / 2):
-				h.surveyTarget(ctx)
+			case <-time.After(pollInterval / 2):
+				h.refreshStatuses(ctx)
 			}
 		}
 	})

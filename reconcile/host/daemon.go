@@ -12,37 +12,37 @@ import (
 	"github.com/mesh-control/mesh/reconcile/host/services"
 )
 
-// pidFile says which process is the running host.
+// pidFile identifies the process of the running host.
 const pidFile = "host.pid"
 
-// Running is the pid of the host that runs on layout, 0 when none does.
+// Running returns the pid of the host for layout, or 0 if none is running.
 func Running(layout Layout) int {
 	var r services.ProcessID
-	if files.ReadJSON(layout.state(pidFile), &r) != nil || !r.Alive() {
+	if files.ReadJSON(layout.statePath(pidFile), &r) != nil || !r.Alive() {
 		return 0
 	}
 	return r.Pid
 }
 
-// RecordProcess writes down this process as the host of the state directory, so that
-// [StopRunning] finds it. forget takes that back.
-func (h *Host) RecordProcess() (forget func(), err error) {
+// RecordProcess writes the pid file, so that [StopRunning] can find this process. The returned function
+// removes the file.
+func (h *Host) RecordProcess() (remove func(), err error) {
 	self, err := services.Identify(os.Getpid())
 	if err != nil {
 		return nil, err
 	}
-	name := h.layout.state(pidFile)
+	name := h.layout.statePath(pidFile)
 	if err := files.WriteJSON(name, self); err != nil {
 		return nil, err
 	}
 	return func() { _ = os.Remove(name) }, nil
 }
 
-// StopRunning ends the host that runs on layout, and only the host. It returns its pid, 0
-// when none runs.
+// StopRunning stops the host for layout and leaves its containers and services running. It returns the host's
+// pid, or 0 if none was running.
 func StopRunning(ctx context.Context, layout Layout) (int, error) {
 	var r services.ProcessID
-	err := files.ReadJSON(layout.state(pidFile), &r)
+	err := files.ReadJSON(layout.statePath(pidFile), &r)
 	if errors.Is(err, os.ErrNotExist) {
 		return 0, nil
 	}
@@ -50,7 +50,7 @@ func StopRunning(ctx context.Context, layout Layout) (int, error) {
 		return 0, err
 	}
 	if !r.Alive() {
-		return 0, os.Remove(layout.state(pidFile))
+		return 0, os.Remove(layout.statePath(pidFile))
 	}
 	if err := syscall.Kill(r.Pid, syscall.SIGTERM); err != nil {
 		return 0, fmt.Errorf("stop host %d: %w", r.Pid, err)
@@ -68,7 +68,7 @@ func StopRunning(ctx context.Context, layout Layout) (int, error) {
 	return r.Pid, nil
 }
 
-// WaitRunning waits until the host on layout answers.
+// WaitRunning waits until the host for layout responds on its control socket.
 func WaitRunning(ctx context.Context, layout Layout) error {
 	for {
 		var report map[string]any
@@ -84,8 +84,8 @@ func WaitRunning(ctx context.Context, layout Layout) error {
 	}
 }
 
-// LogFile is where a host that was detached writes.
-func (l Layout) LogFile() string { return l.state("host.log") }
+// LogFile returns the path of a detached host's log.
+func (l Layout) LogFile() string { return l.statePath("host.log") }
 
-// ConfigFile is where a host looks for its configuration when told no other place.
-func (l Layout) ConfigFile() string { return l.state("config.json") }
+// ConfigFile returns the default path of the host's configuration.
+func (l Layout) ConfigFile() string { return l.statePath("config.json") }

@@ -22,7 +22,7 @@ func (u *moduleUpdate) createContainer(ctx context.Context, w Wanted) (string, e
 	if err := u.stageImage(ctx, w); err != nil {
 		return "", err
 	}
-	definition, err := u.definition(ctx, w)
+	definition, err := u.containerDefinition(ctx, w)
 	if err != nil {
 		return "", err
 	}
@@ -36,7 +36,7 @@ func (u *moduleUpdate) createContainer(ctx context.Context, w Wanted) (string, e
 	if err := u.chownContainerFiles(ctx, w, id); err != nil {
 		return "", err
 	}
-	if len(w.Mounts) == 0 || !slices.ContainsFunc(u.resources, isShareable) {
+	if len(w.Mounts) == 0 || !slices.ContainsFunc(u.resources, isShareableSecret) {
 		return id, nil
 	}
 	containers, err := u.listContainers(ctx)
@@ -46,14 +46,14 @@ func (u *moduleUpdate) createContainer(ctx context.Context, w Wanted) (string, e
 	return id, u.shareSecretFiles(ctx, containers)
 }
 
-// definition translates a declared container for this machine's engine.
-func (p *pass) definition(ctx context.Context, w Wanted) (engine.Definition, error) {
+// containerDefinition translates a declared container for this machine's engine.
+func (p *pass) containerDefinition(ctx context.Context, w Wanted) (engine.Definition, error) {
 	d := engine.Definition{
-		Name: engine.NextName(p.cfg.Node, w.ID), Image: p.store.image(w.Image), Resource: w.Resource,
-		Maker: p.labels(), Networks: map[string]string{},
+		Name: engine.NextName(p.cfg.Node, w.ID), Image: p.store.engineImageName(w.Image), Resource: w.Resource,
+		Maker: p.ownerLabels(), Networks: map[string]string{},
 	}
 	for _, name := range w.Networks {
-		d.Networks[name] = p.network(name)
+		d.Networks[name] = p.engineNetworkName(name)
 	}
 	if w.RunOnce {
 		d.Resource.Restart = "no"
@@ -70,7 +70,7 @@ func (p *pass) definition(ctx context.Context, w Wanted) (engine.Definition, err
 	}
 	check, err := json.Marshal(p.imageHealthcheck(ctx, w, image))
 	module, id, _ := strings.Cut(w.ID, "/")
-	d.NoModuleAlias = slices.ContainsFunc(ofModule(p.wanted, module), func(other Wanted) bool {
+	d.NoModuleAlias = slices.ContainsFunc(filterByModule(p.wanted, module), func(other Wanted) bool {
 		return other.Type == schema.TypeContainer && (other.ID == module+"/"+module || other.Hostname == module || slices.Contains(other.Aliases, module))
 	})
 	if w.Hostname == module {
@@ -78,7 +78,7 @@ func (p *pass) definition(ctx context.Context, w Wanted) (engine.Definition, err
 	}
 	d.Labels = map[string]string{}
 	maps.Copy(d.Labels, w.Labels)
-	maps.Copy(d.Labels, p.labels())
+	maps.Copy(d.Labels, p.ownerLabels())
 	maps.Copy(d.Labels, map[string]string{
 		engine.LabelModule: module, engine.LabelID: id,
 		engine.LabelSpec: w.Spec, engine.LabelRestart: cmp.Or(d.Resource.Restart, "always"),
@@ -89,7 +89,8 @@ func (p *pass) definition(ctx context.Context, w Wanted) (engine.Definition, err
 	return d, err
 }
 
-// prepareMounts creates the sources of all of a container's mounts, and returns them in this machine's names.
+// prepareMounts creates the sources of a container's mounts, and returns the mounts with local paths and
+// engine volume names.
 func (p *pass) prepareMounts(ctx context.Context, w Wanted, image engine.Image) ([]schema.Mount, error) {
 	mounts := slices.Concat(w.Mounts, imageVolumeMounts(w.Resource, image))
 	for i, m := range mounts {
@@ -97,7 +98,7 @@ func (p *pass) prepareMounts(ctx context.Context, w Wanted, image engine.Image) 
 		if m.Volume != "" {
 			mounts[i].Volume, err = p.ensureVolume(ctx, moduleOf(w.ID), m.Volume)
 		} else {
-			mounts[i].Source = p.paths.real(m.Source)
+			mounts[i].Source = p.paths.resolvePath(m.Source)
 			if _, missing := os.Lstat(mounts[i].Source); m.Create && missing != nil {
 				err = os.MkdirAll(mounts[i].Source, 0o755)
 			}
@@ -110,8 +111,8 @@ func (p *pass) prepareMounts(ctx context.Context, w Wanted, image engine.Image) 
 	return append(mounts, fileMounts...), err
 }
 
-// network is what the engine calls a declared network.
-func (h *Host) network(declared string) string {
+// engineNetworkName returns the engine's name for a declared network.
+func (h *Host) engineNetworkName(declared string) string {
 	if engine.BuiltIn(declared) {
 		return declared
 	}

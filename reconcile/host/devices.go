@@ -17,8 +17,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// The classes, and where the kernel puts their nodes. NVIDIA's own driver has nodes beside those of
-// the class "gpu", which stand for the same cards.
+// deviceClasses maps each device class to its device files. A card with NVIDIA's proprietary driver appears
+// under both "gpu" and "nvidia".
 var deviceClasses = []struct{ class, pattern string }{
 	{"gpu", "/dev/dri/renderD*"},
 	{"nvidia", "/dev/nvidia[0-9]*"},
@@ -30,8 +30,8 @@ var deviceClasses = []struct{ class, pattern string }{
 	{"video", "/dev/video*"},
 }
 
-// devices looks beneath root, which is "" for the machine.
-func devices(root string) []schema.Device {
+// discoverDevices returns the devices under root/dev. root is "" except in tests.
+func discoverDevices(root string) []schema.Device {
 	found := []schema.Device{}
 	for _, kind := range deviceClasses {
 		names, _ := filepath.Glob(root + kind.pattern)
@@ -53,41 +53,41 @@ func devices(root string) []schema.Device {
 	return found
 }
 
-// devicesFile is where an operator says of the machine's devices what the kernel does not: a list of
-// [schema.Device].
+// devicesFile is an optional JSON list of [schema.Device] in which an operator adds devices or annotates
+// discovered ones.
 const devicesFile = "/etc/mesh/devices.json"
 
-// devices are those that are found and what the operator says of them. Of a file with a mistake nothing
-// is used, and it is complained of once until it changes.
-func (h *Host) devices() []schema.Device {
-	name, found := h.layout.Path(devicesFile), devices("")
+// listDevices returns the discovered devices merged with devicesFile. An invalid file is ignored entirely,
+// and logged once until it changes.
+func (h *Host) listDevices() []schema.Device {
+	name, found := h.layout.Path(devicesFile), discoverDevices("")
 	text, err := os.ReadFile(name)
 	if err == nil {
-		found, err = described("", found, text)
+		found, err = mergeDevicesFile("", found, text)
 	}
-	complaint := ""
+	warning := ""
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		complaint = err.Error() + string(text)
+		warning = err.Error() + string(text)
 	}
 	h.mu.Lock()
-	changed := complaint != h.misdescribed
-	h.misdescribed = complaint
+	changed := warning != h.lastDevicesWarning
+	h.lastDevicesWarning = warning
 	h.mu.Unlock()
-	if changed && complaint != "" {
-		h.log.Warn("what is said of the machine's devices is not used", "file", name, "error", err)
+	if changed && warning != "" {
+		h.log.Warn("ignoring invalid devices file", "file", name, "error", err)
 	}
 	return found
 }
 
-// described adds to the devices found beneath root what a text says of them, and the others that it names
-// and that are there.
-func described(root string, found []schema.Device, text []byte) ([]schema.Device, error) {
-	var said []schema.Device
-	if err := json.Unmarshal(text, &said, json.RejectUnknownMembers(true)); err != nil {
+// mergeDevicesFile merges the entries of a devices file into the discovered devices. An entry for any other
+// device is added if its path exists under root.
+func mergeDevicesFile(root string, found []schema.Device, text []byte) ([]schema.Device, error) {
+	var entries []schema.Device
+	if err := json.Unmarshal(text, &entries, json.RejectUnknownMembers(true)); err != nil {
 		return found, err
 	}
 	all := slices.Clone(found)
-	for i, d := range said {
+	for i, d := range entries {
 		if !path.IsAbs(d.Path) {
 			return found, fmt.Errorf("device %d: path %q is not absolute", i+1, d.Path)
 		}
@@ -96,12 +96,12 @@ func described(root string, found []schema.Device, text []byte) ([]schema.Device
 			known := all[at]
 			all[at] = schema.Device{
 				Class: cmp.Or(d.Class, known.Class), Path: d.Path, Sharing: cmp.Or(d.Sharing, known.Sharing),
-				Attributes: joined(known.Attributes, d.Attributes), Links: joined(known.Links, d.Links),
+				Attributes: mergeMaps(known.Attributes, d.Attributes), Links: mergeMaps(known.Links, d.Links),
 			}
 			continue
 		}
 		if d.Class == "" {
-			return found, fmt.Errorf("device %d: %s is none that the host finds by itself, and has no class", i+1, d.Path)
+			return found, fmt.Errorf("device %d: %s is not discovered automatically, so it needs a class", i+1, d.Path)
 		}
 		if _, err := os.Stat(root + d.Path); err == nil {
 			all = append(all, d)
@@ -110,12 +110,12 @@ func described(root string, found []schema.Device, text []byte) ([]schema.Device
 	return all, nil
 }
 
-// joined has what either map has; more wins.
-func joined[V any](known, more map[string]V) map[string]V {
-	if known == nil {
-		return more
+// mergeMaps returns the union of two maps. Values in overrides take precedence.
+func mergeMaps[V any](base, overrides map[string]V) map[string]V {
+	if base == nil {
+		return overrides
 	}
-	all := maps.Clone(known)
-	maps.Copy(all, more)
+	all := maps.Clone(base)
+	maps.Copy(all, overrides)
 	return all
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// machineOf writes files, by their names on it, for a machine beneath a directory.
-func machineOf(t *testing.T, files map[string]string) (root string) {
+// newFakeRoot writes files, keyed by absolute path, under a temporary root directory.
+func newFakeRoot(t *testing.T, files map[string]string) (root string) {
 	t.Helper()
 	root = t.TempDir()
 	for name, text := range files {
@@ -28,13 +28,13 @@ func machineOf(t *testing.T, files map[string]string) (root string) {
 	return root
 }
 
-func TestDevicesAreListedWithWhatTheKernelSaysOfThem(t *testing.T) {
+func TestDiscoverDevicesReadsSysfsAttributes(t *testing.T) {
 	t.Parallel()
-	root := machineOf(t, map[string]string{
+	root := newFakeRoot(t, map[string]string{
 		"/dev/dri/renderD128": "", "/dev/dri/card0": "", "/dev/net/tun": "", "/dev/null": "", "/dev/nvidiactl": "", "/dev/nvidia0": "",
 		"/sys/class/drm/renderD128/device/vendor": "0x8086\n", "/sys/class/drm/renderD128/device/device": "0x46a6\n",
 	})
-	got, err := json.Marshal(devices(root))
+	got, err := json.Marshal(discoverDevices(root))
 	const want = `[{"class":"gpu","path":"/dev/dri/renderD128","attributes":{"device":"0x46a6","vendor":"0x8086"}},` +
 		`{"class":"nvidia","path":"/dev/nvidia0"},{"class":"tun","path":"/dev/net/tun"}]`
 	if err != nil || string(got) != want {
@@ -42,9 +42,9 @@ func TestDevicesAreListedWithWhatTheKernelSaysOfThem(t *testing.T) {
 	}
 }
 
-func TestAnOperatorSaysOfDevicesWhatTheKernelDoesNot(t *testing.T) {
+func TestMergeDevicesFile(t *testing.T) {
 	t.Parallel()
-	root := machineOf(t, map[string]string{"/dev/nvidia0": "", "/dev/nvidia1": "", "/dev/accel0": ""})
+	root := newFakeRoot(t, map[string]string{"/dev/nvidia0": "", "/dev/nvidia1": "", "/dev/accel0": ""})
 	found := []schema.Device{
 		{Class: "nvidia", Path: "/dev/nvidia0", Attributes: map[string]string{"vendor": "0x10de", "device": "0x2330"}},
 		{Class: "nvidia", Path: "/dev/nvidia1"},
@@ -59,25 +59,25 @@ func TestAnOperatorSaysOfDevicesWhatTheKernelDoesNot(t *testing.T) {
 			want: `[{"class":"nvidia","path":"/dev/nvidia0","attributes":{"device":"0x2330","vendor":"0x10de"},"links":{"nvlink":["/dev/nvidia1"]},"sharing":"mig"},` +
 				`{"class":"nvidia","path":"/dev/nvidia1"}]`,
 		},
-		"another class, and attributes": {
+		"overrides class and attributes": {
 			text: `[{"path": "/dev/nvidia0", "class": "gpu", "attributes": {"device": "h100", "memory": "80"}}]`,
 			want: `[{"class":"gpu","path":"/dev/nvidia0","attributes":{"device":"h100","memory":"80","vendor":"0x10de"}},{"class":"nvidia","path":"/dev/nvidia1"}]`,
 		},
-		"one that the host does not know, and one that is not there": {
+		"adds only devices that exist": {
 			text: `[{"path": "/dev/accel0", "class": "tpu"}, {"path": "/dev/accel1", "class": "tpu"}]`,
 			want: `[{"class":"nvidia","path":"/dev/nvidia0","attributes":{"device":"0x2330","vendor":"0x10de"}},` +
 				`{"class":"nvidia","path":"/dev/nvidia1"},{"class":"tpu","path":"/dev/accel0"}]`,
 		},
-		"no list":             {text: `{}`, want: string(before), problem: " unmarshal JSON object"},
-		"an unknown field":    {text: `[{"path": "/dev/nvidia0", "link": {}}]`, want: string(before), problem: `"link" within "/0"`},
-		"no class":            {text: `[{"path": "/dev/nvidia0", "class": "gpu"}, {"path": "/dev/accel0"}]`, want: string(before), problem: "device 2: /dev/accel0 "},
-		"a path from nowhere": {text: `[{"path": "nvidia0"}]`, want: string(before), problem: `device 1: path "nvidia0" `},
+		"not a list":       {text: `{}`, want: string(before), problem: " unmarshal JSON object"},
+		"an unknown field": {text: `[{"path": "/dev/nvidia0", "link": {}}]`, want: string(before), problem: `"link" within "/0"`},
+		"no class":         {text: `[{"path": "/dev/nvidia0", "class": "gpu"}, {"path": "/dev/accel0"}]`, want: string(before), problem: "device 2: /dev/accel0 "},
+		"relative path":    {text: `[{"path": "nvidia0"}]`, want: string(before), problem: `device 1: path "nvidia0" `},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			all, err := described(root, found, []byte(c.text))
+			all, err := mergeDevicesFile(root, found, []byte(c.text))
 			if (err == nil) != (c.problem == "") || err != nil && !strings.Contains(err.Error(), c.problem) {
-				t.Errorf("it says %v, want %q", err, c.problem)
+				t.Errorf("error = %v, want %q", err, c.problem)
 			}
 			if got, err := json.Marshal(all); err != nil || string(got) != c.want {
 				t.Errorf("got  %s, %v\nwant %s", got, err, c.want)
@@ -86,21 +86,22 @@ func TestAnOperatorSaysOfDevicesWhatTheKernelDoesNot(t *testing.T) {
 	}
 }
 
-func TestAMistakeInWhatIsSaidOfDevicesIsLoggedOnceForEachChange(t *testing.T) {
+func TestInvalidDevicesFileIsLoggedOncePerChange(t *testing.T) {
 	t.Parallel()
 	public, _, err := ed25519.GenerateKey(nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	root := machineOf(t, map[string]string{devicesFile: `[{"path": "/dev/null", "class": "sink"}]`})
+	root := newFakeRoot(t, map[string]string{devicesFile: `[{"path": "/dev/null", "class": "sink"}]`})
 	var log bytes.Buffer
 	h, err := Open(Config{Mesh: "test", Node: "n1", DeclarationKey: public}, NewLayout(root), slog.New(slog.NewTextHandler(&log, nil)))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer h.Close()
-	// reported says whether the file is used, and how often it was complained of so far.
-	reported := func(text string) (used bool, complaints int) {
+	// reportWithFile writes the devices file, and returns whether reports use it and the number of warnings
+	// so far.
+	reportWithFile := func(text string) (used bool, warnings int) {
 		t.Helper()
 		if err := os.WriteFile(root+devicesFile, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
@@ -109,22 +110,22 @@ func TestAMistakeInWhatIsSaidOfDevicesIsLoggedOnceForEachChange(t *testing.T) {
 			devices := string(h.Report(t.Context()).Inventory[schema.InventoryDevices])
 			used = strings.Contains(devices, `{"class":"sink","path":"/dev/null"}`)
 			if !strings.HasPrefix(devices, "[") {
-				t.Errorf("the devices are %s", devices)
+				t.Errorf("devices = %s, want a JSON array", devices)
 			}
 		}
 		return used, strings.Count(log.String(), "file="+root+devicesFile)
 	}
-	const right = `[{"path": "/dev/null", "class": "sink"}]`
+	const valid = `[{"path": "/dev/null", "class": "sink"}]`
 	for i, step := range []struct {
-		text       string
-		used       bool
-		complaints int
-	}{{right, true, 0}, {"[", false, 1}, {"[ ", false, 2}, {right, true, 2}, {"[", false, 3}} {
-		if used, complaints := reported(step.text); used != step.used || complaints != step.complaints {
-			t.Errorf("step %d, %s: used is %v, with %d complaints; want %v, %d", i, step.text, used, complaints, step.used, step.complaints)
+		text     string
+		used     bool
+		warnings int
+	}{{valid, true, 0}, {"[", false, 1}, {"[ ", false, 2}, {valid, true, 2}, {"[", false, 3}} {
+		if used, warnings := reportWithFile(step.text); used != step.used || warnings != step.warnings {
+			t.Errorf("step %d, %s: used = %v, warnings = %d; want %v, %d", i, step.text, used, warnings, step.used, step.warnings)
 		}
 	}
 	if !strings.Contains(log.String(), "unexpected EOF") {
-		t.Errorf("it does not say what is wrong:\n%s", log.String())
+		t.Errorf("the log lacks the parse error:\n%s", log.String())
 	}
 }

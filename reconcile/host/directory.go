@@ -17,12 +17,12 @@ import (
 )
 
 func (u *moduleUpdate) switchDirectory(w Wanted) error {
-	made, err := u.makeDirectory(w.Path, w.Mode, w.Owner)
+	created, err := u.makeDirectory(w.Path, w.Mode, w.Owner)
 	if err != nil {
 		return err
 	}
-	if made || u.owned.get(w.ID).Path != "" {
-		return u.place(w)
+	if created || u.owned.get(w.ID).Path != "" {
+		return u.recordOwnedPath(w)
 	}
 	return nil
 }
@@ -33,11 +33,11 @@ func (u *moduleUpdate) makeDirectory(declared, mode, owner string) (bool, error)
 	if outer == "" {
 		return files.MakeDirectory(u.layout.Path(declared), mode, owner)
 	}
-	made, err := makeDirectoryIn(u.layout.Path(outer), "."+path.Clean(declared)[len(outer):], mode, owner)
+	created, err := makeDirectoryIn(u.layout.Path(outer), "."+path.Clean(declared)[len(outer):], mode, owner)
 	if err != nil {
 		err = fmt.Errorf("directory %s: %w (a container can write to %s, so no link may lead out of it)", declared, err, outer)
 	}
-	return made, err
+	return created, err
 }
 
 // writableParent returns the outermost directory above name that belongs to the module and that one of
@@ -46,10 +46,10 @@ func (u *moduleUpdate) writableParent(name string) (outer string) {
 	for _, container := range u.resources {
 		for _, m := range container.Mounts {
 			source := path.Clean(m.Source)
-			own := slices.ContainsFunc(u.resources, func(w Wanted) bool {
-				return w.Type == schema.TypeDirectory && within(source, path.Clean(w.Path))
+			declared := slices.ContainsFunc(u.resources, func(w Wanted) bool {
+				return w.Type == schema.TypeDirectory && isWithinDir(source, path.Clean(w.Path))
 			})
-			if own && !m.ReadOnly && within(path.Dir(cmp.Or(outer, name)), source) {
+			if declared && !m.ReadOnly && isWithinDir(path.Dir(cmp.Or(outer, name)), source) {
 				outer = source
 			}
 		}
@@ -58,8 +58,8 @@ func (u *moduleUpdate) writableParent(name string) (outer string) {
 }
 
 // makeDirectoryIn is [files.MakeDirectory] for a path relative to outer. It follows no link out of outer.
-func makeDirectoryIn(outer, name, mode, owner string) (made bool, err error) {
-	by, ownerErr := files.ParseOwner(owner)
+func makeDirectoryIn(outer, name, mode, owner string) (created bool, err error) {
+	ids, ownerErr := files.ParseOwner(owner)
 	bits, modeErr := files.ParseMode(mode, 0o755)
 	if err := errors.Join(ownerErr, modeErr, os.MkdirAll(outer, 0o755)); err != nil {
 		return false, err
@@ -75,28 +75,28 @@ func makeDirectoryIn(outer, name, mode, owner string) (made bool, err error) {
 	if err = root.Mkdir(name, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return false, err
 	}
-	made = err == nil
+	created = err == nil
 	dir, err := root.OpenFile(name, os.O_RDONLY|syscall.O_DIRECTORY, 0)
 	if err != nil {
-		return made, err
+		return created, err
 	}
 	defer dir.Close()
-	if err = dir.Chown(by.UID, by.GID); err == nil && (made || mode != "") {
+	if err = dir.Chown(ids.UID, ids.GID); err == nil && (created || mode != "") {
 		err = dir.Chmod(bits)
 	}
-	return made, errors.Join(err, dir.Sync())
+	return created, errors.Join(err, dir.Sync())
 }
 
-// takenOver reports whether a directory that a container writes to has changed its owner since the host
+// chownedByContainer reports whether a directory that a container writes to has changed its owner since the host
 // applied w. Database images do that when they start, and resetting the owner would lock the server out.
-func (h *Host) takenOver(w Wanted, info fs.FileInfo, s sight) bool {
-	by, err := files.ParseOwner(w.Owner)
-	if err != nil || by.Owns(info) || cmp.Or(h.owned.get(w.ID).Spec, h.releases.find(w.ID).Spec) != w.Spec {
+func (h *Host) chownedByContainer(w Wanted, info fs.FileInfo, s machineSnapshot) bool {
+	owner, err := files.ParseOwner(w.Owner)
+	if err != nil || owner.Owns(info) || cmp.Or(h.owned.get(w.ID).Spec, h.releases.findResource(w.ID).Spec) != w.Spec {
 		return false
 	}
 	return slices.ContainsFunc(s.allContainers(), func(c engine.Container) bool {
 		return moduleOf(c.Resource()) == moduleOf(w.ID) && slices.ContainsFunc(c.Mounts, func(m engine.Mount) bool {
-			return m.Writable && m.Source != "" && within(h.layout.Path(w.Path), m.Source)
+			return m.Writable && m.Source != "" && isWithinDir(h.layout.Path(w.Path), m.Source)
 		})
 	})
 }

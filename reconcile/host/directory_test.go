@@ -11,7 +11,7 @@ import (
 
 // dataDirectory declares /srv/data and a container that can write to it.
 func (n *node) dataDirectory(owner string) (dir, container schema.Resource) {
-	container = n.app("m/db", "run")
+	container = n.appContainer("m/db", "run")
 	container.Mounts = []schema.Mount{{Source: "/srv/data", Target: "/data"}}
 	return schema.Resource{ID: "m/data", Type: schema.TypeDirectory, Path: "/srv/data", Owner: owner}, container
 }
@@ -27,11 +27,11 @@ func TestPushKeepsTheOwnerThatAContainerGaveItsDirectory(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	n.mustApply(n.dataDirectory("1000"))
-	check(t, os.Chown(n.path("/srv/data"), 999, 999))
+	check(t, os.Chown(n.localPath("/srv/data"), 999, 999))
 	n.mustApply(n.dataDirectory("1000"))
-	equal(t, "owner after an unchanged push", ownerOf(t, n.path("/srv/data")), 999)
+	equal(t, "owner after an unchanged push", ownerOf(t, n.localPath("/srv/data")), 999)
 	n.mustApply(n.dataDirectory("70"))
-	equal(t, "owner after a declared change", ownerOf(t, n.path("/srv/data")), 70)
+	equal(t, "owner after a declared change", ownerOf(t, n.localPath("/srv/data")), 70)
 }
 
 func TestNestedDirectoryFollowsNoLinkOutOfAWritableMount(t *testing.T) {
@@ -40,14 +40,14 @@ func TestNestedDirectoryFollowsNoLinkOutOfAWritableMount(t *testing.T) {
 	dir, container := n.dataDirectory("")
 	nested := schema.Resource{ID: "m/uploads", Type: schema.TypeDirectory, Path: "/srv/data/uploads", Owner: "1000"}
 	n.mustApply(dir, nested, container)
-	equal(t, "owner", ownerOf(t, n.path(nested.Path)), 1000)
-	check(t, os.Remove(n.path(nested.Path)))
-	check(t, os.Symlink(outside, n.path(nested.Path)))
+	equal(t, "owner", ownerOf(t, n.localPath(nested.Path)), 1000)
+	check(t, os.Remove(n.localPath(nested.Path)))
+	check(t, os.Symlink(outside, n.localPath(nested.Path)))
 
-	tree := n.archive("m/tree", "/srv/tree", map[string]string{"v": "1"})
+	tree := n.archiveResource("m/tree", "/srv/tree", map[string]string{"v": "1"})
 	tree.SyncTo = nested.Path
 	n.applyExpecting(host.OutcomeFailed, "no link may lead out", dir, tree, container)
-	equal(t, "files outside", names(t, outside), "")
+	equal(t, "files outside", listDirectory(t, outside), "")
 	nested.Owner = "1001"
 	n.applyExpecting(host.OutcomeFailed, "no link may lead out", dir, nested, container)
 	equal(t, "owner outside", ownerOf(t, outside), os.Geteuid())

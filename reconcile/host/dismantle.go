@@ -12,32 +12,32 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Dismantle ends everything this host made that runs: containers with their networks, and
-// services. Files and data stay where they are. It is what uninstalling a node begins with.
-func (h *Host) Dismantle(ctx context.Context) error { return h.dismantle(ctx, false) }
+// Dismantle stops and removes this host's containers, networks and services. Files and data are kept. It is
+// the first step of uninstalling a node.
+func (h *Host) Dismantle(ctx context.Context) error { return h.removeWorkloads(ctx, false) }
 
 // Destroy is [Host.Dismantle] and also deletes all volumes with their data.
-func (h *Host) Destroy(ctx context.Context) error { return h.dismantle(ctx, true) }
+func (h *Host) Destroy(ctx context.Context) error { return h.removeWorkloads(ctx, true) }
 
-func (h *Host) dismantle(ctx context.Context, volumes bool) error {
+func (h *Host) removeWorkloads(ctx context.Context, volumes bool) error {
 	var problems []error
 	status := h.supervisor.Status()
 	for _, id := range slices.Sorted(maps.Keys(status)) {
 		problems = append(problems, h.supervisor.Remove(id))
 	}
 	if h.engine != nil {
-		problems = append(problems, h.dismantleContainers(ctx, volumes))
+		problems = append(problems, h.removeAllContainers(ctx, volumes))
 	}
 	for id, o := range h.owned.all() {
 		if o.Type == schema.TypeContainer || o.Type == schema.TypeService {
-			problems = append(problems, h.owned.drop(id))
+			problems = append(problems, h.owned.remove(id))
 		}
 	}
 	return errors.Join(problems...)
 }
 
-// RemoveImages takes what the host fetched from the mesh's registry out of the engine. Images that
-// somebody's containers use stay, and are in the error.
+// RemoveImages removes the images pulled from the mesh's registry from the engine. Images that a container
+// still uses are kept and reported in the error.
 func (h *Host) RemoveImages(ctx context.Context) error {
 	if h.engine == nil {
 		return nil
@@ -45,30 +45,30 @@ func (h *Host) RemoveImages(ctx context.Context) error {
 	return h.engine.RemoveImages(ctx, h.cfg.ProxyAddress())
 }
 
-func (h *Host) dismantleContainers(ctx context.Context, volumes bool) error {
-	found, err := h.engine.List(ctx, h.labels())
+func (h *Host) removeAllContainers(ctx context.Context, volumes bool) error {
+	found, err := h.engine.List(ctx, h.ownerLabels())
 	if err != nil {
-		return fmt.Errorf("dismantle: %w", err)
+		return fmt.Errorf("remove all containers: %w", err)
 	}
-	observed := sight{containers: map[string]engine.Container{}}
+	observed := machineSnapshot{containers: map[string]engine.Container{}}
 	for _, c := range found {
 		if !c.Next && !observed.containers[c.Resource()].Previous {
 			observed.containers[c.Resource()] = c
 		}
 	}
-	problems := []error{h.adopted.adopt(observed)}
+	problems := []error{h.adopted.adoptAnonymous(observed)}
 	remove := h.engine.Remove
 	if volumes {
 		remove = h.engine.RemoveWithVolumes
 	}
 	for _, c := range found {
-		_ = h.engine.Stop(ctx, c.ID) // one that does not stop is killed by the removal
+		_ = h.engine.Stop(ctx, c.ID) // if this fails, remove kills the container
 		problems = append(problems, remove(ctx, c.ID))
 	}
 	if volumes {
 		problems = append(problems, h.deleteAllVolumes(ctx))
 	}
 	problems = append(problems, os.RemoveAll(h.layout.Path(containerFilesPath)))
-	_, err = h.engine.RemoveNetworks(ctx, h.labels(), nil)
+	_, err = h.engine.RemoveNetworks(ctx, h.ownerLabels(), nil)
 	return errors.Join(append(problems, err)...)
 }

@@ -1,65 +1,64 @@
-// Package host is one node's reconciler: it makes a machine be what the signed declaration
-// for it says, and says back what is.
+// Package host is the agent that runs on every node. It reconciles the machine with the node's
+// declaration (its desired state, signed by the controller) and reports the actual state.
 //
-// # The way of a declaration
+// # Applying a declaration
 //
-//	accept   from the broker or a local command: signature, node, epoch and generation are checked, and
-//	         it is on disk before it is acknowledged ([Host.Accept], [Verifier])
-//	plan     declared against observed, purely ([Plan]); a plan is a value that is printed and run
-//	stage    pull by digest, fetch and unpack beside, open sealed values in memory
-//	switch   resource by resource in dependency order; a file by rename, an archive by one
-//	         rename of a link, a container by keeping its predecessor aside
-//	observe  each container and service for its window: its health check, or samples without a restart
-//	settle   commit each module as a whole, or return it to its previous release
-//	succeed  end, where another program is declared for the host itself (package succession)
-//	report   the outcome and how each resource is, at every change and every few seconds ([Host.Report])
+//	accept   verify signature, node, epoch and generation, and save the declaration before
+//	         acknowledging it ([Host.Accept], [Verifier])
+//	plan     compare declared and observed state, without side effects ([Plan])
+//	stage    pull images by digest, download and unpack archives, unseal secrets in memory
+//	switch   activate resources in dependency order: rename a file or an archive's symlink into
+//	         place, or set the old container aside (stop and rename it) and start the new one
+//	check    wait for each container and service to stay up and pass its health check, if any
+//	commit   record each module's new release, or roll the whole module back to its previous one
+//	upgrade  exit if the declaration specifies a different host binary (package succession)
+//	report   publish the outcome and resource statuses, on change and periodically ([Host.Report])
 //
-// Plan to succeed are one pass ([Host.Converge]); [Host.Run] makes one whenever something has
-// changed. Beside passes the host does what the controller asks for once, as a restart
-// or reading a log (package commands). Whatever changes the machine waits for its turn.
+// The steps from plan to upgrade form a pass ([Host.Converge]). [Host.Run] starts a pass whenever
+// something changes. The host also runs one-off commands from the controller, such as restarting a
+// resource or reading its log (package commands). Only one pass or command changes the machine at a time.
 //
-// A pass that is broken off anywhere, by kill -9 or a power cut, is followed by one that
-// starts from what is really there and converges. [Points] lists the places in between.
+// A pass may be interrupted anywhere, even by SIGKILL or a power failure: the next one starts from
+// the observed state and converges. [Points] lists the places at which tests interrupt it.
 //
-// # Where to read
+// # Source layout
 //
-//	host.go                   the host's life, and what it remembers
-//	broker.go, control.go     what it is told, from afar and on this machine
+//	host.go, state.go         lifecycle, main loop and persistent state
+//	broker.go, control.go     input from the broker and the local control socket
 //	converge.go, pass.go      a pass and its outcome
-//	wanted.go, observe.go     the two sides of a plan: declared and observed
+//	wanted.go, observe.go     the inputs of a plan: declared and observed state
 //	update.go                 one module's steps and commit
-//	release.go, rollback.go   the last version that worked, and the return to it
-//	container.go, service.go  how programs are switched; also runonce.go
+//	release.go, rollback.go   a module's last working version, and rolling back to it
+//	container.go, service.go  replacing containers and services; see also runonce.go
 //	definition.go             a container's env, files and volumes, for the engine
-//	secrets.go, redact.go     unsealing, and keeping values out of output
-//	succeed.go                the host's own successor
-//	health.go, survey.go      health checks and the report
-//	capacity.go, devices.go   what else it says of the machine, so that modules can be placed there
-//	archive.go, prune.go      versions of archives, and what is no longer needed
-//	prefetch.go               images that are pulled before anybody needs them
-//	engine, services          what runs: containers, and processes without an engine
-//	commands, join            what the controller asks for, and how a machine becomes a node
+//	secrets.go, redact.go     unsealing and redacting secrets
+//	handover.go, upgrade.go   upgrading the host itself
+//	health.go, report.go      health checks and reports
+//	capacity.go, devices.go   machine inventory, used to place modules
+//	archive.go, prune.go      archive versions and garbage collection
+//	prefetch.go               pulling images in advance
+//	engine, services          running containers and native processes
+//	commands, join            one-off commands, and joining a mesh
 //
-// # What is true
+// # Source of truth
 //
-// Labels on containers, records of services and the manifest of owned paths say what this
-// host made; the state file is a cache. With the cache truncated or gone nothing is stopped:
-// what is there is looked at again. Things the host did not make are never touched: they are
-// refused by name. Identity keys are made once and never overwritten.
+// Container labels, service records and the list of owned paths identify the resources that this host
+// created. The state file is only a cache: if it is damaged or missing, the host observes the machine
+// again and stops nothing. The host never modifies anything that it did not create, and reports the
+// conflict instead. Identity keys are generated once and never overwritten.
 //
-// The engine restarts containers and services run in sessions of their own, so killing or
-// upgrading the host stops neither.
+// The engine restarts containers, and services run in their own sessions, so killing or upgrading
+// the host stops neither.
 //
-// # Beneath one directory
+// # Running under a root directory
 //
-// With a root ([NewLayout]) every declared path of the machine lies beneath it: directories, files,
-// archives, the programs of services, their arguments that name such a path, and the sources
-// of mounts that are declared or belong to the mesh's own directories. Mounts of other things,
-// an engine's socket for one, are left as they are.
+// If the layout has a root ([NewLayout]), it is prefixed to declared directories, files and archives.
+// It is also prefixed to service executables, service arguments and mount sources that refer to a
+// declared path or one of Mesh's own directories. Other paths, such as an engine socket, are unchanged.
 //
-// # What it cannot do
+// # Limits
 //
-// There is no resource, section or command that runs something on the machine which the
-// declaration does not say, and no credential of a database. A command may run in a container,
-// unless the host's configuration refuses it.
+// No resource, section or command runs a program on the machine that the declaration does not
+// specify, and the host has no database credentials. A command can run a program inside a container,
+// unless [Config.Refuse] forbids it.
 package host

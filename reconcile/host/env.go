@@ -17,10 +17,10 @@ import (
 )
 
 // containerEnv returns a container's variables: those of its env-files in order, overridden by its env.
-func containerEnv(w Wanted, p paths) ([]string, error) {
+func containerEnv(w Wanted, p pathResolver) ([]string, error) {
 	declared := map[string]string{}
 	for name, template := range w.Env {
-		value, err := w.expand(template)
+		value, err := w.expandSecrets(template)
 		if err != nil {
 			return nil, fmt.Errorf("env %s: %w", name, err)
 		}
@@ -32,7 +32,7 @@ func containerEnv(w Wanted, p paths) ([]string, error) {
 	var env []string
 	variables := map[string]string{}
 	for _, name := range w.EnvFiles {
-		text, err := os.ReadFile(p.real(name))
+		text, err := os.ReadFile(p.resolvePath(name))
 		if err != nil {
 			return nil, fmt.Errorf("env-file: %w", err)
 		}
@@ -67,7 +67,7 @@ func parseComposeEnv(text []byte, declared, into map[string]string) error {
 		value, ok := declared[name]
 		return value, ok
 	}, dotenv.DotEnv)
-	if err != nil { // its text quotes the file, which is often a secret
+	if err != nil { // the parser's error quotes the file, which is often a secret
 		return errors.New(lineNumber.FindString(err.Error()) + "not valid in Compose's format; check the names, quotes and ${…} references")
 	}
 	return nil

@@ -21,7 +21,7 @@ func TestEnvFileFormats(t *testing.T) {
 			}
 			w.EnvFiles = append(w.EnvFiles, name)
 		}
-		return containerEnv(w, paths{})
+		return containerEnv(w, pathResolver{})
 	}
 	got, err := env(schema.EnvFileCompose, "NAME=\"Corner Shop\"\nexport PORT=9000 # note\nRAW='ab$cd'\n", "URL=http://${HOST}:${PORT}\nHOST=lost\nPATH\n")
 	if want := []string{"HOST=front", "NAME=Corner Shop", "PORT=9000", "RAW=ab$cd", "URL=http://front:9000"}; err != nil || !slices.Equal(got, want) {

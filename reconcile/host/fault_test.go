@@ -20,11 +20,11 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// faultWord makes the test program a host that kills itself at a point of a pass.
-const faultWord = "fault-host"
+// faultHostArg is the argument that makes the test binary run faultMain.
+const faultHostArg = "fault-host"
 
-// faultMain applies a declaration and ends by SIGKILL at the point: root, configuration,
-// declaration, point.
+// faultMain applies a declaration and kills the process at a fault point. args are the root directory,
+// configuration file, declaration file and point.
 func faultMain(args []string) {
 	fail := func(err error) {
 		if err != nil {
@@ -50,18 +50,18 @@ func faultMain(args []string) {
 	fail(err)
 }
 
-// killAt runs a host of its own on the node's directory until it kills itself at the point.
+// killAt applies d in a separate host process that kills itself at point, then reopens the node's host.
 func (n *node) killAt(point host.Point, d schema.Declaration) {
 	n.t.Helper()
-	n.close()
+	n.closeHost()
 	dir := n.t.TempDir()
 	config, declaration := filepath.Join(dir, "config.json"), filepath.Join(dir, "declaration.json")
 	check(n.t, host.SaveConfig(config, n.config))
-	check(n.t, os.WriteFile(declaration, encode(n.t, d), 0o600))
+	check(n.t, os.WriteFile(declaration, encodeJSON(n.t, d), 0o600))
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, os.Args[0], faultWord, n.root, config, declaration, string(point))
-	// What the host starts outlives it; its output must not be waited for.
+	cmd := exec.CommandContext(ctx, os.Args[0], faultHostArg, n.root, config, declaration, string(point))
+	// Write to a file: with a pipe, Run would wait for processes that outlive the host.
 	out, err := os.Create(filepath.Join(dir, "out"))
 	check(n.t, err)
 	defer out.Close()
@@ -72,22 +72,22 @@ func (n *node) killAt(point host.Point, d schema.Declaration) {
 		text, _ := os.ReadFile(out.Name())
 		n.t.Fatalf("the host was not killed at %s: %v\n%s", point, err, text)
 	}
-	n.open()
+	n.openHost()
 }
 
-// twoVersions are declarations that between them pass every point of a pass; last is what the
-// second one's container does.
-func (n *node) twoVersions(last string) (one, two []schema.Resource) {
+// twoVersions returns two versions of a module. Updating from one to two reaches the fault points of a pass.
+// If secondCommand is not empty, the second version's container runs it instead of serving.
+func (n *node) twoVersions(secondCommand string) (one, two []schema.Resource) {
 	web, service := testenv.FreePort(n.t), testenv.FreePort(n.t)
-	program := app(n.t)
+	program := appBinary(n.t)
 	version := func(v string) []schema.Resource {
 		source, digest := n.pushArchive(map[string]string{"app*": program, "version": v})
 		command := []string{"serve", fmt.Sprintf("127.0.0.1:%d", web), "/config/version"}
-		if v == "2" && last != "" {
-			command = []string{last, "3"}
+		if v == "2" && secondCommand != "" {
+			command = []string{secondCommand, "3"}
 		}
 		return []schema.Resource{
-			{ID: "m/config", Type: schema.TypeFile, Path: "/etc/mesh/m/version", Content: text(v)},
+			{ID: "m/config", Type: schema.TypeFile, Path: "/etc/mesh/m/version", Content: stringPtr(v)},
 			{ID: "m/tree", Type: schema.TypeArchive, Path: "/srv/tree", Source: source, Digest: digest},
 			{
 				ID: "m/web", Type: schema.TypeContainer, Image: n.image, Command: command, Env: map[string]string{"V": v},
@@ -103,110 +103,110 @@ func (n *node) twoVersions(last string) (one, two []schema.Resource) {
 		}
 	}
 	one, two = version("1"), version("2")
-	one = append(one, schema.Resource{ID: "n/old", Type: schema.TypeFile, Path: "/etc/mesh/n/old", Content: text("old")})
+	one = append(one, schema.Resource{ID: "n/old", Type: schema.TypeFile, Path: "/etc/mesh/n/old", Content: stringPtr("old")})
 
 	n.web, n.service = fmt.Sprintf("http://127.0.0.1:%d/", web), fmt.Sprintf("http://127.0.0.1:%d/", service)
 	return one, two
 }
 
-// processes counts the running programs whose command line names part.
-func processes(part string) int {
+// countProcesses returns the number of processes whose command line contains part.
+func countProcesses(part string) int {
 	found := 0
 	names, _ := filepath.Glob("/proc/[0-9]*/cmdline")
 	for _, name := range names {
 		line, _ := os.ReadFile(name)
-		if strings.Contains(string(line), part) && !strings.Contains(string(line), faultWord) {
+		if strings.Contains(string(line), part) && !strings.Contains(string(line), faultHostArg) {
 			found++
 		}
 	}
 	return found
 }
 
-func TestKilledAtEveryPointConverges(t *testing.T) {
+func TestConvergeResumesAfterKillAtEachPoint(t *testing.T) {
 	t.Parallel()
 	for _, point := range host.Points {
 		t.Run(string(point), func(t *testing.T) {
 			t.Parallel()
 			n := newNode(t)
-			last, want, answer := "", host.OutcomeApplied, "2"
+			secondCommand, want, wantVersion := "", host.OutcomeApplied, "2"
 			if point == host.PointRollingBack || point == host.PointRolledBack {
-				last, want, answer = "exit", host.OutcomeRolledBack, "1"
+				secondCommand, want, wantVersion = "exit", host.OutcomeRolledBack, "1"
 			}
-			one, two := n.twoVersions(last)
-			still := n.app("m/still", "run")
-			n.mustApply(append(one, still)...)
-			before := n.container("m/still")
-			n.killAt(point, n.declaration(append(two, still)...))
+			one, two := n.twoVersions(secondCommand)
+			unchanged := n.appContainer("m/still", "run")
+			n.mustApply(append(one, unchanged)...)
+			before := n.inspectContainer("m/still")
+			n.killAt(point, n.nextDeclaration(append(two, unchanged)...))
 			outcome, cause := n.converge()
 			if outcome != want {
-				t.Fatalf("outcome %s: %s", outcome, cause)
+				t.Fatalf("outcome = %s (%s), want %s", outcome, cause, want)
 			}
 			if steps, err := n.host.Plan(context.Background()); err != nil || len(steps) != 0 {
-				t.Errorf("still to do: %v %v", steps, err)
+				t.Errorf("Plan = %v, %v; want no steps", steps, err)
 			}
-			eventually(t, "the container answers as version "+answer, func() bool { return get(t, n.web) == answer })
-			if got := get(t, n.service); got != answer {
-				t.Errorf("the service answers %q", got)
+			eventually(t, "the container serves version "+wantVersion, func() bool { return httpGet(t, n.web) == wantVersion })
+			if got := httpGet(t, n.service); got != wantVersion {
+				t.Errorf("service response = %q, want %q", got, wantVersion)
 			}
-			if got := processes(n.root + "/srv/tree/app"); got != 1 {
-				t.Errorf("%d processes of the service run", got)
+			if got := countProcesses(n.root + "/srv/tree/app"); got != 1 {
+				t.Errorf("service processes = %d, want 1", got)
 			}
 			containers, err := n.engine.List(context.Background(), map[string]string{engine.LabelNode: n.name})
 			check(t, err)
 			if len(containers) != 2 {
-				t.Errorf("containers: %+v", containers)
+				t.Errorf("containers = %+v, want two", containers)
 			}
-			if after := n.container("m/still"); after.ID != before.ID || !after.Started.Equal(before.Started) {
-				t.Errorf("what did not change was %+v and is %+v", before, after)
+			if after := n.inspectContainer("m/still"); after.ID != before.ID || !after.Started.Equal(before.Started) {
+				t.Errorf("the unchanged container was restarted: before %+v, after %+v", before, after)
 			}
-			if _, err := os.Stat(n.path("/etc/mesh/n/old")); err == nil {
-				t.Error("what is no longer declared is still there")
+			if _, err := os.Stat(n.localPath("/etc/mesh/n/old")); err == nil {
+				t.Error("the undeclared file was not removed")
 			}
 		})
 	}
 }
 
-// A host that was killed while a service had yet to prove itself has the version before to go back
-// to, whatever was declared and cleared away since.
-func TestKilledWhileAServiceProvesItselfTheOneThatWorkedIsKept(t *testing.T) {
+// If the host is killed before a new service is healthy, it can still roll back to the last working version,
+// even after a newer declaration and a prune.
+func TestServiceRollsBackAfterKillDuringUpdate(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name  string
 		point host.Point
 		prune bool
 	}{
-		{"its program was replaced", host.PointArchive, false},
-		{"it was started", host.PointService, false},
-		{"the node is cleared before the next pass", host.PointService, true},
+		{"after archive switch", host.PointArchive, false},
+		{"after service start", host.PointService, false},
+		{"pruned before next pass", host.PointService, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			n := newNodeOn(t, "")
 			version := func(v, word string) []schema.Resource {
-				source, digest := n.pushArchive(map[string]string{"app*": app(t), "version": v})
+				source, digest := n.pushArchive(map[string]string{"app*": appBinary(t), "version": v})
 				return []schema.Resource{
 					{ID: "m/tree", Type: schema.TypeArchive, Path: "/srv/tree", Source: source, Digest: digest},
 					{ID: "m/daemon", Type: schema.TypeService, Exec: "/srv/tree/app", After: []string{"m/tree"}, Args: []string{word, "3"}},
 				}
 			}
 			n.mustApply(version("1", "run")...)
-			n.killAt(c.point, n.declaration(version("2", "exit")...))
-			check(t, n.host.Accept("third", encode(t, n.declaration(version("3", "exit")...))))
+			n.killAt(c.point, n.nextDeclaration(version("2", "exit")...))
+			check(t, n.host.Accept("third", encodeJSON(t, n.nextDeclaration(version("3", "exit")...))))
 			if c.prune {
 				_, err := n.host.Prune(t.Context())
 				check(t, err)
 			}
 			if outcome, cause := n.converge(); outcome != host.OutcomeRolledBack {
-				t.Errorf("outcome %s: %s", outcome, cause)
+				t.Errorf("outcome = %s (%s), want rolled-back", outcome, cause)
 			}
-			if got := n.read("/srv/tree/version"); got != "1" || processes(n.root+"/srv/tree/app\x00run") != 1 {
-				t.Errorf("version %s is in place, and %d processes of the first run", got, processes(n.root+"/srv/tree/app\x00run"))
+			if got := n.readFile("/srv/tree/version"); got != "1" || countProcesses(n.root+"/srv/tree/app\x00run") != 1 {
+				t.Errorf("archive version = %s, processes of version 1 = %d; want 1, 1", got, countProcesses(n.root+"/srv/tree/app\x00run"))
 			}
 		})
 	}
 }
 
-func TestStateLostNothingKilled(t *testing.T) {
+func TestLostStateRestartsNothing(t *testing.T) {
 	t.Parallel()
 	damage := map[string]func(name string) error{
 		"missing":   os.Remove,
@@ -219,39 +219,39 @@ func TestStateLostNothingKilled(t *testing.T) {
 			n := newNode(t)
 			one, _ := n.twoVersions("")
 			n.mustApply(one...)
-			container, service := n.container("m/web"), processID(t, n.root+"/srv/tree/app")
+			container, service := n.inspectContainer("m/web"), findProcessID(t, n.root+"/srv/tree/app")
 			before := n.host.Report(context.Background()).Sequence
-			n.close()
+			n.closeHost()
 			for _, name := range []string{"state.json", "owned.json", "services/m.daemon.json"} {
 				check(t, destroy(filepath.Join(n.layout.State, name)))
 			}
-			n.open()
+			n.openHost()
 			if outcome, cause := n.converge(); outcome != host.OutcomeApplied {
-				t.Fatalf("outcome %s: %s", outcome, cause)
+				t.Fatalf("outcome = %s (%s), want applied", outcome, cause)
 			}
-			if after := n.container("m/web"); after.ID != container.ID || !after.Started.Equal(container.Started) {
-				t.Error("the container was touched")
+			if after := n.inspectContainer("m/web"); after.ID != container.ID || !after.Started.Equal(container.Started) {
+				t.Error("the container was recreated or restarted")
 			}
-			if after := processID(t, n.root+"/srv/tree/app"); after != service {
-				t.Error("the service was touched")
+			if after := findProcessID(t, n.root+"/srv/tree/app"); after != service {
+				t.Error("the service was restarted")
 			}
 			if report := n.host.Report(context.Background()); report.Sequence <= before || report.Applied != 1 {
-				t.Errorf("the report counts back: %d after %d, applied %d", report.Sequence, before, report.Applied)
+				t.Errorf("sequence = %d, want more than %d; applied generation = %d, want 1", report.Sequence, before, report.Applied)
 			}
-			// Its program is known again, too: killed, it comes back.
+			// The host has recovered the service's program too, so it can restart it.
 			pid, err := strconv.Atoi(service)
 			check(t, err)
 			check(t, syscall.Kill(pid, syscall.SIGKILL))
-			eventually(t, "the service answers again", func() bool { return get(t, n.service) == "1" })
-			n.mustApply() // and it still knows what to take away
-			if _, err := os.Lstat(n.path("/srv/tree")); err == nil {
-				t.Error("the archive is still there")
+			eventually(t, "the service responds again", func() bool { return httpGet(t, n.service) == "1" })
+			n.mustApply() // ownership was recovered, so this removes the resources
+			if _, err := os.Lstat(n.localPath("/srv/tree")); err == nil {
+				t.Error("the archive was not removed")
 			}
 		})
 	}
 }
 
-func processID(t testing.TB, part string) string {
+func findProcessID(t testing.TB, part string) string {
 	t.Helper()
 	names, _ := filepath.Glob("/proc/[0-9]*/cmdline")
 	for _, name := range names {
@@ -263,29 +263,29 @@ func processID(t testing.TB, part string) string {
 	return ""
 }
 
-func TestDamagedDeclarationFallsBackAndKillsNothing(t *testing.T) {
+func TestDamagedDeclarationStopsNothing(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	one, two := n.twoVersions("")
 	n.mustApply(one...)
 	n.mustApply(two...)
-	container := n.container("m/web")
-	n.close()
+	container := n.inspectContainer("m/web")
+	n.closeHost()
 	for _, name := range []string{"declaration.json", "declaration.previous.json", "state.json"} {
 		check(t, os.WriteFile(filepath.Join(n.layout.State, name), nil, 0o600))
 	}
-	n.open()
+	n.openHost()
 	if outcome, _ := n.converge(); outcome != "" {
-		t.Errorf("a pass without a declaration gave %q", outcome)
+		t.Errorf("outcome without a declaration = %q, want none", outcome)
 	}
-	if after := n.container("m/web"); after.ID != container.ID || !after.Running() {
-		t.Error("the container was touched")
+	if after := n.inspectContainer("m/web"); after.ID != container.ID || !after.Running() {
+		t.Error("the container was recreated or stopped")
 	}
-	if got := get(t, n.service); got != "2" {
-		t.Errorf("the service answers %q", got)
+	if got := httpGet(t, n.service); got != "2" {
+		t.Errorf("service response = %q, want 2", got)
 	}
 	n.mustApply(two...)
-	if after := n.container("m/web"); after.ID != container.ID {
-		t.Error("the container was made anew")
+	if after := n.inspectContainer("m/web"); after.ID != container.ID {
+		t.Error("the container was recreated")
 	}
 }

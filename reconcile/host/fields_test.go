@@ -19,7 +19,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func TestEveryFieldOfAContainerTakesEffectOnEveryEngine(t *testing.T) {
+func TestContainerFieldsTakeEffectOnEachEngine(t *testing.T) {
 	t.Parallel()
 	testenv.EachEngine(t, func(t *testing.T, address string) {
 		n := newNodeOn(t, address)
@@ -27,7 +27,7 @@ func TestEveryFieldOfAContainerTakesEffectOnEveryEngine(t *testing.T) {
 		check(t, err)
 		t.Cleanup(func() { _ = cli.Close() })
 		port := testenv.FreePort(t)
-		config := schema.Resource{ID: "m/env", Type: schema.TypeFile, Path: "/etc/mesh/m/env", Content: text("# of the file\nFILE=1\nBOTH=file\n")}
+		config := schema.Resource{ID: "m/env", Type: schema.TypeFile, Path: "/etc/mesh/m/env", Content: stringPtr("# of the file\nFILE=1\nBOTH=file\n")}
 		all := schema.Resource{
 			ID: "m/c", Type: schema.TypeContainer, After: []string{"m/env"}, Image: n.image, Entrypoint: []string{"/app"}, Command: []string{"run", "word"},
 			Env: map[string]string{"BOTH": "env"}, EnvFiles: []string{"/etc/mesh/m/env"},
@@ -39,7 +39,7 @@ func TestEveryFieldOfAContainerTakesEffectOnEveryEngine(t *testing.T) {
 			Health: &schema.Health{Exec: []string{"/app", "test", "/config/env"}}, Labels: map[string]string{"team": "web"},
 		}
 		n.mustApply(config, all)
-		found, err := cli.ContainerInspect(t.Context(), n.container("m/c").ID, client.ContainerInspectOptions{})
+		found, err := cli.ContainerInspect(t.Context(), n.inspectContainer("m/c").ID, client.ContainerInspectOptions{})
 		check(t, err)
 		in := found.Container
 		network := func(name string) bool { return in.NetworkSettings.Networks["mesh."+n.name+"."+name] != nil }
@@ -47,46 +47,47 @@ func TestEveryFieldOfAContainerTakesEffectOnEveryEngine(t *testing.T) {
 			"image":        {digestOf(in.Config.Image), digestOf(n.image)},
 			"entrypoint":   {in.Config.Entrypoint, []string{"/app"}},
 			"command":      {in.Config.Cmd, []string{"run", "word"}},
-			"env":          {last(in.Config.Env, "BOTH="), "BOTH=env"},
-			"env-files":    {last(in.Config.Env, "FILE="), "FILE=1"},
-			"mounts":       {mounts(in), []string{n.path("/etc/mesh/m") + " /config false"}},
-			"ports":        {published(in), []string{fmt.Sprintf("127.0.0.1:%d 80/tcp", port), fmt.Sprintf(":%d 53/udp", port)}},
+			"env":          {lastEnvEntry(in.Config.Env, "BOTH="), "BOTH=env"},
+			"env-files":    {lastEnvEntry(in.Config.Env, "FILE="), "FILE=1"},
+			"mounts":       {formatMounts(in), []string{n.localPath("/etc/mesh/m") + " /config false"}},
+			"ports":        {formatPortBindings(in), []string{fmt.Sprintf("127.0.0.1:%d 80/tcp", port), fmt.Sprintf(":%d 53/udp", port)}},
 			"networks":     {[]bool{network("inner"), network("outer"), len(in.NetworkSettings.Networks) == 2}, []bool{true, true, true}},
-			"devices":      {devices(in), []string{"/dev/null /dev/nothing"}},
-			"limits":       {[]int64{in.HostConfig.Memory, cpus(in), *in.HostConfig.PidsLimit}, []int64{64 << 20, 500, 50}},
+			"devices":      {formatDevices(in), []string{"/dev/null /dev/nothing"}},
+			"limits":       {[]int64{in.HostConfig.Memory, cpuLimitMillicores(in), *in.HostConfig.PidsLimit}, []int64{64 << 20, 500, 50}},
 			"user":         {in.Config.User, "65534:65534"},
 			"capabilities": {strings.TrimPrefix(strings.Join(in.HostConfig.CapAdd, " "), "CAP_"), "NET_ADMIN"},
 			"read-only":    {in.HostConfig.ReadonlyRootfs, true},
 			"restart":      {in.HostConfig.RestartPolicy.Name, container.RestartPolicyOnFailure},
-			"stop-signal":  {signalOf(in.Config.StopSignal), "SIGINT"},
+			"stop-signal":  {signalName(in.Config.StopSignal), "SIGINT"},
 			"stop-timeout": {*in.Config.StopTimeout, 3},
 			"labels":       {in.Config.Labels["team"] + " " + in.Config.Labels[engine.LabelID], "web c"},
-			// The check is the host's to run: that the file of the mount is seen, by the user, is in its success.
-			"health": {n.phase("m/c").Phase, "running"},
+			// The host runs the check. Its success shows that the container's user can see the mounted file.
+			"health": {n.resourceStatus("m/c").Phase, "running"},
 		}
-		for field, is := range fields {
-			if fmt.Sprint(is.got) != fmt.Sprint(is.want) {
-				t.Errorf("%s is %v, want %v", field, is.got, is.want)
+		for field, value := range fields {
+			if fmt.Sprint(value.got) != fmt.Sprint(value.want) {
+				t.Errorf("%s = %v, want %v", field, value.got, value.want)
 			}
 		}
 		var declared map[string]any
-		check(t, json.Unmarshal(encode(t, all), &declared))
+		check(t, json.Unmarshal(encodeJSON(t, all), &declared))
 		for field := range declared {
-			if _, looked := fields[field]; !looked && !slices.Contains([]string{"id", "type", "after"}, field) {
-				t.Errorf("nothing looks at %s", field)
+			if _, checked := fields[field]; !checked && !slices.Contains([]string{"id", "type", "after"}, field) {
+				t.Errorf("field %s is declared but not checked", field)
 			}
 		}
 	})
 }
 
-// digestOf is what an image is by. Podman gives a container whichever name its image has.
+// digestOf returns the digest of an image reference. Tests compare digests, because Podman may report any of
+// an image's names.
 func digestOf(image string) string {
 	_, digest, _ := strings.Cut(image, "@")
 	return digest
 }
 
-// last is the variable as the program sees it: the later one counts.
-func last(env []string, prefix string) string {
+// lastEnvEntry returns the last entry with a prefix, which is the one that takes effect.
+func lastEnvEntry(env []string, prefix string) string {
 	found := ""
 	for _, variable := range env {
 		if strings.HasPrefix(variable, prefix) {
@@ -96,15 +97,15 @@ func last(env []string, prefix string) string {
 	return found
 }
 
-// signalOf gives a signal's name; Podman keeps the number.
-func signalOf(signal string) string {
+// signalName normalises a signal to its name, because Podman stores the number.
+func signalName(signal string) string {
 	if number, err := strconv.Atoi(signal); err == nil {
 		return unix.SignalName(syscall.Signal(number))
 	}
 	return signal
 }
 
-func mounts(in container.InspectResponse) []string {
+func formatMounts(in container.InspectResponse) []string {
 	var all []string
 	for _, m := range in.Mounts {
 		all = append(all, fmt.Sprint(m.Source, " ", m.Destination, " ", m.RW))
@@ -112,7 +113,7 @@ func mounts(in container.InspectResponse) []string {
 	return all
 }
 
-func published(in container.InspectResponse) []string {
+func formatPortBindings(in container.InspectResponse) []string {
 	var all []string
 	for port, bindings := range in.HostConfig.PortBindings {
 		for _, binding := range bindings {
@@ -127,7 +128,7 @@ func published(in container.InspectResponse) []string {
 	return all
 }
 
-func devices(in container.InspectResponse) []string {
+func formatDevices(in container.InspectResponse) []string {
 	seen := map[string]bool{}
 	for _, d := range in.HostConfig.Devices {
 		seen[d.PathOnHost+" "+d.PathInContainer] = true
@@ -135,32 +136,32 @@ func devices(in container.InspectResponse) []string {
 	return slices.Sorted(maps.Keys(seen))
 }
 
-// cpus in thousandths; Podman says them as a quota.
-func cpus(in container.InspectResponse) int64 {
+// cpuLimitMillicores returns the CPU limit, which Podman reports as a quota.
+func cpuLimitMillicores(in container.InspectResponse) int64 {
 	if in.HostConfig.NanoCPUs > 0 {
 		return in.HostConfig.NanoCPUs / 1e6
 	}
 	return in.HostConfig.CPUQuota * 1000 / max(1, in.HostConfig.CPUPeriod)
 }
 
-// An env-file that is declared with its container is not there yet when the container is planned.
-func TestAContainerIsMadeOnceWithTheEnvFileDeclaredBesideIt(t *testing.T) {
+// An env-file in the same declaration does not exist yet when its container is planned.
+func TestDeclaredEnvFileRecreatesContainerOnlyOnChange(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	declare := func(value string) string {
 		n.mustApply(
-			schema.Resource{ID: "m/env", Type: schema.TypeFile, Path: "/etc/mesh/m/env", Content: text("VALUE=" + value + "\n")},
+			schema.Resource{ID: "m/env", Type: schema.TypeFile, Path: "/etc/mesh/m/env", Content: stringPtr("VALUE=" + value + "\n")},
 			schema.Resource{ID: "m/c", Type: schema.TypeContainer, After: []string{"m/env"}, Image: n.image, Command: []string{"run"}, EnvFiles: []string{"/etc/mesh/m/env"}},
 		)
-		return n.container("m/c").ID
+		return n.inspectContainer("m/c").ID
 	}
-	made := declare("one")
-	if n.converge(); n.container("m/c").ID != made {
-		t.Error("it was made again, though nothing had changed")
+	first := declare("one")
+	if n.converge(); n.inspectContainer("m/c").ID != first {
+		t.Error("the container was recreated although nothing changed")
 	}
-	if next := declare("two"); next == made {
-		t.Error("another value did not make another container")
-	} else if n.converge(); n.container("m/c").ID != next {
-		t.Error("it was made again after the value had changed")
+	if next := declare("two"); next == first {
+		t.Error("changing the env-file did not recreate the container")
+	} else if n.converge(); n.inspectContainer("m/c").ID != next {
+		t.Error("the container was recreated twice for one change")
 	}
 }

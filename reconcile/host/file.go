@@ -14,7 +14,7 @@ func (p *pass) switchFile(w Wanted) error {
 	if err != nil {
 		return err
 	}
-	by, err := files.ParseOwner(w.Owner)
+	owner, err := files.ParseOwner(w.Owner)
 	if err != nil {
 		return err
 	}
@@ -23,39 +23,39 @@ func (p *pass) switchFile(w Wanted) error {
 		return err
 	}
 	var readers []int
-	if isShareable(w) {
+	if isShareableSecret(w) {
 		readers = p.owned.get(w.ID).Readers
 	}
 	if len(readers) > 0 {
-		err = writeShared(name, w.Content, mode, readers)
+		err = writeSharedSecret(name, w.Content, mode, readers)
 	} else {
-		err = files.Write(name, w.Content, mode, by)
+		err = files.Write(name, w.Content, mode, owner)
 	}
 	if err != nil {
 		return err
 	}
-	p.at(PointFile)
-	return p.place(w, readers...)
+	p.callFaultHook(PointFile)
+	return p.recordOwnedPath(w, readers...)
 }
 
-// place records a path as made, and takes away where the resource was before.
-func (p *pass) place(w Wanted, readers ...int) error {
+// recordOwnedPath records that the host owns w's path. If the resource has moved, it removes the old path.
+func (p *pass) recordOwnedPath(w Wanted, readers ...int) error {
 	name, before := p.layout.Path(w.Path), p.owned.get(w.ID)
 	if before.Path != "" && before.Path != name && before.Type == w.Type && !p.wantsPath(before) {
 		if err := removePath(before); err != nil {
 			return err
 		}
 	}
-	return p.owned.set(w.ID, owned{Type: w.Type, Path: name, Spec: w.Spec, Readers: readers})
+	return p.owned.set(w.ID, ownedResource{Type: w.Type, Path: name, Spec: w.Spec, Readers: readers})
 }
 
 // wantsPath reports whether a wanted resource uses the same path, as after a rename.
-func (p *pass) wantsPath(o owned) bool {
+func (p *pass) wantsPath(o ownedResource) bool {
 	return slices.ContainsFunc(p.wanted, func(w Wanted) bool { return w.Type == o.Type && p.layout.Path(w.Path) == o.Path })
 }
 
-// removePath takes away a file or archive this host made. A directory is left where it is.
-func removePath(o owned) error {
+// removePath removes a file or archive that this host created. Directories are never removed.
+func removePath(o ownedResource) error {
 	switch o.Type {
 	case schema.TypeFile:
 		if err := os.Remove(o.Path); err != nil && !errors.Is(err, os.ErrNotExist) {

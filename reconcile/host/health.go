@@ -23,63 +23,63 @@ import (
 
 const (
 	probeTimeout = 3 * time.Second
-	// A container or service without a health check has to be up at this many samples.
-	samples     = 5
-	sampleEvery = 300 * time.Millisecond
+	// requiredSamples is the number of consecutive polls at which a new container or service must be running.
+	requiredSamples = 5
+	sampleInterval  = 300 * time.Millisecond
 
 	defaultWindow   = 30 * time.Second
 	defaultInterval = 10 * time.Second
 )
 
-// prober asks whether what runs also works.
+// prober runs health checks.
 type prober struct {
-	engine *engine.Engine
-	web    *http.Client
+	engine     *engine.Engine
+	httpClient *http.Client
 }
 
-// newProber makes one; certificates are not checked, since nothing is told to who answers.
+// newProber returns a prober. It skips certificate verification, because probes send nothing confidential.
 func newProber(e *engine.Engine) *prober {
-	return &prober{engine: e, web: &http.Client{
+	return &prober{engine: e, httpClient: &http.Client{
 		Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}, //nolint:gosec // see above
 	}}
 }
 
-// probe runs a health check once. container is the engine's id, "" for a service.
+// probe runs a health check once. container is the container's id, or "" for a service.
 func (p *prober) probe(ctx context.Context, health schema.Health, container string) error {
 	ctx, cancel := context.WithTimeout(ctx, cmp.Or(seconds(health.Timeout), probeTimeout))
 	defer cancel()
 	switch {
 	case health.HTTP != "":
-		return p.http(ctx, health)
+		return p.probeURL(ctx, health)
 	case health.Path != "":
-		return p.path(ctx, health, container)
+		return p.probeContainerPath(ctx, health, container)
 	case health.TCP != "":
-		return connects(ctx, health.TCP, container != "")
+		return probeTCP(ctx, health.TCP, container != "")
 	case len(health.Exec) > 0 && container != "":
 		code, err := p.engine.Exec(ctx, container, health.Exec)
 		if err != nil {
 			return fmt.Errorf("health check: %w", err)
 		}
 		if code != 0 {
-			return fmt.Errorf("health check: %s ended with exit code %d", health.Exec[0], code)
+			return fmt.Errorf("health check: %s exited with code %d", health.Exec[0], code)
 		}
 		return nil
 	case len(health.Exec) > 0:
-		return runCheck(ctx, health.Exec)
+		return probeCommand(ctx, health.Exec)
 	}
-	return errors.New("health check: it says neither http, tcp nor exec")
+	return errors.New("health check: one of http, tcp or exec is required")
 }
 
-// hangUp is how long a peer may take to hang up on a connection that it has taken for nobody.
-const hangUp = 250 * time.Millisecond
+// proxyCloseWait is how long an engine's port proxy may take to close a connection that it cannot forward.
+const proxyCloseWait = 250 * time.Millisecond
 
-// connects succeeds when somebody takes a connection. Before a container may stand an engine's
-// proxy, which takes one for a program that does not listen yet, and hangs up: there it has to
-// be kept as well. A server waits to be spoken to, or speaks first.
-func connects(ctx context.Context, address string, proxied bool) error {
+// probeTCP checks that address accepts connections. An engine's port proxy accepts them even before the
+// container listens, and then closes them. So if proxied is true, the peer must also keep the connection open
+// or send data.
+func probeTCP(ctx context.Context, address string, proxied bool) error {
 	conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", address)
 	if errors.Is(err, syscall.ECONNRESET) && !proxied {
-		return nil // taken, and reset before we looked; a port where nobody listens refuses
+		return nil // accepted, then reset; a closed port would return ECONNREFUSED
 	}
 	if err != nil {
 		return fmt.Errorf("health check: %w", err)
@@ -88,53 +88,53 @@ func connects(ctx context.Context, address string, proxied bool) error {
 	if !proxied {
 		return nil
 	}
-	if err := conn.SetReadDeadline(time.Now().Add(hangUp)); err != nil {
+	if err := conn.SetReadDeadline(time.Now().Add(proxyCloseWait)); err != nil {
 		return fmt.Errorf("health check: %w", err)
 	}
 	if _, err := conn.Read(make([]byte, 1)); err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
-		return fmt.Errorf("health check: %s takes connections and hangs up: %w", address, err)
+		return fmt.Errorf("health check: %s accepted the connection and closed it immediately: %w", address, err)
 	}
 	return nil
 }
 
-// runCheck runs a health check on this machine. Its process group ends with ctx, and a child
-// that keeps its output open is not waited for.
-func runCheck(ctx context.Context, words []string) error {
-	cmd := exec.CommandContext(ctx, words[0], words[1:]...)
-	out := &firstBytes{left: 200}
+// probeCommand runs a health check command on the machine. It kills the command's process group when ctx is
+// done, and does not wait for children that keep the output open.
+func probeCommand(ctx context.Context, args []string) error {
+	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
+	out := &prefixWriter{remaining: 200}
 	cmd.Stdout, cmd.Stderr = out, out
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	cmd.WaitDelay = time.Second
 	err := cmd.Run()
-	if cmd.Process != nil { // its children end with it
+	if cmd.Process != nil { // kill any remaining children
 		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
 	}
 	if err != nil && !errors.Is(err, exec.ErrWaitDelay) {
-		return fmt.Errorf("health check: %s: %w: %s", words[0], err, strings.TrimSpace(out.text.String()))
+		return fmt.Errorf("health check: %s: %w: %s", args[0], err, strings.TrimSpace(out.text.String()))
 	}
 	return nil
 }
 
-// firstBytes keeps the beginning of what is written.
-type firstBytes struct {
-	text strings.Builder
-	left int
+// prefixWriter stores the first bytes written to it and discards the rest.
+type prefixWriter struct {
+	text      strings.Builder
+	remaining int
 }
 
-func (f *firstBytes) Write(p []byte) (int, error) {
-	kept := p[:min(len(p), f.left)]
-	f.left -= len(kept)
-	f.text.Write(kept)
+func (f *prefixWriter) Write(p []byte) (int, error) {
+	prefix := p[:min(len(p), f.remaining)]
+	f.remaining -= len(prefix)
+	f.text.Write(prefix)
 	return len(p), nil
 }
 
-func (p *prober) http(ctx context.Context, health schema.Health) error {
+func (p *prober) probeURL(ctx context.Context, health schema.Health) error {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, health.HTTP, nil)
 	if err != nil {
 		return fmt.Errorf("health check: %w", err)
 	}
-	response, err := p.web.Do(request)
+	response, err := p.httpClient.Do(request)
 	if err != nil {
 		return fmt.Errorf("health check: %w", err)
 	}
@@ -144,14 +144,14 @@ func (p *prober) http(ctx context.Context, health schema.Health) error {
 		healthy = slices.Contains(health.Status, response.StatusCode)
 	}
 	if !healthy {
-		return fmt.Errorf("health check: %s answers %s", health.HTTP, response.Status)
+		return fmt.Errorf("health check: %s returned %s", health.HTTP, response.Status)
 	}
 	return nil
 }
 
-// path requests a path from the container's own address. A redirect is not followed, because it usually names
+// probeContainerPath requests a path from the container's own address. A redirect is not followed, because it usually names
 // the application's public address.
-func (p *prober) path(ctx context.Context, health schema.Health, container string) error {
+func (p *prober) probeContainerPath(ctx context.Context, health schema.Health, container string) error {
 	c, err := p.engine.Inspect(ctx, container)
 	switch {
 	case err != nil:
@@ -167,7 +167,7 @@ func (p *prober) path(ctx context.Context, health schema.Health, container strin
 		return fmt.Errorf("health check: %w", err)
 	}
 	request.Host = "localhost:" + port // frameworks that check the host name accept this one
-	response, err := p.web.Transport.RoundTrip(request)
+	response, err := p.httpClient.Transport.RoundTrip(request)
 	if err != nil {
 		return fmt.Errorf("health check: GET %s: %w", health.Path, err)
 	}
@@ -178,13 +178,13 @@ func (p *prober) path(ctx context.Context, health schema.Health, container strin
 	return fmt.Errorf("health check: GET %s on port %s returned %s", health.Path, port, response.Status)
 }
 
-// vital is what a look at a container or service shows.
-type vital struct {
-	running  bool
-	ended    bool // over, as its policy allows
-	exit     *int
-	restarts int
-	problem  string // why it could not be started
+// runState is the process state of a container or service.
+type runState struct {
+	running    bool
+	ended      bool // exited, and its restart policy does not restart it
+	exitCode   *int
+	restarts   int
+	startError string
 }
 
 // startup is when the wait for a program began, and for how long its crashes are tolerated.
@@ -193,79 +193,81 @@ type startup struct {
 	grace time.Duration
 }
 
-// prove watches something that was just started until it has shown that it works: it is up at
-// so many samples without a restart, and its health check, where it has one, succeeds within the
-// window. look gives its vital signs; ready is called once the check succeeds, when it can be
-// used and may still end in a moment.
-func (p *prober) prove(ctx context.Context, health *healthCheck, start startup, container string, look func() (vital, error), ready func()) error {
-	first, err := look()
+// waitHealthy waits until a newly started container or service has been running for requiredSamples polls
+// without a restart, and has passed its health check, if any, within the window. It calls ready as soon as
+// the check passes, so that dependents can start, although the process may still exit afterwards.
+func (p *prober) waitHealthy(
+	ctx context.Context, health *healthCheck, start startup, container string, inspect func() (runState, error), ready func(),
+) error {
+	first, err := inspect()
 	if err != nil {
 		return err
 	}
-	var last error
+	var probeErr error
 	up, healthy, restarts := 0, false, first.restarts
 	for {
-		now, err := look()
+		now, err := inspect()
 		if err != nil {
 			return err
 		}
 		if up++; !now.running || now.restarts != restarts {
 			up, healthy, restarts = 0, false, now.restarts
 		}
-		tolerant := time.Since(start.since) < start.grace
-		if tolerant {
+		inGrace := time.Since(start.since) < start.grace
+		if inGrace {
 			first.restarts = now.restarts
 		}
-		switch done, err := verdict(now, first, health != nil || tolerant); {
+		switch done, err := evaluateRunState(now, first, health != nil || inGrace); {
 		case err != nil:
 			return err
 		case done:
 			return nil
 		}
 		if health != nil && now.running && !healthy {
-			if last = p.probe(ctx, health.Health, container); last == nil {
+			if probeErr = p.probe(ctx, health.Health, container); probeErr == nil {
 				healthy = true
 				ready()
 			}
 		}
-		if up >= samples && (healthy || health == nil) {
+		if up >= requiredSamples && (healthy || health == nil) {
 			return nil
 		}
-		if health != nil && !healthy && !tolerant && time.Since(start.since) > health.window() {
-			if last == nil {
-				last = errors.New("it does not stay up")
+		if health != nil && !healthy && !inGrace && time.Since(start.since) > health.window() {
+			if probeErr == nil {
+				probeErr = errors.New("process does not stay up")
 			}
-			return fmt.Errorf("not healthy within %s: %w", max(health.window(), start.grace), last)
+			return fmt.Errorf("not healthy within %s: %w", max(health.window(), start.grace), probeErr)
 		}
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-time.After(sampleEvery):
+		case <-time.After(sampleInterval):
 		}
 	}
 }
 
-// verdict judges vital signs: done when nothing more is to be waited for.
-func verdict(now, first vital, checked bool) (done bool, err error) {
+// evaluateRunState returns an error if the process has failed, and done if it has finished successfully. If
+// allowRestarts is true, restarts count as a failure only once they form a crash loop.
+func evaluateRunState(now, first runState, allowRestarts bool) (done bool, err error) {
 	restarts := now.restarts - first.restarts
 	switch {
-	case now.problem != "":
-		return false, errors.New(now.problem)
-	case now.ended && now.exit != nil && *now.exit != 0:
-		return false, fmt.Errorf("it ended with exit code %d", *now.exit)
+	case now.startError != "":
+		return false, errors.New(now.startError)
+	case now.ended && now.exitCode != nil && *now.exitCode != 0:
+		return false, fmt.Errorf("exited with code %d", *now.exitCode)
 	case now.ended:
 		return true, nil
-	case restarts >= services.LoopRestarts, restarts > 0 && !checked:
-		return false, fmt.Errorf("it restarts again and again%s", exitText(now.exit))
-	case !now.running && !checked:
-		return false, fmt.Errorf("it does not stay up%s", exitText(now.exit))
+	case restarts >= services.LoopRestarts, restarts > 0 && !allowRestarts:
+		return false, fmt.Errorf("process keeps restarting%s", exitCodeSuffix(now.exitCode))
+	case !now.running && !allowRestarts:
+		return false, fmt.Errorf("process does not stay up%s", exitCodeSuffix(now.exitCode))
 	}
 	return false, nil
 }
 
-func exitText(code *int) string {
+func exitCodeSuffix(code *int) string {
 	if code == nil {
 		return ""
 	}
-	return fmt.Sprintf(", last with exit code %d", *code)
+	return fmt.Sprintf(", last exit code %d", *code)
 }

@@ -19,7 +19,7 @@ const (
 	imageCheckRetries  = 3
 )
 
-// healthCheck is the check that applies to a container or service, in this machine's names.
+// healthCheck is the effective check of a container or service, with paths resolved for this machine.
 type healthCheck struct {
 	schema.Health
 	// retries is how many failures in a row make the image's HEALTHCHECK unhealthy. It is 0 for a declared check.
@@ -30,10 +30,10 @@ func (c *healthCheck) window() time.Duration { return cmp.Or(seconds(c.Window), 
 
 func seconds(n int) time.Duration { return time.Duration(n) * time.Second }
 
-func wholeSeconds(d time.Duration) int { return int((d + time.Second - 1) / time.Second) }
+func ceilSeconds(d time.Duration) int { return int((d + time.Second - 1) / time.Second) }
 
-// health returns the check for w, or nil if there is none. c is its container, or the zero value for a service.
-func (p paths) health(w Wanted, c engine.Container) *healthCheck {
+// healthCheckFor returns the check for w, or nil if there is none. c is its container, or the zero value for a service.
+func (p pathResolver) healthCheckFor(w Wanted, c engine.Container) *healthCheck {
 	var check healthCheck
 	if w.Health != nil {
 		check.Health = *w.Health
@@ -42,28 +42,28 @@ func (p paths) health(w Wanted, c engine.Container) *healthCheck {
 	case check.Disable, w.RunOnce:
 		return nil
 	case check.HTTP+check.TCP+check.Path == "" && len(check.Exec) == 0:
-		return fromImage(check.Health, c.Healthcheck)
+		return healthCheckFromImage(check.Health, c.Healthcheck)
 	case check.Path != "":
 		check.Port = cmp.Or(check.Port, defaultHealthPort(w.Ports, c.Exposed))
 	case w.Type == schema.TypeService:
 		check.Exec = nil
 		for _, word := range w.Health.Exec {
-			check.Exec = append(check.Exec, p.argument(word))
+			check.Exec = append(check.Exec, p.resolveArgument(word))
 		}
 	}
 	return &check
 }
 
-// fromImage converts a HEALTHCHECK. Declared timings override the image's.
-func fromImage(timings schema.Health, image *engine.Healthcheck) *healthCheck {
+// healthCheckFromImage converts a HEALTHCHECK. Declared timings override the image's.
+func healthCheckFromImage(timings schema.Health, image *engine.Healthcheck) *healthCheck {
 	if image.Command() == nil {
 		return nil
 	}
 	check := &healthCheck{Health: timings, retries: cmp.Or(image.Retries, imageCheckRetries)}
 	check.Exec = image.Command()
-	check.Interval = cmp.Or(check.Interval, wholeSeconds(cmp.Or(image.Interval, imageCheckInterval)))
-	check.Timeout = cmp.Or(check.Timeout, wholeSeconds(cmp.Or(image.Timeout, imageCheckTimeout)))
-	check.Window = cmp.Or(check.Window, wholeSeconds(image.StartPeriod)+check.retries*check.Interval)
+	check.Interval = cmp.Or(check.Interval, ceilSeconds(cmp.Or(image.Interval, imageCheckInterval)))
+	check.Timeout = cmp.Or(check.Timeout, ceilSeconds(cmp.Or(image.Timeout, imageCheckTimeout)))
+	check.Window = cmp.Or(check.Window, ceilSeconds(image.StartPeriod)+check.retries*check.Interval)
 	return check
 }
 
@@ -79,8 +79,8 @@ func defaultHealthPort(published []schema.Port, exposed []int) int {
 // imageHealthcheck returns an image's HEALTHCHECK. Podman drops that of an OCI image, so the host then
 // reads the image's configuration, whose digest is Podman's image id, from the registry.
 func (h *Host) imageHealthcheck(ctx context.Context, w Wanted, image engine.Image) *engine.Healthcheck {
-	reference, ours := strings.CutPrefix(w.Image, schema.RegistryName+"/")
-	if image.Healthcheck != nil || !ours || !h.engine.IsPodman(ctx) {
+	reference, inMeshRegistry := strings.CutPrefix(w.Image, schema.RegistryName+"/")
+	if image.Healthcheck != nil || !inMeshRegistry || !h.engine.IsPodman(ctx) {
 		return image.Healthcheck
 	}
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
@@ -89,7 +89,7 @@ func (h *Host) imageHealthcheck(ctx context.Context, w Wanted, image engine.Imag
 	var document struct {
 		Config struct{ Healthcheck *engine.Healthcheck }
 	}
-	body, _, err := h.store.blob(ctx, repository, "sha256:"+strings.TrimPrefix(image.ID, "sha256:"))
+	body, _, err := h.store.openBlob(ctx, repository, "sha256:"+strings.TrimPrefix(image.ID, "sha256:"))
 	if err == nil {
 		defer body.Close()
 		err = json.NewDecoder(io.LimitReader(body, 8<<20)).Decode(&document)
@@ -102,10 +102,10 @@ func (h *Host) imageHealthcheck(ctx context.Context, w Wanted, image engine.Imag
 
 // awaitHealth waits until a started container or service passes its check. A wait that a newer declaration
 // interrupted resumes with its original deadline, so that frequent pushes cannot postpone a rollback.
-func (u *moduleUpdate) awaitHealth(w Wanted, check *healthCheck, container string, look func() (vital, error)) error {
+func (u *moduleUpdate) awaitHealth(w Wanted, check *healthCheck, container string, inspect func() (runState, error)) error {
 	since, _ := u.waitingSince.LoadOrStore(w.ID, time.Now())
 	start := startup{since: since.(time.Time), grace: u.startupGrace(w)}
-	err := u.prober.prove(u.active, check, start, container, look, u.ready[w.ID].fire)
+	err := u.prober.waitHealthy(u.active, check, start, container, inspect, u.ready[w.ID].fire)
 	if err == nil || u.current.Err() == nil {
 		u.waitingSince.Delete(w.ID)
 	}

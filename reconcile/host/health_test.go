@@ -10,8 +10,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// listen takes connections and hands each to serve.
-func listen(t *testing.T, serve func(*net.TCPConn)) string {
+// startTCPServer calls serve for each connection and returns the server's address.
+func startTCPServer(t *testing.T, serve func(*net.TCPConn)) string {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -32,32 +32,32 @@ func listen(t *testing.T, serve func(*net.TCPConn)) string {
 	return listener.Addr().String()
 }
 
-func TestAPortThatHangsUpIsNotHealthy(t *testing.T) {
+func TestTCPProbeFailsIfContainerClosesConnection(t *testing.T) {
 	t.Parallel()
-	keep := func(c *net.TCPConn) { t.Cleanup(func() { _ = c.Close() }) }
+	keepOpen := func(c *net.TCPConn) { t.Cleanup(func() { _ = c.Close() }) }
 	for name, c := range map[string]struct {
 		serve   func(*net.TCPConn)
-		healthy bool // of a container; a service, before which nothing stands, always is
+		healthy bool // for a container; a service has no proxy, so it passes in every case
 	}{
-		"waits to be spoken to": {keep, true},
-		"speaks first":          {func(c *net.TCPConn) { _, _ = c.Write([]byte("220")); keep(c) }, true},
-		"hangs up":              {func(c *net.TCPConn) { _ = c.Close() }, false},
-		"resets":                {func(c *net.TCPConn) { _ = c.SetLinger(0); _ = c.Close() }, false},
+		"waits for client": {keepOpen, true},
+		"sends greeting":   {func(c *net.TCPConn) { _, _ = c.Write([]byte("220")); keepOpen(c) }, true},
+		"closes":           {func(c *net.TCPConn) { _ = c.Close() }, false},
+		"resets":           {func(c *net.TCPConn) { _ = c.SetLinger(0); _ = c.Close() }, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			check := schema.Health{TCP: listen(t, c.serve)}
+			check := schema.Health{TCP: startTCPServer(t, c.serve)}
 			if err := newProber(nil).probe(t.Context(), check, "a-container"); (err == nil) != c.healthy {
-				t.Errorf("a container: %v", err)
+				t.Errorf("container probe = %v, want healthy = %t", err, c.healthy)
 			}
 			if err := newProber(nil).probe(t.Context(), check, ""); err != nil {
-				t.Errorf("a service: %v", err)
+				t.Errorf("service probe = %v, want nil", err)
 			}
 		})
 	}
 }
 
-func TestAnswersThatAreHealthy(t *testing.T) {
+func TestHTTPProbeStatusCodes(t *testing.T) {
 	t.Parallel()
 	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		code, _ := strconv.Atoi(r.URL.Path[1:])
@@ -65,7 +65,7 @@ func TestAnswersThatAreHealthy(t *testing.T) {
 	}))
 	defer server.Close()
 	for _, c := range []struct {
-		answer  string
+		code    string
 		status  []int
 		healthy bool
 	}{
@@ -78,9 +78,9 @@ func TestAnswersThatAreHealthy(t *testing.T) {
 		{"204", []int{200, 401}, false},
 		{"500", []int{200, 401}, false},
 	} {
-		check := schema.Health{HTTP: server.URL + "/" + c.answer, Status: c.status}
+		check := schema.Health{HTTP: server.URL + "/" + c.code, Status: c.status}
 		if err := newProber(nil).probe(t.Context(), check, ""); (err == nil) != c.healthy {
-			t.Errorf("%s where %v is healthy: %v", c.answer, c.status, err)
+			t.Errorf("status %s, accepting %v: probe = %v, want healthy = %t", c.code, c.status, err, c.healthy)
 		}
 	}
 }

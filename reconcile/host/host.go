@@ -22,35 +22,35 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Host is one node's reconciler. Make it with [Open], run it with [Host.Run], or take single
-// steps with [Host.Accept] and [Host.Converge].
+// Host reconciles one node. Create it with [Open], then call [Host.Run], or drive it step by step with
+// [Host.Accept] and [Host.Converge].
 type Host struct {
-	cfg        Config
-	layout     Layout
-	log        *slog.Logger
-	identity   Identity
-	lock       *os.File
-	engine     *engine.Engine // nil without one
-	supervisor *services.Supervisor
-	owned      *ownership
-	releases   *releaseStore
-	adopted    *adoptedVolumes
-	store      *store
-	prober     *prober
-	web        *http.Client
-	due        chan struct{} // a declaration came, or the engine: converge, however the last pass ended
-	wake       chan struct{} // something on the machine has changed
-	tell       chan struct{} // something a report shows has changed
-	turn       chan struct{} // holds one while somebody changes the machine: a pass, or a command
+	cfg            Config
+	layout         Layout
+	log            *slog.Logger
+	identity       Identity
+	lock           *os.File
+	engine         *engine.Engine // nil if no engine is configured
+	supervisor     *services.Supervisor
+	owned          *ownership
+	releases       *releaseStore
+	adopted        *adoptedVolumes
+	store          *artifactStore
+	prober         *prober
+	httpClient     *http.Client
+	passDue        chan struct{} // requests a pass even during backoff: new declaration, or engine reconnect
+	machineChanged chan struct{} // a container or service changed state
+	reportDue      chan struct{} // requests a report
+	machineLock    chan struct{} // semaphore held by the pass or command that is changing the machine
 
-	broker    atomic.Pointer[bus.Conn] // nil before Run, and without an account
-	running   atomic.Bool              // by Run, so that another program may follow
-	passed    atomic.Bool              // a pass has ended
-	reported  atomic.Bool              // the broker took a report since
-	leaving   atomic.Bool              // to start anew
-	accepting sync.Mutex               // declarations come from the broker and from local commands
+	broker        atomic.Pointer[bus.Conn] // nil before Run, or if no broker is configured
+	canUpgrade    atomic.Bool              // Run is active and Config.Succession is set
+	passCompleted atomic.Bool              // at least one pass has completed
+	reported      atomic.Bool              // the broker has confirmed a report since the first pass
+	restarting    atomic.Bool              // Run should return, so that the host can restart
+	acceptMu      sync.Mutex               // serialises declarations from the broker and the control socket
 
-	prefetching  prefetching
+	prefetcher   imagePrefetcher
 	secrets      redactor
 	users        sync.Map // cache of lookupUser
 	waitingSince sync.Map // resource id to the start of its health wait
@@ -62,25 +62,26 @@ type Host struct {
 	volumes     []schema.Volume    // nil if unknown
 	failures    map[string]failure
 	statuses    []schema.ResourceStatus
-	health      map[string]healthMark
-	restarts    map[string]restartMark
-	// misdescribed is the last complaint about what the operator says of devices; "" is none.
-	misdescribed string
+	health      map[string]probeResult
+	restarts    map[string]restartHistory
+	// lastDevicesWarning suppresses repeated warnings about the devices file. It is empty if the file is
+	// valid.
+	lastDevicesWarning string
 }
 
-// ErrRunning says that another host works on the same state directory.
+// ErrRunning means that another host has locked the state directory.
 var ErrRunning = errors.New("a host is already running here")
 
-// Open prepares a host on its state directory, which it locks, and takes over what an earlier
-// one left running.
+// Open locks the state directory, loads the host's state, and adopts the services that an earlier host
+// process left running.
 func Open(cfg Config, layout Layout, log *slog.Logger) (*Host, error) {
-	if err := cfg.check(); err != nil {
+	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
 	if err := os.MkdirAll(layout.State, 0o700); err != nil {
 		return nil, fmt.Errorf("open state: %w", err)
 	}
-	held, err := lock.Exclusive(layout.state("lock"))
+	lockFile, err := lock.Exclusive(layout.statePath("lock"))
 	if errors.Is(err, lock.ErrHeld) {
 		err = fmt.Errorf("lock %s: %w", layout.State, ErrRunning)
 	}
@@ -88,46 +89,46 @@ func Open(cfg Config, layout Layout, log *slog.Logger) (*Host, error) {
 		return nil, fmt.Errorf("open state: %w", err)
 	}
 	h := &Host{
-		cfg: cfg, layout: layout, log: log, lock: held, owned: openOwnership(layout), adopted: openAdoptedVolumes(layout),
-		web: &http.Client{Transport: registry.IdleTimeout(http.DefaultTransport.(*http.Transport).Clone(), registry.DefaultIdle)},
-		due: make(chan struct{}, 1), wake: make(chan struct{}, 1), tell: make(chan struct{}, 1), turn: make(chan struct{}, 1),
-		failures: map[string]failure{}, health: map[string]healthMark{}, restarts: map[string]restartMark{},
+		cfg: cfg, layout: layout, log: log, lock: lockFile, owned: openOwnership(layout), adopted: openAdoptedVolumes(layout),
+		httpClient: &http.Client{Transport: registry.IdleTimeout(http.DefaultTransport.(*http.Transport).Clone(), registry.DefaultIdle)},
+		passDue:    make(chan struct{}, 1), machineChanged: make(chan struct{}, 1), reportDue: make(chan struct{}, 1), machineLock: make(chan struct{}, 1),
+		failures: map[string]failure{}, health: map[string]probeResult{}, restarts: map[string]restartHistory{},
 	}
-	if err := h.load(); err != nil {
-		held.Close()
+	if err := h.initialize(); err != nil {
+		lockFile.Close()
 		return nil, err
 	}
 	return h, nil
 }
 
-func (h *Host) load() error {
-	err := keepIdentity(h.layout)
+func (h *Host) initialize() error {
+	err := checkIdentityNotLost(h.layout)
 	if err != nil {
 		return err
 	}
 	if h.identity, err = LoadIdentity(h.layout); err != nil {
 		return err
 	}
-	if err := os.RemoveAll(h.layout.state(stagingDirectory)); err != nil {
+	if err := os.RemoveAll(h.layout.statePath(stagingDirectory)); err != nil {
 		return err
 	}
 	if h.state, err = loadState(h.layout); err != nil {
-		h.log.Warn("the state cache is damaged; it is made anew from what is there", "error", err)
+		h.log.Warn("state cache is damaged; rebuilding it from the machine's state", "error", err)
 	}
 	if h.declaration, err = loadDeclaration(h.layout); err != nil {
-		h.log.Warn("the last declaration is damaged; nothing is changed until the next arrives", "error", err)
+		h.log.Warn("stored declaration is damaged; making no changes until the next one arrives", "error", err)
 	}
 	if d := h.declaration; d != nil && (d.Epoch > h.state.Epoch || d.Epoch == h.state.Epoch && d.Generation > h.state.Seen) {
-		h.state.told(d.Epoch, d.Generation)
+		h.state.startGeneration(d.Epoch, d.Generation)
 	}
 	if h.cfg.Epoch > h.state.Epoch {
-		h.state.told(h.cfg.Epoch, 0)
+		h.state.startGeneration(h.cfg.Epoch, 0)
 	}
 	if h.releases, err = openReleases(h.layout, h.state.TracksReleases); err != nil {
 		return err
 	}
 	h.state.TracksReleases = true
-	h.learnSecrets()
+	h.primeRedactor()
 	if h.cfg.Engine != "" {
 		if h.engine, err = engine.Open(h.cfg.Engine); err != nil {
 			return err
@@ -135,19 +136,19 @@ func (h *Host) load() error {
 	}
 	h.prober = newProber(h.engine)
 	if h.supervisor, err = services.Open(services.Config{
-		State: h.layout.State, Root: h.layout.Root, Log: h.log, Changed: h.stir,
-		Held: func() { h.at(PointHeld) }, Recorded: func() { h.at(PointRecorded) },
+		State: h.layout.State, Root: h.layout.Root, Log: h.log, Changed: h.notifyChanged,
+		Held: func() { h.callFaultHook(PointHeld) }, Recorded: func() { h.callFaultHook(PointRecorded) },
 	}); err != nil {
 		return err
 	}
-	if h.store, err = openStore(h.cfg.ProxyAddress(), h.engine != nil, h.identity.Sealing, h.log); err != nil {
+	if h.store, err = openArtifactStore(h.cfg.ProxyAddress(), h.engine != nil, h.identity.Sealing, h.log); err != nil {
 		h.supervisor.Close()
 		return err
 	}
 	return nil
 }
 
-// Close lets go of everything. What the host made runs on.
+// Close releases the host's connections and lock. Containers and services keep running.
 func (h *Host) Close() {
 	h.supervisor.Close()
 	h.store.close()
@@ -157,91 +158,91 @@ func (h *Host) Close() {
 	if h.engine != nil {
 		_ = h.engine.Close()
 	}
-	h.web.CloseIdleConnections()
-	h.prober.web.CloseIdleConnections()
+	h.httpClient.CloseIdleConnections()
+	h.prober.httpClient.CloseIdleConnections()
 	h.lock.Close()
 }
 
-// stir asks for a look and a report.
-func (h *Host) stir() {
-	nudge(h.wake)
-	nudge(h.tell)
+// notifyChanged wakes the main loop and requests a report.
+func (h *Host) notifyChanged() {
+	trySignal(h.machineChanged)
+	trySignal(h.reportDue)
 }
 
-func nudge(c chan struct{}) {
+func trySignal(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
 	default:
 	}
 }
 
-// remembered is the state as it is now.
-func (h *Host) remembered() state {
+// snapshotState returns a copy of the current state.
+func (h *Host) snapshotState() state {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.state.clone()
 }
 
-// remember changes the state and keeps it on disk.
-func (h *Host) remember(change func(*state)) {
+// updateState applies change to the state and saves it to disk.
+func (h *Host) updateState(change func(*state)) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	change(&h.state)
-	if err := files.WriteJSON(h.layout.state(stateFile), h.state); err != nil {
-		h.log.Error("write state", "error", err)
+	if err := files.WriteJSON(h.layout.statePath(stateFile), h.state); err != nil {
+		h.log.Error("failed to save state", "error", err)
 	}
 }
 
-func (h *Host) target() *schema.Declaration {
+func (h *Host) currentDeclaration() *schema.Declaration {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.declaration
 }
 
-// Accept verifies a declaration and makes it the target, on disk before it returns. It does
-// not apply it: see [Host.Converge]. [ErrOld] and [ErrRefused] say why it was not accepted.
+// Accept verifies a declaration, saves it to disk and makes it the current one. [Host.Converge] applies it.
+// If the declaration is not accepted, the error wraps [ErrOld] or [ErrRefused].
 func (h *Host) Accept(name string, data []byte) error {
-	h.accepting.Lock()
-	defer h.accepting.Unlock()
-	d, err := h.verifier().Verify(name, data)
+	h.acceptMu.Lock()
+	defer h.acceptMu.Unlock()
+	d, err := h.newVerifier().Verify(name, data)
 	switch {
 	case errors.Is(err, ErrOld):
-		h.log.Info("an older declaration is passed over", "generation", d.Generation, "error", err)
+		h.log.Info("ignoring outdated declaration", "generation", d.Generation, "error", err)
 		return err
 	case err != nil:
-		h.log.Error("a declaration is refused", "error", err)
-		h.remember(func(s *state) { s.Refused, s.RefusedCause = claimedGeneration(data), err.Error() })
-		nudge(h.tell)
+		h.log.Error("declaration refused", "error", err)
+		h.updateState(func(s *state) { s.Refused, s.RefusedCause = claimedGeneration(data), err.Error() })
+		trySignal(h.reportDue)
 		return err
 	}
 	if err := saveDeclaration(h.layout, d); err != nil {
-		return fmt.Errorf("keep declaration: %w", err)
+		return fmt.Errorf("save declaration: %w", err)
 	}
-	h.at(PointAccepted)
-	h.remember(func(s *state) {
+	h.callFaultHook(PointAccepted)
+	h.updateState(func(s *state) {
 		h.declaration = &d
 		if !s.isCurrent(d) {
-			s.told(d.Epoch, d.Generation)
-			h.supersede()
+			s.startGeneration(d.Epoch, d.Generation)
+			h.supersedePass()
 		}
 	})
 	h.log.Info("declaration accepted", "node", d.Node, "generation", d.Generation, "epoch", d.Epoch)
-	nudge(h.due)
-	nudge(h.tell)
+	trySignal(h.passDue)
+	trySignal(h.reportDue)
 	return nil
 }
 
-func (h *Host) verifier() Verifier {
-	s := h.remembered()
+func (h *Host) newVerifier() Verifier {
+	s := h.snapshotState()
 	v := Verifier{Node: h.cfg.Node, Key: ed25519.PublicKey(h.cfg.DeclarationKey), Epoch: s.Epoch, Generation: s.Seen}
-	if current := h.target(); current != nil && current.Generation == s.Seen && current.Epoch == s.Epoch {
+	if current := h.currentDeclaration(); current != nil && current.Generation == s.Seen && current.Epoch == s.Epoch {
 		v.Hash = current.Hash
 	}
 	return v
 }
 
-// claimedGeneration is which generation a refused declaration says it is; 1 when it does not
-// even say that. Nothing but the report of the refusal depends on it.
+// claimedGeneration returns the unverified generation of a refused declaration, or 1 if it has none. It is
+// used only to report the refusal.
 func claimedGeneration(data []byte) int64 {
 	var claimed struct {
 		Generation int64 `json:"generation"`
@@ -250,86 +251,86 @@ func claimedGeneration(data []byte) int64 {
 	return max(claimed.Generation, 1)
 }
 
-// Plan says what [Host.Converge] would do now.
+// Plan returns the steps that [Host.Converge] would take now.
 func (h *Host) Plan(ctx context.Context) ([]Step, error) {
-	d := h.target()
+	d := h.currentDeclaration()
 	if d == nil {
 		return nil, nil
 	}
-	p, err := h.prepare(ctx, *d)
+	p, err := h.planPass(ctx, *d)
 	return p.steps, err
 }
 
-// PlanFor says what accepting a declaration would lead to.
+// PlanFor verifies a declaration and returns the steps needed to apply it, without accepting it.
 func (h *Host) PlanFor(ctx context.Context, name string, data []byte) ([]Step, error) {
-	d, err := h.verifier().Verify(name, data)
+	d, err := h.newVerifier().Verify(name, data)
 	if err != nil {
 		return nil, err
 	}
-	p, err := h.prepare(ctx, d)
+	p, err := h.planPass(ctx, d)
 	return p.steps, err
 }
 
-// Run converges whenever something changes, and follows the broker, until ctx ends. What the
-// host made runs on.
+// Run consumes from the broker and converges whenever something changes, until ctx is done. Containers and
+// services keep running after it returns.
 func (h *Host) Run(ctx context.Context) error {
-	var parts sync.WaitGroup
-	defer parts.Wait()
+	var wg sync.WaitGroup
+	defer wg.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	h.running.Store(h.cfg.Succession)
-	defer h.running.Store(false)
-	parts.Go(func() { h.store.serve(ctx) })
-	parts.Go(func() { h.followEngine(ctx) })
-	control, err := h.serveControl()
+	h.canUpgrade.Store(h.cfg.Succession)
+	defer h.canUpgrade.Store(false)
+	wg.Go(func() { h.store.serveProxy(ctx) })
+	wg.Go(func() { h.watchEngineEvents(ctx) })
+	stopControl, err := h.serveControlSocket()
 	if err != nil {
 		return err
 	}
-	defer control()
+	defer stopControl()
 	if h.cfg.Broker != nil {
-		parts.Go(func() { h.followBroker(ctx) })
+		wg.Go(func() { h.runBrokerClient(ctx) })
 	}
 	h.log.Info("host started", "node", h.cfg.Node, "state", h.layout.State, "version", h.cfg.Version)
-	return h.loop(ctx)
+	return h.reconcileLoop(ctx)
 }
 
-// The pauses after passes that failed.
+// Bounds of the exponential backoff after a failed pass.
 const (
 	firstRetry = 3 * time.Second
 	maxRetry   = time.Minute
 )
 
-func (h *Host) loop(ctx context.Context) error {
+func (h *Host) reconcileLoop(ctx context.Context) error {
 	retry := firstRetry
-	var tidy tidying
-	defer h.prefetching.stop(nil)
+	var pruner autoPruner
+	defer h.prefetcher.stopUnlessFor(nil)
 	for ctx.Err() == nil {
-		if h.leaving.Load() {
+		if h.restarting.Load() {
 			return ErrSucceeded
 		}
-		d := h.target()
-		h.prefetching.stop(d)
+		d := h.currentDeclaration()
+		h.prefetcher.stopUnlessFor(d)
 		outcome, _, err := h.Converge(ctx)
 		if errors.Is(err, ErrSucceeded) {
 			return err
 		}
 		if err == nil {
-			h.prefetching.begin(ctx, h, d)
-			h.passed.Store(true)
+			h.prefetcher.start(ctx, h, d)
+			h.passCompleted.Store(true)
 			if h.cfg.Broker == nil {
-				h.reportedIn()
+				h.markBinaryHealthy()
 			}
 		}
 		if err != nil && ctx.Err() == nil {
-			h.log.Warn("pass broken off", "error", err)
+			h.log.Warn("pass aborted", "error", err)
 		}
 		h.supervisor.TrimLogs()
-		tidy.after(ctx, h, outcome)
+		pruner.pruneIfDue(ctx, h, outcome)
 		switch {
 		case err == nil && outcome != OutcomeFailed:
-			h.rest(ctx, surveyEvery, false)
+			h.waitForNextPass(ctx, pollInterval, false)
 			retry = firstRetry
-		case h.rest(ctx, retry, true):
+		case h.waitForNextPass(ctx, retry, true):
 			retry = firstRetry
 		default:
 			retry = min(2*retry, maxRetry)
@@ -338,50 +339,50 @@ func (h *Host) loop(ctx context.Context) error {
 	return nil
 }
 
-// rest waits until the next pass, and says whether one is due before the pause is over. After a
-// pass that failed, a change on the machine is reported and no reason for another: trying to
-// start what cannot start changes the machine too, and one would follow the other without end.
-func (h *Host) rest(ctx context.Context, pause time.Duration, failed bool) (due bool) {
-	over := time.After(pause)
+// waitForNextPass waits for at most pause, and reports whether a pass was explicitly requested. A change on
+// the machine also ends the wait, unless the last pass failed. It is then only reported, because a failed
+// start is itself a change and would cause a busy loop.
+func (h *Host) waitForNextPass(ctx context.Context, pause time.Duration, failed bool) (due bool) {
+	timeout := time.After(pause)
 	for {
 		select {
 		case <-ctx.Done():
 			return false
-		case <-over:
+		case <-timeout:
 			return false
-		case <-h.due:
-			settle(ctx)
+		case <-h.passDue:
+			debounceEvents(ctx)
 			return true
-		case <-h.wake:
-			settle(ctx)
+		case <-h.machineChanged:
+			debounceEvents(ctx)
 			if !failed {
 				return false
 			}
-			h.surveyTarget(ctx)
+			h.refreshStatuses(ctx)
 		}
 	}
 }
 
-// settle lets a burst of events become one pass.
-func settle(ctx context.Context) {
+// debounceEvents waits briefly, so that a burst of events causes only one pass.
+func debounceEvents(ctx context.Context) {
 	select {
 	case <-ctx.Done():
 	case <-time.After(100 * time.Millisecond):
 	}
 }
 
-// followEngine asks for a look whenever a container of ours starts or ends.
-func (h *Host) followEngine(ctx context.Context) {
+// watchEngineEvents wakes the main loop whenever one of the host's containers starts or stops.
+func (h *Host) watchEngineEvents(ctx context.Context) {
 	if h.engine == nil {
 		return
 	}
 	for ctx.Err() == nil {
-		err := h.engine.Events(ctx, h.labels(), h.stir)
+		err := h.engine.Events(ctx, h.ownerLabels(), h.notifyChanged)
 		if ctx.Err() != nil {
 			return
 		}
-		h.log.Debug("engine events ended", "error", err)
-		nudge(h.due)
+		h.log.Debug("engine event stream closed", "error", err)
+		trySignal(h.passDue)
 		select {
 		case <-ctx.Done():
 		case <-time.After(2 * time.Second):
@@ -389,11 +390,12 @@ func (h *Host) followEngine(ctx context.Context) {
 	}
 }
 
-// Serve lets the engine pull through this host until ctx ends. Run does it by itself.
-func (h *Host) Serve(ctx context.Context) { h.store.serve(ctx) }
+// Serve runs the registry proxy through which the engine pulls images, until ctx is done. It is not needed
+// with [Host.Run].
+func (h *Host) Serve(ctx context.Context) { h.store.serveProxy(ctx) }
 
-// Look surveys the node once and reports, without changing anything.
+// Look observes the machine and returns an up-to-date report, without changing any resource.
 func (h *Host) Look(ctx context.Context) schema.Report {
-	h.surveyTarget(ctx)
+	h.refreshStatuses(ctx)
 	return h.Report(ctx)
 }

@@ -29,17 +29,17 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	if len(os.Args) > 1 && os.Args[1] == faultWord {
+	if len(os.Args) > 1 && os.Args[1] == faultHostArg {
 		faultMain(os.Args[2:])
 		return
 	}
-	waitTogether()
+	increaseParallelism()
 	testenv.Run(m, registrytest.Leaks())
 }
 
-// waitTogether has more tests run at a time than there are cores, unless -parallel says how many:
-// they mostly wait for containers to prove themselves.
-func waitTogether() {
+// increaseParallelism runs three tests per core unless -parallel is set, because the tests mostly wait for
+// health checks.
+func increaseParallelism() {
 	flag.Parse()
 	given := false
 	flag.Visit(func(f *flag.Flag) { given = given || f.Name == "test.parallel" })
@@ -48,15 +48,15 @@ func waitTogether() {
 	}
 }
 
-// app is the program of testdata/app.
-func app(t testing.TB) string {
+// appBinary returns the compiled binary of testdata/app.
+func appBinary(t testing.TB) string {
 	t.Helper()
 	program, err := os.ReadFile(testenv.Program(t, "testdata/app"))
 	check(t, err)
 	return string(program)
 }
 
-// node is one node of a mesh under test: keys, registry, and a host on them.
+// node is a test fixture: a host with its own keys, root directory and registry.
 type node struct {
 	t            testing.TB
 	name         string
@@ -65,7 +65,7 @@ type node struct {
 	layout       host.Layout
 	key          ed25519.PrivateKey
 	registry     *registrytest.Registry
-	front        *registrytest.Front // by which the host reaches the registry; nil is directly
+	front        *registrytest.Front // optional proxy in front of the registry
 	client       *registry.Client
 	identity     host.Identity
 	host         *host.Host
@@ -73,10 +73,10 @@ type node struct {
 	image        string // declared reference of the app
 	stopServe    func()
 	gen          int64
-	web, service string // where two versions answer
+	web, service string // URLs of the container and service from twoVersions
 }
 
-// names must differ between tests, since they share an engine.
+// nodeNames generates unique node names, because the tests share an engine.
 var nodeNames = struct {
 	sync.Mutex
 	n int
@@ -87,7 +87,7 @@ func newNode(t testing.TB) *node {
 	return newNodeOn(t, testenv.Engine(t))
 }
 
-// newNodeOn has its containers in the engine at an address. With "" it has no engine.
+// newNodeOn returns a node that uses the engine at address, or no engine if address is empty.
 func newNodeOn(t testing.TB, address string) *node {
 	t.Helper()
 	nodeNames.Lock()
@@ -110,12 +110,12 @@ func newNodeOn(t testing.TB, address string) *node {
 		check(t, err)
 		n.image = n.pushApp("modules/app/app")
 	}
-	n.open()
-	t.Cleanup(n.end)
+	n.openHost()
+	t.Cleanup(n.tearDown)
 	return n
 }
 
-func (n *node) open() {
+func (n *node) openHost() {
 	n.t.Helper()
 	h, err := host.Open(n.config, n.layout, testLog(n.t))
 	check(n.t, err)
@@ -125,7 +125,7 @@ func (n *node) open() {
 	n.host, n.stopServe = h, func() { cancel(); <-served }
 }
 
-func (n *node) close() {
+func (n *node) closeHost() {
 	if n.host != nil {
 		n.stopServe()
 		n.host.Close()
@@ -133,30 +133,30 @@ func (n *node) close() {
 	}
 }
 
-// restart is the host's death and its next life.
-func (n *node) restart() {
+// restartHost simulates a restart of the host process.
+func (n *node) restartHost() {
 	n.t.Helper()
-	n.close()
-	n.open()
+	n.closeHost()
+	n.openHost()
 }
 
-func (n *node) end() {
+func (n *node) tearDown() {
 	if n.host == nil {
-		n.open()
+		n.openHost()
 	}
 	if err := n.host.Destroy(context.Background()); err != nil {
-		n.t.Errorf("dismantle: %v", err)
+		n.t.Errorf("Destroy: %v", err)
 	}
-	n.close()
+	n.closeHost()
 	if n.engine == nil {
 		return
 	}
-	_ = n.engine.RemoveImage(context.Background(), n.pulled(n.image))
+	_ = n.engine.RemoveImage(context.Background(), n.engineImageName(n.image))
 	_ = n.engine.Close()
 }
 
-// pulled is what the engine calls an image of the mesh's registry.
-func (n *node) pulled(image string) string {
+// engineImageName returns the engine's reference for an image in the mesh's registry.
+func (n *node) engineImageName(image string) string {
 	return "127.0.0.1:" + strconv.Itoa(n.config.ProxyPort) + "/" + strings.TrimPrefix(image, schema.RegistryName+"/")
 }
 
@@ -178,8 +178,8 @@ func check(t testing.TB, err error) {
 	}
 }
 
-// tarOf packs name to content; a name ending in "*" is a program.
-func tarOf(t testing.TB, files map[string]string) []byte {
+// buildTar returns a tar archive of files. A trailing "*" in a name marks an executable.
+func buildTar(t testing.TB, files map[string]string) []byte {
 	t.Helper()
 	var out bytes.Buffer
 	w := tar.NewWriter(&out)
@@ -203,13 +203,13 @@ func tarOf(t testing.TB, files map[string]string) []byte {
 
 func (n *node) pushApp(repository string) string {
 	n.t.Helper()
-	return n.pushLayout(repository, n.layoutOf(map[string]string{"app*": app(n.t)}))
+	return n.pushLayout(repository, n.buildImageLayout(map[string]string{"app*": appBinary(n.t)}))
 }
 
-// layoutOf is an image of files, in an OCI layout. It starts /app.
-func (n *node) layoutOf(files map[string]string) string {
+// buildImageLayout returns the directory of an OCI image with the files and the entrypoint /app.
+func (n *node) buildImageLayout(files map[string]string) string {
 	n.t.Helper()
-	data := tarOf(n.t, files)
+	data := buildTar(n.t, files)
 	file := filepath.Join(n.t.TempDir(), "layer.tar")
 	check(n.t, os.WriteFile(file, data, 0o600))
 	layout := n.t.TempDir()
@@ -227,10 +227,10 @@ func (n *node) pushLayout(repository, layout string) string {
 	return schema.RegistryName + "/" + repository + "@" + image.Digest
 }
 
-// pushArchive puts a tar into the registry and gives source and digest.
+// pushArchive uploads a tar archive of files to the registry.
 func (n *node) pushArchive(files map[string]string) (source, digest string) {
 	n.t.Helper()
-	return n.pushTar(tarOf(n.t, files))
+	return n.pushTar(buildTar(n.t, files))
 }
 
 func (n *node) pushTar(data []byte) (source, digest string) {
@@ -242,8 +242,8 @@ func (n *node) pushTar(data []byte) (source, digest string) {
 	return "https://" + schema.RegistryName + "/v2/modules/app/blobs/" + digest, digest
 }
 
-// seal is a value sealed to the node for the module of id.
-func (n *node) seal(module, secret, value string) *schema.Sealed {
+// sealSecret seals a module's secret to this node.
+func (n *node) sealSecret(module, secret, value string) *schema.Sealed {
 	n.t.Helper()
 	public := n.identity.Public(n.name)
 	sealed, err := pki.Seal(public.Sealing, pki.SealInfo("test", n.name, public.Fingerprint, module, secret, "1"), []byte(value))
@@ -251,47 +251,50 @@ func (n *node) seal(module, secret, value string) *schema.Sealed {
 	return &sealed
 }
 
-func text(s string) *string { return &s }
+func stringPtr(s string) *string { return &s }
 
-// declaration of resources, in the next generation, signed.
-func (n *node) declaration(resources ...schema.Resource) schema.Declaration {
+// nextDeclaration returns a signed declaration of the resources with the next generation number.
+func (n *node) nextDeclaration(resources ...schema.Resource) schema.Declaration {
 	n.t.Helper()
 	n.gen++
 	token := n.registry.Token("*", registry.ActionPull)
 	public := n.identity.Public(n.name)
 	sealed, err := pki.Seal(public.Sealing, pki.SealInfo("test", n.name, public.Fingerprint, "host", "token", "1"), []byte(token))
 	check(n.t, err)
-	told := schema.ArtifactStore{URL: n.registry.URL, CA: n.registry.CA, Fingerprint: n.registry.Fingerprint, Token: &sealed}
+	settings := schema.ArtifactStore{URL: n.registry.URL, CA: n.registry.CA, Fingerprint: n.registry.Fingerprint, Token: &sealed}
 	if n.front != nil {
 		reach := n.front.Reach()
-		told.URL, told.CA, told.Fingerprint = reach.URL, reach.CA, reach.Fingerprint
+		settings.URL, settings.CA, settings.Fingerprint = reach.URL, reach.CA, reach.Fingerprint
 	}
-	store, err := json.Marshal(told)
+	store, err := json.Marshal(settings)
 	check(n.t, err)
 	d := schema.Declaration{
 		Schema: schema.Version, Node: n.name, Epoch: 1, Generation: n.gen, Resources: resources,
-		Modules:   map[string]string{},
-		Host:      schema.HostSection{Config: map[string]json.RawMessage{schema.ConfigArtifactStore: store}, Telemetry: map[string]json.RawMessage{}, Access: map[string]json.RawMessage{}},
+		Modules: map[string]string{},
+		Host: schema.HostSection{
+			Config:    map[string]json.RawMessage{schema.ConfigArtifactStore: store},
+			Telemetry: map[string]json.RawMessage{}, Access: map[string]json.RawMessage{},
+		},
 		Devices:   schema.DeviceSection{Assignments: []json.RawMessage{}},
 		Instances: []json.RawMessage{}, Site: schema.SiteSection{CacheImages: []string{}},
 	}
 	for _, r := range resources {
 		module, _, _ := strings.Cut(r.ID, "/")
-		d.Modules[module] = manifestOf(n.gen)
+		d.Modules[module] = manifestDigest(n.gen)
 	}
 	if d.Resources == nil {
 		d.Resources = []schema.Resource{}
 	}
-	n.sign(&d)
+	n.signDeclaration(&d)
 	return d
 }
 
-// manifestOf is the manifest digest of every module in a generation.
-func manifestOf(generation int64) string {
+// manifestDigest is the manifest digest of every module in a generation.
+func manifestDigest(generation int64) string {
 	return schema.Digest(strconv.AppendInt(nil, generation, 10))
 }
 
-func (n *node) sign(d *schema.Declaration) {
+func (n *node) signDeclaration(d *schema.Declaration) {
 	n.t.Helper()
 	var err error
 	d.Hash, err = schema.HashDeclaration(*d)
@@ -299,17 +302,17 @@ func (n *node) sign(d *schema.Declaration) {
 	check(n.t, pki.SignDeclaration(n.key, d))
 }
 
-func encode(t testing.TB, v any) []byte {
+func encodeJSON(t testing.TB, v any) []byte {
 	t.Helper()
 	data, err := json.Marshal(v)
 	check(t, err)
 	return data
 }
 
-// apply accepts and converges.
+// apply delivers a declaration of the resources and runs a pass.
 func (n *node) apply(resources ...schema.Resource) (outcome, cause string) {
 	n.t.Helper()
-	check(n.t, n.host.Accept("declaration.json", encode(n.t, n.declaration(resources...))))
+	check(n.t, n.host.Accept("declaration.json", encodeJSON(n.t, n.nextDeclaration(resources...))))
 	return n.converge()
 }
 
@@ -322,22 +325,22 @@ func (n *node) converge() (outcome, cause string) {
 	return outcome, cause
 }
 
-// mustApply applies and expects success.
+// mustApply is like apply, but fails the test unless the outcome is applied.
 func (n *node) mustApply(resources ...schema.Resource) {
 	n.t.Helper()
 	if outcome, cause := n.apply(resources...); outcome != host.OutcomeApplied {
-		n.t.Fatalf("outcome %s: %s", outcome, cause)
+		n.t.Fatalf("outcome = %s (%s), want applied", outcome, cause)
 	}
 }
 
-func (n *node) container(id string) engine.Container {
+func (n *node) inspectContainer(id string) engine.Container {
 	n.t.Helper()
 	c, err := n.engine.Inspect(context.Background(), engine.Name(n.name, id))
 	check(n.t, err)
 	return c
 }
 
-func (n *node) phase(id string) schema.ResourceStatus {
+func (n *node) resourceStatus(id string) schema.ResourceStatus {
 	n.t.Helper()
 	for _, r := range n.host.Look(context.Background()).Resources {
 		if r.ID == id {
@@ -348,16 +351,16 @@ func (n *node) phase(id string) schema.ResourceStatus {
 	return schema.ResourceStatus{}
 }
 
-func (n *node) path(declared string) string { return n.root + declared }
+func (n *node) localPath(declared string) string { return n.root + declared }
 
-func (n *node) read(declared string) string {
+func (n *node) readFile(declared string) string {
 	n.t.Helper()
-	data, err := os.ReadFile(n.path(declared))
+	data, err := os.ReadFile(n.localPath(declared))
 	check(n.t, err)
 	return string(data)
 }
 
-func eventually(t testing.TB, what string, ok func() bool) {
+func eventually(t testing.TB, description string, ok func() bool) {
 	t.Helper()
-	testenv.Eventually(t, testenv.Timeout, what, ok)
+	testenv.Eventually(t, testenv.Timeout, description, ok)
 }

@@ -14,14 +14,14 @@ import (
 	"github.com/mesh-control/mesh/internal/pki"
 )
 
-// Identity is a node's own keys. The private halves never leave the machine.
+// Identity holds a node's keys. The private keys never leave the machine.
 type Identity struct {
 	Signing ed25519.PrivateKey
 	Sealing []byte // X25519 private key
 	public  []byte
 }
 
-// PublicIdentity is what a node tells of itself when it joins.
+// PublicIdentity holds the public keys that a node presents when it joins.
 type PublicIdentity struct {
 	Node        string `json:"node"`
 	Identity    []byte `json:"identity"`    // ed25519 public key
@@ -35,23 +35,22 @@ const (
 	pemType      = "MESH KEY"
 )
 
-// Fingerprint of the sealing key.
+// Fingerprint returns the fingerprint of the public sealing key.
 func (i Identity) Fingerprint() string { return pki.KeyFingerprint(i.public) }
 
-// Public gives the public halves.
+// Public returns the public keys.
 func (i Identity) Public(node string) PublicIdentity {
 	public, _ := i.Signing.Public().(ed25519.PublicKey)
 	return PublicIdentity{Node: node, Identity: public, Sealing: i.public, Fingerprint: i.Fingerprint()}
 }
 
-// LoadIdentity reads the node's keys, and makes those that have never been made. A key file
-// that is there and cannot be read is an error and is left as it is: what is sealed to it may
-// exist nowhere else.
+// LoadIdentity reads the node's keys and generates any that are missing. An unreadable key file is an error
+// and is never overwritten, because secrets sealed to that key may exist nowhere else.
 func LoadIdentity(layout Layout) (Identity, error) {
-	if err := os.MkdirAll(layout.state("identity"), 0o700); err != nil {
+	if err := os.MkdirAll(layout.statePath("identity"), 0o700); err != nil {
 		return Identity{}, err
 	}
-	seed, err := loadKey(layout.state("identity", identityFile), func() ([]byte, error) {
+	seed, err := loadOrGenerateKey(layout.statePath("identity", identityFile), func() ([]byte, error) {
 		_, key, err := ed25519.GenerateKey(rand.Reader)
 		if err != nil {
 			return nil, err
@@ -61,7 +60,7 @@ func LoadIdentity(layout Layout) (Identity, error) {
 	if err != nil {
 		return Identity{}, err
 	}
-	sealing, err := loadKey(layout.state("identity", sealingFile), func() ([]byte, error) {
+	sealing, err := loadOrGenerateKey(layout.statePath("identity", sealingFile), func() ([]byte, error) {
 		private, _, err := pki.NewSealingKey()
 		return private, err
 	})
@@ -75,32 +74,33 @@ func LoadIdentity(layout Layout) (Identity, error) {
 	return Identity{Signing: ed25519.NewKeyFromSeed(seed), Sealing: sealing, public: key.PublicKey().Bytes()}, nil
 }
 
-// keepIdentity refuses to go on without keys that this node had: new ones would open nothing that
-// was sealed to the old, and would hide the loss. A node that joins anew makes them first.
-func keepIdentity(layout Layout) error {
-	if _, err := os.Stat(layout.state(declarationFile)); err != nil {
-		return nil //nolint:nilerr // it was never told anything, so nothing is sealed to it
+// checkIdentityNotLost returns an error if the node has a declaration but a key file is missing. A new key
+// could not unseal existing secrets, and would hide the loss. Rejoining generates the keys before this check
+// runs.
+func checkIdentityNotLost(layout Layout) error {
+	if _, err := os.Stat(layout.statePath(declarationFile)); err != nil {
+		return nil //nolint:nilerr // without a declaration, nothing is sealed to this node
 	}
 	for _, file := range []string{identityFile, sealingFile} {
-		name := layout.state("identity", file)
+		name := layout.statePath("identity", file)
 		if _, err := os.Stat(name); errors.Is(err, fs.ErrNotExist) {
-			return fmt.Errorf("%s is missing, and this node had it: restore it from a backup, or let the node join again", name)
+			return fmt.Errorf("node key %s is missing: restore it from a backup, or let the node join again", name)
 		}
 	}
 	return nil
 }
 
-// IdentityFiles are where a node's keys are kept, for whoever backs them up.
+// IdentityFiles returns the paths of the node's key files, for backups.
 func (l Layout) IdentityFiles() []string {
-	return []string{l.state("identity", identityFile), l.state("identity", sealingFile)}
+	return []string{l.statePath("identity", identityFile), l.statePath("identity", sealingFile)}
 }
 
-func loadKey(name string, generate func() ([]byte, error)) ([]byte, error) {
+func loadOrGenerateKey(name string, generate func() ([]byte, error)) ([]byte, error) {
 	text, err := os.ReadFile(name)
 	if errors.Is(err, fs.ErrNotExist) {
 		key, err := generate()
 		if err != nil {
-			return nil, fmt.Errorf("make %s: %w", name, err)
+			return nil, fmt.Errorf("generate key %s: %w", name, err)
 		}
 		text = pem.EncodeToMemory(&pem.Block{Type: pemType, Bytes: key})
 		return key, files.Write(name, text, 0o600, files.KeepOwner)
@@ -110,7 +110,7 @@ func loadKey(name string, generate func() ([]byte, error)) ([]byte, error) {
 	}
 	block, _ := pem.Decode(text)
 	if block == nil || block.Type != pemType || len(block.Bytes) != 32 {
-		return nil, fmt.Errorf("%s is not a readable key; it is left as it is: restore it from a backup, or move it away and let the node join again", name)
+		return nil, fmt.Errorf("%s is not a valid key and was left unchanged: restore it from a backup, or move it away and let the node join again", name)
 	}
 	return block.Bytes, nil
 }

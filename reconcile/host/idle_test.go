@@ -15,12 +15,12 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// BenchmarkIdleHost is a host whose 20 containers run and to which nothing happens, for 10 s a turn:
-// what it holds resident, and its share of one core.
+// BenchmarkIdleHost measures the peak resident memory and CPU usage of an idle host with 20 running
+// containers. Each iteration lasts 10 s.
 func BenchmarkIdleHost(b *testing.B) {
 	n := newNode(b)
-	c := n.join(testenv.NewPrivateBroker(b).BrokerInfo)
-	n.config.ReportSeconds = 0 // the usual
+	c := n.connectToBroker(testenv.NewPrivateBroker(b).BrokerInfo)
+	n.config.ReportSeconds = 0 // use the default
 	var resources []schema.Resource
 	for i := range 20 {
 		resources = append(resources, schema.Resource{
@@ -36,22 +36,22 @@ func BenchmarkIdleHost(b *testing.B) {
 		_ = program.Process.Signal(os.Interrupt)
 		_ = program.Wait()
 	}()
-	c.push(n.declaration(resources...))
-	eventually(b, "all are applied", func() bool { return c.last().Applied == 1 })
-	time.Sleep(5 * time.Second) // until the last report of the change is out
+	c.push(n.nextDeclaration(resources...))
+	eventually(b, "generation 1 is applied", func() bool { return c.lastReport().Applied == 1 })
+	time.Sleep(5 * time.Second) // let the remaining reports go out
 
-	began, before := time.Now(), processor(b, program.Process.Pid)
+	began, before := time.Now(), processCPUTime(b, program.Process.Pid)
 	for b.Loop() {
 		time.Sleep(10 * time.Second)
 	}
-	used := processor(b, program.Process.Pid) - before
+	used := processCPUTime(b, program.Process.Pid) - before
 	b.ReportMetric(100*used.Seconds()/time.Since(began).Seconds(), "%-of-a-core")
-	b.ReportMetric(resident(b, program.Process.Pid), "MiB")
+	b.ReportMetric(peakResidentMiB(b, program.Process.Pid), "MiB")
 	b.ReportMetric(0, "ns/op")
 }
 
-// processor is the time that a process has had on processors. Ticks are hundredths of a second.
-func processor(b *testing.B, pid int) time.Duration {
+// processCPUTime returns the user and system time of a process. A clock tick is 10 ms.
+func processCPUTime(b *testing.B, pid int) time.Duration {
 	b.Helper()
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	check(b, err)
@@ -65,8 +65,8 @@ func processor(b *testing.B, pid int) time.Duration {
 	return time.Duration(ticks) * 10 * time.Millisecond
 }
 
-// resident is the most memory that a process had in use, in MiB.
-func resident(b *testing.B, pid int) float64 {
+// peakResidentMiB returns the peak resident set size of a process.
+func peakResidentMiB(b *testing.B, pid int) float64 {
 	b.Helper()
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	check(b, err)

@@ -24,8 +24,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// life runs the real program on the node's directory until it is killed.
-func (n *node) life(log *os.File) (kill func()) {
+// startHostProcess runs the mesh-host binary on the node's directory until kill is called.
+func (n *node) startHostProcess(log *os.File) (kill func()) {
 	n.t.Helper()
 	run := exec.Command(testenv.Program(n.t, "../../cmd/mesh-host"), "run", "--root", n.root)
 	run.Stdout, run.Stderr = log, log
@@ -36,34 +36,34 @@ func (n *node) life(log *os.File) (kill func()) {
 	}
 }
 
-// command orders something once, as the controller does.
-func (c *controller) command(id string, kind command.Kind, payload any) {
+// sendCommand signs and publishes a command, as the controller does.
+func (c *controller) sendCommand(id string, kind command.Kind, payload any) {
 	c.n.t.Helper()
 	order := command.Order{
 		Schema: schema.Version, ID: id, Node: c.n.name, Epoch: 1, Kind: kind.Name, By: "soak",
-		Expires: time.Now().Add(time.Minute).UTC(), Payload: encode(c.n.t, payload),
+		Expires: time.Now().Add(time.Minute).UTC(), Payload: encodeJSON(c.n.t, payload),
 	}
 	check(c.n.t, order.Sign(c.n.key))
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	check(c.n.t, c.conn.Publish(ctx, bus.Message{
-		Exchange: bus.Orders, Key: bus.CommandQueue(c.n.name), CorrelationID: id, Type: "command", Body: encode(c.n.t, order),
+		Exchange: bus.Orders, Key: bus.CommandQueue(c.n.name), CorrelationID: id, Type: "command", Body: encodeJSON(c.n.t, order),
 	}))
 }
 
-// changing is what a soak declares: version v of everything, or one that does not work.
-type changing struct {
+// soakWorkload generates three versions of a declaration, each working or broken.
+type soakWorkload struct {
 	n       *node
-	sources [3][2]string // of the archive: source and digest
+	sources [3][2]string // archive source and digest, by version
 }
 
-func (c changing) resources(v int, works bool) []schema.Resource {
+func (c soakWorkload) resourcesForVersion(v int, works bool) []schema.Resource {
 	words := []string{"run", fmt.Sprint("version-", v)}
 	if !works {
 		words = []string{"exit", "3"}
 	}
 	all := []schema.Resource{
-		{ID: "m/f", Type: schema.TypeFile, Path: fmt.Sprintf("/etc/mesh/m/f%d", v%2), Content: text(fmt.Sprint(v))},
+		{ID: "m/f", Type: schema.TypeFile, Path: fmt.Sprintf("/etc/mesh/m/f%d", v%2), Content: stringPtr(fmt.Sprint(v))},
 		{ID: "m/tree", Type: schema.TypeArchive, Path: "/srv/tree", Source: c.sources[v][0], Digest: c.sources[v][1]},
 		{ID: "m/c", Type: schema.TypeContainer, Image: c.n.image, Command: words, Networks: []string{fmt.Sprint("net", v)}, StopTimeout: 1},
 		{ID: "m/s", Type: schema.TypeService, Exec: "/srv/tree/app", Args: words, After: []string{"m/tree"}, StopTimeout: 1},
@@ -75,8 +75,9 @@ func (c changing) resources(v int, works bool) []schema.Resource {
 	return all
 }
 
-// wrong says how the machine differs from version v with nothing beside it; "" when it does not.
-func (c changing) wrong(v int) string {
+// diffFromVersion describes how the machine differs from version v, including leftovers. It returns "" if
+// they match.
+func (c soakWorkload) diffFromVersion(v int) string {
 	ctx, want := context.Background(), fmt.Sprint("version-", v)
 	running, modules := []string{}, []string{"m"}
 	if v == 2 {
@@ -84,8 +85,8 @@ func (c changing) wrong(v int) string {
 	}
 	containers, err := c.n.engine.List(ctx, map[string]string{engine.LabelNode: c.n.name})
 	check(c.n.t, err)
-	for _, one := range containers {
-		running = append(running, fmt.Sprint(one.Name, " ", one.Running(), " ", one.Policy))
+	for _, container := range containers {
+		running = append(running, fmt.Sprint(container.Name, " ", container.Running(), " ", container.Policy))
 	}
 	services := []string{}
 	names, _ := filepath.Glob("/proc/[0-9]*/cmdline")
@@ -101,7 +102,7 @@ func (c changing) wrong(v int) string {
 		wantServices = append(wantServices, c.n.root+"/srv/tree/app run "+want+" ")
 	}
 	if !slices.Equal(running, wantRunning) || !slices.Equal(services, wantServices) {
-		return fmt.Sprintf("there run\n%v\n%q, want\n%v\n%q", running, services, wantRunning, wantServices)
+		return fmt.Sprintf("containers and services =\n%v\n%q, want\n%v\n%q", running, services, wantRunning, wantServices)
 	}
 	cli, err := client.New(client.WithHost(c.n.config.Engine))
 	check(c.n.t, err)
@@ -109,54 +110,54 @@ func (c changing) wrong(v int) string {
 	networks, err := cli.NetworkList(ctx, client.NetworkListOptions{Filters: client.Filters{}.Add("label", engine.LabelNode+"="+c.n.name)})
 	check(c.n.t, err)
 	if len(networks.Items) != 1 || !strings.HasSuffix(networks.Items[0].Name, fmt.Sprint(".net", v)) {
-		return fmt.Sprintf("there are the networks %+v", networks.Items)
+		return fmt.Sprintf("networks = %+v, want only net%d", networks.Items, v)
 	}
 	files := []string{}
 	_ = filepath.WalkDir(c.n.root, func(name string, entry fs.DirEntry, err error) error {
 		if err != nil {
-			return nil //nolint:nilerr // it went meanwhile
+			return nil //nolint:nilerr // removed during the walk
 		}
 		name = strings.TrimPrefix(name, c.n.root)
-		module, mine := strings.CutPrefix(name, "/state/services/")
+		module, isRecord := strings.CutPrefix(name, "/state/services/")
 		switch {
 		case strings.Contains(name, "mesh-new"), strings.Contains(name, "unfinished"), strings.HasPrefix(name, "/state/staging/"),
-			strings.HasPrefix(name, "/etc/mesh/m/f"), mine && !slices.Contains(modules, module[:1]):
+			strings.HasPrefix(name, "/etc/mesh/m/f"), isRecord && !slices.Contains(modules, module[:1]):
 			files = append(files, name)
 		}
 		return nil
 	})
 	if !slices.Equal(files, []string{fmt.Sprintf("/etc/mesh/m/f%d", v%2)}) {
-		return fmt.Sprintf("there are the files %v", files)
+		return fmt.Sprintf("files = %v, want only the declared one", files)
 	}
 	return ""
 }
 
-// Killed at any moment, while what is declared changes there and back, commands come and what runs
-// dies, a host ends with exactly what was declared last, and with nothing left beside it.
-func TestSoakKilledAtAnyMomentTheLastDeclarationStands(t *testing.T) {
+// The host is killed at random while declarations change, commands arrive and workloads crash. It must
+// converge on the last declaration without leftovers.
+func TestSoakHostConvergesAfterRandomKills(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
-	c := n.join(testenv.Broker(t))
+	c := n.connectToBroker(testenv.Broker(t))
 	n.config.PruneSeconds = 1
 	check(t, host.SaveConfig(n.layout.ConfigFile(), n.config))
-	declared := changing{n: n}
+	declared := soakWorkload{n: n}
 	for v := range declared.sources {
-		declared.sources[v][0], declared.sources[v][1] = n.pushArchive(map[string]string{"app*": app(t), "version": fmt.Sprint(v)})
+		declared.sources[v][0], declared.sources[v][1] = n.pushArchive(map[string]string{"app*": appBinary(t), "version": fmt.Sprint(v)})
 	}
 	log, err := os.Create(filepath.Join(t.TempDir(), "host.log"))
 	check(t, err)
 	defer log.Close()
 	seed := testenv.SoakSeed(t)
-	chance := rand.New(rand.NewPCG(seed, seed))
+	random := rand.New(rand.NewPCG(seed, seed))
 	orders := 0
 	order := func(kind command.Kind, payload any) {
 		orders++
-		c.command(fmt.Sprint("soak-", orders), kind, payload)
+		c.sendCommand(fmt.Sprint("soak-", orders), kind, payload)
 	}
 	events := []func(){
-		func() { c.push(n.declaration(declared.resources(chance.IntN(3), true)...)) },
-		func() { c.push(n.declaration(declared.resources(chance.IntN(3), true)...)) },
-		func() { c.push(n.declaration(declared.resources(chance.IntN(3), false)...)) },
+		func() { c.push(n.nextDeclaration(declared.resourcesForVersion(random.IntN(3), true)...)) },
+		func() { c.push(n.nextDeclaration(declared.resourcesForVersion(random.IntN(3), true)...)) },
+		func() { c.push(n.nextDeclaration(declared.resourcesForVersion(random.IntN(3), false)...)) },
 		func() { order(command.Restart, command.RestartIn{Resources: []string{"m/c", "m/s"}}) },
 		func() { order(command.Prune, struct{}{}) },
 		func() { _ = n.engine.Stop(t.Context(), engine.Name(n.name, "m/c")) },
@@ -166,34 +167,34 @@ func TestSoakKilledAtAnyMomentTheLastDeclarationStands(t *testing.T) {
 	soaking := testenv.Soaking(t, 1)
 	for round := 0; soaking(round) && !t.Failed(); round++ {
 		for range testenv.Scale(3, 5) {
-			kill := n.life(log)
-			for range 1 + chance.IntN(3) {
-				time.Sleep(time.Duration(chance.IntN(1000)) * time.Millisecond)
-				events[chance.IntN(len(events))]()
+			kill := n.startHostProcess(log)
+			for range 1 + random.IntN(3) {
+				time.Sleep(time.Duration(random.IntN(1000)) * time.Millisecond)
+				events[random.IntN(len(events))]()
 			}
-			time.Sleep(time.Duration(chance.IntN(1500)) * time.Millisecond)
+			time.Sleep(time.Duration(random.IntN(1500)) * time.Millisecond)
 			kill()
 		}
-		kill, v := n.life(log), chance.IntN(3)
-		c.push(n.declaration(declared.resources(v, true)...))
-		wrong := "it is not applied"
-		for deadline := time.Now().Add(2 * time.Minute); wrong != "" && time.Now().Before(deadline); time.Sleep(100 * time.Millisecond) {
-			if last := c.last(); last.Applied == n.gen && last.Outcome == host.OutcomeApplied {
-				if wrong = declared.wrong(v); wrong != "" {
+		kill, v := n.startHostProcess(log), random.IntN(3)
+		c.push(n.nextDeclaration(declared.resourcesForVersion(v, true)...))
+		diff := "the declaration was not applied"
+		for deadline := time.Now().Add(2 * time.Minute); diff != "" && time.Now().Before(deadline); time.Sleep(100 * time.Millisecond) {
+			if last := c.lastReport(); last.Applied == n.gen && last.Outcome == host.OutcomeApplied {
+				if diff = declared.diffFromVersion(v); diff != "" {
 					time.Sleep(time.Second)
 					order(command.Prune, struct{}{})
 				}
 			}
 		}
-		if wrong != "" {
+		if diff != "" {
 			text, _ := os.ReadFile(log.Name())
-			t.Errorf("round %d, seed %d, version %d: %s\nreported is %+v\n%s", round, seed, v, wrong, c.last(), text[max(0, len(text)-20_000):])
+			t.Errorf("round %d, seed %d, version %d: %s\nlast report: %+v\n%s", round, seed, v, diff, c.lastReport(), text[max(0, len(text)-20_000):])
 		}
 		kill()
 	}
 }
 
-// killPrograms kills what runs under a name.
+// killPrograms kills the processes whose argv[0] is name.
 func killPrograms(name string) {
 	names, _ := filepath.Glob("/proc/[0-9]*/cmdline")
 	for _, file := range names {

@@ -9,16 +9,16 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Layout says where things are on this machine.
+// Layout holds the host's directories.
 type Layout struct {
-	// Root is put before every declared path; "" is the machine itself.
+	// Root is prefixed to every declared path. Empty means the file system root.
 	Root string
-	// State holds identity, declaration, records and logs; 0700.
+	// State is the directory (mode 0700) for keys, declarations, records and logs.
 	State string
 }
 
-// NewLayout puts a whole node beneath root. With "" declared paths are the machine's own and
-// the state is in /var/lib/mesh/host.
+// NewLayout returns a layout that keeps the whole node under root. If root is empty, declared paths are used
+// unchanged and the state is in /var/lib/mesh/host.
 func NewLayout(root string) Layout {
 	if root == "" || root == "/" {
 		return Layout{State: "/var/lib/mesh/host"}
@@ -26,63 +26,63 @@ func NewLayout(root string) Layout {
 	return Layout{Root: filepath.Clean(root), State: filepath.Join(root, "state")}
 }
 
-// Path is where a declared path is on this machine.
+// Path returns the location of a declared path on this machine.
 func (l Layout) Path(declared string) string { return l.Root + path.Clean(declared) }
 
-func (l Layout) state(elements ...string) string {
+func (l Layout) statePath(elements ...string) string {
 	return filepath.Join(append([]string{l.State}, elements...)...)
 }
 
-// The mesh's own directories: a path beneath one is the node's even when no resource declares it.
+// meshDirectories are relocated under Layout.Root even if no resource declares them.
 var meshDirectories = []string{"/etc/mesh", "/var/lib/mesh", "/run/mesh"}
 
-// paths turns the paths of one declaration into this machine's.
-type paths struct {
-	layout Layout
-	own    []string // declared directories and archives, and the directories of declared files
+// pathResolver maps the paths in a declaration to paths on this machine.
+type pathResolver struct {
+	layout  Layout
+	managed []string // declared directories and archives, and the directories of declared files
 }
 
-func newPaths(layout Layout, resources []schema.Resource) paths {
-	p := paths{layout: layout, own: slices.Clone(meshDirectories)}
+func newPathResolver(layout Layout, resources []schema.Resource) pathResolver {
+	p := pathResolver{layout: layout, managed: slices.Clone(meshDirectories)}
 	for _, r := range resources {
 		switch r.Type {
 		case schema.TypeDirectory, schema.TypeArchive:
-			p.own = append(p.own, path.Clean(r.Path))
+			p.managed = append(p.managed, path.Clean(r.Path))
 		case schema.TypeFile:
-			p.own = append(p.own, path.Clean(r.Path), path.Dir(path.Clean(r.Path)))
+			p.managed = append(p.managed, path.Clean(r.Path), path.Dir(path.Clean(r.Path)))
 		}
 	}
-	p.own = slices.DeleteFunc(p.own, func(s string) bool { return s == "/" || s == "." })
+	p.managed = slices.DeleteFunc(p.managed, func(s string) bool { return s == "/" || s == "." })
 	return p
 }
 
-// within says that name is dir or beneath it.
-func within(name, dir string) bool {
+// isWithinDir reports whether name is dir or a path under it.
+func isWithinDir(name, dir string) bool {
 	return name == dir || strings.HasPrefix(name, strings.TrimSuffix(dir, "/")+"/")
 }
 
-// real is where a path named by a mount, service or env-file is: beneath the root when it is
-// the node's own, else as written.
-func (p paths) real(name string) string {
+// resolvePath returns the local path for a mount, service or env-file. Paths that the host manages move under
+// Layout.Root; others are unchanged.
+func (p pathResolver) resolvePath(name string) string {
 	clean := path.Clean(name)
 	if !path.IsAbs(clean) || p.layout.Root == "" {
 		return name
 	}
-	for _, dir := range p.own {
-		if within(clean, dir) {
+	for _, dir := range p.managed {
+		if isWithinDir(clean, dir) {
 			return p.layout.Path(clean)
 		}
 	}
 	return name
 }
 
-// argument is real for a word of a command line, also behind "--flag=".
-func (p paths) argument(word string) string {
-	if strings.HasPrefix(word, "/") {
-		return p.real(word)
+// resolveArgument applies resolvePath to a command-line argument of the form "/path" or "--flag=/path".
+func (p pathResolver) resolveArgument(arg string) string {
+	if strings.HasPrefix(arg, "/") {
+		return p.resolvePath(arg)
 	}
-	if flag, value, found := strings.Cut(word, "="); found && strings.HasPrefix(value, "/") {
-		return flag + "=" + p.real(value)
+	if flag, value, found := strings.Cut(arg, "="); found && strings.HasPrefix(value, "/") {
+		return flag + "=" + p.resolvePath(value)
 	}
-	return word
+	return arg
 }

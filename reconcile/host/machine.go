@@ -12,20 +12,21 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// inventory puts a part into a report's inventory, beside those that are there.
-func inventory(r *schema.Report, part string, v any) {
+// setInventory sets one section of a report's inventory.
+func setInventory(r *schema.Report, section string, v any) {
 	text, err := json.Marshal(v)
 	if err != nil {
-		panic(err) // of texts
+		panic(err) // inventory types always marshal
 	}
 	if r.Inventory == nil {
 		r.Inventory = map[string]json.RawMessage{}
 	}
-	r.Inventory[part] = text
+	r.Inventory[section] = text
 }
 
-// capabilities asks the engine, which may take its time, so nothing is locked meanwhile.
-func (h *Host) capabilities(ctx context.Context) []string {
+// detectCapabilities returns the node's capabilities. It pings the engine, which can be slow, so the caller
+// must not hold h.mu.
+func (h *Host) detectCapabilities(ctx context.Context) []string {
 	found := []string{schema.CapabilitySignedAnswers, schema.CapabilityApplications}
 	if h.engine != nil {
 		ctx, cancel := context.WithTimeout(ctx, probeTimeout)
@@ -40,8 +41,8 @@ func (h *Host) capabilities(ctx context.Context) []string {
 	return found
 }
 
-// canTunnel says whether this process may change the machine's network, and the kernel has
-// WireGuard or gives out tunnels to programs. Opening the device makes none.
+// canTunnel reports whether this process has CAP_NET_ADMIN and the kernel supports WireGuard or TUN devices.
+// Opening /dev/net/tun does not create an interface.
 func canTunnel() bool {
 	header := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
 	var data [2]unix.CapUserData
@@ -58,18 +59,18 @@ func canTunnel() bool {
 	return device.Close() == nil
 }
 
-// hardwareID names the machine whatever disk it was started from.
-const hardwareID = "/sys/class/dmi/id/product_uuid"
+// hardwareIDFile identifies the machine regardless of the disk it booted from.
+const hardwareIDFile = "/sys/class/dmi/id/product_uuid"
 
-// introduce says in a report which machine it comes from: two that were made from one disk have
-// the same keys, account and name.
-func (h *Host) introduce(r *schema.Report, broker bus.State) {
+// addMachineIdentity records which machine sent a report. Machines cloned from one disk share keys,
+// credentials and node name, so nothing else distinguishes them.
+func (h *Host) addMachineIdentity(r *schema.Report, broker bus.State) {
 	machine := schema.Machine{Session: broker.Session, Address: broker.Address}
 	machine.Hostname, _ = os.Hostname()
-	for _, name := range []string{hardwareID, "/etc/machine-id"} {
+	for _, name := range []string{hardwareIDFile, "/etc/machine-id"} {
 		if id, err := os.ReadFile(name); err == nil && machine.ID == "" {
 			machine.ID = strings.TrimSpace(string(id))
 		}
 	}
-	inventory(r, schema.InventoryMachine, machine)
+	setInventory(r, schema.InventoryMachine, machine)
 }

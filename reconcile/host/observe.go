@@ -22,33 +22,34 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// sight is one look at the machine.
-type sight struct {
+// machineSnapshot is the observed state of the machine at one moment.
+type machineSnapshot struct {
 	observed   Observed
 	containers map[string]engine.Container // by resource id
 	previous   map[string]engine.Container
-	leftovers  []engine.Container // made and never put in place
+	leftovers  []engine.Container // created by an interrupted pass and never started
 	services   map[string]services.Status
-	unproven   map[string]string // state.Unproven at the time
-	engineErr  error             // why nothing is known of containers
+	unproven   map[string]string // copy of state.Unproven
+	engineErr  error             // set if containers could not be listed
 }
 
 // allContainers returns the current containers, then the set-aside ones.
-func (s sight) allContainers() []engine.Container {
+func (s machineSnapshot) allContainers() []engine.Container {
 	return slices.AppendSeq(slices.Collect(maps.Values(s.containers)), maps.Values(s.previous))
 }
 
-// unknownSpec is the definition of something ours of which no more is known.
+// unknownSpec is the spec of a resource whose definition is unknown. It never matches a declared spec.
 const unknownSpec = "unknown"
 
-// look observes everything this host made and everything in the place of what is wanted.
-func (h *Host) look(ctx context.Context, wanted []Wanted) (sight, error) {
-	s := sight{
+// observeMachine inspects every resource that this host created, and the path or container name of every
+// wanted resource.
+func (h *Host) observeMachine(ctx context.Context, wanted []Wanted) (machineSnapshot, error) {
+	s := machineSnapshot{
 		observed:   Observed{Items: map[string]Item{}},
 		containers: map[string]engine.Container{},
 		previous:   map[string]engine.Container{},
 		services:   h.supervisor.Status(),
-		unproven:   h.remembered().Unproven,
+		unproven:   h.snapshotState().Unproven,
 	}
 	for id, o := range h.owned.all() {
 		_, err := os.Lstat(o.Path)
@@ -62,7 +63,7 @@ func (h *Host) look(ctx context.Context, wanted []Wanted) (sight, error) {
 			Running: status.Running, Ended: status.Ended, Unproven: status.Fallback != nil,
 		}
 	}
-	s.engineErr = h.lookAtContainers(ctx, &s)
+	s.engineErr = h.observeContainers(ctx, &s)
 	for id, spec := range s.unproven {
 		if item, ok := s.observed.Items[id]; ok && item.Spec == spec {
 			item.Unproven = true
@@ -70,7 +71,7 @@ func (h *Host) look(ctx context.Context, wanted []Wanted) (sight, error) {
 		}
 	}
 	for _, w := range wanted {
-		item, err := h.itemFor(ctx, w, s)
+		item, err := h.observeResource(ctx, w, s)
 		if err != nil {
 			return s, err
 		}
@@ -81,18 +82,18 @@ func (h *Host) look(ctx context.Context, wanted []Wanted) (sight, error) {
 	return s, nil
 }
 
-// labels are on everything in the engine that this host made, and on nothing else.
-func (h *Host) labels() map[string]string {
+// ownerLabels returns the labels that identify the containers, networks and volumes that this host created.
+func (h *Host) ownerLabels() map[string]string {
 	return map[string]string{
 		engine.LabelMesh: h.cfg.Mesh, engine.LabelKey: pki.KeyFingerprint(h.cfg.DeclarationKey), engine.LabelNode: h.cfg.Node,
 	}
 }
 
-func (h *Host) lookAtContainers(ctx context.Context, s *sight) error {
+func (h *Host) observeContainers(ctx context.Context, s *machineSnapshot) error {
 	if h.engine == nil {
 		return errors.New("no container engine is configured on this node")
 	}
-	found, err := h.engine.List(ctx, h.labels())
+	found, err := h.engine.List(ctx, h.ownerLabels())
 	if err != nil {
 		return err
 	}
@@ -110,11 +111,11 @@ func (h *Host) lookAtContainers(ctx context.Context, s *sight) error {
 		_, unproven := s.previous[id]
 		s.observed.Items[id] = Item{
 			Type: schema.TypeContainer, Spec: c.Labels[engine.LabelSpec], Made: true, Running: c.Running() || c.Status == "restarting",
-			Ended: ended(c), Trigger: h.owned.get(id).Trigger, Unproven: unproven,
+			Ended: hasFinished(c), Trigger: h.owned.get(id).Trigger, Unproven: unproven,
 		}
-		if when, byHand := stoppedByHand(c); byHand {
+		if when, manual := stoppedManually(c); manual {
 			item := s.observed.Items[id]
-			item.Drift = stoppedText(when)
+			item.Drift = manualStopMessage(when)
 			s.observed.Items[id] = item
 		}
 	}
@@ -126,57 +127,58 @@ func (h *Host) lookAtContainers(ctx context.Context, s *sight) error {
 	return nil
 }
 
-// ended says that a container has finished and its policy leaves it so.
-func ended(c engine.Container) bool {
+// hasFinished reports whether a container has exited and its restart policy does not restart it.
+func hasFinished(c engine.Container) bool {
 	policy := c.Labels[engine.LabelRestart]
 	return c.Status == "exited" && (policy == "no" || policy == "on-failure" && c.ExitCode == 0)
 }
 
-// stoppedByHand says when somebody stopped a container which the engine would have started again
-// after any other end but that of the machine.
-func stoppedByHand(c engine.Container) (when time.Time, byHand bool) {
-	kept := c.Policy == "always" || c.Policy == "on-failure" && c.ExitCode != 0
+// stoppedManually reports whether and when a user stopped a container. That is the case if it exited since
+// the last boot and the engine did not restart it despite its restart policy.
+func stoppedManually(c engine.Container) (when time.Time, manual bool) {
+	wouldRestart := c.Policy == "always" || c.Policy == "on-failure" && c.ExitCode != 0
 	var machine unix.Sysinfo_t
 	if err := unix.Sysinfo(&machine); err != nil {
 		return time.Time{}, false
 	}
 	booted := time.Now().Add(-time.Duration(machine.Uptime) * time.Second)
-	return c.Finished, c.Status == "exited" && kept && c.Error == "" && c.Finished.After(booted)
+	return c.Finished, c.Status == "exited" && wouldRestart && c.Error == "" && c.Finished.After(booted)
 }
 
-func stoppedText(when time.Time) string {
+func manualStopMessage(when time.Time) string {
 	return "stopped by hand at " + when.UTC().Format(time.RFC3339)
 }
 
-// itemFor looks at the place of one wanted resource. An Item without a type says nothing new.
-func (h *Host) itemFor(ctx context.Context, w Wanted, s sight) (Item, error) {
+// observeResource returns the observed state of one wanted resource, or the zero Item if it has nothing to
+// add to s.
+func (h *Host) observeResource(ctx context.Context, w Wanted, s machineSnapshot) (Item, error) {
 	if known := s.observed.Items[w.ID]; known.Type != "" && known.Type != w.Type {
 		return Item{}, nil
 	}
 	switch w.Type {
 	case schema.TypeDirectory:
-		return h.lookAtDirectory(w, s)
+		return h.observeDirectory(w, s)
 	case schema.TypeFile:
-		return h.lookAtFile(w)
+		return h.observeFile(w)
 	case schema.TypeArchive:
-		return h.lookAtArchive(w)
+		return h.observeArchive(w)
 	case schema.TypeContainer:
-		_, ours := s.containers[w.ID]
-		if w.RunOnce && (ours || h.completed(w)) {
+		_, exists := s.containers[w.ID]
+		if w.RunOnce && (exists || h.hasCompletedRun(w)) {
 			return h.observeRunOnce(w, s), nil
 		}
-		if ours {
+		if exists {
 			return Item{}, nil
 		}
 		if s.engineErr != nil {
-			return Item{Type: w.Type, Foreign: s.engineErr.Error()}, nil //nolint:nilerr // what is observed is that nothing can be
+			return Item{Type: w.Type, Foreign: s.engineErr.Error()}, nil //nolint:nilerr // fails this resource, not the whole pass
 		}
-		return h.lookForForeign(ctx, w)
+		return h.findConflictingContainer(ctx, w)
 	}
 	return Item{}, nil
 }
 
-func (h *Host) lookForForeign(ctx context.Context, w Wanted) (Item, error) {
+func (h *Host) findConflictingContainer(ctx context.Context, w Wanted) (Item, error) {
 	name := engine.Name(h.cfg.Node, w.ID)
 	c, err := h.engine.Inspect(ctx, name)
 	if errors.Is(err, engine.ErrNotFound) {
@@ -185,18 +187,18 @@ func (h *Host) lookForForeign(ctx context.Context, w Wanted) (Item, error) {
 	if err != nil {
 		return Item{}, err
 	}
-	if c.Carries(h.labels()) { // put in place since the containers were listed
+	if c.Carries(h.ownerLabels()) { // this host created it after the containers were listed
 		return Item{}, nil
 	}
 	if c.Labels[engine.LabelNode] == h.cfg.Node {
 		return Item{Type: w.Type, Foreign: fmt.Sprintf(
-			"container %s (%.12s) is of another mesh whose node is called %s too; give one of the two another name", name, c.ID, h.cfg.Node)}, nil
+			"container %s (%.12s) belongs to another mesh that also has a node named %s; rename one of the nodes", name, c.ID, h.cfg.Node)}, nil
 	}
 	return Item{Type: w.Type, Foreign: fmt.Sprintf(
-		"container %s (%.12s) has the name and was not made by this mesh's host; remove or rename it", name, c.ID)}, nil
+		"container %s (%.12s) exists and was not created by this mesh's host; remove or rename it", name, c.ID)}, nil
 }
 
-func (h *Host) lookAtDirectory(w Wanted, s sight) (Item, error) {
+func (h *Host) observeDirectory(w Wanted, s machineSnapshot) (Item, error) {
 	name := h.layout.Path(w.Path)
 	info, err := os.Stat(name)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -208,13 +210,13 @@ func (h *Host) lookAtDirectory(w Wanted, s sight) (Item, error) {
 	if !info.IsDir() {
 		return Item{Type: w.Type, Foreign: name + " exists and is not a directory"}, nil
 	}
-	mine := h.owned.get(w.ID)
-	item := Item{Type: w.Type, Spec: unknownSpec, Made: mine.Path == name}
+	record := h.owned.get(w.ID)
+	item := Item{Type: w.Type, Spec: unknownSpec, Made: record.Path == name}
 	drift := attributesDrift(info, w, info.Mode().Perm())
 	switch {
-	case h.takenOver(w, info, s):
+	case h.chownedByContainer(w, info, s):
 		item.Spec = w.Spec
-	case mine.Path == name && mine.Spec == w.Spec:
+	case record.Path == name && record.Spec == w.Spec:
 		item.Spec, item.Drift = w.Spec, drift
 	case drift == "":
 		item.Spec = w.Spec
@@ -222,18 +224,19 @@ func (h *Host) lookAtDirectory(w Wanted, s sight) (Item, error) {
 	return item, nil
 }
 
-// attributesDrift says how mode or owner differ from what was declared.
-func attributesDrift(info fs.FileInfo, w Wanted, byDefault fs.FileMode) string {
-	if mode, err := files.ParseMode(w.Mode, byDefault); err == nil && info.Mode().Perm() != mode.Perm() {
+// attributesDrift describes how a file's mode or owner differs from the declaration, or returns "" if both
+// match.
+func attributesDrift(info fs.FileInfo, w Wanted, defaultMode fs.FileMode) string {
+	if mode, err := files.ParseMode(w.Mode, defaultMode); err == nil && info.Mode().Perm() != mode.Perm() {
 		return fmt.Sprintf("mode is %04o, declared %04o", info.Mode().Perm(), mode.Perm())
 	}
-	if by, err := files.ParseOwner(w.Owner); err == nil && !by.Owns(info) {
+	if owner, err := files.ParseOwner(w.Owner); err == nil && !owner.Owns(info) {
 		return "owner is not " + w.Owner
 	}
 	return ""
 }
 
-func (h *Host) lookAtFile(w Wanted) (Item, error) {
+func (h *Host) observeFile(w Wanted) (Item, error) {
 	name := h.layout.Path(w.Path)
 	info, err := os.Lstat(name)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -242,27 +245,27 @@ func (h *Host) lookAtFile(w Wanted) (Item, error) {
 	if err != nil {
 		return Item{}, err
 	}
-	mine := h.owned.get(w.ID)
-	if len(mine.Readers) > 1 {
+	record := h.owned.get(w.ID)
+	if len(record.Readers) > 1 {
 		info = sharedFileInfo{info}
 	}
 	drift := fileDrift(name, info, w)
 	switch {
-	case mine.Path == name && mine.Spec == w.Spec:
+	case record.Path == name && record.Spec == w.Spec:
 		return Item{Type: w.Type, Spec: w.Spec, Made: true, Drift: drift}, nil
-	case drift == "": // written, and the record lost
+	case drift == "": // the file was written but its ownership record was lost
 		return Item{Type: w.Type, Spec: w.Spec, Made: true}, nil
-	case mine.Path == name:
-		return Item{Type: w.Type, Spec: mine.Spec, Made: true}, nil
+	case record.Path == name:
+		return Item{Type: w.Type, Spec: record.Spec, Made: true}, nil
 	case !h.owned.complete, h.owned.hasPath(name):
 		return Item{Type: w.Type, Spec: unknownSpec, Made: true}, nil
 	}
-	return Item{Type: w.Type, Foreign: name + " exists and was not made by this mesh's host; move it away"}, nil
+	return Item{Type: w.Type, Foreign: name + " exists and was not created by this mesh's host; move it away"}, nil
 }
 
 func fileDrift(name string, info fs.FileInfo, w Wanted) string {
 	if !info.Mode().IsRegular() {
-		return "it is no longer a file"
+		return "no longer a regular file"
 	}
 	if drift := attributesDrift(info, w, defaultFileMode(w.Resource)); drift != "" {
 		return drift
@@ -274,13 +277,13 @@ func fileDrift(name string, info fs.FileInfo, w Wanted) string {
 	case !bytes.Equal(content, w.Content) && w.Sealed != nil:
 		return "its contents were changed"
 	case !bytes.Equal(content, w.Content):
-		return difference(w.Content, content)
+		return describeFirstDifference(w.Content, content)
 	}
 	return ""
 }
 
-// difference shows the first line that is not as declared.
-func difference(declared, found []byte) string {
+// describeFirstDifference describes the first line of found that differs from declared.
+func describeFirstDifference(declared, found []byte) string {
 	want, got := strings.Split(string(declared), "\n"), strings.Split(string(found), "\n")
 	for i := range max(len(want), len(got)) {
 		line := func(lines []string) string {
@@ -303,7 +306,7 @@ func defaultFileMode(r schema.Resource) fs.FileMode {
 	return 0o644
 }
 
-func (h *Host) lookAtArchive(w Wanted) (Item, error) {
+func (h *Host) observeArchive(w Wanted) (Item, error) {
 	name := h.layout.Path(w.Path)
 	info, err := os.Lstat(name)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -313,11 +316,11 @@ func (h *Host) lookAtArchive(w Wanted) (Item, error) {
 		return Item{}, err
 	}
 	target, _ := os.Readlink(name)
-	if info.Mode()&fs.ModeSymlink == 0 || !isVersion(target, filepath.Base(name)) {
+	if info.Mode()&fs.ModeSymlink == 0 || !isVersionDir(target, filepath.Base(name)) {
 		return Item{Type: w.Type, Foreign: name + " exists and was not unpacked by this mesh's host; move it away"}, nil
 	}
 	item := Item{Type: w.Type, Spec: unknownSpec, Made: true}
-	if target == versionName(name, w.Resource) && (w.SyncTo == "" || h.owned.get(w.ID).Spec == w.Spec) {
+	if target == versionDirName(name, w.Resource) && (w.SyncTo == "" || h.owned.get(w.ID).Spec == w.Spec) {
 		item.Spec = w.Spec
 	}
 	return item, nil

@@ -15,7 +15,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// The outcomes of a pass, as a report gives them.
+// Outcomes of a pass, as they appear in a report.
 const (
 	OutcomeApplied    = "applied"
 	OutcomeRolledBack = "rolled-back"
@@ -23,14 +23,14 @@ const (
 	OutcomeRefused    = "refused"
 )
 
-// pass is one run of plan, stage, switch, observe, settle.
+// pass is one attempt to apply a declaration: plan, stage, switch, check health, then commit or roll back.
 type pass struct {
 	*Host
 	declaration schema.Declaration
-	rollbacks   map[string]rollback // by module; wanted has the releases of these
+	rollbacks   map[string]rollback // by module; for these modules, wanted holds the previous release
 	wanted      []Wanted
-	paths       paths
-	sight       sight
+	paths       pathResolver
+	snapshot    machineSnapshot
 	steps       []Step
 
 	// current ends when a newer declaration arrives. It interrupts waits, but never a change to the machine.
@@ -41,48 +41,48 @@ type pass struct {
 	failures map[string]failure
 }
 
-// failure is why a resource is not what was declared.
+// failure records why a resource is not in its declared state.
 type failure struct {
-	cause  string
-	back   bool // its previous version runs
-	notice bool // it is so because another failed
+	cause      string
+	rolledBack bool // the previous version is running
+	secondary  bool // caused by the failure of another resource
 }
 
-// apply brings the machine to the declaration as far as it will go, and says what came of it.
-func (h *Host) apply(ctx, current context.Context, d schema.Declaration) (*pass, error) {
-	if err := h.store.follow(d); err != nil {
-		h.log.Warn("the artifact-store cannot be used", "error", err)
+// runPass applies as much of a declaration as possible. The returned pass holds the failures.
+func (h *Host) runPass(ctx, current context.Context, d schema.Declaration) (*pass, error) {
+	if err := h.store.configure(d); err != nil {
+		h.log.Warn("failed to configure the artifact-store client", "error", err)
 	}
-	p, err := h.prepare(ctx, d)
+	p, err := h.planPass(ctx, d)
 	if err != nil {
 		return p, err
 	}
 	if len(p.steps) > 0 {
-		h.log.Info("apply", "node", d.Node, "generation", d.Generation, "steps", len(p.steps))
+		h.log.Info("applying declaration", "node", d.Node, "generation", d.Generation, "steps", len(p.steps))
 	}
-	p.adopt()
-	p.execute(ctx, current, p.modules())
+	p.adoptUnrecorded()
+	p.updateModules(ctx, current, p.orderedModules())
 	if err := current.Err(); err != nil {
 		return p, err
 	}
 	for module, reason := range p.rollbacks {
 		p.updates[module].reportRollback(reason, maps.Clone(p.failures))
 	}
-	h.at(PointSettled)
+	h.callFaultHook(PointSettled)
 	return p, nil
 }
 
-// execute updates the modules. Each starts once the one before has taken its steps, so their health
+// updateModules starts each module's update once the previous module has taken its steps, so their health
 // checks and rollbacks overlap.
-func (p *pass) execute(ctx, current context.Context, modules []string) {
+func (p *pass) updateModules(ctx, current context.Context, modules []string) {
 	p.current, p.updates = current, map[string]*moduleUpdate{}
 	for i, module := range modules {
 		p.updates[module] = p.newUpdate(module, i)
 	}
-	p.stage(ctx)
-	p.at(PointStaged)
+	p.stageArtifacts(ctx)
+	p.callFaultHook(PointStaged)
 	for _, module := range modules {
-		p.updates[module].vacate(ctx)
+		p.updates[module].removeOutgoingResources(ctx)
 	}
 	var running sync.WaitGroup
 	for _, module := range modules {
@@ -93,13 +93,13 @@ func (p *pass) execute(ctx, current context.Context, modules []string) {
 	running.Wait()
 }
 
-// modules returns the wanted modules in dependency order, then all others that the host knows of.
-func (p *pass) modules() []string {
+// orderedModules returns the wanted modules in dependency order, then all others that the host knows of.
+func (p *pass) orderedModules() []string {
 	var names, modules []string
-	for _, w := range inOrder(p.wanted) {
+	for _, w := range inDependencyOrder(p.wanted) {
 		names = append(names, w.ID)
 	}
-	names = slices.AppendSeq(names, maps.Keys(p.sight.observed.Items))
+	names = slices.AppendSeq(names, maps.Keys(p.snapshot.observed.Items))
 	names = slices.AppendSeq(names, maps.Keys(p.declaration.Modules))
 	names = slices.AppendSeq(names, maps.Keys(p.releases.all()))
 	for _, name := range names {
@@ -110,48 +110,48 @@ func (p *pass) modules() []string {
 	return modules
 }
 
-// restrictTo drops the work of all other modules.
-func (p *pass) restrictTo(module string) {
+// restrictToModule drops the work of all other modules.
+func (p *pass) restrictToModule(module string) {
 	p.steps = slices.DeleteFunc(p.steps, func(step Step) bool { return moduleOf(step.ID) != module })
-	p.sight.leftovers = slices.DeleteFunc(p.sight.leftovers, func(c engine.Container) bool { return moduleOf(c.Resource()) != module })
+	p.snapshot.leftovers = slices.DeleteFunc(p.snapshot.leftovers, func(c engine.Container) bool { return moduleOf(c.Resource()) != module })
 }
 
-// prepare observes and plans, and changes nothing.
-func (h *Host) prepare(ctx context.Context, d schema.Declaration) (*pass, error) {
-	return h.prepareWith(ctx, d, h.rollbacksOf(d))
+// planPass observes the machine and computes the steps of a pass. It changes nothing.
+func (h *Host) planPass(ctx context.Context, d schema.Declaration) (*pass, error) {
+	return h.planPassWithRollbacks(ctx, d, h.rollbacksOf(d))
 }
 
-func (h *Host) prepareWith(ctx context.Context, d schema.Declaration, rollbacks map[string]rollback) (*pass, error) {
+func (h *Host) planPassWithRollbacks(ctx context.Context, d schema.Declaration, rollbacks map[string]rollback) (*pass, error) {
 	p := &pass{Host: h, declaration: d, rollbacks: rollbacks, failures: map[string]failure{}}
-	p.wanted, p.paths = h.effective(d, rollbacks)
+	p.wanted, p.paths = h.desiredResources(d, rollbacks)
 	var err error
-	if p.sight, err = h.look(ctx, p.wanted); err != nil {
+	if p.snapshot, err = h.observeMachine(ctx, p.wanted); err != nil {
 		return p, err
 	}
 	// A restored release may need secrets that the failed version no longer declares.
-	p.steps = slices.DeleteFunc(Plan(p.wanted, p.sight.observed, h.rules(d)), func(step Step) bool {
-		_, back := rollbacks[moduleOf(step.ID)]
-		return back && step.Action == Remove && (strings.Contains(step.ID, secretInfix) || strings.Contains(step.ID, credentialInfix))
+	p.steps = slices.DeleteFunc(Plan(p.wanted, p.snapshot.observed, h.planRules(d)), func(step Step) bool {
+		_, rolledBack := rollbacks[moduleOf(step.ID)]
+		return rolledBack && step.Action == Remove && (strings.Contains(step.ID, secretInfix) || strings.Contains(step.ID, credentialInfix))
 	})
 	return p, nil
 }
 
-// rules of a pass: what was changed by hand is put back when a new generation comes, and
-// otherwise only when the declaration's host.config says "repair": true.
-func (h *Host) rules(d schema.Declaration) Rules {
-	s, held := h.remembered(), map[string]string{}
-	for id, one := range s.Held {
-		held[id] = one.Spec
+// planRules returns the rules for a pass. Manual changes are reverted when a new generation is applied, or in
+// every pass if host.config sets "repair": true.
+func (h *Host) planRules(d schema.Declaration) Rules {
+	s, held := h.snapshotState(), map[string]string{}
+	for id, entry := range s.Held {
+		held[id] = entry.Spec
 	}
 	fresh := s.Applied != d.Generation || s.Epoch != d.Epoch
 	return Rules{Repair: fresh || string(d.Host.Config["repair"]) == "true", Held: held}
 }
 
-// stage fetches everything that a step will need, before the first one is taken.
-func (p *pass) stage(ctx context.Context) {
-	for _, c := range p.sight.leftovers {
+// stageArtifacts downloads all images and archives that the steps need, before any step runs.
+func (p *pass) stageArtifacts(ctx context.Context) {
+	for _, c := range p.snapshot.leftovers {
 		if err := p.engine.Remove(ctx, c.ID); err != nil {
-			p.log.Warn("remove an unfinished container", "resource", c.Resource(), "error", err)
+			p.log.Warn("failed to remove leftover container", "resource", c.Resource(), "error", err)
 		}
 	}
 	group, ctx := errgroup.WithContext(ctx)
@@ -159,10 +159,10 @@ func (p *pass) stage(ctx context.Context) {
 	for _, step := range p.steps {
 		u := p.updates[moduleOf(step.ID)]
 		if step.Action == Refuse {
-			u.failWith(step.ID, errors.New(step.Reason))
+			u.failResource(step.ID, errors.New(step.Reason))
 		}
 		w, _ := findWanted(u.resources, step.ID)
-		setAside := p.sight.previous[w.ID].Labels[engine.LabelSpec] == w.Spec
+		setAside := p.snapshot.previous[w.ID].Labels[engine.LabelSpec] == w.Spec
 		if setAside || !slices.Contains([]Action{Create, Update, Replace}, step.Action) {
 			continue
 		}
@@ -175,7 +175,7 @@ func (p *pass) stage(ctx context.Context) {
 				err = p.stageImage(ctx, w)
 			}
 			if err != nil {
-				u.failWith(w.ID, err)
+				u.failResource(w.ID, err)
 			}
 			return nil
 		})
@@ -183,39 +183,39 @@ func (p *pass) stage(ctx context.Context) {
 	_ = group.Wait()
 }
 
-// adopt records what is ours by its looks and missing from the record.
-func (p *pass) adopt() {
-	p.note(p.adopted.adopt(p.sight))
+// adoptUnrecorded restores missing ownership records for resources that this host evidently created.
+func (p *pass) adoptUnrecorded() {
+	p.logRecordError(p.adopted.adoptAnonymous(p.snapshot))
 	for _, w := range p.wanted {
-		item := p.sight.observed.Items[w.ID]
+		item := p.snapshot.observed.Items[w.ID]
 		if item.Made && item.Spec == w.Spec && p.owned.get(w.ID).Spec != w.Spec && w.Path != "" {
-			p.note(p.place(w, p.owned.get(w.ID).Readers...))
+			p.logRecordError(p.recordOwnedPath(w, p.owned.get(w.ID).Readers...))
 		}
 		if item.Spec == w.Spec && w.Type == schema.TypeService {
-			p.note(p.supervisor.Describe(w.ID, w.Trigger, p.program(w.Resource)))
+			p.logRecordError(p.supervisor.Describe(w.ID, w.Trigger, p.serviceProgram(w.Resource)))
 		}
 	}
 }
 
-func (p *pass) note(err error) {
+func (p *pass) logRecordError(err error) {
 	if err != nil {
-		p.log.Error("record what this host made", "error", err)
+		p.log.Error("failed to save resource record", "error", err)
 	}
 }
 
 func (p *pass) stageImage(ctx context.Context, w Wanted) error {
-	if w.Image == "" { // of an inferred release
+	if w.Image == "" { // an inferred release may lack the image
 		return errors.New("the container is gone and its definition is unknown; push a working version")
 	}
-	reference, missing := p.lacks(ctx, w.Image)
+	reference, missing := p.lookupImage(ctx, w.Image)
 	if !missing {
 		return nil
 	}
-	p.prefetching.stop(nil) // an engine downloads few layers at a time, and these are waited for
+	p.prefetcher.stopUnlessFor(nil) // the engine limits concurrent downloads, and this pull has priority
 	return p.engine.Pull(ctx, reference)
 }
 
-func (p *pass) fail(id string, f failure) {
+func (p *pass) recordFailure(id string, f failure) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if _, already := p.failures[id]; !already {
@@ -224,48 +224,48 @@ func (p *pass) fail(id string, f failure) {
 	}
 }
 
-func (p *pass) failed(id string) (failure, bool) {
+func (p *pass) lookupFailure(id string) (failure, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	f, ok := p.failures[id]
 	return f, ok
 }
 
-// inPlace says that an earlier version of a failed resource, which worked, is still there.
-func (p *pass) inPlace(id string) bool {
-	item := p.sight.observed.Items[id]
+// hasWorkingVersion reports whether a working version of a resource existed when the pass started.
+func (p *pass) hasWorkingVersion(id string) bool {
+	item := p.snapshot.observed.Items[id]
 	return item.Spec != "" && !item.Unproven && (item.Running || !isProgram(item.Type))
 }
 
-// doubt remembers, before something is started, that it has yet to be seen working. What
-// fails is watched again by every pass, also of the next process, until it works or another
-// definition takes its place.
-func (h *Host) doubt(w Wanted, step Step) {
+// markHealthPending records, before a resource is started, that it has not passed its health check. Every
+// pass, even after a host restart, checks it again until it passes or its definition is replaced.
+func (h *Host) markHealthPending(w Wanted, step Step) {
 	if step.Action != Start {
 		h.waitingSince.Delete(w.ID)
 	}
-	h.remember(func(s *state) {
+	h.updateState(func(s *state) {
 		s.Unproven[w.ID] = w.Spec
 		delete(h.health, w.ID)
 	})
 }
 
-// hold remembers that a definition was tried and put back.
-func (p *pass) hold(w Wanted, f failure) {
-	f.back = true
-	p.fail(w.ID, f)
-	p.remember(func(s *state) {
-		s.Held[w.ID] = held{Spec: w.Spec, Cause: f.cause, Notice: f.notice}
+// blockDefinition records that a definition failed and was rolled back, so that it is not retried in this
+// generation.
+func (p *pass) blockDefinition(w Wanted, f failure) {
+	f.rolledBack = true
+	p.recordFailure(w.ID, f)
+	p.updateState(func(s *state) {
+		s.Held[w.ID] = blockedDefinition{Spec: w.Spec, Cause: f.cause, Notice: f.secondary}
 		delete(s.Unproven, w.ID)
 	})
 }
 
 // outcome returns the worst result of the pass, and the first cause in the order of the declaration.
 func (p *pass) outcome() (outcome, cause string) {
-	failures, held := maps.Clone(p.failures), p.remembered().Held
+	failures, held := maps.Clone(p.failures), p.snapshotState().Held
 	for _, w := range p.wanted {
-		if one, isHeld := held[w.ID]; isHeld && one.Spec == w.Spec && failures[w.ID].cause == "" {
-			failures[w.ID] = failure{cause: one.Cause, back: true, notice: one.Notice}
+		if entry, isHeld := held[w.ID]; isHeld && entry.Spec == w.Spec && failures[w.ID].cause == "" {
+			failures[w.ID] = failure{cause: entry.Cause, rolledBack: true, secondary: entry.Notice}
 		}
 	}
 	var ids []string
@@ -278,10 +278,10 @@ func (p *pass) outcome() (outcome, cause string) {
 		if !failed {
 			continue
 		}
-		if !f.notice {
+		if !f.secondary {
 			cause = cmp.Or(cause, id+": "+f.cause)
 		}
-		if !f.back {
+		if !f.rolledBack {
 			outcome = OutcomeFailed
 		} else if outcome == OutcomeApplied {
 			outcome = OutcomeRolledBack

@@ -10,19 +10,19 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Action is what a step does.
+// Action is the kind of change that a [Step] makes.
 type Action string
 
-// The actions.
+// Actions of a [Step].
 const (
 	Create  Action = "create"
-	Update  Action = "update"  // directory, file, archive: made anew in place
-	Replace Action = "replace" // container, service: stopped and made anew from another definition
-	Restart Action = "restart" // same definition
-	Start   Action = "start"   // it is there and does not run
+	Update  Action = "update"  // rewrite a directory, file or archive in place
+	Replace Action = "replace" // recreate a container or service from a new definition
+	Restart Action = "restart" // restart with the same definition
+	Start   Action = "start"   // start an existing container or service
 	Remove  Action = "remove"
-	Forget  Action = "forget" // no longer declared, left where it is: a data directory
-	Refuse  Action = "refuse" // something that is not ours stands in its place
+	Forget  Action = "forget" // stop tracking an undeclared directory, but keep its data
+	Refuse  Action = "refuse" // the resource is invalid, or conflicts with something the host did not create
 )
 
 // Step is one change to the machine. A plan is a list of them.
@@ -33,7 +33,7 @@ type Step struct {
 	Reason string `json:"reason,omitempty"`
 }
 
-// String is how a person reads a step.
+// String formats the step for display.
 func (s Step) String() string {
 	if s.Reason == "" {
 		return fmt.Sprintf("%s %s %s", s.Action, s.Type, s.ID)
@@ -41,40 +41,40 @@ func (s Step) String() string {
 	return fmt.Sprintf("%s %s %s (%s)", s.Action, s.Type, s.ID, s.Reason)
 }
 
-// Item is what is really there for one id.
+// Item is the observed state of one resource.
 type Item struct {
 	Type    string
-	Spec    string // the definition it was made from; "" when nothing is there
-	Trigger string // what it was last started for; "" when not known
-	Made    bool   // by this host
-	Running bool   // container, service
-	// Unproven: it has not been seen to work since it was started.
+	Spec    string // hash of the definition it was created from; "" if it does not exist
+	Trigger string // Wanted.Trigger when it was last started; "" if unknown
+	Made    bool   // created by this host
+	Running bool   // containers and services only
+	// Unproven is true if the resource has not passed its health check since it was started.
 	Unproven bool
-	Ended    bool   // a container or service that may stay ended: done, or told not to restart
-	Drift    string // how it differs from what this host made
-	Foreign  string // what stands in its place and is not ours
+	Ended    bool   // exited, and its restart policy does not restart it
+	Drift    string // describes changes made outside the host
+	Foreign  string // describes a conflicting object that this host did not create
 }
 
-// Observed is the machine as far as a declaration reaches.
+// Observed is the observed state of a node's resources, by id.
 type Observed struct {
 	Items map[string]Item
 }
 
-// Rules decide what a pass may do beside carrying out what was declared.
+// Rules are the options of [Plan].
 type Rules struct {
-	// Repair puts back what somebody changed by hand.
+	// Repair reverts manual changes.
 	Repair bool
-	// Held are definitions that failed and are not tried again: id to spec.
+	// Held maps resource ids to specs that failed and must not be retried.
 	Held map[string]string
 }
 
-// Plan lists what has to be done for observed to be declared, in the order of doing:
-// removals of what gives up its place, then the declared resources in dependency order, then
-// the other removals. An empty plan means that the machine is what was declared.
+// Plan returns the steps that turn the observed state into the declared one, in execution order: removals
+// that free ports, names or paths, then the declared resources in dependency order, then the other removals.
+// The plan is empty if the machine matches the declaration.
 func Plan(declared []Wanted, observed Observed, rules Rules) []Step {
 	var steps []Step
-	for _, w := range inOrder(declared) {
-		if step, needed := stepFor(w, observed.Items[w.ID], rules); needed {
+	for _, w := range inDependencyOrder(declared) {
+		if step, needed := planResource(w, observed.Items[w.ID], rules); needed {
 			steps = append(steps, step)
 		}
 	}
@@ -84,7 +84,7 @@ func Plan(declared []Wanted, observed Observed, rules Rules) []Step {
 		at := slices.IndexFunc(declared, func(w Wanted) bool { return w.ID == id })
 		switch {
 		case at < 0 && item.Made && item.Type == schema.TypeDirectory:
-			late = append(late, Step{Action: Forget, ID: id, Type: item.Type, Reason: "no longer declared; a directory stays"})
+			late = append(late, Step{Action: Forget, ID: id, Type: item.Type, Reason: "no longer declared; the directory is kept"})
 		case at < 0 && item.Made && (item.Type == schema.TypeContainer || item.Type == schema.TypeService):
 			early = append(early, Step{Action: Remove, ID: id, Type: item.Type, Reason: "no longer declared"})
 		case at < 0 && item.Made:
@@ -96,7 +96,7 @@ func Plan(declared []Wanted, observed Observed, rules Rules) []Step {
 	return slices.Concat(early, steps, late)
 }
 
-func stepFor(w Wanted, item Item, rules Rules) (Step, bool) {
+func planResource(w Wanted, item Item, rules Rules) (Step, bool) {
 	step := Step{ID: w.ID, Type: w.Type}
 	runs := w.Type == schema.TypeContainer || w.Type == schema.TypeService
 	switch {
@@ -113,7 +113,7 @@ func stepFor(w Wanted, item Item, rules Rules) (Step, bool) {
 	case item.Spec != w.Spec:
 		step.Action, step.Reason = Update, "its definition changed"
 	case runs && item.Trigger != "" && item.Trigger != w.Trigger && w.Trigger != "":
-		step.Action, step.Reason = Restart, "something it restarts for changed"
+		step.Action, step.Reason = Restart, "a resource that triggers its restart changed"
 	case runs:
 		return startIfDown(step, item)
 	case item.Drift != "" && rules.Repair:
@@ -127,7 +127,7 @@ func stepFor(w Wanted, item Item, rules Rules) (Step, bool) {
 func startIfDown(step Step, item Item) (Step, bool) {
 	runs := step.Type == schema.TypeContainer || step.Type == schema.TypeService
 	if runs && item.Unproven {
-		step.Action, step.Reason = Start, "it has not proved itself yet"
+		step.Action, step.Reason = Start, "it has not passed its health check yet"
 		return step, true
 	}
 	if !runs || item.Running || item.Ended {
@@ -137,22 +137,22 @@ func startIfDown(step Step, item Item) (Step, bool) {
 	return step, true
 }
 
-// inOrder puts what others come after first and otherwise keeps the declared order. What
-// waits for itself keeps its place.
-func inOrder(declared []Wanted) []Wanted {
+// inDependencyOrder sorts resources after their dependencies and otherwise keeps the declared order. It
+// tolerates cycles.
+func inDependencyOrder(declared []Wanted) []Wanted {
 	byID := map[string]Wanted{}
 	for _, w := range declared {
 		byID[w.ID] = w
 	}
 	ordered := make([]Wanted, 0, len(declared))
-	entered := map[string]bool{}
+	visited := map[string]bool{}
 	var visit func(w Wanted)
 	visit = func(w Wanted) {
-		if entered[w.ID] {
+		if visited[w.ID] {
 			return
 		}
-		entered[w.ID] = true
-		for _, id := range after(w) {
+		visited[w.ID] = true
+		for _, id := range dependencyIDs(w) {
 			if before, ok := byID[id]; ok {
 				visit(before)
 			}
@@ -165,8 +165,8 @@ func inOrder(declared []Wanted) []Wanted {
 	return ordered
 }
 
-// after gives whole ids, whichever way they were written.
-func after(w Wanted) []string {
+// dependencyIDs returns w.After as fully qualified "<module>/<id>" ids.
+func dependencyIDs(w Wanted) []string {
 	module, _, _ := strings.Cut(w.ID, "/")
 	ids := make([]string, 0, len(w.After))
 	for _, id := range w.After {

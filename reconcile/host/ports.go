@@ -13,43 +13,44 @@ import (
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 )
 
-// startContainer starts a container; of a port that is taken it says by whom.
+// startContainer starts a container. If one of its ports is in use, the error names the port's owner.
 func (h *Host) startContainer(ctx context.Context, id string) error {
 	err := h.engine.Start(ctx, id)
 	if taken := (*engine.PortTaken)(nil); errors.As(err, &taken) {
-		return fmt.Errorf("%w by %s", err, h.holderOf(ctx, taken.Port))
+		return fmt.Errorf("%w by %s", err, h.describePortOwner(ctx, taken.Port))
 	}
 	return err
 }
 
-// holderOf names what listens on a port of this machine: a container before the engine's proxy
-// that stands for it.
-func (h *Host) holderOf(ctx context.Context, port int) string {
+// describePortOwner names the container or process that listens on a port. Containers are checked first,
+// because the process would only be the engine's proxy.
+func (h *Host) describePortOwner(ctx context.Context, port int) string {
 	if c, found := h.engine.Publishing(ctx, port); found {
 		return fmt.Sprintf("container %s (%.12s)", c.Name, c.ID)
 	}
 	if pid, program := Listener(port); pid != 0 {
 		return fmt.Sprintf("process %d (%s)", pid, program)
 	}
-	return "something else: ss -lntup there names it"
+	return "an unknown process: run ss -lntup on the node to find it"
 }
 
-// looks is how often the kernel is asked who listens: while sockets come and go its tables miss one now and then.
-const looks = 3
+// listenerLookupAttempts is more than one because the kernel's socket tables can omit an entry while sockets
+// open and close.
+const listenerLookupAttempts = 3
 
-// Listener is the process that listens on a port of this machine and the name of its program, 0 where
-// none does or this process may not see it.
+// Listener returns the pid and program name of the process that listens on a local port. The pid is 0 if
+// there is none, or if the caller lacks permission to see it.
 func Listener(port int) (pid int, program string) {
-	for range looks {
-		if pid, program = listener(port); pid != 0 {
+	for range listenerLookupAttempts {
+		if pid, program = findListener(port); pid != 0 {
 			break
 		}
 	}
 	return pid, program
 }
 
-func listener(port int) (pid int, program string) {
-	sockets := listening(port)
+func findListener(port int) (pid int, program string) {
+	sockets := listeningSockets(port)
 	if len(sockets) == 0 {
 		return 0, ""
 	}
@@ -66,15 +67,16 @@ func listener(port int) (pid int, program string) {
 	return 0, ""
 }
 
-// listening gives the sockets that are bound to a port, as links of descriptors name them.
-func listening(port int) []string {
+// listeningSockets returns the sockets bound to a port, in the "socket:[inode]" form of the links in
+// /proc/<pid>/fd.
+func listeningSockets(port int) []string {
 	const local, state, inode = 1, 3, 9 // columns of the kernel's tables
 	var sockets []string
-	for table, waits := range map[string]string{"tcp": "0A", "tcp6": "0A", "udp": "07", "udp6": "07"} {
+	for table, listenState := range map[string]string{"tcp": "0A", "tcp6": "0A", "udp": "07", "udp6": "07"} {
 		text, _ := os.ReadFile("/proc/net/" + table)
 		for line := range strings.Lines(string(text)) {
 			fields := strings.Fields(line)
-			if len(fields) <= inode || fields[state] != waits {
+			if len(fields) <= inode || fields[state] != listenState {
 				continue
 			}
 			_, number, _ := strings.Cut(fields[local], ":")

@@ -9,51 +9,52 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// prefetchEvery is how often the engine is asked whether it still has what is cached, since others remove
-// images too, and the longest pause after a pull that failed.
-const prefetchEvery = 10 * time.Minute
+// prefetchInterval is how often the host checks that cached images still exist, since other tools may remove
+// them. It also caps the backoff after a failed pull.
+const prefetchInterval = 10 * time.Minute
 
-// prefetching pulls the images of site.cacheImages beside the passes, which never wait for it.
-type prefetching struct {
-	mu  sync.Mutex
-	of  *schema.Declaration
-	end func() // and wait for it; nil while nothing is pulled
+// imagePrefetcher pulls the images in site.cacheImages in the background. Passes never wait for it.
+type imagePrefetcher struct {
+	mu            sync.Mutex
+	declaration   *schema.Declaration
+	cancelAndWait func() // nil when not running
 }
 
-// begin pulls what d names, unless that is under way, until it is stopped or ctx ends.
-func (p *prefetching) begin(ctx context.Context, h *Host, d *schema.Declaration) {
+// start prefetches d's images until the prefetcher is stopped or ctx is done. It does nothing if already
+// running.
+func (p *imagePrefetcher) start(ctx context.Context, h *Host, d *schema.Declaration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.end != nil || d == nil || len(d.Site.CacheImages) == 0 || h.engine == nil {
+	if p.cancelAndWait != nil || d == nil || len(d.Site.CacheImages) == 0 || h.engine == nil {
 		return
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		h.prefetch(ctx, d.Site.CacheImages)
+		h.prefetchImages(ctx, d.Site.CacheImages)
 	}()
-	p.of, p.end = d, func() { cancel(); <-ended }
+	p.declaration, p.cancelAndWait = d, func() { cancel(); <-ended }
 }
 
-// stop ends the pulling, unless it is for d.
-func (p *prefetching) stop(d *schema.Declaration) {
+// stopUnlessFor stops the prefetcher unless it was started for d. A nil d always stops it.
+func (p *imagePrefetcher) stopUnlessFor(d *schema.Declaration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.end != nil && p.of != d {
-		p.end()
-		p.end = nil
+	if p.cancelAndWait != nil && p.declaration != d {
+		p.cancelAndWait()
+		p.cancelAndWait = nil
 	}
 }
 
-func (h *Host) prefetch(ctx context.Context, images []string) {
+func (h *Host) prefetchImages(ctx context.Context, images []string) {
 	retry := firstRetry
 	for ctx.Err() == nil {
-		pause := prefetchEvery
-		if h.pullMissing(ctx, images) {
+		pause := prefetchInterval
+		if h.pullMissingImages(ctx, images) {
 			retry = firstRetry
 		} else {
-			pause, retry = retry, min(2*retry, prefetchEvery)
+			pause, retry = retry, min(2*retry, prefetchInterval)
 		}
 		select {
 		case <-ctx.Done():
@@ -62,12 +63,12 @@ func (h *Host) prefetch(ctx context.Context, images []string) {
 	}
 }
 
-// pullMissing says whether the engine has all of the images in the end. One that cannot be pulled keeps it
-// from no other.
-func (h *Host) pullMissing(ctx context.Context, images []string) bool {
+// pullMissingImages pulls the images that the engine lacks, and reports whether all pulls succeeded. It
+// continues after a failure.
+func (h *Host) pullMissingImages(ctx context.Context, images []string) bool {
 	all := true
 	for _, image := range images {
-		reference, missing := h.lacks(ctx, image)
+		reference, missing := h.lookupImage(ctx, image)
 		if !missing {
 			continue
 		}
@@ -77,41 +78,41 @@ func (h *Host) pullMissing(ctx context.Context, images []string) bool {
 		}
 		if err != nil {
 			all = false
-			h.log.Warn("an image to cache is not there yet", "image", image, "error", err)
+			h.log.Warn("failed to prefetch image", "image", image, "error", err)
 			continue
 		}
 		h.log.Info("image cached", "image", image)
-		nudge(h.tell)
+		trySignal(h.reportDue)
 	}
 	return all
 }
 
-// lacks says whether the engine has yet to pull a declared image, and what it calls that.
-func (h *Host) lacks(ctx context.Context, declared string) (reference string, missing bool) {
-	reference = h.store.image(declared)
+// lookupImage returns the engine's reference for a declared image, and whether it still has to be pulled.
+func (h *Host) lookupImage(ctx context.Context, declared string) (reference string, missing bool) {
+	reference = h.store.engineImageName(declared)
 	_, have := h.engine.HasImage(ctx, reference)
 	return reference, !have
 }
 
-// readyImages are those of the declaration that the engine has; nil when it does not answer.
-func (h *Host) readyImages(ctx context.Context) []string {
+// pulledImages returns the declared images that the engine has, or nil if the engine is unreachable.
+func (h *Host) pulledImages(ctx context.Context) []string {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	ready := []string{}
-	if d := h.target(); d != nil {
-		ready = slices.DeleteFunc(namedImages(*d), func(image string) bool {
-			_, missing := h.lacks(ctx, image)
+	if d := h.currentDeclaration(); d != nil {
+		ready = slices.DeleteFunc(declaredImages(*d), func(image string) bool {
+			_, missing := h.lookupImage(ctx, image)
 			return missing
 		})
 	}
 	if h.engine.Ping(ctx) != nil {
-		return nil // it went meanwhile, and what seemed to be missing may be there
+		return nil // the engine went down, so images that appeared missing may exist
 	}
 	return ready
 }
 
-// namedImages are those that a declaration names, sorted: its containers' and those to cache.
-func namedImages(d schema.Declaration) []string {
+// declaredImages returns the sorted images of a declaration's containers and site.cacheImages.
+func declaredImages(d schema.Declaration) []string {
 	images := append([]string{}, d.Site.CacheImages...)
 	for _, r := range d.Resources {
 		if r.Type == schema.TypeContainer {

@@ -15,68 +15,68 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// caching declares resources and images to cache.
-func (n *node) caching(images []string, resources ...schema.Resource) schema.Declaration {
+// declarationWithCache returns the next declaration, with images in site.cacheImages.
+func (n *node) declarationWithCache(images []string, resources ...schema.Resource) schema.Declaration {
 	n.t.Helper()
-	d := n.declaration(resources...)
+	d := n.nextDeclaration(resources...)
 	d.Site.CacheImages = images
-	n.sign(&d)
+	n.signDeclaration(&d)
 	return d
 }
 
-// pushNew gives an image that no engine has a part of.
-func (n *node) pushNew(repository string) string {
+// pushUniqueImage pushes an image whose layers no engine has cached.
+func (n *node) pushUniqueImage(repository string) string {
 	n.t.Helper()
-	image := n.pushLayout(repository, n.layoutOf(map[string]string{"app*": app(n.t), "for": n.name + repository}))
-	n.t.Cleanup(func() { _ = n.engine.RemoveImage(context.Background(), n.pulled(image)) })
+	image := n.pushLayout(repository, n.buildImageLayout(map[string]string{"app*": appBinary(n.t), "for": n.name + repository}))
+	n.t.Cleanup(func() { _ = n.engine.RemoveImage(context.Background(), n.engineImageName(image)) })
 	return image
 }
 
-// gate is how the registry answers for one repository.
+// gate controls how the registry responds for one repository.
 type gate struct {
-	repository   string
-	state        atomic.Int32
-	refused      atomic.Int64
-	begun, ended atomic.Int64 // of what is slow: whether it was asked for, and given up
+	repository               string
+	state                    atomic.Int32
+	refused                  atomic.Int64
+	slowStarted, slowAborted atomic.Int64 // counts of throttled writes
 }
 
 const (
-	isAway int32 = iota
-	isSlow
-	isThere
+	gateNotFound int32 = iota
+	gateSlow
+	gateOpen
 )
 
-// slow lets so much of an answer through, and the rest at 40 KB a second until whoever asked gives up. Of
-// one that had nothing more, an engine would not give up the connection.
-type slow struct {
+// throttledWriter sends the start of a response at full speed, and the rest at 40 KB/s until the client
+// cancels. It keeps sending because an engine does not close a completely stalled connection.
+type throttledWriter struct {
 	http.ResponseWriter
 	*gate
 	left int
 	done <-chan struct{}
 }
 
-func (w *slow) Write(p []byte) (int, error) {
+func (w *throttledWriter) Write(p []byte) (int, error) {
 	if w.left -= len(p); w.left >= 0 {
 		return w.ResponseWriter.Write(p)
 	}
-	w.begun.Add(1)
+	w.slowStarted.Add(1)
 	for part := range slices.Chunk(p, 4<<10) {
 		select {
 		case <-w.done:
-			w.ended.Add(1)
+			w.slowAborted.Add(1)
 			return 0, context.Canceled
 		case <-time.After(100 * time.Millisecond):
 		}
 		if _, err := w.ResponseWriter.Write(part); err != nil {
-			w.ended.Add(1)
+			w.slowAborted.Add(1)
 			return 0, err
 		}
 	}
 	return len(p), nil
 }
 
-// gates has a node reach its registry through some.
-func (n *node) gates(all ...*gate) {
+// installGates routes the node's registry requests through the gates.
+func (n *node) installGates(all ...*gate) {
 	n.front = registrytest.NewFront(n.t, n.registry)
 	n.front.Spoil = func(_ int, w http.ResponseWriter, r *http.Request, pass http.Handler) {
 		for _, g := range all {
@@ -84,78 +84,78 @@ func (n *node) gates(all ...*gate) {
 				continue
 			}
 			switch g.state.Load() {
-			case isAway:
+			case gateNotFound:
 				g.refused.Add(1)
 				http.NotFound(w, r)
 				return
-			case isSlow:
-				w = &slow{ResponseWriter: w, gate: g, left: 100 << 10, done: r.Context().Done()}
+			case gateSlow:
+				w = &throttledWriter{ResponseWriter: w, gate: g, left: 100 << 10, done: r.Context().Done()}
 			}
 		}
 		pass.ServeHTTP(w, r)
 	}
 }
 
-// images are those that the last report says are ready.
-func (c *controller) images() (ready []string) {
-	_ = json.Unmarshal(c.last().Inventory[schema.InventoryImages], &ready)
+// reportedImages returns the pulled images listed in the last report.
+func (c *controller) reportedImages() (ready []string) {
+	_ = json.Unmarshal(c.lastReport().Inventory[schema.InventoryImages], &ready)
 	return ready
 }
 
-func TestS3_079_AReportNamesTheImagesThatAreReadyAndAnApplyWaitsForNoneToCache(t *testing.T) {
+func TestPrefetchIsReportedAndDoesNotBlockApply(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
-	cached, registry := n.pushNew("modules/app/cached"), &gate{repository: "modules/app/cached"}
-	n.gates(registry)
-	c := n.join(testenv.Broker(t))
-	n.config.ReportSeconds = 3600 // so that what is told is told because it has changed
+	cached, registry := n.pushUniqueImage("modules/app/cached"), &gate{repository: "modules/app/cached"}
+	n.installGates(registry)
+	c := n.connectToBroker(testenv.Broker(t))
+	n.config.ReportSeconds = 3600 // so that only changes trigger reports
 	server := schema.Resource{ID: "m/c", Type: schema.TypeContainer, Image: n.image, Command: []string{"run"}}
-	c.push(n.caching([]string{cached}, server))
-	defer n.run()()
-	eventually(t, "it is applied without the image to cache", func() bool {
-		return c.last().Applied == 1 && slices.Equal(c.images(), []string{n.image}) && registry.refused.Load() > 0
+	c.push(n.declarationWithCache([]string{cached}, server))
+	defer n.runHost()()
+	eventually(t, "generation 1 is applied although the prefetch fails", func() bool {
+		return c.lastReport().Applied == 1 && slices.Equal(c.reportedImages(), []string{n.image}) && registry.refused.Load() > 0
 	})
-	registry.state.Store(isSlow)
-	eventually(t, "it is tried again", func() bool { return registry.begun.Load() > 0 })
-	registry.state.Store(isThere)
+	registry.state.Store(gateSlow)
+	eventually(t, "the prefetch is retried", func() bool { return registry.slowStarted.Load() > 0 })
+	registry.state.Store(gateOpen)
 	server.Env = map[string]string{"V": "2"}
-	c.push(n.caching([]string{cached}, server))
-	eventually(t, "what the declaration before was to have is given up", func() bool { return registry.ended.Load() > 0 })
+	c.push(n.declarationWithCache([]string{cached}, server))
+	eventually(t, "the previous declaration's prefetch is cancelled", func() bool { return registry.slowAborted.Load() > 0 })
 	both := []string{n.image, cached}
 	slices.Sort(both)
-	eventually(t, "the next is applied, and both are ready", func() bool {
-		return c.last().Applied == 2 && slices.Equal(c.images(), both)
+	eventually(t, "generation 2 is applied and both images are reported", func() bool {
+		return c.lastReport().Applied == 2 && slices.Equal(c.reportedImages(), both)
 	})
 }
 
-func TestAnImageToCacheGivesWayToThatOfAContainer(t *testing.T) {
+func TestContainerPullPreemptsPrefetch(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	cached, late := &gate{repository: "modules/app/cached"}, &gate{repository: "modules/app/late"}
-	images := []string{n.pushNew(cached.repository), n.pushNew(late.repository)}
-	n.gates(cached, late)
-	cached.state.Store(isSlow)
-	c := n.join(testenv.Broker(t))
-	c.push(n.caching(images[:1], schema.Resource{ID: "m/c", Type: schema.TypeContainer, Image: images[1], Command: []string{"run"}}))
-	defer n.run()()
-	eventually(t, "it is pulled while the container waits for its own", func() bool { return cached.begun.Load() > 0 })
-	late.state.Store(isThere)
-	eventually(t, "it is given up for the container's", func() bool { return cached.ended.Load() > 0 })
-	eventually(t, "it is applied", func() bool { return c.last().Applied == 1 })
+	images := []string{n.pushUniqueImage(cached.repository), n.pushUniqueImage(late.repository)}
+	n.installGates(cached, late)
+	cached.state.Store(gateSlow)
+	c := n.connectToBroker(testenv.Broker(t))
+	c.push(n.declarationWithCache(images[:1], schema.Resource{ID: "m/c", Type: schema.TypeContainer, Image: images[1], Command: []string{"run"}}))
+	defer n.runHost()()
+	eventually(t, "the prefetch starts while the container's image is unavailable", func() bool { return cached.slowStarted.Load() > 0 })
+	late.state.Store(gateOpen)
+	eventually(t, "the container's pull cancels the prefetch", func() bool { return cached.slowAborted.Load() > 0 })
+	eventually(t, "generation 1 is applied", func() bool { return c.lastReport().Applied == 1 })
 }
 
-func TestImagesToCacheArePrunedOnceTheyAreNotNamed(t *testing.T) {
+func TestPruneRemovesUndeclaredCachedImages(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
-	cached := n.pushNew("modules/app/cached")
-	check(t, n.host.Accept("declaration.json", encode(t, n.caching([]string{cached}))))
+	cached := n.pushUniqueImage("modules/app/cached")
+	check(t, n.host.Accept("declaration.json", encodeJSON(t, n.declarationWithCache([]string{cached}))))
 	n.converge()
-	check(t, n.engine.Pull(t.Context(), n.pulled(cached)))
-	for _, there := range []bool{true, true, false} { // in force, the one before, and neither
+	check(t, n.engine.Pull(t.Context(), n.engineImageName(cached)))
+	for _, want := range []bool{true, true, false} { // in the current declaration, the previous one, and neither
 		_, err := n.host.Prune(t.Context())
 		check(t, err)
-		if _, has := n.engine.HasImage(t.Context(), n.pulled(cached)); has != there {
-			t.Errorf("after generation %d the engine has it: %v", n.gen, has)
+		if _, has := n.engine.HasImage(t.Context(), n.engineImageName(cached)); has != want {
+			t.Errorf("after generation %d, HasImage = %t, want %t", n.gen, has, want)
 		}
 		n.mustApply()
 	}

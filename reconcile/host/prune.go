@@ -15,33 +15,31 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// defaultPruneAfter is how long a declaration has been applied before what only earlier ones
-// needed is removed by itself.
+// defaultPruneAfter is the default for Config.PruneSeconds.
 const defaultPruneAfter = 10 * time.Minute
 
-// Prune removes images that came from the mesh's registry, and versions of archives, which
-// neither the declaration in force nor the one before names, and networks that nothing is in any more.
-// What somebody's containers use stays.
+// Prune removes unused networks, and the archive versions and mesh registry images that are not referenced by
+// the current declaration, the previous one or a module's release. Images that any container uses are kept.
 func (h *Host) Prune(ctx context.Context) (command.PruneOut, error) {
 	out := command.PruneOut{Images: []string{}, Versions: []string{}}
-	done, err := h.takeTurn(ctx)
+	done, err := h.lockMachine(ctx)
 	if err != nil {
 		return out, err
 	}
 	defer done()
-	current, previous, err := h.told()
+	current, previous, err := h.lastTwoDeclarations()
 	if current == nil || err != nil {
-		return out, err // what it names is not known, and is not to be lost
+		return out, err // without the declarations, it is unknown which artifacts are still needed
 	}
-	previous.Resources = append(previous.Resources, h.releases.resources()...) // a rollback needs them
+	previous.Resources = append(previous.Resources, h.releases.allResources()...) // a rollback needs them
 	images, versions := map[string]bool{}, map[string][]string{}
-	for _, image := range slices.Concat(namedImages(*current), namedImages(previous)) {
-		images[h.store.image(image)] = true
+	for _, image := range slices.Concat(declaredImages(*current), declaredImages(previous)) {
+		images[h.store.engineImageName(image)] = true
 	}
 	for _, r := range slices.Concat(current.Resources, previous.Resources) {
 		if r.Type == schema.TypeArchive {
 			name := h.layout.Path(r.Path)
-			versions[name] = append(versions[name], versionName(name, r))
+			versions[name] = append(versions[name], versionDirName(name, r))
 		}
 	}
 	var problems []error
@@ -59,22 +57,22 @@ func (h *Host) Prune(ctx context.Context) (command.PruneOut, error) {
 	return out, errors.Join(problems...)
 }
 
-// told gives the declaration in force, nil when there is none, and the one before. None comes in
-// between, or it would be neither.
-func (h *Host) told() (current *schema.Declaration, previous schema.Declaration, err error) {
-	h.accepting.Lock()
-	defer h.accepting.Unlock()
-	err = files.ReadJSON(h.layout.state(previousFile), &previous)
+// lastTwoDeclarations returns the current declaration (nil if there is none) and the previous one. It blocks
+// Accept while reading, so that the two are consecutive.
+func (h *Host) lastTwoDeclarations() (current *schema.Declaration, previous schema.Declaration, err error) {
+	h.acceptMu.Lock()
+	defer h.acceptMu.Unlock()
+	err = files.ReadJSON(h.layout.statePath(previousFile), &previous)
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	}
-	return h.target(), previous, err
+	return h.currentDeclaration(), previous, err
 }
 
-// pruneNetworks removes networks of this host that no container is declared for and none is in. One
-// that is needed again is made again.
+// pruneNetworks removes this host's networks that no declared or existing container uses. They are recreated
+// on demand.
 func (h *Host) pruneNetworks(ctx context.Context, d schema.Declaration, out *command.PruneOut) error {
-	containers, err := h.engine.List(ctx, h.labels())
+	containers, err := h.engine.List(ctx, h.ownerLabels())
 	if err != nil {
 		return err
 	}
@@ -86,24 +84,24 @@ func (h *Host) pruneNetworks(ctx context.Context, d schema.Declaration, out *com
 	}
 	for _, r := range d.Resources {
 		for _, declared := range r.Networks {
-			keep[h.network(declared)] = true
+			keep[h.engineNetworkName(declared)] = true
 		}
 	}
-	out.Networks, err = h.engine.RemoveNetworks(ctx, h.labels(), keep)
+	out.Networks, err = h.engine.RemoveNetworks(ctx, h.ownerLabels(), keep)
 	return err
 }
 
 func pruneVersions(name string, keep []string, out *command.PruneOut) error {
 	target, err := os.Readlink(name)
 	if err != nil {
-		return nil //nolint:nilerr // no archive stands there, and a pass says why
+		return nil //nolint:nilerr // the path is not an archive symlink; the next pass reports that
 	}
-	old, err := otherVersions(name, append(keep, target)...)
+	old, err := listVersionsExcept(name, append(keep, target)...)
 	if err != nil {
 		return err
 	}
 	for _, version := range old {
-		size := sizeOf(version)
+		size := directorySize(version)
 		if err := os.RemoveAll(version); err != nil {
 			return err
 		}
@@ -112,8 +110,8 @@ func pruneVersions(name string, keep []string, out *command.PruneOut) error {
 	return nil
 }
 
-// sizeOf adds up the files beneath a directory.
-func sizeOf(dir string) int64 {
+// directorySize returns the total size of the regular files under dir.
+func directorySize(dir string) int64 {
 	var size int64
 	_ = filepath.WalkDir(dir, func(_ string, entry fs.DirEntry, err error) error {
 		if err == nil && entry.Type().IsRegular() {
@@ -126,21 +124,21 @@ func sizeOf(dir string) int64 {
 	return size
 }
 
-// tidying prunes once for each declaration that has been applied for a while.
-type tidying struct {
+// autoPruner prunes once per declaration, after it has been applied for Config.PruneSeconds.
+type autoPruner struct {
 	epoch, generation int64
 	since             time.Time
 	done              bool
 }
 
-func (t *tidying) after(ctx context.Context, h *Host, outcome string) {
+func (t *autoPruner) pruneIfDue(ctx context.Context, h *Host, outcome string) {
 	wait := time.Duration(h.cfg.PruneSeconds) * time.Second
 	if wait == 0 {
 		wait = defaultPruneAfter
 	}
-	s := h.remembered()
+	s := h.snapshotState()
 	if outcome != OutcomeApplied || s.Applied != s.Seen || s.Epoch != t.epoch || s.Applied != t.generation {
-		*t = tidying{epoch: s.Epoch, generation: s.Applied, since: time.Now()}
+		*t = autoPruner{epoch: s.Epoch, generation: s.Applied, since: time.Now()}
 	}
 	if t.done || wait < 0 || outcome != OutcomeApplied || time.Since(t.since) < wait {
 		return
@@ -148,9 +146,10 @@ func (t *tidying) after(ctx context.Context, h *Host, outcome string) {
 	t.done = true
 	out, err := h.Prune(ctx)
 	if err != nil {
-		h.log.Warn("what earlier declarations needed is not all removed", "error", err)
+		h.log.Warn("failed to prune some unused artifacts", "error", err)
 	}
 	if len(out.Images)+len(out.Versions)+len(out.Networks) > 0 {
-		h.log.Info("removed what only earlier declarations needed", "images", strings.Join(out.Images, " "), "versions", len(out.Versions), "networks", len(out.Networks), "bytes", out.Freed)
+		h.log.Info("pruned unused artifacts",
+			"images", strings.Join(out.Images, " "), "versions", len(out.Versions), "networks", len(out.Networks), "bytes", out.Freed)
 	}
 }

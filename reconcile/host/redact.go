@@ -30,7 +30,7 @@ type moduleSecrets struct {
 	replacer *strings.Replacer // nil after a value was added
 }
 
-func (r *redactor) add(resource string, value []byte) {
+func (r *redactor) addSecret(resource string, value []byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.byModule == nil {

@@ -17,7 +17,7 @@ func TestRedact(t *testing.T) {
 		"key":         {"-----BEGIN KEY-----\nAAAABBBBCCCCDDDDEEEEFF==\n-----END KEY-----", "AAAABBBBCCCCDDDDEEEEFF==", "[redacted]"},
 	} {
 		var r redactor
-		r.add("m/secret.s", []byte(c.secret))
+		r.addSecret("m/secret.s", []byte(c.secret))
 		if got := r.redact("m/c", c.text); got != c.want {
 			t.Errorf("%s: redact = %q, want %q", name, got, c.want)
 		}
@@ -33,7 +33,7 @@ func FuzzRedact(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, secret string) {
 		var r redactor
-		r.add("m/s", []byte(secret))
+		r.addSecret("m/s", []byte(secret))
 		if got := r.redact("m/c", secret); len(strings.TrimSpace(secret)) >= minRedacted && !strings.Contains(got, redacted) {
 			t.Errorf("redact(%q) = %q", secret, got)
 		}

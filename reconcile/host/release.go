@@ -36,12 +36,12 @@ func newRelease(manifest string, wanted []Wanted) *release {
 	return r
 }
 
-// find returns the zero value if r is nil or lacks the resource.
-func (r *release) find(id string) releasedResource {
+// findResource returns the zero value if r is nil or lacks the resource.
+func (r *release) findResource(id string) releasedResource {
 	if r != nil {
-		for _, one := range r.Resources {
-			if one.Resource.ID == id {
-				return one
+		for _, released := range r.Resources {
+			if released.Resource.ID == id {
+				return released
 			}
 		}
 	}
@@ -50,8 +50,8 @@ func (r *release) find(id string) releasedResource {
 
 // contains reports whether w is in the release unchanged.
 func (r *release) contains(w Wanted) bool {
-	one := r.find(w.ID)
-	return one.Spec != "" && one.Spec == w.Spec && one.Trigger == w.Trigger
+	released := r.findResource(w.ID)
+	return released.Spec != "" && released.Spec == w.Spec && released.Trigger == w.Trigger
 }
 
 // releaseStore holds each module's release, in one file per module. A stored release is never modified.
@@ -62,24 +62,24 @@ type releaseStore struct {
 	byModule map[string]*release
 }
 
-// openReleases loads the stored releases, or discards them unless they are current. A release that is
-// missing or damaged is inferred again from what runs.
+// openReleases loads the stored releases, or discards them unless they are current. A missing or damaged
+// release is later inferred from the machine's state.
 func openReleases(layout Layout, current bool) (*releaseStore, error) {
-	s := &releaseStore{dir: layout.state("releases"), byModule: map[string]*release{}}
+	s := &releaseStore{dir: layout.statePath("releases"), byModule: map[string]*release{}}
 	if !current {
 		return s, os.RemoveAll(s.dir)
 	}
 	entries, _ := os.ReadDir(s.dir)
 	for _, entry := range entries {
 		var r release
-		if module, ok := strings.CutSuffix(entry.Name(), ".json"); ok && files.ReadJSON(s.file(module), &r) == nil {
+		if module, ok := strings.CutSuffix(entry.Name(), ".json"); ok && files.ReadJSON(s.filePath(module), &r) == nil {
 			s.byModule[module] = &r
 		}
 	}
 	return s, nil
 }
 
-func (s *releaseStore) file(module string) string { return filepath.Join(s.dir, module+".json") }
+func (s *releaseStore) filePath(module string) string { return filepath.Join(s.dir, module+".json") }
 
 func (s *releaseStore) get(module string) *release {
 	s.mu.Lock()
@@ -93,15 +93,17 @@ func (s *releaseStore) all() map[string]*release {
 	return maps.Clone(s.byModule)
 }
 
-// find returns a resource as its module's release has it.
-func (s *releaseStore) find(id string) releasedResource { return s.get(moduleOf(id)).find(id) }
+// findResource returns a resource as its module's release has it.
+func (s *releaseStore) findResource(id string) releasedResource {
+	return s.get(moduleOf(id)).findResource(id)
+}
 
-// resources returns the resources of all releases.
-func (s *releaseStore) resources() []schema.Resource {
+// allResources returns the resources of all releases.
+func (s *releaseStore) allResources() []schema.Resource {
 	var all []schema.Resource
 	for _, r := range s.all() {
-		for _, one := range r.Resources {
-			all = append(all, one.Resource)
+		for _, released := range r.Resources {
+			all = append(all, released.Resource)
 		}
 	}
 	return all
@@ -117,22 +119,22 @@ func (s *releaseStore) set(module string, r *release) error {
 	if err := os.MkdirAll(s.dir, 0o700); err != nil {
 		return err
 	}
-	return files.WriteJSON(s.file(module), r)
+	return files.WriteJSON(s.filePath(module), r)
 }
 
-func (s *releaseStore) drop(module string) error {
+func (s *releaseStore) remove(module string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.byModule, module)
-	if err := os.Remove(s.file(module)); !errors.Is(err, fs.ErrNotExist) {
+	if err := os.Remove(s.filePath(module)); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil
 }
 
-// manifests returns the known manifest digest of each release. It omits modules with a held resource,
-// which run a mixture.
-func (s *releaseStore) manifests(held map[string]held) map[string]string {
+// manifestDigests returns the known manifest digest of each release. It omits modules with a blocked
+// definition, which run a mix of two versions.
+func (s *releaseStore) manifestDigests(held map[string]blockedDefinition) map[string]string {
 	digests := map[string]string{}
 	for module, r := range s.all() {
 		if r.Manifest != "" {
@@ -150,15 +152,15 @@ func moduleOf(id string) string {
 	return module
 }
 
-// ofModule returns the resources of one module.
-func ofModule(wanted []Wanted, module string) []Wanted {
-	var own []Wanted
+// filterByModule returns the resources of one module.
+func filterByModule(wanted []Wanted, module string) []Wanted {
+	var matching []Wanted
 	for _, w := range wanted {
 		if moduleOf(w.ID) == module {
-			own = append(own, w)
+			matching = append(matching, w)
 		}
 	}
-	return own
+	return matching
 }
 
 func findWanted(wanted []Wanted, id string) (Wanted, bool) {
@@ -169,5 +171,5 @@ func findWanted(wanted []Wanted, id string) (Wanted, bool) {
 	return wanted[at], true
 }
 
-// isProgram reports whether resources of a type run.
+// isProgram reports whether a resource type is a container or a service.
 func isProgram(kind string) bool { return kind == schema.TypeContainer || kind == schema.TypeService }

@@ -21,18 +21,18 @@ import (
 // release: an older host installed it, the state was lost, or only part of it ever worked.
 func (u *moduleUpdate) needsInferredRelease() bool {
 	return u.release == nil && len(u.resources) > 0 && slices.ContainsFunc(u.steps, func(step Step) bool {
-		_, setAside := u.sight.previous[step.ID]
+		_, setAside := u.snapshot.previous[step.ID]
 		stops := step.Action == Replace || step.Action == Restart || step.Action == Remove
-		return setAside || stops && isProgram(step.Type) && u.inPlace(step.ID)
+		return setAside || stops && isProgram(step.Type) && u.hasWorkingVersion(step.ID)
 	})
 }
 
 // inferRelease describes the working resources of the module as they are on the machine.
 func (u *moduleUpdate) inferRelease() *release {
-	_, earlier, _ := u.told()
-	before := ofModule(u.want(earlier.Resources), u.module)
+	_, earlier, _ := u.lastTwoDeclarations()
+	before := filterByModule(u.resolveResources(earlier.Resources), u.module)
 	var found []Wanted
-	for _, id := range slices.Sorted(maps.Keys(u.sight.observed.Items)) {
+	for _, id := range slices.Sorted(maps.Keys(u.snapshot.observed.Items)) {
 		if moduleOf(id) != u.module {
 			continue
 		}
@@ -52,8 +52,8 @@ func (u *moduleUpdate) inferRelease() *release {
 // inferResource prefers a known definition that matches. A container without one has no image, so
 // it can be restored but not recreated.
 func (u *moduleUpdate) inferResource(id string, known []Wanted) (Wanted, bool) {
-	item, record := u.sight.observed.Items[id], u.owned.get(id)
-	if c, ok := u.sight.previous[id]; ok {
+	item, record := u.snapshot.observed.Items[id], u.owned.get(id)
+	if c, ok := u.snapshot.previous[id]; ok {
 		item.Spec, item.Unproven = c.Labels[engine.LabelSpec], false
 	}
 	if !item.Made || item.Spec == "" || item.Unproven {
@@ -62,7 +62,7 @@ func (u *moduleUpdate) inferResource(id string, known []Wanted) (Wanted, bool) {
 	w := Wanted{Resource: schema.Resource{ID: id, Type: item.Type}, Spec: item.Spec, Trigger: item.Trigger}
 	version, _ := os.Readlink(record.Path)
 	for _, k := range known {
-		if k.ID == id && (k.Spec == item.Spec || k.Type == schema.TypeArchive && versionName(record.Path, k.Resource) == version) {
+		if k.ID == id && (k.Spec == item.Spec || k.Type == schema.TypeArchive && versionDirName(record.Path, k.Resource) == version) {
 			k.Trigger = item.Trigger
 			return k, true
 		}
@@ -71,7 +71,7 @@ func (u *moduleUpdate) inferResource(id string, known []Wanted) (Wanted, bool) {
 	ok := item.Type == schema.TypeContainer
 	switch item.Type {
 	case schema.TypeService:
-		ok = describeService(&w.Resource, u.sight.services[id].Program)
+		ok = describeService(&w.Resource, u.snapshot.services[id].Program)
 	case schema.TypeArchive:
 		ok = describeArchive(&w.Resource, version)
 	case schema.TypeFile:
@@ -92,7 +92,7 @@ func describeService(r *schema.Resource, p services.Program) bool {
 	return p.Exec != ""
 }
 
-// describeArchive reverses versionName. The shortened digest is enough to find the unpacked version.
+// describeArchive reverses versionDirName. The shortened digest is enough to find the unpacked version.
 func describeArchive(r *schema.Resource, version string) bool {
 	digest, strip, ok := strings.Cut(strings.TrimPrefix(filepath.Ext(version), "."), "-")
 	r.Digest = "sha256:" + digest

@@ -11,9 +11,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// A pass that found everything as it was is no reason for a report: the next is sent when its
-// time has come. What a pass or a look finds changed is told at once.
-func TestOnlyWhatHasChangedIsToldBetweenReports(t *testing.T) {
+// A change triggers a report immediately. A pass that changes nothing leaves reporting to the timer.
+func TestOnlyChangesTriggerReports(t *testing.T) {
 	t.Parallel()
 	public, key, err := ed25519.GenerateKey(nil)
 	if err != nil {
@@ -25,10 +24,10 @@ func TestOnlyWhatHasChangedIsToldBetweenReports(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer h.Close()
-	body := oneFile(t, key, 1)
-	told := func() bool {
+	body := singleFileDeclaration(t, key, 1)
+	reportRequested := func() bool {
 		select {
-		case <-h.tell:
+		case <-h.reportDue:
 			return true
 		default:
 			return false
@@ -37,28 +36,28 @@ func TestOnlyWhatHasChangedIsToldBetweenReports(t *testing.T) {
 	converge := func() {
 		t.Helper()
 		if outcome, cause, err := h.Converge(t.Context()); err != nil || outcome != OutcomeApplied {
-			t.Fatal(outcome, cause, err)
+			t.Fatalf("Converge = %s (%s), %v; want applied", outcome, cause, err)
 		}
 	}
-	if err := h.Accept("declaration.json", body); err != nil || !told() {
-		t.Fatalf("a declaration was accepted (%v) and not told", err)
+	if err := h.Accept("declaration.json", body); err != nil || !reportRequested() {
+		t.Fatalf("Accept = %v; want it to succeed and trigger a report", err)
 	}
-	if converge(); !told() {
-		t.Error("the first pass was not told")
+	if converge(); !reportRequested() {
+		t.Error("the first pass did not trigger a report")
 	}
-	if converge(); told() {
-		t.Error("a pass that changed nothing was told")
+	if converge(); reportRequested() {
+		t.Error("a pass without changes triggered a report")
 	}
 	if err := os.Remove(root + "/etc/mesh/m/f"); err != nil {
 		t.Fatal(err)
 	}
-	if h.Look(t.Context()); !told() {
-		t.Error("a file that is gone was not told")
+	if h.Look(t.Context()); !reportRequested() {
+		t.Error("a deleted file did not trigger a report")
 	}
 }
 
-// After a restore a node is told generations whose numbers it has applied before.
-func TestWhatWasAppliedInAnEarlierEpochIsNotSaidOfTheNext(t *testing.T) {
+// After the controller is restored from a backup, generation numbers repeat in a new epoch.
+func TestNewEpochResetsAppliedGeneration(t *testing.T) {
 	t.Parallel()
 	public, key, err := ed25519.GenerateKey(nil)
 	if err != nil {
@@ -70,20 +69,20 @@ func TestWhatWasAppliedInAnEarlierEpochIsNotSaidOfTheNext(t *testing.T) {
 	}
 	defer h.Close()
 	for epoch := range int64(2) {
-		if err := h.Accept("declaration.json", oneFile(t, key, epoch+1)); err != nil {
+		if err := h.Accept("declaration.json", singleFileDeclaration(t, key, epoch+1)); err != nil {
 			t.Fatal(err)
 		}
-		if s := h.remembered(); s.Epoch != epoch+1 || s.Seen != 1 || s.Applied != 0 {
-			t.Errorf("told generation 1 of epoch %d, it says: applied %d, seen %d, of epoch %d", epoch+1, s.Applied, s.Seen, s.Epoch)
+		if s := h.snapshotState(); s.Epoch != epoch+1 || s.Seen != 1 || s.Applied != 0 {
+			t.Errorf("applied, seen, epoch = %d, %d, %d; want 0, 1, %d", s.Applied, s.Seen, s.Epoch, epoch+1)
 		}
-		if outcome, cause, err := h.Converge(t.Context()); err != nil || outcome != OutcomeApplied || h.remembered().Applied != 1 {
-			t.Fatal(outcome, cause, err, h.remembered().Applied)
+		if outcome, cause, err := h.Converge(t.Context()); err != nil || outcome != OutcomeApplied || h.snapshotState().Applied != 1 {
+			t.Fatalf("Converge = %s (%s), %v, generation %d; want generation 1 applied", outcome, cause, err, h.snapshotState().Applied)
 		}
 	}
 }
 
-// oneFile is the first generation of an epoch, signed: a node with one file.
-func oneFile(t *testing.T, key ed25519.PrivateKey, epoch int64) []byte {
+// singleFileDeclaration returns a signed declaration of one file, as generation 1 of an epoch.
+func singleFileDeclaration(t *testing.T, key ed25519.PrivateKey, epoch int64) []byte {
 	t.Helper()
 	content := "as declared"
 	d := schema.Declaration{

@@ -17,25 +17,25 @@ type rollback struct {
 
 // rollbacksOf returns the rollbacks that apply to a declaration, by module.
 func (h *Host) rollbacksOf(d schema.Declaration) map[string]rollback {
-	s := h.remembered()
+	s := h.snapshotState()
 	maps.DeleteFunc(s.RolledBack, func(module string, _ rollback) bool { return !s.isCurrent(d) || h.releases.get(module) == nil })
 	return s.RolledBack
 }
 
-// effective returns what should be on the machine: the declared resources, with those of each rolled-back
-// module replaced by its release.
-func (h *Host) effective(d schema.Declaration, rollbacks map[string]rollback) ([]Wanted, paths) {
+// desiredResources returns the declared resources, with those of each rolled-back module replaced by its
+// release.
+func (h *Host) desiredResources(d schema.Declaration, rollbacks map[string]rollback) ([]Wanted, pathResolver) {
 	resources := d.Resources
 	for _, module := range slices.Sorted(maps.Keys(rollbacks)) {
 		resources = withRelease(resources, module, h.releases.get(module))
 	}
-	wanted := h.want(resources)
+	wanted := h.resolveResources(resources)
 	for i, w := range wanted {
-		if _, back := rollbacks[moduleOf(w.ID)]; back && isProgram(w.Type) {
-			wanted[i].Spec = h.releases.find(w.ID).Spec // an env-file may have changed since
+		if _, rolledBack := rollbacks[moduleOf(w.ID)]; rolledBack && isProgram(w.Type) {
+			wanted[i].Spec = h.releases.findResource(w.ID).Spec // an env-file may have changed since
 		}
 	}
-	return wanted, newPaths(h.layout, resources)
+	return wanted, newPathResolver(h.layout, resources)
 }
 
 // withRelease replaces a module's resources by those of a release. Secret files keep their declared
@@ -46,19 +46,19 @@ func withRelease(declared []schema.Resource, module string, r *release) []schema
 	}
 	var resources []schema.Resource
 	taken := map[string]bool{}
-	for _, one := range declared {
-		if moduleOf(one.ID) == module && !isSecretFile(one) {
+	for _, resource := range declared {
+		if moduleOf(resource.ID) == module && !isSecretFile(resource) {
 			continue
 		}
-		if before := r.find(one.ID).Resource; before.Type == schema.TypeFile {
-			one.Path, one.Mode, one.Owner = before.Path, before.Mode, before.Owner
+		if before := r.findResource(resource.ID).Resource; before.Type == schema.TypeFile {
+			resource.Path, resource.Mode, resource.Owner = before.Path, before.Mode, before.Owner
 		}
-		resources = append(resources, one)
-		taken[one.ID], taken[one.Path] = true, one.Path != ""
+		resources = append(resources, resource)
+		taken[resource.ID], taken[resource.Path] = true, resource.Path != ""
 	}
-	for _, one := range r.Resources {
-		if !isSecretFile(one.Resource) && !taken[one.Resource.ID] && !taken[one.Resource.Path] {
-			resources = append(resources, one.Resource)
+	for _, released := range r.Resources {
+		if !isSecretFile(released.Resource) && !taken[released.Resource.ID] && !taken[released.Resource.Path] {
+			resources = append(resources, released.Resource)
 		}
 	}
 	return resources
@@ -69,54 +69,54 @@ func withRelease(declared []schema.Resource, module string, r *release) []schema
 func (u *moduleUpdate) rollBack(ctx context.Context, reason rollback) {
 	if u.touched {
 		u.log.Warn("rolling back", "module", u.module, "resource", reason.Resource)
-		u.remember(func(s *state) {
+		u.updateState(func(s *state) {
 			if s.isCurrent(u.declaration) {
 				s.RolledBack[u.module] = reason
 			}
 		})
-		u.at(PointRollingBack)
+		u.callFaultHook(PointRollingBack)
 	}
-	failures := u.restore(ctx, reason)
+	failures := u.restoreRelease(ctx, reason)
 	if u.touched {
-		u.at(PointRolledBack)
+		u.callFaultHook(PointRolledBack)
 		u.reportRollback(reason, failures)
 		return
 	}
 	for id, f := range failures {
-		u.fail(id, f)
+		u.recordFailure(id, f)
 	}
 	for _, w := range u.resources {
 		if !u.release.contains(w) && !isSecretFile(w.Resource) {
-			u.fail(w.ID, failure{cause: "waits for " + reason.Resource + ", which failed", notice: true})
+			u.recordFailure(w.ID, failure{cause: "waits for " + reason.Resource + ", which failed", secondary: true})
 		}
 	}
 }
 
-// restore runs a pass of this module alone towards its release, and returns that pass's failures.
-func (u *moduleUpdate) restore(ctx context.Context, reason rollback) map[string]failure {
-	p, err := u.prepareWith(ctx, u.declaration, map[string]rollback{u.module: reason})
+// restoreRelease runs a pass of this module alone towards its release, and returns that pass's failures.
+func (u *moduleUpdate) restoreRelease(ctx context.Context, reason rollback) map[string]failure {
+	p, err := u.planPassWithRollbacks(ctx, u.declaration, map[string]rollback{u.module: reason})
 	if err != nil {
 		return map[string]failure{reason.Resource: {cause: err.Error()}}
 	}
-	p.restrictTo(u.module)
-	p.execute(ctx, u.current, []string{u.module})
+	p.restrictToModule(u.module)
+	p.updateModules(ctx, u.current, []string{u.module})
 	return p.failures
 }
 
 // reportRollback replaces the module's failures by the reason for the rollback and the failures of restoring.
 func (u *moduleUpdate) reportRollback(reason rollback, restoring map[string]failure) {
 	failures := map[string]failure{}
-	for _, w := range ofModule(u.want(u.declaration.Resources), u.module) {
+	for _, w := range filterByModule(u.resolveResources(u.declaration.Resources), u.module) {
 		if !u.release.contains(w) && !isSecretFile(w.Resource) {
-			failures[w.ID] = failure{cause: reason.Resource + " failed", back: true, notice: true}
+			failures[w.ID] = failure{cause: reason.Resource + " failed", rolledBack: true, secondary: true}
 		}
 	}
-	failures[reason.Resource] = failure{cause: reason.Cause, back: true}
+	failures[reason.Resource] = failure{cause: reason.Cause, rolledBack: true}
 	for id, f := range restoring {
 		if moduleOf(id) != u.module {
 			continue
 		}
-		f.cause, f.notice = "the previous release also fails: "+f.cause, id != reason.Resource
+		f.cause, f.secondary = "the previous release also fails: "+f.cause, id != reason.Resource
 		if id == reason.Resource {
 			f.cause = reason.Cause + "\n" + f.cause
 		}

@@ -10,20 +10,20 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// completed reports whether this definition of a run-once container has exited with 0. The record
+// hasCompletedRun reports whether this definition of a run-once container has exited with 0. The record
 // outlives the container, which a rollback or `docker container prune` may remove.
-func (h *Host) completed(w Wanted) bool {
-	return w.RunOnce && w.Spec != "" && (h.releases.find(w.ID).Spec == w.Spec || h.remembered().Completed[w.ID] == w.Spec)
+func (h *Host) hasCompletedRun(w Wanted) bool {
+	return w.RunOnce && w.Spec != "" && (h.releases.findResource(w.ID).Spec == w.Spec || h.snapshotState().Completed[w.ID] == w.Spec)
 }
 
 // observeRunOnce adjusts an observed item so that a completed run is never repeated, and a failed one is
 // repeated once per generation.
-func (h *Host) observeRunOnce(w Wanted, s sight) Item {
-	item, c, state := s.observed.Items[w.ID], s.containers[w.ID], h.remembered()
+func (h *Host) observeRunOnce(w Wanted, s machineSnapshot) Item {
+	item, c, state := s.observed.Items[w.ID], s.containers[w.ID], h.snapshotState()
 	ofThisGeneration := c.Labels[engine.LabelGeneration] == strconv.FormatInt(state.Seen, 10) &&
 		c.Labels[engine.LabelEpoch] == strconv.FormatInt(state.Epoch, 10)
 	switch {
-	case h.completed(w):
+	case h.hasCompletedRun(w):
 		return Item{Type: schema.TypeContainer, Spec: w.Spec, Made: true, Ended: true}
 	case item.Spec != w.Spec:
 	case item.Ended && c.ExitCode != 0 && !ofThisGeneration && !state.FailedRuns[w.ID]:
@@ -43,13 +43,13 @@ func (u *moduleUpdate) awaitCompletion(ctx context.Context, w Wanted, id string)
 		switch {
 		case err != nil:
 			return err
-		case !ended(c) && c.Status != "dead":
+		case !hasFinished(c) && c.Status != "dead":
 		case c.ExitCode == 0:
-			u.remember(func(s *state) { s.Completed[w.ID] = w.Spec })
+			u.updateState(func(s *state) { s.Completed[w.ID] = w.Spec })
 			return nil
 		case !time.Now().Before(retryUntil) || u.reason.Load() != nil:
-			u.remember(func(s *state) { s.FailedRuns[w.ID] = s.isCurrent(u.declaration) })
-			return fmt.Errorf("it ended with exit code %d", c.ExitCode)
+			u.updateState(func(s *state) { s.FailedRuns[w.ID] = s.isCurrent(u.declaration) })
+			return fmt.Errorf("exited with code %d", c.ExitCode)
 		case time.Since(c.Finished) >= backoff:
 			u.log.Info("repeating a failed run, because its login may not exist yet", "resource", w.ID, "code", c.ExitCode)
 			backoff = min(2*backoff, 15*time.Second)
@@ -60,16 +60,16 @@ func (u *moduleUpdate) awaitCompletion(ctx context.Context, w Wanted, id string)
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-time.After(sampleEvery):
+		case <-time.After(sampleInterval):
 		}
 	}
 }
 
-// forgetCompleted drops the module's completion records once its release has them, or it is unassigned.
-func (u *moduleUpdate) forgetCompleted() {
-	for id, spec := range u.remembered().Completed {
+// clearCompletedRuns drops the module's completion records once its release has them, or it is unassigned.
+func (u *moduleUpdate) clearCompletedRuns() {
+	for id, spec := range u.snapshotState().Completed {
 		if w, declared := findWanted(u.resources, id); moduleOf(id) == u.module && (!declared || w.Spec == spec) {
-			u.remember(func(s *state) { delete(s.Completed, id) })
+			u.updateState(func(s *state) { delete(s.Completed, id) })
 		}
 	}
 }

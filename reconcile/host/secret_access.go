@@ -17,8 +17,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 )
 
-// isShareable reports whether w is a secret file whose readers the module left to the host.
-func isShareable(w Wanted) bool {
+// isShareableSecret reports whether w is a private secret file without a declared owner, so that the host
+// decides who may read it.
+func isShareableSecret(w Wanted) bool {
 	mode, err := files.ParseMode(w.Mode, defaultFileMode(w.Resource))
 	return isSecretFile(w.Resource) && w.Owner == "" && err == nil && mode&0o077 == 0
 }
@@ -27,7 +28,7 @@ func isShareable(w Wanted) bool {
 func (u *moduleUpdate) shareSecretFiles(ctx context.Context, containers []engine.Container) error {
 	for _, w := range u.resources {
 		record := u.owned.get(w.ID)
-		if !isShareable(w) || record.Spec != w.Spec || record.Path == "" {
+		if !isShareableSecret(w) || record.Spec != w.Spec || record.Path == "" {
 			continue
 		}
 		readers, err := u.readersOf(ctx, record.Path, containers)
@@ -52,7 +53,7 @@ func (u *moduleUpdate) shareSecretFiles(ctx context.Context, containers []engine
 func (h *Host) readersOf(ctx context.Context, file string, containers []engine.Container) ([]int, error) {
 	var uids []int
 	for _, c := range containers {
-		if slices.ContainsFunc(c.Mounts, func(m engine.Mount) bool { return m.Source != "" && within(file, m.Source) }) {
+		if slices.ContainsFunc(c.Mounts, func(m engine.Mount) bool { return m.Source != "" && isWithinDir(file, m.Source) }) {
 			user, err := h.lookupUser(ctx, c, c.User)
 			if err != nil {
 				return nil, err
@@ -67,7 +68,7 @@ func (h *Host) readersOf(ctx context.Context, file string, containers []engine.C
 	return uids, nil
 }
 
-// lookupUser resolves a user in a container. Every pass asks, so the result is cached per definition.
+// lookupUser resolves a user in a container. Every pass calls it, so the result is cached per definition.
 func (h *Host) lookupUser(ctx context.Context, c engine.Container, user string) (files.Owner, error) {
 	key := c.Labels[engine.LabelSpec] + " " + user
 	if cached, ok := h.users.Load(key); ok {
@@ -81,8 +82,8 @@ func (h *Host) lookupUser(ctx context.Context, c engine.Container, user string) 
 	return owner, err
 }
 
-// writeShared replaces a secret file atomically, so that its readers never lose access.
-func writeShared(name string, content []byte, mode fs.FileMode, readers []int) error {
+// writeSharedSecret replaces a secret file atomically, so that its readers never lose access.
+func writeSharedSecret(name string, content []byte, mode fs.FileMode, readers []int) error {
 	next := filepath.Join(filepath.Dir(name), "."+filepath.Base(name)+".mesh-new")
 	defer os.Remove(next)
 	if err := files.Write(next, content, mode, files.KeepOwner); err != nil {

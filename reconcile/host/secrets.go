@@ -33,13 +33,13 @@ func (h *Host) unseal(resource string, sealed schema.Sealed) ([]byte, error) {
 	}
 	value, err := pki.Open(h.identity.Sealing, sealed)
 	if err == nil {
-		h.secrets.add(resource, value)
+		h.secrets.addSecret(resource, value)
 	}
 	return value, err
 }
 
-// content returns the contents of a file resource.
-func (h *Host) content(r schema.Resource) ([]byte, error) {
+// fileContent returns the contents of a file resource.
+func (h *Host) fileContent(r schema.Resource) ([]byte, error) {
 	switch {
 	case r.Sealed != nil:
 		return h.unseal(r.ID, *r.Sealed)
@@ -62,8 +62,8 @@ func (h *Host) unsealAll(r schema.Resource) (map[string][]byte, error) {
 	return values, nil
 }
 
-// expand resolves the secret references in an env value or a file's content.
-func (w Wanted) expand(template string) (string, error) {
+// expandSecrets resolves the secret references in an env value or a file's content.
+func (w Wanted) expandSecrets(template string) (string, error) {
 	if len(w.Secrets) == 0 {
 		return template, nil
 	}
@@ -92,7 +92,7 @@ func withConnectionURL(file schema.Resource, content []byte, all []schema.Resour
 		return content
 	}
 	if slices.ContainsFunc(all, func(r schema.Resource) bool {
-		return refers(r.RestartOn, r.ID, file.ID) || slices.Contains(r.EnvFiles, file.Path)
+		return containsResourceID(r.RestartOn, r.ID, file.ID) || slices.Contains(r.EnvFiles, file.Path)
 	}) {
 		return content
 	}
@@ -103,15 +103,15 @@ func withConnectionURL(file schema.Resource, content []byte, all []schema.Resour
 	return content
 }
 
-// learnSecrets unseals every stored value once, so that output is redacted before the first pass.
-func (h *Host) learnSecrets() {
-	current, previous, _ := h.told()
-	resources := append(h.releases.resources(), previous.Resources...)
+// primeRedactor unseals every stored value once, so that output is redacted before the first pass.
+func (h *Host) primeRedactor() {
+	current, previous, _ := h.lastTwoDeclarations()
+	resources := append(h.releases.allResources(), previous.Resources...)
 	if current != nil {
 		resources = append(resources, current.Resources...)
 	}
 	for _, r := range resources {
-		_, _ = h.content(r) // a pass reports the errors
+		_, _ = h.fileContent(r) // a pass reports the errors
 		_, _ = h.unsealAll(r)
 	}
 }

@@ -16,34 +16,34 @@ import (
 func TestSecretsReachEnvAndFilesAndNothingElse(t *testing.T) {
 	onEachEngine(t, func(t *testing.T, n *node) {
 		n.useImage(object{"User": "web"})
-		c := n.app("m/c", "require", "/run/secrets/key", "good")
+		c := n.appContainer("m/c", "require", "/run/secrets/key", "good")
 		c.ReadOnly = true
 		c.Env = map[string]string{"V": "${secret.key} $${literal} ${provision.db.url}"}
 		c.Files = []schema.ContainerFile{
-			{Target: "/run/secrets/key", Content: text("${secret.key}")},
+			{Target: "/run/secrets/key", Content: stringPtr("${secret.key}")},
 			{Target: "/etc/plain", Data: []byte("${secret.key}\xff")},
-			{Target: "/etc/others", Content: text("${provision.db.password}"), Owner: "1001"},
+			{Target: "/etc/others", Content: stringPtr("${provision.db.password}"), Owner: "1001"},
 		}
 		c.Secrets = map[string]schema.Sealed{
-			"secret.key":   *n.seal("m", "secret.key", "good-canary-${1}"),
-			"provision.db": *n.seal("m", "credential.db", `{"host":"db","port":1,"user":"u","password":"canary/db","database":"d"}`),
+			"secret.key":   *n.sealSecret("m", "secret.key", "good-canary-${1}"),
+			"provision.db": *n.sealSecret("m", "credential.db", `{"host":"db","port":1,"user":"u","password":"canary/db","database":"d"}`),
 		}
 		n.mustApply(c)
-		equal(t, "env", n.exec("m/c", "env", "V"), "good-canary-${1} ${literal} db://u:canary%2Fdb@db:1/d")
-		equal(t, "files", n.exec("m/c", "cat", "/etc/plain", "/etc/others"), "${secret.key}\xffopen /etc/others: permission denied\n")
+		equal(t, "env", n.execApp("m/c", "env", "V"), "good-canary-${1} ${literal} db://u:canary%2Fdb@db:1/d")
+		equal(t, "files", n.execApp("m/c", "cat", "/etc/plain", "/etc/others"), "${secret.key}\xffopen /etc/others: permission denied\n")
 
-		c.Secrets["secret.key"] = *n.seal("m", "secret.key", "good-canary-2")
+		c.Secrets["secret.key"] = *n.sealSecret("m", "secret.key", "good-canary-2")
 		n.mustApply(c)
-		c.Secrets["secret.key"] = *n.seal("m", "secret.key", "broken-canary")
+		c.Secrets["secret.key"] = *n.sealSecret("m", "secret.key", "broken-canary")
 		n.applyExpecting(host.OutcomeRolledBack, "bad configuration: [redacted]", c)
-		equal(t, "the file after the rollback", n.exec("m/c", "cat", "/run/secrets/key"), "good-canary-2")
-		if report := encode(t, n.host.Look(t.Context())); bytes.Contains(report, []byte("canary")) {
+		equal(t, "the file after the rollback", n.execApp("m/c", "cat", "/run/secrets/key"), "good-canary-2")
+		if report := encodeJSON(t, n.host.Look(t.Context())); bytes.Contains(report, []byte("canary")) {
 			t.Errorf("the report contains a secret: %s", report)
 		}
 		equal(t, "state files with a secret", filesContaining(t, n.layout.State, "canary"), nil)
 		equal(t, "files with the failed version's secret", filesContaining(t, n.root, "broken-canary"), nil)
 
-		c.Secrets["secret.key"] = *n.seal("other", "secret.key", "good")
+		c.Secrets["secret.key"] = *n.sealSecret("other", "secret.key", "good")
 		n.applyExpecting(host.OutcomeFailed, `sealed for module "other"`, c)
 		n.mustApply()
 		equal(t, "files with a secret after unassignment", filesContaining(t, n.root, "canary"), nil)
@@ -63,13 +63,13 @@ func filesContaining(t *testing.T, dir, text string) (names []string) {
 func TestSecretFileIsReadableOnlyByTheUsersThatMountIt(t *testing.T) {
 	onEachEngine(t, func(t *testing.T, n *node) {
 		n.useImage(object{"User": "web"})
-		secret := schema.Resource{ID: "m/secret.s", Type: schema.TypeFile, Path: "/etc/mesh/m/s", Mode: "0400", Sealed: n.seal("m", "s", "value 1")}
-		a := n.app("m/a", "require", "/run/secrets/s", "value")
+		secret := schema.Resource{ID: "m/secret.s", Type: schema.TypeFile, Path: "/etc/mesh/m/s", Mode: "0400", Sealed: n.sealSecret("m", "s", "value 1")}
+		a := n.appContainer("m/a", "require", "/run/secrets/s", "value")
 		a.Mounts, a.After = []schema.Mount{{Source: "/etc/mesh/m", Target: "/run/secrets", ReadOnly: true}}, []string{secret.ID}
 		b := a
 		b.ID, b.User = "m/b", "1001"
 		readers := func() (uids []uint32) {
-			dir, err := os.Open(n.path("/etc/mesh/m")) // the test's own directory is closed to other users
+			dir, err := os.Open(n.localPath("/etc/mesh/m")) // the test's own directory is closed to other users
 			check(t, err)
 			defer dir.Close()
 			for _, uid := range []uint32{1000, 1001, 1002} {
@@ -82,13 +82,13 @@ func TestSecretFileIsReadableOnlyByTheUsersThatMountIt(t *testing.T) {
 			return uids
 		}
 		n.mustApply(secret, a, b)
-		started := n.container("m/b").Started
-		secret.Sealed = n.seal("m", "s", "value 2")
+		started := n.inspectContainer("m/b").Started
+		secret.Sealed = n.sealSecret("m", "s", "value 2")
 		n.mustApply(secret, a, b)
-		equal(t, "rotated value", n.exec("m/b", "cat", "/run/secrets/s"), "value 2")
-		equal(t, "start time", n.container("m/b").Started, started)
+		equal(t, "rotated value", n.execApp("m/b", "cat", "/run/secrets/s"), "value 2")
+		equal(t, "start time", n.inspectContainer("m/b").Started, started)
 		equal(t, "readers", readers(), []uint32{1000, 1001})
-		equal(t, "drift", n.phase(secret.ID).Drift, "")
+		equal(t, "drift", n.resourceStatus(secret.ID).Drift, "")
 		n.mustApply(secret, b)
 		equal(t, "readers after one left", readers(), []uint32{1001})
 	})

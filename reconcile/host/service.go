@@ -12,18 +12,18 @@ import (
 
 // switchService starts a service in place of the one with its id, and starts watching it.
 func (u *moduleUpdate) switchService(step Step, w Wanted) error {
-	u.doubt(w, step)
+	u.markHealthPending(w, step)
 	// The supervisor may have restarted a service that was down when it was observed.
-	before, now := u.sight.services[w.ID], u.supervisor.Status()[w.ID]
+	before, now := u.snapshot.services[w.ID], u.supervisor.Status()[w.ID]
 	if step.Action != Start || !before.Running && !before.Ended && !now.Running {
-		if err := u.supervisor.Start(w.ID, w.Spec, w.Trigger, u.program(w.Resource), nil); err != nil {
+		if err := u.supervisor.Start(w.ID, w.Spec, w.Trigger, u.serviceProgram(w.Resource), nil); err != nil {
 			return err
 		}
-		u.at(PointService)
+		u.callFaultHook(PointService)
 	}
-	look := func() (vital, error) { return u.serviceVital(w.ID) }
-	u.watch(u.active, w, func() error {
-		if err := u.awaitHealth(w, u.paths.health(w, engine.Container{}), "", look); err != nil {
+	inspect := func() (runState, error) { return u.inspectServiceState(w.ID) }
+	u.checkInBackground(u.active, w, func() error {
+		if err := u.awaitHealth(w, u.paths.healthCheckFor(w, engine.Container{}), "", inspect); err != nil {
 			return err
 		}
 		return u.supervisor.Proved(w.ID) // drops a fallback that an older host recorded
@@ -31,38 +31,38 @@ func (u *moduleUpdate) switchService(step Step, w Wanted) error {
 	return nil
 }
 
-// A service finds programs where a login would.
+// servicePath gives services the same PATH as a login shell.
 const servicePath = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
-func (p *pass) program(r schema.Resource) services.Program {
+func (p *pass) serviceProgram(r schema.Resource) services.Program {
 	program := services.Program{
-		Exec: p.paths.real(r.Exec), User: r.User, Restart: r.Restart, Directory: p.paths.real(r.Directory),
+		Exec: p.paths.resolvePath(r.Exec), User: r.User, Restart: r.Restart, Directory: p.paths.resolvePath(r.Directory),
 		StopSignal: r.StopSignal, StopTimeout: r.StopTimeout, Env: []string{servicePath},
 	}
 	if program.Directory == "" {
 		program.Directory = "/"
 	}
-	for _, word := range r.Args {
-		program.Args = append(program.Args, p.paths.argument(word))
+	for _, arg := range r.Args {
+		program.Args = append(program.Args, p.paths.resolveArgument(arg))
 	}
 	for _, key := range slices.Sorted(maps.Keys(r.Env)) {
-		program.Env = append(program.Env, key+"="+p.paths.argument(r.Env[key]))
+		program.Env = append(program.Env, key+"="+p.paths.resolveArgument(r.Env[key]))
 	}
 	return program
 }
 
-func (h *Host) serviceVital(id string) (vital, error) {
+func (h *Host) inspectServiceState(id string) (runState, error) {
 	s, ok := h.supervisor.Status()[id]
 	if !ok {
-		return vital{}, errors.New("it was removed meanwhile")
+		return runState{}, errors.New("service was removed during its health check")
 	}
-	return serviceVital(s), nil
+	return serviceRunState(s), nil
 }
 
-func serviceVital(s services.Status) vital {
-	v := vital{running: s.Running, ended: s.Ended, exit: s.LastExit, restarts: s.Restarts}
+func serviceRunState(s services.Status) runState {
+	v := runState{running: s.Running, ended: s.Ended, exitCode: s.LastExit, restarts: s.Restarts}
 	if s.Err != nil {
-		v.problem = s.Err.Error()
+		v.startError = s.Err.Error()
 	}
 	return v
 }

@@ -13,33 +13,32 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Whatever happens between a host and its broker, what runs is left alone, and what was pushed
-// arrives in the end.
-func TestSoakLossesRestartNothing(t *testing.T) {
+// Broker failures must not restart workloads, and every push must eventually be applied.
+func TestSoakBrokerFailuresRestartNothing(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	broker := testenv.NewPrivateBroker(t)
-	way := testenv.StartRelay(t, "127.0.0.1:0", broker.Host)
-	c := n.join(broker.BrokerInfo)
-	n.config.Broker.URL = strings.Replace(n.config.Broker.URL, broker.Host, way.Address, 1)
+	relay := testenv.StartRelay(t, "127.0.0.1:0", broker.Host)
+	c := n.connectToBroker(broker.BrokerInfo)
+	n.config.Broker.URL = strings.Replace(n.config.Broker.URL, broker.Host, relay.Address, 1)
 	resources, _ := n.twoVersions("")
-	c.push(n.declaration(resources...))
-	stop := n.run()
+	c.push(n.nextDeclaration(resources...))
+	stop := n.runHost()
 	defer func() { stop() }()
-	eventually(t, "it is applied", func() bool { return c.last().Applied == 1 })
-	container, service := n.container("m/web"), processID(t, n.root+"/srv/tree/app")
+	eventually(t, "generation 1 is applied", func() bool { return c.lastReport().Applied == 1 })
+	container, service := n.inspectContainer("m/web"), findProcessID(t, n.root+"/srv/tree/app")
 
-	restart := func() { stop(); stop = n.run() }
-	losses := []struct {
-		name string
-		lose func()
+	restart := func() { stop(); stop = n.runHost() }
+	faults := []struct {
+		name   string
+		inject func()
 	}{
-		{"the way to the broker breaks", func() { way.Cut(); way.Mend() }},
-		{"the host is started while the broker is away", testenv.Scale(
-			func() { way.Cut(); restart(); way.Mend() }, // saves a start of the broker
+		{"the connection drops", func() { relay.Cut(); relay.Mend() }},
+		{"the host starts while the broker is unreachable", testenv.Scale(
+			func() { relay.Cut(); restart(); relay.Mend() }, // faster than restarting the broker
 			func() { broker.Kill(); restart(); broker.Start(t) },
 		)},
-		{"the broker loses everything", func() {
+		{"the broker loses its data", func() {
 			broker.Kill()
 			broker.Lose(t)
 			broker.Start(t)
@@ -50,35 +49,35 @@ func TestSoakLossesRestartNothing(t *testing.T) {
 		}},
 	}
 	seed := testenv.SoakSeed(t)
-	chance := rand.New(rand.NewPCG(seed, seed))
-	order := chance.Perm(len(losses))
-	soaking := testenv.Soaking(t, len(losses))
+	random := rand.New(rand.NewPCG(seed, seed))
+	order := random.Perm(len(faults))
+	soaking := testenv.Soaking(t, len(faults))
 	for round := 0; soaking(round) && !t.Failed(); round++ {
-		at := chance.IntN(len(losses))
+		at := random.IntN(len(faults))
 		if round < len(order) {
-			at = order[round] // each once, whatever chance says
+			at = order[round] // inject every fault at least once
 		}
 		broker.Settle(t)
-		losses[at].lose()
+		faults[at].inject()
 		generation := int64(round + 2)
 		last := resources[len(resources)-1]
-		last.Content = text(fmt.Sprint(generation))
-		c.push(n.declaration(append(resources[:len(resources)-1:len(resources)-1], last)...))
-		what := fmt.Sprintf("round %d, seed %d: %s", round, seed, losses[at].name)
-		// Twice the longest pause between two attempts to connect, and a busy machine.
-		for deadline := time.Now().Add(2 * time.Minute); c.last().Applied != generation; time.Sleep(50 * time.Millisecond) {
+		last.Content = stringPtr(fmt.Sprint(generation))
+		c.push(n.nextDeclaration(append(resources[:len(resources)-1:len(resources)-1], last)...))
+		label := fmt.Sprintf("round %d, seed %d: %s", round, seed, faults[at].name)
+		// Allow twice the maximum reconnect backoff, plus a margin for a busy machine.
+		for deadline := time.Now().Add(2 * time.Minute); c.lastReport().Applied != generation; time.Sleep(50 * time.Millisecond) {
 			if time.Now().After(deadline) {
-				t.Fatalf("%s: it has applied %d", what, c.last().Applied)
+				t.Fatalf("%s: applied generation = %d, want %d", label, c.lastReport().Applied, generation)
 			}
 		}
-		if after := n.container("m/web"); after.ID != container.ID || !after.Running() || after.Started != container.Started {
-			t.Errorf("%s: the container was %+v, and is %+v", what, container, after)
+		if after := n.inspectContainer("m/web"); after.ID != container.ID || !after.Running() || after.Started != container.Started {
+			t.Errorf("%s: the container changed: before %+v, after %+v", label, container, after)
 		}
-		if after := processID(t, n.root+"/srv/tree/app"); after != service {
-			t.Errorf("%s: the service was process %s, and is %s", what, service, after)
+		if after := findProcessID(t, n.root+"/srv/tree/app"); after != service {
+			t.Errorf("%s: the service's pid changed from %s to %s", label, service, after)
 		}
-		if n.read(last.Path) != fmt.Sprint(generation) || last.Type != schema.TypeFile {
-			t.Errorf("%s: the file holds %q", what, n.read(last.Path))
+		if n.readFile(last.Path) != fmt.Sprint(generation) || last.Type != schema.TypeFile {
+			t.Errorf("%s: file = %q, want %d", label, n.readFile(last.Path), generation)
 		}
 	}
 }

@@ -22,10 +22,10 @@ func (u *moduleUpdate) startupGrace(w Wanted) time.Duration {
 		declared = seconds(w.Health.Window)
 	}
 	switch {
-	case u.remembered().Outcome != "": // this generation has had its chance
+	case u.snapshotState().Outcome != "": // only the first pass of a generation gets a grace period
 	case !u.restoring && u.usesNewLogin(w):
 		return cmp.Or(declared, loginWindow)
-	case !w.RunOnce && slices.ContainsFunc(u.resources, func(peer Wanted) bool { return u.mayOutrun(w, peer) }):
+	case !w.RunOnce && slices.ContainsFunc(u.resources, func(peer Wanted) bool { return u.mayStartBeforePeer(w, peer) }):
 		return cmp.Or(declared, defaultWindow)
 	}
 	return 0
@@ -34,8 +34,8 @@ func (u *moduleUpdate) startupGrace(w Wanted) time.Duration {
 // usesNewLogin reports whether w can read a credential that the module's release does not have.
 func (u *moduleUpdate) usesNewLogin(w Wanted) bool {
 	released := func(sealed schema.Sealed, key string) bool {
-		return u.release != nil && slices.ContainsFunc(u.release.Resources, func(one releasedResource) bool {
-			return bytes.Equal(one.Resource.Secrets[key].Data, sealed.Data)
+		return u.release != nil && slices.ContainsFunc(u.release.Resources, func(entry releasedResource) bool {
+			return bytes.Equal(entry.Resource.Secrets[key].Data, sealed.Data)
 		})
 	}
 	for key, sealed := range w.Secrets {
@@ -48,15 +48,15 @@ func (u *moduleUpdate) usesNewLogin(w Wanted) bool {
 	})
 }
 
-// mayOutrun reports whether w may start before a container that it probably needs is ready.
-func (u *moduleUpdate) mayOutrun(w, peer Wanted) bool {
+// mayStartBeforePeer reports whether w may start before a container that it probably needs is ready.
+func (u *moduleUpdate) mayStartBeforePeer(w, peer Wanted) bool {
 	if peer.ID == w.ID || peer.Type != schema.TypeContainer || peer.RunOnce || u.ready[peer.ID] == nil {
 		return false
 	}
-	if slices.Contains(after(w), peer.ID) {
+	if slices.Contains(dependencyIDs(w), peer.ID) {
 		return peer.Health == nil || peer.Health.Disable
 	}
-	return u.release == nil && !slices.Contains(after(peer), w.ID) && slices.ContainsFunc(w.Networks, func(name string) bool {
+	return u.release == nil && !slices.Contains(dependencyIDs(peer), w.ID) && slices.ContainsFunc(w.Networks, func(name string) bool {
 		return !engine.BuiltIn(name) && slices.Contains(peer.Networks, name)
 	})
 }

@@ -13,26 +13,25 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// state is what the host remembers of its work. It is a cache: without it the declaration,
-// labels, records and owned paths say the same, and only the report's sequence restarts,
-// from the clock, so that it still grows.
+// state is the host's persistent progress. It is only a cache, and can be rebuilt from the declaration,
+// container labels, service records and owned paths. If it is lost, Sequence restarts from the clock, so that
+// it still increases.
 type state struct {
-	Epoch       int64           `json:"epoch"`
-	Seen        int64           `json:"seen"`
-	Applied     int64           `json:"applied"`
-	AppliedHash string          `json:"appliedHash,omitempty"`
-	Sequence    int64           `json:"sequence"`
-	Outcome     string          `json:"outcome,omitempty"`
-	Cause       string          `json:"cause,omitempty"`
-	Held        map[string]held `json:"held,omitempty"`
-	// Refused is the generation of the last declaration that was refused, 0 once another was
-	// accepted.
+	Epoch       int64                        `json:"epoch"`
+	Seen        int64                        `json:"seen"`
+	Applied     int64                        `json:"applied"`
+	AppliedHash string                       `json:"appliedHash,omitempty"`
+	Sequence    int64                        `json:"sequence"`
+	Outcome     string                       `json:"outcome,omitempty"`
+	Cause       string                       `json:"cause,omitempty"`
+	Held        map[string]blockedDefinition `json:"held,omitempty"`
+	// Refused is the generation of the last refused declaration. It is reset to 0 when a new one is accepted.
 	Refused      int64  `json:"refused,omitempty"`
 	RefusedCause string `json:"refusedCause,omitempty"`
-	// Unproven are containers and services that were started and have not been seen to work
-	// since: id to spec.
+	// Unproven maps the id of each started container or service that has not passed its health check to its
+	// spec.
 	Unproven map[string]string `json:"unproven,omitempty"`
-	// Stopped is when somebody last stopped a container by hand, which was started again since.
+	// Stopped records when each container was last stopped manually, before the host restarted it.
 	Stopped map[string]time.Time `json:"stopped,omitempty"`
 	// RolledBack are the modules whose update failed in this generation.
 	RolledBack map[string]rollback `json:"rolledBack,omitempty"`
@@ -67,8 +66,9 @@ func (s *state) isCurrent(d schema.Declaration) bool {
 	return s.Epoch == d.Epoch && s.Seen == d.Generation
 }
 
-// told records a new generation and drops the results of the one before. Generations restart in each epoch.
-func (s *state) told(epoch, generation int64) {
+// startGeneration records a new generation and clears the results of the previous one. Generations restart in
+// each epoch.
+func (s *state) startGeneration(epoch, generation int64) {
 	if epoch != s.Epoch {
 		s.Applied, s.AppliedHash = 0, ""
 	}
@@ -80,21 +80,21 @@ func (s *state) told(epoch, generation int64) {
 	clear(s.FailedRuns)
 }
 
-// held is a single definition that failed and is not retried before the next generation: the host's own
+// blockedDefinition is a single definition that failed and is not retried before the next generation: the host's own
 // program, or a resource that an older host rolled back.
-type held struct {
+type blockedDefinition struct {
 	Spec   string `json:"spec"`
 	Cause  string `json:"cause"`
-	Notice bool   `json:"notice,omitempty"` // it was put back because another failed
+	Notice bool   `json:"notice,omitempty"` // rolled back because another resource failed
 }
 
-// owned is one path this host made.
-type owned struct {
+// ownedResource is the record of a resource that this host created.
+type ownedResource struct {
 	Type    string `json:"type"`
 	Path    string `json:"path,omitempty"` // on this machine
 	Spec    string `json:"spec"`
 	Trigger string `json:"trigger,omitempty"`
-	Readers []int  `json:"readers,omitempty"` // of a secret file: the uids that the host gave access
+	Readers []int  `json:"readers,omitempty"` // uids that may read a secret file
 }
 
 const (
@@ -104,11 +104,11 @@ const (
 	previousFile    = "declaration.previous.json"
 )
 
-// loadState reads the cache; whatever is wrong with it, an empty one that still counts
-// upwards comes back, and the reason.
+// loadState reads the state file. If that fails, it returns a usable empty state whose Sequence is taken from
+// the clock. A missing file is not an error.
 func loadState(layout Layout) (state, error) {
 	var s state
-	err := files.ReadJSON(layout.state(stateFile), &s)
+	err := files.ReadJSON(layout.statePath(stateFile), &s)
 	if err != nil {
 		s = state{Sequence: clock.Now().UnixMicro()}
 		if errors.Is(err, fs.ErrNotExist) {
@@ -118,23 +118,23 @@ func loadState(layout Layout) (state, error) {
 	return s.clone(), err
 }
 
-// loadOwned reads what this host made. complete is false when that is no longer known.
-func loadOwned(layout Layout) (all map[string]owned, complete bool) {
-	all = map[string]owned{}
-	if err := files.ReadJSON(layout.state(ownedFile), &all); err != nil {
-		_, started := os.Stat(layout.state(declarationFile))
-		return map[string]owned{}, errors.Is(err, fs.ErrNotExist) && errors.Is(started, fs.ErrNotExist)
+// loadOwnedResources reads the ownership records. complete is false if they were lost or damaged.
+func loadOwnedResources(layout Layout) (all map[string]ownedResource, complete bool) {
+	all = map[string]ownedResource{}
+	if err := files.ReadJSON(layout.statePath(ownedFile), &all); err != nil {
+		_, declarationErr := os.Stat(layout.statePath(declarationFile))
+		return map[string]ownedResource{}, errors.Is(err, fs.ErrNotExist) && errors.Is(declarationErr, fs.ErrNotExist)
 	}
 	return all, true
 }
 
-// loadDeclaration gives the last accepted declaration, or the one before when the file is
-// damaged; nil when there never was one.
+// loadDeclaration returns the last accepted declaration, or the previous one if that file is damaged. It
+// returns nil if there is none.
 func loadDeclaration(layout Layout) (*schema.Declaration, error) {
 	var first error
 	for _, name := range []string{declarationFile, previousFile} {
 		var d schema.Declaration
-		err := files.ReadJSON(layout.state(name), &d)
+		err := files.ReadJSON(layout.statePath(name), &d)
 		if err == nil {
 			return &d, nil
 		}
@@ -145,14 +145,14 @@ func loadDeclaration(layout Layout) (*schema.Declaration, error) {
 	return nil, first
 }
 
-// saveDeclaration makes d the target; the one before is kept beside it.
+// saveDeclaration stores d as the current declaration and keeps the one it replaces in previousFile.
 func saveDeclaration(layout Layout, d schema.Declaration) error {
-	current := layout.state(declarationFile)
+	current := layout.statePath(declarationFile)
 	var before schema.Declaration
 	data, err := os.ReadFile(current)
-	// The same once more is not the one before itself.
+	// A redelivery of the same generation must not overwrite the previous declaration.
 	if err == nil && json.Unmarshal(data, &before) == nil && (before.Epoch != d.Epoch || before.Generation != d.Generation) {
-		if err := files.Write(layout.state(previousFile), data, 0o600, files.KeepOwner); err != nil {
+		if err := files.Write(layout.statePath(previousFile), data, 0o600, files.KeepOwner); err != nil {
 			return err
 		}
 	}

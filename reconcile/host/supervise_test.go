@@ -7,9 +7,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/host/services"
 )
 
-// A restart asked for before the program of a service is known again, or after it was removed, ends
-// nothing.
-func TestWhatRunsIsNotStoppedForAProgramThatIsNotThere(t *testing.T) {
+// A restart must not stop a service whose executable is unknown or has been removed.
+func TestStartWithMissingExecutableKeepsServiceRunning(t *testing.T) {
 	t.Parallel()
 	s, err := services.Open(services.Config{State: t.TempDir(), Log: testLog(t), Changed: func() {}})
 	check(t, err)
@@ -19,10 +18,10 @@ func TestWhatRunsIsNotStoppedForAProgramThatIsNotThere(t *testing.T) {
 	before := s.Status()["m/s"]
 	for _, program := range []string{"", filepath.Join(t.TempDir(), "gone")} {
 		if err := s.Start("m/s", "1", "", services.Program{Exec: program}, nil); err == nil {
-			t.Errorf("%q was started", program)
+			t.Errorf("Start(%q) succeeded, want an error", program)
 		}
 	}
 	if after := s.Status()["m/s"]; !after.Running || after.Pid != before.Pid {
-		t.Errorf("it was %+v, and is %+v", before, after)
+		t.Errorf("the service was stopped or restarted: before %+v, after %+v", before, after)
 	}
 }

@@ -21,21 +21,21 @@ type moduleUpdate struct {
 	position  int // in the order in which updates start
 	resources []Wanted
 	steps     []Step
-	release   *release // nil if there is nothing to return to
+	release   *release // nil if there is nothing to roll back to
 	restoring bool     // resources are those of the release
 	touched   bool     // a container or service of the new version was attempted
 
-	active  context.Context // ends when the update has failed or a newer declaration arrives
-	abort   context.CancelFunc
-	reason  atomic.Pointer[rollback] // the first failure that requires a rollback
-	retry   atomic.Bool              // the engine went away, which says nothing about the new version
-	proving sync.WaitGroup
-	ready   map[string]*event // by resource: it can be used, or has failed
-	yielded *event            // the next module may start
-	settled *event
+	active       context.Context // ends when the update has failed or a newer declaration arrives
+	abort        context.CancelFunc
+	reason       atomic.Pointer[rollback] // the first failure that requires a rollback
+	retry        atomic.Bool              // the engine became unreachable, so retry instead of rolling back
+	healthChecks sync.WaitGroup
+	ready        map[string]*event // by resource: it can be used, or has failed
+	yielded      *event            // the next module may start
+	finished     *event
 }
 
-// event happens at most once.
+// event is a one-time signal: fire closes done.
 type event struct {
 	done chan struct{}
 	fire func()
@@ -48,8 +48,8 @@ func newEvent() *event {
 
 func (p *pass) newUpdate(module string, position int) *moduleUpdate {
 	u := &moduleUpdate{
-		pass: p, module: module, position: position, resources: ofModule(p.wanted, module), release: p.releases.get(module),
-		ready: map[string]*event{}, yielded: newEvent(), settled: newEvent(),
+		pass: p, module: module, position: position, resources: filterByModule(p.wanted, module), release: p.releases.get(module),
+		ready: map[string]*event{}, yielded: newEvent(), finished: newEvent(),
 	}
 	_, u.restoring = p.rollbacks[module]
 	u.active, u.abort = context.WithCancel(p.current) //nolint:gosec // run calls it
@@ -60,37 +60,38 @@ func (p *pass) newUpdate(module string, position int) *moduleUpdate {
 	}
 	if u.needsInferredRelease() {
 		u.release = u.inferRelease()
-		u.note(u.releases.set(module, u.release))
+		u.logRecordError(u.releases.set(module, u.release))
 	}
 	return u
 }
 
-// reversible reports whether a failure returns the module to its release.
-func (u *moduleUpdate) reversible() bool {
+// canRollBack reports whether a failure rolls the module back to its release.
+func (u *moduleUpdate) canRollBack() bool {
 	return u.release != nil && !u.restoring && len(u.resources) > 0
 }
 
-// failWith records a resource's failure, and aborts the update if that changed the resource. A resource that
+// failResource records a resource's failure, and aborts the update if that changed the resource. A resource that
 // fails without having changed must not block the updates that may repair it.
-func (u *moduleUpdate) failWith(id string, err error) {
+func (u *moduleUpdate) failResource(id string, err error) {
 	cause := u.secrets.redact(id, err.Error())
-	u.fail(id, failure{cause: cause, notice: errors.As(err, new(dependencyError))})
+	u.recordFailure(id, failure{cause: cause, secondary: errors.As(err, new(dependencyError))})
 	if engine.Unreachable(err) {
 		u.retry.Store(true)
 	}
-	if w, _ := findWanted(u.resources, id); u.reversible() && !u.release.contains(w) {
+	if w, _ := findWanted(u.resources, id); u.canRollBack() && !u.release.contains(w) {
 		u.reason.CompareAndSwap(nil, &rollback{Resource: id, Cause: cause})
 		u.abort()
 	}
 }
 
-// dependencyError is the id of a failed resource that another comes after.
+// dependencyError is the id of a failed dependency.
 type dependencyError string
 
 func (e dependencyError) Error() string { return "waits for " + string(e) + ", which failed" }
 
-// vacate frees the ports, names and paths of resources that are leaving, before any module needs them.
-func (u *moduleUpdate) vacate(ctx context.Context) {
+// removeOutgoingResources frees the ports, names and paths of resources that are being removed, before any
+// module needs them.
+func (u *moduleUpdate) removeOutgoingResources(ctx context.Context) {
 	u.failUnobservedRemovals()
 	for _, step := range slices.Backward(u.steps) {
 		var err error
@@ -99,12 +100,12 @@ func (u *moduleUpdate) vacate(ctx context.Context) {
 			return
 		case u.removesEarly(step):
 			u.touched = u.touched || isProgram(step.Type)
-			err = u.remove(ctx, step)
+			err = u.removeResource(ctx, step)
 		case u.restoring && step.Action == Replace && step.Type == schema.TypeContainer:
-			err = u.retireSuccessor(ctx, step.ID)
+			err = u.removeReplacementContainer(ctx, step.ID)
 		}
 		if err != nil {
-			u.failWith(step.ID, err)
+			u.failResource(step.ID, err)
 		}
 	}
 }
@@ -112,12 +113,12 @@ func (u *moduleUpdate) vacate(ctx context.Context) {
 // failUnobservedRemovals fails the removal of containers while the engine is down. The plan has no step
 // for them, because it cannot see them.
 func (u *moduleUpdate) failUnobservedRemovals() {
-	if u.engine == nil || u.sight.engineErr == nil || u.release == nil {
+	if u.engine == nil || u.snapshot.engineErr == nil || u.release == nil {
 		return
 	}
 	for _, one := range u.release.Resources {
 		if _, stays := findWanted(u.resources, one.Resource.ID); !stays && one.Resource.Type == schema.TypeContainer {
-			u.failWith(one.Resource.ID, u.sight.engineErr)
+			u.failResource(one.Resource.ID, u.snapshot.engineErr)
 			u.retry.Store(true)
 		}
 	}
@@ -130,7 +131,7 @@ func (u *moduleUpdate) removesEarly(step Step) bool {
 
 // run takes the module's steps, waits for their health checks, then commits or rolls back.
 func (u *moduleUpdate) run(ctx context.Context) {
-	defer u.settled.fire()
+	defer u.finished.fire()
 	defer u.abort()
 	for _, step := range u.steps {
 		if step.Action != Remove && step.Action != Forget && u.active.Err() == nil {
@@ -138,14 +139,14 @@ func (u *moduleUpdate) run(ctx context.Context) {
 		}
 	}
 	u.yielded.fire()
-	u.proving.Wait()
+	u.healthChecks.Wait()
 	switch reason := u.reason.Load(); {
 	case u.current.Err() != nil, u.retry.Load(): // the next pass resumes from what is on the machine
 	case reason != nil:
 		u.rollBack(ctx, *reason)
 	case u.restoring:
 		u.cleanUp(ctx, !u.anyFailed())
-	case u.release == nil && u.anyFailed(), u.anyHeld():
+	case u.release == nil && u.anyFailed(), u.anyBlocked():
 		u.cleanUp(ctx, false)
 	default:
 		u.commit()
@@ -155,7 +156,7 @@ func (u *moduleUpdate) run(ctx context.Context) {
 
 func (u *moduleUpdate) runStep(ctx context.Context, step Step) {
 	ready := u.ready[step.ID]
-	if _, already := u.failed(step.ID); already {
+	if _, already := u.lookupFailure(step.ID); already {
 		ready.fire()
 		return
 	}
@@ -166,10 +167,10 @@ func (u *moduleUpdate) runStep(ctx context.Context, step Step) {
 	}
 	if err == nil || step.Action == Start || u.restoring {
 		u.touched = u.touched || isProgram(w.Type) && !u.release.contains(w)
-		err = u.take(ctx, step, w)
+		err = u.applyStep(ctx, step, w)
 	}
 	if err != nil {
-		u.failWith(w.ID, err)
+		u.failResource(w.ID, err)
 	}
 	if err != nil || !isProgram(w.Type) {
 		ready.fire()
@@ -178,11 +179,11 @@ func (u *moduleUpdate) runStep(ctx context.Context, step Step) {
 
 // awaitDependencies waits for the resources that w comes after, and returns an error if one is unusable.
 func (u *moduleUpdate) awaitDependencies(w Wanted) error {
-	for _, id := range after(w) {
+	for _, id := range dependencyIDs(w) {
 		if owner := u.updates[moduleOf(id)]; owner != nil && owner.ready[id] != nil {
-			u.await(owner, id)
+			u.awaitResource(owner, id)
 		}
-		if f, failed := u.failed(id); failed && !f.back && !u.inPlace(id) {
+		if f, failed := u.lookupFailure(id); failed && !f.rolledBack && !u.hasWorkingVersion(id) {
 			return dependencyError(id)
 		}
 	}
@@ -192,7 +193,7 @@ func (u *moduleUpdate) awaitDependencies(w Wanted) error {
 // yieldAfter is how long a module that waits for a run-once container delays the modules after it.
 const yieldAfter = 10 * time.Second
 
-func (u *moduleUpdate) await(owner *moduleUpdate, id string) {
+func (u *moduleUpdate) awaitResource(owner *moduleUpdate, id string) {
 	if owner.position > u.position {
 		u.yielded.fire()
 	}
@@ -201,18 +202,18 @@ func (u *moduleUpdate) await(owner *moduleUpdate, id string) {
 	}
 	select {
 	case <-owner.ready[id].done:
-	case <-owner.settled.done:
+	case <-owner.finished.done:
 	case <-u.active.Done():
 	}
 	if owner != u && owner.reason.Load() != nil { // wait for its rollback too
 		select {
-		case <-owner.settled.done:
+		case <-owner.finished.done:
 		case <-u.active.Done():
 		}
 	}
 }
 
-func (u *moduleUpdate) take(ctx context.Context, step Step, w Wanted) error {
+func (u *moduleUpdate) applyStep(ctx context.Context, step Step, w Wanted) error {
 	switch w.Type {
 	case schema.TypeDirectory:
 		return u.switchDirectory(w)
@@ -227,7 +228,7 @@ func (u *moduleUpdate) take(ctx context.Context, step Step, w Wanted) error {
 		if err := u.switchArchive(w); err != nil {
 			return err
 		}
-		return u.place(w)
+		return u.recordOwnedPath(w)
 	case schema.TypeContainer:
 		return u.switchContainer(ctx, step, w)
 	case schema.TypeService:
@@ -236,43 +237,43 @@ func (u *moduleUpdate) take(ctx context.Context, step Step, w Wanted) error {
 	return fmt.Errorf("unknown type %q", w.Type)
 }
 
-// watch runs check in the background and records its result. An interrupted check has no result, so the
+// checkInBackground runs check in the background and records its result. An interrupted check has no result, so the
 // resource stays unproven.
-func (u *moduleUpdate) watch(ctx context.Context, w Wanted, check func() error, tail func() string) {
-	u.proving.Go(func() {
+func (u *moduleUpdate) checkInBackground(ctx context.Context, w Wanted, check func() error, tail func() string) {
+	u.healthChecks.Go(func() {
 		defer u.ready[w.ID].fire()
 		switch err := check(); {
 		case err == nil:
-			u.remember(func(s *state) { delete(s.Unproven, w.ID) })
-			u.at(PointProved)
+			u.updateState(func(s *state) { delete(s.Unproven, w.ID) })
+			u.callFaultHook(PointProved)
 		case ctx.Err() == nil:
-			u.failWith(w.ID, withTail(err, u.secrets.redact(w.ID, tail())))
+			u.failResource(w.ID, withLogTail(err, u.secrets.redact(w.ID, tail())))
 		}
 	})
 }
 
 func (u *moduleUpdate) anyFailed() bool {
 	return slices.ContainsFunc(u.steps, func(step Step) bool {
-		_, failed := u.failed(step.ID)
+		_, failed := u.lookupFailure(step.ID)
 		return failed
 	})
 }
 
-func (u *moduleUpdate) anyHeld() bool {
-	held := u.remembered().Held
+func (u *moduleUpdate) anyBlocked() bool {
+	held := u.snapshotState().Held
 	return slices.ContainsFunc(u.resources, func(w Wanted) bool { return w.Spec != "" && held[w.ID].Spec == w.Spec })
 }
 
 // commit makes the declared resources the module's release.
 func (u *moduleUpdate) commit() {
 	if manifest, assigned := u.declaration.Modules[u.module]; assigned || len(u.resources) > 0 {
-		u.note(u.releases.set(u.module, newRelease(manifest, u.resources)))
+		u.logRecordError(u.releases.set(u.module, newRelease(manifest, u.resources)))
 	} else {
-		u.note(u.releases.drop(u.module))
+		u.logRecordError(u.releases.remove(u.module))
 	}
-	u.forgetCompleted()
+	u.clearCompletedRuns()
 	if u.touched {
-		u.at(PointCommitted)
+		u.callFaultHook(PointCommitted)
 	}
 }
 
@@ -281,20 +282,20 @@ func (u *moduleUpdate) commit() {
 func (u *moduleUpdate) cleanUp(ctx context.Context, complete bool) {
 	for _, step := range u.steps {
 		if step.Action == Forget || step.Action == Remove && complete && !u.removesEarly(step) {
-			if err := u.remove(ctx, step); err != nil {
-				u.fail(step.ID, failure{cause: err.Error()})
+			if err := u.removeResource(ctx, step); err != nil {
+				u.recordFailure(step.ID, failure{cause: err.Error()})
 			}
 		}
 	}
-	if u.sight.engineErr == nil {
+	if u.snapshot.engineErr == nil {
 		if err := u.cleanUpContainers(ctx, complete); err != nil {
 			u.log.Warn("failed to clean up containers; the next pass retries", "module", u.module, "error", err)
 		}
 	}
 }
 
-// remove deletes a resource that is no longer wanted.
-func (u *moduleUpdate) remove(ctx context.Context, step Step) error {
+// removeResource deletes a resource that is no longer wanted.
+func (u *moduleUpdate) removeResource(ctx context.Context, step Step) error {
 	item := u.owned.get(step.ID)
 	var err error
 	switch {
@@ -309,8 +310,8 @@ func (u *moduleUpdate) remove(ctx context.Context, step Step) error {
 	if err != nil {
 		return err
 	}
-	u.remember(func(s *state) { delete(s.Unproven, step.ID) })
-	u.at(PointRemoved)
-	u.note(u.owned.drop(step.ID))
+	u.updateState(func(s *state) { delete(s.Unproven, step.ID) })
+	u.callFaultHook(PointRemoved)
+	u.logRecordError(u.owned.remove(step.ID))
 	return nil
 }

@@ -15,11 +15,11 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func file(id, path, content string) schema.Resource {
+func fileResource(id, path, content string) schema.Resource {
 	return schema.Resource{ID: id, Type: schema.TypeFile, Path: path, Content: &content}
 }
 
-func (n *node) archive(id, path string, files map[string]string) schema.Resource {
+func (n *node) archiveResource(id, path string, files map[string]string) schema.Resource {
 	source, digest := n.pushArchive(files)
 	return schema.Resource{ID: id, Type: schema.TypeArchive, Path: path, Source: source, Digest: digest}
 }
@@ -32,18 +32,18 @@ func TestArchiveThatFailsTheHealthPathIsRolledBack(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	n.useImage(object{"ExposedPorts": object{"8080/tcp": object{}}})
-	good := n.archive("m/files", "/srv/www", map[string]string{"index.html": "v1"})
-	web := n.app("m/web", "serve", ":8080", "/www/index.html")
+	good := n.archiveResource("m/files", "/srv/www", map[string]string{"index.html": "v1"})
+	web := n.appContainer("m/web", "serve", ":8080", "/www/index.html")
 	web.Networks, web.After, web.Mounts = nil, []string{good.ID}, []schema.Mount{{Source: "/srv/www", Target: "/www"}}
 	web.Health = &schema.Health{Path: "/"}
 	n.mustApply(good, web)
-	first := reported[map[string]string](n, schema.InventoryReleases)
-	equal(t, "release", first, map[string]string{"m": manifestOf(1)})
+	first := reportedInventory[map[string]string](n, schema.InventoryReleases)
+	equal(t, "release", first, map[string]string{"m": manifestDigest(1)})
 	web.Health.Window = 1
-	n.applyExpecting(host.OutcomeRolledBack, "m/web: not healthy", n.archive(good.ID, good.Path, map[string]string{"other.html": "v2"}), web)
-	equal(t, "page", get(t, "http://"+n.container("m/web").Address+":8080/"), "v1")
-	equal(t, "reported archive", n.phase(good.ID).Digest, good.Digest)
-	equal(t, "release after the rollback", reported[map[string]string](n, schema.InventoryReleases), first)
+	n.applyExpecting(host.OutcomeRolledBack, "m/web: not healthy", n.archiveResource(good.ID, good.Path, map[string]string{"other.html": "v2"}), web)
+	equal(t, "page", httpGet(t, "http://"+n.inspectContainer("m/web").Address+":8080/"), "v1")
+	equal(t, "reported archive", n.resourceStatus(good.ID).Digest, good.Digest)
+	equal(t, "release after the rollback", reportedInventory[map[string]string](n, schema.InventoryReleases), first)
 }
 
 func TestRollbackUndoesAdditionsRemovalsAndRenames(t *testing.T) {
@@ -56,26 +56,29 @@ func TestRollbackUndoesAdditionsRemovalsAndRenames(t *testing.T) {
 			t.Parallel()
 			n := newNode(t)
 			secret := func(value string) schema.Resource {
-				return schema.Resource{ID: "m/secret.s", Type: schema.TypeFile, Path: "/srv/m/secret", Sealed: n.seal("m", "s", value)}
+				return schema.Resource{ID: "m/secret.s", Type: schema.TypeFile, Path: "/srv/m/secret", Sealed: n.sealSecret("m", "s", value)}
 			}
-			tree := func(v string) schema.Resource { return n.archive("m/tree", "/srv/tree", map[string]string{"v": v}) }
-			n.mustApply(file("m/old", "/srv/m/same", "1"), file("m/dropped", "/srv/m/dropped", "1"), secret("1"), tree("1"), n.app("m/gone", "run"))
-			before := n.container("m/gone").ID
+			tree := func(v string) schema.Resource {
+				return n.archiveResource("m/tree", "/srv/tree", map[string]string{"v": v})
+			}
+			n.mustApply(fileResource("m/old", "/srv/m/same", "1"), fileResource("m/dropped", "/srv/m/dropped", "1"),
+				secret("1"), tree("1"), n.appContainer("m/gone", "run"))
+			before := n.inspectContainer("m/gone").ID
 			for _, name := range lost {
 				check(t, os.Remove(filepath.Join(n.layout.State, name)))
 			}
-			n.restart()
-			next := []schema.Resource{file("m/new", "/srv/m/same", "2"), file("m/added", "/srv/m/added", "2"), secret("2"), tree("2")}
+			n.restartHost()
+			next := []schema.Resource{fileResource("m/new", "/srv/m/same", "2"), fileResource("m/added", "/srv/m/added", "2"), secret("2"), tree("2")}
 			n.applyExpecting(host.OutcomeRolledBack, "m/bad", append(next, failingService("m/bad"))...)
-			equal(t, "files", names(t, n.path("/srv/m")), "dropped same secret")
-			equal(t, "file and archive", n.read("/srv/m/same")+n.read("/srv/tree/v"), "11")
-			equal(t, "secret", n.read("/srv/m/secret"), "2")
-			if c := n.container("m/gone"); c.ID != before || !c.Running() {
+			equal(t, "files", listDirectory(t, n.localPath("/srv/m")), "dropped same secret")
+			equal(t, "file and archive", n.readFile("/srv/m/same")+n.readFile("/srv/tree/v"), "11")
+			equal(t, "secret", n.readFile("/srv/m/secret"), "2")
+			if c := n.inspectContainer("m/gone"); c.ID != before || !c.Running() {
 				t.Errorf("container = %+v, want %s running", c, before)
 			}
-			contains(t, "message", n.phase("m/bad").Message, "put back: ")
+			contains(t, "message", n.resourceStatus("m/bad").Message, "put back: ")
 			n.mustApply(next...)
-			equal(t, "files after a good update", names(t, n.path("/srv/m")), "added same secret")
+			equal(t, "files after a good update", listDirectory(t, n.localPath("/srv/m")), "added same secret")
 		})
 	}
 }
@@ -83,31 +86,31 @@ func TestRollbackUndoesAdditionsRemovalsAndRenames(t *testing.T) {
 func TestFailedDownloadChangesNothingInTheModule(t *testing.T) {
 	t.Parallel()
 	n := newNodeOn(t, "")
-	tree := n.archive("m/tree", "/srv/tree", map[string]string{"v": "1"})
-	n.mustApply(file("m/f", "/srv/f", "1"), tree)
+	tree := n.archiveResource("m/tree", "/srv/tree", map[string]string{"v": "1"})
+	n.mustApply(fileResource("m/f", "/srv/f", "1"), tree)
 	tree.Source, tree.Digest = blobServer(t, []byte("damaged"))+"/blob", schema.Digest(nil)
-	n.applyExpecting(host.OutcomeFailed, "m/tree", file("m/f", "/srv/f", "2"), tree)
-	equal(t, "file", n.read("/srv/f"), "1")
+	n.applyExpecting(host.OutcomeFailed, "m/tree", fileResource("m/f", "/srv/f", "2"), tree)
+	equal(t, "file", n.readFile("/srv/f"), "1")
 }
 
 func TestSyncedArchiveRollsBackAndKeepsWrittenFiles(t *testing.T) {
 	t.Parallel()
 	n := newNodeOn(t, "")
 	tree := func(v string) schema.Resource {
-		r := n.archive("m/tree", "/srv/tree", map[string]string{"v": v})
+		r := n.archiveResource("m/tree", "/srv/tree", map[string]string{"v": v})
 		r.SyncTo = "/srv/live"
 		return r
 	}
 	n.mustApply(tree("1"))
-	check(t, os.WriteFile(n.path("/srv/live/upload"), []byte(" kept"), 0o644))
+	check(t, os.WriteFile(n.localPath("/srv/live/upload"), []byte(" kept"), 0o644))
 	n.mustApply(tree("2"))
 	n.applyExpecting(host.OutcomeRolledBack, "m/bad", tree("3"), failingService("m/bad"))
-	equal(t, "contents", n.read("/srv/live/v")+n.read("/srv/live/upload"), "2 kept")
+	equal(t, "contents", n.readFile("/srv/live/v")+n.readFile("/srv/live/upload"), "2 kept")
 }
 
-// migration declares a run-once container that logs its name, waits for a file and exits with a code.
-func (n *node) migration(name, waitFor, code string) schema.Resource {
-	r := n.app("m/migrate", "append", "/d/log", name, waitFor, code)
+// migrationContainer declares a run-once container that logs its name, waits for a file and exits with a code.
+func (n *node) migrationContainer(name, waitFor, code string) schema.Resource {
+	r := n.appContainer("m/migrate", "append", "/d/log", name, waitFor, code)
 	r.RunOnce, r.Mounts = true, []schema.Mount{{Source: "/var/lib/mesh/m", Target: "/d", Create: true}}
 	return r
 }
@@ -115,54 +118,54 @@ func (n *node) migration(name, waitFor, code string) schema.Resource {
 func TestRunOnceGatesDependantsAndIsNotRepeated(t *testing.T) {
 	onEachEngine(t, func(t *testing.T, n *node) {
 		version := func(v, code string) []schema.Resource {
-			migrate, server := n.migration("migrate"+v, "/app", code), n.app("m/app", "append", "/d/log", "app"+v)
+			migrate, server := n.migrationContainer("migrate"+v, "/app", code), n.appContainer("m/app", "append", "/d/log", "app"+v)
 			server.After, server.Mounts = []string{migrate.ID}, migrate.Mounts
 			return []schema.Resource{migrate, server}
 		}
 		logged := func(when, want string) {
 			t.Helper()
-			equal(t, "log "+when, n.read("/var/lib/mesh/m/log"), want)
-			check(t, os.Truncate(n.path("/var/lib/mesh/m/log"), 0))
+			equal(t, "log "+when, n.readFile("/var/lib/mesh/m/log"), want)
+			check(t, os.Truncate(n.localPath("/var/lib/mesh/m/log"), 0))
 		}
 		n.mustApply(version("1", "0")...)
 		logged("of the installation", "migrate1\napp1\n")
 		for range 2 {
-			n.applyExpecting(host.OutcomeRolledBack, "m/migrate: it ended with exit code 1", version("2", "1")...)
+			n.applyExpecting(host.OutcomeRolledBack, "m/migrate: exited with code 1", version("2", "1")...)
 			n.converge()
 			logged("of a failed migration", "migrate2\n")
 		}
 		n.applyExpecting(host.OutcomeRolledBack, "m/bad", append([]schema.Resource{version("3", "0")[0], version("1", "0")[1]}, failingService("m/bad"))...)
 		logged("of a rollback after the migration", "migrate3\n")
-		check(t, n.engine.Remove(t.Context(), n.container("m/migrate").ID))
-		n.restart()
+		check(t, n.engine.Remove(t.Context(), n.inspectContainer("m/migrate").ID))
+		n.restartHost()
 		n.mustApply(version("3", "0")...)
 		logged("of the retry", "app3\n")
-		equal(t, "phase", n.phase("m/migrate").Phase, host.PhaseStopped)
+		equal(t, "phase", n.resourceStatus("m/migrate").Phase, host.PhaseStopped)
 	})
 }
 
 func TestRunOnceContinuesAcrossAHostKill(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
-	dependant := file("m/f", "/srv/f", "done")
+	dependant := fileResource("m/f", "/srv/f", "done")
 	dependant.After = []string{"m/migrate"}
-	n.killAt(host.PointStarted, n.declaration(n.migration("run", "/d/go", "0"), dependant))
+	n.killAt(host.PointStarted, n.nextDeclaration(n.migrationContainer("run", "/d/go", "0"), dependant))
 	outcome := make(chan string)
 	go func() {
 		got, _, _ := n.host.Converge(t.Context())
 		outcome <- got
 	}()
-	equal(t, "phase of the dependant", n.phase("m/f").Phase, host.PhaseStarting)
-	check(t, os.WriteFile(n.path("/var/lib/mesh/m/go"), nil, 0o644))
+	equal(t, "phase of the dependant", n.resourceStatus("m/f").Phase, host.PhaseStarting)
+	check(t, os.WriteFile(n.localPath("/var/lib/mesh/m/go"), nil, 0o644))
 	equal(t, "outcome", <-outcome, host.OutcomeApplied)
-	equal(t, "log", n.read("/var/lib/mesh/m/log"), "run\n")
+	equal(t, "log", n.readFile("/var/lib/mesh/m/log"), "run\n")
 }
 
 func TestNewerDeclarationInterruptsAHealthWait(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
-	n.mustApply(n.app("m/c", "run"))
-	first := n.container("m/c").ID
+	n.mustApply(n.appContainer("m/c", "run"))
+	first := n.inspectContainer("m/c").ID
 	next := make(chan []byte, 1)
 	push := sync.OnceFunc(func() { equal(t, "Accept", n.host.Accept("third", <-next), nil) })
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -170,37 +173,37 @@ func TestNewerDeclarationInterruptsAHealthWait(t *testing.T) {
 		w.WriteHeader(http.StatusServiceUnavailable)
 	}))
 	defer server.Close()
-	stuck := n.app("m/c", "run", "2")
+	stuck := n.appContainer("m/c", "run", "2")
 	stuck.Health = &schema.Health{HTTP: server.URL, Window: 3600}
-	check(t, n.host.Accept("second", encode(t, n.declaration(stuck))))
-	next <- encode(t, n.declaration(n.app("m/c", "exit", "3")))
+	check(t, n.host.Accept("second", encodeJSON(t, n.nextDeclaration(stuck))))
+	next <- encodeJSON(t, n.nextDeclaration(n.appContainer("m/c", "exit", "3")))
 	outcome, cause := n.converge()
 	equal(t, "outcome", outcome, host.OutcomeRolledBack)
 	contains(t, "cause", cause, "started [exit 3]")
-	equal(t, "restored container", n.container("m/c").ID, first)
+	equal(t, "restored container", n.inspectContainer("m/c").ID, first)
 	equal(t, "applied generation", n.host.Report(t.Context()).Applied, 1)
 }
 
 func TestReportNeverCarriesAnOlderGenerationsOutcome(t *testing.T) {
 	t.Parallel()
 	n := newNodeOn(t, "")
-	first, second := encode(t, n.declaration()), encode(t, n.declaration(file("m/f", "/srv/f", "1")))
+	first, second := encodeJSON(t, n.nextDeclaration()), encodeJSON(t, n.nextDeclaration(fileResource("m/f", "/srv/f", "1")))
 	n.config.Fault = func(p host.Point) {
 		if p == host.PointSettled {
 			check(t, n.host.Accept("second", second))
 		}
 	}
-	n.restart()
+	n.restartHost()
 	check(t, n.host.Accept("first", first))
 	n.converge()
 	equal(t, "outcome of a generation that arrived during the pass", n.host.Report(t.Context()).Outcome, "")
 	n.converge()
 	n.config.Fault = nil
-	n.killAt(host.PointAccepted, n.declaration())
+	n.killAt(host.PointAccepted, n.nextDeclaration())
 	equal(t, "outcome of a generation that arrived before a kill", n.host.Report(t.Context()).Outcome, "")
 
-	check(t, os.Remove(n.path("/srv/f")))
-	check(t, os.MkdirAll(n.path("/srv/f/obstacle"), 0o755))
+	check(t, os.Remove(n.localPath("/srv/f")))
+	check(t, os.MkdirAll(n.localPath("/srv/f/obstacle"), 0o755))
 	outcome, _ := n.converge()
 	equal(t, "outcome of a failed removal", outcome, host.OutcomeFailed)
 }
@@ -208,9 +211,9 @@ func TestReportNeverCarriesAnOlderGenerationsOutcome(t *testing.T) {
 func TestCrashesAreRetriedUntilANewLoginExists(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
-	server := n.app("m/app", "require", "/d/login", "ready")
+	server := n.appContainer("m/app", "require", "/d/login", "ready")
 	server.Mounts = []schema.Mount{{Source: "/var/lib/mesh/m", Target: "/d", Create: true}}
-	server.Secrets = map[string]schema.Sealed{"provision.db": *n.seal("m", "credential.db", `{"user":"u"}`)}
+	server.Secrets = map[string]schema.Sealed{"provision.db": *n.sealSecret("m", "credential.db", `{"user":"u"}`)}
 	server.Env = map[string]string{"USER": "${provision.db.user}"}
 	migrate := server
 	migrate.ID, migrate.RunOnce, migrate.Command = "m/migrate", true, []string{"test", "/d/login"}
@@ -221,7 +224,7 @@ func TestCrashesAreRetriedUntilANewLoginExists(t *testing.T) {
 			c, _ := n.engine.Inspect(t.Context(), engine.Name(n.name, server.ID))
 			return c.Restarts > services.LoopRestarts
 		})
-		equal(t, "creating the login", os.WriteFile(n.path("/var/lib/mesh/m/login"), []byte("ready"), 0o644), nil)
+		equal(t, "creating the login", os.WriteFile(n.localPath("/var/lib/mesh/m/login"), []byte("ready"), 0o644), nil)
 	})
 	n.mustApply(migrate, server)
 }
@@ -229,14 +232,14 @@ func TestCrashesAreRetriedUntilANewLoginExists(t *testing.T) {
 func TestUnassignmentIsNotAppliedWhileTheEngineIsDown(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
-	n.mustApply(n.app("m/c", "run"))
+	n.mustApply(n.appContainer("m/c", "run"))
 	address := n.config.Engine
 	n.config.Engine = "unix://" + filepath.Join(n.root, "down")
-	n.restart()
+	n.restartHost()
 	outcome, _ := n.apply()
 	equal(t, "outcome without the engine", outcome, host.OutcomeFailed)
 	n.config.Engine = address
-	n.restart()
+	n.restartHost()
 	outcome, _ = n.converge()
 	equal(t, "outcome with the engine", outcome, host.OutcomeApplied)
 }

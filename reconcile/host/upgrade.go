@@ -13,73 +13,74 @@ import (
 	"github.com/mesh-control/mesh/reconcile/host/succession"
 )
 
-// nextVersion says which version of the host is to run on this machine, instead of which.
-func (h *Host) nextVersion(ctx context.Context, _ command.Order) (any, error) {
-	if !h.running.Load() {
-		return nil, errors.New("this host was not started so that another could follow it")
+// prepareUpgrade returns the running version of the host and the version that a restart would run.
+func (h *Host) prepareUpgrade(ctx context.Context, _ command.Order) (any, error) {
+	if !h.canUpgrade.Load() {
+		return nil, errors.New("this host was started without self-upgrade support")
 	}
-	record, err := h.proven(ctx)
+	record, err := h.waitUntilBinaryHealthy(ctx)
 	if err != nil {
 		return nil, err
 	}
-	path, err := installed(record)
+	path, err := installedBinaryPath(record)
 	if err != nil {
 		return nil, err
 	}
-	said, err := succession.Version(ctx, cmp.Or(record.Current.Path, path))
-	return command.UpgradeOut{Before: h.cfg.Version, After: cmp.Or(record.Current.Version, said)}, err
+	version, err := succession.Version(ctx, cmp.Or(record.Current.Path, path))
+	return command.UpgradeOut{Before: h.cfg.Version, After: cmp.Or(record.Current.Version, version)}, err
 }
 
-// installed is the program that is always started: this one, where no module brings another.
-func installed(record succession.Record) (string, error) {
+// installedBinaryPath returns the path of the binary that is always started first. That is the running
+// executable, unless a module has delivered another.
+func installedBinaryPath(record succession.Record) (string, error) {
 	if record.Current.Path != "" {
 		return record.Installed, nil
 	}
 	return os.Executable()
 }
 
-// startAnew ends [Host.Run] as a succession does.
-func (h *Host) startAnew(context.Context) error {
+// requestRestart makes [Host.Run] return [ErrSucceeded], so that the host restarts.
+func (h *Host) requestRestart(context.Context) error {
 	record := succession.Read(h.layout.State)
 	if record.Trial != nil {
-		return nil // another program follows already
+		return nil // a handover is already in progress
 	}
-	path, err := installed(record)
+	path, err := installedBinaryPath(record)
 	if err == nil {
 		err = record.Again(path)
 	}
 	if err != nil {
 		return err
 	}
-	h.leaving.Store(true)
-	nudge(h.due)
+	h.restarting.Store(true)
+	trySignal(h.passDue)
 	return nil
 }
 
-// isBack says what came of an upgrade, in the life of the host after it.
-func (h *Host) isBack(ctx context.Context, begun json.RawMessage) (any, error) {
-	var told command.UpgradeOut
-	if err := json.Unmarshal(begun, &told); err != nil {
+// verifyUpgrade runs after the restart and checks that the host has the version that prepareUpgrade expected.
+func (h *Host) verifyUpgrade(ctx context.Context, prepared json.RawMessage) (any, error) {
+	var expected command.UpgradeOut
+	if err := json.Unmarshal(prepared, &expected); err != nil {
 		return nil, err
 	}
-	record, err := h.proven(ctx)
+	record, err := h.waitUntilBinaryHealthy(ctx)
 	if err != nil {
 		return nil, err
 	}
-	now := command.UpgradeOut{Before: told.Before, After: h.cfg.Version}
-	if now == told {
-		return now, nil
+	actual := command.UpgradeOut{Before: expected.Before, After: h.cfg.Version}
+	if actual == expected {
+		return actual, nil
 	}
-	err = fmt.Errorf("the host was to be version %s, and is %s", told.After, now.After)
+	err = fmt.Errorf("expected host version %s after the upgrade, but %s is running", expected.After, actual.After)
 	if record.Failed != nil {
 		err = fmt.Errorf("%w: %s", err, record.Failed.Cause)
 	}
-	return now, err
+	return actual, err
 }
 
-// proven waits until this program has reported in. Before that it would take the trial of the next, which may
-// be the same one, for its own.
-func (h *Host) proven(ctx context.Context) (succession.Record, error) {
+// waitUntilBinaryHealthy waits until markBinaryHealthy has run. If the next trial started earlier, this
+// process could mistake it for its own, because both may be for the same binary.
+func (h *Host) waitUntilBinaryHealthy(ctx context.Context) (succession.Record, error) {
 	for {
 		if record := succession.Read(h.layout.State); record.Trial == nil && h.reported.Load() {
 			return record, nil

@@ -9,14 +9,13 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// ErrRefused is in the chain of every reason not to obey a declaration.
+// ErrRefused is wrapped by every error that rejects a declaration as invalid.
 var ErrRefused = errors.New("declaration refused")
 
-// ErrOld says that a declaration is older than one already seen; it is acknowledged and
-// passed over.
+// ErrOld means that a declaration is older than one already seen. The host acknowledges and ignores it.
 var ErrOld = errors.New("declaration is older than the one applied")
 
-// Verifier decides whether bytes are a declaration this node obeys.
+// Verifier checks that a declaration is authentic, current and addressed to this node.
 type Verifier struct {
 	Node string
 	Key  ed25519.PublicKey
@@ -36,10 +35,10 @@ func (v Verifier) Verify(name string, data []byte) (schema.Declaration, error) {
 		return d, fmt.Errorf("%w: %w", ErrRefused, err)
 	}
 	if d.Node != v.Node {
-		return d, fmt.Errorf("%w: it is for node %q, this is %q", ErrRefused, d.Node, v.Node)
+		return d, fmt.Errorf("%w: it is for node %q, but this node is %q", ErrRefused, d.Node, v.Node)
 	}
 	if d.Schema > schema.Version {
-		return d, fmt.Errorf("%w: it is written in schema %d, this host knows %d", ErrRefused, d.Schema, schema.Version)
+		return d, fmt.Errorf("%w: it uses schema %d, but this host supports up to %d", ErrRefused, d.Schema, schema.Version)
 	}
 	if d.Hash == "" {
 		if d.Hash, err = schema.HashDeclaration(d); err != nil {
@@ -48,7 +47,7 @@ func (v Verifier) Verify(name string, data []byte) (schema.Declaration, error) {
 	}
 	switch {
 	case d.Epoch < v.Epoch, d.Epoch == v.Epoch && d.Generation < v.Generation:
-		return d, fmt.Errorf("%w: generation %d of epoch %d, seen %d of %d", ErrOld, d.Generation, d.Epoch, v.Generation, v.Epoch)
+		return d, fmt.Errorf("%w: got generation %d of epoch %d, already saw generation %d of epoch %d", ErrOld, d.Generation, d.Epoch, v.Generation, v.Epoch)
 	case d.Epoch == v.Epoch && d.Generation == v.Generation && v.Hash != "" && d.Hash != v.Hash:
 		return d, fmt.Errorf("%w: two different declarations are signed as generation %d: %s and %s", ErrRefused, d.Generation, v.Hash, d.Hash)
 	}

@@ -50,7 +50,7 @@ func (h *Host) ensureVolume(ctx context.Context, module, name string) (string, e
 	if anonymous, ok := h.adopted.all()[module+"/"+name]; ok {
 		return anonymous, nil
 	}
-	labels := h.labels()
+	labels := h.ownerLabels()
 	labels[engine.LabelModule], labels[engine.LabelVolume] = module, name
 	if id, target, ofImage := strings.Cut(name, ":"); ofImage {
 		name = fmt.Sprintf("_%s.%.12s", id, strings.TrimPrefix(hashOf(target), "sha256:"))
@@ -70,7 +70,7 @@ type adoptedVolumes struct {
 }
 
 func openAdoptedVolumes(layout Layout) *adoptedVolumes {
-	a := &adoptedVolumes{file: layout.state("volumes.json")}
+	a := &adoptedVolumes{file: layout.statePath("volumes.json")}
 	if files.ReadJSON(a.file, &a.names) != nil || a.names == nil {
 		a.names = map[string]string{} // the next pass adopts those that containers mount
 	}
@@ -83,7 +83,7 @@ func (a *adoptedVolumes) all() map[string]string {
 	return maps.Clone(a.names)
 }
 
-func (a *adoptedVolumes) change(change func(names map[string]string)) error {
+func (a *adoptedVolumes) update(change func(names map[string]string)) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	before := maps.Clone(a.names)
@@ -95,10 +95,10 @@ func (a *adoptedVolumes) change(change func(names map[string]string)) error {
 	return err
 }
 
-// adopt records the anonymous volumes of the observed containers. Those of a set-aside container take
+// adoptAnonymous records the anonymous volumes of the observed containers. Those of a set-aside container take
 // precedence, because an older host gave its successor empty ones.
-func (a *adoptedVolumes) adopt(s sight) error {
-	return a.change(func(names map[string]string) {
+func (a *adoptedVolumes) adoptAnonymous(s machineSnapshot) error {
+	return a.update(func(names map[string]string) {
 		for _, c := range s.allContainers() {
 			for _, m := range c.Mounts {
 				if m.Volume != "" && !strings.HasPrefix(m.Volume, volumePrefix) {
@@ -115,7 +115,7 @@ func (h *Host) listVolumes(ctx context.Context, containers []engine.Container) (
 	if err != nil {
 		return nil, err
 	}
-	adopted, adoptedAs, labels := h.adopted.all(), map[string]string{}, h.labels()
+	adopted, adoptedAs, labels := h.adopted.all(), map[string]string{}, h.ownerLabels()
 	for key, name := range adopted {
 		adoptedAs[name] = key
 	}
@@ -140,8 +140,8 @@ func (h *Host) listVolumes(ctx context.Context, containers []engine.Container) (
 	return volumes, nil
 }
 
-// surveyVolumes returns the volumes for a report, or nil if the engine cannot list them.
-func (h *Host) surveyVolumes(ctx context.Context, s sight) []schema.Volume {
+// volumesForReport returns the volumes for a report, or nil if the engine cannot list them.
+func (h *Host) volumesForReport(ctx context.Context, s machineSnapshot) []schema.Volume {
 	if s.engineErr != nil {
 		return nil
 	}
@@ -161,12 +161,12 @@ func (h *Host) RemoveVolume(ctx context.Context, module, name string) error {
 	if h.engine == nil {
 		return command.Refuse(command.NotRunning, "%s has no container engine", h.cfg.Node)
 	}
-	done, err := h.takeTurn(ctx)
+	done, err := h.lockMachine(ctx)
 	if err != nil {
 		return err
 	}
 	defer done()
-	containers, err := h.engine.List(ctx, h.labels())
+	containers, err := h.engine.List(ctx, h.ownerLabels())
 	if err != nil {
 		return err
 	}
@@ -179,16 +179,17 @@ func (h *Host) RemoveVolume(ctx context.Context, module, name string) error {
 			continue
 		}
 		if v.InUse {
-			return command.Refuse(command.Refused, "volume %s of %s is in use on %s; remove the mount or unassign the module, and push first", name, module, h.cfg.Node)
+			return command.Refuse(command.Refused,
+				"volume %s of %s is in use on %s; remove the mount or unassign the module, and push first", name, module, h.cfg.Node)
 		}
 		err := h.deleteVolume(ctx, engineName, v)
-		h.surveyTarget(ctx)
+		h.refreshStatuses(ctx)
 		return err
 	}
 	return command.Refuse(command.NotRunning, "%s has no volume %s on %s; mesh volume ls lists them", module, name, h.cfg.Node)
 }
 
-func (h *Host) removeVolumeCommand(ctx context.Context, order command.Order) (any, error) {
+func (h *Host) handleRemoveVolume(ctx context.Context, order command.Order) (any, error) {
 	var in command.RemoveVolumeIn
 	if err := command.Decode(order.Payload, &in); err != nil {
 		return nil, err
@@ -201,7 +202,7 @@ func (h *Host) deleteVolume(ctx context.Context, engineName string, v schema.Vol
 		return err
 	}
 	h.log.Info("volume removed", "module", v.Module, "volume", v.Name)
-	return h.adopted.change(func(names map[string]string) { delete(names, v.Module+"/"+v.Name) })
+	return h.adopted.update(func(names map[string]string) { delete(names, v.Module+"/"+v.Name) })
 }
 
 func (h *Host) deleteAllVolumes(ctx context.Context) error {

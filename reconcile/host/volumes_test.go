@@ -14,9 +14,9 @@ func TestVolumesSurviveUpdateRollbackAndUnassignment(t *testing.T) {
 	onEachEngine(t, func(t *testing.T, n *node) {
 		n.useImage(object{"User": "web", "Volumes": object{"/state/": object{}}})
 		version := func(args ...string) []schema.Resource {
-			named := n.app("m/named", "append", "/state/log", args[0])
+			named := n.appContainer("m/named", "append", "/state/log", args[0])
 			named.Mounts = []schema.Mount{{Volume: "data", Target: "/state"}}
-			implied := n.app("m/implied", append([]string{"append", "/state/log"}, args...)...)
+			implied := n.appContainer("m/implied", append([]string{"append", "/state/log"}, args...)...)
 			implied.Restart, implied.After = "no", []string{named.ID}
 			return []schema.Resource{named, implied}
 		}
@@ -28,11 +28,11 @@ func TestVolumesSurviveUpdateRollbackAndUnassignment(t *testing.T) {
 		check(t, err)
 		n.mustApply(version("two")...)
 		for _, id := range []string{"m/named", "m/implied"} {
-			equal(t, id, n.exec(id, "cat", "/state/seed", "/state/log"), "seeded\none\nbad\none\ntwo\n")
+			equal(t, id, n.execApp(id, "cat", "/state/seed", "/state/log"), "seeded\none\nbad\none\ntwo\n")
 		}
 
 		n.mustApply()
-		volumes := reported[[]schema.Volume](n, schema.InventoryVolumes)
+		volumes := reportedInventory[[]schema.Volume](n, schema.InventoryVolumes)
 		for i, v := range volumes {
 			check(t, n.host.RemoveVolume(t.Context(), v.Module, v.Name))
 			if _, err := os.Stat(v.Path); v.Path == "" || err == nil {
@@ -41,7 +41,7 @@ func TestVolumesSurviveUpdateRollbackAndUnassignment(t *testing.T) {
 			volumes[i].Path = ""
 		}
 		equal(t, "volumes", volumes, []schema.Volume{{Module: "m", Name: "data"}, {Module: "m", Name: "implied:/state", Resource: "m/implied", Target: "/state"}})
-		equal(t, "volumes after removal", reported[[]schema.Volume](n, schema.InventoryVolumes), []schema.Volume{})
+		equal(t, "volumes after removal", reportedInventory[[]schema.Volume](n, schema.InventoryVolumes), []schema.Volume{})
 		contains(t, "removing it again", fmt.Sprint(n.host.RemoveVolume(t.Context(), "m", "data")), "has no volume data")
 	})
 }
@@ -49,13 +49,13 @@ func TestVolumesSurviveUpdateRollbackAndUnassignment(t *testing.T) {
 func TestAnonymousVolumeOfAnOlderHostIsAdopted(t *testing.T) {
 	onEachEngine(t, func(t *testing.T, n *node) {
 		n.useImage(object{"Volumes": object{"/state": object{}}, "Healthcheck": object{"Test": []string{"CMD", "/app", "env", "V", "2"}}})
-		declared := n.app("m/c", "append", "/state/log", "one")
+		declared := n.appContainer("m/c", "append", "/state/log", "one")
 		n.mustApply() // points the proxy at the registry
-		check(t, n.engine.Pull(t.Context(), n.pulled(n.image)))
+		check(t, n.engine.Pull(t.Context(), n.engineImageName(n.image)))
 		// This is the older host's hash of a definition. A different one would restart every container.
 		definition := fmt.Sprintf(`{"command":["append","/state/log","one"],"id":"m/c","image":%q,"networks":["none"],"type":"container"}`, n.image)
 		id, err := n.engine.Create(t.Context(), engine.Definition{
-			Name: engine.Name(n.name, "m/c"), Image: n.pulled(n.image), Resource: declared, Networks: map[string]string{"none": "none"},
+			Name: engine.Name(n.name, "m/c"), Image: n.engineImageName(n.image), Resource: declared, Networks: map[string]string{"none": "none"},
 			Labels: map[string]string{
 				engine.LabelMesh: "test", engine.LabelNode: n.name, engine.LabelModule: "m", engine.LabelID: "c", engine.LabelRestart: "always",
 				engine.LabelSpec: schema.Digest(fmt.Appendf(nil, "%d:%s", len(definition), definition)),
@@ -63,17 +63,17 @@ func TestAnonymousVolumeOfAnOlderHostIsAdopted(t *testing.T) {
 		})
 		check(t, err)
 		check(t, n.engine.Start(t.Context(), id))
-		started := n.container("m/c").Started
+		started := n.inspectContainer("m/c").Started
 		n.mustApply(declared) // although its HEALTHCHECK fails
-		equal(t, "start time", n.container("m/c").Started, started)
-		eventually(t, "the first line", func() bool { return n.exec("m/c", "cat", "/state/log") == "one\n" })
+		equal(t, "start time", n.inspectContainer("m/c").Started, started)
+		eventually(t, "the first line", func() bool { return n.execApp("m/c", "cat", "/state/log") == "one\n" })
 
 		n.mustApply()
-		n.restart()
+		n.restartHost()
 		declared.Command[2], declared.Env = "two", map[string]string{"V": "2"}
 		n.mustApply(declared)
-		equal(t, "log", n.exec("m/c", "cat", "/state/log"), "one\ntwo\n")
-		if v := reported[[]schema.Volume](n, schema.InventoryVolumes); len(v) != 1 || v[0].Name != "c:/state" || !v[0].InUse {
+		equal(t, "log", n.execApp("m/c", "cat", "/state/log"), "one\ntwo\n")
+		if v := reportedInventory[[]schema.Volume](n, schema.InventoryVolumes); len(v) != 1 || v[0].Name != "c:/state" || !v[0].InUse {
 			t.Errorf("volumes = %+v, want c:/state in use", v)
 		}
 	})

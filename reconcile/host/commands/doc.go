@@ -1,11 +1,11 @@
-// Package commands does what the controller asks a node's host to do once, such as reading a
-// log. What the node should be is declared, and package host's.
+// Package commands runs the one-off commands that the controller sends to a node, such as reading a log.
+// Package host handles the node's desired state.
 //
-// An order is verified ([command.Verifier]) and written to the journal before the broker is told
-// that it was taken, and its end is written there before the controller is told. So one that is
-// delivered twice is done once, and a host that was ended in between says what is true: it does
-// again what may be done again, and of everything else says that it was interrupted. One that was to
-// end the host is completed by the next life.
+// A command is verified ([command.Verifier]) and journalled before its delivery is acknowledged, and its
+// result is journalled before the response is sent. A command that is delivered twice therefore runs once.
+// After a restart, the host reruns unfinished commands that are safe to retry, and reports the others as
+// interrupted. A command that restarts the host is completed by the new process.
 //
-// Each lane has workers of its own. An answer is sent until the broker has confirmed it.
+// Each lane (group of command kinds) has its own concurrency limit. A response is resent until the broker
+// confirms it.
 package commands

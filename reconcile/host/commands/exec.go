@@ -9,31 +9,31 @@ import (
 	"github.com/mesh-control/mesh/reconcile/command"
 )
 
-// exec runs a command in a container.
-func (m *Machine) exec(ctx context.Context, order command.Order) (any, error) {
+// handleExec runs a command in a container.
+func (m *Machine) handleExec(ctx context.Context, order command.Order) (any, error) {
 	var in command.ExecIn
 	if err := command.Decode(order.Payload, &in); err != nil {
 		return nil, err
 	}
-	c, err := m.container(ctx, in.Resource)
+	c, err := m.findContainer(ctx, in.Resource)
 	if err != nil {
 		return nil, err
 	}
 	if !c.Running() {
-		return nil, command.Refuse(command.NotRunning, "container %s on %s is %s, and a command runs in one that runs", in.Resource, m.Node, c.Status)
+		return nil, command.Refuse(command.NotRunning, "cannot exec: container %s on %s is %s, not running", in.Resource, m.Node, c.Status)
 	}
 	timeout := time.Duration(in.Seconds) * time.Second
-	within, cancel := context.WithTimeout(ctx, timeout)
+	execCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	var stdin io.Reader
 	if in.Input != nil {
 		stdin = bytes.NewReader(in.Input)
 	}
-	stdout, stderr := lastBytes{limit: command.MaxOutput / 2}, lastBytes{limit: command.MaxOutput / 2}
-	code, err := m.Engine.Run(within, c.ID, in.Command, stdin, &stdout, &stderr)
-	out := command.ExecOut{ExitCode: code, Stdout: stdout.kept, Stderr: stderr.kept, Cut: stdout.cut || stderr.cut}
-	if within.Err() != nil && ctx.Err() == nil {
-		return out, command.Refuse(command.TimedOut, "it was ended after %s: %v", timeout, err)
+	stdout, stderr := tailBuffer{limit: command.MaxOutput / 2}, tailBuffer{limit: command.MaxOutput / 2}
+	code, err := m.Engine.Run(execCtx, c.ID, in.Command, stdin, &stdout, &stderr)
+	out := command.ExecOut{ExitCode: code, Stdout: stdout.data, Stderr: stderr.data, Cut: stdout.truncated || stderr.truncated}
+	if execCtx.Err() != nil && ctx.Err() == nil {
+		return out, command.Refuse(command.TimedOut, "command timed out after %s: %v", timeout, err)
 	}
 	if err != nil {
 		return nil, err
@@ -41,17 +41,17 @@ func (m *Machine) exec(ctx context.Context, order command.Order) (any, error) {
 	return out, nil
 }
 
-// lastBytes keeps the end of what is written to it.
-type lastBytes struct {
-	limit int
-	kept  []byte
-	cut   bool
+// tailBuffer stores the last limit bytes written to it.
+type tailBuffer struct {
+	limit     int
+	data      []byte
+	truncated bool
 }
 
-func (l *lastBytes) Write(p []byte) (int, error) {
-	l.kept = append(l.kept, p...)
-	if over := len(l.kept) - l.limit; over > 0 {
-		l.kept, l.cut = append(l.kept[:0], l.kept[over:]...), true
+func (l *tailBuffer) Write(p []byte) (int, error) {
+	l.data = append(l.data, p...)
+	if over := len(l.data) - l.limit; over > 0 {
+		l.data, l.truncated = append(l.data[:0], l.data[over:]...), true
 	}
 	return len(p), nil
 }

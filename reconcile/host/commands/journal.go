@@ -14,18 +14,19 @@ import (
 	"github.com/mesh-control/mesh/reconcile/command"
 )
 
-// Entry is what the journal has of one command.
+// Entry is the journal's record of one command.
 type Entry struct {
-	Order    command.Order   `json:"order"` // without its payload once it has ended
+	Order    command.Order   `json:"order"` // the payload is dropped when the command finishes
 	Accepted time.Time       `json:"accepted"`
-	Begun    json.RawMessage `json:"begun,omitempty"` // what a self-terminating one left for the host's next life
+	Begun    json.RawMessage `json:"begun,omitempty"` // state that a self-terminating command passes to the next host process
 	Ended    time.Time       `json:"ended,omitzero"`
-	Answer   *command.Answer `json:"answer,omitempty"` // without its result once it was told
-	Told     bool            `json:"told,omitempty"`
+	Answer   *command.Answer `json:"answer,omitempty"` // the result is dropped once it has been sent
+	Told     bool            `json:"told,omitempty"`   // the broker has confirmed the response
 }
 
-// remembered is how long an entry stays after its order has expired: no delivery comes later.
-const remembered = time.Hour
+// journalRetention is how long an entry is kept after its command expires. No redelivery arrives later than
+// that.
+const journalRetention = time.Hour
 
 // journal is a directory with a file for each command.
 type journal struct {
@@ -35,23 +36,23 @@ type journal struct {
 	entries map[string]Entry
 }
 
-// idForm keeps an id from being a path.
-var idForm = regexp.MustCompile(`^[A-Za-z0-9-]{1,64}$`)
+// idPattern matches command ids that are safe to use as file names.
+var idPattern = regexp.MustCompile(`^[A-Za-z0-9-]{1,64}$`)
 
 func openJournal(dir string, log *slog.Logger) (*journal, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, fmt.Errorf("open journal of commands: %w", err)
+		return nil, fmt.Errorf("open command journal: %w", err)
 	}
 	j := &journal{dir: dir, entries: map[string]Entry{}}
 	names, err := filepath.Glob(filepath.Join(dir, "*.json"))
 	if err != nil {
-		return nil, fmt.Errorf("open journal of commands: %w", err)
+		return nil, fmt.Errorf("open command journal: %w", err)
 	}
 	for _, name := range names {
 		var e Entry
 		err := files.ReadJSON(name, &e)
 		if err != nil || filepath.Base(name) != e.Order.ID+".json" {
-			log.Warn("an entry of the journal of commands is damaged; it is passed over", "file", name, "error", err)
+			log.Warn("skipping damaged command journal entry", "file", name, "error", err)
 			continue
 		}
 		j.entries[e.Order.ID] = e
@@ -66,8 +67,7 @@ func (j *journal) get(id string) (Entry, bool) {
 	return e, ok
 }
 
-// all gives every entry.
-func (j *journal) all() []Entry {
+func (j *journal) listEntries() []Entry {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	all := make([]Entry, 0, len(j.entries))
@@ -77,21 +77,21 @@ func (j *journal) all() []Entry {
 	return all
 }
 
-// put keeps an entry, on disk before it returns, and forgets those that are old.
+// put saves an entry to disk and deletes expired entries.
 func (j *journal) put(e Entry) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if err := files.WriteJSON(j.file(e.Order.ID), e); err != nil {
-		return fmt.Errorf("journal command %s: %w", e.Order.ID, err)
+	if err := files.WriteJSON(j.entryPath(e.Order.ID), e); err != nil {
+		return fmt.Errorf("write journal entry for command %s: %w", e.Order.ID, err)
 	}
 	j.entries[e.Order.ID] = e
 	for id, old := range j.entries {
-		if old.Told && time.Since(old.Order.Expires) > remembered {
-			_ = os.Remove(j.file(id)) // else the next time
+		if old.Told && time.Since(old.Order.Expires) > journalRetention {
+			_ = os.Remove(j.entryPath(id)) // on failure, retried after the next restart
 			delete(j.entries, id)
 		}
 	}
 	return nil
 }
 
-func (j *journal) file(id string) string { return filepath.Join(j.dir, id+".json") }
+func (j *journal) entryPath(id string) string { return filepath.Join(j.dir, id+".json") }

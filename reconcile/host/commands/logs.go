@@ -15,11 +15,12 @@ import (
 	"github.com/mesh-control/mesh/reconcile/command"
 )
 
-// lookAgain is the pause between two looks for something new.
-const lookAgain = 250 * time.Millisecond
+// logPollInterval is how often logs are polled for new lines.
+const logPollInterval = 250 * time.Millisecond
 
-// logs reads, and when there is nothing and the asker waits, reads again.
-func (m *Machine) logs(ctx context.Context, order command.Order) (any, error) {
+// handleLogs reads the requested logs. If there are no new lines, it polls for up to the request's Wait
+// seconds.
+func (m *Machine) handleLogs(ctx context.Context, order command.Order) (any, error) {
 	var in command.LogsIn
 	if err := command.Decode(order.Payload, &in); err != nil {
 		return nil, err
@@ -28,17 +29,17 @@ func (m *Machine) logs(ctx context.Context, order command.Order) (any, error) {
 		in.Cursors = command.Cursors{}
 	}
 	for deadline := time.Now().Add(time.Duration(in.Wait) * time.Second); ; {
-		out, some := command.LogsOut{Resources: []command.Log{}}, false
+		out, hasOutput := command.LogsOut{Resources: []command.Log{}}, false
 		for _, resource := range in.Resources {
-			log, err := m.log(ctx, resource, in)
+			log, err := m.readLog(ctx, resource, in)
 			if err != nil {
 				log.Note = err.Error()
 			}
 			log.Resource = resource
-			some = some || log.Text != ""
+			hasOutput = hasOutput || log.Text != ""
 			out.Resources = append(out.Resources, log)
 		}
-		if some || time.Now().After(deadline) {
+		if hasOutput || time.Now().After(deadline) {
 			return out, ctx.Err()
 		}
 		for _, log := range out.Resources {
@@ -47,28 +48,29 @@ func (m *Machine) logs(ctx context.Context, order command.Order) (any, error) {
 		select {
 		case <-ctx.Done():
 			return nil, ctx.Err()
-		case <-time.After(lookAgain):
+		case <-time.After(logPollInterval):
 		}
 	}
 }
 
-func (m *Machine) log(ctx context.Context, resource string, in command.LogsIn) (command.Log, error) {
-	kept := &lastLines{lines: in.Tail, bytes: command.MaxOutput / len(in.Resources)}
+func (m *Machine) readLog(ctx context.Context, resource string, in command.LogsIn) (command.Log, error) {
+	buffer := &lineBuffer{maxLines: in.Tail, maxBytes: command.MaxOutput / len(in.Resources)}
 	if m.Redact != nil {
-		kept.redact = func(text string) string { return m.Redact(resource, text) }
+		buffer.redact = func(text string) string { return m.Redact(resource, text) }
 	}
 	if file := m.ServiceLog(resource); file != "" {
-		return serviceLog(file, in, in.Cursors[resource], kept)
+		return readServiceLog(file, in, in.Cursors[resource], buffer)
 	}
-	c, err := m.container(ctx, resource)
+	c, err := m.findContainer(ctx, resource)
 	if err != nil {
 		return command.Log{Cursor: in.Cursors[resource]}, err
 	}
-	return m.containerLog(ctx, c.ID, in, in.Cursors[resource], kept)
+	return m.readContainerLog(ctx, c.ID, in, in.Cursors[resource], buffer)
 }
 
-// containerLog reads on from a cursor "<time of the last line>/<lines of that time>".
-func (m *Machine) containerLog(ctx context.Context, id string, in command.LogsIn, cursor string, kept *lastLines) (command.Log, error) {
+// readContainerLog reads a container's log from a cursor of the form "<timestamp of the last line>/<lines
+// read with that timestamp>".
+func (m *Machine) readContainerLog(ctx context.Context, id string, in command.LogsIn, cursor string, buffer *lineBuffer) (command.Log, error) {
 	since, tail := in.Since, in.Tail
 	last, seen := time.Now(), 0
 	if cursor != "" {
@@ -78,7 +80,7 @@ func (m *Machine) containerLog(ctx context.Context, id string, in command.LogsIn
 			return command.Log{}, command.Refuse(command.Malformed, "cursor: %v", err)
 		}
 		seen, _ = strconv.Atoi(count)
-		since, tail, kept.lines = last, 0, 0
+		since, tail, buffer.maxLines = last, 0, 0
 	}
 	from, skip := last, seen
 	err := m.Engine.Logs(ctx, id, since, tail, func(at time.Time, line string) {
@@ -90,14 +92,14 @@ func (m *Machine) containerLog(ctx context.Context, id string, in command.LogsIn
 			last, seen = at, 0
 		}
 		seen++
-		kept.add(line)
+		buffer.add(line)
 	})
-	return kept.log(fmt.Sprintf("%s/%d", last.UTC().Format(time.RFC3339Nano), seen)), err
+	return buffer.toLog(fmt.Sprintf("%s/%d", last.UTC().Format(time.RFC3339Nano), seen)), err
 }
 
-// serviceLog reads on from a cursor that is a place in the file. The file is emptied in place
-// when it has grown large, and read from its beginning then.
-func serviceLog(name string, in command.LogsIn, cursor string, kept *lastLines) (command.Log, error) {
+// readServiceLog reads a service's log file from a cursor, which is a byte offset. If rotation has truncated
+// the file, it reads from the start.
+func readServiceLog(name string, in command.LogsIn, cursor string, buffer *lineBuffer) (command.Log, error) {
 	f, err := os.Open(name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return command.Log{Cursor: "0"}, nil
@@ -110,7 +112,7 @@ func serviceLog(name string, in command.LogsIn, cursor string, kept *lastLines) 
 	if err != nil {
 		return command.Log{}, err
 	}
-	begin, note, whole := max(0, info.Size()-int64(kept.bytes)), "", false
+	begin, note, atLineStart := max(0, info.Size()-int64(buffer.maxBytes)), "", false
 	if cursor != "" {
 		at, err := strconv.ParseInt(cursor, 10, 64)
 		if err != nil {
@@ -119,71 +121,71 @@ func serviceLog(name string, in command.LogsIn, cursor string, kept *lastLines) 
 		if at > info.Size() {
 			at = 0
 		}
-		kept.lines, whole = 0, at >= begin
+		buffer.maxLines, atLineStart = 0, at >= begin
 		begin = max(begin, at)
 	} else if !in.Since.IsZero() {
 		if info.ModTime().Before(in.Since) {
 			return command.Log{Cursor: strconv.FormatInt(info.Size(), 10)}, nil
 		}
-		note = "a service's log has no times: these are its last lines, some perhaps older"
+		note = "service logs have no timestamps: showing the last lines, which may be older than requested"
 	}
 	data, err := io.ReadAll(io.NewSectionReader(f, begin, info.Size()-begin))
 	if err != nil {
 		return command.Log{}, err
 	}
-	if begin > 0 && !whole { // somewhere in a line
+	if begin > 0 && !atLineStart { // skip the partial first line
 		rest := data[bytes.IndexByte(data, '\n')+1:]
 		begin += int64(len(data) - len(rest))
 		data = rest
 	}
-	data = data[:bytes.LastIndexByte(data, '\n')+1] // the rest is no whole line yet, and is read the next time
+	data = data[:bytes.LastIndexByte(data, '\n')+1] // leave an incomplete last line for the next read
 	for line := range strings.Lines(string(data)) {
-		kept.add(strings.TrimSuffix(line, "\n"))
+		buffer.add(strings.TrimSuffix(line, "\n"))
 	}
-	kept.cut = kept.cut || begin > 0 && !whole && (kept.lines == 0 || len(kept.kept) < kept.lines)
-	log := kept.log(strconv.FormatInt(begin+int64(len(data)), 10))
+	buffer.truncated = buffer.truncated || begin > 0 && !atLineStart && (buffer.maxLines == 0 || len(buffer.entries) < buffer.maxLines)
+	log := buffer.toLog(strconv.FormatInt(begin+int64(len(data)), 10))
 	log.Note = note
 	return log, nil
 }
 
-// lastLines keeps the last lines it is given: so many, when lines is not 0, and so many bytes.
-type lastLines struct {
-	lines, bytes int
-	kept         []string
-	size         int
-	cut          bool                // by bytes
-	redact       func(string) string // may be nil
+// lineBuffer stores the last lines added to it, up to maxBytes and, unless it is 0, maxLines.
+type lineBuffer struct {
+	maxLines, maxBytes int
+	entries            []string
+	size               int
+	truncated          bool                // output was dropped to fit maxBytes
+	redact             func(string) string // may be nil
 }
 
-func (l *lastLines) add(line string) {
-	if l.redact != nil { // before a cut can split a secret
+func (l *lineBuffer) add(line string) {
+	if l.redact != nil { // before truncation can split a secret
 		line = l.redact(line)
 	}
-	if len(line) >= l.bytes {
-		line, l.cut = line[len(line)-l.bytes+1:], true
+	if len(line) >= l.maxBytes {
+		line, l.truncated = line[len(line)-l.maxBytes+1:], true
 	}
-	l.kept = append(l.kept, line)
+	l.entries = append(l.entries, line)
 	l.size += len(line) + 1
-	for l.size > l.bytes || l.lines > 0 && len(l.kept) > l.lines {
-		l.cut = l.cut || l.size > l.bytes
-		l.size -= len(l.kept[0]) + 1
-		l.kept = l.kept[1:]
+	for l.size > l.maxBytes || l.maxLines > 0 && len(l.entries) > l.maxLines {
+		l.truncated = l.truncated || l.size > l.maxBytes
+		l.size -= len(l.entries[0]) + 1
+		l.entries = l.entries[1:]
 	}
 }
 
-func (l *lastLines) log(cursor string) command.Log {
-	text := strings.Join(l.kept, "\n")
+func (l *lineBuffer) toLog(cursor string) command.Log {
+	text := strings.Join(l.entries, "\n")
 	if l.redact != nil { // a secret can span lines
 		text = l.redact(text)
 	}
-	if len(l.kept) > 0 {
+	if len(l.entries) > 0 {
 		text += "\n"
 	}
-	return command.Log{Text: strings.ToValidUTF8(text, "\uFFFD"), Cut: l.cut, Cursor: cursor}
+	return command.Log{Text: strings.ToValidUTF8(text, "\uFFFD"), Cut: l.truncated, Cursor: cursor}
 }
 
-// Tail gives the last lines that a container or service wrote.
+// Tail returns the last lines of a container's or service's log.
 func (m *Machine) Tail(ctx context.Context, resource string, lines int) (string, error) {
-	log, err := m.log(ctx, resource, command.LogsIn{Resources: make([]string, 8), Tail: lines})
+	log, err := m.readLog(ctx, resource, command.LogsIn{Resources: make([]string, 8), Tail: lines})
 	return log.Text, err
 }

@@ -8,25 +8,25 @@ import (
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 )
 
-// Machine is what commands reach of the host.
+// Machine gives command handlers access to the host's containers and services.
 type Machine struct {
 	Node   string
-	Engine *engine.Engine    // nil without one
-	Labels map[string]string // of every container of this host
-	// ServiceLog is the file that a service writes to; "" where the host runs no such service.
+	Engine *engine.Engine    // nil if no engine is configured
+	Labels map[string]string // identify this host's containers
+	// ServiceLog returns the path of a service's log, or "" if there is no such service.
 	ServiceLog func(resource string) string
 	// Redact removes secrets from a resource's log. It may be nil.
 	Redact func(resource, text string) string
 }
 
-// Handlers are what this package does by itself.
+// Handlers returns the handlers for the logs and exec commands.
 func (m *Machine) Handlers() []Handler {
-	return []Handler{{Kind: command.Logs, Do: m.logs}, {Kind: command.Exec, Do: m.exec}}
+	return []Handler{{Kind: command.Logs, Do: m.handleLogs}, {Kind: command.Exec, Do: m.handleExec}}
 }
 
-// container is the one that is a resource's now. One that has its name and not its labels is
-// somebody else's.
-func (m *Machine) container(ctx context.Context, resource string) (engine.Container, error) {
+// findContainer returns a resource's current container. It ignores a container that has the right name but
+// lacks this host's labels.
+func (m *Machine) findContainer(ctx context.Context, resource string) (engine.Container, error) {
 	if m.Engine == nil {
 		return engine.Container{}, command.Refuse(command.NotRunning, "%s has no container engine", m.Node)
 	}

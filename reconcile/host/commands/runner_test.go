@@ -20,27 +20,28 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// key signs for every test: what is tested is what else an order says.
+// key signs the commands of all tests.
 var key = ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
 
 func TestMain(m *testing.M) {
-	testenv.Children(map[string]func(...string) error{"host": doomed})
+	testenv.Children(map[string]func(...string) error{"host": runBlockedHost})
 	testenv.Run(m)
 }
 
-// doomed is a host that says when it has begun a command, and ends no command by itself.
-func doomed(args ...string) error {
+// runBlockedHost is a child process that starts two commands, prints a line for each, and blocks until it is
+// killed.
+func runBlockedHost(args ...string) error {
 	stuck := func(ctx context.Context, _ command.Order) (any, error) {
 		fmt.Println("begun")
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
-	r, err := open(args[0], stuck, func(command.Answer) {})
+	r, err := openRunner(args[0], stuck, func(command.Answer) {})
 	if err != nil {
 		return err
 	}
 	for _, kind := range []string{"once", "again"} {
-		if err := r.Take(context.Background(), kind, order(kind, kind, nil)); err != nil {
+		if err := r.Take(context.Background(), kind, signedCommand(kind, kind, nil)); err != nil {
 			return err
 		}
 	}
@@ -52,16 +53,17 @@ type payload struct {
 	Word string `json:"word"`
 }
 
-// open is a runner of two kinds: "again" may be done again after a crash, "once" may not.
-func open(dir string, do func(context.Context, command.Order) (any, error), said func(command.Answer)) (*commands.Runner, error) {
-	return openWith(dir, said,
-		commands.Handler{Kind: control("once", nil), Do: do},
-		commands.Handler{Kind: control("again", func(k *command.Kind) { k.RetrySafe = true }), Do: do},
-		commands.Handler{Kind: control("refused", nil), Do: do})
+// openRunner returns a runner with three command kinds: "again" is safe to retry, "once" is not, and
+// "refused" is disabled.
+func openRunner(dir string, do func(context.Context, command.Order) (any, error), onResponse func(command.Answer)) (*commands.Runner, error) {
+	return openRunnerWithHandlers(dir, onResponse,
+		commands.Handler{Kind: controlKind("once", nil), Do: do},
+		commands.Handler{Kind: controlKind("again", func(k *command.Kind) { k.RetrySafe = true }), Do: do},
+		commands.Handler{Kind: controlKind("refused", nil), Do: do})
 }
 
-// control is a kind of the lane control.
-func control(name string, change func(*command.Kind)) command.Kind {
+// controlKind returns a command kind in the control lane.
+func controlKind(name string, change func(*command.Kind)) command.Kind {
 	kind := command.Kind{Name: name, Lane: command.LaneControl, Timeout: time.Minute, Payload: payload{}}
 	if change != nil {
 		change(&kind)
@@ -69,16 +71,16 @@ func control(name string, change func(*command.Kind)) command.Kind {
 	return kind
 }
 
-func openWith(dir string, said func(command.Answer), handlers ...commands.Handler) (*commands.Runner, error) {
+func openRunnerWithHandlers(dir string, onResponse func(command.Answer), handlers ...commands.Handler) (*commands.Runner, error) {
 	return commands.Open(commands.Config{
 		Dir: dir, Node: "n1", Key: key.Public().(ed25519.PublicKey), Epoch: func() int64 { return 2 }, Log: slog.New(slog.DiscardHandler),
 		Handlers: handlers, Refuse: []string{"refused"}, Settings: "config.json",
-		Say: func(_ context.Context, a command.Answer) error { said(a); return nil },
+		Say: func(_ context.Context, a command.Answer) error { onResponse(a); return nil },
 	})
 }
 
-// order is one for n1 that a host obeys, but for what change does to it before it is signed.
-func order(id, kind string, change func(*command.Order)) []byte {
+// signedCommand returns a valid command for n1. If change is not nil, it modifies the command before signing.
+func signedCommand(id, kind string, change func(*command.Order)) []byte {
 	o := command.Order{
 		Schema: schema.Version, ID: id, Node: "n1", Epoch: 2, Kind: kind, By: "anna",
 		Expires: time.Now().Add(time.Hour).UTC(), Payload: json.RawMessage(`{"word":"w"}`),
@@ -96,73 +98,75 @@ func order(id, kind string, change func(*command.Order)) []byte {
 	return text
 }
 
-// heard collects answers that end a command.
-type heard struct {
-	t       *testing.T
-	answers chan command.Answer
+// responseRecorder collects the final responses of commands.
+type responseRecorder struct {
+	t         *testing.T
+	responses chan command.Answer
 }
 
-func listen(t *testing.T) heard { return heard{t, make(chan command.Answer, 100)} }
+func newResponseRecorder(t *testing.T) responseRecorder {
+	return responseRecorder{t, make(chan command.Answer, 100)}
+}
 
-func (h heard) say(a command.Answer) {
+func (h responseRecorder) recordResponse(a command.Answer) {
 	if a.State != command.StateAccepted {
-		h.answers <- a
+		h.responses <- a
 	}
 }
 
-func (h heard) next() command.Answer {
+func (h responseRecorder) nextResponse() command.Answer {
 	h.t.Helper()
 	select {
-	case a := <-h.answers:
+	case a := <-h.responses:
 		return a
 	case <-time.After(30 * time.Second):
-		h.t.Fatal("no answer")
+		h.t.Fatal("timed out waiting for a response")
 		return command.Answer{}
 	}
 }
 
-func TestWhatIsNotForThisHostNowIsRefusedByName(t *testing.T) {
+func TestRunnerRejectsInvalidCommands(t *testing.T) {
 	t.Parallel()
-	answers, done := listen(t), atomic.Int32{}
-	r, err := open(t.TempDir(), func(context.Context, command.Order) (any, error) { done.Add(1); return nil, nil }, answers.say)
+	responses, done := newResponseRecorder(t), atomic.Int32{}
+	r, err := openRunner(t.TempDir(), func(context.Context, command.Order) (any, error) { done.Add(1); return nil, nil }, responses.recordResponse)
 	if err != nil {
 		t.Fatal(err)
 	}
-	tampered := strings.Replace(string(order("tampered", "once", nil)), `"word":"w"`, `"word":"x"`, 1)
+	tampered := strings.Replace(string(signedCommand("tampered", "once", nil)), `"word":"w"`, `"word":"x"`, 1)
 	for _, c := range []struct {
 		name, reason string
 		body         []byte
 	}{
 		{"tampered", command.WrongSignature, []byte(tampered)},
-		{"other node", command.OtherNode, order("a", "once", func(o *command.Order) { o.Node = "n2" })},
-		{"old epoch", command.OldEpoch, order("b", "once", func(o *command.Order) { o.Epoch = 1 })},
-		{"expired", command.Expired, order("c", "once", func(o *command.Order) { o.Expires = time.Now().Add(-time.Minute).UTC() })},
-		{"unknown kind", command.UnknownKind, order("d", "other", nil)},
-		{"unknown field", command.Malformed, order("e", "once", func(o *command.Order) { o.Payload = json.RawMessage(`{"words":1}`) })},
-		{"a path for an id", command.Malformed, order("../x", "once", nil)},
-		{"refused here", command.Refused, order("f", "refused", nil)},
-		{"no command", command.Malformed, []byte(`{`)},
+		{"other node", command.OtherNode, signedCommand("a", "once", func(o *command.Order) { o.Node = "n2" })},
+		{"old epoch", command.OldEpoch, signedCommand("b", "once", func(o *command.Order) { o.Epoch = 1 })},
+		{"expired", command.Expired, signedCommand("c", "once", func(o *command.Order) { o.Expires = time.Now().Add(-time.Minute).UTC() })},
+		{"unknown kind", command.UnknownKind, signedCommand("d", "other", nil)},
+		{"unknown field", command.Malformed, signedCommand("e", "once", func(o *command.Order) { o.Payload = json.RawMessage(`{"words":1}`) })},
+		{"id is a path", command.Malformed, signedCommand("../x", "once", nil)},
+		{"refused by configuration", command.Refused, signedCommand("f", "refused", nil)},
+		{"invalid JSON", command.Malformed, []byte(`{`)},
 	} {
 		if err := r.Take(t.Context(), c.name, c.body); err != nil {
 			t.Errorf("%s: %v", c.name, err)
 		}
-		if got := answers.next(); got.ID != c.name || got.State != command.StateFailed || got.Reason != c.reason || got.Message == "" {
-			t.Errorf("%s is answered %+v, want %s", c.name, got, c.reason)
+		if got := responses.nextResponse(); got.ID != c.name || got.State != command.StateFailed || got.Reason != c.reason || got.Message == "" {
+			t.Errorf("%s: response = %+v, want a failure with reason %s", c.name, got, c.reason)
 		}
 	}
 	r.Wait()
 	if done.Load() != 0 {
-		t.Errorf("%d were done", done.Load())
+		t.Errorf("%d commands ran, want 0", done.Load())
 	}
 }
 
-func TestWhatIsDeliveredTwiceIsDoneOnce(t *testing.T) {
+func TestRunnerDeduplicatesRedeliveries(t *testing.T) {
 	t.Parallel()
-	answers, done, dir := listen(t), atomic.Int32{}, t.TempDir()
+	responses, done, dir := newResponseRecorder(t), atomic.Int32{}, t.TempDir()
 	do := func(context.Context, command.Order) (any, error) { return done.Add(1), nil }
-	body := order("one", "once", nil)
-	for life := range 2 {
-		r, err := open(dir, do, answers.say)
+	body := signedCommand("one", "once", nil)
+	for restarts := range 2 {
+		r, err := openRunner(dir, do, responses.recordResponse)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -171,18 +175,18 @@ func TestWhatIsDeliveredTwiceIsDoneOnce(t *testing.T) {
 			if err := r.Take(t.Context(), "one", body); err != nil {
 				t.Fatal(err)
 			}
-			if got := answers.next(); got.State != command.StateSucceeded {
-				t.Errorf("in life %d it is answered %+v", life, got)
+			if got := responses.nextResponse(); got.State != command.StateSucceeded {
+				t.Errorf("after %d restarts, response = %+v, want success", restarts, got)
 			}
 			r.Wait()
 		}
 	}
 	if done.Load() != 1 {
-		t.Errorf("it was done %d times", done.Load())
+		t.Errorf("the command ran %d times, want 1", done.Load())
 	}
 }
 
-func TestS2_173_KilledBetweenAcceptingAndCompletingOnlyWhatIsRetrySafeIsDoneAgain(t *testing.T) {
+func TestResumeRerunsOnlyRetrySafeCommands(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "journal")
 	host := testenv.Child(t, "host", dir)
@@ -193,94 +197,94 @@ func TestS2_173_KilledBetweenAcceptingAndCompletingOnlyWhatIsRetrySafeIsDoneAgai
 	if err := host.Start(); err != nil {
 		t.Fatal(err)
 	}
-	said := bufio.NewScanner(out)
+	lines := bufio.NewScanner(out)
 	for range 2 {
-		if !said.Scan() {
-			t.Fatal("the host begins nothing")
+		if !lines.Scan() {
+			t.Fatal("the child did not start both commands")
 		}
 	}
 	_ = host.Process.Kill()
 	_ = host.Wait()
 
-	answers, done := listen(t), make(chan string, 2)
-	r, err := open(dir, func(_ context.Context, o command.Order) (any, error) { done <- o.ID; return nil, nil }, answers.say)
+	responses, done := newResponseRecorder(t), make(chan string, 2)
+	r, err := openRunner(dir, func(_ context.Context, o command.Order) (any, error) { done <- o.ID; return nil, nil }, responses.recordResponse)
 	if err != nil {
 		t.Fatal(err)
 	}
 	r.Resume(t.Context())
 	got := map[string]command.Answer{}
 	for range 2 {
-		a := answers.next()
+		a := responses.nextResponse()
 		got[a.ID] = a
 	}
 	r.Wait()
 	if a := got["again"]; a.State != command.StateSucceeded {
-		t.Errorf("what may be done again is answered %+v", a)
+		t.Errorf("retry-safe command: response = %+v, want success", a)
 	}
 	if a := got["once"]; a.State != command.StateFailed || a.Reason != command.Interrupted {
-		t.Errorf("what may not is answered %+v", a)
+		t.Errorf("other command: response = %+v, want interrupted", a)
 	}
 	if len(done) != 1 || <-done != "again" {
-		t.Error("something else than what is retry-safe was done again")
+		t.Error("want exactly the retry-safe command to run again")
 	}
 }
 
-func TestWithoutRoomForTheJournalOnlyWhatIsRetrySafeIsDone(t *testing.T) {
+func TestJournalFailureAllowsOnlyRetrySafeCommands(t *testing.T) {
 	t.Parallel()
-	answers, dir := listen(t), filepath.Join(t.TempDir(), "journal")
-	r, err := open(dir, func(_ context.Context, o command.Order) (any, error) { return o.ID, nil }, answers.say)
+	responses, dir := newResponseRecorder(t), filepath.Join(t.TempDir(), "journal")
+	r, err := openRunner(dir, func(_ context.Context, o command.Order) (any, error) { return o.ID, nil }, responses.recordResponse)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if err := os.RemoveAll(dir); err != nil {
 		t.Fatal(err)
 	}
-	if err := r.Take(t.Context(), "once", order("once", "once", nil)); err == nil {
-		t.Error("what may not be done twice was taken")
+	if err := r.Take(t.Context(), "once", signedCommand("once", "once", nil)); err == nil {
+		t.Error("Take accepted a command that is unsafe to retry, want an error")
 	}
-	if err := r.Take(t.Context(), "again", order("again", "again", nil)); err != nil {
+	if err := r.Take(t.Context(), "again", signedCommand("again", "again", nil)); err != nil {
 		t.Fatal(err)
 	}
-	if got := answers.next(); got.ID != "again" || got.State != command.StateSucceeded || string(got.Result) != `"again"` {
-		t.Errorf("what may be is answered %+v", got)
+	if got := responses.nextResponse(); got.ID != "again" || got.State != command.StateSucceeded || string(got.Result) != `"again"` {
+		t.Errorf("retry-safe command: response = %+v, want success", got)
 	}
 	r.Wait()
 }
 
-func TestS2_172_AFullLaneDelaysNoOther(t *testing.T) {
+func TestFullLaneDoesNotBlockOtherLanes(t *testing.T) {
 	t.Parallel()
-	answers := listen(t)
-	held := make(chan struct{})
-	r, err := openWith(t.TempDir(), answers.say,
+	responses := newResponseRecorder(t)
+	unblock := make(chan struct{})
+	r, err := openRunnerWithHandlers(t.TempDir(), responses.recordResponse,
 		commands.Handler{
-			Kind: control("bulk", func(k *command.Kind) { k.Lane = command.LaneBulk }),
-			Do:   func(context.Context, command.Order) (any, error) { <-held; return nil, nil },
+			Kind: controlKind("bulk", func(k *command.Kind) { k.Lane = command.LaneBulk }),
+			Do:   func(context.Context, command.Order) (any, error) { <-unblock; return nil, nil },
 		},
-		commands.Handler{Kind: control("control", nil), Do: func(context.Context, command.Order) (any, error) { return nil, nil }})
+		commands.Handler{Kind: controlKind("control", nil), Do: func(context.Context, command.Order) (any, error) { return nil, nil }})
 	if err != nil {
 		t.Fatal(err)
 	}
 	for i := range 50 {
-		if err := r.Take(t.Context(), "", order(fmt.Sprint("bulk", i), "bulk", nil)); err != nil {
+		if err := r.Take(t.Context(), "", signedCommand(fmt.Sprint("bulk", i), "bulk", nil)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := r.Take(t.Context(), "", order("control", "control", nil)); err != nil {
+	if err := r.Take(t.Context(), "", signedCommand("control", "control", nil)); err != nil {
 		t.Fatal(err)
 	}
-	if got := answers.next(); got.ID != "control" {
-		t.Errorf("the first answer is of %s", got.ID)
+	if got := responses.nextResponse(); got.ID != "control" {
+		t.Errorf("first response id = %s, want control", got.ID)
 	}
-	close(held)
+	close(unblock)
 	r.Wait()
 }
 
-// refusal is how a host answers one order of a kind, which it must not do.
-func refusal(t *testing.T, kind command.Kind, body []byte) command.Answer {
+// expectRefusal delivers a command, fails the test if it runs, and returns the response.
+func expectRefusal(t *testing.T, kind command.Kind, body []byte) command.Answer {
 	t.Helper()
-	answers := listen(t)
-	r, err := openWith(t.TempDir(), answers.say, commands.Handler{Kind: kind, Do: func(context.Context, command.Order) (any, error) {
-		t.Error("it was done")
+	responses := newResponseRecorder(t)
+	r, err := openRunnerWithHandlers(t.TempDir(), responses.recordResponse, commands.Handler{Kind: kind, Do: func(context.Context, command.Order) (any, error) {
+		t.Error("the handler ran, want a refusal")
 		return nil, nil
 	}})
 	if err != nil {
@@ -290,13 +294,13 @@ func refusal(t *testing.T, kind command.Kind, body []byte) command.Answer {
 		t.Fatal(err)
 	}
 	r.Wait()
-	return answers.next()
+	return responses.nextResponse()
 }
 
-func TestS2_176_ADestructiveCommandWithoutASignatureIsRefused(t *testing.T) {
+func TestRunnerRejectsUnsignedDestructiveCommand(t *testing.T) {
 	t.Parallel()
 	var o command.Order
-	if err := json.Unmarshal(order("c", "wipe", nil), &o); err != nil {
+	if err := json.Unmarshal(signedCommand("c", "wipe", nil), &o); err != nil {
 		t.Fatal(err)
 	}
 	o.Signature = nil
@@ -304,38 +308,38 @@ func TestS2_176_ADestructiveCommandWithoutASignatureIsRefused(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if a := refusal(t, control("wipe", func(k *command.Kind) { k.Destructive = true }), unsigned); a.Reason != command.WrongSignature {
-		t.Errorf("it is answered %+v", a)
+	if a := expectRefusal(t, controlKind("wipe", func(k *command.Kind) { k.Destructive = true }), unsigned); a.Reason != command.WrongSignature {
+		t.Errorf("response = %+v, want reason %s", a, command.WrongSignature)
 	}
 }
 
-func TestS2_178_AHostDoesNothingThatIsForAgentsOfAnotherRole(t *testing.T) {
+func TestRunnerRejectsCommandForOtherRole(t *testing.T) {
 	t.Parallel()
-	kind := control("boot", func(k *command.Kind) { k.Roles = []string{"site"} })
-	if a := refusal(t, kind, order("c", "boot", nil)); a.Reason != command.OtherRole || !strings.Contains(a.Message, "role site") {
-		t.Errorf("it is answered %+v", a)
+	kind := controlKind("boot", func(k *command.Kind) { k.Roles = []string{"site"} })
+	if a := expectRefusal(t, kind, signedCommand("c", "boot", nil)); a.Reason != command.OtherRole || !strings.Contains(a.Message, "role site") {
+		t.Errorf("response = %+v, want reason %s and the required role", a, command.OtherRole)
 	}
 }
 
-func TestS2_179_AHostRefusesAPayloadThatIsNotOfTheKindsForm(t *testing.T) {
+func TestRunnerRejectsMalformedPayload(t *testing.T) {
 	t.Parallel()
 	for _, wrong := range []string{`{"word":"w","more":1}`, `{"word":1}`, `{"Word":"w"}`, `["w"]`} {
-		body := order("c", "once", func(o *command.Order) { o.Payload = json.RawMessage(wrong) })
-		if a := refusal(t, control("once", nil), body); a.Reason != command.Malformed {
-			t.Errorf("%s is answered %+v", wrong, a)
+		body := signedCommand("c", "once", func(o *command.Order) { o.Payload = json.RawMessage(wrong) })
+		if a := expectRefusal(t, controlKind("once", nil), body); a.Reason != command.Malformed {
+			t.Errorf("payload %s: response = %+v, want reason %s", wrong, a, command.Malformed)
 		}
 	}
 }
 
-// The host ends while it does the command, and what its next life finds decides.
-func TestS2_174_WhatEndsTheHostIsCompletedByItsNextLife(t *testing.T) {
+// The command stops the host, and the next host process determines the result.
+func TestSelfTerminatingCommandCompletesAfterRestart(t *testing.T) {
 	t.Parallel()
-	for _, found := range []string{"asked for", "another"} {
-		dir, answers := t.TempDir(), listen(t)
+	for _, found := range []string{"expected", "another"} {
+		dir, responses := t.TempDir(), newResponseRecorder(t)
 		ctx, end := context.WithCancel(t.Context())
 		handler := commands.Handler{
-			Kind:  control("anew", func(k *command.Kind) { k.SelfTerminating = true }),
-			Do:    func(context.Context, command.Order) (any, error) { return "asked for", nil },
+			Kind:  controlKind("upgrade", func(k *command.Kind) { k.SelfTerminating = true }),
+			Do:    func(context.Context, command.Order) (any, error) { return "expected", nil },
 			Leave: func(context.Context) error { end(); return nil },
 			Back: func(_ context.Context, begun json.RawMessage) (any, error) {
 				if string(begun) != `"`+found+`"` {
@@ -344,25 +348,25 @@ func TestS2_174_WhatEndsTheHostIsCompletedByItsNextLife(t *testing.T) {
 				return found, nil
 			},
 		}
-		r, err := openWith(dir, answers.say, handler)
+		r, err := openRunnerWithHandlers(dir, responses.recordResponse, handler)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := r.Take(ctx, "c", order("c", "anew", nil)); err != nil {
+		if err := r.Take(ctx, "c", signedCommand("c", "upgrade", nil)); err != nil {
 			t.Fatal(err)
 		}
 		<-ctx.Done()
 		r.Wait()
-		if len(answers.answers) != 0 {
-			t.Fatalf("before the host is back it is answered %+v", <-answers.answers)
+		if len(responses.responses) != 0 {
+			t.Fatalf("response before the restart = %+v, want none", <-responses.responses)
 		}
-		if r, err = openWith(dir, answers.say, handler); err != nil {
+		if r, err = openRunnerWithHandlers(dir, responses.recordResponse, handler); err != nil {
 			t.Fatal(err)
 		}
 		r.Resume(t.Context())
-		want := map[string]string{"asked for": command.StateSucceeded, "another": command.StateFailed}[found]
-		if a := answers.next(); a.State != want || string(a.Result) != `"`+found+`"` {
-			t.Errorf("with %s it is answered %+v", found, a)
+		want := map[string]string{"expected": command.StateSucceeded, "another": command.StateFailed}[found]
+		if a := responses.nextResponse(); a.State != want || string(a.Result) != `"`+found+`"` {
+			t.Errorf("response = %+v, want state %s and result %q", a, want, found)
 		}
 		r.Wait()
 	}

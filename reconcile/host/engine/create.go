@@ -16,34 +16,34 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Definition is a container to be made: the declared resource with every path, volume and image
-// already turned into what this machine calls it.
+// Definition describes a container to create. Its paths, volumes and image are already resolved for this
+// machine.
 type Definition struct {
 	Name     string
 	Image    string // reference the engine pulled
 	Resource schema.Resource
-	Env      []string // of env-files and env, in order
+	Env      []string // variables from env-files, then from env
 	Labels   map[string]string
-	Maker    map[string]string // those of the labels that say whose it is; networks have them too
-	Networks map[string]string // declared name to the engine's
+	Maker    map[string]string // the subset of Labels that identifies the host; also set on networks
+	Networks map[string]string // maps declared names to engine names
 	// NoModuleAlias omits the module's name from the container's names on its networks.
 	NoModuleAlias bool
 }
 
-// The engine keeps this much of what a container prints, so that no log fills a disk.
+// logLimits caps container logs, so that they cannot fill the disk.
 var logLimits = map[string]string{"max-size": "10m", "max-file": "3"}
 
-// Create makes a container without starting it.
+// Create creates a container without starting it, and returns its id.
 func (e *Engine) Create(ctx context.Context, d Definition) (string, error) {
-	config, err := d.config()
+	config, err := d.containerConfig()
 	if err != nil {
 		return "", fmt.Errorf("create container %s: %w", d.Name, err)
 	}
-	host, err := d.host()
+	host, err := d.hostConfig()
 	if err != nil {
 		return "", fmt.Errorf("create container %s: %w", d.Name, err)
 	}
-	first, rest, err := e.networks(ctx, d)
+	first, rest, err := e.ensureNetworks(ctx, d)
 	if err != nil {
 		return "", err
 	}
@@ -55,10 +55,10 @@ func (e *Engine) Create(ctx context.Context, d Definition) (string, error) {
 		host.NetworkMode = container.NetworkMode(first)
 	}
 	endpoint := func(name string) *network.EndpointSettings {
-		if BuiltIn(name) { // it knows no names
+		if BuiltIn(name) { // built-in networks do not support aliases
 			return &network.EndpointSettings{}
 		}
-		return &network.EndpointSettings{Aliases: d.aliases()}
+		return &network.EndpointSettings{Aliases: d.networkAliases()}
 	}
 	if first != "" && first != "host" && first != "none" {
 		options.NetworkingConfig = &network.NetworkingConfig{
@@ -67,18 +67,18 @@ func (e *Engine) Create(ctx context.Context, d Definition) (string, error) {
 	}
 	created, err := e.cli.ContainerCreate(ctx, options)
 	if err != nil {
-		return "", failed("create container", d.Name, err)
+		return "", wrapError("create container", d.Name, err)
 	}
 	for _, name := range rest {
 		_, err := e.cli.NetworkConnect(ctx, name, client.NetworkConnectOptions{Container: created.ID, EndpointConfig: endpoint(name)})
 		if err != nil {
-			return "", errors.Join(failed("connect to network", name, err), e.Remove(ctx, created.ID))
+			return "", errors.Join(wrapError("connect to network", name, err), e.Remove(ctx, created.ID))
 		}
 	}
 	return created.ID, nil
 }
 
-func (d Definition) aliases() []string {
+func (d Definition) networkAliases() []string {
 	names := append([]string{d.Labels[LabelID]}, d.Resource.Aliases...)
 	if !d.NoModuleAlias {
 		names = append(names, d.Labels[LabelModule])
@@ -86,7 +86,7 @@ func (d Definition) aliases() []string {
 	return names
 }
 
-func (d Definition) config() (*container.Config, error) {
+func (d Definition) containerConfig() (*container.Config, error) {
 	r := d.Resource
 	exposed := network.PortSet{}
 	for _, p := range r.Ports {
@@ -110,7 +110,7 @@ func (d Definition) config() (*container.Config, error) {
 	return config, nil
 }
 
-func (d Definition) host() (*container.HostConfig, error) {
+func (d Definition) hostConfig() (*container.HostConfig, error) {
 	r := d.Resource
 	host := &container.HostConfig{
 		RestartPolicy:  container.RestartPolicy{Name: RestartPolicy(r.Restart)},
@@ -138,7 +138,7 @@ func (d Definition) host() (*container.HostConfig, error) {
 		host.PortBindings[port] = append(host.PortBindings[port], binding)
 	}
 	if len(r.DNS) > 0 {
-		servers, err := nameservers(r.DNS, "/etc/resolv.conf", "/run/systemd/resolve/resolv.conf")
+		servers, err := containerNameservers(r.DNS, "/etc/resolv.conf", "/run/systemd/resolve/resolv.conf")
 		if err != nil {
 			return nil, err
 		}
@@ -146,13 +146,13 @@ func (d Definition) host() (*container.HostConfig, error) {
 	}
 	for i, device := range r.Devices {
 		if slices.Contains(r.Devices[:i], device) {
-			continue // its module names one that it was given as well
+			continue // the device is both listed in the manifest and allocated to the module
 		}
-		on, in, found := strings.Cut(device, ":")
+		hostPath, containerPath, found := strings.Cut(device, ":")
 		if !found {
-			in = on
+			containerPath = hostPath
 		}
-		host.Devices = append(host.Devices, container.DeviceMapping{PathOnHost: on, PathInContainer: in, CgroupPermissions: "rwm"})
+		host.Devices = append(host.Devices, container.DeviceMapping{PathOnHost: hostPath, PathInContainer: containerPath, CgroupPermissions: "rwm"})
 	}
 	if r.Limits != nil {
 		host.Memory = r.Limits.Memory
@@ -164,8 +164,8 @@ func (d Definition) host() (*container.HostConfig, error) {
 	return host, nil
 }
 
-// RestartPolicy is the engine's word for a declared policy. The engine does the restarting,
-// so that containers outlive the host.
+// RestartPolicy converts a declared restart policy to the engine's. The engine restarts containers, so that
+// they do not depend on the host process.
 func RestartPolicy(declared string) container.RestartPolicyMode {
 	switch declared {
 	case "no":
@@ -183,18 +183,18 @@ func enginePort(p schema.Port) (network.Port, error) {
 	}
 	port, ok := network.PortFrom(uint16(p.Container), protocol) //nolint:gosec // the schema bounds it
 	if !ok {
-		return network.Port{}, fmt.Errorf("port %d/%s is none", p.Container, protocol)
+		return network.Port{}, fmt.Errorf("invalid port %d/%s", p.Container, protocol)
 	}
 	return port, nil
 }
 
-// BuiltIn says that a network is one that every engine has.
+// BuiltIn reports whether network is one of the networks that every engine predefines.
 func BuiltIn(network string) bool {
 	return network == "host" || network == "bridge" || network == "none"
 }
 
-// networks makes the declared networks that are missing and gives their names in the engine.
-func (e *Engine) networks(ctx context.Context, d Definition) (first string, rest []string, err error) {
+// ensureNetworks creates any missing declared networks and returns the engine's names for all of them.
+func (e *Engine) ensureNetworks(ctx context.Context, d Definition) (first string, rest []string, err error) {
 	for i, declared := range d.Resource.Networks {
 		name := d.Networks[declared]
 		if !BuiltIn(name) {
@@ -211,58 +211,59 @@ func (e *Engine) networks(ctx context.Context, d Definition) (first string, rest
 	return first, rest, nil
 }
 
-func (e *Engine) ensureNetwork(ctx context.Context, name string, maker map[string]string) error {
+func (e *Engine) ensureNetwork(ctx context.Context, name string, ownerLabels map[string]string) error {
 	e.networking.Lock()
 	defer e.networking.Unlock()
 	found, err := e.cli.NetworkInspect(ctx, name, client.NetworkInspectOptions{})
 	if err != nil && strings.Contains(err.Error(), "is ambiguous") {
-		return e.singleNetwork(ctx, name, maker)
+		return e.removeDuplicateNetworks(ctx, name, ownerLabels)
 	}
-	if err == nil && !carries(found.Network.Labels, maker) {
-		return fmt.Errorf("network %s has the name and was not made by this mesh's host; remove it, or give the node another name", name)
+	if err == nil && !matchesLabels(found.Network.Labels, ownerLabels) {
+		return fmt.Errorf("network %s exists and was not created by this mesh's host; remove it, or give the node another name", name)
 	}
-	if err = failed("inspect network", name, err); !errors.Is(err, ErrNotFound) {
+	if err = wrapError("inspect network", name, err); !errors.Is(err, ErrNotFound) {
 		return err
 	}
-	_, err = e.cli.NetworkCreate(ctx, name, client.NetworkCreateOptions{Driver: "bridge", Labels: maker})
-	return failed("create network", name, err)
+	_, err = e.cli.NetworkCreate(ctx, name, client.NetworkCreateOptions{Driver: "bridge", Labels: ownerLabels})
+	return wrapError("create network", name, err)
 }
 
-// singleNetwork leaves one of several networks of a name. Docker makes a second one for a host that begins
-// again while the first is still being made.
-func (e *Engine) singleNetwork(ctx context.Context, name string, maker map[string]string) error {
-	found, err := e.cli.NetworkList(ctx, client.NetworkListOptions{Filters: filters(maker)})
+// removeDuplicateNetworks removes all but one of the networks with a name. Docker creates a duplicate if the
+// host restarts while the first creation is still in progress.
+func (e *Engine) removeDuplicateNetworks(ctx context.Context, name string, ownerLabels map[string]string) error {
+	found, err := e.cli.NetworkList(ctx, client.NetworkListOptions{Filters: labelFilters(ownerLabels)})
 	if err != nil {
 		return fmt.Errorf("list networks: %w", err)
 	}
 	all := slices.DeleteFunc(found.Items, func(n network.Summary) bool { return n.Name != name })
 	left := len(all)
-	for _, one := range all {
+	for _, duplicate := range all {
 		if left <= 1 {
 			break
 		}
-		if _, err = e.cli.NetworkRemove(ctx, one.ID, client.NetworkRemoveOptions{}); err == nil { // else a container uses it
+		if _, err = e.cli.NetworkRemove(ctx, duplicate.ID, client.NetworkRemoveOptions{}); err == nil { // fails if a container uses it
 			left--
 		}
 	}
 	if left > 1 {
-		return failed("remove one of the networks", name, err)
+		return wrapError("remove duplicate network", name, err)
 	}
 	return nil
 }
 
-// RemoveNetworks removes the networks that carry all of the labels but those to keep, and says which.
+// RemoveNetworks removes the networks that have all of the labels and are not in keep, and returns their
+// names.
 func (e *Engine) RemoveNetworks(ctx context.Context, labels map[string]string, keep map[string]bool) (removed []string, err error) {
-	found, err := e.cli.NetworkList(ctx, client.NetworkListOptions{Filters: filters(labels)})
+	found, err := e.cli.NetworkList(ctx, client.NetworkListOptions{Filters: labelFilters(labels)})
 	if err != nil {
 		return nil, fmt.Errorf("list networks: %w", err)
 	}
 	for _, item := range found.Items {
-		if keep[item.Name] || !carries(item.Labels, labels) {
+		if keep[item.Name] || !matchesLabels(item.Labels, labels) {
 			continue
 		}
 		if _, err := e.cli.NetworkRemove(ctx, item.ID, client.NetworkRemoveOptions{}); err != nil {
-			return removed, failed("remove network", item.Name, err)
+			return removed, wrapError("remove network", item.Name, err)
 		}
 		removed = append(removed, item.Name)
 	}

@@ -1,11 +1,9 @@
-// Package engine is the host's view of a container engine: Docker or Podman, spoken to over
-// the Docker API with the version negotiated.
+// Package engine is the host's client for Docker and Podman. It uses the Docker API with version negotiation.
 //
-// A container of ours is known by its labels and by nothing else: [LabelKey] says which mesh made
-// it, [LabelNode], [LabelModule] and [LabelID] which resource it is, [LabelSpec] which definition it was made from,
-// [LabelGeneration] and [LabelEpoch] which declaration it came with. The name is derived
-// ([Name]) and only prevents two of the same; a container that has the name and not the
-// labels belongs to somebody else and is never touched.
+// Only labels identify a managed container: [LabelKey] names the mesh; [LabelNode], [LabelModule] and
+// [LabelID] the resource; [LabelSpec] the definition; and [LabelGeneration] and [LabelEpoch] the declaration.
+// The container's [Name] merely prevents duplicates. A container with that name but without the labels is
+// never modified.
 package engine
 
 import (
@@ -29,11 +27,11 @@ import (
 	"github.com/moby/moby/client"
 )
 
-// The labels of a container of ours.
+// Labels of managed containers.
 const (
 	LabelMesh = "mesh.mesh"
-	// LabelKey is the fingerprint of the key that signs the mesh's declarations: on one engine may be
-	// two meshes of one name.
+	// LabelKey is the fingerprint of the mesh's declaration signing key. It distinguishes meshes that share a
+	// name and an engine.
 	LabelKey        = "mesh.key"
 	LabelNode       = "mesh.node"
 	LabelModule     = "mesh.module"
@@ -41,7 +39,8 @@ const (
 	LabelSpec       = "mesh.spec"
 	LabelEpoch      = "mesh.epoch"
 	LabelGeneration = "mesh.generation"
-	// LabelRestart is the declared restart policy, which a version set aside gives up.
+	// LabelRestart is the declared restart policy. The engine's policy is cleared while a container is set
+	// aside for rollback.
 	LabelRestart = "mesh.restart"
 	// LabelHealthcheck is the image's [Healthcheck] as JSON.
 	LabelHealthcheck = "mesh.healthcheck"
@@ -49,14 +48,14 @@ const (
 	LabelVolume = "mesh.volume"
 )
 
-// A version that is kept until its successor has proved itself, and one that is made and not
-// yet put in its place, have names of their own.
+// Name suffixes of the old container, which is kept until its replacement is healthy, and of a new container
+// that has not been activated yet.
 const (
 	previousSuffix = ".previous"
 	nextSuffix     = ".next"
 )
 
-// ErrNotFound is in the chain of errors about a container, image or network that is not there.
+// ErrNotFound is wrapped by errors about a container, image or network that does not exist.
 var ErrNotFound = errors.New("not found")
 
 // Engine is a connection to one engine. Safe for concurrent use.
@@ -67,23 +66,23 @@ type Engine struct {
 	podman     atomic.Pointer[bool] // nil until the engine has responded
 }
 
-// Container is one container as the engine has it.
+// Container is the result of inspecting a container.
 type Container struct {
 	ID        string
 	Name      string
 	Image     string // the image's id
-	Reference string // what it was made from
+	Reference string // the image reference it was created from
 	Labels    map[string]string
 	Status    string // created, running, restarting, exited, paused, dead
 	ExitCode  int
 	Error     string // why the engine could not start it
 	Restarts  int
 	Started   time.Time
-	Finished  time.Time // when it last ended
-	Policy    string    // by which the engine restarts it now; one set aside has none
-	Previous  bool      // kept aside while its successor proves itself
-	Networks  []string  // that it is in, running or not
-	Next      bool      // made, and not yet put in its place
+	Finished  time.Time // when it last exited
+	Policy    string    // the engine's current restart policy; cleared while set aside
+	Previous  bool      // set aside for rollback until its replacement is healthy
+	Networks  []string  // attached networks, even if it is stopped
+	Next      bool      // created but not activated yet
 
 	User        string // as configured or taken from the image; "" is root
 	Address     string // where the node reaches it; "" if it has no network or is not running
@@ -99,21 +98,22 @@ type Mount struct {
 	Writable       bool
 }
 
-// Resource is the id "<module>/<id>" of the resource the container is.
+// Resource returns the container's resource id, "<module>/<id>".
 func (c Container) Resource() string { return c.Labels[LabelModule] + "/" + c.Labels[LabelID] }
 
-// Running says that the container's process runs now; a restart back-off is not running.
+// Running reports whether the container's process is running. It is false during a restart backoff.
 func (c Container) Running() bool { return c.Status == "running" }
 
-// Name is a container's name. Node, module and id have no dots, so it is unambiguous.
+// Name returns the container name for a resource. It is unambiguous because node, module and id contain no
+// dots.
 func Name(node, resource string) string {
 	return "mesh." + node + "." + strings.ReplaceAll(resource, "/", ".")
 }
 
-// PreviousName is where the previous version of a container waits.
+// PreviousName returns the name of a container that is set aside for rollback.
 func PreviousName(node, resource string) string { return Name(node, resource) + previousSuffix }
 
-// NextName is where a container waits that was made and not yet put in its place.
+// NextName returns the name of a container that is created but not activated yet.
 func NextName(node, resource string) string { return Name(node, resource) + nextSuffix }
 
 // Open prepares a connection to the engine at address ("unix:///run/docker.sock"). Nothing
@@ -126,10 +126,10 @@ func Open(address string) (*Engine, error) {
 	return &Engine{cli: cli}, nil
 }
 
-// Close ends the connections.
+// Close closes the connections to the engine.
 func (e *Engine) Close() error { return e.cli.Close() }
 
-// Answers is the error of an engine, at an address as for [Open], that does not answer now.
+// Answers connects to the engine at address and returns an error if it does not respond.
 func Answers(ctx context.Context, address string) error {
 	e, err := Open(address)
 	if err != nil {
@@ -139,7 +139,7 @@ func Answers(ctx context.Context, address string) error {
 	return e.Ping(ctx)
 }
 
-// Ping says whether the engine answers.
+// Ping returns an error if the engine does not respond.
 func (e *Engine) Ping(ctx context.Context) error {
 	_, err := e.cli.Ping(ctx, client.PingOptions{NegotiateAPIVersion: true})
 	if err != nil {
@@ -155,20 +155,20 @@ func Unreachable(err error) bool {
 		(client.IsErrConnectionFailed(err) || errors.As(err, new(*url.Error)))
 }
 
-// List gives the containers that carry all of the labels, stopped ones too.
+// List returns the containers that have all of the labels, including stopped ones.
 func (e *Engine) List(ctx context.Context, labels map[string]string) ([]Container, error) {
-	found, err := e.cli.ContainerList(ctx, client.ContainerListOptions{All: true, Filters: filters(labels)})
+	found, err := e.cli.ContainerList(ctx, client.ContainerListOptions{All: true, Filters: labelFilters(labels)})
 	if err != nil {
 		return nil, fmt.Errorf("list containers: %w", err)
 	}
 	var containers []Container
 	for _, item := range found.Items {
-		if !carries(item.Labels, labels) {
+		if !matchesLabels(item.Labels, labels) {
 			continue
 		}
 		c, err := e.Inspect(ctx, item.ID)
 		if errors.Is(err, ErrNotFound) {
-			continue // went between the two calls
+			continue // removed since it was listed
 		}
 		if err != nil {
 			return nil, err
@@ -179,11 +179,11 @@ func (e *Engine) List(ctx context.Context, labels map[string]string) ([]Containe
 	return containers, nil
 }
 
-// Inspect gives one container by id or name.
+// Inspect returns the container with the given id or name.
 func (e *Engine) Inspect(ctx context.Context, id string) (Container, error) {
 	found, err := e.cli.ContainerInspect(ctx, id, client.ContainerInspectOptions{})
 	if err != nil {
-		return Container{}, failed("inspect container", id, err)
+		return Container{}, wrapError("inspect container", id, err)
 	}
 	in := found.Container
 	c := Container{
@@ -198,7 +198,7 @@ func (e *Engine) Inspect(ctx context.Context, id string) (Container, error) {
 	for _, m := range in.Mounts {
 		c.Mounts = append(c.Mounts, Mount{Volume: m.Name, Source: m.Source, Target: path.Clean(m.Destination), Writable: m.RW})
 	}
-	// By the whole name: a resource may itself be called "next".
+	// Compare full names, not suffixes: a resource may itself be called "next".
 	node := c.Labels[LabelNode]
 	c.Previous, c.Next = c.Name == PreviousName(node, c.Resource()), c.Name == NextName(node, c.Resource())
 	if in.HostConfig != nil {
@@ -218,20 +218,19 @@ func (e *Engine) Inspect(ctx context.Context, id string) (Container, error) {
 	return c, nil
 }
 
-// taken is what the engines say, in words that differ by release, of a port that is in use:
+// portInUsePattern extracts the port from a bind error. The wording varies by engine and version:
 //
 //	Bind for 0.0.0.0:8080 failed: port is already allocated
 //	failed to bind host port for 0.0.0.0:8080:172.17.0.2:80/tcp: address already in use
 //	listen tcp4 :8080: bind: address already in use
-var taken = regexp.MustCompile(`(?:for|port|tcp[46]?|udp[46]?) \S*?:(\d+)(?:[:/]\S*)? .*(?:port is already allocated|address already in use)`)
+var portInUsePattern = regexp.MustCompile(`(?:for|port|tcp[46]?|udp[46]?) \S*?:(\d+)(?:[:/]\S*)? .*(?:port is already allocated|address already in use)`)
 
-// PortTaken says that a container cannot start because something listens on a port that it is to
-// have of the machine.
+// PortTaken is the error returned when a container cannot start because one of its published ports is in use.
 type PortTaken struct{ Port int }
 
-func (e *PortTaken) Error() string { return fmt.Sprintf("port %d of the machine is taken", e.Port) }
+func (e *PortTaken) Error() string { return fmt.Sprintf("port %d is already in use", e.Port) }
 
-// Publishing gives the running container that has a port of the machine.
+// Publishing returns the running container that publishes a port.
 func (e *Engine) Publishing(ctx context.Context, port int) (Container, bool) {
 	found, err := e.cli.ContainerList(ctx, client.ContainerListOptions{})
 	if err != nil {
@@ -247,92 +246,94 @@ func (e *Engine) Publishing(ctx context.Context, port int) (Container, bool) {
 	return Container{}, false
 }
 
-// Start starts a container; one that runs already is no error.
+// Start starts a container. It succeeds if the container is already running.
 func (e *Engine) Start(ctx context.Context, id string) error {
 	_, err := e.cli.ContainerStart(ctx, id, client.ContainerStartOptions{})
 	if err != nil {
-		if found := taken.FindStringSubmatch(err.Error()); found != nil {
+		if found := portInUsePattern.FindStringSubmatch(err.Error()); found != nil {
 			port, _ := strconv.Atoi(found[1])
 			return &PortTaken{Port: port}
 		}
 	}
-	return failed("start container", id, err)
+	return wrapError("start container", id, err)
 }
 
-// Stop stops a container the way its definition says.
+// Stop stops a container using its configured stop signal and timeout.
 func (e *Engine) Stop(ctx context.Context, id string) error {
 	_, err := e.cli.ContainerStop(ctx, id, client.ContainerStopOptions{})
-	for tries := 0; changingState(err) && tries < 20; tries++ { // Podman, in a crash loop
+	for tries := 0; isStateConflict(err) && tries < 20; tries++ { // Podman, in a crash loop
 		time.Sleep(50 * time.Millisecond)
 		_, err = e.cli.ContainerStop(ctx, id, client.ContainerStopOptions{})
 	}
-	return failed("stop container", id, err)
+	return wrapError("stop container", id, err)
 }
 
-// Restart stops and starts a container; its bind mounts are looked up anew.
+// Restart stops and starts a container, which resolves its bind mount sources again.
 func (e *Engine) Restart(ctx context.Context, id string) error {
 	_, err := e.cli.ContainerRestart(ctx, id, client.ContainerRestartOptions{})
-	return failed("restart container", id, err)
+	return wrapError("restart container", id, err)
 }
 
-// Remove removes a container, running or not; its anonymous volumes stay. One that is gone
-// already is no error.
-func (e *Engine) Remove(ctx context.Context, id string) error { return e.remove(ctx, id, false) }
+// Remove removes a container even if it is running, and keeps its anonymous volumes. It succeeds if the
+// container does not exist.
+func (e *Engine) Remove(ctx context.Context, id string) error {
+	return e.removeContainer(ctx, id, false)
+}
 
-// RemoveWithVolumes is [Engine.Remove] and removes the volumes that have no name, too.
+// RemoveWithVolumes is like [Engine.Remove], but also removes anonymous volumes.
 func (e *Engine) RemoveWithVolumes(ctx context.Context, id string) error {
-	return e.remove(ctx, id, true)
+	return e.removeContainer(ctx, id, true)
 }
 
 // removeTimeout bounds the retries of a removal.
 const removeTimeout = 20 * time.Second
 
-// remove retries while the container is between two states. Docker refuses a container whose removal is
+// removeContainer retries while the container is between two states. Docker refuses a container whose removal is
 // already in progress, and Podman one that exits or restarts during the call.
-func (e *Engine) remove(ctx context.Context, id string, volumes bool) error {
+func (e *Engine) removeContainer(ctx context.Context, id string, volumes bool) error {
 	for deadline := time.Now().Add(removeTimeout); ; {
 		_, err := e.cli.ContainerRemove(ctx, id, client.ContainerRemoveOptions{Force: true, RemoveVolumes: volumes})
 		if err == nil || cerrdefs.IsNotFound(err) {
 			return nil
 		}
-		if !changingState(err) || time.Now().After(deadline) {
-			return failed("remove container", id, err)
+		if !isStateConflict(err) || time.Now().After(deadline) {
+			return wrapError("remove container", id, err)
 		}
 		_ = e.Stop(ctx, id) // ends a crash loop; the next removal reports any error that matters
 		select {
 		case <-ctx.Done():
-			return failed("remove container", id, ctx.Err())
+			return wrapError("remove container", id, ctx.Err())
 		case <-time.After(50 * time.Millisecond):
 		}
 	}
 }
 
-// changingState reports whether the engine refused a call because of the container's current state.
-func changingState(err error) bool {
+// isStateConflict reports whether the engine refused a call because of the container's current state.
+func isStateConflict(err error) bool {
 	return err != nil && (cerrdefs.IsConflict(err) || strings.Contains(err.Error(), "container state improper"))
 }
 
-// Rename gives a container another name.
+// Rename renames a container.
 func (e *Engine) Rename(ctx context.Context, id, name string) error {
 	_, err := e.cli.ContainerRename(ctx, id, client.ContainerRenameOptions{NewName: name})
-	return failed("rename container", id, err)
+	return wrapError("rename container", id, err)
 }
 
-// SetRestart changes the restart policy in place, without touching the process. Podman 4.3 cannot,
-// which is no error: it starts nothing by itself that was stopped, but when the machine starts.
+// SetRestart changes the restart policy without affecting the process. Podman 4.3 does not support this. That
+// error is ignored, because Podman restarts stopped containers only at boot.
 func (e *Engine) SetRestart(ctx context.Context, id, policy string) error {
 	_, err := e.cli.ContainerUpdate(ctx, id, client.ContainerUpdateOptions{
 		RestartPolicy: &container.RestartPolicy{Name: container.RestartPolicyMode(policy)},
 	})
 	if cerrdefs.IsNotFound(err) {
-		if _, there := e.Inspect(ctx, id); there == nil {
+		if _, inspectErr := e.Inspect(ctx, id); inspectErr == nil {
 			return nil
 		}
 	}
-	return failed("update container", id, err)
+	return wrapError("update container", id, err)
 }
 
-// HasImage says whether the engine has the image, and its id.
+// HasImage returns an image's id and whether the engine has the image.
 func (e *Engine) HasImage(ctx context.Context, reference string) (string, bool) {
 	image, err := e.cli.ImageInspect(ctx, reference)
 	return image.ID, err == nil
@@ -341,18 +342,18 @@ func (e *Engine) HasImage(ctx context.Context, reference string) (string, bool) 
 // RemoveImage drops a reference, and the image's data when nothing else uses it.
 func (e *Engine) RemoveImage(ctx context.Context, reference string) error {
 	_, err := e.cli.ImageRemove(ctx, reference, client.ImageRemoveOptions{PruneChildren: true})
-	return failed("remove image", reference, err)
+	return wrapError("remove image", reference, err)
 }
 
-// RemoveImages drops every reference to an image of a registry, given as host:port. Those that
-// somebody's containers use stay, and are in the error.
+// RemoveImages removes all image references of a registry (host:port). Images that a container uses are kept
+// and reported in the error.
 func (e *Engine) RemoveImages(ctx context.Context, registry string) error {
 	_, _, err := e.PruneImages(ctx, registry, nil)
 	return err
 }
 
-// PruneImages drops the references to images of a registry but those to keep, and says which and
-// about how many bytes that freed. With some to keep, one that a container uses stays and is no error.
+// PruneImages removes the image references of a registry that are not in keep. It returns them and the
+// approximate bytes freed. Images that a container uses are kept, which is an error only if keep is nil.
 func (e *Engine) PruneImages(ctx context.Context, registry string, keep map[string]bool) (removed []string, freed int64, err error) {
 	found, err := e.cli.ImageList(ctx, client.ImageListOptions{SharedSize: keep != nil})
 	if err != nil {
@@ -360,13 +361,13 @@ func (e *Engine) PruneImages(ctx context.Context, registry string, keep map[stri
 	}
 	var problems []error
 	for _, image := range found.Items {
-		// A digest goes with the last tag of its name.
-		alone := slices.DeleteFunc(image.RepoDigests, func(digest string) bool {
+		// The engine removes a digest reference together with the last tag of its repository.
+		untagged := slices.DeleteFunc(image.RepoDigests, func(digest string) bool {
 			name, _, _ := strings.Cut(digest, "@")
 			return slices.ContainsFunc(image.RepoTags, func(tag string) bool { return strings.HasPrefix(tag, name+":") })
 		})
 		// The containerd image store lists name@digest among both the tags and the digests.
-		references, gone := slices.Compact(slices.Sorted(slices.Values(slices.Concat(image.RepoTags, alone)))), 0
+		references, gone := slices.Compact(slices.Sorted(slices.Values(slices.Concat(image.RepoTags, untagged)))), 0
 		for _, reference := range references {
 			if !strings.HasPrefix(reference, registry+"/") || keep[reference] {
 				continue
@@ -386,7 +387,7 @@ func (e *Engine) PruneImages(ctx context.Context, registry string, keep map[stri
 	return removed, freed, errors.Join(problems...)
 }
 
-// Tail gives the last lines a container wrote, at most 4 KiB.
+// Tail returns the last lines of a container's log, at most 4 KiB.
 func (e *Engine) Tail(ctx context.Context, id string, lines int) string {
 	logs, err := e.cli.ContainerLogs(ctx, id, client.ContainerLogsOptions{
 		ShowStdout: true, ShowStderr: true, Tail: strconv.Itoa(lines),
@@ -400,7 +401,7 @@ func (e *Engine) Tail(ctx context.Context, id string, lines int) string {
 	return LastLines(text.String(), 4<<10)
 }
 
-// LastLines gives the end of a text, at most limit bytes of it, from the beginning of a line.
+// LastLines returns at most the last limit bytes of text, starting at a line boundary if possible.
 func LastLines(text string, limit int) string {
 	text = strings.TrimSpace(text)
 	if len(text) <= limit {
@@ -413,13 +414,13 @@ func LastLines(text string, limit int) string {
 	return text // one long line
 }
 
-// Events calls changed whenever a container with the labels starts, dies or goes, until the
-// context ends or the engine hangs up.
+// Events calls changed whenever a container with the labels starts, exits or is removed. It returns when ctx
+// is done or the engine disconnects.
 func (e *Engine) Events(ctx context.Context, labels map[string]string, changed func()) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stream := e.cli.Events(ctx, client.EventsListOptions{
-		Filters: filters(labels).Add("type", "container").Add("event", "die", "start", "destroy", "oom"),
+		Filters: labelFilters(labels).Add("type", "container").Add("event", "die", "start", "destroy", "oom"),
 	})
 	for {
 		select {
@@ -431,7 +432,7 @@ func (e *Engine) Events(ctx context.Context, labels map[string]string, changed f
 	}
 }
 
-func failed(verb, subject string, err error) error {
+func wrapError(verb, subject string, err error) error {
 	switch {
 	case err == nil:
 		return nil

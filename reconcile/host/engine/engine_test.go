@@ -2,7 +2,7 @@ package engine
 
 import "testing"
 
-func TestTheEndOfALogBeginsWithALine(t *testing.T) {
+func TestLastLinesStartsAtLineBoundary(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		text, want string

@@ -13,58 +13,56 @@ import (
 	"github.com/moby/moby/client"
 )
 
-// Exec runs a command in a container and gives its exit code.
+// Exec runs a command in a container and returns its exit code.
 func (e *Engine) Exec(ctx context.Context, id string, command []string) (int, error) {
 	return e.Run(ctx, id, command, nil, io.Discard, io.Discard)
 }
 
-// Run runs a command in a container with an input, nil for none, and gives its exit code. When
-// ctx ends it is killed, where this machine sees its process, and the error is in the chain of
-// that of ctx.
+// Run runs a command in a container and returns its exit code. stdin may be nil. When ctx is done, Run kills
+// the process if it is visible from this machine, and returns an error that wraps ctx.Err().
 func (e *Engine) Run(ctx context.Context, id string, command []string, stdin io.Reader, stdout, stderr io.Writer) (int, error) {
 	created, err := e.cli.ExecCreate(ctx, id, client.ExecCreateOptions{
 		Cmd: command, AttachStdin: stdin != nil, AttachStdout: true, AttachStderr: true,
 	})
 	if err != nil {
-		return 0, failed("exec in container", id, err)
+		return 0, wrapError("exec in container", id, err)
 	}
 	attached, err := e.cli.ExecAttach(ctx, created.ID, client.ExecAttachOptions{})
 	if err != nil {
-		return 0, failed("exec in container", id, err)
+		return 0, wrapError("exec in container", id, err)
 	}
 	stop := context.AfterFunc(ctx, attached.Close)
-	given := make(chan struct{})
+	stdinDone := make(chan struct{})
 	go func() {
-		defer close(given)
+		defer close(stdinDone)
 		if stdin != nil {
-			_, _ = io.Copy(attached.Conn, stdin) // the command need not read all
+			_, _ = io.Copy(attached.Conn, stdin) // the command need not read all of its input
 			_ = attached.CloseWrite()
 		}
 	}()
 	_, err = stdcopy.StdCopy(stdout, stderr, attached.Reader)
 	stop()
 	attached.Close()
-	<-given
+	<-stdinDone
 	if ctx.Err() != nil {
-		if e.kill(created.ID, id) {
+		if e.killExec(created.ID, id) {
 			return 0, ctx.Err()
 		}
-		return 0, fmt.Errorf("%w; it may go on in the container", ctx.Err())
+		return 0, fmt.Errorf("%w; the command may still be running in the container", ctx.Err())
 	}
 	if err != nil {
-		return 0, failed("exec in container", id, err)
+		return 0, wrapError("exec in container", id, err)
 	}
 	result, err := e.cli.ExecInspect(ctx, created.ID, client.ExecInspectOptions{})
 	if err != nil {
-		return 0, failed("exec in container", id, err)
+		return 0, wrapError("exec in container", id, err)
 	}
 	return result.ExitCode, nil
 }
 
-// kill ends what an exec started, since engines cannot. A process is the one that the engine
-// speaks of when the kernel says that it belongs to the container: an engine may count processes
-// otherwise than this machine.
-func (e *Engine) kill(exec, container string) bool {
+// killExec kills the process of an exec, for which engines have no API, and reports success. It first checks
+// that the pid is in the container's cgroup, because the engine may be in another pid namespace.
+func (e *Engine) killExec(exec, container string) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
 	found, err := e.cli.ExecInspect(ctx, exec, client.ExecInspectOptions{})

@@ -44,7 +44,7 @@ func (h *Healthcheck) Command() []string {
 func (e *Engine) InspectImage(ctx context.Context, reference string) (Image, error) {
 	found, err := e.cli.ImageInspect(ctx, reference)
 	if err != nil || found.Config == nil {
-		return Image{ID: found.ID}, failed("inspect image", reference, err)
+		return Image{ID: found.ID}, wrapError("inspect image", reference, err)
 	}
 	image := Image{ID: found.ID, Healthcheck: newHealthcheck(found.Config.Healthcheck)}
 	for target := range found.Config.Volumes {

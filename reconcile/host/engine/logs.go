@@ -14,9 +14,9 @@ import (
 	"github.com/moby/moby/client"
 )
 
-// Logs gives each the lines that a container wrote, in order, with the engine's time of each:
-// the last tail of them, or all when it is 0, and none that is older than since.
-func (e *Engine) Logs(ctx context.Context, id string, since time.Time, tail int, each func(at time.Time, line string)) error {
+// Logs calls onLine for each line of a container's log, in order, with the engine's timestamp. It skips lines
+// older than since. If tail is positive, it reads only the last tail lines.
+func (e *Engine) Logs(ctx context.Context, id string, since time.Time, tail int, onLine func(at time.Time, line string)) error {
 	options := client.ContainerLogsOptions{ShowStdout: true, ShowStderr: true, Timestamps: true, Tail: "all"}
 	if tail > 0 {
 		options.Tail = strconv.Itoa(tail)
@@ -26,14 +26,14 @@ func (e *Engine) Logs(ctx context.Context, id string, since time.Time, tail int,
 	}
 	logs, err := e.cli.ContainerLogs(ctx, id, options)
 	if err != nil {
-		return failed("read the log of container", id, err)
+		return wrapError("read the log of container", id, err)
 	}
 	defer logs.Close()
-	out, problems := &frames{each: each}, &frames{each: each}
-	err = copyLog(out, problems, logs)
-	out.end()
-	problems.end()
-	return failed("read the log of container", id, err)
+	stdout, stderr := &lineAssembler{onLine: onLine}, &lineAssembler{onLine: onLine}
+	err = copyLog(stdout, stderr, logs)
+	stdout.flushLine()
+	stderr.flushLine()
+	return wrapError("read the log of container", id, err)
 }
 
 // copyLog copies a log stream, one frame or line per write. The log of a container with a terminal has no frames.
@@ -59,19 +59,19 @@ func copyLog(stdout, stderr io.Writer, log io.Reader) error {
 	}
 }
 
-// longestLine is how much of the end of a line is kept, in bytes.
-const longestLine = 1 << 20
+// maxLineBytes is how much of the end of an overlong line is kept.
+const maxLineBytes = 1 << 20
 
-// frames puts lines together again: an engine keeps a long one in parts, each with a time of its own.
-// It is written one part at a time.
-type frames struct {
-	each func(at time.Time, line string)
-	at   time.Time
-	line []byte
-	open bool
+// lineAssembler reassembles long log lines, which engines split into separately timestamped parts. Each Write
+// must contain one part.
+type lineAssembler struct {
+	onLine func(at time.Time, line string)
+	at     time.Time
+	line   []byte
+	open   bool
 }
 
-func (f *frames) Write(part []byte) (int, error) {
+func (f *lineAssembler) Write(part []byte) (int, error) {
 	stamp, text, _ := bytes.Cut(part, []byte(" "))
 	at, err := time.Parse(time.RFC3339Nano, string(stamp))
 	if err != nil {
@@ -83,33 +83,33 @@ func (f *frames) Write(part []byte) (int, error) {
 	f.line = append(f.line, text...)
 	if bytes.HasSuffix(text, []byte("\n")) {
 		f.line = f.line[:len(f.line)-1]
-		f.end()
-	} else if len(f.line) > 2*longestLine {
-		f.line = append(f.line[:0], f.line[len(f.line)-longestLine:]...)
+		f.flushLine()
+	} else if len(f.line) > 2*maxLineBytes {
+		f.line = append(f.line[:0], f.line[len(f.line)-maxLineBytes:]...)
 	}
 	return len(part), nil
 }
 
-func (f *frames) end() {
+func (f *lineAssembler) flushLine() {
 	if f.open {
-		f.each(f.at, string(f.line))
+		f.onLine(f.at, string(f.line))
 	}
 	f.line, f.open = f.line[:0], false
 }
 
-// About says which engine it is and which containers with the labels it holds, in lines.
+// About returns the engine's version and a list of the containers with the labels, as text.
 func (e *Engine) About(ctx context.Context, labels map[string]string) (string, error) {
 	version, err := e.cli.ServerVersion(ctx, client.ServerVersionOptions{})
 	if err != nil {
-		return "", failed("ask", "the engine's version", err)
+		return "", wrapError("get", "engine version", err)
 	}
 	found, err := e.cli.ContainerList(ctx, client.ContainerListOptions{All: true})
 	if err != nil {
-		return "", failed("list", "containers", err)
+		return "", wrapError("list", "containers", err)
 	}
 	text := fmt.Sprintf("version %s, API %s, %s/%s\n\n", version.Version, version.APIVersion, version.Os, version.Arch)
 	for _, c := range found.Items {
-		if carries(c.Labels, labels) { // others' are nobody's business
+		if matchesLabels(c.Labels, labels) { // do not disclose unrelated containers
 			text += fmt.Sprintf("%.12s %v %s %s\n", c.ID, c.Names, c.Image, c.Status)
 		}
 	}

@@ -8,10 +8,10 @@ import (
 	"strings"
 )
 
-// nameservers are those a container asks: the declared ones, and after them the machine's, so that
-// a name server of the mesh that does not answer takes no other name away. The machine's are in the
-// first file that names one which a container can reach: not one on loopback.
-func nameservers(declared []string, files ...string) ([]netip.Addr, error) {
+// containerNameservers returns the declared name servers followed by the machine's, so that other names still
+// resolve if the mesh's resolver is down. The machine's come from the first file that lists a non-loopback
+// server, since containers cannot reach loopback.
+func containerNameservers(declared []string, files ...string) ([]netip.Addr, error) {
 	var servers []netip.Addr
 	for _, text := range declared {
 		server, err := netip.ParseAddr(text)

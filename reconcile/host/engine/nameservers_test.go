@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestAContainerAsksTheMachinesNameServersToo(t *testing.T) {
+func TestContainerNameserversAppendsMachineServers(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	file := func(name, text string) string {
@@ -20,11 +20,11 @@ func TestAContainerAsksTheMachinesNameServersToo(t *testing.T) {
 	}
 	stub := file("stub", "nameserver 127.0.0.53\n")
 	link := file("link", "# of the link\nnameserver 10.0.0.1\nnameserver 169.254.20.53\noptions edns0\n")
-	got, err := nameservers([]string{"169.254.20.53"}, filepath.Join(dir, "none"), stub, link, file("other", "nameserver 10.0.0.2\n"))
+	got, err := containerNameservers([]string{"169.254.20.53"}, filepath.Join(dir, "none"), stub, link, file("other", "nameserver 10.0.0.2\n"))
 	if want := "[169.254.20.53 10.0.0.1]"; err != nil || fmt.Sprint(got) != want {
-		t.Errorf("it asks %v, %v, want %s", got, err, want)
+		t.Errorf("name servers = %v, %v; want %s", got, err, want)
 	}
-	if _, err := nameservers([]string{"dns.example"}); err == nil {
-		t.Error("a name is taken for an address")
+	if _, err := containerNameservers([]string{"dns.example"}); err == nil {
+		t.Error("a host name was accepted, want an error")
 	}
 }

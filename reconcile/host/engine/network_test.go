@@ -11,8 +11,8 @@ import (
 
 func TestMain(m *testing.M) { testenv.Run(m) }
 
-// Docker makes as many networks of a name as it is asked for.
-func TestOfTwoNetworksOfANameOneStays(t *testing.T) {
+// Older Docker versions allow several networks with the same name.
+func TestEnsureNetworkRemovesDuplicates(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs a container engine")
 	}
@@ -21,23 +21,23 @@ func TestOfTwoNetworksOfANameOneStays(t *testing.T) {
 		t.Fatal(err)
 	}
 	const name = "mesh.twice.net0"
-	maker := map[string]string{"mesh.test": t.Name()}
+	labels := map[string]string{"mesh.test": t.Name()}
 	t.Cleanup(func() {
-		_, _ = e.RemoveNetworks(context.Background(), maker, nil)
+		_, _ = e.RemoveNetworks(context.Background(), labels, nil)
 		_ = e.cli.Close()
 	})
 	for range 2 {
-		if _, err := e.cli.NetworkCreate(t.Context(), name, client.NetworkCreateOptions{Driver: "bridge", Labels: maker}); err != nil {
+		if _, err := e.cli.NetworkCreate(t.Context(), name, client.NetworkCreateOptions{Driver: "bridge", Labels: labels}); err != nil {
 			t.Skipf("this engine makes one of each name: %v", err)
 		}
 	}
-	for range 2 { // the second time there is one
-		if err := e.ensureNetwork(t.Context(), name, maker); err != nil {
+	for range 2 { // the second call finds no duplicate
+		if err := e.ensureNetwork(t.Context(), name, labels); err != nil {
 			t.Error(err)
 		}
 	}
-	found, err := e.cli.NetworkList(t.Context(), client.NetworkListOptions{Filters: filters(maker)})
+	found, err := e.cli.NetworkList(t.Context(), client.NetworkListOptions{Filters: labelFilters(labels)})
 	if err != nil || len(found.Items) != 1 {
-		t.Errorf("%d networks are left, %v", len(found.Items), err)
+		t.Errorf("networks = %d, %v; want 1", len(found.Items), err)
 	}
 }

@@ -79,7 +79,7 @@ func (e *Engine) adaptToPodman(ctx context.Context, config *container.Config, ho
 	}
 	for i, entry := range host.ExtraHosts {
 		if name, found := strings.CutSuffix(entry, ":host-gateway"); found {
-			gateway, err := e.gateway(ctx, cmp.Or(network, "bridge"))
+			gateway, err := e.gatewayAddress(ctx, cmp.Or(network, "bridge"))
 			if err != nil {
 				return fmt.Errorf("extra-hosts: %s: %w", entry, err)
 			}
@@ -89,14 +89,14 @@ func (e *Engine) adaptToPodman(ctx context.Context, config *container.Config, ho
 	return nil
 }
 
-// gateway returns the node's address on a network.
-func (e *Engine) gateway(ctx context.Context, network string) (string, error) {
+// gatewayAddress returns the node's address on a network.
+func (e *Engine) gatewayAddress(ctx context.Context, network string) (string, error) {
 	if network == "host" {
 		return loopback, nil
 	}
 	found, err := e.cli.NetworkInspect(ctx, network, client.NetworkInspectOptions{})
 	if err != nil {
-		return "", failed("inspect network", network, err)
+		return "", wrapError("inspect network", network, err)
 	}
 	for _, subnet := range found.Network.IPAM.Config {
 		if subnet.Gateway.IsValid() {

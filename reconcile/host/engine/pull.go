@@ -14,28 +14,28 @@ import (
 	"github.com/moby/moby/client"
 )
 
-// Pull fetches an image by a reference with a digest.
+// Pull pulls an image by digest reference.
 func (e *Engine) Pull(ctx context.Context, reference string) error {
 	response, err := e.cli.ImagePull(ctx, reference, client.ImagePullOptions{})
 	if err == nil {
 		err = response.Wait(ctx)
 		response.Close()
 	}
-	// Docker speaks plain HTTP with the machine's own loopback, where the host's proxy is. Podman does
-	// when told so, which only its own API can.
-	if err != nil && strings.Contains(err.Error(), "server gave HTTP response to HTTPS client") && ofLoopback(reference) {
-		err = e.pullPlainly(ctx, reference)
+	// The host's registry proxy serves plain HTTP on loopback. Docker allows that by default. Podman needs an
+	// option that only its native API has.
+	if err != nil && strings.Contains(err.Error(), "server gave HTTP response to HTTPS client") && isLoopbackRegistry(reference) {
+		err = e.pullWithPodmanOverHTTP(ctx, reference)
 	}
-	return failed("pull", reference, err)
+	return wrapError("pull", reference, err)
 }
 
-func ofLoopback(reference string) bool {
+func isLoopbackRegistry(reference string) bool {
 	registry, _, _ := strings.Cut(reference, "/")
 	host, _, err := net.SplitHostPort(registry)
 	return err == nil && net.ParseIP(host).IsLoopback()
 }
 
-func (e *Engine) pullPlainly(ctx context.Context, reference string) error {
+func (e *Engine) pullWithPodmanOverHTTP(ctx context.Context, reference string) error {
 	dial := e.cli.Dialer()
 	podman := &http.Client{Transport: &http.Transport{
 		DisableKeepAlives: true,
@@ -55,11 +55,11 @@ func (e *Engine) pullPlainly(ctx context.Context, reference string) error {
 		text, _ := io.ReadAll(io.LimitReader(response.Body, 4<<10))
 		return fmt.Errorf("%s: %s", response.Status, text)
 	}
-	for said := json.NewDecoder(response.Body); ; {
+	for decoder := json.NewDecoder(response.Body); ; {
 		var progress struct {
 			Error string `json:"error"`
 		}
-		switch err := said.Decode(&progress); {
+		switch err := decoder.Decode(&progress); {
 		case errors.Is(err, io.EOF):
 			return nil
 		case err != nil:

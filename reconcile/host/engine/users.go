@@ -81,13 +81,13 @@ func (e *Engine) readFile(ctx context.Context, container, file string) (string, 
 		found, err = e.cli.CopyFromContainer(ctx, container, client.CopyFromContainerOptions{SourcePath: target})
 	}
 	if err != nil {
-		return "", failed("read the container's", file, err)
+		return "", wrapError("read the container's", file, err)
 	}
 	defer found.Content.Close()
 	archive := tar.NewReader(found.Content)
 	if _, err := archive.Next(); err != nil {
-		return "", failed("read the container's", file, err)
+		return "", wrapError("read the container's", file, err)
 	}
 	text, err := io.ReadAll(io.LimitReader(archive, 1<<20))
-	return string(text), failed("read the container's", file, err)
+	return string(text), wrapError("read the container's", file, err)
 }

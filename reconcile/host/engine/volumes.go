@@ -16,13 +16,13 @@ type Volume struct {
 }
 
 // Carries reports whether the volume has all of the labels.
-func (v Volume) Carries(labels map[string]string) bool { return carries(v.Labels, labels) }
+func (v Volume) Carries(labels map[string]string) bool { return matchesLabels(v.Labels, labels) }
 
 // Volumes returns all of the engine's volumes, including those that Mesh did not create.
 func (e *Engine) Volumes(ctx context.Context) ([]Volume, error) {
 	found, err := e.cli.VolumeList(ctx, client.VolumeListOptions{})
 	if err != nil {
-		return nil, failed("list", "volumes", err)
+		return nil, wrapError("list", "volumes", err)
 	}
 	volumes := make([]Volume, len(found.Items))
 	for i, v := range found.Items {
@@ -34,18 +34,18 @@ func (e *Engine) Volumes(ctx context.Context) ([]Volume, error) {
 // EnsureVolume creates a volume unless it exists. It refuses an existing one that lacks the labels.
 func (e *Engine) EnsureVolume(ctx context.Context, name string, labels map[string]string) error {
 	found, err := e.cli.VolumeInspect(ctx, name, client.VolumeInspectOptions{})
-	if err == nil && !carries(found.Volume.Labels, labels) {
+	if err == nil && !matchesLabels(found.Volume.Labels, labels) {
 		return fmt.Errorf("volume %s exists and was not created by this mesh's host; save its data and remove it, or use another volume name", name)
 	}
-	if err = failed("inspect volume", name, err); !errors.Is(err, ErrNotFound) {
+	if err = wrapError("inspect volume", name, err); !errors.Is(err, ErrNotFound) {
 		return err
 	}
 	_, err = e.cli.VolumeCreate(ctx, client.VolumeCreateOptions{Name: name, Labels: labels})
-	return failed("create volume", name, err)
+	return wrapError("create volume", name, err)
 }
 
 // RemoveVolume deletes a volume and its data. The engine refuses while a container mounts it.
 func (e *Engine) RemoveVolume(ctx context.Context, name string) error {
 	_, err := e.cli.VolumeRemove(ctx, name, client.VolumeRemoveOptions{})
-	return failed("remove volume", name, err)
+	return wrapError("remove volume", name, err)
 }

@@ -1,13 +1,12 @@
-// Package join makes a machine a node of the mesh that invited it.
+// Package join enrols a machine as a node of a mesh, using an invitation token.
 //
-// The machine first looks at who answers at the token's address: a server whose certificate the
-// token does not speak of gets nothing but the handshake. Then it says the public halves of its
-// own keys, its address and the token's nonce, and is told what a host has to know: whom to
-// obey, and its account at the broker, sealed to it. That becomes the host's configuration.
+// The machine first verifies the controller's certificate against the token's fingerprint, and sends nothing
+// beyond the TLS handshake on a mismatch. It then sends its public keys, its address and the token's nonce.
+// The response has the declaration signing key and the node's sealed broker credential, which become the
+// host's configuration.
 //
-// The controller answers the same machine the same, so whatever ended in between, running the
-// line once more goes on from there. Keys are made once, and a machine that is a node already
-// is not made another by it.
+// Joining is idempotent, so an interrupted join is resumed by running the same command again. Keys are
+// generated once, and a machine that is already a node cannot join as a different one.
 package join
 
 import (
@@ -35,39 +34,38 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// The waits: for a connection, for an answer, and for the host's first report.
 const (
-	connectWait = 4 * time.Second
-	answerWait  = 30 * time.Second
-	heardWait   = 30 * time.Second
-	pause       = 200 * time.Millisecond
+	connectTimeout     = 4 * time.Second
+	requestTimeout     = 30 * time.Second
+	firstReportTimeout = 30 * time.Second
+	pollInterval       = 200 * time.Millisecond
 )
 
-// Machine is the one that joins.
+// Machine describes the joining machine.
 type Machine struct {
 	Layout host.Layout
-	Config string // file that is written
-	// Address is the IP address at which other machines reach it; "" is the one configured
-	// before, or else the one from which it reaches the controller.
+	Config string // path of the configuration file to write
+	// Address is the IP address at which other nodes reach this machine. It defaults to the previously
+	// configured address, then to the local address of the connection to the controller.
 	Address string
-	// Engine is the container engine's address, or [NoEngine]; "" is what was configured before,
-	// or else Docker's or Podman's where there is one.
+	// Engine is the container engine's address, or [NoEngine]. It defaults to the previously configured
+	// engine, then to the Docker or Podman socket if one exists.
 	Engine string
 }
 
-// NoEngine is a node without containers.
+// NoEngine is the value of [Machine.Engine] for a node without containers.
 const NoEngine = "none"
 
 var engineSockets = []string{"/var/run/docker.sock", "/run/podman/podman.sock"}
 
-func (m Machine) engine(before host.Config) string {
+func (m Machine) engineAddress(existing host.Config) string {
 	switch {
 	case m.Engine == NoEngine:
 		return ""
 	case m.Engine != "":
 		return m.Engine
-	case before.Node != "":
-		return before.Engine
+	case existing.Node != "":
+		return existing.Engine
 	}
 	for _, socket := range engineSockets {
 		if _, err := os.Stat(socket); err == nil {
@@ -77,94 +75,96 @@ func (m Machine) engine(before host.Config) string {
 	return ""
 }
 
-// answers refuses an engine that was named and is none: the node would be one without containers.
-func (m Machine) answers(ctx context.Context) error {
+// checkEngine returns an error if an explicitly specified engine does not respond. The node would otherwise
+// join without being able to run containers.
+func (m Machine) checkEngine(ctx context.Context) error {
 	if m.Engine == "" || m.Engine == NoEngine {
 		return nil
 	}
 	if err := engine.Answers(ctx, m.Engine); err != nil {
-		return refusal("start it, or name its socket, as --engine unix:///run/docker.sock; --engine "+NoEngine+" makes a node without containers",
-			"no container engine answers at %s: %v", m.Engine, err)
+		return errorWithRemedy(
+			"start the engine, or pass its socket, as in --engine unix:///run/docker.sock; use --engine "+NoEngine+" for a node without containers",
+			"cannot reach a container engine at %s: %v", m.Engine, err)
 	}
 	return nil
 }
 
-// Joined is a machine that the mesh knows.
+// Joined is the result of a successful [Join].
 type Joined struct {
 	Config  host.Config
-	Changed bool      // the configuration was written, or is another one
-	Heard   time.Time // when the controller last heard of its host; zero is never
+	Changed bool      // the configuration was created or modified
+	Heard   time.Time // when the controller last received a report from the host; zero if never
 
-	lock   *os.File
-	client *apiclient.Client
-	in     api.NodeJoinIn
+	lock    *os.File
+	client  *apiclient.Client
+	request api.NodeJoinIn
 }
 
-// Join makes the machine the node of the token, and writes its host's configuration. The caller
-// closes what it gets; until then nobody else joins this machine to anything.
+// Join enrols the machine as the token's node and writes the host's configuration. The caller must close the
+// result, which holds a lock against concurrent joins.
 func Join(ctx context.Context, token api.JoinToken, m Machine) (*Joined, error) {
-	if err := m.answers(ctx); err != nil {
+	if err := m.checkEngine(ctx); err != nil {
 		return nil, err
 	}
-	from, err := reach(ctx, token)
+	localAddress, err := verifyController(ctx, token)
 	if err != nil {
 		return nil, err
 	}
-	held, err := m.lock()
+	lockFile, err := m.acquireJoinLock()
 	if err != nil {
 		return nil, err
 	}
-	j := &Joined{lock: held, client: apiclient.New(apiclient.ContextFile{URL: token.URL, Fingerprint: token.Fingerprint})}
-	if err := j.join(ctx, token, m, from); err != nil {
+	j := &Joined{lock: lockFile, client: apiclient.New(apiclient.ContextFile{URL: token.URL, Fingerprint: token.Fingerprint})}
+	if err := j.registerAndSaveConfig(ctx, token, m, localAddress); err != nil {
 		j.Close()
 		return nil, err
 	}
 	return j, nil
 }
 
-func (m Machine) lock() (*os.File, error) {
+func (m Machine) acquireJoinLock() (*os.File, error) {
 	if err := os.MkdirAll(m.Layout.State, 0o700); err != nil {
 		return nil, err
 	}
-	held, err := lock.Exclusive(filepath.Join(m.Layout.State, "join.lock"))
+	lockFile, err := lock.Exclusive(filepath.Join(m.Layout.State, "join.lock"))
 	if errors.Is(err, lock.ErrHeld) {
-		return nil, errors.New("another mesh-host join is at work on this machine")
+		return nil, errors.New("another mesh-host join is running on this machine")
 	}
-	return held, err
+	return lockFile, err
 }
 
-// Close lets go of the controller and of the machine.
+// Close closes the connection to the controller and releases the join lock.
 func (j *Joined) Close() {
 	j.client.Close()
 	j.lock.Close()
 }
 
-func (j *Joined) join(ctx context.Context, token api.JoinToken, m Machine, from string) error {
-	before, err := m.configured(token)
+func (j *Joined) registerAndSaveConfig(ctx context.Context, token api.JoinToken, m Machine, localAddress string) error {
+	existing, err := m.loadExistingConfig(token)
 	if err != nil {
 		return err
 	}
 	identity, err := host.LoadIdentity(m.Layout)
 	if err != nil {
-		return fmt.Errorf("this machine's keys: %w", err)
+		return fmt.Errorf("load this machine's keys: %w", err)
 	}
 	public := identity.Public(token.Node)
-	j.in = api.NodeJoinIn{
-		Node: token.Node, Nonce: token.Nonce, Address: cmp.Or(m.Address, before.Address, from),
+	j.request = api.NodeJoinIn{
+		Node: token.Node, Nonce: token.Nonce, Address: cmp.Or(m.Address, existing.Address, localAddress),
 		Identity: public.Identity, SealingKey: public.Sealing,
 	}
-	if err := j.in.Sign(identity.Signing); err != nil {
+	if err := j.request.Sign(identity.Signing); err != nil {
 		return err
 	}
-	answer, err := j.ask(ctx)
+	response, err := j.sendJoinRequest(ctx)
 	if err != nil {
 		return err
 	}
-	if j.Config, err = told(before, answer, j.in, identity.Sealing); err != nil {
+	if j.Config, err = applyJoinResponse(existing, response, j.request, identity.Sealing); err != nil {
 		return err
 	}
-	j.Config.Engine = m.engine(before)
-	j.Heard, j.Changed = answer.Heard, !reflect.DeepEqual(before, j.Config)
+	j.Config.Engine = m.engineAddress(existing)
+	j.Heard, j.Changed = response.Heard, !reflect.DeepEqual(existing, j.Config)
 	if !j.Changed {
 		return nil
 	}
@@ -174,72 +174,73 @@ func (j *Joined) join(ctx context.Context, token api.JoinToken, m Machine, from 
 	return nil
 }
 
-func refusal(remedy, format string, args ...any) error {
+func errorWithRemedy(remedy, format string, args ...any) error {
 	return &api.Error{Message: fmt.Sprintf(format, args...), Remedy: remedy}
 }
 
-// configured is what the host was told before, if anything. It refuses a machine that is
-// another node: what runs there, and what is sealed to it, would be lost.
-func (m Machine) configured(token api.JoinToken) (host.Config, error) {
-	before, err := host.LoadConfig(m.Config)
+// loadExistingConfig returns the host's configuration, if any. It fails if the machine is already a different
+// node, whose workloads and sealed secrets would be lost.
+func (m Machine) loadExistingConfig(token api.JoinToken) (host.Config, error) {
+	existing, err := host.LoadConfig(m.Config)
 	if errors.Is(err, fs.ErrNotExist) {
 		return host.Config{}, nil
 	}
 	if err != nil {
-		return before, fmt.Errorf("this machine was configured before: %w", err)
+		return existing, fmt.Errorf("read this machine's existing configuration: %w", err)
 	}
-	if before.Node != token.Node || before.Mesh != token.Mesh {
-		return before, refusal("mesh-host stop --services ends it; then move "+m.Layout.State+" away and join again",
-			"this machine is node %s of mesh %s already, and the token is for node %s of mesh %s", before.Node, before.Mesh, token.Node, token.Mesh)
+	if existing.Node != token.Node || existing.Mesh != token.Mesh {
+		return existing, errorWithRemedy("run mesh-host stop --services, move "+m.Layout.State+" away, and join again",
+			"this machine is already node %s of mesh %s, but the token is for node %s of mesh %s",
+			existing.Node, existing.Mesh, token.Node, token.Mesh)
 	}
-	return before, nil
+	return existing, nil
 }
 
-// reach looks at who answers, sends nothing, and says from which address of this machine it
-// was reached.
-func reach(ctx context.Context, token api.JoinToken) (from string, err error) {
+// verifyController checks the controller's certificate with a TLS handshake and sends nothing else. It
+// returns the connection's local IP address.
+func verifyController(ctx context.Context, token api.JoinToken) (localAddress string, err error) {
 	u, err := url.Parse(token.URL)
 	if err != nil {
 		return "", api.ErrToken
 	}
 	config := pki.ClientConfig(token.Fingerprint)
 	config.ServerName = pki.ControllerName
-	ctx, cancel := context.WithTimeout(ctx, connectWait)
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
-	wire, err := (&net.Dialer{}).DialContext(ctx, "tcp", u.Host)
+	conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", u.Host)
 	if err != nil {
-		return "", refusal("see that this machine reaches that address, then run the same line again until "+token.Expires.Format(time.RFC3339),
-			"the controller of mesh %s does not answer: %v", token.Mesh, err)
+		return "", errorWithRemedy("check that this machine can reach that address, then run the same command again before "+token.Expires.Format(time.RFC3339),
+			"cannot reach the controller of mesh %s: %v", token.Mesh, err)
 	}
-	defer wire.Close()
-	err = tls.Client(wire, config).HandshakeContext(ctx)
+	defer conn.Close()
+	err = tls.Client(conn, config).HandshakeContext(ctx)
 	if errors.Is(err, pki.ErrPin) {
-		return "", refusal("somebody else answers there; if the mesh has a new authority, mesh node invite "+token.Node,
-			"%s is not the controller that the token speaks of, and was sent nothing: %v", u.Host, err)
+		return "", errorWithRemedy("another server may be using that address; if the mesh has a new CA, run mesh node invite "+token.Node,
+			"%s is not the controller that issued the token; no data was sent: %v", u.Host, err)
 	}
 	if err != nil {
-		return "", fmt.Errorf("%s was sent nothing: %w", u.Host, err)
+		return "", fmt.Errorf("handshake with %s failed; no data was sent: %w", u.Host, err)
 	}
-	from, _, err = net.SplitHostPort(wire.LocalAddr().String())
-	return from, err
+	localAddress, _, err = net.SplitHostPort(conn.LocalAddr().String())
+	return localAddress, err
 }
 
-func (j *Joined) ask(ctx context.Context) (api.NodeJoinOut, error) {
-	ctx, cancel := context.WithTimeout(ctx, answerWait)
+func (j *Joined) sendJoinRequest(ctx context.Context) (api.NodeJoinOut, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	answer, err := api.NodeJoin.Do(ctx, j.client, j.in)
+	response, err := api.NodeJoin.Do(ctx, j.client, j.request)
 	if refused := (*api.Error)(nil); err != nil && !errors.As(err, &refused) {
-		return answer, refusal("run the same line again: it goes on from here", "the controller did not say whether it takes this machine: %v", err)
+		return response, errorWithRemedy("run the same command again to resume", "no response from the controller to the join request: %v", err)
 	}
-	return answer, err
+	return response, err
 }
 
-// told is a configuration with what the controller says. Whatever else was configured stays.
-func told(config host.Config, answer api.NodeJoinOut, in api.NodeJoinIn, sealingKey []byte) (host.Config, error) {
-	if len(answer.DeclarationKey) != ed25519.PublicKeySize {
-		return config, errors.New("the controller gave no key that signs declarations")
+// applyJoinResponse returns config updated from the controller's response. Other settings are preserved.
+func applyJoinResponse(config host.Config, response api.NodeJoinOut, in api.NodeJoinIn, sealingKey []byte) (host.Config, error) {
+	if len(response.DeclarationKey) != ed25519.PublicKeySize {
+		return config, errors.New("the controller's response has no valid declaration signing key")
 	}
-	account, err := pki.OpenAccount(sealingKey, answer.Mesh, in.Node, answer.Broker)
+	account, err := pki.OpenAccount(sealingKey, response.Mesh, in.Node, response.Broker)
 	if err != nil {
 		return config, err
 	}
@@ -247,32 +248,32 @@ func told(config host.Config, answer api.NodeJoinOut, in api.NodeJoinIn, sealing
 	if err := json.Unmarshal(account, config.Broker); err != nil {
 		return config, fmt.Errorf("read the broker account: %w", err)
 	}
-	config.Mesh, config.Node, config.Address = answer.Mesh, in.Node, in.Address
-	config.DeclarationKey, config.Epoch = answer.DeclarationKey, answer.Epoch
+	config.Mesh, config.Node, config.Address = response.Mesh, in.Node, in.Address
+	config.DeclarationKey, config.Epoch = response.DeclarationKey, response.Epoch
 	return config, nil
 }
 
-// AwaitHeard returns when the controller has heard of the host since the machine joined.
+// AwaitHeard waits until the controller has received a report from the host since the join.
 func (j *Joined) AwaitHeard(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, heardWait)
+	ctx, cancel := context.WithTimeout(ctx, firstReportTimeout)
 	defer cancel()
 	for {
-		answer, err := j.ask(ctx)
-		if err == nil && answer.Heard.After(j.Heard) {
-			j.Heard = answer.Heard
+		response, err := j.sendJoinRequest(ctx)
+		if err == nil && response.Heard.After(j.Heard) {
+			j.Heard = response.Heard
 			return nil
 		}
 		select {
 		case <-ctx.Done():
-			return refusal("see that this machine reaches the broker, then run the same line again",
-				"the host runs and the controller has not heard of it: its broker is %s", j.broker())
-		case <-time.After(pause):
+			return errorWithRemedy("check that this machine can reach the broker, then run the same command again",
+				"the host is running, but the controller has received no report from it through broker %s", j.brokerAddress())
+		case <-time.After(pollInterval):
 		}
 	}
 }
 
-// broker is host:port, without the account.
-func (j *Joined) broker() string {
+// brokerAddress returns the broker's host:port, without credentials.
+func (j *Joined) brokerAddress() string {
 	u, err := url.Parse(j.Config.Broker.URL)
 	if err != nil {
 		return "unknown"

@@ -1,8 +1,7 @@
-// Package services runs the services of a node: programs of the machine, without a container
-// engine.
+// Package services supervises a node's services, which are native processes that need no container engine.
 //
-// Each has a record on disk and a session of its own. So ending the host ends no service, and the
-// host's next life takes over what runs ([Open]). A service's process first waits, as a copy of the host's
-// own program, until it is recorded: none runs that the next life would not know. Where the
-// record is lost all the same, a label in the process's environment says whose it is.
+// Each service has a record on disk and runs in its own session, so it survives the host, and the next host
+// process adopts it ([Open]). A service starts as a launcher: a copy of the host binary that waits until the
+// record is saved and only then executes the service's program. No service can therefore run unrecorded. If a
+// record is lost later, an environment variable still identifies the process.
 package services

@@ -19,7 +19,7 @@ import (
 	"github.com/mesh-control/mesh/internal/files"
 )
 
-// Program is a service's process to be, in this machine's names.
+// Program describes how to run a service, with paths resolved for this machine.
 type Program struct {
 	Exec      string   `json:"exec"`
 	Args      []string `json:"args,omitempty"`
@@ -27,45 +27,45 @@ type Program struct {
 	User      string   `json:"user,omitempty"`
 	Directory string   `json:"directory,omitempty"`
 	Restart   string   `json:"restart,omitempty"`
-	// StopSignal asks it to end; "" is SIGTERM.
+	// StopSignal is the signal that stops the process. The default is SIGTERM.
 	StopSignal string `json:"stopSignal,omitempty"`
-	// StopTimeout in seconds, before the process is killed; 0 is 10.
+	// StopTimeout is the number of seconds between StopSignal and SIGKILL. The default is 10.
 	StopTimeout int `json:"stopTimeout,omitempty"`
 }
 
-// process is a running program: a child, or one that an earlier life of the host started.
+// process is a running service: a child of this host process, or one adopted from an earlier one.
 type process struct {
 	ProcessID
-	exit chan int
-	held *holder // of one that was started here, until it runs its program
+	exit     chan int
+	launcher *launcher // nil for an adopted process
 }
 
-// ProcessID names a process until the machine starts anew, though pids are given again.
+// ProcessID identifies a process uniquely within one boot, even if its pid is reused.
 type ProcessID struct {
 	Pid   int    `json:"pid"`
 	Start uint64 `json:"start"` // clock ticks after boot
 }
 
-// Identify gives the id of a process that runs.
+// Identify returns the ProcessID of a running process.
 func Identify(pid int) (ProcessID, error) {
-	start, err := startTicks(pid)
+	start, err := readStartTicks(pid)
 	return ProcessID{Pid: pid, Start: start}, err
 }
 
-// Alive says whether the process has not ended.
+// Alive reports whether the process is still running.
 func (id ProcessID) Alive() bool {
-	now, err := startTicks(id.Pid)
+	now, err := readStartTicks(id.Pid)
 	return err == nil && now == id.Start
 }
 
-// noExit stands for an exit nobody could see: the process was not a child.
-const noExit = -1
+// unknownExitCode is reported for an adopted process, because only its parent can read the exit status.
+const unknownExitCode = -1
 
-// holdProcess makes the process of a program, held back until it is released: so that it can
-// be recorded before it does anything. It is in a session of its own, so that nothing that ends
-// the host ends it, with its label in its environment and its output appended to log.
-func holdProcess(p Program, label, log string) (*process, error) {
-	if err := p.runnable(); err != nil {
+// startPausedProcess starts a launcher for p, so that the process can be recorded before the program runs.
+// The process has its own session, so that it survives the host. label is added to its environment, and its
+// output is appended to log.
+func startPausedProcess(p Program, label, log string) (*process, error) {
+	if err := p.checkExecutable(); err != nil {
 		return nil, err
 	}
 	if err := os.MkdirAll(filepath.Dir(log), 0o700); err != nil {
@@ -76,20 +76,20 @@ func holdProcess(p Program, label, log string) (*process, error) {
 		return nil, err
 	}
 	defer out.Close()
-	as := standing{Directory: p.Directory}
+	options := launchOptions{Directory: p.Directory}
 	if p.User != "" {
-		if as.Credential, err = credential(p.User); err != nil {
+		if options.Credential, err = lookupCredential(p.User); err != nil {
 			return nil, err
 		}
 	}
 	cmd := exec.Command(p.Exec, p.Args...)
 	cmd.Env, cmd.Stdout, cmd.Stderr = append(slices.Clone(p.Env), label), out, out
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-	held, err := start(cmd, as)
+	paused, err := startLauncher(cmd, options)
 	if err != nil {
 		return nil, err
 	}
-	proc := &process{exit: make(chan int, 1), held: held}
+	proc := &process{exit: make(chan int, 1), launcher: paused}
 	proc.ProcessID, _ = Identify(cmd.Process.Pid)
 	go func() {
 		_ = cmd.Wait()
@@ -98,18 +98,18 @@ func holdProcess(p Program, label, log string) (*process, error) {
 	return proc, nil
 }
 
-// runnable says why there is nothing to run.
-func (p Program) runnable() error {
+// checkExecutable returns an error unless p.Exec is the absolute path of an executable file.
+func (p Program) checkExecutable() error {
 	if p.Exec == "" {
-		return errors.New("its program is not known yet")
+		return errors.New("the service's program is not known yet")
 	}
 	if !filepath.IsAbs(p.Exec) {
-		return fmt.Errorf("%s: the program has to be an absolute path", p.Exec)
+		return fmt.Errorf("%s: the program must be an absolute path", p.Exec)
 	}
 	if info, err := os.Stat(p.Exec); err != nil {
 		return fmt.Errorf("the program does not exist: %w", err)
 	} else if info.IsDir() || info.Mode()&0o111 == 0 {
-		return fmt.Errorf("%s is not a program", p.Exec)
+		return fmt.Errorf("%s is not an executable file", p.Exec)
 	}
 	return nil
 }
@@ -121,13 +121,13 @@ func exitCode(state *os.ProcessState) int {
 	return state.ExitCode()
 }
 
-func credential(name string) (*syscall.Credential, error) {
-	by, err := files.ParseOwner(name)
+func lookupCredential(name string) (*syscall.Credential, error) {
+	owner, err := files.ParseOwner(name)
 	if err != nil {
 		return nil, err
 	}
-	cred := &syscall.Credential{Uid: uint32(by.UID), Gid: uint32(by.GID)} //nolint:gosec // from the user database
-	if found, err := user.LookupId(strconv.Itoa(by.UID)); err == nil {
+	cred := &syscall.Credential{Uid: uint32(owner.UID), Gid: uint32(owner.GID)} //nolint:gosec // from the user database
+	if found, err := user.LookupId(strconv.Itoa(owner.UID)); err == nil {
 		groups, _ := found.GroupIds()
 		for _, g := range groups {
 			if id, err := strconv.ParseUint(g, 10, 32); err == nil {
@@ -138,64 +138,65 @@ func credential(name string) (*syscall.Credential, error) {
 	return cred, nil
 }
 
-// adoptProcess takes over a process. It fails when that process is gone,
-// whatever has its pid now.
+// adoptProcess starts watching a process that is not a child. It fails if the process has exited, even if its
+// pid was reused.
 func adoptProcess(ctx context.Context, id ProcessID) (*process, error) {
 	fd, err := unix.PidfdOpen(id.Pid, unix.PIDFD_NONBLOCK)
 	if err != nil {
 		return nil, err
 	}
-	// Looked at after the descriptor is open, so that both are of the same process.
+	// Check after opening the pidfd, to be sure that it refers to the same process.
 	if !id.Alive() {
 		unix.Close(fd)
-		return nil, errors.New("the process is gone")
+		return nil, errors.New("process has exited")
 	}
 	proc := &process{ProcessID: id, exit: make(chan int, 1)}
-	file := os.NewFile(uintptr(fd), "pidfd") //nolint:gosec // a descriptor
+	file := os.NewFile(uintptr(fd), "pidfd") //nolint:gosec // file descriptors are small integers
 	stop := context.AfterFunc(ctx, func() { _ = file.SetReadDeadline(time.Unix(1, 0)) })
 	go func() {
 		defer stop()
 		defer file.Close()
 		if raw, err := file.SyscallConn(); err == nil {
 			err = raw.Read(func(fd uintptr) bool {
-				polled := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}} //nolint:gosec // a descriptor
+				polled := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}} //nolint:gosec // file descriptors are small integers
 				n, err := unix.Poll(polled, 0)
 				return err == nil && n > 0
 			})
 			if err == nil {
-				proc.exit <- noExit
+				proc.exit <- unknownExitCode
 			}
 		}
 	}()
 	return proc, nil
 }
 
-// startTicks is when a process started, in clock ticks since boot; zombies count as gone.
-func startTicks(pid int) (uint64, error) {
+// readStartTicks returns a process's start time in clock ticks since boot. It returns an error for a zombie.
+func readStartTicks(pid int) (uint64, error) {
 	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
 		return 0, err
 	}
-	// The command's name, in parentheses, may hold anything.
+	// The command name, in parentheses, may contain any character.
 	_, rest, _ := strings.Cut(string(data[max(0, strings.LastIndexByte(string(data), ')')):]), " ")
 	fields := strings.Fields(rest)
 	if len(fields) < 20 {
 		return 0, fmt.Errorf("read /proc/%d/stat: too short", pid)
 	}
 	if fields[0] == "Z" || fields[0] == "X" {
-		return 0, fmt.Errorf("process %d has ended", pid)
+		return 0, fmt.Errorf("process %d has exited", pid)
 	}
 	return strconv.ParseUint(fields[19], 10, 64)
 }
 
-// signal reaches the whole session's process group, and only while it is the same process.
-func (p *process) signal(s syscall.Signal) {
+// signalGroup signals the process group. It does nothing if the process has exited, since its pid may have
+// been reused.
+func (p *process) signalGroup(s syscall.Signal) {
 	if p.Alive() {
 		_ = syscall.Kill(-p.Pid, s)
 	}
 }
 
-// bootID tells one boot from the next.
+// bootID returns the kernel's unique id for the current boot.
 func bootID() string {
 	data, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	return strings.TrimSpace(string(data))

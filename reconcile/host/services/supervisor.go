@@ -20,36 +20,37 @@ import (
 	"github.com/mesh-control/mesh/reconcile/host/systemd"
 )
 
-// How a service that ends is started again.
+// Limits for restart backoff and log size.
 const (
 	firstBackoff = 200 * time.Millisecond
 	maxBackoff   = 30 * time.Second
-	// A process that ran this long has shown that it can: the back-off begins anew.
+	// stableAfter is how long a process must run for its backoff to be reset.
 	stableAfter = 10 * time.Second
 
 	maxLog = 10 << 20
 )
 
-// So many restarts within so long are a restart loop, which is a failure, of containers too.
+// A service or container that restarts LoopRestarts times within LoopWindow is in a crash loop, which counts
+// as a failure.
 const (
 	LoopRestarts = 3
 	LoopWindow   = time.Minute
 )
 
-// Config of a supervisor.
+// Config configures a [Supervisor].
 type Config struct {
 	State string // the host's state directory, which also labels the processes
-	Root  string // the node's, "" for the machine itself; systemd knows the host by it
+	Root  string // the node's root directory, or ""; determines the name of the host's systemd unit
 	Log   *slog.Logger
-	// Changed is called after anything that a status shows has changed.
+	// Changed is called after the status of a service changes.
 	Changed func()
-	// Held is called while a service's process is there and not recorded, and Recorded while it is
-	// recorded and does not run its program yet. They may be nil: tests end the host there.
+	// Held and Recorded are optional fault injection hooks. They are called just before and just after a new
+	// process is recorded, while it has not yet executed its program.
 	Held, Recorded func()
 }
 
-// Supervisor runs services. Each has a record on disk with its process, so that the next life
-// of the host takes over what this one started; ending a Supervisor ends no service.
+// Supervisor runs and restarts services. It records each process on disk, so that the next host process can
+// adopt it. Closing a Supervisor does not stop the services.
 type Supervisor struct {
 	config        Config
 	records, logs string // directories
@@ -61,7 +62,7 @@ type Supervisor struct {
 	units   map[string]*unit
 }
 
-// record is what the disk knows of a service.
+// record is the persistent state of a service.
 type record struct {
 	ID      string  `json:"id"`
 	Spec    string  `json:"spec"`
@@ -72,8 +73,9 @@ type record struct {
 	Restarts int    `json:"restarts"`
 	LastExit *int   `json:"lastExit,omitempty"`
 	Since    int64  `json:"since"`           // Unix seconds
-	Ended    bool   `json:"ended,omitempty"` // it is over and its policy leaves it so
-	// Fallback is what ran before and comes back if this does not prove itself; nil when it has.
+	Ended    bool   `json:"ended,omitempty"` // exited, and its restart policy does not restart it
+	// Fallback is the version to restore if this one fails its health check. It is nil once the check has
+	// passed.
 	Fallback *Fallback `json:"fallback,omitempty"`
 }
 
@@ -81,25 +83,25 @@ type record struct {
 type Fallback struct {
 	Spec    string  `json:"spec"`
 	Program Program `json:"program"`
-	// Archive is the path of the archive the program is in, and Version what it pointed at,
-	// when that changed too.
+	// Archive is the path of the archive that contains the program, and Version its previous symlink target.
+	// They are set only if the archive changed too.
 	Archive string `json:"archive,omitempty"`
 	Version string `json:"version,omitempty"`
-	// ArchiveID is the archive's resource.
+	// ArchiveID is the archive's resource id.
 	ArchiveID string `json:"archiveID,omitempty"`
 }
 
 // unit is one service under supervision.
 type unit struct {
-	record  record
-	proc    *process // nil while it does not run
-	err     error    // why it could not be started
-	recent  []time.Time
-	stop    context.CancelFunc
-	stopped chan struct{}
+	record       record
+	proc         *process // nil if not running
+	err          error    // why it could not be started
+	restartTimes []time.Time
+	stop         context.CancelFunc
+	stopped      chan struct{}
 }
 
-// Status is a service as it is now.
+// Status is the current state of a service.
 type Status struct {
 	Spec, Trigger string
 	Program       Program
@@ -114,7 +116,7 @@ type Status struct {
 	Fallback      *Fallback
 }
 
-// Open takes over the services whose records are in the state directory.
+// Open returns a Supervisor that has adopted the services recorded in the state directory.
 func Open(config Config) (*Supervisor, error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	s := &Supervisor{
@@ -131,17 +133,17 @@ func Open(config Config) (*Supervisor, error) {
 	for _, name := range names {
 		var r record
 		if err := files.ReadJSON(name, &r); err != nil || r.ID == "" {
-			config.Log.Warn("a service's record is damaged; it is made anew from what runs", "file", name, "error", err)
+			config.Log.Warn("service record is damaged; rebuilding it from the running process", "file", name, "error", err)
 			continue
 		}
-		s.adopt(r)
+		s.adoptService(r)
 	}
-	s.adoptLabelled()
+	s.adoptUnrecordedServices()
 	return s, nil
 }
 
-// adopt knows a service again; one whose process is gone is left down for the next pass.
-func (s *Supervisor) adopt(r record) {
+// adoptService resumes supervision of a recorded service. If its process has exited, the next pass starts it.
+func (s *Supervisor) adoptService(r record) {
 	u := &unit{record: r}
 	s.units[r.ID] = u
 	if r.Boot != bootID() || r.Pid == 0 {
@@ -154,20 +156,19 @@ func (s *Supervisor) adopt(r record) {
 		return
 	}
 	u.proc, u.stop, u.stopped = proc, cancel, make(chan struct{})
-	s.running.Go(func() { s.keep(ctx, u, time.Unix(r.Since, 0)) })
+	s.running.Go(func() { s.superviseService(ctx, u, time.Unix(r.Since, 0)) })
 }
 
-// Close lets go of the services, which run on.
+// Close stops supervising. The services keep running.
 func (s *Supervisor) Close() {
 	s.cancel()
 	s.running.Wait()
 }
 
-// Start runs a service, in place of the one that has the id. An error says why it could not
-// be started; it is then not tried again by itself. What runs is not stopped for a program that is
-// not there.
+// Start starts a service, replacing any with the same id. A failed start is not retried automatically. If the
+// new executable is missing, a running service is not stopped.
 func (s *Supervisor) Start(id, spec, trigger string, p Program, fallback *Fallback) error {
-	if err := p.runnable(); err != nil && s.Status()[id].Running {
+	if err := p.checkExecutable(); err != nil && s.Status()[id].Running {
 		return err
 	}
 	s.Stop(id)
@@ -175,35 +176,35 @@ func (s *Supervisor) Start(id, spec, trigger string, p Program, fallback *Fallba
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.units[id] = u
-	if err := s.launch(u); err != nil {
+	if err := s.launchService(u); err != nil {
 		u.err = err
-		return errors.Join(err, s.save(u))
+		return errors.Join(err, s.saveRecord(u))
 	}
 	ctx, cancel := context.WithCancel(s.ctx)
 	u.stop, u.stopped = cancel, make(chan struct{})
-	s.running.Go(func() { s.keep(ctx, u, time.Now()) })
+	s.running.Go(func() { s.superviseService(ctx, u, time.Now()) })
 	return nil
 }
 
-// launch makes the process, records it, and only then lets it run its program: a host that is
-// killed in between leaves nothing running that the next one does not know. mu is held.
-func (s *Supervisor) launch(u *unit) error {
-	proc, err := holdProcess(u.record.Program, labelOf(u.record.ID, u.record.Spec, s.config.State), s.logFile(u.record.ID))
+// launchService creates the process, records it, and only then lets it execute the program. If the host is
+// killed in between, no unrecorded service is left running. The caller holds s.mu.
+func (s *Supervisor) launchService(u *unit) error {
+	proc, err := startPausedProcess(u.record.Program, formatServiceLabel(u.record.ID, u.record.Spec, s.config.State), s.logFile(u.record.ID))
 	if err != nil {
 		return err
 	}
-	reached(s.config.Held)
+	callHook(s.config.Held)
 	u.record.ProcessID, u.record.Boot = proc.ProcessID, bootID()
 	u.record.Since, u.record.Ended = time.Now().Unix(), false
-	if err := s.save(u); err != nil {
-		proc.held.close()
+	if err := s.saveRecord(u); err != nil {
+		proc.launcher.close()
 		<-proc.exit
 		u.record.Pid = 0
-		return fmt.Errorf("record the service: %w", err)
+		return fmt.Errorf("save service record: %w", err)
 	}
-	reached(s.config.Recorded)
-	s.show(u.record)
-	if err := proc.held.release(); err != nil {
+	callHook(s.config.Recorded)
+	s.registerWithSystemd(u.record)
+	if err := proc.launcher.execProgram(); err != nil {
 		<-proc.exit
 		u.record.Pid = 0
 		return err
@@ -212,27 +213,28 @@ func (s *Supervisor) launch(u *unit) error {
 	return nil
 }
 
-func reached(place func()) {
-	if place != nil {
-		place()
+func callHook(hook func()) {
+	if hook != nil {
+		hook()
 	}
 }
 
-// show has systemd know the service, where it looks after the machine. A service runs without that too.
-func (s *Supervisor) show(r record) {
+// registerWithSystemd moves the service into its own scope unit if systemd is available. A failure is only
+// logged.
+func (s *Supervisor) registerWithSystemd(r record) {
 	if !systemd.Runs() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(s.ctx, 5*time.Second)
 	defer cancel()
-	signal, patience := r.Program.end()
-	scope := systemd.Scope{Name: fileName(r.ID), Pid: r.Pid, Host: systemd.Unit(s.config.Root), Signal: signal, Patience: patience}
+	signal, timeout := r.Program.stopSignalAndTimeout()
+	scope := systemd.Scope{Name: fileName(r.ID), Pid: r.Pid, Host: systemd.Unit(s.config.Root), Signal: signal, Patience: timeout}
 	if err := scope.Begin(ctx); err != nil {
-		s.config.Log.Warn("a service has no unit of its own", "resource", r.ID, "error", err)
+		s.config.Log.Warn("failed to create a systemd scope for the service", "resource", r.ID, "error", err)
 	}
 }
 
-// Proved drops the fallback.
+// Proved records that a service has passed its health check, by dropping its fallback.
 func (s *Supervisor) Proved(id string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -241,10 +243,10 @@ func (s *Supervisor) Proved(id string) error {
 		return nil
 	}
 	u.record.Fallback = nil
-	return s.save(u)
+	return s.saveRecord(u)
 }
 
-func (s *Supervisor) save(u *unit) error {
+func (s *Supervisor) saveRecord(u *unit) error {
 	return files.WriteJSON(filepath.Join(s.records, fileName(u.record.ID)+".json"), u.record)
 }
 
@@ -254,8 +256,8 @@ func (s *Supervisor) logFile(id string) string {
 	return filepath.Join(s.logs, fileName(id)+".log")
 }
 
-// keep restarts a service as its policy says, until it is told to stop or to let go.
-func (s *Supervisor) keep(ctx context.Context, u *unit, started time.Time) {
+// superviseService restarts a service according to its restart policy, until ctx is done.
+func (s *Supervisor) superviseService(ctx context.Context, u *unit, started time.Time) {
 	defer close(u.stopped)
 	backoff := firstBackoff
 	for {
@@ -266,7 +268,7 @@ func (s *Supervisor) keep(ctx context.Context, u *unit, started time.Time) {
 		case <-ctx.Done():
 			return
 		case code := <-proc.exit:
-			if !s.exited(u, code) {
+			if !s.recordExit(u, code) {
 				s.config.Changed()
 				return
 			}
@@ -275,7 +277,7 @@ func (s *Supervisor) keep(ctx context.Context, u *unit, started time.Time) {
 		if time.Since(started) >= stableAfter {
 			backoff = firstBackoff
 		}
-		for again := true; again; {
+		for retry := true; retry; {
 			select {
 			case <-ctx.Done():
 				return
@@ -285,38 +287,38 @@ func (s *Supervisor) keep(ctx context.Context, u *unit, started time.Time) {
 			started = time.Now()
 			s.mu.Lock()
 			u.record.Restarts++
-			u.recent = append(u.recent, started)
-			err := s.launch(u)
+			u.restartTimes = append(u.restartTimes, started)
+			err := s.launchService(u)
 			u.err = err
-			again = err != nil
+			retry = err != nil
 			s.mu.Unlock()
 			if err != nil {
-				s.config.Log.Warn("a service cannot be restarted", "resource", u.record.ID, "error", err)
+				s.config.Log.Warn("failed to restart service", "resource", u.record.ID, "error", err)
 			}
 			s.config.Changed()
 		}
 	}
 }
 
-// exited records an exit and says whether the service is to be started again.
-func (s *Supervisor) exited(u *unit, code int) bool {
+// recordExit records a service's exit and reports whether to restart it.
+func (s *Supervisor) recordExit(u *unit, code int) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	u.proc, u.record.Pid = nil, 0
 	u.record.Since = time.Now().Unix()
-	if code != noExit {
+	if code != unknownExitCode {
 		u.record.LastExit = &code
 	}
 	policy, known := u.record.Program.Restart, u.record.Program.Exec != ""
 	u.record.Ended = policy == "no" || policy == "on-failure" && code == 0
-	if err := s.save(u); err != nil {
-		s.config.Log.Warn("record a service's exit", "resource", u.record.ID, "error", err)
+	if err := s.saveRecord(u); err != nil {
+		s.config.Log.Warn("failed to record service exit", "resource", u.record.ID, "error", err)
 	}
 	return !u.record.Ended && known
 }
 
-// Stop ends a service's whole process group, and returns when it has ended. The record stays
-// until [Supervisor.Remove].
+// Stop terminates a service's process group and waits for the service to exit. The record is kept until
+// [Supervisor.Remove].
 func (s *Supervisor) Stop(id string) {
 	s.mu.Lock()
 	u := s.units[id]
@@ -324,34 +326,34 @@ func (s *Supervisor) Stop(id string) {
 	if u == nil || u.stop == nil {
 		return
 	}
-	// The keeper goes first, so that it does not start anew what is being stopped.
+	// Stop supervising first, or the service would be restarted.
 	u.stop()
 	<-u.stopped
 	s.mu.Lock()
 	proc := u.proc
-	signal, patience := u.record.Program.end()
+	signal, timeout := u.record.Program.stopSignalAndTimeout()
 	s.mu.Unlock()
 	if proc != nil {
-		terminate(proc, signal, patience)
+		terminateProcess(proc, signal, timeout)
 	}
 	s.mu.Lock()
 	u.proc, u.record.Pid, u.stop = nil, 0, nil
 	s.mu.Unlock()
 }
 
-// end is how a program is asked to end, and how long it may take before it is killed. The signal may
-// be written with or without SIG; it is SIGTERM when there is none of the name.
-func (p Program) end() (ask syscall.Signal, patience time.Duration) {
-	if ask = unix.SignalNum("SIG" + strings.TrimPrefix(p.StopSignal, "SIG")); ask == 0 {
-		ask = syscall.SIGTERM
+// stopSignalAndTimeout returns the signal that stops the program and the time to wait before killing it. The
+// SIG prefix is optional, and an unknown name means SIGTERM.
+func (p Program) stopSignalAndTimeout() (signal syscall.Signal, timeout time.Duration) {
+	if signal = unix.SignalNum("SIG" + strings.TrimPrefix(p.StopSignal, "SIG")); signal == 0 {
+		signal = syscall.SIGTERM
 	}
-	return ask, time.Duration(cmp.Or(p.StopTimeout, 10)) * time.Second
+	return signal, time.Duration(cmp.Or(p.StopTimeout, 10)) * time.Second
 }
 
-// terminate asks, then kills. Whether the process has ended is read from /proc, because the
-// one who waited for it has let go.
-func terminate(p *process, ask syscall.Signal, timeout time.Duration) {
-	gone := func(within time.Duration) bool {
+// terminateProcess sends signal, then SIGKILL after timeout. It polls /proc for the exit, because the
+// goroutine that watched the process has already stopped.
+func terminateProcess(p *process, signal syscall.Signal, timeout time.Duration) {
+	waitForExit := func(within time.Duration) bool {
 		deadline := time.Now().Add(within)
 		for {
 			if !p.Alive() {
@@ -363,16 +365,16 @@ func terminate(p *process, ask syscall.Signal, timeout time.Duration) {
 			time.Sleep(10 * time.Millisecond)
 		}
 	}
-	p.signal(ask)
-	if !gone(timeout) {
-		p.signal(syscall.SIGKILL)
-		gone(timeout)
+	p.signalGroup(signal)
+	if !waitForExit(timeout) {
+		p.signalGroup(syscall.SIGKILL)
+		waitForExit(timeout)
 	}
-	// What the program left behind in its group goes with it.
+	// Kill any children left in the process group.
 	_ = syscall.Kill(-p.Pid, syscall.SIGKILL)
 }
 
-// Remove stops a service and forgets it; its log stays.
+// Remove stops a service and deletes its record. Its log is kept.
 func (s *Supervisor) Remove(id string) error {
 	s.Stop(id)
 	s.mu.Lock()
@@ -380,12 +382,12 @@ func (s *Supervisor) Remove(id string) error {
 	s.mu.Unlock()
 	err := os.Remove(filepath.Join(s.records, fileName(id)+".json"))
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("forget service %s: %w", id, err)
+		return fmt.Errorf("remove record of service %s: %w", id, err)
 	}
 	return nil
 }
 
-// Status of every service, by id.
+// Status returns the status of every service, by id.
 func (s *Supervisor) Status() map[string]Status {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -393,7 +395,7 @@ func (s *Supervisor) Status() map[string]Status {
 	for id, u := range s.units {
 		all[id] = Status{
 			Spec: u.record.Spec, Trigger: u.record.Trigger, Program: u.record.Program,
-			Running: u.proc != nil, Ended: u.record.Ended, Looping: Looping(u.recent), Err: u.err,
+			Running: u.proc != nil, Ended: u.record.Ended, Looping: Looping(u.restartTimes), Err: u.err,
 			Restarts: u.record.Restarts, LastExit: u.record.LastExit,
 			Since: time.Unix(u.record.Since, 0), Pid: u.record.Pid, Fallback: u.record.Fallback,
 		}
@@ -401,7 +403,7 @@ func (s *Supervisor) Status() map[string]Status {
 	return all
 }
 
-// Looping says whether restarts at these times are a restart loop now.
+// Looping reports whether the given restart times amount to an ongoing crash loop.
 func Looping(restarts []time.Time) bool {
 	if len(restarts) < LoopRestarts {
 		return false
@@ -409,7 +411,7 @@ func Looping(restarts []time.Time) bool {
 	return time.Since(restarts[len(restarts)-LoopRestarts]) < LoopWindow
 }
 
-// LogOf is the file that a service writes to; "" when there is no such service.
+// LogOf returns the path of a service's log, or "" if there is no such service.
 func (s *Supervisor) LogOf(id string) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -419,7 +421,7 @@ func (s *Supervisor) LogOf(id string) string {
 	return s.logFile(id)
 }
 
-// Tail gives the end of a service's log, at most 2 KiB.
+// Tail returns the end of a service's log, at most 2 KiB.
 func (s *Supervisor) Tail(id string) string {
 	f, err := os.Open(s.logFile(id))
 	if err != nil {
@@ -434,13 +436,13 @@ func (s *Supervisor) Tail(id string) string {
 	}
 	data, _ := io.ReadAll(io.LimitReader(f, size))
 	if _, whole, ok := strings.Cut(string(data), "\n"); cut && ok && whole != "" {
-		return strings.TrimSpace(whole) // from the beginning of a line
+		return strings.TrimSpace(whole) // drop the partial first line
 	}
 	return strings.TrimSpace(string(data))
 }
 
-// keepTail copies the last maxLog bytes of a log.
-func keepTail(from, to string, size int64) error {
+// copyLogTail copies the last maxLog bytes of a log.
+func copyLogTail(from, to string, size int64) error {
 	f, err := os.Open(from)
 	if err != nil {
 		return err
@@ -454,8 +456,8 @@ func keepTail(from, to string, size int64) error {
 	return errors.Join(err, out.Close())
 }
 
-// TrimLogs copies the end of logs that have grown too large and empties them in place, since
-// they are open for appending. What is written in between is lost.
+// TrimLogs rotates oversized logs. It copies their end and truncates them in place, because the services keep
+// them open. Output written between the two steps is lost.
 func (s *Supervisor) TrimLogs() {
 	names, _ := filepath.Glob(filepath.Join(s.logs, "*.log"))
 	for _, name := range names {
@@ -463,7 +465,7 @@ func (s *Supervisor) TrimLogs() {
 		if err != nil || info.Size() < maxLog {
 			continue
 		}
-		if err := keepTail(name, name+".1", info.Size()); err == nil {
+		if err := copyLogTail(name, name+".1", info.Size()); err == nil {
 			_ = os.Truncate(name, 0)
 		}
 	}

@@ -1,15 +1,17 @@
-// Package succession has a node's host followed by another program of itself, and brought back when that
-// does not work. Containers and services notice nothing: none of them is the host's child.
+// Package succession upgrades the host binary, and rolls back if the new one does not work.
+// Containers and services are unaffected, because they do not depend on the host process.
 //
-// The program that was installed on the machine is the one that is always started, by systemd, by a person or
-// by the guard below. It looks into the record ([Elect]) and becomes the program that is to run: the last that
-// has reported in, or one on trial. So a machine whose new program is broken in any way needs nothing
-// but a start, and a reboot is one.
+// systemd, an operator and the guard (a watchdog process) always start the installed binary. It reads
+// the [Record] and executes the binary that should run ([Elect]): the one on trial, or else the last
+// one known to work. Any restart or reboot therefore recovers a machine from a broken upgrade.
 //
-//	prepare   the new program is copied beside the old and asked for its version; the record has it on trial
-//	guard     the old host ends, and leaves its own program watching ([Guard]), which sees that a host is started
-//	elect     the program on trial is run once
-//	report    it has made its first pass and the broker took its report: it is the current one ([Record.Report])
-//	again     instead of prepare: the program that runs, or another in its file, is started anew
-//	back      it ended, or did not report in time: the record says why, and the one before runs again
+// An upgrade has these steps:
+//
+//	prepare    copy the new binary, check that it prints its version, and record it as on trial
+//	guard      the old host exits and leaves a guard, which ensures that a host starts ([Watch.Guard])
+//	elect      run the binary on trial, once
+//	report     after its first pass and confirmed report, it becomes the current one ([Record.Report])
+//	roll back  if it exits or does not report in time, record the cause and run the previous binary
+//
+// [Record.Again] replaces the first step to restart the current binary, whose file may have been updated.
 package succession

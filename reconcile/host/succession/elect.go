@@ -11,18 +11,19 @@ import (
 	"github.com/mesh-control/mesh/reconcile/host/services"
 )
 
-// elected is the variable by which a program knows what it is, and that it was elected: it has the pid and
-// the [Program]. A child that inherits it has another pid.
-const elected = "MESH_HOST_ELECTED"
+// electedEnv is the environment variable that passes the elected [Program] across exec. It includes the pid,
+// so that child processes that inherit it ignore it.
+const electedEnv = "MESH_HOST_ELECTED"
 
-// mostStarts is how often the current program is started without reporting in before the installed one runs
-// in its place.
-const mostStarts = 5
+// maxStarts is how many times the current binary may start without sending a report before the installed
+// binary runs instead.
+const maxStarts = 5
 
-// Elect makes this process, a host that is about to run, the program that is to run on the node. It returns
-// only in that program, and says which it is; the error is why another could not be run.
+// Elect selects the host binary that should run and, if it is a different one, replaces this process with it.
+// In the selected binary, it returns that binary's Program. An error means that the selected binary could not
+// be run.
 func Elect(state string) (Program, error) {
-	if program, ok := wasElected(); ok {
+	if program, ok := electedProgramFromEnv(); ok {
 		return program, nil
 	}
 	self, err := os.Executable()
@@ -33,53 +34,54 @@ func Elect(state string) (Program, error) {
 	if r.Trial == nil && r.Current.Path == "" {
 		return Program{}, nil
 	}
-	program, err := r.choose(self)
+	program, err := r.chooseBinary(self)
 	if err != nil || program.Path == "" {
 		return program, err
 	}
-	err = become(program)
-	return Program{}, fmt.Errorf("run %s: %w", program.Path, err) // the guard and the next start see to the rest
+	err = execBinary(program)
+	return Program{}, fmt.Errorf("run %s: %w", program.Path, err) // the guard or the next start rolls back
 }
 
-// choose says which program is to run, and records that it was started.
-func (r *Record) choose(self string) (Program, error) {
+// chooseBinary returns the binary to run and records the start.
+func (r *Record) chooseBinary(self string) (Program, error) {
 	r.Installed = self
-	me, err := services.Identify(os.Getpid())
+	process, err := services.Identify(os.Getpid())
 	if err != nil {
 		return Program{}, err
 	}
 	switch {
 	case r.Trial != nil && r.Trial.Process.Pid == 0:
-		r.Trial.Process = me
-		return r.Trial.Program, r.write()
-	case r.Trial != nil && r.Trial.Process.Alive() && r.Trial.Process != me:
-		return Program{}, nil // it will be told that a host runs here
+		r.Trial.Process = process
+		return r.Trial.Program, r.save()
+	case r.Trial != nil && r.Trial.Process.Alive() && r.Trial.Process != process:
+		return Program{}, nil // the trial is running, so this process will fail to lock the state directory
 	case r.Trial != nil:
-		if err := r.fail("it ended before it had reported in"); err != nil {
+		if err := r.failTrial("it exited before sending its first report"); err != nil {
 			return Program{}, err
 		}
 	}
 	if r.Current.Path == "" {
 		return Program{}, nil
 	}
-	if r.Starts++; r.Starts > mostStarts {
-		return Program{}, fmt.Errorf("%s was started %d times and did not report in; the installed program runs", r.Current.Path, mostStarts)
+	if r.Starts++; r.Starts > maxStarts {
+		return Program{}, fmt.Errorf("%s started %d times without sending a report; falling back to the installed binary", r.Current.Path, maxStarts)
 	}
-	return r.Current, r.write()
+	return r.Current, r.save()
 }
 
-func become(program Program) error {
+func execBinary(program Program) error {
 	text, err := json.Marshal(program)
 	if err != nil {
 		return err
 	}
-	environment := slices.DeleteFunc(os.Environ(), func(pair string) bool { return strings.HasPrefix(pair, elected+"=") })
-	environment = append(environment, fmt.Sprintf("%s=%d %s", elected, os.Getpid(), text))
-	return syscall.Exec(program.Path, append([]string{program.Path}, os.Args[1:]...), environment) //nolint:gosec // by the host's own record, with the host's own arguments
+	environment := slices.DeleteFunc(os.Environ(), func(pair string) bool { return strings.HasPrefix(pair, electedEnv+"=") })
+	environment = append(environment, fmt.Sprintf("%s=%d %s", electedEnv, os.Getpid(), text))
+	//nolint:gosec // the path is from the host's own record, and the arguments are its own
+	return syscall.Exec(program.Path, append([]string{program.Path}, os.Args[1:]...), environment)
 }
 
-func wasElected() (Program, bool) {
-	pid, text, _ := strings.Cut(os.Getenv(elected), " ")
+func electedProgramFromEnv() (Program, bool) {
+	pid, text, _ := strings.Cut(os.Getenv(electedEnv), " ")
 	if pid != fmt.Sprint(os.Getpid()) {
 		return Program{}, false
 	}

@@ -8,51 +8,51 @@ import (
 	"time"
 )
 
-// Watch is how a guard looks after a trial.
+// Watch configures the guard, the watchdog process that supervises an upgrade.
 type Watch struct {
 	State string
-	// Within is how long the program on trial may take to report in.
+	// Within is how long the new binary may take to send its first report.
 	Within time.Duration
-	// Runs says whether a host runs on the node, and Start has the installed program run one.
+	// Runs reports whether a host is running. Start starts one from the installed binary.
 	Runs  func() bool
 	Start func() error
-	// Served: a service manager starts a host that has ended.
+	// Served is true if a service manager restarts the host when it exits.
 	Served bool
 	Log    *slog.Logger
 }
 
-// patience is how long a service manager may take to start a host that has ended.
-const patience = 5 * time.Second
+// restartGrace is how long the guard waits for a service manager to restart the host.
+const restartGrace = 5 * time.Second
 
-// Guard sees that a host runs until the program on trial has reported in or was put back. It belongs to the
-// program before.
+// Guard keeps a host running until the new binary has sent its first report or has been rolled back. It runs
+// in the old binary.
 func (w Watch) Guard(ctx context.Context) error {
-	overdue := time.Now().Add(w.Within)
-	seen := time.Now()
+	deadline := time.Now().Add(w.Within)
+	lastAlive := time.Now()
 	if !w.Served {
-		seen = seen.Add(-patience)
+		lastAlive = lastAlive.Add(-restartGrace)
 	}
 	for {
 		r := Read(w.State)
 		trial := r.Trial
 		switch {
-		case trial == nil && r.Failed == nil: // it works, or somebody has stopped the host
+		case trial == nil && r.Failed == nil: // the upgrade succeeded, or an operator stopped the host
 			return nil
 		case w.Runs() || trial != nil && trial.Process.Pid != 0 && trial.Process.Alive():
-			seen = time.Now()
+			lastAlive = time.Now()
 			if trial == nil {
 				return nil
 			}
-		case time.Since(seen) > patience:
-			// Whoever is elected next finds the trial dead, if it was begun, and says so.
-			w.Log.Info("no host runs; it is started")
+		case time.Since(lastAlive) > restartGrace:
+			// If the trial's process has died, Elect in the new process records the failure.
+			w.Log.Info("no host is running; starting one")
 			if err := w.Start(); err != nil {
-				w.Log.Error("start the host", "error", err)
+				w.Log.Error("failed to start the host", "error", err)
 			}
-			seen = time.Now()
+			lastAlive = time.Now()
 		}
-		if trial != nil && time.Now().After(overdue) {
-			if err := w.end(r); err != nil {
+		if trial != nil && time.Now().After(deadline) {
+			if err := w.abortTrial(r); err != nil {
 				return err
 			}
 		}
@@ -64,11 +64,11 @@ func (w Watch) Guard(ctx context.Context) error {
 	}
 }
 
-// end puts an end to a trial that took too long.
-func (w Watch) end(r Record) error {
+// abortTrial marks a timed-out trial as failed and kills its process.
+func (w Watch) abortTrial(r Record) error {
 	process := r.Trial.Process
-	w.Log.Warn("the new program did not report in", "version", r.Trial.Version, "within", w.Within)
-	if err := r.fail(fmt.Sprintf("it did not report in within %s", w.Within)); err != nil {
+	w.Log.Warn("new host binary did not send a report in time", "version", r.Trial.Version, "within", w.Within)
+	if err := r.failTrial(fmt.Sprintf("it did not send a report within %s", w.Within)); err != nil {
 		return err
 	}
 	if process.Pid != 0 && process.Alive() {

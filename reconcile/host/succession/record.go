@@ -15,69 +15,69 @@ import (
 	"github.com/mesh-control/mesh/reconcile/host/services"
 )
 
-// Program is a host's program. The zero one is what was installed on the machine.
+// Program identifies a host binary. The zero value is the binary installed on the machine.
 type Program struct {
 	Path    string `json:"path,omitempty"`
-	Digest  string `json:"digest,omitempty"`  // of the archive that it came in
+	Digest  string `json:"digest,omitempty"`  // digest of the archive that delivered it
 	Version string `json:"version,omitempty"` // the commit it was built from
 }
 
-// Trial is a program that has not reported in yet, and which declaration asked for it.
+// Trial is a binary that has not sent its first report yet, with the declaration that requested it.
 type Trial struct {
 	Program
 	Epoch      int64 `json:"epoch"`
 	Generation int64 `json:"generation"`
-	// Process runs it, or ran it; 0 before it is started.
+	// Process is the process that was started for the trial. It is zero until then.
 	Process services.ProcessID `json:"process"`
 }
 
-// Failure is a trial that came to nothing.
+// Failure is a failed trial and its cause.
 type Failure struct {
 	Trial
 	Cause string `json:"cause"`
 }
 
-// Record is what is known of a node's programs. Programs of several versions read and write it: its fields
-// keep their meaning.
+// Record is a node's persistent upgrade state. Different host versions read and write it, so its fields must
+// stay compatible.
 type Record struct {
-	Installed string   `json:"installed,omitempty"` // path of the program that is always started
+	Installed string   `json:"installed,omitempty"` // path of the binary that is always started first
 	Current   Program  `json:"current"`
 	Trial     *Trial   `json:"trial,omitempty"`
 	Failed    *Failure `json:"failed,omitempty"`
-	// Starts of the current program since it last reported in.
+	// Starts counts the starts of the current binary since it last sent a report.
 	Starts int `json:"starts,omitempty"`
 
-	state string
+	stateDir string
 }
 
 const (
-	recordFile = "program.json"
-	programs   = "programs" // a directory for each
+	recordFile  = "program.json"
+	programsDir = "programs" // has one subdirectory per binary
 )
 
-// Read gives the record of a host's state directory. One that is missing or damaged is empty: then the
-// installed program runs.
+// Read returns the record in a state directory. A missing or damaged record reads as empty, which selects the
+// installed binary.
 func Read(state string) Record {
 	r := Record{}
 	if err := files.ReadJSON(filepath.Join(state, recordFile), &r); err != nil {
 		r = Record{}
 	}
-	r.state = state
+	r.stateDir = state
 	return r
 }
 
-func (r *Record) write() error { return files.WriteJSON(filepath.Join(r.state, recordFile), r) }
+func (r *Record) save() error { return files.WriteJSON(filepath.Join(r.stateDir, recordFile), r) }
 
-// versionWithin is how long a program may take to say its version.
-const versionWithin = 20 * time.Second
+// versionTimeout is how long a binary may take to print its version.
+const versionTimeout = 20 * time.Second
 
-// Prepare puts a program on trial: t.Path is where it was delivered, and a copy of it beside the others is
-// what runs. One that cannot even say its version is refused, and nothing has happened.
+// Prepare copies the binary at t.Path into the state directory and puts the copy on trial. If the binary
+// cannot print its version, Prepare fails and leaves the record unchanged.
 func (r *Record) Prepare(ctx context.Context, t Trial) error {
 	if t.Path != "" {
-		path := filepath.Join(r.state, programs, strings.TrimPrefix(t.Digest, "sha256:"), "mesh-host")
-		if err := install(t.Path, path); err != nil {
-			return fmt.Errorf("keep the new program: %w", err)
+		path := filepath.Join(r.stateDir, programsDir, strings.TrimPrefix(t.Digest, "sha256:"), "mesh-host")
+		if err := copyBinary(t.Path, path); err != nil {
+			return fmt.Errorf("copy the new host binary: %w", err)
 		}
 		t.Path = path
 		if _, err := Version(ctx, path); err != nil {
@@ -85,33 +85,34 @@ func (r *Record) Prepare(ctx context.Context, t Trial) error {
 		}
 	}
 	r.Trial, r.Failed = &t, nil
-	return r.write()
+	return r.save()
 }
 
-// Version asks a program for its version, which one that cannot run here does not say.
+// Version runs a binary with --version and returns the version. It fails if the binary cannot run on this
+// machine.
 func Version(ctx context.Context, path string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, versionWithin)
+	ctx, cancel := context.WithTimeout(ctx, versionTimeout)
 	defer cancel()
 	var out []byte
 	err := files.Execute(func() (err error) {
 		out, err = exec.CommandContext(ctx, path, "--version").CombinedOutput()
 		return err
 	})
-	said := strings.TrimSpace(string(out))
+	output := strings.TrimSpace(string(out))
 	if err != nil {
-		return "", fmt.Errorf("the new program does not run here: %w: %.300s", err, said)
+		return "", fmt.Errorf("the new host binary does not run on this machine: %w: %.300s", err, output)
 	}
-	return said[strings.LastIndexByte(said, ' ')+1:], nil // "mesh-host version 1"
+	return output[strings.LastIndexByte(output, ' ')+1:], nil // "mesh-host version 1"
 }
 
-// Again puts the current program on trial once more, so that a guard sees to its start. installed is what is
-// started.
+// Again puts the current binary on trial again, so that a guard supervises its restart. installed is the path
+// of the binary to start.
 func (r *Record) Again(installed string) error {
 	r.Installed, r.Trial, r.Failed = installed, &Trial{Program: r.Current}, nil
-	return r.write()
+	return r.save()
 }
 
-func install(from, to string) error {
+func copyBinary(from, to string) error {
 	text, err := os.ReadFile(from)
 	if err != nil {
 		return err
@@ -122,50 +123,50 @@ func install(from, to string) error {
 	return files.Write(to, text, 0o755, files.KeepOwner)
 }
 
-// Report says that a program works: on trial it becomes the current one. The one before stays on the
-// machine, and those before that go.
-func (r *Record) Report(works Program) error {
-	if r.Trial == nil && r.Starts == 0 || r.Trial != nil && r.Trial.Digest != works.Digest {
+// Report records that a binary works. If it was on trial, it becomes the current one. The previous binary is
+// kept and older ones are removed.
+func (r *Record) Report(healthy Program) error {
+	if r.Trial == nil && r.Starts == 0 || r.Trial != nil && r.Trial.Digest != healthy.Digest {
 		return nil
 	}
-	before := r.Current
+	previous := r.Current
 	if r.Trial != nil {
 		r.Current, r.Trial = r.Trial.Program, nil
 	}
 	r.Starts = 0
-	return errors.Join(r.write(), r.tidy(before))
+	return errors.Join(r.save(), r.removeOldBinaries(previous))
 }
 
-// tidy removes the programs that are neither the current one nor the one before.
-func (r *Record) tidy(before Program) error {
-	dirs, err := os.ReadDir(filepath.Join(r.state, programs))
+// removeOldBinaries removes all binaries except the current and the previous one.
+func (r *Record) removeOldBinaries(previous Program) error {
+	dirs, err := os.ReadDir(filepath.Join(r.stateDir, programsDir))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	problems := []error{err}
 	for _, dir := range dirs {
-		path := filepath.Join(r.state, programs, dir.Name())
-		if path != filepath.Dir(r.Current.Path) && path != filepath.Dir(before.Path) {
+		path := filepath.Join(r.stateDir, programsDir, dir.Name())
+		if path != filepath.Dir(r.Current.Path) && path != filepath.Dir(previous.Path) {
 			problems = append(problems, os.RemoveAll(path))
 		}
 	}
 	return errors.Join(problems...)
 }
 
-// Withdraw forgets a trial, whose guard ends then.
+// Withdraw cancels a trial, which makes its guard exit.
 func (r *Record) Withdraw() error {
 	if r.Trial == nil && r.Failed == nil {
 		return nil
 	}
 	r.Trial, r.Failed = nil, nil
-	return r.write()
+	return r.save()
 }
 
-// fail ends the trial.
-func (r *Record) fail(cause string) error {
+// failTrial records the current trial, if any, as failed.
+func (r *Record) failTrial(cause string) error {
 	if r.Trial == nil {
 		return nil
 	}
 	r.Failed, r.Trial = &Failure{Trial: *r.Trial, Cause: cause}, nil
-	return r.write()
+	return r.save()
 }

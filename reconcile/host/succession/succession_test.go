@@ -13,8 +13,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/host/services"
 )
 
-// script is a program that does this, whatever it is asked.
-func script(t *testing.T, text string) string {
+// writeFakeBinary writes a shell script that stands in for mesh-host, and returns its path.
+func writeFakeBinary(t *testing.T, text string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "mesh-host")
 	if err := os.WriteFile(path, []byte("#!/bin/sh\n"+text+"\n"), 0o755); err != nil {
@@ -23,113 +23,113 @@ func script(t *testing.T, text string) string {
 	return path
 }
 
-func onTrial(t *testing.T, state, digest string) {
+func prepareTrial(t *testing.T, state, digest string) {
 	t.Helper()
 	r := Read(state)
-	if err := r.Prepare(t.Context(), Trial{Program: Program{Path: script(t, "echo 1"), Digest: digest}, Generation: 7}); err != nil {
+	if err := r.Prepare(t.Context(), Trial{Program: Program{Path: writeFakeBinary(t, "echo 1"), Digest: digest}, Generation: 7}); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func elect(t *testing.T, state string) Program {
+func mustChooseBinary(t *testing.T, state string) Program {
 	t.Helper()
 	r := Read(state)
-	program, err := r.choose("/installed")
+	program, err := r.chooseBinary("/installed")
 	if err != nil {
 		t.Fatal(err)
 	}
 	return program
 }
 
-func TestAProgramThatReportsInIsTheOneFromThenOn(t *testing.T) {
+func TestReportMakesTrialBinaryCurrent(t *testing.T) {
 	t.Parallel()
 	state := t.TempDir()
 	for _, digest := range []string{"sha256:1", "sha256:2", "sha256:3"} {
 		before := Read(state).Current
-		onTrial(t, state, digest)
-		next := elect(t, state)
+		prepareTrial(t, state, digest)
+		next := mustChooseBinary(t, state)
 		if next.Digest != digest {
-			t.Fatalf("elected is %+v", next)
+			t.Fatalf("chosen binary = %+v, want digest %s", next, digest)
 		}
-		for _, works := range []Program{before, next} { // the one before says so too, while it ends
+		for _, reporter := range []Program{before, next} { // the old binary may also report while it shuts down
 			r := Read(state)
-			if err := r.Report(works); err != nil {
+			if err := r.Report(reporter); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if r := Read(state); r.Current != next || r.Trial != nil || elect(t, state) != next {
-			t.Errorf("the record is %+v", r)
+		if r := Read(state); r.Current != next || r.Trial != nil || mustChooseBinary(t, state) != next {
+			t.Errorf("record = %+v, want current binary %+v and no trial", r, next)
 		}
 	}
-	if kept, err := os.ReadDir(filepath.Join(state, programs)); err != nil || len(kept) != 2 {
-		t.Errorf("kept are %v, %v; want the program and the one before", kept, err)
+	if binaries, err := os.ReadDir(filepath.Join(state, programsDir)); err != nil || len(binaries) != 2 {
+		t.Errorf("stored binaries = %v, %v; want the current and the previous one", binaries, err)
 	}
 }
 
-func TestAProgramThatEndedBeforeItReportedIsNotRunAgain(t *testing.T) {
+func TestCrashedTrialIsNotRetried(t *testing.T) {
 	t.Parallel()
 	state := t.TempDir()
-	onTrial(t, state, "sha256:1")
-	if elect(t, state).Digest != "sha256:1" {
-		t.Fatal("the program on trial is not elected")
+	prepareTrial(t, state, "sha256:1")
+	if mustChooseBinary(t, state).Digest != "sha256:1" {
+		t.Fatal("the binary on trial was not chosen")
 	}
 	r := Read(state)
-	r.Trial.Process = services.ProcessID{Pid: 1 << 22, Start: 1} // is no more
-	if err := r.write(); err != nil {
+	r.Trial.Process = services.ProcessID{Pid: 1 << 22, Start: 1} // no such process
+	if err := r.save(); err != nil {
 		t.Fatal(err)
 	}
-	if next := elect(t, state); next != (Program{}) {
-		t.Errorf("elected is %+v, not what was installed", next)
+	if next := mustChooseBinary(t, state); next != (Program{}) {
+		t.Errorf("chosen binary = %+v, want the installed one", next)
 	}
 	if r := Read(state); r.Failed == nil || r.Failed.Digest != "sha256:1" || r.Failed.Generation != 7 {
-		t.Errorf("the record is %+v", r)
+		t.Errorf("record = %+v, want a failed trial of sha256:1 in generation 7", r)
 	}
 }
 
-func TestAProgramThatKeepsEndingGivesWayToTheInstalledOne(t *testing.T) {
+func TestCrashLoopFallsBackToInstalledBinary(t *testing.T) {
 	t.Parallel()
 	state := t.TempDir()
 	r := Read(state)
-	r.Current = Program{Path: script(t, "exit 1"), Digest: "sha256:1"}
-	if err := r.write(); err != nil {
+	r.Current = Program{Path: writeFakeBinary(t, "exit 1"), Digest: "sha256:1"}
+	if err := r.save(); err != nil {
 		t.Fatal(err)
 	}
-	for range mostStarts {
-		if next := elect(t, state); next.Digest != "sha256:1" {
-			t.Fatalf("elected is %+v", next)
+	for range maxStarts {
+		if next := mustChooseBinary(t, state); next.Digest != "sha256:1" {
+			t.Fatalf("chosen binary = %+v, want sha256:1", next)
 		}
 	}
 	r = Read(state)
-	if next, err := r.choose("/installed"); err == nil || next != (Program{}) {
-		t.Errorf("elected is %+v, %v", next, err)
+	if next, err := r.chooseBinary("/installed"); err == nil || next != (Program{}) {
+		t.Errorf("chooseBinary = %+v, %v; want the installed binary and an error", next, err)
 	}
 }
 
-func TestAProgramThatCannotSayItsVersionIsNotTried(t *testing.T) {
+func TestPrepareRejectsBinaryThatCannotRun(t *testing.T) {
 	t.Parallel()
 	state := t.TempDir()
 	r := Read(state)
-	err := r.Prepare(t.Context(), Trial{Program: Program{Path: script(t, "echo of another machine; exit 3"), Digest: "sha256:1"}})
-	if err == nil || !strings.Contains(err.Error(), "of another machine") {
-		t.Errorf("it says %v", err)
+	err := r.Prepare(t.Context(), Trial{Program: Program{Path: writeFakeBinary(t, "echo wrong architecture; exit 3"), Digest: "sha256:1"}})
+	if err == nil || !strings.Contains(err.Error(), "wrong architecture") {
+		t.Errorf("Prepare = %v, want an error with the binary's output", err)
 	}
 	if r := Read(state); r.Trial != nil {
-		t.Errorf("it is on trial: %+v", r.Trial)
+		t.Errorf("trial = %+v, want none", r.Trial)
 	}
 }
 
-func TestAProgramThatNeverReportsInIsEnded(t *testing.T) {
+func TestGuardKillsTrialAfterTimeout(t *testing.T) {
 	t.Parallel()
 	state := t.TempDir()
-	onTrial(t, state, "sha256:1")
+	prepareTrial(t, state, "sha256:1")
 	hangs, started := exec.Command("sleep", "600"), 0
 	watch := Watch{State: state, Within: time.Second, Log: slog.New(slog.DiscardHandler)}
 	ended := make(chan error, 1)
-	back := false
-	watch.Runs = func() bool { return back }
+	rolledBack := false
+	watch.Runs = func() bool { return rolledBack }
 	watch.Start = func() error {
 		if started++; started > 1 {
-			back = true // the one before
+			rolledBack = true // the second start runs the previous binary
 			return nil
 		}
 		if err := hangs.Start(); err != nil {
@@ -141,7 +141,7 @@ func TestAProgramThatNeverReportsInIsEnded(t *testing.T) {
 		if r.Trial.Process, err = services.Identify(hangs.Process.Pid); err != nil {
 			return err
 		}
-		return r.write()
+		return r.save()
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -149,9 +149,9 @@ func TestAProgramThatNeverReportsInIsEnded(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := <-ended; err == nil {
-		t.Error("the program was not ended")
+		t.Error("the trial's process was not killed")
 	}
-	if r := Read(state); started != 2 || r.Failed == nil || !strings.Contains(r.Failed.Cause, "did not report in within 1s") {
-		t.Errorf("a host was started %d times; the record is %+v", started, r)
+	if r := Read(state); started != 2 || r.Failed == nil || !strings.Contains(r.Failed.Cause, "did not send a report within 1s") {
+		t.Errorf("starts = %d, record = %+v; want 2 starts and a timed-out trial", started, r)
 	}
 }

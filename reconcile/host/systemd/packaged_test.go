@@ -8,13 +8,13 @@ import (
 	"testing"
 )
 
-var update = flag.Bool("update", false, "write the packaged unit anew")
+var update = flag.Bool("update", false, "regenerate the packaged unit file")
 
 const unitFile = "../../../packages/mesh-host.service"
 
-func TestPackagedUnitIsTheOneThatTheHostWrites(t *testing.T) {
+func TestPackagedUnitIsUpToDate(t *testing.T) {
 	if *update {
-		if err := os.WriteFile(unitFile, []byte(Packaged()), 0o644); err != nil { //nolint:gosec // a unit, for everybody
+		if err := os.WriteFile(unitFile, []byte(Packaged()), 0o644); err != nil { //nolint:gosec // unit files are world-readable
 			t.Fatal(err)
 		}
 	}
@@ -23,23 +23,23 @@ func TestPackagedUnitIsTheOneThatTheHostWrites(t *testing.T) {
 		t.Fatal(err)
 	}
 	if string(text) != Packaged() {
-		t.Errorf("%s is another; run make generate", unitFile)
+		t.Errorf("%s is out of date; run make generate", unitFile)
 	}
-	// Before the machine has joined there is nothing to start.
+	// The unit must not start before the machine has joined a mesh.
 	if !strings.Contains(Packaged(), "ConditionPathExists=/var/lib/mesh/host/config.json") {
-		t.Error("it would start on a machine that is in no mesh")
+		t.Error("the unit lacks ConditionPathExists for the host's configuration")
 	}
 }
 
-func TestSystemdUnderstandsThePackagedUnit(t *testing.T) {
+func TestPackagedUnitPassesSystemdVerify(t *testing.T) {
 	if _, err := exec.LookPath("systemd-analyze"); err != nil {
-		t.Skip("there is no systemd-analyze here")
+		t.Skip("systemd-analyze is not installed")
 	}
 	out, err := exec.Command("systemd-analyze", "verify", unitFile).CombinedOutput()
 	for line := range strings.Lines(string(out)) {
-		// The program and the services after which it starts are not on every machine.
+		// mesh-host and Docker may not be installed on the test machine.
 		if !strings.Contains(line, "is not executable") && !strings.Contains(line, "docker.service") {
-			t.Errorf("%v: %s", err, line)
+			t.Errorf("systemd-analyze verify: %v: %s", err, line)
 		}
 	}
 }

@@ -10,24 +10,25 @@ import (
 	godbus "github.com/godbus/dbus/v5"
 )
 
-// slice has all that hosts run, so that it can be seen and limited as one.
+// slice groups the scopes of all services, so that they can be monitored and limited together.
 const slice = "mesh.slice"
 
-// Scope is a process, with all that it will start, as a unit that somebody else supervises.
+// Scope describes a systemd scope unit for a service and its children. The host supervises the process, not
+// systemd.
 type Scope struct {
-	Name string // of the resource, as in a file's name
+	Name string // the resource id, in file name form
 	Pid  int
 	Host string // the unit of the host that supervises it
-	// At a shutdown systemd asks it to end by Signal, and kills it after Patience.
+	// At shutdown, systemd sends Signal and kills the process if it is still running after Patience.
 	Signal   syscall.Signal
 	Patience time.Duration
 }
 
-// unit has the pid in its name: systemd may not have forgotten the process before it yet, or what that
-// left behind may go on.
-func (s Scope) unit() string { return fmt.Sprintf("mesh-%s-%d.scope", s.Name, s.Pid) }
+// unitName includes the pid, because the previous process's scope may still exist: systemd may not have
+// collected it yet, or children may still run in it.
+func (s Scope) unitName() string { return fmt.Sprintf("mesh-%s-%d.scope", s.Name, s.Pid) }
 
-// Begin moves the process there.
+// Begin creates the scope and moves the process into it.
 func (s Scope) Begin(ctx context.Context) error {
 	property := func(name string, value any) dbus.Property {
 		return dbus.Property{Name: name, Value: godbus.MakeVariant(value)}
@@ -35,15 +36,15 @@ func (s Scope) Begin(ctx context.Context) error {
 	properties := []dbus.Property{
 		dbus.PropDescription(s.Name + " of the mesh"), dbus.PropSlice(slice),
 		dbus.PropPids(uint32(s.Pid)), //nolint:gosec // a process id
-		// At a shutdown the host goes first. It would start again what ends.
+		// At shutdown, stop the host first, or it would restart the service.
 		dbus.PropBefore(s.Host),
 		property("CollectMode", "inactive-or-failed"),
 		property("KillSignal", int32(s.Signal)), //nolint:gosec // a signal
 		property("TimeoutStopUSec", uint64(s.Patience.Microseconds())),
 	}
-	return speak(ctx, "begin "+s.unit(), func(ctx context.Context, conn *dbus.Conn) error {
-		return finish(ctx, func(ended chan<- string) (int, error) {
-			return conn.StartTransientUnitContext(ctx, s.unit(), "fail", properties, ended)
+	return withConnection(ctx, "start "+s.unitName(), func(ctx context.Context, conn *dbus.Conn) error {
+		return runJob(ctx, func(done chan<- string) (int, error) {
+			return conn.StartTransientUnitContext(ctx, s.unitName(), "fail", properties, done)
 		})
 	})
 }

@@ -16,30 +16,32 @@ import (
 	"github.com/mesh-control/mesh/internal/files"
 )
 
-const directory = "/etc/systemd/system"
+const unitDirectory = "/etc/systemd/system"
 
-// packagedUnit is the unit that the Debian package brings, and nobody but a person starts: the one that
-// Start writes goes before it.
+// packagedUnit is the unit file from the Debian package. It is only ever started manually; the unit that
+// Start writes takes precedence.
 const packagedUnit = "/usr/lib/systemd/system/mesh-host.service"
 
-// Packaged is the text of that unit: what [Service.Start] writes for the machine's own host.
+// Packaged returns the content of the Debian package's unit file. It matches the unit that [Service.Start]
+// writes for a default installation.
 func Packaged() string {
 	s := Service{Config: "/var/lib/mesh/host/config.json", Command: []string{"/usr/bin/mesh-host", "run"}}
-	_, text, _ := strings.Cut(s.text(), "\n")
+	_, text, _ := strings.Cut(s.renderUnit(), "\n")
 	return text
 }
 
-// mark begins the files that are ours. One that somebody wrote is used as it is, and stays.
-const mark = "# Written by mesh-host, and removed by mesh-host stop. Change it with: systemctl edit "
+// generatedMarker starts the unit files that mesh-host wrote. A file without it is never overwritten or
+// removed.
+const generatedMarker = "# Written by mesh-host, and removed by mesh-host stop. Change it with: systemctl edit "
 
-// Service is a host as a service of systemd.
+// Service describes the systemd service that runs a host.
 type Service struct {
-	Root    string   // the node's root, "" for the machine itself
-	Config  string   // its configuration; without that there is nothing to start
-	Command []string // runs it
+	Root    string   // the node's root directory; "" for the file system root
+	Config  string   // path of the host's configuration; the unit starts only if it exists
+	Command []string // command line that runs the host
 }
 
-// Unit is the name of the service of the host beneath root.
+// Unit returns the name of the systemd unit for the host with the given root directory.
 func Unit(root string) string {
 	if root == "" {
 		return "mesh-host.service"
@@ -47,20 +49,21 @@ func Unit(root string) string {
 	return "mesh-host-" + unit.UnitNamePathEscape(root) + ".service"
 }
 
-func (s Service) file() string { return filepath.Join(directory, Unit(s.Root)) }
+func (s Service) unitFilePath() string { return filepath.Join(unitDirectory, Unit(s.Root)) }
 
-// text is the unit. It never gives up: a host that finds its disk full is to come back when it is not.
-// Only the host's own process is ended with it, and what it runs is in scopes; a service that could
-// not get one is in the host's own group, for which there is no limit of processes therefore, and
-// which goes on when the kernel ends one of them for its memory. Services have the host's limit of open
-// files: the usual 1024 is too few for a server.
-func (s Service) text() string {
+// renderUnit returns the content of the unit file.
+//
+// Restarts are unlimited, so that the host recovers from a full disk. Stopping the unit kills only the host
+// process. Services normally have their own scopes, but stay in the host's cgroup if creating one fails, so
+// the unit has no task limit and survives OOM kills. Services inherit the limit on open files, whose default
+// of 1024 is too low for a server.
+func (s Service) renderUnit() string {
 	words := make([]string, len(s.Command))
 	for i, word := range s.Command {
 		words[i] = strings.ReplaceAll(strconv.Quote(word), "$", "$$")
 	}
 	percent := strings.NewReplacer("%", "%%")
-	return mark + Unit(s.Root) + `
+	return generatedMarker + Unit(s.Root) + `
 [Unit]
 Description=Makes this machine what its mesh declares
 Wants=network-online.target
@@ -83,57 +86,58 @@ WantedBy=multi-user.target
 `
 }
 
-// Start has systemd run the host, now and after every boot.
+// Start installs, enables and starts the unit.
 func (s Service) Start(ctx context.Context) error {
-	if ours, err := s.written(); ours || errors.Is(err, fs.ErrNotExist) {
-		if err := files.Write(s.file(), []byte(s.text()), 0o644, files.KeepOwner); err != nil {
+	if generated, err := s.hasGeneratedUnit(); generated || errors.Is(err, fs.ErrNotExist) {
+		if err := files.Write(s.unitFilePath(), []byte(s.renderUnit()), 0o644, files.KeepOwner); err != nil {
 			return err
 		}
 	}
-	return speak(ctx, "start "+Unit(s.Root), func(ctx context.Context, conn *dbus.Conn) error {
+	return withConnection(ctx, "start "+Unit(s.Root), func(ctx context.Context, conn *dbus.Conn) error {
 		if _, _, err := conn.EnableUnitFilesContext(ctx, []string{Unit(s.Root)}, false, true); err != nil {
 			return err
 		}
 		if err := conn.ReloadContext(ctx); err != nil {
 			return err
 		}
-		return finish(ctx, func(ended chan<- string) (int, error) {
-			return conn.StartUnitContext(ctx, Unit(s.Root), "replace", ended)
+		return runJob(ctx, func(done chan<- string) (int, error) {
+			return conn.StartUnitContext(ctx, Unit(s.Root), "replace", done)
 		})
 	})
 }
 
-// packaged says whether there is the unit of the package, which somebody may have started.
-func (s Service) packaged() bool {
+// hasPackagedUnit reports whether the Debian package's unit exists for this host. An operator may have
+// started it.
+func (s Service) hasPackagedUnit() bool {
 	_, err := os.Stat(packagedUnit)
 	return s.Root == "" && err == nil
 }
 
-// written says whether the unit's file is there, and ours.
-func (s Service) written() (ours bool, err error) {
-	text, err := os.ReadFile(s.file())
-	return bytes.HasPrefix(text, []byte(mark)), err
+// hasGeneratedUnit reports whether the unit file exists and was written by mesh-host.
+func (s Service) hasGeneratedUnit() (generated bool, err error) {
+	text, err := os.ReadFile(s.unitFilePath())
+	return bytes.HasPrefix(text, []byte(generatedMarker)), err
 }
 
-// Stop ends the host, if it is a service, and takes the service away.
+// Stop stops the unit if it exists. If mesh-host wrote the unit file, Stop also disables and removes it.
 func (s Service) Stop(ctx context.Context) error {
-	ours, err := s.written()
-	if missing := errors.Is(err, fs.ErrNotExist); missing && !s.packaged() {
+	generated, err := s.hasGeneratedUnit()
+	if missing := errors.Is(err, fs.ErrNotExist); missing && !s.hasPackagedUnit() {
 		return nil
 	} else if err != nil && !missing {
 		return err
 	}
-	return speak(ctx, "stop "+Unit(s.Root), func(ctx context.Context, conn *dbus.Conn) error {
-		err := finish(ctx, func(ended chan<- string) (int, error) {
-			return conn.StopUnitContext(ctx, Unit(s.Root), "replace", ended)
+	return withConnection(ctx, "stop "+Unit(s.Root), func(ctx context.Context, conn *dbus.Conn) error {
+		err := runJob(ctx, func(done chan<- string) (int, error) {
+			return conn.StopUnitContext(ctx, Unit(s.Root), "replace", done)
 		})
-		if err != nil || !ours {
+		if err != nil || !generated {
 			return err
 		}
 		if _, err := conn.DisableUnitFilesContext(ctx, []string{Unit(s.Root)}, false); err != nil {
 			return err
 		}
-		if err := os.Remove(s.file()); err != nil {
+		if err := os.Remove(s.unitFilePath()); err != nil {
 			return err
 		}
 		return conn.ReloadContext(ctx)

@@ -1,5 +1,5 @@
-// Package systemd has systemd start the host at every boot, and know each service that the host runs
-// as a unit of its own. It speaks to systemd itself, so it needs neither a message bus nor a program.
+// Package systemd installs the host as a systemd service, and puts each service that the host runs in its own
+// scope unit. It connects directly to systemd, so it needs neither a D-Bus daemon nor systemctl.
 package systemd
 
 import (
@@ -11,36 +11,36 @@ import (
 	"github.com/coreos/go-systemd/v22/dbus"
 )
 
-// Runs says whether systemd looks after the machine as this process sees it, and takes its orders.
-// For one in a container or in a mount namespace of its own, and for one that is not root, it does not.
+// Runs reports whether pid 1 is systemd and this process can control it. It returns false in a container, in
+// a separate mount namespace, or without root.
 func Runs() bool {
 	name, _ := os.ReadFile("/proc/1/comm")
-	first, err := os.Readlink("/proc/1/ns/mnt")
-	mine, _ := os.Readlink("/proc/self/ns/mnt")
-	return err == nil && first == mine && string(name) == "systemd\n"
+	initNamespace, err := os.Readlink("/proc/1/ns/mnt")
+	ownNamespace, _ := os.Readlink("/proc/self/ns/mnt")
+	return err == nil && initNamespace == ownNamespace && string(name) == "systemd\n"
 }
 
-// speak tells systemd something; what says in an error what it was.
-func speak(ctx context.Context, what string, tell func(context.Context, *dbus.Conn) error) error {
+// withConnection calls fn with a connection to systemd. operation describes the call in errors.
+func withConnection(ctx context.Context, operation string, fn func(context.Context, *dbus.Conn) error) error {
 	conn, err := dbus.NewSystemdConnectionContext(ctx)
 	if err == nil {
 		defer conn.Close()
-		err = tell(ctx, conn)
+		err = fn(ctx, conn)
 	}
 	if err != nil {
-		return fmt.Errorf("have systemd %s: %w", what, err)
+		return fmt.Errorf("systemd: %s: %w", operation, err)
 	}
 	return nil
 }
 
-// finish returns when what begin began is done.
-func finish(ctx context.Context, begin func(ended chan<- string) (int, error)) error {
-	ended := make(chan string, 1)
-	if _, err := begin(ended); err != nil {
+// runJob starts a systemd job and waits for it to finish.
+func runJob(ctx context.Context, start func(done chan<- string) (int, error)) error {
+	done := make(chan string, 1)
+	if _, err := start(done); err != nil {
 		return err
 	}
 	select {
-	case result := <-ended:
+	case result := <-done:
 		if result != "done" {
 			return errors.New(result)
 		}

@@ -1,4 +1,4 @@
-// App is what the tests run as a container and as a service: one word says how it behaves.
+// App is the program that tests run as a container or service. Its first argument selects the behaviour.
 package main
 
 import (
@@ -17,30 +17,30 @@ import (
 func main() {
 	fmt.Println("started", os.Args[1:])
 	switch os.Args[1] {
-	case "serve": // address, file: answers with the file as it is now
+	case "serve": // address, file: serves the current content of the file over HTTP
 		go serve(os.Args[2:])
-	case "blink": // address, file: the same, until the first request
+	case "blink": // address, file: like serve, but exits after the first request
 		go serve(os.Args[2:])
 		<-requested
 		time.Sleep(50 * time.Millisecond)
 		fmt.Println("words before the end")
 		os.Exit(3)
-	case "stubborn": // does not heed that it is to end
+	case "stubborn": // ignores SIGTERM
 		signal.Ignore(syscall.SIGTERM)
 		time.Sleep(time.Hour)
 	case "exit":
 		code, _ := strconv.Atoi(os.Args[2])
 		fmt.Println("words before the end")
 		os.Exit(code)
-	case "wide": // one line, as long as is said
+	case "wide": // length: prints one line of that length
 		size, _ := strconv.Atoi(os.Args[2])
 		fmt.Println(strings.Repeat("x", size))
-	case "copy": // standard input, and ends with the exit code
+	case "copy": // exit code: copies stdin to stdout, then exits
 		io.Copy(os.Stdout, os.Stdin)
 		fmt.Fprintln(os.Stderr, "copied")
 		code, _ := strconv.Atoi(os.Args[2])
 		os.Exit(code)
-	case "cat": // files
+	case "cat": // files: prints them
 		for _, name := range os.Args[2:] {
 			data, err := os.ReadFile(name)
 			must(err)
@@ -64,7 +64,7 @@ func main() {
 		must(err)
 		fmt.Print(child.Pid)
 		return
-	case "test": // a file is there
+	case "test": // file: exits with 0 if it exists
 		if _, err := os.Stat(os.Args[2]); err != nil {
 			os.Exit(1)
 		}

@@ -28,8 +28,9 @@ func check(t *testing.T, err error) {
 	}
 }
 
-// labelled is a process whose environment names the state directory, "" when there is none.
-func labelled(state string) string {
+// findServiceProcess returns the /proc directory of a process whose environment contains the state directory,
+// or "".
+func findServiceProcess(state string) string {
 	names, _ := filepath.Glob("/proc/[0-9]*/environ")
 	for _, name := range names {
 		if text, err := os.ReadFile(name); err == nil && strings.Contains(string(text), state) {
@@ -39,11 +40,10 @@ func labelled(state string) string {
 	return ""
 }
 
-// What waits to become a service is the host's own program, which the account of the service
-// may not be able to execute.
-func TestServiceRunsAsItsAccountAndWithNothingOfTheHosts(t *testing.T) {
+// The launcher is the host binary, which the service's user may not be allowed to execute.
+func TestServiceRunsAsUserWithCleanEnvironment(t *testing.T) {
 	if os.Getuid() != 0 {
-		t.Skip("another account takes root")
+		t.Skip("switching users requires root")
 	}
 	self, err := os.Executable()
 	check(t, err)
@@ -58,47 +58,47 @@ func TestServiceRunsAsItsAccountAndWithNothingOfTheHosts(t *testing.T) {
 	status, err := os.ReadFile(proc + "status")
 	check(t, err)
 	if !strings.Contains(string(status), "Uid:\t65534\t65534\t65534\t65534\n") || !strings.Contains(string(status), "Gid:\t65534\t65534\t65534\t65534\n") {
-		t.Errorf("it runs as\n%s", status)
+		t.Errorf("want uid and gid 65534, got:\n%s", status)
 	}
 	for file, want := range map[string]string{"cmdline": "/bin/sleep\x00600\x00", "environ": "ONLY=this\x00MESH_SERVICE=m/s spec " + state + "\x00"} {
-		// The kernel lets go of the pipes a moment before these are there.
+		// During exec, the kernel closes the pipes shortly before it updates these files.
 		var got []byte
 		for deadline := time.Now().Add(30 * time.Second); string(got) != want; time.Sleep(time.Millisecond) {
 			got, err = os.ReadFile(proc + file)
 			if check(t, err); time.Now().After(deadline) {
-				t.Fatalf("its %s is %q, want %q", file, got, want)
+				t.Fatalf("%s = %q, want %q", file, got, want)
 			}
 		}
 	}
 	if got, err := os.Readlink(proc + "cwd"); err != nil || got != "/usr" {
-		t.Errorf("it runs in %q: %v", got, err)
+		t.Errorf("working directory = %q, %v; want /usr", got, err)
 	}
-	// The pipes it waited with are gone; what it opens by itself, its libraries, may be there.
+	// The launcher's pipes must be closed. The program may reuse their descriptors for its libraries.
 	for _, file := range []string{"fd/3", "fd/4"} {
 		if to, err := os.Readlink(proc + file); err == nil && strings.HasPrefix(to, "pipe:") {
-			t.Errorf("it has %s open: %s", file, to)
+			t.Errorf("the service inherited %s: %s", file, to)
 		}
 	}
 }
 
-func TestServiceThatCannotBeStartedSaysWhyAndLeavesNoProcess(t *testing.T) {
+func TestFailedStartReturnsCauseAndLeavesNoProcess(t *testing.T) {
 	t.Parallel()
 	s, state := newSupervisor(t)
 	dir := t.TempDir()
-	nothing := filepath.Join(dir, "nothing")
-	check(t, os.WriteFile(nothing, []byte("\x7fELF and no more"), 0o755))
+	invalid := filepath.Join(dir, "nothing")
+	check(t, os.WriteFile(invalid, []byte("\x7fELF and no more"), 0o755))
 	for want, program := range map[string]services.Program{
-		"exec " + nothing + ": exec format error":           {Exec: nothing},
+		"exec " + invalid + ": exec format error":           {Exec: invalid},
 		"chdir " + dir + "/away: no such file or directory": {Exec: "/bin/sleep", Args: []string{"600"}, Directory: dir + "/away"},
 	} {
 		if err := s.Start("m/s", "spec", "", program, nil); err == nil || err.Error() != want {
-			t.Errorf("%v, want %s", err, want)
+			t.Errorf("Start = %v, want %s", err, want)
 		}
 		if status := s.Status()["m/s"]; status.Running || status.Pid != 0 || status.Err == nil {
-			t.Errorf("status %+v", status)
+			t.Errorf("status = %+v, want not running, with an error", status)
 		}
-		if left := labelled(state); left != "" {
-			t.Errorf("it is left as %s", left)
+		if left := findServiceProcess(state); left != "" {
+			t.Errorf("leftover process: %s", left)
 		}
 	}
 }

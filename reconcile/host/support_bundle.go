@@ -20,23 +20,23 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// leftOut stands for what is nobody's business but the node's.
-const leftOut = "(left out)"
+// omitted replaces sensitive values in a support bundle.
+const omitted = "(left out)"
 
-// bundleLines is how much of each log a support bundle has.
+// bundleLines is the number of lines of each log in a support bundle.
 const bundleLines = 300
 
-// collect makes a support bundle: what this host is, was told, did and sees. What is sealed, what
-// files contain and the values of environments are left out; secrets that this host can open are
-// taken out of everything else as well, since programs print them.
-func (h *Host) collect(ctx context.Context, machine *commands.Machine, journal func() []commands.Entry) (command.CollectOut, error) {
-	d := h.target()
-	hide := strings.NewReplacer(h.secretsOf(d)...)
+// collectSupportBundle returns a tarball of the host's configuration, declaration, report, command journal
+// and logs. Sealed values, file contents and environment values are omitted. Secrets that the host can unseal
+// are also redacted everywhere else, because programs print them.
+func (h *Host) collectSupportBundle(ctx context.Context, machine *commands.Machine, journal func() []commands.Entry) (command.CollectOut, error) {
+	d := h.currentDeclaration()
+	redactor := strings.NewReplacer(h.secretReplacements(d)...)
 	parts := map[string]any{
-		"host.json":     h.describe(),
+		"host.json":     h.describeConfig(),
 		"report.json":   h.Report(ctx),
 		"commands.json": journal(),
-		"machine.txt":   aboutMachine(h.layout.State),
+		"machine.txt":   describeMachine(h.layout.State),
 	}
 	if d != nil {
 		parts["declaration.json"] = d
@@ -52,7 +52,7 @@ func (h *Host) collect(ctx context.Context, machine *commands.Machine, journal f
 		}
 	}
 	if h.engine != nil {
-		about, err := h.engine.About(ctx, h.labels())
+		about, err := h.engine.About(ctx, h.ownerLabels())
 		if err != nil {
 			about = err.Error()
 		}
@@ -67,11 +67,11 @@ func (h *Host) collect(ctx context.Context, machine *commands.Machine, journal f
 	}
 	slices.Sort(names)
 	for _, name := range names {
-		text, err := bundled(parts[name])
+		text, err := encodeBundleFile(parts[name])
 		if err != nil {
 			return command.CollectOut{}, fmt.Errorf("collect %s: %w", name, err)
 		}
-		text = hide.Replace(text)
+		text = redactor.Replace(text)
 		header := tar.Header{Name: h.cfg.Node + "/" + name, Mode: 0o600, Size: int64(len(text)), ModTime: time.Now(), Typeflag: tar.TypeReg}
 		if err := packed.WriteHeader(&header); err != nil {
 			return command.CollectOut{}, err
@@ -84,16 +84,16 @@ func (h *Host) collect(ctx context.Context, machine *commands.Machine, journal f
 		return command.CollectOut{}, err
 	}
 	if out.Len() > command.MaxBundle {
-		return command.CollectOut{}, fmt.Errorf("the bundle has %d KiB, more than an answer carries", out.Len()>>10)
+		return command.CollectOut{}, fmt.Errorf("support bundle of %d KiB exceeds the response size limit", out.Len()>>10)
 	}
 	return command.CollectOut{Bundle: out.Bytes()}, nil
 }
 
-// describe is the configuration without what it is worth anything for.
-func (h *Host) describe() any {
+// describeConfig returns the host's version, directories and configuration, without the broker credentials.
+func (h *Host) describeConfig() any {
 	config := h.cfg
 	if config.Broker != nil {
-		broker := schema.Credential{URL: leftOut, Fingerprint: config.Broker.Fingerprint}
+		broker := schema.Credential{URL: omitted, Fingerprint: config.Broker.Fingerprint}
 		if u, err := url.Parse(config.Broker.URL); err == nil {
 			broker.URL = u.Scheme + "://" + u.Host
 		}
@@ -102,8 +102,8 @@ func (h *Host) describe() any {
 	return map[string]any{"version": h.cfg.Version, "config": config, "root": h.layout.Root, "state": h.layout.State}
 }
 
-// bundled is a text as it is, and anything else as JSON without the fields that may be secret.
-func bundled(v any) (string, error) {
+// encodeBundleFile returns a string unchanged, and any other value as JSON without its sensitive fields.
+func encodeBundleFile(v any) (string, error) {
 	if text, ok := v.(string); ok {
 		return text, nil
 	}
@@ -115,38 +115,38 @@ func bundled(v any) (string, error) {
 	if err := json.Unmarshal(data, &tree); err != nil {
 		return "", err
 	}
-	data, err = json.MarshalIndent(without(tree), "", "  ")
+	data, err = json.MarshalIndent(omitSensitiveFields(tree), "", "  ")
 	return string(data) + "\n", err
 }
 
-func without(v any) any {
+func omitSensitiveFields(v any) any {
 	switch v := v.(type) {
 	case []any:
 		for i := range v {
-			v[i] = without(v[i])
+			v[i] = omitSensitiveFields(v[i])
 		}
 	case map[string]any:
 		for name, value := range v {
 			switch {
 			case slices.Contains([]string{"sealed", "secrets", "token", "content", "data", "password", "signature"}, name):
-				v[name] = leftOut
+				v[name] = omitted
 			case name == "env":
 				if env, ok := value.(map[string]any); ok {
 					for variable := range env {
-						env[variable] = leftOut
+						env[variable] = omitted
 					}
 				}
 			default:
-				v[name] = without(value)
+				v[name] = omitSensitiveFields(value)
 			}
 		}
 	}
 	return v
 }
 
-// secretsOf pairs every secret that this host holds with what stands for it: the broker's
-// password, what is sealed in the declaration, and each text in that where it is JSON.
-func (h *Host) secretsOf(d *schema.Declaration) []string {
+// secretReplacements returns [strings.NewReplacer] pairs that redact the broker password, the declaration's
+// sealed values, and every string inside a sealed JSON document.
+func (h *Host) secretReplacements(d *schema.Declaration) []string {
 	var found []string
 	if h.cfg.Broker != nil {
 		found = append(found, h.cfg.Broker.URL, h.cfg.Broker.Password)
@@ -160,48 +160,49 @@ func (h *Host) secretsOf(d *schema.Declaration) []string {
 			if r.Sealed == nil {
 				continue
 			}
-			if content, err := h.content(r); err == nil {
+			if content, err := h.fileContent(r); err == nil {
 				found = append(found, strings.TrimSpace(string(content)))
 				var tree any
 				if json.Unmarshal(content, &tree) == nil {
-					found = append(found, textsOf(tree)...)
+					found = append(found, collectJSONStrings(tree)...)
 				}
 			}
 		}
 	}
-	// The longest first, or a part of one would leave the rest to be read.
+	// Longest first, or replacing a prefix would leave the rest readable.
 	slices.SortFunc(found, func(a, b string) int { return len(b) - len(a) })
 	var pairs []string
 	for _, secret := range slices.Compact(found) {
-		if len(secret) >= shortestSecret {
-			pairs = append(pairs, secret, leftOut)
+		if len(secret) >= minBundleSecretLength {
+			pairs = append(pairs, secret, omitted)
 		}
 	}
 	return pairs
 }
 
-// shortestSecret keeps a user's name or a port from being taken out of every word it is part of.
-const shortestSecret = 8
+// minBundleSecretLength prevents short values, such as a user name or port, from being redacted inside
+// ordinary words.
+const minBundleSecretLength = 8
 
-func textsOf(v any) []string {
+func collectJSONStrings(v any) []string {
 	var texts []string
 	switch v := v.(type) {
 	case string:
 		texts = append(texts, v)
 	case []any:
-		for _, each := range v {
-			texts = append(texts, textsOf(each)...)
+		for _, member := range v {
+			texts = append(texts, collectJSONStrings(member)...)
 		}
 	case map[string]any:
-		for _, each := range v {
-			texts = append(texts, textsOf(each)...)
+		for _, member := range v {
+			texts = append(texts, collectJSONStrings(member)...)
 		}
 	}
 	return texts
 }
 
-// aboutMachine is what the kernel says of disk, memory and load.
-func aboutMachine(dir string) string {
+// describeMachine returns the free space in dir and the kernel's version, load, uptime and memory statistics.
+func describeMachine(dir string) string {
 	text := fmt.Sprintf("%s free: %d MB\n", dir, files.FreeSpace(dir)>>20)
 	for _, name := range []string{"/proc/version", "/proc/loadavg", "/proc/uptime", "/proc/meminfo"} {
 		data, err := os.ReadFile(name)

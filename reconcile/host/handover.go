@@ -1,0 +1,115 @@
+package host
+
+import (
+	"context"
+	"errors"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/mesh-control/mesh/reconcile/host/succession"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// Declared paths of the archive with the host binary and of its version file. If the declaration has no such
+// archive, the node runs its installed binary.
+const (
+	programPath    = "/var/lib/mesh/programs/host"
+	programVersion = "/var/lib/mesh/programs/host.version"
+)
+
+// ErrSucceeded is returned by [Host.Run] when a successor binary should take over. See package succession.
+var ErrSucceeded = errors.New("handing over to a new host process")
+
+// handoverBrokerTimeout is how long a handover waits for the broker, which the new binary needs to send its
+// first report.
+const handoverBrokerTimeout = 30 * time.Second
+
+// handOverToDeclaredBinary runs at the end of a pass. If the declared host binary differs from the running
+// one, it prepares the new binary and returns [ErrSucceeded]. The pass then has no outcome: the new binary
+// reports it, or this one does after a rollback.
+func (h *Host) handOverToDeclaredBinary(ctx context.Context, p *pass) error {
+	if !h.canUpgrade.Load() {
+		return nil
+	}
+	next, w := h.declaredHostBinary(p)
+	if next.Digest == h.cfg.Program.Digest {
+		return nil
+	}
+	if _, failed := p.lookupFailure(w.ID); failed {
+		return nil
+	}
+	record := succession.Read(h.layout.State)
+	trial := succession.Trial{Program: next, Epoch: p.declaration.Epoch, Generation: p.declaration.Generation}
+	if f := record.Failed; f != nil && f.Digest == next.Digest && f.Epoch == trial.Epoch && f.Generation == trial.Generation {
+		h.recordFailedUpgrade(p, w, "new host binary failed: "+f.Cause)
+		return nil
+	}
+	if !h.waitForBroker(ctx) {
+		p.recordFailure(w.ID, failure{cause: "cannot upgrade the host while the broker is unreachable"})
+		return nil
+	}
+	if err := record.Prepare(ctx, trial); err != nil {
+		h.recordFailedUpgrade(p, w, err.Error())
+		return nil
+	}
+	h.log.Info("handing over to new host binary", "node", h.cfg.Node, "version", next.Version, "digest", next.Digest)
+	return ErrSucceeded
+}
+
+// recordFailedUpgrade records why the host keeps running its current binary.
+func (h *Host) recordFailedUpgrade(p *pass, w Wanted, cause string) {
+	if w.ID == "" { // the target was the installed binary, which has no resource
+		h.log.Warn("upgrade failed; keeping the current host binary", "error", cause)
+		return
+	}
+	p.blockDefinition(w, failure{cause: cause})
+}
+
+// declaredHostBinary returns the declared host binary and the archive resource that delivers it.
+func (h *Host) declaredHostBinary(p *pass) (program succession.Program, from Wanted) {
+	for _, w := range p.wanted {
+		switch {
+		case w.Type == schema.TypeArchive && w.Path == programPath:
+			program.Path, program.Digest, from = filepath.Join(h.layout.Path(w.Path), "mesh-host"), w.Digest, w
+		case w.Type == schema.TypeFile && w.Path == programVersion:
+			program.Version = strings.TrimSpace(string(w.Content))
+		}
+	}
+	if from.ID == "" {
+		return succession.Program{}, from
+	}
+	return program, from
+}
+
+func (h *Host) waitForBroker(ctx context.Context) bool {
+	if h.cfg.Broker == nil {
+		return true
+	}
+	for deadline := time.Now().Add(handoverBrokerTimeout); ; {
+		if conn := h.broker.Load(); conn != nil && conn.State().Cause == nil && conn.State().Publishing {
+			return true
+		}
+		if time.Now().After(deadline) {
+			return false
+		}
+		select {
+		case <-ctx.Done():
+			return false
+		case <-time.After(100 * time.Millisecond):
+		}
+	}
+}
+
+// markBinaryHealthy records that the running binary works, once it has completed a pass and the broker has
+// confirmed a report.
+func (h *Host) markBinaryHealthy() {
+	if !h.canUpgrade.Load() || !h.passCompleted.Load() || h.reported.Swap(true) {
+		return
+	}
+	record := succession.Read(h.layout.State)
+	if err := record.Report(h.cfg.Program); err != nil {
+		h.log.Error("failed to mark the host binary as healthy", "error", err)
+		h.reported.Store(false)
+	}
+}

@@ -1,0 +1,47 @@
+package host
+
+import (
+	"fmt"
+	"strings"
+)
+
+// tailLines is the number of log lines reported when a container fails.
+const tailLines = 20
+
+// withLogTail appends the end of a log to err. The last log line usually has the cause, and tables show only
+// the first line of a message, so that line is repeated at the start.
+func withLogTail(err error, tail string) error {
+	tail = strings.TrimSpace(tail)
+	if tail == "" {
+		return err
+	}
+	if fatal := findPanicLine(tail); fatal != "" {
+		return fmt.Errorf("%w; output: %s\n%s", err, fatal, tail)
+	}
+	before, last, multiline := cutLastLine(tail)
+	if !multiline {
+		return fmt.Errorf("%w; output: %s", err, last)
+	}
+	return fmt.Errorf("%w; last output: %s\n%s\n%s", err, last, before, last)
+}
+
+// findPanicLine returns the first line of the last Go panic or fatal error in text, or "". It is more useful
+// than the end of the stack trace.
+func findPanicLine(text string) string {
+	found := ""
+	for line := range strings.Lines(text) {
+		if strings.HasPrefix(line, "panic: ") || strings.HasPrefix(line, "fatal error: ") {
+			found = strings.TrimSpace(line)
+		}
+	}
+	return found
+}
+
+// cutLastLine splits text before its last line.
+func cutLastLine(text string) (before, last string, multiline bool) {
+	i := strings.LastIndexByte(text, '\n')
+	if i < 0 {
+		return "", text, false
+	}
+	return text[:i], text[i+1:], true
+}

@@ -1,0 +1,312 @@
+package host
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"reflect"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/mesh-control/mesh/internal/clock"
+	"github.com/mesh-control/mesh/internal/files"
+	"github.com/mesh-control/mesh/reconcile/host/engine"
+	"github.com/mesh-control/mesh/reconcile/host/services"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// Phases of a resource, as they appear in a report.
+const (
+	PhaseApplied  = "applied"
+	PhaseRunning  = "running"
+	PhaseStarting = "starting"
+	PhaseFailing  = "failing"
+	PhaseFailed   = "failed"
+	PhaseStopped  = "stopped"
+)
+
+// probeResult is the latest result of a resource's health check.
+type probeResult struct {
+	at       time.Time
+	err      error
+	failures int  // consecutive failures
+	passed   bool // at least once since the host started the resource
+}
+
+// restartHistory tracks a container's restarts to detect a crash loop.
+type restartHistory struct {
+	container string
+	count     int
+	times     []time.Time
+}
+
+// refreshStatuses observes the machine once and updates the statuses and volumes of the next report.
+func (h *Host) refreshStatuses(ctx context.Context) {
+	d := h.currentDeclaration()
+	if d == nil {
+		return
+	}
+	wanted, p := h.desiredResources(*d, h.rollbacksOf(*d))
+	s, err := h.observeMachine(ctx, wanted)
+	if err != nil {
+		return
+	}
+	checks := h.probeAll(ctx, wanted, s, p)
+	statuses := make([]schema.ResourceStatus, 0, len(wanted))
+	for _, w := range wanted {
+		statuses = append(statuses, h.resourceStatus(ctx, w, s, checks[w.ID]))
+	}
+	for _, r := range d.Resources {
+		if _, ok := findWanted(wanted, r.ID); !ok { // only the version that was rolled back has it
+			missing := schema.ResourceStatus{ID: r.ID, Type: r.Type, Phase: PhaseFailed}
+			statuses = append(statuses, h.withPassResult(missing, Wanted{Resource: r}, Item{}))
+		}
+	}
+	volumes := h.volumesForReport(ctx, s)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if ctx.Err() != nil || h.declaration.Epoch != d.Epoch || h.declaration.Generation != d.Generation {
+		return
+	}
+	if !reflect.DeepEqual(h.statuses, statuses) || !reflect.DeepEqual(h.volumes, volumes) {
+		h.statuses, h.volumes = statuses, volumes
+		trySignal(h.reportDue)
+	}
+}
+
+// probeAll runs the health checks that are due, concurrently, and returns the check of each running resource.
+func (h *Host) probeAll(ctx context.Context, wanted []Wanted, s machineSnapshot, p pathResolver) map[string]*healthCheck {
+	checks := map[string]*healthCheck{}
+	var probing sync.WaitGroup
+	for _, w := range wanted {
+		item, c := s.observed.Items[w.ID], s.containers[w.ID]
+		if released := h.releases.findResource(w.ID); item.Spec != w.Spec && item.Spec == released.Spec {
+			w.Resource = released.Resource // the old version still runs, and may not pass the new check
+		}
+		check := p.healthCheckFor(w, c)
+		if check == nil || !item.Running {
+			continue
+		}
+		checks[w.ID] = check
+		h.mu.Lock()
+		result := h.health[w.ID]
+		h.mu.Unlock()
+		if time.Since(result.at) < cmp.Or(seconds(check.Interval), defaultInterval) && result.healthy(check) {
+			continue
+		}
+		probing.Go(func() {
+			if err := h.prober.probe(ctx, check.Health, c.ID); ctx.Err() == nil {
+				h.recordProbe(w.ID, err)
+			}
+		})
+	}
+	probing.Wait()
+	return checks
+}
+
+func (m probeResult) healthy(check *healthCheck) bool {
+	return m.passed && m.failures < max(1, check.retries)
+}
+
+func (h *Host) recordProbe(id string, err error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	result := probeResult{at: time.Now(), passed: true}
+	if err != nil {
+		result.err, result.passed, result.failures = err, h.health[id].passed, h.health[id].failures+1
+	}
+	h.health[id] = result
+}
+
+func (h *Host) resourceStatus(ctx context.Context, w Wanted, s machineSnapshot, check *healthCheck) schema.ResourceStatus {
+	status := schema.ResourceStatus{ID: w.ID, Type: w.Type}
+	item := s.observed.Items[w.ID]
+	switch w.Type {
+	case schema.TypeContainer:
+		h.fillContainerStatus(ctx, &status, w, s, check)
+	case schema.TypeService:
+		h.fillServiceStatus(&status, w, s, check)
+	default:
+		status.Phase, status.Drift = PhaseApplied, item.Drift
+		if w.Type == schema.TypeArchive {
+			status.Digest = w.Digest
+		}
+		if item.Spec != w.Spec {
+			status.Phase, status.Digest = PhaseFailed, ""
+		}
+	}
+	status.Message = h.secrets.redact(w.ID, status.Message)
+	return h.withPassResult(status, w, item)
+}
+
+// withPassResult adds the result of the last pass to an observed status.
+func (h *Host) withPassResult(status schema.ResourceStatus, w Wanted, item Item) schema.ResourceStatus {
+	h.mu.Lock()
+	f, failed := h.failures[w.ID]
+	if blocked, isHeld := h.state.Held[w.ID]; isHeld && blocked.Spec == w.Spec {
+		f, failed = failure{cause: blocked.Cause, rolledBack: true}, true
+	}
+	pending := h.state.Outcome == ""
+	h.mu.Unlock()
+	unproven := item.Unproven && item.Spec == w.Spec
+	switch {
+	case failed && f.rolledBack:
+		// Controllers, including older releases, recognise a rollback by this prefix.
+		status.Message = "put back: " + f.cause
+	case failed:
+		status.Message = f.cause
+		if unproven && item.Running {
+			status.Phase = PhaseFailing // running intermittently does not count as healthy
+		} else if status.Phase != PhaseRunning && status.Phase != PhaseFailing {
+			status.Phase = PhaseFailed
+		}
+	case unproven && (pending || status.Phase == PhaseRunning), pending && item.Spec != w.Spec && status.Phase != PhaseRunning:
+		status.Phase = PhaseStarting
+	}
+	return status
+}
+
+func (h *Host) fillContainerStatus(ctx context.Context, status *schema.ResourceStatus, w Wanted, s machineSnapshot, check *healthCheck) {
+	c, ok := s.containers[w.ID]
+	if c.Labels[engine.LabelSpec] != w.Spec && h.hasCompletedRun(w) {
+		status.Phase = PhaseStopped
+		_, status.Digest, _ = strings.Cut(w.Image, "@")
+		return
+	}
+	if !ok {
+		status.Phase = PhaseFailed
+		return
+	}
+	looping := h.detectCrashLoop(w.ID, c)
+	v := containerRunState(c)
+	if when, manual := stoppedManually(c); manual {
+		status.Drift = manualStopMessage(when)
+	} else if when, before := h.snapshotState().Stopped[w.ID]; before {
+		status.Drift = manualStopMessage(when) + ", and started again as declared"
+	}
+	status.Digest, status.Restarts, status.Since, status.LastExit = c.Reference, c.Restarts, c.Started, v.exitCode
+	if _, digest, found := strings.Cut(c.Reference, "@"); found {
+		status.Digest = digest
+	}
+	h.setRuntimePhase(status, check, v, looping)
+	if status.Phase == PhaseFailing && status.Message == "" {
+		status.Message = h.engine.Tail(ctx, c.ID, 10)
+	}
+}
+
+func (h *Host) fillServiceStatus(status *schema.ResourceStatus, w Wanted, s machineSnapshot, check *healthCheck) {
+	service, ok := s.services[w.ID]
+	if !ok {
+		status.Phase = PhaseFailed
+		return
+	}
+	v := serviceRunState(service)
+	status.Restarts, status.Since, status.LastExit = service.Restarts, service.Since, service.LastExit
+	h.setRuntimePhase(status, check, v, service.Looping)
+	switch {
+	case v.startError != "":
+		status.Phase, status.Message = PhaseFailed, v.startError
+	case status.Phase == PhaseFailing && status.Message == "":
+		status.Message = h.supervisor.Tail(w.ID)
+	}
+}
+
+// setRuntimePhase derives the phase of a container or service from its process state and its latest health
+// check.
+func (h *Host) setRuntimePhase(status *schema.ResourceStatus, check *healthCheck, v runState, looping bool) {
+	h.mu.Lock()
+	result, checked := h.health[status.ID]
+	h.mu.Unlock()
+	switch {
+	case v.ended && v.exitCode != nil && *v.exitCode != 0:
+		status.Phase = PhaseFailed
+	case v.ended:
+		status.Phase = PhaseStopped
+	case !v.running, looping:
+		status.Phase = PhaseFailing
+	case check == nil, result.healthy(check):
+		status.Phase = PhaseRunning
+	case !checked, check.retries > 0 && !result.passed && time.Since(status.Since) < check.window():
+		status.Phase = PhaseStarting
+	default:
+		status.Phase, status.Message = PhaseFailing, result.err.Error()
+	}
+}
+
+// detectCrashLoop records a container's new restarts and reports whether it is in a crash loop. When a
+// container is first seen, its past restarts count only if the last one was recent.
+func (h *Host) detectCrashLoop(id string, c engine.Container) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	history := h.restarts[id]
+	if history.container != c.ID || c.Restarts < history.count {
+		history = restartHistory{container: c.ID}
+		if time.Since(c.Started) > services.LoopWindow {
+			history.count = c.Restarts
+		}
+	}
+	for range min(c.Restarts-history.count, services.LoopRestarts) {
+		history.times = append(history.times, time.Now())
+	}
+	history.count = c.Restarts
+	history.times = history.times[max(0, len(history.times)-services.LoopRestarts):]
+	h.restarts[id] = history
+	return services.Looping(history.times)
+}
+
+// Report returns the node's last observed status. Each call increments the report's sequence number.
+func (h *Host) Report(ctx context.Context) schema.Report {
+	h.updateState(func(s *state) { s.Sequence++ })
+	capabilities, devices := h.detectCapabilities(ctx), h.listDevices()
+	var images []string
+	if slices.Contains(capabilities, schema.CapabilityContainers) {
+		images = h.pulledImages(ctx)
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	r := schema.Report{
+		Schema: schema.Version, Node: h.cfg.Node, Epoch: h.state.Epoch, Seen: h.state.Seen,
+		Applied: h.state.Applied, AppliedHash: h.state.AppliedHash, Sequence: h.state.Sequence,
+		Outcome: h.state.Outcome, Cause: h.state.Cause,
+		Resources: append([]schema.ResourceStatus{}, h.statuses...), Capabilities: capabilities,
+		Agent: schema.Agent{
+			Version: h.cfg.Version, Schema: schema.Version, Clock: clock.Now().UTC(),
+			Platform: runtime.GOOS + "/" + runtime.GOARCH, Address: h.cfg.Address,
+			DiskFree: files.FreeSpace(h.layout.State), MemoryFree: availableMemory(),
+		},
+	}
+	setInventory(&r, schema.InventoryDevices, devices)
+	setInventory(&r, schema.InventoryCapacity, readCapacity("", h.layout.State))
+	if h.volumes != nil {
+		setInventory(&r, schema.InventoryVolumes, h.volumes)
+	}
+	if manifests := h.releases.manifestDigests(h.state.Held); len(manifests) > 0 || h.state.Outcome != "" && h.statuses != nil {
+		setInventory(&r, schema.InventoryReleases, manifests)
+	}
+	if images != nil {
+		setInventory(&r, schema.InventoryImages, images)
+	}
+	if r.Refused = h.state.Refused; r.Refused > 0 {
+		r.Outcome, r.Cause = OutcomeRefused, h.state.RefusedCause
+	}
+	return r
+}
+
+// Summary formats a report as one line.
+func Summary(r schema.Report) string {
+	running := 0
+	for _, resource := range r.Resources {
+		if resource.Phase == PhaseRunning || resource.Phase == PhaseApplied || resource.Phase == PhaseStopped {
+			running++
+		}
+	}
+	pass := "nothing to apply yet"
+	if r.Outcome != "" {
+		pass = "last pass " + r.Outcome
+	}
+	return fmt.Sprintf("%s: generation %d applied, %d seen, %d of %d resources healthy, %s",
+		r.Node, r.Applied, r.Seen, running, len(r.Resources), pass)
+}
