@@ -24,7 +24,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// node runs the containers of modules as a host does, from a registry, below a directory.
+// node is a stand-in for a host. It runs module containers from a test registry, with declared paths under
+// root.
 type node struct {
 	t       *testing.T
 	engine  string
@@ -53,22 +54,23 @@ func newNode(t *testing.T) *node {
 	return n
 }
 
-func (n *node) try(args ...string) (string, error) {
+func (n *node) tryDocker(args ...string) (string, error) {
 	out, err := exec.Command("docker", append([]string{"-H", n.engine}, args...)...).CombinedOutput()
 	return string(out), err
 }
 
 func (n *node) docker(args ...string) string {
 	n.t.Helper()
-	out, err := n.try(args...)
+	out, err := n.tryDocker(args...)
 	if err != nil {
 		n.t.Fatalf("docker %s: %v\n%s", strings.Join(args, " "), err, out)
 	}
 	return strings.TrimSpace(out)
 }
 
-// bundle makes the image of a Go module's program and gives how the engine pulls it.
-func (n *node) bundle(repository, dir string) string {
+// pushProgramImage builds the Go program in dir, pushes it as an image, and returns the reference for the
+// engine to pull.
+func (n *node) pushProgramImage(repository, dir string) string {
 	n.t.Helper()
 	program, err := os.ReadFile(testenv.Program(n.t, dir))
 	if err != nil {
@@ -106,9 +108,9 @@ func (n *node) bundle(repository, dir string) string {
 	return n.proxy.Address() + "/" + repository + "@" + image.Digest
 }
 
-// start runs one container of a module: values are what ${…} stands for, ports[x] is where
-// the node publishes port x.
-func (n *node) start(module *schema.Module, id, image string, values map[string]string, ports map[int]int) {
+// startContainer runs one container of a module. values supplies the ${…} references, and ports maps
+// container ports to published ports.
+func (n *node) startContainer(module *schema.Module, id, image string, values map[string]string, ports map[int]int) {
 	n.t.Helper()
 	text, err := json.Marshal(module.Resources[slices.IndexFunc(module.Resources, func(r schema.Resource) bool { return r.ID == id })])
 	if err != nil {
@@ -150,20 +152,20 @@ func (n *node) start(module *schema.Module, id, image string, values map[string]
 		}
 		args = append(args, word)
 	}
-	n.docker("pull", "-q", image) // or its progress would stand before the id
+	n.docker("pull", "-q", image) // otherwise, pull progress would precede the container id in the output
 	container := n.docker(args...)
 	n.t.Cleanup(func() {
 		if n.t.Failed() {
-			logs, _ := n.try("logs", "--tail", "30", container)
+			logs, _ := n.tryDocker("logs", "--tail", "30", container)
 			n.t.Logf("%s/%s:\n%s", module.Name, id, logs)
 		}
-		_, _ = n.try("rm", "-f", "-v", container)
-		_, _ = n.try("image", "rm", "-f", image)
+		_, _ = n.tryDocker("rm", "-f", "-v", container)
+		_, _ = n.tryDocker("image", "rm", "-f", image)
 	})
 }
 
-// write puts a file where a declared path is.
-func (n *node) write(declared string, text []byte) {
+// writeFile writes a file at a declared path.
+func (n *node) writeFile(declared string, text []byte) {
 	n.t.Helper()
 	name := filepath.Join(n.root, declared)
 	if err := os.MkdirAll(filepath.Dir(name), 0o700); err != nil {
@@ -174,12 +176,12 @@ func (n *node) write(declared string, text []byte) {
 	}
 }
 
-// Server and provisioner of postgres, and the web example, each in its container on the
-// engine's bridge, reach each other by the node's address as their module.json says.
-func TestTheWebExampleCountsInTheDatabaseThePostgresModuleGivesIt(t *testing.T) {
+// The PostgreSQL server, its provisioner and the web example run in separate containers on the bridge
+// network. They connect through the node's address, as their module.json files specify.
+func TestWebExampleUsesProvisionedDatabase(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
-	modules := parsed(t, ".", "../examples")
+	modules := parseModules(t, ".", "../examples")
 	postgres, web := modules["postgres"], modules["web"]
 	image, err := carried.Postgres(t.Context(), t.TempDir())
 	if err != nil {
@@ -198,37 +200,37 @@ func TestTheWebExampleCountsInTheDatabaseThePostgresModuleGivesIt(t *testing.T) 
 		"node.address": n.address, "node.name": "n1", "max_connections": "20",
 		"secret.superuser.path": postgres.OwnSecrets["superuser"].Path, "secret.postgresql.path": web.Secrets["postgresql"],
 	}
-	n.write(postgres.OwnSecrets["superuser"].Path, []byte("superusers-secret"))
+	n.writeFile(postgres.OwnSecrets["superuser"].Path, []byte("superusers-secret"))
 	grant := schema.Grant{
 		Schema: schema.Version, Consumer: "web", Node: "n1", Provision: "postgresql",
 		User: "web_n1", Password: "web's secret", Database: "web_n1",
 	}
 	text, _ := json.Marshal(grant)
-	n.write(postgres.Provides[0].Grants+"/web.n1.json", text)
+	n.writeFile(postgres.Provides[0].Grants+"/web.n1.json", text)
 	credential, _ := json.Marshal(schema.Credential{
 		Host: n.address, Port: database, User: grant.User, Password: grant.Password, Database: grant.Database,
 	})
-	n.write(web.Secrets["postgresql"], credential)
+	n.writeFile(web.Secrets["postgresql"], credential)
 
-	n.start(web, "server", n.bundle("modules/web/server", "../examples/web"), values, ports)
-	n.start(postgres, "provisioner", n.bundle("modules/postgres/provisioner", "postgres/provisioner"), values, ports)
+	n.startContainer(web, "server", n.pushProgramImage("modules/web/server", "../examples/web"), values, ports)
+	n.startContainer(postgres, "provisioner", n.pushProgramImage("modules/postgres/provisioner", "postgres/provisioner"), values, ports)
 	health := fmt.Sprintf("http://%s:%d/healthz", n.address, http8080)
-	eventually(t, "the service says that its database does not answer", func() error {
-		return n.status(health, http.StatusServiceUnavailable)
+	eventually(t, "web returns 503 without its database", func() error {
+		return n.checkHTTPStatus(health, http.StatusServiceUnavailable)
 	})
-	n.start(postgres, "server", n.proxy.Address()+"/modules/postgres/server@"+mirrored.Digest, values, ports)
-	eventually(t, "healthy", func() error { return n.status(health, http.StatusOK) })
+	n.startContainer(postgres, "server", n.proxy.Address()+"/modules/postgres/server@"+mirrored.Digest, values, ports)
+	eventually(t, "healthy", func() error { return n.checkHTTPStatus(health, http.StatusOK) })
 	for _, want := range []string{"visit 1 on n1", "visit 2 on n1"} {
-		response, err := plainGet(t, fmt.Sprintf("http://%s:%d/", n.address, http8080))
+		response, err := getBody(t, fmt.Sprintf("http://%s:%d/", n.address, http8080))
 		if err != nil {
 			t.Fatal(err)
 		}
 		if !strings.Contains(response, "hello") || !strings.Contains(response, want) || !strings.Contains(response, "database web_n1") {
-			t.Errorf("it says %q, want %q", response, want)
+			t.Errorf("response = %q, want it to contain %q, the greeting and the database name", response, want)
 		}
 	}
 
-	// The server made its data with one password of its superuser, and the file has another since.
+	// Rotate the superuser's password after the server has initialised its data directory.
 	superuser := func(password string) func() error {
 		return func() error {
 			conn, err := pgx.Connect(t.Context(), fmt.Sprintf("postgres://postgres:%s@%s:%d/postgres", password, n.address, database))
@@ -238,24 +240,24 @@ func TestTheWebExampleCountsInTheDatabaseThePostgresModuleGivesIt(t *testing.T) 
 			return conn.Close(t.Context())
 		}
 	}
-	eventually(t, "the first password is the superuser's", superuser("superusers-secret"))
-	n.replaced(postgres.OwnSecrets["superuser"].Path, []byte("another-secret"))
-	eventually(t, "the second password is the superuser's", superuser("another-secret"))
+	eventually(t, "the superuser can log in with the initial password", superuser("superusers-secret"))
+	n.replaceFile(postgres.OwnSecrets["superuser"].Path, []byte("another-secret"))
+	eventually(t, "the superuser can log in with the new password", superuser("another-secret"))
 	if superuser("superusers-secret")() == nil {
-		t.Error("the first password is good still")
+		t.Error("the old password still works")
 	}
 }
 
-// replaced replaces a file as a host does.
-func (n *node) replaced(declared string, text []byte) {
+// replaceFile replaces a file by rename, as the host does.
+func (n *node) replaceFile(declared string, text []byte) {
 	n.t.Helper()
-	n.write(declared+".new", text)
+	n.writeFile(declared+".new", text)
 	if err := os.Rename(filepath.Join(n.root, declared+".new"), filepath.Join(n.root, declared)); err != nil {
 		n.t.Fatal(err)
 	}
 }
 
-func (n *node) status(url string, want int) error {
+func (n *node) checkHTTPStatus(url string, want int) error {
 	request, err := http.NewRequestWithContext(n.t.Context(), http.MethodGet, url, nil)
 	if err != nil {
 		return err
@@ -266,12 +268,12 @@ func (n *node) status(url string, want int) error {
 	}
 	defer response.Body.Close()
 	if response.StatusCode != want {
-		return fmt.Errorf("%s", response.Status)
+		return fmt.Errorf("status = %s, want %d", response.Status, want)
 	}
 	return nil
 }
 
-func plainGet(t *testing.T, url string) (string, error) {
+func getBody(t *testing.T, url string) (string, error) {
 	t.Helper()
 	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
 	if err != nil {

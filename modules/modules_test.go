@@ -1,4 +1,4 @@
-// Package modules_test holds the modules the mesh ships with against its own parser.
+// Package modules_test tests the definitions and programs of the modules that ship with Mesh.
 package modules_test
 
 import (
@@ -14,8 +14,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// parsed reads every module.json below the given folders, by the module's name.
-func parsed(t *testing.T, folders ...string) map[string]*schema.Module {
+// parseModules parses every */module.json in the folders and returns the modules by name.
+func parseModules(t *testing.T, folders ...string) map[string]*schema.Module {
 	t.Helper()
 	modules := map[string]*schema.Module{}
 	for _, folder := range folders {
@@ -34,7 +34,7 @@ func parsed(t *testing.T, folders ...string) map[string]*schema.Module {
 				continue
 			}
 			if want := filepath.Base(filepath.Dir(file)); module.Name != want {
-				t.Errorf("%s is called %q", file, module.Name)
+				t.Errorf("%s: name = %q, want the name of its directory", file, module.Name)
 			}
 			modules[module.Name] = module
 		}
@@ -44,36 +44,36 @@ func parsed(t *testing.T, folders ...string) map[string]*schema.Module {
 
 func TestEveryModuleParses(t *testing.T) {
 	t.Parallel()
-	parsed(t, ".", "../examples")
+	parseModules(t, ".", "../examples")
 }
 
-func TestS1_049_TheBuilderIsAnOrdinaryModule(t *testing.T) {
+func TestBuilderIsOrdinaryModule(t *testing.T) {
 	t.Parallel()
-	builder := parsed(t, ".")["builder"]
+	builder := parseModules(t, ".")["builder"]
 	if builder == nil {
-		t.Fatal("there is no builder")
+		t.Fatal("builder module not found")
 	}
 	if len(builder.Artifacts) != 3 || builder.Artifacts["program"].Kind != schema.KindBundle || builder.Artifacts["supervisor"].Base != "buildkitd" {
-		t.Errorf("artifacts: %+v", builder.Artifacts)
+		t.Errorf("artifacts = %+v, want three, with a program bundle and a supervisor based on buildkitd", builder.Artifacts)
 	}
 	if !slices.Contains(builder.Claims, schema.Claim{Role: "builder"}) || !slices.Contains(builder.Capabilities, "container-runtime") {
-		t.Errorf("claims %+v, capabilities %v", builder.Claims, builder.Capabilities)
+		t.Errorf("claims = %+v, capabilities = %v; want the builder role and container-runtime", builder.Claims, builder.Capabilities)
 	}
 	types := map[string]string{}
 	for _, resource := range builder.Resources {
 		types[resource.ID] = resource.Type
 	}
 	if types["work"] != schema.TypeDirectory || types["program"] != schema.TypeContainer {
-		t.Errorf("resources: %v", types)
+		t.Errorf("resource types = %v, want a work directory and a program container", types)
 	}
 	if !builder.OwnSecrets["broker"].Given {
-		t.Error("its credential is not given from outside")
+		t.Error("the broker secret is not marked as given")
 	}
 }
 
-func TestS1_024_TheControllersContainerHasNoEngineSocket(t *testing.T) {
+func TestControllerMountsNoEngineSocket(t *testing.T) {
 	t.Parallel()
-	modules := parsed(t, ".")
+	modules := parseModules(t, ".")
 	sockets := func(name string) (found []string) {
 		for _, resource := range modules[name].Resources {
 			for _, mount := range resource.Mounts {
@@ -85,43 +85,46 @@ func TestS1_024_TheControllersContainerHasNoEngineSocket(t *testing.T) {
 		return found
 	}
 	if found := sockets("controller"); len(found) > 0 {
-		t.Errorf("the controller's container has %v", found)
+		t.Errorf("controller mounts sockets %v, want none", found)
 	}
 	if !slices.Contains(sockets("builder"), "${engine-socket}") {
-		t.Error("the builder's has none: this test shows nothing")
+		t.Error("the builder's engine socket was not detected, so the check above is ineffective")
 	}
 }
 
-func TestS1_139_TheRegistryProvidesTheArtifactStoreToTheMesh(t *testing.T) {
+func TestOnlyRegistryProvidesArtifactStore(t *testing.T) {
 	t.Parallel()
-	for name, module := range parsed(t, ".") {
+	for name, module := range parseModules(t, ".") {
 		provides := slices.ContainsFunc(module.Provides, func(p schema.Provision) bool { return p.Name == "artifact-store" && p.Scope == "mesh" })
 		if provides != (name == "registry") {
-			t.Errorf("%s provides %+v", name, module.Provides)
+			t.Errorf("%s provides %+v; want artifact-store from the registry only", name, module.Provides)
 		}
 	}
 }
 
-func TestS1_140_TheBuilderRequiresTheArtifactStoreAndIsToldWhereItIs(t *testing.T) {
+func TestBuilderRequiresArtifactStore(t *testing.T) {
 	t.Parallel()
-	builder := parsed(t, ".")["builder"]
+	builder := parseModules(t, ".")["builder"]
 	if !slices.ContainsFunc(builder.Requires, func(r schema.Requirement) bool { return r.Name == "artifact-store" && !r.Optional }) {
-		t.Errorf("it requires %+v", builder.Requires)
+		t.Errorf("requires = %+v, want a mandatory artifact-store", builder.Requires)
 	}
 	program := builder.Resources[slices.IndexFunc(builder.Resources, func(r schema.Resource) bool { return r.Type == schema.TypeContainer })]
 	if builder.Secrets["artifact-store"] == "" || !slices.Contains(program.Command, "${secret.artifact-store.path}") {
-		t.Errorf("its container is started with %q", program.Command)
+		t.Errorf("command = %q, want it to include the path of the artifact-store secret", program.Command)
 	}
 }
 
-// A module of ours borrows only what a mesh without an outside is carried with.
-func TestEveryUpstreamIsCarried(t *testing.T) {
+// Shipped modules may only use upstream images that are bundled for air-gapped installation.
+func TestUpstreamImagesAreBundled(t *testing.T) {
 	t.Parallel()
-	have := []string{carried.BusyboxReference, "local.mesh/busybox:1", carried.InstalledPostgres, carried.InstalledBroker, carried.InstalledRegistry, carried.BuildKitReference}
-	for name, module := range parsed(t, ".", "../examples") {
+	have := []string{
+		carried.BusyboxReference, "local.mesh/busybox:1", carried.InstalledPostgres, carried.InstalledBroker,
+		carried.InstalledRegistry, carried.BuildKitReference,
+	}
+	for name, module := range parseModules(t, ".", "../examples") {
 		for artifact, recipe := range module.Artifacts {
 			if recipe.Kind == schema.KindUpstream && !slices.Contains(have, recipe.Reference) {
-				t.Errorf("%s borrows %s as %s, which nothing carries", name, recipe.Reference, artifact)
+				t.Errorf("%s uses upstream image %s for %s, but that image is not bundled", name, recipe.Reference, artifact)
 			}
 		}
 	}
@@ -130,7 +133,7 @@ func TestEveryUpstreamIsCarried(t *testing.T) {
 // The previous release builds and delivers these modules during an upgrade, and it parses strictly.
 func TestCoreModulesUseNoNewFields(t *testing.T) {
 	t.Parallel()
-	for name, module := range parsed(t, ".") {
+	for name, module := range parseModules(t, ".") {
 		if fields := module.NewFields(); len(fields) > 0 {
 			t.Errorf("%s uses %v, want no new fields", name, fields)
 		}
@@ -139,28 +142,28 @@ func TestCoreModulesUseNoNewFields(t *testing.T) {
 
 func TestUpgradedBuilderKeepsTheNetworkOff(t *testing.T) {
 	t.Parallel()
-	if got := string(parsed(t, ".")["builder"].Settings["network"].Default); got != `"off"` {
+	if got := string(parseModules(t, ".")["builder"].Settings["network"].Default); got != `"off"` {
 		t.Errorf("default of network = %s, want off", got)
 	}
 }
 
-func TestTheExamplesUseAllFourKinds(t *testing.T) {
+func TestExamplesCoverAllArtifactKinds(t *testing.T) {
 	t.Parallel()
 	kinds := map[string]bool{}
-	for _, module := range parsed(t, "../examples") {
+	for _, module := range parseModules(t, "../examples") {
 		for _, recipe := range module.Artifacts {
 			kinds[recipe.Kind] = true
 		}
 	}
 	if len(kinds) != 4 {
-		t.Errorf("only %v", kinds)
+		t.Errorf("artifact kinds = %v, want all four", kinds)
 	}
 }
 
-// A program that the mesh built knows no version; its configuration says the commit.
-func TestTheControllerReadsItsConfigurationAndItsVersion(t *testing.T) {
+// A binary that the mesh built has no embedded version, so its configuration supplies the commit.
+func TestControllerConfigUsesCommitAsVersion(t *testing.T) {
 	t.Parallel()
-	controller := parsed(t, ".")["controller"]
+	controller := parseModules(t, ".")["controller"]
 	for _, resource := range controller.Resources {
 		if resource.ID != "server" {
 			continue
@@ -179,9 +182,9 @@ func TestTheControllerReadsItsConfigurationAndItsVersion(t *testing.T) {
 		decoder := json.NewDecoder(strings.NewReader(text))
 		decoder.DisallowUnknownFields()
 		if err := decoder.Decode(&file); err != nil || file.Version != "module.commit" {
-			t.Errorf("version %q: %v", file.Version, err)
+			t.Errorf("version = %q, %v; want module.commit", file.Version, err)
 		}
 		return
 	}
-	t.Error("the controller has no configuration")
+	t.Error("the controller module has no server resource")
 }

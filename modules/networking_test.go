@@ -25,7 +25,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// privateNode is a machine with the wireguard module's program, and what the mesh landed for it.
+// privateNode runs the wireguard module's tunnel program with the files that Mesh would deliver.
 type privateNode struct {
 	t       *testing.T
 	dir     string
@@ -34,17 +34,17 @@ type privateNode struct {
 	listed  schema.ModuleNode
 }
 
-// tunnelPort is one that no mesh on this machine uses.
+// tunnelPort returns a port that does not collide with a real mesh on this machine.
 func tunnelPort() string { return fmt.Sprint(20000 + os.Getpid()%10000) }
 
-func (n *privateNode) args() []string {
+func (n *privateNode) tunnelArgs() []string {
 	return []string{
 		"--node", n.name, "--nodes", filepath.Join(n.dir, "nodes.json"), "--key", filepath.Join(n.dir, "key"),
 		"--interface", fmt.Sprintf("%s%d", n.name, os.Getpid()), "--port", tunnelPort(),
 	}
 }
 
-// newPrivateNode has a key pair, as the mesh makes it, and a private address that no other test has.
+// newPrivateNode returns a node with a new key pair and a private address that is unique among the tests.
 func newPrivateNode(t *testing.T, name, address string, number int, command func(context.Context, string, ...string) *exec.Cmd) *privateNode {
 	t.Helper()
 	pair, err := ecdh.X25519().GenerateKey(rand.Reader)
@@ -61,8 +61,8 @@ func newPrivateNode(t *testing.T, name, address string, number int, command func
 	return n
 }
 
-// told is what a push does to the list of nodes.
-func (n *privateNode) told(nodes ...schema.ModuleNode) {
+// writeNodeList replaces the node list, as a push does.
+func (n *privateNode) writeNodeList(nodes ...schema.ModuleNode) {
 	n.t.Helper()
 	text, err := json.Marshal(nodes)
 	if err != nil {
@@ -74,12 +74,12 @@ func (n *privateNode) told(nodes ...schema.ModuleNode) {
 	}
 }
 
-func (n *privateNode) log() string { return filepath.Join(n.dir, "log") }
+func (n *privateNode) logPath() string { return filepath.Join(n.dir, "log") }
 
-func (n *privateNode) start() {
+func (n *privateNode) startTunnel() {
 	n.t.Helper()
-	run := n.command(context.Background(), testenv.Program(n.t, "wireguard/tunnel"), n.args()...)
-	log, err := os.Create(n.log())
+	run := n.command(context.Background(), testenv.Program(n.t, "wireguard/tunnel"), n.tunnelArgs()...)
+	log, err := os.Create(n.logPath())
 	if err != nil {
 		n.t.Fatal(err)
 	}
@@ -91,46 +91,47 @@ func (n *privateNode) start() {
 	n.t.Cleanup(func() {
 		_ = run.Process.Signal(syscall.SIGTERM)
 		if err := run.Wait(); err != nil {
-			n.t.Errorf("the tunnel of %s ended: %v", n.name, err)
+			n.t.Errorf("tunnel of %s exited with an error: %v", n.name, err)
 		}
-		if text, _ := os.ReadFile(n.log()); n.t.Failed() {
+		if text, _ := os.ReadFile(n.logPath()); n.t.Failed() {
 			n.t.Logf("%s:\n%s", n.name, text)
 		}
 	})
 }
 
-// health is what the module's health check says.
-func (n *privateNode) health() (string, error) {
-	out, err := n.command(n.t.Context(), testenv.Program(n.t, "wireguard/tunnel"), append([]string{"--check"}, n.args()...)...).CombinedOutput()
+// runHealthCheck runs the module's health check and returns its output.
+func (n *privateNode) runHealthCheck() (string, error) {
+	out, err := n.command(n.t.Context(), testenv.Program(n.t, "wireguard/tunnel"), append([]string{"--check"}, n.tunnelArgs()...)...).CombinedOutput()
 	if err != nil {
 		return "", fmt.Errorf("%w: %s", err, out)
 	}
 	return strings.TrimSpace(string(out)), nil
 }
 
-func (n *privateNode) says(want string) func() error {
+func (n *privateNode) healthContains(want string) func() error {
 	return func() error {
-		said, err := n.health()
-		if err == nil && !strings.Contains(said, want) {
-			err = fmt.Errorf("it says %q, want %q", said, want)
+		output, err := n.runHealthCheck()
+		if err == nil && !strings.Contains(output, want) {
+			err = fmt.Errorf("health output = %q, want it to contain %q", output, want)
 		}
 		return err
 	}
 }
 
-// passing is everything that passes the interface that has an address, until the test ends.
-func passing(t *testing.T, address string) func() []byte {
+// capturePackets records all traffic on the interface with the given address. The returned function stops the
+// capture and returns it.
+func capturePackets(t *testing.T, address string) func() []byte {
 	t.Helper()
 	interfaces, err := net.Interfaces()
 	if err != nil {
 		t.Fatal(err)
 	}
 	index := 0
-	for _, one := range interfaces {
-		addresses, _ := one.Addrs()
+	for _, iface := range interfaces {
+		addresses, _ := iface.Addrs()
 		for _, a := range addresses {
 			if prefix, ok := a.(*net.IPNet); ok && prefix.IP.String() == address {
-				index = one.Index
+				index = iface.Index
 			}
 		}
 	}
@@ -158,24 +159,23 @@ func passing(t *testing.T, address string) func() []byte {
 	return stop
 }
 
-// Two machines that reach each other answer across their private network, encrypted, again after
-// the line between them was cut, and no longer once one of them has left.
-func TestNodesOfThePrivateNetworkReachEachOther(t *testing.T) {
+// Traffic between two nodes is encrypted, resumes after a link outage, and stops once a node is removed.
+func TestTunnelConnectsNodes(t *testing.T) {
 	t.Parallel()
 	second := testenv.StartNeighbour(t)
 	one := newPrivateNode(t, "wa", second.Here, 1, exec.CommandContext)
 	two := newPrivateNode(t, "wb", second.There, 2, second.Command)
 	for _, n := range []*privateNode{one, two} {
-		n.told(one.listed, two.listed)
-		n.start()
+		n.writeNodeList(one.listed, two.listed)
+		n.startTunnel()
 	}
-	eventually(t, "it has its peer", one.says("has 1 peers"))
+	eventually(t, "the interface has one peer", one.healthContains("has 1 peers"))
 
 	listener, err := net.Listen("tcp", one.listed.Private+":0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	const secret = "said across the private network"
+	const secret = "sent over the private network"
 	go func() {
 		for {
 			conn, err := listener.Accept()
@@ -187,7 +187,7 @@ func TestNodesOfThePrivateNetworkReachEachOther(t *testing.T) {
 		}
 	}()
 	t.Cleanup(func() { _ = listener.Close() })
-	ask := func() error {
+	fetchSecret := func() error {
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 		defer cancel()
 		conn, err := second.Dial(ctx, "tcp", listener.Addr().String())
@@ -195,57 +195,57 @@ func TestNodesOfThePrivateNetworkReachEachOther(t *testing.T) {
 			return err
 		}
 		defer conn.Close()
-		if said, err := io.ReadAll(conn); err != nil || string(said) != secret {
-			return fmt.Errorf("it says %q: %w", said, err)
+		if output, err := io.ReadAll(conn); err != nil || string(output) != secret {
+			return fmt.Errorf("received %q instead of the secret: %w", output, err)
 		}
 		return nil
 	}
-	packets := passing(t, second.Here)
-	eventually(t, "the second machine is answered", ask)
+	packets := capturePackets(t, second.Here)
+	eventually(t, "the second machine can connect", fetchSecret)
 	if seen := packets(); len(seen) == 0 || bytes.Contains(seen, []byte(secret)) {
-		t.Errorf("of %d bytes between the machines some can be read by whoever is in between", len(seen))
+		t.Errorf("captured %d bytes; want some traffic, without the plaintext", len(seen))
 	}
-	if err := one.says("1 heard of lately")(); err != nil {
+	if err := one.healthContains("1 with a recent handshake")(); err != nil {
 		t.Error(err)
 	}
 
-	line := func(state string) {
+	setLink := func(state string) {
 		t.Helper()
 		if out, err := second.Command(t.Context(), "ip", "link", "set", "mesh0", state).CombinedOutput(); err != nil {
 			t.Fatalf("%v: %s", err, out)
 		}
 	}
-	line("down")
-	if ask() == nil {
-		t.Error("it answers though the line is cut: this test shows nothing")
+	setLink("down")
+	if fetchSecret() == nil {
+		t.Error("connected although the link is down, so the outage was not simulated")
 	}
-	line("up")
-	eventually(t, "the second machine is answered again", ask)
+	setLink("up")
+	eventually(t, "the second machine can connect again", fetchSecret)
 
-	one.told(one.listed)
-	eventually(t, "it has no peer left", one.says("has 0 peers"))
-	if ask() == nil {
-		t.Error("a machine that has left is answered")
+	one.writeNodeList(one.listed)
+	eventually(t, "the interface has no peers", one.healthContains("has 0 peers"))
+	if fetchSecret() == nil {
+		t.Error("a removed node can still connect")
 	}
 }
 
-// A machine that cannot lay a tunnel gets no interface, and its health check says why.
-func TestAPlainNetworkIsSaidToBeOne(t *testing.T) {
+// A node without a private address gets no interface, and its log and health check report that.
+func TestTunnelReportsUnencryptedFallback(t *testing.T) {
 	t.Parallel()
 	n := newPrivateNode(t, "wc", "127.0.0.1", 3, exec.CommandContext)
 	n.listed.Private = ""
-	n.told(n.listed)
-	n.start()
-	eventually(t, "it says so in its log", func() error {
-		if text, err := os.ReadFile(n.log()); err != nil || !strings.Contains(string(text), "nothing is encrypted here") {
-			return fmt.Errorf("it says %q: %w", text, err)
+	n.writeNodeList(n.listed)
+	n.startTunnel()
+	eventually(t, "the warning is logged", func() error {
+		if text, err := os.ReadFile(n.logPath()); err != nil || !strings.Contains(string(text), "traffic is not encrypted") {
+			return fmt.Errorf("log = %q: %w", text, err)
 		}
 		return nil
 	})
-	if err := n.says("plain network")(); err != nil {
+	if err := n.healthContains("plain network")(); err != nil {
 		t.Error(err)
 	}
-	if _, err := net.InterfaceByName(n.args()[7]); err == nil {
-		t.Error("it has an interface")
+	if _, err := net.InterfaceByName(n.tunnelArgs()[7]); err == nil {
+		t.Error("an interface was created, want none")
 	}
 }

@@ -24,8 +24,8 @@ import (
 
 func TestMain(m *testing.M) { testenv.Run(m, registrytest.Leaks()) }
 
-// provisioner is the module's own program, run against a real server. One at a time: each
-// takes the roles of every other for withdrawn.
+// provisioner runs the provisioner program against a real server. These tests cannot run in parallel, because
+// each provisioner would revoke the others' roles.
 type provisioner struct {
 	t      *testing.T
 	server *url.URL
@@ -33,7 +33,8 @@ type provisioner struct {
 	log    *testenv.Buffer
 }
 
-// startProvisioner runs it against address, or against the server itself.
+// startProvisioner starts a provisioner that connects to address, or directly to the test server if address
+// is empty.
 func startProvisioner(t *testing.T, address string, flags ...string) *provisioner {
 	t.Helper()
 	server, err := url.Parse(testenv.Database(t))
@@ -64,44 +65,44 @@ func startProvisioner(t *testing.T, address string, flags ...string) *provisione
 	t.Cleanup(func() {
 		_ = program.Process.Signal(syscall.SIGTERM)
 		if err := program.Wait(); err != nil {
-			t.Errorf("provisioner ended: %v", err)
+			t.Errorf("provisioner exited with an error: %v", err)
 		}
 		if t.Failed() {
-			t.Logf("provisioner said:\n%s", p.log)
+			t.Logf("provisioner log:\n%s", p.log)
 		}
 	})
 	return p
 }
 
-func grantOf(user, password string) schema.Grant {
+func newGrant(user, password string) schema.Grant {
 	return schema.Grant{
 		Schema: schema.Version, Consumer: user, Node: "n1", Provision: "postgresql",
 		User: user, Password: password, Database: user,
 	}
 }
 
-// land puts a grant into the directory as a host does: beside, then renamed.
-func (p *provisioner) land(g schema.Grant) {
+// writeGrant writes a grant file atomically, as the host does.
+func (p *provisioner) writeGrant(g schema.Grant) {
 	p.t.Helper()
 	text, err := json.Marshal(g)
 	if err != nil {
 		p.t.Fatal(err)
 	}
-	p.landText(g.Consumer+"."+g.Node+".json", text)
+	p.writeGrantFile(g.Consumer+"."+g.Node+".json", text)
 }
 
-func (p *provisioner) landText(name string, text []byte) {
+func (p *provisioner) writeGrantFile(name string, text []byte) {
 	p.t.Helper()
-	beside := filepath.Join(p.grants, "."+name)
-	if err := os.WriteFile(beside, text, 0o400); err != nil {
+	temp := filepath.Join(p.grants, "."+name)
+	if err := os.WriteFile(temp, text, 0o400); err != nil {
 		p.t.Fatal(err)
 	}
-	if err := os.Rename(beside, filepath.Join(p.grants, name)); err != nil {
+	if err := os.Rename(temp, filepath.Join(p.grants, name)); err != nil {
 		p.t.Fatal(err)
 	}
 }
 
-func (p *provisioner) withdraw(consumer string) {
+func (p *provisioner) removeGrant(consumer string) {
 	p.t.Helper()
 	if err := os.Remove(filepath.Join(p.grants, consumer+".n1.json")); err != nil {
 		p.t.Fatal(err)
@@ -113,8 +114,8 @@ func (p *provisioner) connect(user, password, database string) (*pgx.Conn, error
 	return pgx.Connect(p.t.Context(), target.String())
 }
 
-// can waits until a consumer's credential is good for a statement.
-func (p *provisioner) can(user, password, sql string) {
+// waitCanExec waits until user can log in and execute sql.
+func (p *provisioner) waitCanExec(user, password, sql string) {
 	p.t.Helper()
 	p.eventually(user+" can "+sql, func() error {
 		conn, err := p.connect(user, password, user)
@@ -127,25 +128,25 @@ func (p *provisioner) can(user, password, sql string) {
 	})
 }
 
-// cannot waits until a credential is good for nothing.
-func (p *provisioner) cannot(user, password string) {
+// waitLoginDenied waits until the server rejects a credential.
+func (p *provisioner) waitLoginDenied(user, password string) {
 	p.t.Helper()
 	p.eventually(user+" can no longer log in", func() error {
 		conn, err := p.connect(user, password, user)
 		if err != nil {
-			return nil //nolint:nilerr // that is what is wanted
+			return nil //nolint:nilerr // the login is expected to fail
 		}
 		_ = conn.Close(context.Background())
 		return fmt.Errorf("%s logged in", user)
 	})
 }
 
-func (p *provisioner) eventually(what string, f func() error) {
+func (p *provisioner) eventually(description string, f func() error) {
 	p.t.Helper()
-	eventually(p.t, what, f)
+	eventually(p.t, description, f)
 }
 
-func eventually(t *testing.T, what string, f func() error) {
+func eventually(t *testing.T, description string, f func() error) {
 	t.Helper()
 	deadline := time.After(2 * time.Minute)
 	for {
@@ -155,96 +156,96 @@ func eventually(t *testing.T, what string, f func() error) {
 		}
 		select {
 		case <-deadline:
-			t.Fatalf("%s: %v", what, err)
+			t.Fatalf("%s: %v", description, err)
 		case <-time.After(50 * time.Millisecond):
 		}
 	}
 }
 
-func TestS1_130_TheProvisionerSeesEveryReplacementOfAGrant(t *testing.T) {
+func TestProvisionerAppliesEachPasswordChange(t *testing.T) {
 	p := startProvisioner(t, "")
-	p.land(grantOf("shop", "first"))
-	p.can("shop", "first", "CREATE TABLE kept (n int)")
+	p.writeGrant(newGrant("shop", "first"))
+	p.waitCanExec("shop", "first", "CREATE TABLE kept (n int)")
 	for i, password := range []string{"second", "it's third", "fourth"} {
 		before := []string{"first", "second", "it's third"}[i]
-		p.land(grantOf("shop", password))
-		p.can("shop", password, "INSERT INTO kept VALUES (1)")
-		p.cannot("shop", before)
+		p.writeGrant(newGrant("shop", password))
+		p.waitCanExec("shop", password, "INSERT INTO kept VALUES (1)")
+		p.waitLoginDenied("shop", before)
 	}
 }
 
-func TestAGrantIsGoodAtOnce(t *testing.T) {
+func TestProvisionerReactsBeforeNextInterval(t *testing.T) {
 	p := startProvisioner(t, "", "--interval", "1h")
-	p.eventually("it has made its first pass", func() error {
-		if !strings.Contains(p.log.String(), "everything is granted") {
+	p.eventually("the first pass has completed", func() error {
+		if !strings.Contains(p.log.String(), "all grants applied") {
 			return errors.New(p.log.String())
 		}
 		return nil
 	})
-	p.land(grantOf("early", "one"))
-	p.can("early", "one", "SELECT 1")
-	p.withdraw("early")
-	p.cannot("early", "one")
+	p.writeGrant(newGrant("early", "one"))
+	p.waitCanExec("early", "one", "SELECT 1")
+	p.removeGrant("early")
+	p.waitLoginDenied("early", "one")
 }
 
-func TestAWithdrawnGrantLocksItsRoleAndKeepsItsData(t *testing.T) {
+func TestProvisionerRevokesLoginAndKeepsData(t *testing.T) {
 	p := startProvisioner(t, "")
-	p.land(grantOf("leaver", "one"))
-	p.land(grantOf("stayer", "two"))
-	p.can("leaver", "one", "CREATE TABLE kept AS SELECT 1 AS n")
-	p.can("stayer", "two", "SELECT 1")
+	p.writeGrant(newGrant("leaver", "one"))
+	p.writeGrant(newGrant("stayer", "two"))
+	p.waitCanExec("leaver", "one", "CREATE TABLE kept AS SELECT 1 AS n")
+	p.waitCanExec("stayer", "two", "SELECT 1")
 	open, err := p.connect("leaver", "one", "leaver")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer open.Close(context.Background())
-	p.withdraw("leaver")
-	p.cannot("leaver", "one")
-	p.eventually("its connection is ended", func() error {
+	p.removeGrant("leaver")
+	p.waitLoginDenied("leaver", "one")
+	p.eventually("the open connection is terminated", func() error {
 		if open.Ping(t.Context()) == nil {
-			return fmt.Errorf("it answers")
+			return fmt.Errorf("ping still succeeds")
 		}
 		return nil
 	})
-	p.can("stayer", "two", "SELECT 1")
-	p.land(grantOf("leaver", "three"))
-	p.can("leaver", "three", "SELECT n FROM kept")
+	p.waitCanExec("stayer", "two", "SELECT 1")
+	p.writeGrant(newGrant("leaver", "three"))
+	p.waitCanExec("leaver", "three", "SELECT n FROM kept")
 }
 
-func TestNobodyConnectsToTheDatabaseOfAnother(t *testing.T) {
+func TestProvisionerIsolatesDatabases(t *testing.T) {
 	p := startProvisioner(t, "")
-	p.land(grantOf("one", "a"))
-	p.land(grantOf("two", "b"))
-	p.can("one", "a", "SELECT 1")
-	p.can("two", "b", "SELECT 1")
+	p.writeGrant(newGrant("one", "a"))
+	p.writeGrant(newGrant("two", "b"))
+	p.waitCanExec("one", "a", "SELECT 1")
+	p.waitCanExec("two", "b", "SELECT 1")
 	if conn, err := p.connect("one", "a", "two"); err == nil || !strings.Contains(err.Error(), "permission denied") {
 		if conn != nil {
 			_ = conn.Close(context.Background())
 		}
-		t.Errorf("one connects to two's database: %v", err)
+		t.Errorf("connecting to another role's database: error = %v, want permission denied", err)
 	}
 }
 
-func TestAnUnreadableGrantIsToldAndNotWithdrawn(t *testing.T) {
+func TestProvisionerKeepsRoleOfUnreadableGrant(t *testing.T) {
 	p := startProvisioner(t, "")
-	p.land(grantOf("frail", "hush"))
-	p.can("frail", "hush", "SELECT 1")
-	p.landText("frail.n1.json", []byte(`{"schema": 1, "password": "hush`))
-	p.land(grantOf("after", "x")) // when this is granted, a pass has seen the other
-	p.can("after", "x", "SELECT 1")
-	p.eventually("it is told", func() error {
+	p.writeGrant(newGrant("frail", "hush"))
+	p.waitCanExec("frail", "hush", "SELECT 1")
+	p.writeGrantFile("frail.n1.json", []byte(`{"schema": 1, "password": "hush`))
+	p.writeGrant(newGrant("after", "x")) // once this is applied, a pass has also read the damaged file
+	p.waitCanExec("after", "x", "SELECT 1")
+	p.eventually("the damaged grant is logged", func() error {
 		if !strings.Contains(p.log.String(), "frail.n1.json") {
-			return fmt.Errorf("it said nothing")
+			return fmt.Errorf("no matching log entry")
 		}
 		return nil
 	})
-	p.can("frail", "hush", "SELECT 1")
+	p.waitCanExec("frail", "hush", "SELECT 1")
 	if strings.Contains(p.log.String(), "hush") {
-		t.Error("the log has the password")
+		t.Error("the log contains the password")
 	}
 }
 
-func TestRolesOfOthersAreNotTouched(t *testing.T) {
+func TestProvisionerRejectsUnmanagedRole(t *testing.T) {
 	p := startProvisioner(t, "")
 	conn, err := pgx.Connect(t.Context(), p.server.String())
 	if err != nil {
@@ -254,10 +255,10 @@ func TestRolesOfOthersAreNotTouched(t *testing.T) {
 	if _, err := conn.Exec(t.Context(), "CREATE ROLE owned_elsewhere LOGIN PASSWORD 'theirs'"); err != nil {
 		t.Fatal(err)
 	}
-	p.land(grantOf("owned_elsewhere", "mine"))
-	p.eventually("it is refused", func() error {
-		if !strings.Contains(p.log.String(), "was there before") {
-			return fmt.Errorf("it said nothing")
+	p.writeGrant(newGrant("owned_elsewhere", "mine"))
+	p.eventually("the grant is rejected", func() error {
+		if !strings.Contains(p.log.String(), "is not managed by Mesh") {
+			return fmt.Errorf("no matching log entry")
 		}
 		return nil
 	})
@@ -268,37 +269,37 @@ func TestRolesOfOthersAreNotTouched(t *testing.T) {
 	_ = theirs.Close(context.Background())
 }
 
-func TestTheProvisionerWaitsForItsServer(t *testing.T) {
+func TestProvisionerRetriesUnreachableServer(t *testing.T) {
 	server, err := url.Parse(testenv.Database(t))
 	if err != nil {
 		t.Fatal(err)
 	}
-	line := testenv.StartRelay(t, "127.0.0.1:0", server.Host)
-	line.Cut()
-	p := startProvisioner(t, line.Address)
-	p.land(grantOf("patient", "x"))
-	p.eventually("it says that there is no server", func() error {
+	relay := testenv.StartRelay(t, "127.0.0.1:0", server.Host)
+	relay.Cut()
+	p := startProvisioner(t, relay.Address)
+	p.writeGrant(newGrant("patient", "x"))
+	p.eventually("the connection failure is logged", func() error {
 		if !strings.Contains(p.log.String(), "connect to the server") {
-			return fmt.Errorf("it said nothing")
+			return fmt.Errorf("no matching log entry")
 		}
 		return nil
 	})
-	line.Mend()
-	p.can("patient", "x", "SELECT 1")
+	relay.Mend()
+	p.waitCanExec("patient", "x", "SELECT 1")
 }
 
-// A server that agrees with the grants is left in peace, and looked at again now and then: what
-// somebody else has changed there is put right.
-func TestAServerThatAgreesIsSeldomAsked(t *testing.T) {
+// While the grants are unchanged, the provisioner connects only occasionally, and repairs external changes
+// when it does.
+func TestProvisionerResyncsPeriodically(t *testing.T) {
 	p := startProvisioner(t, "")
-	p.land(grantOf("quiet", "x"))
-	p.can("quiet", "x", "SELECT 1")
+	p.writeGrant(newGrant("quiet", "x"))
+	p.waitCanExec("quiet", "x", "SELECT 1")
 	conn, err := pgx.Connect(t.Context(), p.server.String())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer conn.Close(context.Background())
-	asked := func() (sessions int) {
+	countSessions := func() (sessions int) {
 		if err := conn.QueryRow(t.Context(), "SELECT sessions FROM pg_stat_database WHERE datname = 'postgres'").Scan(&sessions); err != nil {
 			t.Fatal(err)
 		}
@@ -307,19 +308,19 @@ func TestAServerThatAgreesIsSeldomAsked(t *testing.T) {
 	if _, err := conn.Exec(t.Context(), "ALTER ROLE quiet NOLOGIN"); err != nil {
 		t.Fatal(err)
 	}
-	p.can("quiet", "x", "SELECT 1")
-	again := func() time.Time {
-		before := asked()
-		p.eventually("the server is asked again", func() error {
-			if asked() == before {
-				return fmt.Errorf("it is not")
+	p.waitCanExec("quiet", "x", "SELECT 1")
+	waitForResync := func() time.Time {
+		before := countSessions()
+		p.eventually("the provisioner connects again", func() error {
+			if countSessions() == before {
+				return fmt.Errorf("no new session")
 			}
 			return nil
 		})
 		return time.Now()
 	}
-	// Thirty intervals of 100 ms lie between two times.
-	if first, second := again(), again(); second.Sub(first) < 2*time.Second {
-		t.Errorf("the server was asked again after %s, want 3 s", second.Sub(first))
+	// Resyncs are 30 intervals of 100 ms apart.
+	if first, second := waitForResync(), waitForResync(); second.Sub(first) < 2*time.Second {
+		t.Errorf("time between resyncs = %s, want 3s", second.Sub(first))
 	}
 }

@@ -29,8 +29,8 @@ import (
 
 const page = "served from another machine"
 
-// site is a module with an archive, published to a registry.
-func site(t *testing.T, client *registry.Client) compose.Manifest {
+// publishSiteModule pushes an archive to a registry and returns the manifest of a module that uses it.
+func publishSiteModule(t *testing.T, client *registry.Client) compose.Manifest {
 	t.Helper()
 	var packed bytes.Buffer
 	if err := archive.Pack(&packed, []archive.Entry{archive.Text("index.html", page)}); err != nil {
@@ -53,28 +53,28 @@ func site(t *testing.T, client *registry.Client) compose.Manifest {
 	}}
 }
 
-// The registry runs on one machine. From another, which reaches nothing but their private
-// network, it answers, and a host there fetches what it is told to have.
-func TestS1_147_TheRegistryAnswersFromASecondNodeAcrossThePrivateNetwork(t *testing.T) {
+// A second machine, connected only by a private network, can query the registry, and its host can fetch an
+// archive from it.
+func TestRegistryServesSecondNode(t *testing.T) {
 	t.Parallel()
 	second := testenv.StartNeighbour(t)
 	store := registrytest.Start(t)
-	carryRegistry(t, store.Client(t))
-	n := startRegistryAt(t, second.Here, store, builtRegistry(t, store.Client(t)))
+	pushRegistryImage(t, store.Client(t))
+	n := startRegistryAt(t, second.Here, store, buildRegistryModule(t, store.Client(t)))
 	token := func(actions ...string) string {
 		return registry.SignToken(n.tokens, registry.Claims{
 			Subject: "test", IssuedAt: time.Now(), Access: []registry.Access{{Repository: "modules/*", Actions: actions}},
 		})
 	}
-	if status := n.askFrom(second.Dial, ""); status != http.StatusUnauthorized {
-		t.Errorf("without a token: %d", status)
+	if status := n.pingRegistryVia(second.Dial, ""); status != http.StatusUnauthorized {
+		t.Errorf("status without a token = %d, want 401", status)
 	}
-	if status := n.askFrom(second.Dial, token(registry.ActionPull)); status != http.StatusOK {
-		t.Errorf("with the mesh's token: %d", status)
+	if status := n.pingRegistryVia(second.Dial, token(registry.ActionPull)); status != http.StatusOK {
+		t.Errorf("status with a valid token = %d, want 200", status)
 	}
 
 	pin := pki.Fingerprint(n.ca.Cert)
-	module := site(t, registrytest.Client(t, registry.Config{
+	module := publishSiteModule(t, registrytest.Client(t, registry.Config{
 		URL: "https://" + n.address + ":5000", Fingerprint: pin, Token: token(registry.ActionPull, registry.ActionPush),
 	}))
 	layout := host.NewLayout(t.TempDir())
@@ -90,7 +90,9 @@ func TestS1_147_TheRegistryAnswersFromASecondNodeAcrossThePrivateNetwork(t *test
 	out, err := compose.Compose(compose.Input{
 		Node: "n2",
 		Mesh: compose.Mesh{
-			Nodes:       []compose.Node{{Name: "n2", Address: second.There, Platform: "linux/" + runtime.GOARCH, Schema: schema.Version, Fingerprint: keys.Fingerprint}},
+			Nodes: []compose.Node{{
+				Name: "n2", Address: second.There, Platform: "linux/" + runtime.GOARCH, Schema: schema.Version, Fingerprint: keys.Fingerprint,
+			}},
 			Assignments: []compose.Assignment{{Module: "site", Node: "n2"}},
 			Manifests:   map[string]compose.Manifest{"site": module},
 		},
@@ -107,30 +109,31 @@ func TestS1_147_TheRegistryAnswersFromASecondNodeAcrossThePrivateNetwork(t *test
 		t.Fatal(err)
 	}
 	file := filepath.Join(t.TempDir(), "declaration.json")
-	if err := os.WriteFile(file, signed(t, signing, out.Declaration), 0o600); err != nil {
+	if err := os.WriteFile(file, signDeclaration(t, signing, out.Declaration), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if said, err := second.Command(t.Context(), testenv.Program(t, "../cmd/mesh-host"), "apply", "--root", layout.Root, "--file", file).CombinedOutput(); err != nil {
-		t.Fatalf("apply on the second machine: %v\n%s", err, said)
+	apply := second.Command(t.Context(), testenv.Program(t, "../cmd/mesh-host"), "apply", "--root", layout.Root, "--file", file)
+	if output, err := apply.CombinedOutput(); err != nil {
+		t.Fatalf("apply on the second machine: %v\n%s", err, output)
 	}
 	if got, err := os.ReadFile(layout.Path("/srv/site/index.html")); err != nil || string(got) != page {
-		t.Errorf("the second machine has %q, %v", got, err)
+		t.Errorf("index.html on the second machine = %q, %v; want the published page", got, err)
 	}
 }
 
-// outside is the public registry that the mesh's own is borrowed from, with its log.
-type outside struct {
+// upstreamRegistry simulates the public registry that hosts the mesh-registry image, and logs its requests.
+type upstreamRegistry struct {
 	*registrytest.Registry
 	transport *http.Transport
 	mu        sync.Mutex
 	log       []string
 }
 
-// newOutside has the registry's image where module.json says that it is.
-func newOutside(t *testing.T) *outside {
+// newUpstreamRegistry returns a registry that serves the image at the reference in module.json.
+func newUpstreamRegistry(t *testing.T) *upstreamRegistry {
 	t.Helper()
-	o := &outside{Registry: registrytest.Start(t)}
-	carryRegistry(t, o.Client(t)) // below carried/ghcr.io, which stands for that host
+	o := &upstreamRegistry{Registry: registrytest.Start(t)}
+	pushRegistryImage(t, o.Client(t)) // stored under carried/ghcr.io, to which RoundTrip redirects
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM([]byte(o.CA))
 	o.transport = &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}
@@ -138,7 +141,7 @@ func newOutside(t *testing.T) *outside {
 	return o
 }
 
-func (o *outside) RoundTrip(r *http.Request) (*http.Response, error) {
+func (o *upstreamRegistry) RoundTrip(r *http.Request) (*http.Response, error) {
 	o.mu.Lock()
 	o.log = append(o.log, r.Method+" "+r.URL.Path)
 	o.mu.Unlock()
@@ -149,59 +152,61 @@ func (o *outside) RoundTrip(r *http.Request) (*http.Response, error) {
 	return o.transport.RoundTrip(r)
 }
 
-// logged are the requests so far.
-func (o *outside) logged() []string {
+// loggedRequests returns the requests received so far.
+func (o *upstreamRegistry) loggedRequests() []string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return slices.Clone(o.log)
 }
 
-// borrower is a client of a mesh's registry that has this outside.
-func (o *outside) borrower(t *testing.T, config registry.Config) *registry.Client {
+// newMirroringClient returns a client for a mesh's registry that uses o as its upstream.
+func (o *upstreamRegistry) newMirroringClient(t *testing.T, config registry.Config) *registry.Client {
 	t.Helper()
 	config.Outside = o
 	return registrytest.Client(t, config)
 }
 
-// program is the blob of the registry's image that is the program.
-func (o *outside) program(t *testing.T) string {
+// binaryLayerDigest returns the digest of the image's largest blob, which contains the binary.
+func (o *upstreamRegistry) binaryLayerDigest(t *testing.T) string {
 	t.Helper()
 	contents, _, err := o.Client(t).Contents(t.Context())
 	if err != nil || len(contents) != 1 {
-		t.Fatalf("the outside holds %+v, %v", contents, err)
+		t.Fatalf("upstream contents = %+v, %v; want one entry", contents, err)
 	}
 	return slices.MaxFunc(contents[0].Blobs, func(a, b registry.Blob) int { return cmp.Compare(a.Size, b.Size) }).Digest
 }
 
-// The mesh borrows its registry's image once. Two nodes run it, the registry moves into the module
-// itself, and the module is built again there: the outside hears of none of it.
-func TestS1_145_TheRegistrysFirstCopyComesFromOutsideAndEveryOtherFromTheMesh(t *testing.T) {
+// After the first build, nothing contacts the upstream registry: not running the module on two nodes,
+// replicating the store into it, or rebuilding it there.
+func TestRegistryImageIsFetchedFromUpstreamOnce(t *testing.T) {
 	t.Parallel()
-	public, store := newOutside(t), registrytest.Start(t)
-	module := builtRegistry(t, public.borrower(t, store.Config()))
-	pulled := public.logged()
+	public, store := newUpstreamRegistry(t), registrytest.Start(t)
+	module := buildRegistryModule(t, public.newMirroringClient(t, store.Config()))
+	pulled := public.loggedRequests()
 	fetched := slices.DeleteFunc(slices.Clone(pulled), func(r string) bool {
-		return !strings.HasPrefix(r, http.MethodGet) || !strings.HasSuffix(r, "/blobs/"+public.program(t))
+		return !strings.HasPrefix(r, http.MethodGet) || !strings.HasSuffix(r, "/blobs/"+public.binaryLayerDigest(t))
 	})
 	if len(fetched) != 1 {
-		t.Errorf("the program was fetched %d times from outside:\n%s", len(fetched), strings.Join(pulled, "\n"))
+		t.Errorf("the binary layer was fetched from upstream %d times, want 1:\n%s", len(fetched), strings.Join(pulled, "\n"))
 	}
 	first := startRegistryAt(t, "", store, module)
 	startRegistryAt(t, "", store, module)
-	own := registry.Config{
+	moduleRegistry := registry.Config{
 		URL: "https://" + first.address + ":5000", Fingerprint: pki.Fingerprint(first.ca.Cert),
-		Token: registry.SignToken(first.tokens, registry.Claims{Access: []registry.Access{{Repository: "*", Actions: []string{registry.ActionPull, registry.ActionPush}}}}),
+		Token: registry.SignToken(first.tokens, registry.Claims{
+			Access: []registry.Access{{Repository: "*", Actions: []string{registry.ActionPull, registry.ActionPush}}},
+		}),
 	}
-	if _, err := store.Client(t).Replicate(t.Context(), registrytest.Client(t, own), registry.ReplicationOptions{}); err != nil {
+	if _, err := store.Client(t).Replicate(t.Context(), registrytest.Client(t, moduleRegistry), registry.ReplicationOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	again := builtFrom(t, public.borrower(t, own), module.Document.Source.Repository, &schema.CurrentManifest{
+	rebuilt := buildRegistryFrom(t, public.newMirroringClient(t, moduleRegistry), module.Document.Source.Repository, &schema.CurrentManifest{
 		Digest: module.Digest, Tree: module.Document.Source.Tree, Recipe: module.Document.Recipe,
 	})
-	if again.Digest != module.Digest {
-		t.Errorf("built again it is %s, and was %s", again.Digest, module.Digest)
+	if rebuilt.Digest != module.Digest {
+		t.Errorf("digest after the rebuild = %s, want %s", rebuilt.Digest, module.Digest)
 	}
-	if more := public.logged()[len(pulled):]; len(more) > 0 {
-		t.Errorf("the outside was asked again:\n%s", strings.Join(more, "\n"))
+	if more := public.loggedRequests()[len(pulled):]; len(more) > 0 {
+		t.Errorf("unexpected upstream requests:\n%s", strings.Join(more, "\n"))
 	}
 }

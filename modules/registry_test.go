@@ -36,8 +36,8 @@ import (
 
 const registryModule = "registry"
 
-// carryRegistry carries the image of the mesh's own registry in.
-func carryRegistry(t *testing.T, client *registry.Client) registry.Image {
+// pushRegistryImage builds the mesh-registry image and imports it, as for an air-gapped mesh.
+func pushRegistryImage(t *testing.T, client *registry.Client) registry.Image {
 	t.Helper()
 	image, err := carried.Registry(testenv.Program(t, "../cmd/mesh-registry"))(t.Context(), t.TempDir())
 	if err != nil {
@@ -50,9 +50,8 @@ func carryRegistry(t *testing.T, client *registry.Client) registry.Image {
 	return pushed
 }
 
-// builtRegistry is the registry module as the ordinary builder makes it of modules/registry, for
-// a mesh that has nothing of it.
-func builtRegistry(t *testing.T, client *registry.Client) compose.Manifest {
+// buildRegistryModule builds modules/registry from scratch with the regular builder.
+func buildRegistryModule(t *testing.T, client *registry.Client) compose.Manifest {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(registryModule, "module.json"))
 	if err != nil {
@@ -61,11 +60,12 @@ func builtRegistry(t *testing.T, client *registry.Client) compose.Manifest {
 	repository := testenv.Git(t)
 	repository.Write("modules/registry/module.json", string(text))
 	repository.Commit("The registry")
-	return builtFrom(t, client, repository.URL(), nil)
+	return buildRegistryFrom(t, client, repository.URL(), nil)
 }
 
-// builtFrom is the module as it is made of a repository, for a mesh that has current, or nothing, of it.
-func builtFrom(t *testing.T, client *registry.Client, repository string, current *schema.CurrentManifest) compose.Manifest {
+// buildRegistryFrom builds the registry module from a Git repository. current is the module's current
+// manifest, or nil.
+func buildRegistryFrom(t *testing.T, client *registry.Client, repository string, current *schema.CurrentManifest) compose.Manifest {
 	t.Helper()
 	b := &builder.Builder{Name: "b", Work: t.TempDir(), Registry: client}
 	if err := b.Start(t.Context()); err != nil {
@@ -79,29 +79,29 @@ func builtFrom(t *testing.T, client *registry.Client, repository string, current
 	return compose.Manifest{Digest: result.Digest, Document: *result.Manifest}
 }
 
-func TestS1_144_TheRegistryIsAnUpstreamArtifactLikeAnyOther(t *testing.T) {
+func TestRegistryImageIsOrdinaryUpstreamArtifact(t *testing.T) {
 	t.Parallel()
-	module := parsed(t, ".")[registryModule]
+	module := parseModules(t, ".")[registryModule]
 	if module == nil || len(module.Artifacts) != 1 || module.Artifacts["server"].Kind != schema.KindUpstream {
-		t.Fatalf("its artifacts are %+v", module)
+		t.Fatalf("module = %+v, want one upstream artifact named server", module)
 	}
 	store := registrytest.Start(t)
-	carryRegistry(t, store.Client(t))
-	manifest := builtRegistry(t, store.Client(t)).Document
+	pushRegistryImage(t, store.Client(t))
+	manifest := buildRegistryModule(t, store.Client(t)).Document
 	server := manifest.Resources[slices.IndexFunc(manifest.Resources, func(r schema.Resource) bool { return r.ID == "server" })]
 	repository, digest, _ := strings.Cut(strings.TrimPrefix(server.Image, schema.RegistryName+"/"), "@")
 	if repository != registry.ImageRepository(registryModule, "server") || digest != manifest.Artifacts["server"].Digest {
-		t.Errorf("its manifest points to %s", server.Image)
+		t.Errorf("image = %s, want the server artifact in the module's repository", server.Image)
 	}
 	if err := store.Client(t).Resolve(t.Context(), repository, digest); err != nil {
-		t.Errorf("what its manifest points to is not in the registry it is the manifest of: %v", err)
+		t.Errorf("the manifest's image is not in the registry: %v", err)
 	}
 	if upstream := manifest.Artifacts["server"].Upstream; upstream == nil || upstream.Reference != carried.RegistryReference || upstream.Digest != digest {
-		t.Errorf("upstream is recorded as %+v", upstream)
+		t.Errorf("upstream = %+v, want the bundled image's reference and digest", upstream)
 	}
 }
 
-// registryNode is a node whose host was told to run the registry module, and nothing else.
+// registryNode is a node whose host runs only the registry module.
 type registryNode struct {
 	t       *testing.T
 	name    string
@@ -112,19 +112,19 @@ type registryNode struct {
 	tokens  ed25519.PrivateKey
 }
 
-// registryNodes counts them: each has a name of its own on the engine that all share, and an
-// address of its own, since the module has one port.
+// registryNodes numbers the nodes. Each needs a unique name because they share an engine, and a unique
+// address because the module's port is fixed.
 var registryNodes atomic.Int32
 
 func startRegistry(t *testing.T) *registryNode {
 	t.Helper()
 	store := registrytest.Start(t)
-	carryRegistry(t, store.Client(t))
-	return startRegistryAt(t, "", store, builtRegistry(t, store.Client(t)))
+	pushRegistryImage(t, store.Client(t))
+	return startRegistryAt(t, "", store, buildRegistryModule(t, store.Client(t)))
 }
 
-// startRegistryAt runs the registry module on a node with an address, "" for one of its own, from
-// a store that holds the module.
+// startRegistryAt runs the registry module on a new node, pulling it from store. An empty address selects a
+// unique loopback address.
 func startRegistryAt(t *testing.T, address string, store *registrytest.Registry, manifest compose.Manifest) *registryNode {
 	t.Helper()
 	number, pid := registryNodes.Add(1), os.Getpid()
@@ -184,12 +184,12 @@ func startRegistryAt(t *testing.T, address string, store *registrytest.Registry,
 	if err != nil || len(out.Blocked) > 0 {
 		t.Fatalf("compose: %v, %+v", err, out.Blocked)
 	}
-	n.apply(layout, out.Declaration)
+	n.applyDeclaration(layout, out.Declaration)
 	return n
 }
 
-// signed is a declaration as a controller sends it.
-func signed(t *testing.T, key ed25519.PrivateKey, declaration schema.Declaration) []byte {
+// signDeclaration signs and encodes a declaration as the controller does.
+func signDeclaration(t *testing.T, key ed25519.PrivateKey, declaration schema.Declaration) []byte {
 	t.Helper()
 	declaration.Epoch, declaration.Generation = 1, 1
 	if err := pki.SignDeclaration(key, &declaration); err != nil {
@@ -202,13 +202,13 @@ func signed(t *testing.T, key ed25519.PrivateKey, declaration schema.Declaration
 	return text
 }
 
-func (n *registryNode) apply(layout host.Layout, declaration schema.Declaration) {
+func (n *registryNode) applyDeclaration(layout host.Layout, declaration schema.Declaration) {
 	n.t.Helper()
 	public, signing, err := ed25519.GenerateKey(nil)
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	text := signed(n.t, signing, declaration)
+	text := signDeclaration(n.t, signing, declaration)
 	config := host.Config{
 		Mesh: "test", Node: n.name, DeclarationKey: public, Engine: n.engine, ProxyPort: testenv.FreePort(n.t), Version: "test",
 	}
@@ -234,24 +234,24 @@ func (n *registryNode) apply(layout host.Layout, declaration schema.Declaration)
 	ctx, cancel := context.WithTimeout(n.t.Context(), 2*time.Minute)
 	defer cancel()
 	if outcome, cause, err := n.host.Converge(ctx); err != nil || outcome != host.OutcomeApplied {
-		n.t.Fatalf("%s: %s, %v", outcome, cause, err)
+		n.t.Fatalf("Converge = %s (%s), %v; want applied", outcome, cause, err)
 	}
 }
 
-// status is what the node's report says of the registry's container.
-func (n *registryNode) status() schema.ResourceStatus {
+// serverStatus returns the reported status of the registry's container.
+func (n *registryNode) serverStatus() schema.ResourceStatus {
 	n.t.Helper()
 	for _, resource := range n.host.Look(n.t.Context()).Resources {
 		if resource.ID == registryModule+"/server" {
 			return resource
 		}
 	}
-	n.t.Fatal("the report does not know the registry")
+	n.t.Fatal("the registry is missing from the report")
 	return schema.ResourceStatus{}
 }
 
-// inspect is what the engine says of the registry's container.
-func (n *registryNode) inspect(format string) string {
+// inspectContainer runs docker inspect on the registry's container.
+func (n *registryNode) inspectContainer(format string) string {
 	n.t.Helper()
 	out, err := exec.Command("docker", "-H", n.engine, "inspect", "--format", format, engine.Name(n.name, registryModule+"/server")).CombinedOutput()
 	if err != nil {
@@ -260,14 +260,14 @@ func (n *registryNode) inspect(format string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// ask is a request to /v2/ on the node, answered with a status.
-func (n *registryNode) ask(token string) int {
+// pingRegistry requests /v2/ and returns the status code.
+func (n *registryNode) pingRegistry(token string) int {
 	n.t.Helper()
-	return n.askFrom((&net.Dialer{}).DialContext, token)
+	return n.pingRegistryVia((&net.Dialer{}).DialContext, token)
 }
 
-// askFrom is ask from wherever dial connects.
-func (n *registryNode) askFrom(dial func(ctx context.Context, network, address string) (net.Conn, error), token string) int {
+// pingRegistryVia is like pingRegistry, but connects with dial.
+func (n *registryNode) pingRegistryVia(dial func(ctx context.Context, network, address string) (net.Conn, error), token string) int {
 	n.t.Helper()
 	roots := x509.NewCertPool()
 	roots.AddCert(n.ca.Cert)
@@ -286,27 +286,27 @@ func (n *registryNode) askFrom(dial func(ctx context.Context, network, address s
 	return response.StatusCode
 }
 
-func TestS1_146_TheRegistryModuleAnswersOnItsNode(t *testing.T) {
+func TestRegistryModuleServesOnItsNode(t *testing.T) {
 	t.Parallel()
 	n := startRegistry(t)
-	if status := n.ask(""); status != http.StatusUnauthorized {
-		t.Errorf("without a token: %d", status)
+	if status := n.pingRegistry(""); status != http.StatusUnauthorized {
+		t.Errorf("status without a token = %d, want 401", status)
 	}
 	token := registry.SignToken(n.tokens, registry.Claims{Subject: "test", IssuedAt: time.Now()})
-	if status := n.ask(token); status != http.StatusOK {
-		t.Errorf("with the mesh's token: %d", status)
+	if status := n.pingRegistry(token); status != http.StatusOK {
+		t.Errorf("status with a valid token = %d, want 200", status)
 	}
-	if s := n.status(); s.Phase != host.PhaseRunning {
-		t.Errorf("the report says %s: %s", s.Phase, s.Message)
+	if s := n.serverStatus(); s.Phase != host.PhaseRunning {
+		t.Errorf("phase = %s (%s), want running", s.Phase, s.Message)
 	}
 }
 
-func TestS1_148_ARegistryThatRunsAndDoesNotReplyIsFailing(t *testing.T) {
+func TestUnresponsiveRegistryIsReportedFailing(t *testing.T) {
 	t.Parallel()
 	n := startRegistry(t)
-	pid, err := strconv.Atoi(n.inspect("{{.State.Pid}}"))
+	pid, err := strconv.Atoi(n.inspectContainer("{{.State.Pid}}"))
 	if err != nil || pid < 2 {
-		t.Fatalf("process %d: %v", pid, err)
+		t.Fatalf("invalid container pid %d: %v", pid, err)
 	}
 	if err := syscall.Kill(pid, syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
@@ -314,18 +314,18 @@ func TestS1_148_ARegistryThatRunsAndDoesNotReplyIsFailing(t *testing.T) {
 	t.Cleanup(func() { _ = syscall.Kill(pid, syscall.SIGCONT) })
 	phase := func(want string) func() error {
 		return func() error {
-			if s := n.status(); s.Phase != want {
-				return fmt.Errorf("the report says %s: %s", s.Phase, s.Message)
+			if s := n.serverStatus(); s.Phase != want {
+				return fmt.Errorf("phase = %s (%s), want %s", s.Phase, s.Message, want)
 			}
 			return nil
 		}
 	}
 	eventually(t, "the stopped registry is failing", phase(host.PhaseFailing))
-	if running := n.inspect("{{.State.Running}} {{.RestartCount}}"); running != "true 0" {
-		t.Errorf("the engine says of its container: running, restarts: %s", running)
+	if running := n.inspectContainer("{{.State.Running}} {{.RestartCount}}"); running != "true 0" {
+		t.Errorf("running and restart count = %s, want true 0", running)
 	}
 	if err := syscall.Kill(pid, syscall.SIGCONT); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "it is healthy again", phase(host.PhaseRunning))
+	eventually(t, "the registry is healthy again", phase(host.PhaseRunning))
 }

@@ -17,8 +17,8 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
-// nameServer answers every question with one address, as a machine's own resolver.
-func nameServer(t *testing.T, address string) {
+// startUpstreamDNS starts a name server that resolves every name to 192.0.2.1.
+func startUpstreamDNS(t *testing.T, address string) {
 	t.Helper()
 	packets, err := net.ListenPacket("udp", address+":53")
 	if err != nil {
@@ -28,21 +28,21 @@ func nameServer(t *testing.T, address string) {
 	t.Cleanup(func() { _ = packets.Close(); <-ended })
 	go func() {
 		defer close(ended)
-		question := make([]byte, 4096)
+		packet := make([]byte, 4096)
 		for {
-			n, from, err := packets.ReadFrom(question)
+			n, from, err := packets.ReadFrom(packet)
 			if err != nil {
 				return
 			}
 			var message dnsmessage.Message
-			if message.Unpack(question[:n]) != nil {
+			if message.Unpack(packet[:n]) != nil {
 				continue
 			}
-			asked := message.Questions[0]
+			query := message.Questions[0]
 			message.Response, message.Additionals = true, nil
-			if asked.Type == dnsmessage.TypeA {
+			if query.Type == dnsmessage.TypeA {
 				message.Answers = []dnsmessage.Resource{{
-					Header: dnsmessage.ResourceHeader{Name: asked.Name, Class: asked.Class}, Body: &dnsmessage.AResource{A: [4]byte{192, 0, 2, 1}},
+					Header: dnsmessage.ResourceHeader{Name: query.Name, Class: query.Class}, Body: &dnsmessage.AResource{A: [4]byte{192, 0, 2, 1}},
 				}}
 			}
 			if answer, err := message.Pack(); err == nil {
@@ -52,7 +52,7 @@ func nameServer(t *testing.T, address string) {
 	}()
 }
 
-// resolver is the resolver module's program on a node, at an address of its own.
+// resolver is a running resolver program and a client for it.
 type resolver struct {
 	*net.Resolver
 	run   *exec.Cmd
@@ -62,13 +62,13 @@ type resolver struct {
 
 const hostsBefore = "127.0.0.1 localhost\n10.0.0.9 printer # by hand"
 
-func startResolver(t *testing.T, node string, last int) resolver {
+func startResolver(t *testing.T, node string, lastOctet int) resolver {
 	t.Helper()
 	dir, net8 := t.TempDir(), fmt.Sprintf("127.%d.%d.", 128+os.Getpid()%64, os.Getpid()/64%256)
-	outside, address := net8+fmt.Sprint(last), net8+fmt.Sprint(last+1)
-	nameServer(t, outside)
+	upstream, address := net8+fmt.Sprint(lastOctet), net8+fmt.Sprint(lastOctet+1)
+	startUpstreamDNS(t, upstream)
 	files := map[string]string{
-		"hosts": hostsBefore, "resolv.conf": "nameserver " + address + "\nnameserver " + outside + "\n",
+		"hosts": hostsBefore, "resolv.conf": "nameserver " + address + "\nnameserver " + upstream + "\n",
 		"nodes.json": `[{"node":"n0","address":"not.an.address"},{"node":"n1","address":"10.0.0.1","private":"100.80.0.1"},{"node":"n2","address":"10.0.0.2","private":"100.80.0.2"},{"node":"n3","address":"10.0.0.3"}]`,
 	}
 	for name, text := range files {
@@ -91,47 +91,46 @@ func startResolver(t *testing.T, node string, last int) resolver {
 		}
 		_ = run.Process.Signal(syscall.SIGTERM)
 		if err := run.Wait(); err != nil {
-			t.Errorf("the resolver of %s ended: %v", node, err)
+			t.Errorf("resolver of %s exited with an error: %v", node, err)
 		}
 	}
 	t.Cleanup(r.stop)
-	eventually(t, "it answers", func() error {
+	eventually(t, "the resolver responds", func() error {
 		_, err := r.LookupHost(t.Context(), "n1.mesh.")
 		return err
 	})
 	return r
 }
 
-// A node is found by its name, and by whatever stands before it, at its private address where both
-// have one. Other names are asked of the machine's own resolvers, and never of ourselves.
-func TestNodesHaveNames(t *testing.T) {
+// Node names and their subdomains resolve to the private address if both nodes have one. Other names are
+// forwarded upstream, skipping the resolver's own address.
+func TestResolverResolvesNodesAndForwardsOtherNames(t *testing.T) {
 	t.Parallel()
 	if os.Getuid() != 0 {
-		t.Skip("port 53 takes root")
+		t.Skip("binding port 53 requires root")
 	}
 	for i, node := range []string{"n1", "n3"} {
 		names := startResolver(t, node, 1+2*i)
-		for name, want := range map[string][]string{ // as n1 is told, and n3, which has no private address
+		for name, want := range map[string][]string{ // expected on n1, and on n3, which has no private address
 			"n2.mesh.": {"100.80.0.2", "10.0.0.2"}, "web.N2.Mesh.": {"100.80.0.2", "10.0.0.2"}, "n3.mesh.": {"10.0.0.3", "10.0.0.3"},
 			"example.org.": {"192.0.2.1", "192.0.2.1"}, "notmesh.": {"192.0.2.1", "192.0.2.1"},
 		} {
 			if got, err := names.LookupHost(t.Context(), name); err != nil || strings.Join(got, " ") != want[i] {
-				t.Errorf("%s is told that %s is %v, %v, want %s", node, name, got, err, want[i])
+				t.Errorf("on %s, LookupHost(%s) = %v, %v; want %s", node, name, got, err, want[i])
 			}
 		}
 		var unknown *net.DNSError
 		if got, err := names.LookupHost(t.Context(), "n9.mesh."); !errors.As(err, &unknown) || !unknown.IsNotFound {
-			t.Errorf("a node that is none is %v, %v", got, err)
+			t.Errorf("LookupHost of an unknown node = %v, %v; want not found", got, err)
 		}
 	}
 }
 
-// The machine's file of hosts gets the nodes' names, loses them when the module goes, and keeps
-// every other line.
-func TestTheMachineReadsTheNamesInItsFileOfHosts(t *testing.T) {
+// The resolver adds node names to the hosts file, removes them when it stops, and preserves all other lines.
+func TestResolverMaintainsHostsFile(t *testing.T) {
 	t.Parallel()
 	if os.Getuid() != 0 {
-		t.Skip("port 53 takes root")
+		t.Skip("binding port 53 requires root")
 	}
 	names := startResolver(t, "n1", 11)
 	read := func() string {
@@ -142,34 +141,34 @@ func TestTheMachineReadsTheNamesInItsFileOfHosts(t *testing.T) {
 		}
 		return string(text)
 	}
-	eventually(t, "the names stand there", func() error {
+	eventually(t, "the hosts file lists the nodes", func() error {
 		text := read()
 		if !strings.HasPrefix(text, hostsBefore+"\n") || !strings.Contains(text, "\n100.80.0.1 n1.mesh\n100.80.0.2 n2.mesh\n10.0.0.3 n3.mesh\n") {
-			return fmt.Errorf("the file is\n%s", text)
+			return fmt.Errorf("hosts file:\n%s", text)
 		}
 		return nil
 	})
-	// Another mesh's finds the address taken.
+	// A second resolver, such as another mesh's, cannot bind the address.
 	second := exec.Command(names.run.Path, names.run.Args[1:]...)
 	if out, err := second.CombinedOutput(); err == nil || !strings.Contains(string(out), "address already in use") {
-		t.Errorf("a second one says %s, %v", out, err)
+		t.Errorf("second resolver = %s, %v; want address already in use", out, err)
 	}
 	if text := read(); !strings.Contains(text, "\n100.80.0.2 n2.mesh\n") {
-		t.Errorf("one that cannot begin took the names away:\n%s", text)
+		t.Errorf("a resolver that failed to start removed the node names:\n%s", text)
 	}
-	// Somebody takes our last line for the file's, and writes on.
+	// A user overwrites the end marker with a new entry.
 	const byHand = "10.0.0.8 scanner\n"
 	if err := os.WriteFile(names.hosts, []byte(strings.Replace(read(), "# mesh: end\n", byHand, 1)), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the last line is there again", func() error {
+	eventually(t, "the end marker is restored", func() error {
 		if text := read(); !strings.HasSuffix(text, "# mesh: end\n") {
-			return fmt.Errorf("the file is\n%s", text)
+			return fmt.Errorf("hosts file:\n%s", text)
 		}
 		return nil
 	})
 	names.stop()
 	if text := read(); text != hostsBefore+"\n"+byHand {
-		t.Errorf("it left\n%s", text)
+		t.Errorf("hosts file after stopping = %q, want only the user's entries", text)
 	}
 }

@@ -1,4 +1,4 @@
-# What runs on every machine, for nfpm. scripts/packages sets the variables and makes dist/.
+# nfpm configuration for the node agent. scripts/packages sets the variables and builds dist/.
 name: mesh-host
 arch: ${ARCH}
 version: ${VERSION}
@@ -7,10 +7,10 @@ section: admin
 priority: optional
 maintainer: The Mesh authors <mesh@localhost>
 description: |
-  Makes this machine what its mesh declares for it
-  The host of a node of a mesh: it takes signed declarations, runs what they
-  say and reports what is. It starts once the machine has joined a mesh, by the
-  line that "mesh node invite" prints.
+  Node agent for Mesh, a GitOps reconciler for machines
+  Applies the signed declarations that a Mesh controller sends to this machine
+  and reports its status. It starts once the machine has joined a mesh with the
+  command that "mesh node invite" prints.
 homepage: https://github.com/mesh-control/mesh
 license: Apache-2.0
 recommends: [docker.io | podman]

@@ -1,4 +1,4 @@
-# The operator's command line, for nfpm. scripts/packages sets the variables and makes dist/.
+# nfpm configuration for the CLI. scripts/packages sets the variables and builds dist/.
 name: mesh
 arch: ${ARCH}
 version: ${VERSION}
@@ -7,9 +7,9 @@ section: admin
 priority: optional
 maintainer: The Mesh authors <mesh@localhost>
 description: |
-  Command line of a mesh of machines
-  See, build and push what a mesh of machines runs. It speaks HTTPS to the
-  mesh's controller and needs nothing else.
+  Command-line client for Mesh, a GitOps reconciler for machines
+  Inspects, builds and deploys the modules that run in a mesh. It only needs
+  HTTPS access to the controller.
 homepage: https://github.com/mesh-control/mesh
 license: Apache-2.0
 suggests: [mesh-host]

@@ -1,5 +1,5 @@
-// Package packages_test builds the Debian packages and has dpkg install, upgrade and remove them beneath a
-// root of their own.
+// Package packages_test builds the Debian packages, then installs, upgrades and removes them with dpkg in a
+// temporary root.
 package packages_test
 
 import (
@@ -20,8 +20,8 @@ import (
 
 func TestMain(m *testing.M) { testenv.Run(m) }
 
-// build makes the packages of a version, with the nfpm that the Makefile names.
-func build(t *testing.T, version string) (files []string) {
+// buildPackages builds the packages with the nfpm version that the Makefile pins.
+func buildPackages(t *testing.T, version string) (files []string) {
 	t.Helper()
 	makefile, err := os.ReadFile("../Makefile")
 	if err != nil {
@@ -29,7 +29,7 @@ func build(t *testing.T, version string) (files []string) {
 	}
 	nfpm := regexp.MustCompile(`(?m)^NFPM\s*:= (\S+)$`).FindSubmatch(makefile)
 	if nfpm == nil {
-		t.Fatal("the Makefile names no version of nfpm")
+		t.Fatal("NFPM is not set in the Makefile")
 	}
 	dir := t.TempDir()
 	out, err := exec.Command("../scripts/packages", string(nfpm[1]), version, dir).CombinedOutput()
@@ -40,12 +40,12 @@ func build(t *testing.T, version string) (files []string) {
 		t.Fatalf("build the packages: %v\n%s", err, out)
 	}
 	if files, err = filepath.Glob(filepath.Join(dir, "*.deb")); err != nil || len(files) != 2 {
-		t.Fatalf("built %v, %v", files, err)
+		t.Fatalf("packages = %v, %v; want two", files, err)
 	}
 	return files
 }
 
-// system is a root with a dpkg of its own.
+// system is a temporary root directory with its own dpkg database.
 type system struct {
 	t    *testing.T
 	root string
@@ -55,7 +55,7 @@ func newSystem(t *testing.T) *system {
 	t.Helper()
 	s := &system{t, t.TempDir()}
 	for _, dir := range []string{"var/lib/dpkg/info", "var/lib/dpkg/updates"} {
-		if err := os.MkdirAll(filepath.Join(s.root, dir), 0o755); err != nil { //nolint:gosec // as dpkg has it
+		if err := os.MkdirAll(filepath.Join(s.root, dir), 0o755); err != nil { //nolint:gosec // dpkg's usual mode
 			t.Fatal(err)
 		}
 	}
@@ -65,7 +65,7 @@ func newSystem(t *testing.T) *system {
 	return s
 }
 
-// dpkg runs there, and the packages' scripts with it: they find the root in DPKG_ROOT.
+// dpkg runs dpkg on the temporary root. Maintainer scripts find that root in DPKG_ROOT.
 func (s *system) dpkg(args ...string) string {
 	s.t.Helper()
 	out, err := exec.Command("dpkg", append([]string{"--root=" + s.root, "--force-not-root", "--force-script-chrootless"}, args...)...).CombinedOutput()
@@ -75,20 +75,20 @@ func (s *system) dpkg(args ...string) string {
 	return string(out)
 }
 
-func (s *system) file(name string) string { return filepath.Join(s.root, name) }
+func (s *system) pathInRoot(name string) string { return filepath.Join(s.root, name) }
 
-func (s *system) run(program string, args ...string) string {
+func (s *system) runProgram(program string, args ...string) string {
 	s.t.Helper()
-	out, err := exec.Command(s.file(program), args...).CombinedOutput()
+	out, err := exec.Command(s.pathInRoot(program), args...).CombinedOutput()
 	if err != nil {
 		s.t.Fatalf("%s %s: %v\n%s", program, strings.Join(args, " "), err, out)
 	}
 	return string(out)
 }
 
-func (s *system) unpacked(name string) string {
+func (s *system) readGzipFile(name string) string {
 	s.t.Helper()
-	file, err := os.Open(s.file(name))
+	file, err := os.Open(s.pathInRoot(name))
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -104,35 +104,38 @@ func (s *system) unpacked(name string) string {
 	return string(text)
 }
 
-func TestPackagesInstallUpgradeAndGoWhileAHostRunsOn(t *testing.T) {
+func TestPackageUpgradeAndRemovalKeepHostRunning(t *testing.T) {
 	if testing.Short() {
-		t.Skip("compiles the programs and what packs them")
+		t.Skip("compiles the binaries and nfpm")
 	}
 	if _, err := exec.LookPath("dpkg"); err != nil {
-		t.Skip("there is no dpkg here")
+		t.Skip("dpkg is not installed")
 	}
 	s := newSystem(t)
-	s.dpkg(append([]string{"-i"}, build(t, "v1.0.0")...)...)
-	if said := s.run("usr/bin/mesh", "version"); !strings.Contains(said, "v1.0.0") {
-		t.Errorf("the command line says %s", said)
+	s.dpkg(append([]string{"-i"}, buildPackages(t, "v1.0.0")...)...)
+	if output := s.runProgram("usr/bin/mesh", "version"); !strings.Contains(output, "v1.0.0") {
+		t.Errorf("mesh version = %s, want v1.0.0", output)
 	}
-	for name, says := range map[string]string{
-		"usr/share/man/man1/mesh-node-drain.1.gz": "Cordon a node", "usr/share/man/man1/mesh-host-join.1.gz": ".TH", "usr/share/doc/mesh/changelog.gz": "# Changelog",
+	for name, want := range map[string]string{
+		"usr/share/man/man1/mesh-node-drain.1.gz": "Cordon a node",
+		"usr/share/man/man1/mesh-host-join.1.gz":  ".TH",
+		"usr/share/doc/mesh/changelog.gz":         "# Changelog",
 	} {
-		if !strings.Contains(s.unpacked(name), says) {
-			t.Errorf("%s does not say %q", name, says)
+		if !strings.Contains(s.readGzipFile(name), want) {
+			t.Errorf("%s does not contain %q", name, want)
 		}
 	}
 	for _, name := range []string{
 		"usr/share/bash-completion/completions/mesh", "usr/share/zsh/vendor-completions/_mesh-host", "usr/share/fish/vendor_completions.d/mesh.fish",
 		"usr/share/doc/mesh-host/copyright", "usr/lib/systemd/system/mesh-host.service",
 	} {
-		if info, err := os.Stat(s.file(name)); err != nil || info.Size() == 0 || info.Mode().Perm() != 0o644 {
-			t.Errorf("%s: %v, %+v", name, err, info)
+		if info, err := os.Stat(s.pathInRoot(name)); err != nil || info.Size() == 0 || info.Mode().Perm() != 0o644 {
+			t.Errorf("%s: error %v, info %+v; want a non-empty file with mode 0644", name, err, info)
 		}
 	}
-	if out, err := exec.Command("bash", "-c", ". "+s.file("usr/share/bash-completion/completions/mesh")+" && complete -p mesh").CombinedOutput(); err != nil {
-		t.Errorf("bash does not take the completions: %v\n%s", err, out)
+	script := ". " + s.pathInRoot("usr/share/bash-completion/completions/mesh") + " && complete -p mesh"
+	if out, err := exec.Command("bash", "-c", script).CombinedOutput(); err != nil {
+		t.Errorf("load bash completions: %v\n%s", err, out)
 	}
 
 	node := filepath.Join(t.TempDir(), "node")
@@ -144,30 +147,30 @@ func TestPackagesInstallUpgradeAndGoWhileAHostRunsOn(t *testing.T) {
 	if err := host.SaveConfig(layout.ConfigFile(), host.Config{Mesh: "test", Node: "n1", DeclarationKey: public}); err != nil {
 		t.Fatal(err)
 	}
-	s.run("usr/bin/mesh-host", "run", "--root", node, "--detach")
+	s.runProgram("usr/bin/mesh-host", "run", "--root", node, "--detach")
 	t.Cleanup(func() {
 		if _, err := host.StopRunning(context.Background(), layout); err != nil {
 			t.Error(err)
 		}
 	})
 	pid := host.Running(layout)
-	s.dpkg(append([]string{"-i"}, build(t, "v1.0.1")...)...)
-	if said := s.run("usr/bin/mesh-host", "--version"); !strings.Contains(said, "v1.0.1") || host.Running(layout) != pid {
-		t.Errorf("after an upgrade host %d runs, and was %d: %s", host.Running(layout), pid, said)
+	s.dpkg(append([]string{"-i"}, buildPackages(t, "v1.0.1")...)...)
+	if output := s.runProgram("usr/bin/mesh-host", "--version"); !strings.Contains(output, "v1.0.1") || host.Running(layout) != pid {
+		t.Errorf("after the upgrade, host pid = %d, want %d; version = %s, want v1.0.1", host.Running(layout), pid, output)
 	}
-	if err := host.SaveConfig(s.file("var/lib/mesh/host/config.json"), host.Config{Mesh: "test", Node: "n1", DeclarationKey: public}); err != nil {
+	if err := host.SaveConfig(s.pathInRoot("var/lib/mesh/host/config.json"), host.Config{Mesh: "test", Node: "n1", DeclarationKey: public}); err != nil {
 		t.Fatal(err)
 	}
-	if said := s.dpkg("--purge", "mesh", "mesh-host"); !strings.Contains(said, "this machine is a node of a mesh") {
-		t.Errorf("removing it says nothing of the mesh:\n%s", said)
+	if output := s.dpkg("--purge", "mesh", "mesh-host"); !strings.Contains(output, "this machine is a node of a mesh") {
+		t.Errorf("purge did not warn that the machine is a node:\n%s", output)
 	}
 	if host.Running(layout) != pid || pid == 0 {
-		t.Errorf("after its package is gone host %d runs, and was %d", host.Running(layout), pid)
+		t.Errorf("after the purge, host pid = %d, want %d", host.Running(layout), pid)
 	}
-	if _, err := os.Stat(s.file("var/lib/mesh/host/config.json")); err != nil {
-		t.Errorf("the node's own files went with the package: %v", err)
+	if _, err := os.Stat(s.pathInRoot("var/lib/mesh/host/config.json")); err != nil {
+		t.Errorf("purge removed the node's configuration: %v", err)
 	}
-	if left, _ := filepath.Glob(s.file("usr/bin/*")); len(left) > 0 {
-		t.Errorf("programs are left: %v", left)
+	if left, _ := filepath.Glob(s.pathInRoot("usr/bin/*")); len(left) > 0 {
+		t.Errorf("binaries remain after the purge: %v", left)
 	}
 }

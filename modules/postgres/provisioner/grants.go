@@ -12,7 +12,7 @@ import (
 	"strings"
 )
 
-// grant is what a consumer may have: the document the mesh calls Grant, schema 1.
+// grant describes the role and database of one consumer. It mirrors version 1 of Mesh's Grant document.
 type grant struct {
 	Schema    int               `json:"schema"`
 	Consumer  string            `json:"consumer"`
@@ -24,16 +24,16 @@ type grant struct {
 	Wishes    map[string]string `json:"wishes"`
 }
 
-// label is how the role of a grant is known as ours, in its comment.
-func (g grant) label() string { return labelPrefix + g.Consumer + " on " + g.Node }
+// roleLabel returns the start of the role comment that marks a role as managed by this provisioner.
+func (g grant) roleLabel() string { return labelPrefix + g.Consumer + " on " + g.Node }
 
 const labelPrefix = "mesh grant of "
 
-// identifier keeps names short enough that PostgreSQL cuts none, which would make two one.
+// identifier matches valid names. PostgreSQL truncates longer ones, so two of them could collide.
 var identifier = regexp.MustCompile(`^[a-zA-Z_][a-zA-Z0-9_.-]{0,62}$`)
 
-// readGrants reads the directory. A file that cannot be used is told and its role left as it
-// is: unreadable is not withdrawn.
+// readGrants reads all grants in a directory. Invalid files are reported in err and listed in unreadable, so
+// that the caller does not treat their grants as revoked.
 func readGrants(directory string) (grants []grant, unreadable []string, err error) {
 	files, err := os.ReadDir(directory)
 	if err != nil {
@@ -48,7 +48,7 @@ func readGrants(directory string) (grants []grant, unreadable []string, err erro
 		}
 		g, err := readGrant(filepath.Join(directory, name))
 		if err == nil && byUser[g.User] != "" {
-			err = fmt.Errorf("role %s is that of %s", g.User, byUser[g.User])
+			err = fmt.Errorf("role %s is already used by %s", g.User, byUser[g.User])
 		}
 		if err != nil {
 			problems = append(problems, fmt.Errorf("grant %s: %w", name, err))
@@ -70,27 +70,27 @@ func readGrant(path string) (grant, error) {
 	decoder := json.NewDecoder(bytes.NewReader(text))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(&g); err != nil {
-		return g, errors.New("is no grant of schema 1") // the decoder's words may repeat a password
+		return g, errors.New("not a valid grant of schema 1") // the decoder's error could quote a password
 	}
 	if _, err := decoder.Token(); err != io.EOF {
-		return g, errors.New("has something after the grant")
+		return g, errors.New("unexpected data after the grant")
 	}
 	if g.Database == "" {
 		g.Database = g.User
 	}
 	switch {
 	case g.Schema != 1:
-		return g, fmt.Errorf("has schema %d, and 1 is known here", g.Schema)
+		return g, fmt.Errorf("unsupported schema %d, expected 1", g.Schema)
 	case g.Consumer == "" || g.Node == "" || g.Password == "":
-		return g, errors.New("names no consumer, no node or no password")
+		return g, errors.New("consumer, node and password are required")
 	case strings.ContainsFunc(g.Password, func(r rune) bool { return r < ' ' || r > '~' }):
-		return g, errors.New("has a password that is not all printable ASCII")
+		return g, errors.New("password must be printable ASCII")
 	case !identifier.MatchString(g.User) || !identifier.MatchString(g.Database):
 		return g, fmt.Errorf("user %q and database %q must be names of at most 63 characters", g.User, g.Database)
 	case strings.HasPrefix(g.User, "pg_") || strings.HasPrefix(g.Database, "template") || g.Database == "postgres":
-		return g, fmt.Errorf("user %q or database %q is the server's own", g.User, g.Database)
+		return g, fmt.Errorf("user %q or database %q is reserved by PostgreSQL", g.User, g.Database)
 	case filepath.Base(path) != g.Consumer+"."+g.Node+".json":
-		return g, fmt.Errorf("is for %s on %s", g.Consumer, g.Node)
+		return g, fmt.Errorf("file name does not match consumer %s and node %s", g.Consumer, g.Node)
 	}
 	return g, nil
 }

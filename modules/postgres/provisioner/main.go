@@ -1,22 +1,20 @@
-// Command provisioner gives whoever the mesh lets use this PostgreSQL a role and a database.
+// Command provisioner creates a PostgreSQL role and database for each module that Mesh grants access.
 //
-// The mesh lands one file for each consumer in the grants directory and takes it away when
-// the consumer goes. Every pass makes the server agree with the directory:
+// Mesh writes one file per consumer to the grants directory, and removes it when the consumer is
+// unassigned. Each pass reconciles the server with that directory:
 //
-//   - a grant's role exists, can log in and has the grant's password; its database exists and
-//     belongs to it; nobody else may connect there
-//   - a role this program made whose grant is gone can no longer log in, and its connections
-//     are ended; role and database stay, because a withdrawn grant is often a mistake and a
-//     dropped database always is
+//   - For each grant, the role exists, can log in and has the grant's password. It owns the grant's
+//     database, to which no other role may connect.
+//   - When a grant disappears, its role loses LOGIN and its connections are terminated. The role and
+//     database are kept, because the grant may have been revoked by mistake.
 //
-// What it made is known by the role's comment, so roles of anybody else are never touched: a
-// grant that asks for one is refused and told. A server that does not answer is waited for. While
-// the directory stays as it is, the server is asked once in thirty intervals, in case somebody else
-// has changed it.
+// The provisioner recognises its roles by their comment and never modifies others: a grant for such
+// a role is rejected and logged. It retries while the server is unreachable. If the directory does
+// not change, it checks the server every 30 intervals to repair external changes.
 //
-// The server takes its superuser's password from the file when it makes its data, and never again.
-// When the file has another one since, because the secret was rotated or the machine joined anew,
-// the server is told through its socket, which only root reaches and which asks for no password.
+// PostgreSQL reads the superuser's password file only when it initialises its data directory. If the
+// file changes later, after a secret rotation or a rejoin, the provisioner sets the new password over
+// the server's Unix socket, which only root can access and which requires no password.
 package main
 
 import (
@@ -40,29 +38,29 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 	var o options
-	flag.StringVar(&o.host, "host", "127.0.0.1", "the server's host")
-	flag.IntVar(&o.port, "port", 5432, "the server's port")
-	flag.StringVar(&o.user, "user", "postgres", "the superuser")
+	flag.StringVar(&o.host, "host", "127.0.0.1", "PostgreSQL host")
+	flag.IntVar(&o.port, "port", 5432, "PostgreSQL port")
+	flag.StringVar(&o.user, "user", "postgres", "name of the superuser")
 	flag.StringVar(&o.passwordFile, "password-file", "", "file with the superuser's password")
-	flag.StringVar(&o.socket, "socket", "", "the server's socket, for a superuser whose password is another than the file's")
-	flag.StringVar(&o.grants, "grants", "", "directory of grants")
-	flag.DurationVar(&o.interval, "interval", 2*time.Second, "time between two passes")
+	flag.StringVar(&o.socket, "socket", "", "path of the server's Unix socket, used to reset the superuser's password to match --password-file")
+	flag.StringVar(&o.grants, "grants", "", "directory with one grant file per consumer")
+	flag.DurationVar(&o.interval, "interval", 2*time.Second, "interval between reconciliations")
 	flag.Parse()
 	if o.passwordFile == "" || o.grants == "" || flag.NArg() > 0 {
-		fmt.Fprintln(os.Stderr, "provisioner: --password-file and --grants are needed, and nothing else is taken")
+		fmt.Fprintln(os.Stderr, "provisioner: --password-file and --grants are required, and positional arguments are not allowed")
 		os.Exit(2)
 	}
-	serve(ctx, o, slog.New(slog.NewJSONHandler(os.Stderr, nil)))
+	reconcileLoop(ctx, o, slog.New(slog.NewJSONHandler(os.Stderr, nil)))
 }
 
-// serve makes a pass at every interval, and when a grant has come or gone, until ctx ends. A failure is said once, and again
-// when it changes or ends.
-func serve(ctx context.Context, o options, log *slog.Logger) {
-	said := "nothing yet"
-	var last agreement
+// reconcileLoop reconciles at every interval and whenever the grants directory changes, until ctx is done. It
+// logs the result only when it differs from the previous one.
+func reconcileLoop(ctx context.Context, o options, log *slog.Logger) {
+	lastLogged := "nothing yet"
+	var last appliedState
 	for {
-		seen := changed(o.grants)
-		err := pass(ctx, o, &last, log)
+		seen := directoryModTime(o.grants)
+		err := reconcileGrants(ctx, o, &last, log)
 		if ctx.Err() != nil {
 			return
 		}
@@ -70,29 +68,31 @@ func serve(ctx context.Context, o options, log *slog.Logger) {
 		if err != nil {
 			text = err.Error()
 		}
-		if text != said {
-			if said = text; err != nil {
-				log.Warn("not everything is granted", "error", text)
+		if text != lastLogged {
+			if lastLogged = text; err != nil {
+				log.Warn("failed to apply some grants", "error", text)
 			} else {
-				log.Info("everything is granted")
+				log.Info("all grants applied")
 			}
 		}
-		over := time.Now().Add(o.interval)
-		for time.Now().Before(over) && changed(o.grants).Equal(seen) {
+		deadline := time.Now().Add(o.interval)
+		for time.Now().Before(deadline) && directoryModTime(o.grants).Equal(seen) {
 			select {
 			case <-ctx.Done():
 				return
-			case <-time.After(min(glance, o.interval)):
+			case <-time.After(min(pollInterval, o.interval)):
 			}
 		}
 	}
 }
 
-// glance is how often the directory is looked at: whoever was given a grant starts at once, and would fail.
-const glance = 100 * time.Millisecond
+// pollInterval is how often the grants directory is checked. It is short because a new consumer starts
+// immediately and fails until its role exists.
+const pollInterval = 100 * time.Millisecond
 
-// changed is when a file last came into a directory or left it. Grants are replaced, and never written again.
-func changed(directory string) time.Time {
+// directoryModTime returns when a file was last added to or removed from a directory. This detects updates
+// too, because grant files are replaced by rename.
+func directoryModTime(directory string) time.Time {
 	info, err := os.Stat(directory)
 	if err != nil {
 		return time.Time{}

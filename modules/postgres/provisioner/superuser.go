@@ -16,7 +16,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// wrongPassword is the server's code for a password that is not the role's.
+// wrongPassword is PostgreSQL's invalid_password error code.
 const wrongPassword = "28P01"
 
 func superuserPassword(o options) (string, error) {
@@ -24,32 +24,33 @@ func superuserPassword(o options) (string, error) {
 	return strings.TrimSpace(string(password)), err
 }
 
-// connect opens one connection as the superuser, who has the password given from then on.
-func connect(ctx context.Context, o options, password string, log *slog.Logger) (*pgx.Conn, error) {
+// connectAsSuperuser connects over TCP. If the server rejects the password, it sets that password over the
+// Unix socket and retries.
+func connectAsSuperuser(ctx context.Context, o options, password string, log *slog.Logger) (*pgx.Conn, error) {
 	conn, err := dial(ctx, o, o.host, strconv.Itoa(o.port), password)
 	var refused *pgconn.PgError
 	if o.socket == "" || !errors.As(err, &refused) || refused.Code != wrongPassword {
 		return conn, err
 	}
-	if err := setSuperuser(ctx, o, password); err != nil {
-		return nil, fmt.Errorf("the server does not know the password in %s, and was not told: %w", o.passwordFile, err)
+	if err := setSuperuserPassword(ctx, o, password); err != nil {
+		return nil, fmt.Errorf("the server rejects the password in %s, and resetting it failed: %w", o.passwordFile, err)
 	}
-	log.Info("the superuser has another password", "role", o.user)
+	log.Info("superuser password updated", "role", o.user)
 	return dial(ctx, o, o.host, strconv.Itoa(o.port), password)
 }
 
-func setSuperuser(ctx context.Context, o options, password string) error {
-	// A socket is called .s.PGSQL.5432, by the port that the server has for itself.
+func setSuperuserPassword(ctx context.Context, o options, password string) error {
+	// The socket's name ends in the server's internal port, as in .s.PGSQL.5432.
 	conn, err := dial(ctx, o, filepath.Dir(o.socket), strings.TrimPrefix(filepath.Ext(o.socket), "."), "")
 	if err != nil {
 		return err
 	}
 	defer conn.Close(context.WithoutCancel(ctx))
-	_, err = conn.Exec(ctx, "ALTER ROLE "+pgx.Identifier{o.user}.Sanitize()+" PASSWORD "+literal(verifier(password)))
+	_, err = conn.Exec(ctx, "ALTER ROLE "+pgx.Identifier{o.user}.Sanitize()+" PASSWORD "+quoteLiteral(scramVerifier(password)))
 	return err
 }
 
-// dial connects to a host, or to the socket in a directory.
+// dial connects to the server. host is a host name or the directory of a Unix socket.
 func dial(ctx context.Context, o options, host, port, password string) (*pgx.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
@@ -59,19 +60,18 @@ func dial(ctx context.Context, o options, host, port, password string) (*pgx.Con
 	}
 	conn, err := pgx.Connect(ctx, "postgres:///?"+query.Encode())
 	if err != nil {
-		return nil, unreachable{err}
+		return nil, connectError{err}
 	}
 	return conn, nil
 }
 
-// unreachable is an error of connecting without the connection string, which the driver's words
-// begin with.
-type unreachable struct{ error }
+// connectError strips the connection string from the start of the driver's error message.
+type connectError struct{ error }
 
-func (u unreachable) Unwrap() error { return u.error }
+func (e connectError) Unwrap() error { return e.error }
 
-func (u unreachable) Error() string {
-	text := u.error.Error()
+func (e connectError) Error() string {
+	text := e.error.Error()
 	if _, after, found := strings.Cut(text, "`: "); found {
 		text = after
 	}

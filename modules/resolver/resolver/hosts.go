@@ -11,24 +11,25 @@ import (
 	"strings"
 )
 
-// What stands between these lines is ours, and nothing else in the file is.
+// These markers delimit the only part of the hosts file that the resolver manages.
 const (
 	firstLine = "# mesh: names of nodes, kept by mesh module resolver\n"
 	lastLine  = "# mesh: end\n"
 )
 
-// withNodes is a file of hosts with the nodes' names in it, or without any.
-func withNodes(text string, nodes map[string]net.IP) string {
+// replaceNodeEntries returns the hosts file text with its managed block replaced by entries for nodes. If
+// nodes is empty, it removes the block.
+func replaceNodeEntries(text string, nodes map[string]net.IP) string {
 	var out strings.Builder
-	ours := false
+	inBlock := false
 	for line := range strings.Lines(text) {
 		switch words := strings.Fields(line); {
 		case strings.TrimSpace(line)+"\n" == firstLine:
-			ours = true
-		case ours && strings.TrimSpace(line)+"\n" == lastLine:
-			ours = false
-		case ours && len(words) == 2 && strings.HasSuffix(words[1], ".mesh"):
-		default: // also what somebody wrote in the middle, or after a last line that is gone
+			inBlock = true
+		case inBlock && strings.TrimSpace(line)+"\n" == lastLine:
+			inBlock = false
+		case inBlock && len(words) == 2 && strings.HasSuffix(words[1], ".mesh"):
+		default: // keep other lines, even inside the block or when the end marker is missing
 			out.WriteString(line)
 		}
 	}
@@ -46,15 +47,15 @@ func withNodes(text string, nodes map[string]net.IP) string {
 	return out.String()
 }
 
-// writeHosts brings the file up to date. It is written in place, in one call: where it is mounted
-// it cannot be replaced, and its owner and mode are not ours to choose.
+// writeHosts updates the hosts file in place with a single write. A rename would fail if the file is
+// bind-mounted, and would change its owner and mode.
 func writeHosts(name string, nodes map[string]net.IP) error {
-	now, err := os.ReadFile(name)
+	current, err := os.ReadFile(name)
 	if err != nil {
 		return err
 	}
-	next := []byte(withNodes(string(now), nodes))
-	if bytes.Equal(now, next) {
+	next := []byte(replaceNodeEntries(string(current), nodes))
+	if bytes.Equal(current, next) {
 		return nil
 	}
 	file, err := os.OpenFile(name, os.O_WRONLY, 0)
@@ -62,9 +63,9 @@ func writeHosts(name string, nodes map[string]net.IP) error {
 		return err
 	}
 	defer file.Close()
-	if _, err := file.WriteAt(next, 0); err != nil { // a full disk: what was there has its room
-		_, back := file.WriteAt(now, 0)
-		return errors.Join(fmt.Errorf("write %s: %w", name, err), back, file.Truncate(int64(len(now))))
+	if _, err := file.WriteAt(next, 0); err != nil { // even on a full disk, the old content still fits
+		_, restoreErr := file.WriteAt(current, 0)
+		return errors.Join(fmt.Errorf("write %s: %w", name, err), restoreErr, file.Truncate(int64(len(current))))
 	}
 	return file.Truncate(int64(len(next)))
 }

@@ -1,11 +1,11 @@
-// Command resolver gives the nodes of the mesh names: n2.mesh is the address of node n2, and
-// whatever.n2.mesh too, on its private network where both nodes have one.
+// Command resolver provides DNS names for the nodes of a mesh. n2.mesh and *.n2.mesh resolve to node n2,
+// using its private address if both nodes are on the private network.
 //
-// It answers over DNS at an address of its own, which it adds to the machine's loopback and which
-// containers reach as well. What is not of the mesh it asks the machine's own resolvers.
+// It listens on a dedicated address, which it adds to the loopback interface and which containers can reach
+// too. Other queries are forwarded to the machine's name servers.
 //
-// The machine itself reads the nodes' names in /etc/hosts, between two marks, and goes on asking
-// whom it always asked: if this program dies, no name is lost, not even those of the mesh.
+// The machine itself keeps its name servers and finds the node names in a marked block of /etc/hosts, so it
+// can still resolve every name if the resolver crashes.
 package main
 
 import (
@@ -35,12 +35,12 @@ func main() {
 	var o options
 	flag.StringVar(&o.node, "node", "", "this node's name")
 	flag.StringVar(&o.nodes, "nodes", "", "file with the list of nodes")
-	flag.StringVar(&o.address, "address", "", "where to answer, port 53; it is added to the loopback interface")
-	flag.StringVar(&o.hosts, "hosts", "", "the machine's file of hosts; none is written when empty")
-	flag.StringVar(&o.upstream, "resolv-conf", "/etc/resolv.conf", "says whom to ask for all other names")
+	flag.StringVar(&o.address, "address", "", "IP address on which to serve DNS (port 53); it is added to the loopback interface")
+	flag.StringVar(&o.hosts, "hosts", "", "hosts file to add the node names to; empty to disable")
+	flag.StringVar(&o.upstream, "resolv-conf", "/etc/resolv.conf", "file that lists the upstream name servers")
 	flag.Parse()
 	if o.node == "" || o.nodes == "" || o.address == "" || flag.NArg() > 0 {
-		fmt.Fprintln(os.Stderr, "resolver: --node, --nodes and --address are needed, and nothing else is taken")
+		fmt.Fprintln(os.Stderr, "resolver: --node, --nodes and --address are required, and positional arguments are not allowed")
 		os.Exit(2)
 	}
 	if err := serve(ctx, o, slog.New(slog.NewJSONHandler(os.Stderr, nil))); err != nil {
@@ -49,21 +49,21 @@ func main() {
 	}
 }
 
-// serve answers until ctx ends, and takes back then what it wrote. When it fails everything stays: for
-// its next life, or for another's who has the address.
+// serve serves DNS until ctx is done, then removes its hosts entries and loopback address. After an error it
+// leaves both in place, for its restart or for another resolver that is using the address.
 func serve(ctx context.Context, o options, log *slog.Logger) error {
-	remove, err := addAddress(o.address)
+	remove, err := addLoopbackAddress(o.address)
 	if err != nil {
 		return err
 	}
-	z := &zone{ask: forward(o.upstream, o.address)}
-	at := net.JoinHostPort(o.address, "53")
-	packets, err := net.ListenPacket("udp", at)
+	z := &zone{forward: newForwarder(o.upstream, o.address)}
+	address := net.JoinHostPort(o.address, "53")
+	packets, err := net.ListenPacket("udp", address)
 	if err != nil {
 		return err
 	}
 	defer packets.Close()
-	listener, err := net.Listen("tcp", at)
+	listener, err := net.Listen("tcp", address)
 	if err != nil {
 		return err
 	}
@@ -73,37 +73,37 @@ func serve(ctx context.Context, o options, log *slog.Logger) error {
 		go func() { failed <- server.ActivateAndServe() }()
 		defer func() { _ = server.Shutdown() }()
 	}
-	if err := follow(ctx, o, z, failed, log); err != nil {
+	if err := watchNodeList(ctx, o, z, failed, log); err != nil {
 		return err
 	}
 	if o.hosts != "" {
 		if err := writeHosts(o.hosts, nil); err != nil {
-			log.Error("the nodes' names stay in the file of hosts", "error", err)
+			log.Error("failed to remove node names from the hosts file", "error", err)
 		}
 	}
 	remove()
 	return nil
 }
 
-// follow keeps the names as the list of nodes says. It looks at the list every second, and writes
-// the file of hosts anew when somebody else has.
-func follow(ctx context.Context, o options, z *zone, failed <-chan error, log *slog.Logger) error {
+// watchNodeList polls the node list every second and updates the zone and the hosts file. It also restores
+// the hosts entries if another program overwrites them.
+func watchNodeList(ctx context.Context, o options, z *zone, failed <-chan error, log *slog.Logger) error {
 	var before []byte
-	said := ""
+	lastLogged := ""
 	for {
 		text, err := os.ReadFile(o.nodes)
 		if err == nil && !bytes.Equal(text, before) {
-			if err = z.read(text, o.node); err == nil {
+			if err = z.loadNodes(text, o.node); err == nil {
 				before = text
-				log.Info("names are known", "node", o.node, "nodes", len(z.all()))
+				log.Info("node list loaded", "node", o.node, "nodes", len(z.nodeAddresses()))
 			}
 		}
-		if names := z.all(); len(names) > 0 && o.hosts != "" {
+		if names := z.nodeAddresses(); len(names) > 0 && o.hosts != "" {
 			err = errors.Join(err, writeHosts(o.hosts, names))
 		}
-		if now := fmt.Sprint(err); now != said {
-			if said = now; err != nil {
-				log.Error("the names are not as they should be", "error", err)
+		if now := fmt.Sprint(err); now != lastLogged {
+			if lastLogged = now; err != nil {
+				log.Error("failed to update node names", "error", err)
 			}
 		}
 		select {
@@ -116,25 +116,25 @@ func follow(ctx context.Context, o options, z *zone, failed <-chan error, log *s
 	}
 }
 
-// addAddress puts an address on the loopback interface. remove takes it away.
-func addAddress(address string) (remove func(), err error) {
+// addLoopbackAddress adds an address to the loopback interface and returns a function that removes it.
+func addLoopbackAddress(address string) (remove func(), err error) {
 	ip := net.ParseIP(address)
 	if ip == nil {
-		return nil, fmt.Errorf("%q is no IP address", address)
+		return nil, fmt.Errorf("%q is not an IP address", address)
 	}
 	if ip.IsLoopback() {
-		return func() {}, nil // every machine has it
+		return func() {}, nil // loopback addresses always exist
 	}
 	loopback, err := netlink.LinkByName("lo")
 	if err != nil {
 		return nil, fmt.Errorf("add %s to lo: %w", address, err)
 	}
-	one := &netlink.Addr{IPNet: netlink.NewIPNet(ip), Scope: int(netlink.SCOPE_HOST)}
-	if err = netlink.AddrAdd(loopback, one); errors.Is(err, os.ErrExist) {
-		err = nil // of an earlier life
+	addr := &netlink.Addr{IPNet: netlink.NewIPNet(ip), Scope: int(netlink.SCOPE_HOST)}
+	if err = netlink.AddrAdd(loopback, addr); errors.Is(err, os.ErrExist) {
+		err = nil // left by a previous run
 	}
 	if err != nil {
 		return nil, fmt.Errorf("add %s to lo: %w", address, err)
 	}
-	return func() { _ = netlink.AddrDel(loopback, one) }, nil
+	return func() { _ = netlink.AddrDel(loopback, addr) }, nil
 }

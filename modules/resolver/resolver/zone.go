@@ -13,28 +13,28 @@ import (
 	"github.com/miekg/dns"
 )
 
-// domain is the one all names of the mesh are in.
+// domain is the DNS domain of all node names.
 const domain = "mesh."
 
-// ttl in seconds: a push may change any name.
+// ttl is the TTL of responses in seconds. It is short because a push may change any address.
 const ttl = 5
 
-// zone knows the mesh's names, and whom to ask for others.
+// zone is a DNS handler that resolves node names and forwards all other queries.
 type zone struct {
-	// ask asks the machine's resolvers, over udp or tcp.
-	ask func(question *dns.Msg, network string) (*dns.Msg, error)
+	// forward sends a query to the upstream name servers. network is "udp" or "tcp".
+	forward func(query *dns.Msg, network string) (*dns.Msg, error)
 
 	mu    sync.Mutex
 	nodes map[string]net.IP
 }
 
-// read takes the list of nodes, what ${module.nodes} stands for. A node that is not on the private
-// network itself gets everybody's plain address, and everybody gets its. A node without an IP address has no name,
-// which is an error and takes nobody else's away.
-func (z *zone) read(text []byte, self string) error {
+// loadNodes parses the node list, which is the value of ${module.nodes}. A node resolves to its private
+// address only if both it and self have one. A node without a valid IP address is skipped and reported in the
+// error; the others are still loaded.
+func (z *zone) loadNodes(text []byte, self string) error {
 	var list []struct{ Node, Address, Private string }
 	if err := json.Unmarshal(text, &list); err != nil {
-		return fmt.Errorf("read the list of nodes: %w", err)
+		return fmt.Errorf("parse node list: %w", err)
 	}
 	private := false
 	for _, n := range list {
@@ -48,7 +48,7 @@ func (z *zone) read(text []byte, self string) error {
 		}
 		ip := net.ParseIP(address)
 		if ip == nil {
-			problems = append(problems, fmt.Errorf("%s has no name: it is at %q, which is no IP address", n.Node, address))
+			problems = append(problems, fmt.Errorf("skipping node %s: %q is not an IP address", n.Node, address))
 			continue
 		}
 		nodes[n.Node] = ip
@@ -59,67 +59,68 @@ func (z *zone) read(text []byte, self string) error {
 	return errors.Join(problems...)
 }
 
-func (z *zone) all() map[string]net.IP {
+func (z *zone) nodeAddresses() map[string]net.IP {
 	z.mu.Lock()
 	defer z.mu.Unlock()
 	return maps.Clone(z.nodes)
 }
 
-// ServeDNS answers one question.
-func (z *zone) ServeDNS(w dns.ResponseWriter, question *dns.Msg) {
-	var answer *dns.Msg
-	if len(question.Question) == 1 && dns.IsSubDomain(domain, question.Question[0].Name) {
-		answer = z.ours(question)
+// ServeDNS implements [dns.Handler].
+func (z *zone) ServeDNS(w dns.ResponseWriter, query *dns.Msg) {
+	var response *dns.Msg
+	if len(query.Question) == 1 && dns.IsSubDomain(domain, query.Question[0].Name) {
+		response = z.resolveMeshName(query)
 	} else {
 		var err error
-		if answer, err = z.ask(question, w.LocalAddr().Network()); err != nil {
-			answer = new(dns.Msg).SetRcode(question, dns.RcodeServerFailure)
+		if response, err = z.forward(query, w.LocalAddr().Network()); err != nil {
+			response = new(dns.Msg).SetRcode(query, dns.RcodeServerFailure)
 		}
 	}
-	_ = w.WriteMsg(answer)
+	_ = w.WriteMsg(response)
 }
 
-// ours answers for a name of the mesh, which is never asked elsewhere.
-func (z *zone) ours(question *dns.Msg) *dns.Msg {
-	answer := new(dns.Msg).SetReply(question)
-	answer.Authoritative, answer.RecursionAvailable = true, true
-	asked := question.Question[0]
-	labels := dns.SplitDomainName(strings.ToLower(asked.Name))
+// resolveMeshName responds authoritatively to a query in the mesh domain. Such queries are never forwarded.
+func (z *zone) resolveMeshName(query *dns.Msg) *dns.Msg {
+	response := new(dns.Msg).SetReply(query)
+	response.Authoritative, response.RecursionAvailable = true, true
+	question := query.Question[0]
+	labels := dns.SplitDomainName(strings.ToLower(question.Name))
 	if len(labels) < 2 {
-		return answer // the domain itself has no address
+		return response // the domain itself has no address
 	}
-	ip, known := z.all()[labels[len(labels)-2]]
+	ip, known := z.nodeAddresses()[labels[len(labels)-2]]
 	if !known {
-		answer.Rcode = dns.RcodeNameError
-		return answer
+		response.Rcode = dns.RcodeNameError
+		return response
 	}
-	header := dns.RR_Header{Name: asked.Name, Rrtype: asked.Qtype, Class: dns.ClassINET, Ttl: ttl}
-	four := ip.To4()
+	header := dns.RR_Header{Name: question.Name, Rrtype: question.Qtype, Class: dns.ClassINET, Ttl: ttl}
+	ipv4 := ip.To4()
 	switch {
-	case asked.Qtype == dns.TypeA && four != nil:
-		answer.Answer = []dns.RR{&dns.A{Hdr: header, A: four}}
-	case asked.Qtype == dns.TypeAAAA && four == nil:
-		answer.Answer = []dns.RR{&dns.AAAA{Hdr: header, AAAA: ip}}
+	case question.Qtype == dns.TypeA && ipv4 != nil:
+		response.Answer = []dns.RR{&dns.A{Hdr: header, A: ipv4}}
+	case question.Qtype == dns.TypeAAAA && ipv4 == nil:
+		response.Answer = []dns.RR{&dns.AAAA{Hdr: header, AAAA: ip}}
 	}
-	return answer
+	return response
 }
 
-// forward asks the resolvers that a file names now, one after the other, and never ourselves.
-func forward(file, self string) func(*dns.Msg, string) (*dns.Msg, error) {
-	return func(question *dns.Msg, network string) (*dns.Msg, error) {
+// newForwarder returns a function that tries the name servers in a resolv.conf file in order, skipping self.
+// It rereads the file for each query.
+func newForwarder(file, self string) func(*dns.Msg, string) (*dns.Msg, error) {
+	return func(query *dns.Msg, network string) (*dns.Msg, error) {
 		config, err := dns.ClientConfigFromFile(file)
 		if err != nil {
 			return nil, err
 		}
 		client := &dns.Client{Net: network, UDPSize: dns.MaxMsgSize}
-		err = fmt.Errorf("%s names no resolver", file)
+		err = fmt.Errorf("%s lists no upstream name server", file)
 		for _, server := range config.Servers {
 			if server == self {
 				continue
 			}
-			var answer *dns.Msg
-			if answer, _, err = client.Exchange(question, net.JoinHostPort(server, config.Port)); err == nil {
-				return answer, nil
+			var response *dns.Msg
+			if response, _, err = client.Exchange(query, net.JoinHostPort(server, config.Port)); err == nil {
+				return response, nil
 			}
 		}
 		return nil, err

@@ -16,57 +16,57 @@ import (
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 )
 
-// link is a WireGuard interface. A nil one is none.
+// link is a WireGuard interface. A nil *link means that there is no interface.
 type link struct {
 	netlink.Link
-	own *userspace // nil: the kernel's
+	fallback *userspace // nil for a kernel interface
 }
 
-// mtu leaves room for WireGuard in IPv6 in an Ethernet packet.
+// mtu leaves room for the WireGuard and IPv6 headers in an Ethernet frame.
 const mtu = 1420
 
-// open makes an interface, in the kernel if that has WireGuard.
-func open(name string, log *slog.Logger) (*link, error) {
-	if left, err := netlink.LinkByName(name); err == nil {
-		if left.Type() != "wireguard" {
-			return nil, fmt.Errorf("the machine has an interface %s that is not ours: give this one another name with the setting interface", name)
+// createLink creates a WireGuard interface, in the kernel if supported and in userspace otherwise.
+func createLink(name string, log *slog.Logger) (*link, error) {
+	if existing, err := netlink.LinkByName(name); err == nil {
+		if existing.Type() != "wireguard" {
+			return nil, fmt.Errorf("interface %s already exists and is not a WireGuard interface: choose another name with the \"interface\" setting", name)
 		}
-		if err := netlink.LinkDel(left); err != nil { // of an earlier life
+		if err := netlink.LinkDel(existing); err != nil { // left by a previous run
 			return nil, fmt.Errorf("remove interface %s: %w", name, err)
 		}
 	}
-	made := &link{}
+	created := &link{}
 	attributes := netlink.NewLinkAttrs()
 	attributes.Name, attributes.MTU = name, mtu
 	err := netlink.LinkAdd(&netlink.Wireguard{LinkAttrs: attributes})
 	if errors.Is(err, unix.EOPNOTSUPP) {
-		made.own, err = openUserspace(name, log)
+		created.fallback, err = openUserspace(name, log)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("make interface %s: %w", name, err)
+		return nil, fmt.Errorf("create interface %s: %w", name, err)
 	}
-	if made.Link, err = netlink.LinkByName(name); err != nil {
-		made.close()
+	if created.Link, err = netlink.LinkByName(name); err != nil {
+		created.close()
 		return nil, fmt.Errorf("find interface %s: %w", name, err)
 	}
-	if made.own != nil { // said once it does: what fails is tried again every second
-		log.Info("the kernel has no WireGuard; this process does its work", "interface", name)
+	if created.fallback != nil { // logged only on success, because failures are retried every second
+		log.Info("kernel has no WireGuard support; using the userspace implementation", "interface", name)
 	}
-	return made, nil
+	return created, nil
 }
 
 func (l *link) close() {
 	switch {
 	case l == nil:
-	case l.own != nil:
-		l.own.close()
+	case l.fallback != nil:
+		l.fallback.close()
 	default:
 		_ = netlink.LinkDel(l.Link)
 	}
 }
 
-// there is false once somebody else has removed the interface.
-func (l *link) there() bool {
+// isIntact returns false if another program has removed the interface. It returns true for a nil link.
+func (l *link) isIntact() bool {
 	if l == nil {
 		return true
 	}
@@ -74,8 +74,8 @@ func (l *link) there() bool {
 	return err == nil
 }
 
-// configure gives the interface its address, its peers, and a route to each of them and to nothing
-// else. Tunnels to peers that stay are not cut.
+// configure sets the interface's address and peers, and exactly one route per peer. It does not interrupt
+// tunnels to unchanged peers.
 func (l *link) configure(wanted network, port int) error {
 	name := l.Attrs().Name
 	control, err := wgctrl.New()
@@ -83,43 +83,44 @@ func (l *link) configure(wanted network, port int) error {
 		return fmt.Errorf("configure %s: %w", name, err)
 	}
 	defer control.Close()
-	now, err := control.Device(name)
+	current, err := control.Device(name)
 	if err != nil {
 		return fmt.Errorf("configure %s: %w", name, err)
 	}
 	config := wgtypes.Config{PrivateKey: &wanted.key, ListenPort: &port}
-	for _, old := range now.Peers {
+	for _, old := range current.Peers {
 		if _, stays := wanted.peers[old.PublicKey]; !stays {
 			config.Peers = append(config.Peers, wgtypes.PeerConfig{PublicKey: old.PublicKey, Remove: true})
 		}
 	}
-	var unknown []error
+	var resolveErrs []error
 	for key, p := range wanted.peers {
 		endpoint, err := net.ResolveUDPAddr("udp", net.JoinHostPort(p.endpoint, strconv.Itoa(port)))
-		if err != nil { // it may call us, and the others are not to blame
-			unknown = append(unknown, fmt.Errorf("configure %s: %w", name, err))
+		if err != nil { // continue: this peer can still connect to us, and the others are unaffected
+			resolveErrs = append(resolveErrs, fmt.Errorf("configure %s: %w", name, err))
 		}
-		every := time.Duration(0)
-		if p.keep {
-			every = 25 * time.Second
+		keepalive := time.Duration(0)
+		if p.keepalive {
+			keepalive = 25 * time.Second
 		}
 		config.Peers = append(config.Peers, wgtypes.PeerConfig{
-			PublicKey: key, Endpoint: endpoint, PersistentKeepaliveInterval: &every, ReplaceAllowedIPs: true, AllowedIPs: []net.IPNet{*alone(p.private)},
+			PublicKey: key, Endpoint: endpoint, PersistentKeepaliveInterval: &keepalive,
+			ReplaceAllowedIPs: true, AllowedIPs: []net.IPNet{*singleAddressNet(p.private)},
 		})
 	}
 	if err := control.ConfigureDevice(name, config); err != nil {
 		return fmt.Errorf("configure %s: %w", name, err)
 	}
-	return errors.Join(append(unknown, l.reach(wanted))...)
+	return errors.Join(append(resolveErrs, l.setAddressAndRoutes(wanted))...)
 }
 
-// alone is the network of one address.
-func alone(address netip.Addr) *net.IPNet {
+// singleAddressNet returns the /32 or /128 network of an address.
+func singleAddressNet(address netip.Addr) *net.IPNet {
 	return &net.IPNet{IP: address.AsSlice(), Mask: net.CIDRMask(address.BitLen(), address.BitLen())}
 }
 
-// reach sets the address and the routes.
-func (l *link) reach(wanted network) error {
+// setAddressAndRoutes brings the interface up with the wanted address and routes, and removes all others.
+func (l *link) setAddressAndRoutes(wanted network) error {
 	failed := func(err error) error { return fmt.Errorf("set the addresses of %s: %w", l.Attrs().Name, err) }
 	addresses, err := netlink.AddrList(l.Link, netlink.FAMILY_V4)
 	if err != nil {
@@ -132,7 +133,7 @@ func (l *link) reach(wanted network) error {
 			}
 		}
 	}
-	if err := netlink.AddrReplace(l.Link, &netlink.Addr{IPNet: alone(wanted.address)}); err != nil {
+	if err := netlink.AddrReplace(l.Link, &netlink.Addr{IPNet: singleAddressNet(wanted.address)}); err != nil {
 		return failed(err)
 	}
 	if err := netlink.LinkSetUp(l.Link); err != nil {
@@ -142,16 +143,16 @@ func (l *link) reach(wanted network) error {
 	if err != nil {
 		return failed(err)
 	}
-	reached := map[string]bool{}
+	routed := map[string]bool{}
 	for _, p := range wanted.peers {
-		to := alone(p.private)
-		reached[to.String()] = true
+		to := singleAddressNet(p.private)
+		routed[to.String()] = true
 		if err := netlink.RouteReplace(&netlink.Route{LinkIndex: l.Attrs().Index, Scope: netlink.SCOPE_LINK, Dst: to}); err != nil {
 			return failed(err)
 		}
 	}
 	for _, old := range routes {
-		if old.Dst != nil && !reached[old.Dst.String()] {
+		if old.Dst != nil && !routed[old.Dst.String()] {
 			if err := netlink.RouteDel(&old); err != nil {
 				return failed(err)
 			}
@@ -160,35 +161,35 @@ func (l *link) reach(wanted network) error {
 	return nil
 }
 
-// health says how the interface is, from outside of the process that has it.
-func health(o options) (string, error) {
-	wanted, err := read(o)
+// checkHealth returns the status of the interface that another tunnel process manages.
+func checkHealth(o options) (string, error) {
+	wanted, err := readNetworkConfig(o)
 	if err != nil {
 		return "", err
 	}
 	if !wanted.address.IsValid() {
-		return "plain network: this machine cannot lay a tunnel, nothing is encrypted here", nil
+		return "plain network: this machine cannot create a tunnel, so its traffic is not encrypted", nil
 	}
 	control, err := wgctrl.New()
 	if err != nil {
 		return "", err
 	}
 	defer control.Close()
-	now, err := control.Device(o.name)
+	current, err := control.Device(o.name)
 	if errors.Is(err, os.ErrNotExist) {
-		return "", fmt.Errorf("there is no interface %s", o.name)
+		return "", fmt.Errorf("interface %s does not exist", o.name)
 	}
 	if err != nil {
 		return "", err
 	}
-	if !ours(wanted.address.String()) {
+	if !isLocalAddress(wanted.address.String()) {
 		return "", fmt.Errorf("%s does not have its address %s yet", o.name, wanted.address)
 	}
-	heard := 0
-	for _, p := range now.Peers {
-		if time.Since(p.LastHandshakeTime) < heardWithin {
-			heard++
+	active := 0
+	for _, p := range current.Peers {
+		if time.Since(p.LastHandshakeTime) < maxHandshakeAge {
+			active++
 		}
 	}
-	return fmt.Sprintf("%s has %d peers, %d heard of lately", o.name, len(now.Peers), heard), nil
+	return fmt.Sprintf("%s has %d peers, %d with a recent handshake", o.name, len(current.Peers), active), nil
 }

@@ -1,12 +1,11 @@
-// Command tunnel puts this machine on the mesh's private network: a WireGuard interface with its
-// private address, and a tunnel to each other node that has one.
+// Command tunnel connects this machine to the mesh's private network. It creates a WireGuard interface with
+// the node's private address, and adds every other node that has one as a peer.
 //
-// The mesh lands the list of nodes in a file and replaces it at each push; this program looks at it
-// every second. The interface is the kernel's where it has WireGuard, and this process's own
-// elsewhere. A machine that the mesh gave no private address gets no interface: there the network is
-// the plain one, and the log and the health check say so.
+// Mesh writes the node list to a file on each push, and tunnel polls that file every second. It uses kernel
+// WireGuard if available, and a userspace implementation otherwise. A node without a private address gets no
+// interface and uses the unencrypted network, which the log and the health check report.
 //
-// With --check it says how the interface of a running one is, and ends.
+// With --check, it prints the status of a running tunnel's interface and exits.
 package main
 
 import (
@@ -32,46 +31,46 @@ func main() {
 	flag.StringVar(&o.node, "node", "", "this node's name")
 	flag.StringVar(&o.nodes, "nodes", "", "file with the list of nodes")
 	flag.StringVar(&o.key, "key", "", "file with this node's private key")
-	flag.StringVar(&o.name, "interface", "mesh-private", "the interface's name")
-	flag.IntVar(&o.port, "port", 51820, "UDP port of every node's tunnels")
-	check := flag.Bool("check", false, "say how the interface is, and end")
+	flag.StringVar(&o.name, "interface", "mesh-private", "name of the WireGuard interface")
+	flag.IntVar(&o.port, "port", 51820, "WireGuard UDP port, the same on every node")
+	check := flag.Bool("check", false, "print the interface's status and exit")
 	flag.Parse()
 	if o.node == "" || o.nodes == "" || o.key == "" || flag.NArg() > 0 {
-		fmt.Fprintln(os.Stderr, "tunnel: --node, --nodes and --key are needed, and nothing else is taken")
+		fmt.Fprintln(os.Stderr, "tunnel: --node, --nodes and --key are required, and positional arguments are not allowed")
 		os.Exit(2)
 	}
 	if *check {
-		said, err := health(o)
+		status, err := checkHealth(o)
 		if err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
 		}
-		fmt.Println(said)
+		fmt.Println(status)
 		return
 	}
-	if err := serve(ctx, o, slog.New(slog.NewJSONHandler(os.Stderr, nil))); err != nil {
+	if err := reconcileLoop(ctx, o, slog.New(slog.NewJSONHandler(os.Stderr, nil))); err != nil {
 		fmt.Fprintln(os.Stderr, "tunnel:", err)
 		os.Exit(1)
 	}
 }
 
-// interval is the time between two looks at the list of nodes.
-const interval = time.Second
+// pollInterval is how often the node list is read.
+const pollInterval = time.Second
 
-// serve keeps the interface as the list of nodes says, until ctx ends, and takes it away then. What
-// it cannot do is said once, and tried again.
-func serve(ctx context.Context, o options, log *slog.Logger) error {
-	var up *link
-	defer func() { up.close() }()
+// reconcileLoop keeps the interface in sync with the node list, and removes it when ctx is done. A failure is
+// logged once and retried.
+func reconcileLoop(ctx context.Context, o options, log *slog.Logger) error {
+	var iface *link
+	defer func() { iface.close() }()
 	var before network
-	said := ""
+	lastLogged := ""
 	for {
-		if !up.there() {
+		if !iface.isIntact() {
 			return fmt.Errorf("the interface %s was removed", o.name)
 		}
-		wanted, err := read(o)
+		wanted, err := readNetworkConfig(o)
 		if err == nil && !wanted.equal(before) {
-			if up, err = follow(o, up, wanted, log); err == nil {
+			if iface, err = reconcileLink(o, iface, wanted, log); err == nil {
 				before = wanted
 			}
 		}
@@ -79,34 +78,34 @@ func serve(ctx context.Context, o options, log *slog.Logger) error {
 		if err != nil {
 			text = err.Error()
 		}
-		if text != said && text != "" {
-			log.Error("the private network is not as it should be", "error", text)
+		if text != lastLogged && text != "" {
+			log.Error("failed to configure the private network", "error", text)
 		}
-		said = text
+		lastLogged = text
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-time.After(interval):
+		case <-time.After(pollInterval):
 		}
 	}
 }
 
-// follow makes the interface, or takes it away, and tells it its peers.
-func follow(o options, up *link, wanted network, log *slog.Logger) (*link, error) {
+// reconcileLink creates, configures or removes the interface to match wanted.
+func reconcileLink(o options, iface *link, wanted network, log *slog.Logger) (*link, error) {
 	if !wanted.address.IsValid() {
-		up.close()
-		log.Warn("this machine cannot lay a tunnel: its network is the plain one, nothing is encrypted here", "node", o.node)
+		iface.close()
+		log.Warn("this machine cannot create a tunnel, so its traffic is not encrypted", "node", o.node)
 		return nil, nil
 	}
-	if up == nil {
+	if iface == nil {
 		var err error
-		if up, err = open(o.name, log); err != nil {
+		if iface, err = createLink(o.name, log); err != nil {
 			return nil, err
 		}
 	}
-	if err := up.configure(wanted, o.port); err != nil {
-		return up, err
+	if err := iface.configure(wanted, o.port); err != nil {
+		return iface, err
 	}
 	log.Info("the private network is up", "node", o.node, "interface", o.name, "address", wanted.address.String(), "peers", len(wanted.peers))
-	return up, nil
+	return iface, nil
 }

@@ -13,7 +13,7 @@ import (
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 )
 
-// node is an entry of the list that the mesh lands: what ${module.nodes} stands for.
+// node is an entry of the node list, which is the value of ${module.nodes}.
 type node struct {
 	Node    string            `json:"node"`
 	Address string            `json:"address"`
@@ -21,9 +21,9 @@ type node struct {
 	Keys    map[string]string `json:"keys"`
 }
 
-// network is what this machine's interface is to be.
+// network is the desired configuration of this machine's interface.
 type network struct {
-	address netip.Addr // invalid: none
+	address netip.Addr // zero if the node has no private address
 	key     wgtypes.Key
 	peers   map[wgtypes.Key]peer
 }
@@ -31,8 +31,9 @@ type network struct {
 type peer struct {
 	private  netip.Addr
 	endpoint string // IP address
-	// keep the tunnel open: a machine behind a router cannot be called, it has to have called.
-	keep bool
+	// keepalive is set if this machine is behind NAT, where peers can reach it only while it keeps the tunnel
+	// open.
+	keepalive bool
 }
 
 func (n network) equal(other network) bool {
@@ -42,7 +43,7 @@ func (n network) equal(other network) bool {
 // keyName is the module's name for its key pair.
 const keyName = "key"
 
-func read(o options) (network, error) {
+func readNetworkConfig(o options) (network, error) {
 	wanted := network{peers: map[wgtypes.Key]peer{}}
 	text, err := os.ReadFile(o.nodes)
 	if err != nil {
@@ -59,7 +60,7 @@ func read(o options) (network, error) {
 	if wanted.key, err = wgtypes.ParseKey(strings.TrimSpace(string(secret))); err != nil {
 		return wanted, fmt.Errorf("read %s: %w", o.key, err)
 	}
-	keep := false
+	behindNAT := false
 	for _, n := range nodes {
 		if n.Node != o.node || n.Private == "" {
 			continue
@@ -67,7 +68,7 @@ func read(o options) (network, error) {
 		if wanted.address, err = netip.ParseAddr(n.Private); err != nil {
 			return wanted, fmt.Errorf("read %s: %w", o.nodes, err)
 		}
-		keep = !ours(n.Address)
+		behindNAT = !isLocalAddress(n.Address)
 	}
 	if !wanted.address.IsValid() {
 		return wanted, nil
@@ -78,31 +79,31 @@ func read(o options) (network, error) {
 		}
 		key, err := wgtypes.ParseKey(n.Keys[keyName])
 		if err != nil {
-			return wanted, fmt.Errorf("key of %s: %w", n.Node, err)
+			return wanted, fmt.Errorf("parse public key of %s: %w", n.Node, err)
 		}
 		private, err := netip.ParseAddr(n.Private)
 		if err != nil {
-			return wanted, fmt.Errorf("private address of %s: %w", n.Node, err)
+			return wanted, fmt.Errorf("parse private address of %s: %w", n.Node, err)
 		}
-		wanted.peers[key] = peer{private: private, endpoint: n.Address, keep: keep}
+		wanted.peers[key] = peer{private: private, endpoint: n.Address, keepalive: behindNAT}
 	}
 	return wanted, nil
 }
 
-// ours says whether an address is one of this machine's.
-func ours(address string) bool {
+// isLocalAddress reports whether an address is assigned to one of this machine's interfaces.
+func isLocalAddress(address string) bool {
 	addresses, err := net.InterfaceAddrs()
 	if err != nil {
 		return true
 	}
-	for _, one := range addresses {
-		if prefix, ok := one.(*net.IPNet); ok && prefix.IP.Equal(net.ParseIP(address)) {
+	for _, local := range addresses {
+		if prefix, ok := local.(*net.IPNet); ok && prefix.IP.Equal(net.ParseIP(address)) {
 			return true
 		}
 	}
 	return false
 }
 
-// heardWithin is how old a handshake may be while something is sent: WireGuard renews them after
-// two minutes.
-const heardWithin = 3 * time.Minute
+// maxHandshakeAge is the age up to which a handshake shows an active peer. WireGuard renews handshakes every
+// two minutes while there is traffic.
+const maxHandshakeAge = 3 * time.Minute

@@ -12,8 +12,8 @@ import (
 	"golang.zx2c4.com/wireguard/tun"
 )
 
-// userspace is WireGuard in this process. It is configured over its socket, as the kernel's is over
-// netlink, so that the same code and the program wg speak to both.
+// userspace is an in-process WireGuard device. It serves the standard control socket, so wgctrl and the wg
+// tool can configure it like a kernel device.
 type userspace struct {
 	device  *device.Device
 	control net.Listener
@@ -24,25 +24,25 @@ func openUserspace(name string, log *slog.Logger) (*userspace, error) {
 	if err != nil {
 		return nil, err
 	}
-	own := &userspace{device: device.NewDevice(packets, conn.NewDefaultBind(), &device.Logger{
+	u := &userspace{device: device.NewDevice(packets, conn.NewDefaultBind(), &device.Logger{
 		Verbosef: device.DiscardLogf,
 		Errorf:   func(format string, args ...any) { log.Warn("wireguard", "error", fmt.Sprintf(format, args...)) },
 	})}
 	file, err := ipc.UAPIOpen(name)
 	if err == nil {
-		own.control, err = ipc.UAPIListen(name, file)
+		u.control, err = ipc.UAPIListen(name, file)
 	}
 	if err != nil {
-		own.device.Close()
+		u.device.Close()
 		return nil, err
 	}
-	go own.answer(log)
-	return own, nil
+	go u.serveControlSocket(log)
+	return u, nil
 }
 
-func (u *userspace) answer(log *slog.Logger) {
+func (u *userspace) serveControlSocket(log *slog.Logger) {
 	for {
-		asked, err := u.control.Accept()
+		client, err := u.control.Accept()
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}
@@ -50,7 +50,7 @@ func (u *userspace) answer(log *slog.Logger) {
 			log.Warn("wireguard", "error", err)
 			return
 		}
-		go u.device.IpcHandle(asked)
+		go u.device.IpcHandle(client)
 	}
 }
 
