@@ -1,9 +1,9 @@
-// Package clock is the wall clock of this machine, for whatever is compared with another machine's:
-// reports, orders that expire, certificates.
+// Package clock provides the wall clock for times that are compared across machines, such as report
+// timestamps, command expiry and certificate validity.
 //
-// No namespace moves the wall clock, and a static program ignores what is preloaded. So the programs
-// of a lab's machines, and only they, are linked with a file in which their machine's offset stands.
-// In every other build Now is [time.Now].
+// It lets tests simulate clock skew. Linux namespaces cannot shift the wall clock and static binaries ignore
+// LD_PRELOAD, so binaries built for the test lab read an offset from a file. In every other build, Now is
+// [time.Now].
 package clock
 
 import (
@@ -12,22 +12,22 @@ import (
 	"time"
 )
 
-// offsetFile is set by the linker ([Flag]) and holds a duration, as "-2h".
+// offsetFile is the path of a file that contains a duration such as "-2h". The linker sets it; see [Flag].
 var offsetFile string
 
-// Flag has the linker make a program whose clock is off by what stands in file.
+// Flag returns the linker flag that makes a binary read its clock offset from file.
 func Flag(file string) string {
 	return "-X github.com/mesh-control/mesh/internal/clock.offsetFile=" + file
 }
 
-// Now is the time by this machine's clock.
+// Now returns the current time, plus the simulated offset in lab builds.
 func Now() time.Time {
 	if offsetFile == "" {
 		return time.Now()
 	}
 	text, err := os.ReadFile(offsetFile)
 	if err != nil {
-		return time.Now() // nobody has moved it
+		return time.Now() // no offset is set
 	}
 	offset, err := time.ParseDuration(strings.TrimSpace(string(text)))
 	if err != nil {

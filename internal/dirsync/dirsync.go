@@ -21,17 +21,17 @@ import (
 // reversed. The record is stored beside the directory, out of the container's reach.
 type record map[string][]string
 
-// Sync makes the changes in to that from has had since the last Sync. New files get the owner
-// of to. If a file changed on both sides, Sync fails before it changes anything. The first Sync
-// keeps every file that it finds in to, so existing data can be copied there beforehand.
-func Sync(from, to string) error {
-	if err := sync(from, filepath.Clean(to)); err != nil {
-		return fmt.Errorf("update %s: %w", to, err)
+// Sync applies the changes in fromDir since the last Sync to toDir. New files get the owner of toDir. If a
+// file changed on both sides, Sync fails before it changes anything. The first Sync keeps every file that it
+// finds in toDir, so existing data can be copied there beforehand.
+func Sync(fromDir, toDir string) error {
+	if err := syncDirectory(fromDir, filepath.Clean(toDir)); err != nil {
+		return fmt.Errorf("update %s: %w", toDir, err)
 	}
 	return nil
 }
 
-func sync(from, to string) error {
+func syncDirectory(from, to string) error {
 	source, err := os.OpenRoot(from)
 	if err != nil {
 		return err
@@ -48,12 +48,12 @@ func sync(from, to string) error {
 	}
 	recordFile := filepath.Join(filepath.Dir(to), "."+filepath.Base(to)+".synced")
 	delivered := record{}
-	if !target.empty() { // an emptied directory starts again
+	if !target.isEmpty() { // an emptied directory starts again
 		if err := files.ReadJSON(recordFile, &delivered); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
-	changed, err := changes(target, delivered, next)
+	changed, err := changedPaths(target, delivered, next)
 	if err != nil {
 		return err
 	}
@@ -72,7 +72,7 @@ func sync(from, to string) error {
 	if err := files.WriteJSON(recordFile, delivered); err != nil {
 		return err
 	}
-	if err := target.apply(source, changed, next); err != nil {
+	if err := target.applyChanges(source, changed, next); err != nil {
 		return err
 	}
 	clear(delivered)
@@ -82,8 +82,8 @@ func sync(from, to string) error {
 	return files.WriteJSON(recordFile, delivered)
 }
 
-// changes returns the paths to write or remove, parents first.
-func changes(t *target, delivered record, next map[string]string) ([]string, error) {
+// changedPaths returns the paths to write or remove, parents first.
+func changedPaths(t *target, delivered record, next map[string]string) ([]string, error) {
 	names := slices.AppendSeq(slices.Collect(maps.Keys(next)), maps.Keys(delivered))
 	slices.Sort(names)
 	var changed, conflicts []string

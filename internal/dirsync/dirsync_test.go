@@ -19,7 +19,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func write(t *testing.T, dir string, files tree) string {
+func writeTree(t *testing.T, dir string, files tree) string {
 	t.Helper()
 	for name, content := range files {
 		name = filepath.Join(dir, name)
@@ -34,7 +34,7 @@ func write(t *testing.T, dir string, files tree) string {
 	return dir
 }
 
-func expect(t *testing.T, dir string, want tree) {
+func assertTree(t *testing.T, dir string, want tree) {
 	t.Helper()
 	got := tree{}
 	must(t, fs.WalkDir(os.DirFS(dir), ".", func(name string, _ fs.DirEntry, err error) error {
@@ -56,61 +56,61 @@ func TestSyncUpdatesAndRollsBackAroundTheContainersWrites(t *testing.T) {
 	second := tree{"code": "2", "db": "seed", "new/a": "2", "file/a": "2", "dir": "2", "link": "-> db"}
 	written := tree{"db": "rows", "old/upload": "photo"}
 	to := t.TempDir()
-	must(t, Sync(write(t, t.TempDir(), first), to))
-	expect(t, to, first)
-	write(t, to, written)
+	must(t, Sync(writeTree(t, t.TempDir(), first), to))
+	assertTree(t, to, first)
+	writeTree(t, to, written)
 	for _, release := range []tree{second, second, first} {
-		must(t, Sync(write(t, t.TempDir(), release), to))
+		must(t, Sync(writeTree(t, t.TempDir(), release), to))
 		want := maps.Clone(release)
 		maps.Copy(want, written)
-		expect(t, to, want)
+		assertTree(t, to, want)
 	}
 	must(t, os.RemoveAll(to))
-	must(t, Sync(write(t, t.TempDir(), first), to))
-	expect(t, to, first)
+	must(t, Sync(writeTree(t, t.TempDir(), first), to))
+	assertTree(t, to, first)
 }
 
 func TestSyncChangesNothingOnAConflict(t *testing.T) {
 	t.Parallel()
-	to := write(t, t.TempDir(), tree{"db": "rows"})
-	must(t, Sync(write(t, t.TempDir(), tree{"code": "1", "db": "seed"}), to))
-	err := Sync(write(t, t.TempDir(), tree{"code": "2", "db": "new seed"}), to)
+	to := writeTree(t, t.TempDir(), tree{"db": "rows"})
+	must(t, Sync(writeTree(t, t.TempDir(), tree{"code": "1", "db": "seed"}), to))
+	err := Sync(writeTree(t, t.TempDir(), tree{"code": "2", "db": "new seed"}), to)
 	if err == nil || !strings.Contains(err.Error(), "in the repository: db;") {
 		t.Errorf("Sync = %v, want a conflict that names db", err)
 	}
-	expect(t, to, tree{"code": "1", "db": "rows"})
+	assertTree(t, to, tree{"code": "1", "db": "rows"})
 }
 
 func TestSyncReversesAnInterruptedUpdate(t *testing.T) {
 	t.Parallel()
-	to, first := t.TempDir(), write(t, t.TempDir(), tree{"a": "1", "z/a": "1"})
+	to, first := t.TempDir(), writeTree(t, t.TempDir(), tree{"a": "1", "z/a": "1"})
 	must(t, Sync(first, to))
-	write(t, to, tree{"z/upload": "photo"})
-	if err := Sync(write(t, t.TempDir(), tree{"a": "2", "b": "2", "z": "2"}), to); err == nil {
+	writeTree(t, to, tree{"z/upload": "photo"})
+	if err := Sync(writeTree(t, t.TempDir(), tree{"a": "2", "b": "2", "z": "2"}), to); err == nil {
 		t.Fatal("Sync replaced a directory that holds the container's file")
 	}
 	must(t, Sync(first, to))
-	expect(t, to, tree{"a": "1", "z/a": "1", "z/upload": "photo"})
+	assertTree(t, to, tree{"a": "1", "z/a": "1", "z/upload": "photo"})
 }
 
 func TestInterruptedFirstSyncStillKeepsExistingData(t *testing.T) {
 	t.Parallel()
-	to, from := write(t, t.TempDir(), tree{"db": "rows", "z": "in the way"}), write(t, t.TempDir(), tree{"db": "seed", "z/a": "1"})
+	to, from := writeTree(t, t.TempDir(), tree{"db": "rows", "z": "in the way"}), writeTree(t, t.TempDir(), tree{"db": "seed", "z/a": "1"})
 	if err := Sync(from, to); err == nil {
 		t.Fatal("Sync wrote below a file")
 	}
 	must(t, os.Remove(filepath.Join(to, "z")))
 	must(t, Sync(from, to))
-	expect(t, to, tree{"db": "rows", "z/a": "1"})
+	assertTree(t, to, tree{"db": "rows", "z/a": "1"})
 }
 
 func TestSyncFollowsNoLinkOutOfTheDirectory(t *testing.T) {
 	t.Parallel()
 	to, outside := t.TempDir(), t.TempDir()
-	must(t, Sync(write(t, t.TempDir(), tree{"dir/a": "1"}), to))
-	write(t, to, tree{"dir": "-> " + outside})
-	if err := Sync(write(t, t.TempDir(), tree{"dir/a": "2"}), to); err == nil {
+	must(t, Sync(writeTree(t, t.TempDir(), tree{"dir/a": "1"}), to))
+	writeTree(t, to, tree{"dir": "-> " + outside})
+	if err := Sync(writeTree(t, t.TempDir(), tree{"dir/a": "2"}), to); err == nil {
 		t.Error("Sync succeeded, want an error")
 	}
-	expect(t, outside, tree{})
+	assertTree(t, outside, tree{})
 }

@@ -35,13 +35,13 @@ func openTarget(dir string) (*target, error) {
 	return &target{root, int(stat.Uid), int(stat.Gid)}, err
 }
 
-func (t *target) empty() bool {
+func (t *target) isEmpty() bool {
 	entries, err := fs.ReadDir(t.FS(), ".")
 	return err == nil && len(entries) == 0
 }
 
-// apply brings the changed paths, sorted parents first, to their next fingerprints.
-func (t *target) apply(source *os.Root, changed []string, next map[string]string) error {
+// applyChanges brings the changed paths, sorted parents first, to their next fingerprints.
+func (t *target) applyChanges(source *os.Root, changed []string, next map[string]string) error {
 	if len(changed) == 0 {
 		return nil
 	}
@@ -56,7 +56,7 @@ func (t *target) apply(source *os.Root, changed []string, next map[string]string
 		}
 	}
 	for _, name := range changed {
-		if err := t.write(source, name, next[name]); err != nil {
+		if err := t.writeEntry(source, name, next[name]); err != nil {
 			return err
 		}
 	}
@@ -68,7 +68,7 @@ func (t *target) apply(source *os.Root, changed []string, next map[string]string
 	return unix.Syncfs(int(dir.Fd()))
 }
 
-func (t *target) write(source *os.Root, name, sum string) error {
+func (t *target) writeEntry(source *os.Root, name, sum string) error {
 	switch sum {
 	case absent:
 		return nil

@@ -8,15 +8,15 @@ import (
 	"path/filepath"
 )
 
-// MakeParents makes the directories above name that are missing, 0755.
+// MakeParents creates the missing parent directories of name with mode 0755.
 func MakeParents(name string) error {
 	return os.MkdirAll(filepath.Dir(name), 0o755)
 }
 
-// MakeDirectory makes or adjusts a directory. made says whether it was missing. Without a
-// declared mode or owner one that exists is left as it is.
-func MakeDirectory(name, mode, ownedBy string) (made bool, err error) {
-	by, err := ParseOwner(ownedBy)
+// MakeDirectory creates a directory or updates its mode and owner, and reports whether it created it. An
+// empty mode or ownedBy leaves that attribute of an existing directory unchanged.
+func MakeDirectory(name, mode, ownedBy string) (created bool, err error) {
+	owner, err := ParseOwner(ownedBy)
 	if err != nil {
 		return false, err
 	}
@@ -33,21 +33,21 @@ func MakeDirectory(name, mode, ownedBy string) (made bool, err error) {
 		if err := os.Mkdir(name, bits&0o700); err != nil {
 			return false, err
 		}
-		made = true
+		created = true
 	case err != nil:
 		return false, err
 	case !info.IsDir():
 		return false, fmt.Errorf("%s exists and is not a directory", name)
 	}
-	if by != KeepOwner {
-		if err := os.Chown(name, by.UID, by.GID); err != nil {
-			return made, err
+	if owner != KeepOwner {
+		if err := os.Chown(name, owner.UID, owner.GID); err != nil {
+			return created, err
 		}
 	}
-	if made || mode != "" {
+	if created || mode != "" {
 		if err := os.Chmod(name, bits); err != nil {
-			return made, err
+			return created, err
 		}
 	}
-	return made, SyncDirectory(filepath.Dir(name))
+	return created, SyncDirectory(filepath.Dir(name))
 }

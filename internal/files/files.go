@@ -1,5 +1,5 @@
-// Package files changes a machine's files and directories so that whoever reads them, and a power
-// cut, finds the old or the new and never part of one.
+// Package files changes files and directories atomically and durably. Readers see either the old or the new
+// version, even after a power failure.
 package files
 
 import (
@@ -10,20 +10,19 @@ import (
 	"path/filepath"
 )
 
-// Write replaces a file in one step: a reader sees the old or the new, never part of
-// one, and at no moment a wider mode than asked for. When it returns, the new one survives a
-// power cut.
-func Write(name string, data []byte, mode fs.FileMode, by Owner) error {
-	beside, err := successor(name)
+// Write replaces a file atomically and syncs it to disk. The content is never accessible with wider
+// permissions than mode.
+func Write(name string, data []byte, mode fs.FileMode, owner Owner) error {
+	temp, err := prepareTempPath(name)
 	if err != nil {
 		return err
 	}
-	f, err := os.OpenFile(beside, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+	f, err := os.OpenFile(temp, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
-	defer os.Remove(f.Name()) // nothing after the rename
-	if err := fill(f, data, mode, by); err != nil {
+	defer os.Remove(f.Name()) // no effect after a successful rename
+	if err := writeAndSync(f, data, mode, owner); err != nil {
 		f.Close()
 		return fmt.Errorf("write %s: %w", name, err)
 	}
@@ -36,9 +35,9 @@ func Write(name string, data []byte, mode fs.FileMode, by Owner) error {
 	return SyncDirectory(filepath.Dir(name))
 }
 
-// Link makes name a symbolic link to target, in one step.
+// Link atomically creates or replaces name as a symbolic link to target.
 func Link(name, target string) error {
-	link, err := successor(name)
+	link, err := prepareTempPath(name)
 	if err != nil {
 		return err
 	}
@@ -51,22 +50,22 @@ func Link(name, target string) error {
 	return SyncDirectory(filepath.Dir(name))
 }
 
-// successor is where the successor of name is made before it takes its place. It is always the
-// same place, which is free then: what somebody who was killed left there is not kept.
-func successor(name string) (string, error) {
-	beside := filepath.Join(filepath.Dir(name), "."+filepath.Base(name)+".mesh-new")
-	if err := os.Remove(beside); err != nil && !errors.Is(err, fs.ErrNotExist) {
+// prepareTempPath returns the temporary path for replacing name, and removes any file at that path. The path
+// is fixed, so that killed processes do not accumulate leftovers.
+func prepareTempPath(name string) (string, error) {
+	temp := filepath.Join(filepath.Dir(name), "."+filepath.Base(name)+".mesh-new")
+	if err := os.Remove(temp); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return "", err
 	}
-	return beside, nil
+	return temp, nil
 }
 
-func fill(f *os.File, data []byte, mode fs.FileMode, by Owner) error {
+func writeAndSync(f *os.File, data []byte, mode fs.FileMode, owner Owner) error {
 	if err := f.Chmod(mode & 0o600); err != nil {
 		return err
 	}
-	if by != KeepOwner {
-		if err := f.Chown(by.UID, by.GID); err != nil {
+	if owner != KeepOwner {
+		if err := f.Chown(owner.UID, owner.GID); err != nil {
 			return err
 		}
 	}
@@ -79,7 +78,7 @@ func fill(f *os.File, data []byte, mode fs.FileMode, by Owner) error {
 	return f.Sync()
 }
 
-// SyncDirectory has the names in a directory survive a power cut.
+// SyncDirectory flushes a directory's entries to disk.
 func SyncDirectory(dir string) error {
 	d, err := os.Open(dir)
 	if err != nil {

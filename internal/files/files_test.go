@@ -11,14 +11,14 @@ import (
 	"github.com/mesh-control/mesh/internal/files"
 )
 
-func TestWhatAnEarlierWriterLeftIsInNobodysWay(t *testing.T) {
+func TestWriteReplacesLeftoverTempFile(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	name := filepath.Join(dir, "a.json")
 	if err := files.WriteJSON(name, 1); err != nil {
 		t.Fatal(err)
 	}
-	// A writer that was killed has left its part of the next version, which others could read.
+	// Simulate a killed writer that left a partial, world-readable temporary file.
 	if err := os.WriteFile(filepath.Join(dir, ".a.json.mesh-new"), []byte("hal"), 0o644); err != nil {
 		t.Fatal(err)
 	}
@@ -27,21 +27,21 @@ func TestWhatAnEarlierWriterLeftIsInNobodysWay(t *testing.T) {
 	}
 	var got int
 	if err := files.ReadJSON(name, &got); err != nil || got != 2 {
-		t.Errorf("it holds %d: %v", got, err)
+		t.Errorf("ReadJSON = %d, %v; want 2", got, err)
 	}
 	left, err := os.ReadDir(dir)
 	if err != nil || len(left) != 1 {
-		t.Errorf("there are %v: %v", left, err)
+		t.Errorf("directory entries = %v, %v; want only a.json", left, err)
 	}
 	if info, err := os.Stat(name); err != nil || info.Mode() != 0o600 {
-		t.Errorf("it is %v: %v", info, err)
+		t.Errorf("Stat = %v, %v; want mode 0600", info, err)
 	}
 	if err := files.ReadJSON(filepath.Join(dir, "never"), &got); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("of one that never was: %v", err)
+		t.Errorf("ReadJSON of a missing file = %v, want fs.ErrNotExist", err)
 	}
 }
 
-func TestAProgramThatIsStillBeingWrittenRunsWhenItIsNot(t *testing.T) {
+func TestExecuteRetriesWhileBinaryIsBusy(t *testing.T) {
 	t.Parallel()
 	name := filepath.Join(t.TempDir(), "program")
 	file, err := os.OpenFile(name, os.O_CREATE|os.O_WRONLY, 0o755)
@@ -61,6 +61,6 @@ func TestAProgramThatIsStillBeingWrittenRunsWhenItIsNot(t *testing.T) {
 		return err
 	})
 	if err != nil || string(out) != "ran\n" || tries < 3 {
-		t.Errorf("%q after %d tries: %v", out, tries, err)
+		t.Errorf("output = %q after %d tries, error %v; want \"ran\" after at least 3", out, tries, err)
 	}
 }

@@ -6,8 +6,7 @@ import (
 	"os"
 )
 
-// ReadJSON gives [fs.ErrNotExist] for a file that was never there; anything else that stops it
-// from being read is another error.
+// ReadJSON decodes a JSON file. The error wraps [fs.ErrNotExist] only if the file does not exist.
 func ReadJSON(name string, into any) error {
 	data, err := os.ReadFile(name)
 	if err != nil {
@@ -19,7 +18,7 @@ func ReadJSON(name string, into any) error {
 	return nil
 }
 
-// WriteJSON is [Write] of a value, for its owner only.
+// WriteJSON atomically writes v as JSON with mode 0600.
 func WriteJSON(name string, v any) error {
 	data, err := json.MarshalIndent(v, "", "  ")
 	if err != nil {

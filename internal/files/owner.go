@@ -9,13 +9,14 @@ import (
 	"syscall"
 )
 
-// Owner is a numeric user and group; -1 leaves what is there.
+// Owner is a numeric user and group. A value of -1 leaves that id unchanged.
 type Owner struct{ UID, GID int }
 
-// KeepOwner leaves a file to whom it belongs.
+// KeepOwner leaves a file's user and group unchanged.
 var KeepOwner = Owner{-1, -1}
 
-// ParseOwner reads "user", "user:group" or numbers. A user without a group brings its own.
+// ParseOwner parses "user" or "user:group", as names or numbers. The group defaults to a named user's primary
+// group, or to the same number as a numeric user.
 func ParseOwner(text string) (Owner, error) {
 	if text == "" {
 		return KeepOwner, nil
@@ -47,10 +48,10 @@ func ParseOwner(text string) (Owner, error) {
 	return o, err
 }
 
-// ParseMode reads octal digits; "" is the default.
-func ParseMode(text string, byDefault fs.FileMode) (fs.FileMode, error) {
+// ParseMode parses an octal file mode. It returns defaultMode for an empty string.
+func ParseMode(text string, defaultMode fs.FileMode) (fs.FileMode, error) {
 	if text == "" {
-		return byDefault, nil
+		return defaultMode, nil
 	}
 	bits, err := strconv.ParseUint(text, 8, 12)
 	if err != nil {
@@ -59,7 +60,7 @@ func ParseMode(text string, byDefault fs.FileMode) (fs.FileMode, error) {
 	return fs.FileMode(bits), nil
 }
 
-// Owns says whether a file belongs to o, as far as o says to whom.
+// Owns reports whether a file belongs to o. An id of -1 matches any.
 func (o Owner) Owns(info fs.FileInfo) bool {
 	stat, ok := info.Sys().(*syscall.Stat_t)
 	return !ok || (o.UID < 0 || int(stat.Uid) == o.UID) && (o.GID < 0 || int(stat.Gid) == o.GID)

@@ -1,5 +1,5 @@
-// Package listen serves HTTP for programs: their servers with one set of time limits, and what
-// an operator's tools ask every program for.
+// Package listen runs HTTP servers with common timeouts and graceful shutdown, and provides the standard
+// health and metrics endpoints.
 package listen
 
 import (
@@ -17,22 +17,21 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// grace is what requests under way get when a program ends.
-const grace = 5 * time.Second
+// shutdownTimeout is how long in-flight requests may take to finish at shutdown.
+const shutdownTimeout = 5 * time.Second
 
-// Listen serves handler on address, host:port, until ctx ends, then gives requests under way a
-// moment. What is said in logs and errors. It returns once the address is taken; what goes
-// wrong later ends the group.
-func Listen(ctx context.Context, group *errgroup.Group, log *slog.Logger, what, address string, handler http.Handler) error {
+// Listen serves handler on address (host:port) until ctx is done, then shuts down gracefully. name identifies
+// the server in logs and errors. Listen returns once the address is bound; later errors go to group.
+func Listen(ctx context.Context, group *errgroup.Group, log *slog.Logger, name, address string, handler http.Handler) error {
 	listener, err := net.Listen("tcp", address)
 	if err != nil {
-		return fmt.Errorf("listen for %s: %w", what, err)
+		return fmt.Errorf("listen for %s: %w", name, err)
 	}
-	Serve(ctx, group, log, what, listener, NewServer(log, handler))
+	Serve(ctx, group, log, name, listener, NewServer(log, handler))
 	return nil
 }
 
-// NewServer is a server with the limits that all have.
+// NewServer returns a server with the common timeouts.
 func NewServer(log *slog.Logger, handler http.Handler) *http.Server {
 	return &http.Server{
 		Handler: handler, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute,
@@ -40,35 +39,35 @@ func NewServer(log *slog.Logger, handler http.Handler) *http.Server {
 	}
 }
 
-// Serve is [Listen] with a listener and a server of the caller's.
-func Serve(ctx context.Context, group *errgroup.Group, log *slog.Logger, what string, listener net.Listener, server *http.Server) {
-	log.Info("listening", "what", what, "address", listener.Addr().String())
+// Serve is like [Listen], but uses the caller's listener and server.
+func Serve(ctx context.Context, group *errgroup.Group, log *slog.Logger, name string, listener net.Listener, server *http.Server) {
+	log.Info("listening", "what", name, "address", listener.Addr().String())
 	group.Go(func() error {
 		if err := server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
-			return fmt.Errorf("serve %s: %w", what, err)
+			return fmt.Errorf("serve %s: %w", name, err)
 		}
 		return nil
 	})
 	group.Go(func() error {
 		<-ctx.Done()
-		ending, cancel := context.WithTimeout(context.WithoutCancel(ctx), grace)
+		shutdownCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownTimeout)
 		defer cancel()
-		if err := server.Shutdown(ending); err != nil {
+		if err := server.Shutdown(shutdownCtx); err != nil {
 			_ = server.Close()
 		}
 		return nil
 	})
 }
 
-// NewMetrics is a registry with what every Go program has.
+// NewMetrics returns a Prometheus registry with the Go runtime and process collectors.
 func NewMetrics() *prometheus.Registry {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return registry
 }
 
-// Health serves /metrics, /healthz, which answers 200 while the process lives, and /readyz:
-// 200 and what ready says, or 503 and its error.
+// Health returns a handler for /metrics, /healthz and /readyz. /healthz always returns 200. /readyz returns
+// 200 with the text from ready, or 503 with its error.
 func Health(metrics prometheus.Gatherer, ready func() (string, error)) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(metrics, promhttp.HandlerOpts{}))

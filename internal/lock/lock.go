@@ -1,4 +1,4 @@
-// Package lock keeps a directory for one process at a time.
+// Package lock provides file locks that give one process exclusive use of a directory.
 package lock
 
 import (
@@ -9,42 +9,42 @@ import (
 	"time"
 )
 
-// ErrHeld says that another process holds the lock.
+// ErrHeld means that another process holds the lock.
 var ErrHeld = errors.New("another process holds it")
 
-// grace is how long a lock may still be held by nobody who lives: a process that was killed while
-// it started a child leaves a copy of its descriptor in that child until the child's program runs.
-const grace = 2 * time.Second
+// retryTimeout is how long Exclusive waits for a lock whose owner may be dead. If the owner was killed while
+// starting a child, the child holds a copy of the descriptor until it calls exec.
+const retryTimeout = 2 * time.Second
 
-// Exclusive takes the file at path, which it makes if it is missing, until the returned file is
-// closed or this process ends. It fails with ErrHeld when another process keeps it.
+// Exclusive locks the file at path, creating it if necessary. The lock lasts until the returned file is
+// closed or the process exits. If another process holds it, the error wraps [ErrHeld].
 func Exclusive(path string) (*os.File, error) {
-	for end := time.Now().Add(grace); ; time.Sleep(20 * time.Millisecond) {
-		file, err := take(path)
+	for deadline := time.Now().Add(retryTimeout); ; time.Sleep(20 * time.Millisecond) {
+		file, err := tryLock(path)
 		switch {
 		case err == nil:
 			return file, nil
 		case errors.Is(err, syscall.EINTR), errors.Is(err, errRemoved):
 		case !errors.Is(err, syscall.EWOULDBLOCK):
 			return nil, fmt.Errorf("lock %s: %w", path, err)
-		case time.Now().After(end):
+		case time.Now().After(deadline):
 			return nil, fmt.Errorf("lock %s: %w", path, ErrHeld)
 		}
 	}
 }
 
-// errRemoved says that the file went while it was locked, with whatever it kept: who comes next
-// locks another.
-var errRemoved = errors.New("the file was removed meanwhile")
+// errRemoved means that the file was removed between open and flock. Such a lock excludes no one, because the
+// next process would lock a new file.
+var errRemoved = errors.New("lock file was removed while being locked")
 
-func take(path string) (*os.File, error) {
+func tryLock(path string) (*os.File, error) {
 	file, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR|syscall.O_CLOEXEC, 0o600)
 	if err != nil {
 		return nil, err
 	}
-	err = syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB) //nolint:gosec // a descriptor
+	err = syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB) //nolint:gosec // file descriptors are small integers
 	if err == nil {
-		err = stands(file, path)
+		err = checkSameFile(file, path)
 	}
 	if err != nil {
 		file.Close()
@@ -53,12 +53,12 @@ func take(path string) (*os.File, error) {
 	return file, nil
 }
 
-func stands(file *os.File, path string) error {
-	ours, err := file.Stat()
+func checkSameFile(file *os.File, path string) error {
+	opened, err := file.Stat()
 	if err != nil {
 		return err
 	}
-	if now, err := os.Stat(path); err != nil || !os.SameFile(ours, now) {
+	if now, err := os.Stat(path); err != nil || !os.SameFile(opened, now) {
 		return errRemoved
 	}
 	return nil

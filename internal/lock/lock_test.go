@@ -13,7 +13,7 @@ import (
 	"github.com/mesh-control/mesh/internal/lock"
 )
 
-func TestOneHolderAtATime(t *testing.T) {
+func TestExclusiveAllowsOneHolder(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "lock")
 	first, err := lock.Exclusive(path)
@@ -33,9 +33,9 @@ func TestOneHolderAtATime(t *testing.T) {
 	_ = second.Close()
 }
 
-// TestACopyThatGoesAwaySoonIsWaitedFor holds the lock a moment longer than its holder lives, as a
-// child does between fork and exec.
-func TestACopyThatGoesAwaySoonIsWaitedFor(t *testing.T) {
+// A duplicated descriptor keeps the lock briefly after its holder closes it, as a child does between fork and
+// exec.
+func TestExclusiveWaitsForInheritedDescriptor(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "lock")
 	holder, err := lock.Exclusive(path)
@@ -56,15 +56,15 @@ func TestACopyThatGoesAwaySoonIsWaitedFor(t *testing.T) {
 	_ = next.Close()
 }
 
-func TestADirectoryIsNoLock(t *testing.T) {
+func TestExclusiveRejectsDirectory(t *testing.T) {
 	t.Parallel()
 	if _, err := lock.Exclusive(t.TempDir()); err == nil || errors.Is(err, lock.ErrHeld) {
-		t.Fatalf("got %v, want what is wrong with the path", err)
+		t.Fatalf("Exclusive = %v, want an error other than ErrHeld", err)
 	}
 }
 
-// Whoever ends what a directory is for removes it with its lock.
-func TestALockThatWasRemovedIsTakenAnew(t *testing.T) {
+// A holder may delete the locked directory, including the lock file.
+func TestExclusiveRecreatesRemovedLockFile(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "lock")
@@ -78,7 +78,7 @@ func TestALockThatWasRemovedIsTakenAnew(t *testing.T) {
 			if err == nil {
 				defer second.Close()
 				if _, third := lock.Exclusive(path); !errors.Is(third, lock.ErrHeld) {
-					err = fmt.Errorf("beside it a third got %w", third)
+					err = fmt.Errorf("third Exclusive = %w, want ErrHeld", third)
 				}
 			}
 			taken <- err
