@@ -10,10 +10,10 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
-// projection is the authorisation projection as one extension may change it.
+// projection implements [Authz] for one extension, which may only change its own rows.
 type projection struct{ extension string }
 
-// Upsert writes only what differs, so that putting everything again holds up nobody.
+// Upsert writes only the rows that differ, so that a full refresh does not lock unchanged rows.
 func (p projection) Upsert(ctx context.Context, tx pgx.Tx, resources ...Projected) error {
 	if err := lockProjection(ctx, tx); err != nil {
 		return err
@@ -30,14 +30,14 @@ func (p projection) Upsert(ctx context.Context, tx pgx.Tx, resources ...Projecte
 SELECT p.type, p.id FROM unnest($1::text[], $2::text[]) AS n (type, id) JOIN mesh.authz_projection p USING (type, id) WHERE p.extension <> $3 LIMIT 1`,
 		types, ids, p.extension)
 	if err != nil {
-		return fmt.Errorf("project resources: %w", err)
+		return fmt.Errorf("update authorisation projection: %w", err)
 	}
 	others, err := pgx.CollectRows(rows, pgx.RowToStructByPos[Resource])
 	if err != nil {
-		return fmt.Errorf("project resources: %w", err)
+		return fmt.Errorf("update authorisation projection: %w", err)
 	}
 	if len(others) > 0 {
-		return p.foreign(others[0])
+		return p.notOwnerError(others[0])
 	}
 	_, err = tx.Exec(ctx, `
 INSERT INTO mesh.authz_projection (type, id, extension, tenant, labels, pending)
@@ -48,58 +48,61 @@ WHERE p.id IS NULL OR (p.tenant, p.labels, p.pending) <> (n.tenant, n.labels, n.
 ON CONFLICT (type, id) DO UPDATE SET tenant = excluded.tenant, labels = excluded.labels, pending = excluded.pending`,
 		types, ids, tenants, labels, pending, p.extension)
 	if err != nil {
-		return fmt.Errorf("project resources: %w", err)
+		return fmt.Errorf("update authorisation projection: %w", err)
 	}
 	return nil
 }
 
 func (p projection) Remove(ctx context.Context, tx pgx.Tx, resources ...Resource) error {
-	return p.change(ctx, tx, `DELETE FROM mesh.authz_projection WHERE type = $1 AND id = $2 AND extension = $3`, resources)
+	return p.execOnOwnedRows(ctx, tx, `DELETE FROM mesh.authz_projection WHERE type = $1 AND id = $2 AND extension = $3`, resources)
 }
 
 func (p projection) SetPending(ctx context.Context, tx pgx.Tx, resources ...Resource) error {
-	return p.change(ctx, tx, `UPDATE mesh.authz_projection SET pending = true WHERE type = $1 AND id = $2 AND extension = $3`, resources)
+	return p.execOnOwnedRows(ctx, tx, `UPDATE mesh.authz_projection SET pending = true WHERE type = $1 AND id = $2 AND extension = $3`, resources)
 }
 
-func (p projection) change(ctx context.Context, tx pgx.Tx, sql string, resources []Resource) error {
+func (p projection) execOnOwnedRows(ctx context.Context, tx pgx.Tx, sql string, resources []Resource) error {
 	if err := lockProjection(ctx, tx); err != nil {
 		return err
 	}
 	for _, r := range resources {
 		changed, err := tx.Exec(ctx, sql, r.Type, r.ID, p.extension)
 		if err != nil {
-			return fmt.Errorf("project %s: %w", r, err)
+			return fmt.Errorf("update authorisation projection of %s: %w", r, err)
 		}
 		if changed.RowsAffected() > 0 {
 			continue
 		}
 		var others bool
 		if err := tx.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.authz_projection WHERE type = $1 AND id = $2)`, r.Type, r.ID).Scan(&others); err != nil {
-			return fmt.Errorf("project %s: %w", r, err)
+			return fmt.Errorf("update authorisation projection of %s: %w", r, err)
 		}
 		if others {
-			return p.foreign(r)
+			return p.notOwnerError(r)
 		}
 	}
 	return nil
 }
 
-// lockProjection has whoever changes the projection wait for whoever does: one that read before another's
-// change, and writes all of it after, would undo that.
+// lockProjection serialises writers of the projection. Otherwise a full refresh could overwrite a concurrent
+// change with the data it read earlier.
 func lockProjection(ctx context.Context, tx pgx.Tx) error {
 	if _, err := tx.Exec(ctx, `SELECT pg_advisory_xact_lock(hashtext('mesh.authz_projection'))`); err != nil {
-		return fmt.Errorf("project resources: %w", err)
+		return fmt.Errorf("update authorisation projection: %w", err)
 	}
 	return nil
 }
 
-func (p projection) foreign(r Resource) error {
-	return &api.Error{Code: api.CodeForbidden, Message: fmt.Sprintf("extension %s may not say whose %s is: another extension does", p.extension, r)}
+func (p projection) notOwnerError(r Resource) error {
+	return &api.Error{
+		Code: api.CodeForbidden, Message: fmt.Sprintf("extension %s cannot change the authorisation data of %s: another extension owns it", p.extension, r),
+	}
 }
 
-// project makes the projection what the extensions named, or all, say it is: rows that were broken or
-// forgotten heal by it. One that fails keeps its rows as they are, and no other from its own.
-func (h *Host) project(ctx context.Context, tx pgx.Tx, extensions ...string) error {
+// refreshProjection rebuilds the projection rows of the named extensions, or of all if none is named, which
+// repairs wrong and missing rows. If an extension fails, its rows stay unchanged and the others are still
+// refreshed.
+func (h *Host) refreshProjection(ctx context.Context, tx pgx.Tx, extensions ...string) error {
 	if err := lockProjection(ctx, tx); err != nil {
 		return err
 	}
@@ -107,18 +110,18 @@ func (h *Host) project(ctx context.Context, tx pgx.Tx, extensions ...string) err
 		if e.Projected == nil || len(extensions) > 0 && !slices.Contains(extensions, e.Name) {
 			continue
 		}
-		problem, err := apart(ctx, tx, func(savepoint pgx.Tx) error { return h.projectOne(ctx, savepoint, e) })
+		problem, err := withSavepoint(ctx, tx, func(savepoint pgx.Tx) error { return h.refreshProjectionOf(ctx, savepoint, e) })
 		if err != nil {
-			return fmt.Errorf("project resources: %w", err)
+			return fmt.Errorf("update authorisation projection: %w", err)
 		}
 		if problem != nil {
-			h.config.Log.Error("what grants are scoped by is not up to date", "extension", e.Name, "error", problem)
+			h.config.Log.Error("failed to refresh the authorisation projection", "extension", e.Name, "error", problem)
 		}
 	}
 	return nil
 }
 
-func (h *Host) projectOne(ctx context.Context, tx pgx.Tx, e Extension) (err error) {
+func (h *Host) refreshProjectionOf(ctx context.Context, tx pgx.Tx, e Extension) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("panic: %v", p)

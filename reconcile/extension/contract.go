@@ -16,45 +16,45 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Extension is the unit the control plane is made of. Name is the one mandatory field.
+// Extension is a component of the control plane. Only Name is required.
 type Extension struct {
 	Name       string
-	Requires   []string // names that must also be registered, in any position
+	Requires   []string // extensions that must also be registered, in any order
 	Migrations []Migration
-	Parts      []Part // typed pieces for others to use, each made by the helper of its kind
-	// API returns the methods; called once, while the registry is built.
+	Parts      []Part // drivers, sinks and other components for use by other extensions
+	// API returns the extension's methods. It is called once, during registration.
 	API            func(*Context) []Method
 	Reconcilers    []Reconciler
-	CommandKinds   []command.Kind // that it sends; each kind is registered once
+	CommandKinds   []command.Kind // kinds of command it sends; each kind may be registered only once
 	Section        func(context.Context, *Context, Node) (Section, error)
 	StatusHandlers []StatusHandler
 	Catalog        Catalog
-	CLI            []api.CLICommand                                       // commands that `mesh` has besides its own
+	CLI            []api.CLICommand                                       // subcommands added to the mesh CLI
 	SelfCheck      func(context.Context, *Context) ([]api.Finding, error) // read-only
 	Start          func(context.Context, *Context) error
 	Stop           func(context.Context) error
-	// TenantDeleted gives up some of what the extension holds for a deleted tenant, a bounded part
-	// at a time: SyncAgain while more may remain, Done after that. It is called again and again
-	// until everybody answers Done in one pass.
+	// TenantDeleted removes a bounded batch of a deleted tenant's data. It returns SyncAgain if more may
+	// remain, and Done otherwise. It is called repeatedly until all extensions return Done in the same pass.
 	TenantDeleted func(ctx context.Context, c *Context, tenant string) (string, error)
 
-	// Projected lists everything of the extension's that grants may be scoped by. Between two looks
-	// it says what it changes through [Authz], or has Project look again.
+	// Projected lists the extension's resources with the tenant and labels that grants can be scoped to. It
+	// is called periodically. In between, the extension reports changes through [Authz] or calls
+	// Context.Project.
 	Projected func(ctx context.Context, c *Context, tx pgx.Tx) ([]Projected, error)
 
-	// Nodes lists every node, and Pools the id of every pool: what sharded reconcilers are
-	// resynced with. At most one extension gives each.
+	// Nodes lists all nodes and Pools lists all pool IDs. They supply the keys for resyncing sharded
+	// reconcilers. At most one extension may set each.
 	Nodes func(context.Context, *Context) ([]Node, error)
 	Pools func(context.Context, *Context) ([]string, error)
-	// Gives are the ports that all others reach this extension by; at most one extension gives each.
+	// Gives holds the ports that this extension implements. Each port has at most one provider.
 	Gives Ports
 
 	plugin   bool
 	pluginID string
 }
 
-// Plugin makes an extension a plugin: its methods are served under plugins/<id>/ and its
-// actions are mesh:<id>:<verb>. Its name is its id unless it has one.
+// Plugin marks an extension as a plugin: its methods are served under plugins/<id>/ and its actions must have
+// the form mesh:<id>:<verb>. The name defaults to id.
 func Plugin(id string, e Extension) Extension {
 	e.plugin, e.pluginID = true, id
 	if e.Name == "" {
@@ -69,10 +69,10 @@ type Catalog struct {
 	ResourceTypes []string
 }
 
-// Migration is one step of the database's schema, <extension>/<nnnn>_<slug>.
+// Migration is a database migration, named <extension>/<nnnn>_<slug>.
 type Migration = store.Migration
 
-// Migrations are the files migrations/<nnnn>_<slug>.sql of an extension.
+// Migrations loads an extension's migrations from the files migrations/<nnnn>_<slug>.sql.
 func Migrations(files fs.ReadFileFS, extension string) []Migration {
 	return store.Embedded(files, extension)
 }
@@ -83,14 +83,14 @@ const (
 	SyncAgain = work.SyncAgain
 )
 
-// How a reconciler's keys are spread over workers.
+// Values of Reconciler.ShardBy, which selects how keys are distributed over workers.
 const (
 	ShardNode = work.ShardNode
 	ShardPool = work.ShardPool
 	ShardNone = work.ShardNone
 )
 
-// The roles of a process.
+// Roles that a controller process can have. A process runs only the reconcilers of its roles.
 const (
 	RoleControllers = work.RoleControllers
 	RoleScheduler   = work.RoleScheduler
@@ -100,15 +100,16 @@ const (
 // name. Desired.Invalidate enqueues it.
 const ComposeKind = "node.compose"
 
-// FollowKind is the reconciler that brings a module, its key, to the registry in use when it was
-// published to another. A plan waits for it as it waits for [ComposeKind].
+// FollowKind is the reconciler that moves a module to the current registry if it was published to a different
+// one. Its key is the module name. Planning waits for it, as it does for [ComposeKind].
 const FollowKind = "registry.follow"
 
-// PlaceKind is the reconciler that places what waits, and what has lost its place. Whoever changes something
-// that may help enqueues it with [PlaceKey]. A plan waits for it as it waits for [ComposeKind].
+// PlaceKind is the reconciler that places pending reservations and those that lost their node. Enqueue it
+// with [PlaceKey] after any change that may make one fit. Planning waits for it, as it does for
+// [ComposeKind].
 const PlaceKind = "capacity.reservations"
 
-// PlaceKey is the key of [PlaceKind] that means now.
+// PlaceKey is the [PlaceKind] key that requests an immediate pass over all reservations.
 const PlaceKey = "all"
 
 // Reconciler is a level-triggered worker on the work queue; its name is its work kind.
@@ -120,30 +121,31 @@ type Reconciler struct {
 	Role     string // "controllers" (default) or "scheduler"
 }
 
-// Periodic is a key seeded once that comes back Every after each run (at least 1 s).
+// Periodic is a key that is enqueued at first start and becomes due again Every after each run. Every must be
+// at least one second.
 type Periodic struct {
 	Key   string
 	Every time.Duration
 }
 
-// Run is what one run of a reconciler holds. Every transaction it opens through Tx (or
-// through its Transact, which is the same) begins by fencing its lease.
+// Run is the context of one reconciler run. Every transaction opened through Tx, or the equivalent Transact,
+// first verifies and locks the run's lease.
 type Run struct {
 	*Context
-	Shard int    // -1 where ShardBy is none
+	Shard int    // -1 if ShardBy is ShardNone
 	Lease string // the lease's name
 	Epoch int64
 	Tx    func(ctx context.Context, fn func(tx pgx.Tx) error) error
 }
 
-// Node is a node as sections are asked for it.
+// Node identifies the node for which a [Section] is requested.
 type Node struct {
 	Name   string
 	Labels map[string]string
 }
 
-// Section is an extension's share of one node's declaration. What is left out erases
-// nothing of others'; see Merge for the rules.
+// Section is an extension's contribution to one node's declaration. Omitted fields do not erase the
+// contributions of other extensions; see [Merge].
 type Section struct {
 	Modules   map[string]string
 	Resources []schema.Resource
@@ -154,69 +156,67 @@ type Section struct {
 	Daemon    json.RawMessage
 }
 
-// StatusHandler consumes a node's report inside the transaction that stores it, under a
-// savepoint of its own.
+// StatusHandler processes a node's report. It runs in its own savepoint of the transaction that stores the
+// report.
 type StatusHandler func(ctx context.Context, c *Context, tx pgx.Tx, report schema.Report) error
 
-// Context is what hooks, handlers and reconcilers reach the rest of the system through. Each
-// extension has its own.
+// Context gives hooks, handlers and reconcilers access to the rest of the system. Each extension has its own
+// Context.
 type Context struct {
-	Ports   // what extensions give
+	Ports   // services provided by extensions
 	Store   *store.Pool
 	Work    Work
 	Events  Events
 	Desired Desired
 	Leases  Leases
 	Authz   Authz
-	// API calls other extensions' methods, as this extension, which may do everything:
-	// api.NodeList.Do(ctx, c.API, api.None{}). A call has a transaction of its own, and is refused
-	// while one of yours is open.
+	// API calls other extensions' methods with all permissions, for example api.NodeList.Do(ctx, c.API,
+	// api.None{}). Each call opens its own transaction, so it fails if the caller already has one open.
 	API      Inside
 	Registry Registry
 	Clock    Clock
 	Log      *slog.Logger
-	// TypePrefix is for an extension that asks somebody else's system who may do what: it stands before
-	// the types of the mesh's resources there, as in mesh-node. Where it is empty it uses its own.
+	// TypePrefix is for extensions that delegate authorisation to an external system. They prepend it to
+	// resource types there, as in mesh-node. If it is empty, the extension uses its own prefix.
 	TypePrefix string
-	// Transact runs fn in one transaction, with AfterCommit hooks. In a reconciler it fences,
-	// in a SelfCheck it is read-only. What Work and Events write in it goes with the next statement or
-	// the commit, and so does an error of theirs.
+	// Transact runs fn in a transaction that supports AfterCommit. The transaction is fenced in a reconciler
+	// and read-only in a SelfCheck. Writes by Work and Events are sent with the next statement or the commit,
+	// which also returns their errors.
 	Transact func(ctx context.Context, fn func(tx pgx.Tx) error) error
-	// AfterCommit runs a hook once the outermost transaction commits, never on rollback. The
-	// transaction must come from Transact, a run's Tx or a method's Tx; others panic. Hooks
-	// carry pokes and memory only: a process that dies before its hook must lose nothing.
+	// AfterCommit runs hook after the outermost transaction commits, and never on rollback. It panics unless
+	// tx comes from Transact, Run.Tx or MethodContext.Tx. Use hooks only for wake-ups and in-memory state,
+	// because the process may die before they run.
 	AfterCommit func(tx pgx.Tx, hook func())
-	// Sections asks every extension for its share of a node's declaration and merges them.
+	// Sections collects and merges every extension's section of a node's declaration.
 	Sections func(ctx context.Context, node Node) (Section, error)
-	// HandleReport gives a report to every status handler, each under a savepoint of tx.
+	// HandleReport passes a report to every status handler, each in its own savepoint of tx.
 	HandleReport func(ctx context.Context, tx pgx.Tx, report schema.Report) error
-	// Project makes the rows of [Authz] what the extensions named say they are, or all of them.
+	// Project rebuilds the [Authz] rows of the named extensions, or of all if none is named.
 	Project func(ctx context.Context, tx pgx.Tx, extensions ...string) error
-	// TenantDeleted has every extension give up some of what it holds for a deleted tenant, and
-	// answers Done once each of them has nothing left.
+	// TenantDeleted calls every extension's TenantDeleted hook once. It returns Done if all of them did.
 	TenantDeleted func(ctx context.Context, tenant string) (string, error)
-	// Linger bounds a wait for news: it ends after so long, with ctx, and once the controller is
-	// stopping. A handler answers then what there is, so that nobody has to wait for it: its caller
-	// asks the controller that follows.
+	// Linger returns a context for long polling. It is cancelled with ctx, after longest, or when the
+	// controller starts to shut down. The handler should then return its current result, so that it does not
+	// delay shutdown and the client can poll the next controller.
 	Linger func(ctx context.Context, longest time.Duration) (context.Context, context.CancelFunc)
 }
 
-// Clock is business time: the database's (mesh_now), read once and carried on by this
-// process's monotonic clock, so that moving the wall clock moves nothing.
+// Clock reports the database's time (mesh_now). Between readings it advances with the process's monotonic
+// clock, so changes to the local wall clock have no effect.
 type Clock interface {
 	Now() time.Time
 }
 
-// Work wakes reconcilers, in the given transaction.
+// Work enqueues reconciler keys in the given transaction.
 type Work interface {
 	Enqueue(ctx context.Context, tx pgx.Tx, kind, key string, notBefore time.Time) error
 	EnqueueMany(ctx context.Context, tx pgx.Tx, kind string, keys []string) error
 }
 
-// Inside calls methods in the process.
+// Inside calls API methods in-process.
 type Inside interface {
 	api.Caller
-	// For has a call be recorded as an operator's, who had the extension make it.
+	// For returns a caller whose calls are audited as made on behalf of operator.
 	For(operator string) api.Caller
 }
 
@@ -228,38 +228,38 @@ type Events interface {
 // Event is one entry of the outbox.
 type Event struct {
 	Type    string
-	Tenant  string // whose it is; "" of the mesh's own
+	Tenant  string // empty if the event belongs to no tenant
 	Subject Resource
 	Data    any
 }
 
-// Desired recomputes a node's declaration, from the given transaction's commit on.
+// Desired schedules a node's declaration to be recomputed once the given transaction commits.
 type Desired interface {
 	Invalidate(ctx context.Context, tx pgx.Tx, node string) error
 }
 
-// Leases hands a named lease to one holder at a time, with an epoch that only grows.
+// Leases grants named leases to one holder at a time. A lease's epoch increases with each new holder.
 type Leases interface {
 	Acquire(ctx context.Context, name string, ttl time.Duration) (epoch int64, ok bool, err error)
 	Release(ctx context.Context, name string, epoch int64) error
-	// Fence fails the transaction of a holder whose epoch has passed.
+	// Fence returns an error unless epoch is current, and blocks a takeover until tx ends.
 	Fence(ctx context.Context, tx pgx.Tx, name string, epoch int64) error
 }
 
-// Authz keeps an extension's own rows of the projection that grants are decided on: which tenant
-// and which labels a resource has. A row of another extension is refused.
+// Authz maintains the authorisation projection: the table of each resource's tenant and labels, against which
+// scoped grants are checked. An extension may only change its own rows.
 type Authz interface {
 	Upsert(ctx context.Context, tx pgx.Tx, resources ...Projected) error
 	Remove(ctx context.Context, tx pgx.Tx, resources ...Resource) error
-	// SetPending sets [Projected.Pending] of resources that are there.
+	// SetPending sets [Projected.Pending] on existing resources.
 	SetPending(ctx context.Context, tx pgx.Tx, resources ...Resource) error
 }
 
-// Projected is a resource with what grants may be scoped by.
+// Projected is a resource together with the tenant and labels that grants can be scoped to.
 type Projected struct {
 	Resource
 	Tenant string
 	Labels map[string]string
-	// Pending has grants by tenant or label not count for it.
+	// Pending disables tenant-scoped and label-scoped grants for the resource.
 	Pending bool
 }

@@ -12,19 +12,18 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
-// decode reads one JSON value strictly: an unknown field, a field given twice and anything
-// after the value are refused. An empty body stands for no fields; null, which a decoder takes
-// for "leave it as it is", is not an object and is refused.
-func decode(body []byte, into any) error {
+// decodeBody strictly decodes one JSON value. It rejects unknown fields, duplicate fields and trailing data.
+// An empty body is treated as {}. A null body is rejected, because the decoder would silently ignore it.
+func decodeBody(body []byte, into any) error {
 	switch text := bytes.TrimSpace(body); {
 	case len(text) == 0:
 		body = []byte("{}")
 	case string(text) == "null":
-		return &api.Error{Code: api.CodeInvalidInput, Message: "body: null is not an object", Remedy: "send {} for no fields"}
+		return &api.Error{Code: api.CodeInvalidInput, Message: "body: null is not an object", Remedy: "send {} for an empty request"}
 	}
 	err := json.Unmarshal(body, into, json.RejectUnknownMembers(true))
 	if err == nil {
-		return withoutNUL(body)
+		return rejectNUL(body)
 	}
 	where := "body"
 	var semantic *json.SemanticError
@@ -37,39 +36,39 @@ func decode(body []byte, into any) error {
 	}
 	return &api.Error{
 		Code:    api.CodeInvalidInput,
-		Message: fmt.Sprintf("%s: %s", where, reason(err)),
-		Remedy:  "send the fields the method's schema names; see /api/openapi.json",
+		Message: fmt.Sprintf("%s: %s", where, describeDecodeError(err)),
+		Remedy:  "check the method's schema in /api/openapi.json",
 	}
 }
 
-// withoutNUL refuses a body with a text that holds the character NUL, which the database cannot keep.
-func withoutNUL(body []byte) error {
+// rejectNUL returns an error if a string in body contains NUL, which PostgreSQL cannot store.
+func rejectNUL(body []byte) error {
 	if !bytes.Contains(body, []byte(`\u0000`)) {
 		return nil
 	}
-	texts := jsontext.NewDecoder(bytes.NewReader(body))
+	decoder := jsontext.NewDecoder(bytes.NewReader(body))
 	for {
-		token, err := texts.ReadToken()
+		token, err := decoder.ReadToken()
 		if err != nil {
-			return nil //nolint:nilerr // the end: it was decoded before
+			return nil //nolint:nilerr // end of input: the body is known to be valid
 		}
 		if token.Kind() == '"' && strings.Contains(token.String(), "\x00") {
-			return &api.Error{Code: api.CodeInvalidInput, Message: string(texts.StackPointer()) + ": a text cannot hold the character NUL"}
+			return &api.Error{Code: api.CodeInvalidInput, Message: string(decoder.StackPointer()) + ": strings must not contain NUL"}
 		}
 	}
 }
 
-func reason(err error) string {
+func describeDecodeError(err error) string {
 	if errors.Is(err, json.ErrUnknownName) {
 		return "unknown field"
 	}
 	if errors.Is(err, jsontext.ErrDuplicateName) {
-		return "field given twice"
+		return "duplicate field"
 	}
 	return err.Error()
 }
 
-// encode writes an answer: absent lists as [], keys of maps in order.
-func encode(v any) ([]byte, error) {
+// encodeJSON marshals v with nil slices as [] and map keys sorted.
+func encodeJSON(v any) ([]byte, error) {
 	return json.Marshal(v, json.Deterministic(true))
 }

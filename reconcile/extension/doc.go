@@ -1,25 +1,23 @@
-// Package extension hosts what the controller is made of.
+// Package extension is the framework that the controller is built from.
 //
-// An [Extension] brings migrations, methods, reconcilers, sections of nodes' declarations,
-// status handlers and checks of itself. [New] registers extensions: it checks everything that
-// can be checked without a database and reports all problems at once. [Host.Initialize]
-// migrates (core first, then the extensions in their order), anchors the clock and starts the
-// extensions in order; a failing Start stops those already started, in reverse. [Host.Stop]
-// ends the workers first and then the extensions in reverse. Registration order is also the
-// order in which sections are merged ([Merge]).
+// An [Extension] contributes migrations, API methods, reconcilers, sections of node declarations, status
+// handlers and self-checks. [New] registers extensions, validates everything that needs no database and
+// reports all problems at once. [Host.Initialize] runs the migrations (core first, then each extension's),
+// synchronises the clock and starts the extensions in order. If a Start fails, the extensions already started
+// are stopped in reverse order. [Host.Stop] stops the workers and then the extensions, in reverse order.
+// Sections are merged in registration order; see [Merge].
 //
-// A method is an [api.Call] with its handler ([Handle]). Its envelope decodes strictly,
-// authenticates, authorises against the resource the input names, validates, and runs the
-// handler in one transaction: its rows, events and work items commit together or not at all.
-// So do the record that the audit keeps of it ([AuditRecord]) and, where the caller may send the call again
-// under one key, its answer. What a handler returns as an [api.Error] reaches the caller as it is; anything else is
-// logged and answered as INTERNAL.
+// A method is an [api.Call] with a handler; see [Handle]. For each call, the host authenticates the caller,
+// strictly decodes the input, authorises the action on the resources it names, validates it, and runs the
+// handler in one transaction. The handler's rows, events and work items commit atomically, together with the
+// [AuditRecord] and, if the call has an idempotency key, the response. An [api.Error] from the handler is
+// returned to the caller unchanged. Other errors are logged and reported as INTERNAL.
 //
-// Events go through the outbox (mesh.outbox) in the transaction of the change and are read
-// in the order of their transactions, below the oldest one still running, so that nothing
-// committed is missed and nothing rolled back is seen ([ReadOutbox]).
+// Events are written to the outbox (mesh.outbox) in the transaction that causes them. [ReadOutbox] returns
+// them in transaction order and stops before the oldest running transaction, so that readers never miss a
+// committed event or see a rolled-back one.
 //
-// An extension reaches the rest of the system through its [Context]: ports that the host gives, and those
-// that extensions give to each other ([Ports]). A [Part] is a typed piece that it brings for others, as a
-// driver or a sink. docs/extending.md walks through a plugin.
+// An extension uses the rest of the system through its [Context], which holds the host's services and those
+// provided by other extensions ([Ports]). It can also register a [Part], such as a driver or a sink, for
+// others to use. See docs/extending.md for a plugin tutorial.
 package extension

@@ -12,22 +12,23 @@ import (
 	"github.com/mesh-control/mesh/reconcile/work"
 )
 
-// largestEvent bounds an event's data, in bytes: every reader reads hundreds at a time.
-const largestEvent = 64 << 10
+// maxEventSize limits an event's data, in bytes, because readers load hundreds of events at a time.
+const maxEventSize = 64 << 10
 
-// outbox appends events.
+// outbox implements [Events].
 type outbox struct{}
 
 func (outbox) Publish(ctx context.Context, tx pgx.Tx, events ...Event) error {
 	for _, e := range events {
-		data, err := encode(e.Data)
+		data, err := encodeJSON(e.Data)
 		if err != nil {
 			return fmt.Errorf("publish %s: %w", e.Type, err)
 		}
-		if len(data) > largestEvent {
-			return fmt.Errorf("publish %s: %d bytes are too many to tell everybody; %d are the most", e.Type, len(data), largestEvent)
+		if len(data) > maxEventSize {
+			return fmt.Errorf("publish %s: event data is %d bytes, limit is %d", e.Type, len(data), maxEventSize)
 		}
-		err = work.Owe(ctx, tx, "publish "+e.Type, `INSERT INTO mesh.outbox (type, tenant, subject, data) VALUES ($1, $2, $3, $4)`, e.Type, e.Tenant, e.Subject.String(), data)
+		err = work.Owe(ctx, tx, "publish "+e.Type,
+			`INSERT INTO mesh.outbox (type, tenant, subject, data) VALUES ($1, $2, $3, $4)`, e.Type, e.Tenant, e.Subject.String(), data)
 		if err != nil {
 			return err
 		}
@@ -35,7 +36,7 @@ func (outbox) Publish(ctx context.Context, tx pgx.Tx, events ...Event) error {
 	return nil
 }
 
-// Cursor is a place in an ordered log. The zero cursor is its beginning.
+// Cursor is a position in the outbox or the audit log. The zero Cursor is the start.
 type Cursor struct {
 	Xid uint64
 	ID  int64
@@ -51,15 +52,15 @@ type Entry struct {
 	At      time.Time
 }
 
-// ReadOutbox reads up to limit events after the cursor, in order. It stops below the oldest
-// transaction still running, so that a slow one's events are not passed over. Transactions of
-// every database of the server count: a long one anywhere delays readers, and loses nothing.
+// ReadOutbox returns up to limit events after the cursor, in order. It stops before the oldest running
+// transaction, so that the events of a slow transaction are not skipped. A long transaction in any database
+// on the server therefore delays readers, but no event is lost.
 func ReadOutbox(ctx context.Context, tx pgx.Tx, after Cursor, limit int) ([]Entry, error) {
-	return entries(ctx, tx, `
+	return queryOutbox(ctx, tx, `
 WHERE (xid, id) > ($1::xid8, $2) AND xid < pg_snapshot_xmin(pg_current_snapshot()) ORDER BY xid, id LIMIT $3`, after.Xid, after.ID, limit)
 }
 
-func entries(ctx context.Context, tx pgx.Tx, where string, args ...any) ([]Entry, error) {
+func queryOutbox(ctx context.Context, tx pgx.Tx, where string, args ...any) ([]Entry, error) {
 	rows, err := tx.Query(ctx, `SELECT xid, id, type, tenant, subject, data, at FROM mesh.outbox `+where, args...)
 	if err != nil {
 		return nil, fmt.Errorf("read outbox: %w", err)
@@ -74,14 +75,14 @@ func entries(ctx context.Context, tx pgx.Tx, where string, args ...any) ([]Entry
 	return found, nil
 }
 
-// OutboxBefore is the cursor before the newest events that are wanted, as many as limit, among the
-// newest thousand.
+// OutboxBefore returns the cursor just before the last limit events that match wanted. It searches only the
+// newest 1000 events.
 func OutboxBefore(ctx context.Context, tx pgx.Tx, limit int, wanted func(Entry) bool) (Cursor, error) {
 	cursor, err := OutboxTail(ctx, tx)
 	if err != nil {
 		return cursor, err
 	}
-	newest, err := entries(ctx, tx, `WHERE xid < $1::xid8 ORDER BY xid DESC, id DESC LIMIT 1000`, cursor.Xid)
+	newest, err := queryOutbox(ctx, tx, `WHERE xid < $1::xid8 ORDER BY xid DESC, id DESC LIMIT 1000`, cursor.Xid)
 	for _, entry := range newest {
 		if limit == 0 {
 			break
@@ -93,7 +94,7 @@ func OutboxBefore(ctx context.Context, tx pgx.Tx, limit int, wanted func(Entry) 
 	return cursor, err
 }
 
-// OutboxTail is the cursor after everything a reader may see at this moment.
+// OutboxTail returns the cursor after the last event that is currently readable.
 func OutboxTail(ctx context.Context, tx pgx.Tx) (Cursor, error) {
 	var c Cursor
 	err := tx.QueryRow(ctx, `SELECT pg_snapshot_xmin(pg_current_snapshot())`).Scan(&c.Xid)
@@ -103,7 +104,7 @@ func OutboxTail(ctx context.Context, tx pgx.Tx) (Cursor, error) {
 	return c, nil
 }
 
-// LoadCursor answers where a consumer has read to; the zero cursor where it never read.
+// LoadCursor returns a consumer's saved position, or the zero Cursor if it has none.
 func LoadCursor(ctx context.Context, tx pgx.Tx, consumer string) (Cursor, error) {
 	var c Cursor
 	err := tx.QueryRow(ctx, `SELECT xid, id FROM mesh.cursors WHERE consumer = $1`, consumer).Scan(&c.Xid, &c.ID)
@@ -113,7 +114,7 @@ func LoadCursor(ctx context.Context, tx pgx.Tx, consumer string) (Cursor, error)
 	return c, nil
 }
 
-// SaveCursor records where a consumer has read to, in the transaction of what it did.
+// SaveCursor saves a consumer's position. Call it in the transaction that stores the consumer's results.
 func SaveCursor(ctx context.Context, tx pgx.Tx, consumer string, c Cursor) error {
 	_, err := tx.Exec(ctx, `
 INSERT INTO mesh.cursors (consumer, xid, id) VALUES ($1, $2::xid8, $3)

@@ -35,34 +35,34 @@ var (
 // Schema is the database schema that the controller owns.
 const Schema = "mesh"
 
-// DefaultBasePath is where methods are served.
+// DefaultBasePath is the default URL prefix of API methods.
 const DefaultBasePath = "/api/mesh"
 
-// DefaultTypePrefix stands before resource types where access is decided.
+// DefaultTypePrefix is the default value of [Context.TypePrefix].
 const DefaultTypePrefix = "mesh-"
 
-// Config of a host. Only Extensions is needed to register; Store is needed to initialise.
+// Config configures a [Host]. [New] needs only Extensions; [Host.Initialize] also needs Store.
 type Config struct {
 	Store      *store.Pool
 	Extensions []Extension
-	Plugins    []Extension // made by Plugin; registered after all extensions
-	Parts      []Part      // beside those of the extensions
+	Plugins    []Extension // created by Plugin; registered after all extensions
+	Parts      []Part      // in addition to the extensions' parts
 	// Report is called with every node's report after all extensions' status handlers.
 	Report     StatusHandler
 	Log        *slog.Logger
-	ID         string // of this process, unique among live ones; made up where empty
+	ID         string // unique among running processes; generated if empty
 	Mesh       string // the mesh's name
-	Version    string // of the controller
-	BasePath   string // DefaultBasePath where empty
+	Version    string // controller version
+	BasePath   string // defaults to DefaultBasePath
 	Roles      []string
-	TypePrefix string // of resource types where access is decided; DefaultTypePrefix where empty
-	Clock      Clock  // a simulated one; the database's where nil
-	// Table is the method table: route (group/method) to action. A method that disagrees is
-	// refused; one that is missing is reported by SelfCheck. Nil checks nothing.
+	TypePrefix string // see Context.TypePrefix; defaults to DefaultTypePrefix
+	Clock      Clock  // for simulations; defaults to the database's clock
+	// Table maps each route (group/method) to its expected action. Initialize rejects a method with a
+	// different action, and SelfCheck reports a method that is not listed. Nil disables both checks.
 	Table map[string]string
-	// Manual starts no workers: reconcilers run in Tick only.
+	// Manual disables the workers, so that reconcilers run only when Tick is called.
 	Manual bool
-	// Work sets the workers' times and counts; its other fields are the host's.
+	// Work sets the workers' intervals and concurrency.
 	Work WorkConfig
 }
 
@@ -74,34 +74,34 @@ type WorkConfig struct {
 	Concurrency int
 }
 
-// Host is the controller's inside: extensions, their methods and their workers.
+// Host runs a set of extensions: it serves their methods and runs their reconcilers.
 type Host struct {
-	config     Config
-	extensions []Extension
-	context    *Context            // the host's own
-	contexts   map[string]*Context // by extension
-	registry   *hostRegistry
-	leases     *work.Leases
-	queue      *work.Queue
-	clock      *clock
-	metrics    *metrics
-	methods    map[string]*route // by route below the base path
-	order      []string          // routes in registration order
-	migrations []store.Migration
-	runners    []*work.Runner
-	open       chan struct{} // holds one for each call of an open method
-	openTime   time.Duration // openBodyTime, less in tests
-	fileTime   time.Duration // takenWithin, likewise
+	config      Config
+	extensions  []Extension
+	context     *Context            // context of the built-in server extension
+	contexts    map[string]*Context // by extension
+	registry    *hostRegistry
+	leases      *work.Leases
+	queue       *work.Queue
+	clock       *clock
+	metrics     *metrics
+	methods     map[string]*route // by route below the base path
+	order       []string          // routes in registration order
+	migrations  []store.Migration
+	runners     []*work.Runner
+	openSlots   chan struct{} // semaphore for unauthenticated calls
+	openTimeout time.Duration // openBodyTimeout; shorter in tests
+	fileTimeout time.Duration // fileWriteTimeout; shorter in tests
 
-	leaving context.Context // ends what lingers
-	leave   context.CancelFunc
-	ready   atomic.Bool
-	started []Extension
-	stop    context.CancelFunc
-	workers sync.WaitGroup
+	longPolls       context.Context // cancelled at shutdown to end long polls
+	cancelLongPolls context.CancelFunc
+	ready           atomic.Bool
+	started         []Extension
+	stop            context.CancelFunc
+	workers         sync.WaitGroup
 }
 
-// route is a method in its place.
+// route is a registered method with its path and owning extension.
 type route struct {
 	Method
 	owner  string
@@ -112,31 +112,34 @@ type route struct {
 // New registers the extensions and checks everything that needs no database. Its error is an
 // INVALID_CONFIG [api.Error] naming every problem.
 func New(config Config) (*Host, error) {
-	h := &Host{config: defaults(config), methods: map[string]*route{}, open: make(chan struct{}, openCalls), openTime: openBodyTime, fileTime: takenWithin}
-	h.leaving, h.leave = context.WithCancel(context.Background())
-	h.extensions = slices.Concat([]Extension{h.server()}, config.Extensions, config.Plugins)
+	h := &Host{
+		config: withDefaults(config), methods: map[string]*route{},
+		openSlots: make(chan struct{}, maxOpenCalls), openTimeout: openBodyTimeout, fileTimeout: fileWriteTimeout,
+	}
+	h.longPolls, h.cancelLongPolls = context.WithCancel(context.Background())
+	h.extensions = slices.Concat([]Extension{h.serverExtension()}, config.Extensions, config.Plugins)
 	h.queue = work.NewQueue(h.config.ID)
 	h.clock = &clock{}
 	h.metrics = newMetrics()
-	h.leases = work.NewLeases(h.config.Store, h.config.ID, portIdle)
+	h.leases = work.NewLeases(h.config.Store, h.config.ID, fencedIdleTimeout)
 
 	r := newRegistration()
 	for _, p := range config.Plugins {
 		if !p.plugin {
-			r.problem("plugin %q was not made by Plugin", p.Name)
+			r.addProblem("plugin %q was not created by Plugin", p.Name)
 		}
 	}
 	r.migrations = coreMigrations()
-	// The host's own extension carries the reserved name server.
+	// The built-in extension has the reserved name "server", so only its catalog is checked.
 	r.checkCatalog(h.extensions[0])
 	r.checkParts("the program", config.Parts)
-	r.check(h.extensions[1:])
+	r.checkExtensions(h.extensions[1:])
 	h.migrations = r.migrations
 	h.registry = &hostRegistry{extensions: h.extensions, parts: r.allParts, actions: r.actions}
-	h.extensions[0].Reconcilers = h.reconcilers()
+	h.extensions[0].Reconcilers = h.builtInReconcilers()
 	h.contexts = map[string]*Context{}
 	for _, e := range h.extensions {
-		h.contexts[e.Name] = h.newContext(e.Name, r.given)
+		h.contexts[e.Name] = h.newContext(e.Name, r.ports)
 	}
 	h.context = h.contexts[h.extensions[0].Name]
 	for _, e := range h.extensions {
@@ -144,7 +147,7 @@ func New(config Config) (*Host, error) {
 	}
 	for _, command := range h.registry.CLI() {
 		if h.methods[command.Method] == nil {
-			r.problem("extension %s: its command %s calls %q, which is no method", r.cli[command.Name], command.Name, command.Method)
+			r.addProblem("extension %s: command %s calls unknown method %q", r.cli[command.Name], command.Name, command.Method)
 		}
 	}
 	if err := r.err(); err != nil {
@@ -154,7 +157,7 @@ func New(config Config) (*Host, error) {
 	return h, nil
 }
 
-func defaults(c Config) Config {
+func withDefaults(c Config) Config {
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)
 	}
@@ -189,7 +192,7 @@ func (h *Host) addMethods(r *registration, e Extension) {
 	}
 	defer func() {
 		if p := recover(); p != nil {
-			r.problem("extension %s: its API panics: %v", e.Name, p)
+			r.addProblem("extension %s: API panicked: %v", e.Name, p)
 		}
 	}()
 	for _, m := range e.API(h.contexts[e.Name]) {
@@ -203,21 +206,21 @@ func (h *Host) newRunners() {
 	var reconcilers []work.Reconciler
 	for _, e := range h.extensions {
 		for _, r := range e.Reconcilers {
-			reconcilers = append(reconcilers, h.adapt(e, r))
+			reconcilers = append(reconcilers, h.adaptReconciler(e, r))
 		}
 	}
 	for _, role := range h.config.Roles {
 		h.runners = append(h.runners, work.NewRunner(work.Config{
 			Store: h.config.Store, Queue: h.queue, ID: h.config.ID, Role: role,
-			Reconcilers: reconcilers, Keys: h.keys, Log: h.config.Log, Observe: h.metrics.run,
+			Reconcilers: reconcilers, Keys: h.resyncKeys, Log: h.config.Log, Observe: h.metrics.observeRun,
 			LeaseTTL: h.config.Work.LeaseTTL, Poll: h.config.Work.Poll,
 			Resync: h.config.Work.Resync, Concurrency: h.config.Work.Concurrency,
 		}))
 	}
 }
 
-// adapt gives a reconciler's runs the extension context.
-func (h *Host) adapt(e Extension, r Reconciler) work.Reconciler {
+// adaptReconciler converts r to a work.Reconciler whose runs receive the extension's Context.
+func (h *Host) adaptReconciler(e Extension, r Reconciler) work.Reconciler {
 	periodic := make([]work.Periodic, len(r.Periodic))
 	for i, p := range r.Periodic {
 		periodic[i] = work.Periodic(p)
@@ -226,15 +229,15 @@ func (h *Host) adapt(e Extension, r Reconciler) work.Reconciler {
 		Name: r.Name, ShardBy: r.ShardBy, Role: r.Role, Periodic: periodic,
 		Run: func(ctx context.Context, run *work.Run, key string) (string, error) {
 			c := *h.contexts[e.Name]
-			c.Transact = c.outside(run.Tx)
+			c.Transact = c.trackTransactions(run.Tx)
 			c.Log = c.Log.With("reconciler", r.Name, "key", key)
 			return r.Run(ctx, &Run{Context: &c, Shard: run.Shard, Lease: run.Lease, Epoch: run.Epoch, Tx: c.Transact}, key)
 		},
 	}
 }
 
-// keys lists what sharded reconcilers are resynced with.
-func (h *Host) keys(ctx context.Context, shardBy string) ([]string, error) {
+// resyncKeys lists all nodes or all pools, for resyncing sharded reconcilers.
+func (h *Host) resyncKeys(ctx context.Context, shardBy string) ([]string, error) {
 	var keys []string
 	for _, e := range h.extensions {
 		switch {
@@ -253,9 +256,9 @@ func (h *Host) keys(ctx context.Context, shardBy string) ([]string, error) {
 	return keys, nil
 }
 
-// Initialize checks the methods against the catalog and the table, migrates, anchors the
-// clock, starts the extensions in order and then the workers. Where a Start fails, those
-// already started are stopped, in reverse, and its error is returned.
+// Initialize checks the methods against the catalogs and the method table, runs the migrations, synchronises
+// the clock, and starts the extensions in order and then the workers. If a Start fails, Initialize stops the
+// extensions already started, in reverse order, and returns the error.
 func (h *Host) Initialize(ctx context.Context) error {
 	if err := h.checkMethods(); err != nil {
 		return err
@@ -263,11 +266,11 @@ func (h *Host) Initialize(ctx context.Context) error {
 	if err := store.Migrate(ctx, h.config.Store, Schema, h.migrations); err != nil {
 		return err
 	}
-	if err := h.clock.anchor(ctx, h.config.Store); err != nil {
+	if err := h.clock.syncWithDatabase(ctx, h.config.Store); err != nil {
 		return err
 	}
 	for _, e := range h.extensions {
-		if err := h.start(ctx, e); err != nil {
+		if err := h.startExtension(ctx, e); err != nil {
 			return errors.Join(fmt.Errorf("start %s: %w", e.Name, err), h.stopExtensions(context.WithoutCancel(ctx)))
 		}
 	}
@@ -278,23 +281,23 @@ func (h *Host) Initialize(ctx context.Context) error {
 	return nil
 }
 
-// checkMethods needs the whole catalog, so it runs when everything is registered; it touches
-// no database.
+// checkMethods verifies each method's action. It needs every catalog, so it runs after registration. It does
+// not use the database.
 func (h *Host) checkMethods() error {
 	r := &registration{}
 	for _, path := range h.order {
 		m := h.methods[path]
 		if !h.registry.actions[m.Action] {
-			r.problem("extension %s: method %s: no catalog has its action %s", m.owner, path, m.Action)
+			r.addProblem("extension %s: method %s: action %s is not in any catalog", m.owner, path, m.Action)
 		}
 		if want, ok := h.config.Table[path]; ok && want != m.Action {
-			r.problem("extension %s: method %s: the method table says %s, not %s", m.owner, path, want, m.Action)
+			r.addProblem("extension %s: method %s: the method table requires action %s, got %s", m.owner, path, want, m.Action)
 		}
 	}
 	return r.err()
 }
 
-func (h *Host) start(ctx context.Context, e Extension) (err error) {
+func (h *Host) startExtension(ctx context.Context, e Extension) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("panic: %v\n%s", p, debug.Stack())
@@ -312,26 +315,26 @@ func (h *Host) start(ctx context.Context, e Extension) (err error) {
 func (h *Host) startWorkers() {
 	ctx, cancel := context.WithCancel(context.Background())
 	h.stop = cancel
-	h.workers.Go(func() { h.clock.follow(ctx, h.config.Store, anchorEvery, h.config.Log, h.setBack) })
+	h.workers.Go(func() { h.clock.syncLoop(ctx, h.config.Store, clockSyncInterval, h.config.Log, h.rewindDueTimes) })
 	for _, runner := range h.runners {
 		h.workers.Go(func() { runner.Serve(ctx) })
 	}
 }
 
-// setBack has everything become due as much earlier as the database's clock was put back. Every controller
-// notices, and one does it.
-func (h *Host) setBack(ctx context.Context, step time.Duration) error {
-	_, first, err := h.leases.Acquire(ctx, "clock-set-back", 2*anchorEvery)
+// rewindDueTimes makes all queued work due earlier by step, after the database's clock was set back. Every
+// controller detects the jump, so a lease ensures that only one applies it.
+func (h *Host) rewindDueTimes(ctx context.Context, step time.Duration) error {
+	_, first, err := h.leases.Acquire(ctx, "clock-set-back", 2*clockSyncInterval)
 	if err != nil || !first {
 		return err
 	}
 	return work.SetBack(ctx, h.config.Store, step)
 }
 
-// Leave has whoever waits for news answered with what there is. Calls are taken still.
-func (h *Host) Leave() { h.leave() }
+// Leave makes all long polls return their current result. The host continues to accept calls.
+func (h *Host) Leave() { h.cancelLongPolls() }
 
-// Stop refuses new calls, ends the workers and then stops the extensions, in reverse.
+// Stop rejects new calls, stops the workers and then stops the extensions in reverse order.
 func (h *Host) Stop(ctx context.Context) error {
 	h.ready.Store(false)
 	h.Leave()
@@ -362,7 +365,7 @@ func (h *Host) stopExtensions(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// Tick runs one batch of the named reconciler and answers how many keys it ran.
+// Tick runs one batch of the named reconciler and returns the number of keys it ran.
 func (h *Host) Tick(ctx context.Context, reconciler string) (int, error) {
 	for _, runner := range h.runners {
 		if runner.Has(reconciler) {
@@ -372,7 +375,7 @@ func (h *Host) Tick(ctx context.Context, reconciler string) (int, error) {
 	return 0, &api.Error{Code: api.CodeNotFound, Message: "no reconciler " + reconciler + " runs in this process"}
 }
 
-// Beat has a host without workers keep its leases and seed its periodic keys, as workers do by themselves.
+// Beat renews the host's leases and seeds its periodic keys. It is needed only with Config.Manual.
 func (h *Host) Beat(ctx context.Context) error {
 	for _, runner := range h.runners {
 		if err := runner.Beat(ctx); err != nil {
@@ -382,21 +385,21 @@ func (h *Host) Beat(ctx context.Context) error {
 	return nil
 }
 
-// Names lists the registered extensions in order; the first is the host's own, server.
+// Names lists the registered extensions in order, starting with the built-in "server".
 func (h *Host) Names() []string {
 	return h.registry.Extensions()
 }
 
-// Migrations are those of the controller's schema, in their order.
+// Migrations returns all migrations of the controller's schema, in order.
 func (h *Host) Migrations() []store.Migration { return h.migrations }
 
-// Context is the one the hooks get, for programs that wire parts of their own.
+// Context returns the host's Context, for code that runs outside any extension.
 func (h *Host) Context() *Context { return h.context }
 
-// Ready says whether every Start has returned and Stop has not begun.
+// Ready reports whether all extensions have started and Stop has not been called.
 func (h *Host) Ready() bool { return h.ready.Load() }
 
-// Sections asks every extension for its share of a node's declaration, in order, and merges.
+// Sections collects every extension's section of a node's declaration and merges them in registration order.
 func (h *Host) Sections(ctx context.Context, node Node) (Section, error) {
 	var sections []Section
 	for _, e := range h.extensions {

@@ -31,17 +31,17 @@ func openStore(t testing.TB, url string) *store.Pool {
 	return pool
 }
 
-// hosted is an initialised host of the extensions, without workers, on a database of its own.
-func hosted(t testing.TB, extensions ...Extension) (*Host, *store.Pool) {
+// startHost initialises a host without workers on a new database.
+func startHost(t testing.TB, extensions ...Extension) (*Host, *store.Pool) {
 	t.Helper()
-	return hostedWith(t, Config{Extensions: extensions})
+	return startHostWithConfig(t, Config{Extensions: extensions})
 }
 
-func hostedWith(t testing.TB, config Config) (*Host, *store.Pool) {
+func startHostWithConfig(t testing.TB, config Config) (*Host, *store.Pool) {
 	t.Helper()
 	config.Store = openStore(t, testenv.Database(t))
 	config.Manual = true
-	h := registered(t, config)
+	h := newHost(t, config)
 	if err := h.Initialize(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -53,7 +53,7 @@ func hostedWith(t testing.TB, config Config) (*Host, *store.Pool) {
 	return h, config.Store
 }
 
-func registered(t testing.TB, config Config) *Host {
+func newHost(t testing.TB, config Config) *Host {
 	t.Helper()
 	if config.Log == nil {
 		config.Log = slog.New(slog.NewTextHandler(testWriter{t}, nil))
@@ -72,8 +72,8 @@ func (w testWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// refusal registers the extensions and answers the words of the refusal.
-func refusal(t testing.TB, config Config) string {
+// registrationError returns the message of the error from New, or "" if it succeeds.
+func registrationError(t testing.TB, config Config) string {
 	t.Helper()
 	_, err := New(config)
 	if err == nil {
@@ -86,14 +86,14 @@ func refusal(t testing.TB, config Config) string {
 	return e.Message
 }
 
-func refused(t testing.TB, e Extension) bool {
+func failsRegistration(t testing.TB, e Extension) bool {
 	t.Helper()
-	return refusal(t, Config{Extensions: []Extension{e}}) != ""
+	return registrationError(t, Config{Extensions: []Extension{e}}) != ""
 }
 
 var admin = Caller{Name: "admin", Actions: []string{"mesh:*:*"}}
 
-// widgetIn and the rest are the methods of the extension most tests host.
+// widgetIn is the input of the test extension's poke method.
 type widgetIn struct {
 	Tenant string `json:"tenant"`
 	Widget string `json:"widget"`
@@ -107,9 +107,9 @@ var poke = api.Call[widgetIn, widgetOut]{Group: "widgets", Method: "poke", Actio
 
 const widgetsSQL = `CREATE TABLE mesh.widgets (id text PRIMARY KEY, tenant text NOT NULL, created_at timestamptz NOT NULL DEFAULT mesh.mesh_now())`
 
-// widgets is an extension with one table and one method; after, if set, runs in its handler
-// once everything is written.
-func widgets(after func(ctx context.Context, c *MethodContext) error) Extension {
+// widgetsExtension returns an extension with one table and one method. If after is not nil, the handler calls
+// it after its writes.
+func widgetsExtension(after func(ctx context.Context, c *MethodContext) error) Extension {
 	return Extension{
 		Name:       "widgets",
 		Catalog:    Catalog{Actions: []string{poke.Action, "mesh:widgets:read"}},
@@ -136,7 +136,7 @@ func widgets(after func(ctx context.Context, c *MethodContext) error) Extension 
 	}
 }
 
-func count(t testing.TB, pool *store.Pool, table string) int {
+func countRows(t testing.TB, pool *store.Pool, table string) int {
 	t.Helper()
 	var n int
 	if err := pool.QueryRow(t.Context(), `SELECT count(*) FROM mesh.`+pgx.Identifier{table}.Sanitize()).Scan(&n); err != nil {
@@ -145,8 +145,8 @@ func count(t testing.TB, pool *store.Pool, table string) int {
 	return n
 }
 
-// serve serves the host over HTTP with one operator, whose token is "secret".
-func serve(t testing.TB, h *Host, pool *store.Pool) *httptest.Server {
+// startServer serves the host over HTTP with one operator, whose token is "secret".
+func startServer(t testing.TB, h *Host, pool *store.Pool) *httptest.Server {
 	t.Helper()
 	err := pool.Tx(t.Context(), func(tx pgx.Tx) error { return PutOperator(t.Context(), tx, "admin", "secret") })
 	if err != nil {
@@ -157,13 +157,13 @@ func serve(t testing.TB, h *Host, pool *store.Pool) *httptest.Server {
 	return server
 }
 
-// post sends body and answers the status and the body.
-func post(t testing.TB, server *httptest.Server, path, token, body string) (int, string) {
+// httpPost sends body and returns the response's status and body.
+func httpPost(t testing.TB, server *httptest.Server, path, token, body string) (int, string) {
 	t.Helper()
-	return request(t, server, http.MethodPost, path, token, body)
+	return httpRequest(t, server, http.MethodPost, path, token, body)
 }
 
-func request(t testing.TB, server *httptest.Server, method, path, token, body string) (int, string) {
+func httpRequest(t testing.TB, server *httptest.Server, method, path, token, body string) (int, string) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), method, server.URL+path, strings.NewReader(body))
 	if err != nil {
@@ -184,7 +184,7 @@ func request(t testing.TB, server *httptest.Server, method, path, token, body st
 	return res.StatusCode, text.String()
 }
 
-// journal is an ordered list that several goroutines write.
+// journal records events in order. It is safe for concurrent use.
 type journal struct {
 	mu      sync.Mutex
 	entries []string

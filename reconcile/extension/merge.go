@@ -8,21 +8,19 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// accessKeys is the one key of host.access that is a union of what extensions give.
+// accessKeys is the only key of host.access whose values are merged as a union.
 const accessKeys = "sshCaPublicKeys"
 
-// Merge merges extensions' sections in the order given:
+// Merge combines sections in the given order:
 //
-//   - host.config, host.telemetry and host.access key by key, the later winning, but
-//     access.sshCaPublicKeys is the union of all;
-//   - device assignments by their allocationId and instances by their id, the later
-//     replacing the earlier in its place; those without an id all stay;
-//   - modules by name, the later winning;
-//   - resources are appended, one whose id is there already replacing it in its place;
-//   - each field of site on its own, the last that gives it winning;
-//   - daemon whole from the last that gives one.
+//   - host.config, host.telemetry and host.access are merged by key and the last value
+//     wins, except that access.sshCaPublicKeys is the union of all values.
+//   - Resources and instances are merged by id, and device assignments by allocationId. A
+//     later element replaces an earlier one in place. Elements without an id are appended.
+//   - Modules are merged by name and the last value wins.
+//   - For daemon and for each field of site, the last section that sets it wins.
 //
-// What a section leaves out erases nothing. Merge changes none of its arguments.
+// Omitting a field never erases an earlier value. Merge does not modify its arguments.
 func Merge(sections ...Section) Section {
 	merged := Section{
 		Modules:   map[string]string{},
@@ -56,23 +54,23 @@ func Merge(sections ...Section) Section {
 	return merged
 }
 
-// mergeBy puts later elements in the place of earlier ones of the same id, and the others
-// behind. Elements without an id never replace anything.
+// mergeBy adds the elements of from to into. An element replaces the existing one with the same non-empty id,
+// and is appended otherwise.
 func mergeBy[T any](into, from []T, id func(T) string) []T {
-	places := map[string]int{}
+	indexByID := map[string]int{}
 	for i, element := range into {
 		if key := id(element); key != "" {
-			places[key] = i
+			indexByID[key] = i
 		}
 	}
 	for _, element := range from {
 		key := id(element)
-		if place, ok := places[key]; ok && key != "" {
-			into[place] = element
+		if index, ok := indexByID[key]; ok && key != "" {
+			into[index] = element
 			continue
 		}
 		if key != "" {
-			places[key] = len(into)
+			indexByID[key] = len(into)
 		}
 		into = append(into, element)
 	}
@@ -81,7 +79,7 @@ func mergeBy[T any](into, from []T, id func(T) string) []T {
 
 func resourceID(r schema.Resource) string { return r.ID }
 
-// rawField answers the value of a field as its JSON text, "" where it is absent.
+// rawField returns a function that extracts the JSON text of the named field, or "" if it is absent.
 func rawField(name string) func(json.RawMessage) string {
 	return func(raw json.RawMessage) string {
 		var fields map[string]json.RawMessage
@@ -96,7 +94,7 @@ func mergeAccess(into, from map[string]json.RawMessage) {
 	before := into[accessKeys]
 	maps.Copy(into, from)
 	var keys, more []string
-	// What is no list of strings is not ours to unite: the later one stands.
+	// If either value is not a list of strings, the later value wins.
 	if from[accessKeys] == nil || json.Unmarshal(from[accessKeys], &more) != nil {
 		return
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/placement"
 )
 
-// Method is one method with its handler, made by [Handle].
+// Method is an API method and its handler. Create one with [Handle].
 type Method struct {
 	Group   string
 	Name    string
@@ -24,44 +24,48 @@ type Method struct {
 	call    func(ctx context.Context, c *MethodContext, in any) (any, error)
 }
 
-// Options of a method.
+// Options configures a [Method].
 type Options struct {
-	// LongPoll: the handler may wait, so it gets no transaction (MethodContext.Tx is nil).
+	// LongPoll marks a handler that may block. It runs without a transaction, so MethodContext.Tx is nil.
 	LongPoll bool
-	// Own: every operator may call, since it answers only what he asked for himself.
+	// Own lets any authenticated operator call the method. The handler must return only results of that
+	// operator's own requests.
 	Own bool
-	// Secret: the answer holds a secret, and is kept nowhere. The call takes no idempotency key.
+	// Secret marks a response that contains a secret. It is never stored, so the method does not accept an
+	// idempotency key.
 	Secret bool
-	// Open: anybody may call. The input itself says by what right, and the handler checks it.
+	// Open disables authentication. The handler must verify a credential in the input.
 	Open bool
-	// Resources name what the input is about; made by [On] or [OnAll]. Without any the mesh is.
+	// Resources selects the resources to authorise against; see [On] and [OnAll]. If there are none, the
+	// caller needs an unscoped grant.
 	Resources Resources
-	// Validate refuses input before the handler sees it; made by [Valid].
+	// Validate checks the input before the handler runs; see [Valid].
 	Validate func(in any) error
 }
 
-// Resource is what an action is decided on.
+// Resource identifies the object of an action, for authorisation.
 type Resource struct {
 	Type string
 	ID   string
 }
 
-// String is how a resource is written, as node/n1.
+// String formats the resource as type/id, for example node/n1.
 func (r Resource) String() string { return r.Type + "/" + r.ID }
 
-// Resources find in a method's input what it is about.
+// Resources extracts the affected resources from a method's input.
 type Resources struct {
-	types []string // for the reference
-	of    func(in any) []Resource
+	types   []string // listed in the OpenAPI document
+	extract func(in any) []Resource
 }
 
-// On is one resource of a type; where its id is empty the input is about the mesh.
+// On authorises a call against one resource of the given type. If its ID is empty, the caller needs an
+// unscoped grant.
 func On[In any](kind string, id func(In) string) Resources {
 	return OnAll(func(in In) []Resource { return []Resource{{kind, id(in)}} }, kind)
 }
 
-// OnAll is several resources, of the types named: a caller has to have the right to each. Where one has no
-// id the input is about the mesh.
+// OnAll authorises a call against several resources of the given types. The caller needs permission for each.
+// If any ID is empty, the caller needs an unscoped grant.
 func OnAll[In any](f func(In) []Resource, types ...string) Resources {
 	return Resources{types, func(in any) []Resource {
 		all := f(in.(In))
@@ -83,29 +87,30 @@ func OnEach[In any](kind string, ids func(In) []string) Resources {
 	}, kind)
 }
 
-// Valid makes the Validate option of a method whose input is In. An error that is no
-// [api.Error] is answered as INVALID_INPUT.
+// Valid adapts a typed function for use as Options.Validate. Errors other than [api.Error] are reported as
+// INVALID_INPUT.
 func Valid[In any](f func(In) error) func(any) error {
 	return func(in any) error { return f(in.(In)) }
 }
 
-// MethodContext is the context of one call. Tx is the envelope's transaction: read-only in
-// a query, nil in a long poll.
+// MethodContext is the context of one call. Tx is the call's transaction; it is read-only in a query and nil
+// in a long poll.
 type MethodContext struct {
 	*Context
 	Tx     pgx.Tx
 	Caller Caller
 }
 
-// Caller is who calls, as the authenticator found.
+// Caller is the authenticated identity that makes a call.
 type Caller struct {
 	Name    string
 	Actions []string // patterns; see Allows
-	// Extension is who calls where no operator does himself, and Operator for whom it does; "" is nobody.
+	// Extension names the calling extension in an in-process call. Operator names the operator it acts for,
+	// if any.
 	Extension, Operator string
 }
 
-// Admission is the decision that let the call in, for [Capacity].
+// Admission describes the caller and the authorised action, for passing to [Capacity].
 func (c *MethodContext) Admission(tenant, action string, resource Resource) placement.Admission {
 	a := placement.Admission{
 		Tenant: tenant, Identity: c.Caller.Name, IdentityKind: placement.IdentityOperator, SessionKind: placement.SessionToken,
@@ -120,15 +125,15 @@ func (c *MethodContext) Admission(tenant, action string, resource Resource) plac
 	return a
 }
 
-// Handle makes a method of a call and its handler. A mutation that was rolled back because
-// of a deadlock is run again, so a handler keeps its effects to its transaction.
+// Handle creates a Method from an API call and its handler. The handler is retried after a deadlock, so it
+// must have no side effects outside its transaction.
 func Handle[In, Out any](call api.Call[In, Out], options Options, handler func(ctx context.Context, c *MethodContext, in In) (Out, error)) Method {
 	return Method{
 		Group: call.Group, Name: call.Method, Action: call.Action, Kind: call.Kind, Options: options,
 		in: reflect.TypeFor[In](), out: reflect.TypeFor[Out](),
 		decode: func(body []byte) (any, error) {
 			var in In
-			err := decode(body, &in)
+			err := decodeBody(body, &in)
 			return in, err
 		},
 		call: func(ctx context.Context, c *MethodContext, in any) (any, error) {

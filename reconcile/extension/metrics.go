@@ -9,7 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
-// metrics are one host's, in a registry of their own.
+// metrics holds one host's Prometheus metrics, in a private registry.
 type metrics struct {
 	registry *prometheus.Registry
 	calls    *prometheus.HistogramVec
@@ -20,11 +20,11 @@ func newMetrics() *metrics {
 	m := &metrics{
 		registry: prometheus.NewRegistry(),
 		calls: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "mesh_method_seconds", Help: "How long calls took, by method and code (OK or the error's).",
+			Name: "mesh_method_seconds", Help: "Duration of API calls, by method and code (OK or the error code).",
 			Buckets: prometheus.ExponentialBuckets(0.001, 4, 8),
 		}, []string{"method", "code"}),
 		runs: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "mesh_reconcile_seconds", Help: "How long runs took, by reconciler and outcome.",
+			Name: "mesh_reconcile_seconds", Help: "Duration of reconciler runs, by reconciler and outcome.",
 			Buckets: prometheus.ExponentialBuckets(0.001, 4, 8),
 		}, []string{"reconciler", "outcome"}),
 	}
@@ -33,11 +33,11 @@ func newMetrics() *metrics {
 	return m
 }
 
-func (m *metrics) run(reconciler, outcome string, took time.Duration) {
+func (m *metrics) observeRun(reconciler, outcome string, took time.Duration) {
 	m.runs.WithLabelValues(reconciler, outcome).Observe(took.Seconds())
 }
 
-func (m *metrics) call(method, code string, took time.Duration) {
+func (m *metrics) observeCall(method, code string, took time.Duration) {
 	m.calls.WithLabelValues(method, code).Observe(took.Seconds())
 }
 

@@ -15,9 +15,9 @@ func (h *Host) OpenAPI() ([]byte, error) {
 	paths := map[string]any{}
 	for _, path := range h.order {
 		m := h.methods[path]
-		answer := content("application/json", schemas.of(m.out))
+		response := mediaContent("application/json", schemas.schemaFor(m.out))
 		if m.out == reflect.TypeFor[api.File]() {
-			answer = content(mediaTypeFile, map[string]any{"type": "string", "format": "binary"})
+			response = mediaContent(mediaTypeFile, map[string]any{"type": "string", "format": "binary"})
 		}
 		operation := map[string]any{
 			"operationId":   strings.ReplaceAll(path, "/", "."),
@@ -25,28 +25,28 @@ func (h *Host) OpenAPI() ([]byte, error) {
 			"x-mesh-action": m.Action,
 			"x-mesh-kind":   m.Kind,
 			"x-mesh-owner":  m.owner,
-			// What access is decided on; without any it is the mesh.
+			// Resource types used for authorisation. If empty, an unscoped grant is required.
 			"x-mesh-resources": m.Options.Resources.types,
 			"x-mesh-validated": m.Options.Validate != nil,
 			"x-mesh-own":       m.Options.Own,
-			"requestBody":      map[string]any{"content": content("application/json", schemas.of(m.in))},
+			"requestBody":      map[string]any{"content": mediaContent("application/json", schemas.schemaFor(m.in))},
 			"responses": map[string]any{
-				"200":     map[string]any{"description": "done", "content": answer},
-				"default": map[string]any{"description": "refused or failed", "content": content("application/problem+json", schemas.of(reflect.TypeFor[problem]()))},
+				"200":     map[string]any{"description": "success", "content": response},
+				"default": map[string]any{"description": "error", "content": mediaContent("application/problem+json", schemas.schemaFor(reflect.TypeFor[problem]()))},
 			},
 		}
 		if m.Options.Open {
 			operation["security"] = []any{}
 		}
-		if m.onceable() {
+		if m.acceptsIdempotencyKey() {
 			operation["parameters"] = []any{map[string]any{
 				"name": "Idempotency-Key", "in": "header", "schema": map[string]any{"type": "string", "maxLength": maxIdempotencyKey},
-				"description": "the call is done once, however often it is sent with the same key within a day",
+				"description": "Requests repeated with the same key within one day run only once.",
 			}}
 		}
 		paths[h.config.BasePath+"/"+path] = map[string]any{"post": operation}
 	}
-	return encode(map[string]any{
+	return encodeJSON(map[string]any{
 		"openapi": "3.1.0",
 		"info":    map[string]any{"title": "mesh controller", "version": h.config.Version},
 		"paths":   paths,
@@ -58,16 +58,16 @@ func (h *Host) OpenAPI() ([]byte, error) {
 	})
 }
 
-func content(mediaType string, schema any) map[string]any {
+func mediaContent(mediaType string, schema any) map[string]any {
 	return map[string]any{mediaType: map[string]any{"schema": schema}}
 }
 
-// schemas collects the named types met, so that each is described once.
+// schemas collects the JSON schemas of named types, so that each is described once.
 type schemas struct {
 	known map[string]any
 }
 
-func (s *schemas) of(t reflect.Type) any {
+func (s *schemas) schemaFor(t reflect.Type) any {
 	switch t {
 	case reflect.TypeFor[time.Time]():
 		return map[string]any{"type": "string", "format": "date-time"}
@@ -78,19 +78,19 @@ func (s *schemas) of(t reflect.Type) any {
 	}
 	switch t.Kind() {
 	case reflect.Pointer:
-		return s.of(t.Elem())
+		return s.schemaFor(t.Elem())
 	case reflect.String:
 		return map[string]any{"type": "string"}
 	case reflect.Bool:
 		return map[string]any{"type": "boolean"}
 	case reflect.Slice, reflect.Array:
-		return map[string]any{"type": "array", "items": s.of(t.Elem())}
+		return map[string]any{"type": "array", "items": s.schemaFor(t.Elem())}
 	case reflect.Map:
-		return map[string]any{"type": "object", "additionalProperties": s.of(t.Elem())}
+		return map[string]any{"type": "object", "additionalProperties": s.schemaFor(t.Elem())}
 	case reflect.Float32, reflect.Float64:
 		return map[string]any{"type": "number"}
 	case reflect.Struct:
-		return s.named(t)
+		return s.structRef(t)
 	case reflect.Int, reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64,
 		reflect.Uint, reflect.Uint8, reflect.Uint16, reflect.Uint32, reflect.Uint64:
 		return map[string]any{"type": "integer"}
@@ -98,19 +98,19 @@ func (s *schemas) of(t reflect.Type) any {
 	return map[string]any{}
 }
 
-func (s *schemas) named(t reflect.Type) any {
+func (s *schemas) structRef(t reflect.Type) any {
 	if t.Name() == "" {
-		return s.object(t)
+		return s.objectSchema(t)
 	}
 	name := t.PkgPath()[strings.LastIndex(t.PkgPath(), "/")+1:] + "." + t.Name()
 	if _, ok := s.known[name]; !ok {
-		s.known[name] = nil // stops the recursion of types that hold themselves
-		s.known[name] = s.object(t)
+		s.known[name] = nil // placeholder that stops recursion in self-referential types
+		s.known[name] = s.objectSchema(t)
 	}
 	return map[string]any{"$ref": "#/components/schemas/" + name}
 }
 
-func (s *schemas) object(t reflect.Type) any {
+func (s *schemas) objectSchema(t reflect.Type) any {
 	properties := map[string]any{}
 	for _, f := range reflect.VisibleFields(t) {
 		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
@@ -120,7 +120,7 @@ func (s *schemas) object(t reflect.Type) any {
 		if name == "" {
 			name = f.Name
 		}
-		properties[name] = s.of(f.Type)
+		properties[name] = s.schemaFor(f.Type)
 	}
 	return map[string]any{"type": "object", "properties": properties, "additionalProperties": false}
 }

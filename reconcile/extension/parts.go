@@ -18,16 +18,17 @@ const (
 	KindAttestor  = "attestor"
 	KindEventSink = "event-sink"
 	KindAuditSink = "audit-sink"
-	// KindScheduler parts shape where reservations are placed.
+	// KindScheduler parts influence where reservations are placed.
 	KindScheduler = "scheduler"
-	// KindPoolPolicy parts check what a pool's policy says to them.
+	// KindPoolPolicy parts validate pool policies.
 	KindPoolPolicy = "pool-policy"
-	// KindUsageSink is refused: what tenants use is nobody's business here.
+	// KindUsageSink parts are not supported and are rejected at registration.
 	KindUsageSink = "usage-sink"
 )
 
-// Part is a typed piece that an extension, or the program that hosts it, brings for others to use.
-// It is known by kind:id@version and made by the helper of its kind.
+// Part is a component, such as a driver or a sink, that an extension or the host program registers for others
+// to use. It is identified by kind:id@version. Create one with [Driver], [EventSink] or the constructor for
+// its kind.
 type Part struct {
 	Kind, ID, Version string
 	value             any
@@ -35,10 +36,11 @@ type Part struct {
 
 func (p Part) String() string { return p.Kind + ":" + p.ID + "@" + p.Version }
 
-// Driver makes a part that others ask for by its name ([DriverOf]), as a store for secrets.
+// Driver returns a part that can be looked up with [DriverOf], such as a [SecretStore].
 func Driver[T any](id, version string, driver T) Part { return Part{KindDriver, id, version, driver} }
 
-// DriverOf finds the driver of a name that is a T: of several versions the one registered last.
+// DriverOf returns the driver of type T with the given id. If there are several versions, the last one
+// registered wins.
 func DriverOf[T any](from Registry, id string) (T, bool) {
 	for _, part := range slices.Backward(from.Parts(KindDriver)) {
 		if driver, ok := part.value.(T); ok && part.ID == id {
@@ -49,56 +51,56 @@ func DriverOf[T any](from Registry, id string) (T, bool) {
 	return none, false
 }
 
-// Attestation is what is known of a machine that wants to become a node.
+// Attestation describes a machine that is joining the mesh.
 type Attestation struct {
 	Node     string
 	Address  string
-	Identity []byte // ed25519 public key, which it has proved to hold
+	Identity []byte // ed25519 public key; the machine has proved that it holds the private key
 	Labels   map[string]string
 }
 
-// AttestorFunc refuses a machine by an error, whose words the machine is told. It has ten seconds, in which
-// the machine's invitation is held.
+// AttestorFunc returns an error to reject a joining machine, which receives the error text. It runs with a
+// ten-second timeout while the invitation is locked.
 type AttestorFunc func(ctx context.Context, machine Attestation) error
 
-// Attestor makes a part that is asked of every machine before it becomes a node.
+// Attestor returns a part that checks every machine before it joins.
 func Attestor(id, version string, attest AttestorFunc) Part {
 	return Part{KindAttestor, id, version, attest}
 }
 
-// Attest asks every attestor.
+// Attest runs the registered attestors and returns the first rejection.
 func Attest(ctx context.Context, from Registry, machine Attestation) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	for _, part := range from.Parts(KindAttestor) {
 		if err := part.value.(AttestorFunc)(ctx, machine); err != nil {
-			return &api.Error{Code: api.CodeForbidden, Message: fmt.Sprintf("%s refuses %s: %v", part, machine.Node, err)}
+			return &api.Error{Code: api.CodeForbidden, Message: fmt.Sprintf("%s rejected node %s: %v", part, machine.Node, err)}
 		}
 	}
 	return nil
 }
 
-// EventSinkFunc takes events in their order. After an error the same come again, and so may some
-// that were taken when a controller ended.
+// EventSinkFunc receives events in order, at least once. A batch is redelivered after an error, and may be
+// redelivered after a controller stops.
 type EventSinkFunc func(ctx context.Context, events []Entry) error
 
-// EventSink makes a part that is given every event.
-func EventSink(id, version string, take EventSinkFunc) Part {
-	return Part{KindEventSink, id, version, take}
+// EventSink returns a part that receives every event.
+func EventSink(id, version string, sink EventSinkFunc) Part {
+	return Part{KindEventSink, id, version, sink}
 }
 
 // AuditSinkFunc is [EventSinkFunc] for audit records.
 type AuditSinkFunc func(ctx context.Context, records []AuditRecord) error
 
-// AuditSink makes a part that is given every audit record.
-func AuditSink(id, version string, take AuditSinkFunc) Part {
-	return Part{KindAuditSink, id, version, take}
+// AuditSink returns a part that receives every audit record.
+func AuditSink(id, version string, sink AuditSinkFunc) Part {
+	return Part{KindAuditSink, id, version, sink}
 }
 
-// Scheduler makes a part of a plugin, which [placement.Define] has made.
+// Scheduler returns a part for a plugin created by [placement.Define].
 func Scheduler(plugin placement.Plugin) Part { return Part{KindScheduler, plugin.ID(), "1", plugin} }
 
-// Schedulers are the plugins among the parts, in the order of their registration.
+// Schedulers returns the scheduler plugins in registration order.
 func Schedulers(from Registry) []placement.Plugin {
 	var plugins []placement.Plugin
 	for _, part := range from.Parts(KindScheduler) {
@@ -107,22 +109,22 @@ func Schedulers(from Registry) []placement.Plugin {
 	return plugins
 }
 
-// PoolPolicyFunc refuses a pool's policy by an error: an [api.Error] is told as it is.
+// PoolPolicyFunc returns an error to reject a pool's policy. An [api.Error] reaches the caller unchanged.
 type PoolPolicyFunc func(ctx context.Context, policy map[string]json.RawMessage, pool PoolDevices) error
 
-// PoolDevices are the devices that a pool is of.
+// PoolDevices is the device class and sharing mode of a pool.
 type PoolDevices struct{ Class, Sharing string }
 
-// PoolPolicy makes a part that is asked before a pool's policy is written.
+// PoolPolicy returns a part that validates a pool's policy before it is stored.
 func PoolPolicy(id, version string, validate PoolPolicyFunc) Part {
 	return Part{KindPoolPolicy, id, version, validate}
 }
 
-// CheckPoolPolicy asks every part that reads policies.
+// CheckPoolPolicy runs the registered policy validators and returns the first error.
 func CheckPoolPolicy(ctx context.Context, from Registry, policy map[string]json.RawMessage, pool PoolDevices) error {
 	for _, part := range from.Parts(KindPoolPolicy) {
 		err := part.value.(PoolPolicyFunc)(ctx, policy, pool)
-		if known := (*api.Error)(nil); err != nil && !errors.As(err, &known) {
+		if apiErr := (*api.Error)(nil); err != nil && !errors.As(err, &apiErr) {
 			return &api.Error{Code: api.CodeInvalidInput, Message: "policy: " + err.Error()}
 		}
 		if err != nil {
@@ -132,10 +134,11 @@ func CheckPoolPolicy(ctx context.Context, from Registry, policy map[string]json.
 	return nil
 }
 
-// AuditSinks are the audit sinks among parts, by kind:id: another version goes on where the one before was.
-func AuditSinks(parts []Part) map[string]AuditSinkFunc { return sinks[AuditSinkFunc](parts) }
+// AuditSinks returns the audit sinks in parts, keyed by kind:id. The key omits the version, so that a new
+// version resumes from the old one's cursor.
+func AuditSinks(parts []Part) map[string]AuditSinkFunc { return sinksOfType[AuditSinkFunc](parts) }
 
-func sinks[T any](parts []Part) map[string]T {
+func sinksOfType[T any](parts []Part) map[string]T {
 	found := map[string]T{}
 	for _, part := range parts {
 		if sink, ok := part.value.(T); ok {
@@ -145,23 +148,24 @@ func sinks[T any](parts []Part) map[string]T {
 	return found
 }
 
-// checkParts checks parts of an owner: an extension's name, or "the program" for those at top level.
+// checkParts validates and registers parts. Error messages name owner, which is an extension, or "the
+// program" for Config.Parts.
 func (r *registration) checkParts(owner string, parts []Part) {
 	for _, part := range parts {
 		switch {
 		case part.value == nil || part.ID == "" || part.Version == "":
-			r.problem("%s: part %s was not made by the helper of its kind, with an id and a version", owner, part)
+			r.addProblem("%s: part %s must be created by its constructor, with an id and a version", owner, part)
 			continue
 		case part.Kind == KindUsageSink:
-			r.problem("%s: part %s: nothing here records what tenants use", owner, part)
+			r.addProblem("%s: part %s: usage sinks are not supported", owner, part)
 		}
 		if plugin, ok := part.value.(placement.Plugin); ok {
 			if err := plugin.Check(); err != nil {
-				r.problem("%s: scheduler plugin %s: %w", owner, part.ID, err)
+				r.addProblem("%s: scheduler plugin %s: %w", owner, part.ID, err)
 			}
 		}
 		if other, ok := r.parts[part.String()]; ok {
-			r.problem("%s and %s both have the part %s", other, owner, part)
+			r.addProblem("%s and %s both register the part %s", other, owner, part)
 			continue
 		}
 		r.parts[part.String()] = owner

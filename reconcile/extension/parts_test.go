@@ -19,70 +19,73 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func TestS2_013_014_068_PartsAreMadeByTheirHelperAndKnownOnce(t *testing.T) {
+func TestRegistrationValidatesParts(t *testing.T) {
 	t.Parallel()
 	with := func(name string, parts ...Part) Extension { return Extension{Name: name, Parts: parts} }
 	vault := Driver("vault", "1", 1)
-	for what, c := range map[string]struct {
-		config Config
-		words  []string // of the refusal; none where it is accepted
+	for name, c := range map[string]struct {
+		config      Config
+		wantInError []string // nil if registration succeeds
 	}{
-		"a zero part":             {Config{Extensions: []Extension{with("a", Part{})}}, []string{"extension a", "helper"}},
-		"one written by hand":     {Config{Extensions: []Extension{with("a", Part{Kind: KindDriver, ID: "x", Version: "1"})}}, []string{"extension a", "driver:x@1"}},
-		"twice":                   {Config{Extensions: []Extension{with("a", vault)}, Plugins: []Extension{Plugin("b", with("", vault))}}, []string{"extension a", "extension b", "driver:vault@1"}},
+		"a zero part":    {Config{Extensions: []Extension{with("a", Part{})}}, []string{"extension a", "constructor"}},
+		"struct literal": {Config{Extensions: []Extension{with("a", Part{Kind: KindDriver, ID: "x", Version: "1"})}}, []string{"extension a", "driver:x@1"}},
+		"duplicate": {
+			Config{Extensions: []Extension{with("a", vault)}, Plugins: []Extension{Plugin("b", with("", vault))}},
+			[]string{"extension a", "extension b", "driver:vault@1"},
+		},
 		"also at top level":       {Config{Extensions: []Extension{with("a", vault)}, Parts: []Part{vault}}, []string{"extension a", "the program", "driver:vault@1"}},
 		"other versions":          {Config{Extensions: []Extension{with("a", vault)}, Parts: []Part{Driver("vault", "2", 1)}}, nil},
-		"another kind":            {Config{Extensions: []Extension{with("a", vault, EventSink("vault", "1", nothingTaken))}}, nil},
+		"another kind":            {Config{Extensions: []Extension{with("a", vault, EventSink("vault", "1", discardEvents))}}, nil},
 		"a usage sink":            {Config{Extensions: []Extension{with("a", Part{KindUsageSink, "u", "1", 1})}}, []string{"usage-sink:u@1"}},
 		"a usage sink at the top": {Config{Parts: []Part{{KindUsageSink, "u", "1", 1}}}, []string{"the program", "usage-sink:u@1"}},
 	} {
-		words := refusal(t, c.config)
-		if (words == "") != (c.words == nil) {
-			t.Errorf("%s: %q", what, words)
+		message := registrationError(t, c.config)
+		if (message == "") != (c.wantInError == nil) {
+			t.Errorf("%s: error = %q, want it to mention %q", name, message, c.wantInError)
 		}
-		for _, want := range c.words {
-			if !strings.Contains(words, want) {
-				t.Errorf("%s: %q does not say %q", what, words, want)
+		for _, want := range c.wantInError {
+			if !strings.Contains(message, want) {
+				t.Errorf("%s: error %q does not contain %q", name, message, want)
 			}
 		}
 	}
 }
 
-func nothingTaken(context.Context, []Entry) error { return nil }
+func discardEvents(context.Context, []Entry) error { return nil }
 
-func TestS2_070_073_WhatIsWronglyNamedIsRefusedBeforeAnythingIsTouched(t *testing.T) {
+func TestRegistrationRejectsInvalidExtensionsWithoutDatabase(t *testing.T) {
 	t.Parallel()
 	kind := command.Kind{Name: "node.polish", Lane: command.LaneBulk, Timeout: time.Minute, Payload: struct{}{}}
 	own := Extension{Name: "commands", CommandKinds: []command.Kind{kind}}
-	// Without a store, touching it would be a panic.
+	// Store is nil, so any database access would panic.
 	for _, e := range []Extension{
 		{Name: "X"}, {Name: "own"}, {Name: "a", Requires: []string{"missing"}}, {Name: "a", Parts: []Part{{}}},
 		{Name: "a", CommandKinds: []command.Kind{kind}}, {Name: "a", Catalog: Catalog{Actions: []string{"x"}}},
 	} {
-		if refusal(t, Config{Extensions: []Extension{own, {Name: "own"}, e}}) == "" {
+		if registrationError(t, Config{Extensions: []Extension{own, {Name: "own"}, e}}) == "" {
 			t.Errorf("%+v was accepted", e)
 		}
 	}
 }
 
-func TestS2_022_StatusHandlersAreCalledInOrderAndTheConfiguredOneLast(t *testing.T) {
+func TestStatusHandlersRunInOrderWithConfigReportLast(t *testing.T) {
 	t.Parallel()
 	j := &journal{}
 	note := func(name string) StatusHandler {
 		return func(context.Context, *Context, pgx.Tx, schema.Report) error { j.add(name); return nil }
 	}
-	h, _ := hostedWith(t, Config{
+	h, _ := startHostWithConfig(t, Config{
 		Report:     note("configured"),
 		Extensions: []Extension{{Name: "health", StatusHandlers: []StatusHandler{note("health")}}, {Name: "a", StatusHandlers: []StatusHandler{note("a1"), note("a2")}}},
 		Plugins:    []Extension{Plugin("p", Extension{StatusHandlers: []StatusHandler{note("p")}})},
 	})
 	err := h.Context().Transact(t.Context(), func(tx pgx.Tx) error { return h.HandleReport(t.Context(), tx, schema.Report{Node: "n1"}) })
 	if err != nil || j.String() != "health a1 a2 p configured" {
-		t.Errorf("called %s, %v", j, err)
+		t.Errorf("handlers = %s, error = %v; want health a1 a2 p configured", j, err)
 	}
 }
 
-func TestS2_060_ADriverOrAttestorIsFoundWhereverItIsListed(t *testing.T) {
+func TestPartsFromConfigAndPluginsAreFound(t *testing.T) {
 	t.Parallel()
 	refuse := func(word string) AttestorFunc {
 		return func(_ context.Context, machine Attestation) error {
@@ -92,86 +95,86 @@ func TestS2_060_ADriverOrAttestorIsFoundWhereverItIsListed(t *testing.T) {
 			return nil
 		}
 	}
-	h := registered(t, Config{
+	h := newHost(t, Config{
 		Parts:   []Part{Driver("top", "1", "a"), Attestor("top", "1", refuse("n1"))},
 		Plugins: []Extension{Plugin("p", Extension{Parts: []Part{Driver("part", "1", "b"), Driver("part", "2", "c"), Attestor("part", "1", refuse("n2"))}})},
 	})
 	registry := h.Context().Registry
 	for id, want := range map[string]string{"top": "a", "part": "c", "none": ""} {
 		if got, ok := DriverOf[string](registry, id); got != want || ok != (want != "") {
-			t.Errorf("driver %s is %q", id, got)
+			t.Errorf("DriverOf(%s) = %q, %v; want %q", id, got, ok, want)
 		}
 	}
 	if _, ok := DriverOf[int](registry, "top"); ok {
-		t.Error("a driver is taken for what it is not")
+		t.Error("DriverOf returned a driver of the wrong type")
 	}
 	for node, want := range map[string]bool{"n1": false, "n2": false, "n3": true} {
 		if err := Attest(t.Context(), registry, Attestation{Node: node}); (err == nil) != want {
-			t.Errorf("%s: %v", node, err)
+			t.Errorf("Attest(%s) = %v, want accepted = %v", node, err, want)
 		}
 	}
 }
 
-func TestS2_216_219_225_TheContextSaysWhatThereIs(t *testing.T) {
+func TestRegistryListsRegisteredItems(t *testing.T) {
 	t.Parallel()
 	kind := command.Kind{Name: "node.polish", Lane: command.LaneBulk, Timeout: time.Minute, Payload: struct{}{}}
-	h := registered(t, Config{Extensions: []Extension{{Name: "a", CommandKinds: []command.Kind{kind}, Parts: []Part{Driver("d", "1", true)}}}})
+	h := newHost(t, Config{Extensions: []Extension{{Name: "a", CommandKinds: []command.Kind{kind}, Parts: []Part{Driver("d", "1", true)}}}})
 	c := h.Context()
 	found, known := c.Registry.CommandKind("node.polish")
 	if _, driver := DriverOf[bool](c.Registry, "d"); !c.Registry.Hosted("a") || c.Registry.Hosted("b") || !known || found.Lane != command.LaneBulk || !driver {
-		t.Error("what is registered is not found")
+		t.Error("Registry does not match the registered extension, command kind and driver")
 	}
 	if c.Workflows != nil || c.Usage != nil {
-		t.Error("somebody runs workflows, or records what tenants use")
+		t.Error("Workflows or Usage is set, want nil without a provider")
 	}
 }
 
-func TestS2_223_224_TheContextHasAPrefixAndALog(t *testing.T) {
+func TestContextHasTypePrefixAndLogger(t *testing.T) {
 	t.Parallel()
 	for given, want := range map[string]string{"": "mesh-", "acme-": "acme-"} {
 		var logged bytes.Buffer
-		h := registered(t, Config{TypePrefix: given, Log: slog.New(slog.NewTextHandler(&logged, &slog.HandlerOptions{Level: slog.LevelDebug}))})
+		h := newHost(t, Config{TypePrefix: given, Log: slog.New(slog.NewTextHandler(&logged, &slog.HandlerOptions{Level: slog.LevelDebug}))})
 		c := h.Context()
 		if c.TypePrefix != want {
-			t.Errorf("given %q the prefix is %q", given, c.TypePrefix)
+			t.Errorf("TypePrefix configured as %q = %q, want %q", given, c.TypePrefix, want)
 		}
 		c.Log.Debug("1")
 		c.Log.Info("2")
 		c.Log.Warn("3")
 		c.Log.Error("4")
 		if got := strings.Count(logged.String(), "extension=server"); got != 4 {
-			t.Errorf("%d records of 4", got)
+			t.Errorf("got %d log records, want 4", got)
 		}
 	}
 }
 
-func TestS2_232_AFindingSaysWhatAndWhatToDo(t *testing.T) {
+func TestSelfCheckResponseIncludesAllFindingFields(t *testing.T) {
 	t.Parallel()
 	finding := api.Finding{Check: "a.b", Severity: SeverityInfo, Message: "m", Fix: "f", Count: 2}
-	h, pool := hosted(t, Extension{Name: "a", SelfCheck: func(context.Context, *Context) ([]api.Finding, error) { return []api.Finding{finding}, nil }})
-	_, text := post(t, serve(t, h, pool), "/api/mesh/system/selfCheck", "secret", "{}")
+	h, pool := startHost(t, Extension{Name: "a", SelfCheck: func(context.Context, *Context) ([]api.Finding, error) { return []api.Finding{finding}, nil }})
+	_, text := httpPost(t, startServer(t, h, pool), "/api/mesh/system/selfCheck", "secret", "{}")
 	if !strings.Contains(text, `{"check":"a.b","severity":"info","message":"m","fix":"f","count":2}`) {
-		t.Errorf("answered %s", text)
+		t.Errorf("response = %s, want the finding with all its fields", text)
 	}
 }
 
-func TestS2_029_ASelfCheckOnlyReads(t *testing.T) {
+func TestSelfCheckIsReadOnly(t *testing.T) {
 	t.Parallel()
-	h, _ := hosted(t, widgets(nil), Extension{Name: "writer", SelfCheck: func(ctx context.Context, c *Context) ([]api.Finding, error) {
+	h, _ := startHost(t, widgetsExtension(nil), Extension{Name: "writer", SelfCheck: func(ctx context.Context, c *Context) ([]api.Finding, error) {
 		return nil, c.Transact(ctx, func(tx pgx.Tx) error {
 			_, err := tx.Exec(ctx, `INSERT INTO mesh.widgets (id, tenant) VALUES ('w', 't')`)
 			return err
 		})
 	}})
 	if found := h.SelfCheck(t.Context()).Findings; len(found) != 1 || !strings.Contains(found[0].Message, "read-only") {
-		t.Errorf("found %+v", found)
+		t.Errorf("findings = %+v, want one read-only transaction error", found)
 	}
 }
 
-func TestS2_231_StopGivesBackWhatStartTook(t *testing.T) {
+func TestStopReleasesLeasesAndGoroutines(t *testing.T) {
 	pool := openStore(t, testenv.Database(t))
 	before := runtime.NumGoroutine()
-	h := registered(t, Config{Store: pool, Extensions: []Extension{withReconciler("w", Reconciler{Name: "w", ShardBy: ShardNode})}})
+	h := newHost(t, Config{Store: pool, Extensions: []Extension{withReconciler("w", Reconciler{Name: "w", ShardBy: ShardNode})}})
 	if err := h.Initialize(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -186,50 +189,51 @@ func TestS2_231_StopGivesBackWhatStartTook(t *testing.T) {
 		t.Fatal(err)
 	}
 	var held, workers int
-	err := pool.QueryRow(t.Context(), `SELECT (SELECT count(*) FROM mesh.lease_expiry WHERE worker IS NOT NULL), (SELECT count(*) FROM mesh.workers)`).Scan(&held, &workers)
+	err := pool.QueryRow(t.Context(),
+		`SELECT (SELECT count(*) FROM mesh.lease_expiry WHERE worker IS NOT NULL), (SELECT count(*) FROM mesh.workers)`).Scan(&held, &workers)
 	if err != nil || held != 0 || workers != 0 {
 		t.Errorf("%d leases and %d workers are left, %v", held, workers, err)
 	}
 	testenv.Eventually(t, testenv.Timeout, "the host's goroutines exit", func() bool { return runtime.NumGoroutine() <= before+2 })
 }
 
-// A call that is sent twice is done once, also where both are under way.
-func TestACallWithAnIdempotencyKeyIsDoneOnce(t *testing.T) {
+// Concurrent calls with the same key must also run only once.
+func TestIdempotencyKeyRunsCallOnce(t *testing.T) {
 	t.Parallel()
-	h, pool := hosted(t, widgets(nil))
-	answers := make(chan string, 4)
+	h, pool := startHost(t, widgetsExtension(nil))
+	responses := make(chan string, 4)
 	for range 4 {
 		go func() {
 			out, err := h.InvokeOnce(t.Context(), admin, "widgets/poke", "k1", []byte(`{"tenant":"t","widget":"w"}`))
 			if err != nil {
-				answers <- err.Error()
+				responses <- err.Error()
 				return
 			}
-			text, _ := encode(out)
-			answers <- string(text)
+			text, _ := encodeJSON(out)
+			responses <- string(text)
 		}()
 	}
 	for range 4 {
-		if answer := <-answers; strings.ReplaceAll(answer, " ", "") != `{"poked":"w"}` {
-			t.Errorf("answered %s", answer)
+		if response := <-responses; strings.ReplaceAll(response, " ", "") != `{"poked":"w"}` {
+			t.Errorf("response = %s, want poked=w", response)
 		}
 	}
-	if rows, events := count(t, pool, "widgets"), count(t, pool, "outbox"); rows != 1 || events != 1 {
-		t.Errorf("%d rows and %d events", rows, events)
+	if rows, events := countRows(t, pool, "widgets"), countRows(t, pool, "outbox"); rows != 1 || events != 1 {
+		t.Errorf("got %d rows and %d events, want 1 each", rows, events)
 	}
-	for what, c := range map[string]struct{ path, key, body, code string }{
-		"another call":   {"widgets/poke", "k1", `{"tenant":"t","widget":"v"}`, api.CodeConflict},
-		"a question":     {"system/selfCheck", "k2", `{}`, api.CodeUnsupported},
-		"a long key":     {"widgets/poke", strings.Repeat("k", 256), `{}`, api.CodeInvalidInput},
-		"one that fails": {"widgets/poke", "k3", `{"tenant":"t","widget":"w"}`, api.CodeInternal},
+	for name, c := range map[string]struct{ path, key, body, code string }{
+		"different request": {"widgets/poke", "k1", `{"tenant":"t","widget":"v"}`, api.CodeConflict},
+		"query":             {"system/selfCheck", "k2", `{}`, api.CodeUnsupported},
+		"key too long":      {"widgets/poke", strings.Repeat("k", 256), `{}`, api.CodeInvalidInput},
+		"handler fails":     {"widgets/poke", "k3", `{"tenant":"t","widget":"w"}`, api.CodeInternal},
 	} {
 		_, err := h.InvokeOnce(t.Context(), admin, c.path, c.key, []byte(c.body))
-		var refusal *api.Error
-		if !errors.As(err, &refusal) || refusal.Code != c.code {
-			t.Errorf("%s: %v", what, err)
+		var apiErr *api.Error
+		if !errors.As(err, &apiErr) || apiErr.Code != c.code {
+			t.Errorf("%s: error = %v, want %s", name, err, c.code)
 		}
 	}
-	// What failed was not done, and may be asked again under its key.
+	// A failed call does not consume its key.
 	if _, err := pool.Exec(t.Context(), `DELETE FROM mesh.widgets`); err != nil {
 		t.Fatal(err)
 	}
@@ -238,17 +242,17 @@ func TestACallWithAnIdempotencyKeyIsDoneOnce(t *testing.T) {
 	}
 }
 
-func TestS2_057_058_ExtensionsComeInTheirOrderAndPluginsAfterThem(t *testing.T) {
+func TestPluginsRegisterAfterExtensions(t *testing.T) {
 	t.Parallel()
-	h := registered(t, Config{
+	h := newHost(t, Config{
 		Plugins: []Extension{Plugin("p2", Extension{}), Plugin("p1", Extension{})}, Extensions: []Extension{{Name: "b"}, {Name: "a"}},
 	})
 	if got := h.Names(); !slices.Equal(got, []string{"server", "b", "a", "p2", "p1"}) {
-		t.Errorf("hosted are %v", got)
+		t.Errorf("Names() = %v, want [server b a p2 p1]", got)
 	}
 }
 
-func TestS2_096_APluginsTablesMayHaveAnyName(t *testing.T) {
+func TestPluginTablesMayHaveAnyName(t *testing.T) {
 	t.Parallel()
-	hostedWith(t, Config{Plugins: []Extension{Plugin("p", Extension{Migrations: []Migration{{Name: "p/0001_x", SQL: `CREATE TABLE mesh.anything (id int)`}}})}})
+	startHostWithConfig(t, Config{Plugins: []Extension{Plugin("p", Extension{Migrations: []Migration{{Name: "p/0001_x", SQL: `CREATE TABLE mesh.anything (id int)`}}})}})
 }

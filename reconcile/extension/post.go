@@ -7,22 +7,22 @@ import (
 	"time"
 )
 
-// poster follows no redirect: what is posted is for the address that an operator named.
-var poster = &http.Client{
+// postClient does not follow redirects, so that data only goes to the URL that the operator configured.
+var postClient = &http.Client{
 	Timeout:       10 * time.Second,
 	CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 }
 
-// Refused is an answer that did not take what was posted.
+// Refused is the error that [Post] returns for a non-2xx response.
 type Refused struct{ Status int }
 
 func (r Refused) Error() string {
-	return fmt.Sprintf("it answered %d %s", r.Status, http.StatusText(r.Status))
+	return fmt.Sprintf("server returned %d %s", r.Status, http.StatusText(r.Status))
 }
 
-// Post sends a request to whoever takes events or records. Any answer but 2xx is a [Refused].
+// Post sends a request to a webhook or audit endpoint. It returns [Refused] for a non-2xx response.
 func Post(request *http.Request) error {
-	response, err := poster.Do(request)
+	response, err := postClient.Do(request)
 	if err != nil {
 		return err
 	}

@@ -10,51 +10,51 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// HandleReport gives a node's report to every status handler in the transaction that stores
-// it, in registration order, and to the configured one at last. Each works under a savepoint of its own: one that fails or
-// panics loses its own writes only, and is logged. An error is the transaction's.
+// HandleReport passes a node's report to every status handler in registration order, and then to
+// Config.Report. Each handler runs in its own savepoint of tx. If it fails or panics, the error is logged and
+// only its writes are rolled back. A returned error means that tx itself failed.
 func (h *Host) HandleReport(ctx context.Context, tx pgx.Tx, report schema.Report) error {
 	for _, e := range h.extensions {
 		for _, handler := range e.StatusHandlers {
-			if err := h.handleApart(ctx, e.Name, handler, tx, report); err != nil {
+			if err := h.runStatusHandler(ctx, e.Name, handler, tx, report); err != nil {
 				return err
 			}
 		}
 	}
 	if h.config.Report != nil {
-		return h.handleApart(ctx, h.extensions[0].Name, h.config.Report, tx, report)
+		return h.runStatusHandler(ctx, h.extensions[0].Name, h.config.Report, tx, report)
 	}
 	return nil
 }
 
-// handleApart calls a handler under a savepoint.
-func (h *Host) handleApart(ctx context.Context, extension string, handler StatusHandler, tx pgx.Tx, report schema.Report) error {
-	problem, err := apart(ctx, tx, func(savepoint pgx.Tx) error {
+// runStatusHandler calls handler in a savepoint and logs its error.
+func (h *Host) runStatusHandler(ctx context.Context, extension string, handler StatusHandler, tx pgx.Tx, report schema.Report) error {
+	handlerErr, err := withSavepoint(ctx, tx, func(savepoint pgx.Tx) error {
 		return handleStatus(ctx, h.contexts[extension], handler, savepoint, report)
 	})
 	if err != nil {
-		return fmt.Errorf("report of node %s: %w", report.Node, err)
+		return fmt.Errorf("handle report of node %s: %w", report.Node, err)
 	}
-	if problem != nil {
-		h.config.Log.Warn("status handler failed", "extension", extension, "node", report.Node, "error", problem)
+	if handlerErr != nil {
+		h.config.Log.Warn("status handler failed", "extension", extension, "node", report.Node, "error", handlerErr)
 	}
 	return nil
 }
 
-// apart runs fn under a savepoint. If something goes wrong in it, or with what it owes, it is taken back, and that is the
-// problem; the transaction goes on unless err is set.
-func apart(ctx context.Context, tx pgx.Tx, fn func(savepoint pgx.Tx) error) (problem, err error) {
+// withSavepoint runs fn in a savepoint. If fn or one of its queued statements fails, the savepoint is rolled
+// back and the error is returned as fnErr. The transaction remains usable unless err is set.
+func withSavepoint(ctx context.Context, tx pgx.Tx, fn func(savepoint pgx.Tx) error) (fnErr, err error) {
 	savepoint, err := tx.Begin(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if problem = fn(savepoint); problem == nil {
-		problem = savepoint.Commit(ctx)
+	if fnErr = fn(savepoint); fnErr == nil {
+		fnErr = savepoint.Commit(ctx)
 	}
-	if problem != nil {
+	if fnErr != nil {
 		err = savepoint.Rollback(ctx)
 	}
-	return problem, err
+	return fnErr, err
 }
 
 func handleStatus(ctx context.Context, c *Context, handler StatusHandler, tx pgx.Tx, report schema.Report) (err error) {

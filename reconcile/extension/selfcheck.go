@@ -10,18 +10,17 @@ import (
 	"github.com/mesh-control/mesh/reconcile/work"
 )
 
-// SeverityError and the others are a finding's severities.
+// Severities of a self-check finding.
 const (
 	SeverityError   = "error"
 	SeverityWarning = "warning"
 	SeverityInfo    = "info"
 )
 
-// SelfCheck collects the findings of every extension. One whose check fails or panics becomes
-// one error finding, extension.<name>; the others' findings stay. A check only reads: the
-// Transact of its context opens read-only transactions.
+// SelfCheck collects the findings of all extensions. A check that fails or panics produces one error finding,
+// extension.<name>, and does not affect the others. During a check, Context.Transact is read-only.
 func (h *Host) SelfCheck(ctx context.Context) api.SelfCheck {
-	report := api.SelfCheck{OK: true, Findings: h.undeclared()}
+	report := api.SelfCheck{OK: true, Findings: h.findUndeclaredMethods()}
 	for _, e := range h.extensions {
 		if e.SelfCheck == nil {
 			continue
@@ -30,7 +29,7 @@ func (h *Host) SelfCheck(ctx context.Context) api.SelfCheck {
 		if err != nil {
 			findings = []api.Finding{{
 				Check: "extension." + e.Name, Severity: SeverityError,
-				Message: "its check of itself failed: " + err.Error(),
+				Message: "self-check failed: " + err.Error(),
 				Fix:     "look for extension " + e.Name + " in the controller's log",
 			}}
 		}
@@ -57,8 +56,8 @@ func (h *Host) selfCheck(ctx context.Context, e Extension) (findings []api.Findi
 	return e.SelfCheck(ctx, &c)
 }
 
-// undeclared reports methods of extensions, not plugins, that the method table lacks.
-func (h *Host) undeclared() []api.Finding {
+// findUndeclaredMethods reports methods that are missing from the method table. Plugins are exempt.
+func (h *Host) findUndeclaredMethods() []api.Finding {
 	findings := []api.Finding{}
 	if h.config.Table == nil {
 		return findings
@@ -77,14 +76,15 @@ func (h *Host) undeclared() []api.Finding {
 	return findings
 }
 
-// server is the host's own extension: what it answers about itself.
-func (h *Host) server() Extension {
+// serverExtension returns the built-in extension, which serves the self-check, the version and the list of
+// CLI commands.
+func (h *Host) serverExtension() Extension {
 	return Extension{
 		Name:    "server",
 		Catalog: Catalog{Actions: []string{api.SystemSelfCheck.Action}},
 		API: func(*Context) []Method {
 			return []Method{
-				// Checks may take long and each reads for itself: no transaction around all.
+				// Checks can be slow and open their own transactions, so the call has none.
 				Handle(api.SystemSelfCheck, Options{LongPoll: true}, func(ctx context.Context, _ *MethodContext, _ api.None) (api.SelfCheck, error) {
 					return h.SelfCheck(ctx), nil
 				}),

@@ -13,20 +13,20 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
-// The bounds of a request's body: of a known caller's, and of anybody's.
+// Request body limits for authenticated and unauthenticated (open) methods.
 const (
 	maxBody     = 8 << 20
 	maxOpenBody = 64 << 10
 )
 
-// What anybody may call gets little: so long to say what it wants, and so many at a time of the
-// database's connections, of which a controller on a small machine has four for everybody.
+// Unauthenticated methods have a short timeout for reading the body and a low concurrency limit, because a
+// controller on a small machine has only four database connections.
 const (
-	openBodyTime = 10 * time.Second
-	openCalls    = 2
+	openBodyTimeout = 10 * time.Second
+	maxOpenCalls    = 2
 )
 
-// problem is an error on the wire (RFC 9457) with our own members.
+// problem is an RFC 9457 error response, extended with the fields of api.Error.
 type problem struct {
 	Type   string `json:"type"`
 	Title  string `json:"title"`
@@ -35,20 +35,20 @@ type problem struct {
 	api.Error
 }
 
-// Handler serves the methods, /api/openapi.json, /metrics, /healthz (the process runs) and
-// /readyz (it serves and its database answers).
+// Handler serves the API methods, /api/openapi.json, /metrics, /healthz (the process is running) and /readyz
+// (the host is ready and the database is reachable).
 func (h *Host) Handler(auth Authenticator) http.Handler {
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { answerText(w, http.StatusOK, "ok") })
+	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { writeText(w, http.StatusOK, "ok") })
 	mux.HandleFunc("GET /readyz", h.serveReady)
 	mux.Handle("GET /metrics", h.metrics.handler())
 	document, err := h.OpenAPI()
 	mux.HandleFunc("GET /api/openapi.json", func(w http.ResponseWriter, r *http.Request) {
 		if err != nil {
-			h.answerError(w, r, err)
+			h.writeError(w, r, err)
 			return
 		}
-		answerJSON(w, http.StatusOK, "application/json", document)
+		writeJSON(w, http.StatusOK, "application/json", document)
 	})
 	mux.HandleFunc(h.config.BasePath+"/", func(w http.ResponseWriter, r *http.Request) { h.serveMethod(w, r, auth) })
 	return mux
@@ -59,11 +59,11 @@ func (h *Host) serveReady(w http.ResponseWriter, r *http.Request) {
 	defer cancel()
 	switch {
 	case !h.Ready():
-		answerText(w, http.StatusServiceUnavailable, "starting or stopping")
+		writeText(w, http.StatusServiceUnavailable, "starting or stopping")
 	case h.config.Store.Ping(ctx) != nil:
-		answerText(w, http.StatusServiceUnavailable, "the database does not answer")
+		writeText(w, http.StatusServiceUnavailable, "the database is unreachable")
 	default:
-		answerText(w, http.StatusOK, "ready")
+		writeText(w, http.StatusOK, "ready")
 	}
 }
 
@@ -72,23 +72,23 @@ func (h *Host) serveMethod(w http.ResponseWriter, r *http.Request, auth Authenti
 	m, known := h.methods[path]
 	if known && r.Method != http.MethodPost {
 		w.Header().Set("Allow", http.MethodPost)
-		answerProblem(w, http.StatusMethodNotAllowed, &api.Error{Code: api.CodeUnsupported, Message: "methods are called by POST"})
+		writeProblem(w, http.StatusMethodNotAllowed, &api.Error{Code: api.CodeUnsupported, Message: "API methods require POST"})
 		return
 	}
-	// Before every Start has returned nobody is asked who they are: the tables may be missing.
+	// Check readiness before authenticating, because the tables may not exist yet.
 	if !h.Ready() {
-		h.answerError(w, r, notReady)
+		h.writeError(w, r, errNotReady)
 		return
 	}
 	var caller Caller
 	limit := int64(maxOpenBody)
 	open := known && m.Options.Open
 	if open {
-		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(h.openTime))
+		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(h.openTimeout))
 	} else {
 		var err error
 		if caller, err = auth.Authenticate(r); err != nil {
-			h.answerError(w, r, err)
+			h.writeError(w, r, err)
 			return
 		}
 		limit = maxBody
@@ -96,88 +96,88 @@ func (h *Host) serveMethod(w http.ResponseWriter, r *http.Request, auth Authenti
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, limit))
 	var tooLarge *http.MaxBytesError
 	if errors.As(err, &tooLarge) {
-		answerProblem(w, http.StatusRequestEntityTooLarge, &api.Error{
+		writeProblem(w, http.StatusRequestEntityTooLarge, &api.Error{
 			Code: api.CodeInvalidInput, Message: fmt.Sprintf("body is larger than %d KiB", limit>>10),
 		})
 		return
 	}
 	if err != nil {
-		h.answerError(w, r, &api.Error{Code: api.CodeInvalidInput, Message: "read body: " + err.Error()})
+		h.writeError(w, r, &api.Error{Code: api.CodeInvalidInput, Message: "read body: " + err.Error()})
 		return
 	}
 	if open {
-		_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // it would end the call as well
+		_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // an expired deadline would also cancel the call
 		select {
-		case h.open <- struct{}{}:
-			defer func() { <-h.open }()
+		case h.openSlots <- struct{}{}:
+			defer func() { <-h.openSlots }()
 		case <-r.Context().Done():
 			return
 		}
 	}
 	out, err := h.InvokeOnce(r.Context(), caller, path, r.Header.Get("Idempotency-Key"), body)
 	if err != nil {
-		h.answerError(w, r, err)
+		h.writeError(w, r, err)
 		return
 	}
 	if file, ok := out.(api.File); ok {
-		h.answerFile(w, r, file)
+		h.writeFile(w, r, file)
 		return
 	}
-	text, err := encode(out)
+	text, err := encodeJSON(out)
 	if err != nil {
-		h.answerError(w, r, err)
+		h.writeError(w, r, err)
 		return
 	}
-	answerJSON(w, http.StatusOK, "application/json", text)
+	writeJSON(w, http.StatusOK, "application/json", text)
 }
 
 const mediaTypeFile = "application/octet-stream"
 
-// takenWithin is how long a caller may take for the next part of a file. A backup is written out of
-// one transaction, which keeps PostgreSQL from tidying up for as long as it is open.
-const takenWithin = 5 * time.Minute
+// fileWriteTimeout limits how long a client may stall a download. A backup is streamed from one transaction,
+// which holds back PostgreSQL's vacuum while it is open.
+const fileWriteTimeout = 5 * time.Minute
 
-// taken gives up when what is written is not taken.
-type taken struct {
+// deadlineWriter fails a write that the client does not read within the timeout.
+type deadlineWriter struct {
 	http.ResponseWriter
-	within time.Duration
+	timeout time.Duration
 }
 
-func (t taken) Write(part []byte) (int, error) {
-	control := http.NewResponseController(t.ResponseWriter)
-	_ = control.SetWriteDeadline(time.Now().Add(t.within))
-	defer func() { _ = control.SetWriteDeadline(time.Time{}) }() // whoever writes may take his time
-	return t.ResponseWriter.Write(part)
+func (w deadlineWriter) Write(part []byte) (int, error) {
+	control := http.NewResponseController(w.ResponseWriter)
+	_ = control.SetWriteDeadline(time.Now().Add(w.timeout))
+	defer func() { _ = control.SetWriteDeadline(time.Time{}) }() // pauses between writes are not limited
+	return w.ResponseWriter.Write(part)
 }
 
-// answerFile writes a file as it comes. When that fails, the answer ends without its end, which the
-// caller notices: what was sent cannot be taken back.
-func (h *Host) answerFile(w http.ResponseWriter, r *http.Request, file api.File) {
+// writeFile streams a file response. The status has already been sent when an error occurs, so it aborts the
+// connection to let the client detect the truncation.
+func (h *Host) writeFile(w http.ResponseWriter, r *http.Request, file api.File) {
 	w.Header().Set("Content-Type", mediaTypeFile)
 	w.Header().Set("X-Content-Type-Options", "nosniff")
-	if err := file(r.Context(), taken{w, h.fileTime}); err != nil {
+	if err := file(r.Context(), deadlineWriter{w, h.fileTimeout}); err != nil {
 		if r.Context().Err() == nil {
-			h.config.Log.Error("answer broken off", "path", r.URL.Path, "error", err)
+			h.config.Log.Error("file response interrupted", "path", r.URL.Path, "error", err)
 		}
 		panic(http.ErrAbortHandler)
 	}
 }
 
-// answerError answers an [api.Error] as it is, and anything else without its words.
-func (h *Host) answerError(w http.ResponseWriter, r *http.Request, err error) {
-	var known *api.Error
-	if !errors.As(err, &known) {
+// writeError sends an [api.Error] unchanged. Any other error is logged and replaced by a generic one.
+func (h *Host) writeError(w http.ResponseWriter, r *http.Request, err error) {
+	var apiErr *api.Error
+	if !errors.As(err, &apiErr) {
 		h.config.Log.Error("request failed", "path", r.URL.Path, "error", err)
-		known = databaseAway(true, true, err) // nothing has been called yet
+		apiErr = databaseUnreachableError(true, true, err) // safe to retry: no handler has run yet
 		if !store.Unreachable(err) {
-			known = &api.Error{Code: api.CodeInternal, Message: "the controller failed to do this", Remedy: "look in the controller's log"}
+			apiErr = &api.Error{Code: api.CodeInternal, Message: "internal controller error", Remedy: "check the controller's log"}
 		}
 	}
-	answerProblem(w, statusOf(known.Code), known)
+	writeProblem(w, httpStatus(apiErr.Code), apiErr)
 }
 
-func answerProblem(w http.ResponseWriter, status int, e *api.Error) {
-	text, err := encode(problem{Type: "about:blank", Title: http.StatusText(status), Status: status, Detail: e.Message, Error: *e})
+func writeProblem(w http.ResponseWriter, status int, e *api.Error) {
+	text, err := encodeJSON(problem{Type: "about:blank", Title: http.StatusText(status), Status: status, Detail: e.Message, Error: *e})
 	if err != nil {
 		http.Error(w, e.Message, status)
 		return
@@ -185,23 +185,23 @@ func answerProblem(w http.ResponseWriter, status int, e *api.Error) {
 	if status == http.StatusUnauthorized {
 		w.Header().Set("WWW-Authenticate", "Bearer")
 	}
-	answerJSON(w, status, "application/problem+json", text)
+	writeJSON(w, status, "application/problem+json", text)
 }
 
-func answerJSON(w http.ResponseWriter, status int, mediaType string, text []byte) {
+func writeJSON(w http.ResponseWriter, status int, mediaType string, text []byte) {
 	w.Header().Set("Content-Type", mediaType)
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	w.WriteHeader(status)
 	_, _ = w.Write(append(text, '\n'))
 }
 
-func answerText(w http.ResponseWriter, status int, text string) {
+func writeText(w http.ResponseWriter, status int, text string) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.WriteHeader(status)
 	_, _ = io.WriteString(w, text+"\n")
 }
 
-func statusOf(code string) int {
+func httpStatus(code string) int {
 	switch code {
 	case api.CodeInvalidInput:
 		return http.StatusBadRequest

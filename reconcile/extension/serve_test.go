@@ -21,16 +21,16 @@ import (
 
 const pokeBody = `{"tenant":"t","widget":"w"}`
 
-func TestS2_087_088_090_RoutesOfExtensionsAndPlugins(t *testing.T) {
+func TestHandlerRoutesExtensionsAndPlugins(t *testing.T) {
 	t.Parallel()
 	plugin := func(id string) Extension {
-		return Plugin(id, withMethods("", method("widgets", "list", "mesh:"+id+":list")))
+		return Plugin(id, withMethods("", noopMethod("widgets", "list", "mesh:"+id+":list")))
 	}
-	h, pool := hostedWith(t, Config{
-		Extensions: []Extension{withMethods("ours", method("widgets", "list", "mesh:ours:list"))},
+	h, pool := startHostWithConfig(t, Config{
+		Extensions: []Extension{withMethods("ours", noopMethod("widgets", "list", "mesh:ours:list"))},
 		Plugins:    []Extension{plugin("acme"), plugin("other")},
 	})
-	server := serve(t, h, pool)
+	server := startServer(t, h, pool)
 	for path, want := range map[string]int{
 		"/api/mesh/widgets/list":               200,
 		"/api/mesh/plugins/acme/widgets/list":  200,
@@ -39,69 +39,70 @@ func TestS2_087_088_090_RoutesOfExtensionsAndPlugins(t *testing.T) {
 		"/api/mesh/plugins/ours/widgets/list":  404,
 		"/api/mesh/widgets":                    404,
 	} {
-		if status, body := post(t, server, path, "secret", "{}"); status != want {
-			t.Errorf("%s answers %d %s, want %d", path, status, body, want)
+		if status, body := httpPost(t, server, path, "secret", "{}"); status != want {
+			t.Errorf("POST %s = %d %s, want %d", path, status, body, want)
 		}
 	}
 	for _, verb := range []string{"GET", "PUT", "DELETE"} {
-		if status, _ := request(t, server, verb, "/api/mesh/widgets/list", "secret", "{}"); status != 405 {
-			t.Errorf("%s answers %d", verb, status)
+		if status, _ := httpRequest(t, server, verb, "/api/mesh/widgets/list", "secret", "{}"); status != 405 {
+			t.Errorf("%s = %d, want 405", verb, status)
 		}
 	}
 }
 
-func TestABodyThatIsTooLargeOrNullIsToldAsThat(t *testing.T) {
+func TestHandlerRejectsOversizedAndNullBodies(t *testing.T) {
 	t.Parallel()
-	h, pool := hostedWith(t, Config{Extensions: []Extension{widgets(nil)}})
-	server := serve(t, h, pool)
+	h, pool := startHostWithConfig(t, Config{Extensions: []Extension{widgetsExtension(nil)}})
+	server := startServer(t, h, pool)
 	large := `{"tenant":"` + strings.Repeat("t", 20<<20) + `"}`
-	if status, body := post(t, server, "/api/mesh/widgets/poke", "secret", large); status != 413 || !strings.Contains(body, "larger than 8192 KiB") {
-		t.Errorf("20 MB: %d %s", status, body)
+	if status, body := httpPost(t, server, "/api/mesh/widgets/poke", "secret", large); status != 413 || !strings.Contains(body, "larger than 8192 KiB") {
+		t.Errorf("20 MB body: got %d %s, want 413", status, body)
 	}
-	if status, body := post(t, server, "/api/mesh/widgets/poke", "secret", " null "); status != 400 || !strings.Contains(body, "null is not an object") {
-		t.Errorf("null: %d %s", status, body)
+	if status, body := httpPost(t, server, "/api/mesh/widgets/poke", "secret", " null "); status != 400 ||
+		!strings.Contains(body, "null is not an object") {
+		t.Errorf("null body: got %d %s, want 400", status, body)
 	}
 }
 
-func TestAnOpenMethodAndNoOtherIsForAnybody(t *testing.T) {
+func TestOnlyOpenMethodsSkipAuthentication(t *testing.T) {
 	t.Parallel()
-	e := widgets(nil)
+	e := widgetsExtension(nil)
 	inner := e.API
 	e.API = func(c *Context) []Method {
 		open := inner(c)[0]
 		open.Name, open.Options.Open = "knock", true
 		return append(inner(c), open)
 	}
-	h, pool := hosted(t, e)
-	server := serve(t, h, pool)
-	if status, body := post(t, server, "/api/mesh/widgets/poke", "", pokeBody); status != 401 {
-		t.Errorf("without a token: %d %s", status, body)
+	h, pool := startHost(t, e)
+	server := startServer(t, h, pool)
+	if status, body := httpPost(t, server, "/api/mesh/widgets/poke", "", pokeBody); status != 401 {
+		t.Errorf("normal method without a token: got %d %s, want 401", status, body)
 	}
-	if status, body := post(t, server, "/api/mesh/widgets/knock", "", pokeBody); status != 200 {
-		t.Errorf("the open one: %d %s", status, body)
+	if status, body := httpPost(t, server, "/api/mesh/widgets/knock", "", pokeBody); status != 200 {
+		t.Errorf("open method without a token: got %d %s, want 200", status, body)
 	}
-	if status, _ := post(t, server, "/api/mesh/widgets/knock", "", `{"tenant":"`+strings.Repeat("t", 2<<20)+`"}`); status != 413 {
-		t.Errorf("2 MB of anybody's: %d", status)
+	if status, _ := httpPost(t, server, "/api/mesh/widgets/knock", "", `{"tenant":"`+strings.Repeat("t", 2<<20)+`"}`); status != 413 {
+		t.Errorf("open method with a 2 MB body: got %d, want 413", status)
 	}
 }
 
-// Whoever floods an open method, or sends it a body without end, holds up nobody but others of the kind.
-func TestAnybodysCallsAreFewAndShort(t *testing.T) {
+// Many or slow requests to an open method must not delay authenticated calls.
+func TestOpenMethodsLimitConcurrencyAndReadTime(t *testing.T) {
 	t.Parallel()
-	within, done := make(chan struct{}, 2*openCalls), make(chan struct{})
-	e := widgets(nil)
+	entered, done := make(chan struct{}, 2*maxOpenCalls), make(chan struct{})
+	e := widgetsExtension(nil)
 	inner := e.API
 	e.API = func(c *Context) []Method {
 		knock := api.Call[api.None, api.None]{Group: "widgets", Method: "knock", Action: inner(c)[0].Action, Kind: api.Query}
 		return append(inner(c), Handle(knock, Options{Open: true}, func(context.Context, *MethodContext, api.None) (api.None, error) {
-			within <- struct{}{}
+			entered <- struct{}{}
 			<-done
 			return api.None{}, nil
 		}))
 	}
-	h, pool := hosted(t, e)
-	server := serve(t, h, pool)
-	h.openTime = 100 * time.Millisecond
+	h, pool := startHost(t, e)
+	server := startServer(t, h, pool)
+	h.openTimeout = 100 * time.Millisecond
 	slow, stop := io.Pipe()
 	defer stop.Close()
 	response, err := http.Post(server.URL+"/api/mesh/widgets/knock", "application/json", slow)
@@ -110,34 +111,34 @@ func TestAnybodysCallsAreFewAndShort(t *testing.T) {
 	}
 	response.Body.Close()
 	if response.StatusCode != http.StatusBadRequest {
-		t.Errorf("a body that does not come is answered %d", response.StatusCode)
+		t.Errorf("stalled body: got %d, want 400", response.StatusCode)
 	}
-	h.openTime = time.Minute
+	h.openTimeout = time.Minute
 
 	var flood sync.WaitGroup
-	for range 2 * openCalls {
-		flood.Go(func() { post(t, server, "/api/mesh/widgets/knock", "", "{}") })
+	for range 2 * maxOpenCalls {
+		flood.Go(func() { httpPost(t, server, "/api/mesh/widgets/knock", "", "{}") })
 	}
-	for range openCalls {
-		<-within
+	for range maxOpenCalls {
+		<-entered
 	}
-	if status, body := post(t, server, "/api/mesh/widgets/poke", "secret", pokeBody); status != 200 {
-		t.Errorf("an operator is answered %d %s", status, body)
+	if status, body := httpPost(t, server, "/api/mesh/widgets/poke", "secret", pokeBody); status != 200 {
+		t.Errorf("authenticated call: got %d %s, want 200", status, body)
 	}
-	if n := len(within); n > 0 {
-		t.Errorf("%d calls more than %d are under way", n, openCalls)
+	if n := len(entered); n > 0 {
+		t.Errorf("%d open calls are running beyond the limit of %d", n, maxOpenCalls)
 	}
 	close(done)
 	flood.Wait()
 }
 
-func TestAFileThatNobodyTakesIsGivenUp(t *testing.T) {
+func TestStalledDownloadTimesOut(t *testing.T) {
 	t.Parallel()
-	h := registered(t, Config{})
-	h.fileTime = 50 * time.Millisecond
+	h := newHost(t, Config{})
+	h.fileTimeout = 50 * time.Millisecond
 	ended := make(chan error, 1)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		h.answerFile(w, r, func(_ context.Context, w io.Writer) error {
+		h.writeFile(w, r, func(_ context.Context, w io.Writer) error {
 			for {
 				if _, err := w.Write(make([]byte, 1<<20)); err != nil {
 					ended <- err
@@ -153,95 +154,95 @@ func TestAFileThatNobodyTakesIsGivenUp(t *testing.T) {
 	}
 	defer response.Body.Close()
 	if err := <-ended; !errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Errorf("it ended with %v", err)
+		t.Errorf("write error = %v, want deadline exceeded", err)
 	}
 }
 
-func TestS2_088_APluginsMethodIsServedNowhereElse(t *testing.T) {
+func TestPluginMethodRequiresPluginPrefix(t *testing.T) {
 	t.Parallel()
-	h, pool := hostedWith(t, Config{Plugins: []Extension{Plugin("acme", withMethods("", method("widgets", "list", "mesh:acme:list")))}})
-	if status, _ := post(t, serve(t, h, pool), "/api/mesh/widgets/list", "secret", "{}"); status != 404 {
-		t.Errorf("without plugins/acme it answers %d", status)
+	h, pool := startHostWithConfig(t, Config{Plugins: []Extension{Plugin("acme", withMethods("", noopMethod("widgets", "list", "mesh:acme:list")))}})
+	if status, _ := httpPost(t, startServer(t, h, pool), "/api/mesh/widgets/list", "secret", "{}"); status != 404 {
+		t.Errorf("route without plugins/acme: got %d, want 404", status)
 	}
 }
 
-func TestS2_089_TheBasePathMovesEveryRoute(t *testing.T) {
+func TestBasePathAppliesToRoutes(t *testing.T) {
 	t.Parallel()
-	h, pool := hostedWith(t, Config{Extensions: []Extension{widgets(nil)}, BasePath: "/elsewhere"})
-	server := serve(t, h, pool)
+	h, pool := startHostWithConfig(t, Config{Extensions: []Extension{widgetsExtension(nil)}, BasePath: "/elsewhere"})
+	server := startServer(t, h, pool)
 	for path, want := range map[string]int{"/elsewhere/widgets/poke": 200, "/api/mesh/widgets/poke": 404} {
-		if status, _ := post(t, server, path, "secret", pokeBody); status != want {
-			t.Errorf("%s answers %d, want %d", path, status, want)
+		if status, _ := httpPost(t, server, path, "secret", pokeBody); status != want {
+			t.Errorf("POST %s = %d, want %d", path, status, want)
 		}
 	}
 }
 
-func TestS2_041_BodiesAreReadStrictly(t *testing.T) {
+func TestRequestBodiesAreDecodedStrictly(t *testing.T) {
 	t.Parallel()
-	h, pool := hosted(t, widgets(nil))
-	server := serve(t, h, pool)
-	for what, body := range map[string]string{
-		"an unknown field":    `{"tenant":"t","widget":"w","wodget":"x"}`,
-		"another case":        `{"Tenant":"t","widget":"w"}`,
-		"a field given twice": `{"tenant":"t","widget":"w","widget":"x"}`,
-		"another type":        `{"tenant":1,"widget":"w"}`,
-		"two values":          pokeBody + pokeBody,
-		"half a value":        `{"tenant":`,
-		"a list":              `[]`,
-		"the character NUL":   `{"tenant":"t","widget":"w\u0000"}`,
+	h, pool := startHost(t, widgetsExtension(nil))
+	server := startServer(t, h, pool)
+	for name, body := range map[string]string{
+		"an unknown field":  `{"tenant":"t","widget":"w","wodget":"x"}`,
+		"wrong case":        `{"Tenant":"t","widget":"w"}`,
+		"duplicate field":   `{"tenant":"t","widget":"w","widget":"x"}`,
+		"wrong type":        `{"tenant":1,"widget":"w"}`,
+		"two values":        pokeBody + pokeBody,
+		"truncated value":   `{"tenant":`,
+		"a list":            `[]`,
+		"the character NUL": `{"tenant":"t","widget":"w\u0000"}`,
 	} {
-		status, text := post(t, server, "/api/mesh/widgets/poke", "secret", body)
+		status, text := httpPost(t, server, "/api/mesh/widgets/poke", "secret", body)
 		var p problem
 		if err := json.Unmarshal([]byte(text), &p); err != nil || status != 400 || p.Code != api.CodeInvalidInput || p.Status != 400 || p.Message == "" {
-			t.Errorf("%s: %d %s", what, status, text)
+			t.Errorf("%s: got %d %s, want 400 INVALID_INPUT", name, status, text)
 		}
 	}
-	if n := count(t, pool, "widgets"); n != 0 {
-		t.Errorf("%d rows", n)
+	if n := countRows(t, pool, "widgets"); n != 0 {
+		t.Errorf("got %d rows, want 0", n)
 	}
 }
 
-func TestS2_042_AHandlerSeesNoInputItsValidateRefused(t *testing.T) {
+func TestValidateRunsBeforeHandler(t *testing.T) {
 	t.Parallel()
 	calls := 0
-	e := widgets(func(context.Context, *MethodContext) error { calls++; return nil })
+	e := widgetsExtension(func(context.Context, *MethodContext) error { calls++; return nil })
 	inner := e.API
 	e.API = func(c *Context) []Method {
 		methods := inner(c)
 		methods[0].Options.Validate = Valid(func(in widgetIn) error {
 			if in.Widget == "bad" {
-				return errors.New("widget: bad is no name")
+				return errors.New("widget: invalid name")
 			}
 			return nil
 		})
 		return methods
 	}
-	h, pool := hosted(t, e)
+	h, pool := startHost(t, e)
 	_, err := h.Invoke(t.Context(), admin, "widgets/poke", []byte(`{"tenant":"t","widget":"bad"}`))
-	if e := (*api.Error)(nil); !errors.As(err, &e) || e.Code != api.CodeInvalidInput || calls != 0 || count(t, pool, "widgets") != 0 {
-		t.Errorf("answered %v, handler called %d times", err, calls)
+	if e := (*api.Error)(nil); !errors.As(err, &e) || e.Code != api.CodeInvalidInput || calls != 0 || countRows(t, pool, "widgets") != 0 {
+		t.Errorf("invalid input: error = %v, %d handler calls; want INVALID_INPUT and none", err, calls)
 	}
 	if _, err := h.Invoke(t.Context(), admin, "widgets/poke", []byte(pokeBody)); err != nil || calls != 1 {
-		t.Errorf("good input: %v, handler called %d times", err, calls)
+		t.Errorf("valid input: error = %v, %d handler calls; want nil and 1", err, calls)
 	}
 }
 
-func TestS2_043_204_205_245_AHandlersRowsEventsAndWorkCommitTogetherOrNotAtAll(t *testing.T) {
+func TestHandlerWritesCommitAtomically(t *testing.T) {
 	t.Parallel()
-	for what, after := range map[string]func(ctx context.Context, c *MethodContext) error{
+	for name, after := range map[string]func(ctx context.Context, c *MethodContext) error{
 		"success":          nil,
 		"error":            func(context.Context, *MethodContext) error { return errors.New("no") },
 		"panic":            func(context.Context, *MethodContext) error { panic("no") },
 		"failed statement": func(ctx context.Context, c *MethodContext) error { _, err := c.Tx.Exec(ctx, `SELECT 1/0`); return err },
-		"refusal":          func(context.Context, *MethodContext) error { return &api.Error{Code: api.CodeConflict, Message: "no"} },
+		"API error":        func(context.Context, *MethodContext) error { return &api.Error{Code: api.CodeConflict, Message: "no"} },
 	} {
-		t.Run(what, func(t *testing.T) {
+		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			hooks, inside := 0, 0
-			h, pool := hosted(t, widgets(func(ctx context.Context, c *MethodContext) error {
+			hooks, visibleEarly := 0, 0
+			h, pool := startHost(t, widgetsExtension(func(ctx context.Context, c *MethodContext) error {
 				c.AfterCommit(c.Tx, func() { hooks++ })
-				// What the handler has written is seen by nobody else yet.
-				inside = count(t, c.Store, "widgets")
+				// Other connections must not see the handler's writes yet.
+				visibleEarly = countRows(t, c.Store, "widgets")
 				if after == nil {
 					return nil
 				}
@@ -253,12 +254,12 @@ func TestS2_043_204_205_245_AHandlersRowsEventsAndWorkCommitTogetherOrNotAtAll(t
 				want = 0
 			}
 			if (err == nil) != (after == nil) {
-				t.Errorf("answered %v", err)
+				t.Errorf("Invoke() = %v, want failure = %v", err, after != nil)
 			}
-			if inside != 0 {
+			if visibleEarly != 0 {
 				t.Error("a row was visible before its commit")
 			}
-			rows, events, work := count(t, pool, "widgets"), count(t, pool, "outbox"), count(t, pool, "work")
+			rows, events, work := countRows(t, pool, "widgets"), countRows(t, pool, "outbox"), countRows(t, pool, "work")
 			if rows != want || events != want || work != want || hooks != want {
 				t.Errorf("%d rows, %d events, %d work items, %d hooks; want %d each", rows, events, work, hooks, want)
 			}
@@ -266,15 +267,15 @@ func TestS2_043_204_205_245_AHandlersRowsEventsAndWorkCommitTogetherOrNotAtAll(t
 	}
 }
 
-func TestS2_040_201_CallersAreKnownAndDecidedOn(t *testing.T) {
+func TestHandlerAuthenticatesAndAuthorises(t *testing.T) {
 	t.Parallel()
 	var caller Caller
-	h, pool := hosted(t, widgets(func(_ context.Context, c *MethodContext) error { caller = c.Caller; return nil }))
-	server := serve(t, h, pool)
+	h, pool := startHost(t, widgetsExtension(func(_ context.Context, c *MethodContext) error { caller = c.Caller; return nil }))
+	server := startServer(t, h, pool)
 	for token, want := range map[string]int{"": 401, "wrong": 401} {
-		status, text := post(t, server, "/api/mesh/widgets/poke", token, pokeBody)
+		status, text := httpPost(t, server, "/api/mesh/widgets/poke", token, pokeBody)
 		if status != want || !strings.Contains(text, api.CodeUnauthenticated) {
-			t.Errorf("token %q: %d %s", token, status, text)
+			t.Errorf("token %q: got %d %s, want 401", token, status, text)
 		}
 	}
 	err := pool.Tx(t.Context(), func(tx pgx.Tx) error {
@@ -287,24 +288,25 @@ func TestS2_040_201_CallersAreKnownAndDecidedOn(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if status, text := post(t, server, "/api/mesh/widgets/poke", "readers", pokeBody); status != 403 || !strings.Contains(text, "reader may not mesh:widgets:poke") {
-		t.Errorf("a reader: %d %s", status, text)
+	if status, text := httpPost(t, server, "/api/mesh/widgets/poke", "readers", pokeBody); status != 403 ||
+		!strings.Contains(text, "reader lacks permission mesh:widgets:poke") {
+		t.Errorf("reader: got %d %s, want 403", status, text)
 	}
-	if n := count(t, pool, "widgets"); n != 0 {
-		t.Fatalf("%d rows by callers who may not", n)
+	if n := countRows(t, pool, "widgets"); n != 0 {
+		t.Fatalf("rejected calls wrote %d rows, want 0", n)
 	}
-	if status, text := post(t, server, "/api/mesh/widgets/poke", "secret", pokeBody); status != 200 || text != `{"poked":"w"}`+"\n" {
-		t.Errorf("the operator: %d %s", status, text)
+	if status, text := httpPost(t, server, "/api/mesh/widgets/poke", "secret", pokeBody); status != 200 || text != `{"poked":"w"}`+"\n" {
+		t.Errorf("admin: got %d %s, want 200", status, text)
 	}
 	if caller.Name != "admin" {
-		t.Errorf("the handler saw %+v", caller)
+		t.Errorf("caller = %+v, want admin", caller)
 	}
 }
 
 func TestTokensAreStoredAsHashes(t *testing.T) {
 	t.Parallel()
-	h, pool := hosted(t)
-	serve(t, h, pool)
+	h, pool := startHost(t)
+	startServer(t, h, pool)
 	var row string
 	if err := pool.QueryRow(t.Context(), `SELECT o::text FROM mesh.operators o`).Scan(&row); err != nil {
 		t.Fatal(err)
@@ -314,16 +316,16 @@ func TestTokensAreStoredAsHashes(t *testing.T) {
 	}
 }
 
-func TestErrorsThatAreNoRefusalsStayInside(t *testing.T) {
+func TestInternalErrorDetailsAreHidden(t *testing.T) {
 	t.Parallel()
-	h, pool := hosted(t, widgets(func(context.Context, *MethodContext) error { return errors.New("password=hunter2") }))
-	status, text := post(t, serve(t, h, pool), "/api/mesh/widgets/poke", "secret", pokeBody)
+	h, pool := startHost(t, widgetsExtension(func(context.Context, *MethodContext) error { return errors.New("password=hunter2") }))
+	status, text := httpPost(t, startServer(t, h, pool), "/api/mesh/widgets/poke", "secret", pokeBody)
 	if status != 500 || strings.Contains(text, "hunter2") || !strings.Contains(text, api.CodeInternal) {
-		t.Errorf("answered %d %s", status, text)
+		t.Errorf("got %d %s, want 500 INTERNAL without the error text", status, text)
 	}
 }
 
-func TestQueriesCannotWriteAndLongPollsHoldNoTransaction(t *testing.T) {
+func TestQueriesAreReadOnlyAndLongPollsHaveNoTransaction(t *testing.T) {
 	t.Parallel()
 	call := func(name string, options Options, f func(ctx context.Context, c *MethodContext) error) Method {
 		return Handle(api.Call[api.None, api.None]{Group: "g", Method: name, Action: "mesh:g:read", Kind: api.Query}, options,
@@ -342,33 +344,33 @@ func TestQueriesCannotWriteAndLongPollsHoldNoTransaction(t *testing.T) {
 			}
 			return nil
 		}))
-	h, pool := hosted(t, e)
-	server := serve(t, h, pool)
-	if status, _ := post(t, server, "/api/mesh/g/write", "secret", ""); status != 500 || count(t, pool, "operators") != 1 {
-		t.Errorf("a query that writes answers %d", status)
+	h, pool := startHost(t, e)
+	server := startServer(t, h, pool)
+	if status, _ := httpPost(t, server, "/api/mesh/g/write", "secret", ""); status != 500 || countRows(t, pool, "operators") != 1 {
+		t.Errorf("query that writes: got %d, want 500 and no change", status)
 	}
-	if status, text := post(t, server, "/api/mesh/g/wait", "secret", ""); status != 200 {
-		t.Errorf("a long poll answers %d %s", status, text)
+	if status, text := httpPost(t, server, "/api/mesh/g/wait", "secret", ""); status != 200 {
+		t.Errorf("long poll: got %d %s, want 200", status, text)
 	}
 }
 
 func TestMetricsCountCallsAndRuns(t *testing.T) {
 	t.Parallel()
-	e := widgets(nil)
+	e := widgetsExtension(nil)
 	e.Reconcilers = withReconciler("x", Reconciler{Name: "widgets", ShardBy: ShardNone}).Reconcilers
-	h, pool := hosted(t, e)
-	server := serve(t, h, pool)
-	post(t, server, "/api/mesh/widgets/poke", "secret", pokeBody)
+	h, pool := startHost(t, e)
+	server := startServer(t, h, pool)
+	httpPost(t, server, "/api/mesh/widgets/poke", "secret", pokeBody)
 	if _, err := h.Tick(t.Context(), "widgets"); err != nil {
 		t.Fatal(err)
 	}
-	_, text := request(t, server, "GET", "/metrics", "", "")
+	_, text := httpRequest(t, server, "GET", "/metrics", "", "")
 	for _, want := range []string{
 		`mesh_method_seconds_count{code="OK",method="widgets/poke"} 1`,
 		`mesh_reconcile_seconds_count{outcome="DONE",reconciler="widgets"} 1`,
 	} {
 		if !strings.Contains(text, want) {
-			t.Errorf("no %s", want)
+			t.Errorf("metrics do not contain %s", want)
 		}
 	}
 }

@@ -10,17 +10,17 @@ import (
 )
 
 const (
-	subscribersKind = "event-subscribers"
-	forgetKind      = "answers.forget"
+	subscribersKind    = "event-subscribers"
+	pruneResponsesKind = "answers.forget"
 )
 
-// sinkBatch is how much a sink is given at a time.
+// sinkBatch is the maximum number of items passed to a sink in one call.
 const sinkBatch = 100
 
-// reconcilers are the host's own.
-func (h *Host) reconcilers() []Reconciler {
-	own := []Reconciler{{
-		Name: forgetKind, ShardBy: ShardNone, Periodic: []Periodic{{Key: "all", Every: time.Hour}},
+// builtInReconcilers returns the reconcilers that prune idempotency keys and feed event sinks.
+func (h *Host) builtInReconcilers() []Reconciler {
+	reconcilers := []Reconciler{{
+		Name: pruneResponsesKind, ShardBy: ShardNone, Periodic: []Periodic{{Key: "all", Every: time.Hour}},
 		Run: func(ctx context.Context, run *Run, _ string) (string, error) {
 			return Done, run.Tx(ctx, func(tx pgx.Tx) error {
 				_, err := tx.Exec(ctx, `DELETE FROM mesh.idempotency WHERE at < mesh.mesh_now() - interval '1 day'`)
@@ -29,27 +29,28 @@ func (h *Host) reconcilers() []Reconciler {
 		},
 	}}
 	if len(h.registry.Parts(KindEventSink)) == 0 {
-		return own
+		return reconcilers
 	}
-	return append(own, Feeder(subscribersKind, Periodic{"all", 2 * time.Second}, sinks[EventSinkFunc](h.registry.Parts(KindEventSink)),
+	return append(reconcilers, Feeder(subscribersKind, Periodic{"all", 2 * time.Second}, sinksOfType[EventSinkFunc](h.registry.Parts(KindEventSink)),
 		ReadOutbox, func(e Entry) Cursor { return e.Cursor }))
 }
 
-// takenIn is how long a sink may take for what it is given.
-const takenIn = 30 * time.Second
+// sinkTimeout limits one call to a sink.
+const sinkTimeout = 30 * time.Second
 
-// Feeder is a reconciler that gives each sink what it has not taken yet of an ordered log. Each has a key of
-// its own, which the periodic one wakes: one that fails, or is slow, keeps its place and holds up no other.
+// Feeder returns a reconciler that delivers new items of an ordered log to each sink. The periodic key
+// enqueues one key per sink, and each sink has its own cursor, so a slow or failing sink loses nothing and
+// does not block the others.
 func Feeder[Item any, Sink ~func(context.Context, []Item) error](
-	name string, periodic Periodic, sinks map[string]Sink, read func(context.Context, pgx.Tx, Cursor, int) ([]Item, error), at func(Item) Cursor,
+	name string, periodic Periodic, sinks map[string]Sink, read func(context.Context, pgx.Tx, Cursor, int) ([]Item, error), cursorOf func(Item) Cursor,
 ) Reconciler {
 	return Reconciler{Name: name, ShardBy: ShardNone, Periodic: []Periodic{periodic}, Run: func(ctx context.Context, run *Run, key string) (string, error) {
 		if key == periodic.Key {
 			return Done, run.Tx(ctx, func(tx pgx.Tx) error { return run.Work.EnqueueMany(ctx, tx, name, slices.Sorted(maps.Keys(sinks))) })
 		}
-		take, known := sinks[key]
+		sink, known := sinks[key]
 		if !known {
-			return Done, nil // of another version
+			return Done, nil // enqueued by a controller version with different sinks
 		}
 		var items []Item
 		err := run.Tx(ctx, func(tx pgx.Tx) error {
@@ -62,15 +63,15 @@ func Feeder[Item any, Sink ~func(context.Context, []Item) error](
 		if err != nil || len(items) == 0 {
 			return Done, err
 		}
-		taking, cancel := context.WithTimeout(ctx, takenIn)
+		sinkCtx, cancel := context.WithTimeout(ctx, sinkTimeout)
 		defer cancel()
-		if err := take(taking, items); err != nil {
+		if err := sink(sinkCtx, items); err != nil {
 			return "", err
 		}
 		outcome := Done
 		if len(items) == sinkBatch {
 			outcome = SyncAgain
 		}
-		return outcome, run.Tx(ctx, func(tx pgx.Tx) error { return SaveCursor(ctx, tx, key, at(items[len(items)-1])) })
+		return outcome, run.Tx(ctx, func(tx pgx.Tx) error { return SaveCursor(ctx, tx, key, cursorOf(items[len(items)-1])) })
 	}}
 }

@@ -7,8 +7,8 @@ import (
 	"runtime/debug"
 )
 
-// tenantDeleted asks every extension, also those that were done before: new rows may have come. One
-// that fails keeps no other from its work.
+// tenantDeleted calls every extension's TenantDeleted hook. That includes extensions that returned Done
+// earlier, because they may have new rows. One failing hook does not stop the others.
 func (h *Host) tenantDeleted(ctx context.Context, tenant string) (string, error) {
 	outcome := Done
 	var failures []error
@@ -16,18 +16,18 @@ func (h *Host) tenantDeleted(ctx context.Context, tenant string) (string, error)
 		if e.TenantDeleted == nil {
 			continue
 		}
-		answer, err := h.giveUp(ctx, e, tenant)
+		result, err := h.callTenantDeleted(ctx, e, tenant)
 		if err != nil {
 			failures = append(failures, fmt.Errorf("extension %s: %w", e.Name, err))
 		}
-		if answer != Done {
+		if result != Done {
 			outcome = SyncAgain
 		}
 	}
 	return outcome, errors.Join(failures...)
 }
 
-func (h *Host) giveUp(ctx context.Context, e Extension, tenant string) (outcome string, err error) {
+func (h *Host) callTenantDeleted(ctx context.Context, e Extension, tenant string) (outcome string, err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			outcome, err = "", fmt.Errorf("panic: %v\n%s", p, debug.Stack())

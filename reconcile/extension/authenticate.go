@@ -14,9 +14,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
-// Authenticator finds out who sends a request.
+// Authenticator identifies the caller of an HTTP request.
 type Authenticator interface {
-	// Authenticate answers an UNAUTHENTICATED [api.Error] where nobody known sends it.
+	// Authenticate returns an UNAUTHENTICATED [api.Error] if the caller is unknown.
 	Authenticate(r *http.Request) (Caller, error)
 }
 
@@ -25,19 +25,20 @@ type Operators struct {
 	Store *store.Pool
 }
 
-// Authenticate looks the token's SHA-256 up, so that a reader of the table learns no token.
+// Authenticate looks up the bearer token by its SHA-256. Only hashes are stored, so reading the table reveals
+// no token.
 func (o Operators) Authenticate(r *http.Request) (Caller, error) {
 	scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 	token = strings.TrimSpace(token)
 	if !strings.EqualFold(scheme, "Bearer") || token == "" {
-		return Caller{}, unauthenticated("no bearer token was sent")
+		return Caller{}, unauthenticatedError("missing bearer token")
 	}
 	var caller Caller
 	err := o.Store.QueryRow(r.Context(), `
 SELECT name, actions FROM mesh.operators WHERE token_sha256 = $1 AND coalesce(expires > mesh.mesh_now(), true)`, TokenHash(token)).
 		Scan(&caller.Name, &caller.Actions)
 	if errors.Is(err, pgx.ErrNoRows) {
-		return Caller{}, unauthenticated("the token is not known, or has expired")
+		return Caller{}, unauthenticatedError("unknown or expired token")
 	}
 	if err != nil {
 		return Caller{}, fmt.Errorf("authenticate: %w", err)
@@ -45,17 +46,17 @@ SELECT name, actions FROM mesh.operators WHERE token_sha256 = $1 AND coalesce(ex
 	return caller, nil
 }
 
-func unauthenticated(message string) error {
+func unauthenticatedError(message string) error {
 	return &api.Error{Code: api.CodeUnauthenticated, Message: message, Remedy: "use the token of your operator context"}
 }
 
-// TokenHash is what is kept of an operator's token.
+// TokenHash returns the hash under which an operator's token is stored.
 func TokenHash(token string) []byte {
 	sum := sha256.Sum256([]byte(token))
 	return sum[:]
 }
 
-// PutOperator records an operator who may do everything, or gives one another token.
+// PutOperator creates an operator with all permissions, or replaces the token of an existing operator.
 func PutOperator(ctx context.Context, tx pgx.Tx, name, token string) error {
 	_, err := tx.Exec(ctx, `
 INSERT INTO mesh.operators (name, token_sha256) VALUES ($1, $2)
@@ -66,18 +67,18 @@ ON CONFLICT (name) DO UPDATE SET token_sha256 = EXCLUDED.token_sha256`, name, To
 	return nil
 }
 
-// Allows says whether one of the caller's patterns covers the action. A pattern's segments
-// are literal or *.
+// Allows reports whether one of the caller's patterns matches action. Each segment of a pattern is a literal
+// or *.
 func (c Caller) Allows(action string) bool {
 	for _, pattern := range c.Actions {
-		if matches(pattern, action) {
+		if matchesAction(pattern, action) {
 			return true
 		}
 	}
 	return false
 }
 
-func matches(pattern, action string) bool {
+func matchesAction(pattern, action string) bool {
 	want, have := strings.Split(pattern, ":"), strings.Split(action, ":")
 	if len(want) != len(have) {
 		return false

@@ -1,0 +1,223 @@
+package extension
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/internal/store"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/work"
+)
+
+// fencedIdleTimeout limits how long a transaction fenced through Context.Leases may be idle.
+const fencedIdleTimeout = 15 * time.Second
+
+func (h *Host) newContext(extension string, ports Ports) *Context {
+	c := &Context{
+		Ports:         ports,
+		Store:         h.config.Store,
+		Work:          h.queue,
+		Events:        outbox{},
+		Desired:       desired{h.queue},
+		Leases:        namedLeases{h.leases},
+		Authz:         projection{extension},
+		API:           inProcessCaller{host: h, extension: extension},
+		Registry:      h.registry,
+		Clock:         h.config.Clock,
+		Log:           h.config.Log.With("extension", extension),
+		TypePrefix:    h.config.TypePrefix,
+		Transact:      h.transact,
+		AfterCommit:   work.AfterCommit,
+		Sections:      h.Sections,
+		HandleReport:  h.HandleReport,
+		Project:       h.refreshProjection,
+		TenantDeleted: h.tenantDeleted,
+		Linger:        h.longPollContext,
+	}
+	if c.Clock == nil {
+		c.Clock = h.clock
+	}
+	if c.Secrets != nil {
+		c.Secrets = scopedSecrets{c.Secrets, extension}
+	}
+	return c
+}
+
+// inProcessCaller calls methods directly, with an extension's identity.
+type inProcessCaller struct {
+	host      *Host
+	extension string
+	operator  string        // the operator that the extension acts for; may be empty
+	open      *atomic.Int32 // number of transactions the caller has open; nil if not tracked
+}
+
+// For implements [Inside].
+func (c inProcessCaller) For(operator string) api.Caller {
+	c.operator = operator
+	return c
+}
+
+// Post implements [api.Caller].
+func (c inProcessCaller) Post(ctx context.Context, path string, body []byte) ([]byte, error) {
+	if c.open != nil && c.open.Load() > 0 {
+		return nil, errInTransaction
+	}
+	caller := Caller{Name: "extension " + c.extension, Actions: []string{"mesh:*:*"}, Extension: c.extension, Operator: c.operator}
+	if c.operator != "" {
+		caller.Name = c.operator + " through " + c.extension
+	}
+	out, err := c.host.Invoke(ctx, caller, strings.TrimPrefix(path, DefaultBasePath+"/"), body)
+	if err != nil {
+		return nil, err
+	}
+	return encodeJSON(out)
+}
+
+// scopedSecrets prefixes secret names with the extension's name.
+type scopedSecrets struct {
+	Secrets
+	extension string
+}
+
+func (o scopedSecrets) addPrefix(s Secret) Secret { return Secret{s.Store, o.extension + "/" + s.Name} }
+
+func (o scopedSecrets) Put(ctx context.Context, tx pgx.Tx, secret Secret, value []byte) error {
+	return o.Secrets.Put(ctx, tx, o.addPrefix(secret), value)
+}
+
+func (o scopedSecrets) Resolve(ctx context.Context, secret Secret) ([]byte, error) {
+	return o.Secrets.Resolve(ctx, o.addPrefix(secret))
+}
+
+func (o scopedSecrets) Delete(ctx context.Context, tx pgx.Tx, secret Secret) error {
+	return o.Secrets.Delete(ctx, tx, o.addPrefix(secret))
+}
+
+// errInTransaction rejects a call that needs a second connection while the caller's transaction holds one.
+// That could deadlock a small connection pool.
+var errInTransaction = errors.New("cannot call API or IAM inside a transaction: make the call before opening it")
+
+// guardedIAM makes Decide fail while its Context has a transaction open.
+type guardedIAM struct {
+	IAM
+	open *atomic.Int32
+}
+
+func (o guardedIAM) Decide(ctx context.Context, caller Caller, action string, resources ...Resource) error {
+	if o.open.Load() > 0 {
+		return errInTransaction
+	}
+	return o.IAM.Decide(ctx, caller, action, resources...)
+}
+
+type transactor = func(ctx context.Context, fn func(tx pgx.Tx) error) error
+
+// trackTransactions wraps transact so that c.IAM and c.API reject calls while one of its transactions is
+// open. It modifies c, which must belong to a single run or call.
+func (c *Context) trackTransactions(transact transactor) transactor {
+	open := &atomic.Int32{}
+	if c.IAM != nil {
+		c.IAM = guardedIAM{c.IAM, open}
+	}
+	if caller, ok := c.API.(inProcessCaller); ok {
+		caller.open = open
+		c.API = caller
+	}
+	return func(ctx context.Context, fn func(tx pgx.Tx) error) error {
+		open.Add(1)
+		defer open.Add(-1)
+		return transact(ctx, fn)
+	}
+}
+
+func (h *Host) longPollContext(ctx context.Context, longest time.Duration) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithTimeout(ctx, longest)
+	stop := context.AfterFunc(h.longPolls, cancel)
+	return ctx, func() { stop(); cancel() }
+}
+
+// desired implements [Desired] by enqueuing the node for [ComposeKind].
+type desired struct{ work Work }
+
+func (d desired) Invalidate(ctx context.Context, tx pgx.Tx, node string) error {
+	return d.work.Enqueue(ctx, tx, ComposeKind, node, time.Time{})
+}
+
+// namedLeases implements [Leases] and rejects the lease names reserved for workers.
+type namedLeases struct{ *work.Leases }
+
+func (l namedLeases) Acquire(ctx context.Context, name string, ttl time.Duration) (int64, bool, error) {
+	for _, prefix := range []string{"shard:", "singleton:", RoleScheduler + "/"} {
+		if strings.HasPrefix(name, prefix) {
+			return 0, false, fmt.Errorf("acquire lease %s: the prefix %s is reserved for workers", name, prefix)
+		}
+	}
+	return l.Leases.Acquire(ctx, name, ttl)
+}
+
+// clock extrapolates the database's time using the local monotonic clock.
+type clock struct {
+	mu   sync.Mutex
+	base time.Time // database time at the last sync
+	at   time.Time // local time at the last sync, with a monotonic reading
+}
+
+func (c *clock) syncWithDatabase(ctx context.Context, pool *store.Pool) error {
+	var base time.Time
+	before := time.Now()
+	if err := pool.QueryRow(ctx, `SELECT mesh.mesh_now()`).Scan(&base); err != nil {
+		return fmt.Errorf("read database clock: %w", err)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	// Assume that the database read its clock halfway through the round trip.
+	c.base, c.at = base, before.Add(time.Since(before)/2)
+	return nil
+}
+
+// clockSyncInterval is how often the clock is synchronised with the database.
+const clockSyncInterval = 15 * time.Second
+
+// maxClockDrift is the largest difference between two syncs that counts as drift rather than a clock jump.
+const maxClockDrift = 5 * time.Second
+
+// syncLoop synchronises the clock until ctx is done, because the database's clock may be corrected at any
+// time. It calls setBack after a backward jump, so that due times can be adjusted.
+func (c *clock) syncLoop(ctx context.Context, pool *store.Pool, every time.Duration, log *slog.Logger, setBack func(context.Context, time.Duration) error) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(every):
+		}
+		before := c.Now()
+		err := c.syncWithDatabase(ctx, pool)
+		if step := before.Sub(c.Now()); err == nil && step.Abs() > maxClockDrift {
+			log.Warn("database clock jumped", "back", step)
+			if step > 0 {
+				err = setBack(ctx, step)
+			}
+		}
+		if err != nil && ctx.Err() == nil {
+			log.Debug("failed to synchronise with the database clock", "error", err)
+		}
+	}
+}
+
+// Now returns the database's time, or the local time before the first sync.
+func (c *clock) Now() time.Time {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.at.IsZero() {
+		return time.Now()
+	}
+	return c.base.Add(time.Since(c.at))
+}

@@ -1,0 +1,250 @@
+package extension
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"runtime/debug"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/mesh-control/mesh/internal/store"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/work"
+)
+
+// maxResourceID limits the length of resource IDs used for authorisation and auditing. It is large because a
+// repository's ID is its URL.
+const maxResourceID = 2048
+
+// maxAttempts limits how often a call is tried after deadlocks and serialisation failures.
+const maxAttempts = 4
+
+// Invoke calls the method at path (group/method or plugins/id/group/method) as caller, with a JSON body, and
+// returns the handler's result. All errors are of type [api.Error].
+func (h *Host) Invoke(ctx context.Context, caller Caller, path string, body []byte) (any, error) {
+	return h.InvokeOnce(ctx, caller, path, "", body)
+}
+
+// InvokeOnce is like [Host.Invoke] with an idempotency key. For one day, repeating the call with the same key
+// returns the stored response without running the handler.
+func (h *Host) InvokeOnce(ctx context.Context, caller Caller, path, key string, body []byte) (any, error) {
+	m, ok := h.methods[path]
+	if !ok {
+		return nil, &api.Error{Code: api.CodeNotFound, Message: "unknown method " + path, Remedy: "see /api/openapi.json"}
+	}
+	if !h.Ready() {
+		return nil, errNotReady
+	}
+	started := time.Now()
+	out, err := h.executeCall(ctx, &call{host: h, method: m, caller: caller, key: key, body: body})
+	code := "OK"
+	if err != nil {
+		apiErr := h.toAPIError(m, caller, err)
+		code, err = apiErr.Code, apiErr
+	}
+	h.metrics.observeCall(path, code, time.Since(started))
+	return out, err
+}
+
+// call holds the state of one method invocation.
+type call struct {
+	host      *Host
+	method    *route
+	caller    Caller
+	key       string // idempotency key; may be empty
+	body      []byte
+	in        any
+	resources []Resource
+
+	awaitAuditNumber func() error // waits until auditNumber and auditTime are set
+	auditNumber      int64
+	auditTime        time.Time
+}
+
+func (h *Host) executeCall(ctx context.Context, c *call) (any, error) {
+	if err := c.checkRequest(ctx); err != nil {
+		return nil, err
+	}
+	callContext := *h.contexts[c.method.owner]
+	m := &MethodContext{Context: &callContext, Caller: c.caller}
+	if c.method.Options.LongPoll {
+		if c.needsAudit() { // audit first, so that no change goes unrecorded
+			if err := h.auditInNewTx(ctx, c, AuditBegun); err != nil {
+				return nil, err
+			}
+		}
+		callContext.Transact = callContext.trackTransactions(callContext.Transact)
+		return c.method.callHandler(ctx, m, c.in)
+	}
+	transact := h.transact
+	if c.method.Kind == api.Query {
+		transact = func(ctx context.Context, fn func(pgx.Tx) error) error {
+			return work.TransactRead(ctx, h.config.Store, fn)
+		}
+	}
+	transact = callContext.trackTransactions(transact)
+	for try := 1; ; try++ {
+		var out any
+		err := transact(ctx, func(tx pgx.Tx) (err error) {
+			m.Tx = tx
+			out, err = c.runInTx(ctx, m)
+			return err
+		})
+		if err == nil || !isRetryableTxError(err) || try == maxAttempts {
+			return out, err
+		}
+	}
+}
+
+// checkRequest decodes, authorises and validates the call's input.
+func (c *call) checkRequest(ctx context.Context) (err error) {
+	if c.in, err = c.method.decode(c.body); err != nil {
+		return err
+	}
+	if extract := c.method.Options.Resources.extract; extract != nil {
+		c.resources = extract(c.in)
+	}
+	if i := slices.IndexFunc(c.resources, func(r Resource) bool { return len(r.ID) > maxResourceID }); i >= 0 {
+		return &api.Error{Code: api.CodeInvalidInput, Message: fmt.Sprintf("%s name must be at most %d bytes", c.resources[i].Type, maxResourceID)}
+	}
+	if err := c.host.authorise(ctx, c.method, c.caller, c.resources); err != nil {
+		if apiErr := (*api.Error)(nil); errors.As(err, &apiErr) && apiErr.Code == api.CodeForbidden {
+			c.host.auditForbidden(ctx, c)
+		}
+		return err
+	}
+	if c.method.Options.Validate != nil {
+		if err := c.method.Options.Validate(c.in); err != nil {
+			return invalidInput(err)
+		}
+	}
+	return checkIdempotency(c.method, c.key)
+}
+
+// runInTx runs the handler, stores the response for the idempotency key and writes the audit record, all in
+// m.Tx.
+func (c *call) runInTx(ctx context.Context, m *MethodContext) (any, error) {
+	if c.needsAudit() {
+		c.queueAuditNumber(ctx, m.Tx)
+	}
+	key := idempotencyKey{c.caller.Name, c.key}
+	if c.key != "" {
+		if response, err := key.claimOrReplay(ctx, m.Tx, c.method, c.body); err != nil || response != nil {
+			return response, err
+		}
+	}
+	out, err := c.method.callHandler(ctx, m, c.in)
+	if err != nil {
+		return nil, err
+	}
+	if c.key != "" {
+		if err := key.storeResponse(ctx, m.Tx, out); err != nil {
+			return nil, err
+		}
+	}
+	if c.needsAudit() {
+		err = c.host.writeAudit(ctx, m.Tx, c, AuditDone)
+	}
+	return out, err
+}
+
+// needsAudit reports whether the call is a mutation. Mutations that only fetch data or logs are exempt.
+func (c *call) needsAudit() bool {
+	return c.method.Kind == api.Mutation && !strings.HasSuffix(c.method.Action, ":read") && !strings.HasSuffix(c.method.Action, ":logs")
+}
+
+func (m *route) acceptsIdempotencyKey() bool {
+	return m.Kind == api.Mutation && !m.Options.LongPoll && !m.Options.Secret
+}
+
+func checkIdempotency(m *route, key string) error {
+	switch {
+	case key == "":
+		return nil
+	case len(key) > maxIdempotencyKey || store.Text(key) != key:
+		return &api.Error{Code: api.CodeInvalidInput, Message: fmt.Sprintf("idempotency key must be valid text of at most %d bytes", maxIdempotencyKey)}
+	case !m.acceptsIdempotencyKey():
+		return &api.Error{Code: api.CodeUnsupported, Message: m.path + " does not accept an idempotency key", Remedy: "omit the Idempotency-Key header"}
+	}
+	return nil
+}
+
+func (h *Host) authorise(ctx context.Context, m *route, caller Caller, resources []Resource) error {
+	if m.Options.Open || m.Options.Own {
+		return nil
+	}
+	if iam := h.context.IAM; iam != nil {
+		return iam.Decide(ctx, caller, m.Action, resources...)
+	}
+	if caller.Allows(m.Action) {
+		return nil
+	}
+	return Forbidden(caller, m.Action, resources...)
+}
+
+// Forbidden returns the error for a caller that lacks permission for action.
+func Forbidden(caller Caller, action string, resources ...Resource) error {
+	on := ""
+	for i, r := range resources {
+		on += []string{" on ", " and "}[min(i, 1)] + r.String()
+	}
+	return &api.Error{
+		Code:    api.CodeForbidden,
+		Message: fmt.Sprintf("%s lacks permission %s%s", caller.Name, action, on),
+		Remedy:  "ask an administrator for a role with this permission: mesh operator grant " + caller.Name + " ROLE",
+	}
+}
+
+func invalidInput(err error) error {
+	if apiErr := (*api.Error)(nil); errors.As(err, &apiErr) {
+		return err
+	}
+	return &api.Error{Code: api.CodeInvalidInput, Message: err.Error()}
+}
+
+// isRetryableTxError reports whether err is a serialisation failure or a deadlock.
+func isRetryableTxError(err error) bool {
+	var pg *pgconn.PgError
+	return errors.As(err, &pg) && (pg.Code == "40001" || pg.Code == "40P01")
+}
+
+// callHandler runs the handler and converts a panic into an error with a stack trace.
+func (m *route) callHandler(ctx context.Context, c *MethodContext, in any) (out any, err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			out, err = nil, fmt.Errorf("panic: %v\n%s", p, debug.Stack())
+		}
+	}()
+	return m.call(ctx, c, in)
+}
+
+var errNotReady = &api.Error{Code: api.CodeUnavailable, Message: "the controller is starting or stopping", Remedy: "try again in a few seconds", Later: true}
+
+// databaseUnreachableError returns the API error for an unreachable database. It is marked as retryable only
+// if the call cannot have changed anything: it is a query, or it uses a single transaction and failed to
+// connect.
+func databaseUnreachableError(isQuery, singleTx bool, err error) *api.Error {
+	var connect *pgconn.ConnectError
+	return &api.Error{
+		Code: api.CodeUnavailable, Message: "the database is unreachable", Remedy: "try again; if the error persists, check PostgreSQL",
+		Later: isQuery || singleTx && errors.As(err, &connect),
+	}
+}
+
+// toAPIError returns the error to send to the caller. Only an [api.Error] is passed through, because other
+// errors may reveal internal details.
+func (h *Host) toAPIError(m *route, caller Caller, err error) *api.Error {
+	if apiErr := (*api.Error)(nil); errors.As(err, &apiErr) {
+		return apiErr
+	}
+	h.config.Log.Error("method failed", "method", m.path, "caller", caller.Name, "error", err)
+	if store.Unreachable(err) {
+		return databaseUnreachableError(m.Kind == api.Query, !m.Options.LongPoll, err)
+	}
+	return &api.Error{Code: api.CodeInternal, Message: "internal controller error", Remedy: "look for method " + m.path + " in the controller's log"}
+}

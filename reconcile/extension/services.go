@@ -1,0 +1,199 @@
+package extension
+
+import (
+	"context"
+	"reflect"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/placement"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// Ports are the services that extensions provide to each other. A port without a provider is nil.
+type Ports struct {
+	// Commands sends work to hosts.
+	Commands Commands
+	// Quorum handles the approval of command batches.
+	Quorum Quorum
+	// IAM checks permissions.
+	IAM IAM
+	// Inventory returns the latest node reports.
+	Inventory Inventory
+	// Capacity manages reservations on nodes.
+	Capacity Capacity
+	// Secrets stores values that must not appear in the database as plain text.
+	Secrets Secrets
+	// PKI issues join tokens.
+	PKI PKI
+	// Workflows runs long procedures. No built-in extension provides it.
+	Workflows Workflows
+	// Usage records tenants' resource usage. No built-in extension provides it.
+	Usage Usage
+}
+
+// Commands is the durable queue of commands to hosts.
+type Commands interface {
+	// Enqueue stores a pending command in tx and returns its ID. It is idempotent for the same key and node.
+	Enqueue(ctx context.Context, tx pgx.Tx, c Command) (id string, err error)
+	// Cancel cancels a command. If the host already has it, its result is discarded.
+	Cancel(ctx context.Context, tx pgx.Tx, id string) error
+}
+
+// Command is work for a node's host.
+type Command struct {
+	Node    string
+	Kind    string // registered by an extension
+	Payload any    // must match the kind's payload type
+	// Key is the idempotency key, generated if empty. If it starts with "<reconciler>:<key>:", that
+	// reconciler key is enqueued when the command expires or times out.
+	Key      string
+	By       string    // the requester
+	NotAfter time.Time // deadline for starting the command
+	// Batch is the ID of the command's batch, if any. The command is held until the batch is approved.
+	Batch string
+}
+
+// BatchCommands is optionally implemented by a command queue that can hold batches for approval.
+type BatchCommands interface {
+	Commands
+	// CreateBatch creates a batch. Enqueue its commands with the returned ID.
+	CreateBatch(ctx context.Context, tx pgx.Tx, b Batch) (api.BatchOut, error)
+	// ReleaseBatch releases a batch's commands for delivery, and CancelBatch cancels them.
+	ReleaseBatch(ctx context.Context, tx pgx.Tx, id string) error
+	CancelBatch(ctx context.Context, tx pgx.Tx, id, why string) error
+}
+
+// Batch describes a group of commands for many nodes. It accepts only the commands listed in Scope.
+type Batch struct {
+	Tenant   string // owner of the nodes; empty for no tenant
+	Scope    []api.BatchLeaf
+	Reason   string
+	NotAfter time.Time // expiry; defaults to one day from now
+	By       string    // the requester
+}
+
+// Quorum decides whether a batch needs other operators' approval.
+type Quorum interface {
+	Create(ctx context.Context, tx pgx.Tx, b Batch) (api.BatchOut, error)
+	// Admit reports whether a command in a batch must wait for approval. It rejects commands outside the
+	// batch's scope.
+	Admit(ctx context.Context, tx pgx.Tx, batch, node, kind string) (held bool, err error)
+}
+
+// IAM checks permissions. Decide uses its own connection, so it fails if the caller has a transaction open.
+type IAM interface {
+	// Decide returns an [api.Error] unless the caller may perform action on all the resources. Without
+	// resources, the caller needs an unscoped grant.
+	Decide(ctx context.Context, caller Caller, action string, resources ...Resource) error
+	// Who returns the operators that have unscoped permission for action. It reads in tx.
+	Who(ctx context.Context, tx pgx.Tx, action string) ([]string, error)
+}
+
+// Inventory gives access to node reports.
+type Inventory interface {
+	// Get returns a node's latest report, or nil if it has not reported yet.
+	Get(ctx context.Context, node string) (*schema.Report, error)
+}
+
+// Capacity manages reservations and module placement.
+type Capacity interface {
+	// Reserve creates a reservation in tx, subject to the tenant's quota. If no node fits, the reservation
+	// stays pending. If admission is not nil (see [MethodContext.Admission]), scheduler plugins may reject
+	// the request; otherwise it counts as already admitted.
+	Reserve(ctx context.Context, tx pgx.Tx, in api.ReservationIn, admission *placement.Admission) (api.Reservation, error)
+	// Release frees an allocation. Releasing the last allocation ends the reservation.
+	Release(ctx context.Context, tx pgx.Tx, allocation string) error
+	// Elsewhere reports where the modules placed on node would move if it were drained. Leave moves the given
+	// modules off the node, or all placed modules if modules is nil.
+	Elsewhere(ctx context.Context, tx pgx.Tx, node string) (map[string]api.Instead, error)
+	Leave(ctx context.Context, tx pgx.Tx, node string, modules []string) (map[string]api.Instead, error)
+	// Admit checks a manual assignment. It fails if the assignment conflicts with a reservation, or if
+	// admission is not nil and a scheduler plugin rejects it.
+	Admit(ctx context.Context, tx pgx.Tx, module, node string, admission *placement.Admission) error
+	// Placements lists the scheduler-placed modules, with one entry per module and pool. Place creates or
+	// replaces an entry, including all of its settings, bindings and pin.
+	Placements(ctx context.Context, q Queryer) ([]api.PlaceIn, error)
+	Place(ctx context.Context, tx pgx.Tx, by Caller, in api.PlaceIn) (api.PlaceOut, error)
+}
+
+// Queryer is a connection pool or a transaction.
+type Queryer interface {
+	Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error)
+	QueryRow(ctx context.Context, sql string, args ...any) pgx.Row
+}
+
+// Secret identifies a secret. Each extension has its own namespace.
+type Secret struct {
+	Store string // driver name; empty for the built-in store
+	Name  string
+}
+
+// Secrets stores secrets in the built-in store or in a [SecretStore].
+type Secrets interface {
+	Put(ctx context.Context, tx pgx.Tx, secret Secret, value []byte) error
+	// Resolve returns the secret's value, or a NOT_FOUND error.
+	Resolve(ctx context.Context, secret Secret) ([]byte, error)
+	Delete(ctx context.Context, tx pgx.Tx, secret Secret) error
+}
+
+// SecretStore is a driver for an external secret store. Put is called before the caller's transaction commits
+// and may be repeated. Delete is called after the commit.
+type SecretStore interface {
+	Put(ctx context.Context, name string, value []byte) error
+	// Get returns nil if the secret does not exist.
+	Get(ctx context.Context, name string) ([]byte, error)
+	Delete(ctx context.Context, name string) error
+}
+
+// PKI issues credentials for joining the mesh.
+type PKI interface {
+	// IssueJoinToken creates a single-use token with which a machine can join as the given node.
+	IssueJoinToken(ctx context.Context, tx pgx.Tx, in api.NodeInviteIn, by string) (api.NodeInviteOut, error)
+}
+
+// Workflows runs procedures that take longer than a command.
+type Workflows interface {
+	Start(ctx context.Context, tx pgx.Tx, kind string, input any) (id string, err error)
+	Abort(ctx context.Context, tx pgx.Tx, id string) error
+}
+
+// Usage records a tenant's resource usage.
+type Usage interface {
+	Record(ctx context.Context, tx pgx.Tx, tenant, resource string, amount float64, from, to time.Time) error
+}
+
+// Registry is a read-only view of the registered extensions.
+type Registry interface {
+	// Extensions returns the extension names in registration order.
+	Extensions() []string
+	Hosted(extension string) bool
+	Reconciles(reconciler string) bool
+	CommandKind(name string) (command.Kind, bool)
+	// Parts returns the parts of a kind in registration order.
+	Parts(kind string) []Part
+	// Actions and ResourceTypes return the entries of all extensions' catalogs.
+	Actions() []string
+	ResourceTypes() []string
+	CLI() []api.CLICommand
+}
+
+// addPorts registers the ports that e provides and reports duplicate providers.
+func (r *registration) addPorts(e Extension) {
+	provided, all := reflect.ValueOf(e.Gives), reflect.ValueOf(&r.ports).Elem()
+	for i := range provided.NumField() {
+		if provided.Field(i).IsNil() {
+			continue
+		}
+		port := provided.Type().Field(i).Name
+		if owner, ok := r.providers[port]; ok {
+			r.addProblem("extensions %s and %s both provide the port %s", owner, e.Name, port)
+			continue
+		}
+		r.providers[port] = e.Name
+		all.Field(i).Set(provided.Field(i))
+	}
+}
