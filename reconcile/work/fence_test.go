@@ -20,19 +20,19 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
-// The child's transactions may sit idle for much longer than its lease lasts: what keeps its
-// successor waiting is then the fence's lock alone.
+// The child's idle timeout is much longer than its lease TTL, so that only the fence's lock delays the
+// takeover.
 const (
 	childTTL  = time.Second
 	childIdle = 6 * time.Second
 )
 
-// child is a worker process that runs the key it finds, and stops at a place it is told:
-// it prints a line, waits for one, and goes on.
-func child(url string) int {
-	place := os.Getenv(childVariable + "_PLACE")
-	if id, ok := strings.CutPrefix(place, torturePlace); ok {
-		return torturedWorker(url, id)
+// runChildWorker is the main function of a child process that runs one key. At the breakpoint named in its
+// environment, it prints a line and waits for a line on stdin.
+func runChildWorker(url string) int {
+	breakpoint := os.Getenv(childVariable + "_PLACE")
+	if id, ok := strings.CutPrefix(breakpoint, chaosWorkerPrefix); ok {
+		return runChaosWorker(url, id)
 	}
 	ctx := context.Background()
 	pool, err := store.Open(ctx, url)
@@ -43,7 +43,7 @@ func child(url string) int {
 	defer pool.Close()
 	input := bufio.NewReader(os.Stdin)
 	wait := func(here string) {
-		if here == place {
+		if here == breakpoint {
 			fmt.Println(here)
 			_, _ = input.ReadString('\n')
 		}
@@ -54,9 +54,9 @@ func child(url string) int {
 		Reconcilers: []Reconciler{{Name: "widgets", ShardBy: ShardNone, Run: func(_ context.Context, run *Run, key string) (string, error) {
 			defer cancel()
 			wait("before")
-			// It ignores that its run is cancelled: only the fence is left to stop it.
+			// Ignore cancellation, so that only the fence can stop the write.
 			err := run.Tx(context.Background(), func(tx pgx.Tx) error {
-				if err := effect(tx, "child", key, run.Epoch); err != nil {
+				if err := insertEffect(tx, "child", key, run.Epoch); err != nil {
 					return err
 				}
 				wait("within")
@@ -69,70 +69,69 @@ func child(url string) int {
 	return 0
 }
 
-func effect(tx pgx.Tx, worker, key string, epoch int64) error {
+func insertEffect(tx pgx.Tx, worker, key string, epoch int64) error {
 	_, err := tx.Exec(context.Background(), `INSERT INTO mesh.effects (worker, key, epoch) VALUES ($1, $2, $3)`, worker, key, epoch)
 	return err
 }
 
-// A process is paused by SIGSTOP past its lease, inside a transaction that has fenced and
-// written or just before it, and goes on after its successor has done the work. Without
-// FOR SHARE in the fence the successor would not have waited, and the paused transaction
-// would commit.
-func TestS2_140_AWorkerPausedPastItsLeaseCannotCommit(t *testing.T) {
+// A worker is paused with SIGSTOP until its lease expires, either inside a fenced transaction or just before
+// it. It resumes after its successor has done the work. Without FOR SHARE in the fence, the successor would
+// not wait and the paused transaction would commit.
+func TestWorkerPausedPastLeaseCannotCommit(t *testing.T) {
 	t.Parallel()
-	for _, place := range []string{"within", "before"} {
-		t.Run(place, func(t *testing.T) {
+	for _, breakpoint := range []string{"within", "before"} {
+		t.Run(breakpoint, func(t *testing.T) {
 			t.Parallel()
 			url := template.Database(t)
-			b := &bench{Pool: open(t, url), t: t, queue: NewQueue("one"), log: &testenv.Buffer{}}
+			b := &fixture{Pool: openPool(t, url), t: t, queue: NewQueue("one"), log: &testenv.Buffer{}}
 			b.enqueue("widgets", "a")
 
-			process, say, lines := startChild(t, url, place)
-			if line := <-lines; line != place {
-				t.Fatalf("the child said %q", line)
+			process, stdin, lines := startChild(t, url, breakpoint)
+			if line := <-lines; line != breakpoint {
+				t.Fatalf("child printed %q, want %q", line, breakpoint)
 			}
-			pause(t, process)
+			pauseProcess(t, process)
 
 			successor, epochs := make(chan struct{}, 1), make(chan int64, 1)
-			config := b.config("one", Reconciler{Name: "widgets", ShardBy: ShardNone, Run: func(ctx context.Context, run *Run, key string) (string, error) {
-				err := run.Tx(ctx, func(tx pgx.Tx) error { return effect(tx, "successor", key, run.Epoch) })
+			config := b.runnerConfig("one", Reconciler{Name: "widgets", ShardBy: ShardNone, Run: func(ctx context.Context, run *Run, key string) (string, error) {
+				err := run.Tx(ctx, func(tx pgx.Tx) error { return insertEffect(tx, "successor", key, run.Epoch) })
 				if err == nil {
 					epochs <- run.Epoch
-					signal(successor)
+					trySignal(successor)
 				}
 				return Done, err
 			}})
 			config.LeaseTTL = childTTL
-			b.serve(config)
+			b.startRunner(config)
 			select {
 			case <-successor:
 			case <-time.After(time.Minute):
-				t.Fatal("the lease never passed on")
+				t.Fatal("timed out waiting for the lease takeover")
 			}
 
 			if err := process.Signal(syscall.SIGCONT); err != nil {
 				t.Fatal(err)
 			}
-			fmt.Fprintln(say)
+			fmt.Fprintln(stdin)
 			if end := <-lines; !strings.HasPrefix(end, "end: ") || end == "end: <nil>" {
 				t.Errorf("the paused worker ended with %q, want an error", end)
-			} else if place == "before" && !strings.Contains(end, ErrFenced.Error()) {
+			} else if breakpoint == "before" && !strings.Contains(end, ErrFenced.Error()) {
 				t.Errorf("the paused worker ended with %q, want it fenced", end)
 			}
-			if n := one[int](b, `SELECT count(*) FROM mesh.effects WHERE worker = 'child'`); n != 0 {
+			if n := queryValue[int](b, `SELECT count(*) FROM mesh.effects WHERE worker = 'child'`); n != 0 {
 				t.Errorf("the paused worker left %d rows", n)
 			}
-			if epoch := <-epochs; epoch < 2 { // 2, or later where the successor lost the lease itself for a moment
-				t.Errorf("the successor had epoch %d, the one of the paused worker", epoch)
+			if epoch := <-epochs; epoch < 2 { // may exceed 2 if the successor briefly lost the lease too
+				t.Errorf("successor's epoch = %d, want at least 2", epoch)
 			}
 		})
 	}
 }
 
-func startChild(t *testing.T, url, place string) (*os.Process, io.Writer, <-chan string) {
+func startChild(t *testing.T, url, breakpoint string) (*os.Process, io.Writer, <-chan string) {
 	t.Helper()
 	cmd := exec.Command(os.Args[0], "-test.run=^$")
-	cmd.Env = append(os.Environ(), childVariable+"="+url, childVariable+"_PLACE="+place)
+	cmd.Env = append(os.Environ(), childVariable+"="+url, childVariable+"_PLACE="+breakpoint)
 	cmd.Stderr = os.Stderr
 	in, err := cmd.StdinPipe()
 	if err != nil {
@@ -163,8 +162,8 @@ func startChild(t *testing.T, url, place string) (*os.Process, io.Writer, <-chan
 	return cmd.Process, in, lines
 }
 
-// pause stops the process and waits until the kernel says so.
-func pause(t *testing.T, process *os.Process) {
+// pauseProcess sends SIGSTOP and waits until the process has stopped.
+func pauseProcess(t *testing.T, process *os.Process) {
 	t.Helper()
 	if err := process.Signal(syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
@@ -175,30 +174,30 @@ func pause(t *testing.T, process *os.Process) {
 	})
 }
 
-// statements records what a connection is sent.
-type statements struct{ seen chan string }
+// sqlTracer records the statements sent on a connection.
+type sqlTracer struct{ seen chan string }
 
-func (s statements) TraceQueryStart(ctx context.Context, _ *pgx.Conn, data pgx.TraceQueryStartData) context.Context {
+func (s sqlTracer) TraceQueryStart(ctx context.Context, _ *pgx.Conn, data pgx.TraceQueryStartData) context.Context {
 	s.seen <- data.SQL
 	return ctx
 }
 
-func (statements) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndData) {}
+func (sqlTracer) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndData) {}
 
-func (statements) TraceBatchStart(ctx context.Context, _ *pgx.Conn, _ pgx.TraceBatchStartData) context.Context {
+func (sqlTracer) TraceBatchStart(ctx context.Context, _ *pgx.Conn, _ pgx.TraceBatchStartData) context.Context {
 	return ctx
 }
 
-func (s statements) TraceBatchQuery(_ context.Context, _ *pgx.Conn, data pgx.TraceBatchQueryData) {
+func (s sqlTracer) TraceBatchQuery(_ context.Context, _ *pgx.Conn, data pgx.TraceBatchQueryData) {
 	s.seen <- data.SQL
 }
 
-func (statements) TraceBatchEnd(context.Context, *pgx.Conn, pgx.TraceBatchEndData) {}
+func (sqlTracer) TraceBatchEnd(context.Context, *pgx.Conn, pgx.TraceBatchEndData) {}
 
-func TestS2_139_EveryTransactionBeginsByFencing(t *testing.T) {
+func TestEveryRunTransactionStartsWithFence(t *testing.T) {
 	t.Parallel()
-	b := newBench(t)
-	trace := statements{seen: make(chan string, 1000)}
+	b := newFixture(t)
+	trace := sqlTracer{seen: make(chan string, 1000)}
 	config, err := pgxpool.ParseConfig(b.Pool.Config().ConnString())
 	if err != nil {
 		t.Fatal(err)
@@ -209,9 +208,9 @@ func TestS2_139_EveryTransactionBeginsByFencing(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer traced.Close()
-	runner := b.config("one", Reconciler{Name: "widgets", ShardBy: ShardNode, Run: func(ctx context.Context, run *Run, key string) (string, error) {
+	runner := b.runnerConfig("one", Reconciler{Name: "widgets", ShardBy: ShardNode, Run: func(ctx context.Context, run *Run, key string) (string, error) {
 		for range 2 {
-			if err := run.Tx(ctx, func(tx pgx.Tx) error { return effect(tx, "one", key, run.Epoch) }); err != nil {
+			if err := run.Tx(ctx, func(tx pgx.Tx) error { return insertEffect(tx, "one", key, run.Epoch) }); err != nil {
 				return "", err
 			}
 		}
@@ -221,54 +220,54 @@ func TestS2_139_EveryTransactionBeginsByFencing(t *testing.T) {
 	b.enqueue("widgets", "a")
 	b.tick(NewRunner(runner), "widgets")
 	close(trace.seen)
-	transactions, settled := 0, 0
+	transactions, acks := 0, 0
 	for sql := range trace.seen {
-		if sql == settleSQL {
-			settled++ // a transaction of one statement, which fences for itself
+		if sql == ackBatchSQL {
+			acks++ // a single statement that includes its own fence
 		}
 		if !strings.HasPrefix(strings.ToLower(sql), "begin") {
 			continue
 		}
 		transactions++
 		if next := <-trace.seen; next != fenceSQL {
-			t.Errorf("the first statement of transaction %d is %s", transactions, next)
+			t.Errorf("first statement of transaction %d = %s, want the fence", transactions, next)
 		}
 	}
-	if transactions != 2 || settled != 1 {
-		t.Errorf("%d transactions and %d settlements, want 2 and 1", transactions, settled)
+	if transactions != 2 || acks != 1 {
+		t.Errorf("%d transactions and %d acknowledgements, want 2 and 1", transactions, acks)
 	}
 }
 
-// However a run ends, its key is the successor's once the lease has passed on.
-func TestS2_140_AWorkerThatLostItsLeaseSettlesNothing(t *testing.T) {
+// After a takeover, the former holder must leave the key's row unchanged, whatever the outcome of its run.
+func TestWorkerThatLostLeaseRecordsNoOutcome(t *testing.T) {
 	t.Parallel()
-	for name, answer := range map[string]any{"DONE": Done, "SYNC_AGAIN": SyncAgain, "error": errors.New("broken")} {
+	for name, result := range map[string]any{"DONE": Done, "SYNC_AGAIN": SyncAgain, "error": errors.New("broken")} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			b := newBench(t)
-			rec, _ := script("widgets", answer)
+			b := newFixture(t)
+			rec, _ := scriptedReconciler("widgets", result)
 			rec.ShardBy = ShardNode
 			inner := rec.Run
 			rec.Run = func(ctx context.Context, run *Run, key string) (string, error) {
-				b.advance(time.Minute)
-				// The successor has other work under the same lease.
-				b.tick(NewRunner(b.config("two", idle("gadgets", ShardNode, ""))), "gadgets")
+				b.advanceClock(time.Minute)
+				// The successor takes over the shard lease while running a different reconciler.
+				b.tick(NewRunner(b.runnerConfig("two", noopReconciler("gadgets", ShardNode, ""))), "gadgets")
 				return inner(ctx, run, key)
 			}
 			b.enqueue("widgets", "a")
-			before, _ := b.row("widgets", "a")
-			b.tick(b.runner(rec), "widgets")
-			after, ok := b.row("widgets", "a")
+			before, _ := b.readRow("widgets", "a")
+			b.tick(b.newRunner(rec), "widgets")
+			after, ok := b.readRow("widgets", "a")
 			if !ok || !after.due.Equal(before.due) || after.attempts != 0 {
-				t.Errorf("the row was %+v and is %+v, %v", before, after, ok)
+				t.Errorf("row changed from %+v to %+v (exists: %v), want it unchanged", before, after, ok)
 			}
 		})
 	}
 }
 
-func TestS2_213_ANamedLeaseHasOneHolderAndAGrowingEpoch(t *testing.T) {
+func TestLeaseHasOneHolderAndIncreasingEpoch(t *testing.T) {
 	t.Parallel()
-	b := newBench(t)
+	b := newFixture(t)
 	a, z := NewLeases(b.Pool, "a", time.Minute), NewLeases(b.Pool, "z", time.Minute)
 	acquire := func(l *Leases, want bool) int64 {
 		t.Helper()
@@ -283,10 +282,10 @@ func TestS2_213_ANamedLeaseHasOneHolderAndAGrowingEpoch(t *testing.T) {
 	if again := acquire(a, true); again != first {
 		t.Errorf("renewing moved the epoch from %d to %d", first, again)
 	}
-	b.advance(2 * time.Minute)
+	b.advanceClock(2 * time.Minute)
 	second := acquire(z, true)
 	acquire(a, false)
-	// What has passed on is not the former holder's to give back.
+	// A former holder cannot release the lease.
 	if err := a.Release(t.Context(), "vault", first); err != nil {
 		t.Fatal(err)
 	}
@@ -296,17 +295,17 @@ func TestS2_213_ANamedLeaseHasOneHolderAndAGrowingEpoch(t *testing.T) {
 	}
 	third := acquire(a, true)
 	if first >= second || second >= third {
-		t.Errorf("epochs %d, %d, %d do not grow", first, second, third)
+		t.Errorf("epochs = %d, %d, %d; want strictly increasing", first, second, third)
 	}
 }
 
-func TestS2_214_FencingFailsTheStaleHoldersTransaction(t *testing.T) {
+func TestFenceRejectsStaleHolder(t *testing.T) {
 	t.Parallel()
-	b := newBench(t)
+	b := newFixture(t)
 	a, z := NewLeases(b.Pool, "a", time.Minute), NewLeases(b.Pool, "z", time.Minute)
 	write := func(l *Leases, epoch int64) error {
 		return Transact(t.Context(), b.Pool, func(tx pgx.Tx) error {
-			if err := effect(tx, l.holder, "k", epoch); err != nil {
+			if err := insertEffect(tx, l.holder, "k", epoch); err != nil {
 				return err
 			}
 			return l.Fence(t.Context(), tx, "vault", epoch)
@@ -316,8 +315,8 @@ func TestS2_214_FencingFailsTheStaleHoldersTransaction(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b.advance(2 * time.Minute)
-	// It has expired, but nobody took it: it is still the holder's.
+	b.advanceClock(2 * time.Minute)
+	// An expired lease stays valid until it is taken over.
 	if err := write(a, first); err != nil {
 		t.Fatal(err)
 	}
@@ -326,19 +325,19 @@ func TestS2_214_FencingFailsTheStaleHoldersTransaction(t *testing.T) {
 		t.Fatal(ok, err)
 	}
 	if err := write(a, first); !errors.Is(err, ErrFenced) {
-		t.Errorf("the stale holder's transaction ended with %v", err)
+		t.Errorf("stale holder: error = %v, want ErrFenced", err)
 	}
 	if err := write(z, second); err != nil {
 		t.Error(err)
 	}
-	if n := one[int](b, `SELECT count(*) FROM mesh.effects WHERE worker = 'a'`); n != 1 {
+	if n := queryValue[int](b, `SELECT count(*) FROM mesh.effects WHERE worker = 'a'`); n != 1 {
 		t.Errorf("the stale holder has %d rows, want the 1 from before", n)
 	}
 }
 
-func TestS2_220_AfterCommitWaitsForTheOutermostCommit(t *testing.T) {
+func TestAfterCommitWaitsForOutermostCommit(t *testing.T) {
 	t.Parallel()
-	b := newBench(t)
+	b := newFixture(t)
 	ran := 0
 	err := Transact(t.Context(), b.Pool, func(tx pgx.Tx) error {
 		err := pgx.BeginFunc(t.Context(), tx, func(inner pgx.Tx) error {
@@ -346,18 +345,18 @@ func TestS2_220_AfterCommitWaitsForTheOutermostCommit(t *testing.T) {
 			return nil
 		})
 		if ran != 0 {
-			t.Error("it ran when the savepoint was released")
+			t.Error("hook ran when the savepoint was released")
 		}
 		return err
 	})
 	if err != nil || ran != 1 {
-		t.Fatalf("it ran %d times (%v), want once", ran, err)
+		t.Fatalf("hook ran %d times (%v), want once", ran, err)
 	}
 }
 
-func TestS2_221_AfterCommitNeverRunsOnRollback(t *testing.T) {
+func TestAfterCommitDoesNotRunOnRollback(t *testing.T) {
 	t.Parallel()
-	b := newBench(t)
+	b := newFixture(t)
 	ran, failure := 0, errors.New("no")
 	hook := func() { ran++ }
 	outer := Transact(t.Context(), b.Pool, func(tx pgx.Tx) error {
@@ -375,6 +374,6 @@ func TestS2_221_AfterCommitNeverRunsOnRollback(t *testing.T) {
 		return nil
 	})
 	if !errors.Is(outer, failure) || inner != nil || ran != 0 {
-		t.Fatalf("it ran %d times (%v, %v), want never", ran, outer, inner)
+		t.Fatalf("hook ran %d times (%v, %v), want never", ran, outer, inner)
 	}
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/mesh-control/mesh/internal/store"
 )
 
-// ErrFenced is what a transaction fails with whose lease has passed to another holder.
-var ErrFenced = errors.New("the lease has passed to another holder")
+// ErrFenced is returned when a transaction's lease has been taken over.
+var ErrFenced = errors.New("lease was taken over by another holder")
 
 var (
 	//go:embed sql/fence.sql
@@ -29,27 +29,26 @@ var (
 	leaseReleaseSQL string
 )
 
-// Leases are the named leases of one holder.
+// Leases acquires and releases named leases on behalf of one holder.
 type Leases struct {
 	pool   *store.Pool
 	holder string
 	idle   time.Duration // how long a fenced transaction may sit idle
 }
 
-// NewLeases returns the leases as holder sees them. A fenced transaction that sits idle for
-// longer than idle is ended by the server, so that a paused process cannot keep a lease from
-// its successor.
+// NewLeases returns a Leases for holder. The server aborts a fenced transaction that is idle for longer than
+// idle, so that a paused process cannot block a takeover.
 func NewLeases(pool *store.Pool, holder string, idle time.Duration) *Leases {
 	return &Leases{pool: pool, holder: holder, idle: idle}
 }
 
-// Acquire takes the lease if it is free, renews it if this holder has it, and answers false
-// if another holds it.
+// Acquire takes a free lease or renews one that this holder already has. It returns false if the lease has
+// another holder.
 func (l *Leases) Acquire(ctx context.Context, name string, ttl time.Duration) (epoch int64, ok bool, err error) {
-	if err := l.create(ctx, []string{name}); err != nil {
+	if err := l.createRows(ctx, []string{name}); err != nil {
 		return 0, false, err
 	}
-	// Renewal looks the epoch up in the row itself: only the holder's name must agree.
+	// Renewal matches on the holder's name only, and returns the stored epoch.
 	err = l.pool.QueryRow(ctx, `
 UPDATE mesh.lease_expiry SET expires = mesh.mesh_now() + $3::interval
 WHERE name = $1 AND holder = $2 RETURNING epoch`, name, l.holder, ttl).Scan(&epoch)
@@ -59,7 +58,7 @@ WHERE name = $1 AND holder = $2 RETURNING epoch`, name, l.holder, ttl).Scan(&epo
 	if !errors.Is(err, pgx.ErrNoRows) {
 		return 0, false, fmt.Errorf("acquire lease %s: %w", name, err)
 	}
-	taken, err := l.take(ctx, []string{name}, ttl, nil)
+	taken, err := l.acquireFree(ctx, []string{name}, ttl, nil)
 	if err != nil {
 		return 0, false, err
 	}
@@ -67,26 +66,26 @@ WHERE name = $1 AND holder = $2 RETURNING epoch`, name, l.holder, ttl).Scan(&epo
 	return epoch, ok, nil
 }
 
-// Release gives the lease back. One that has passed to another holder is left alone.
+// Release frees the lease. It does nothing if the lease has been taken over.
 func (l *Leases) Release(ctx context.Context, name string, epoch int64) error {
-	return l.release(ctx, map[string]int64{name: epoch})
+	return l.releaseAll(ctx, map[string]int64{name: epoch})
 }
 
-// Fence makes tx fail with [ErrFenced] unless the lease still has this epoch, and keeps the
-// lease from passing on until tx has ended.
+// Fence returns [ErrFenced] unless the lease is still at epoch. On success, it blocks a takeover until tx
+// ends.
 func (l *Leases) Fence(ctx context.Context, tx pgx.Tx, name string, epoch int64) error {
-	return fenced(tx.QueryRow(ctx, fenceSQL, l.fence(name, epoch)...), name, epoch)
+	return scanFenceResult(tx.QueryRow(ctx, fenceSQL, l.fenceArgs(name, epoch)...), name, epoch)
 }
 
-// fence are the arguments of fenceSQL.
-func (l *Leases) fence(name string, epoch int64) []any {
+// fenceArgs returns the arguments for fenceSQL.
+func (l *Leases) fenceArgs(name string, epoch int64) []any {
 	return []any{name, epoch, fmt.Sprintf("%dms", l.idle.Milliseconds())}
 }
 
-// fenced reads what fenceSQL answered.
-func fenced(answer pgx.Row, name string, epoch int64) error {
+// scanFenceResult reads the result of fenceSQL. No row means that the lease was taken over.
+func scanFenceResult(row pgx.Row, name string, epoch int64) error {
 	var set string
-	err := answer.Scan(&set)
+	err := row.Scan(&set)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return fmt.Errorf("fence %s at epoch %d: %w", name, epoch, ErrFenced)
 	}
@@ -96,31 +95,32 @@ func fenced(answer pgx.Row, name string, epoch int64) error {
 	return nil
 }
 
-func (l *Leases) create(ctx context.Context, names []string) error {
+func (l *Leases) createRows(ctx context.Context, names []string) error {
 	if _, err := l.pool.Exec(ctx, leaseCreateSQL, names); err != nil {
 		return fmt.Errorf("create leases: %w", err)
 	}
 	return nil
 }
 
-// take takes those of names that are free: for ttl, or, where worker is not nil, for as long as
-// that worker lives.
-func (l *Leases) take(ctx context.Context, names []string, ttl time.Duration, worker *string) (map[string]int64, error) {
+// acquireFree acquires those of the named leases that are free and returns their epochs. They last for ttl
+// or, if worker is not nil, for as long as that worker is alive.
+func (l *Leases) acquireFree(ctx context.Context, names []string, ttl time.Duration, worker *string) (map[string]int64, error) {
 	if len(names) == 0 {
 		return nil, nil
 	}
 	rows, err := l.pool.Query(ctx, leaseTakeSQL, names, l.holder, ttl, worker)
 	if err != nil {
-		return nil, fmt.Errorf("take leases: %w", err)
+		return nil, fmt.Errorf("acquire leases: %w", err)
 	}
 	taken, err := collectEpochs(rows)
 	if err != nil {
-		return nil, fmt.Errorf("take leases: %w", err)
+		return nil, fmt.Errorf("acquire leases: %w", err)
 	}
 	return taken, nil
 }
 
-// heldBy answers the leases that a worker has, those too that it does not know of.
+// heldBy returns the epochs of the leases that the database records for worker, including any that the worker
+// is unaware of.
 func (l *Leases) heldBy(ctx context.Context, worker string) (map[string]int64, error) {
 	rows, err := l.pool.Query(ctx, leaseHeldSQL, worker)
 	if err != nil {
@@ -133,11 +133,11 @@ func (l *Leases) heldBy(ctx context.Context, worker string) (map[string]int64, e
 	return held, nil
 }
 
-func (l *Leases) release(ctx context.Context, held map[string]int64) error {
+func (l *Leases) releaseAll(ctx context.Context, held map[string]int64) error {
 	if len(held) == 0 {
 		return nil
 	}
-	names, epochs := columns(held)
+	names, epochs := namesAndEpochs(held)
 	if _, err := l.pool.Exec(ctx, leaseReleaseSQL, l.holder, names, epochs); err != nil {
 		return fmt.Errorf("release leases: %w", err)
 	}
@@ -155,7 +155,7 @@ func collectEpochs(rows pgx.Rows) (map[string]int64, error) {
 	return epochs, err
 }
 
-func columns(held map[string]int64) (names []string, epochs []int64) {
+func namesAndEpochs(held map[string]int64) (names []string, epochs []int64) {
 	for name := range held {
 		names = append(names, name)
 	}

@@ -16,17 +16,17 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
-// childVariable makes this binary a worker process; see fence_test.go.
+// childVariable is the environment variable that makes the test binary run as a worker; see runChildWorker.
 const childVariable = "MESH_WORK_TEST_CHILD"
 
 func TestMain(m *testing.M) {
 	if url := os.Getenv(childVariable); url != "" {
-		os.Exit(child(url))
+		os.Exit(runChildWorker(url))
 	}
 	testenv.Run(m)
 }
 
-// template is a migrated database whose clock tests can move.
+// template is a migrated database with an adjustable clock.
 var template = testenv.Migrated(func(ctx context.Context, pool *store.Pool) error {
 	if err := store.Migrate(ctx, pool, "mesh", Migrations()); err != nil {
 		return err
@@ -40,7 +40,7 @@ CREATE TABLE mesh.effects (id bigserial PRIMARY KEY, worker text, key text, epoc
 	return err
 })
 
-func open(t testing.TB, url string) *store.Pool {
+func openPool(t testing.TB, url string) *store.Pool {
 	t.Helper()
 	pool, err := store.Open(t.Context(), url)
 	if err != nil {
@@ -50,25 +50,25 @@ func open(t testing.TB, url string) *store.Pool {
 	return pool
 }
 
-// bench is one database with one process's queue and the log of its runners.
-type bench struct {
+// fixture is a test database with a queue and the log output of its runners.
+type fixture struct {
 	*store.Pool
 	t     testing.TB
 	queue *Queue
 	log   *testenv.Buffer
 }
 
-func newBench(t testing.TB) *bench {
+func newFixture(t testing.TB) *fixture {
 	t.Helper()
-	return &bench{Pool: open(t, template.Database(t)), t: t, queue: NewQueue("one"), log: &testenv.Buffer{}}
+	return &fixture{Pool: openPool(t, template.Database(t)), t: t, queue: NewQueue("one"), log: &testenv.Buffer{}}
 }
 
-// runner makes a runner for Tick.
-func (b *bench) runner(reconcilers ...Reconciler) *Runner {
-	return NewRunner(b.config("one", reconcilers...))
+// newRunner returns a runner to be driven by Tick.
+func (b *fixture) newRunner(reconcilers ...Reconciler) *Runner {
+	return NewRunner(b.runnerConfig("one", reconcilers...))
 }
 
-func (b *bench) config(id string, reconcilers ...Reconciler) Config {
+func (b *fixture) runnerConfig(id string, reconcilers ...Reconciler) Config {
 	queue := b.queue
 	if id != "one" {
 		queue = NewQueue(id)
@@ -79,8 +79,8 @@ func (b *bench) config(id string, reconcilers ...Reconciler) Config {
 	}
 }
 
-// serve runs a runner until the test ends, or stop is called.
-func (b *bench) serve(config Config) (r *Runner, stop func()) {
+// startRunner runs a runner in the background until the test ends or stop is called.
+func (b *fixture) startRunner(config Config) (r *Runner, stop func()) {
 	b.t.Helper()
 	r = NewRunner(config)
 	ctx, cancel := context.WithCancel(context.Background())
@@ -97,12 +97,12 @@ func (b *bench) serve(config Config) (r *Runner, stop func()) {
 	return r, stop
 }
 
-func (b *bench) enqueue(kind, key string) {
+func (b *fixture) enqueue(kind, key string) {
 	b.t.Helper()
 	b.enqueueAt(kind, key, time.Time{})
 }
 
-func (b *bench) enqueueAt(kind, key string, at time.Time) {
+func (b *fixture) enqueueAt(kind, key string, at time.Time) {
 	b.t.Helper()
 	err := Transact(b.t.Context(), b.Pool, func(tx pgx.Tx) error {
 		return b.queue.Enqueue(b.t.Context(), tx, kind, key, at)
@@ -112,7 +112,7 @@ func (b *bench) enqueueAt(kind, key string, at time.Time) {
 	}
 }
 
-func (b *bench) tick(r *Runner, name string) int {
+func (b *fixture) tick(r *Runner, name string) int {
 	b.t.Helper()
 	n, err := r.Tick(b.t.Context(), name)
 	if err != nil {
@@ -121,14 +121,14 @@ func (b *bench) tick(r *Runner, name string) int {
 	return n
 }
 
-// advance moves the database's clock.
-func (b *bench) advance(by time.Duration) {
+// advanceClock moves the database's clock forward.
+func (b *fixture) advanceClock(by time.Duration) {
 	b.t.Helper()
 	b.exec(`UPDATE mesh.test_clock SET ahead = ahead + $1`, by)
 }
 
-// drain ticks until nothing is due, and fails where that takes more than a few batches.
-func (b *bench) drain(name string, runners ...*Runner) {
+// drainQueue ticks until nothing is due. It fails the test after 20 rounds.
+func (b *fixture) drainQueue(name string, runners ...*Runner) {
 	b.t.Helper()
 	for range 20 {
 		ran := 0
@@ -139,30 +139,30 @@ func (b *bench) drain(name string, runners ...*Runner) {
 			return
 		}
 	}
-	b.t.Fatal("the queue is never empty")
+	b.t.Fatal("queue is not empty after 20 rounds")
 }
 
-func (b *bench) exec(sql string, args ...any) {
+func (b *fixture) exec(sql string, args ...any) {
 	b.t.Helper()
 	if _, err := b.Exec(b.t.Context(), sql, args...); err != nil {
 		b.t.Fatal(err)
 	}
 }
 
-// row is a key of the queue; in is how far its due lies ahead.
-type row struct {
+// workRow is a row of mesh.work.
+type workRow struct {
 	generation int64
-	in         time.Duration
+	dueIn      time.Duration
 	attempts   int
 	lastError  string
 	due        time.Time
 }
 
-func (b *bench) row(kind, key string) (r row, ok bool) {
+func (b *fixture) readRow(kind, key string) (r workRow, ok bool) {
 	b.t.Helper()
 	err := b.QueryRow(b.t.Context(), `
 SELECT generation, due - mesh.mesh_now(), attempts, coalesce(last_error, ''), due
-FROM mesh.work WHERE kind = $1 AND key = $2`, kind, key).Scan(&r.generation, &r.in, &r.attempts, &r.lastError, &r.due)
+FROM mesh.work WHERE kind = $1 AND key = $2`, kind, key).Scan(&r.generation, &r.dueIn, &r.attempts, &r.lastError, &r.due)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return r, false
 	}
@@ -172,20 +172,20 @@ FROM mesh.work WHERE kind = $1 AND key = $2`, kind, key).Scan(&r.generation, &r.
 	return r, true
 }
 
-// dueIn fails unless the key is due about as far ahead as said.
-func (b *bench) dueIn(kind, key string, want time.Duration) {
+// requireDueIn fails the test unless the key is due in approximately want.
+func (b *fixture) requireDueIn(kind, key string, want time.Duration) {
 	b.t.Helper()
-	r, ok := b.row(kind, key)
+	r, ok := b.readRow(kind, key)
 	if !ok {
 		b.t.Fatalf("%s %s is not queued, want due in %s", kind, key, want)
 	}
-	// The row is read after it was written: a slow machine makes it look earlier.
-	if r.in > want || r.in < want-900*time.Millisecond {
-		b.t.Fatalf("%s %s is due in %s, want %s", kind, key, r.in, want)
+	// Allow for the time that has passed since the row was written.
+	if r.dueIn > want || r.dueIn < want-900*time.Millisecond {
+		b.t.Fatalf("%s %s is due in %s, want %s", kind, key, r.dueIn, want)
 	}
 }
 
-func one[T any](b *bench, sql string, args ...any) T {
+func queryValue[T any](b *fixture, sql string, args ...any) T {
 	b.t.Helper()
 	var v T
 	if err := b.QueryRow(b.t.Context(), sql, args...).Scan(&v); err != nil {
@@ -195,13 +195,14 @@ func one[T any](b *bench, sql string, args ...any) T {
 }
 
 // eventually polls until ok, and fails the test after a minute.
-func eventually(t testing.TB, what string, ok func() bool) {
+func eventually(t testing.TB, description string, ok func() bool) {
 	t.Helper()
-	testenv.Eventually(t, testenv.Timeout, what, ok)
+	testenv.Eventually(t, testenv.Timeout, description, ok)
 }
 
-// script is a reconciler that answers from a list, the last answer again and again.
-func script(name string, answers ...any) (Reconciler, *[]string) {
+// scriptedReconciler returns a reconciler that produces the given results in order and then repeats the last,
+// and a pointer to the keys it has run. A result that is not an error or an outcome causes a panic.
+func scriptedReconciler(name string, results ...any) (Reconciler, *[]string) {
 	var mu sync.Mutex
 	keys := &[]string{}
 	n := 0
@@ -209,14 +210,14 @@ func script(name string, answers ...any) (Reconciler, *[]string) {
 		mu.Lock()
 		defer mu.Unlock()
 		*keys = append(*keys, key)
-		answer := answers[min(n, len(answers)-1)]
+		result := results[min(n, len(results)-1)]
 		n++
-		switch a := answer.(type) {
+		switch a := result.(type) {
 		case error:
 			return "", a
 		case string:
 			return a, nil
 		}
-		panic(fmt.Sprint(answer))
+		panic(fmt.Sprint(result))
 	}}, keys
 }

@@ -20,34 +20,33 @@ var (
 	workerBeatSQL string
 	//go:embed sql/worker_live.sql
 	workerLiveSQL string
-	//go:embed sql/worker_bury.sql
-	workerBurySQL string
+	//go:embed sql/worker_delete.sql
+	workerDeleteSQL string
 )
 
-// membership is a worker's place among the workers of its role: the leases it holds, kept
-// up by beats.
+// membership tracks the leases of one worker and renews them with heartbeats.
 type membership struct {
 	pool       *store.Pool
 	leases     *Leases
-	id         string // of the worker row
+	id         string // primary key in mesh.workers
 	role       string
-	sharded    bool     // takes part in the spreading of shards
-	singletons []string // lease names it asks for besides
+	sharded    bool     // whether the worker is eligible for shards
+	singletons []string // leases of unsharded reconcilers that it competes for
 	ttl        time.Duration
 
 	mu   sync.Mutex
-	held map[string]*holding
+	held map[string]*heldLease
 }
 
-// holding is a lease held. Its context ends when the lease is lost or given back.
-type holding struct {
+// heldLease is a lease that this worker holds. Its context is cancelled when the lease is lost or released.
+type heldLease struct {
 	epoch  int64
-	until  time.Time // by this process's clock; the fence decides, this only saves work
+	until  time.Time // local estimate of the expiry; only avoids wasted work, since fencing is authoritative
 	ctx    context.Context
 	cancel context.CancelFunc
 }
 
-// shardLease is the lease's name of a role's shard.
+// shardLease returns the lease name for a role's shard.
 func shardLease(role string, shard int) string {
 	if role == RoleControllers {
 		return "shard:" + strconv.Itoa(shard)
@@ -57,17 +56,17 @@ func shardLease(role string, shard int) string {
 
 func singletonLease(name string) string { return "singleton:" + name }
 
-// beat tells that this worker lives, which keeps what it holds, gives back shards that now
-// belong to others and takes what is free of its own. Where nothing changes it writes one row.
-func (m *membership) beat(ctx context.Context) error {
+// heartbeat marks the worker as alive, which renews all its leases. It then releases shards that now belong
+// to other workers and acquires those of its own that are free. In the steady state it writes one row.
+func (m *membership) heartbeat(ctx context.Context) error {
 	until := time.Now().Add(m.ttl)
 	if _, err := m.pool.Exec(ctx, workerBeatSQL, m.id, m.role, m.sharded, m.ttl); err != nil {
-		return fmt.Errorf("beat as worker %s: %w", m.id, err)
+		return fmt.Errorf("record heartbeat of worker %s: %w", m.id, err)
 	}
-	if _, err := m.pool.Exec(ctx, workerBurySQL, ""); err != nil {
-		return fmt.Errorf("bury dead workers: %w", err)
+	if _, err := m.pool.Exec(ctx, workerDeleteSQL, ""); err != nil {
+		return fmt.Errorf("delete dead workers: %w", err)
 	}
-	wanted, err := m.wanted(ctx)
+	wanted, err := m.desiredLeases(ctx)
 	if err != nil {
 		return err
 	}
@@ -75,20 +74,20 @@ func (m *membership) beat(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	surplus, missing := m.settle(held, wanted, until)
-	if err := m.leases.release(ctx, surplus); err != nil {
+	surplus, missing := m.syncLeases(held, wanted, until)
+	if err := m.leases.releaseAll(ctx, surplus); err != nil {
 		return err
 	}
-	taken, err := m.leases.take(ctx, missing, m.ttl, &m.id)
+	taken, err := m.leases.acquireFree(ctx, missing, m.ttl, &m.id)
 	if err != nil {
 		return err
 	}
-	m.add(taken, until)
+	m.addLeases(taken, until)
 	return nil
 }
 
-// wanted names the leases this worker should hold, given who lives.
-func (m *membership) wanted(ctx context.Context) ([]string, error) {
+// desiredLeases returns the leases that this worker should hold, given the live workers.
+func (m *membership) desiredLeases(ctx context.Context) ([]string, error) {
 	wanted := append([]string(nil), m.singletons...)
 	if !m.sharded {
 		return wanted, nil
@@ -109,8 +108,8 @@ func (m *membership) wanted(ctx context.Context) ([]string, error) {
 	return wanted, nil
 }
 
-// all names every lease this worker may ever ask for, in order.
-func (m *membership) all() []string {
+// possibleLeases returns every lease that this worker could hold, in order.
+func (m *membership) possibleLeases() []string {
 	names := append([]string(nil), m.singletons...)
 	if m.sharded {
 		for shard := range Shards {
@@ -120,24 +119,24 @@ func (m *membership) all() []string {
 	return names
 }
 
-// settle forgets what was lost and answers what of held, the database's word, is to be given
-// back, and what of wanted is to be taken.
-func (m *membership) settle(held map[string]int64, wanted []string, until time.Time) (surplus map[string]int64, missing []string) {
+// syncLeases updates the local state from held, the leases recorded in the database, and drops lost and
+// unwanted leases. It returns the leases to release and the leases to acquire.
+func (m *membership) syncLeases(held map[string]int64, wanted []string, until time.Time) (surplus map[string]int64, missing []string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	surplus = maps.Clone(held)
-	kept := map[string]bool{}
+	renewed := map[string]bool{}
 	for _, name := range wanted {
 		delete(surplus, name)
 		epoch, ours := held[name]
 		if h, known := m.held[name]; ours && known && h.epoch == epoch {
-			h.until, kept[name] = until, true
+			h.until, renewed[name] = until, true
 		} else {
 			missing = append(missing, name)
 		}
 	}
 	for name, h := range m.held {
-		if !kept[name] {
+		if !renewed[name] {
 			h.cancel()
 			delete(m.held, name)
 		}
@@ -145,12 +144,12 @@ func (m *membership) settle(held map[string]int64, wanted []string, until time.T
 	return surplus, missing
 }
 
-func (m *membership) add(taken map[string]int64, until time.Time) {
+func (m *membership) addLeases(taken map[string]int64, until time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for name, epoch := range taken {
 		ctx, cancel := context.WithCancel(context.Background())
-		m.held[name] = &holding{epoch: epoch, until: until, ctx: ctx, cancel: cancel}
+		m.held[name] = &heldLease{epoch: epoch, until: until, ctx: ctx, cancel: cancel}
 	}
 }
 
@@ -164,8 +163,8 @@ func (m *membership) epochs() map[string]int64 {
 	return epochs
 }
 
-// holds answers the holding of a lease, if this worker has it and it has not run out.
-func (m *membership) holds(name string) (*holding, bool) {
+// activeLease returns the named lease if this worker holds it and it has not expired.
+func (m *membership) activeLease(name string) (*heldLease, bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	h, ok := m.held[name]
@@ -175,20 +174,20 @@ func (m *membership) holds(name string) (*holding, bool) {
 	return h, true
 }
 
-// current are the leases held that have not run out.
-func (m *membership) current() map[string]*holding {
+// activeLeases returns the held leases that have not expired.
+func (m *membership) activeLeases() map[string]*heldLease {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now := time.Now()
 	current := maps.Clone(m.held)
-	maps.DeleteFunc(current, func(_ string, h *holding) bool { return now.After(h.until) })
+	maps.DeleteFunc(current, func(_ string, h *heldLease) bool { return now.After(h.until) })
 	return current
 }
 
-// shards lists the shards held, in order.
-func (m *membership) shards() []int16 {
+// heldShards returns the shards that this worker holds, in order.
+func (m *membership) heldShards() []int16 {
 	var shards []int16
-	held := m.current()
+	held := m.activeLeases()
 	for shard := range Shards {
 		if held[shardLease(m.role, shard)] != nil {
 			shards = append(shards, int16(shard))
@@ -197,8 +196,8 @@ func (m *membership) shards() []int16 {
 	return shards
 }
 
-// lose forgets a lease that has passed to another before a beat has told so.
-func (m *membership) lose(name string, h *holding) {
+// dropLease forgets a lease that was taken over, without waiting for the next heartbeat.
+func (m *membership) dropLease(name string, h *heldLease) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.held[name] == h {
@@ -207,20 +206,21 @@ func (m *membership) lose(name string, h *holding) {
 	}
 }
 
-// leave gives everything back, so that others need not wait for the leases to expire.
-func (m *membership) leave(ctx context.Context) error {
-	surplus, _ := m.settle(m.epochs(), nil, time.Time{})
-	if err := m.leases.release(ctx, surplus); err != nil {
+// deregister releases all leases and deletes the worker's row, so that other workers need not wait for them
+// to expire.
+func (m *membership) deregister(ctx context.Context) error {
+	surplus, _ := m.syncLeases(m.epochs(), nil, time.Time{})
+	if err := m.leases.releaseAll(ctx, surplus); err != nil {
 		return err
 	}
-	if _, err := m.pool.Exec(ctx, workerBurySQL, m.id); err != nil {
-		return fmt.Errorf("leave as worker %s: %w", m.id, err)
+	if _, err := m.pool.Exec(ctx, workerDeleteSQL, m.id); err != nil {
+		return fmt.Errorf("deregister worker %s: %w", m.id, err)
 	}
 	return nil
 }
 
-// Owner is the worker that ranks first for a shard, "" where none lives. Adding or removing
-// a worker moves only the shards it gains or had.
+// Owner returns the worker that ranks first for a shard, or "" if there are no workers. Adding or removing a
+// worker moves only that worker's shards.
 func Owner(workers []string, shard int) string {
 	var owner string
 	var best uint64
@@ -228,7 +228,7 @@ func Owner(workers []string, shard int) string {
 		h := fnv.New64a()
 		h.Write([]byte(worker))
 		h.Write([]byte{0, byte(shard)})
-		rank := mix(h.Sum64())
+		rank := mixBits(h.Sum64())
 		if owner == "" || rank > best || rank == best && worker < owner {
 			owner, best = worker, rank
 		}
@@ -236,8 +236,8 @@ func Owner(workers []string, shard int) string {
 	return owner
 }
 
-// mix spreads FNV's last byte over all bits (the finaliser of MurmurHash3).
-func mix(x uint64) uint64 {
+// mixBits applies the MurmurHash3 finaliser, so that the last byte hashed by FNV affects all bits.
+func mixBits(x uint64) uint64 {
 	x ^= x >> 33
 	x *= 0xff51afd7ed558ccd
 	x ^= x >> 33

@@ -13,23 +13,22 @@ import (
 	"pgregory.net/rapid"
 )
 
-func idle(name, shardBy, role string) Reconciler {
+func noopReconciler(name, shardBy, role string) Reconciler {
 	return Reconciler{Name: name, ShardBy: shardBy, Role: role,
 		Run: func(context.Context, *Run, string) (string, error) { return Done, nil }}
 }
 
-// settled waits until the runners hold every shard of the role between them, and answers how
-// many each holds.
-func settled(t *testing.T, runners ...*Runner) []int {
+// waitForShardBalance waits until each runner holds exactly the shards it owns, and returns their counts.
+func waitForShardBalance(t *testing.T, runners ...*Runner) []int {
 	t.Helper()
 	counts := make([]int, len(runners))
-	eventually(t, "every shard was held by the one it falls to", func() bool {
+	eventually(t, "every shard is held by its owner", func() bool {
 		ids := make([]string, len(runners))
 		for i, r := range runners {
 			ids[i] = r.member.id
 		}
 		for i, r := range runners {
-			held := r.member.shards()
+			held := r.member.heldShards()
 			counts[i] = len(held)
 			var want []int16
 			for shard := range Shards {
@@ -46,7 +45,7 @@ func settled(t *testing.T, runners ...*Runner) []int {
 	return counts
 }
 
-func TestS2_126_AChangeOfWorkersMovesOnlyTheShardsItMust(t *testing.T) {
+func TestRemovingWorkerMovesOnlyItsShards(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		workers := rapid.SliceOfNDistinct(rapid.StringMatching(`[a-z]{1,8}-[0-9]{1,4}`), 2, 8, rapid.ID).Draw(t, "workers")
@@ -55,43 +54,43 @@ func TestS2_126_AChangeOfWorkersMovesOnlyTheShardsItMust(t *testing.T) {
 		for shard := range Shards {
 			before, after := Owner(workers, shard), Owner(rest, shard)
 			if before != gone && before != after {
-				t.Fatalf("the end of %s moved shard %d from %s to %s", gone, shard, before, after)
+				t.Fatalf("removing %s moved shard %d from %s to %s", gone, shard, before, after)
 			}
 		}
 	})
 }
 
-func TestS2_126_AThirdWorkerTakesAThirdAndADeathMovesItsShards(t *testing.T) {
+func TestShardsRebalanceWhenWorkersJoinAndLeave(t *testing.T) {
 	t.Parallel()
-	b := newBench(t)
+	b := newFixture(t)
 	start := func(id string) (*Runner, func()) {
-		config := b.config(id, idle("widgets", ShardNode, ""))
+		config := b.runnerConfig(id, noopReconciler("widgets", ShardNode, ""))
 		config.LeaseTTL = time.Second
-		return b.serve(config)
+		return b.startRunner(config)
 	}
 	first, _ := start("one")
 	second, _ := start("two")
-	settled(t, first, second)
+	waitForShardBalance(t, first, second)
 	third, stop := start("three")
-	for i, n := range settled(t, first, second, third) {
-		// 256/3 = 85; four standard deviations of a fair draw are 30.
+	for i, n := range waitForShardBalance(t, first, second, third) {
+		// Expect 256/3 = 85 shards, within four standard deviations (30).
 		if n < 55 || n > 115 {
-			t.Errorf("worker %d holds %d of 256 shards", i, n)
+			t.Errorf("worker %d holds %d of 256 shards, want 55 to 115", i, n)
 		}
 	}
 	stop()
-	settled(t, first, second)
+	waitForShardBalance(t, first, second)
 }
 
-func TestS2_125_AKeyRunsOnlyWhereItsShardsLeaseIs(t *testing.T) {
+func TestKeyRunsOnlyOnShardLeaseHolder(t *testing.T) {
 	t.Parallel()
-	b := newBench(t)
+	b := newFixture(t)
 	var mu sync.Mutex
 	ran := map[string]string{}
 	runners := map[string]*Runner{}
 	for _, id := range []string{"one", "two"} {
 		rec := Reconciler{Name: "widgets", ShardBy: ShardNode, Run: func(ctx context.Context, run *Run, key string) (string, error) {
-			holder := one[string](b, `SELECT holder FROM mesh.lease_expiry WHERE name = $1`, run.Lease)
+			holder := queryValue[string](b, `SELECT holder FROM mesh.lease_expiry WHERE name = $1`, run.Lease)
 			if want := fmt.Sprintf("shard:%d", ShardOf(key)); run.Lease != want || holder != id {
 				t.Errorf("%s ran %s under %s held by %s", id, key, run.Lease, holder)
 			}
@@ -100,9 +99,9 @@ func TestS2_125_AKeyRunsOnlyWhereItsShardsLeaseIs(t *testing.T) {
 			ran[key] = id
 			return Done, nil
 		}}
-		runners[id] = NewRunner(b.config(id, rec))
+		runners[id] = NewRunner(b.runnerConfig(id, rec))
 	}
-	for range 2 { // each learns of the other, gives back, and takes
+	for range 2 { // two rounds of heartbeats rebalance the shards
 		b.tick(runners["one"], "widgets")
 		b.tick(runners["two"], "widgets")
 	}
@@ -111,7 +110,7 @@ func TestS2_125_AKeyRunsOnlyWhereItsShardsLeaseIs(t *testing.T) {
 		keys[i] = fmt.Sprintf("node-%d", i)
 		b.enqueue("widgets", keys[i])
 	}
-	b.drain("widgets", runners["one"], runners["two"])
+	b.drainQueue("widgets", runners["one"], runners["two"])
 	workers := map[string]int{}
 	for _, id := range ran {
 		workers[id]++
@@ -121,35 +120,35 @@ func TestS2_125_AKeyRunsOnlyWhereItsShardsLeaseIs(t *testing.T) {
 	}
 }
 
-func TestS2_129_ASingletonHasOneRunnerInTheMesh(t *testing.T) {
+func TestSingletonRunsOnOneWorker(t *testing.T) {
 	t.Parallel()
-	b := newBench(t)
+	b := newFixture(t)
 	var mu sync.Mutex
-	runs, now, holders := 0, 0, map[string]bool{}
+	runs, active, holders := 0, 0, map[string]bool{}
 	for _, id := range []string{"one", "two", "three"} {
 		rec := Reconciler{Name: "widgets", ShardBy: ShardNone, Run: func(ctx context.Context, run *Run, key string) (string, error) {
 			if run.Lease != "singleton:widgets" || run.Shard != -1 {
-				t.Errorf("ran under %s, shard %d", run.Lease, run.Shard)
+				t.Errorf("lease = %s, shard = %d; want singleton:widgets, -1", run.Lease, run.Shard)
 			}
 			mu.Lock()
-			runs, now, holders[id] = runs+1, now+1, true
+			runs, active, holders[id] = runs+1, active+1, true
 			mu.Unlock()
-			// Long enough for another process to begin, were it free to.
+			// Give another worker time to start a run if the lease did not prevent it.
 			_, _ = b.Exec(ctx, `SELECT pg_sleep(0.01)`)
 			mu.Lock()
-			now--
+			active--
 			mu.Unlock()
 			return Done, nil
 		}}
-		config := b.config(id, rec)
+		config := b.runnerConfig(id, rec)
 		config.LeaseTTL, config.Concurrency = time.Second, 2
-		b.serve(config)
+		b.startRunner(config)
 	}
 	for i := range 100 {
 		b.enqueue("widgets", fmt.Sprint(i))
 	}
 	eventually(t, "the queue was empty", func() bool {
-		return one[int](b, `SELECT count(*) FROM mesh.work`) == 0
+		return queryValue[int](b, `SELECT count(*) FROM mesh.work`) == 0
 	})
 	mu.Lock()
 	defer mu.Unlock()
@@ -158,12 +157,12 @@ func TestS2_129_ASingletonHasOneRunnerInTheMesh(t *testing.T) {
 	}
 }
 
-func TestS2_132_133_SchedulersHaveTheirOwnMembershipAndLeases(t *testing.T) {
+func TestRolesHaveSeparateWorkersAndLeases(t *testing.T) {
 	t.Parallel()
-	b := newBench(t)
-	recs := []Reconciler{idle("widgets", ShardNode, ""), idle("placer", ShardPool, RoleScheduler)}
-	controllers := NewRunner(b.config("one", recs...))
-	config := b.config("one", recs...)
+	b := newFixture(t)
+	recs := []Reconciler{noopReconciler("widgets", ShardNode, ""), noopReconciler("placer", ShardPool, RoleScheduler)}
+	controllers := NewRunner(b.runnerConfig("one", recs...))
+	config := b.runnerConfig("one", recs...)
 	config.Role = RoleScheduler
 	schedulers := NewRunner(config)
 	b.tick(controllers, "widgets")
@@ -174,11 +173,11 @@ func TestS2_132_133_SchedulersHaveTheirOwnMembershipAndLeases(t *testing.T) {
 	}
 	workers, err := pgx.CollectRows(rows, pgx.RowTo[string])
 	if err != nil || !slices.Equal(workers, []string{"one", "scheduler/one"}) {
-		t.Errorf("workers %v (%v)", workers, err)
+		t.Errorf("workers = %v, %v; want [one scheduler/one]", workers, err)
 	}
 	for _, lease := range []string{"shard:7", "scheduler/shard:7"} {
-		if holder := one[string](b, `SELECT holder FROM mesh.lease_expiry WHERE name = $1`, lease); holder != "one" {
-			t.Errorf("lease %s is held by %q", lease, holder)
+		if holder := queryValue[string](b, `SELECT holder FROM mesh.lease_expiry WHERE name = $1`, lease); holder != "one" {
+			t.Errorf("holder of lease %s = %q, want one", lease, holder)
 		}
 	}
 	if schedulers.Has("widgets") || controllers.Has("placer") {
@@ -186,53 +185,53 @@ func TestS2_132_133_SchedulersHaveTheirOwnMembershipAndLeases(t *testing.T) {
 	}
 }
 
-func TestS2_131_ASchedulersKeysWaitForAScheduler(t *testing.T) {
+func TestSchedulerKeysRunOnlyInSchedulerRole(t *testing.T) {
 	t.Parallel()
-	b := newBench(t)
-	placer, keys := script("placer", Done)
+	b := newFixture(t)
+	placer, keys := scriptedReconciler("placer", Done)
 	placer.Role, placer.ShardBy = RoleScheduler, ShardPool
-	widgets, done := script("widgets", Done)
+	widgets, done := scriptedReconciler("widgets", Done)
 	b.enqueue("placer", "pool-1")
 	b.enqueue("widgets", "a")
-	_, stop := b.serve(b.config("one", placer, widgets))
+	_, stop := b.startRunner(b.runnerConfig("one", placer, widgets))
 	eventually(t, "the controllers' key was run", func() bool {
-		return one[int](b, `SELECT count(*) FROM mesh.work WHERE kind = 'widgets'`) == 0
+		return queryValue[int](b, `SELECT count(*) FROM mesh.work WHERE kind = 'widgets'`) == 0
 	})
 	stop()
 	if len(*keys) != 0 || len(*done) != 1 {
-		t.Fatalf("controllers ran %v and %v", *keys, *done)
+		t.Fatalf("controllers ran placer keys %v and widgets keys %v, want none and one", *keys, *done)
 	}
-	config := b.config("two", placer, widgets)
+	config := b.runnerConfig("two", placer, widgets)
 	config.Role = RoleScheduler
 	b.tick(NewRunner(config), "placer")
 	if !slices.Equal(*keys, []string{"pool-1"}) {
-		t.Fatalf("the scheduler ran %v", *keys)
+		t.Fatalf("scheduler ran %v, want [pool-1]", *keys)
 	}
 }
 
-func TestS2_134_ARoleWithoutAShardedReconcilerIsNoMember(t *testing.T) {
+func TestRoleWithoutShardedReconcilerTakesNoShards(t *testing.T) {
 	t.Parallel()
-	b := newBench(t)
-	config := b.config("one", idle("widgets", ShardNode, ""), idle("sweep", ShardNone, RoleScheduler))
+	b := newFixture(t)
+	config := b.runnerConfig("one", noopReconciler("widgets", ShardNode, ""), noopReconciler("sweep", ShardNone, RoleScheduler))
 	config.Role = RoleScheduler
 	b.tick(NewRunner(config), "sweep")
-	if n := one[int](b, `SELECT count(*) FROM mesh.workers WHERE sharded`); n != 0 {
-		t.Errorf("%d members, want none", n)
+	if n := queryValue[int](b, `SELECT count(*) FROM mesh.workers WHERE sharded`); n != 0 {
+		t.Errorf("%d sharded workers, want none", n)
 	}
-	if n := one[int](b, `SELECT count(*) FROM mesh.leases WHERE name LIKE '%shard:%'`); n != 0 {
+	if n := queryValue[int](b, `SELECT count(*) FROM mesh.leases WHERE name LIKE '%shard:%'`); n != 0 {
 		t.Errorf("%d shard leases, want none", n)
 	}
 }
 
-func TestS2_141_TheRunKnowsItsShardAndLease(t *testing.T) {
+func TestRunHasShardLeaseAndEpoch(t *testing.T) {
 	t.Parallel()
-	b := newBench(t)
+	b := newFixture(t)
 	ran := false
-	r := b.runner(Reconciler{Name: "widgets", ShardBy: ShardNode, Run: func(ctx context.Context, run *Run, key string) (string, error) {
+	r := b.newRunner(Reconciler{Name: "widgets", ShardBy: ShardNode, Run: func(ctx context.Context, run *Run, key string) (string, error) {
 		ran = true
-		epoch := one[int64](b, `SELECT epoch FROM mesh.leases WHERE name = $1`, run.Lease)
+		epoch := queryValue[int64](b, `SELECT epoch FROM mesh.leases WHERE name = $1`, run.Lease)
 		if run.Shard != ShardOf(key) || run.Lease != fmt.Sprintf("shard:%d", run.Shard) || run.Epoch != epoch || epoch == 0 {
-			t.Errorf("shard %d, lease %s at %d; the row says %d", run.Shard, run.Lease, run.Epoch, epoch)
+			t.Errorf("run has shard %d, lease %s, epoch %d; want the key's shard at epoch %d", run.Shard, run.Lease, run.Epoch, epoch)
 		}
 		return Done, nil
 	}})
@@ -243,34 +242,34 @@ func TestS2_141_TheRunKnowsItsShardAndLease(t *testing.T) {
 	}
 }
 
-func TestS2_142_StopCancelsTheRun(t *testing.T) {
+func TestStopCancelsRun(t *testing.T) {
 	t.Parallel()
-	b := newBench(t)
+	b := newFixture(t)
 	running := make(chan struct{})
 	var once sync.Once
-	_, stop := b.serve(b.config("one", Reconciler{Name: "widgets", ShardBy: ShardNone, Run: func(ctx context.Context, _ *Run, _ string) (string, error) {
+	_, stop := b.startRunner(b.runnerConfig("one", Reconciler{Name: "widgets", ShardBy: ShardNone, Run: func(ctx context.Context, _ *Run, _ string) (string, error) {
 		once.Do(func() { close(running) })
 		<-ctx.Done()
 		return "", ctx.Err()
 	}}))
 	b.enqueue("widgets", "a")
 	<-running
-	stop() // returns only when the run has
-	row, ok := b.row("widgets", "a")
-	if !ok || row.in > 0 || row.attempts != 0 {
+	stop() // waits for the run to return
+	row, ok := b.readRow("widgets", "a")
+	if !ok || row.dueIn > 0 || row.attempts != 0 {
 		t.Errorf("after Stop the key is %+v, %v; want it due, without a failure", row, ok)
 	}
-	if holder := one[string](b, `SELECT holder FROM mesh.lease_expiry WHERE name = 'singleton:widgets'`); holder != "" {
+	if holder := queryValue[string](b, `SELECT holder FROM mesh.lease_expiry WHERE name = 'singleton:widgets'`); holder != "" {
 		t.Errorf("the lease is still held by %s", holder)
 	}
 }
 
-func TestS2_127_EveryNodeIsEnqueuedAtIntervalsWithJitter(t *testing.T) {
+func TestResyncEnqueuesNodesPeriodically(t *testing.T) {
 	t.Parallel()
-	b := newBench(t)
+	b := newFixture(t)
 	var mu sync.Mutex
 	at := map[string][]time.Time{}
-	config := b.config("one", Reconciler{Name: "widgets", ShardBy: ShardNode, Run: func(_ context.Context, _ *Run, key string) (string, error) {
+	config := b.runnerConfig("one", Reconciler{Name: "widgets", ShardBy: ShardNode, Run: func(_ context.Context, _ *Run, key string) (string, error) {
 		mu.Lock()
 		defer mu.Unlock()
 		at[key] = append(at[key], time.Now())
@@ -279,12 +278,12 @@ func TestS2_127_EveryNodeIsEnqueuedAtIntervalsWithJitter(t *testing.T) {
 	config.Resync = 200 * time.Millisecond
 	config.Keys = func(_ context.Context, shardBy string) ([]string, error) {
 		if shardBy != ShardNode {
-			t.Errorf("asked for every %s", shardBy)
+			t.Errorf("Keys called with %s, want node", shardBy)
 		}
 		return []string{"n1", "n2"}, nil
 	}
 	started := time.Now()
-	b.serve(config)
+	b.startRunner(config)
 	eventually(t, "each node was resynced three times", func() bool {
 		mu.Lock()
 		defer mu.Unlock()
@@ -292,7 +291,7 @@ func TestS2_127_EveryNodeIsEnqueuedAtIntervalsWithJitter(t *testing.T) {
 	})
 	mu.Lock()
 	defer mu.Unlock()
-	// Never sooner than the interval; the upper bound is left to slow machines.
+	// Check only the lower bound, because the upper one depends on the machine's speed.
 	if first := at["n1"][0].Sub(started); first < config.Resync {
 		t.Errorf("the first resync came after %s, want at least %s", first, config.Resync)
 	}
@@ -301,15 +300,15 @@ func TestS2_127_EveryNodeIsEnqueuedAtIntervalsWithJitter(t *testing.T) {
 	}
 }
 
-func TestS2_127_ResyncIntervalsAreFiveToTenMinutes(t *testing.T) {
+func TestDefaultResyncIntervalIsFiveToTenMinutes(t *testing.T) {
 	t.Parallel()
 	every := withDefaults(Config{}).Resync
 	if every != 5*time.Minute {
-		t.Fatalf("the interval is %s", every)
+		t.Fatalf("default Resync = %s, want 5m", every)
 	}
 	low, high := time.Hour, time.Duration(0)
 	for range 10_000 {
-		wait := jittered(every)
+		wait := withJitter(every)
 		low, high = min(low, wait), max(high, wait)
 	}
 	if low < 5*time.Minute || low > 5*time.Minute+3*time.Second || high > 10*time.Minute || high < 10*time.Minute-3*time.Second {
@@ -317,12 +316,12 @@ func TestS2_127_ResyncIntervalsAreFiveToTenMinutes(t *testing.T) {
 	}
 }
 
-func TestS2_128_ALostRowHealsByTheResync(t *testing.T) {
+func TestResyncRestoresLostKey(t *testing.T) {
 	t.Parallel()
-	b := newBench(t)
-	rec, keys := script("widgets", Done)
+	b := newFixture(t)
+	rec, keys := scriptedReconciler("widgets", Done)
 	rec.ShardBy = ShardNode
-	config := b.config("one", rec)
+	config := b.runnerConfig("one", rec)
 	config.Keys = func(context.Context, string) ([]string, error) { return []string{"n1"}, nil }
 	r := NewRunner(config)
 	b.enqueue("widgets", "n1")
@@ -335,29 +334,30 @@ func TestS2_128_ALostRowHealsByTheResync(t *testing.T) {
 	}
 	b.tick(r, "widgets")
 	if !slices.Equal(*keys, []string{"n1"}) {
-		t.Errorf("ran %v", *keys)
+		t.Errorf("ran %v, want [n1]", *keys)
 	}
 }
 
-// A wake-up reaches another process long before that process polls.
+// The poll interval is one hour, so only a notification can wake the other process.
 func TestAnotherProcessIsWokenByNotification(t *testing.T) {
 	t.Parallel()
 	for _, hooked := range []bool{true, false} {
 		t.Run(fmt.Sprintf("hooked=%v", hooked), func(t *testing.T) {
 			t.Parallel()
-			b := newBench(t)
+			b := newFixture(t)
 			ran := make(chan string, 10)
-			runner := b.config("two", Reconciler{Name: "widgets", ShardBy: ShardNone, Run: func(_ context.Context, _ *Run, key string) (string, error) {
+			runner := b.runnerConfig("two", Reconciler{Name: "widgets", ShardBy: ShardNone, Run: func(_ context.Context, _ *Run, key string) (string, error) {
 				ran <- key
 				return Done, nil
 			}})
 			runner.Poll = time.Hour
-			b.serve(runner)
-			b.serve(b.config("one"))
+			b.startRunner(runner)
+			b.startRunner(b.runnerConfig("one"))
 			eventually(t, "the other process was listening", func() bool {
-				return one[int](b, `SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND query LIKE 'LISTEN%'`) == 1
+				return queryValue[int](b, `SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND query LIKE 'LISTEN%'`) == 1
 			})
-			// It sweeps once when it begins to listen; what comes after needs the wake-up.
+			// The runner polls once when it starts listening, so only the second key depends on the
+			// notification.
 			b.enqueue("widgets", "first")
 			<-ran
 			begin := b.Tx
@@ -373,32 +373,31 @@ func TestAnotherProcessIsWokenByNotification(t *testing.T) {
 			select {
 			case <-ran:
 			case <-time.After(30 * time.Second):
-				t.Fatal("not woken")
+				t.Fatal("timed out waiting for the other process to run the key")
 			}
 		})
 	}
 }
 
-// Whenever a worker is told to end, in the middle of taking its leases too, it leaves none
-// that others would have to wait for.
-func TestAWorkerThatEndsAtOnceHoldsNothing(t *testing.T) {
+// A worker must release all its leases, even if it is stopped while acquiring them.
+func TestWorkerStoppedDuringStartupReleasesLeases(t *testing.T) {
 	t.Parallel()
-	b := newBench(t)
+	b := newFixture(t)
 	for i := range 40 {
-		_, stop := b.serve(b.config(fmt.Sprintf("w%d", i), idle("widgets", ShardNode, "")))
-		time.Sleep(time.Duration(i) * time.Millisecond / 2) // into each part of the first beat
+		_, stop := b.startRunner(b.runnerConfig(fmt.Sprintf("w%d", i), noopReconciler("widgets", ShardNode, "")))
+		time.Sleep(time.Duration(i) * time.Millisecond / 2) // stop at a different point of the first heartbeat each time
 		stop()
-		if held := one[int](b, `SELECT count(*) FROM mesh.lease_expiry WHERE holder <> ''`); held > 0 {
-			t.Fatalf("stopped after %d half milliseconds, it holds %d leases", i, held)
+		if held := queryValue[int](b, `SELECT count(*) FROM mesh.lease_expiry WHERE holder <> ''`); held > 0 {
+			t.Fatalf("round %d: stopped worker holds %d leases, want 0", i, held)
 		}
 	}
 }
 
-// A beat that finds nothing changed writes that its worker lives, and nothing per lease.
-func TestAnIdleBeatWritesOneRow(t *testing.T) {
+// A steady-state heartbeat updates the worker's row and no lease rows.
+func TestIdleHeartbeatWritesOneRow(t *testing.T) {
 	t.Parallel()
-	b := newBench(t)
-	r := b.runner(idle("widgets", ShardNode, ""), idle("sweep", ShardNone, ""), idle("prune", ShardNone, ""))
+	b := newFixture(t)
+	r := b.newRunner(noopReconciler("widgets", ShardNode, ""), noopReconciler("sweep", ShardNone, ""), noopReconciler("prune", ShardNone, ""))
 	b.tick(r, "widgets")
 	versions := func() map[string]string {
 		rows, err := b.Query(t.Context(), `
@@ -428,56 +427,56 @@ UNION ALL SELECT 'work ' || kind || ' ' || key, xmin::text FROM mesh.work`)
 		}
 	}
 	if !slices.Equal(written, []string{"worker one"}) {
-		t.Errorf("an idle beat wrote %d rows, %.200v; want worker one", len(written), written)
+		t.Errorf("an idle heartbeat wrote %d rows, %.200v; want worker one", len(written), written)
 	}
 	if held := len(r.member.epochs()); held != Shards+2 {
 		t.Errorf("%d leases are held, want %d", held, Shards+2)
 	}
 }
 
-// What a worker has by the database and does not know of, as after an answer that was lost or
-// a start anew under its name, is taken or given back at its next beat.
-func TestAWorkerFindsTheLeasesItForgot(t *testing.T) {
+// After a lost response or a restart with the same ID, the database lists leases that the worker is unaware
+// of. Its next heartbeat reacquires or releases them.
+func TestWorkerRecoversUnknownLeases(t *testing.T) {
 	t.Parallel()
-	b := newBench(t)
-	b.tick(b.runner(idle("widgets", ShardNode, ""), idle("sweep", ShardNone, "")), "widgets")
-	again := b.runner(idle("widgets", ShardNode, ""))
-	b.tick(again, "widgets")
-	if held := len(again.member.shards()); held != Shards {
+	b := newFixture(t)
+	b.tick(b.newRunner(noopReconciler("widgets", ShardNode, ""), noopReconciler("sweep", ShardNone, "")), "widgets")
+	restarted := b.newRunner(noopReconciler("widgets", ShardNode, ""))
+	b.tick(restarted, "widgets")
+	if held := len(restarted.member.heldShards()); held != Shards {
 		t.Errorf("%d shards are held, want %d", held, Shards)
 	}
-	if epoch := one[int](b, `SELECT epoch FROM mesh.leases WHERE name = 'shard:7'`); epoch != 2 {
-		t.Errorf("shard 7 is at epoch %d, want 2: who held it before must be fenced", epoch)
+	if epoch := queryValue[int](b, `SELECT epoch FROM mesh.leases WHERE name = 'shard:7'`); epoch != 2 {
+		t.Errorf("shard 7 is at epoch %d, want 2: the previous holder must be fenced", epoch)
 	}
-	if holder := one[string](b, `SELECT holder FROM mesh.lease_expiry WHERE name = 'singleton:sweep'`); holder != "" {
-		t.Errorf("a lease that nobody wants is still held by %s", holder)
+	if holder := queryValue[string](b, `SELECT holder FROM mesh.lease_expiry WHERE name = 'singleton:sweep'`); holder != "" {
+		t.Errorf("unused lease is still held by %s", holder)
 	}
 }
 
-// A dead worker's leases pass on when its beats have been missing for as long as a lease lasts,
-// and a worker that was only slow keeps off what has passed on.
-func TestADeadWorkersLeasesPassOn(t *testing.T) {
+// Leases are taken over after one TTL without a heartbeat. If the worker was only slow, it must not keep
+// using them.
+func TestDeadWorkerLeasesAreTakenOver(t *testing.T) {
 	t.Parallel()
-	b := newBench(t)
-	dead, heir := b.runner(idle("sweep", ShardNone, "")), NewRunner(b.config("two", idle("sweep", ShardNone, "")))
+	b := newFixture(t)
+	dead, successor := b.newRunner(noopReconciler("sweep", ShardNone, "")), NewRunner(b.runnerConfig("two", noopReconciler("sweep", ShardNone, "")))
 	holds := func(r *Runner) bool {
 		t.Helper()
 		b.tick(r, "sweep")
-		_, ok := r.member.holds("singleton:sweep")
+		_, ok := r.member.activeLease("singleton:sweep")
 		return ok
 	}
-	if !holds(dead) || holds(heir) {
-		t.Fatal("the lease is not the first asker's")
+	if !holds(dead) || holds(successor) {
+		t.Fatal("want only the first worker to hold the lease")
 	}
-	b.advance(7 * time.Second)
-	if holds(heir) {
-		t.Fatal("the lease passed on before its worker's time was over")
+	b.advanceClock(7 * time.Second)
+	if holds(successor) {
+		t.Fatal("lease was taken over before its TTL expired")
 	}
-	b.advance(8 * time.Second)
-	if !holds(heir) {
-		t.Fatal("the lease did not pass on")
+	b.advanceClock(8 * time.Second)
+	if !holds(successor) {
+		t.Fatal("lease was not taken over after its TTL expired")
 	}
 	if holds(dead) {
-		t.Error("two hold one lease")
+		t.Error("both workers hold the lease")
 	}
 }

@@ -15,11 +15,11 @@ import (
 	"github.com/mesh-control/mesh/internal/store"
 )
 
-// Shards is how many parts keys are divided into.
+// Shards is the number of shards that keys are hashed into.
 const Shards = 256
 
-// channel is the notification channel. Its payload is the sender, so that a process does not
-// wake itself twice; it is the same for every notification of a process.
+// channel is the PostgreSQL NOTIFY channel. The payload is always the sender's ID, so that a process can
+// ignore its own notifications.
 const channel = "mesh_work"
 
 var (
@@ -33,7 +33,7 @@ var (
 	seedSQL string
 )
 
-// Migrations are the tables of this package, owned by core.
+// Migrations returns this package's migrations, which belong to the "core" owner.
 func Migrations() []store.Migration {
 	return []store.Migration{
 		{Name: "core/0001_work", SQL: workMigration},
@@ -41,14 +41,14 @@ func Migrations() []store.Migration {
 	}
 }
 
-// ShardOf is the shard of a key: FNV-1a of 32 bits, modulo [Shards].
+// ShardOf returns the shard of a key: its 32-bit FNV-1a hash modulo [Shards].
 func ShardOf(key string) int {
 	h := fnv.New32a()
 	h.Write([]byte(key))
 	return int(h.Sum32() % Shards)
 }
 
-// CheckKey says what is wrong with a key; nil for 1 to 512 characters.
+// CheckKey returns an error unless key is valid UTF-8 of 1 to 512 characters.
 func CheckKey(key string) error {
 	if key == "" || !utf8.ValidString(key) || utf8.RuneCountInString(key) > 512 {
 		return fmt.Errorf("work key %.40q: must have 1 to 512 characters", key)
@@ -58,19 +58,19 @@ func CheckKey(key string) error {
 
 // Queue enqueues keys and wakes the workers of its process when they are committed.
 type Queue struct {
-	id    string
-	mu    sync.Mutex
-	wakes map[string]chan struct{} // by kind, while a worker of this process runs it
-	tell  chan struct{}            // a notification is owed to other processes
+	id            string
+	mu            sync.Mutex
+	wakes         map[string]chan struct{} // wake-up channels of this process's reconcilers, by kind
+	notifyPending chan struct{}            // signalled when other processes need a NOTIFY
 }
 
-// NewQueue returns a queue of the process called id.
+// NewQueue returns a queue for the process with the given ID.
 func NewQueue(id string) *Queue {
-	return &Queue{id: id, wakes: map[string]chan struct{}{}, tell: make(chan struct{}, 1)}
+	return &Queue{id: id, wakes: map[string]chan struct{}{}, notifyPending: make(chan struct{}, 1)}
 }
 
-// Enqueue makes key due, at notBefore or at once if that is zero or past. A key that is
-// queued already is raised by a generation; it becomes due earlier, never later.
+// Enqueue makes key due at notBefore, or immediately if notBefore is zero or in the past. If the key is
+// already queued, its generation is incremented and the earlier due time is kept.
 func (q *Queue) Enqueue(ctx context.Context, tx pgx.Tx, kind, key string, notBefore time.Time) error {
 	var after *time.Time
 	if !notBefore.IsZero() {
@@ -79,8 +79,8 @@ func (q *Queue) Enqueue(ctx context.Context, tx pgx.Tx, kind, key string, notBef
 	return q.enqueue(ctx, tx, kind, []string{key}, after)
 }
 
-// EnqueueMany makes keys due at once. They are written in order, so that two writers of
-// many keys do not lock each other out.
+// EnqueueMany makes keys due immediately. It writes them in sorted order to avoid deadlocks between
+// concurrent callers.
 func (q *Queue) EnqueueMany(ctx context.Context, tx pgx.Tx, kind string, keys []string) error {
 	sorted := slices.Clone(keys)
 	slices.Sort(sorted)
@@ -102,31 +102,31 @@ func (q *Queue) enqueue(ctx context.Context, tx pgx.Tx, kind string, keys []stri
 		return err
 	}
 	if t, ok := tx.(*transaction); ok {
-		t.hooks = append(t.hooks, func() { q.poke(kind) })
+		t.hooks = append(t.hooks, func() { q.wakeWorkers(kind) })
 		return nil
 	}
-	// A transaction that has no hooks notifies with its commit.
+	// A plain pgx transaction has no hooks, so use NOTIFY, which is delivered on commit.
 	if _, err := tx.Exec(ctx, `SELECT pg_notify($1, '')`, channel); err != nil {
 		return fmt.Errorf("notify workers: %w", err)
 	}
 	return nil
 }
 
-// poke wakes this process's workers of kind and owes the others a notification.
-func (q *Queue) poke(kind string) {
+// wakeWorkers wakes this process's workers for kind and schedules a NOTIFY for other processes.
+func (q *Queue) wakeWorkers(kind string) {
 	q.mu.Lock()
 	wake := q.wakes[kind]
 	q.mu.Unlock()
-	signal(wake)
-	signal(q.tell)
+	trySignal(wake)
+	trySignal(q.notifyPending)
 }
 
-// pokeAll wakes every worker of this process.
-func (q *Queue) pokeAll() {
+// wakeAllWorkers wakes every worker in this process.
+func (q *Queue) wakeAllWorkers() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, wake := range q.wakes {
-		signal(wake)
+		trySignal(wake)
 	}
 }
 
@@ -139,19 +139,19 @@ func (q *Queue) register(kind string) chan struct{} {
 	return wake
 }
 
-// signal never blocks: a signal that waits already says as much.
-func signal(c chan struct{}) {
+// trySignal sends on c without blocking. One pending signal is enough.
+func trySignal(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
 	default:
 	}
 }
 
-// SetBack has everything become due as much earlier as the database's clock was put back: it would
-// wait for as long otherwise.
+// SetBack makes all queued work due earlier by the given duration. Call it after the database's clock was set
+// back, which would otherwise delay the work by that much.
 func SetBack(ctx context.Context, pool *store.Pool, by time.Duration) error {
 	if _, err := pool.Exec(ctx, `UPDATE mesh.work SET due = due - $1::interval`, by); err != nil {
-		return fmt.Errorf("set back what is due: %w", err)
+		return fmt.Errorf("adjust due times of queued work: %w", err)
 	}
 	return nil
 }

@@ -13,7 +13,7 @@ const (
 	SyncAgain = "SYNC_AGAIN"
 )
 
-// How keys are spread over workers.
+// Values of Reconciler.ShardBy, which selects how keys are distributed over workers.
 const (
 	ShardNode = "node"
 	ShardPool = "pool"
@@ -26,32 +26,31 @@ const (
 	RoleScheduler   = "scheduler"
 )
 
-// The waits after a run: after SYNC_AGAIN, and after errors (doubling up to the limit).
+// The delay after SyncAgain, and the bounds of the exponential backoff after errors.
 const (
-	againAfter   = time.Second
-	backoffFirst = time.Second
-	backoffLimit = 5 * time.Minute
+	syncAgainDelay = time.Second
+	backoffFirst   = time.Second
+	backoffLimit   = 5 * time.Minute
 )
 
-// Reconciler is what runs the keys of the kind that is its name. Run must bear being run
-// twice for one key.
+// Reconciler processes the queued keys whose kind equals Name. Run must be idempotent.
 type Reconciler struct {
 	Name     string
 	ShardBy  string
-	Role     string // "" is RoleControllers
+	Role     string // defaults to RoleControllers
 	Periodic []Periodic
 	Run      func(ctx context.Context, run *Run, key string) (string, error)
 }
 
-// Periodic is a key seeded once that comes back Every after each run.
+// Periodic is a key that is enqueued at first start and becomes due again Every after each run.
 type Periodic struct {
 	Key   string
 	Every time.Duration
 }
 
-// Run is one run of a reconciler: the lease it runs under and its way to transactions.
+// Run describes one run of a reconciler and the lease that it runs under.
 type Run struct {
-	Shard int // -1 where ShardBy is none
+	Shard int // -1 if ShardBy is ShardNone
 	Lease string
 	Epoch int64
 	// Tx runs fn in a transaction that begins by fencing the lease.
@@ -65,7 +64,7 @@ func (r Reconciler) role() string {
 	return r.Role
 }
 
-func (r Reconciler) every(key string) (time.Duration, bool) {
+func (r Reconciler) periodOf(key string) (time.Duration, bool) {
 	for _, p := range r.Periodic {
 		if p.Key == key {
 			return p.Every, true
@@ -74,7 +73,7 @@ func (r Reconciler) every(key string) (time.Duration, bool) {
 	return 0, false
 }
 
-// Backoff is the wait after the given number of failed runs in a row.
+// Backoff returns the retry delay after the given number of consecutive failures.
 func Backoff(attempts int) time.Duration {
 	wait := backoffFirst
 	for range attempts - 1 {

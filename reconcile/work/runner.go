@@ -17,51 +17,51 @@ import (
 //go:embed sql/due.sql
 var dueSQL string
 
-// Config of a runner. The zero durations and counts take their defaults.
+// Config configures a [Runner]. Zero durations and counts select the defaults.
 type Config struct {
 	Store       *store.Pool
 	Queue       *Queue
-	ID          string // of the process; unique among live ones
+	ID          string // process ID, unique among running processes
 	Role        string // RoleControllers or RoleScheduler
 	Reconcilers []Reconciler
 	// Keys lists every node (ShardNode) or pool (ShardPool), for the resync.
 	Keys        func(ctx context.Context, shardBy string) ([]string, error)
 	Log         *slog.Logger
-	LeaseTTL    time.Duration // 15 s
-	FenceIdle   time.Duration // how long a fenced transaction may sit idle: as LeaseTTL
-	Poll        time.Duration // 1 s
-	Resync      time.Duration // 5 min, plus as much jitter
-	Concurrency int           // runs at once per reconciler: 8
-	// Observe is told of every run that has ended: DONE, SYNC_AGAIN, error or fenced.
+	LeaseTTL    time.Duration // default 15s
+	FenceIdle   time.Duration // idle timeout of fenced transactions; default LeaseTTL
+	Poll        time.Duration // default 1s
+	Resync      time.Duration // default 5m; up to 100% jitter is added
+	Concurrency int           // concurrent runs per reconciler; default 8
+	// Observe is called after every run with its outcome: DONE, SYNC_AGAIN, error or fenced.
 	Observe func(reconciler, outcome string, took time.Duration)
 }
 
 // Runner runs the reconcilers of one role in this process.
 type Runner struct {
-	config  Config
-	member  *membership
-	leases  *Leases
-	lanes   map[string]*lane
-	created bool
-	beating sync.Mutex
+	config      Config
+	member      *membership
+	leases      *Leases
+	lanes       map[string]*lane
+	created     bool
+	heartbeatMu sync.Mutex
 }
 
-// lane is one reconciler with what this process is running of it.
+// lane is a reconciler together with the keys that this process is running for it.
 type lane struct {
 	Reconciler
 	wake chan struct{}
 
 	mu      sync.Mutex
-	running map[string]*running // by key
+	running map[string]*runningKey // by key
 }
 
-// running is a key from when it is read as due until its row is settled.
-type running struct {
-	shard int16
-	again bool // its row was seen due meanwhile
+// runningKey tracks a key from when it is claimed until its outcome is recorded.
+type runningKey struct {
+	shard    int16
+	dueAgain bool // a poll returned the key while it was running
 }
 
-// NewRunner prepares a runner of those reconcilers that have the config's role.
+// NewRunner returns a runner for the reconcilers that have config.Role.
 func NewRunner(config Config) *Runner {
 	config = withDefaults(config)
 	r := &Runner{config: config, lanes: map[string]*lane{}}
@@ -72,7 +72,7 @@ func NewRunner(config Config) *Runner {
 	}
 	r.member = &membership{
 		pool: config.Store, leases: r.leases, id: worker, role: config.Role,
-		ttl: config.LeaseTTL, held: map[string]*holding{},
+		ttl: config.LeaseTTL, held: map[string]*heldLease{},
 	}
 	for _, reconciler := range config.Reconcilers {
 		if reconciler.role() != config.Role {
@@ -81,7 +81,7 @@ func NewRunner(config Config) *Runner {
 		r.lanes[reconciler.Name] = &lane{
 			Reconciler: reconciler,
 			wake:       config.Queue.register(reconciler.Name),
-			running:    map[string]*running{},
+			running:    map[string]*runningKey{},
 		}
 		if reconciler.ShardBy == ShardNone {
 			r.member.singletons = append(r.member.singletons, singletonLease(reconciler.Name))
@@ -120,39 +120,39 @@ func withDefaults(c Config) Config {
 	return c
 }
 
-// Serve runs until ctx ends: it seeds the periodic keys, keeps the leases, listens, polls,
-// resyncs and runs. When ctx ends the runs' contexts end; Serve returns when they have
-// returned and the leases are given back.
+// Serve seeds the periodic keys, maintains the leases and runs reconcilers until ctx is done. It then cancels
+// the active runs, waits for them and releases the leases.
 func (r *Runner) Serve(ctx context.Context) {
 	if len(r.lanes) == 0 {
-		r.notify(ctx)
+		r.notifyLoop(ctx)
 		return
 	}
 	var loops sync.WaitGroup
-	loops.Go(func() { r.heart(ctx) })
-	loops.Go(func() { r.listen(ctx) })
-	loops.Go(func() { r.notify(ctx) })
-	loops.Go(func() { r.resync(ctx) })
+	loops.Go(func() { r.heartbeatLoop(ctx) })
+	loops.Go(func() { r.listenLoop(ctx) })
+	loops.Go(func() { r.notifyLoop(ctx) })
+	loops.Go(func() { r.resyncLoop(ctx) })
 	for l := range maps.Values(r.lanes) {
-		loops.Go(func() { r.serve(ctx, l) })
+		loops.Go(func() { r.dispatchLoop(ctx, l) })
 	}
 	loops.Wait()
-	parting, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
+	shutdownCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 	defer cancel()
-	if err := r.member.leave(parting); err != nil {
-		r.config.Log.Warn("leases not given back", "error", err)
+	if err := r.member.deregister(shutdownCtx); err != nil {
+		r.config.Log.Warn("failed to release leases", "error", err)
 	}
 }
 
-// heart beats three times per lease. A beat goes on when ctx ends: the server finishes what it
-// was asked, and leases that nobody here knows of would keep others waiting until they expire.
-func (r *Runner) heart(ctx context.Context) {
+// heartbeatLoop sends three heartbeats per lease TTL. Cancelling ctx does not interrupt a heartbeat: the
+// server would still acquire the leases, this process would not know to release them, and other workers would
+// wait for them to expire.
+func (r *Runner) heartbeatLoop(ctx context.Context) {
 	for ctx.Err() == nil {
-		beating, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.config.LeaseTTL/3)
-		err := r.Beat(beating)
+		beatCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.config.LeaseTTL/3)
+		err := r.Beat(beatCtx)
 		cancel()
 		if err != nil && ctx.Err() == nil {
-			r.config.Log.Warn("leases not renewed", "role", r.config.Role, "error", err)
+			r.config.Log.Warn("failed to renew leases", "role", r.config.Role, "error", err)
 		}
 		select {
 		case <-ctx.Done():
@@ -161,31 +161,31 @@ func (r *Runner) heart(ctx context.Context) {
 	}
 }
 
-// Beat tells that this worker lives; Serve and Tick do so themselves.
+// Beat sends one heartbeat. Serve and Tick call it automatically.
 func (r *Runner) Beat(ctx context.Context) error {
-	r.beating.Lock()
-	defer r.beating.Unlock()
+	r.heartbeatMu.Lock()
+	defer r.heartbeatMu.Unlock()
 	if !r.created {
-		if err := r.leases.create(ctx, r.member.all()); err != nil {
+		if err := r.leases.createRows(ctx, r.member.possibleLeases()); err != nil {
 			return err
 		}
-		if err := r.seed(ctx); err != nil {
+		if err := r.seedPeriodicKeys(ctx); err != nil {
 			return err
 		}
 		r.created = true
 	}
 	before := len(r.member.epochs())
-	if err := r.member.beat(ctx); err != nil {
+	if err := r.member.heartbeat(ctx); err != nil {
 		return err
 	}
 	if len(r.member.epochs()) > before {
-		r.config.Queue.pokeAll()
+		r.config.Queue.wakeAllWorkers()
 	}
 	return nil
 }
 
-// seed makes each periodic key a row, once in the life of the mesh.
-func (r *Runner) seed(ctx context.Context) error {
+// seedPeriodicKeys creates the row of each periodic key if it does not exist.
+func (r *Runner) seedPeriodicKeys(ctx context.Context) error {
 	for _, l := range r.lanes {
 		for _, p := range l.Periodic {
 			if _, err := r.config.Store.Exec(ctx, seedSQL, l.Name, p.Key, int16(ShardOf(p.Key)), p.Every); err != nil {
@@ -196,48 +196,48 @@ func (r *Runner) seed(ctx context.Context) error {
 	return nil
 }
 
-// serve keeps up to Concurrency runs of one reconciler going. A poll reads more keys than
-// that, so that a backlog does not cost one query per key, and what ended while others were
-// settled is settled together.
-func (r *Runner) serve(ctx context.Context, l *lane) {
-	ended := make(chan claim, r.batch())
-	var runs, settling sync.WaitGroup
-	settling.Go(func() {
+// dispatchLoop keeps up to Concurrency runs of one reconciler active. Each poll reads more keys than that, so
+// that a backlog does not cost one query per key. Keys that finish during an acknowledgement form the next
+// batch.
+func (r *Runner) dispatchLoop(ctx context.Context, l *lane) {
+	ended := make(chan claim, r.batchSize())
+	var runs, acks sync.WaitGroup
+	acks.Go(func() {
 		for first := range ended {
 			done := []claim{first}
 			for range len(ended) {
 				done = append(done, <-ended)
 			}
-			for _, c := range r.settle(ctx, l, done) {
-				settling.Go(func() { r.finish(ctx, l, c, Done, nil) })
+			for _, c := range r.ackBatch(ctx, l, done) {
+				acks.Go(func() { r.recordOutcome(ctx, l, c, Done, nil) })
 			}
 		}
 	})
-	defer settling.Wait()
+	defer acks.Wait()
 	defer close(ended)
 	defer runs.Wait()
 	slots := make(chan struct{}, r.config.Concurrency)
 	poll := time.NewTicker(r.config.Poll)
 	defer poll.Stop()
 	for ctx.Err() == nil {
-		claims, err := r.due(ctx, l)
+		claims, err := r.claimDueKeys(ctx, l)
 		if err != nil && ctx.Err() == nil {
-			r.config.Log.Warn("work not read", "reconciler", l.Name, "error", err)
+			r.config.Log.Warn("failed to poll the work queue", "reconciler", l.Name, "error", err)
 		}
 		for _, c := range claims {
 			select {
 			case <-ctx.Done():
-				l.release(c.key, false)
+				l.releaseKey(c.key, false)
 				continue
 			case slots <- struct{}{}:
 			}
 			runs.Go(func() {
-				r.run(ctx, l, c, ended)
+				r.runKey(ctx, l, c, ended)
 				<-slots
 			})
 		}
 		if len(claims) > 0 {
-			continue // until a poll finds nothing more
+			continue // keep polling until nothing is due
 		}
 		select {
 		case <-ctx.Done():
@@ -247,13 +247,13 @@ func (r *Runner) serve(ctx context.Context, l *lane) {
 	}
 }
 
-// pollBatch is how many keys one poll reads, where more are not run at once.
+// pollBatch is the number of keys that one poll reads, unless Concurrency is higher.
 const pollBatch = 256
 
-func (r *Runner) batch() int { return max(pollBatch, r.config.Concurrency) }
+func (r *Runner) batchSize() int { return max(pollBatch, r.config.Concurrency) }
 
-// claim is a key read as due, under a lease held before it was read: its row has not been
-// another worker's since.
+// claim is a due key with its lease. The lease was held before the row was read, so no other worker can have
+// processed the row since.
 type claim struct {
 	key        string
 	shard      int
@@ -261,26 +261,26 @@ type claim struct {
 	due        time.Time
 	attempts   int
 	lease      string
-	held       *holding
+	held       *heldLease
 }
 
-// due reads due keys under the leases held and marks them as running.
-func (r *Runner) due(ctx context.Context, l *lane) ([]claim, error) {
-	held := r.member.current()
-	shards := l.shards(r.config.Role, held)
+// claimDueKeys reads the due keys covered by the held leases and marks them as running.
+func (r *Runner) claimDueKeys(ctx context.Context, l *lane) ([]claim, error) {
+	held := r.member.activeLeases()
+	shards := l.runnableShards(r.config.Role, held)
 	if len(shards) == 0 {
 		return nil, nil
 	}
-	busy := l.busy()
+	busy := l.runningKeys()
 	var busyOf [Shards]int
 	for _, r := range busy {
 		busyOf[r.shard]++
 	}
 	rows := make([]int, len(shards))
 	for i, shard := range shards {
-		rows[i] = max(8, r.batch()/len(shards)) + busyOf[shard]
+		rows[i] = max(8, r.batchSize()/len(shards)) + busyOf[shard]
 	}
-	found, err := r.config.Store.Query(ctx, dueSQL, l.Name, shards, rows, r.batch()+len(busy))
+	found, err := r.config.Store.Query(ctx, dueSQL, l.Name, shards, rows, r.batchSize()+len(busy))
 	if err != nil {
 		return nil, err
 	}
@@ -291,72 +291,73 @@ func (r *Runner) due(ctx context.Context, l *lane) ([]claim, error) {
 		if err := found.Scan(&c.key, &c.shard, &c.generation, &c.due, &c.attempts); err != nil {
 			return nil, err
 		}
-		c.lease = l.lease(r.config.Role, c.shard)
+		c.lease = l.leaseName(r.config.Role, c.shard)
 		c.held = held[c.lease]
 		claims = append(claims, c)
 	}
 	if err := found.Err(); err != nil {
 		return nil, err
 	}
-	return l.take(claims, busy), nil
+	return l.markRunning(claims, busy), nil
 }
 
-// lease is the name of the lease that a shard's keys are run under.
-func (l *lane) lease(role string, shard int) string {
+// leaseName returns the name of the lease that covers a shard's keys.
+func (l *lane) leaseName(role string, shard int) string {
 	if l.ShardBy == ShardNone {
 		return singletonLease(l.Name)
 	}
 	return shardLease(role, shard)
 }
 
-// shards are those whose keys may be run under the leases held: all under a singleton's.
-func (l *lane) shards(role string, held map[string]*holding) []int16 {
+// runnableShards returns the shards covered by the held leases. A singleton lease covers all shards.
+func (l *lane) runnableShards(role string, held map[string]*heldLease) []int16 {
 	var shards []int16
 	for shard := range Shards {
-		if held[l.lease(role, shard)] != nil {
+		if held[l.leaseName(role, shard)] != nil {
 			shards = append(shards, int16(shard))
 		}
 	}
 	return shards
 }
 
-func (l *lane) busy() map[string]*running {
+func (l *lane) runningKeys() map[string]*runningKey {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return maps.Clone(l.running)
 }
 
-// take marks those keys as running that were not when the query began, and answers them. Of the
-// others the row may have been settled since, or not: it is looked at again once they have ended.
-func (l *lane) take(claims []claim, busy map[string]*running) []claim {
+// markRunning marks and returns the claims whose keys were not in busy, the set that was running when the
+// query started. The rows of busy keys may be stale, so they are polled again after their runs end.
+func (l *lane) markRunning(claims []claim, busy map[string]*runningKey) []claim {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.DeleteFunc(claims, func(c claim) bool {
 		if busy[c.key] == nil {
-			l.running[c.key] = &running{shard: int16(c.shard)}
+			l.running[c.key] = &runningKey{shard: int16(c.shard)}
 			return false
 		}
 		if r := l.running[c.key]; r != nil {
-			r.again = true
+			r.dueAgain = true
 		} else {
-			signal(l.wake)
+			trySignal(l.wake)
 		}
 		return true
 	})
 }
 
-// release forgets a key that has ended. again says that its row may be due still.
-func (l *lane) release(key string, again bool) {
+// releaseKey removes key from the running set. If again is true, the row may still be due and another poll is
+// triggered.
+func (l *lane) releaseKey(key string, again bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if again || l.running[key].again {
-		signal(l.wake)
+	if again || l.running[key].dueAgain {
+		trySignal(l.wake)
 	}
 	delete(l.running, key)
 }
 
-// Tick runs one batch of the named reconciler and returns how many keys it ran. It needs no
-// Serve beside it: it takes the leases itself and watches no clock.
+// Tick runs one batch of the named reconciler and returns the number of keys it ran. It works without Serve:
+// it acquires the leases itself and uses no timers.
 func (r *Runner) Tick(ctx context.Context, name string) (int, error) {
 	l, ok := r.lanes[name]
 	if !ok {
@@ -365,26 +366,26 @@ func (r *Runner) Tick(ctx context.Context, name string) (int, error) {
 	if err := r.Beat(ctx); err != nil {
 		return 0, fmt.Errorf("tick %s: %w", name, err)
 	}
-	claims, err := r.due(ctx, l)
+	claims, err := r.claimDueKeys(ctx, l)
 	if err != nil {
 		return 0, fmt.Errorf("tick %s: %w", name, err)
 	}
 	ended := make(chan claim, 1)
 	for _, c := range claims {
-		r.run(ctx, l, c, ended)
+		r.runKey(ctx, l, c, ended)
 		if len(ended) > 0 {
-			for _, c := range r.settle(ctx, l, []claim{<-ended}) {
-				r.finish(ctx, l, c, Done, nil)
+			for _, c := range r.ackBatch(ctx, l, []claim{<-ended}) {
+				r.recordOutcome(ctx, l, c, Done, nil)
 			}
 		}
 	}
 	return len(claims), nil
 }
 
-var errNoReconciler = errors.New("no reconciler of this name runs in this role")
+var errNoReconciler = errors.New("no such reconciler in this role")
 
-// Has says whether the runner runs the named reconciler.
+// Has reports whether the runner runs the named reconciler.
 func (r *Runner) Has(name string) bool { return r.lanes[name] != nil }
 
-// Leave gives the leases back that Tick has taken; Serve does so itself.
-func (r *Runner) Leave(ctx context.Context) error { return r.member.leave(ctx) }
+// Leave releases the leases acquired by Tick. Serve releases its leases automatically.
+func (r *Runner) Leave(ctx context.Context) error { return r.member.deregister(ctx) }

@@ -14,35 +14,35 @@ import (
 	"github.com/mesh-control/mesh/internal/store"
 )
 
-// transaction is a pgx transaction that knows what to do once it is durable. Its savepoints
-// hand their hooks up when they are released and drop them when they are rolled back.
+// transaction is a pgx.Tx with after-commit hooks and statement batching. A savepoint passes its hooks to its
+// parent when it is released, and drops them when it is rolled back.
 //
-// Most of what a short statement costs is its way to the server and back. A transaction begins on that of its
-// first statement, and what is owed goes with the next, or with the commit.
+// The round trip dominates the cost of a short statement. BEGIN is therefore sent with the first statement,
+// and queued statements are sent with the next statement or the commit.
 type transaction struct {
-	pgx.Tx  // nil until it has begun
+	pgx.Tx  // nil until BEGIN is sent
 	conn    *pgxpool.Conn
 	options pgx.TxOptions
 	parent  *transaction
 	hooks   []func()
-	owed    []owed
-	failed  error // of what was owed: it may not be committed without that
+	queued  []queuedStatement
+	failed  error // error from a queued statement; prevents the commit
 }
 
-// owed is a statement that waits for company.
-type owed struct {
-	what string // it does, for its error
-	sql  string
-	args []any
-	into []any // where its row goes, of a query
-	had  *bool // that it has arrived
+// queuedStatement is sent with the next statement or the commit, to save a round trip.
+type queuedStatement struct {
+	operation string // prefix for error messages
+	sql       string
+	args      []any
+	into      []any // scan destinations, if the statement is a query
+	received  *bool // set once the row has been scanned
 }
 
-// run takes a statement's result from those of its batch.
-func (o owed) run(results pgx.BatchResults) error {
-	if o.into != nil {
-		err := results.QueryRow().Scan(o.into...)
-		*o.had = err == nil
+// readResult reads the statement's result from its batch.
+func (stmt queuedStatement) readResult(results pgx.BatchResults) error {
+	if stmt.into != nil {
+		err := results.QueryRow().Scan(stmt.into...)
+		*stmt.received = err == nil
 		return err
 	}
 	_, err := results.Exec()
@@ -55,7 +55,7 @@ func Transact(ctx context.Context, pool *store.Pool, fn func(tx pgx.Tx) error) e
 	return transact(ctx, pool, pgx.TxOptions{}, fn)
 }
 
-// TransactRead is Transact for readers: one snapshot, nothing can be written.
+// TransactRead is like Transact, but the transaction is read-only and sees a single snapshot.
 func TransactRead(ctx context.Context, pool *store.Pool, fn func(tx pgx.Tx) error) error {
 	return transact(ctx, pool, pgx.TxOptions{IsoLevel: pgx.RepeatableRead, AccessMode: pgx.ReadOnly}, fn)
 }
@@ -67,7 +67,7 @@ func transact(ctx context.Context, pool *store.Pool, options pgx.TxOptions, fn f
 	}
 	defer conn.Release()
 	tx := &transaction{conn: conn, options: options}
-	// After a commit this rollback does nothing; after an error or a panic it is the end.
+	// Roll back on error or panic. This is a no-op after a commit.
 	defer func() { _ = tx.Rollback(context.WithoutCancel(ctx)) }()
 	if err := fn(tx); err != nil {
 		return err
@@ -75,8 +75,8 @@ func transact(ctx context.Context, pool *store.Pool, options pgx.TxOptions, fn f
 	return tx.Commit(ctx)
 }
 
-// AfterCommit runs hook once the outermost transaction of tx has committed, and never if it
-// is rolled back. It panics where tx does not come from Transact: the hook would be lost.
+// AfterCommit runs hook after the outermost transaction of tx commits, and never after a rollback. It panics
+// if tx does not come from Transact, because the hook would be lost.
 func AfterCommit(tx pgx.Tx, hook func()) {
 	t, ok := tx.(*transaction)
 	if !ok {
@@ -85,60 +85,61 @@ func AfterCommit(tx pgx.Tx, hook func()) {
 	t.hooks = append(t.hooks, hook)
 }
 
-// Owe has a statement run on the way of the next one of tx, or of its commit: it is for what is written and not
-// read. Until then nothing may change that args point to. If it fails, what it went with does, with an error that
-// begins with what. Where tx does not come from Transact it runs at once.
-func Owe(ctx context.Context, tx pgx.Tx, what, sql string, args ...any) error {
-	if t, ok := tx.(*transaction); ok && t.Tx != over {
-		t.owed = append(t.owed, owed{what: what, sql: sql, args: args})
+// Owe queues a write to be sent with the next statement or the commit of tx, which saves a round trip. The
+// caller must not modify the values in args until then. If the write fails, that statement or commit returns
+// the error, prefixed with operation. If tx does not come from Transact, the write runs immediately.
+func Owe(ctx context.Context, tx pgx.Tx, operation, sql string, args ...any) error {
+	if t, ok := tx.(*transaction); ok && t.Tx != closedTx {
+		t.queued = append(t.queued, queuedStatement{operation: operation, sql: sql, args: args})
 		return nil
 	}
 	if _, err := tx.Exec(ctx, sql, args...); err != nil {
-		return fmt.Errorf("%s: %w", what, err)
+		return fmt.Errorf("%s: %w", operation, err)
 	}
 	return nil
 }
 
-// Ahead has a query of one row run on the way of the next statement of tx, as [Owe] does, for who needs it only later.
-// Its row is in into once have has returned, which asks for it if nothing else was asked since.
-func Ahead(ctx context.Context, tx pgx.Tx, what, sql string, into ...any) (have func() error) {
+// Ahead is like [Owe] for a single-row query whose result is needed later. Call wait before reading into; it
+// sends the query if no other statement has done so.
+func Ahead(ctx context.Context, tx pgx.Tx, operation, sql string, into ...any) (wait func() error) {
 	t, ok := tx.(*transaction)
-	if !ok || t.Tx == over {
+	if !ok || t.Tx == closedTx {
 		return func() error {
 			if err := tx.QueryRow(ctx, sql).Scan(into...); err != nil {
-				return fmt.Errorf("%s: %w", what, err)
+				return fmt.Errorf("%s: %w", operation, err)
 			}
 			return nil
 		}
 	}
-	had := new(bool)
-	t.owed = append(t.owed, owed{what: what, sql: sql, into: into, had: had})
+	received := new(bool)
+	t.queued = append(t.queued, queuedStatement{operation: operation, sql: sql, into: into, received: received})
 	return func() error {
 		switch {
-		case *had:
+		case *received:
 			return nil
-		case t.failed != nil: // which is why, and not that the transaction is aborted
+		case t.failed != nil: // report the cause rather than "transaction is aborted"
 			return t.failed
 		}
-		return t.settle(ctx)
+		return t.flush(ctx)
 	}
 }
 
-// send begins the transaction if it has to, runs what is owed, and then what is in next, whose results it returns.
-func (t *transaction) send(ctx context.Context, next *pgx.Batch) pgx.BatchResults {
-	if err := ctx.Err(); err != nil { // another may ask with a context that has not ended
+// sendWithQueued sends BEGIN if necessary, the queued statements and next as one batch. It returns the
+// results of next.
+func (t *transaction) sendWithQueued(ctx context.Context, next *pgx.Batch) pgx.BatchResults {
+	if err := ctx.Err(); err != nil { // keep the queue for a later call with a live context
 		return pgx.FailedBatchResults(next, err)
 	}
-	batch, before := &pgx.Batch{}, t.owed
+	batch, before := &pgx.Batch{}, t.queued
 	begins := t.Tx == nil
 	if begins {
 		batch.BeginTx(t.options)
-		before = append([]owed{{what: "begin"}}, before...)
+		before = append([]queuedStatement{{operation: "begin"}}, before...)
 	}
-	for _, o := range t.owed {
-		batch.Queue(o.sql, o.args...)
+	for _, stmt := range t.queued {
+		batch.Queue(stmt.sql, stmt.args...)
 	}
-	t.owed = nil
+	t.queued = nil
 	batch.QueuedQueries = append(batch.QueuedQueries, next.QueuedQueries...)
 	var results pgx.BatchResults
 	if begins {
@@ -147,116 +148,117 @@ func (t *transaction) send(ctx context.Context, next *pgx.Batch) pgx.BatchResult
 	} else {
 		results = t.Tx.SendBatch(ctx, batch)
 	}
-	for _, o := range before {
-		if err := o.run(results); err != nil {
-			_ = results.Close() // which says the same
-			t.failed = blame(err, o, before)
+	for _, stmt := range before {
+		if err := stmt.readResult(results); err != nil {
+			_ = results.Close() // returns the same error
+			t.failed = wrapQueuedError(err, stmt, before)
 			return pgx.FailedBatchResults(next, t.failed)
 		}
 	}
 	return results
 }
 
-// blame gives the error of an owed statement its name. Where one of a batch cannot even be sent, none is, and the
-// first has the error.
-func blame(err error, first owed, all []owed) error {
+// wrapQueuedError prefixes err with the operation of the queued statement that caused it. If pgx cannot
+// prepare or encode one statement, it sends none and reports the error on the first, so the real one is found
+// by its SQL.
+func wrapQueuedError(err error, first queuedStatement, all []queuedStatement) error {
 	var unsent pgx.ErrPreprocessingBatch
 	if errors.As(err, &unsent) {
 		err = unsent.Unwrap()
-		at := slices.IndexFunc(all, func(o owed) bool { return o.sql == unsent.SQL() })
+		at := slices.IndexFunc(all, func(stmt queuedStatement) bool { return stmt.sql == unsent.SQL() })
 		if at < 0 {
 			return err
 		}
 		first = all[at]
 	}
-	return fmt.Errorf("%s: %w", first.what, err)
+	return fmt.Errorf("%s: %w", first.operation, err)
 }
 
-func (t *transaction) ask(ctx context.Context, sql string, args ...any) pgx.BatchResults {
+func (t *transaction) sendStatement(ctx context.Context, sql string, args ...any) pgx.BatchResults {
 	batch := &pgx.Batch{}
 	batch.Queue(sql, args...)
-	return t.send(ctx, batch)
+	return t.sendWithQueued(ctx, batch)
 }
 
-// settled says whether a statement would go alone.
-func (t *transaction) settled() bool { return t.Tx != nil && len(t.owed) == 0 }
+// isFlushed reports whether BEGIN and all queued statements have been sent.
+func (t *transaction) isFlushed() bool { return t.Tx != nil && len(t.queued) == 0 }
 
-// settle has everything run that waits for company.
-func (t *transaction) settle(ctx context.Context) error {
-	if t.settled() {
+// flush sends BEGIN and the queued statements, if any are pending.
+func (t *transaction) flush(ctx context.Context) error {
+	if t.isFlushed() {
 		return nil
 	}
-	return t.send(ctx, &pgx.Batch{}).Close()
+	return t.sendWithQueued(ctx, &pgx.Batch{}).Close()
 }
 
 func (t *transaction) Exec(ctx context.Context, sql string, args ...any) (pgconn.CommandTag, error) {
-	if len(args) == 0 { // it may be several, which go alone
-		if err := t.settle(ctx); err != nil {
+	if len(args) == 0 { // sql may contain several statements, which cannot be batched
+		if err := t.flush(ctx); err != nil {
 			return pgconn.CommandTag{}, err
 		}
 	}
-	if t.settled() {
+	if t.isFlushed() {
 		return t.Tx.Exec(ctx, sql, args...)
 	}
-	results := t.ask(ctx, sql, args...)
+	results := t.sendStatement(ctx, sql, args...)
 	tag, err := results.Exec()
 	return tag, cmp.Or(err, results.Close())
 }
 
 func (t *transaction) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error) {
-	if t.settled() {
+	if t.isFlushed() {
 		return t.Tx.Query(ctx, sql, args...)
 	}
-	results := t.ask(ctx, sql, args...)
+	results := t.sendStatement(ctx, sql, args...)
 	rows, err := results.Query()
 	if err != nil {
-		_ = results.Close() // which says the same
+		_ = results.Close() // returns the same error
 		return rows, err
 	}
 	return &lastRows{Rows: rows, results: results}, nil
 }
 
 func (t *transaction) QueryRow(ctx context.Context, sql string, args ...any) pgx.Row {
-	if t.settled() {
+	if t.isFlushed() {
 		return t.Tx.QueryRow(ctx, sql, args...)
 	}
-	return lastRow{t.ask(ctx, sql, args...)}
+	return lastRow{t.sendStatement(ctx, sql, args...)}
 }
 
 func (t *transaction) SendBatch(ctx context.Context, batch *pgx.Batch) pgx.BatchResults {
-	if t.settled() {
+	if t.isFlushed() {
 		return t.Tx.SendBatch(ctx, batch)
 	}
-	return t.send(ctx, batch)
+	return t.sendWithQueued(ctx, batch)
 }
 
 func (t *transaction) CopyFrom(ctx context.Context, table pgx.Identifier, columns []string, rows pgx.CopyFromSource) (int64, error) {
-	if err := t.settle(ctx); err != nil {
+	if err := t.flush(ctx); err != nil {
 		return 0, err
 	}
 	return t.Tx.CopyFrom(ctx, table, columns, rows)
 }
 
 func (t *transaction) Prepare(ctx context.Context, name, sql string) (*pgconn.StatementDescription, error) {
-	if err := t.settle(ctx); err != nil {
+	if err := t.flush(ctx); err != nil {
 		return nil, err
 	}
 	return t.Tx.Prepare(ctx, name, sql)
 }
 
 func (t *transaction) LargeObjects() pgx.LargeObjects {
-	_ = t.settle(context.Background()) // it is not committed then
+	_ = t.flush(context.Background()) // an error here makes the commit fail
 	return t.Tx.LargeObjects()
 }
 
-// Conn is what the transaction runs on, nil once it is over. It is closed if the transaction could not begin there:
-// what comes next would be committed by itself.
+// Conn returns the underlying connection, or nil after the transaction has ended. If the transaction could
+// not be started, the connection is closed, because statements on it would autocommit.
 func (t *transaction) Conn() *pgx.Conn {
-	if t.Tx == over {
+	if t.Tx == closedTx {
 		return nil
 	}
 	conn := t.conn.Conn()
-	if err := t.settle(context.Background()); err != nil || conn.PgConn().TxStatus() == 'I' {
+	if err := t.flush(context.Background()); err != nil || conn.PgConn().TxStatus() == 'I' {
 		_ = conn.Close(context.Background())
 	}
 	return conn
@@ -264,7 +266,7 @@ func (t *transaction) Conn() *pgx.Conn {
 
 // Begin opens a savepoint.
 func (t *transaction) Begin(ctx context.Context) (pgx.Tx, error) {
-	if err := t.settle(ctx); err != nil {
+	if err := t.flush(ctx); err != nil {
 		return nil, err
 	}
 	inner, err := t.Tx.Begin(ctx)
@@ -274,8 +276,8 @@ func (t *transaction) Begin(ctx context.Context) (pgx.Tx, error) {
 	return &transaction{Tx: inner, conn: t.conn, parent: t}, nil
 }
 
-// over is a transaction that has ended.
-var over = func() pgx.Tx {
+// closedTx stands in for a transaction that has ended.
+var closedTx = func() pgx.Tx {
 	batch := &pgx.Batch{}
 	batch.BeginTx(pgx.TxOptions{})
 	return pgx.FailedBatchResults(batch, pgx.ErrTxClosed).Tx()
@@ -283,10 +285,10 @@ var over = func() pgx.Tx {
 
 func (t *transaction) Rollback(ctx context.Context) error {
 	begun := t.Tx
-	if len(t.owed) > 0 && t.failed == nil { // nobody may think that he has what he asked for
+	if len(t.queued) > 0 && t.failed == nil { // callers of Ahead must learn that their query never ran
 		t.failed = pgx.ErrTxClosed
 	}
-	t.Tx, t.owed = over, nil
+	t.Tx, t.queued = closedTx, nil
 	if begun == nil {
 		return nil
 	}
@@ -299,12 +301,12 @@ func (t *transaction) Commit(ctx context.Context) error {
 		return err
 	}
 	hooks := t.hooks
-	t.Tx, t.hooks = over, nil
+	t.Tx, t.hooks = closedTx, nil
 	if t.parent != nil {
 		t.parent.hooks = append(t.parent.hooks, hooks...)
 		return nil
 	}
-	t.conn.Release() // a hook may need one
+	t.conn.Release() // a hook may need a connection from the pool
 	for _, hook := range hooks {
 		hook()
 	}
@@ -316,19 +318,19 @@ func (t *transaction) commit(ctx context.Context) error {
 	case t.failed != nil:
 		return t.failed
 	case t.parent != nil:
-		if err := t.settle(ctx); err != nil {
+		if err := t.flush(ctx); err != nil {
 			return err
 		}
 		return t.Tx.Commit(ctx)
-	case len(t.owed) > 0:
-		return t.ask(ctx, "commit").Close()
-	case t.Tx == nil: // nothing was asked of it
+	case len(t.queued) > 0:
+		return t.sendStatement(ctx, "commit").Close()
+	case t.Tx == nil: // no statement was sent
 		return nil
 	}
 	return t.Tx.Commit(ctx)
 }
 
-// lastRows are those of the last statement of a batch, which ends with them.
+// lastRows wraps the rows of a batch's last statement. Closing them closes the batch.
 type lastRows struct {
 	pgx.Rows
 	results pgx.BatchResults
@@ -350,7 +352,7 @@ func (r *lastRows) Close() {
 
 func (r *lastRows) Err() error { return cmp.Or(r.Rows.Err(), r.err) }
 
-// lastRow is the same of one row.
+// lastRow is like lastRows for a single row.
 type lastRow struct{ results pgx.BatchResults }
 
 func (r lastRow) Scan(into ...any) error {

@@ -11,11 +11,11 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-const owe = `INSERT INTO mesh.effects (worker, key) VALUES ($1, 'owed')`
+const insertSQL = `INSERT INTO mesh.effects (worker, key) VALUES ($1, 'queued')`
 
-func TestWhatIsOwedRunsBeforeTheNextStatement(t *testing.T) {
+func TestQueuedStatementsRunBeforeNextStatement(t *testing.T) {
 	t.Parallel()
-	b := newBench(t)
+	b := newFixture(t)
 	const count = `SELECT count(*) FROM mesh.effects`
 	for name, next := range map[string]func(tx pgx.Tx) (seen int, err error){
 		"QueryRow": func(tx pgx.Tx) (seen int, err error) {
@@ -59,35 +59,35 @@ func TestWhatIsOwedRunsBeforeTheNextStatement(t *testing.T) {
 			return seen, err
 		},
 	} {
-		back := errors.New("take it back")
+		errRollback := errors.New("roll back")
 		err := Transact(t.Context(), b.Pool, func(tx pgx.Tx) error {
 			for _, worker := range []string{"first", "second"} {
-				if err := Owe(t.Context(), tx, "note it", owe, worker); err != nil {
+				if err := Owe(t.Context(), tx, "insert effect", insertSQL, worker); err != nil {
 					return err
 				}
 			}
 			if seen, err := next(tx); err != nil || seen != 2 {
-				t.Errorf("%s saw %d rows (%v), want the 2 that were owed", name, seen, err)
+				t.Errorf("%s saw %d rows (%v), want the 2 queued rows", name, seen, err)
 			}
-			return back
+			return errRollback
 		})
-		if !errors.Is(err, back) {
-			t.Errorf("%s: %v", name, err)
+		if !errors.Is(err, errRollback) {
+			t.Errorf("%s: error = %v, want the callback's error", name, err)
 		}
 	}
-	if n := one[int](b, count); n != 0 {
-		t.Errorf("%d rows are left of what was rolled back", n)
+	if n := queryValue[int](b, count); n != 0 {
+		t.Errorf("%d rows after rollback, want 0", n)
 	}
 }
 
-func TestWhatIsAskedAheadIsThereWhenItIsNeeded(t *testing.T) {
+func TestAheadDeliversQueryResult(t *testing.T) {
 	t.Parallel()
-	b := newBench(t)
+	b := newFixture(t)
 	const now = `SELECT 7, now()`
 	for name, between := range map[string]func(tx pgx.Tx) error{
-		"nothing":      func(pgx.Tx) error { return nil },
-		"a query":      func(tx pgx.Tx) error { return tx.QueryRow(t.Context(), `SELECT 1`).Scan(new(int)) },
-		"what is owed": func(tx pgx.Tx) error { return Owe(t.Context(), tx, "owe", owe, "a") },
+		"nothing":            func(pgx.Tx) error { return nil },
+		"a query":            func(tx pgx.Tx) error { return tx.QueryRow(t.Context(), `SELECT 1`).Scan(new(int)) },
+		"a queued statement": func(tx pgx.Tx) error { return Owe(t.Context(), tx, "insert effect", insertSQL, "a") },
 		"a savepoint": func(tx pgx.Tx) error {
 			savepoint, err := tx.Begin(t.Context())
 			return errors.Join(err, savepoint.Rollback(t.Context()))
@@ -96,58 +96,58 @@ func TestWhatIsAskedAheadIsThereWhenItIsNeeded(t *testing.T) {
 		var seven int
 		var at time.Time
 		err := Transact(t.Context(), b.Pool, func(tx pgx.Tx) error {
-			have := Ahead(t.Context(), tx, "look ahead", now, &seven, &at)
-			return errors.Join(between(tx), have())
+			wait := Ahead(t.Context(), tx, "prefetch", now, &seven, &at)
+			return errors.Join(between(tx), wait())
 		})
 		if err != nil || seven != 7 || at.IsZero() {
-			t.Errorf("%s between: %d at %s, %v", name, seven, at, err)
+			t.Errorf("with %s in between: got %d, %s, %v; want 7 and a timestamp", name, seven, at, err)
 		}
 	}
 	err := Transact(t.Context(), b.Pool, func(tx pgx.Tx) error {
-		have := Ahead(t.Context(), tx, "look ahead", `SELECT 1 / 0`, new(int))
-		return errors.Join(have(), have())
+		wait := Ahead(t.Context(), tx, "prefetch", `SELECT 1 / 0`, new(int))
+		return errors.Join(wait(), wait())
 	})
-	if err == nil || !strings.Contains(err.Error(), "look ahead: ") || strings.Contains(err.Error(), "aborted") {
-		t.Errorf("what cannot be had is %v", err)
+	if err == nil || !strings.Contains(err.Error(), "prefetch: ") || strings.Contains(err.Error(), "aborted") {
+		t.Errorf("error = %v, want the query's own error with its prefix", err)
 	}
-	var have func() error
+	var wait func() error
 	err = Transact(t.Context(), b.Pool, func(tx pgx.Tx) error {
 		savepoint, err := tx.Begin(t.Context())
-		have = Ahead(t.Context(), savepoint, "look ahead", now, new(int), new(time.Time))
+		wait = Ahead(t.Context(), savepoint, "prefetch", now, new(int), new(time.Time))
 		return errors.Join(err, savepoint.Rollback(t.Context()))
 	})
-	if err != nil || have() == nil {
-		t.Errorf("what was taken back before it was asked is there, %v", err)
+	if err != nil || wait() == nil {
+		t.Errorf("Transact() = %v; want nil, and an error from waiting for a rolled-back query", err)
 	}
 }
 
-func TestWhatIsOwedIsCommittedOrDropped(t *testing.T) {
+func TestQueuedStatementsFollowSavepointOutcome(t *testing.T) {
 	t.Parallel()
-	b := newBench(t)
+	b := newFixture(t)
 	failure := errors.New("no")
 	err := Transact(t.Context(), b.Pool, func(tx pgx.Tx) error {
 		err := pgx.BeginFunc(t.Context(), tx, func(savepoint pgx.Tx) error {
-			return errors.Join(Owe(t.Context(), savepoint, "note it", owe, "dropped"), failure)
+			return errors.Join(Owe(t.Context(), savepoint, "insert effect", insertSQL, "dropped"), failure)
 		})
 		if !errors.Is(err, failure) {
 			t.Error(err)
 		}
 		err = pgx.BeginFunc(t.Context(), tx, func(savepoint pgx.Tx) error {
-			return Owe(t.Context(), savepoint, "note it", owe, "inner")
+			return Owe(t.Context(), savepoint, "insert effect", insertSQL, "inner")
 		})
-		return errors.Join(err, Owe(t.Context(), tx, "note it", owe, "outer"))
+		return errors.Join(err, Owe(t.Context(), tx, "insert effect", insertSQL, "outer"))
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := one[string](b, `SELECT string_agg(worker, ' ' ORDER BY id) FROM mesh.effects`); got != "inner outer" {
+	if got := queryValue[string](b, `SELECT string_agg(worker, ' ' ORDER BY id) FROM mesh.effects`); got != "inner outer" {
 		t.Errorf("%q was written, want inner and outer", got)
 	}
 }
 
-func TestWhatIsOwedNamesItselfWhereItFails(t *testing.T) {
+func TestQueuedStatementErrorNamesOperation(t *testing.T) {
 	t.Parallel()
-	b := newBench(t)
+	b := newFixture(t)
 	for name, next := range map[string]func(tx pgx.Tx) error{
 		"Commit": func(pgx.Tx) error { return nil },
 		"QueryRow": func(tx pgx.Tx) error {
@@ -168,44 +168,44 @@ func TestWhatIsOwedNamesItselfWhereItFails(t *testing.T) {
 		ran := false
 		err := Transact(t.Context(), b.Pool, func(tx pgx.Tx) error {
 			AfterCommit(tx, func() { ran = true })
-			if err := Owe(t.Context(), tx, "note it", `INSERT INTO mesh.effects (id) VALUES (NULL)`); err != nil {
+			if err := Owe(t.Context(), tx, "insert effect", `INSERT INTO mesh.effects (id) VALUES (NULL)`); err != nil {
 				return err
 			}
 			return next(tx)
 		})
-		var refused *pgconn.PgError
-		if !errors.As(err, &refused) || refused.Code != "23502" || !strings.HasPrefix(err.Error(), "note it: ") || ran {
-			t.Errorf("%s: %v (hook ran: %v), want what is owed to say that it may not be null", name, err, ran)
+		var pgErr *pgconn.PgError
+		if !errors.As(err, &pgErr) || pgErr.Code != "23502" || !strings.HasPrefix(err.Error(), "insert effect: ") || ran {
+			t.Errorf("%s: error = %v, hook ran = %v; want a prefixed not-null violation and no hook", name, err, ran)
 		}
 	}
 }
 
-func TestASavepointTakesBackWhatItOwedAndFailed(t *testing.T) {
+func TestFailedQueuedStatementRollsBackOnlyItsSavepoint(t *testing.T) {
 	t.Parallel()
-	b := newBench(t)
+	b := newFixture(t)
 	err := Transact(t.Context(), b.Pool, func(tx pgx.Tx) error {
 		err := pgx.BeginFunc(t.Context(), tx, func(savepoint pgx.Tx) error {
-			return Owe(t.Context(), savepoint, "note it", `INSERT INTO mesh.effects (id) VALUES (NULL)`)
+			return Owe(t.Context(), savepoint, "insert effect", `INSERT INTO mesh.effects (id) VALUES (NULL)`)
 		})
 		if err == nil {
-			t.Error("the savepoint was released")
+			t.Error("savepoint was released, want an error")
 		}
-		return Owe(t.Context(), tx, "note it", owe, "outer")
+		return Owe(t.Context(), tx, "insert effect", insertSQL, "outer")
 	})
-	if got := one[string](b, `SELECT string_agg(worker, ' ') FROM mesh.effects`); err != nil || got != "outer" {
-		t.Errorf("%q was written (%v), want what was owed after it", got, err)
+	if got := queryValue[string](b, `SELECT string_agg(worker, ' ') FROM mesh.effects`); err != nil || got != "outer" {
+		t.Errorf("rows = %q, error = %v; want outer", got, err)
 	}
 }
 
-// A transaction begins with its first statement, whatever that is.
-func TestEveryFirstStatementIsInTheTransaction(t *testing.T) {
+// BEGIN must be sent with the first statement, whichever method sends it.
+func TestFirstStatementRunsInTransaction(t *testing.T) {
 	t.Parallel()
-	b := newBench(t)
+	b := newFixture(t)
 	const isolation = `SELECT current_setting('transaction_isolation') || ' ' || current_setting('transaction_read_only') || $1::text`
 	for name, first := range map[string]func(tx pgx.Tx) (string, error){
-		"QueryRow": func(tx pgx.Tx) (said string, err error) {
-			err = tx.QueryRow(t.Context(), isolation, "").Scan(&said)
-			return said, err
+		"QueryRow": func(tx pgx.Tx) (mode string, err error) {
+			err = tx.QueryRow(t.Context(), isolation, "").Scan(&mode)
+			return mode, err
 		},
 		"Query": func(tx pgx.Tx) (string, error) {
 			rows, err := tx.Query(t.Context(), isolation, "")
@@ -214,173 +214,174 @@ func TestEveryFirstStatementIsInTheTransaction(t *testing.T) {
 			}
 			return pgx.CollectExactlyOneRow(rows, pgx.RowTo[string])
 		},
-		"SendBatch": func(tx pgx.Tx) (said string, err error) {
+		"SendBatch": func(tx pgx.Tx) (mode string, err error) {
 			batch := &pgx.Batch{}
-			batch.Queue(isolation, "").QueryRow(func(row pgx.Row) error { return row.Scan(&said) })
+			batch.Queue(isolation, "").QueryRow(func(row pgx.Row) error { return row.Scan(&mode) })
 			err = tx.SendBatch(t.Context(), batch).Close()
-			return said, err
+			return mode, err
 		},
-		"Conn": func(tx pgx.Tx) (said string, err error) {
-			err = tx.Conn().QueryRow(t.Context(), isolation, "").Scan(&said)
-			return said, err
+		"Conn": func(tx pgx.Tx) (mode string, err error) {
+			err = tx.Conn().QueryRow(t.Context(), isolation, "").Scan(&mode)
+			return mode, err
 		},
 	} {
-		var said string
+		var mode string
 		err := TransactRead(t.Context(), b.Pool, func(tx pgx.Tx) (err error) {
-			said, err = first(tx)
+			mode, err = first(tx)
 			return err
 		})
-		if err != nil || said != "repeatable read on" {
-			t.Errorf("%s: %q (%v), want a reader's transaction", name, said, err)
+		if err != nil || mode != "repeatable read on" {
+			t.Errorf("%s: mode = %q, %v; want repeatable read and read-only", name, mode, err)
 		}
 	}
 	err := TransactRead(t.Context(), b.Pool, func(tx pgx.Tx) error {
-		_, err := tx.Exec(t.Context(), owe, "nobody")
+		_, err := tx.Exec(t.Context(), insertSQL, "nobody")
 		return err
 	})
-	var refused *pgconn.PgError
-	if !errors.As(err, &refused) || refused.Code != "25006" {
-		t.Errorf("a reader writes: %v", err)
+	var pgErr *pgconn.PgError
+	if !errors.As(err, &pgErr) || pgErr.Code != "25006" {
+		t.Errorf("write in TransactRead: error = %v, want SQLSTATE 25006", err)
 	}
 	if err := Transact(t.Context(), b.Pool, func(pgx.Tx) error { return nil }); err != nil {
-		t.Errorf("one that asks nothing: %v", err)
+		t.Errorf("empty transaction: %v", err)
 	}
 }
 
-// Every connection is given back as it was, also after a commit that went along with something.
-func TestNoConnectionIsLostToATransaction(t *testing.T) {
+// A connection must remain reusable after a commit that was batched with queued statements.
+func TestBatchedCommitReturnsConnectionToPool(t *testing.T) {
 	t.Parallel()
-	b := newBench(t)
+	b := newFixture(t)
 	for range 3 * b.Config().MaxConns {
-		if err := Transact(t.Context(), b.Pool, func(tx pgx.Tx) error { return Owe(t.Context(), tx, "note it", owe, "w") }); err != nil {
+		if err := Transact(t.Context(), b.Pool, func(tx pgx.Tx) error { return Owe(t.Context(), tx, "insert effect", insertSQL, "w") }); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if n := one[int](b, `SELECT count(*) FROM mesh.effects`); n != int(3*b.Config().MaxConns) {
-		t.Errorf("%d rows, want one for each", n)
+	if n := queryValue[int](b, `SELECT count(*) FROM mesh.effects`); n != int(3*b.Config().MaxConns) {
+		t.Errorf("%d rows, want one per transaction", n)
 	}
-	if made := b.Stat().NewConnsCount(); made > int64(b.Config().MaxConns) {
-		t.Errorf("%d connections were made", made)
+	if opened := b.Stat().NewConnsCount(); opened > int64(b.Config().MaxConns) {
+		t.Errorf("opened %d connections, want at most the pool size", opened)
 	}
 }
 
-// A statement that cannot be sent fails before the transaction does anything, and takes the blame itself.
-func TestWhatCannotBeSentIsNamedAndNotForgotten(t *testing.T) {
+// If one statement cannot be prepared or encoded, the whole batch fails. The error must identify that
+// statement and prevent the commit.
+func TestUnsendableStatementPreventsCommit(t *testing.T) {
 	t.Parallel()
-	b := newBench(t)
+	b := newFixture(t)
 	for name, c := range map[string]struct {
 		sql   string
 		arg   any
-		where string // of what comes next
+		where string // WHERE clause of the next statement
 		want  string
 	}{
-		"what is owed":    {`INSERT INTO mesh.nothing VALUES ($1)`, 1, "true", "note it: "},
-		"its argument":    {owe, make(chan int), "true", "note it: "},
-		"what comes next": {owe, "w", "nobody", "ERROR: column "},
+		"invalid queued SQL":      {`INSERT INTO mesh.nothing VALUES ($1)`, 1, "true", "insert effect: "},
+		"invalid queued argument": {insertSQL, make(chan int), "true", "insert effect: "},
+		"invalid next statement":  {insertSQL, "w", "nobody", "ERROR: column "},
 	} {
 		err := Transact(t.Context(), b.Pool, func(tx pgx.Tx) error {
-			err := Owe(t.Context(), tx, "note it", c.sql, c.arg)
+			err := Owe(t.Context(), tx, "insert effect", c.sql, c.arg)
 			if err != nil {
 				return err
 			}
 			if _, err = tx.Exec(t.Context(), `UPDATE mesh.effects SET epoch = $1 WHERE `+c.where, 1); err == nil {
-				t.Errorf("%s: nothing failed", name)
+				t.Errorf("%s: Exec succeeded, want an error", name)
 			}
-			return nil // as if that did not matter
+			return nil // ignore the error and try to commit
 		})
 		if err == nil || !strings.HasPrefix(err.Error(), c.want) {
-			t.Errorf("%s: it commits, or says %v, want %q", name, err, c.want)
+			t.Errorf("%s: error = %v, want prefix %q", name, err, c.want)
 		}
 	}
-	if n := one[int](b, `SELECT count(*) FROM mesh.effects`); n != 0 {
-		t.Errorf("%d rows were written", n)
+	if n := queryValue[int](b, `SELECT count(*) FROM mesh.effects`); n != 0 {
+		t.Errorf("%d rows were written, want 0", n)
 	}
 }
 
-func TestATransactionThatIsOverTakesNothing(t *testing.T) {
+func TestFinishedTransactionRejectsStatements(t *testing.T) {
 	t.Parallel()
-	b := newBench(t)
-	var kept pgx.Tx
+	b := newFixture(t)
+	var finished pgx.Tx
 	for name, fn := range map[string]func(tx pgx.Tx) error{
-		"nothing was asked": func(pgx.Tx) error { return nil },
-		"it owed something": func(tx pgx.Tx) error { return Owe(t.Context(), tx, "note it", owe, "w") },
-		"it asked something": func(tx pgx.Tx) error {
-			_, err := tx.Exec(t.Context(), owe, "w")
+		"empty commit":                 func(pgx.Tx) error { return nil },
+		"commit with queued statement": func(tx pgx.Tx) error { return Owe(t.Context(), tx, "insert effect", insertSQL, "w") },
+		"commit after Exec": func(tx pgx.Tx) error {
+			_, err := tx.Exec(t.Context(), insertSQL, "w")
 			return err
 		},
-		"it failed": func(pgx.Tx) error { return errors.New("no") },
-		"it asked something, and failed": func(tx pgx.Tx) error {
-			_, err := tx.Exec(t.Context(), owe, "w")
+		"empty rollback": func(pgx.Tx) error { return errors.New("no") },
+		"rollback after Exec": func(tx pgx.Tx) error {
+			_, err := tx.Exec(t.Context(), insertSQL, "w")
 			return errors.Join(err, errors.New("no"))
 		},
 	} {
-		_ = Transact(t.Context(), b.Pool, func(tx pgx.Tx) error { kept = tx; return fn(tx) })
-		if _, err := kept.Exec(t.Context(), owe, "late"); !errors.Is(err, pgx.ErrTxClosed) {
-			t.Errorf("%s: %v, want that it is closed", name, err)
+		_ = Transact(t.Context(), b.Pool, func(tx pgx.Tx) error { finished = tx; return fn(tx) })
+		if _, err := finished.Exec(t.Context(), insertSQL, "late"); !errors.Is(err, pgx.ErrTxClosed) {
+			t.Errorf("%s: Exec() = %v, want ErrTxClosed", name, err)
 		}
-		if err := Owe(t.Context(), kept, "note it", owe, "late"); !errors.Is(err, pgx.ErrTxClosed) {
-			t.Errorf("%s: it owes, or says %v", name, err)
+		if err := Owe(t.Context(), finished, "insert effect", insertSQL, "late"); !errors.Is(err, pgx.ErrTxClosed) {
+			t.Errorf("%s: Owe() = %v, want ErrTxClosed", name, err)
 		}
-		if kept.Conn() != nil {
-			t.Errorf("%s: it has a connection, which may be another's", name)
+		if finished.Conn() != nil {
+			t.Errorf("%s: Conn() returned a released connection, want nil", name)
 		}
 	}
 }
 
-// A hook may need a connection, and there may be but one.
-func TestHooksRunWhenTheConnectionIsFree(t *testing.T) {
+// A hook may need the pool's only connection.
+func TestHooksRunAfterConnectionIsReleased(t *testing.T) {
 	t.Parallel()
-	b := newBench(t)
+	b := newFixture(t)
 	err := Transact(t.Context(), b.Pool, func(tx pgx.Tx) error {
 		AfterCommit(tx, func() {
 			if n := b.Stat().AcquiredConns(); n != 0 {
-				t.Errorf("%d connections are held", n)
+				t.Errorf("%d connections in use during the hook, want 0", n)
 			}
 		})
-		return Owe(t.Context(), tx, "note it", owe, "w")
+		return Owe(t.Context(), tx, "insert effect", insertSQL, "w")
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 }
 
-func TestAnEndedContextTakesNothingWithIt(t *testing.T) {
+func TestCancelledContextKeepsQueuedStatements(t *testing.T) {
 	t.Parallel()
-	b := newBench(t)
-	ended, end := context.WithCancel(t.Context())
-	end()
+	b := newFixture(t)
+	cancelled, cancel := context.WithCancel(t.Context())
+	cancel()
 	err := Transact(t.Context(), b.Pool, func(tx pgx.Tx) error {
-		for range 2 { // before it has begun, and after
-			if err := Owe(t.Context(), tx, "note it", owe, "owed"); err != nil {
+		for range 2 { // before and after BEGIN is sent
+			if err := Owe(t.Context(), tx, "insert effect", insertSQL, "queued"); err != nil {
 				return err
 			}
-			if _, err := tx.Exec(ended, owe, "late"); !errors.Is(err, context.Canceled) {
-				t.Errorf("with a context that has ended: %v", err)
+			if _, err := tx.Exec(cancelled, insertSQL, "late"); !errors.Is(err, context.Canceled) {
+				t.Errorf("Exec() = %v, want context.Canceled", err)
 			}
-			if _, err := tx.Exec(t.Context(), owe, "asked"); err != nil {
+			if _, err := tx.Exec(t.Context(), insertSQL, "direct"); err != nil {
 				return err
 			}
 		}
 		return nil
 	})
-	if got := one[string](b, `SELECT string_agg(worker, ' ' ORDER BY id) FROM mesh.effects`); err != nil || got != "owed asked owed asked" {
-		t.Errorf("%q was written (%v)", got, err)
+	if got := queryValue[string](b, `SELECT string_agg(worker, ' ' ORDER BY id) FROM mesh.effects`); err != nil || got != "queued direct queued direct" {
+		t.Errorf("rows = %q, error = %v; want queued direct queued direct", got, err)
 	}
 }
 
-func TestWhatGoesPastATransactionThatCouldNotBeginIsNotWritten(t *testing.T) {
+func TestConnDoesNotAutocommitAfterFailedBegin(t *testing.T) {
 	t.Parallel()
-	b := newBench(t)
+	b := newFixture(t)
 	err := Transact(t.Context(), b.Pool, func(tx pgx.Tx) error {
 		if _, err := tx.Exec(t.Context(), `SELEC $1`, 1); err == nil {
-			t.Error("nothing failed")
+			t.Error("invalid SQL succeeded, want an error")
 		}
-		if _, err := tx.Conn().Exec(t.Context(), owe, "escaped"); err == nil {
-			t.Error("it was written")
+		if _, err := tx.Conn().Exec(t.Context(), insertSQL, "escaped"); err == nil {
+			t.Error("write through Conn succeeded, want an error")
 		}
-		return errors.New("take it back")
+		return errors.New("roll back")
 	})
-	if n := one[int](b, `SELECT count(*) FROM mesh.effects`); err == nil || n != 0 {
-		t.Errorf("%d rows were written (%v)", n, err)
+	if n := queryValue[int](b, `SELECT count(*) FROM mesh.effects`); err == nil || n != 0 {
+		t.Errorf("got %d rows and error %v, want no rows and an error", n, err)
 	}
 }

@@ -9,13 +9,13 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// listen wakes this process when another one, or a transaction without hooks, enqueues. It
-// has a connection of its own. It listens first and sweeps then: a notification sent between
-// would be missed the other way round.
-func (r *Runner) listen(ctx context.Context) {
+// listenLoop wakes the local workers when another process, or a plain pgx transaction, enqueues work. It uses
+// a dedicated connection. After connecting, it runs LISTEN before waking the workers, so that nothing
+// enqueued in between is missed.
+func (r *Runner) listenLoop(ctx context.Context) {
 	for ctx.Err() == nil {
 		if err := r.listenOnce(ctx); err != nil && ctx.Err() == nil {
-			r.config.Log.Warn("not listening for work; polling goes on", "error", err)
+			r.config.Log.Warn("failed to listen for work notifications; falling back to polling", "error", err)
 		}
 		select {
 		case <-ctx.Done():
@@ -33,42 +33,42 @@ func (r *Runner) listenOnce(ctx context.Context) error {
 	if _, err := conn.Exec(ctx, "LISTEN "+channel); err != nil {
 		return err
 	}
-	r.config.Queue.pokeAll()
+	r.config.Queue.wakeAllWorkers()
 	for {
 		n, err := conn.WaitForNotification(ctx)
 		if err != nil {
 			return err
 		}
 		if n.Payload != r.config.ID {
-			r.config.Queue.pokeAll()
+			r.config.Queue.wakeAllWorkers()
 		}
 	}
 }
 
-// notify tells other processes, after the commit and however many commits there were since
-// the last time: notifying inside them would serialise them. A notification does not wait for the
-// disk, since a server that falls over forgets its listeners too.
-func (r *Runner) notify(ctx context.Context) {
+// notifyLoop notifies other processes of new work, with one NOTIFY for all commits since the last. Notifying
+// inside the transactions would serialise their commits. It commits asynchronously, because a server crash
+// loses the listeners anyway.
+func (r *Runner) notifyLoop(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-r.config.Queue.tell:
+		case <-r.config.Queue.notifyPending:
 		}
-		if _, err := r.config.Store.Exec(ctx, `SELECT set_config('synchronous_commit', 'off', true), pg_notify($1, $2)`, channel, r.config.ID); err != nil && ctx.Err() == nil {
-			r.config.Log.Debug("workers not notified; they poll", "error", err)
+		if _, err := r.config.Store.Exec(ctx,
+			`SELECT set_config('synchronous_commit', 'off', true), pg_notify($1, $2)`, channel, r.config.ID); err != nil && ctx.Err() == nil {
+			r.config.Log.Debug("failed to notify other workers; they will poll instead", "error", err)
 		}
 	}
 }
 
-// resync enqueues every node and pool of the shards held, at intervals of Resync and as much
-// jitter again, so that a wake-up that was lost heals.
-func (r *Runner) resync(ctx context.Context) {
+// resyncLoop calls Resync at jittered intervals, to recover from lost work items.
+func (r *Runner) resyncLoop(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(jittered(r.config.Resync)):
+		case <-time.After(withJitter(r.config.Resync)):
 		}
 		if err := r.Resync(ctx); err != nil && ctx.Err() == nil {
 			r.config.Log.Warn("resync failed", "error", err)
@@ -76,14 +76,14 @@ func (r *Runner) resync(ctx context.Context) {
 	}
 }
 
-// jittered is every, plus a random part of as much again.
-func jittered(every time.Duration) time.Duration { return every + rand.N(every) }
+// withJitter returns a random duration in [every, 2*every).
+func withJitter(every time.Duration) time.Duration { return every + rand.N(every) }
 
-// Resync enqueues every node and pool of the shards held, now.
+// Resync enqueues every node and pool in the shards that this worker holds.
 func (r *Runner) Resync(ctx context.Context) error {
-	mine := map[int]bool{}
-	for _, shard := range r.member.shards() {
-		mine[int(shard)] = true
+	heldShards := map[int]bool{}
+	for _, shard := range r.member.heldShards() {
+		heldShards[int(shard)] = true
 	}
 	byKind := map[string][]string{}
 	for _, l := range r.lanes {
@@ -97,7 +97,7 @@ func (r *Runner) Resync(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("list every %s: %w", l.ShardBy, err)
 		}
-		byKind[l.ShardBy] = filter(keys, mine)
+		byKind[l.ShardBy] = keysInShards(keys, heldShards)
 	}
 	for _, l := range r.lanes {
 		keys := byKind[l.ShardBy]
@@ -111,12 +111,12 @@ func (r *Runner) Resync(ctx context.Context) error {
 	return nil
 }
 
-func filter(keys []string, mine map[int]bool) []string {
-	kept := []string{}
+func keysInShards(keys []string, heldShards map[int]bool) []string {
+	matching := []string{}
 	for _, key := range keys {
-		if mine[ShardOf(key)] {
-			kept = append(kept, key)
+		if heldShards[ShardOf(key)] {
+			matching = append(matching, key)
 		}
 	}
-	return kept
+	return matching
 }

@@ -1,6 +1,6 @@
--- $1 kind, $2 shards, $3 rows of each, $4 rows in all: the oldest due keys of each shard, so that
--- a busy shard does not starve the others. Most polls find nothing: they look once, and not once
--- in every shard.
+-- $1 kind, $2 shards, $3 row limit per shard, $4 total row limit
+-- Returns the oldest due keys of each shard, so that a busy shard does not starve the others. Most polls
+-- find nothing; the EXISTS clause lets them skip the per-shard lookups.
 SELECT w.key, w.shard, w.generation, w.due, w.attempts
 FROM unnest($2::smallint[], $3::int[]) AS s (shard, rows)
 CROSS JOIN LATERAL (

@@ -1,5 +1,5 @@
--- $1 kind, $2 key, $3 generation claimed, $4 delay, $5 attempts, $6 error, $7 lease and $8 epoch,
--- which were fenced before. A key dirtied while it ran keeps the due its enqueue gave it.
+-- $1 kind, $2 key, $3 claimed generation, $4 delay, $5 attempts, $6 error, $7 lease, $8 epoch
+-- The lease is already fenced. A key that was enqueued again during the run keeps its due time.
 UPDATE mesh.work
 SET due = CASE WHEN generation = $3 THEN mesh.mesh_now() + $4::interval ELSE due END,
     attempts = $5,

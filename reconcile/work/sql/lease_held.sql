@@ -1,3 +1,4 @@
--- $1 worker. Its row was written before: who buries it later takes these leases from it, and
--- who did so earlier is seen here.
+-- $1 worker
+-- Runs after the heartbeat is written. If the worker was deleted as dead before that, the lost leases are
+-- missing here; a later deletion frees the leases returned.
 SELECT name, epoch FROM mesh.lease_expiry WHERE worker = $1

@@ -1,13 +1,13 @@
--- $1 names, $2 holder, $3 ttl, $4 worker (null: the lease is held until ttl has passed, not
--- while a worker lives). A lease that is the worker's already, and that it does not know of,
--- was taken in an answer that it never heard. Rows in use (a transaction that fenced, another
--- taker) are passed over and tried again at the next beat.
+-- $1 names, $2 holder, $3 ttl, $4 worker (if null, the lease lasts for ttl instead of the life of a worker)
+-- A lease that already belongs to the worker is acquired again, because the response to the earlier
+-- attempt was lost. Rows locked by a fenced transaction or a competitor are skipped until the next
+-- heartbeat.
 WITH free AS MATERIALIZED (
   SELECT l.name
   FROM mesh.leases AS l
   JOIN mesh.lease_expiry AS x ON x.name = l.name
   WHERE l.name = ANY ($1::text[]) AND (x.worker IS NULL OR x.worker = $4)
-    AND (x.expires <= mesh.mesh_now() OR x.expires > mesh.mesh_now() + greatest(2 * $3::interval, interval '1 day')) -- the clock was put back
+    AND (x.expires <= mesh.mesh_now() OR x.expires > mesh.mesh_now() + greatest(2 * $3::interval, interval '1 day')) -- the clock was set back
   ORDER BY l.name
   FOR UPDATE OF l, x SKIP LOCKED
 ), taken AS (

@@ -20,9 +20,8 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
-// historySQL makes what the workers write and what is checked afterwards. A row knows its own
-// transaction and what that saw, so that the order of commits can be told without a lock that
-// would itself keep workers apart.
+// historySQL creates the tables in which workers record their runs. Each row stores its transaction ID and
+// snapshot, so that the commit order can be checked without a lock that would itself serialise the workers.
 const historySQL = `
 CREATE TABLE mesh.wanted (kind text, key text, version bigint, held bigint NOT NULL DEFAULT 0, PRIMARY KEY (kind, key));
 CREATE SEQUENCE mesh.runs;
@@ -31,20 +30,21 @@ CREATE TABLE mesh.history (
   worker text, lease text, epoch bigint,
   id xid8 DEFAULT pg_current_xact_id(), seen pg_snapshot DEFAULT pg_current_snapshot());`
 
-// The kinds of keys. Rows of the first are also deleted, which only its resync can heal; those of
-// the second have none, so that whatever is lost there stays lost.
-var tortured = map[string]string{"nodes": ShardNode, "pools": ShardPool, "alone": ShardNone}
+// chaosKinds maps the test's work kinds to their sharding. Rows of "nodes" are deleted at random, which only
+// a resync can repair. The other kinds are never resynced, so any key that the queue loses is detected.
+var chaosKinds = map[string]string{"nodes": ShardNode, "pools": ShardPool, "alone": ShardNone}
 
-const keysOfAKind = 200
+const keysPerKind = 200
 
-// torturePlace is what a child is told instead of a place to stop at, with its name behind.
-const torturePlace = "worker "
+// chaosWorkerPrefix, followed by a worker ID, is passed instead of a breakpoint to make a child call
+// runChaosWorker.
+const chaosWorkerPrefix = "worker "
 
-// torturedWorker is a worker process that writes down what it does until its input ends.
-func torturedWorker(url, id string) int {
+// runChaosWorker runs a worker that records its runs, until stdin is closed.
+func runChaosWorker(url, id string) int {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	pool, err := store.WaitOpen(ctx, url) // a pause may be longer than a connection takes
+	pool, err := store.WaitOpen(ctx, url) // retry, because a pause may exceed the connect timeout
 	if err != nil {
 		fmt.Println(err)
 		return 1
@@ -58,7 +58,7 @@ func torturedWorker(url, id string) int {
 		Store: pool, Queue: NewQueue(id), ID: id, Concurrency: 4,
 		LeaseTTL: 2 * childTTL, FenceIdle: childIdle, Resync: 2 * time.Second,
 		Keys: func(_ context.Context, shardBy string) (keys []string, err error) {
-			for i := range keysOfAKind {
+			for i := range keysPerKind {
 				if shardBy == ShardNode {
 					keys = append(keys, fmt.Sprint(i))
 				}
@@ -66,9 +66,9 @@ func torturedWorker(url, id string) int {
 			return keys, nil
 		},
 	}
-	for name, shardBy := range tortured {
+	for name, shardBy := range chaosKinds {
 		config.Reconcilers = append(config.Reconcilers, Reconciler{Name: name, ShardBy: shardBy, Run: func(_ context.Context, run *Run, key string) (string, error) {
-			err := recorded(run, id, name, key)
+			err := recordRun(run, id, name, key)
 			if errors.Is(err, ErrFenced) {
 				fmt.Println("fenced")
 			}
@@ -79,10 +79,10 @@ func torturedWorker(url, id string) int {
 	return 0
 }
 
-// recorded is a run: it reads what is wanted when it begins, and has done it when it ends. It
-// ignores that it is cancelled, so that only the fence is left to stop it, and dawdles where a
-// pause does most harm.
-func recorded(run *Run, worker, kind, key string) error {
+// recordRun records the start of a run with the key's requested version, and then its end. It ignores
+// cancellation, so that only the fence can stop it, and sleeps inside the transaction to make pauses more
+// likely to hit there.
+func recordRun(run *Run, worker, kind, key string) error {
 	ctx := context.Background()
 	var number, version int64
 	err := run.Tx(ctx, func(tx pgx.Tx) error {
@@ -103,13 +103,13 @@ INSERT INTO mesh.history (run, what, kind, key, version, worker, lease, epoch) V
 	})
 }
 
-// undoneSQL counts the keys of which the last that was wanted has not been done.
-const undoneSQL = `
+// unprocessedSQL counts the keys whose latest requested version has not been processed.
+const unprocessedSQL = `
 SELECT count(*) FROM mesh.wanted AS w WHERE version > held AND NOT EXISTS (
   SELECT FROM mesh.history AS h WHERE what = 'end' AND (h.kind, h.key, h.version) = (w.kind, w.key, w.version))`
 
-// violationsSQL lists what committed too late: the end of a run that the key's next run did not
-// see when it began, and whatever was written under a lease that had passed on by then.
+// violationsSQL lists commits that should have been fenced: a run that ended after the key's next run
+// started, and any write made after its lease was taken over.
 const violationsSQL = `
 SELECT format('%s of %s %s by %s under %s at epoch %s came after the %s by %s at epoch %s',
   old.what, old.kind, old.key, old.worker, old.lease, old.epoch, new.what, new.worker, new.epoch)
@@ -121,40 +121,40 @@ SELECT format('%s of %s %s by %s under %s at epoch %s came after epoch %s had be
 FROM mesh.history AS old JOIN mesh.history AS new ON old.lease = new.lease
 WHERE old.epoch < new.epoch AND NOT pg_visible_in_snapshot(old.id, new.seen)`
 
-// victim is one worker process and what has been done to it.
-type victim struct {
-	process *os.Process // nil while it is dead
+// workerProcess is the state of one child worker.
+type workerProcess struct {
+	process *os.Process // nil after a kill
 	paused  bool
 }
 
-// torture is a queue whose workers are killed and paused, and whose notifications are lost.
-type torture struct {
-	*bench
+// chaosTest kills and pauses a queue's workers and drops its notifications.
+type chaosTest struct {
+	*fixture
 	url     string
-	chance  *rand.Rand
-	victims [16]victim
+	random  *rand.Rand
+	workers [16]workerProcess
 	fenced  atomic.Int64
-	counts  struct{ wanted, runs, kills, pauses, deafened, deleted int }
+	counts  struct{ wanted, runs, kills, pauses, disconnected, deleted int }
 }
 
-func newTorture(t *testing.T) *torture {
+func newChaosTest(t *testing.T) *chaosTest {
 	seed := testenv.SoakSeed(t)
 	t.Logf("seed %d", seed)
 	url := template.Database(t)
-	w := &torture{
-		bench:  &bench{Pool: open(t, url), t: t, queue: NewQueue("one"), log: &testenv.Buffer{}},
-		url:    url,
-		chance: rand.New(rand.NewPCG(seed, seed)),
+	w := &chaosTest{
+		fixture: &fixture{Pool: openPool(t, url), t: t, queue: NewQueue("one"), log: &testenv.Buffer{}},
+		url:     url,
+		random:  rand.New(rand.NewPCG(seed, seed)),
 	}
 	w.exec(historySQL)
 	w.reviveAll(t)
 	return w
 }
 
-// start starts a dead worker under its old name.
-func (w *torture) start(t *testing.T, i int) {
-	process, _, lines := startChild(t, w.url, fmt.Sprintf("%sw%d", torturePlace, i))
-	w.victims[i].process = process
+// startWorker starts or restarts worker i, always with the same ID.
+func (w *chaosTest) startWorker(t *testing.T, i int) {
+	process, _, lines := startChild(t, w.url, fmt.Sprintf("%sw%d", chaosWorkerPrefix, i))
+	w.workers[i].process = process
 	go func() {
 		for line := range lines {
 			if line == "fenced" {
@@ -166,22 +166,22 @@ func (w *torture) start(t *testing.T, i int) {
 	}()
 }
 
-// strike does something to one worker, or to what all depend on.
-func (w *torture) strike(t *testing.T) {
-	i := w.chance.IntN(len(w.victims))
-	v := &w.victims[i]
-	switch what := w.chance.IntN(10); {
-	case what == 0:
-		w.counts.deafened += one[int](w.bench, `
+// injectFault randomly disconnects the listeners, deletes queue rows, or kills, pauses or revives one worker.
+func (w *chaosTest) injectFault(t *testing.T) {
+	i := w.random.IntN(len(w.workers))
+	v := &w.workers[i]
+	switch fault := w.random.IntN(10); {
+	case fault == 0:
+		w.counts.disconnected += queryValue[int](w.fixture, `
 SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE datname = current_database() AND query LIKE 'LISTEN%'`)
-	case what == 1:
-		w.counts.deleted += one[int](w.bench, `
+	case fault == 1:
+		w.counts.deleted += queryValue[int](w.fixture, `
 WITH gone AS (
   DELETE FROM mesh.work WHERE ctid = ANY (ARRAY(SELECT ctid FROM mesh.work WHERE kind = 'nodes' FOR UPDATE SKIP LOCKED)) RETURNING 1
 ) SELECT count(*) FROM gone`)
 	case v.process == nil || v.paused:
-		w.revive(t, i)
-	case what < 5:
+		w.reviveWorker(t, i)
+	case fault < 5:
 		w.counts.kills++
 		if err := v.process.Kill(); err != nil {
 			t.Fatal(err)
@@ -189,15 +189,15 @@ WITH gone AS (
 		v.process = nil
 	default:
 		w.counts.pauses++
-		pause(t, v.process)
+		pauseProcess(t, v.process)
 		v.paused = true
 	}
 }
 
-func (w *torture) revive(t *testing.T, i int) {
-	v := &w.victims[i]
+func (w *chaosTest) reviveWorker(t *testing.T, i int) {
+	v := &w.workers[i]
 	if v.process == nil {
-		w.start(t, i)
+		w.startWorker(t, i)
 	} else if v.paused {
 		if err := v.process.Signal(syscall.SIGCONT); err != nil {
 			t.Fatal(err)
@@ -206,26 +206,26 @@ func (w *torture) revive(t *testing.T, i int) {
 	}
 }
 
-func (w *torture) reviveAll(t *testing.T) {
-	for i := range w.victims {
-		w.revive(t, i)
+func (w *chaosTest) reviveAll(t *testing.T) {
+	for i := range w.workers {
+		w.reviveWorker(t, i)
 	}
 }
 
-// want asks for new versions of keys until ctx ends, every other time without a notification:
-// no loop of this process sends those that the queue owes after a commit.
-func (w *torture) want(ctx context.Context, chance *rand.Rand) (wanted int) {
+// generateWork requests new versions of random keys until ctx is done. About half of the requests send no
+// notification, because they use Transact and this process runs no notifyLoop.
+func (w *chaosTest) generateWork(ctx context.Context, random *rand.Rand) (wanted int) {
 	silently := func(ctx context.Context, fn func(pgx.Tx) error) error { return Transact(ctx, w.Pool, fn) }
 	for ctx.Err() == nil {
-		kind := []string{"alone", "nodes", "pools", "nodes", "pools"}[chance.IntN(5)]
+		kind := []string{"alone", "nodes", "pools", "nodes", "pools"}[random.IntN(5)]
 		var keys []string
-		for range 1 + chance.IntN(10) {
-			keys = append(keys, fmt.Sprint(chance.IntN(keysOfAKind)))
+		for range 1 + random.IntN(10) {
+			keys = append(keys, fmt.Sprint(random.IntN(keysPerKind)))
 		}
 		slices.Sort(keys)
 		keys = slices.Compact(keys)
 		transact := w.Tx
-		if chance.IntN(2) == 0 {
+		if random.IntN(2) == 0 {
 			transact = silently
 		}
 		err := transact(w.t.Context(), func(tx pgx.Tx) error {
@@ -242,55 +242,55 @@ ON CONFLICT (kind, key) DO UPDATE SET version = w.version + 1`, kind, keys)
 			return wanted
 		}
 		wanted += len(keys)
-		time.Sleep(time.Duration(chance.IntN(20)) * time.Millisecond)
+		time.Sleep(time.Duration(random.IntN(20)) * time.Millisecond)
 	}
 	return wanted
 }
 
-// round lets things go wrong for a while, and looks at what came of it when all is calm again.
-func (w *torture) round(t *testing.T, length time.Duration) {
+// runRound injects faults for the given duration, revives all workers and checks the history.
+func (w *chaosTest) runRound(t *testing.T, length time.Duration) {
 	ctx, cancel := context.WithTimeout(t.Context(), length)
 	defer cancel()
 	var writers sync.WaitGroup
 	var wanted atomic.Int64
 	for range 3 {
-		chance := rand.New(rand.NewPCG(w.chance.Uint64(), 0))
-		writers.Go(func() { wanted.Add(int64(w.want(ctx, chance))) })
+		random := rand.New(rand.NewPCG(w.random.Uint64(), 0))
+		writers.Go(func() { wanted.Add(int64(w.generateWork(ctx, random))) })
 	}
 	for ctx.Err() == nil {
-		w.strike(t)
-		time.Sleep(time.Duration(w.chance.IntN(200)) * time.Millisecond)
+		w.injectFault(t)
+		time.Sleep(time.Duration(w.random.IntN(200)) * time.Millisecond)
 	}
 	writers.Wait()
 	w.counts.wanted += int(wanted.Load())
 	w.reviveAll(t)
-	eventually(t, "the last that was wanted of every key was done", func() bool {
-		return one[int](w.bench, undoneSQL) == 0
+	eventually(t, "the latest version of every key is processed", func() bool {
+		return queryValue[int](w.fixture, unprocessedSQL) == 0
 	})
-	for _, violation := range one[[]string](w.bench, `SELECT coalesce(array_agg(v), '{}') FROM (`+violationsSQL+` LIMIT 20) AS v (v)`) {
+	for _, violation := range queryValue[[]string](w.fixture, `SELECT coalesce(array_agg(v), '{}') FROM (`+violationsSQL+` LIMIT 20) AS v (v)`) {
 		t.Error(violation)
 	}
-	w.counts.runs += one[int](w.bench, `SELECT count(*) FROM mesh.history WHERE what = 'end'`)
+	w.counts.runs += queryValue[int](w.fixture, `SELECT count(*) FROM mesh.history WHERE what = 'end'`)
 	w.exec(`UPDATE mesh.wanted SET held = version WHERE held < version`)
 	w.exec(`TRUNCATE mesh.history`)
 }
 
-func (w *torture) report(t *testing.T) {
-	takeovers := one[int](w.bench, `SELECT sum(epoch) FROM mesh.leases`)
-	t.Logf("%d keys wanted, %d runs ended, %d leases taken, %d commits refused; %d workers killed, %d paused, %d listeners cut off, %d rows deleted",
+func (w *chaosTest) logTotals(t *testing.T) {
+	takeovers := queryValue[int](w.fixture, `SELECT sum(epoch) FROM mesh.leases`)
+	t.Logf("%d keys enqueued, %d runs, %d leases acquired, %d commits fenced; %d workers killed, %d paused, %d listeners dropped, %d rows deleted",
 		w.counts.wanted, w.counts.runs, takeovers, w.fenced.Load(),
-		w.counts.kills, w.counts.pauses, w.counts.deafened, w.counts.deleted)
+		w.counts.kills, w.counts.pauses, w.counts.disconnected, w.counts.deleted)
 }
 
-// Sixteen worker processes are killed, paused past their leases and started again, notifications
-// are lost, and rows are deleted: the last that was wanted of every key is done, no key is run by
-// two at once, and nobody whose lease has passed on commits.
-func TestS2_125_128_129_140_SoakWorkersKilledAndPausedLoseNothing(t *testing.T) {
+// Sixteen worker processes are killed, paused past their leases and restarted, while notifications are
+// dropped and rows deleted. The latest version of every key must be processed, runs of one key must not
+// overlap, and no stale lease holder may commit.
+func TestSoakQueueSurvivesKilledAndPausedWorkers(t *testing.T) {
 	t.Parallel()
-	w := newTorture(t)
+	w := newChaosTest(t)
 	soaking := testenv.Soaking(t, 1)
 	for round := 0; soaking(round) && !t.Failed(); round++ {
-		w.round(t, testenv.Scale(5*time.Second, 20*time.Second))
+		w.runRound(t, testenv.Scale(5*time.Second, 20*time.Second))
 	}
-	w.report(t)
+	w.logTotals(t)
 }

@@ -1,7 +1,7 @@
--- $1 kind, then of each key: $2 lease, $3 epoch, $4 key, $5 generation and $6 due as they were read.
--- What was done goes, where its lease has this epoch still. It is one statement, so that it fences
--- for itself and no pause of its sender keeps locks. A row that somebody is just enqueuing is
--- passed over: the others need not wait for that.
+-- $1 kind; per key, as claimed: $2 lease, $3 epoch, $4 key, $5 generation, $6 due
+-- Deletes finished keys whose lease is still at the same epoch. Fencing and deleting in one statement
+-- means that a paused client holds no locks. Rows locked by a concurrent enqueue are skipped, so that they
+-- do not delay the batch.
 WITH done AS MATERIALIZED (
   SELECT w.ctid
   FROM unnest($2::text[], $3::bigint[], $4::text[], $5::bigint[], $6::timestamptz[]) AS c (lease, epoch, key, generation, due)
