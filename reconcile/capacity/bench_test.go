@@ -10,10 +10,10 @@ import (
 	"github.com/mesh-control/mesh/reconcile/simulator"
 )
 
-// many adds nodes of 64 cores with 8 GPUs each, as if they had reported.
-func (m *mesh) many(nodes int) {
+// insertNodes inserts healthy nodes with 64 cores and 8 GPUs each directly into the database.
+func (m *mesh) insertNodes(nodes int) {
 	m.t.Helper()
-	// The simulated clock reads a table each time it is asked, which the real one does not.
+	// Use a constant clock. The simulated one reads a table on every call, which would distort the results.
 	m.exec(`CREATE OR REPLACE FUNCTION mesh.mesh_now() RETURNS timestamptz LANGUAGE sql STABLE AS $$ SELECT '2030-01-01 00:00:00Z'::timestamptz $$`)
 	m.exec(`
 INSERT INTO mesh.nodes (name, address, identity, sealing_key, fingerprint, platform)
@@ -21,11 +21,12 @@ SELECT 'n' || i, '10.0.0.1', int4send(i), int4send(i), i, 'linux/amd64' FROM gen
 	m.exec(`INSERT INTO mesh.node_health (node, healthy, cause) SELECT name, true, '' FROM mesh.nodes`)
 	m.exec(`INSERT INTO mesh.node_capacity (node, cpu, memory, disk, reported) SELECT name, 64000, 256::bigint << 30, 0, '' FROM mesh.nodes`)
 	m.exec(`INSERT INTO mesh.atoms (node, class, name) SELECT name, 'gpu', '/dev/gpu' || i FROM mesh.nodes, generate_series(1, 8) i`)
-	m.exec(`ANALYZE mesh.nodes, mesh.node_health, mesh.node_capacity, mesh.atoms`) // of empty tables it would say that they stay so
+	// analysing the empty tables too would produce plans that assume they stay empty
+	m.exec(`ANALYZE mesh.nodes, mesh.node_health, mesh.node_capacity, mesh.atoms`)
 }
 
-// booked adds as many reservations of a GPU each, for a day more than a year ahead.
-func (m *mesh) booked(reservations int) {
+// insertFutureReservations inserts reservations of one GPU for one day, starting at least a year from now.
+func (m *mesh) insertFutureReservations(reservations int) {
 	m.t.Helper()
 	if reservations == 0 {
 		return
@@ -44,17 +45,17 @@ WHERE l.id LIKE 'later%'`)
 	m.exec(`ANALYZE`)
 }
 
-// BenchmarkReserve makes reservations through the methods, sixteen at a time, over 5,000 nodes, also with 100,000
-// others that are booked for another time.
+// BenchmarkReserve creates reservations through the API, 16 at a time, on 5,000 nodes, with and without
+// 100,000 future reservations.
 func BenchmarkReserve(b *testing.B) {
 	for _, later := range []int{0, 100_000} {
-		for name, in := range map[string]api.ReservationIn{"plain": cores(1), "for a day": cores(1), "a device for a day": gpu(1)} {
+		for name, in := range map[string]api.ReservationIn{"plain": coresRequest(1), "for a day": coresRequest(1), "a device for a day": gpuRequest(1)} {
 			if name != "plain" {
 				in.Wanted.To = simulator.Start.Add(24 * time.Hour)
 			}
-			m := newMesh(b, nil) // or each would pay for what the others have booked
-			m.many(5000)
-			m.booked(later)
+			m := newMesh(b, nil) // a new mesh per case, so that earlier bookings do not slow it down
+			m.insertNodes(5000)
+			m.insertFutureReservations(later)
 			b.Run(fmt.Sprintf("%s/nodes=5000/later=%d", name, later), func(b *testing.B) {
 				b.SetParallelism(16 / runtime.GOMAXPROCS(0))
 				b.RunParallel(func(pb *testing.PB) {

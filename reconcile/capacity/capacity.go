@@ -1,9 +1,10 @@
-// Package capacity is the extension that knows what nodes have, and keeps places on them.
+// Package capacity is the extension that tracks node resources and manages reservations.
 //
-// A reservation says what is needed, and when. It is placed by [placement.Plan], over what this process knows of
-// all nodes: that may be late, so the nodes chosen are locked, read again and planned once more before anything is
-// booked, and a constraint of the database stands behind that. What fits nowhere waits with the reason, and is
-// placed once it fits. A reservation of a module puts the module on its node.
+// A reservation requests resources for a period of time. [placement.Plan] chooses its nodes from an in-memory
+// cache. The cache may be stale, so the chosen nodes are locked, re-read and planned again before booking,
+// and a database constraint is the final guard against double booking. A reservation that fits nowhere stays
+// pending, with a reason, until it fits. A reservation for a module also assigns the module to the chosen
+// node.
 package capacity
 
 import (
@@ -24,42 +25,43 @@ import (
 //go:embed migrations/*.sql
 var migrations embed.FS
 
-// The placers.
+// Values of Config.Placer.
 const (
-	// PlacerInline places in the transaction of whoever asks.
+	// PlacerInline places a reservation in the caller's transaction.
 	PlacerInline = "inline"
-	// PlacerPoolLease answers queued; a scheduler places what is queued in a pool, one at a time for each.
+	// PlacerPoolLease queues the reservation. A scheduler process then places each pool's reservations one at
+	// a time.
 	PlacerPoolLease = "pool-lease"
 )
 
-// Config of the extension.
+// Config configures the capacity extension.
 type Config struct {
-	Placer  string             // "" is [PlacerInline]
+	Placer  string             // defaults to [PlacerInline]
 	Weights map[string]float64 // by scorer; see [placement.Options]
 	TopN    int
-	Seed    func() uint64 // of the draw among the best; random where nil
+	Seed    func() uint64 // seeds the random choice among the best nodes; nil uses random seeds
 }
 
-// Capacity keeps places.
+// Capacity implements [extension.Capacity].
 type Capacity struct {
 	config  Config
 	host    *extension.Context
 	plugins []placement.Plugin
-	stock   stock
+	cache   nodeCache
 }
 
 // placerKind is the reconciler of the pool-lease placer. Its keys are pools.
 const placerKind = "capacity.placer"
 
-// New makes the extension's state.
+// New validates config and returns a Capacity.
 func New(config Config) (*Capacity, error) {
 	if config.Placer == "" {
 		config.Placer = PlacerInline
 	}
 	if config.Placer != PlacerInline && config.Placer != PlacerPoolLease {
 		return nil, &api.Error{
-			Code: api.CodeInvalidConfig, Message: fmt.Sprintf("there is no placer %q", config.Placer),
-			Remedy: "it is " + PlacerInline + " or " + PlacerPoolLease,
+			Code: api.CodeInvalidConfig, Message: fmt.Sprintf("unknown placer %q", config.Placer),
+			Remedy: "use " + PlacerInline + " or " + PlacerPoolLease,
 		}
 	}
 	if config.Seed == nil {
@@ -68,15 +70,15 @@ func New(config Config) (*Capacity, error) {
 	return &Capacity{config: config}, nil
 }
 
-// Extension is what the controller registers.
+// Extension returns the extension to register with the controller.
 func (c *Capacity) Extension() extension.Extension {
 	all := func(every time.Duration) []extension.Periodic {
 		return []extension.Periodic{{Key: "all", Every: every}}
 	}
 	reconcilers := []extension.Reconciler{
-		{Name: extension.PlaceKind, ShardBy: extension.ShardNone, Run: c.tend},
-		{Name: "capacity.usage", ShardBy: extension.ShardNone, Run: countUsage, Periodic: all(5 * time.Minute)},
-		{Name: "capacity.rollup", ShardBy: extension.ShardNone, Run: rollUp, Periodic: all(5 * time.Minute)},
+		{Name: extension.PlaceKind, ShardBy: extension.ShardNone, Run: c.reconcileReservations},
+		{Name: "capacity.usage", ShardBy: extension.ShardNone, Run: recordAllUsage, Periodic: all(5 * time.Minute)},
+		{Name: "capacity.rollup", ShardBy: extension.ShardNone, Run: rollUpUsage, Periodic: all(5 * time.Minute)},
 	}
 	if c.config.Placer == PlacerPoolLease {
 		reconcilers = append(reconcilers, extension.Reconciler{Name: placerKind, ShardBy: extension.ShardPool, Role: extension.RoleScheduler, Run: c.placeQueued})
@@ -87,15 +89,15 @@ func (c *Capacity) Extension() extension.Extension {
 		Migrations:     extension.Migrations(migrations, "capacity"),
 		API:            c.methods,
 		Reconcilers:    reconcilers,
-		StatusHandlers: []extension.StatusHandler{report},
-		Section:        section,
+		StatusHandlers: []extension.StatusHandler{handleReport},
+		Section:        declarationSection,
 		Pools:          poolNames,
 		Projected:      projectedPools,
 		Gives:          extension.Ports{Capacity: c},
 		TenantDeleted:  c.tenantDeleted,
-		SelfCheck:      waiting,
-		Start: func(ctx context.Context, host *extension.Context) error { // what was lost while no controller ran
-			return host.Transact(ctx, func(tx pgx.Tx) error { return look(ctx, host, tx, time.Time{}) })
+		SelfCheck:      checkPendingReservations,
+		Start: func(ctx context.Context, host *extension.Context) error { // catch up on changes since the last shutdown
+			return host.Transact(ctx, func(tx pgx.Tx) error { return scheduleReconcile(ctx, host, tx, time.Time{}) })
 		},
 		Catalog: extension.Catalog{
 			Actions:       []string{api.ReservationList.Action, api.ReservationCreate.Action, api.PoolPut.Action, api.QuotaSet.Action},
@@ -104,9 +106,9 @@ func (c *Capacity) Extension() extension.Extension {
 	}
 }
 
-// look has reservations looked at, now or later. Each later time has a key of its own: one that is due becomes
-// due later by being done only.
-func look(ctx context.Context, host *extension.Context, tx pgx.Tx, at time.Time) error {
+// scheduleReconcile schedules a pass over the reservations at the given time, or immediately if it is zero.
+// Each future time has its own key, because enqueuing an existing key keeps only the earlier due time.
+func scheduleReconcile(ctx context.Context, host *extension.Context, tx pgx.Tx, at time.Time) error {
 	key := extension.PlaceKey
 	if !at.IsZero() {
 		key = at.UTC().Format(time.RFC3339Nano)
@@ -119,18 +121,18 @@ func (c *Capacity) methods(host *extension.Context) []extension.Method {
 	c.host, c.plugins = host, extension.Schedulers(host.Registry)
 	place := extension.Options{
 		Resources: extension.OnAll(func(in api.PlaceIn) []extension.Resource {
-			return about(in.Pool, in.Module, in.Tenant)
+			return authzResources(in.Pool, in.Module, in.Tenant)
 		}, "pool", "module", "tenant"),
-		Validate: extension.Valid(checkPlace),
+		Validate: extension.Valid(validatePlacement),
 	}
 	ref := extension.Options{Resources: extension.On("pool", func(in api.ReservationRef) string { return in.Pool })}
 	return []extension.Method{
-		extension.Handle(api.PlacementPut, place, c.put),
-		extension.Handle(api.PlacementExplain, place, c.explain),
-		extension.Handle(api.PlacementRebalance, extension.Options{Resources: extension.On("pool", func(in api.CapacityIn) string { return in.Pool })}, c.rebalance),
+		extension.Handle(api.PlacementPut, place, c.putPlacement),
+		extension.Handle(api.PlacementExplain, place, c.explainPlacement),
+		extension.Handle(api.PlacementRebalance, extension.Options{Resources: extension.On("pool", func(in api.CapacityIn) string { return in.Pool })}, c.suggestMoves),
 		extension.Handle(api.ReservationCreate, extension.Options{
 			Resources: extension.OnAll(func(in api.ReservationIn) []extension.Resource {
-				return about(in.Wanted.Pool, in.Module, in.Wanted.Tenant)
+				return authzResources(in.Wanted.Pool, in.Module, in.Wanted.Tenant)
 			}, "pool", "module", "tenant"),
 			Validate: extension.Valid(checkReservation),
 		}, func(ctx context.Context, m *mc, in api.ReservationIn) (api.Reservation, error) {
@@ -143,45 +145,47 @@ func (c *Capacity) methods(host *extension.Context) []extension.Method {
 				return api.Reservation{}, err
 			}
 			admission := m.Admission(in.Wanted.Tenant, api.ReservationCreate.Action, extension.Resource{Type: "pool", ID: poolOf(in.Wanted)})
-			return c.reserve(ctx, m.Context, m.Tx, in, &admission, m.Caller.Name)
+			return c.admitAndCreate(ctx, m.Context, m.Tx, in, &admission, m.Caller.Name)
 		}),
 		extension.Handle(api.ReservationList, extension.Options{
-			Resources: extension.On("pool", func(in api.ReservationListIn) string { return in.Pool }), Validate: extension.Valid(checkList),
-		}, list),
+			Resources: extension.On("pool", func(in api.ReservationListIn) string { return in.Pool }), Validate: extension.Valid(validateListFilter),
+		}, listReservations),
 		extension.Handle(api.ReservationShow, ref, func(ctx context.Context, m *mc, in api.ReservationRef) (api.Reservation, error) {
-			r, err := readOne(ctx, m.Tx, in, "")
+			r, err := readReservation(ctx, m.Tx, in, "")
 			return r.Reservation, err
 		}),
 		extension.Handle(api.ReservationRelease, ref, func(ctx context.Context, m *mc, in api.ReservationRef) (api.Reservation, error) {
-			r, err := holdOne(ctx, m.Tx, in)
+			r, err := lockReservation(ctx, m.Tx, in)
 			if err == nil && r.State != api.ReservationEnded {
-				err = c.end(ctx, m.Context, m.Tx, &r, m.Caller.Name+" released it")
+				err = c.endReservation(ctx, m.Context, m.Tx, &r, "released by "+m.Caller.Name)
 			}
 			return r.Reservation, err
 		}),
 		extension.Handle(api.PoolList, extension.Options{}, func(ctx context.Context, m *mc, _ api.None) (api.PoolListOut, error) {
-			pools, err := c.pools(ctx, m.Tx)
+			pools, err := c.listPools(ctx, m.Tx)
 			return api.PoolListOut{Pools: pools}, err
 		}),
-		extension.Handle(api.PoolPut, extension.Options{Validate: extension.Valid(checkPool)}, c.putPool), // it may come to have any node
-		extension.Handle(api.PoolArchive, extension.Options{Resources: extension.On("pool", func(in api.PoolRef) string { return in.Name })}, c.archive),
-		extension.Handle(api.CapacityShow, extension.Options{Resources: extension.On("pool", func(in api.CapacityIn) string { return in.Pool })}, c.show),
-		extension.Handle(api.CapacityUsage, extension.Options{Resources: extension.On("tenant", func(in api.UsageIn) string { return in.Tenant })}, usage),
+		extension.Handle(api.PoolPut, extension.Options{Validate: extension.Valid(checkPool)}, c.putPool), // unscoped, because a pool can select any node
+		extension.Handle(api.PoolArchive, extension.Options{Resources: extension.On("pool", func(in api.PoolRef) string { return in.Name })}, c.archivePool),
+		extension.Handle(api.CapacityShow, extension.Options{Resources: extension.On("pool", func(in api.CapacityIn) string { return in.Pool })}, c.showCapacity),
+		extension.Handle(api.CapacityUsage, extension.Options{Resources: extension.On("tenant", func(in api.UsageIn) string { return in.Tenant })}, showUsage),
 		extension.Handle(api.QuotaList, extension.Options{}, listQuotas),
-		extension.Handle(api.QuotaSet, extension.Options{Resources: extension.On("tenant", func(in api.Quota) string { return in.Tenant }), Validate: extension.Valid(checkQuota)}, setQuota),
+		extension.Handle(api.QuotaSet, extension.Options{
+			Resources: extension.On("tenant", func(in api.Quota) string { return in.Tenant }), Validate: extension.Valid(checkQuota),
+		}, setQuota),
 	}
 }
 
-// about is what keeping a place is about.
-func about(pool, module, tenant string) []extension.Resource {
-	of := []extension.Resource{{Type: "pool", ID: cmp.Or(pool, defaultPool)}}
+// authzResources returns the resources that a reservation is authorised against.
+func authzResources(pool, module, tenant string) []extension.Resource {
+	resources := []extension.Resource{{Type: "pool", ID: cmp.Or(pool, defaultPool)}}
 	if module != "" {
-		of = append(of, extension.Resource{Type: "module", ID: module})
+		resources = append(resources, extension.Resource{Type: "module", ID: module})
 	}
 	if tenant != "" {
-		of = append(of, extension.Resource{Type: "tenant", ID: tenant})
+		resources = append(resources, extension.Resource{Type: "tenant", ID: tenant})
 	}
-	return of
+	return resources
 }
 
 // Reserve implements [extension.Capacity].
@@ -193,5 +197,5 @@ func (c *Capacity) Reserve(ctx context.Context, tx pgx.Tx, in api.ReservationIn,
 	if admission != nil {
 		by = admission.Identity
 	}
-	return c.reserve(ctx, c.host, tx, in, admission, by)
+	return c.admitAndCreate(ctx, c.host, tx, in, admission, by)
 }

@@ -29,14 +29,15 @@ func TestMain(m *testing.M) { simulator.Main(m) }
 
 const gib = 1 << 30
 
-// mesh is a control plane that places, in simulated time. Its machines report when they are told to.
+// mesh is a simulated control plane with the capacity extension. Its nodes report only when the test makes
+// them.
 type mesh struct {
 	*simulator.Simulation
 	t        testing.TB
 	machines map[string]*schema.Report
 }
 
-// setup can be changed before the mesh is made.
+// setup holds the options that a test can change in newMesh.
 type setup struct {
 	capacity capacity.Config
 	parts    []extension.Part
@@ -46,35 +47,36 @@ type setup struct {
 func newMesh(t testing.TB, change func(*setup)) *mesh {
 	t.Helper()
 	m := &mesh{t: t, machines: map[string]*schema.Report{}}
-	var with setup
-	var drawing sync.Mutex
-	with.capacity.Seed = func() uint64 {
-		drawing.Lock()
-		defer drawing.Unlock()
+	var options setup
+	var seedMu sync.Mutex
+	options.capacity.Seed = func() uint64 {
+		seedMu.Lock()
+		defer seedMu.Unlock()
 		return m.Random().Uint64()
 	}
 	if change != nil {
-		change(&with)
+		change(&options)
 	}
-	places, err := capacity.New(with.capacity)
+	capacityExt, err := capacity.New(options.capacity)
 	if err != nil {
 		t.Fatal(err)
 	}
-	stock := inventory.New(inventory.Config{}).Extension()
-	stock.Start, stock.Stop, stock.Reconcilers, stock.SelfCheck = nil, nil, nil, nil // there is no broker
+	inventoryExt := inventory.New(inventory.Config{}).Extension()
+	inventoryExt.Start, inventoryExt.Stop, inventoryExt.Reconcilers, inventoryExt.SelfCheck = nil, nil, nil, nil // there is no broker
 	m.Simulation = simulator.New(t, extension.Config{
-		Parts: with.parts, Extensions: slices.Concat([]extension.Extension{
+		Parts: options.parts, Extensions: slices.Concat([]extension.Extension{
 			{Name: "others", Catalog: extension.Catalog{Actions: []string{api.NodeList.Action}, ResourceTypes: []string{"module"}}},
-			nodes.Extension(), stock, places.Extension(), tenancy.Extension(), secrets.New(secrets.Config{Mesh: "lab", Key: make([]byte, 32)}).Extension(),
-		}, with.more),
+			nodes.Extension(), inventoryExt, capacityExt.Extension(), tenancy.Extension(), secrets.New(secrets.Config{Mesh: "lab", Key: make([]byte, 32)}).Extension(),
+		}, options.more),
 	})
 	return m
 }
 
-// machine adds a node of 8 cores and 16 GiB with so many GPUs, which reports. change may be nil.
-func (m *mesh) machine(name string, gpus int, change func(*schema.Report)) {
+// addNode adds a node with 8 cores, 16 GiB and the given number of GPUs, and sends its first report. change
+// may be nil.
+func (m *mesh) addNode(name string, gpus int, change func(*schema.Report)) {
 	m.t.Helper()
-	m.tx(func(tx pgx.Tx) error {
+	m.inTx(func(tx pgx.Tx) error {
 		return inventory.PutNode(m.t.Context(), tx, api.NodeAddIn{Name: name, Address: "10.0.0.1", Identity: make([]byte, 32), SealingKey: []byte(fmt.Sprintf("%-32s", name))})
 	})
 	r := &schema.Report{Schema: 1, Node: name, Capabilities: []string{schema.CapabilityContainers}, Agent: schema.Agent{Platform: "linux/amd64"}, Inventory: map[string]json.RawMessage{}}
@@ -83,16 +85,16 @@ func (m *mesh) machine(name string, gpus int, change func(*schema.Report)) {
 	for i := range devices {
 		devices[i] = schema.Device{Class: "gpu", Path: fmt.Sprintf("/dev/dri/renderD%d", 128+i)}
 	}
-	m.has(name, schema.InventoryCapacity, schema.Capacity{CPU: 8000, Memory: 16 * gib})
-	m.has(name, schema.InventoryDevices, devices)
+	m.setInventory(name, schema.InventoryCapacity, schema.Capacity{CPU: 8000, Memory: 16 * gib})
+	m.setInventory(name, schema.InventoryDevices, devices)
 	if change != nil {
 		change(r)
 	}
-	m.report(name)
+	m.sendReports(name)
 }
 
-// has changes what a machine reports as its inventory.
-func (m *mesh) has(node, key string, value any) {
+// setInventory sets an inventory entry for the node's future reports.
+func (m *mesh) setInventory(node, key string, value any) {
 	m.t.Helper()
 	text, err := json.Marshal(value)
 	if err != nil {
@@ -101,8 +103,8 @@ func (m *mesh) has(node, key string, value any) {
 	m.machines[node].Inventory[key] = text
 }
 
-// report has machines report, all of them where none is named.
-func (m *mesh) report(names ...string) {
+// sendReports sends a report from each named node, or from all nodes if none is named.
+func (m *mesh) sendReports(names ...string) {
 	m.t.Helper()
 	for name, r := range m.machines {
 		if len(names) > 0 && !slices.Contains(names, name) {
@@ -110,26 +112,26 @@ func (m *mesh) report(names ...string) {
 		}
 		r.Sequence++
 		r.Agent.Clock = m.Now()
-		m.tx(func(tx pgx.Tx) error { return inventory.Report(m.t.Context(), m.Context(), tx, *r) })
+		m.inTx(func(tx pgx.Tx) error { return inventory.Report(m.t.Context(), m.Context(), tx, *r) })
 	}
 	m.Settle()
 }
 
-// pass lets time pass, in which every machine but those named reports.
-func (m *mesh) pass(by time.Duration, silent ...string) {
+// advanceWithReports advances the clock while all nodes except the silent ones keep reporting.
+func (m *mesh) advanceWithReports(by time.Duration, silent ...string) {
 	m.t.Helper()
 	for ; by > 0; by -= 40 * time.Second {
 		m.Advance(min(by, 40*time.Second))
 		for name := range m.machines {
 			if !slices.Contains(silent, name) {
-				m.report(name)
+				m.sendReports(name)
 			}
 		}
 	}
 }
 
-// built makes a manifest the one the mesh holds.
-func (m *mesh) built(module string, change func(*schema.Manifest)) (digest string) {
+// recordBuild stores a new manifest for module, as if it had been built.
+func (m *mesh) recordBuild(module string, change func(*schema.Manifest)) (digest string) {
 	m.t.Helper()
 	manifest := reconciletest.Manifest(module, fmt.Sprint(m.Random().Uint64()), change)
 	document, err := schema.Canonical(manifest)
@@ -137,18 +139,18 @@ func (m *mesh) built(module string, change func(*schema.Manifest)) (digest strin
 		m.t.Fatal(err)
 	}
 	digest = schema.Digest(document)
-	m.tx(func(tx pgx.Tx) error {
+	m.inTx(func(tx pgx.Tx) error {
 		return errors.Join(inventory.RecordManifest(m.t.Context(), tx, digest, manifest, "b"), inventory.InvalidateUsers(m.t.Context(), m.Context(), tx, module))
 	})
 	m.Settle()
 	return digest
 }
 
-func claims(port int) func(*schema.Manifest) {
+func withPortClaim(port int) func(*schema.Manifest) {
 	return func(document *schema.Manifest) { document.Claims = []schema.Claim{{Port: port}} }
 }
 
-func (m *mesh) tx(fn func(pgx.Tx) error) {
+func (m *mesh) inTx(fn func(pgx.Tx) error) {
 	m.t.Helper()
 	if err := m.Context().Transact(m.t.Context(), fn); err != nil {
 		m.t.Fatal(err)
@@ -162,7 +164,7 @@ func (m *mesh) exec(sql string, args ...any) {
 	}
 }
 
-func (m *mesh) count(sql string, args ...any) (n int) {
+func (m *mesh) queryInt(sql string, args ...any) (n int) {
 	m.t.Helper()
 	if err := m.Store.QueryRow(m.t.Context(), sql, args...).Scan(&n); err != nil {
 		m.t.Fatal(err)
@@ -170,7 +172,7 @@ func (m *mesh) count(sql string, args ...any) (n int) {
 	return n
 }
 
-func do[In, Out any](m *mesh, c api.Call[In, Out], in In) Out {
+func mustCall[In, Out any](m *mesh, c api.Call[In, Out], in In) Out {
 	m.t.Helper()
 	out, err := c.Do(m.t.Context(), m, in)
 	if err != nil {
@@ -179,43 +181,43 @@ func do[In, Out any](m *mesh, c api.Call[In, Out], in In) Out {
 	return out
 }
 
-func refused[In, Out any](m *mesh, c api.Call[In, Out], in In, code string, words ...string) {
+func expectAPIError[In, Out any](m *mesh, c api.Call[In, Out], in In, code string, substrings ...string) {
 	m.t.Helper()
 	_, err := c.Do(m.t.Context(), m, in)
-	var refusal *api.Error
-	if !errors.As(err, &refusal) || refusal.Code != code {
-		m.t.Errorf("%s.%s: %v, expected %s", c.Group, c.Method, err, code)
+	var apiErr *api.Error
+	if !errors.As(err, &apiErr) || apiErr.Code != code {
+		m.t.Errorf("%s.%s: error = %v, want %s", c.Group, c.Method, err, code)
 		return
 	}
-	for _, word := range words {
-		if !strings.Contains(refusal.Message, word) {
-			m.t.Errorf("%s.%s: %q does not say %q", c.Group, c.Method, refusal.Message, word)
+	for _, want := range substrings {
+		if !strings.Contains(apiErr.Message, want) {
+			m.t.Errorf("%s.%s: error %q does not contain %q", c.Group, c.Method, apiErr.Message, want)
 		}
 	}
 }
 
-// cores reserves so many.
-func cores(n int64) api.ReservationIn {
+// coresRequest returns a reservation request for n cores.
+func coresRequest(n int64) api.ReservationIn {
 	return api.ReservationIn{Wanted: api.Wanted{Resources: placement.Amounts{CPU: 1000 * n}}}
 }
 
-// gpu reserves so many on one node.
-func gpu(n int) api.ReservationIn {
+// gpuRequest returns a reservation request for n GPUs on one node.
+func gpuRequest(n int) api.ReservationIn {
 	return api.ReservationIn{Wanted: api.Wanted{Devices: []placement.DeviceRequest{{Class: "gpu", Count: n}}}}
 }
 
 func (m *mesh) reserve(in api.ReservationIn) api.Reservation {
 	m.t.Helper()
-	return do(m, api.ReservationCreate, in)
+	return mustCall(m, api.ReservationCreate, in)
 }
 
-func (m *mesh) reservation(id string) api.Reservation {
+func (m *mesh) getReservation(id string) api.Reservation {
 	m.t.Helper()
-	return do(m, api.ReservationShow, api.ReservationRef{ID: id})
+	return mustCall(m, api.ReservationShow, api.ReservationRef{ID: id})
 }
 
-// on are the nodes of reservations, "-" for one that waits.
-func on(reservations ...api.Reservation) []string {
+// reservedNodes returns the sorted nodes of the reservations, with "-" for each one that is not placed.
+func reservedNodes(reservations ...api.Reservation) []string {
 	var names []string
 	for _, r := range reservations {
 		if len(r.Allocations) == 0 {
@@ -229,11 +231,11 @@ func on(reservations ...api.Reservation) []string {
 	return names
 }
 
-// assigned are the nodes that have a module.
-func (m *mesh) assigned(module string) []string {
+// assignedNodes returns the nodes that module is assigned to.
+func (m *mesh) assignedNodes(module string) []string {
 	m.t.Helper()
 	var names []string
-	for _, a := range do(m, api.AssignmentList, api.None{}).Assignments {
+	for _, a := range mustCall(m, api.AssignmentList, api.None{}).Assignments {
 		if a.Module == module {
 			names = append(names, a.Node)
 		}
@@ -241,9 +243,9 @@ func (m *mesh) assigned(module string) []string {
 	return names
 }
 
-func expect[T any](t testing.TB, what string, got, want T) {
+func expect[T any](t testing.TB, label string, got, want T) {
 	t.Helper()
 	if g, w := fmt.Sprintf("%+v", got), fmt.Sprintf("%+v", want); g != w {
-		t.Errorf("%s: %s, expected %s", what, g, w)
+		t.Errorf("%s: got %s, want %s", label, g, w)
 	}
 }

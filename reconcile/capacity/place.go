@@ -18,85 +18,87 @@ import (
 	"github.com/mesh-control/mesh/reconcile/work"
 )
 
-// search is a reservation that a place is looked for.
+// search holds the state of one attempt to place a reservation.
 type search struct {
 	*reservation
-	needs   needs
+	needs   requirements
 	pool    pool
 	request placement.Request
 	options placement.Options
-	refused map[string]string // nodes that did not take the module, with why
-	stays   bool              // its module is there already
+	refused map[string]string // nodes to avoid, with the reason
+	inPlace bool              // the reservation is being rebooked on its current nodes
 }
 
-// searchFor prepares one; waits says why there is no use in it yet.
-func (c *Capacity) searchFor(ctx context.Context, tx pgx.Tx, r *reservation) (s search, waits string, err error) {
+// newSearch prepares a search for r. A non-empty pendingReason means that r cannot be placed yet.
+func (c *Capacity) newSearch(ctx context.Context, tx pgx.Tx, r *reservation) (s search, pendingReason string, err error) {
 	s = search{reservation: r, refused: map[string]string{}}
-	if s.needs, waits, err = needsOf(ctx, tx, r.Module, r.assignment.At); err != nil || waits != "" {
-		return s, waits, err
+	if s.needs, pendingReason, err = loadRequirements(ctx, tx, r.Module, r.assignment.At); err != nil || pendingReason != "" {
+		return s, pendingReason, err
 	}
-	if r.in != nil {
-		s.pool = *r.in
-	} else if s.pool, err = poolNamed(ctx, tx, poolOf(r.Wanted)); err != nil {
+	if r.loadedPool != nil {
+		s.pool = *r.loadedPool
+	} else if s.pool, err = readPool(ctx, tx, poolOf(r.Wanted)); err != nil {
 		return s, "", err
 	}
-	peers, err := peersOf(ctx, tx, r)
+	peers, err := peerNodes(ctx, tx, r)
 	if err != nil {
 		return s, "", err
 	}
-	s.request = r.request(s.needs, peers)
+	s.request = r.placementRequest(s.needs, peers)
 	s.options = placement.Options{
-		Plugins: c.plugins, Weights: c.config.Weights, TopN: c.config.TopN, Seed: uint64(r.seed), Avoid: s.refused, Surveys: &c.stock.surveys,
+		Plugins: c.plugins, Weights: c.config.Weights, TopN: c.config.TopN, Seed: uint64(r.seed), Avoid: s.refused, Surveys: &c.cache.surveys,
 	}
-	s.options.Cached, err = cachedOn(ctx, tx, s.needs.images)
+	s.options.Cached, err = nodesWithImages(ctx, tx, s.needs.images)
 	return s, "", err
 }
 
-// plan looks for the place among all nodes.
-func (s *search) plan(all []*placement.Node) placement.Result {
-	return placement.Plan(s.request, s.pool.nodes(all), s.options)
+// planInPool runs the planner on the nodes that belong to the reservation's pool.
+func (s *search) planInPool(all []*placement.Node) placement.Result {
+	return placement.Plan(s.request, s.pool.filterNodes(all), s.options)
 }
 
-// mayStay has its module not stand in its own way.
-func (s *search) mayStay() {
-	here := s.nodes()
+// allowCurrentNodes removes the reservation's own nodes from its peers, so that the planner can choose them
+// again.
+func (s *search) allowCurrentNodes() {
+	here := s.nodeNames()
 	s.request.Peers = slices.DeleteFunc(s.request.Peers, func(node string) bool { return slices.Contains(here, node) })
 }
 
-// leaving has the reservation's own nodes count as if it were on none of them.
-func (s *search) leaving(all []*placement.Node) []*placement.Node {
-	s.mayStay()
+// withoutOwnAllocations returns the nodes as they would be if the reservation were released.
+func (s *search) withoutOwnAllocations(all []*placement.Node) []*placement.Node {
+	s.allowCurrentNodes()
 	left := slices.Clone(all)
 	for i, n := range left {
 		for _, a := range s.Allocations {
 			if a.Node == n.ID {
-				left[i] = n.Without(s.holder(), a.Resources)
+				left[i] = n.Without(s.holderName(), a.Resources)
 			}
 		}
 	}
 	return left
 }
 
-// peersOf are the nodes that have a reservation's module, or will have it.
-func peersOf(ctx context.Context, tx pgx.Tx, r *reservation) ([]string, error) {
+// peerNodes returns the nodes where the reservation's module is assigned or has another reservation.
+func peerNodes(ctx context.Context, tx pgx.Tx, r *reservation) ([]string, error) {
 	if r.Module == "" {
 		return nil, nil
 	}
-	return texts(ctx, tx, `
+	return queryStrings(ctx, tx, `
 SELECT node FROM mesh.assignments WHERE module = $1
 UNION SELECT l.node FROM mesh.reservations r JOIN mesh.allocations l ON l.reservation = r.id
 WHERE r.module = $1 AND r.module <> '' AND r.ended_at IS NULL AND r.id <> $2 ORDER BY 1`, r.Module, r.ID)
 }
 
-// cachedOn are the nodes that have every one of some images ready.
-func cachedOn(ctx context.Context, tx pgx.Tx, images []string) (map[string]bool, error) {
+// nodesWithImages returns the nodes that have all the given images cached.
+func nodesWithImages(ctx context.Context, tx pgx.Tx, images []string) (map[string]bool, error) {
 	if len(images) == 0 {
 		return nil, nil
 	}
-	if there, err := cachesImages(ctx, tx); err != nil || !there {
+	if exists, err := hasImageCacheTable(ctx, tx); err != nil || !exists {
 		return nil, err
 	}
-	nodes, err := texts(ctx, tx, `SELECT node FROM mesh.node_image_cache WHERE image = ANY($1) AND ready GROUP BY node HAVING count(*) = $2`, images, len(images))
+	nodes, err := queryStrings(ctx, tx,
+		`SELECT node FROM mesh.node_image_cache WHERE image = ANY($1) AND ready GROUP BY node HAVING count(*) = $2`, images, len(images))
 	cached := make(map[string]bool, len(nodes))
 	for _, node := range nodes {
 		cached[node] = true
@@ -104,75 +106,76 @@ func cachedOn(ctx context.Context, tx pgx.Tx, images []string) (map[string]bool,
 	return cached, err
 }
 
-// texts are the rows of a query for names or ids.
-func texts(ctx context.Context, tx pgx.Tx, sql string, args ...any) ([]string, error) {
+// queryStrings runs a query that returns one text column.
+func queryStrings(ctx context.Context, tx pgx.Tx, sql string, args ...any) ([]string, error) {
 	rows, err := tx.Query(ctx, sql, args...)
 	if err != nil {
-		return nil, fmt.Errorf("read names: %w", err)
+		return nil, fmt.Errorf("list nodes, pools or reservations: %w", err)
 	}
 	return pgx.CollectRows(rows, pgx.RowTo[string])
 }
 
-// place finds a reservation its place, or has it wait with the reason. It does not go to the nodes that it is
-// to avoid, for the reasons given. Of one with a module, assignments are locked.
-func (c *Capacity) place(ctx context.Context, host *extension.Context, tx pgx.Tx, r *reservation, avoid map[string]string) error {
-	s, waits, err := c.searchFor(ctx, tx, r)
-	if err == nil && waits == "" {
+// placeReservation books nodes for r, or marks it pending with a reason. avoid maps excluded nodes to the
+// reason for excluding them. If r has a module, the caller must hold the assignments lock.
+func (c *Capacity) placeReservation(ctx context.Context, host *extension.Context, tx pgx.Tx, r *reservation, avoid map[string]string) error {
+	s, pendingReason, err := c.newSearch(ctx, tx, r)
+	if err == nil && pendingReason == "" {
 		maps.Copy(s.refused, avoid)
-		if waits, err = s.outgrown(ctx, tx); err == nil && waits == "" {
-			waits, err = c.find(ctx, host, tx, &s)
+		if pendingReason, err = s.recheckQuota(ctx, tx); err == nil && pendingReason == "" {
+			pendingReason, err = c.bookBestNodes(ctx, host, tx, &s)
 		}
 	}
-	if err == nil && waits != "" {
-		err = r.become(ctx, host, tx, api.ReservationPending, waits)
+	if err == nil && pendingReason != "" {
+		err = r.transitionTo(ctx, host, tx, api.ReservationPending, pendingReason)
 	}
-	return errors.Join(err, r.remind(ctx, host, tx))
+	return errors.Join(err, r.scheduleTimers(ctx, host, tx))
 }
 
-// outgrown says if the tenant's quota does not allow what the module needs since it was built.
-func (s *search) outgrown(ctx context.Context, tx pgx.Tx) (string, error) {
-	now := s.demands(s.needs)
+// recheckQuota returns a pending reason if a new build has raised the module's requirements beyond the
+// tenant's quota.
+func (s *search) recheckQuota(ctx context.Context, tx pgx.Tx) (string, error) {
+	now := s.quotaDemand(s.needs)
 	if maps.Equal(now, s.demand) {
 		return "", nil
 	}
-	err := checkDemand(ctx, tx, s.Wanted.Tenant, beyond(now, s.demand))
-	if refusal := (*api.Error)(nil); errors.As(err, &refusal) {
-		return refusal.Message, nil
+	err := checkDemand(ctx, tx, s.Wanted.Tenant, demandIncrease(now, s.demand))
+	if apiErr := (*api.Error)(nil); errors.As(err, &apiErr) {
+		return apiErr.Message, nil
 	}
 	return "", err
 }
 
-// find books the best place there is, or says why there is none.
-func (c *Capacity) find(ctx context.Context, host *extension.Context, tx pgx.Tx, s *search) (waits string, err error) {
+// bookBestNodes books the best available nodes, or returns the reason why none fits.
+func (c *Capacity) bookBestNodes(ctx context.Context, host *extension.Context, tx pgx.Tx, s *search) (pendingReason string, err error) {
 	for exact := false; ; {
 		var nodes []*placement.Node
 		switch {
 		case !exact:
-			nodes, exact, err = c.stock.known(ctx, tx)
-		case s.tended:
-			nodes, err = c.stock.since(ctx, tx, s.asked)
-		default: // another's reading may have what he takes back
-			nodes, err = c.stock.anew(ctx, tx)
+			nodes, exact, err = c.cache.getNodes(ctx, tx)
+		case s.background:
+			nodes, err = c.cache.getNodesSince(ctx, tx, s.searchStarted)
+		default: // nodes loaded by another transaction may include bookings that it later rolls back
+			nodes, err = c.cache.reloadNodes(ctx, tx)
 		}
 		if err != nil {
 			return "", err
 		}
-		result := s.plan(nodes)
+		result := s.planInPool(nodes)
 		if len(result.Chosen) > 0 {
-			c.stock.done()
-			if placed, err := c.settle(ctx, host, tx, s, ids(result.Chosen)); err != nil || placed {
+			c.cache.release()
+			if placed, err := c.tryBook(ctx, host, tx, s, nodeIDs(result.Chosen)); err != nil || placed {
 				return "", err
 			}
 			exact = false
 			continue
 		}
 		if !exact {
-			c.stock.done()
+			c.cache.release()
 			exact = true
 			continue
 		}
-		placed, err := c.preempt(ctx, host, tx, s, nodes)
-		c.stock.done()
+		placed, err := c.preemptSpots(ctx, host, tx, s, nodes)
+		c.cache.release()
 		if err != nil || placed {
 			return "", err
 		}
@@ -180,53 +183,54 @@ func (c *Capacity) find(ctx context.Context, host *extension.Context, tx pgx.Tx,
 	}
 }
 
-// settle books nodes if they are still what was thought, and puts the module there.
-func (c *Capacity) settle(ctx context.Context, host *extension.Context, tx pgx.Tx, s *search, chosen []string) (bool, error) {
-	nodes, err := hold(ctx, tx, chosen)
+// tryBook locks and re-reads the chosen nodes. If they still fit, it books them and assigns the module if its
+// start time has passed. It reports whether it succeeded.
+func (c *Capacity) tryBook(ctx context.Context, host *extension.Context, tx pgx.Tx, s *search, chosen []string) (bool, error) {
+	nodes, err := lockNodes(ctx, tx, chosen)
 	if err != nil {
 		return false, err
 	}
 	asRead := slices.Clone(nodes)
-	giveUp := func() error {
-		c.stock.put(chosen, asRead) // before others can book there
-		return letGo(ctx, tx)
+	abort := func() error {
+		c.cache.updateNodes(chosen, asRead) // update the cache while the nodes are still locked
+		return rollbackNodeLocks(ctx, tx)
 	}
-	if s.stays {
-		for i, node := range nodes { // also where nothing new is taken
-			nodes[i] = node.Without(s.holder(), placement.Amounts{})
+	if s.inPlace {
+		for i, node := range nodes { // staying is allowed even on a node that is closed to new modules
+			nodes[i] = node.Without(s.holderName(), placement.Amounts{})
 			nodes[i].Closed = ""
 		}
 	}
 	result := placement.Plan(s.request, nodes, s.options)
 	if len(result.Chosen) < len(chosen) {
-		return false, giveUp()
+		return false, abort()
 	}
-	fresh := s.fresh
-	err = c.book(ctx, host, tx, s, result.Chosen)
-	if err == nil && s.begun(host) {
-		err = c.bind(ctx, host, tx, s.reservation)
+	unsaved := s.unsaved
+	err = c.writeAllocations(ctx, host, tx, s, result.Chosen)
+	if err == nil && s.shouldBind(host) {
+		err = c.bindModule(ctx, host, tx, s.reservation)
 	}
-	if no := refusalOf(err); no != nil {
-		s.refused[no.node] = no.reason
-		s.Allocations, s.fresh = nil, fresh
-		return false, giveUp()
+	if rejection := asNodeRejection(err); rejection != nil {
+		s.refused[rejection.node] = rejection.reason
+		s.Allocations, s.unsaved = nil, unsaved
+		return false, abort()
 	}
 	if err != nil {
 		return false, err
 	}
 	for i, node := range nodes {
-		nodes[i] = s.taken(node, result.Chosen, host.Clock.Now())
+		nodes[i] = s.nodeWithBooking(node, result.Chosen, host.Clock.Now())
 	}
-	c.stock.put(chosen, nodes)
+	c.cache.updateNodes(chosen, nodes)
 	return true, nil
 }
 
-// begun says whether there is a module whose time has come.
-func (r *reservation) begun(host *extension.Context) bool {
+// shouldBind reports whether the reservation has a module and its start time has passed.
+func (r *reservation) shouldBind(host *extension.Context) bool {
 	return r.Module != "" && !r.starts.After(host.Clock.Now())
 }
 
-func ids(chosen []placement.Ranked) []string {
+func nodeIDs(chosen []placement.Ranked) []string {
 	out := make([]string, len(chosen))
 	for i, r := range chosen {
 		out[i] = r.Node
@@ -234,25 +238,26 @@ func ids(chosen []placement.Ranked) []string {
 	return out
 }
 
-// refusal is a node that cannot have what was to be placed there, for a reason that the planner does not know.
-type refusal struct{ node, reason string }
+// nodeRejection reports that a chosen node cannot be used, for a reason unknown to the planner.
+type nodeRejection struct{ node, reason string }
 
-func (r *refusal) Error() string { return r.node + ": " + r.reason }
+func (r *nodeRejection) Error() string { return r.node + ": " + r.reason }
 
-func refusalOf(err error) *refusal {
-	var found *refusal
+func asNodeRejection(err error) *nodeRejection {
+	var found *nodeRejection
 	errors.As(err, &found)
 	return found
 }
 
-// book writes down what a reservation has on its nodes. All is sent at once: every node is waited for.
-func (c *Capacity) book(ctx context.Context, host *extension.Context, tx pgx.Tx, s *search, chosen []placement.Ranked) error {
+// writeAllocations stores the reservation's allocations and bookings. It uses one batch, because other
+// transactions may be waiting for the node locks.
+func (c *Capacity) writeAllocations(ctx context.Context, host *extension.Context, tx pgx.Tx, s *search, chosen []placement.Ranked) error {
 	batch := &pgx.Batch{}
-	if !s.begun(host) {
-		s.turn(host.Clock.Now(), api.ReservationBooked, "")
-		s.writeIn(batch)
+	if !s.shouldBind(host) {
+		s.setState(host.Clock.Now(), api.ReservationBooked, "")
+		s.queueSave(batch)
 	}
-	ends := orNull(s.Wanted.To)
+	ends := nilIfZero(s.Wanted.To)
 	for _, place := range chosen {
 		a := api.Allocation{ID: newID(), Node: place.Node, Resources: s.request.Resources}
 		atoms := make([]int64, len(place.Atoms))
@@ -262,7 +267,7 @@ func (c *Capacity) book(ctx context.Context, host *extension.Context, tx pgx.Tx,
 		}
 		batch.Queue(`
 INSERT INTO mesh.allocations (id, reservation, node, holder, cpu, memory, disk, whole, starts_at, ends_at) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)`,
-			a.ID, s.ID, a.Node, s.holder(), a.Resources.CPU, a.Resources.Memory, a.Resources.Disk, s.Wanted.WholeNode, s.starts, ends)
+			a.ID, s.ID, a.Node, s.holderName(), a.Resources.CPU, a.Resources.Memory, a.Resources.Disk, s.Wanted.WholeNode, s.starts, ends)
 		if len(s.request.Claims) > 0 {
 			batch.Queue(`INSERT INTO mesh.atoms (node, class, name) SELECT $1, '', unnest($2::text[]) ON CONFLICT (node, class, name) DO NOTHING`, a.Node, s.request.Claims)
 		}
@@ -270,75 +275,75 @@ INSERT INTO mesh.allocations (id, reservation, node, holder, cpu, memory, disk, 
 			batch.Queue(`
 INSERT INTO mesh.bookings (allocation, atom, node, holder, starts_at, ends_at)
 SELECT $1, id, node, $7, $2, $3 FROM mesh.atoms WHERE node = $4 AND (id = ANY($5) OR class = '' AND name = ANY($6))`,
-				a.ID, s.starts, ends, a.Node, atoms, s.request.Claims, s.holder())
+				a.ID, s.starts, ends, a.Node, atoms, s.request.Claims, s.holderName())
 		}
 		s.Allocations = append(s.Allocations, a)
 	}
 	if s.Module != "" {
-		s.demand = s.demands(s.needs)
+		s.demand = s.quotaDemand(s.needs)
 		batch.Queue(`UPDATE mesh.reservations SET manifest = $2, demand = $3 WHERE id = $1`, s.ID, s.needs.manifest, s.demand)
 	}
-	what := "book the place of reservation " + s.ID
-	if len(s.request.Devices)+len(s.request.Claims) == 0 { // amounts were seen to be there, and nobody else can take them now
+	operation := "book reservation " + s.ID
+	if len(s.request.Devices)+len(s.request.Claims) == 0 { // amounts were checked under the lock and cannot conflict, so queue the writes
 		for _, q := range batch.QueuedQueries {
-			if err := work.Owe(ctx, tx, what, q.SQL, q.Arguments...); err != nil {
+			if err := work.Owe(ctx, tx, operation, q.SQL, q.Arguments...); err != nil {
 				return err
 			}
 		}
 	} else {
 		err := tx.SendBatch(ctx, batch).Close()
-		if taken := (*pgconn.PgError)(nil); errors.As(err, &taken) && taken.Code == "23P01" {
-			return &refusal{chosen[0].Node, "it was booked meanwhile"}
+		if pgErr := (*pgconn.PgError)(nil); errors.As(err, &pgErr) && pgErr.Code == "23P01" {
+			return &nodeRejection{chosen[0].Node, "booked by a concurrent request"}
 		}
 		if err != nil {
-			return fmt.Errorf("%s: %w", what, err)
+			return fmt.Errorf("%s: %w", operation, err)
 		}
 	}
-	if s.begun(host) {
+	if s.shouldBind(host) {
 		return nil
 	}
-	return errors.Join(invalidate(ctx, host, tx, s.reservation), s.say(ctx, host, tx))
+	return errors.Join(invalidateDeviceNodes(ctx, host, tx, s.reservation), s.publishState(ctx, host, tx))
 }
 
-// taken is a node as it is with the reservation on it.
-func (s *search) taken(node *placement.Node, chosen []placement.Ranked, at time.Time) *placement.Node {
-	now := *node
-	now.Holds = slices.Clone(node.Holds)
-	held := placement.Held{By: s.holder(), During: s.during()}
-	now.Take(placement.Hold{Held: held, Amounts: s.request.Resources, Whole: s.Wanted.WholeNode}, !s.starts.After(at))
-	now.Claims = slices.Clip(now.Claims)
+// nodeWithBooking returns a copy of node with the reservation booked on it.
+func (s *search) nodeWithBooking(node *placement.Node, chosen []placement.Ranked, at time.Time) *placement.Node {
+	updated := *node
+	updated.Holds = slices.Clone(node.Holds)
+	held := placement.Held{By: s.holderName(), During: s.period()}
+	updated.Take(placement.Hold{Held: held, Amounts: s.request.Resources, Whole: s.Wanted.WholeNode}, !s.starts.After(at))
+	updated.Claims = slices.Clip(updated.Claims)
 	for _, claim := range s.request.Claims {
-		now.Claims = append(now.Claims, placement.Claim{Name: claim, Held: held})
+		updated.Claims = append(updated.Claims, placement.Claim{Name: claim, Held: held})
 	}
-	now.Atoms = slices.Clone(now.Atoms)
+	updated.Atoms = slices.Clone(updated.Atoms)
 	for _, place := range chosen {
-		for i, a := range now.Atoms {
+		for i, a := range updated.Atoms {
 			if place.Node == node.ID && slices.ContainsFunc(place.Atoms, func(b placement.Atom) bool { return a.ID == b.ID }) {
-				now.Atoms[i].Held = append(slices.Clip(a.Held), held)
+				updated.Atoms[i].Held = append(slices.Clip(a.Held), held)
 			}
 		}
 	}
-	return &now
+	return &updated
 }
 
-// bind puts the module of a reservation whose time has come where it was booked.
-func (c *Capacity) bind(ctx context.Context, host *extension.Context, tx pgx.Tx, r *reservation) error {
+// bindModule assigns the reservation's module to the booked nodes and marks the reservation as bound.
+func (c *Capacity) bindModule(ctx context.Context, host *extension.Context, tx pgx.Tx, r *reservation) error {
 	for _, a := range r.Allocations {
 		as := r.assignment
 		as.Module, as.Node = r.Module, a.Node
 		err := inventory.Place(ctx, host, tx, as)
 		if conflict := (*api.Error)(nil); errors.As(err, &conflict) && conflict.Code == api.CodeConflict {
-			return &refusal{a.Node, conflict.Message}
+			return &nodeRejection{a.Node, conflict.Message}
 		}
 		if err != nil {
 			return err
 		}
 	}
-	return r.become(ctx, host, tx, api.ReservationBound, "")
+	return r.transitionTo(ctx, host, tx, api.ReservationBound, "")
 }
 
-// invalidate has the nodes composed anew that have devices of a reservation.
-func invalidate(ctx context.Context, host *extension.Context, tx pgx.Tx, r *reservation) error {
+// invalidateDeviceNodes schedules new declarations for the nodes on which r has devices.
+func invalidateDeviceNodes(ctx context.Context, host *extension.Context, tx pgx.Tx, r *reservation) error {
 	var nodes []string
 	for _, a := range r.Allocations {
 		if len(a.Devices) > 0 {
@@ -348,60 +353,62 @@ func invalidate(ctx context.Context, host *extension.Context, tx pgx.Tx, r *rese
 	return host.Work.EnqueueMany(ctx, tx, extension.ComposeKind, nodes)
 }
 
-// vacate gives back what a reservation has, module and all. How that was assigned is kept, for its next place.
-func (c *Capacity) vacate(ctx context.Context, host *extension.Context, tx pgx.Tx, r *reservation) error {
+// vacateNodes unassigns the reservation's module and frees its allocations. It saves the assignment's
+// settings for the next node.
+func (c *Capacity) vacateNodes(ctx context.Context, host *extension.Context, tx pgx.Tx, r *reservation) error {
 	if r.Module == "" {
-		return c.free(ctx, host, tx, r)
+		return c.freeAllocations(ctx, host, tx, r)
 	}
-	for _, node := range r.nodes() {
-		was, err := inventory.Displace(ctx, host, tx, r.Module, node)
+	for _, node := range r.nodeNames() {
+		previous, err := inventory.Displace(ctx, host, tx, r.Module, node)
 		if err != nil {
 			return err
 		}
-		if was != nil {
-			r.assignment = *was
+		if previous != nil {
+			r.assignment = *previous
 		}
 	}
 	if _, err := tx.Exec(ctx, `UPDATE mesh.reservations SET assignment = $2 WHERE id = $1`, r.ID, r.assignment); err != nil {
-		return fmt.Errorf("keep how %s was assigned: %w", r.Module, err)
+		return fmt.Errorf("save assignment of %s: %w", r.Module, err)
 	}
-	return c.free(ctx, host, tx, r)
+	return c.freeAllocations(ctx, host, tx, r)
 }
 
-// free gives back amounts, devices and claims.
-func (c *Capacity) free(ctx context.Context, host *extension.Context, tx pgx.Tx, r *reservation) error {
-	if err := count(ctx, tx, r.ID); err != nil {
+// freeAllocations releases the reservation's amounts, devices and claims.
+func (c *Capacity) freeAllocations(ctx context.Context, host *extension.Context, tx pgx.Tx, r *reservation) error {
+	if err := recordUsage(ctx, tx, r.ID); err != nil {
 		return err
 	}
-	given := make([]string, len(r.Allocations))
+	allocationIDs := make([]string, len(r.Allocations))
 	for i, a := range r.Allocations {
-		given[i] = a.ID
+		allocationIDs[i] = a.ID
 	}
-	if _, err := tx.Exec(ctx, `DELETE FROM mesh.allocations WHERE id = ANY($1)`, given); err != nil {
-		return fmt.Errorf("give back what reservation %s has: %w", r.ID, err)
+	if _, err := tx.Exec(ctx, `DELETE FROM mesh.allocations WHERE id = ANY($1)`, allocationIDs); err != nil {
+		return fmt.Errorf("free allocations of reservation %s: %w", r.ID, err)
 	}
-	err := invalidate(ctx, host, tx, r)
+	err := invalidateDeviceNodes(ctx, host, tx, r)
 	r.Allocations = nil
 	return err
 }
 
-// beyond is by how much a demand is more than another.
-func beyond(now, before map[string]int64) map[string]int64 {
+// demandIncrease returns, per resource, the amount by which now exceeds before.
+func demandIncrease(now, before map[string]int64) map[string]int64 {
 	more := map[string]int64{}
-	for what, amount := range now {
-		if amount > before[what] {
-			more[what] = amount - before[what]
+	for resource, amount := range now {
+		if amount > before[resource] {
+			more[resource] = amount - before[resource]
 		}
 	}
 	return more
 }
 
-// everywhere are the nodes as they are, for whoever only looks.
-func (c *Capacity) everywhere(ctx context.Context, tx pgx.Tx, name string) ([]*placement.Node, error) {
+// readPoolNodes reads the nodes of the named pool, or all nodes if name is empty. It bypasses the cache and
+// takes no locks.
+func (c *Capacity) readPoolNodes(ctx context.Context, tx pgx.Tx, name string) ([]*placement.Node, error) {
 	nodes, err := readNodes(ctx, tx, nil)
 	if err != nil || name == "" {
 		return nodes, err
 	}
-	pool, err := poolNamed(ctx, tx, name)
-	return pool.nodes(nodes), err
+	pool, err := readPool(ctx, tx, name)
+	return pool.filterNodes(nodes), err
 }

@@ -19,25 +19,25 @@ import (
 	"github.com/mesh-control/mesh/reconcile/placement"
 )
 
-var nameForm = regexp.MustCompile(`^[a-z][a-z0-9-]{0,62}$`)
+var namePattern = regexp.MustCompile(`^[a-z][a-z0-9-]{0,62}$`)
 
 type pool struct {
 	api.Pool
-	bounded bool // whoever reserves there now has a quota; see mayReserve
+	hasQuota bool // the requesting tenant has a quota; set by poolForReservation
 }
 
 const poolColumns = `name, tenant, labels, class, sharing, policy, archived_at`
 
-// scanPool reads the columns of a pool, and what follows them into more.
+// scanPool scans poolColumns, and any further columns into more.
 func scanPool(row pgx.CollectableRow, more ...any) (p pool, err error) {
 	var archived *time.Time
 	err = row.Scan(append([]any{&p.Name, &p.Tenant, &p.Where, &p.Class, &p.Sharing, &p.Policy, &archived}, more...)...)
-	p.Archived = orZero(archived)
+	p.Archived = zeroIfNil(archived)
 	return p, err
 }
 
-func readPools(ctx context.Context, tx pgx.Tx, which string, args ...any) ([]pool, error) {
-	rows, err := tx.Query(ctx, `SELECT `+poolColumns+` FROM mesh.pools `+which, args...)
+func readPools(ctx context.Context, tx pgx.Tx, clause string, args ...any) ([]pool, error) {
+	rows, err := tx.Query(ctx, `SELECT `+poolColumns+` FROM mesh.pools `+clause, args...)
 	if err != nil {
 		return nil, fmt.Errorf("read pools: %w", err)
 	}
@@ -48,10 +48,10 @@ func readPools(ctx context.Context, tx pgx.Tx, which string, args ...any) ([]poo
 	return pools, nil
 }
 
-func poolNamed(ctx context.Context, tx pgx.Tx, name string) (pool, error) {
+func readPool(ctx context.Context, tx pgx.Tx, name string) (pool, error) {
 	found, err := readPools(ctx, tx, `WHERE name = $1`, name)
 	if err == nil && len(found) == 0 {
-		err = noPool(name)
+		err = poolNotFound(name)
 	}
 	if err != nil {
 		return pool{}, err
@@ -59,8 +59,8 @@ func poolNamed(ctx context.Context, tx pgx.Tx, name string) (pool, error) {
 	return found[0], nil
 }
 
-// has says whether a node is in the pool.
-func (p pool) has(n *placement.Node) bool {
+// contains reports whether a node belongs to the pool.
+func (p pool) contains(n *placement.Node) bool {
 	for key, value := range p.Where {
 		if n.Labels[key] != value {
 			return false
@@ -69,77 +69,77 @@ func (p pool) has(n *placement.Node) bool {
 	return p.Class == "" || slices.ContainsFunc(n.Atoms, func(a placement.Atom) bool { return a.Class == p.Class && a.Sharing == p.Sharing })
 }
 
-// nodes are those of the pool.
-func (p pool) nodes(all []*placement.Node) []*placement.Node {
+// filterNodes returns the nodes that belong to the pool.
+func (p pool) filterNodes(all []*placement.Node) []*placement.Node {
 	if len(p.Where) == 0 && p.Class == "" {
 		return all
 	}
 	var in []*placement.Node
 	for _, n := range all {
-		if p.has(n) {
+		if p.contains(n) {
 			in = append(in, n)
 		}
 	}
 	return in
 }
 
-// shown is the pool with the names of its nodes.
-func (p pool) shown(all []*placement.Node) api.Pool {
-	for _, n := range p.nodes(all) {
+// toAPI returns the pool with the names of its nodes filled in.
+func (p pool) toAPI(all []*placement.Node) api.Pool {
+	for _, n := range p.filterNodes(all) {
 		p.Nodes = append(p.Nodes, n.ID)
 	}
 	return p.Pool
 }
 
-func (c *Capacity) pools(ctx context.Context, tx pgx.Tx) ([]api.Pool, error) {
+func (c *Capacity) listPools(ctx context.Context, tx pgx.Tx) ([]api.Pool, error) {
 	pools, err := readPools(ctx, tx, `ORDER BY name`)
 	if err != nil {
 		return nil, err
 	}
-	nodes, err := c.everywhere(ctx, tx, "")
+	nodes, err := c.readPoolNodes(ctx, tx, "")
 	out := make([]api.Pool, len(pools))
 	for i, p := range pools {
-		out[i] = p.shown(nodes)
+		out[i] = p.toAPI(nodes)
 	}
 	return out, err
 }
 
 func poolNames(ctx context.Context, host *extension.Context) (all []string, err error) {
 	err = host.Transact(ctx, func(tx pgx.Tx) (err error) {
-		all, err = texts(ctx, tx, `SELECT name FROM mesh.pools WHERE archived_at IS NULL ORDER BY name`)
+		all, err = queryStrings(ctx, tx, `SELECT name FROM mesh.pools WHERE archived_at IS NULL ORDER BY name`)
 		return err
 	})
-	return all, err // not in one with the call, which may be made after all was read
+	return all, err // a separate statement, because Go might otherwise evaluate all before the call
 }
 
 func projectedPools(ctx context.Context, _ *extension.Context, tx pgx.Tx) ([]extension.Projected, error) {
 	pools, err := readPools(ctx, tx, `ORDER BY name`)
 	rows := make([]extension.Projected, len(pools))
 	for i, p := range pools {
-		rows[i] = p.projected()
+		rows[i] = p.projectionRow()
 	}
 	return rows, err
 }
 
-func (p pool) projected() extension.Projected {
+func (p pool) projectionRow() extension.Projected {
 	return extension.Projected{Resource: extension.Resource{Type: "pool", ID: p.Name}, Tenant: p.Tenant, Labels: p.Where}
 }
 
 func checkPool(in api.Pool) error {
-	if !nameForm.MatchString(in.Name) {
-		return fmt.Errorf("pool name %q must match %s", in.Name, nameForm)
+	if !namePattern.MatchString(in.Name) {
+		return fmt.Errorf("pool name %q must match %s", in.Name, namePattern)
 	}
 	if in.Class == "" && in.Sharing != "" {
-		return errors.New("sharing: it is of devices, and the pool names no class of them")
+		return errors.New("sharing: requires a device class")
 	}
 	var images []string
 	if list, ok := in.Policy[api.PolicyPrewarmImages]; ok && json.Unmarshal(list, &images) != nil {
-		return fmt.Errorf("policy: %s must be a list of modules, and images by reference", api.PolicyPrewarmImages)
+		return fmt.Errorf("policy: %s must be a list of module names and image references", api.PolicyPrewarmImages)
 	}
 	return nil
 }
 
-// putPool makes a pool, or makes it what is given. One that was archived takes reservations again.
+// putPool creates or replaces a pool. An archived pool becomes active again.
 func (c *Capacity) putPool(ctx context.Context, m *extension.MethodContext, in api.Pool) (api.Pool, error) {
 	before, err := readPools(ctx, m.Tx, `WHERE name = $1 FOR UPDATE`, in.Name)
 	if err != nil {
@@ -155,7 +155,10 @@ func (c *Capacity) putPool(ctx context.Context, m *extension.MethodContext, in a
 		readers := m.Registry.Parts(extension.KindPoolPolicy)
 		for _, key := range slices.Sorted(maps.Keys(in.Policy)) {
 			if key != api.PolicyPrewarmImages && len(readers) == 0 {
-				return in, &api.Error{Code: api.CodeInvalidInput, Message: "policy: nobody here reads " + key, Remedy: "it is " + api.PolicyPrewarmImages + ", or an extension's that this controller does not have"}
+				return in, &api.Error{
+					Code: api.CodeInvalidInput, Message: "policy: unknown key " + key,
+					Remedy: "use " + api.PolicyPrewarmImages + ", or add the extension that handles this key to the controller",
+				}
 			}
 		}
 		if err := extension.CheckPoolPolicy(ctx, m.Registry, in.Policy, extension.PoolDevices{Class: in.Class, Sharing: in.Sharing}); err != nil {
@@ -169,51 +172,53 @@ ON CONFLICT (name) DO UPDATE SET tenant = excluded.tenant, labels = excluded.lab
 	if err != nil {
 		return in, fmt.Errorf("record pool %s: %w", in.Name, err)
 	}
-	return c.changedPool(ctx, m, in.Name)
+	return c.propagatePoolChange(ctx, m, in.Name)
 }
 
-// samePolicy compares what policies mean: the database writes them in its own way.
+// samePolicy compares policies as JSON values, because the database reformats their text.
 func samePolicy(a, b map[string]json.RawMessage) bool {
-	meaning := func(policy map[string]json.RawMessage) (out any) {
+	normalise := func(policy map[string]json.RawMessage) (out any) {
 		text, _ := json.Marshal(policy)
 		_ = json.Unmarshal(text, &out)
 		return out
 	}
-	return reflect.DeepEqual(meaning(a), meaning(b))
+	return reflect.DeepEqual(normalise(a), normalise(b))
 }
 
-// changedPool has everything follow that a pool's nodes and policy bear on.
-func (c *Capacity) changedPool(ctx context.Context, m *extension.MethodContext, name string) (api.Pool, error) {
-	now, err := poolNamed(ctx, m.Tx, name)
+// propagatePoolChange updates the authorisation projection, node declarations and reservations after a pool
+// has changed.
+func (c *Capacity) propagatePoolChange(ctx context.Context, m *extension.MethodContext, name string) (api.Pool, error) {
+	updated, err := readPool(ctx, m.Tx, name)
 	if err != nil {
-		return now.Pool, err
+		return updated.Pool, err
 	}
-	if err := m.Authz.Upsert(ctx, m.Tx, now.projected()); err != nil {
-		return now.Pool, err
+	if err := m.Authz.Upsert(ctx, m.Tx, updated.projectionRow()); err != nil {
+		return updated.Pool, err
 	}
-	all, err := c.everywhere(ctx, m.Tx, "")
+	all, err := c.readPoolNodes(ctx, m.Tx, "")
 	if err != nil {
-		return now.Pool, err
+		return updated.Pool, err
 	}
-	if err := inventory.InvalidateAll(ctx, m.Context, m.Tx); err != nil { // also those that were in it
-		return now.Pool, err
+	if err := inventory.InvalidateAll(ctx, m.Context, m.Tx); err != nil { // includes nodes that have left the pool
+		return updated.Pool, err
 	}
-	return now.shown(all), look(ctx, m.Context, m.Tx, time.Time{})
+	return updated.toAPI(all), scheduleReconcile(ctx, m.Context, m.Tx, time.Time{})
 }
 
-func (c *Capacity) archive(ctx context.Context, m *extension.MethodContext, in api.PoolRef) (api.Pool, error) {
+func (c *Capacity) archivePool(ctx context.Context, m *extension.MethodContext, in api.PoolRef) (api.Pool, error) {
 	if in.Name == defaultPool {
-		return api.Pool{}, &api.Error{Code: api.CodeConflict, Message: "the pool default is where reservations go that name none"}
+		return api.Pool{}, &api.Error{Code: api.CodeConflict, Message: "the default pool cannot be archived: reservations without a pool use it"}
 	}
 	if _, err := m.Tx.Exec(ctx, `UPDATE mesh.pools SET archived_at = mesh.mesh_now() WHERE name = $1 AND archived_at IS NULL`, in.Name); err != nil {
 		return api.Pool{}, fmt.Errorf("archive pool %s: %w", in.Name, err)
 	}
-	return c.changedPool(ctx, m, in.Name)
+	return c.propagatePoolChange(ctx, m, in.Name)
 }
 
-// mayReserve refuses a reservation in a pool that takes none, or not this tenant's.
-func mayReserve(ctx context.Context, tx pgx.Tx, w api.Wanted) (pool, error) {
-	var bounded, deleted bool
+// poolForReservation returns the requested pool. It fails if the pool is archived or belongs to another
+// tenant, or if the tenant was deleted.
+func poolForReservation(ctx context.Context, tx pgx.Tx, w api.Wanted) (pool, error) {
+	var hasQuota, deleted bool
 	rows, err := tx.Query(ctx, `
 SELECT `+poolColumns+`, EXISTS (SELECT FROM mesh.quotas q WHERE q.tenant = $2),
   EXISTS (SELECT FROM mesh.mesh_tenant_states s WHERE s.tenant = $2 AND s.state = 'deleted')
@@ -221,23 +226,26 @@ FROM mesh.pools WHERE name = $1`, poolOf(w), w.Tenant)
 	if err != nil {
 		return pool{}, fmt.Errorf("read pool %s: %w", poolOf(w), err)
 	}
-	p, err := pgx.CollectExactlyOneRow(rows, func(row pgx.CollectableRow) (pool, error) { return scanPool(row, &bounded, &deleted) })
-	p.bounded = bounded
+	p, err := pgx.CollectExactlyOneRow(rows, func(row pgx.CollectableRow) (pool, error) { return scanPool(row, &hasQuota, &deleted) })
+	p.hasQuota = hasQuota
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
-		return p, noPool(poolOf(w))
+		return p, poolNotFound(poolOf(w))
 	case err != nil:
 		return p, fmt.Errorf("read pool %s: %w", poolOf(w), err)
 	case !p.Archived.IsZero():
-		return p, &api.Error{Code: api.CodeConflict, Message: "the pool " + p.Name + " is archived, and takes no reservation", Remedy: "mesh pool ls"}
+		return p, &api.Error{Code: api.CodeConflict, Message: "the pool " + p.Name + " is archived and does not accept reservations", Remedy: "mesh pool ls"}
 	case p.Tenant != "" && p.Tenant != w.Tenant:
-		return p, &api.Error{Code: api.CodeForbidden, Message: "the pool " + p.Name + " belongs to the tenant " + p.Tenant, Remedy: "--tenant " + p.Tenant + ", or another pool"}
+		return p, &api.Error{
+			Code: api.CodeForbidden, Message: "the pool " + p.Name + " belongs to the tenant " + p.Tenant,
+			Remedy: "pass --tenant " + p.Tenant + ", or use another pool",
+		}
 	case deleted:
 		return p, &api.Error{Code: api.CodeConflict, Message: "the tenant " + w.Tenant + " was deleted"}
 	}
 	return p, nil
 }
 
-func noPool(name string) error {
-	return &api.Error{Code: api.CodeNotFound, Message: "there is no pool " + name, Remedy: "mesh pool ls"}
+func poolNotFound(name string) error {
+	return &api.Error{Code: api.CodeNotFound, Message: "pool " + name + " not found", Remedy: "mesh pool ls"}
 }

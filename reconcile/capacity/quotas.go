@@ -14,21 +14,23 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// reserved adds up what a tenant has reserved, placed or not.
-func reserved(ctx context.Context, tx pgx.Tx, tenant string) (map[string]int64, error) {
+// reservedTotals sums the demand of a tenant's active reservations, including pending ones.
+func reservedTotals(ctx context.Context, tx pgx.Tx, tenant string) (map[string]int64, error) {
 	rows, err := tx.Query(ctx, `
-SELECT key, least(sum(value::numeric), 4611686018427387904)::bigint FROM mesh.reservations, jsonb_each_text(demand) WHERE tenant = $1 AND ended_at IS NULL GROUP BY key`, tenant)
+SELECT key, least(sum(value::numeric), 4611686018427387904)::bigint FROM mesh.reservations, jsonb_each_text(demand) WHERE tenant = $1 AND ended_at IS NULL GROUP BY key`,
+		tenant)
 	if err != nil {
-		return nil, fmt.Errorf("add up what %s has reserved: %w", tenant, err)
+		return nil, fmt.Errorf("sum reservations of tenant %s: %w", tenant, err)
 	}
 	sums := map[string]int64{}
-	var what string
+	var resource string
 	var sum int64
-	_, err = pgx.ForEachRow(rows, []any{&what, &sum}, func() error { sums[what] = sum; return nil })
+	_, err = pgx.ForEachRow(rows, []any{&resource, &sum}, func() error { sums[resource] = sum; return nil })
 	return sums, err
 }
 
-// checkDemand refuses what would go beyond a tenant's quota. Others of the tenant wait meanwhile.
+// checkDemand returns an error if demand would exceed the tenant's quota. It locks the quota row, which
+// serialises the tenant's reservations.
 func checkDemand(ctx context.Context, tx pgx.Tx, tenant string, demand map[string]int64) error {
 	limits := map[string]int64{}
 	err := tx.QueryRow(ctx, `SELECT limits FROM mesh.quotas WHERE tenant = $1 FOR UPDATE`, tenant).Scan(&limits)
@@ -38,41 +40,43 @@ func checkDemand(ctx context.Context, tx pgx.Tx, tenant string, demand map[strin
 	if err != nil {
 		return fmt.Errorf("read the quota of %s: %w", tenant, err)
 	}
-	sums, err := reserved(ctx, tx, tenant)
+	sums, err := reservedTotals(ctx, tx, tenant)
 	if err != nil {
 		return err
 	}
-	for _, what := range slices.Sorted(maps.Keys(demand)) {
-		if limit, bounded := limits[what]; bounded && sums[what]+demand[what] > limit {
+	for _, resource := range slices.Sorted(maps.Keys(demand)) {
+		if limit, bounded := limits[resource]; bounded && sums[resource]+demand[resource] > limit {
 			return &api.Error{
-				Code: api.CodeConflict, Message: fmt.Sprintf("the quota of %s is %d %s: %d are reserved, and this takes %d more", named(tenant), limit, what, sums[what], demand[what]),
-				Remedy: "release something, or mesh quota set",
+				Code: api.CodeConflict,
+				Message: fmt.Sprintf("the quota of %s is %d %s: %d already reserved, %d more requested",
+					describeTenant(tenant), limit, resource, sums[resource], demand[resource]),
+				Remedy: "release a reservation, or raise the limit with mesh quota set",
 			}
 		}
 	}
 	return nil
 }
 
-func named(tenant string) string {
+func describeTenant(tenant string) string {
 	if tenant == "" {
 		return "the mesh itself"
 	}
 	return tenant
 }
 
-// misspelt are names that people give to what has another.
-var misspelt = map[string]string{
+// resourceCorrections maps common wrong resource names to the correct ones.
+var resourceCorrections = map[string]string{
 	"cpus": "cpu, in thousandths of a core", "cores": "cpu, in thousandths of a core", "mem": "memory", "ram": "memory", "storage": "disk", "node": "nodes",
 	"reservation": "reservations",
 }
 
 func checkQuota(in api.Quota) error {
-	for what, limit := range in.Limits {
-		if right := misspelt[what]; right != "" { // and no class of devices, of which any name may be one
-			return fmt.Errorf("limits: there is no %s; it is %s", what, right)
+	for resource, limit := range in.Limits {
+		if correct := resourceCorrections[resource]; correct != "" { // any other name could be a device class
+			return fmt.Errorf("limits: unknown resource %s; use %s", resource, correct)
 		}
 		if limit < 0 {
-			return fmt.Errorf("limits: %s: %d is less than 0", what, limit)
+			return fmt.Errorf("limits: %s must not be negative, got %d", resource, limit)
 		}
 	}
 	return nil
@@ -86,7 +90,7 @@ func listQuotas(ctx context.Context, c *extension.MethodContext, _ api.None) (ap
 	}
 	quotas, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (q api.Quota, err error) { return q, row.Scan(&q.Tenant, &q.Limits) })
 	for _, q := range quotas {
-		if q.Used, err = reserved(ctx, c.Tx, q.Tenant); err != nil {
+		if q.Used, err = reservedTotals(ctx, c.Tx, q.Tenant); err != nil {
 			break
 		}
 		out.Quotas = append(out.Quotas, q)
@@ -94,7 +98,8 @@ func listQuotas(ctx context.Context, c *extension.MethodContext, _ api.None) (ap
 	return out, err
 }
 
-// setQuota gives a tenant its limits; without any it has no quota. What it has reserved stays.
+// setQuota replaces a tenant's limits, or removes the quota if there are none. Existing reservations are not
+// affected.
 func setQuota(ctx context.Context, c *extension.MethodContext, in api.Quota) (api.Quota, error) {
 	sql, args := `DELETE FROM mesh.quotas WHERE tenant = $1`, []any{in.Tenant}
 	if len(in.Limits) > 0 {
@@ -103,14 +108,15 @@ func setQuota(ctx context.Context, c *extension.MethodContext, in api.Quota) (ap
 	}
 	_, err := c.Tx.Exec(ctx, sql, args...)
 	if err == nil {
-		in.Used, err = reserved(ctx, c.Tx, in.Tenant)
+		in.Used, err = reservedTotals(ctx, c.Tx, in.Tenant)
 	}
 	return in, err
 }
 
-// counting adds what reservations have used since they were last counted to the window of the hour. It lacks which.
-// One that somebody changes meanwhile is counted by him, or the next time.
-const counting = `
+// recordUsageSQL adds each reservation's usage since counted_at to the current hour's total. The %s is a
+// condition that selects reservations. Locked rows are skipped; they are counted by the lock holder or by the
+// next run.
+const recordUsageSQL = `
 WITH counted AS (
   UPDATE mesh.reservations r SET counted_at = least(mesh.mesh_now(), r.ends_at)
   FROM (SELECT id, counted_at AS since FROM mesh.reservations WHERE booked_at IS NOT NULL AND ended_at IS NULL AND counted_at < least(mesh.mesh_now(), ends_at) AND %s FOR UPDATE SKIP LOCKED) before
@@ -121,25 +127,25 @@ INSERT INTO mesh.capacity_usage AS u (tenant, what, at, amount)
 SELECT tenant, key, date_trunc('hour', mesh.mesh_now()), sum(value::numeric * seconds) FROM counted, jsonb_each_text(demand) GROUP BY tenant, key
 ON CONFLICT (tenant, at, what) DO UPDATE SET amount = u.amount + excluded.amount`
 
-// count counts one reservation, whose use ends.
-func count(ctx context.Context, tx pgx.Tx, id string) error {
-	if _, err := tx.Exec(ctx, fmt.Sprintf(counting, `id = $1`), id); err != nil {
-		return fmt.Errorf("count what reservation %s used: %w", id, err)
+// recordUsage records a reservation's usage up to now, before its allocations change.
+func recordUsage(ctx context.Context, tx pgx.Tx, id string) error {
+	if _, err := tx.Exec(ctx, fmt.Sprintf(recordUsageSQL, `id = $1`), id); err != nil {
+		return fmt.Errorf("record usage of reservation %s: %w", id, err)
 	}
 	return nil
 }
 
-// countUsage is the reconciler capacity.usage.
-func countUsage(ctx context.Context, run *extension.Run, _ string) (string, error) {
+// recordAllUsage implements the capacity.usage reconciler.
+func recordAllUsage(ctx context.Context, run *extension.Run, _ string) (string, error) {
 	return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
-		_, err := tx.Exec(ctx, fmt.Sprintf(counting, `true`))
+		_, err := tx.Exec(ctx, fmt.Sprintf(recordUsageSQL, `true`))
 		return err
 	})
 }
 
-// rollUp is the reconciler capacity.rollup: it keeps hours for a week and days for two years, and ended
-// reservations for a month.
-func rollUp(ctx context.Context, run *extension.Run, _ string) (string, error) {
+// rollUpUsage implements the capacity.rollup reconciler. It retains hourly usage for a week, daily usage for
+// two years and ended reservations for 30 days.
+func rollUpUsage(ctx context.Context, run *extension.Run, _ string) (string, error) {
 	return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
 		for _, sql := range []string{`
 WITH old AS (DELETE FROM mesh.capacity_usage WHERE at < date_trunc('day', mesh.mesh_now()) - interval '7 days' AND at <> date_trunc('day', at) RETURNING *)
@@ -149,14 +155,14 @@ ON CONFLICT (tenant, at, what) DO UPDATE SET amount = u.amount + excluded.amount
 			`DELETE FROM mesh.reservations WHERE ended_at < mesh.mesh_now() - interval '30 days'`,
 		} {
 			if _, err := tx.Exec(ctx, sql); err != nil {
-				return fmt.Errorf("condense what was used: %w", err)
+				return fmt.Errorf("roll up usage records: %w", err)
 			}
 		}
 		return nil
 	})
 }
 
-func usage(ctx context.Context, c *extension.MethodContext, in api.UsageIn) (api.UsageOut, error) {
+func showUsage(ctx context.Context, c *extension.MethodContext, in api.UsageIn) (api.UsageOut, error) {
 	out := api.UsageOut{Tenant: in.Tenant, From: in.From, To: in.To, Used: map[string]float64{}}
 	if out.To.IsZero() {
 		out.To = c.Clock.Now()
@@ -165,12 +171,13 @@ func usage(ctx context.Context, c *extension.MethodContext, in api.UsageIn) (api
 		out.From = out.To.Add(-24 * time.Hour)
 	}
 	rows, err := c.Tx.Query(ctx, `
-SELECT what, (sum(amount) / 3600)::float8 FROM mesh.capacity_usage WHERE tenant = $1 AND at >= date_trunc('hour', $2::timestamptz) AND at < $3 GROUP BY what`, out.Tenant, out.From, out.To)
+SELECT what, (sum(amount) / 3600)::float8 FROM mesh.capacity_usage WHERE tenant = $1 AND at >= date_trunc('hour', $2::timestamptz) AND at < $3 GROUP BY what`,
+		out.Tenant, out.From, out.To)
 	if err != nil {
-		return out, fmt.Errorf("read what was used: %w", err)
+		return out, fmt.Errorf("read usage records: %w", err)
 	}
-	var what string
+	var resource string
 	var amount float64
-	_, err = pgx.ForEachRow(rows, []any{&what, &amount}, func() error { out.Used[what] = amount; return nil })
+	_, err = pgx.ForEachRow(rows, []any{&resource, &amount}, func() error { out.Used[resource] = amount; return nil })
 	return out, err
 }

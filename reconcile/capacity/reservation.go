@@ -20,83 +20,85 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// defaultPool is where whoever names none reserves.
+// defaultPool is used by reservations that do not specify a pool.
 const defaultPool = schema.DefaultPool
 
 func poolOf(w api.Wanted) string { return cmp.Or(w.Pool, defaultPool) }
 
-// reservation is one with what only the control plane needs of it.
+// reservation extends api.Reservation with the controller's internal state.
 type reservation struct {
 	api.Reservation
-	replica    bool           // one of as many as its module is to have
-	assignment api.Assignment // how its module is assigned, wherever that is
+	replica    bool           // counts towards the module's replica count
+	assignment api.Assignment // the module's settings, bindings and pin, which follow it between nodes
 	demand     map[string]int64
-	seed       int64 // of the draw among the best nodes
+	seed       int64 // seeds the random choice among the best nodes
 	starts     time.Time
-	// asked is when this process began to look for a place: nobody is told that there is none by what was known before.
-	asked time.Time
-	// tended is one that is looked at by and by: others may have read the nodes for it.
-	tended bool
-	in     *pool // as it was read, if it was
-	fresh  bool  // nothing is written of it yet
+	// searchStarted is when this process started to place the reservation. It is never reported as
+	// unschedulable based on older node data.
+	searchStarted time.Time
+	// background is set when a reconciler places the reservation. It may then use nodes loaded by another
+	// transaction.
+	background bool
+	loadedPool *pool // nil if the pool has not been read yet
+	unsaved    bool  // the row has not been inserted yet
 }
 
-// during is the time it is booked for.
-func (r *reservation) during() placement.During {
+// period returns the time range that the reservation covers.
+func (r *reservation) period() placement.During {
 	return placement.During{From: r.starts, To: r.Wanted.To}
 }
 
-// holder is how others are told who has something.
-func (r *reservation) holder() string { return holder(r.ID, r.Module) }
+// holderName returns the name shown as the holder of the reserved resources.
+func (r *reservation) holderName() string { return holderName(r.ID, r.Module) }
 
-func holder(id, module string) string { return cmp.Or(module, "reservation "+id) }
+func holderName(id, module string) string { return cmp.Or(module, "reservation "+id) }
 
-// size is on how many nodes it is.
-func (r *reservation) size() int { return max(1, r.Wanted.Gang) }
+// nodeCount returns the number of nodes that the reservation needs.
+func (r *reservation) nodeCount() int { return max(1, r.Wanted.Gang) }
 
 const (
-	mostCounted = 10_000  // nodes of a gang, replicas, devices
-	mostAmount  = 1 << 50 // a petabyte, and far from where sums overflow
+	maxCount  = 10_000  // limit on gang size, replicas and devices
+	maxAmount = 1 << 50 // 1 PiB, small enough that sums do not overflow
 )
 
 func checkReservation(in api.ReservationIn) error {
 	w := in.Wanted
 	if in.Module == "" && w.Resources == (placement.Amounts{}) && len(w.Devices) == 0 && !w.WholeNode {
-		return errors.New("it reserves nothing: name a module, resources, devices or whole nodes")
+		return errors.New("reservation is empty: specify a module, resources, devices or whole nodes")
 	}
 	return checkWanted(w)
 }
 
 func checkWanted(w api.Wanted) error {
 	switch {
-	case w.Gang < 0 || w.Gang > mostCounted:
-		return fmt.Errorf("gang: %d is not between 1 and %d nodes", w.Gang, mostCounted)
-	case min(w.Resources.CPU, w.Resources.Memory, w.Resources.Disk) < 0 || max(w.Resources.CPU, w.Resources.Memory, w.Resources.Disk) > mostAmount/int64(max(1, w.Gang)):
-		return errors.New("resources: an amount is less than 0, or more than any machine has")
+	case w.Gang < 0 || w.Gang > maxCount:
+		return fmt.Errorf("gang: %d is not between 1 and %d nodes", w.Gang, maxCount)
+	case min(w.Resources.CPU, w.Resources.Memory, w.Resources.Disk) < 0 || max(w.Resources.CPU, w.Resources.Memory, w.Resources.Disk) > maxAmount/int64(max(1, w.Gang)):
+		return errors.New("resources: an amount is negative or too large")
 	case w.Priority < math.MinInt32 || w.Priority > math.MaxInt32:
-		return fmt.Errorf("priority: %d is too far from 0", w.Priority)
+		return fmt.Errorf("priority: %d is out of range", w.Priority)
 	case !w.To.IsZero() && !w.To.After(w.From):
-		return fmt.Errorf("to: it ends at %s, before it begins", w.To.Format(time.RFC3339))
+		return fmt.Errorf("to: end time %s must be after the start time", w.To.Format(time.RFC3339))
 	}
 	for _, d := range w.Devices {
-		if d.Class == "" || d.Count < 1 || d.Count > mostCounted {
-			return fmt.Errorf("devices: %d of class %q cannot be had", d.Count, d.Class)
+		if d.Class == "" || d.Count < 1 || d.Count > maxCount {
+			return fmt.Errorf("devices: invalid request for %d devices of class %q", d.Count, d.Class)
 		}
 	}
 	return nil
 }
 
-func checkList(in api.ReservationListIn) error {
+func validateListFilter(in api.ReservationListIn) error {
 	states := []string{api.ReservationQueued, api.ReservationPending, api.ReservationBooked, api.ReservationBound, api.ReservationEnded}
 	if in.State != "" && !slices.Contains(states, in.State) {
-		return fmt.Errorf("state: no reservation is %q; it is %s", in.State, strings.Join(states, ", "))
+		return fmt.Errorf("state: unknown state %q; use one of %s", in.State, strings.Join(states, ", "))
 	}
 	return nil
 }
 
-func list(ctx context.Context, c *extension.MethodContext, in api.ReservationListIn) (api.ReservationListOut, error) {
+func listReservations(ctx context.Context, c *extension.MethodContext, in api.ReservationListIn) (api.ReservationListOut, error) {
 	if in.Pool != "" {
-		if _, err := poolNamed(ctx, c.Tx, in.Pool); err != nil {
+		if _, err := readPool(ctx, c.Tx, in.Pool); err != nil {
 			return api.ReservationListOut{}, err
 		}
 	}
@@ -105,7 +107,7 @@ func list(ctx context.Context, c *extension.MethodContext, in api.ReservationLis
 			return api.ReservationListOut{}, err
 		}
 	}
-	found, err := read(ctx, c.Tx, `
+	found, err := readReservations(ctx, c.Tx, `
 WHERE $1 IN ('', r.module) AND $2 IN ('', r.tenant) AND $3 IN ('', r.pool) AND $4 IN ('', r.state) AND (r.ended_at IS NULL OR $5)
   AND ($6 = '' OR EXISTS (SELECT FROM mesh.allocations l WHERE l.reservation = r.id AND l.node = $6)) ORDER BY r.created_at, r.id LIMIT 10000`,
 		in.Module, in.Tenant, in.Pool, in.State, in.Ended || in.State == api.ReservationEnded, in.Node)
@@ -116,45 +118,47 @@ WHERE $1 IN ('', r.module) AND $2 IN ('', r.tenant) AND $3 IN ('', r.pool) AND $
 	return out, err
 }
 
-// reserve makes a reservation, and places it or has it wait.
-func (c *Capacity) reserve(ctx context.Context, host *extension.Context, tx pgx.Tx, in api.ReservationIn, admission *placement.Admission, by string) (api.Reservation, error) {
+// admitAndCreate runs the admission plugins and then creates the reservation.
+func (c *Capacity) admitAndCreate(
+	ctx context.Context, host *extension.Context, tx pgx.Tx, in api.ReservationIn, admission *placement.Admission, by string,
+) (api.Reservation, error) {
 	r := reservation{Reservation: api.Reservation{Module: in.Module, Wanted: in.Wanted, By: by}}
 	if r.Module != "" {
-		if err := inventory.LockAssignments(ctx, tx); err != nil { // before quota and nodes, as everybody does
+		if err := inventory.LockAssignments(ctx, tx); err != nil { // lock order: assignments, quota, nodes
 			return r.Reservation, err
 		}
 	}
-	r.begin(host.Clock.Now())
-	if err := c.admit(ctx, tx, &r, admission); err != nil {
+	r.setStartTime(host.Clock.Now())
+	if err := c.admitReservation(ctx, tx, &r, admission); err != nil {
 		return r.Reservation, err
 	}
-	err := c.add(ctx, host, tx, &r)
+	err := c.createReservation(ctx, host, tx, &r)
 	return r.Reservation, err
 }
 
-// begin has it begin when it is wanted, or now if that is over.
-func (r *reservation) begin(now time.Time) {
+// setStartTime sets the start to the requested time, or to now if that is in the past.
+func (r *reservation) setStartTime(now time.Time) {
 	if r.starts = r.Wanted.From; r.starts.Before(now) {
 		r.starts = now
 	}
 }
 
-// admit asks every plugin whether somebody may have this.
-func (c *Capacity) admit(ctx context.Context, tx pgx.Tx, r *reservation, admission *placement.Admission) error {
+// admitReservation lets the scheduler plugins reject r. It does nothing if admission is nil.
+func (c *Capacity) admitReservation(ctx context.Context, tx pgx.Tx, r *reservation, admission *placement.Admission) error {
 	if admission == nil || len(c.plugins) == 0 {
 		return nil
 	}
-	needs, _, err := needsOf(ctx, tx, r.Module, r.assignment.At)
+	needs, _, err := loadRequirements(ctx, tx, r.Module, r.assignment.At)
 	if err != nil {
 		return err
 	}
-	return c.ask(ctx, r.request(needs, nil), *admission)
+	return c.runAdmissionPlugins(ctx, r.placementRequest(needs, nil), *admission)
 }
 
-func (c *Capacity) ask(ctx context.Context, request placement.Request, admission placement.Admission) error {
+func (c *Capacity) runAdmissionPlugins(ctx context.Context, request placement.Request, admission placement.Admission) error {
 	for _, plugin := range c.plugins {
 		err := plugin.Admit(ctx, request, admission)
-		if known := (*api.Error)(nil); err != nil && !errors.As(err, &known) {
+		if apiErr := (*api.Error)(nil); err != nil && !errors.As(err, &apiErr) {
 			return &api.Error{Code: api.CodeForbidden, Message: plugin.ID() + ": " + err.Error()}
 		}
 		if err != nil {
@@ -166,26 +170,26 @@ func (c *Capacity) ask(ctx context.Context, request placement.Request, admission
 
 func newID() string { return strings.ToLower(rand.Text()[:10]) }
 
-// add writes a new reservation down that was admitted, and has it placed.
-func (c *Capacity) add(ctx context.Context, host *extension.Context, tx pgx.Tx, r *reservation) error {
+// createReservation stores an admitted reservation and places it, or queues it for the scheduler.
+func (c *Capacity) createReservation(ctx context.Context, host *extension.Context, tx pgx.Tx, r *reservation) error {
 	now := host.Clock.Now()
-	r.ID, r.Created, r.asked, r.seed = newID(), now, time.Now(), int64(c.config.Seed()>>1)
+	r.ID, r.Created, r.searchStarted, r.seed = newID(), now, time.Now(), int64(c.config.Seed()>>1)
 	r.Wanted.Pool = poolOf(r.Wanted)
-	r.begin(now)
-	r.starts, r.Wanted.To = r.starts.Truncate(time.Microsecond), r.Wanted.To.Truncate(time.Microsecond) // as the database has them
+	r.setStartTime(now)
+	r.starts, r.Wanted.To = r.starts.Truncate(time.Microsecond), r.Wanted.To.Truncate(time.Microsecond) // PostgreSQL's precision
 	if !r.Wanted.To.IsZero() && !r.Wanted.To.After(r.starts) {
-		return &api.Error{Code: api.CodeInvalidInput, Message: "to: it would end before it begins"}
+		return &api.Error{Code: api.CodeInvalidInput, Message: "to: end time must be after the start time"}
 	}
-	pool, err := mayReserve(ctx, tx, r.Wanted)
+	pool, err := poolForReservation(ctx, tx, r.Wanted)
 	if err != nil {
 		return err
 	}
-	needs, _, err := needsOf(ctx, tx, r.Module, r.assignment.At)
+	needs, _, err := loadRequirements(ctx, tx, r.Module, r.assignment.At)
 	if err != nil {
 		return err
 	}
-	r.in, r.demand = &pool, r.demands(needs)
-	if pool.bounded {
+	r.loadedPool, r.demand = &pool, r.quotaDemand(needs)
+	if pool.hasQuota {
 		if err := checkDemand(ctx, tx, r.Wanted.Tenant, r.demand); err != nil {
 			return err
 		}
@@ -194,30 +198,31 @@ func (c *Capacity) add(ctx context.Context, host *extension.Context, tx pgx.Tx, 
 	if c.config.Placer == PlacerPoolLease && r.Wanted.Gang == 0 {
 		r.State = api.ReservationQueued
 	}
-	r.fresh = true
-	if r.State == api.ReservationQueued || r.Module != "" { // what is on nodes refers to it
-		if err := r.write(ctx, tx); err != nil {
+	r.unsaved = true
+	if r.State == api.ReservationQueued || r.Module != "" { // insert the row before anything refers to it
+		if err := r.save(ctx, tx); err != nil {
 			return err
 		}
 	}
 	if r.State == api.ReservationQueued {
-		return errors.Join(host.Work.Enqueue(ctx, tx, placerKind, r.Wanted.Pool, time.Time{}), r.remind(ctx, host, tx))
+		return errors.Join(host.Work.Enqueue(ctx, tx, placerKind, r.Wanted.Pool, time.Time{}), r.scheduleTimers(ctx, host, tx))
 	}
-	return c.place(ctx, host, tx, r, nil)
+	return c.placeReservation(ctx, host, tx, r, nil)
 }
 
-// reminder stands in the keys that only have reservations begin and end.
-const reminder = " for "
+// timerKeyMarker marks work keys whose pass only starts and ends reservations.
+const timerKeyMarker = " for "
 
-// remind has a reservation looked at when something is to be done for it. What was booked for good needs none.
-func (r *reservation) remind(ctx context.Context, host *extension.Context, tx pgx.Tx) error {
+// scheduleTimers schedules a pass at the reservation's start and end, and a retry if it is pending. A
+// reservation that has started and has no end needs none.
+func (r *reservation) scheduleTimers(ctx context.Context, host *extension.Context, tx pgx.Tx) error {
 	now := host.Clock.Now()
 	times := []time.Time{r.Wanted.To}
 	if r.Module != "" && r.starts.After(now) {
 		times = append(times, r.starts)
 	}
-	if r.State == api.ReservationPending && !r.tended {
-		if err := look(ctx, host, tx, now.Truncate(time.Minute).Add(time.Minute)); err != nil {
+	if r.State == api.ReservationPending && !r.background {
+		if err := scheduleReconcile(ctx, host, tx, now.Truncate(time.Minute).Add(time.Minute)); err != nil {
 			return err
 		}
 	}
@@ -225,29 +230,30 @@ func (r *reservation) remind(ctx context.Context, host *extension.Context, tx pg
 		if at.IsZero() {
 			continue
 		}
-		// Many may end at the same time, and would all wait for one row.
-		if err := host.Work.Enqueue(ctx, tx, extension.PlaceKind, at.UTC().Format(time.RFC3339Nano)+reminder+r.ID[:1], at); err != nil {
+		// Add part of the ID to the key, so that reservations with the same end time do not all contend for
+		// one row.
+		if err := host.Work.Enqueue(ctx, tx, extension.PlaceKind, at.UTC().Format(time.RFC3339Nano)+timerKeyMarker+r.ID[:1], at); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// become records another state, or only why it is in the one it has, and says it.
-func (r *reservation) become(ctx context.Context, host *extension.Context, tx pgx.Tx, state, reason string) error {
-	if r.State == state && r.Reason == reason && !r.fresh {
+// transitionTo stores a new state and reason. It publishes an event unless only the reason changed.
+func (r *reservation) transitionTo(ctx context.Context, host *extension.Context, tx pgx.Tx, state, reason string) error {
+	if r.State == state && r.Reason == reason && !r.unsaved {
 		return nil
 	}
-	news := r.State != state || r.fresh
-	r.turn(host.Clock.Now(), state, reason)
-	if err := r.write(ctx, tx); err != nil || !news {
+	changed := r.State != state || r.unsaved
+	r.setState(host.Clock.Now(), state, reason)
+	if err := r.save(ctx, tx); err != nil || !changed {
 		return err
 	}
-	return r.say(ctx, host, tx)
+	return r.publishState(ctx, host, tx)
 }
 
-// turn changes the state without writing it.
-func (r *reservation) turn(now time.Time, state, reason string) {
+// setState changes the state in memory only.
+func (r *reservation) setState(now time.Time, state, reason string) {
 	r.State, r.Reason = state, reason
 	switch {
 	case state == api.ReservationEnded:
@@ -259,15 +265,15 @@ func (r *reservation) turn(now time.Time, state, reason string) {
 	}
 }
 
-func (r *reservation) say(ctx context.Context, host *extension.Context, tx pgx.Tx) error {
+func (r *reservation) publishState(ctx context.Context, host *extension.Context, tx pgx.Tx) error {
 	return host.Events.Publish(ctx, tx, extension.Event{
 		Type: "reservation." + r.State, Tenant: r.Wanted.Tenant, Subject: extension.Resource{Type: "reservation", ID: r.ID},
-		Data: map[string]any{"module": r.Module, "reason": r.Reason, "nodes": r.nodes()},
+		Data: map[string]any{"module": r.Module, "reason": r.Reason, "nodes": r.nodeNames()},
 	})
 }
 
-// nodes are those it has something on, by name.
-func (r *reservation) nodes() []string {
+// nodeNames returns the sorted names of the nodes on which r has allocations.
+func (r *reservation) nodeNames() []string {
 	names := make([]string, len(r.Allocations))
 	for i, a := range r.Allocations {
 		names[i] = a.Node
@@ -276,12 +282,12 @@ func (r *reservation) nodes() []string {
 	return names
 }
 
-// end gives back what a reservation has, for good.
-func (c *Capacity) end(ctx context.Context, host *extension.Context, tx pgx.Tx, r *reservation, why string) error {
-	if err := c.vacate(ctx, host, tx, r); err != nil {
+// endReservation frees the reservation's resources and ends it permanently.
+func (c *Capacity) endReservation(ctx context.Context, host *extension.Context, tx pgx.Tx, r *reservation, reason string) error {
+	if err := c.vacateNodes(ctx, host, tx, r); err != nil {
 		return err
 	}
-	if err := r.become(ctx, host, tx, api.ReservationEnded, why); err != nil {
+	if err := r.transitionTo(ctx, host, tx, api.ReservationEnded, reason); err != nil {
 		return err
 	}
 	if r.Module != "" { // its stateful providers were kept while the reservation lasted
@@ -289,7 +295,7 @@ func (c *Capacity) end(ctx context.Context, host *extension.Context, tx pgx.Tx, 
 			return err
 		}
 	}
-	return look(ctx, host, tx, time.Time{}) // somebody may have waited for it
+	return scheduleReconcile(ctx, host, tx, time.Time{}) // a pending reservation may fit now
 }
 
 // Release implements [extension.Capacity].
@@ -297,34 +303,34 @@ func (c *Capacity) Release(ctx context.Context, tx pgx.Tx, allocation string) er
 	var id string
 	err := tx.QueryRow(ctx, `SELECT reservation FROM mesh.allocations WHERE id = $1`, allocation).Scan(&id)
 	if errors.Is(err, pgx.ErrNoRows) {
-		return &api.Error{Code: api.CodeNotFound, Message: "there is no allocation " + allocation}
+		return &api.Error{Code: api.CodeNotFound, Message: "allocation " + allocation + " not found"}
 	}
 	if err != nil {
 		return fmt.Errorf("release allocation %s: %w", allocation, err)
 	}
-	r, err := holdOne(ctx, tx, api.ReservationRef{ID: id})
+	r, err := lockReservation(ctx, tx, api.ReservationRef{ID: id})
 	if err != nil {
 		return err
 	}
 	if len(r.Allocations) <= 1 {
-		return c.end(ctx, c.host, tx, &r, "it was given back")
+		return c.endReservation(ctx, c.host, tx, &r, "last allocation released")
 	}
-	// A gang is one smaller then.
-	one := r
-	one.Allocations = slices.DeleteFunc(slices.Clone(r.Allocations), func(a api.Allocation) bool { return a.ID != allocation })
-	if err := c.vacate(ctx, c.host, tx, &one); err != nil {
+	// Shrink the gang by one node.
+	released := r
+	released.Allocations = slices.DeleteFunc(slices.Clone(r.Allocations), func(a api.Allocation) bool { return a.ID != allocation })
+	if err := c.vacateNodes(ctx, c.host, tx, &released); err != nil {
 		return err
 	}
-	for what, amount := range r.demand {
-		if what != "reservations" {
-			r.demand[what] = amount - amount/int64(r.size())
+	for resource, amount := range r.demand {
+		if resource != "reservations" {
+			r.demand[resource] = amount - amount/int64(r.nodeCount())
 		}
 	}
 	r.Wanted.Gang--
 	if _, err := tx.Exec(ctx, `UPDATE mesh.reservations SET wanted = $2, demand = $3 WHERE id = $1`, r.ID, r.Wanted, r.demand); err != nil {
 		return fmt.Errorf("release allocation %s: %w", allocation, err)
 	}
-	return look(ctx, c.host, tx, time.Time{})
+	return scheduleReconcile(ctx, c.host, tx, time.Time{})
 }
 
 func (c *Capacity) tenantDeleted(ctx context.Context, host *extension.Context, tenant string) (string, error) {
@@ -334,16 +340,17 @@ func (c *Capacity) tenantDeleted(ctx context.Context, host *extension.Context, t
 		if err := inventory.LockAssignments(ctx, tx); err != nil {
 			return err
 		}
-		theirs, err := read(ctx, tx, `WHERE r.tenant = $1 AND r.tenant <> '' AND r.ended_at IS NULL ORDER BY r.id LIMIT $2 FOR UPDATE`, tenant, batch)
+		reservations, err := readReservations(ctx, tx,
+			`WHERE r.tenant = $1 AND r.tenant <> '' AND r.ended_at IS NULL ORDER BY r.id LIMIT $2 FOR UPDATE`, tenant, batch)
 		if err != nil {
 			return err
 		}
-		for i := range theirs {
-			if err := c.end(ctx, host, tx, &theirs[i], "the tenant "+tenant+" was deleted"); err != nil {
+		for i := range reservations {
+			if err := c.endReservation(ctx, host, tx, &reservations[i], "the tenant "+tenant+" was deleted"); err != nil {
 				return err
 			}
 		}
-		if len(theirs) == batch {
+		if len(reservations) == batch {
 			outcome = extension.SyncAgain
 			return nil
 		}

@@ -10,75 +10,75 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func mounts(mount schema.Mount) func(*schema.Manifest) {
+func withMount(mount schema.Mount) func(*schema.Manifest) {
 	return func(m *schema.Manifest) { m.Resources[0].Mounts = []schema.Mount{mount} }
 }
 
 func TestStatefulModuleMovesOnlyWithTheFlag(t *testing.T) {
 	t.Parallel()
 	m := newMesh(t, nil)
-	m.machine("n1", 0, nil)
-	m.built("volume", mounts(schema.Mount{Volume: "data", Target: "/data"}))
-	m.built("path", mounts(schema.Mount{Source: "/srv", Target: "/data"}))
-	m.built("image", nil)
-	m.built("cache", mounts(schema.Mount{Volume: "data", Target: "/data", Disposable: true}))
-	m.built("reader", mounts(schema.Mount{Source: "/srv", Target: "/data", ReadOnly: true}))
-	m.has("n1", schema.InventoryVolumes, []schema.Volume{{Module: "image", Name: "v", Resource: "image/run", InUse: true}, {Module: "cache", Name: "data", InUse: true}})
-	m.report()
+	m.addNode("n1", 0, nil)
+	m.recordBuild("volume", withMount(schema.Mount{Volume: "data", Target: "/data"}))
+	m.recordBuild("path", withMount(schema.Mount{Source: "/srv", Target: "/data"}))
+	m.recordBuild("image", nil)
+	m.recordBuild("cache", withMount(schema.Mount{Volume: "data", Target: "/data", Disposable: true}))
+	m.recordBuild("reader", withMount(schema.Mount{Source: "/srv", Target: "/data", ReadOnly: true}))
+	m.setInventory("n1", schema.InventoryVolumes, []schema.Volume{{Module: "image", Name: "v", Resource: "image/run", InUse: true}, {Module: "cache", Name: "data", InUse: true}})
+	m.sendReports()
 	modules := []string{"volume", "path", "image", "cache", "reader"}
 	nodes := func() (all []string) {
 		for _, module := range modules {
-			all = append(all, m.assigned(module)...)
+			all = append(all, m.assignedNodes(module)...)
 		}
 		return all
 	}
 	for _, module := range modules {
-		do(m, api.PlacementPut, api.PlaceIn{Module: module})
+		mustCall(m, api.PlacementPut, api.PlaceIn{Module: module})
 	}
-	m.machine("n2", 0, nil)
+	m.addNode("n2", 0, nil)
 
-	expect(t, "drained without the flag", do(m, api.NodeDrainPlan, api.NodeRef{Node: "n1"}).Off(), []string{"cache", "reader"})
-	refused(m, api.NodeDrain, api.NodeDrainIn{Node: "n1", Modules: modules}, api.CodeConflict)
-	refused(m, api.NodeForget, api.NodeRef{Node: "n1"}, api.CodeConflict, "is stateful")
+	expect(t, "drained without the flag", mustCall(m, api.NodeDrainPlan, api.NodeRef{Node: "n1"}).Off(), []string{"cache", "reader"})
+	expectAPIError(m, api.NodeDrain, api.NodeDrainIn{Node: "n1", Modules: modules}, api.CodeConflict)
+	expectAPIError(m, api.NodeForget, api.NodeRef{Node: "n1"}, api.CodeConflict, "is stateful")
 	move := api.PlaceIn{Module: "volume", Wanted: &api.Wanted{Exclude: []string{"n1"}}}
-	refused(m, api.PlacementPut, move, api.CodeConflict, "is stateful", "volume data")
+	expectAPIError(m, api.PlacementPut, move, api.CodeConflict, "is stateful", "volume data")
 	m.exec(`DELETE FROM mesh.assignments WHERE module = 'path'`) // as a rollback does
-	m.pass(8*time.Minute, "n1")
+	m.advanceWithReports(8*time.Minute, "n1")
 	expect(t, "while n1 is unreachable", nodes(), []string{"n1", "n1", "n1", "n2", "n2"})
 
-	m.report()
+	m.sendReports()
 	move.RelocateStateful = true
-	do(m, api.PlacementPut, move)
-	do(m, api.NodeDrain, api.NodeDrainIn{Node: "n1", Modules: []string{"image", "path"}, RelocateStateful: true})
+	mustCall(m, api.PlacementPut, move)
+	mustCall(m, api.NodeDrain, api.NodeDrainIn{Node: "n1", Modules: []string{"image", "path"}, RelocateStateful: true})
 	expect(t, "with the flag", nodes(), slices.Repeat([]string{"n2"}, 5))
 }
 
 func TestStatefulModuleIsNotPreempted(t *testing.T) {
 	t.Parallel()
 	m := newMesh(t, nil)
-	m.machine("n1", 0, nil)
-	m.built("wiki", mounts(schema.Mount{Volume: "data", Target: "/data"}))
-	do(m, api.PlacementPut, api.PlaceIn{Module: "wiki", Wanted: &api.Wanted{Spot: true, Resources: placement.Amounts{CPU: 6000}}})
-	urgent := cores(6)
+	m.addNode("n1", 0, nil)
+	m.recordBuild("wiki", withMount(schema.Mount{Volume: "data", Target: "/data"}))
+	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "wiki", Wanted: &api.Wanted{Spot: true, Resources: placement.Amounts{CPU: 6000}}})
+	urgent := coresRequest(6)
 	urgent.Wanted.Priority = 9
 	expect(t, "urgent reservation", m.reserve(urgent).State, api.ReservationPending)
-	expect(t, "wiki", m.assigned("wiki"), []string{"n1"})
+	expect(t, "wiki", m.assignedNodes("wiki"), []string{"n1"})
 }
 
 func TestStatefulProviderDoesNotFollowItsConsumer(t *testing.T) {
 	t.Parallel()
 	m := newMesh(t, nil)
-	m.machine("n1", 0, nil)
-	m.built("db", func(d *schema.Manifest) {
-		mounts(schema.Mount{Volume: "data", Target: "/data"})(d)
+	m.addNode("n1", 0, nil)
+	m.recordBuild("db", func(d *schema.Manifest) {
+		withMount(schema.Mount{Volume: "data", Target: "/data"})(d)
 		d.Provides = []schema.Provision{{Name: "sql", Scope: "mesh"}}
 	})
-	m.built("web", func(d *schema.Manifest) { d.Requires = []schema.Requirement{{Name: "sql"}} })
-	do(m, api.PlacementPut, api.PlaceIn{Module: "web"})
-	m.machine("n2", 0, nil)
-	do(m, api.NodeDrain, api.NodeDrainIn{Node: "n1", Modules: []string{"web"}})
-	expect(t, "web and db", append(m.assigned("web"), m.assigned("db")...), []string{"n2", "n1"})
-	refused(m, api.NodeForget, api.NodeRef{Node: "n1"}, api.CodeConflict, "db is stateful")
-	do(m, api.PlacementPut, api.PlaceIn{Module: "web", Replicas: new(0)})
-	expect(t, "db without consumers", m.assigned("db"), nil)
+	m.recordBuild("web", func(d *schema.Manifest) { d.Requires = []schema.Requirement{{Name: "sql"}} })
+	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "web"})
+	m.addNode("n2", 0, nil)
+	mustCall(m, api.NodeDrain, api.NodeDrainIn{Node: "n1", Modules: []string{"web"}})
+	expect(t, "web and db", append(m.assignedNodes("web"), m.assignedNodes("db")...), []string{"n2", "n1"})
+	expectAPIError(m, api.NodeForget, api.NodeRef{Node: "n1"}, api.CodeConflict, "db is stateful")
+	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "web", Replicas: new(0)})
+	expect(t, "db without consumers", m.assignedNodes("db"), nil)
 }

@@ -18,29 +18,29 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// needs are what a module takes of a node.
-type needs struct {
-	manifest     string // the digest that all this follows from
+// requirements describes the resources and features that a module needs from a node.
+type requirements struct {
+	manifest     string // digest of the manifest they were derived from
 	amounts      placement.Amounts
 	claims       []string
 	capabilities []string
-	platforms    []string // none is any
+	platforms    []string // empty means any platform
 	images       []string
 }
 
-// unlimited is what a container or service counts that has no limit: little, so that small machines take
-// several, and more than nothing, so that not all go to one.
-var unlimited = placement.Amounts{CPU: 50, Memory: 64 << 20}
+// defaultAmounts is charged for a container or service without limits. It is small, so that several fit on a
+// small machine, but not zero, so that they do not all land on one node.
+var defaultAmounts = placement.Amounts{CPU: 50, Memory: 64 << 20}
 
-// known keeps what follows from a manifest, by its digest.
-var known sync.Map
+// requirementsCache maps manifest digests to requirements.
+var requirementsCache sync.Map
 
-// needsIn finds in a manifest what its module needs.
-func needsIn(digest string, document schema.Manifest) needs {
-	if n, ok := known.Load(digest); ok {
-		return n.(needs)
+// manifestRequirements derives a module's requirements from its manifest.
+func manifestRequirements(digest string, document schema.Manifest) requirements {
+	if n, ok := requirementsCache.Load(digest); ok {
+		return n.(requirements)
 	}
-	n := needs{manifest: digest, capabilities: document.Capabilities}
+	n := requirements{manifest: digest, capabilities: document.Capabilities}
 	for _, claim := range document.Claims {
 		if label := compose.ClaimLabel(claim); label != "" {
 			n.claims = append(n.claims, label)
@@ -63,7 +63,7 @@ func needsIn(digest string, document schema.Manifest) needs {
 		if r.Type != schema.TypeContainer && r.Type != schema.TypeService {
 			continue
 		}
-		amounts := unlimited
+		amounts := defaultAmounts
 		if r.Limits != nil && r.Limits.CPUs > 0 {
 			amounts.CPU = int64(r.Limits.CPUs * 1000)
 		}
@@ -72,37 +72,39 @@ func needsIn(digest string, document schema.Manifest) needs {
 		}
 		n.amounts = n.amounts.Plus(amounts)
 	}
-	known.Store(digest, n)
+	requirementsCache.Store(digest, n)
 	return n
 }
 
-// needsOf reads what the manifest of a module needs that it is pinned to, or else its newest, and why it cannot be
-// placed yet: nobody knows what it needs before it is built.
-func needsOf(ctx context.Context, tx pgx.Tx, module, at string) (needs, string, error) {
+// loadRequirements returns the requirements of the module's manifest with digest at, or of its newest
+// manifest. If the module has not been built, they are unknown and the string result explains why it cannot
+// be placed yet.
+func loadRequirements(ctx context.Context, tx pgx.Tx, module, at string) (requirements, string, error) {
 	if module == "" {
-		return needs{}, "", nil
+		return requirements{}, "", nil
 	}
 	var digest string
 	err := tx.QueryRow(ctx, `
-SELECT coalesce((SELECT digest FROM mesh.manifest_documents WHERE module = $1 AND digest = $2), digest) FROM mesh.manifests WHERE module = $1`, module, at).Scan(&digest)
+SELECT coalesce((SELECT digest FROM mesh.manifest_documents WHERE module = $1 AND digest = $2), digest) FROM mesh.manifests WHERE module = $1`,
+		module, at).Scan(&digest)
 	if errors.Is(err, pgx.ErrNoRows) {
-		return needs{}, module + " is not built yet: mesh build --behind", nil
+		return requirements{}, module + " is not built yet: mesh build --behind", nil
 	}
 	if err != nil {
-		return needs{}, "", fmt.Errorf("read the manifest of %s: %w", module, err)
+		return requirements{}, "", fmt.Errorf("read the manifest of %s: %w", module, err)
 	}
 	documents, err := inventory.Documents(ctx, tx, []string{digest})
-	return needsIn(digest, documents[digest]), "", err
+	return manifestRequirements(digest, documents[digest]), "", err
 }
 
-// request is what a reservation asks of the planner. Peers are the nodes that have its module already.
-func (r *reservation) request(n needs, peers []string) placement.Request {
+// placementRequest builds the planner's input. peers lists the nodes that already have the module.
+func (r *reservation) placementRequest(n requirements, peers []string) placement.Request {
 	w := r.Wanted
 	request := placement.Request{
 		Tenant: w.Tenant, Pool: poolOf(w), Project: w.Project, Reservation: r.ID, Module: r.Module,
-		Devices: w.Devices, Resources: r.amounts(n), WholeNode: w.WholeNode, Claims: n.claims, Platforms: n.platforms, Images: n.images,
+		Devices: w.Devices, Resources: r.effectiveAmounts(n), WholeNode: w.WholeNode, Claims: n.claims, Platforms: n.platforms, Images: n.images,
 		Capabilities: slices.Concat(n.capabilities, w.Capabilities), Topology: w.Topology, Apart: w.Apart, Peers: peers,
-		During: r.during(), Priority: w.Priority, ExcludeNodes: w.Exclude, NodeLabels: w.Where,
+		During: r.period(), Priority: w.Priority, ExcludeNodes: w.Exclude, NodeLabels: w.Where,
 	}
 	if w.Gang > 0 {
 		request.Gang = &placement.Gang{Size: w.Gang}
@@ -110,10 +112,10 @@ func (r *reservation) request(n needs, peers []string) placement.Request {
 	return request
 }
 
-// demands is what a reservation takes of its tenant's quota.
-func (r *reservation) demands(n needs) map[string]int64 {
-	size := int64(r.size())
-	amounts := r.amounts(n)
+// quotaDemand returns the amounts that the reservation counts against its tenant's quota.
+func (r *reservation) quotaDemand(n requirements) map[string]int64 {
+	size := int64(r.nodeCount())
+	amounts := r.effectiveAmounts(n)
 	demand := map[string]int64{"reservations": 1, "cpu": size * amounts.CPU, "memory": size * amounts.Memory, "disk": size * amounts.Disk}
 	if r.Wanted.WholeNode {
 		demand["nodes"] = size
@@ -125,18 +127,18 @@ func (r *reservation) demands(n needs) map[string]int64 {
 	return demand
 }
 
-// amounts are what was asked for, and of what was not what the module needs.
-func (r *reservation) amounts(n needs) placement.Amounts {
+// effectiveAmounts returns the requested amounts, using the module's requirements for any that are unset.
+func (r *reservation) effectiveAmounts(n requirements) placement.Amounts {
 	a := r.Wanted.Resources
 	return placement.Amounts{CPU: cmp.Or(a.CPU, n.amounts.CPU), Memory: cmp.Or(a.Memory, n.amounts.Memory), Disk: cmp.Or(a.Disk, n.amounts.Disk)}
 }
 
-// stateful reports whether the reservation's module has data on one of its nodes.
-func (r *reservation) stateful(ctx context.Context, tx pgx.Tx) (bool, error) {
+// isStateful reports whether the reservation's module has data on one of its nodes.
+func (r *reservation) isStateful(ctx context.Context, tx pgx.Tx) (bool, error) {
 	if r.State != api.ReservationBound {
 		return false, nil
 	}
-	for _, node := range r.nodes() {
+	for _, node := range r.nodeNames() {
 		if data, err := inventory.LocalData(ctx, tx, r.Module, node); err != nil || len(data) > 0 {
 			return len(data) > 0, err
 		}
@@ -148,7 +150,7 @@ func (r *reservation) stateful(ctx context.Context, tx pgx.Tx) (bool, error) {
 func withoutStateful(ctx context.Context, tx pgx.Tx, all []reservation) ([]reservation, error) {
 	var movable []reservation
 	for _, r := range all {
-		stateful, err := r.stateful(ctx, tx)
+		stateful, err := r.isStateful(ctx, tx)
 		if err != nil {
 			return nil, err
 		}

@@ -14,37 +14,37 @@ import (
 	"github.com/mesh-control/mesh/reconcile/placement"
 )
 
-// explain says how every node does for one more replica.
-func (c *Capacity) explain(ctx context.Context, m *extension.MethodContext, in api.PlaceIn) (api.ExplainOut, error) {
+// explainPlacement reports each node's score or rejection reason for one additional replica.
+func (c *Capacity) explainPlacement(ctx context.Context, m *extension.MethodContext, in api.PlaceIn) (api.ExplainOut, error) {
 	out := api.ExplainOut{Nodes: []api.NodeFit{}, TopN: cmp.Or(c.config.TopN, placement.DefaultTopN)}
-	if err := requireTyped(ctx, m.Tx, in); err != nil {
+	if err := requireModuleAndNodes(ctx, m.Tx, in); err != nil {
 		return out, err
 	}
-	there, err := replicas(ctx, m.Tx, in, ` LIMIT 1`)
+	existing, err := readReplicas(ctx, m.Tx, in, ` LIMIT 1`)
 	if err != nil {
 		return out, err
 	}
-	r := another(there, placing{PlaceIn: in})
-	// With other needs and no other number it is about those that are there.
-	changes := in.Wanted != nil && in.Replicas == nil && len(there) > 0
+	r := newReplica(existing, replicaSpec{PlaceIn: in})
+	// New requirements without a replica count describe a change to the existing replicas.
+	changes := in.Wanted != nil && in.Replicas == nil && len(existing) > 0
 	if changes {
-		r.ID, r.Allocations = there[0].ID, there[0].Allocations
+		r.ID, r.Allocations = existing[0].ID, existing[0].Allocations
 	}
-	r.begin(m.Clock.Now())
-	s, waits, err := c.searchFor(ctx, m.Tx, &r)
-	if err != nil || waits != "" {
-		out.Message = waits
+	r.setStartTime(m.Clock.Now())
+	s, pendingReason, err := c.newSearch(ctx, m.Tx, &r)
+	if err != nil || pendingReason != "" {
+		out.Message = pendingReason
 		return out, err
 	}
-	nodes, err := c.everywhere(ctx, m.Tx, "")
+	nodes, err := c.readPoolNodes(ctx, m.Tx, "")
 	if err != nil {
 		return out, err
 	}
 	if changes {
-		nodes = s.leaving(nodes)
+		nodes = s.withoutOwnAllocations(nodes)
 	}
 	s.options.Full = true
-	result := s.plan(nodes)
+	result := s.planInPool(nodes)
 	out.Weights, out.Message = result.Weights, result.Unschedulable()
 	for _, fits := range result.Ranked {
 		fit := api.NodeFit{Node: fits.Node, Total: fits.Total, Scores: fits.Scores, Peers: fits.Peers}
@@ -53,49 +53,50 @@ func (c *Capacity) explain(ctx context.Context, m *extension.MethodContext, in a
 		}
 		out.Nodes = append(out.Nodes, fit)
 	}
-	for _, no := range result.Rejected {
-		out.Nodes = append(out.Nodes, api.NodeFit{Node: no.Node, Filter: no.Filter, Reason: no.Reason, Detail: no.Detail})
+	for _, rejected := range result.Rejected {
+		out.Nodes = append(out.Nodes, api.NodeFit{Node: rejected.Node, Filter: rejected.Filter, Reason: rejected.Reason, Detail: rejected.Detail})
 	}
 	return out, nil
 }
 
-// worthMoving is how much better the score of another node has to be before anybody is told.
-const worthMoving = 0.1
+// minRebalanceGain is the score improvement above which a move is suggested.
+const minRebalanceGain = 0.1
 
-// rebalance looks for reservations that would do better elsewhere.
-func (c *Capacity) rebalance(ctx context.Context, m *extension.MethodContext, in api.CapacityIn) (api.RebalanceOut, error) {
+// suggestMoves lists reservations that would score better on another node.
+func (c *Capacity) suggestMoves(ctx context.Context, m *extension.MethodContext, in api.CapacityIn) (api.RebalanceOut, error) {
 	out := api.RebalanceOut{Moves: []api.Move{}}
-	placed, err := read(ctx, m.Tx, `WHERE r.ended_at IS NULL AND r.state = 'bound' AND $1 IN ('', r.pool) ORDER BY r.created_at, r.id LIMIT 1000`, in.Pool)
+	placed, err := readReservations(ctx, m.Tx,
+		`WHERE r.ended_at IS NULL AND r.state = 'bound' AND $1 IN ('', r.pool) ORDER BY r.created_at, r.id LIMIT 1000`, in.Pool)
 	if err == nil {
 		placed, err = withoutStateful(ctx, m.Tx, placed)
 	}
 	if err != nil {
 		return out, err
 	}
-	all, err := c.everywhere(ctx, m.Tx, "")
+	all, err := c.readPoolNodes(ctx, m.Tx, "")
 	if err != nil {
 		return out, err
 	}
 	for i := range placed {
 		r := &placed[i]
 		if len(r.Allocations) != 1 {
-			continue // a gang moves together or not at all
+			continue // the members of a gang cannot move individually
 		}
-		s, waits, err := c.searchFor(ctx, m.Tx, r)
+		s, pendingReason, err := c.newSearch(ctx, m.Tx, r)
 		if err != nil {
 			return out, err
 		}
-		if waits != "" {
+		if pendingReason != "" {
 			continue
 		}
 		s.options.Full = true
-		ranked, from := s.plan(s.leaving(all)).Ranked, r.Allocations[0].Node
+		ranked, from := s.planInPool(s.withoutOwnAllocations(all)).Ranked, r.Allocations[0].Node
 		here := slices.IndexFunc(ranked, func(fits placement.Ranked) bool { return fits.Node == from })
 		if here <= 0 {
 			continue
 		}
 		best := ranked[0]
-		if gain := best.Total - ranked[here].Total + float64(ranked[here].Peers-best.Peers); gain > worthMoving {
+		if gain := best.Total - ranked[here].Total + float64(ranked[here].Peers-best.Peers); gain > minRebalanceGain {
 			out.Moves = append(out.Moves, api.Move{Reservation: r.ID, Module: r.Module, From: from, To: best.Node, Gain: gain})
 		}
 	}
@@ -103,10 +104,10 @@ func (c *Capacity) rebalance(ctx context.Context, m *extension.MethodContext, in
 	return out, nil
 }
 
-// show says what there is, and who has it.
-func (c *Capacity) show(ctx context.Context, m *extension.MethodContext, in api.CapacityIn) (api.CapacityOut, error) {
+// showCapacity reports each node's resources and their current holders.
+func (c *Capacity) showCapacity(ctx context.Context, m *extension.MethodContext, in api.CapacityIn) (api.CapacityOut, error) {
 	out := api.CapacityOut{Nodes: []api.NodeCapacity{}}
-	nodes, err := c.everywhere(ctx, m.Tx, in.Pool)
+	nodes, err := c.readPoolNodes(ctx, m.Tx, in.Pool)
 	now := placement.During{From: m.Clock.Now(), To: m.Clock.Now().Add(1)}
 	for _, n := range nodes {
 		shown := api.NodeCapacity{Node: n.ID, Closed: n.Closed}
@@ -138,37 +139,37 @@ func (c *Capacity) show(ctx context.Context, m *extension.MethodContext, in api.
 
 // Admit implements [extension.Capacity].
 func (c *Capacity) Admit(ctx context.Context, tx pgx.Tx, module, node string, admission *placement.Admission) error {
-	needs, _, err := needsOf(ctx, tx, module, "")
+	needs, _, err := loadRequirements(ctx, tx, module, "")
 	if err != nil {
 		return err
 	}
 	r := reservation{Reservation: api.Reservation{Module: module}, starts: c.host.Clock.Now()}
-	request := r.request(needs, nil)
+	request := r.placementRequest(needs, nil)
 	request.Node = node
 	if admission != nil {
-		if err := c.ask(ctx, request, *admission); err != nil {
+		if err := c.runAdmissionPlugins(ctx, request, *admission); err != nil {
 			return err
 		}
 	}
 	if err := inventory.LockAssignments(ctx, tx); err != nil {
 		return err
 	}
-	nodes, err := hold(ctx, tx, []string{node})
+	nodes, err := lockNodes(ctx, tx, []string{node})
 	if err != nil || len(nodes) == 0 {
-		return err // whoever assigns it says that there is no such node
+		return err // the caller reports an unknown node
 	}
-	kept := func(what, by string) error {
-		return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s is kept for %s", what, by), Remedy: "mesh reservation ls --node " + node}
+	reservedError := func(resource, by string) error {
+		return &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s is reserved for %s", resource, by), Remedy: "mesh reservation ls --node " + node}
 	}
 	for _, h := range nodes[0].Holds {
 		if h.Whole && h.By != module && h.During.Overlaps(request.During) {
-			return kept("node "+node, h.By)
+			return reservedError("node "+node, h.By)
 		}
 	}
 	for _, claim := range nodes[0].Claims {
-		booked := !claim.During.From.IsZero() // and not only claimed by what is assigned there
+		booked := !claim.During.From.IsZero() // claims that come from a plain assignment have no start time
 		if booked && claim.By != module && slices.Contains(needs.claims, claim.Name) && claim.During.Overlaps(request.During) {
-			return kept(claim.Name+" on node "+node, claim.By)
+			return reservedError(claim.Name+" on node "+node, claim.By)
 		}
 	}
 	return nil

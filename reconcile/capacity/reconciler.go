@@ -1,0 +1,391 @@
+package capacity
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
+)
+
+const (
+	// bindTimeout is how long a module waits for its reserved node before it is placed elsewhere.
+	bindTimeout = 5 * time.Minute
+	// rescheduleAfter is how long a node must be unreachable, or a device missing, before its reservations
+	// are moved.
+	rescheduleAfter = 5 * time.Minute
+)
+
+// needsRepairSQL selects reservations whose node was removed or has been unreachable for $1, whose module was
+// unassigned, or whose device has been missing for $1.
+const needsRepairSQL = `
+SELECT r.id FROM mesh.reservations r WHERE r.ended_at IS NULL AND r.state IN ('booked', 'bound') AND EXISTS (
+  SELECT FROM mesh.allocations l LEFT JOIN mesh.nodes n ON n.name = l.node LEFT JOIN mesh.node_health h ON h.node = l.node
+  WHERE l.reservation = r.id AND (n.name IS NULL OR h.silent_since < mesh.mesh_now() - $1::interval
+    OR r.state = 'bound' AND NOT EXISTS (SELECT FROM mesh.assignments a WHERE a.node = l.node AND a.module = r.module)
+    OR EXISTS (SELECT FROM mesh.bookings b JOIN mesh.atoms d ON d.id = b.atom WHERE b.allocation = l.id AND d.gone_at < mesh.mesh_now() - $1::interval)))`
+
+// pinnedDigestSQL is a subquery for the manifest digest that the module of reservation r is pinned to.
+const pinnedDigestSQL = `(
+  SELECT max(a.pinned) FROM mesh.allocations l JOIN mesh.assignments a ON a.node = l.node WHERE l.reservation = r.id AND a.module = r.module)`
+
+// reconcileReservations implements [extension.PlaceKind]. It ends expired reservations, binds those that have
+// started, repairs those that lost a node, updates requirements after a build, and retries pending ones.
+func (c *Capacity) reconcileReservations(ctx context.Context, run *extension.Run, key string) (string, error) {
+	waiting := `('pending')`
+	if c.config.Placer == PlacerInline {
+		waiting = `('pending', 'queued')` // queued ones are left over from the pool-lease placer
+	}
+	began := time.Now()
+	var failed []error
+	steps := []struct {
+		query string
+		args  []any
+		do    reservationStep
+	}{
+		{`SELECT id FROM mesh.reservations WHERE ended_at IS NULL AND ends_at <= mesh.mesh_now() ORDER BY ends_at, id`, nil, c.endIfExpired},
+		{`SELECT id FROM mesh.reservations WHERE state = 'booked' AND module <> '' AND starts_at <= mesh.mesh_now() ORDER BY starts_at, id`, nil, c.startReservation},
+		{`
+SELECT DISTINCT r.id FROM mesh.reservations r JOIN mesh.allocations l ON l.reservation = r.id
+JOIN mesh.assignments a ON a.node = l.node AND a.module = r.module AND a.origin <> 'placer'
+WHERE r.ended_at IS NULL AND r.state = 'bound' ORDER BY r.id`, nil, c.endSuperseded},
+		{needsRepairSQL + ` ORDER BY r.priority DESC, r.created_at, r.id`, []any{rescheduleAfter}, c.repairReservation},
+		{`
+SELECT r.id FROM mesh.reservations r JOIN mesh.manifests m ON m.module = r.module
+WHERE r.ended_at IS NULL AND r.state = 'bound' AND r.manifest <> coalesce(` + pinnedDigestSQL + `, m.digest) ORDER BY r.id`, nil, refreshRequirements},
+		{`SELECT id FROM mesh.reservations WHERE state IN ` + waiting + ` ORDER BY priority DESC, created_at, id`, nil, c.retryPlacement},
+	}
+	if strings.Contains(key, timerKeyMarker) {
+		steps = steps[:3] // ending a reservation schedules a full pass anyway
+	}
+	for _, step := range steps {
+		failed = append(failed, c.forEachReservation(ctx, run, began, step.do, step.query, step.args...))
+	}
+	failed = append(failed, run.Tx(ctx, func(tx pgx.Tx) error { return scheduleNextPass(ctx, run.Context, tx) }))
+	return extension.Done, errors.Join(failed...)
+}
+
+// forEachReservation calls do for each reservation whose ID the query returns.
+func (c *Capacity) forEachReservation(ctx context.Context, run *extension.Run, began time.Time, do reservationStep, query string, args ...any) error {
+	var ids []string
+	failed := []error{run.Tx(ctx, func(tx pgx.Tx) (err error) {
+		ids, err = queryStrings(ctx, tx, query, args...)
+		return err
+	})}
+	for _, id := range ids {
+		failed = append(failed, c.runStep(ctx, run, id, began, do))
+	}
+	return errors.Join(failed...)
+}
+
+// reservationStep is an operation on one locked reservation.
+type reservationStep func(context.Context, *extension.Context, pgx.Tx, *reservation) error
+
+// runStep locks a reservation and calls do in a separate transaction, so that a failure does not affect other
+// reservations. An api.Error is stored as the reservation's reason instead of being returned.
+func (c *Capacity) runStep(ctx context.Context, run *extension.Run, id string, began time.Time, do reservationStep) error {
+	err := run.Tx(ctx, func(tx pgx.Tx) error {
+		r, err := lockReservation(ctx, tx, api.ReservationRef{ID: id})
+		if err != nil || r.State == api.ReservationEnded {
+			return err
+		}
+		r.searchStarted, r.background = began, true
+		return do(ctx, run.Context, tx, &r)
+	})
+	apiErr := (*api.Error)(nil)
+	if !errors.As(err, &apiErr) {
+		return err
+	}
+	return run.Tx(ctx, func(tx pgx.Tx) error {
+		_, err := tx.Exec(ctx, `UPDATE mesh.reservations SET reason = $2 WHERE id = $1 AND reason <> $2`, id, apiErr.Message)
+		return err
+	})
+}
+
+func (c *Capacity) endIfExpired(ctx context.Context, host *extension.Context, tx pgx.Tx, r *reservation) error {
+	if r.Wanted.To.IsZero() || r.Wanted.To.After(host.Clock.Now()) {
+		return nil // extended since the query ran
+	}
+	return c.endReservation(ctx, host, tx, r, "reservation expired")
+}
+
+// endSuperseded ends a reservation whose module has been manually assigned to the same node.
+func (c *Capacity) endSuperseded(ctx context.Context, host *extension.Context, tx pgx.Tx, r *reservation) error {
+	return c.endReservation(ctx, host, tx, r, r.Module+" was manually assigned to the reserved node")
+}
+
+func (c *Capacity) retryPlacement(ctx context.Context, host *extension.Context, tx pgx.Tx, r *reservation) error {
+	if r.State != api.ReservationPending && r.State != api.ReservationQueued {
+		return nil // placed since the query ran
+	}
+	return c.placeReservation(ctx, host, tx, r, nil)
+}
+
+// startReservation assigns the module to its reserved node. On a conflict, it waits up to bindTimeout and
+// then places the module elsewhere.
+func (c *Capacity) startReservation(ctx context.Context, host *extension.Context, tx pgx.Tx, r *reservation) error {
+	if r.State != api.ReservationBooked {
+		return nil
+	}
+	savepoint, err := tx.Begin(ctx)
+	if err != nil {
+		return fmt.Errorf("start reservation %s: %w", r.ID, err)
+	}
+	err = c.bindModule(ctx, host, savepoint, r)
+	if err == nil {
+		return savepoint.Commit(ctx)
+	}
+	rejection := asNodeRejection(err)
+	if rejection == nil {
+		return err
+	}
+	if err := savepoint.Rollback(ctx); err != nil {
+		return err
+	}
+	if host.Clock.Now().Sub(r.starts) < bindTimeout {
+		return r.transitionTo(ctx, host, tx, r.State, "reserved node "+rejection.node+" is not free yet: "+rejection.reason)
+	}
+	if err := c.vacateNodes(ctx, host, tx, r); err != nil {
+		return err
+	}
+	return c.placeReservation(ctx, host, tx, r, map[string]string{rejection.node: rejection.reason})
+}
+
+// refreshRequirements updates a reservation after its module's manifest has changed. The module stays on its
+// node even if it no longer fits. New claims need no booking, because the assignment already holds them.
+func refreshRequirements(ctx context.Context, _ *extension.Context, tx pgx.Tx, r *reservation) error {
+	var at string
+	if err := tx.QueryRow(ctx, `SELECT coalesce(`+pinnedDigestSQL+`, '') FROM mesh.reservations r WHERE r.id = $1`, r.ID).Scan(&at); err != nil {
+		return fmt.Errorf("read pinned manifest of %s: %w", r.Module, err)
+	}
+	needs, _, err := loadRequirements(ctx, tx, r.Module, at)
+	if err != nil {
+		return err
+	}
+	amounts := r.effectiveAmounts(needs)
+	batch := &pgx.Batch{}
+	batch.Queue(`UPDATE mesh.allocations SET cpu = $2, memory = $3, disk = $4 WHERE reservation = $1`, r.ID, amounts.CPU, amounts.Memory, amounts.Disk)
+	batch.Queue(`UPDATE mesh.reservations SET manifest = $2, demand = $3 WHERE id = $1`, r.ID, needs.manifest, r.quotaDemand(needs))
+	batch.Queue(`
+DELETE FROM mesh.bookings b USING mesh.allocations l, mesh.atoms d
+WHERE l.id = b.allocation AND d.id = b.atom AND l.reservation = $1 AND d.class = '' AND d.name <> ALL($2)`, r.ID, append([]string{}, needs.claims...))
+	if err := tx.SendBatch(ctx, batch).Close(); err != nil {
+		return fmt.Errorf("update requirements of reservation %s: %w", r.ID, err)
+	}
+	return nil
+}
+
+// repairReservation moves a reservation that lost its node, device or assignment. A module that may still be
+// running stays unless another node fits. A stateful module always stays.
+func (c *Capacity) repairReservation(ctx context.Context, host *extension.Context, tx pgx.Tx, r *reservation) error {
+	still, err := queryStrings(ctx, tx, needsRepairSQL+` AND r.id = $2`, rescheduleAfter, r.ID)
+	if err != nil || len(still) == 0 {
+		return err // already repaired, or the node has recovered
+	}
+	var node, problem string
+	err = tx.QueryRow(ctx, `
+SELECT node, problem FROM (SELECT l.node, CASE WHEN n.name IS NULL OR r.state = 'bound' AND a.node IS NULL THEN '' WHEN h.silent THEN 'is silent' ELSE 'has lost a reserved device' END AS problem
+FROM mesh.reservations r JOIN mesh.allocations l ON l.reservation = r.id LEFT JOIN mesh.nodes n ON n.name = l.node
+LEFT JOIN mesh.node_health h ON h.node = l.node LEFT JOIN mesh.assignments a ON a.node = l.node AND a.module = r.module
+WHERE r.id = $1) AS each ORDER BY problem = 'has lost a reserved device', problem, node LIMIT 1`, r.ID).Scan(&node, &problem)
+	if err != nil {
+		return fmt.Errorf("check nodes of reservation %s: %w", r.ID, err)
+	}
+	stateful, err := r.isStateful(ctx, tx)
+	if err != nil {
+		return err
+	}
+	if stateful {
+		return c.keepWithData(ctx, host, tx, r, node, problem)
+	}
+	before := *r
+	savepoint, err := tx.Begin(ctx)
+	if err != nil {
+		return fmt.Errorf("repair reservation %s: %w", r.ID, err)
+	}
+	if err := c.vacateNodes(ctx, host, savepoint, r); err != nil {
+		return err
+	}
+	if err := c.placeReservation(ctx, host, savepoint, r, nil); err != nil {
+		return err
+	}
+	if r.State == api.ReservationPending && problem != "" && r.Module != "" {
+		if err := savepoint.Rollback(ctx); err != nil {
+			return err
+		}
+		return before.transitionTo(ctx, host, tx, before.State, node+" "+problem+", and "+r.Reason)
+	}
+	return savepoint.Commit(ctx)
+}
+
+// keepWithData leaves a stateful module on its node. If only its assignment is missing, as after a rollback, it is
+// assigned there again.
+func (c *Capacity) keepWithData(ctx context.Context, host *extension.Context, tx pgx.Tx, r *reservation, node, problem string) error {
+	if problem == "" {
+		if stayed, err := c.rebookInPlace(ctx, host, tx, r); err != nil || stayed {
+			return err
+		}
+		problem = "cannot run it"
+	}
+	reason := fmt.Sprintf("%s %s, and has the data of %s: to move the module, release the reservation and place it again", node, problem, r.Module)
+	return r.transitionTo(ctx, host, tx, r.State, reason)
+}
+
+// scheduleNextPass schedules a pass for the next start or end of a reservation, or for the next minute while
+// a problem remains. It also clears the reason of bound reservations that have recovered.
+func scheduleNextPass(ctx context.Context, host *extension.Context, tx pgx.Tx) error {
+	_, err := tx.Exec(ctx, `
+UPDATE mesh.reservations SET reason = '' WHERE ended_at IS NULL AND state = 'bound' AND reason <> '' AND id NOT IN (`+needsRepairSQL+`)`, rescheduleAfter)
+	if err != nil {
+		return fmt.Errorf("clear reasons of recovered reservations: %w", err)
+	}
+	var next *time.Time
+	err = tx.QueryRow(ctx, `
+SELECT least(
+  (SELECT min(ends_at) FROM mesh.reservations WHERE ended_at IS NULL AND ends_at > mesh.mesh_now()),
+  (SELECT min(starts_at) FROM mesh.reservations WHERE state = 'booked' AND module <> '' AND starts_at > mesh.mesh_now()),
+  CASE WHEN EXISTS (SELECT FROM mesh.reservations WHERE state IN ('queued', 'pending')) OR EXISTS (SELECT FROM mesh.node_health WHERE silent)
+    OR EXISTS (SELECT FROM mesh.reservations WHERE ended_at IS NULL AND (ends_at <= mesh.mesh_now() OR state = 'booked' AND module <> '' AND starts_at <= mesh.mesh_now()))
+    OR EXISTS (SELECT FROM mesh.bookings b JOIN mesh.atoms d ON d.id = b.atom WHERE d.gone_at IS NOT NULL)
+  THEN date_trunc('minute', mesh.mesh_now()) + interval '1 minute' END)`).Scan(&next)
+	if err != nil {
+		return fmt.Errorf("find next reservation start or end: %w", err)
+	}
+	if next == nil {
+		return nil
+	}
+	return scheduleReconcile(ctx, host, tx, *next)
+}
+
+// placeQueued implements the capacity.placer reconciler.
+func (c *Capacity) placeQueued(ctx context.Context, run *extension.Run, pool string) (string, error) {
+	return extension.Done, c.forEachReservation(ctx, run, time.Now(), c.retryPlacement,
+		`SELECT id FROM mesh.reservations WHERE state = 'queued' AND pool = $1 ORDER BY priority DESC, created_at, id`, pool)
+}
+
+// Waits explains why some of a module's reservations are not bound yet. It returns "" if all are bound.
+func Waits(ctx context.Context, q extension.Queryer, module string) (string, error) {
+	var unbound, all int
+	var reason string
+	var later *time.Time
+	err := q.QueryRow(ctx, `
+SELECT count(*) FILTER (WHERE state <> 'bound'), count(*), coalesce(max(reason) FILTER (WHERE state = 'pending'), ''), min(starts_at) FILTER (WHERE state = 'booked')
+FROM mesh.reservations WHERE module = $1 AND ended_at IS NULL`, module).Scan(&unbound, &all, &reason, &later)
+	switch {
+	case err != nil:
+		return "", fmt.Errorf("read reservations of %s: %w", module, err)
+	case unbound == 0:
+		return "", nil
+	case reason != "":
+		return fmt.Sprintf("%d of %d waiting for a node: %s", unbound, all, reason), nil
+	case later != nil:
+		return fmt.Sprintf("%d of %d start later, the first at %s", unbound, all, later.UTC().Format(time.RFC3339)), nil
+	}
+	return fmt.Sprintf("%d of %d waiting for a scheduler", unbound, all), nil
+}
+
+// checkPendingReservations is the extension's self-check. It reports pending reservations that are over a
+// minute old.
+func checkPendingReservations(ctx context.Context, host *extension.Context) (findings []api.Finding, err error) {
+	err = host.Transact(ctx, func(tx pgx.Tx) error {
+		pending, err := readReservations(ctx, tx,
+			`WHERE r.state = 'pending' AND r.created_at < mesh.mesh_now() - interval '1 minute' ORDER BY r.priority DESC, r.created_at LIMIT 20`)
+		for _, r := range pending {
+			fix := "mesh reservation show " + r.ID
+			if r.Module != "" {
+				fix = "mesh place " + r.Module + " --explain"
+			}
+			findings = append(findings, api.Finding{
+				Check: "reservation.waits", Severity: extension.SeverityWarning, Message: r.holderName() + " is waiting for a node: " + r.Reason, Fix: fix,
+			})
+		}
+		return err
+	})
+	return findings, err
+}
+
+// reservationsBoundTo returns the reservations whose module the placer assigned to node.
+func reservationsBoundTo(ctx context.Context, tx pgx.Tx, node string) ([]reservation, error) {
+	return readReservations(ctx, tx, `
+WHERE r.ended_at IS NULL AND r.state = 'bound' AND EXISTS (
+  SELECT FROM mesh.allocations l JOIN mesh.assignments a ON a.node = l.node AND a.module = r.module AND a.origin = 'placer'
+  WHERE l.reservation = r.id AND l.node = $1)
+ORDER BY r.priority DESC, r.created_at, r.id`, node)
+}
+
+// reasonLeaving is the rejection reason for the node that a module is being moved off.
+const reasonLeaving = "the module is leaving this node"
+
+// Elsewhere implements [extension.Capacity].
+func (c *Capacity) Elsewhere(ctx context.Context, tx pgx.Tx, node string) (map[string]api.Instead, error) {
+	bound, err := reservationsBoundTo(ctx, tx, node)
+	if err != nil || len(bound) == 0 {
+		return nil, err
+	}
+	all, err := c.readPoolNodes(ctx, tx, "")
+	nodes, destinations := slices.Clone(all), map[string]api.Instead{}
+	for i := range bound {
+		r := &bound[i]
+		s, pendingReason, searchErr := c.newSearch(ctx, tx, r)
+		if err = errors.Join(err, searchErr); err != nil {
+			return nil, err
+		}
+		s.request.Gang = nil
+		for _, current := range r.nodeNames() {
+			s.refused[current] = reasonLeaving
+		}
+		result := s.planInPool(nodes)
+		if pendingReason = cmp.Or(pendingReason, result.Unschedulable()); pendingReason != "" {
+			destinations[r.Module] = api.Instead{Waits: pendingReason}
+			continue
+		}
+		destinations[r.Module] = api.Instead{Node: result.Chosen[0].Node}
+		for i, n := range nodes { // account for this module when planning the next one
+			if n.ID == result.Chosen[0].Node {
+				nodes[i] = s.nodeWithBooking(n, result.Chosen, c.host.Clock.Now())
+			}
+		}
+	}
+	return destinations, nil
+}
+
+// Leave implements [extension.Capacity].
+func (c *Capacity) Leave(ctx context.Context, tx pgx.Tx, node string, modules []string) (map[string]api.Instead, error) {
+	bound, err := reservationsBoundTo(ctx, tx, node)
+	if err != nil {
+		return nil, err
+	}
+	destinations := map[string]api.Instead{}
+	for _, r := range bound {
+		if modules != nil && !slices.Contains(modules, r.Module) {
+			continue
+		}
+		r, err := lockReservation(ctx, tx, api.ReservationRef{ID: r.ID})
+		before := r.nodeNames()
+		if err == nil {
+			r.searchStarted = time.Now()
+			err = c.vacateNodes(ctx, c.host, tx, &r)
+		}
+		if err == nil {
+			err = c.placeReservation(ctx, c.host, tx, &r, map[string]string{node: reasonLeaving})
+		}
+		if err != nil {
+			return nil, err
+		}
+		instead := api.Instead{Waits: r.Reason}
+		for _, current := range r.nodeNames() {
+			if !slices.Contains(before, current) {
+				instead.Node = current
+			}
+		}
+		destinations[r.Module] = instead
+	}
+	return destinations, nil
+}
