@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// offered says whether a device is one of those asked for, free or not.
-func (d *DeviceRequest) offered(a *Atom) bool {
+// matches reports whether a device satisfies the request, regardless of whether it is free.
+func (d *DeviceRequest) matches(a *Atom) bool {
 	if a.Class != d.Class || a.Sharing != d.Sharing {
 		return false
 	}
@@ -20,42 +20,43 @@ func (d *DeviceRequest) offered(a *Atom) bool {
 	return true
 }
 
-// tally is how many of a node's devices could be had for a request, and how many there are.
-type tally struct{ free, all int }
+// deviceCount is the number of free and total devices on a node that match a request.
+type deviceCount struct{ free, all int }
 
-// count counts for each of the request's devices. Several ask for the same node in a row.
-func (p *planner) count(n *Node) []tally {
+// countDevices returns one count per device request. It caches the result for the last node, which is usually
+// queried several times in a row.
+func (p *planner) countDevices(n *Node) []deviceCount {
 	if p.counted == n {
-		return p.tallies
+		return p.deviceCounts
 	}
-	p.counted, p.tallies = n, p.tallies[:0]
+	p.counted, p.deviceCounts = n, p.deviceCounts[:0]
 	for i := range p.request.Devices {
-		d, t := &p.request.Devices[i], tally{}
+		d, t := &p.request.Devices[i], deviceCount{}
 		for j := range n.Atoms {
-			if a := &n.Atoms[j]; d.offered(a) {
+			if a := &n.Atoms[j]; d.matches(a) {
 				t.all++
-				if a.holder(p.request.During) == "" {
+				if a.holderDuring(p.request.During) == "" {
 					t.free++
 				}
 			}
 		}
-		p.tallies = append(p.tallies, t)
+		p.deviceCounts = append(p.deviceCounts, t)
 	}
-	return p.tallies
+	return p.deviceCounts
 }
 
-// taken says why a node has too few devices: it lacks them, or others have them.
-func (p *planner) taken(n *Node, d *DeviceRequest, has tally) string {
-	if has.all < d.Count || has.free == has.all {
-		if has.all == 0 {
+// describeDeviceShortage explains why a node has too few devices: they are missing or held by others.
+func (p *planner) describeDeviceShortage(n *Node, d *DeviceRequest, count deviceCount) string {
+	if count.all < d.Count || count.free == count.all {
+		if count.all == 0 {
 			return "no " + d.Class
 		}
-		return fmt.Sprintf("only %d %s", has.all, d.Class)
+		return fmt.Sprintf("only %d %s", count.all, d.Class)
 	}
 	var holders []string
 	for i := range n.Atoms {
-		if a := &n.Atoms[i]; d.offered(a) {
-			if by := a.holder(p.request.During); by != "" && !slices.Contains(holders, by) {
+		if a := &n.Atoms[i]; d.matches(a) {
+			if by := a.holderDuring(p.request.During); by != "" && !slices.Contains(holders, by) {
 				holders = append(holders, by)
 			}
 		}
@@ -67,8 +68,8 @@ func (p *planner) taken(n *Node, d *DeviceRequest, has tally) string {
 	return d.Class + " held by " + strings.Join(holders, ", ")
 }
 
-// pick chooses the devices on a node: the picker of a plugin, or the first that will do.
-func (p *planner) pick(n *Node) ([]Atom, *Rejected) {
+// pickDevices chooses the devices to book on a node.
+func (p *planner) pickDevices(n *Node) ([]Atom, *Rejected) {
 	if p.request.WholeNode {
 		return n.Atoms, nil
 	}
@@ -77,12 +78,12 @@ func (p *planner) pick(n *Node) ([]Atom, *Rejected) {
 		free := make([]Atom, 0, len(n.Atoms))
 		for i := range n.Atoms {
 			a := &n.Atoms[i]
-			if d.offered(a) && a.holder(p.request.During) == "" && !slices.ContainsFunc(picked, func(b Atom) bool { return b.ID == a.ID }) {
+			if d.matches(a) && a.holderDuring(p.request.During) == "" && !slices.ContainsFunc(picked, func(b Atom) bool { return b.ID == a.ID }) {
 				free = append(free, *a)
 			}
 		}
 		slices.SortFunc(free, func(a, b Atom) int { return cmp.Compare(a.ID, b.ID) })
-		chosen, rejected := p.choosing(n, d, free)
+		chosen, rejected := p.pickForRequest(n, d, free)
 		if rejected != nil {
 			return nil, rejected
 		}
@@ -91,50 +92,52 @@ func (p *planner) pick(n *Node) ([]Atom, *Rejected) {
 	return picked, nil
 }
 
-// choosing picks the devices of one request out of the free ones.
-func (p *planner) choosing(n *Node, d DeviceRequest, free []Atom) ([]Atom, *Rejected) {
+// pickForRequest chooses free devices for one device request. It uses a plugin's picker if there is one, and
+// otherwise the first suitable devices.
+func (p *planner) pickForRequest(n *Node, d DeviceRequest, free []Atom) ([]Atom, *Rejected) {
 	for _, plugin := range p.plugins {
 		for _, picker := range plugin.hooks.PreferAllocation {
 			if picker.Class != d.Class {
 				continue
 			}
-			refused := func(detail, format string, args ...any) *Rejected {
+			reject := func(detail, format string, args ...any) *Rejected {
 				return &Rejected{Node: n.ID, Filter: plugin.ID(), Reason: fmt.Sprintf(format, args...), Detail: detail}
 			}
 			offer := make([]Atom, len(free))
 			for i, a := range free {
 				offer[i] = a.clone()
 			}
-			answer, panicked := guard(func() []Atom { return picker.Pick(d.clone(), offer, View(n)) })
+			picked, panicked := callPlugin(func() []Atom { return picker.Pick(d.clone(), offer, View(n)) })
 			if panicked != "" {
-				return nil, refused(panicked, "the picker for %s panicked", d.Class)
+				return nil, reject(panicked, "the picker for %s panicked", d.Class)
 			}
-			if answer == nil {
+			if picked == nil {
 				continue
 			}
-			chosen, wrong := checkPick(d, free, answer)
-			if wrong != "" {
-				return nil, refused("", "%s", wrong)
+			chosen, reason := checkPick(d, free, picked)
+			if reason != "" {
+				return nil, reject("", "%s", reason)
 			}
 			return chosen, nil
 		}
 	}
-	if chosen := firstLinked(d, free); chosen != nil {
+	if chosen := firstLinkedSet(d, free); chosen != nil {
 		return chosen, nil
 	}
 	reason := fmt.Sprintf("no %d free %s", d.Count, d.Class)
-	if d.link() != "" {
-		reason += " linked by " + d.link()
+	if d.requiredLink() != "" {
+		reason += " linked by " + d.requiredLink()
 	}
 	return nil, &Rejected{Node: n.ID, Filter: FilterCapacity, Reason: reason}
 }
 
-// checkPick says what is wrong with a picker's answer, or gives the devices it means as they are known here.
-func checkPick(d DeviceRequest, free, answer []Atom) (chosen []Atom, wrong string) {
-	if len(answer) != d.Count {
-		return nil, fmt.Sprintf("picked %d %s instead of %d", len(answer), d.Class, d.Count)
+// checkPick validates a picker's result. It returns the planner's own copies of the picked devices, or the
+// reason why the result is invalid.
+func checkPick(d DeviceRequest, free, picked []Atom) (chosen []Atom, reason string) {
+	if len(picked) != d.Count {
+		return nil, fmt.Sprintf("picked %d %s instead of %d", len(picked), d.Class, d.Count)
 	}
-	for _, a := range answer {
+	for _, a := range picked {
 		same := func(b Atom) bool { return b.ID == a.ID }
 		if slices.ContainsFunc(chosen, same) {
 			return nil, "picked one " + d.Class + " twice"
@@ -143,7 +146,7 @@ func checkPick(d DeviceRequest, free, answer []Atom) (chosen []Atom, wrong strin
 		if at < 0 {
 			return nil, "picked a " + d.Class + " that was not offered"
 		}
-		if link := d.link(); link != "" && !linkedToAll(free[at], chosen, link) {
+		if link := d.requiredLink(); link != "" && !linkedToAll(free[at], chosen, link) {
 			return nil, "picked " + d.Class + " that are not linked by " + link
 		}
 		chosen = append(chosen, free[at])
@@ -151,8 +154,8 @@ func checkPick(d DeviceRequest, free, answer []Atom) (chosen []Atom, wrong strin
 	return chosen, ""
 }
 
-// link is the kind of link that the devices have to have among each other; "" is none.
-func (d DeviceRequest) link() string {
+// requiredLink returns the kind of link that must connect the devices, or "" if none is required.
+func (d DeviceRequest) requiredLink() string {
 	link, _ := strings.CutSuffix(d.Topology, "-all")
 	return link
 }
@@ -166,12 +169,14 @@ func linkedToAll(a Atom, others []Atom, link string) bool {
 	return true
 }
 
-// mostTried bounds the search for devices that are all linked: links can be reported so that it has no end.
-const mostTried = 10_000
+// maxLinkSearchSteps bounds the search for fully linked devices, which takes exponential time for some link
+// graphs.
+const maxLinkSearchSteps = 10_000
 
-// firstLinked finds the first devices that will do, nil where none will.
-func firstLinked(d DeviceRequest, free []Atom) []Atom {
-	link := d.link()
+// firstLinkedSet returns the first d.Count free devices that have the required links, or nil if it finds
+// none.
+func firstLinkedSet(d DeviceRequest, free []Atom) []Atom {
+	link := d.requiredLink()
 	if link == "" {
 		if len(free) < d.Count {
 			return nil
@@ -185,7 +190,7 @@ func firstLinked(d DeviceRequest, free []Atom) []Atom {
 			return chosen
 		}
 		for i, a := range rest {
-			if tried++; tried > mostTried || len(chosen)+len(rest)-i < d.Count {
+			if tried++; tried > maxLinkSearchSteps || len(chosen)+len(rest)-i < d.Count {
 				return nil
 			}
 			if linkedToAll(a, chosen, link) {

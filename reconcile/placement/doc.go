@@ -1,10 +1,9 @@
-// Package placement decides on which node a request fits best. It is pure: no database, no clock and no
-// chance but the seed it is given, so that equal inputs give equal answers and a recorded placement can
-// be replayed.
+// Package placement chooses the best node for a request. It uses no database or clock, and its only
+// randomness comes from the given seed, so equal inputs give equal results and placements can be replayed.
 //
-//	admit once → per node: built-in filters → plugins' filters → device picks → scorers → the booking
+//	admission (once) → per node: built-in filters → plugin filters → device pickers → scorers → booking
 //
-// [Plan] does everything between. A [Plugin] shapes what it decides: filters turn nodes down, scorers rank
-// the rest, pickers choose the devices on a node. What is decided here is only a proposal: whoever books
-// it does so by statements that refuse what is taken by then.
+// [Plan] performs the per-node steps. A [Plugin] can add filters that reject nodes, scorers that rank the
+// remaining ones, and pickers that choose devices. The result is only a proposal: the caller must book it
+// in a way that fails if the resources have been taken in the meantime.
 package placement

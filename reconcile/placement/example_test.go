@@ -12,7 +12,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/placement"
 )
 
-// powerTier prefers racks whose power is cheap, and keeps away from those that are being emptied.
+// powerTier prefers racks with cheap power and rejects racks that are being drained.
 var powerTier = placement.Define(placement.Hooks{
 	ID: "power-tier",
 	Scorers: []placement.Scorer{{
@@ -49,7 +49,7 @@ func ExamplePlan() {
 	// c rack is draining
 }
 
-// gangCap keeps extensions that act for somebody from booking more than 8 nodes together.
+// gangCap limits gangs to 8 nodes when an extension acts on behalf of an operator.
 var gangCap = placement.Define(placement.Hooks{
 	ID: "gang-cap",
 	Admit: func(_ context.Context, request placement.Request, admission placement.Admission) error {
@@ -60,12 +60,12 @@ var gangCap = placement.Define(placement.Hooks{
 	},
 })
 
-func TestS3_048_GangCap(t *testing.T) {
+func TestGangCapLimitsAgents(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		kind    string
 		size    int
-		refused string
+		wantErr string
 	}{
 		{placement.IdentityAgent, 9, "UNSUPPORTED: Agents may book gangs of at most 8 nodes"},
 		{placement.IdentityAgent, 8, ""}, {placement.IdentityOperator, 9, ""}, {placement.IdentityAgent, 0, ""},
@@ -74,16 +74,16 @@ func TestS3_048_GangCap(t *testing.T) {
 		if c.size > 0 {
 			r.Gang = &placement.Gang{Size: c.size}
 		}
-		said := ""
-		if refusal := (*api.Error)(nil); errors.As(gangCap.Admit(t.Context(), r, placement.Admission{IdentityKind: c.kind}), &refusal) {
-			said = refusal.Code + ": " + refusal.Message
+		got := ""
+		if apiErr := (*api.Error)(nil); errors.As(gangCap.Admit(t.Context(), r, placement.Admission{IdentityKind: c.kind}), &apiErr) {
+			got = apiErr.Code + ": " + apiErr.Message
 		}
-		expect(t, fmt.Sprintf("a gang of %d asked for by an %s", c.size, c.kind), said, c.refused)
+		expect(t, fmt.Sprintf("a gang of %d requested by an %s", c.size, c.kind), got, c.wantErr)
 	}
 }
 
-// What the page shows is what is compiled here.
-func TestThePageShowsTheExamplesAsTheyAre(t *testing.T) {
+// The examples in the manual must match the code compiled here.
+func TestDocsMatchExamples(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile("../../docs/scheduling.md")
 	if err != nil {
@@ -97,7 +97,7 @@ func TestThePageShowsTheExamplesAsTheyAre(t *testing.T) {
 		_, example, _ := strings.Cut(string(source), "\nvar "+name+" = ")
 		example, _, _ = strings.Cut(example, "\n})\n")
 		if shown := strings.ReplaceAll(string(page), "\n    ", "\n"); len(example) < 100 || !strings.Contains(shown, "var "+name+" = "+example+"\n})\n") {
-			t.Errorf("docs/scheduling.md does not show %s as it is", name)
+			t.Errorf("docs/scheduling.md does not contain the current source of %s", name)
 		}
 	}
 }

@@ -6,9 +6,9 @@ import (
 	"slices"
 )
 
-// together chooses the nodes of a gang: the best that share a value of the topology's label, if it has one. Of
-// several values the one whose nodes are better together counts.
-func (p *planner) together(result *Result, nodes []*Node) {
+// chooseGang chooses the best nodes for a gang. If Request.Topology is set, the nodes must share a value of
+// that label, and the group with the highest total score wins.
+func (p *planner) chooseGang(result *Result, nodes []*Node) {
 	size := p.request.Gang.Size
 	groups := map[string][]Ranked{}
 	if p.request.Topology == "" {
@@ -26,10 +26,10 @@ func (p *planner) together(result *Result, nodes []*Node) {
 			}
 		}
 	}
-	most, highest := 0, 0.0
+	largest, highest := 0, 0.0
 	for _, value := range slices.Sorted(maps.Keys(groups)) {
 		group := groups[value]
-		most = max(most, len(group))
+		largest = max(largest, len(group))
 		if len(group) < size {
 			continue
 		}
@@ -43,10 +43,10 @@ func (p *planner) together(result *Result, nodes []*Node) {
 	}
 	switch {
 	case result.Chosen != nil || len(result.Ranked) == 0:
-	case most == 0:
+	case largest == 0:
 		result.Lacks = "nodes without a label " + p.request.Topology + " fit"
 	default:
-		result.Lacks = fmt.Sprintf("%d of %d nodes fit", most, size)
+		result.Lacks = fmt.Sprintf("%d of %d nodes fit", largest, size)
 		if p.request.Topology != "" {
 			result.Lacks += " with one " + p.request.Topology
 		}

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// Words are why it was turned down: the filter, and its reason where that says more.
+// Words formats the rejection as "filter: reason", or as the filter alone if the two are equal.
 func (r Rejected) Words() string {
 	if r.Reason == r.Filter {
 		return r.Filter
@@ -15,10 +15,10 @@ func (r Rejected) Words() string {
 	return r.Filter + ": " + r.Reason
 }
 
-// mostReasons bounds how many reasons a message has.
-const mostReasons = 5
+// maxReasons limits the number of distinct reasons in a message.
+const maxReasons = 5
 
-// Unschedulable says why nothing was chosen, the same for as long as nothing changes:
+// Unschedulable explains why no node was chosen, or returns "" if one was. The text is deterministic:
 //
 //	no node fits (12 nodes): 7 × rack-a: full, 5 × claims: port 5432 held by postgres
 func (r Result) Unschedulable() string {
@@ -38,13 +38,13 @@ func (r Result) Unschedulable() string {
 	})
 	more := 0
 	for i, reason := range reasons {
-		if i >= mostReasons {
+		if i >= maxReasons {
 			more += counts[reason]
 			continue
 		}
 		reasons[i] = fmt.Sprintf("%d × %s", counts[reason], reason)
 	}
-	reasons = reasons[:min(mostReasons, len(reasons))]
+	reasons = reasons[:min(maxReasons, len(reasons))]
 	if more > 0 {
 		reasons = append(reasons, fmt.Sprintf("%d × other reasons", more))
 	}

@@ -6,47 +6,48 @@ import (
 	"time"
 )
 
-// Node is what is known of a machine when something is placed.
+// Node is a snapshot of a machine's resources and bookings.
 type Node struct {
 	ID           string            `json:"id"`
 	Labels       map[string]string `json:"labels,omitempty"`
 	Capabilities []string          `json:"capabilities,omitempty"`
 	Platform     string            `json:"platform,omitempty"` // os/arch
-	Closed       string            `json:"closed,omitempty"`   // why it takes nothing new, as "cordoned"; "" where it does
+	Closed       string            `json:"closed,omitempty"`   // why the node accepts nothing new, such as "cordoned"; empty if it does
 
-	Total Amounts `json:"total,omitzero"`  // 0 is what its host does not report: it is not counted
-	Used  Amounts `json:"used,omitzero"`   // held now and without an end
-	Holds []Hold  `json:"holds,omitempty"` // by when they begin
+	Total Amounts `json:"total,omitzero"`  // zero amounts are unreported and not enforced
+	Used  Amounts `json:"used,omitzero"`   // sum of the active, open-ended bookings
+	Holds []Hold  `json:"holds,omitempty"` // sorted by start time
 
-	Atoms  []Atom  `json:"atoms,omitempty"`  // devices, each booked whole
-	Claims []Claim `json:"claims,omitempty"` // by what is on the node or booked for it
+	Atoms  []Atom  `json:"atoms,omitempty"`  // devices, each booked exclusively
+	Claims []Claim `json:"claims,omitempty"` // claims of assigned modules and of reservations
 }
 
-// Hold is what somebody has for a time, or from a later one on; or, if it is the whole node, at any time.
+// Hold is a booking that is not summed into Node.Used, because it has an end, starts in the future or covers
+// the whole node.
 type Hold struct {
 	Held
 	Amounts Amounts `json:"amounts,omitzero"`
 	Whole   bool    `json:"whole,omitempty"`
 }
 
-// Atom is a device that at most one request has at a time.
+// Atom is a device that only one request can hold at a time.
 type Atom struct {
 	ID         int64               `json:"id"`
 	Class      string              `json:"class"`
-	Name       string              `json:"name"` // unique on its node within its class, as /dev/dri/renderD128
+	Name       string              `json:"name"` // unique per node and class, such as /dev/dri/renderD128
 	Attributes map[string]string   `json:"attributes,omitempty"`
-	Links      map[string][]string `json:"links,omitempty"` // by kind of link, the names of the atoms of its class it is linked to
+	Links      map[string][]string `json:"links,omitempty"` // names of linked atoms of the same class, by kind of link
 	Sharing    string              `json:"sharing,omitempty"`
 	Held       []Held              `json:"held,omitempty"`
 }
 
-// Held is who has something, and when.
+// Held records the holder and period of a booking.
 type Held struct {
 	By     string `json:"by"`
 	During During `json:"during"`
 }
 
-// Claim is what at most one module of a node can have at a time.
+// Claim is an exclusive resource, such as a port, that only one module per node can hold at a time.
 type Claim struct {
 	Name string `json:"name"`
 	Held
@@ -60,8 +61,8 @@ func (a Atom) clone() Atom {
 	return a
 }
 
-// holder is who has it at some moment of a time; "" is nobody.
-func (a Atom) holder(during During) string {
+// holderDuring returns a holder of the device in the given period, or "" if it is free throughout.
+func (a Atom) holderDuring(during During) string {
 	for _, h := range a.Held {
 		if h.During.Overlaps(during) {
 			return h.By
@@ -70,8 +71,8 @@ func (a Atom) holder(during During) string {
 	return ""
 }
 
-// during are the holds that may overlap with a time: what begins later is not looked at.
-func (n *Node) during(d During) []Hold {
+// candidateHolds returns the holds that start before d ends and may therefore overlap it.
+func (n *Node) candidateHolds(d During) []Hold {
 	for i := range n.Holds {
 		if !d.To.IsZero() && !n.Holds[i].During.From.Before(d.To) {
 			return n.Holds[:i]
@@ -80,8 +81,8 @@ func (n *Node) during(d During) []Hold {
 	return n.Holds
 }
 
-// at is what is held of the node at a moment.
-func (n *Node) at(moment time.Time) Amounts {
+// usageAt returns the amounts booked at the given time.
+func (n *Node) usageAt(moment time.Time) Amounts {
 	sum := n.Used
 	for i := range n.Holds {
 		h := &n.Holds[i]
@@ -95,53 +96,53 @@ func (n *Node) at(moment time.Time) Amounts {
 	return sum
 }
 
-// held is the most that is held of anything at one moment of a time.
-func (n *Node) held(during During) Amounts {
-	most := n.at(during.From)
-	for _, h := range n.during(during) { // it only grows where a hold begins
+// peakUsage returns the highest booked amount of each resource in the given period.
+func (n *Node) peakUsage(during During) Amounts {
+	peak := n.usageAt(during.From)
+	for _, h := range n.candidateHolds(during) { // usage only rises when a hold starts
 		if h.During.From.After(during.From) {
-			most = most.most(n.at(h.During.From))
+			peak = peak.elementwiseMax(n.usageAt(h.During.From))
 		}
 	}
-	return most
+	return peak
 }
 
-// atMost is no less than [Node.held], and soon found.
-func (n *Node) atMost(during During) Amounts {
-	sum, holds := n.Used, n.during(during)
+// usageUpperBound returns a cheap upper bound of peakUsage.
+func (n *Node) usageUpperBound(during During) Amounts {
+	sum, holds := n.Used, n.candidateHolds(during)
 	for i := range holds {
 		sum = sum.Plus(holds[i].Amounts)
 	}
 	return sum
 }
 
-// NodeView is a node as plugins see it: nothing can be changed through it.
+// NodeView is the read-only view of a node that plugins receive.
 type NodeView struct{ node *Node }
 
-// View shows a node as plugins see it.
+// View returns a read-only view of node.
 func View(node *Node) NodeView { return NodeView{node} }
 
-// ID is the node's name.
+// ID returns the node's name.
 func (v NodeView) ID() string { return v.node.ID }
 
-// Label is the value of a label, "" where the node has none.
+// Label returns the value of a label, or "" if it is not set.
 func (v NodeView) Label(key string) string { return v.node.Labels[key] }
 
-// Labels are all of them.
+// Labels returns a copy of the node's labels.
 func (v NodeView) Labels() map[string]string { return maps.Clone(v.node.Labels) }
 
-// Capabilities are what its host reports.
+// Capabilities returns the capabilities that the node reports.
 func (v NodeView) Capabilities() []string { return slices.Clone(v.node.Capabilities) }
 
-// Platform is the node's, as linux/arm64.
+// Platform returns the node's platform, such as linux/arm64.
 func (v NodeView) Platform() string { return v.node.Platform }
 
-// Amounts are what the node has, and the most that is held of it during a time; see [Node.Total].
+// Amounts returns the node's capacity (see [Node.Total]) and its peak usage in the given period.
 func (v NodeView) Amounts(during During) (total, held Amounts) {
-	return v.node.Total, v.node.held(during)
+	return v.node.Total, v.node.peakUsage(during)
 }
 
-// Atoms are the node's devices of a class, free or not.
+// Atoms returns copies of the node's devices of a class, including booked ones.
 func (v NodeView) Atoms(class string) []Atom {
 	var atoms []Atom
 	for _, a := range v.node.Atoms {
@@ -152,7 +153,7 @@ func (v NodeView) Atoms(class string) []Atom {
 	return atoms
 }
 
-// Take notes down on the node what somebody has there; began says that the time has come.
+// Take adds a booking to the node. began specifies whether its start time has passed.
 func (n *Node) Take(h Hold, began bool) {
 	if began && h.During.To.IsZero() && !h.Whole {
 		n.Used = n.Used.Plus(h.Amounts)
@@ -165,18 +166,19 @@ func (n *Node) Take(h Hold, began bool) {
 	n.Holds = slices.Insert(n.Holds, at, h)
 }
 
-// Without is the node as it would be if somebody left it, who has taken so much there.
-func (n *Node) Without(by string, took Amounts) *Node {
+// Without returns a copy of the node without the bookings of the holder by. If the holder has no entry in
+// Holds, amounts is subtracted from Used.
+func (n *Node) Without(by string, amounts Amounts) *Node {
 	left := *n
-	gone := func(h Held) bool { return h.By == by }
-	left.Holds = slices.DeleteFunc(slices.Clone(n.Holds), func(h Hold) bool { return gone(h.Held) })
+	isHolder := func(h Held) bool { return h.By == by }
+	left.Holds = slices.DeleteFunc(slices.Clone(n.Holds), func(h Hold) bool { return isHolder(h.Held) })
 	if len(left.Holds) == len(n.Holds) {
-		left.Used = left.Used.Plus(Amounts{-took.CPU, -took.Memory, -took.Disk})
+		left.Used = left.Used.Plus(Amounts{-amounts.CPU, -amounts.Memory, -amounts.Disk})
 	}
-	left.Claims = slices.DeleteFunc(slices.Clone(n.Claims), func(c Claim) bool { return gone(c.Held) })
+	left.Claims = slices.DeleteFunc(slices.Clone(n.Claims), func(c Claim) bool { return isHolder(c.Held) })
 	left.Atoms = slices.Clone(n.Atoms)
 	for i, a := range left.Atoms {
-		left.Atoms[i].Held = slices.DeleteFunc(slices.Clone(a.Held), gone)
+		left.Atoms[i].Held = slices.DeleteFunc(slices.Clone(a.Held), isHolder)
 	}
 	return &left
 }

@@ -8,57 +8,57 @@ import (
 
 type pick = func(d placement.DeviceRequest, free []placement.Atom, node placement.NodeView) []placement.Atom
 
-func picker(id, class string, pick pick) placement.Plugin {
+func pickerPlugin(id, class string, pick pick) placement.Plugin {
 	return placement.Define(placement.Hooks{ID: id, PreferAllocation: []placement.Picker{{Class: class, Pick: pick}}})
 }
 
-func lastFree(d placement.DeviceRequest, free []placement.Atom, _ placement.NodeView) []placement.Atom {
+func pickLastFree(d placement.DeviceRequest, free []placement.Atom, _ placement.NodeView) []placement.Atom {
 	return free[len(free)-d.Count:]
 }
 
-func passes(placement.DeviceRequest, []placement.Atom, placement.NodeView) []placement.Atom {
+func pickNothing(placement.DeviceRequest, []placement.Atom, placement.NodeView) []placement.Atom {
 	return nil
 }
 
-func want(count int, topology string) placement.Request {
-	return request(func(r *placement.Request) {
+func gpuRequest(count int, topology string) placement.Request {
+	return newRequest(func(r *placement.Request) {
 		r.Devices = []placement.DeviceRequest{{Class: "gpu", Count: count, Topology: topology}}
 	})
 }
 
-func TestS3_009_049_050_TheFirstPickerThatAnswersIsHeard(t *testing.T) {
+func TestFirstNonNilPickerWins(t *testing.T) {
 	t.Parallel()
-	nodes := []*placement.Node{machine("a", func(n *placement.Node) {
-		gpus(4, 1)(n)
+	nodes := []*placement.Node{newNode("a", func(n *placement.Node) {
+		withGPUs(4, 1)(n)
 		n.Atoms = append(n.Atoms, placement.Atom{ID: 9, Class: "gpu-slice", Name: "s"})
 	})}
-	never := picker("slices", "gpu-slice", func(placement.DeviceRequest, []placement.Atom, placement.NodeView) []placement.Atom {
-		t.Error("the picker for gpu-slice was asked for gpu")
+	never := pickerPlugin("slices", "gpu-slice", func(placement.DeviceRequest, []placement.Atom, placement.NodeView) []placement.Atom {
+		t.Error("the picker for gpu-slice was called for gpu")
 		return nil
 	})
 	first := func(plugins ...placement.Plugin) int64 {
-		return plan(want(1, ""), nodes, plugins...).Chosen[0].Atoms[0].ID
+		return fullPlan(gpuRequest(1, ""), nodes, plugins...).Chosen[0].Atoms[0].ID
 	}
 	expect(t, "without plugins", first(), 1)
-	expect(t, "all pass", first(never, picker("p", "gpu", passes)), 1)
-	expect(t, "the second answers", first(picker("p", "gpu", passes), picker("q", "gpu", lastFree)), 4)
+	expect(t, "all pickers return nil", first(never, pickerPlugin("p", "gpu", pickNothing)), 1)
+	expect(t, "only the second picker chooses", first(pickerPlugin("p", "gpu", pickNothing), pickerPlugin("q", "gpu", pickLastFree)), 4)
 	third := func(_ placement.DeviceRequest, free []placement.Atom, _ placement.NodeView) []placement.Atom {
 		return free[2:3]
 	}
-	expect(t, "both answer", first(picker("p", "gpu", third), picker("q", "gpu", lastFree)), 3)
+	expect(t, "both pickers choose", first(pickerPlugin("p", "gpu", third), pickerPlugin("q", "gpu", pickLastFree)), 3)
 
-	both := want(1, "")
+	both := gpuRequest(1, "")
 	both.Devices = append(both.Devices, placement.DeviceRequest{Class: "gpu-slice", Count: 1})
 	var classes []string
 	note := func(d placement.DeviceRequest, _ []placement.Atom, _ placement.NodeView) []placement.Atom {
 		classes = append(classes, d.Class)
 		return nil
 	}
-	plan(both, nodes, placement.Define(placement.Hooks{ID: "p", PreferAllocation: []placement.Picker{{Class: "gpu", Pick: note}, {Class: "gpu-slice", Pick: note}}}))
+	fullPlan(both, nodes, placement.Define(placement.Hooks{ID: "p", PreferAllocation: []placement.Picker{{Class: "gpu", Pick: note}, {Class: "gpu-slice", Pick: note}}}))
 	expect(t, "one plugin with two classes", classes, []string{"gpu", "gpu-slice"})
 }
 
-func TestS3_051_052_053_055_056_AWrongPickHurtsOnlyItsNode(t *testing.T) {
+func TestInvalidPickRejectsOnlyThatNode(t *testing.T) {
 	t.Parallel()
 	for reason, wrong := range map[string]pick{
 		"picked 0 gpu instead of 2": func(placement.DeviceRequest, []placement.Atom, placement.NodeView) []placement.Atom {
@@ -81,57 +81,58 @@ func TestS3_051_052_053_055_056_AWrongPickHurtsOnlyItsNode(t *testing.T) {
 		},
 		"the picker for gpu panicked": func(placement.DeviceRequest, []placement.Atom, placement.NodeView) []placement.Atom { panic("oops") },
 	} {
-		nodes := []*placement.Node{machine("a", gpus(4, 1)), machine("b", gpus(4, 5))}
-		result := plan(want(2, "nvlink-all"), nodes, picker("liar", "gpu", func(d placement.DeviceRequest, free []placement.Atom, n placement.NodeView) []placement.Atom {
+		nodes := []*placement.Node{newNode("a", withGPUs(4, 1)), newNode("b", withGPUs(4, 5))}
+		result := fullPlan(gpuRequest(2, "nvlink-all"), nodes, pickerPlugin("faulty", "gpu", func(d placement.DeviceRequest, free []placement.Atom, n placement.NodeView) []placement.Atom {
 			if n.ID() == "a" {
 				return wrong(d, free, n)
 			}
 			return nil
 		}))
-		expect(t, "refused", turnedDown(t, result, "a"), "liar: "+reason)
-		expect(t, "chosen", ids(result.Chosen), []string{"b"})
+		expect(t, "rejection", rejectionOf(t, result, "a"), "faulty: "+reason)
+		expect(t, "chosen", nodeIDs(result.Chosen), []string{"b"})
 	}
 }
 
-func TestS3_054_HeldDevicesAreNotOffered(t *testing.T) {
+func TestHeldDevicesAreNotOffered(t *testing.T) {
 	t.Parallel()
-	nodes := []*placement.Node{machine("a", gpus(3, 1))}
-	nodes[0].Atoms[0].Held = []placement.Held{{By: "trainer", During: since}}
-	result := plan(want(1, ""), nodes, picker("p", "gpu", func(_ placement.DeviceRequest, free []placement.Atom, _ placement.NodeView) []placement.Atom {
+	nodes := []*placement.Node{newNode("a", withGPUs(3, 1))}
+	nodes[0].Atoms[0].Held = []placement.Held{{By: "trainer", During: fromNow}}
+	result := fullPlan(gpuRequest(1, ""), nodes, pickerPlugin("p", "gpu", func(_ placement.DeviceRequest, free []placement.Atom, _ placement.NodeView) []placement.Atom {
 		expect(t, "offered", len(free), 2)
 		return []placement.Atom{nodes[0].Atoms[0]}
 	}))
-	expect(t, "refused", turnedDown(t, result, "a"), "p: picked a gpu that was not offered")
+	expect(t, "rejection", rejectionOf(t, result, "a"), "p: picked a gpu that was not offered")
 }
 
-func TestLinkedDevicesAreFoundWhereverTheyAre(t *testing.T) {
+func TestPlanFindsLinkedDevices(t *testing.T) {
 	t.Parallel()
-	node := machine("a", gpus(4, 1))
-	node.Atoms[0].Held = []placement.Held{{By: "x", During: since}} // 1 has lost its partner
-	result := plan(want(2, "nvlink-all"), []*placement.Node{node})
-	expect(t, "first", result.Chosen[0].Atoms[0].ID, 3)
-	expect(t, "three are never linked", turnedDown(t, plan(want(3, "nvlink-all"), []*placement.Node{node}), "a"), "capacity: no 3 free gpu linked by nvlink")
+	node := newNode("a", withGPUs(4, 1))
+	node.Atoms[0].Held = []placement.Held{{By: "x", During: fromNow}} // leaves device 2 without a free partner
+	result := fullPlan(gpuRequest(2, "nvlink-all"), []*placement.Node{node})
+	expect(t, "first device", result.Chosen[0].Atoms[0].ID, 3)
+	expect(t, "three linked devices",
+		rejectionOf(t, fullPlan(gpuRequest(3, "nvlink-all"), []*placement.Node{node}), "a"), "capacity: no 3 free gpu linked by nvlink")
 }
 
-// Whoever wants a certain device gets it before one who takes any.
-func TestTheMoreParticularChoosesFirst(t *testing.T) {
+// A request with a selector picks before a request that accepts any device.
+func TestSelectiveDeviceRequestPicksFirst(t *testing.T) {
 	t.Parallel()
-	r := want(1, "")
+	r := gpuRequest(1, "")
 	r.Devices = append(r.Devices, placement.DeviceRequest{Class: "gpu", Count: 1, Selector: map[string]string{"slot": "0"}})
-	result := plan(r, []*placement.Node{machine("a", gpus(2, 1))})
-	expect(t, "devices", len(result.Chosen), 1)
+	result := fullPlan(r, []*placement.Node{newNode("a", withGPUs(2, 1))})
+	expect(t, "chosen nodes", len(result.Chosen), 1)
 }
 
-func TestWhoHasTheDevices(t *testing.T) {
+func TestDeviceShortageReasons(t *testing.T) {
 	t.Parallel()
-	node := machine("a", gpus(4, 1))
+	node := newNode("a", withGPUs(4, 1))
 	for i, by := range []string{"d", "c", "b", "a"} {
-		node.Atoms[i].Held = []placement.Held{{By: by, During: since}}
+		node.Atoms[i].Held = []placement.Held{{By: by, During: fromNow}}
 	}
 	for reason, r := range map[string]placement.Request{
-		"capacity: gpu held by a, b, 2 more": want(1, ""), "capacity: only 4 gpu": want(5, ""),
-		"capacity: no tpu": request(func(r *placement.Request) { r.Devices = []placement.DeviceRequest{{Class: "tpu", Count: 1}} }),
+		"capacity: gpu held by a, b, 2 more": gpuRequest(1, ""), "capacity: only 4 gpu": gpuRequest(5, ""),
+		"capacity: no tpu": newRequest(func(r *placement.Request) { r.Devices = []placement.DeviceRequest{{Class: "tpu", Count: 1}} }),
 	} {
-		expect(t, "refused", turnedDown(t, plan(r, []*placement.Node{node}), "a"), reason)
+		expect(t, "rejection", rejectionOf(t, fullPlan(r, []*placement.Node{node}), "a"), reason)
 	}
 }

@@ -7,83 +7,85 @@ import (
 	"strings"
 )
 
-// DefaultTopN is among how many of the best one is drawn.
+// DefaultTopN is the default number of top-ranked nodes from which one is chosen at random.
 const DefaultTopN = 5
 
-// Shortlisted is how many nodes are looked at closely at first: 48, and at least 8 times topN.
+// Shortlisted is the minimum size of the shortlist, the best candidates that are fully evaluated first. The
+// actual size is max(Shortlisted, 8*TopN).
 const Shortlisted = 48
 
-// Options of a plan.
+// Options configures [Plan].
 type Options struct {
 	Plugins []Plugin           `json:"-"`
 	Weights map[string]float64 `json:"weights,omitempty"` // by scorer; see [Scorer]
-	TopN    int                `json:"topN,omitempty"`    // [DefaultTopN] where 0
-	Seed    uint64             `json:"seed,omitempty"`    // of the draw among the best
-	Cached  map[string]bool    `json:"cached,omitempty"`  // the nodes that have every image of the request ready
-	Avoid   map[string]string  `json:"avoid,omitempty"`   // nodes that are out of question, with why
-	Full    bool               `json:"full,omitempty"`    // every node is looked at closely, also where a shortlist would do
-	Surveys *Surveys           `json:"-"`                 // of earlier plans; may be nil
+	TopN    int                `json:"topN,omitempty"`    // defaults to [DefaultTopN]
+	Seed    uint64             `json:"seed,omitempty"`    // seeds the random choice among the top nodes
+	Cached  map[string]bool    `json:"cached,omitempty"`  // nodes that have all the request's images cached
+	Avoid   map[string]string  `json:"avoid,omitempty"`   // nodes to exclude, with the reason
+	Full    bool               `json:"full,omitempty"`    // evaluate every node instead of a shortlist
+	Surveys *Surveys           `json:"-"`                 // rankings cached from earlier plans; may be nil
 }
 
-// Result of a plan.
+// Result is the outcome of [Plan].
 type Result struct {
-	// Chosen is the place: one node, or those of a gang; none where it does not fit. Each is also in Ranked.
+	// Chosen holds the selected node, or all nodes of a gang. It is a subset of Ranked, and empty if the
+	// request does not fit.
 	Chosen []Ranked
 	Ranked []Ranked // best first, ties by node id
-	// Rejected are the nodes that were turned down, by id. With Ranked they are all nodes, unless a
-	// shortlist was enough.
+	// Rejected lists the rejected nodes, sorted by ID. Unless a shortlist was used, every node is in Ranked
+	// or Rejected.
 	Rejected []Rejected
-	Weights  map[string]float64 // of every scorer
-	Planned  int                // how many nodes were looked at closely
-	Nodes    int                // how many there are
-	// Lacks is what a gang lacks when nodes fit, but too few of them together; "" otherwise.
+	Weights  map[string]float64 // effective weight of each scorer
+	Planned  int                // number of nodes fully evaluated
+	Nodes    int                // total number of nodes
+	// Lacks describes the shortfall when some nodes fit but not enough for the gang. It is empty otherwise.
 	Lacks string
 }
 
 // Ranked is a node that fits.
 type Ranked struct {
 	Node   string
-	Peers  int // nodes with the module that share its value of [Request.Apart]: fewer stand before any score
+	Peers  int // peers with the same value of the [Request.Apart] label; fewer peers outrank any score
 	Total  float64
 	Scores map[string]float64 // by scorer, unweighted
-	Atoms  []Atom             // that would be booked
+	Atoms  []Atom             // devices that would be booked
 }
 
-// Rejected is a node that was turned down.
+// Rejected describes why a node does not fit.
 type Rejected struct {
 	Node   string
-	Filter string // its id, or that of the plugin or scorer that answered wrongly
-	Reason string // short, and the same for as long as nothing changes
-	Detail string // what else a person wants to know, as amounts
+	Filter string // ID of the filter, or of the plugin or scorer that returned an invalid result
+	Reason string // short, and stable for the same input
+	Detail string // additional information for the user, such as free amounts
 }
 
-// Plan finds the place of a request.
+// Plan chooses the node, or the gang of nodes, for a request.
 func Plan(request Request, nodes []*Node, options Options) Result {
 	p := newPlanner(request, nodes, options)
-	if p.shortlists() {
-		if result, found := p.short(nodes); found {
+	if p.canShortlist() {
+		if result, found := p.planShortlist(nodes); found {
 			return result
 		}
 	}
 	result := Result{Nodes: len(nodes)}
 	for _, node := range nodes {
-		p.place(&result, node)
+		p.addEvaluation(&result, node)
 	}
-	p.choose(&result, nodes)
+	p.chooseNodes(&result, nodes)
 	return result
 }
 
-// compare puts the better one first.
+// compare orders nodes best first.
 func (r Ranked) compare(other Ranked) int {
 	return cmp.Or(cmp.Compare(r.Peers, other.Peers), cmp.Compare(other.Total, r.Total), strings.Compare(r.Node, other.Node))
 }
 
-func (p *planner) choose(result *Result, nodes []*Node) {
+func (p *planner) chooseNodes(result *Result, nodes []*Node) {
 	slices.SortFunc(result.Rejected, func(a, b Rejected) int { return strings.Compare(a.Node, b.Node) })
 	slices.SortFunc(result.Ranked, Ranked.compare)
 	result.Weights = p.weights()
 	if p.request.Gang != nil {
-		p.together(result, nodes)
+		p.chooseGang(result, nodes)
 		return
 	}
 	best := result.Ranked[:min(p.topN, len(result.Ranked))]
@@ -94,27 +96,27 @@ func (p *planner) choose(result *Result, nodes []*Node) {
 		}
 	}
 	if len(best) > 0 {
-		draw := rand.New(rand.NewPCG(p.seed, 0)) //nolint:gosec // it has to be repeatable
+		draw := rand.New(rand.NewPCG(p.seed, 0)) //nolint:gosec // must be reproducible
 		result.Chosen = []Ranked{best[draw.IntN(len(best))]}
 	}
 }
 
-// shortlists says whether the best nodes can be told without looking at each closely: nobody else ranks, and
-// whether a node fits is mostly seen by counting.
-func (p *planner) shortlists() bool {
+// canShortlist reports whether the best nodes can be found without fully evaluating all of them. That
+// requires built-in scorers only, and a request whose fit can mostly be decided by counting.
+func (p *planner) canShortlist() bool {
 	return !p.full && !p.pluginScores && p.request.Gang == nil &&
 		!slices.ContainsFunc(p.request.Devices, func(d DeviceRequest) bool { return len(d.Selector) > 0 })
 }
 
-// rough is how a node does before it is looked at closely.
-type rough struct {
+// candidate is a node with its preliminary rank, before full evaluation.
+type candidate struct {
 	node  *Node
 	peers int
 	total float64
 }
 
-// compare is asked for every node, and reads names only where all else is the same.
-func (r *rough) compare(other *rough) int {
+// compare orders candidates best first. It is on the hot path, so it compares names only to break ties.
+func (r *candidate) compare(other *candidate) int {
 	switch {
 	case r.peers != other.peers:
 		return cmp.Compare(r.peers, other.peers)
@@ -124,60 +126,62 @@ func (r *rough) compare(other *rough) int {
 	return strings.Compare(r.node.ID, other.node.ID)
 }
 
-// short looks closely at the best nodes, as far down as it takes to know the topN best that fit. It finds
-// nothing where none does: then every node has to say why.
-func (p *planner) short(nodes []*Node) (Result, bool) {
+// planShortlist evaluates candidates, best first, until topN of them fit. It returns false if none fits; the
+// caller then evaluates all nodes to collect their rejection reasons.
+func (p *planner) planShortlist(nodes []*Node) (Result, bool) {
 	result := Result{Nodes: len(nodes)}
-	next := p.best(nodes, nil)
+	next := p.nextShortlist(nodes, nil)
 	for len(next) > 0 && len(result.Ranked) < p.topN {
 		for _, r := range next {
-			p.place(&result, r.node)
+			p.addEvaluation(&result, r.node)
 		}
 		if len(result.Ranked) < p.topN {
-			next = p.best(nodes, &next[len(next)-1])
+			next = p.nextShortlist(nodes, &next[len(next)-1])
 		}
 	}
-	p.choose(&result, nodes)
+	p.chooseNodes(&result, nodes)
 	return result, len(result.Chosen) > 0
 }
 
-// best are as many nodes as a shortlist has, in their order: the best of all that fit, or of those that come after one.
-func (p *planner) best(nodes []*Node, after *rough) []rough {
+// nextShortlist returns the best candidates that pass the built-in filters, in rank order. If after is not
+// nil, it returns only candidates ranked below it.
+func (p *planner) nextShortlist(nodes []*Node, after *candidate) []candidate {
 	size := max(Shortlisted, 8*p.topN)
-	if p.survey != nil && after == nil && p.beside == nil {
-		return p.survey.best(p, nodes, size)
+	if p.survey != nil && after == nil && p.peersByLabel == nil {
+		return p.survey.shortlist(p, nodes, size)
 	}
-	return p.first(nodes, after, size, func(n *Node) bool { return p.barred[n.ID] == "" && p.fits(n) })
+	return p.topCandidates(nodes, after, size, func(n *Node) bool { return p.excluded[n.ID] == "" && p.fits(n) })
 }
 
-// first goes through all nodes. It is seldom asked again, and so keeps no list of the others.
-func (p *planner) first(nodes []*Node, after *rough, size int, fits func(*Node) bool) []rough {
-	top := make([]rough, 0, size+1)
+// topCandidates scans all nodes and returns the best size candidates that fit. It discards the rest, because
+// a second page is rarely needed.
+func (p *planner) topCandidates(nodes []*Node, after *candidate, size int, fits func(*Node) bool) []candidate {
+	top := make([]candidate, 0, size+1)
 	for _, node := range nodes {
-		r := rough{node, p.peers(node), p.total(node)}
+		r := candidate{node, p.peerCount(node), p.totalScore(node)}
 		if after != nil && r.compare(after) <= 0 || len(top) == size && r.compare(&top[size-1]) > 0 {
 			continue
 		}
-		if !fits(node) { // which takes longer, and most do not get here
+		if !fits(node) { // checked last, because it is more expensive than ranking
 			continue
 		}
-		if top = insert(top, r); len(top) > size {
+		if top = insertSorted(top, r); len(top) > size {
 			top = top[:size]
 		}
 	}
 	return top
 }
 
-// insert puts one among others that are in order.
-func insert(top []rough, r rough) []rough {
-	at, _ := slices.BinarySearchFunc(top, r, func(a, b rough) int { return a.compare(&b) })
+// insertSorted inserts r into the sorted slice top.
+func insertSorted(top []candidate, r candidate) []candidate {
+	at, _ := slices.BinarySearchFunc(top, r, func(a, b candidate) int { return a.compare(&b) })
 	return slices.Insert(top, at, r)
 }
 
-// place looks closely at a node and writes down how it does.
-func (p *planner) place(result *Result, node *Node) {
+// addEvaluation evaluates a node and appends it to result.Ranked or result.Rejected.
+func (p *planner) addEvaluation(result *Result, node *Node) {
 	result.Planned++
-	ranked, rejected := p.closely(node)
+	ranked, rejected := p.evaluateNode(node)
 	if rejected != nil {
 		result.Rejected = append(result.Rejected, *rejected)
 	} else {

@@ -11,7 +11,7 @@ import (
 	"github.com/docker/go-units"
 )
 
-// The built-in filters, in their order, by the ids under which they turn nodes down.
+// IDs of the built-in filters, in the order in which they run.
 const (
 	FilterExcluded     = "excluded"
 	FilterLabels       = "labels"
@@ -21,42 +21,42 @@ const (
 	FilterCapacity     = "capacity"
 )
 
-// The built-in scorers; each gives between 0 and 1.
+// IDs of the built-in scorers. Each returns a score between 0 and 1.
 const (
 	ScoreBinpack     = "binpack"      // how full the node will be
-	ScoreSpread      = "spread"       // how empty it will be
-	ScoreImageCached = "image-cached" // 1 where every image of the request is ready
+	ScoreSpread      = "spread"       // how empty the node will be
+	ScoreImageCached = "image-cached" // 1 if the node has all the request's images cached
 )
 
-// DefaultWeights of the built-in scorers.
+// DefaultWeights returns the default weights of the built-in scorers.
 func DefaultWeights() map[string]float64 {
 	return map[string]float64{ScoreBinpack: 1, ScoreSpread: 0, ScoreImageCached: 0.5}
 }
 
-// planner is one plan under way.
+// planner holds the state of one call to Plan.
 type planner struct {
 	request      Request
 	plugins      []Plugin
-	scorers      []scorer // by id
+	scorers      []scorer // sorted by ID
 	pluginScores bool
 	topN         int
 	seed         uint64
 	full         bool
 	cached       map[string]bool
 
-	survey  *survey           // of requests like this one; may be nil
-	barred  map[string]string // nodes with the reason why they are out of question
-	labels  []wanted
-	beside  map[string]int // nodes that have the module, by their value of Apart
-	counted *Node          // whose devices tallies are of
-	tallies []tally
-	devices []DeviceRequest // who is more particular chooses first
+	survey       *survey           // cached ranking for equivalent requests; may be nil
+	excluded     map[string]string // excluded nodes, with the reason
+	labels       []requiredLabel
+	peersByLabel map[string]int // number of peers for each value of the Apart label
+	counted      *Node          // the node that deviceCounts describes
+	deviceCounts []deviceCount
+	devices      []DeviceRequest // sorted so that the most selective request picks first
 }
 
-// wanted is a label that a node has to carry; the reason is made once.
-type wanted struct{ key, value, reason string }
+// requiredLabel is a label that a node must have, with a precomputed rejection reason.
+type requiredLabel struct{ key, value, reason string }
 
-// scorer is told how full the node would be: several want to know.
+// scorer is a weighted scoring function. Fullness is passed in because several scorers use it.
 type scorer struct {
 	id     string
 	weight float64
@@ -66,7 +66,7 @@ type scorer struct {
 func newPlanner(request Request, nodes []*Node, options Options) *planner {
 	p := &planner{
 		request: request, topN: options.TopN, seed: options.Seed, full: options.Full, cached: options.Cached,
-		barred: map[string]string{},
+		excluded: map[string]string{},
 	}
 	if p.topN <= 0 {
 		p.topN = DefaultTopN
@@ -77,36 +77,38 @@ func newPlanner(request Request, nodes []*Node, options Options) *planner {
 		}
 	}
 	for _, node := range request.Peers {
-		p.barred[node] = "has it already"
+		p.excluded[node] = "already has the module"
 	}
 	for _, node := range request.ExcludeNodes {
-		p.barred[node] = "not wanted"
+		p.excluded[node] = "in the exclude list"
 	}
-	maps.Copy(p.barred, options.Avoid)
+	maps.Copy(p.excluded, options.Avoid)
 	for _, key := range slices.Sorted(maps.Keys(request.NodeLabels)) {
 		value := request.NodeLabels[key]
-		p.labels = append(p.labels, wanted{key, value, "not " + key + "=" + value})
+		p.labels = append(p.labels, requiredLabel{key, value, "not " + key + "=" + value})
 	}
 	if request.Apart != "" && len(request.Peers) > 0 {
-		p.beside = map[string]int{}
+		p.peersByLabel = map[string]int{}
 		for _, node := range nodes {
 			if slices.Contains(request.Peers, node.ID) {
-				p.beside[node.Labels[request.Apart]]++
+				p.peersByLabel[node.Labels[request.Apart]]++
 			}
 		}
 	}
 	p.devices = slices.Clone(request.Devices)
 	slices.SortStableFunc(p.devices, func(a, b DeviceRequest) int { return cmp.Compare(len(b.Selector), len(a.Selector)) })
-	p.weigh(options.Weights)
-	// A few nodes are soon looked at, and are often those of a gang. Where images are ready changes without the nodes.
-	if options.Surveys != nil && p.shortlists() && len(nodes) > Shortlisted && len(request.Images) == 0 {
-		p.survey = options.Surveys.of(request, p.weights())
+	p.initScorers(options.Weights)
+	// Skip the ranking cache for short lists, which are cheap to scan and often just a gang's nodes. Also
+	// skip it for requests with images, whose scores can change while the nodes do not.
+	if options.Surveys != nil && p.canShortlist() && len(nodes) > Shortlisted && len(request.Images) == 0 {
+		p.survey = options.Surveys.forRequest(request, p.weights())
 	}
 	return p
 }
 
-// weigh gathers the scorers. A plugin's stands for a built-in one of its id.
-func (p *planner) weigh(weights map[string]float64) {
+// initScorers collects the scorers and their weights. A plugin's scorer replaces a built-in one with the same
+// ID.
+func (p *planner) initScorers(weights map[string]float64) {
 	all := map[string]scorer{
 		ScoreBinpack: {score: func(_ *Node, fullness float64) float64 { return fullness }},
 		ScoreSpread:  {score: func(_ *Node, fullness float64) float64 { return 1 - fullness }},
@@ -125,13 +127,13 @@ func (p *planner) weigh(weights map[string]float64) {
 		all[id] = s
 	}
 	for _, plugin := range p.plugins {
-		for _, own := range plugin.hooks.Scorers {
+		for _, hook := range plugin.hooks.Scorers {
 			p.pluginScores = true
-			s := scorer{weight: 1, score: func(n *Node, _ float64) float64 { return own.Score(p.request.clone(), View(n)) }}
-			if own.Weight != nil {
-				s.weight = *own.Weight
+			s := scorer{weight: 1, score: func(n *Node, _ float64) float64 { return hook.Score(p.request.clone(), View(n)) }}
+			if hook.Weight != nil {
+				s.weight = *hook.Weight
 			}
-			all[own.ID] = s
+			all[hook.ID] = s
 		}
 	}
 	for _, id := range slices.Sorted(maps.Keys(all)) {
@@ -152,36 +154,37 @@ func (p *planner) weights() map[string]float64 {
 	return weights
 }
 
-// peers is how many nodes with the module share the node's value of Apart.
-func (p *planner) peers(n *Node) int {
-	if p.beside == nil {
+// peerCount returns the number of peers that share n's value of the Apart label.
+func (p *planner) peerCount(n *Node) int {
+	if p.peersByLabel == nil {
 		return 0
 	}
-	return p.beside[n.Labels[p.request.Apart]]
+	return p.peersByLabel[n.Labels[p.request.Apart]]
 }
 
-// total adds up in the order of the scorers' ids: sums of fractions depend on it.
-func (p *planner) total(n *Node) (total float64) {
+// totalScore returns the weighted sum of scores. It adds them in ID order, because floating-point sums depend
+// on the order.
+func (p *planner) totalScore(n *Node) (totalScore float64) {
 	fullness := p.fullness(n)
 	for _, s := range p.scorers {
-		total += s.weight * s.score(n, fullness)
+		totalScore += s.weight * s.score(n, fullness)
 	}
-	return total
+	return totalScore
 }
 
-// fullness is how much of the node would be taken at first, between 0 and 1: the mean over what it reports and over the
-// classes of devices that are asked for.
+// fullness returns the node's utilisation, from 0 to 1, at the request's start time if it were placed there.
+// It averages over the reported amounts and the requested device classes.
 func (p *planner) fullness(n *Node) float64 {
 	sum, parts := 0.0, 0.0
-	amounts := n.at(p.request.During.From).Plus(p.request.Resources).each()
-	for i, total := range n.Total.each() {
+	amounts := n.usageAt(p.request.During.From).Plus(p.request.Resources).toArray()
+	for i, total := range n.Total.toArray() {
 		if total > 0 {
 			sum, parts = sum+min(1, float64(amounts[i])/float64(total)), parts+1
 		}
 	}
-	for i, has := range p.count(n) {
-		if has.all > 0 {
-			sum, parts = sum+float64(has.all-has.free+p.request.Devices[i].Count)/float64(has.all), parts+1
+	for i, count := range p.countDevices(n) {
+		if count.all > 0 {
+			sum, parts = sum+float64(count.all-count.free+p.request.Devices[i].Count)/float64(count.all), parts+1
 		}
 	}
 	if parts == 0 {
@@ -190,35 +193,35 @@ func (p *planner) fullness(n *Node) float64 {
 	return sum / parts
 }
 
-// closely asks everybody about a node.
-func (p *planner) closely(n *Node) (Ranked, *Rejected) {
-	if filter, reason := p.refuse(n); filter != "" {
-		return Ranked{}, &Rejected{Node: n.ID, Filter: filter, Reason: reason, Detail: p.detail(n, filter)}
+// evaluateNode runs all filters, pickers and scorers on a node.
+func (p *planner) evaluateNode(n *Node) (Ranked, *Rejected) {
+	if filter, reason := p.runBuiltInFilters(n); filter != "" {
+		return Ranked{}, &Rejected{Node: n.ID, Filter: filter, Reason: reason, Detail: p.rejectionDetail(n, filter)}
 	}
 	for _, plugin := range p.plugins {
-		for _, own := range plugin.hooks.Filters {
-			reason, panicked := guard(func() string { return own.Filter(p.request.clone(), View(n)) })
+		for _, hook := range plugin.hooks.Filters {
+			reason, panicked := callPlugin(func() string { return hook.Filter(p.request.clone(), View(n)) })
 			if panicked != "" {
-				return Ranked{}, &Rejected{Node: n.ID, Filter: plugin.ID(), Reason: own.ID + " panicked", Detail: panicked}
+				return Ranked{}, &Rejected{Node: n.ID, Filter: plugin.ID(), Reason: hook.ID + " panicked", Detail: panicked}
 			}
 			if reason != "" {
-				return Ranked{}, &Rejected{Node: n.ID, Filter: own.ID, Reason: reason}
+				return Ranked{}, &Rejected{Node: n.ID, Filter: hook.ID, Reason: reason}
 			}
 		}
 	}
-	ranked := Ranked{Node: n.ID, Peers: p.peers(n), Scores: make(map[string]float64, len(p.scorers))}
+	ranked := Ranked{Node: n.ID, Peers: p.peerCount(n), Scores: make(map[string]float64, len(p.scorers))}
 	var rejected *Rejected
-	if ranked.Atoms, rejected = p.pick(n); rejected != nil {
+	if ranked.Atoms, rejected = p.pickDevices(n); rejected != nil {
 		return Ranked{}, rejected
 	}
 	fullness := p.fullness(n)
 	for _, s := range p.scorers {
-		score, panicked := guard(func() float64 { return s.score(n, fullness) })
+		score, panicked := callPlugin(func() float64 { return s.score(n, fullness) })
 		if panicked != "" {
 			return Ranked{}, &Rejected{Node: n.ID, Filter: s.id, Reason: "panicked", Detail: panicked}
 		}
 		if math.IsNaN(score) || math.IsInf(score, 0) {
-			return Ranked{}, &Rejected{Node: n.ID, Filter: s.id, Reason: fmt.Sprintf("its score is %v", score)}
+			return Ranked{}, &Rejected{Node: n.ID, Filter: s.id, Reason: fmt.Sprintf("invalid score %v", score)}
 		}
 		ranked.Scores[s.id] = score
 		ranked.Total += s.weight * score
@@ -226,8 +229,8 @@ func (p *planner) closely(n *Node) (Ranked, *Rejected) {
 	return ranked, nil
 }
 
-// guard calls a plugin, and says if it panicked.
-func guard[T any](call func() T) (answer T, panicked string) {
+// callPlugin runs a plugin hook. If the hook panics, it returns the panic message.
+func callPlugin[T any](call func() T) (result T, panicked string) {
 	defer func() {
 		if r := recover(); r != nil {
 			panicked = fmt.Sprint(r)
@@ -236,22 +239,24 @@ func guard[T any](call func() T) (answer T, panicked string) {
 	return call(), ""
 }
 
-// refuse asks the built-in filters. It is asked of every node, and so counts only.
-func (p *planner) refuse(n *Node) (filter, reason string) {
-	if reason := p.barred[n.ID]; reason != "" {
+// runBuiltInFilters returns the first built-in filter that rejects n, if any. It runs for every node, so it
+// only counts devices and does not pick them.
+func (p *planner) runBuiltInFilters(n *Node) (filter, reason string) {
+	if reason := p.excluded[n.ID]; reason != "" {
 		return FilterExcluded, reason
 	}
-	return p.unfit(n)
+	return p.checkRequirements(n)
 }
 
-// fits says what the filters do that care for nothing but what is wanted, and when.
+// fits reports whether n passes checkRequirements.
 func (p *planner) fits(n *Node) bool {
-	filter, _ := p.unfit(n)
+	filter, _ := p.checkRequirements(n)
 	return filter == ""
 }
 
-// unfit asks those filters that care for nothing but what is wanted, and when.
-func (p *planner) unfit(n *Node) (filter, reason string) {
+// checkRequirements runs the built-in filters that depend only on the requested resources and period, which
+// is all except the exclusion list.
+func (p *planner) checkRequirements(n *Node) (filter, reason string) {
 	r := &p.request
 	for _, label := range p.labels {
 		if value, ok := n.Labels[label.key]; !ok || value != label.value {
@@ -277,16 +282,16 @@ func (p *planner) unfit(n *Node) (filter, reason string) {
 			return FilterClaims, claim.Name + " held by " + claim.By
 		}
 	}
-	if reason := p.lacks(n); reason != "" {
+	if reason := p.checkCapacity(n); reason != "" {
 		return FilterCapacity, reason
 	}
 	return "", ""
 }
 
-// lacks says what a node has too little of.
-func (p *planner) lacks(n *Node) string {
+// checkCapacity returns the reason why n has no room for the request, or "" if it has.
+func (p *planner) checkCapacity(n *Node) string {
 	r := &p.request
-	holds := n.during(r.During)
+	holds := n.candidateHolds(r.During)
 	for i := range holds {
 		if h := &holds[i]; (h.Whole || r.WholeNode) && h.During.Overlaps(r.During) {
 			return "held by " + h.By
@@ -299,7 +304,7 @@ func (p *planner) lacks(n *Node) string {
 			}
 		}
 		for _, a := range n.Atoms {
-			if by := a.holder(r.During); by != "" {
+			if by := a.holderDuring(r.During); by != "" {
 				return "held by " + by
 			}
 		}
@@ -307,35 +312,35 @@ func (p *planner) lacks(n *Node) string {
 			return "in use"
 		}
 	}
-	if what := r.Resources.beyond(n.atMost(r.During), n.Total); what != "" {
-		if what = r.Resources.beyond(n.held(r.During), n.Total); what != "" {
-			return "not enough " + what
+	if resource := r.Resources.firstShortage(n.usageUpperBound(r.During), n.Total); resource != "" {
+		if resource = r.Resources.firstShortage(n.peakUsage(r.During), n.Total); resource != "" {
+			return "not enough " + resource
 		}
 	}
-	for i, has := range p.count(n) {
-		if d := &r.Devices[i]; has.free < d.Count {
-			return p.taken(n, d, has)
+	for i, count := range p.countDevices(n) {
+		if d := &r.Devices[i]; count.free < d.Count {
+			return p.describeDeviceShortage(n, d, count)
 		}
 	}
 	return ""
 }
 
-// detail gives the amounts behind a refusal.
-func (p *planner) detail(n *Node, filter string) string {
+// rejectionDetail describes the free and requested amounts behind a capacity rejection.
+func (p *planner) rejectionDetail(n *Node, filter string) string {
 	if !p.full || filter != FilterCapacity {
 		return ""
 	}
-	held, wants := n.held(p.request.During).each(), p.request.Resources.each()
+	held, wants := n.peakUsage(p.request.During).toArray(), p.request.Resources.toArray()
 	var parts []string
-	for i, total := range n.Total.each() {
+	for i, total := range n.Total.toArray() {
 		if wants[i] == 0 || total == 0 {
 			continue
 		}
 		text := func(amount int64) string { return units.BytesSize(float64(amount)) }
-		if kinds[i] == "cpu" {
+		if resourceNames[i] == "cpu" {
 			text = func(thousandths int64) string { return fmt.Sprintf("%.4g", float64(thousandths)/1000) }
 		}
-		parts = append(parts, fmt.Sprintf("%s: %s of %s free, %s wanted", kinds[i], text(total-held[i]), text(total), text(wants[i])))
+		parts = append(parts, fmt.Sprintf("%s: %s of %s free, %s wanted", resourceNames[i], text(total-held[i]), text(total), text(wants[i])))
 	}
 	return strings.Join(parts, "; ")
 }

@@ -6,74 +6,72 @@ import (
 	"slices"
 )
 
-// Hooks are what a plugin is made of; all but the ID may be left out. Filters, scorers and pickers answer at
-// once and purely: the same request and node have the same answer.
+// Hooks defines a plugin. Only ID is required. Filters, scorers and pickers must not block, and must return
+// the same result for the same request and node.
 type Hooks struct {
 	ID string
-	// Admit refuses a request by an error. It is asked once, in the transaction of whoever asks, and not
-	// again when what was admitted is placed anew.
+	// Admit returns an error to reject a request. It is called once, during the requester's transaction, and
+	// not again when the reservation is moved.
 	Admit   func(context.Context, Request, Admission) error
 	Filters []Filter
 	Scorers []Scorer
-	// PreferAllocation chooses devices: of several plugins with a picker for a class, the first that
-	// answers is heard.
+	// PreferAllocation chooses devices. If several pickers handle a class, the first non-nil result is used.
 	PreferAllocation []Picker
 }
 
-// Admission is the decision that let a request in.
+// Admission describes the caller and the authorised action behind a request.
 type Admission struct {
 	Tenant       string
 	Identity     string
 	IdentityKind string
 	SessionKind  string
-	Agent        string // who acts for Identity; "" where nobody does
-	Delegation   string // how Agent came to act for it
+	Agent        string // the extension acting on behalf of Identity, if any
+	Delegation   string // the delegation chain, such as "anna through widgets"
 	Action       string
-	Resource     string // as module/web
+	Resource     string // for example module/web
 }
 
 // The kinds of identity in an [Admission].
 const (
 	IdentityOperator  = "operator"
-	IdentityExtension = "extension" // that asks for itself
+	IdentityExtension = "extension" // an extension acting on its own behalf
 	IdentityAgent     = "agent"     // an extension that acts for an operator
 )
 
 // The kinds of session in an [Admission].
 const (
 	SessionToken    = "token"
-	SessionInternal = "internal" // within the controller
+	SessionInternal = "internal" // an in-process call
 )
 
-// Filter turns nodes down, by a short and stable reason; "" lets one pass.
+// Filter rejects a node by returning a short, stable reason. It returns "" to accept the node.
 type Filter struct {
 	ID     string
 	Filter func(Request, NodeView) (reason string)
 }
 
-// Scorer ranks nodes. A node's total adds up weight times score over all scorers. The weight is that of
-// [Options.Weights], or else Weight, or else 1; [Weight] makes one. A score that is no finite number turns
-// the node down.
+// Scorer ranks nodes. A node's total is the weighted sum of all scores. The weight comes from
+// [Options.Weights], then from the Weight field, and defaults to 1. A NaN or infinite score rejects the node.
 type Scorer struct {
 	ID     string
 	Weight *float64
 	Score  func(Request, NodeView) float64
 }
 
-// Weight is a scorer's own; 0 is one.
+// Weight returns a pointer to w for Scorer.Weight. Zero is a valid weight.
 func Weight(w float64) *float64 { return &w }
 
-// Picker chooses the devices of a class on a node: exactly as many as are asked for, all of them among the
-// free ones. Nil leaves it to the next picker; any other answer that is wrong turns the node down.
+// Picker chooses devices of one class on a node. Pick must return exactly the requested number of devices
+// from free, or nil to defer to the next picker. An invalid result rejects the node.
 type Picker struct {
 	Class string
 	Pick  func(request DeviceRequest, free []Atom, node NodeView) []Atom
 }
 
-// Plugin shapes placements. [Define] makes one.
+// Plugin customises placement. Create one with [Define].
 type Plugin struct{ hooks *Hooks }
 
-// Define makes a plugin. What is done to the hooks afterwards changes nothing.
+// Define creates a plugin from a copy of hooks, so later changes to hooks have no effect.
 func Define(hooks Hooks) Plugin {
 	hooks.Filters = slices.Clone(hooks.Filters)
 	hooks.Scorers = slices.Clone(hooks.Scorers)
@@ -86,7 +84,7 @@ func Define(hooks Hooks) Plugin {
 	return Plugin{&hooks}
 }
 
-// ID is the plugin's, "" of one that Define has not made.
+// ID returns the plugin's ID, or "" for the zero Plugin.
 func (p Plugin) ID() string {
 	if p.hooks == nil {
 		return ""
@@ -94,7 +92,7 @@ func (p Plugin) ID() string {
 	return p.hooks.ID
 }
 
-// Check says which of its hooks has no id, or does nothing.
+// Check returns an error if a hook lacks its ID, class or function.
 func (p Plugin) Check() error {
 	for i, f := range p.hooks.Filters {
 		if f.ID == "" || f.Filter == nil {
@@ -114,7 +112,7 @@ func (p Plugin) Check() error {
 	return nil
 }
 
-// Admit asks the plugin's admission, if it has one.
+// Admit calls the plugin's Admit hook, if it has one.
 func (p Plugin) Admit(ctx context.Context, request Request, admission Admission) error {
 	if p.hooks == nil || p.hooks.Admit == nil {
 		return nil

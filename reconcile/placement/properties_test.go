@@ -26,13 +26,13 @@ func drawNode(t *rapid.T, i int) *placement.Node {
 	held := func() placement.Held {
 		return placement.Held{By: rapid.SampledFrom([]string{"x", "y"}).Draw(t, "by"), During: drawDuring(t)}
 	}
-	n := machine(fmt.Sprintf("n%03d", i), nil)
+	n := newNode(fmt.Sprintf("n%03d", i), nil)
 	n.Labels["zone"] = rapid.SampledFrom([]string{"a", "b", "c"}).Draw(t, "zone")
 	n.Used = placement.Amounts{CPU: int64(rapid.IntRange(0, 8).Draw(t, "cpu")) * 1000, Memory: int64(rapid.IntRange(0, 16).Draw(t, "memory")) * gib}
 	if rapid.IntRange(0, 9).Draw(t, "cordoned") == 0 {
 		n.Closed = "cordoned"
 	}
-	gpus(rapid.IntRange(0, 4).Draw(t, "gpus"), int64(i)*10)(n)
+	withGPUs(rapid.IntRange(0, 4).Draw(t, "gpus"), int64(i)*10)(n)
 	for a := range n.Atoms {
 		if rapid.Bool().Draw(t, "held") {
 			n.Atoms[a].Held = []placement.Held{held()}
@@ -79,7 +79,7 @@ func drawRequest(t *rapid.T) placement.Request {
 func drawOptions(t *rapid.T) placement.Options {
 	o := placement.Options{Seed: rapid.Uint64().Draw(t, "seed"), TopN: rapid.IntRange(0, 8).Draw(t, "topN")}
 	if rapid.Bool().Draw(t, "filter") {
-		o.Plugins = append(o.Plugins, filter("zone-a", func(_ placement.Request, n placement.NodeView) string {
+		o.Plugins = append(o.Plugins, filterPlugin("zone-a", func(_ placement.Request, n placement.NodeView) string {
 			if n.Label("zone") == "a" {
 				return "closed"
 			}
@@ -87,12 +87,12 @@ func drawOptions(t *rapid.T) placement.Options {
 		}))
 	}
 	if rapid.Bool().Draw(t, "picker") {
-		o.Plugins = append(o.Plugins, picker("last", "gpu", lastFree)) // not always linked
+		o.Plugins = append(o.Plugins, pickerPlugin("last", "gpu", pickLastFree)) // may pick devices that are not linked
 	}
 	return o
 }
 
-func TestS3_087_TheShortlistFindsWhatTheWholePlanFinds(t *testing.T) {
+func TestShortlistMatchesFullPlan(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		nodes, r, options := drawNodes(t), drawRequest(t), drawOptions(t)
@@ -100,17 +100,17 @@ func TestS3_087_TheShortlistFindsWhatTheWholePlanFinds(t *testing.T) {
 		options.Full = true
 		full := placement.Plan(r, nodes, options)
 		if !reflect.DeepEqual(short.Chosen, full.Chosen) {
-			t.Fatalf("chosen of the best %v, and of all %v", short.Chosen, full.Chosen)
+			t.Fatalf("shortlist chose %v, full plan chose %v", short.Chosen, full.Chosen)
 		}
 		topN := min(cmp.Or(options.TopN, placement.DefaultTopN), len(full.Ranked))
-		if !reflect.DeepEqual(ids(short.Ranked)[:topN], ids(full.Ranked)[:topN]) {
-			t.Fatalf("best %v, and of all %v", ids(short.Ranked), ids(full.Ranked))
+		if !reflect.DeepEqual(nodeIDs(short.Ranked)[:topN], nodeIDs(full.Ranked)[:topN]) {
+			t.Fatalf("shortlist ranked %v, full plan ranked %v", nodeIDs(short.Ranked), nodeIDs(full.Ranked))
 		}
 	})
 }
 
-// What is remembered of earlier plans changes none, whatever became of the nodes, of the time and of the request.
-func TestEarlierPlansChangeNothing(t *testing.T) {
+// Cached rankings must not affect the result when nodes, periods or requests change.
+func TestSurveysDoNotChangeResult(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		nodes, requests := drawNodes(t), []placement.Request{drawRequest(t), drawRequest(t)}
@@ -121,7 +121,7 @@ func TestEarlierPlansChangeNothing(t *testing.T) {
 			want := placement.Plan(r, nodes, options)
 			options.Surveys = surveys
 			if got := placement.Plan(r, nodes, options); !reflect.DeepEqual(got, want) {
-				t.Fatalf("%+v\nand with what was seen before\n%+v", want, got)
+				t.Fatalf("without cache: %+v\nwith cache: %+v", want, got)
 			}
 			nodes = slices.Clone(nodes)
 			for range min(len(nodes), rapid.IntRange(0, 3).Draw(t, "changes")) {
@@ -136,13 +136,13 @@ func TestEarlierPlansChangeNothing(t *testing.T) {
 	})
 }
 
-// Of many nodes only some are kept in order, which change all the time.
-func TestEarlierPlansChangeNothingAmongMany(t *testing.T) {
+// With many nodes, the cached ranking is truncated and nodes keep entering and leaving it.
+func TestTruncatedSurveysDoNotChangeResult(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		random := rand.New(rand.NewPCG(rapid.Uint64().Draw(t, "seed"), 0))
-		nodes, surveys := fleet(rapid.IntRange(50, 900).Draw(t, "nodes"), 1), &placement.Surveys{}
-		r := request(nil)
+		nodes, surveys := newFleet(rapid.IntRange(50, 900).Draw(t, "nodes"), 1), &placement.Surveys{}
+		r := newRequest(nil)
 		for plan := range 60 {
 			if r.Peers, r.ExcludeNodes = nil, nil; random.IntN(4) == 0 {
 				for range random.IntN(300) {
@@ -154,12 +154,12 @@ func TestEarlierPlansChangeNothingAmongMany(t *testing.T) {
 			options.Surveys = surveys
 			got := placement.Plan(r, nodes, options)
 			if !reflect.DeepEqual(got, want) {
-				t.Fatalf("plan %d: %+v\nand with what was seen before\n%+v", plan, want, got)
+				t.Fatalf("plan %d without cache: %+v\nwith cache: %+v", plan, want, got)
 			}
 			next := slices.Clone(nodes)
 			for range random.IntN(30) {
 				at := random.IntN(len(next))
-				if len(got.Chosen) > 0 && random.IntN(2) == 0 { // it is those that change most
+				if len(got.Chosen) > 0 && random.IntN(2) == 0 { // in practice, chosen nodes change most often
 					at = slices.IndexFunc(next, func(n *placement.Node) bool { return n.ID == got.Chosen[0].Node })
 				}
 				changed := *next[at]
@@ -175,19 +175,19 @@ func TestEarlierPlansChangeNothingAmongMany(t *testing.T) {
 	})
 }
 
-func TestS3_014_TheOrderOfTheNodesChangesNothing(t *testing.T) {
+func TestPlanIgnoresNodeOrder(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		nodes, r, options := drawNodes(t), drawRequest(t), drawOptions(t)
 		want := placement.Plan(r, nodes, options)
 		if got := placement.Plan(r, rapid.Permutation(nodes).Draw(t, "order"), options); !reflect.DeepEqual(got, want) {
-			t.Fatalf("%+v\nand in another order\n%+v", want, got)
+			t.Fatalf("original order: %+v\nshuffled: %+v", want, got)
 		}
 	})
 }
 
-// Whatever is chosen is free, and whatever is not says why.
-func TestS3_064_EveryNodeFitsOrSaysWhy(t *testing.T) {
+// Picked devices must be free, and every rejected node must have a reason.
+func TestEveryNodeIsRankedOrRejected(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		nodes, r, options := drawNodes(t), drawRequest(t), drawOptions(t)
@@ -196,18 +196,18 @@ func TestS3_064_EveryNodeFitsOrSaysWhy(t *testing.T) {
 		seen := map[string]bool{}
 		for _, rejected := range result.Rejected {
 			if rejected.Reason == "" || rejected.Filter == "" {
-				t.Fatalf("%s was turned down without a reason", rejected.Node)
+				t.Fatalf("%s was rejected without a reason", rejected.Node)
 			}
 			seen[rejected.Node] = true
 		}
 		for _, ranked := range result.Ranked {
 			seen[ranked.Node] = true
 			if len(r.Devices) > 0 && len(ranked.Atoms) != r.Devices[0].Count {
-				t.Fatalf("%s has %d devices", ranked.Node, len(ranked.Atoms))
+				t.Fatalf("%s has %d devices, want %d", ranked.Node, len(ranked.Atoms), r.Devices[0].Count)
 			}
 			for _, a := range ranked.Atoms {
 				if slices.ContainsFunc(a.Held, func(h placement.Held) bool { return h.During.Overlaps(r.During) }) {
-					t.Fatalf("%s is held", a.Name)
+					t.Fatalf("picked device %s is already held", a.Name)
 				}
 			}
 		}
@@ -215,7 +215,7 @@ func TestS3_064_EveryNodeFitsOrSaysWhy(t *testing.T) {
 			t.Fatalf("%d nodes, %d ranked and %d rejected", len(nodes), len(result.Ranked), len(result.Rejected))
 		}
 		if len(result.Chosen) == 0 && result.Unschedulable() == "" {
-			t.Fatal("nothing chosen, and no word why")
+			t.Fatal("no node was chosen, but Unschedulable() is empty")
 		}
 	})
 }

@@ -6,40 +6,41 @@ import (
 	"time"
 )
 
-// Request is what is to be placed.
+// Request describes the resources and constraints of a placement.
 type Request struct {
 	Tenant      string `json:"tenant,omitempty"`
 	Pool        string `json:"pool"`
 	Project     string `json:"project,omitempty"`
-	Reservation string `json:"reservation,omitempty"` // its id
-	Module      string `json:"module,omitempty"`      // "" books without running anything
-	Node        string `json:"node,omitempty"`        // where whoever asks has chosen it himself; only admission is asked then
+	Reservation string `json:"reservation,omitempty"` // reservation ID
+	Module      string `json:"module,omitempty"`      // empty to reserve resources without running a module
+	Node        string `json:"node,omitempty"`        // set for a manual assignment, which only goes through admission
 
 	Devices   []DeviceRequest `json:"devices,omitempty"`
 	Resources Amounts         `json:"resources,omitzero"`
-	// WholeNode takes a node that nobody else has anything on, with all it has.
+	// WholeNode reserves an unused node exclusively, with all its resources.
 	WholeNode bool `json:"wholeNode,omitempty"`
-	// Claims are what at most one module of a node can have, as "port 5432".
+	// Claims lists the exclusive resources required, such as "port 5432".
 	Claims       []string `json:"claims,omitempty"`
-	Capabilities []string `json:"capabilities,omitempty"` // that the node has to report
-	Platforms    []string `json:"platforms,omitempty"`    // of which the node has to be one; none is any
-	Images       []string `json:"images,omitempty"`       // of the module, by reference
+	Capabilities []string `json:"capabilities,omitempty"` // the node must report all of these
+	Platforms    []string `json:"platforms,omitempty"`    // the node must match one; empty means any
+	Images       []string `json:"images,omitempty"`       // the module's image references
 
-	// Gang books several nodes or none. Topology is a label whose value all of them share.
+	// Gang books several nodes atomically. Topology names a label that must have the same value on all of
+	// them.
 	Gang     *Gang  `json:"gang,omitempty"`
 	Topology string `json:"topology,omitempty"`
-	// Apart is a label: nodes whose value of it fewer of Peers have come first. Peers are the nodes that
-	// have the module already; it does not go there a second time.
+	// Apart names a label to spread replicas over: nodes that share its value with fewer Peers rank first.
+	// Peers lists the nodes that already have the module; they are excluded.
 	Apart string   `json:"apart,omitempty"`
 	Peers []string `json:"peers,omitempty"`
 
 	During       During            `json:"during"`
 	Priority     int               `json:"priority,omitempty"`
 	ExcludeNodes []string          `json:"excludeNodes,omitempty"`
-	NodeLabels   map[string]string `json:"nodeLabels,omitempty"` // that a node has to carry, with exactly these values
+	NodeLabels   map[string]string `json:"nodeLabels,omitempty"` // labels that the node must match exactly
 }
 
-// Gang is how many nodes are booked together.
+// Gang requests a group of nodes that are booked atomically.
 type Gang struct {
 	Size int `json:"size"`
 }
@@ -48,56 +49,57 @@ type Gang struct {
 type DeviceRequest struct {
 	Class    string            `json:"class"`
 	Count    int               `json:"count"`
-	Selector map[string]string `json:"selector,omitempty"` // attributes they have to have, with exactly these values
-	// Topology "<link>-all", as "nvlink-all", wants each of them linked to every other by <link>.
+	Selector map[string]string `json:"selector,omitempty"` // attributes that the devices must match exactly
+	// Topology has the form "<link>-all", such as "nvlink-all", and requires that link between every pair of
+	// devices.
 	Topology string `json:"topology,omitempty"`
-	Sharing  string `json:"sharing,omitempty"` // as the device has it; "" is one that is not shared
+	Sharing  string `json:"sharing,omitempty"` // must equal the device's sharing mode; empty means not shared
 }
 
-// Amounts of what nodes have besides devices.
+// Amounts holds quantities of CPU, memory and disk.
 type Amounts struct {
 	CPU    int64 `json:"cpu,omitempty"`    // thousandths of a core
 	Memory int64 `json:"memory,omitempty"` // bytes
 	Disk   int64 `json:"disk,omitempty"`   // bytes
 }
 
-// Plus adds up.
+// Plus returns the sum of a and b.
 func (a Amounts) Plus(b Amounts) Amounts {
 	return Amounts{a.CPU + b.CPU, a.Memory + b.Memory, a.Disk + b.Disk}
 }
 
-// kinds names the amounts in the order of each, which is asked for every node.
-var kinds = [...]string{"cpu", "memory", "disk"}
+// resourceNames names the elements returned by toArray. Arrays avoid an allocation per node.
+var resourceNames = [...]string{"cpu", "memory", "disk"}
 
-func (a Amounts) each() [len(kinds)]int64 { return [...]int64{a.CPU, a.Memory, a.Disk} }
+func (a Amounts) toArray() [len(resourceNames)]int64 { return [...]int64{a.CPU, a.Memory, a.Disk} }
 
-// beyond names an amount for which there is no room beside what is held; "" is none.
-func (a Amounts) beyond(held, total Amounts) string {
-	wants, taken := a.each(), held.each()
-	for i, all := range total.each() {
+// firstShortage returns the name of the first resource for which a plus held exceeds total, or "" if all fit.
+func (a Amounts) firstShortage(held, total Amounts) string {
+	wants, taken := a.toArray(), held.toArray()
+	for i, all := range total.toArray() {
 		if all > 0 && wants[i] > 0 && wants[i]+taken[i] > all {
-			return kinds[i]
+			return resourceNames[i]
 		}
 	}
 	return ""
 }
 
-func (a Amounts) most(b Amounts) Amounts {
+func (a Amounts) elementwiseMax(b Amounts) Amounts {
 	return Amounts{max(a.CPU, b.CPU), max(a.Memory, b.Memory), max(a.Disk, b.Disk)}
 }
 
-// During is a time from From until To; a zero To has no end.
+// During is the half-open period [From, To). A zero To means no end.
 type During struct {
 	From time.Time `json:"from"`
 	To   time.Time `json:"to,omitzero"`
 }
 
-// Overlaps says whether there is a moment in both.
+// Overlaps reports whether the two periods intersect.
 func (d During) Overlaps(other During) bool {
 	return (d.To.IsZero() || other.From.Before(d.To)) && (other.To.IsZero() || d.From.Before(other.To))
 }
 
-// clone is a request that a plugin may spoil without harm to others.
+// clone returns a deep copy that a plugin can safely modify.
 func (r Request) clone() Request {
 	r.Devices = slices.Clone(r.Devices)
 	for i, d := range r.Devices {
