@@ -1,13 +1,13 @@
-// Package iam is the extension that decides who may do what.
+// Package iam is the extension that implements role-based access control.
 //
-// An operator is a person or a program with a token. What it may do are patterns of actions: its own,
-// everywhere, and those of the roles it was granted, everywhere or within a scope. An action on several
-// resources needs a grant for each. A scope is a resource itself, a tenant, or a label; whose a resource is
-// and which labels it has stands in the authorisation projection, which each extension keeps for its own
-// and a reconciler mends.
+// An operator is a person or program with a token. Its permissions are action patterns: its own, which apply
+// everywhere, and those of its granted roles, which can be limited to a scope. An action on several resources
+// needs permission for each. A scope is a resource, a tenant or a label. The tenant and labels of each
+// resource are stored in the authorisation projection, which the owning extensions maintain and a reconciler
+// repairs.
 //
-// Nothing is cached: a call costs one indexed read more, and a right that is taken away is gone with
-// the next call, whichever controller it reaches.
+// Permissions are not cached. Each call costs one extra indexed read, and a revocation takes effect
+// immediately on every controller.
 package iam
 
 import (
@@ -24,7 +24,7 @@ import (
 //go:embed migrations/*.sql
 var migrations embed.FS
 
-// Extension is what the controller registers.
+// Extension returns the extension to register with the controller.
 func Extension() extension.Extension {
 	i := &iam{}
 	return extension.Extension{
@@ -40,7 +40,7 @@ func Extension() extension.Extension {
 				return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error { return run.Project(ctx, tx) })
 			},
 		}},
-		// The first request is decided as rightly as any later one.
+		// Refresh the projection before the first request is authorised.
 		Start: func(ctx context.Context, c *extension.Context) error {
 			return c.Transact(ctx, func(tx pgx.Tx) error { return c.Project(ctx, tx) })
 		},
@@ -54,30 +54,40 @@ func Extension() extension.Extension {
 
 type iam struct{ host *extension.Context }
 
-// given is what it is about that an operator has roles, so that the audit says who was given what.
-func given(operator string, grants ...api.Grant) []extension.Resource {
-	about := []extension.Resource{{Type: "operator", ID: operator}}
+// grantResources returns the operator and its grants as resources, so that the audit record lists both.
+func grantResources(operator string, grants ...api.Grant) []extension.Resource {
+	resources := []extension.Resource{{Type: "operator", ID: operator}}
 	for _, grant := range grants {
-		about = append(about, extension.Resource{Type: "role", ID: grant.String()})
+		resources = append(resources, extension.Resource{Type: "role", ID: grant.String()})
 	}
-	return about
+	return resources
 }
 
-func added(in api.OperatorAddIn) []extension.Resource { return given(in.Name, in.Grants...) }
+func newOperatorResources(in api.OperatorAddIn) []extension.Resource {
+	return grantResources(in.Name, in.Grants...)
+}
 
 func (i *iam) methods() []extension.Method {
 	type mc = extension.MethodContext
-	granted := extension.OnAll(func(in api.OperatorGrantIn) []extension.Resource { return given(in.Name, in.Grant) }, "operator", "role")
+	granted := extension.OnAll(func(in api.OperatorGrantIn) []extension.Resource { return grantResources(in.Name, in.Grant) }, "operator", "role")
 	return []extension.Method{
 		extension.Handle(api.OperatorList, extension.Options{}, func(ctx context.Context, c *mc, _ api.None) (api.OperatorListOut, error) {
 			operators, err := readOperators(ctx, c.Tx)
 			return api.OperatorListOut{Operators: operators}, err
 		}),
-		extension.Handle(api.OperatorAdd, extension.Options{Secret: true, Resources: extension.OnAll(added, "operator", "role"), Validate: extension.Valid(checkOperator)}, i.add),
-		extension.Handle(api.OperatorRenew, extension.Options{Secret: true, Resources: extension.On("operator", func(in api.OperatorTokenIn) string { return in.Name }), Validate: extension.Valid(func(in api.OperatorTokenIn) error { return checkDays(in.Days) })}, i.token),
-		extension.Handle(api.OperatorRemove, extension.Options{Resources: extension.On("operator", func(in api.OperatorRef) string { return in.Name })}, i.remove),
-		extension.Handle(api.OperatorGrant, extension.Options{Resources: granted}, i.grant),
-		extension.Handle(api.OperatorRevoke, extension.Options{Resources: granted}, i.revoke),
+		extension.Handle(api.OperatorAdd, extension.Options{
+			Secret: true, Resources: extension.OnAll(newOperatorResources, "operator", "role"), Validate: extension.Valid(checkOperator),
+		}, i.addOperator),
+		extension.Handle(api.OperatorRenew, extension.Options{
+			Secret:    true,
+			Resources: extension.On("operator", func(in api.OperatorTokenIn) string { return in.Name }),
+			Validate:  extension.Valid(func(in api.OperatorTokenIn) error { return checkTokenLifetime(in.Days) }),
+		}, i.renewToken),
+		extension.Handle(api.OperatorRemove, extension.Options{
+			Resources: extension.On("operator", func(in api.OperatorRef) string { return in.Name }),
+		}, i.removeOperator),
+		extension.Handle(api.OperatorGrant, extension.Options{Resources: granted}, i.grantRole),
+		extension.Handle(api.OperatorRevoke, extension.Options{Resources: granted}, i.revokeRole),
 		extension.Handle(api.RoleList, extension.Options{}, func(ctx context.Context, c *mc, _ api.None) (api.RoleListOut, error) {
 			roles, err := readRoles(ctx, c.Tx)
 			return api.RoleListOut{Roles: roles, Actions: c.Registry.Actions()}, err

@@ -16,25 +16,25 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-var nameForm = regexp.MustCompile(`^[a-z][a-z0-9._@-]{0,62}$`)
+var namePattern = regexp.MustCompile(`^[a-z][a-z0-9._@-]{0,62}$`)
 
-func invalid(format string, args ...any) error {
+func invalidInput(format string, args ...any) error {
 	return &api.Error{Code: api.CodeInvalidInput, Message: fmt.Sprintf(format, args...)}
 }
 
 func checkOperator(in api.OperatorAddIn) error {
 	switch {
-	case !nameForm.MatchString(in.Name):
-		return invalid("operator %q must match %s", in.Name, nameForm)
+	case !namePattern.MatchString(in.Name):
+		return invalidInput("operator %q must match %s", in.Name, namePattern)
 	case len(in.Grants) == 0:
-		return &api.Error{Code: api.CodeInvalidInput, Message: "operator " + in.Name + " would have no role", Remedy: "mesh role ls lists them"}
+		return &api.Error{Code: api.CodeInvalidInput, Message: "operator " + in.Name + " needs at least one role", Remedy: "list roles with mesh role ls"}
 	}
-	return checkDays(in.Days)
+	return checkTokenLifetime(in.Days)
 }
 
-func checkDays(days int) error {
+func checkTokenLifetime(days int) error {
 	if days < 0 || days > 3650 {
-		return invalid("a token is valid for 1 to 3650 days, or without end, and not for %d", days)
+		return invalidInput("token lifetime must be 1 to 3650 days, or 0 for no expiry, got %d", days)
 	}
 	return nil
 }
@@ -61,35 +61,36 @@ FROM mesh.operators o LEFT JOIN mesh.grants g ON g.operator = o.name GROUP BY o.
 	return operators, nil
 }
 
-func (i *iam) add(ctx context.Context, c *extension.MethodContext, in api.OperatorAddIn) (api.OperatorToken, error) {
-	if err := lock(ctx, c.Tx); err != nil {
+func (i *iam) addOperator(ctx context.Context, c *extension.MethodContext, in api.OperatorAddIn) (api.OperatorToken, error) {
+	if err := lockGrants(ctx, c.Tx); err != nil {
 		return api.OperatorToken{}, err
 	}
 	out := newToken(c, in.Name, in.Days)
-	// What it may do are its grants alone.
+	// The new operator gets its permissions only from grants, so its own action list is empty.
 	added, err := c.Tx.Exec(ctx, `INSERT INTO mesh.operators (name, token_sha256, actions, expires) VALUES ($1, $2, '{}', $3) ON CONFLICT DO NOTHING`,
-		in.Name, extension.TokenHash(out.Token), expiry(out))
+		in.Name, extension.TokenHash(out.Token), tokenExpiry(out))
 	if err != nil {
 		return api.OperatorToken{}, fmt.Errorf("add operator %s: %w", in.Name, err)
 	}
 	if added.RowsAffected() == 0 {
 		return api.OperatorToken{}, &api.Error{
-			Code: api.CodeConflict, Message: "there is an operator " + in.Name, Remedy: "mesh operator grant gives it a role, mesh operator token another token",
+			Code: api.CodeConflict, Message: "operator " + in.Name + " already exists",
+			Remedy: "use mesh operator grant to add a role, or mesh operator token to replace its token",
 		}
 	}
 	for _, grant := range in.Grants {
-		if err := i.give(ctx, c, in.Name, grant); err != nil {
+		if err := i.addGrant(ctx, c, in.Name, grant); err != nil {
 			return out, err
 		}
 	}
 	return out, nil
 }
 
-// lock has whoever changes operators, grants or roles wait for whoever does: two of them could each leave the
-// other's last administrator, or grant a role that goes.
-func lock(ctx context.Context, tx pgx.Tx) error {
+// lockGrants serialises changes to operators, grants and roles. Otherwise two transactions could each remove
+// one of the last two administrators, or one could grant a role that the other removes.
+func lockGrants(ctx context.Context, tx pgx.Tx) error {
 	if _, err := tx.Exec(ctx, `LOCK TABLE mesh.grants IN SHARE ROW EXCLUSIVE MODE`); err != nil {
-		return fmt.Errorf("change who may do what: %w", err)
+		return fmt.Errorf("lock grants: %w", err)
 	}
 	return nil
 }
@@ -102,84 +103,85 @@ func newToken(c *extension.MethodContext, name string, days int) api.OperatorTok
 	return out
 }
 
-func expiry(token api.OperatorToken) *time.Time {
+func tokenExpiry(token api.OperatorToken) *time.Time {
 	if token.Expires.IsZero() {
 		return nil
 	}
 	return &token.Expires
 }
 
-func noOperator(name string) error {
-	return &api.Error{Code: api.CodeNotFound, Message: "there is no operator " + name, Remedy: "mesh operator ls"}
+func operatorNotFound(name string) error {
+	return &api.Error{Code: api.CodeNotFound, Message: "operator " + name + " not found", Remedy: "mesh operator ls"}
 }
 
-// hold keeps an operator as it is until the transaction ends, and answers what it may do.
-func hold(ctx context.Context, tx pgx.Tx, name string) ([]right, error) {
-	if err := lock(ctx, tx); err != nil {
+// lockOperator locks an operator until tx ends and returns its permissions.
+func lockOperator(ctx context.Context, tx pgx.Tx, name string) ([]permission, error) {
+	if err := lockGrants(ctx, tx); err != nil {
 		return nil, err
 	}
-	own := right{}
-	err := tx.QueryRow(ctx, `SELECT actions FROM mesh.operators WHERE name = $1 FOR UPDATE`, name).Scan(&own.actions)
+	direct := permission{}
+	err := tx.QueryRow(ctx, `SELECT actions FROM mesh.operators WHERE name = $1 FOR UPDATE`, name).Scan(&direct.actions)
 	if errors.Is(err, pgx.ErrNoRows) {
-		return nil, noOperator(name)
+		return nil, operatorNotFound(name)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read operator %s: %w", name, err)
 	}
-	granted, err := rights(ctx, tx, name)
-	return append(granted, own), err
+	granted, err := loadPermissions(ctx, tx, name)
+	return append(granted, direct), err
 }
 
-// mayChange refuses a caller who would change an operator with more rights than he has.
-func (i *iam) mayChange(ctx context.Context, c *extension.MethodContext, name string) error {
-	has, err := hold(ctx, c.Tx, name)
+// checkCanModify returns an error if the named operator has a permission that the caller lacks.
+func (i *iam) checkCanModify(ctx context.Context, c *extension.MethodContext, name string) error {
+	permissions, err := lockOperator(ctx, c.Tx, name)
 	if err != nil || name == c.Caller.Name {
 		return err
 	}
-	for _, right := range has {
-		if err := i.mayGrant(ctx, c, api.Role{Actions: right.actions}); err != nil {
+	for _, p := range permissions {
+		if err := i.checkCanGrant(ctx, c, api.Role{Actions: p.actions}); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// token makes a new token; the old one ends.
-func (i *iam) token(ctx context.Context, c *extension.MethodContext, in api.OperatorTokenIn) (api.OperatorToken, error) {
-	if err := i.mayChange(ctx, c, in.Name); err != nil {
+// renewToken issues a new token and invalidates the old one.
+func (i *iam) renewToken(ctx context.Context, c *extension.MethodContext, in api.OperatorTokenIn) (api.OperatorToken, error) {
+	if err := i.checkCanModify(ctx, c, in.Name); err != nil {
 		return api.OperatorToken{}, err
 	}
 	out := newToken(c, in.Name, in.Days)
-	_, err := c.Tx.Exec(ctx, `UPDATE mesh.operators SET token_sha256 = $2, expires = $3 WHERE name = $1`, in.Name, extension.TokenHash(out.Token), expiry(out))
+	_, err := c.Tx.Exec(ctx,
+		`UPDATE mesh.operators SET token_sha256 = $2, expires = $3 WHERE name = $1`, in.Name, extension.TokenHash(out.Token), tokenExpiry(out))
 	if err != nil {
-		return out, fmt.Errorf("make a token for %s: %w", in.Name, err)
+		return out, fmt.Errorf("renew token of operator %s: %w", in.Name, err)
 	}
-	return out, keepOneAdmin(ctx, c.Tx)
+	return out, requireOneAdmin(ctx, c.Tx)
 }
 
-func (i *iam) remove(ctx context.Context, c *extension.MethodContext, in api.OperatorRef) (api.None, error) {
-	if err := i.mayChange(ctx, c, in.Name); err != nil {
+func (i *iam) removeOperator(ctx context.Context, c *extension.MethodContext, in api.OperatorRef) (api.None, error) {
+	if err := i.checkCanModify(ctx, c, in.Name); err != nil {
 		return api.None{}, err
 	}
 	if _, err := c.Tx.Exec(ctx, `DELETE FROM mesh.operators WHERE name = $1`, in.Name); err != nil {
 		return api.None{}, fmt.Errorf("remove operator %s: %w", in.Name, err)
 	}
-	return api.None{}, keepOneAdmin(ctx, c.Tx)
+	return api.None{}, requireOneAdmin(ctx, c.Tx)
 }
 
-func (i *iam) grant(ctx context.Context, c *extension.MethodContext, in api.OperatorGrantIn) (api.None, error) {
-	if _, err := hold(ctx, c.Tx, in.Name); err != nil {
+func (i *iam) grantRole(ctx context.Context, c *extension.MethodContext, in api.OperatorGrantIn) (api.None, error) {
+	if _, err := lockOperator(ctx, c.Tx, in.Name); err != nil {
 		return api.None{}, err
 	}
-	return api.None{}, i.give(ctx, c, in.Name, in.Grant)
+	return api.None{}, i.addGrant(ctx, c, in.Name, in.Grant)
 }
 
-func (i *iam) give(ctx context.Context, c *extension.MethodContext, operator string, grant api.Grant) error {
+func (i *iam) addGrant(ctx context.Context, c *extension.MethodContext, operator string, grant api.Grant) error {
 	role, err := findRole(ctx, c.Tx, grant.Role)
 	if err != nil {
 		return err
 	}
-	if err := i.mayGrant(ctx, c, role); err != nil {
+	if err := i.checkCanGrant(ctx, c, role); err != nil {
 		return err
 	}
 	if err := checkScope(c.Registry.ResourceTypes(), grant.Scope); err != nil {
@@ -200,47 +202,50 @@ func checkScope(types []string, scope string) error {
 	kind, id, _ := strings.Cut(scope, "/")
 	if !slices.Contains(types, kind) || id == "" {
 		return &api.Error{
-			Code: api.CodeInvalidInput, Message: fmt.Sprintf("%q is no scope", scope),
-			Remedy: "write TYPE/NAME, where TYPE is one of " + strings.Join(types, ", ") + ", as module/shop or label/zone=eu",
+			Code: api.CodeInvalidInput, Message: fmt.Sprintf("invalid scope %q", scope),
+			Remedy: "use TYPE/NAME, where TYPE is one of " + strings.Join(types, ", ") + "; for example module/shop or label/zone=eu",
 		}
 	}
 	if kind == "label" && !strings.Contains(strings.Trim(id, "="), "=") {
-		return &api.Error{Code: api.CodeInvalidInput, Message: fmt.Sprintf("the scope %q has no value", scope), Remedy: "write label/NAME=VALUE"}
+		return &api.Error{Code: api.CodeInvalidInput, Message: fmt.Sprintf("the scope %q has no value", scope), Remedy: "use label/NAME=VALUE"}
 	}
 	return nil
 }
 
-func (i *iam) revoke(ctx context.Context, c *extension.MethodContext, in api.OperatorGrantIn) (api.None, error) {
-	if _, err := hold(ctx, c.Tx, in.Name); err != nil {
+func (i *iam) revokeRole(ctx context.Context, c *extension.MethodContext, in api.OperatorGrantIn) (api.None, error) {
+	if _, err := lockOperator(ctx, c.Tx, in.Name); err != nil {
 		return api.None{}, err
 	}
 	if role, err := findRole(ctx, c.Tx, in.Role); err == nil {
-		if err := i.mayGrant(ctx, c, role); err != nil {
+		if err := i.checkCanGrant(ctx, c, role); err != nil {
 			return api.None{}, err
 		}
 	}
-	gone, err := c.Tx.Exec(ctx, `DELETE FROM mesh.grants WHERE operator = $1 AND role = $2 AND scope = $3`, in.Name, in.Role, in.Scope)
+	deleted, err := c.Tx.Exec(ctx, `DELETE FROM mesh.grants WHERE operator = $1 AND role = $2 AND scope = $3`, in.Name, in.Role, in.Scope)
 	if err != nil {
-		return api.None{}, fmt.Errorf("revoke %s of %s: %w", in.Grant, in.Name, err)
+		return api.None{}, fmt.Errorf("revoke %s from %s: %w", in.Grant, in.Name, err)
 	}
-	if gone.RowsAffected() == 0 {
+	if deleted.RowsAffected() == 0 {
 		return api.None{}, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("%s was not granted %s", in.Name, in.Grant), Remedy: "mesh operator ls"}
 	}
-	return api.None{}, keepOneAdmin(ctx, c.Tx)
+	return api.None{}, requireOneAdmin(ctx, c.Tx)
 }
 
-// keepOneAdmin refuses a change after which nobody could grant anything. A token that ends is not counted.
-func keepOneAdmin(ctx context.Context, tx pgx.Tx) error {
-	var one bool
+// requireOneAdmin returns an error unless an administrator with a non-expiring token remains.
+func requireOneAdmin(ctx context.Context, tx pgx.Tx) error {
+	var exists bool
 	err := tx.QueryRow(ctx, `
 SELECT EXISTS (SELECT FROM mesh.operators o WHERE o.expires IS NULL AND ('mesh:*:*' = ANY (o.actions)
   OR EXISTS (SELECT FROM mesh.grants g LEFT JOIN mesh.roles r ON r.name = g.role
-    WHERE g.operator = o.name AND g.scope = '' AND (g.role = 'admin' OR 'mesh:*:*' = ANY (r.actions)))))`).Scan(&one)
+    WHERE g.operator = o.name AND g.scope = '' AND (g.role = 'admin' OR 'mesh:*:*' = ANY (r.actions)))))`).Scan(&exists)
 	if err != nil {
-		return fmt.Errorf("look for an operator who may do everything: %w", err)
+		return fmt.Errorf("check for a remaining administrator: %w", err)
 	}
-	if !one {
-		return &api.Error{Code: api.CodeConflict, Message: "nobody would be left who may do everything, with a token that does not end", Remedy: "mesh operator add NAME --role admin, for somebody else, first"}
+	if !exists {
+		return &api.Error{
+			Code: api.CodeConflict, Message: "at least one administrator with a non-expiring token must remain",
+			Remedy: "add another administrator first: mesh operator add NAME --role admin",
+		}
 	}
 	return nil
 }

@@ -12,20 +12,20 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// builtInRoles are those that every mesh has.
+// builtInRoles exist in every mesh and cannot be changed.
 var builtInRoles = []api.Role{
-	{Name: "admin", Summary: "everything", Actions: []string{"mesh:*:*"}, BuiltIn: true},
-	{Name: "viewer", Summary: "sees everything that is not secret, and changes nothing", Actions: []string{"mesh:*:read"}, BuiltIn: true},
-	{Name: "builder", Summary: "has modules built, and nothing else", BuiltIn: true, Actions: []string{
+	{Name: "admin", Summary: "full access", Actions: []string{"mesh:*:*"}, BuiltIn: true},
+	{Name: "viewer", Summary: "read-only access to everything except secrets", Actions: []string{"mesh:*:read"}, BuiltIn: true},
+	{Name: "builder", Summary: "build modules", BuiltIn: true, Actions: []string{
 		"mesh:system:read", "mesh:repositories:read", "mesh:repositories:refresh", "mesh:modules:read", "mesh:builds:*", "mesh:builders:read",
 	}},
-	{Name: "deployer", Summary: "builds, assigns, pushes and restarts", BuiltIn: true, Actions: []string{
+	{Name: "deployer", Summary: "build, assign, push and restart modules", BuiltIn: true, Actions: []string{
 		"mesh:*:read", "mesh:repositories:refresh", "mesh:builds:*", "mesh:assignments:write", "mesh:delivery:push", "mesh:rollouts:write",
 		"mesh:nodes:cordon", "mesh:resources:logs", "mesh:resources:restart", "mesh:commands:cancel",
 	}},
 }
 
-func builtIn(name string) (api.Role, bool) {
+func findBuiltInRole(name string) (api.Role, bool) {
 	i := slices.IndexFunc(builtInRoles, func(r api.Role) bool { return r.Name == name })
 	if i < 0 {
 		return api.Role{}, false
@@ -38,17 +38,17 @@ func readRoles(ctx context.Context, q queryer) ([]api.Role, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read roles: %w", err)
 	}
-	own, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (r api.Role, err error) {
+	custom, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (r api.Role, err error) {
 		err = row.Scan(&r.Name, &r.Summary, &r.Actions)
 		return r, err
 	})
 	if err != nil {
 		return nil, fmt.Errorf("read roles: %w", err)
 	}
-	return slices.Concat(builtInRoles, own), nil
+	return slices.Concat(builtInRoles, custom), nil
 }
 
-// findRole is a role by its name.
+// findRole returns the built-in or custom role with the given name.
 func findRole(ctx context.Context, q queryer, name string) (api.Role, error) {
 	roles, err := readRoles(ctx, q)
 	if err != nil {
@@ -56,34 +56,37 @@ func findRole(ctx context.Context, q queryer, name string) (api.Role, error) {
 	}
 	i := slices.IndexFunc(roles, func(r api.Role) bool { return r.Name == name })
 	if i < 0 {
-		return api.Role{}, &api.Error{Code: api.CodeNotFound, Message: "there is no role " + name, Remedy: "mesh role ls"}
+		return api.Role{}, &api.Error{Code: api.CodeNotFound, Message: "role " + name + " not found", Remedy: "mesh role ls"}
 	}
 	return roles[i], nil
 }
 
 func (i *iam) putRole(ctx context.Context, c *extension.MethodContext, in api.Role) (api.Role, error) {
-	if !nameForm.MatchString(in.Name) {
-		return in, invalid("role %q must match %s", in.Name, nameForm)
+	if !namePattern.MatchString(in.Name) {
+		return in, invalidInput("role %q must match %s", in.Name, namePattern)
 	}
-	if _, ok := builtIn(in.Name); ok {
-		return in, &api.Error{Code: api.CodeConflict, Message: "the role " + in.Name + " is built in", Remedy: "make one of another name"}
+	if _, ok := findBuiltInRole(in.Name); ok {
+		return in, &api.Error{Code: api.CodeConflict, Message: "the role " + in.Name + " is built in", Remedy: "choose a different name"}
 	}
 	if len(in.Actions) == 0 {
-		return in, invalid("role %s has no actions", in.Name)
+		return in, invalidInput("role %s has no actions", in.Name)
 	}
 	for _, pattern := range in.Actions {
 		if !slices.ContainsFunc(c.Registry.Actions(), extension.Caller{Actions: []string{pattern}}.Allows) {
-			return in, &api.Error{Code: api.CodeInvalidInput, Message: fmt.Sprintf("role %s: there is no action that %s stands for", in.Name, pattern), Remedy: "mesh role ls --actions lists them"}
+			return in, &api.Error{
+				Code: api.CodeInvalidInput, Message: fmt.Sprintf("role %s: %s matches no action", in.Name, pattern),
+				Remedy: "list actions with mesh role ls --actions",
+			}
 		}
 	}
-	if err := lock(ctx, c.Tx); err != nil {
+	if err := lockGrants(ctx, c.Tx); err != nil {
 		return in, err
 	}
-	if err := i.mayGrant(ctx, c, in); err != nil {
+	if err := i.checkCanGrant(ctx, c, in); err != nil {
 		return in, err
 	}
-	if before, err := findRole(ctx, c.Tx, in.Name); err == nil { // whoever has it would lose what it was
-		if err := i.mayGrant(ctx, c, before); err != nil {
+	if before, err := findRole(ctx, c.Tx, in.Name); err == nil { // replacing a role revokes its old permissions
+		if err := i.checkCanGrant(ctx, c, before); err != nil {
 			return in, err
 		}
 	}
@@ -91,14 +94,14 @@ func (i *iam) putRole(ctx context.Context, c *extension.MethodContext, in api.Ro
 INSERT INTO mesh.roles (name, summary, actions) VALUES ($1, $2, $3)
 ON CONFLICT (name) DO UPDATE SET summary = excluded.summary, actions = excluded.actions`, in.Name, in.Summary, in.Actions)
 	if err != nil {
-		return in, fmt.Errorf("keep role %s: %w", in.Name, err)
+		return in, fmt.Errorf("store role %s: %w", in.Name, err)
 	}
 	in.BuiltIn = false
-	return in, keepOneAdmin(ctx, c.Tx)
+	return in, requireOneAdmin(ctx, c.Tx)
 }
 
 func (i *iam) removeRole(ctx context.Context, c *extension.MethodContext, in api.RoleRef) (api.None, error) {
-	if err := lock(ctx, c.Tx); err != nil {
+	if err := lockGrants(ctx, c.Tx); err != nil {
 		return api.None{}, err
 	}
 	rows, err := c.Tx.Query(ctx, `SELECT operator FROM mesh.grants WHERE role = $1 ORDER BY 1`, in.Name)
@@ -115,39 +118,39 @@ func (i *iam) removeRole(ctx context.Context, c *extension.MethodContext, in api
 			Remedy: "mesh operator revoke " + holders[0] + " " + in.Name,
 		}
 	}
-	gone, err := c.Tx.Exec(ctx, `DELETE FROM mesh.roles WHERE name = $1`, in.Name)
+	deleted, err := c.Tx.Exec(ctx, `DELETE FROM mesh.roles WHERE name = $1`, in.Name)
 	if err != nil {
 		return api.None{}, fmt.Errorf("remove role %s: %w", in.Name, err)
 	}
-	if gone.RowsAffected() == 0 {
-		return api.None{}, &api.Error{Code: api.CodeNotFound, Message: "there is no role " + in.Name + " that can be removed", Remedy: "mesh role ls"}
+	if deleted.RowsAffected() == 0 {
+		return api.None{}, &api.Error{Code: api.CodeNotFound, Message: "custom role " + in.Name + " not found", Remedy: "mesh role ls"}
 	}
 	return api.None{}, nil
 }
 
-// mayGrant refuses a caller who would give away more than he has.
-func (i *iam) mayGrant(ctx context.Context, c *extension.MethodContext, role api.Role) error {
-	own, err := rights(ctx, c.Tx, c.Caller.Name)
+// checkCanGrant returns an error unless the caller has unscoped permission for every action of role.
+func (i *iam) checkCanGrant(ctx context.Context, c *extension.MethodContext, role api.Role) error {
+	permissions, err := loadPermissions(ctx, c.Tx, c.Caller.Name)
 	if err != nil {
 		return err
 	}
-	own = append(own, right{actions: c.Caller.Actions})
+	permissions = append(permissions, permission{actions: c.Caller.Actions})
 	for _, pattern := range role.Actions {
-		if !slices.ContainsFunc(own, func(r right) bool { return r.scope == "" && r.allows(pattern) }) {
+		if !slices.ContainsFunc(permissions, func(r permission) bool { return r.scope == "" && r.allows(pattern) }) {
 			return &api.Error{
-				Code: api.CodeForbidden, Message: fmt.Sprintf("%s may not %s, and so cannot let others", c.Caller.Name, pattern),
-				Remedy: "ask an operator who may",
+				Code: api.CodeForbidden, Message: fmt.Sprintf("%s lacks permission %s and so cannot grant or revoke it", c.Caller.Name, pattern),
+				Remedy: "ask an operator who has this permission",
 			}
 		}
 	}
 	return nil
 }
 
-// RolesFor names the built-in roles that may do an action.
+// RolesFor returns the names of the built-in roles that allow action.
 func RolesFor(action string) []string {
 	var names []string
 	for _, role := range builtInRoles {
-		if (right{actions: role.Actions}).allows(action) {
+		if (permission{actions: role.Actions}).allows(action) {
 			names = append(names, role.Name)
 		}
 	}

@@ -18,29 +18,31 @@ import (
 
 func TestMain(m *testing.M) { simulator.Main(m) }
 
-// plain is a queue of commands that knows no batches; it has all that one needs.
-type plain struct{}
+// plainQueue is a command queue without batch support.
+type plainQueue struct{}
 
-func (plain) Enqueue(context.Context, pgx.Tx, extension.Command) (string, error) { return "c1", nil }
-func (plain) Cancel(context.Context, pgx.Tx, string) error                       { return nil }
+func (plainQueue) Enqueue(context.Context, pgx.Tx, extension.Command) (string, error) {
+	return "c1", nil
+}
+func (plainQueue) Cancel(context.Context, pgx.Tx, string) error { return nil }
 
-// batching notes what becomes of batches.
-type batching struct {
-	plain
-	said []string
+// batchQueue records the batches that are released and cancelled.
+type batchQueue struct {
+	plainQueue
+	calls []string
 }
 
-func (b *batching) CreateBatch(context.Context, pgx.Tx, extension.Batch) (api.BatchOut, error) {
-	return api.BatchOut{}, errors.New("nobody asks")
+func (b *batchQueue) CreateBatch(context.Context, pgx.Tx, extension.Batch) (api.BatchOut, error) {
+	return api.BatchOut{}, errors.New("unexpected call to CreateBatch")
 }
 
-func (b *batching) ReleaseBatch(context.Context, pgx.Tx, string) error {
-	b.said = append(b.said, "released")
+func (b *batchQueue) ReleaseBatch(context.Context, pgx.Tx, string) error {
+	b.calls = append(b.calls, "released")
 	return nil
 }
 
-func (b *batching) CancelBatch(_ context.Context, _ pgx.Tx, _, why string) error {
-	b.said = append(b.said, "cancelled: "+why)
+func (b *batchQueue) CancelBatch(_ context.Context, _ pgx.Tx, _, why string) error {
+	b.calls = append(b.calls, "cancelled: "+why)
 	return nil
 }
 
@@ -64,7 +66,7 @@ func newMesh(t *testing.T, queue extension.Commands, approvals int, operators ..
 	return m
 }
 
-func (m *mesh) create(batch extension.Batch) (out api.BatchOut, err error) {
+func (m *mesh) createBatch(batch extension.Batch) (out api.BatchOut, err error) {
 	err = m.Context().Transact(m.t.Context(), func(tx pgx.Tx) error {
 		out, err = m.Context().Quorum.Create(m.t.Context(), tx, batch)
 		return err
@@ -72,7 +74,7 @@ func (m *mesh) create(batch extension.Batch) (out api.BatchOut, err error) {
 	return out, err
 }
 
-func (m *mesh) admits(batch, node, kind string) (held bool, err error) {
+func (m *mesh) admitCommand(batch, node, kind string) (held bool, err error) {
 	err = m.Context().Transact(m.t.Context(), func(tx pgx.Tx) error {
 		held, err = m.Context().Quorum.Admit(m.t.Context(), tx, batch, node, kind)
 		return err
@@ -80,96 +82,96 @@ func (m *mesh) admits(batch, node, kind string) (held bool, err error) {
 	return held, err
 }
 
-func (m *mesh) approve(as, id string) (api.Batch, error) {
-	return api.BatchApprove.Do(m.t.Context(), m.As(extension.Caller{Name: as, Actions: []string{"mesh:*:*"}}), api.BatchRef{ID: id})
+func (m *mesh) approveAs(operator, id string) (api.Batch, error) {
+	return api.BatchApprove.Do(m.t.Context(), m.As(extension.Caller{Name: operator, Actions: []string{"mesh:*:*"}}), api.BatchRef{ID: id})
 }
 
-var both = extension.Batch{By: "anna", Tenant: "a", Reason: "disks are full", Scope: []api.BatchLeaf{{Subject: "n1", Kind: "node.prune"}, {Subject: "n2", Kind: "node.prune"}}}
+var twoNodeBatch = extension.Batch{By: "anna", Tenant: "a", Reason: "disks are full", Scope: []api.BatchLeaf{{Subject: "n1", Kind: "node.prune"}, {Subject: "n2", Kind: "node.prune"}}}
 
-func TestS2_165_166_167_168_ABatchIsHeldUntilTheLastApproval(t *testing.T) {
-	queue := &batching{}
+func TestBatchIsHeldUntilLastApproval(t *testing.T) {
+	queue := &batchQueue{}
 	m := newMesh(t, queue, 2, "max", "eve")
-	out, err := m.create(both)
+	out, err := m.createBatch(twoNodeBatch)
 	if err != nil || !out.Held || out.Required != 2 || out.Size != 2 || out.BatchID == "" {
-		t.Fatalf("%+v, %v", out, err)
+		t.Fatalf("Create() = %+v, %v; want a held batch of size 2 that needs 2 approvals", out, err)
 	}
-	if held, err := m.admits(out.BatchID, "n1", "node.prune"); err != nil || !held {
-		t.Errorf("held is %v, %v", held, err)
+	if held, err := m.admitCommand(out.BatchID, "n1", "node.prune"); err != nil || !held {
+		t.Errorf("Admit() = %v, %v; want held", held, err)
 	}
 	for _, outside := range [][2]string{{"n3", "node.prune"}, {"n1", "resource.exec"}} {
-		if _, err := m.admits(out.BatchID, outside[0], outside[1]); err == nil || !strings.Contains(err.Error(), "outside the scope") {
-			t.Errorf("%v: %v", outside, err)
+		if _, err := m.admitCommand(out.BatchID, outside[0], outside[1]); err == nil || !strings.Contains(err.Error(), "outside the scope") {
+			t.Errorf("Admit(%v) = %v, want an out-of-scope error", outside, err)
 		}
 	}
-	if _, err := m.approve("anna", out.BatchID); err == nil {
-		t.Error("whoever asked approved it")
+	if _, err := m.approveAs("anna", out.BatchID); err == nil {
+		t.Error("the requester approved their own batch")
 	}
 	if found := m.Hosts[0].SelfCheck(t.Context()).Findings; len(found) != 1 || found[0].Fix != "mesh batch approve "+out.BatchID {
-		t.Errorf("doctor finds %+v", found)
+		t.Errorf("findings = %+v, want one that suggests approving the batch", found)
 	}
-	for range 2 { // twice by one is one
-		if batch, err := m.approve("max", out.BatchID); err != nil || batch.State != api.BatchPending || len(queue.said) != 0 {
-			t.Errorf("one short of its approvals: %+v, %v", batch, err)
+	for range 2 { // repeated approvals by one operator count once
+		if batch, err := m.approveAs("max", out.BatchID); err != nil || batch.State != api.BatchPending || len(queue.calls) != 0 {
+			t.Errorf("after one approval: %+v, %v; want pending", batch, err)
 		}
 	}
-	if batch, err := m.approve("eve", out.BatchID); err != nil || batch.State != api.BatchApproved || strings.Join(queue.said, " ") != "released" {
-		t.Errorf("with all its approvals: %+v, %v", batch, err)
+	if batch, err := m.approveAs("eve", out.BatchID); err != nil || batch.State != api.BatchApproved || strings.Join(queue.calls, " ") != "released" {
+		t.Errorf("after two approvals: %+v, %v; want approved and released", batch, err)
 	}
 	list, err := api.BatchList.Do(t.Context(), m, api.None{})
 	if err != nil || len(list.Batches) != 1 {
 		t.Fatal(list, err)
 	}
-	if b := list.Batches[0]; b.Tenant != "a" || b.Reason != both.Reason || b.By != "anna" || len(b.Scope) != 2 || len(b.Approvals) != 2 {
-		t.Errorf("%+v", b)
+	if b := list.Batches[0]; b.Tenant != "a" || b.Reason != twoNodeBatch.Reason || b.By != "anna" || len(b.Scope) != 2 || len(b.Approvals) != 2 {
+		t.Errorf("listed batch = %+v, want the requested fields and 2 approvals", b)
 	}
-	if _, err := m.approve("max", out.BatchID); err == nil {
-		t.Error("it was approved again")
+	if _, err := m.approveAs("max", out.BatchID); err == nil {
+		t.Error("approving an approved batch succeeded, want an error")
 	}
 }
 
-func TestS2_150_ABatchThatNobodyApprovesExpiresWithItsCommands(t *testing.T) {
-	queue := &batching{}
+func TestUnapprovedBatchExpires(t *testing.T) {
+	queue := &batchQueue{}
 	m := newMesh(t, queue, 1, "max")
-	batch := both
+	batch := twoNodeBatch
 	batch.NotAfter = m.Now().Add(10 * time.Minute)
-	out, err := m.create(batch)
+	out, err := m.createBatch(batch)
 	if err != nil {
 		t.Fatal(err)
 	}
 	m.Advance(9 * time.Minute)
-	if len(queue.said) != 0 {
-		t.Errorf("early: %v", queue.said)
+	if len(queue.calls) != 0 {
+		t.Errorf("queue calls before the deadline = %v, want none", queue.calls)
 	}
 	m.Advance(2 * time.Minute)
-	if strings.Join(queue.said, " ") != "cancelled: nobody approved it in time" {
-		t.Errorf("late: %v", queue.said)
+	if strings.Join(queue.calls, " ") != "cancelled: batch was not approved in time" {
+		t.Errorf("queue calls after the deadline = %v, want one cancellation", queue.calls)
 	}
-	if _, err := m.approve("max", out.BatchID); err == nil {
-		t.Error("it was approved after it had expired")
+	if _, err := m.approveAs("max", out.BatchID); err == nil {
+		t.Error("approving an expired batch succeeded, want an error")
 	}
-	if _, err := m.admits(out.BatchID, "n1", "node.prune"); err == nil {
-		t.Error("it takes commands after it has expired")
+	if _, err := m.admitCommand(out.BatchID, "n1", "node.prune"); err == nil {
+		t.Error("an expired batch admitted a command")
 	}
 }
 
-func TestASingleOperatorWaitsForNobody(t *testing.T) {
-	m := newMesh(t, &batching{}, 2)
+func TestBatchIsNotHeldWithoutOtherApprovers(t *testing.T) {
+	m := newMesh(t, &batchQueue{}, 2)
 	if _, err := api.OperatorAdd.Do(t.Context(), m, api.OperatorAddIn{Name: "reader", Grants: []api.Grant{{Role: "viewer"}}}); err != nil {
 		t.Fatal(err)
 	}
-	if out, err := m.create(both); err != nil || out.Held || out.Required != 0 {
-		t.Errorf("one who may not approve it is waited for: %+v, %v", out, err)
+	if out, err := m.createBatch(twoNodeBatch); err != nil || out.Held || out.Required != 0 {
+		t.Errorf("Create() = %+v, %v; want no approvals required", out, err)
 	}
 }
 
-func TestS2_169_AQueueNeedsNoBatches(t *testing.T) {
-	m := newMesh(t, plain{}, 1, "max")
-	out, err := m.create(both)
+func TestApproveFailsWithoutQueueBatchSupport(t *testing.T) {
+	m := newMesh(t, plainQueue{}, 1, "max")
+	out, err := m.createBatch(twoNodeBatch)
 	if err != nil {
 		t.Fatal(err)
 	}
-	var refusal *api.Error
-	if _, err := m.approve("max", out.BatchID); !errors.As(err, &refusal) || refusal.Code != api.CodeUnsupported {
-		t.Errorf("%v", err)
+	var apiErr *api.Error
+	if _, err := m.approveAs("max", out.BatchID); !errors.As(err, &apiErr) || apiErr.Code != api.CodeUnsupported {
+		t.Errorf("error = %v, want UNSUPPORTED", err)
 	}
 }

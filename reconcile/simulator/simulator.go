@@ -1,5 +1,5 @@
-// Package simulator steps a control plane for tests: real extensions on a real database, with a clock that
-// moves only when it is told to, and no timers.
+// Package simulator runs a control plane step by step for tests. It uses real extensions and a real database,
+// but no timers, and its clock moves only when the test advances it.
 //
 //	func TestMain(m *testing.M) { simulator.Main(m) }
 //
@@ -8,8 +8,8 @@
 //		s.Advance(10 * time.Minute)
 //	}
 //
-// What is due at the same time runs in an order that follows from a seed. A failing test prints it, and
-// MESH_SEED gives the same run again.
+// Work that is due at the same time runs in a seeded random order. A failing test prints the seed; set
+// MESH_SEED to reproduce the run.
 package simulator
 
 import (
@@ -34,13 +34,14 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// Main runs a package's tests, and ends the database server that they needed.
+// Main runs a package's tests and then stops their database server.
 func Main(m *testing.M) { testenv.Run(m) }
 
-// Simulation is a control plane of one or more controllers. It is an [api.Caller], who may do everything.
+// Simulation is a control plane with one or more controllers. It implements [api.Caller] with all
+// permissions.
 type Simulation struct {
 	Store *store.Pool
-	// Hosts are the controllers; New makes the first.
+	// Hosts are the running controllers. New starts the first one.
 	Hosts []*extension.Host
 
 	t      testing.TB
@@ -49,17 +50,16 @@ type Simulation struct {
 	random *mathrand.Rand
 }
 
-// Start is when a simulation begins.
+// Start is the initial time of every simulation.
 var Start = time.Date(2030, time.January, 1, 0, 0, 0, 0, time.UTC)
 
-// clock is the simulated time, for the database and the controllers alike.
+// clockSQL makes the database's mesh_now return the simulated time.
 const clockSQL = `
 CREATE TABLE mesh.simulated_clock (now timestamptz NOT NULL);
 INSERT INTO mesh.simulated_clock VALUES ('2030-01-01 00:00:00Z');
 CREATE OR REPLACE FUNCTION mesh.mesh_now() RETURNS timestamptz LANGUAGE sql STABLE AS $$ SELECT now FROM mesh.simulated_clock $$;`
 
-// New raises a control plane with an empty database. The config's Store, Clock and Manual are the
-// simulation's.
+// New starts a control plane on an empty database. It overrides config.Store, config.Clock and config.Manual.
 func New(t testing.TB, config extension.Config) *Simulation {
 	t.Helper()
 	pool, err := store.Open(t.Context(), testenv.Database(t))
@@ -82,10 +82,10 @@ func New(t testing.TB, config extension.Config) *Simulation {
 			t.Fatalf("MESH_SEED: %v", err)
 		}
 	}
-	s.random = mathrand.New(mathrand.NewPCG(seed, 0)) //nolint:gosec // it has to be repeatable
+	s.random = mathrand.New(mathrand.NewPCG(seed, 0)) //nolint:gosec // must be reproducible
 	t.Cleanup(func() {
 		if t.Failed() {
-			t.Logf("MESH_SEED=%d runs this again", seed)
+			t.Logf("reproduce with MESH_SEED=%d", seed)
 		}
 	})
 	s.AddController()
@@ -95,13 +95,13 @@ func New(t testing.TB, config extension.Config) *Simulation {
 	return s
 }
 
-// operator is who calls methods where nobody else is said to.
+// operator is the name of the default caller.
 const operator = "anna"
 
 // Now implements [extension.Clock].
 func (s *Simulation) Now() time.Time { return s.now }
 
-// Random is what the simulation's order follows from, for a test's own choices.
+// Random returns the simulation's seeded generator, so that a test's own random choices are reproducible too.
 func (s *Simulation) Random() *mathrand.Rand { return s.random }
 
 // AddController starts another controller on the same database.
@@ -113,7 +113,7 @@ func (s *Simulation) AddController() *extension.Host {
 	if err == nil {
 		err = host.Initialize(s.t.Context())
 	}
-	if err == nil { // the periodic keys have to be there before anybody looks for what is due
+	if err == nil { // seed the periodic keys before the first check for due work
 		err = host.Beat(s.t.Context())
 	}
 	if err != nil {
@@ -123,72 +123,72 @@ func (s *Simulation) AddController() *extension.Host {
 	return host
 }
 
-// Kill has a controller be gone, as one that lost its machine: it gives nothing back.
+// Kill removes a controller as if its machine had crashed, without releasing its leases.
 func (s *Simulation) Kill(host *extension.Host) {
 	s.Hosts = slices.DeleteFunc(s.Hosts, func(h *extension.Host) bool { return h == host })
 }
 
-// Context is the first controller's.
+// Context returns the first controller's Context.
 func (s *Simulation) Context() *extension.Context { return s.Hosts[0].Context() }
 
-// Post calls a method of the first controller as an operator who may do everything.
+// Post calls a method on the first controller as an operator with all permissions.
 func (s *Simulation) Post(ctx context.Context, path string, body []byte) ([]byte, error) {
 	return s.As(extension.Caller{Name: operator, Actions: []string{"mesh:*:*"}}).Post(ctx, path, body)
 }
 
-// As is an [api.Caller] of the first controller.
-func (s *Simulation) As(caller extension.Caller) api.Caller { return as{s, caller} }
+// As returns a client that calls the first controller as caller.
+func (s *Simulation) As(caller extension.Caller) api.Caller { return client{s, caller} }
 
-type as struct {
+type client struct {
 	s      *Simulation
 	caller extension.Caller
 }
 
-func (a as) Post(ctx context.Context, path string, body []byte) ([]byte, error) {
-	out, err := a.s.Hosts[0].Invoke(ctx, a.caller, strings.TrimPrefix(path, extension.DefaultBasePath+"/"), body)
+func (c client) Post(ctx context.Context, path string, body []byte) ([]byte, error) {
+	out, err := c.s.Hosts[0].Invoke(ctx, c.caller, strings.TrimPrefix(path, extension.DefaultBasePath+"/"), body)
 	if err != nil {
 		return nil, err
 	}
 	return json.Marshal(out)
 }
 
-// steps is in how many steps at most time passes.
-const steps = 400
+// maxSteps limits the number of clock steps in one call to Advance.
+const maxSteps = 400
 
-// Advance lets time pass: it goes from one moment at which something is due to the next, and runs it. What
-// is due often in a long time runs a little late, up to a part in 400 of it, but at the end.
+// Advance moves the clock forward, stopping at each due time to run the work. Steps are at least 1/400 of the
+// duration, so frequent work may run that much late. All due work has run when Advance returns.
 func (s *Simulation) Advance(by time.Duration) {
 	s.t.Helper()
 	end := s.now.Add(by)
 	for {
 		s.Settle()
-		next := s.next()
+		next := s.nextDueTime()
 		if next.IsZero() || next.After(end) {
 			break
 		}
-		if soonest := s.now.Add(by / steps); next.Before(soonest) {
+		if soonest := s.now.Add(by / maxSteps); next.Before(soonest) {
 			next = soonest
 		}
-		s.set(next)
+		s.setClock(next)
 	}
-	s.set(end)
+	s.setClock(end)
 	s.Settle()
 }
 
-// Settle runs what is due until nothing is, while the clock stands still.
+// Settle runs work until none is due, without moving the clock.
 func (s *Simulation) Settle() {
 	s.t.Helper()
-	for s.step() > 0 {
+	for s.runDueWork() > 0 {
 		if err := s.t.Context().Err(); err != nil {
-			s.t.Fatal("something is due again and again: ", s.due())
+			s.t.Fatal("work keeps becoming due: ", s.dueKinds())
 		}
 	}
 }
 
-// step has a random controller run one batch of each kind that is due.
-func (s *Simulation) step() (ran int) {
+// runDueWork runs one batch of each due kind on each controller, in random order.
+func (s *Simulation) runDueWork() (ran int) {
 	s.t.Helper()
-	kinds := s.due()
+	kinds := s.dueKinds()
 	s.random.Shuffle(len(kinds), func(i, j int) { kinds[i], kinds[j] = kinds[j], kinds[i] })
 	for _, kind := range kinds {
 		for _, i := range s.random.Perm(len(s.Hosts)) {
@@ -202,8 +202,8 @@ func (s *Simulation) step() (ran int) {
 	return ran
 }
 
-// due names the kinds that have something due.
-func (s *Simulation) due() []string {
+// dueKinds returns the kinds that have due work.
+func (s *Simulation) dueKinds() []string {
 	s.t.Helper()
 	rows, err := s.Store.Query(s.t.Context(), `SELECT DISTINCT kind FROM mesh.work WHERE due <= mesh.mesh_now() ORDER BY 1`)
 	if err != nil {
@@ -216,8 +216,8 @@ func (s *Simulation) due() []string {
 	return kinds
 }
 
-// next is when something is due next; zero where nothing is.
-func (s *Simulation) next() time.Time {
+// nextDueTime returns the earliest future due time, or zero if there is none.
+func (s *Simulation) nextDueTime() time.Time {
 	s.t.Helper()
 	var next *time.Time
 	if err := s.Store.QueryRow(s.t.Context(), `SELECT min(due) FROM mesh.work WHERE due > mesh.mesh_now()`).Scan(&next); err != nil {
@@ -229,7 +229,7 @@ func (s *Simulation) next() time.Time {
 	return *next
 }
 
-func (s *Simulation) set(now time.Time) {
+func (s *Simulation) setClock(now time.Time) {
 	s.t.Helper()
 	s.now = now
 	if _, err := s.Store.Exec(s.t.Context(), `UPDATE mesh.simulated_clock SET now = $1`, now); err != nil {

@@ -11,8 +11,8 @@ import (
 
 func TestMain(m *testing.M) { simulator.Main(m) }
 
-// A machine without a battery comes back hours earlier than it went.
-func TestWorkGoesOnAfterTheClockWasPutBackWhileNobodyRan(t *testing.T) {
+// A machine without a battery-backed clock can reboot with its time set back by hours.
+func TestWorkResumesAfterRestartWithEarlierClock(t *testing.T) {
 	t.Parallel()
 	runs := 0
 	s := simulator.New(t, extension.Config{Extensions: []extension.Extension{{
@@ -23,7 +23,7 @@ func TestWorkGoesOnAfterTheClockWasPutBackWhileNobodyRan(t *testing.T) {
 	}}})
 	s.Advance(10 * time.Minute)
 	if runs != 11 {
-		t.Errorf("ran %d times in 10 minutes", runs)
+		t.Errorf("ran %d times in 10 minutes, want 11", runs)
 	}
 	before := s.Hosts[0]
 	s.Advance(-6 * time.Hour)
@@ -32,6 +32,6 @@ func TestWorkGoesOnAfterTheClockWasPutBackWhileNobodyRan(t *testing.T) {
 	runs = 0
 	s.Advance(10 * time.Minute)
 	if runs < 9 {
-		t.Errorf("ran %d times in the 10 minutes after that", runs)
+		t.Errorf("ran %d times in the 10 minutes after the restart, want at least 9", runs)
 	}
 }

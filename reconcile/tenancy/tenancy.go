@@ -1,8 +1,8 @@
-// Package tenancy is the extension that knows suspended and deleted tenants.
+// Package tenancy is the extension that suspends and deletes tenants.
 //
-// A tenant begins by being named, in a grant or by an extension's data, and needs no row until it is
-// suspended or deleted. Grants by tenant do not count for a suspended one. Of a deleted one every extension
-// gives up what it holds, a bounded part at a time, until all are done in one and the same pass.
+// A tenant exists as soon as a grant or an extension's data refers to it, and has no row until it is
+// suspended or deleted. Suspension disables the grants scoped to the tenant. After deletion, every extension
+// removes the tenant's data in bounded batches, until all of them report Done in the same pass.
 package tenancy
 
 import (
@@ -23,17 +23,17 @@ import (
 //go:embed migrations/*.sql
 var migrations embed.FS
 
-// The reconciler, and the key that looks for forgotten teardowns. The others are tenants behind a prefix:
-// one may be called as that key is.
+// The reconciler's name and keys. sweepKey finds unfinished teardowns. Tenant keys have a prefix, because a
+// tenant could be named "sweep".
 const (
-	kind   = "tenancy"
-	sweep  = "sweep"
-	prefix = "tenant/"
+	reconcilerName  = "tenancy"
+	sweepKey        = "sweep"
+	tenantKeyPrefix = "tenant/"
 )
 
-var nameForm = regexp.MustCompile(`^[A-Za-z0-9._:-]{1,128}$`)
+var namePattern = regexp.MustCompile(`^[A-Za-z0-9._:-]{1,128}$`)
 
-// Extension is what the controller registers.
+// Extension returns the extension to register with the controller.
 func Extension() extension.Extension {
 	type mc = extension.MethodContext
 	return extension.Extension{
@@ -42,27 +42,27 @@ func Extension() extension.Extension {
 		API: func(*extension.Context) []extension.Method {
 			return []extension.Method{
 				extension.Handle(api.TenantList, extension.Options{}, func(ctx context.Context, c *mc, _ api.None) (api.TenantListOut, error) {
-					tenants, err := read(ctx, c.Tx, "")
+					tenants, err := readTenants(ctx, c.Tx, "")
 					return api.TenantListOut{Tenants: tenants}, err
 				}),
 				extension.Handle(api.TenantSuspend, extension.Options{
 					Resources: extension.On("tenant", func(in api.TenantSuspendIn) string { return in.Name }),
 					Validate:  extension.Valid(func(in api.TenantSuspendIn) error { return checkName(in.Name) }),
-				}, suspend),
+				}, setSuspended),
 				extension.Handle(api.TenantDelete, extension.Options{
 					Resources: extension.On("tenant", func(in api.TenantRef) string { return in.Name }),
 					Validate:  extension.Valid(func(in api.TenantRef) error { return checkName(in.Name) }),
-				}, remove),
+				}, deleteTenant),
 			}
 		},
 		Reconcilers: []extension.Reconciler{{
-			Name: kind, ShardBy: extension.ShardNone, Run: tearDown, Periodic: []extension.Periodic{{Key: sweep, Every: 30 * time.Second}},
+			Name: reconcilerName, ShardBy: extension.ShardNone, Run: tearDownTenant, Periodic: []extension.Periodic{{Key: sweepKey, Every: 30 * time.Second}},
 		}},
 		Projected: func(ctx context.Context, _ *extension.Context, tx pgx.Tx) ([]extension.Projected, error) {
-			tenants, err := read(ctx, tx, "")
+			tenants, err := readTenants(ctx, tx, "")
 			rows := make([]extension.Projected, len(tenants))
 			for i, t := range tenants {
-				rows[i] = projected(t.Name)
+				rows[i] = disabledTenantRow(t.Name)
 			}
 			return rows, err
 		},
@@ -70,30 +70,30 @@ func Extension() extension.Extension {
 	}
 }
 
-// projected has no grant count for a tenant.
-func projected(tenant string) extension.Projected {
+// disabledTenantRow returns the projection row that disables all grants scoped to tenant.
+func disabledTenantRow(tenant string) extension.Projected {
 	return extension.Projected{Resource: extension.Resource{Type: "tenant", ID: tenant}, Tenant: tenant, Pending: true}
 }
 
 func checkName(name string) error {
-	if !nameForm.MatchString(name) {
-		return fmt.Errorf("tenant %q must match %s", name, nameForm)
+	if !namePattern.MatchString(name) {
+		return fmt.Errorf("tenant %q must match %s", name, namePattern)
 	}
 	return nil
 }
 
-// read lists tenants, or one of them.
-func read(ctx context.Context, tx pgx.Tx, name string) ([]api.Tenant, error) {
+// readTenants returns the named tenant's row, or all rows if name is empty.
+func readTenants(ctx context.Context, tx pgx.Tx, name string) ([]api.Tenant, error) {
 	rows, err := tx.Query(ctx, `
 SELECT tenant, state, reason, by, since, teardown_done_at FROM mesh.mesh_tenant_states WHERE $1 IN ('', tenant) ORDER BY tenant`, name)
 	if err != nil {
 		return nil, fmt.Errorf("read tenants: %w", err)
 	}
 	tenants, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (t api.Tenant, err error) {
-		var down *time.Time
-		err = row.Scan(&t.Name, &t.State, &t.Reason, &t.By, &t.Since, &down)
-		if down != nil {
-			t.TornDown = *down
+		var tornDown *time.Time
+		err = row.Scan(&t.Name, &t.State, &t.Reason, &t.By, &t.Since, &tornDown)
+		if tornDown != nil {
+			t.TornDown = *tornDown
 		}
 		return t, err
 	})
@@ -103,92 +103,95 @@ SELECT tenant, state, reason, by, since, teardown_done_at FROM mesh.mesh_tenant_
 	return tenants, nil
 }
 
-func deleted(name string) error {
-	return &api.Error{Code: api.CodeConflict, Message: "the tenant " + name + " was deleted", Remedy: "a deleted tenant's name is not used again: take another"}
+func tenantDeletedError(name string) error {
+	return &api.Error{Code: api.CodeConflict, Message: "the tenant " + name + " was deleted", Remedy: "tenant names cannot be reused: choose another"}
 }
 
-func suspend(ctx context.Context, c *extension.MethodContext, in api.TenantSuspendIn) (api.Tenant, error) {
-	known, err := read(ctx, c.Tx, in.Name)
+func setSuspended(ctx context.Context, c *extension.MethodContext, in api.TenantSuspendIn) (api.Tenant, error) {
+	existing, err := readTenants(ctx, c.Tx, in.Name)
 	switch {
 	case err != nil:
 		return api.Tenant{}, err
-	case len(known) > 0 && known[0].State == api.TenantDeleted:
-		return known[0], deleted(in.Name)
-	case !in.Suspended && len(known) == 0:
+	case len(existing) > 0 && existing[0].State == api.TenantDeleted:
+		return existing[0], tenantDeletedError(in.Name)
+	case !in.Suspended && len(existing) == 0:
 		return api.Tenant{Name: in.Name, State: api.TenantActive}, nil
 	case !in.Suspended:
 		if _, err := c.Tx.Exec(ctx, `DELETE FROM mesh.mesh_tenant_states WHERE tenant = $1`, in.Name); err != nil {
 			return api.Tenant{}, fmt.Errorf("resume tenant %s: %w", in.Name, err)
 		}
-		if err := c.Authz.Remove(ctx, c.Tx, projected(in.Name).Resource); err != nil {
+		if err := c.Authz.Remove(ctx, c.Tx, disabledTenantRow(in.Name).Resource); err != nil {
 			return api.Tenant{}, err
 		}
-		return api.Tenant{Name: in.Name, State: api.TenantActive, By: c.Caller.Name}, say(ctx, c, "tenant.resumed", in.Name, "")
+		return api.Tenant{Name: in.Name, State: api.TenantActive, By: c.Caller.Name}, publishEvent(ctx, c, "tenant.resumed", in.Name, "")
 	}
-	return put(ctx, c, in.Name, api.TenantSuspended, in.Reason)
+	return setTenantState(ctx, c, in.Name, api.TenantSuspended, in.Reason)
 }
 
-// put records a tenant's state, and says it.
-func put(ctx context.Context, c *extension.MethodContext, name, state, reason string) (api.Tenant, error) {
+// setTenantState stores a tenant's state, disables its grants and publishes an event.
+func setTenantState(ctx context.Context, c *extension.MethodContext, name, state, reason string) (api.Tenant, error) {
 	_, err := c.Tx.Exec(ctx, `
 INSERT INTO mesh.mesh_tenant_states (tenant, state, reason, by) VALUES ($1, $2, $3, $4)
-ON CONFLICT (tenant) DO UPDATE SET state = excluded.state, reason = excluded.reason, by = excluded.by, since = excluded.since`, name, state, reason, c.Caller.Name)
+ON CONFLICT (tenant) DO UPDATE SET state = excluded.state, reason = excluded.reason, by = excluded.by, since = excluded.since`,
+		name, state, reason, c.Caller.Name)
 	if err != nil {
 		return api.Tenant{}, fmt.Errorf("record that tenant %s is %s: %w", name, state, err)
 	}
-	if err := c.Authz.Upsert(ctx, c.Tx, projected(name)); err != nil {
+	if err := c.Authz.Upsert(ctx, c.Tx, disabledTenantRow(name)); err != nil {
 		return api.Tenant{}, err
 	}
-	if err := say(ctx, c, "tenant."+state, name, reason); err != nil {
+	if err := publishEvent(ctx, c, "tenant."+state, name, reason); err != nil {
 		return api.Tenant{}, err
 	}
-	now, err := read(ctx, c.Tx, name)
+	updated, err := readTenants(ctx, c.Tx, name)
 	if err != nil {
 		return api.Tenant{}, err
 	}
-	return now[0], nil
+	return updated[0], nil
 }
 
-func say(ctx context.Context, c *extension.MethodContext, event, tenant, reason string) error {
-	return c.Events.Publish(ctx, c.Tx, extension.Event{Type: event, Tenant: tenant, Subject: projected(tenant).Resource, Data: map[string]string{"by": c.Caller.Name, "reason": reason}})
+func publishEvent(ctx context.Context, c *extension.MethodContext, event, tenant, reason string) error {
+	return c.Events.Publish(ctx, c.Tx, extension.Event{
+		Type: event, Tenant: tenant, Subject: disabledTenantRow(tenant).Resource, Data: map[string]string{"by": c.Caller.Name, "reason": reason},
+	})
 }
 
-func remove(ctx context.Context, c *extension.MethodContext, in api.TenantRef) (api.Tenant, error) {
-	known, err := read(ctx, c.Tx, in.Name)
+func deleteTenant(ctx context.Context, c *extension.MethodContext, in api.TenantRef) (api.Tenant, error) {
+	existing, err := readTenants(ctx, c.Tx, in.Name)
 	if err != nil {
 		return api.Tenant{}, err
 	}
-	if len(known) > 0 && known[0].State == api.TenantDeleted {
-		return known[0], nil
+	if len(existing) > 0 && existing[0].State == api.TenantDeleted {
+		return existing[0], nil
 	}
-	out, err := put(ctx, c, in.Name, api.TenantDeleted, "")
+	out, err := setTenantState(ctx, c, in.Name, api.TenantDeleted, "")
 	if err != nil {
 		return out, err
 	}
-	return out, c.Work.Enqueue(ctx, c.Tx, kind, prefix+in.Name, time.Time{})
+	return out, c.Work.Enqueue(ctx, c.Tx, reconcilerName, tenantKeyPrefix+in.Name, time.Time{})
 }
 
-// tearDown is a pass over every extension for one deleted tenant; it goes on a second later while
-// anything may remain. The sweep wakes those whose pass was lost.
-func tearDown(ctx context.Context, run *extension.Run, key string) (string, error) {
-	if key == sweep {
+// tearDownTenant calls every extension's TenantDeleted hook for one tenant, and repeats after a second while
+// data may remain. For sweepKey, it re-enqueues unfinished teardowns in case their keys were lost.
+func tearDownTenant(ctx context.Context, run *extension.Run, key string) (string, error) {
+	if key == sweepKey {
 		return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
-			rows, err := tx.Query(ctx, `SELECT $1 || tenant FROM mesh.mesh_tenant_states WHERE state = 'deleted' AND teardown_done_at IS NULL`, prefix)
+			rows, err := tx.Query(ctx, `SELECT $1 || tenant FROM mesh.mesh_tenant_states WHERE state = 'deleted' AND teardown_done_at IS NULL`, tenantKeyPrefix)
 			if err != nil {
-				return fmt.Errorf("look for deleted tenants: %w", err)
+				return fmt.Errorf("list deleted tenants: %w", err)
 			}
-			open, err := pgx.CollectRows(rows, pgx.RowTo[string])
+			unfinished, err := pgx.CollectRows(rows, pgx.RowTo[string])
 			if err != nil {
-				return fmt.Errorf("look for deleted tenants: %w", err)
+				return fmt.Errorf("list deleted tenants: %w", err)
 			}
-			return run.Work.EnqueueMany(ctx, tx, kind, open)
+			return run.Work.EnqueueMany(ctx, tx, reconcilerName, unfinished)
 		})
 	}
-	tenant := strings.TrimPrefix(key, prefix)
-	var open bool
+	tenant := strings.TrimPrefix(key, tenantKeyPrefix)
+	var unfinished bool
 	err := run.Store.QueryRow(ctx, `
-SELECT state = 'deleted' AND teardown_done_at IS NULL FROM mesh.mesh_tenant_states WHERE tenant = $1`, tenant).Scan(&open)
-	if errors.Is(err, pgx.ErrNoRows) || err == nil && !open {
+SELECT state = 'deleted' AND teardown_done_at IS NULL FROM mesh.mesh_tenant_states WHERE tenant = $1`, tenant).Scan(&unfinished)
+	if errors.Is(err, pgx.ErrNoRows) || err == nil && !unfinished {
 		return extension.Done, nil
 	}
 	if err != nil {
@@ -199,10 +202,11 @@ SELECT state = 'deleted' AND teardown_done_at IS NULL FROM mesh.mesh_tenant_stat
 		return extension.SyncAgain, err
 	}
 	return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
-		done, err := tx.Exec(ctx, `UPDATE mesh.mesh_tenant_states SET teardown_done_at = mesh.mesh_now() WHERE tenant = $1 AND teardown_done_at IS NULL`, tenant)
+		done, err := tx.Exec(ctx,
+			`UPDATE mesh.mesh_tenant_states SET teardown_done_at = mesh.mesh_now() WHERE tenant = $1 AND teardown_done_at IS NULL`, tenant)
 		if err != nil || done.RowsAffected() == 0 {
 			return err
 		}
-		return run.Events.Publish(ctx, tx, extension.Event{Type: "tenant.torn-down", Tenant: tenant, Subject: projected(tenant).Resource})
+		return run.Events.Publish(ctx, tx, extension.Event{Type: "tenant.torn-down", Tenant: tenant, Subject: disabledTenantRow(tenant).Resource})
 	})
 }
