@@ -18,18 +18,17 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// The builder's own secrets that issue gives.
+// The builder module, and the names of the secrets that issueBuilder sets for it.
 const (
 	builderModule = "builder"
 	brokerSecret  = "broker"
 	keySecret     = "key"
 )
 
-// issue makes a builder's account and key, in place of those it had, and seals to its node
-// what it needs to reach the broker and the private half of the key. What the builder signs from
-// now on is known by the key derived from that. A secret is stored before the account is made,
-// in a transaction that the account's failure rolls back.
-func (b *Builds) issue(ctx context.Context, c *extension.Context, tx pgx.Tx, node string) (api.BuilderIssueOut, error) {
+// issueBuilder creates or replaces the broker account and key of a node's builder, and seals the broker
+// credential and private key to the node. The builder's signing key is derived from that private key. The
+// secrets are stored first, so a failure to create the account rolls them back.
+func (b *Builds) issueBuilder(ctx context.Context, c *extension.Context, tx pgx.Tx, node string) (api.BuilderIssueOut, error) {
 	private, public, err := pki.NewSealingKey()
 	if err != nil {
 		return api.BuilderIssueOut{}, err
@@ -61,16 +60,17 @@ ON CONFLICT (node) DO UPDATE SET public_key = excluded.public_key, issued_at = m
 		return api.BuilderIssueOut{}, err
 	}
 	if err := inventory.PutAccount(ctx, tx, b.config.Admin, node, account); err != nil {
-		b.config.Log.Error("broker account not made", "node", node, "error", err)
+		b.config.Log.Error("failed to create broker account", "node", node, "error", err)
 		return api.BuilderIssueOut{}, &api.Error{
-			Code: api.CodeUnavailable, Message: "the broker made no account for the builder of " + node,
-			Remedy: "look at the broker, then mesh builder issue --node " + node,
+			Code: api.CodeUnavailable, Message: "cannot create a broker account for the builder on " + node,
+			Remedy: "check the broker, then run mesh builder issue --node " + node,
 		}
 	}
 	return api.BuilderIssueOut{Node: node, Account: account.Name}, nil
 }
 
-// sealAccount seals to a node an account for its builder that is still to be made.
+// sealAccount generates a broker credential for a node's builder and seals it to the node. The caller must
+// create the returned account on the broker.
 func (b *Builds) sealAccount(ctx context.Context, tx pgx.Tx, node string) (bus.Account, error) {
 	account := bus.BuilderAccount(node, rand.Text()+rand.Text())
 	credential, err := schema.Canonical(schema.Credential{URL: account.URL(b.config.BrokerAddress), Fingerprint: b.config.Fingerprint})
@@ -80,8 +80,8 @@ func (b *Builds) sealAccount(ctx context.Context, tx pgx.Tx, node string) (bus.A
 	return account, b.config.Secrets.Give(ctx, tx, node, builderModule, brokerSecret, credential)
 }
 
-// Readdress gives a node's builder, if it has one, an account at the broker that there is now. What was
-// sealed to the node before says where another one was, and that may still answer.
+// Readdress gives a node's builder, if it has one, an account on the current broker. After a restore its
+// sealed credential points to the old broker, which may still be running.
 func (b *Builds) Readdress(ctx context.Context, tx pgx.Tx, node string) error {
 	var issued bool
 	if err := tx.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.builders WHERE node = $1)`, node).Scan(&issued); err != nil || !issued {
@@ -94,7 +94,7 @@ func (b *Builds) Readdress(ctx context.Context, tx pgx.Tx, node string) error {
 	return inventory.PutAccount(ctx, tx, b.config.Admin, node, account)
 }
 
-// Builders lists the builders issued, and whether each is connected.
+// Builders lists the builders that have been issued credentials, with their connection state.
 func (b *Builds) Builders(ctx context.Context, q inventory.Queryer) ([]api.Builder, error) {
 	rows, err := q.Query(ctx, `
 SELECT b.node, b.account, b.public_key, (SELECT max(ended_at) FROM mesh.builds WHERE builder = b.node)
@@ -122,7 +122,7 @@ FROM mesh.builders b ORDER BY b.node`)
 	defer cancel()
 	connections, err := b.config.Admin.ListConnections(ctx)
 	if err != nil {
-		b.config.Log.Warn("connections not listed", "error", err)
+		b.config.Log.Warn("failed to list broker connections", "error", err)
 	}
 	for i := range builders {
 		for _, connection := range connections {
@@ -138,9 +138,8 @@ FROM mesh.builders b ORDER BY b.node`)
 	return builders, nil
 }
 
-// registerBuilders brings the catalogue's list of keys in line with the builders issued. It
-// runs now and then as well, since the catalogue may come later than they, and a node that is
-// forgotten takes its builder along.
+// registerBuilders syncs the builders' public keys to the catalogue. It also runs periodically, because the
+// catalogue may start after a builder is issued, and forgetting a node deletes its builder.
 func (b *Builds) registerBuilders(ctx context.Context, run *extension.Run, _ string) (string, error) {
 	ready, err := hasTable(ctx, run.Store, instancesTable)
 	if err != nil || !ready {
@@ -156,7 +155,7 @@ SELECT catalogue.request_unregister_recipient(r.name) FROM catalogue.recipients 
 WHERE NOT EXISTS (SELECT FROM mesh.builders b WHERE b.node = r.name AND b.public_key IS NOT NULL)`)
 		}
 		if err != nil {
-			return fmt.Errorf("tell the catalogue the builders' keys: %w", err)
+			return fmt.Errorf("register builder keys with the catalogue: %w", err)
 		}
 		return nil
 	})

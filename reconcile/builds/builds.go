@@ -21,7 +21,7 @@ import (
 //go:embed migrations/*.sql
 var migrationFiles embed.FS
 
-// Config of the extension.
+// Config configures the builds extension.
 type Config struct {
 	Bus     *bus.Conn
 	Admin   bus.Admin
@@ -30,61 +30,63 @@ type Config struct {
 	Client string
 	// Toolchains are the versions builders are expected to compile with, by language.
 	Toolchains map[string]string
-	// BrokerAddress is host:port as nodes reach the broker, and Fingerprint its pin.
+	// BrokerAddress is the host:port that nodes use to reach the broker. Fingerprint pins its certificate.
 	BrokerAddress string
 	Fingerprint   string
-	// Upstreams is asked what borrowed tags mean, every UpstreamInterval; nil and 0 ask nobody.
+	// Upstreams returns the resolver used to poll upstream image tags every UpstreamInterval. A nil function
+	// or a zero interval disables polling.
 	Upstreams        func(context.Context, inventory.Queryer) (Upstreams, error)
 	UpstreamInterval time.Duration
 	Log              *slog.Logger
 }
 
-// Builds asks for builds and keeps what came of them.
+// Builds queues builds and records their results.
 type Builds struct {
-	config  Config
-	news    *news
-	host    *extension.Context
-	running sync.WaitGroup
-	stop    context.CancelFunc
+	config   Config
+	progress *progressFeed
+	host     *extension.Context
+	running  sync.WaitGroup
+	stop     context.CancelFunc
 
 	mu      sync.Mutex
 	started map[string]bool // builds whose start this process has recorded
 }
 
-// New makes the extension's state; it talks to nobody before Start.
+// New creates the extension. It does no I/O until it is started.
 func New(config Config) *Builds {
 	if config.Log == nil {
 		config.Log = slog.New(slog.DiscardHandler)
 	}
-	return &Builds{config: config, news: newNews(), started: map[string]bool{}}
+	return &Builds{config: config, progress: newProgressFeed(), started: map[string]bool{}}
 }
 
-// Migrations of the extension, also for whoever adopts a mesh before a controller runs.
+// Migrations returns the extension's migrations. The installer applies them before the first controller
+// starts.
 func Migrations() []store.Migration { return store.Embedded(migrationFiles, "builds") }
 
-// Extension is what the controller registers.
+// Extension returns the extension for the controller to register.
 func (b *Builds) Extension() extension.Extension {
 	e := extension.Extension{
 		Name:       "builds",
 		Requires:   []string{"inventory", "secrets"},
 		Migrations: Migrations(),
 		API: func(*extension.Context) []extension.Method {
-			return slices.Concat(b.methods(), b.loginMethods(), b.secretMethods())
+			return slices.Concat(b.apiMethods(), b.loginMethods(), b.secretMethods())
 		},
 		Reconcilers: []extension.Reconciler{
-			{Name: workPublish, ShardBy: extension.ShardNone, Run: b.publish},
-			{Name: workCancel, ShardBy: extension.ShardNone, Run: b.tellCancelled},
+			{Name: workPublish, ShardBy: extension.ShardNone, Run: b.publishJob},
+			{Name: workCancel, ShardBy: extension.ShardNone, Run: b.syncCancelBinding},
 			{Name: workRecipients, ShardBy: extension.ShardNone, Run: b.registerBuilders, Periodic: []extension.Periodic{{Key: "all", Every: time.Minute}}},
-			{Name: workSweep, ShardBy: extension.ShardNone, Run: b.sweep, Periodic: []extension.Periodic{{Key: "sweep", Every: 15 * time.Second}}},
+			{Name: workSweep, ShardBy: extension.ShardNone, Run: b.sweepQueue, Periodic: []extension.Periodic{{Key: "sweep", Every: 15 * time.Second}}},
 		},
 		Catalog:   extension.Catalog{Actions: actions, ResourceTypes: []string{"build", "module", "repository"}},
 		SelfCheck: b.selfCheck,
-		Start:     b.start,
-		Stop:      b.end,
+		Start:     b.startConsumers,
+		Stop:      b.stopConsumers,
 	}
 	if b.config.Upstreams != nil && b.config.UpstreamInterval > 0 {
 		e.Reconcilers = append(e.Reconcilers, extension.Reconciler{
-			Name: workUpstreams, ShardBy: extension.ShardNone, Run: b.lookUpstreams,
+			Name: workUpstreams, ShardBy: extension.ShardNone, Run: b.pollUpstreams,
 			Periodic: []extension.Periodic{{Key: "all", Every: b.config.UpstreamInterval}},
 		})
 	}
@@ -98,26 +100,27 @@ var actions = []string{
 	api.BuilderIssue.Action, api.BuilderList.Action, api.RegistryLogin.Action, api.RegistryMirror.Action, api.BuildSecretSet.Action,
 }
 
-func (b *Builds) methods() []extension.Method {
+func (b *Builds) apiMethods() []extension.Method {
 	type mc = extension.MethodContext
 	plain := extension.Options{}
-	waits := extension.Options{LongPoll: true}
+	longPoll := extension.Options{LongPoll: true}
 	repository := extension.Options{Resources: extension.On("repository", func(in api.RepositoryRef) string { return in.URL })}
 	return []extension.Method{
-		extension.Handle(api.BuildRequest, extension.Options{Resources: extension.OnEach("module", requested)}, func(ctx context.Context, c *mc, in api.BuildRequestIn) (api.BuildRequestOut, error) {
-			return b.request(ctx, c.Context, c.Tx, c.Caller.Name, in)
-		}),
+		extension.Handle(api.BuildRequest, extension.Options{Resources: extension.OnEach("module", requestedModules)},
+			func(ctx context.Context, c *mc, in api.BuildRequestIn) (api.BuildRequestOut, error) {
+				return b.requestBuilds(ctx, c.Context, c.Tx, c.Caller.Name, in)
+			}),
 		extension.Handle(api.BuildList, plain, func(ctx context.Context, c *mc, in api.BuildListIn) (api.BuildListOut, error) {
-			return b.list(ctx, c.Tx, in)
+			return b.listBuilds(ctx, c.Tx, in)
 		}),
 		extension.Handle(api.BuildShow, plain, func(ctx context.Context, c *mc, in api.BuildShowIn) (api.BuildShowOut, error) {
-			return b.show(ctx, c.Tx, in)
+			return b.showBuild(ctx, c.Tx, in)
 		}),
 		extension.Handle(api.BuildCancel, plain, func(ctx context.Context, c *mc, in api.BuildCancelIn) (api.Build, error) {
-			return b.cancel(ctx, c.Context, c.Tx, c.Caller.Name, in)
+			return b.cancelBuild(ctx, c.Context, c.Tx, c.Caller.Name, in)
 		}),
 		extension.Handle(api.BuildWatch, extension.Options{LongPoll: true, Own: true}, func(ctx context.Context, c *mc, in api.BuildWatchIn) (api.BuildWatchOut, error) {
-			return b.watch(ctx, c.Context, in)
+			return b.watchBuilds(ctx, c.Context, in)
 		}),
 		extension.Handle(api.ModuleList, plain, func(ctx context.Context, c *mc, _ api.None) (api.ModuleListOut, error) {
 			modules, err := b.Statuses(ctx, c.Tx)
@@ -136,7 +139,7 @@ func (b *Builds) methods() []extension.Method {
 			return api.None{}, RequestRepository(ctx, c.Tx, "request_refresh_repository", in.URL)
 		}),
 		extension.Handle(api.RepositoryState, plain, func(ctx context.Context, c *mc, in api.RepositoryStateIn) (api.None, error) {
-			return api.None{}, decideRepository(ctx, c.Tx, in)
+			return api.None{}, setStateRepository(ctx, c.Tx, in)
 		}),
 		extension.Handle(api.RepositorySuspend, plain, func(ctx context.Context, c *mc, in api.RepositorySuspendIn) (api.None, error) {
 			return api.None{}, RequestRepository(ctx, c.Tx, "request_suspend_repository", in.URL, in.Suspended)
@@ -157,26 +160,27 @@ func (b *Builds) methods() []extension.Method {
 			return api.None{}, b.suspendModule(ctx, c.Tx, c.Caller.Name, in)
 		}),
 		extension.Handle(api.BuilderIssue, extension.Options{Resources: extension.On("node", func(in api.NodeRef) string { return in.Node })}, func(ctx context.Context, c *mc, in api.NodeRef) (api.BuilderIssueOut, error) {
-			return b.issue(ctx, c.Context, c.Tx, in.Node)
+			return b.issueBuilder(ctx, c.Context, c.Tx, in.Node)
 		}),
-		extension.Handle(api.BuilderList, waits, func(ctx context.Context, c *mc, _ api.None) (api.BuilderListOut, error) {
+		extension.Handle(api.BuilderList, longPoll, func(ctx context.Context, c *mc, _ api.None) (api.BuilderListOut, error) {
 			builders, err := b.Builders(ctx, c.Store)
 			return api.BuilderListOut{Builders: builders}, err
 		}),
 	}
 }
 
-// requested are the modules that a build is asked for by name; any other request is of the whole mesh.
-func requested(in api.BuildRequestIn) []string {
+// requestedModules returns the modules that a request names, for the permission check. It returns nil for
+// other requests, which need permission on the whole mesh.
+func requestedModules(in api.BuildRequestIn) []string {
 	if in.Behind || in.Repository != "" {
 		return nil
 	}
 	return in.Modules
 }
 
-// start declares the queues once the broker answers, and listens. It waits for no broker:
-// the database is the record, and reading it must work while the broker is away.
-func (b *Builds) start(_ context.Context, c *extension.Context) error {
+// startConsumers declares and consumes the build queues in the background. It does not wait for the broker,
+// so builds can still be read from the database during a broker outage.
+func (b *Builds) startConsumers(_ context.Context, c *extension.Context) error {
 	b.host = c
 	ctx, cancel := context.WithCancel(context.Background())
 	b.stop = cancel
@@ -185,17 +189,17 @@ func (b *Builds) start(_ context.Context, c *extension.Context) error {
 	b.running.Go(func() {
 		for _, topology := range []bus.Topology{bus.MeshTopology(), reply} {
 			if err := bus.Declare(ctx, b.config.Bus, topology); err != nil && ctx.Err() == nil {
-				b.config.Log.Error("queues not declared", "error", err)
+				b.config.Log.Error("failed to declare build queues", "error", err)
 			}
 		}
 		for queue, handle := range map[string]func(context.Context, bus.Delivery) error{
 			bus.BuildResults:                b.onResult,
-			bus.BuildsDead:                  b.onDead,
+			bus.BuildsDead:                  b.onDeadLetter,
 			bus.ReplyQueue(b.config.Client): b.onReply,
 		} {
 			b.running.Go(func() {
 				if err := b.config.Bus.Consume(ctx, queue, 16, handle); err != nil && ctx.Err() == nil {
-					b.config.Log.Error("queue not read", "queue", queue, "error", err)
+					b.config.Log.Error("failed to consume queue", "queue", queue, "error", err)
 				}
 			})
 		}
@@ -203,7 +207,7 @@ func (b *Builds) start(_ context.Context, c *extension.Context) error {
 	return nil
 }
 
-func (b *Builds) end(context.Context) error {
+func (b *Builds) stopConsumers(context.Context) error {
 	if b.stop != nil {
 		b.stop()
 		b.running.Wait()
@@ -211,7 +215,7 @@ func (b *Builds) end(context.Context) error {
 	return nil
 }
 
-// Consumers is how many builders take work at this moment; 0 also while the broker is away.
+// Consumers returns the number of builders consuming the build queue, or 0 if the broker is unreachable.
 func (b *Builds) Consumers(ctx context.Context) int {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
@@ -222,7 +226,7 @@ func (b *Builds) Consumers(ctx context.Context) int {
 	return state.Consumers
 }
 
-// Queue is how many builds have no result yet.
+// Queue returns the number of builds that have no result yet.
 func (b *Builds) Queue(ctx context.Context, pool *store.Pool) (int, error) {
 	var open int
 	err := pool.QueryRow(ctx, `SELECT count(*) FROM mesh.builds WHERE outcome = ''`).Scan(&open)
@@ -234,7 +238,7 @@ func (b *Builds) selfCheck(ctx context.Context, c *extension.Context) ([]api.Fin
 	if state := b.config.Bus.State(); !state.Publishing || !state.Consuming || state.Blocked != "" {
 		findings = append(findings, api.Finding{
 			Check: "broker.connection", Severity: extension.SeverityError,
-			Message: strings.TrimSpace("the broker is not usable " + state.Blocked + " " + state.LastError), Fix: "look at the broker's log",
+			Message: strings.TrimSpace("the broker is not usable " + state.Blocked + " " + state.LastError), Fix: "check the broker's log",
 		})
 	}
 	open, err := b.Queue(ctx, c.Store)
@@ -244,7 +248,8 @@ func (b *Builds) selfCheck(ctx context.Context, c *extension.Context) ([]api.Fin
 	if open > 0 && b.Consumers(ctx) == 0 {
 		findings = append(findings, api.Finding{
 			Check: "builds.no-builder", Severity: extension.SeverityWarning, Count: open,
-			Message: "builds wait and no builder takes work", Fix: "assign the module builder to a node, then mesh builder issue --node NODE and mesh push NODE",
+			Message: "builds are queued but no builder is connected",
+			Fix:     "assign the builder module to a node, then run mesh builder issue --node NODE and mesh push NODE",
 		})
 	}
 	var refused int
@@ -254,7 +259,8 @@ func (b *Builds) selfCheck(ctx context.Context, c *extension.Context) ([]api.Fin
 	if refused > 0 {
 		findings = append(findings, api.Finding{
 			Check: "broker.refused-messages", Severity: extension.SeverityWarning, Count: refused,
-			Message: "messages arrived that were not what they claimed to be", Fix: "look at mesh.refused_messages; revoke the account named there if it is not yours",
+			Message: "broker messages were rejected as invalid or sent from the wrong account",
+			Fix:     "inspect the mesh.refused_messages table, and revoke any account in it that you do not recognise",
 		})
 	}
 	for _, check := range []func(context.Context, inventory.Queryer) ([]api.Finding, error){checkCatalogue, b.checkModules, b.checkBuilders, checkUpstreams} {

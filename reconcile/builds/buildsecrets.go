@@ -24,9 +24,9 @@ var secretName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.-]{0,62}$`)
 
 func (b *Builds) secretMethods() []extension.Method {
 	return []extension.Method{
-		extension.Handle(api.BuildSecretSet, onRepository(func(in api.BuildSecretIn) string { return in.URL }), b.setBuildSecret),
-		extension.Handle(api.BuildSecretRemove, onRepository(func(in api.BuildSecretRef) string { return in.URL }), b.removeBuildSecret),
-		extension.Handle(api.BuildSecretList, onRepository(func(in api.RepositoryRef) string { return in.URL }),
+		extension.Handle(api.BuildSecretSet, repositoryScoped(func(in api.BuildSecretIn) string { return in.URL }), b.setBuildSecret),
+		extension.Handle(api.BuildSecretRemove, repositoryScoped(func(in api.BuildSecretRef) string { return in.URL }), b.removeBuildSecret),
+		extension.Handle(api.BuildSecretList, repositoryScoped(func(in api.RepositoryRef) string { return in.URL }),
 			func(ctx context.Context, c *extension.MethodContext, in api.RepositoryRef) (out api.BuildSecretsOut, err error) {
 				id, err := requireRepository(ctx, c.Tx, in.URL)
 				if err == nil {
@@ -37,7 +37,7 @@ func (b *Builds) secretMethods() []extension.Method {
 	}
 }
 
-func onRepository[In any](url func(In) string) extension.Options {
+func repositoryScoped[In any](url func(In) string) extension.Options {
 	return extension.Options{Resources: extension.On("repository", url)}
 }
 
@@ -60,7 +60,7 @@ func repositoryID(ctx context.Context, q inventory.Queryer, url string) (id int6
 func requireRepository(ctx context.Context, q inventory.Queryer, url string) (int64, error) {
 	id, err := repositoryID(ctx, q, url)
 	if err == nil && id == 0 {
-		err = &api.Error{Code: api.CodeNotFound, Message: "the mesh watches no repository " + giturl.Redact(url), Remedy: "mesh repo ls"}
+		err = &api.Error{Code: api.CodeNotFound, Message: "repository " + giturl.Redact(url) + " is not watched", Remedy: "mesh repo ls"}
 	}
 	return id, err
 }

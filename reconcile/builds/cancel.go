@@ -15,59 +15,60 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Reasons of a build that ended without a builder's answer.
+// Reason codes for builds that the controller ends without a result from a builder.
 const (
-	reasonLost        = "BuildersLost"
-	reasonDisbelieved = "AnswersRefused"
-	reasonCancelled   = "Cancelled"
-	reasonSuperseded  = "Superseded"
+	reasonLost            = "BuildersLost"
+	reasonResultsRejected = "AnswersRefused"
+	reasonCancelled       = "Cancelled"
+	reasonSuperseded      = "Superseded"
 )
 
-// answerWithin is how long the builder of a cancelled build has to say that it ended. After
-// that the controller says so itself, and what the builder says later changes nothing.
-const answerWithin = time.Minute
+// cancelTimeout is how long a builder has to confirm a cancellation. After that the controller records the
+// cancellation itself and ignores any later result.
+const cancelTimeout = time.Minute
 
-// cancel ends a build: at once when no builder has it, else by telling the builder, which
-// answers within seconds.
-func (b *Builds) cancel(ctx context.Context, c *extension.Context, tx pgx.Tx, caller string, in api.BuildCancelIn) (api.Build, error) {
-	found, err := find(ctx, tx, in.ID, true)
+// cancelBuild cancels a build. A queued build ends immediately; a running one ends when its builder confirms,
+// usually within seconds.
+func (b *Builds) cancelBuild(ctx context.Context, c *extension.Context, tx pgx.Tx, caller string, in api.BuildCancelIn) (api.Build, error) {
+	found, err := findBuild(ctx, tx, in.ID, true)
 	if err != nil {
 		return api.Build{}, err
 	}
 	if !found.Ended.IsZero() {
 		return api.Build{}, &api.Error{
-			Code: api.CodeConflict, Message: fmt.Sprintf("build %s has ended: %s", found.ID, found.State), Remedy: "mesh builds show " + found.ID,
+			Code: api.CodeConflict, Message: fmt.Sprintf("build %s has already ended: %s", found.ID, found.State),
+			Remedy: "mesh builds show " + found.ID,
 		}
 	}
-	why := schema.BuildError{Reason: reasonCancelled, Message: "cancelled by " + caller, Remedy: "mesh build asks for it again"}
-	if err := b.endOpen(ctx, c, tx, found.ID, why); err != nil {
+	cause := schema.BuildError{Reason: reasonCancelled, Message: "cancelled by " + caller, Remedy: "run mesh build to start it again"}
+	if err := b.markCancelled(ctx, c, tx, found.ID, cause); err != nil {
 		return api.Build{}, err
 	}
-	return find(ctx, tx, found.ID, false)
+	return findBuild(ctx, tx, found.ID, false)
 }
 
-// supersede ends builds of a place whose outcome nobody waits for: those asked for before the
-// newer one that are still open.
-func (b *Builds) supersede(ctx context.Context, c *extension.Context, tx pgx.Tx, newer string, older []string) error {
-	why := schema.BuildError{
-		Reason: reasonSuperseded, Message: "build " + newer + " of the same module was asked for later and stands in its place", Remedy: "mesh builds show " + newer,
+// supersedeBuilds cancels the older builds that are still pending, naming the newer build as the reason.
+func (b *Builds) supersedeBuilds(ctx context.Context, c *extension.Context, tx pgx.Tx, newer string, older []string) error {
+	cause := schema.BuildError{
+		Reason: reasonSuperseded, Message: "superseded by newer build " + newer + " of the same module", Remedy: "mesh builds show " + newer,
 	}
 	for _, id := range older {
-		if err := b.endOpen(ctx, c, tx, id, why); err != nil {
+		if err := b.markCancelled(ctx, c, tx, id, cause); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// endOpen records why an open build is cancelled, and its result where no builder has it yet.
-func (b *Builds) endOpen(ctx context.Context, c *extension.Context, tx pgx.Tx, id string, why schema.BuildError) error {
+// markCancelled records the cancellation of a pending build and schedules the signal to builders. If the
+// build has not started, it also records the result.
+func (b *Builds) markCancelled(ctx context.Context, c *extension.Context, tx pgx.Tx, id string, cause schema.BuildError) error {
 	var started *time.Time
 	err := tx.QueryRow(ctx, `
 UPDATE mesh.builds SET cancelled_at = coalesce(cancelled_at, mesh.mesh_now()), cancel_error = coalesce(cancel_error, $2)
-WHERE id = $1 AND outcome = '' RETURNING started_at`, id, why).Scan(&started)
+WHERE id = $1 AND outcome = '' RETURNING started_at`, id, cause).Scan(&started)
 	if errors.Is(err, pgx.ErrNoRows) {
-		return nil // it ended meanwhile
+		return nil // the build has already ended
 	}
 	if err != nil {
 		return fmt.Errorf("cancel build %s: %w", id, err)
@@ -80,7 +81,7 @@ WHERE id = $1 AND outcome = '' RETURNING started_at`, id, why).Scan(&started)
 	return c.Work.Enqueue(ctx, tx, workCancel, id, time.Time{})
 }
 
-// recordCancelled gives a build the result that no builder gave it.
+// recordCancelled records a cancelled result without waiting for a builder.
 func (b *Builds) recordCancelled(ctx context.Context, tx pgx.Tx, id string, now time.Time) error {
 	result := schema.Result{Schema: schema.Version, ID: id, Outcome: schema.OutcomeCancelled, Started: now, Ended: now}
 	var builder string
@@ -96,9 +97,9 @@ func (b *Builds) recordCancelled(ctx context.Context, tx pgx.Tx, id string, now 
 	return writeResult(ctx, tx, builder, result)
 }
 
-// tellCancelled has the broker say to builders that a build is cancelled, for as long as one
-// may come to have it: until one answered.
-func (b *Builds) tellCancelled(ctx context.Context, run *extension.Run, id string) (string, error) {
+// syncCancelBinding signals a cancellation to builders through a queue binding, which they probe. The binding
+// stays until a builder has responded, because one may still pick up the job.
+func (b *Builds) syncCancelBinding(ctx context.Context, run *extension.Run, id string) (string, error) {
 	var cancelled, answered *time.Time
 	var bound bool
 	var outcome string
@@ -126,13 +127,13 @@ func (b *Builds) tellCancelled(ctx context.Context, run *extension.Run, id strin
 	})
 }
 
-// noteAnswer records that a builder has answered a cancelled build, so that it need not be
-// told again.
-func noteAnswer(ctx context.Context, c *extension.Context, tx pgx.Tx, id string) error {
+// recordCancelAck records that a builder responded to a cancelled build, so that the cancellation binding can
+// be removed.
+func recordCancelAck(ctx context.Context, c *extension.Context, tx pgx.Tx, id string) error {
 	tag, err := tx.Exec(ctx, `
 UPDATE mesh.builds SET answered_at = mesh.mesh_now() WHERE id = $1 AND cancelled_at IS NOT NULL AND answered_at IS NULL`, id)
 	if err != nil {
-		return fmt.Errorf("record answer of build %s: %w", id, err)
+		return fmt.Errorf("record cancellation acknowledgement for build %s: %w", id, err)
 	}
 	if tag.RowsAffected() == 0 {
 		return nil
@@ -140,13 +141,14 @@ UPDATE mesh.builds SET answered_at = mesh.mesh_now() WHERE id = $1 AND cancelled
 	return c.Work.Enqueue(ctx, tx, workCancel, id, time.Time{})
 }
 
-// sweepCancelled says for builders what they did not say in time, tells the broker again what
-// it may have forgotten, and ends what nobody can come to have any more: the queue is empty.
+// sweepCancelled ends cancelled builds whose builder did not confirm in time, and recreates bindings that the
+// broker may have lost. If the queue is empty, no builder can receive the jobs any more, so the bindings of
+// ended builds are removed.
 func (b *Builds) sweepCancelled(ctx context.Context, run *extension.Run, queueEmpty bool) error {
 	return run.Tx(ctx, func(tx pgx.Tx) error {
 		rows, err := tx.Query(ctx, `
 SELECT id, outcome = '' AND cancelled_at < mesh.mesh_now() - $1::interval FROM mesh.builds
-WHERE cancel_bound OR cancelled_at IS NOT NULL AND outcome = ''`, answerWithin)
+WHERE cancel_bound OR cancelled_at IS NOT NULL AND outcome = ''`, cancelTimeout)
 		if err != nil {
 			return fmt.Errorf("read cancelled builds: %w", err)
 		}
@@ -165,7 +167,7 @@ WHERE cancel_bound OR cancelled_at IS NOT NULL AND outcome = ''`, answerWithin)
 				}
 			}
 			if queueEmpty {
-				if err := noteAnswerOfNobody(ctx, tx, r.ID); err != nil {
+				if err := finishCancellation(ctx, tx, r.ID); err != nil {
 					return err
 				}
 			}
@@ -177,34 +179,34 @@ WHERE cancel_bound OR cancelled_at IS NOT NULL AND outcome = ''`, answerWithin)
 	})
 }
 
-func noteAnswerOfNobody(ctx context.Context, tx pgx.Tx, id string) error {
+func finishCancellation(ctx context.Context, tx pgx.Tx, id string) error {
 	_, err := tx.Exec(ctx, `
 UPDATE mesh.builds SET answered_at = mesh.mesh_now() WHERE id = $1 AND outcome <> '' AND answered_at IS NULL`, id)
 	if err != nil {
-		return fmt.Errorf("end cancellation of build %s: %w", id, err)
+		return fmt.Errorf("finish cancellation of build %s: %w", id, err)
 	}
 	return nil
 }
 
-// cancelledBecause puts who cancelled it before what the builder says of a cancelled build.
-func cancelledBecause(ctx context.Context, tx pgx.Tx, result *schema.Result) error {
+// addCancelReason prefixes the error of a cancelled result with the stored reason for the cancellation.
+func addCancelReason(ctx context.Context, tx pgx.Tx, result *schema.Result) error {
 	if result.Outcome != schema.OutcomeCancelled {
 		return nil
 	}
-	var why []byte
-	if err := tx.QueryRow(ctx, `SELECT cancel_error FROM mesh.builds WHERE id = $1`, result.ID).Scan(&why); err != nil {
+	var stored []byte
+	if err := tx.QueryRow(ctx, `SELECT cancel_error FROM mesh.builds WHERE id = $1`, result.ID).Scan(&stored); err != nil {
 		return fmt.Errorf("record result of %s: %w", result.ID, err)
 	}
-	if why == nil {
+	if stored == nil {
 		return nil
 	}
-	var said schema.BuildError
-	if err := json.Unmarshal(why, &said); err != nil {
+	var cause schema.BuildError
+	if err := json.Unmarshal(stored, &cause); err != nil {
 		return fmt.Errorf("record result of %s: %w", result.ID, err)
 	}
 	if result.Error != nil && result.Error.Message != "" {
-		said.Message += " (" + result.Error.Message + ")"
+		cause.Message += " (" + result.Error.Message + ")"
 	}
-	result.Error = &said
+	result.Error = &cause
 	return nil
 }

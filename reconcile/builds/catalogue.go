@@ -15,21 +15,21 @@ import (
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
-// The catalogue's tables, by what has to be there before they are asked. It may be one
-// release behind the controller.
+// Catalogue tables to check for before querying. The catalogue may be one release behind the controller, so
+// they may not exist yet.
 const (
 	sourcesTable   = "catalogue.sources"
-	instancesTable = "catalogue.instances" // and all that its migration made
+	instancesTable = "catalogue.instances" // implies the other tables of the same migration
 )
 
-// silentAfter is how many of its intervals the catalogue may say nothing; graceAfter is added
-// for what takes time however short the interval is.
+// The catalogue counts as silent after maxMissedPolls poll intervals plus pollGrace. The grace period covers
+// work that is slow however short the interval is.
 const (
-	silentAfter = 3
-	graceAfter  = time.Minute
+	maxMissedPolls = 3
+	pollGrace      = time.Minute
 )
 
-// hasTable says whether a table of the catalogue is there and may be read.
+// hasTable reports whether a catalogue table exists and is readable.
 func hasTable(ctx context.Context, q inventory.Queryer, table string) (bool, error) {
 	var ready bool
 	err := q.QueryRow(ctx, `SELECT coalesce(has_table_privilege(to_regclass($1), 'SELECT'), false)`, table).Scan(&ready)
@@ -40,34 +40,35 @@ func hasTable(ctx context.Context, q inventory.Queryer, table string) (bool, err
 	return ready, err
 }
 
-// Catalogue says whether repositories are being looked at: what is behind is known only as
-// far as they are.
+// Catalogue returns the health of the catalogue. If it is not polling, modules may be behind without the
+// controller knowing.
 func Catalogue(ctx context.Context, q inventory.Queryer) (api.Catalogue, error) {
 	ready, err := hasTable(ctx, q, instancesTable)
 	if err != nil || !ready {
 		return api.Catalogue{State: api.CatalogueAbsent, Message: "no catalogue has started on this mesh's database"}, err
 	}
-	var spoke *time.Time
+	var heartbeat *time.Time
 	var now time.Time
 	var poll time.Duration
 	c := api.Catalogue{State: api.CatalogueOK}
 	err = q.QueryRow(ctx, `
-SELECT led_at, poll, catalogue.mesh_now() FROM catalogue.instances ORDER BY led_at DESC NULLS LAST LIMIT 1`).Scan(&spoke, &poll, &now)
+SELECT led_at, poll, catalogue.mesh_now() FROM catalogue.instances ORDER BY led_at DESC NULLS LAST LIMIT 1`).Scan(&heartbeat, &poll, &now)
 	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
-		return c, fmt.Errorf("read when the catalogue spoke: %w", err)
+		return c, fmt.Errorf("read catalogue heartbeat: %w", err)
 	}
-	if spoke == nil {
-		return api.Catalogue{State: api.CatalogueAbsent, Message: "no catalogue has looked at a repository yet"}, nil
+	if heartbeat == nil {
+		return api.Catalogue{State: api.CatalogueAbsent, Message: "the catalogue has not polled any repository yet"}, nil
 	}
-	c.Spoke, c.Poll = *spoke, int(poll.Seconds())
-	if silent := now.Sub(*spoke); silent > silentAfter*poll+graceAfter {
+	c.Spoke, c.Poll = *heartbeat, int(poll.Seconds())
+	if silent := now.Sub(*heartbeat); silent > maxMissedPolls*poll+pollGrace {
 		c.State = api.CatalogueSilent
-		c.Message = fmt.Sprintf("the catalogue, which looks every %s, has said nothing for %s: commits since then are not known", poll, silent.Round(time.Second))
+		c.Message = fmt.Sprintf("the catalogue polls every %s but has sent no heartbeat for %s: newer commits are unknown",
+			poll, silent.Round(time.Second))
 	}
 	return c, nil
 }
 
-// checkCatalogue makes findings of a catalogue that is away and of repositories it cannot read.
+// checkCatalogue returns findings for an inactive catalogue and for repositories that it cannot read.
 func checkCatalogue(ctx context.Context, q inventory.Queryer) ([]api.Finding, error) {
 	var findings []api.Finding
 	state, err := Catalogue(ctx, q)
@@ -77,7 +78,7 @@ func checkCatalogue(ctx context.Context, q inventory.Queryer) ([]api.Finding, er
 	if state.State != api.CatalogueOK {
 		findings = append(findings, api.Finding{
 			Check: "catalogue.silent", Severity: extension.SeverityError, Message: state.Message,
-			Fix: "see that the module catalogue runs (mesh why catalogue) and that it reaches the database",
+			Fix: "check that the catalogue module is running (mesh why catalogue) and can reach the database",
 		})
 	}
 	all, err := Repositories(ctx, q)
@@ -93,14 +94,15 @@ func checkCatalogue(ctx context.Context, q inventory.Queryer) ([]api.Finding, er
 			severity = extension.SeverityInfo
 		}
 		findings = append(findings, api.Finding{
-			Check: "repository." + r.State, Severity: severity, Message: strings.TrimSuffix(r.URL+": "+strings.TrimPrefix(r.Message, r.URL+": "), ": ") + lastRead(r), Fix: r.Remedy,
+			Check: "repository." + r.State, Severity: severity,
+			Message: strings.TrimSuffix(r.URL+": "+strings.TrimPrefix(r.Message, r.URL+": "), ": ") + lastReadSuffix(r), Fix: r.Remedy,
 		})
 	}
 	return findings, nil
 }
 
-// lastRead ends what is said of a repository.
-func lastRead(r api.Repository) string {
+// lastReadSuffix returns a message suffix with the time of the repository's last successful poll.
+func lastReadSuffix(r api.Repository) string {
 	if r.LastSuccess.IsZero() {
 		return "; it was never read"
 	}

@@ -1,15 +1,16 @@
-// Package builds is the extension that asks for builds and keeps what came of them.
+// Package builds is the controller extension that queues builds and records their results.
 //
-// A request is a row. The reconciler build.publish puts its job on the queue of the builders
-// and the row stays open until there is a result; build.sweep puts open rows on the queue
-// again when the queue has lost them, because the queue is not the record. A result is
-// recorded once per correlation id, whoever asked and whether or not they still wait: from
-// the exchange, from a builder's own account only, and only for a build that was asked for.
-// A job that killed its builders comes back dead-lettered and is recorded as failed.
+// Each request is a database row that stays pending until it has a result. The build.publish reconciler
+// publishes the job to the builders' queue. The database is the source of truth, so build.sweep republishes
+// pending jobs if the queue loses them.
 //
-// Recording a result that made a new manifest makes it the one the mesh holds, and the nodes
-// it is assigned to are composed anew. Nothing is delivered by that.
+// A result is recorded once per correlation ID, whether or not the requester is still waiting. It is accepted
+// only from a builder's broker account and only for a requested build. A job that keeps crashing builders is
+// dead-lettered and recorded as failed.
 //
-// Progress is heard on this process's own reply queue and kept in a ring in memory; what has
-// to last is in the result.
+// A result with a new manifest makes it the module's current manifest and recomposes the declarations of the
+// module's nodes. Nothing is pushed.
+//
+// Progress messages arrive on this process's reply queue and are buffered in memory only. Anything that must
+// persist is part of the result.
 package builds

@@ -39,17 +39,17 @@ func (b *Builds) adaptJob(ctx context.Context, run *extension.Run, job *schema.J
 		job.Access, job.Platforms = nil, nil
 		return true, nil
 	}
-	defer b.news.tell(job.ID, nil)
+	defer b.progress.notifyWatchers(job.ID, nil)
 	return false, b.host.Transact(ctx, func(tx pgx.Tx) error {
-		return b.endUnanswered(ctx, tx, job.ID, schema.BuildError{
+		return b.failBuild(ctx, tx, job.ID, schema.BuildError{
 			Reason:  reasonOutdated,
 			Message: fmt.Sprintf("the builder on %s is too old for %s", strings.Join(outdated, ", "), strings.Join(required, ", ")),
-			Remedy:  upgradeBuilders(outdated...),
+			Remedy:  builderUpgradeCommand(outdated...),
 		})
 	})
 }
 
-func upgradeBuilders(nodes ...string) string {
+func builderUpgradeCommand(nodes ...string) string {
 	return "mesh build " + builderModule + " && mesh push " + strings.Join(nodes, " ")
 }
 

@@ -14,39 +14,39 @@ import (
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
-// hookKind stands where a credential's kind does.
+// hookKind is the secret kind stored for webhook secrets.
 const hookKind = "hmac-sha256"
 
-// setHook seals the secret of a repository's webhook to the keys of the catalogue. Nothing
-// keeps the plaintext, and the secret before it is not taken any more.
+// setHook seals a repository's webhook secret to the catalogue's keys, replacing the previous secret. The
+// plaintext is not stored.
 func setHook(ctx context.Context, tx pgx.Tx, in api.RepositoryHookIn) (api.RepositoryHookOut, error) {
 	out := api.RepositoryHookOut{URL: in.URL, Addresses: []string{}}
 	if err := notice.CheckSecret(in.Secret); err != nil {
-		return out, &api.Error{Code: api.CodeInvalidInput, Message: err.Error(), Remedy: "mesh repo hook " + in.URL + " makes one"}
+		return out, &api.Error{Code: api.CodeInvalidInput, Message: err.Error(), Remedy: "mesh repo hook " + in.URL + " generates a secret"}
 	}
 	ready, err := hasTable(ctx, tx, instancesTable)
 	if err != nil {
 		return out, err
 	}
 	if !ready {
-		return out, noCatalogue()
+		return out, noCatalogueError()
 	}
 	if !in.Rotate {
-		var given time.Time
+		var created time.Time
 		rows, err := tx.Query(ctx, `SELECT c.given_at FROM catalogue.secrets c JOIN catalogue.repositories r ON r.id = c.repository_id
 WHERE r.url = $1 AND c.purpose = $2`, in.URL, pki.RepositoryHook)
 		if err != nil {
-			return out, fmt.Errorf("read the hook of %s: %w", in.URL, err)
+			return out, fmt.Errorf("read webhook of %s: %w", in.URL, err)
 		}
-		tag, err := pgx.ForEachRow(rows, []any{&given}, func() error { return nil })
+		tag, err := pgx.ForEachRow(rows, []any{&created}, func() error { return nil })
 		if err != nil {
-			return out, fmt.Errorf("read the hook of %s: %w", in.URL, err)
+			return out, fmt.Errorf("read webhook of %s: %w", in.URL, err)
 		}
 		if tag.RowsAffected() > 0 {
 			return out, &api.Error{
 				Code:    api.CodeConflict,
-				Message: fmt.Sprintf("%s has a hook since %s, whose secret is shown no second time", in.URL, given.UTC().Format(time.RFC3339)),
-				Remedy:  "mesh repo hook " + in.URL + " --rotate gives it a new secret; the old one is refused from then on",
+				Message: fmt.Sprintf("%s already has a webhook (created %s); its secret cannot be shown again", in.URL, created.UTC().Format(time.RFC3339)),
+				Remedy:  "mesh repo hook " + in.URL + " --rotate generates a new secret and revokes the old one",
 			}
 		}
 	}
@@ -57,29 +57,29 @@ WHERE r.url = $1 AND c.purpose = $2`, in.URL, pki.RepositoryHook)
 	return out, err
 }
 
-// hookAddresses are where the catalogues that live take notices.
+// hookAddresses returns the webhook URLs of the running catalogue instances.
 func hookAddresses(ctx context.Context, q inventory.Queryer) ([]string, error) {
 	rows, err := q.Query(ctx, `SELECT DISTINCT hooks_url FROM catalogue.instances
-WHERE hooks_url <> '' AND seen_at > catalogue.mesh_now() - ($1 * greatest(poll, interval '1 minute') + $2::interval) ORDER BY hooks_url`, silentAfter, graceAfter)
+WHERE hooks_url <> '' AND seen_at > catalogue.mesh_now() - ($1 * greatest(poll, interval '1 minute') + $2::interval) ORDER BY hooks_url`, maxMissedPolls, pollGrace)
 	if err != nil {
-		return nil, fmt.Errorf("read where notices are taken: %w", err)
+		return nil, fmt.Errorf("list webhook addresses: %w", err)
 	}
 	addresses, err := pgx.CollectRows(rows, pgx.RowTo[string])
 	if err != nil {
-		return nil, fmt.Errorf("read where notices are taken: %w", err)
+		return nil, fmt.Errorf("list webhook addresses: %w", err)
 	}
 	return addresses, nil
 }
 
-// readHooks tells of each repository whether it has a webhook, and what came by it.
+// readHooks fills in each repository's webhook and its delivery counts.
 func readHooks(ctx context.Context, q inventory.Queryer, repositories []api.Repository) error {
 	ready, err := hasTable(ctx, q, instancesTable)
 	if err != nil || !ready {
 		return err
 	}
-	at := map[string]int{}
+	indexByURL := map[string]int{}
 	for i, r := range repositories {
-		at[r.URL] = i
+		indexByURL[r.URL] = i
 	}
 	rows, err := q.Query(ctx, `SELECT r.url, c.given_at FROM catalogue.secrets c JOIN catalogue.repositories r ON r.id = c.repository_id
 WHERE c.purpose = $1`, pki.RepositoryHook)
@@ -87,22 +87,22 @@ WHERE c.purpose = $1`, pki.RepositoryHook)
 		return fmt.Errorf("read hooks: %w", err)
 	}
 	var url string
-	var given time.Time
-	_, err = pgx.ForEachRow(rows, []any{&url, &given}, func() error {
-		if i, ok := at[url]; ok {
-			repositories[i].Hook = &api.RepositoryHookInfo{Given: given}
+	var created time.Time
+	_, err = pgx.ForEachRow(rows, []any{&url, &created}, func() error {
+		if i, ok := indexByURL[url]; ok {
+			repositories[i].Hook = &api.RepositoryHookInfo{Given: created}
 		}
 		return nil
 	})
 	if err != nil {
 		return fmt.Errorf("read hooks: %w", err)
 	}
-	counts, err := readNotices(ctx, q, `subject IN (SELECT url FROM catalogue.repositories WHERE NOT removed)`)
+	counts, err := readWebhookCounts(ctx, q, `subject IN (SELECT url FROM catalogue.repositories WHERE NOT removed)`)
 	if err != nil {
 		return err
 	}
 	for _, c := range counts {
-		if i, ok := at[c.Subject]; ok && repositories[i].Hook != nil {
+		if i, ok := indexByURL[c.Subject]; ok && repositories[i].Hook != nil {
 			c.Subject = ""
 			repositories[i].Hook.Notices = append(repositories[i].Hook.Notices, c)
 		}
@@ -110,23 +110,23 @@ WHERE c.purpose = $1`, pki.RepositoryHook)
 	return nil
 }
 
-// StrayNotices are those that were of no watched repository, the latest first.
+// StrayNotices returns counts of incoming webhooks that matched no watched repository, newest first.
 func StrayNotices(ctx context.Context, q inventory.Queryer) ([]api.NoticeCount, error) {
 	ready, err := hasTable(ctx, q, instancesTable)
 	if err != nil || !ready {
 		return nil, err
 	}
-	return readNotices(ctx, q, `subject NOT IN (SELECT url FROM catalogue.repositories WHERE NOT removed)`)
+	return readWebhookCounts(ctx, q, `subject NOT IN (SELECT url FROM catalogue.repositories WHERE NOT removed)`)
 }
 
-func readNotices(ctx context.Context, q inventory.Queryer, which string) ([]api.NoticeCount, error) {
-	rows, err := q.Query(ctx, `SELECT subject, outcome, forge, count, first_at, last_at FROM catalogue.hooks WHERE `+which+` ORDER BY last_at DESC, subject, outcome, forge`)
+func readWebhookCounts(ctx context.Context, q inventory.Queryer, where string) ([]api.NoticeCount, error) {
+	rows, err := q.Query(ctx, `SELECT subject, outcome, forge, count, first_at, last_at FROM catalogue.hooks WHERE `+where+` ORDER BY last_at DESC, subject, outcome, forge`)
 	if err != nil {
-		return nil, fmt.Errorf("read notices: %w", err)
+		return nil, fmt.Errorf("read incoming webhook counts: %w", err)
 	}
 	counts, err := pgx.CollectRows(rows, pgx.RowToStructByPos[api.NoticeCount])
 	if err != nil {
-		return nil, fmt.Errorf("read notices: %w", err)
+		return nil, fmt.Errorf("read incoming webhook counts: %w", err)
 	}
 	return slices.Clip(counts), nil
 }

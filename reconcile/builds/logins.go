@@ -17,9 +17,9 @@ import (
 
 func (b *Builds) loginMethods() []extension.Method {
 	return []extension.Method{
-		extension.Handle(api.RegistryLogin, onHost(func(in api.RegistryLoginIn) string { return in.Host }), b.login),
-		extension.Handle(api.RegistryLogout, onHost(func(in api.RegistryHostRef) string { return in.Host }), b.logout),
-		extension.Handle(api.RegistryMirror, onHost(func(in api.RegistryMirrorIn) string { return in.Host }), setMirror),
+		extension.Handle(api.RegistryLogin, registryScoped(func(in api.RegistryLoginIn) string { return in.Host }), b.login),
+		extension.Handle(api.RegistryLogout, registryScoped(func(in api.RegistryHostRef) string { return in.Host }), b.logout),
+		extension.Handle(api.RegistryMirror, registryScoped(func(in api.RegistryMirrorIn) string { return in.Host }), setMirror),
 		extension.Handle(api.RegistryHosts, extension.Options{}, func(ctx context.Context, c *extension.MethodContext, _ api.None) (api.RegistryHostsOut, error) {
 			hosts, err := registryHosts(ctx, c.Tx)
 			return api.RegistryHostsOut{Hosts: hosts}, err
@@ -27,9 +27,9 @@ func (b *Builds) loginMethods() []extension.Method {
 	}
 }
 
-// onHost names the registry for permissions and the audit log. An invalid host is left out,
+// registryScoped names the registry for permissions and the audit log. An invalid host is left out,
 // because it may be a URL with a password.
-func onHost[In any](host func(In) string) extension.Options {
+func registryScoped[In any](host func(In) string) extension.Options {
 	return extension.Options{Resources: extension.On("registry", func(in In) string {
 		parsed, _ := registry.ParseHost(host(in))
 		return parsed
@@ -40,7 +40,7 @@ func invalidInput(format string, args ...any) error {
 	return &api.Error{Code: api.CodeInvalidInput, Message: fmt.Sprintf(format, args...)}
 }
 
-func outsideHost(text string) (string, error) {
+func parseExternalHost(text string) (string, error) {
 	host, err := registry.ParseHost(text)
 	if err != nil {
 		return "", invalidInput("%v", err)
@@ -56,7 +56,7 @@ func loginSecret(host string) extension.Secret {
 }
 
 func (b *Builds) login(ctx context.Context, c *extension.MethodContext, in api.RegistryLoginIn) (api.RegistryHostRef, error) {
-	host, err := outsideHost(in.Host)
+	host, err := parseExternalHost(in.Host)
 	out := api.RegistryHostRef{Host: host}
 	switch {
 	case err != nil:
@@ -74,7 +74,7 @@ func (b *Builds) login(ctx context.Context, c *extension.MethodContext, in api.R
 }
 
 func (b *Builds) logout(ctx context.Context, c *extension.MethodContext, in api.RegistryHostRef) (api.RegistryHostRef, error) {
-	host, err := outsideHost(in.Host)
+	host, err := parseExternalHost(in.Host)
 	out := api.RegistryHostRef{Host: host}
 	if err != nil {
 		return out, err
@@ -90,7 +90,7 @@ func (b *Builds) logout(ctx context.Context, c *extension.MethodContext, in api.
 }
 
 func setMirror(ctx context.Context, c *extension.MethodContext, in api.RegistryMirrorIn) (api.RegistryHostRef, error) {
-	host, err := outsideHost(in.Host)
+	host, err := parseExternalHost(in.Host)
 	out := api.RegistryHostRef{Host: host}
 	if err != nil {
 		return out, err
@@ -103,7 +103,7 @@ func setMirror(ctx context.Context, c *extension.MethodContext, in api.RegistryM
 		return out, err
 	}
 	mirrorHost, prefix, hasPrefix := strings.Cut(in.Mirror, "/")
-	if _, err := outsideHost(mirrorHost); err != nil || hasPrefix && !registry.IsRepository(prefix) {
+	if _, err := parseExternalHost(mirrorHost); err != nil || hasPrefix && !registry.IsRepository(prefix) {
 		return out, invalidInput("a mirror is named by HOST[:PORT][/PREFIX], such as harbor.example.org/hub, without a scheme")
 	}
 	_, err = c.Tx.Exec(ctx, `INSERT INTO mesh.registry_mirrors (host, mirror) VALUES ($1, $2) ON CONFLICT (host) DO UPDATE SET mirror = $2`, host, in.Mirror)

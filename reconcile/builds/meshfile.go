@@ -11,19 +11,19 @@ import (
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
-// meshFilesTable is there once repositories can decide what the mesh should be.
+// meshFilesTable exists only if the catalogue is recent enough to read mesh.json.
 const meshFilesTable = "catalogue.mesh_files"
 
-// MeshFile is the mesh.json of the one repository that an operator named for it.
+// MeshFile is the mesh.json of the repository that defines the mesh's desired state.
 type MeshFile struct {
 	Repository string
-	Commit     string // at which its text was first seen; "" before it was read
-	Document   []byte // nil where there is none that is valid
+	Commit     string // commit at which this content was first seen; empty before the first poll
+	Document   []byte // nil if the file is missing or invalid
 	Error      string
-	Others     []string // repositories that have one which counts for nothing
+	Others     []string // other repositories with a mesh.json, which is ignored
 }
 
-// ReadMeshFile gives what the catalogue last read of it; nil where no repository was named.
+// ReadMeshFile returns the mesh.json that the catalogue last read, or nil if no state repository is set.
 func ReadMeshFile(ctx context.Context, q inventory.Queryer) (*MeshFile, error) {
 	ready, err := hasTable(ctx, q, meshFilesTable)
 	if err != nil || !ready {
@@ -36,7 +36,7 @@ SELECT r.url, coalesce(f.commit, r.commit, ''), f.document, coalesce(f.error, ''
 FROM catalogue.repositories r LEFT JOIN catalogue.mesh_files f ON f.repository_id = r.id WHERE r.decides`).
 		Scan(&f.Repository, &f.Commit, &f.Document, &f.Error, &f.Others)
 	if errors.Is(err, pgx.ErrNoRows) {
-		return nil, nil //nolint:nilnil // no repository was named
+		return nil, nil //nolint:nilnil // no state repository is set
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read mesh.json: %w", err)
@@ -47,25 +47,24 @@ FROM catalogue.repositories r LEFT JOIN catalogue.mesh_files f ON f.repository_i
 	return &f, nil
 }
 
-// decideRepository names the repository whose mesh.json says what the mesh should be, or ends that.
-// Whoever may write there decides what runs where, so a second one is refused and never taken in
-// the first one's place.
-func decideRepository(ctx context.Context, tx pgx.Tx, in api.RepositoryStateIn) error {
+// setStateRepository sets or clears the repository whose mesh.json defines the desired state. Write access to
+// it controls every deployment, so a second repository is rejected instead of replacing the first.
+func setStateRepository(ctx context.Context, tx pgx.Tx, in api.RepositoryStateIn) error {
 	ready, err := hasTable(ctx, tx, meshFilesTable)
 	if err != nil {
 		return err
 	}
 	if !ready {
-		return noCatalogue()
+		return noCatalogueError()
 	}
-	now, err := ReadMeshFile(ctx, tx)
+	current, err := ReadMeshFile(ctx, tx)
 	if err != nil {
 		return err
 	}
-	if in.Decides && now != nil && now.Repository != in.URL {
+	if in.Decides && current != nil && current.Repository != in.URL {
 		return &api.Error{
-			Code: api.CodeConflict, Message: "what the mesh should be is said by the mesh.json of " + now.Repository + ", and by no other",
-			Remedy: "mesh repo state " + now.Repository + " --off makes way",
+			Code: api.CodeConflict, Message: "the desired state already comes from the mesh.json of " + current.Repository + "; only one repository can define it",
+			Remedy: "run mesh repo state " + current.Repository + " --off first",
 		}
 	}
 	return RequestRepository(ctx, tx, "request_decide_repository", in.URL, in.Decides)

@@ -40,7 +40,7 @@ func (m *moduleFacts) defaultPlatforms(nodes []string) (platforms []string, rebu
 		if built.Digest != built.Upstream.Digest {
 			platforms = append(platforms, built.Platforms...)
 			rebuild = rebuild || slices.ContainsFunc(nodes, func(p string) bool { return !slices.Contains(built.Platforms, p) })
-		} else if m.copiedWhole() {
+		} else if m.copiedAllPlatforms() {
 			return nil, false
 		}
 	}
@@ -48,8 +48,8 @@ func (m *moduleFacts) defaultPlatforms(nodes []string) (platforms []string, rebu
 	return slices.Compact(platforms), rebuild
 }
 
-// copiedWhole reports whether the last build left no platform out by default.
-func (m *moduleFacts) copiedWhole() bool {
+// copiedAllPlatforms reports whether the last build left no platform out by default.
+func (m *moduleFacts) copiedAllPlatforms() bool {
 	for name, built := range m.artifacts {
 		if built.Upstream != nil && built.Digest != built.Upstream.Digest && len(m.document.Artifacts[name].Platforms) == 0 {
 			return false

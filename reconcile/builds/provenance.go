@@ -15,8 +15,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// IssueSigningKey records the key that a builder signs with from now on, in place of the one it
-// had: the one derived from the private key it is issued.
+// IssueSigningKey derives a signing key from a builder's private key and records its public key. The
+// builder's previous signing key is withdrawn.
 func IssueSigningKey(ctx context.Context, tx pgx.Tx, builder string, private []byte) error {
 	key, err := pki.BuilderSigningKey(private)
 	if err != nil {
@@ -44,7 +44,8 @@ func withdrawSigningKeys(ctx context.Context, tx pgx.Tx, builder string) error {
 	return nil
 }
 
-// AdoptSigningKey records the key of a builder that has built already and builds nothing more.
+// AdoptSigningKey records a key as already withdrawn, so that it verifies only past builds. It is used for
+// the installer's temporary builder.
 func AdoptSigningKey(ctx context.Context, tx pgx.Tx, builder string, public ed25519.PublicKey) error {
 	if err := putSigningKey(ctx, tx, builder, public); err != nil {
 		return err
@@ -52,7 +53,7 @@ func AdoptSigningKey(ctx context.Context, tx pgx.Tx, builder string, public ed25
 	return withdrawSigningKeys(ctx, tx, builder)
 }
 
-// SigningKeys lists every key that builders of this mesh were issued, those withdrawn included.
+// SigningKeys returns the public keys of all builders, including withdrawn keys.
 func SigningKeys(ctx context.Context, q inventory.Queryer) ([]provenance.Key, error) {
 	rows, err := q.Query(ctx, `SELECT builder, public_key, withdrawn_at FROM mesh.signing_keys ORDER BY issued_at, public_key`)
 	if err != nil {
@@ -75,7 +76,7 @@ func SigningKeys(ctx context.Context, q inventory.Queryer) ([]provenance.Key, er
 	return keys, nil
 }
 
-// Recorded is what the mesh has on record of a build, and when its result came in.
+// Recorded returns the stored record of a build and the time its result was received.
 func Recorded(ctx context.Context, q inventory.Queryer, id string) (provenance.Build, time.Time, error) {
 	b := provenance.Build{ID: id}
 	var artifacts []byte

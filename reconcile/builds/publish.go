@@ -14,8 +14,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// publish puts an open build's job on the queue, once, until sweep says that it was lost.
-func (b *Builds) publish(ctx context.Context, run *extension.Run, id string) (string, error) {
+// publishJob publishes a pending build's job to the queue. It does so only once, unless sweepQueue finds that
+// the job was lost.
+func (b *Builds) publishJob(ctx context.Context, run *extension.Run, id string) (string, error) {
 	var document []byte
 	var requested time.Time
 	var published *time.Time
@@ -27,7 +28,7 @@ SELECT job, requested_at, published_at FROM mesh.builds WHERE id = $1 AND outcom
 	if err != nil {
 		return "", fmt.Errorf("read build %s: %w", id, err)
 	}
-	// The credential is the one of this moment: it may have been given or changed since.
+	// Read the credential now: it may have been set or changed since the request.
 	var job schema.Job
 	if err := json.Unmarshal(document, &job); err != nil {
 		return "", fmt.Errorf("read build %s: %w", id, err)
@@ -36,7 +37,7 @@ SELECT job, requested_at, published_at FROM mesh.builds WHERE id = $1 AND outcom
 	if err != nil {
 		return "", err
 	}
-	if !ready && time.Since(requested) < sealedWait {
+	if !ready && time.Since(requested) < sealTimeout {
 		return extension.SyncAgain, nil
 	}
 	job.Credentials = credentials
@@ -51,7 +52,7 @@ SELECT job, requested_at, published_at FROM mesh.builds WHERE id = $1 AND outcom
 	}
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
-	// The build's id is the message's too, so that a consumer can tell a doubled one.
+	// Use the build ID as the message ID so that consumers can detect duplicates.
 	err = b.config.Bus.Publish(ctx, bus.Message{
 		Exchange: bus.Orders, Key: bus.KeyBuildRequest, CorrelationID: id, MessageID: id,
 		ReplyTo: bus.ReplyQueue(b.config.Client), Type: "job", Body: document,
@@ -65,17 +66,17 @@ SELECT job, requested_at, published_at FROM mesh.builds WHERE id = $1 AND outcom
 	})
 }
 
-// settleAfter is how long a published job is left alone: the broker's own counts lag.
-const settleAfter = 30 * time.Second
+// republishAfter is the minimum age of a job before it can count as lost. The broker's message counts lag.
+const republishAfter = 30 * time.Second
 
-// sweep puts open builds on the queue again once the queue holds none of them, neither
-// waiting nor at a builder. Whatever emptied it, the database is the record.
-func (b *Builds) sweep(ctx context.Context, run *extension.Run, _ string) (string, error) {
+// sweepQueue republishes pending builds when the queue has no ready or unacknowledged messages, which means
+// that the broker lost their jobs.
+func (b *Builds) sweepQueue(ctx context.Context, run *extension.Run, _ string) (string, error) {
 	var open int
 	err := run.Store.QueryRow(ctx, `
 SELECT count(*) FROM mesh.builds
 WHERE outcome = '' AND published_at < mesh.mesh_now() - $1::interval OR cancelled_at IS NOT NULL AND (outcome = '' OR cancel_bound)`,
-		settleAfter).Scan(&open)
+		republishAfter).Scan(&open)
 	if err != nil || open == 0 {
 		return extension.Done, err
 	}
@@ -87,15 +88,15 @@ WHERE outcome = '' AND published_at < mesh.mesh_now() - $1::interval OR cancelle
 		return extension.Done, err
 	}
 	return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
-		if err := b.disbelieved(ctx, tx); err != nil {
+		if err := b.failBuildsWithRejectedResults(ctx, tx); err != nil {
 			return err
 		}
-		return b.republish(ctx, run.Context, tx, settleAfter)
+		return b.republishJobs(ctx, run.Context, tx, republishAfter)
 	})
 }
 
-// republish makes every open build that was published before be published again.
-func (b *Builds) republish(ctx context.Context, c *extension.Context, tx pgx.Tx, age time.Duration) error {
+// republishJobs schedules another publish of every pending build that was published more than age ago.
+func (b *Builds) republishJobs(ctx context.Context, c *extension.Context, tx pgx.Tx, age time.Duration) error {
 	rows, err := tx.Query(ctx, `
 UPDATE mesh.builds SET published_at = NULL
 WHERE outcome = '' AND published_at < mesh.mesh_now() - $1::interval RETURNING id`, age)

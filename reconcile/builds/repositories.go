@@ -17,50 +17,50 @@ import (
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
-// noCatalogue is answered while the catalogue has made no tables.
-func noCatalogue() error {
+// noCatalogueError returns the error for requests made before the catalogue has created its tables.
+func noCatalogueError() error {
 	return &api.Error{
 		Code: api.CodeUnavailable, Message: "the catalogue has not started yet",
-		Remedy: "see that the module catalogue runs: mesh status",
+		Remedy: "check that the catalogue module is running: mesh status",
 	}
 }
 
-// AddRepository has the catalogue watch a repository, or another ref of one that it watches.
+// AddRepository asks the catalogue to watch a repository, or changes the ref of one that is already watched.
 func AddRepository(ctx context.Context, tx pgx.Tx, in api.RepositoryAddIn) (api.Repository, error) {
 	ready, err := hasTable(ctx, tx, sourcesTable)
 	if err != nil {
 		return api.Repository{}, err
 	}
 	if !ready {
-		return api.Repository{}, noCatalogue()
+		return api.Repository{}, noCatalogueError()
 	}
-	known, err := repositories(ctx, tx, "")
+	known, err := queryRepositories(ctx, tx, "")
 	if err != nil {
 		return api.Repository{}, err
 	}
-	if as := watchedAs(urls(known), in.URL); as != in.URL {
+	if existing := matchWatchedURL(repositoryURLs(known), in.URL); existing != in.URL {
 		return api.Repository{}, &api.Error{
-			Code: api.CodeConflict, Message: fmt.Sprintf("the mesh watches %s already, as %s", in.URL, as),
-			Remedy: "mesh repo add " + as + " changes its ref; mesh repo rm " + as + " makes way for another address",
+			Code: api.CodeConflict, Message: fmt.Sprintf("repository %s is already watched as %s", in.URL, existing),
+			Remedy: "to change its ref, run mesh repo add " + existing + "; to change its URL, first run mesh repo rm " + existing,
 		}
 	}
 	_, err = tx.Exec(ctx, `SELECT catalogue.request_add_repository($1, $2, $3)`, in.URL, in.Ref, in.Watch)
 	if err != nil {
-		return api.Repository{}, refusedBy(err, "add repository")
+		return api.Repository{}, wrapCatalogueError(err, "add repository")
 	}
 	if in.Decides {
-		if err := decideRepository(ctx, tx, api.RepositoryStateIn{URL: in.URL, Decides: true}); err != nil {
+		if err := setStateRepository(ctx, tx, api.RepositoryStateIn{URL: in.URL, Decides: true}); err != nil {
 			return api.Repository{}, err
 		}
 	}
-	all, err := repositories(ctx, tx, in.URL)
+	all, err := queryRepositories(ctx, tx, in.URL)
 	if err != nil || len(all) == 0 {
 		return api.Repository{URL: in.URL, Ref: in.Ref, Watch: in.Watch, State: "new"}, err
 	}
 	return all[0], nil
 }
 
-func urls(known []api.Repository) []string {
+func repositoryURLs(known []api.Repository) []string {
 	all := make([]string, len(known))
 	for i, r := range known {
 		all[i] = r.URL
@@ -68,40 +68,40 @@ func urls(known []api.Repository) []string {
 	return all
 }
 
-// watchedAs is the one of the known addresses that is of the same repository as this one, however
-// each is written; the address itself when there is none.
-func watchedAs(known []string, address string) string {
-	asked, err := giturl.Parse(address)
+// matchWatchedURL returns the known URL that refers to the same repository as address, or address if there is
+// none.
+func matchWatchedURL(known []string, address string) string {
+	parsed, err := giturl.Parse(address)
 	if err != nil || slices.Contains(known, address) {
 		return address
 	}
 	slices.Sort(known)
-	for _, one := range known {
-		if u, err := giturl.Parse(one); err == nil && u.Key() == asked.Key() {
-			return one
+	for _, candidate := range known {
+		if u, err := giturl.Parse(candidate); err == nil && u.Key() == parsed.Key() {
+			return candidate
 		}
 	}
 	return address
 }
 
-// refusedBy gives the words in which the catalogue's functions refuse.
-func refusedBy(err error, doing string) error {
+// wrapCatalogueError converts a validation error from a catalogue SQL function to an API error. It wraps
+// other errors with the operation.
+func wrapCatalogueError(err error, operation string) error {
 	var pg *pgconn.PgError
 	if errors.As(err, &pg) && pg.Code == "22023" {
 		return &api.Error{Code: api.CodeInvalidInput, Message: pg.Message}
 	}
-	return fmt.Errorf("%s: %w", doing, err)
+	return fmt.Errorf("%s: %w", operation, err)
 }
 
-// RequestRepository calls one of the catalogue's functions about a repository; arguments are
-// what it takes after the URL.
+// RequestRepository calls a catalogue SQL function with a repository's URL, followed by arguments.
 func RequestRepository(ctx context.Context, tx pgx.Tx, function, url string, arguments ...any) error {
 	ready, err := hasTable(ctx, tx, sourcesTable)
 	if err != nil {
 		return err
 	}
 	if !ready {
-		return noCatalogue()
+		return noCatalogueError()
 	}
 	if function == "request_remove_repository" {
 		if err := removeAllBuildSecrets(ctx, tx, url); err != nil {
@@ -114,14 +114,14 @@ func RequestRepository(ctx context.Context, tx pgx.Tx, function, url string, arg
 		call += fmt.Sprintf(", $%d", i+2)
 	}
 	if err := tx.QueryRow(ctx, call+`)`, append([]any{url}, arguments...)...).Scan(&known); err != nil {
-		return refusedBy(err, function)
+		return wrapCatalogueError(err, function)
 	}
 	if !known {
 		remedy := "mesh repo ls"
-		if known, err := repositories(ctx, tx, ""); err == nil && watchedAs(urls(known), url) != url {
-			remedy = "it is watched as " + watchedAs(urls(known), url)
+		if known, err := queryRepositories(ctx, tx, ""); err == nil && matchWatchedURL(repositoryURLs(known), url) != url {
+			remedy = "it is watched as " + matchWatchedURL(repositoryURLs(known), url)
 		}
-		return &api.Error{Code: api.CodeNotFound, Message: "the mesh watches no repository " + url, Remedy: remedy}
+		return &api.Error{Code: api.CodeNotFound, Message: "repository " + url + " is not watched", Remedy: remedy}
 	}
 	return nil
 }
@@ -136,16 +136,16 @@ func listRepositories(ctx context.Context, q inventory.Queryer) (api.RepositoryL
 	return out, err
 }
 
-// Repositories lists what the catalogue watches, by URL.
+// Repositories returns the watched repositories, sorted by URL.
 func Repositories(ctx context.Context, q inventory.Queryer) ([]api.Repository, error) {
 	ready, err := hasTable(ctx, q, sourcesTable)
 	if err != nil || !ready {
 		return []api.Repository{}, err
 	}
-	return repositories(ctx, q, "")
+	return queryRepositories(ctx, q, "")
 }
 
-func repositories(ctx context.Context, q inventory.Queryer, url string) ([]api.Repository, error) {
+func queryRepositories(ctx context.Context, q inventory.Queryer, url string) ([]api.Repository, error) {
 	rows, err := q.Query(ctx, `
 SELECT url, ref, watch, CASE WHEN suspended THEN '`+api.RepositorySuspended+`' ELSE state END, message, coalesce(commit, ''),
   modules, last_checked, last_success
@@ -163,7 +163,7 @@ FROM catalogue.repositories WHERE NOT removed AND ($1 = '' OR url = $1) ORDER BY
 		if success != nil {
 			r.LastSuccess = *success
 		}
-		r.Remedy = remedy(r)
+		r.Remedy = repositoryRemedy(r)
 		return r, err
 	})
 	if err != nil {
@@ -175,7 +175,7 @@ FROM catalogue.repositories WHERE NOT removed AND ($1 = '' OR url = $1) ORDER BY
 	return out, errors.Join(readCredentials(ctx, q, out), readHooks(ctx, q, out))
 }
 
-// remedy is what to do about a repository's state; "" of one that needs nobody.
-func remedy(r api.Repository) string {
+// repositoryRemedy returns the suggested fix for a repository's state, or "" if none is needed.
+func repositoryRemedy(r api.Repository) string {
 	return strings.ReplaceAll(reasons.Repositories.Helps(r.State), "URL", r.URL)
 }

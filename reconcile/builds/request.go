@@ -26,30 +26,32 @@ const (
 	workPublish = "build.publish"
 	workCancel  = "build.cancel"
 	workSweep   = "build.sweep"
-	// workUpstreams sees what the tags that modules borrow mean now.
+	// workUpstreams resolves the upstream image tags that modules use.
 	workUpstreams = "build.upstreams"
-	// workRecipients tells the catalogue whose keys private repositories' credentials go to.
+	// workRecipients registers builder keys with the catalogue, which seals repository credentials to them.
 	workRecipients = "build.recipients"
 )
 
-// request records the builds asked for; their jobs are published after the commit.
-func (b *Builds) request(ctx context.Context, c *extension.Context, tx pgx.Tx, caller string, in api.BuildRequestIn) (api.BuildRequestOut, error) {
-	named := in.Repository != "" || in.Path != "" || in.Ref != ""
+// requestBuilds records the requested builds. Their jobs are published after the transaction commits.
+func (b *Builds) requestBuilds(ctx context.Context, c *extension.Context, tx pgx.Tx, caller string, in api.BuildRequestIn) (api.BuildRequestOut, error) {
+	hasSource := in.Repository != "" || in.Path != "" || in.Ref != ""
 	switch {
-	case in.Behind && named:
+	case in.Behind && hasSource:
 		return api.BuildRequestOut{}, &api.Error{
-			Code: api.CodeInvalidInput, Message: "building what is behind and naming a repository exclude each other",
+			Code: api.CodeInvalidInput, Message: "--behind cannot be combined with a repository",
 			Remedy: "mesh build --behind, or mesh build URL [PATH]",
 		}
-	case named && in.Repository == "":
-		return api.BuildRequestOut{}, &api.Error{Code: api.CodeInvalidInput, Message: "a path or ref without a repository", Remedy: "mesh build URL [PATH]"}
-	case in.Behind && len(in.Modules) > 0, named && len(in.Modules) > 0, !in.Behind && !named && len(in.Modules) == 0:
-		return api.BuildRequestOut{}, &api.Error{Code: api.CodeInvalidInput, Message: "say what to build: what is behind, modules by name, or a repository", Remedy: "mesh build --behind"}
+	case hasSource && in.Repository == "":
+		return api.BuildRequestOut{}, &api.Error{Code: api.CodeInvalidInput, Message: "a path or ref requires a repository", Remedy: "mesh build URL [PATH]"}
+	case in.Behind && len(in.Modules) > 0, hasSource && len(in.Modules) > 0, !in.Behind && !hasSource && len(in.Modules) == 0:
+		return api.BuildRequestOut{}, &api.Error{
+			Code: api.CodeInvalidInput, Message: "specify exactly one of --behind, module names or a repository", Remedy: "mesh build --behind",
+		}
 	}
 	if err := AwaitHold(ctx, tx); err != nil {
 		return api.BuildRequestOut{}, err
 	}
-	jobs, err := b.jobs(ctx, tx, in)
+	jobs, err := b.planJobs(ctx, tx, in)
 	if err != nil {
 		return api.BuildRequestOut{}, err
 	}
@@ -59,7 +61,7 @@ func (b *Builds) request(ctx context.Context, c *extension.Context, tx pgx.Tx, c
 		if in.NoCache {
 			job.Current = nil
 		}
-		build, err := b.ask(ctx, c, tx, caller, job)
+		build, err := b.queueOrJoinBuild(ctx, c, tx, caller, job)
 		if err != nil {
 			return out, err
 		}
@@ -69,17 +71,18 @@ func (b *Builds) request(ctx context.Context, c *extension.Context, tx pgx.Tx, c
 	return out, nil
 }
 
-// wanted is a job with the recipe hash its manifest would carry, where that is known.
-type wanted struct {
+// plannedJob is a job with the expected recipe hash of its manifest, if known.
+type plannedJob struct {
 	schema.Job
 	recipe string
-	// The source as the catalogue has it, and since when; empty where it has none.
+	// The source revision in the catalogue and when it was seen. Zero if the catalogue does not know the
+	// source.
 	commit, tree string
 	seen         time.Time
 }
 
-func (b *Builds) jobs(ctx context.Context, tx pgx.Tx, in api.BuildRequestIn) ([]wanted, error) {
-	facts, err := b.facts(ctx, tx)
+func (b *Builds) planJobs(ctx context.Context, tx pgx.Tx, in api.BuildRequestIn) ([]plannedJob, error) {
+	facts, err := b.loadModules(ctx, tx)
 	if err != nil {
 		return nil, err
 	}
@@ -88,16 +91,16 @@ func (b *Builds) jobs(ctx context.Context, tx pgx.Tx, in api.BuildRequestIn) ([]
 		return nil, err
 	}
 	if in.Repository != "" {
-		in.Repository, in.Path = watchedAs(slices.Collect(maps.Keys(facts.refs)), in.Repository), spelled(in.Path)
-		job := b.named(facts, in, platforms)
-		return []wanted{job}, checkJob(job.Job)
+		in.Repository, in.Path = matchWatchedURL(slices.Collect(maps.Keys(facts.refs)), in.Repository), cleanSourcePath(in.Path)
+		job := b.jobForRepository(facts, in, platforms)
+		return []plannedJob{job}, checkJob(job.Job)
 	}
-	var jobs []wanted
+	var jobs []plannedJob
 	if in.Behind {
-		for _, name := range facts.names() {
+		for _, name := range facts.sortedNames() {
 			module := facts.modules[name]
-			if catalogue.Buildable(b.reasons(module), in.Retry) {
-				jobs = append(jobs, b.job(module, platforms))
+			if catalogue.Buildable(b.behindReasons(module), in.Retry) {
+				jobs = append(jobs, b.jobForModule(module, platforms))
 			}
 		}
 		return jobs, nil
@@ -110,21 +113,21 @@ func (b *Builds) jobs(ctx context.Context, tx pgx.Tx, in api.BuildRequestIn) ([]
 		if module.source.State != catalogue.StateOK {
 			return nil, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("the source of %s is %s: %s", name, module.source.State, module.problem), Remedy: "mesh why " + name}
 		}
-		jobs = append(jobs, b.job(module, platforms))
+		jobs = append(jobs, b.jobForModule(module, platforms))
 	}
 	return jobs, nil
 }
 
-// spelled is the one spelling of a path in a repository. What leads out of it stays what it is,
-// and is refused.
-func spelled(dir string) string {
+// cleanSourcePath normalises a path within a repository. A path that escapes the repository still does
+// afterwards, so checkJob rejects it.
+func cleanSourcePath(dir string) string {
 	if clean := path.Clean(dir); clean != "." {
 		return clean
 	}
 	return ""
 }
 
-// checkJob gives a caller's job the verdict the builder would give it.
+// checkJob validates a job with the same rules as the builder.
 func checkJob(job schema.Job) error {
 	_, err := giturl.Parse(job.Repository)
 	if err == nil {
@@ -139,9 +142,9 @@ func checkJob(job schema.Job) error {
 	return nil
 }
 
-// job builds a module from its own recorded ref; the builder resolves it when it builds.
-func (b *Builds) job(m *moduleFacts, platforms []string) wanted {
-	job := wanted{
+// jobForModule returns a job for a module's watched ref. The builder resolves the ref when it starts.
+func (b *Builds) jobForModule(m *moduleFacts, platforms []string) plannedJob {
+	job := plannedJob{
 		Job: schema.Job{
 			Schema: schema.Version, ID: newID(), Repository: m.repository, Path: m.path, Ref: m.ref,
 			Module: m.name, Recipe: recipe.Version,
@@ -150,24 +153,23 @@ func (b *Builds) job(m *moduleFacts, platforms []string) wanted {
 	}
 	var rebuild bool
 	job.Platforms, rebuild = m.defaultPlatforms(platforms)
-	// What was built of this very input is not asked for when the input's meaning has changed.
+	// Let the builder reuse the current manifest, unless an upstream tag moved or a platform is missing.
 	if m.manifest != nil && len(m.manifest.Moved) == 0 && !rebuild {
 		job.Current = &schema.CurrentManifest{Digest: m.manifest.Digest, Tree: m.manifest.Tree, Recipe: m.manifest.Recipe}
 	}
 	return job
 }
 
-// named builds a repository and path, whatever else is behind. A module the mesh knows at
-// that place lends its ref where none is given.
-func (b *Builds) named(facts *facts, in api.BuildRequestIn, platforms []string) wanted {
+// jobForRepository returns a job for an explicit repository and path. The ref defaults to the watched one.
+func (b *Builds) jobForRepository(facts *moduleIndex, in api.BuildRequestIn, platforms []string) plannedJob {
 	for _, module := range facts.modules {
 		if module.repository != in.Repository || module.path != in.Path {
 			continue
 		}
-		job := b.job(module, platforms)
+		job := b.jobForModule(module, platforms)
 		if in.Ref != "" && in.Ref != module.ref {
-			// What was noticed is of the module's own ref. What the mesh holds stays all the same when
-			// it was built of the same tree.
+			// The catalogue's revision belongs to the watched ref, so drop it. Keep job.Current: the manifest
+			// is reusable if the other ref has the same tree.
 			job.Ref, job.commit, job.tree, job.seen = in.Ref, "", "", time.Time{}
 		}
 		return job
@@ -176,12 +178,12 @@ func (b *Builds) named(facts *facts, in api.BuildRequestIn, platforms []string) 
 	if ref == "" {
 		ref = facts.refs[in.Repository]
 	}
-	return wanted{Job: schema.Job{
+	return plannedJob{Job: schema.Job{
 		Schema: schema.Version, ID: newID(), Repository: in.Repository, Path: in.Path, Ref: ref, Recipe: recipe.Version,
 	}}
 }
 
-func (b *Builds) record(ctx context.Context, c *extension.Context, tx pgx.Tx, caller string, job wanted) (api.Build, error) {
+func (b *Builds) queueBuild(ctx context.Context, c *extension.Context, tx pgx.Tx, caller string, job plannedJob) (api.Build, error) {
 	requested := time.Time{}
 	err := tx.QueryRow(ctx, `
 INSERT INTO mesh.builds (id, repository, path, ref, module, job, recipe, noticed_commit, noticed_tree, requested_by)
@@ -199,7 +201,7 @@ VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10) RETURNING requested_at`,
 	}, nil
 }
 
-// newID is a correlation id: 16 random bytes in hex.
+// newID returns a correlation ID: 16 random bytes in hex.
 func newID() string {
 	var id [16]byte
 	_, _ = rand.Read(id[:]) // never fails

@@ -11,8 +11,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
-// suspendModule makes building what is behind leave a module alone, or take it again. Naming
-// the module still builds it.
+// suspendModule excludes a module from mesh build --behind, or includes it again. A suspended module can
+// still be built by name.
 func (b *Builds) suspendModule(ctx context.Context, tx pgx.Tx, caller string, in api.ModuleSuspendIn) error {
 	if !in.Suspended {
 		changed, err := SuspendModule(ctx, tx, caller, in)
@@ -21,7 +21,7 @@ func (b *Builds) suspendModule(ctx context.Context, tx pgx.Tx, caller string, in
 		}
 		return err
 	}
-	f, err := b.facts(ctx, tx)
+	f, err := b.loadModules(ctx, tx)
 	if err != nil {
 		return err
 	}
@@ -32,8 +32,8 @@ func (b *Builds) suspendModule(ctx context.Context, tx pgx.Tx, caller string, in
 	return err
 }
 
-// SuspendModule records that a module is left alone, or no longer, and says whether that is new.
-// The module need not be known yet.
+// SuspendModule suspends or resumes a module and reports whether its state changed. The module need not exist
+// yet.
 func SuspendModule(ctx context.Context, tx pgx.Tx, caller string, in api.ModuleSuspendIn) (changed bool, err error) {
 	text, arguments := `DELETE FROM mesh.suspended_modules WHERE module = $1`, []any{in.Module}
 	if in.Suspended {
@@ -47,7 +47,7 @@ func SuspendModule(ctx context.Context, tx pgx.Tx, caller string, in api.ModuleS
 	return tag.RowsAffected() > 0, nil
 }
 
-// SuspendedModules lists those that are suspended by name.
+// SuspendedModules returns the modules that are suspended individually rather than through their repository.
 func SuspendedModules(ctx context.Context, q inventory.Queryer) ([]string, error) {
 	rows, err := q.Query(ctx, `SELECT module FROM mesh.suspended_modules ORDER BY module`)
 	if err != nil {
@@ -56,9 +56,9 @@ func SuspendedModules(ctx context.Context, q inventory.Queryer) ([]string, error
 	return pgx.CollectRows(rows, pgx.RowTo[string])
 }
 
-// readSuspended notes which modules are suspended by name. Of a module and its repository the
-// module is told, since resuming the repository would not be enough.
-func readSuspended(ctx context.Context, q inventory.Queryer, f *facts) error {
+// readSuspended marks the individually suspended modules in f. This overrides the message for a suspended
+// repository, because resuming the repository would not be enough.
+func readSuspended(ctx context.Context, q inventory.Queryer, f *moduleIndex) error {
 	rows, err := q.Query(ctx, `SELECT module, suspended_by, suspended_at FROM mesh.suspended_modules`)
 	if err != nil {
 		return fmt.Errorf("read suspended modules: %w", err)

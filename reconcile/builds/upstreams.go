@@ -22,22 +22,23 @@ import (
 )
 
 const (
-	// upstreamWait bounds one question to an outside registry.
-	upstreamWait = time.Minute
-	// upstreamsAtOnce is how many are asked beside each other: one that is slow delays no other.
-	upstreamsAtOnce = 4
+	// upstreamTimeout limits one request to an external registry.
+	upstreamTimeout = time.Minute
+	// upstreamConcurrency is the number of tags resolved in parallel, so that a slow registry does not delay
+	// the rest.
+	upstreamConcurrency = 4
 )
 
-// Upstreams tells what a reference means now, outside or as it was carried in.
+// Upstreams resolves an image reference to its current digest, from an external registry or an imported
+// image.
 type Upstreams interface {
 	ResolveUpstream(ctx context.Context, reference string) (digest string, err error)
 	Close()
 }
 
-// borrowed are the references by tag that a manifest was built from, with what each meant: what it
-// mirrors, and the images of other modules that its own are made on. One by digest means the same
-// for ever.
-func borrowed(manifest *schema.Manifest) map[string]string {
+// upstreamTags maps the image tags that a manifest was built from to their digests at build time. It covers
+// mirrored images and base images from other modules. Digest references cannot change and are skipped.
+func upstreamTags(manifest *schema.Manifest) map[string]string {
 	found := map[string]string{}
 	for _, artifact := range manifest.Artifacts {
 		for reference, digest := range artifact.Bases {
@@ -52,15 +53,15 @@ func borrowed(manifest *schema.Manifest) map[string]string {
 	return found
 }
 
-// lookUpstreams asks what every tag that the mesh borrows means now.
-func (b *Builds) lookUpstreams(ctx context.Context, run *extension.Run, _ string) (string, error) {
+// pollUpstreams resolves every upstream tag that a current manifest uses and stores the results.
+func (b *Builds) pollUpstreams(ctx context.Context, run *extension.Run, _ string) (string, error) {
 	manifests, err := inventory.Manifests(ctx, run.Store)
 	if err != nil {
 		return "", err
 	}
 	all := map[string]string{}
 	for _, row := range manifests {
-		maps.Copy(all, borrowed(&row.Document))
+		maps.Copy(all, upstreamTags(&row.Document))
 	}
 	references := slices.Sorted(maps.Keys(all))
 	var now time.Time
@@ -71,43 +72,43 @@ func (b *Builds) lookUpstreams(ctx context.Context, run *extension.Run, _ string
 	if err != nil || len(references) == 0 {
 		return extension.Done, err
 	}
-	outside, err := b.config.Upstreams(ctx, run.Store)
+	resolver, err := b.config.Upstreams(ctx, run.Store)
 	if err != nil {
 		return "", err
 	}
-	defer outside.Close()
+	defer resolver.Close()
 	access, err := b.registryAccess(ctx, run.Store)
 	if err != nil {
 		return "", err
 	}
-	group, asking := errgroup.WithContext(registry.WithUpstream(ctx, registry.UpstreamOptions{Access: access}))
-	group.SetLimit(upstreamsAtOnce)
+	group, groupCtx := errgroup.WithContext(registry.WithUpstream(ctx, registry.UpstreamOptions{Access: access}))
+	group.SetLimit(upstreamConcurrency)
 	for _, reference := range references {
 		group.Go(func() error {
-			ctx, cancel := context.WithTimeout(asking, upstreamWait)
-			digest, err := outside.ResolveUpstream(ctx, reference)
+			ctx, cancel := context.WithTimeout(groupCtx, upstreamTimeout)
+			digest, err := resolver.ResolveUpstream(ctx, reference)
 			cancel()
-			if asking.Err() != nil {
-				return asking.Err()
+			if groupCtx.Err() != nil {
+				return groupCtx.Err()
 			}
-			return run.Tx(asking, func(tx pgx.Tx) error { return recordUpstream(asking, tx, reference, digest, now, err) })
+			return run.Tx(groupCtx, func(tx pgx.Tx) error { return recordUpstream(groupCtx, tx, reference, digest, now, err) })
 		})
 	}
 	return extension.Done, group.Wait()
 }
 
-// recordUpstream keeps an answer, or beside the last answer why there is no newer one. An answer
-// is of the moment it was asked for: a build that began later knows better.
-func recordUpstream(ctx context.Context, tx pgx.Tx, reference, digest string, asked time.Time, failed error) error {
+// recordUpstream stores a tag's digest, or the lookup error next to the last known digest. polledAt is the
+// start of the poll, so that a later build takes precedence over this result.
+func recordUpstream(ctx context.Context, tx pgx.Tx, reference, digest string, polledAt time.Time, lookupErr error) error {
 	var err error
-	if failed != nil {
+	if lookupErr != nil {
 		_, err = tx.Exec(ctx, `
 INSERT INTO mesh.upstreams AS u (reference, error, failing_since) VALUES ($1, $2, $3)
-ON CONFLICT (reference) DO UPDATE SET error = $2, failing_since = coalesce(u.failing_since, $3)`, reference, store.Text(failed.Error()), asked)
+ON CONFLICT (reference) DO UPDATE SET error = $2, failing_since = coalesce(u.failing_since, $3)`, reference, store.Text(lookupErr.Error()), polledAt)
 	} else {
 		_, err = tx.Exec(ctx, `
 INSERT INTO mesh.upstreams (reference, digest, looked_at) VALUES ($1, $2, $3)
-ON CONFLICT (reference) DO UPDATE SET digest = $2, looked_at = $3, error = '', failing_since = NULL`, reference, digest, asked)
+ON CONFLICT (reference) DO UPDATE SET digest = $2, looked_at = $3, error = '', failing_since = NULL`, reference, digest, polledAt)
 	}
 	if err != nil {
 		return fmt.Errorf("record upstream %s: %w", reference, err)
@@ -115,21 +116,21 @@ ON CONFLICT (reference) DO UPDATE SET digest = $2, looked_at = $3, error = '', f
 	return nil
 }
 
-// upstream is what a tag meant at a moment.
-type upstream struct {
-	digest string
-	asked  time.Time
+// resolvedTag is the digest that a tag pointed to when it was last polled.
+type resolvedTag struct {
+	digest   string
+	polledAt time.Time
 }
 
-func readUpstreams(ctx context.Context, q inventory.Queryer) (map[string]upstream, error) {
+func readUpstreams(ctx context.Context, q inventory.Queryer) (map[string]resolvedTag, error) {
 	rows, err := q.Query(ctx, `SELECT reference, digest, looked_at FROM mesh.upstreams WHERE digest <> ''`)
 	if err != nil {
 		return nil, fmt.Errorf("read upstreams: %w", err)
 	}
-	found := map[string]upstream{}
+	found := map[string]resolvedTag{}
 	var reference string
-	var seen upstream
-	_, err = pgx.ForEachRow(rows, []any{&reference, &seen.digest, &seen.asked}, func() error {
+	var seen resolvedTag
+	_, err = pgx.ForEachRow(rows, []any{&reference, &seen.digest, &seen.polledAt}, func() error {
 		found[reference] = seen
 		return nil
 	})
@@ -139,27 +140,26 @@ func readUpstreams(ctx context.Context, q inventory.Queryer) (map[string]upstrea
 	return found, nil
 }
 
-// moved are the tags that meant something else when a manifest was built.
-func moved(row inventory.ManifestRow, now map[string]upstream) []catalogue.Moved {
-	was := borrowed(&row.Document)
+// movedTags returns the upstream tags whose digest has changed since the manifest was built.
+func movedTags(row inventory.ManifestRow, current map[string]resolvedTag) []catalogue.Moved {
+	atBuild := upstreamTags(&row.Document)
 	var found []catalogue.Moved
-	for _, reference := range slices.Sorted(maps.Keys(was)) {
-		seen, ok := now[reference]
-		if ok && seen.digest != was[reference] && seen.asked.After(row.Recorded) {
-			found = append(found, catalogue.Moved{Reference: reference, Was: was[reference], Now: seen.digest})
+	for _, reference := range slices.Sorted(maps.Keys(atBuild)) {
+		seen, ok := current[reference]
+		if ok && seen.digest != atBuild[reference] && seen.polledAt.After(row.Recorded) {
+			found = append(found, catalogue.Moved{Reference: reference, Was: atBuild[reference], Now: seen.digest})
 		}
 	}
 	return found
 }
 
-// checkUpstreams finds the tags of which nobody could be asked for a day: their modules would
-// not be told to be behind.
+// checkUpstreams reports tags that have failed to resolve for a day. Their modules could be behind unnoticed.
 func checkUpstreams(ctx context.Context, q inventory.Queryer) ([]api.Finding, error) {
 	var count int
-	var reference, why string
+	var reference, lastError string
 	err := q.QueryRow(ctx, `
 SELECT count(*), coalesce(min(reference), ''), coalesce((array_agg(error ORDER BY reference))[1], '')
-FROM mesh.upstreams WHERE failing_since < mesh.mesh_now() - interval '1 day'`).Scan(&count, &reference, &why)
+FROM mesh.upstreams WHERE failing_since < mesh.mesh_now() - interval '1 day'`).Scan(&count, &reference, &lastError)
 	if err != nil {
 		return nil, fmt.Errorf("read upstreams: %w", err)
 	}
@@ -168,7 +168,8 @@ FROM mesh.upstreams WHERE failing_since < mesh.mesh_now() - interval '1 day'`).S
 	}
 	return []api.Finding{{
 		Check: "builds.upstreams", Severity: extension.SeverityInfo, Count: count,
-		Message: fmt.Sprintf("what upstream tags mean now is not known since a day or more, of %s: %s", reference, why),
-		Fix:     "let the controller's node reach that registry, use mesh registry login or mesh registry import, or set upstream-interval to 0 where there is no outside",
+		Message: fmt.Sprintf("upstream tags have failed to resolve for over a day, including %s: %s", reference, lastError),
+		Fix: "give the controller's node access to that registry, use mesh registry login or mesh registry import, " +
+			"or set upstream-interval to 0 in an air-gapped mesh",
 	}}, nil
 }

@@ -13,84 +13,84 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// The limits of a watch.
+// Limits for watching builds.
 const (
-	watchFor  = 10 * time.Second
-	watchPoll = time.Second // beneath the news, for what another process recorded
-	ringSize  = 4096
+	watchTimeout = 10 * time.Second
+	watchPoll    = time.Second // fallback for changes recorded by another controller
+	ringSize     = 4096
 )
 
-// news is what was heard of builds lately: a ring of progress, and a wake-up for watchers.
-type news struct {
+// progressFeed buffers recent build progress and wakes watchers when more arrives.
+type progressFeed struct {
 	mu       sync.Mutex
 	sequence int64
-	ring     []heard
+	ring     []progressEntry
 	changed  chan struct{}
 }
 
-type heard struct {
+type progressEntry struct {
 	sequence int64
 	progress schema.Progress
 }
 
-func newNews() *news { return &news{changed: make(chan struct{})} }
+func newProgressFeed() *progressFeed { return &progressFeed{changed: make(chan struct{})} }
 
-// tell records progress, if there is any, and wakes the watchers.
-func (n *news) tell(_ string, progress *schema.Progress) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
+// notifyWatchers wakes all watchers, after buffering progress if it is not nil.
+func (f *progressFeed) notifyWatchers(_ string, progress *schema.Progress) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	if progress != nil {
-		n.sequence++
-		n.ring = append(n.ring, heard{n.sequence, *progress})
-		if len(n.ring) > ringSize {
-			n.ring = slices.Clone(n.ring[len(n.ring)-ringSize:])
+		f.sequence++
+		f.ring = append(f.ring, progressEntry{f.sequence, *progress})
+		if len(f.ring) > ringSize {
+			f.ring = slices.Clone(f.ring[len(f.ring)-ringSize:])
 		}
 	}
-	close(n.changed)
-	n.changed = make(chan struct{})
+	close(f.changed)
+	f.changed = make(chan struct{})
 }
 
-// since gives the progress of the builds after the cursor, the new cursor, and what closes
-// when there is more.
-func (n *news) since(cursor int64, ids []string) ([]schema.Progress, int64, <-chan struct{}) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if cursor > n.sequence {
-		cursor = 0 // of another process
+// readSince returns the given builds' progress after cursor, the new cursor, and a channel that is closed on
+// the next change.
+func (f *progressFeed) readSince(cursor int64, ids []string) ([]schema.Progress, int64, <-chan struct{}) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if cursor > f.sequence {
+		cursor = 0 // the cursor came from another controller process
 	}
 	var out []schema.Progress
-	for _, h := range n.ring {
-		if h.sequence > cursor && slices.Contains(ids, h.progress.ID) {
-			out = append(out, h.progress)
+	for _, entry := range f.ring {
+		if entry.sequence > cursor && slices.Contains(ids, entry.progress.ID) {
+			out = append(out, entry.progress)
 		}
 	}
-	return out, n.sequence, n.changed
+	return out, f.sequence, f.changed
 }
 
-// onReply hears everything builders say. A result only wakes: it is recorded from its own
-// queue.
+// onReply handles builder messages on the reply queue. A result only wakes watchers here; onResult records
+// it.
 func (b *Builds) onReply(ctx context.Context, d bus.Delivery) error {
 	builder, err := d.Builder()
 	if err != nil {
-		return b.refuse(ctx, d, err.Error())
+		return b.rejectMessage(ctx, d, err.Error())
 	}
 	if d.Key == bus.KeyBuildResult {
-		b.news.tell(d.CorrelationID, nil)
+		b.progress.notifyWatchers(d.CorrelationID, nil)
 		return nil
 	}
 	var progress schema.Progress
 	if err := json.Unmarshal(d.Body, &progress); err != nil || progress.ID != d.CorrelationID {
-		return b.refuse(ctx, d, "progress that cannot be read, or of another build")
+		return b.rejectMessage(ctx, d, "progress message is malformed or does not match its correlation ID")
 	}
-	if err := b.noteStart(ctx, progress.ID, builder); err != nil {
-		b.config.Log.Warn("start of build not recorded", "build", progress.ID, "error", err)
+	if err := b.recordStart(ctx, progress.ID, builder); err != nil {
+		b.config.Log.Warn("failed to record build start", "build", progress.ID, "error", err)
 	}
-	b.news.tell(progress.ID, &progress)
+	b.progress.notifyWatchers(progress.ID, &progress)
 	return nil
 }
 
-// noteStart records who works on a build, once per process and build.
-func (b *Builds) noteStart(ctx context.Context, id, builder string) error {
+// recordStart stores a build's start time and builder, once per process and build.
+func (b *Builds) recordStart(ctx context.Context, id, builder string) error {
 	b.mu.Lock()
 	known := b.started[id]
 	if len(b.started) > ringSize {
@@ -107,15 +107,15 @@ WHERE id = $1 AND outcome = ''`, id, builder)
 	return err
 }
 
-// watch waits until there is progress, or a build's state is not what it was at first.
-func (b *Builds) watch(ctx context.Context, c *extension.Context, in api.BuildWatchIn) (api.BuildWatchOut, error) {
-	ctx, cancel := c.Linger(ctx, watchFor)
+// watchBuilds long-polls until one of the builds reports progress or changes state.
+func (b *Builds) watchBuilds(ctx context.Context, c *extension.Context, in api.BuildWatchIn) (api.BuildWatchOut, error) {
+	ctx, cancel := c.Linger(ctx, watchTimeout)
 	defer cancel()
 	out := api.BuildWatchOut{Progress: []schema.Progress{}}
 	var before string
 	for round := 0; ; round++ {
-		progress, cursor, changed := b.news.since(in.Cursor, in.IDs)
-		builds, err := list(context.WithoutCancel(ctx), c.Store, `WHERE id = ANY($1) ORDER BY requested_at, id`, in.IDs)
+		progress, cursor, changed := b.progress.readSince(in.Cursor, in.IDs)
+		builds, err := queryBuilds(context.WithoutCancel(ctx), c.Store, `WHERE id = ANY($1) ORDER BY requested_at, id`, in.IDs)
 		if err != nil {
 			return out, err
 		}

@@ -18,59 +18,60 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// moduleFacts is everything recorded of one module, whoever recorded it.
+// moduleFacts combines a module's source, current manifest, last build and assignments.
 type moduleFacts struct {
 	name, repository, path, ref string
 	source                      catalogue.SourceFacts
-	problem                     string // of the source
+	problem                     string // error that the catalogue found in the source
 	seen                        time.Time
 	document                    *schema.Module
 	manifest                    *catalogue.ManifestFacts
-	artifacts                   map[string]schema.Built // of the manifest
+	artifacts                   map[string]schema.Built // artifacts of the current manifest
 	recorded                    time.Time
-	build                       string // that made the manifest
-	recipe                      string // the manifest's source would be built by now; "" without one
+	build                       string // ID of the build that produced the manifest
+	recipe                      string // recipe hash that a rebuild would use; empty without a manifest
 	last                        *catalogue.BuildFacts
 	nodes                       []string
 }
 
-type facts struct {
+type moduleIndex struct {
 	modules map[string]*moduleFacts
-	refs    map[string]string // repository to the ref asked for
+	refs    map[string]string // watched ref by repository URL
 }
 
-func (f *facts) names() []string { return slices.Sorted(maps.Keys(f.modules)) }
+func (f *moduleIndex) sortedNames() []string { return slices.Sorted(maps.Keys(f.modules)) }
 
-func (f *facts) module(name string) *moduleFacts {
+func (f *moduleIndex) getOrCreate(name string) *moduleFacts {
 	if f.modules[name] == nil {
 		f.modules[name] = &moduleFacts{name: name}
 	}
 	return f.modules[name]
 }
 
-// toolchains are the versions builders compile with now, by language: what is configured, and
-// of any other language what the newest manifest was compiled with.
-func (b *Builds) toolchains(manifests map[string]inventory.ManifestRow) map[string]string {
-	now := map[string]string{}
+// currentToolchains returns the toolchain version per language: the configured one, or else the one used by
+// the newest manifest.
+func (b *Builds) currentToolchains(manifests map[string]inventory.ManifestRow) map[string]string {
+	versions := map[string]string{}
 	newest := map[string]time.Time{}
 	for _, row := range manifests {
 		for language, version := range recipe.Used(&row.Document) {
 			if row.Recorded.After(newest[language]) {
-				now[language], newest[language] = version, row.Recorded
+				versions[language], newest[language] = version, row.Recorded
 			}
 		}
 	}
-	maps.Copy(now, b.config.Toolchains)
-	return now
+	maps.Copy(versions, b.config.Toolchains)
+	return versions
 }
 
-func (b *Builds) reasons(m *moduleFacts) []catalogue.Reason {
+func (b *Builds) behindReasons(m *moduleFacts) []catalogue.Reason {
 	return catalogue.Behind(m.source, m.manifest, m.last, m.recipe)
 }
 
-// facts reads sources, manifests, last builds and assignments in one transaction's view.
-func (b *Builds) facts(ctx context.Context, q inventory.Queryer) (*facts, error) {
-	f := &facts{modules: map[string]*moduleFacts{}, refs: map[string]string{}}
+// loadModules reads the source, manifest, last build and assignments of every module. Pass a transaction to
+// read them together.
+func (b *Builds) loadModules(ctx context.Context, q inventory.Queryer) (*moduleIndex, error) {
+	f := &moduleIndex{modules: map[string]*moduleFacts{}, refs: map[string]string{}}
 	if err := readSources(ctx, q, f); err != nil {
 		return nil, err
 	}
@@ -82,18 +83,18 @@ func (b *Builds) facts(ctx context.Context, q inventory.Queryer) (*facts, error)
 	if err != nil {
 		return nil, err
 	}
-	toolchains := b.toolchains(manifests)
+	toolchains := b.currentToolchains(manifests)
 	for name, row := range manifests {
-		m := f.module(name)
+		m := f.getOrCreate(name)
 		m.recipe = recipe.Again(&row.Document, toolchains)
 		source := row.Document.Source
-		m.manifest = &catalogue.ManifestFacts{Digest: row.Digest, Commit: source.Commit, Tree: source.Tree, Recipe: row.Document.Recipe, Moved: moved(row, upstreams), Lost: row.Lost}
+		m.manifest = &catalogue.ManifestFacts{Digest: row.Digest, Commit: source.Commit, Tree: source.Tree, Recipe: row.Document.Recipe, Moved: movedTags(row, upstreams), Lost: row.Lost}
 		m.recorded, m.build, m.artifacts = row.Recorded, row.Build, row.Document.Artifacts
 		if m.repository == "" {
 			m.repository, m.path = source.Repository, source.Path
 		}
 	}
-	if err := readLast(ctx, q, f); err != nil {
+	if err := readLastBuilds(ctx, q, f); err != nil {
 		return nil, err
 	}
 	if err := readSuspended(ctx, q, f); err != nil {
@@ -101,13 +102,13 @@ func (b *Builds) facts(ctx context.Context, q inventory.Queryer) (*facts, error)
 	}
 	assignments, err := inventory.Assignments(ctx, q)
 	for _, a := range assignments {
-		m := f.module(a.Module)
+		m := f.getOrCreate(a.Module)
 		m.nodes = append(m.nodes, a.Node)
 	}
 	return f, err
 }
 
-func readSources(ctx context.Context, q inventory.Queryer, f *facts) error {
+func readSources(ctx context.Context, q inventory.Queryer, f *moduleIndex) error {
 	ready, err := hasTable(ctx, q, sourcesTable)
 	if err != nil || !ready {
 		return err
@@ -126,9 +127,9 @@ WHERE s.module <> '' ORDER BY s.module, s.holder DESC, r.url, s.path`)
 	var seen time.Time
 	_, err = pgx.ForEachRow(rows, []any{&name, &holder, &url, &ref, &suspended, &path, &source.Commit, &source.Tree, &document, &problem, &source.State, &seen}, func() error {
 		f.refs[url] = ref
-		m := f.module(name)
+		m := f.getOrCreate(name)
 		if m.source.State != "" {
-			// Another place with this name. The holder stands; the conflict is said.
+			// A second source uses this name. Keep the name's owner and report the conflict.
 			if m.problem == "" && problem != "" {
 				m.problem = problem
 			}
@@ -136,12 +137,12 @@ WHERE s.module <> '' ORDER BY s.module, s.holder DESC, r.url, s.path`)
 		}
 		m.repository, m.path, m.ref, m.source, m.problem, m.seen = url, path, ref, source, problem, seen
 		if suspended {
-			m.source.Suspended = "its repository is suspended, and not looked at"
+			m.source.Suspended = "its repository is suspended and is not polled"
 		}
 		if len(document) > 0 {
 			m.document = &schema.Module{}
 			if err := json.Unmarshal(document, m.document); err != nil {
-				return fmt.Errorf("source of %s: %w", name, err)
+				return fmt.Errorf("decode source of module %s: %w", name, err)
 			}
 		}
 		return nil
@@ -152,9 +153,9 @@ WHERE s.module <> '' ORDER BY s.module, s.holder DESC, r.url, s.path`)
 	return nil
 }
 
-// lastSQL goes from one module's name to the next by the index, since builds are kept for good and
-// this is asked at every look at the mesh.
-const lastSQL = `
+// lastBuildsSQL selects the last finished build of each module with a loose index scan. Builds are never
+// deleted, and every status request runs this query.
+const lastBuildsSQL = `
 WITH RECURSIVE names AS (
   SELECT min(module) AS module FROM mesh.builds WHERE module > ''
   UNION ALL SELECT (SELECT min(b.module) FROM mesh.builds b WHERE b.module > n.module) FROM names n WHERE n.module IS NOT NULL
@@ -163,9 +164,9 @@ SELECT last.* FROM names n CROSS JOIN LATERAL (
   SELECT module, id, outcome, commit, tree, recipe, coalesce(result->'error'->>'message', ''), coalesce(result->'error'->>'reason', '')
   FROM mesh.builds b WHERE b.module = n.module AND outcome <> '' AND outcome <> 'cancelled' ORDER BY requested_at DESC LIMIT 1) AS last`
 
-// readLast reads the last build that ended of each module.
-func readLast(ctx context.Context, q inventory.Queryer, f *facts) error {
-	rows, err := q.Query(ctx, lastSQL)
+// readLastBuilds adds each module's last finished build to f, ignoring cancelled builds.
+func readLastBuilds(ctx context.Context, q inventory.Queryer, f *moduleIndex) error {
+	rows, err := q.Query(ctx, lastBuildsSQL)
 	if err != nil {
 		return fmt.Errorf("read last builds: %w", err)
 	}
@@ -174,7 +175,7 @@ func readLast(ctx context.Context, q inventory.Queryer, f *facts) error {
 	_, err = pgx.ForEachRow(rows, []any{&name, &last.ID, &outcome, &last.Commit, &last.Tree, &last.Recipe, &last.Message, &reason}, func() error {
 		build := last
 		build.Failed = outcome == string(schema.OutcomeFailed) && reason != schema.ReasonBaseNotPublished && reason != reasonOutdated || outcome == string(schema.OutcomeRefused)
-		f.module(name).last = &build
+		f.getOrCreate(name).last = &build
 		return nil
 	})
 	if err != nil {
@@ -183,8 +184,8 @@ func readLast(ctx context.Context, q inventory.Queryer, f *facts) error {
 	return nil
 }
 
-// status is the module as an operator sees it.
-func (b *Builds) status(m *moduleFacts) api.ModuleStatus {
+// moduleStatus converts a module's facts to its API status.
+func (b *Builds) moduleStatus(m *moduleFacts) api.ModuleStatus {
 	status := api.ModuleStatus{
 		Module: m.name, Repository: m.repository, Path: m.path, Commit: m.source.Commit, Tree: m.source.Tree,
 		Error: m.problem, Nodes: m.nodes, Seen: m.seen, Published: m.recorded, Suspended: m.source.Suspended,
@@ -192,10 +193,10 @@ func (b *Builds) status(m *moduleFacts) api.ModuleStatus {
 	if m.manifest != nil {
 		status.Digest, status.BuiltFrom = m.manifest.Digest, m.manifest.Commit
 	}
-	reasons := b.reasons(m)
+	reasons := b.behindReasons(m)
 	status.State = catalogue.State(m.source, reasons)
 	if m.source.State == "" {
-		status.State = catalogue.StateOK // built, and in no repository that is watched
+		status.State = catalogue.StateOK // built from a repository that is not watched
 		if m.manifest == nil {
 			status.State = catalogue.StateRemoved
 		}
@@ -206,23 +207,23 @@ func (b *Builds) status(m *moduleFacts) api.ModuleStatus {
 	return status
 }
 
-// Statuses lists every module, by name.
+// Statuses returns the status of every module, sorted by name.
 func (b *Builds) Statuses(ctx context.Context, q inventory.Queryer) ([]api.ModuleStatus, error) {
-	f, err := b.facts(ctx, q)
+	f, err := b.loadModules(ctx, q)
 	if err != nil {
 		return nil, err
 	}
 	out := make([]api.ModuleStatus, 0, len(f.modules))
-	for _, name := range f.names() {
-		out = append(out, b.status(f.modules[name]))
+	for _, name := range f.sortedNames() {
+		out = append(out, b.moduleStatus(f.modules[name]))
 	}
 	return out, nil
 }
 
-// Parts are what the modules provide and require: as their sources say, and as their
-// manifests do where no watched repository has them.
+// Parts returns each module's provisions and requirements for the dependency graph. They come from the
+// module's source, or from its manifest if no watched repository contains it.
 func (b *Builds) Parts(ctx context.Context, q inventory.Queryer) ([]graph.Module, error) {
-	f, err := b.facts(ctx, q)
+	f, err := b.loadModules(ctx, q)
 	if err != nil {
 		return nil, err
 	}
@@ -231,7 +232,7 @@ func (b *Builds) Parts(ctx context.Context, q inventory.Queryer) ([]graph.Module
 		return nil, err
 	}
 	var parts []graph.Module
-	for _, name := range f.names() {
+	for _, name := range f.sortedNames() {
 		if document := f.modules[name].document; document != nil {
 			parts = append(parts, graph.OfModule(document))
 		} else if row, ok := manifests[name]; ok {

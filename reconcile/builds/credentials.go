@@ -17,8 +17,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// setCredential seals what a repository is read with to the keys of the catalogue, which
-// seals it on to the builders. The plaintext is kept nowhere.
+// setCredential seals a repository credential to the catalogue's keys. The catalogue reseals it to the
+// builders. The plaintext is not stored.
 func setCredential(ctx context.Context, tx pgx.Tx, in api.RepositoryCredentialIn) (api.RepositoryCredentialOut, error) {
 	if err := checkCredential(in.URL, in.Credential); err != nil {
 		return api.RepositoryCredentialOut{}, err
@@ -34,39 +34,39 @@ func setCredential(ctx context.Context, tx pgx.Tx, in api.RepositoryCredentialIn
 	return api.RepositoryCredentialOut{URL: in.URL, Kind: kind}, setSecret(ctx, tx, in.URL, pki.RepositoryCredential, kind, plaintext)
 }
 
-// checkCredential refuses what could not be used with the repository's address.
+// checkCredential verifies that a credential is valid and suits the repository's URL scheme.
 func checkCredential(address string, c schema.RepositoryCredential) error {
 	refuse := func(message, remedy string) error {
 		return &api.Error{Code: api.CodeInvalidInput, Message: message, Remedy: remedy}
 	}
 	u, err := giturl.Parse(address)
 	if err != nil {
-		return refuse(err.Error(), "mesh repo ls lists the repositories watched")
+		return refuse(err.Error(), "mesh repo ls lists the watched repositories")
 	}
 	switch {
 	case u.Scheme == giturl.File:
-		return refuse(u.String()+" is on the catalogue's machine and takes no credential", "")
+		return refuse(u.String()+" is local to the catalogue's machine and needs no credential", "")
 	case u.Scheme == giturl.SSH && c.PrivateKey == "":
-		return refuse("an ssh address is read with a private key", "mesh repo credential "+address+" --ssh-key FILE --known-hosts FILE")
+		return refuse("an SSH URL requires a private key", "mesh repo credential "+address+" --ssh-key FILE --known-hosts FILE")
 	case u.Scheme == giturl.SSH && len(c.HostKeys) == 0:
-		return refuse("no host key is pinned", "name the known_hosts file that holds the server's: --known-hosts FILE")
+		return refuse("no host key is pinned", "pass a known_hosts file with the server's key: --known-hosts FILE")
 	case u.Scheme != giturl.SSH && (c.Password == "" || c.PrivateKey != ""):
-		return refuse("an http address is read with a token", "mesh repo credential "+address+" --token-file FILE")
+		return refuse("an HTTP URL requires a token and cannot use a private key", "mesh repo credential "+address+" --token-file FILE")
 	}
 	if err := git.CheckCredential(&c); err != nil {
-		return refuse(err.Error(), "give an OpenSSH private key and lines of known_hosts")
+		return refuse(err.Error(), "provide an OpenSSH private key and host keys in known_hosts format")
 	}
 	return nil
 }
 
-// setSecret seals a repository's secret to every catalogue's key and has the catalogue keep it.
+// setSecret seals a repository secret to the key of every catalogue instance and stores it in the catalogue.
 func setSecret(ctx context.Context, tx pgx.Tx, url, purpose, kind string, plaintext []byte) error {
 	ready, err := hasTable(ctx, tx, instancesTable)
 	if err != nil {
 		return err
 	}
 	if !ready {
-		return noCatalogue()
+		return noCatalogueError()
 	}
 	rows, err := tx.Query(ctx, `SELECT public_key FROM catalogue.instances ORDER BY fingerprint`)
 	if err != nil {
@@ -77,11 +77,11 @@ func setSecret(ctx context.Context, tx pgx.Tx, url, purpose, kind string, plaint
 		return fmt.Errorf("read the catalogue's keys: %w", err)
 	}
 	if len(keys) == 0 {
-		return noCatalogue()
+		return noCatalogueError()
 	}
 	var version int64
 	if err := tx.QueryRow(ctx, `SELECT catalogue.request_secret_version()`).Scan(&version); err != nil {
-		return fmt.Errorf("number the %s of %s: %w", purpose, url, err)
+		return fmt.Errorf("allocate a version for the %s of %s: %w", purpose, url, err)
 	}
 	sealed := make([]schema.Sealed, len(keys))
 	for i, key := range keys {
@@ -92,14 +92,14 @@ func setSecret(ctx context.Context, tx pgx.Tx, url, purpose, kind string, plaint
 	return RequestRepository(ctx, tx, "request_set_secret", url, purpose, kind, version, sealed)
 }
 
-// removeSecret makes the catalogue forget a repository's secret, at every key.
+// removeSecret deletes all sealed copies of a repository secret from the catalogue.
 func removeSecret(ctx context.Context, tx pgx.Tx, url, purpose string) error {
 	ready, err := hasTable(ctx, tx, instancesTable)
 	if err != nil {
 		return err
 	}
 	if !ready {
-		return noCatalogue()
+		return noCatalogueError()
 	}
 	var known bool
 	if err := tx.QueryRow(ctx, `SELECT catalogue.request_remove_secret($1, $2)`, url, purpose).Scan(&known); err != nil {
@@ -111,7 +111,7 @@ func removeSecret(ctx context.Context, tx pgx.Tx, url, purpose string) error {
 	return nil
 }
 
-// readCredentials tells of each repository what it is read with, and which builders can.
+// readCredentials fills in each repository's credential kind and the builders that it is sealed to.
 func readCredentials(ctx context.Context, q inventory.Queryer, repositories []api.Repository) error {
 	ready, err := hasTable(ctx, q, instancesTable)
 	if err != nil || !ready {
@@ -142,12 +142,12 @@ FROM catalogue.secrets c JOIN catalogue.repositories r ON r.id = c.repository_id
 	return nil
 }
 
-// sealedWait is how long a job waits for the catalogue to seal its repository's credential to
-// some builder. A builder that gets it without says what is missing.
-const sealedWait = time.Minute
+// sealTimeout is how long a job waits for the catalogue to seal the repository credential to a builder. After
+// that the job is published anyway, and the builder reports the missing credential.
+const sealTimeout = time.Minute
 
-// jobCredentials are what a job's builders read its repository with. Ready is false while the
-// catalogue has not sealed the credential to any builder that has a key.
+// jobCredentials returns a repository's credential, sealed per builder. ready is false if there is a
+// credential that the catalogue has not yet sealed to any builder.
 func jobCredentials(ctx context.Context, q inventory.Queryer, url string) (credentials map[string]schema.Sealed, ready bool, err error) {
 	has, err := hasTable(ctx, q, instancesTable)
 	if err != nil || !has {

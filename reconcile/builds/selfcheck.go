@@ -12,14 +12,14 @@ import (
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
-// checkModules makes findings of modules that cannot be built as they stand.
+// checkModules returns findings for modules that cannot currently be built.
 func (b *Builds) checkModules(ctx context.Context, q inventory.Queryer) ([]api.Finding, error) {
 	modules, err := b.Statuses(ctx, q)
 	if err != nil {
 		return nil, err
 	}
 	var findings []api.Finding
-	find := func(state string, m api.ModuleStatus, message, fix string) {
+	warn := func(state string, m api.ModuleStatus, message, fix string) {
 		findings = append(findings, api.Finding{
 			Check: "module." + state, Severity: extension.SeverityWarning, Message: "module " + m.Module + ": " + message, Fix: fix,
 		})
@@ -27,21 +27,21 @@ func (b *Builds) checkModules(ctx context.Context, q inventory.Queryer) ([]api.F
 	for _, m := range modules {
 		switch {
 		case m.State == catalogue.StateRemoved:
-			if len(m.Nodes) > 0 { // else nobody misses it
-				find(m.State, m, "gone from its repository, and assigned to "+strings.Join(m.Nodes, ", "), "mesh why "+m.Module)
+			if len(m.Nodes) > 0 { // harmless if the module is not assigned
+				warn(m.State, m, "removed from its repository but still assigned to "+strings.Join(m.Nodes, ", "), "mesh why "+m.Module)
 			}
 		case m.State == catalogue.StateInvalid:
-			find(m.State, m, m.Error, reasons.Sources.Helps(m.State))
+			warn(m.State, m, m.Error, reasons.Sources.Helps(m.State))
 		case m.Error != "":
-			find(catalogue.StateConflict, m, m.Error, reasons.Sources.Helps(catalogue.StateConflict))
+			warn(catalogue.StateConflict, m, m.Error, reasons.Sources.Helps(catalogue.StateConflict))
 		case m.State == catalogue.StateFailed:
-			find(m.State, m, m.Reasons[len(m.Reasons)-1].Message, "mesh why "+m.Module)
+			warn(m.State, m, m.Reasons[len(m.Reasons)-1].Message, "mesh why "+m.Module)
 		}
 	}
 	return findings, nil
 }
 
-// checkBuilders makes findings of builders that were issued and are not there.
+// checkBuilders returns findings for builders that are outdated or disconnected.
 func (b *Builds) checkBuilders(ctx context.Context, q inventory.Queryer) ([]api.Finding, error) {
 	builders, err := b.Builders(ctx, q)
 	if err != nil {
@@ -55,31 +55,34 @@ func (b *Builds) checkBuilders(ctx context.Context, q inventory.Queryer) ([]api.
 	if err != nil {
 		return nil, err
 	}
-	on := map[string]bool{}
+	hasBuilder := map[string]bool{}
 	for _, a := range assigned {
-		on[a.Node] = on[a.Node] || a.Module == builderModule
+		hasBuilder[a.Node] = hasBuilder[a.Node] || a.Module == builderModule
 	}
 	var findings []api.Finding
 	for _, builder := range builders {
-		if builder.Outdated && on[builder.Node] {
+		if builder.Outdated && hasBuilder[builder.Node] {
 			findings = append(findings, api.Finding{
-				Check: "builder.outdated", Severity: extension.SeverityInfo, Fix: upgradeBuilders(builder.Node),
+				Check: "builder.outdated", Severity: extension.SeverityInfo, Fix: builderUpgradeCommand(builder.Node),
 				Message: "the builder of " + builder.Node + " is outdated: no build can use registry logins, mirrors, build secrets or newer module.json fields",
 			})
 		}
 		if builder.Connected {
 			continue
 		}
-		message, fix := "its module is assigned there and does not reach the broker", "mesh node show "+builder.Node
+		message, fix := "the builder module is assigned but cannot reach the broker", "mesh node show "+builder.Node
 		switch {
-		case on[builder.Node]:
+		case hasBuilder[builder.Node]:
 		case slices.Contains(cordoned, builder.Node):
-			message, fix = "its node is cordoned, and its module is not assigned there", "mesh node uncordon "+builder.Node+", which also brings back what was drained from it"
+			message = "the node is cordoned and the builder module is not assigned to it"
+			fix = "mesh node uncordon " + builder.Node + ", which also restores its drained modules"
 		default:
-			message, fix = "its module is not assigned there", "mesh assign "+builderModule+" --node "+builder.Node+", then mesh push "+builder.Node
+			message = "the builder module is not assigned to the node"
+			fix = "mesh assign " + builderModule + " --node " + builder.Node + ", then mesh push " + builder.Node
 		}
 		findings = append(findings, api.Finding{
-			Check: "builder.away", Severity: extension.SeverityWarning, Message: "the builder of " + builder.Node + " takes no work: " + message, Fix: fix,
+			Check: "builder.away", Severity: extension.SeverityWarning, Fix: fix,
+			Message: "the builder of " + builder.Node + " is not connected: " + message,
 		})
 	}
 	return findings, nil
