@@ -14,19 +14,19 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// workAccounts brings the broker's accounts in line with the hosts and builders there are.
+// workAccounts syncs the broker's accounts with the recorded hosts and builders.
 const workAccounts = "broker.accounts"
 
 const (
-	accountsEvery = time.Minute
-	// strayFor is how long an account is nobody's before it is deleted: one that is being made
-	// is not recorded yet.
-	strayFor = 10 * time.Minute
+	accountSyncInterval = time.Minute
+	// orphanGrace is how long an unrecorded broker account survives. The transaction that records a new
+	// account may not have committed yet.
+	orphanGrace = 10 * time.Minute
 )
 
-// PutAccount makes the account of a node's host or builder at the broker in place of the one of
-// that name, whose connections end. It is recorded before it is made, in a transaction that is
-// to be rolled back if that fails: until then nobody else touches it.
+// PutAccount creates or replaces the broker account of a node's host or builder, closing the old account's
+// connections. It writes the database row first, which locks out concurrent changes. The caller must roll
+// back tx on error.
 func PutAccount(ctx context.Context, tx pgx.Tx, admin bus.Admin, node string, account bus.Account) error {
 	var err error
 	if account.PasswordHash, err = bus.HashPassword(account.Password); err != nil {
@@ -44,14 +44,14 @@ ON CONFLICT (name) DO UPDATE SET password_hash = excluded.password_hash`, accoun
 	return admin.PutAccount(ctx, account)
 }
 
-// accountRow is an account as it should be.
+// accountRow is the desired state of a broker account.
 type accountRow struct {
 	Name, Node string
 	Hash       *string
 }
 
-// rights is the account with what its holder may do.
-func (a accountRow) rights() bus.Account {
+// toBrokerAccount returns the account with the permissions of a host or builder.
+func (a accountRow) toBrokerAccount() bus.Account {
 	account := bus.NodeAccount(a.Node, "")
 	if a.Name == bus.BuilderName(a.Node) {
 		account = bus.BuilderAccount(a.Node, "")
@@ -60,8 +60,9 @@ func (a accountRow) rights() bus.Account {
 	return account
 }
 
-// accounts compares what should be at the broker with what is.
-func (i *Inventory) accounts(ctx context.Context, q Queryer) (wanted []accountRow, there map[string]string, err error) {
+// loadAccounts returns the accounts recorded in the database, and the broker's password hashes by account
+// name.
+func (i *Inventory) loadAccounts(ctx context.Context, q Queryer) (wanted []accountRow, onBroker map[string]string, err error) {
 	rows, err := q.Query(ctx, `SELECT name, node, password_hash FROM mesh.accounts ORDER BY name`)
 	if err == nil {
 		wanted, err = pgx.CollectRows(rows, pgx.RowToStructByPos[accountRow])
@@ -69,28 +70,28 @@ func (i *Inventory) accounts(ctx context.Context, q Queryer) (wanted []accountRo
 	if err != nil {
 		return nil, nil, fmt.Errorf("read broker accounts: %w", err)
 	}
-	there, err = i.config.Admin.PasswordHashes(ctx)
-	return wanted, there, err
+	onBroker, err = i.config.Admin.PasswordHashes(ctx)
+	return wanted, onBroker, err
 }
 
-// keepAccounts makes again what the broker has lost, itself included, and deletes what is
-// nobody's.
-func (i *Inventory) keepAccounts(ctx context.Context, run *extension.Run, _ string) (string, error) {
-	wanted, there, err := i.accounts(ctx, run.Store)
+// syncAccounts recreates accounts that the broker has lost, including the controller's, and deletes orphaned
+// ones.
+func (i *Inventory) syncAccounts(ctx context.Context, run *extension.Run, _ string) (string, error) {
+	wanted, onBroker, err := i.loadAccounts(ctx, run.Store)
 	if err != nil {
 		return "", err
 	}
 	var problems []error
-	if own := i.config.Account; own != nil && there[own.Name] == "" {
-		i.config.Log.Warn("the broker has lost the controller's account, which is made again")
-		problems = append(problems, i.config.Admin.PutAccount(ctx, *own))
+	if controller := i.config.Account; controller != nil && onBroker[controller.Name] == "" {
+		i.config.Log.Warn("recreating the controller's missing broker account")
+		problems = append(problems, i.config.Admin.PutAccount(ctx, *controller))
 	}
 	for _, account := range wanted {
-		hash := there[account.Name]
-		delete(there, account.Name)
+		hash := onBroker[account.Name]
+		delete(onBroker, account.Name)
 		switch {
 		case hash == "" && account.Hash != nil:
-			problems = append(problems, i.restore(ctx, run, account.Name))
+			problems = append(problems, i.recreateAccount(ctx, run, account.Name))
 		case hash != "" && account.Hash == nil:
 			problems = append(problems, run.Tx(ctx, func(tx pgx.Tx) error {
 				_, err := tx.Exec(ctx, `UPDATE mesh.accounts SET password_hash = $2 WHERE name = $1 AND password_hash IS NULL`, account.Name, hash)
@@ -98,12 +99,12 @@ func (i *Inventory) keepAccounts(ctx context.Context, run *extension.Run, _ stri
 			}))
 		}
 	}
-	problems = append(problems, i.sweepAccounts(ctx, there, run.Clock.Now()))
+	problems = append(problems, i.deleteOrphanedAccounts(ctx, onBroker, run.Clock.Now()))
 	return extension.Done, errors.Join(problems...)
 }
 
-// restore makes one account again, unless somebody has made or deleted it meanwhile.
-func (i *Inventory) restore(ctx context.Context, run *extension.Run, name string) error {
+// recreateAccount recreates a lost broker account, unless it was created or deleted concurrently.
+func (i *Inventory) recreateAccount(ctx context.Context, run *extension.Run, name string) error {
 	return run.Tx(ctx, func(tx pgx.Tx) error {
 		rows, err := tx.Query(ctx, `SELECT name, node, password_hash FROM mesh.accounts WHERE name = $1 FOR UPDATE`, name)
 		if err != nil {
@@ -119,51 +120,51 @@ func (i *Inventory) restore(ctx context.Context, run *extension.Run, name string
 		if _, err := i.config.Admin.Account(ctx, name); !errors.Is(err, bus.ErrNotFound) {
 			return err
 		}
-		i.config.Log.Warn("the broker has lost an account, which is made again", "account", name)
-		return i.config.Admin.PutAccount(ctx, account.rights())
+		i.config.Log.Warn("recreating missing broker account", "account", name)
+		return i.config.Admin.PutAccount(ctx, account.toBrokerAccount())
 	})
 }
 
-// sweepAccounts deletes accounts of hosts and builders that have been nobody's for long.
-func (i *Inventory) sweepAccounts(ctx context.Context, others map[string]string, now time.Time) error {
+// deleteOrphanedAccounts deletes host and builder accounts that have had no database row for orphanGrace.
+func (i *Inventory) deleteOrphanedAccounts(ctx context.Context, unrecorded map[string]string, now time.Time) error {
 	var problems []error
 	stray := map[string]time.Time{}
-	for name := range others {
+	for name := range unrecorded {
 		if !bus.IsMachine(name) {
 			continue
 		}
-		since, known := i.stray[name]
+		since, known := i.orphanedSince[name]
 		if !known {
 			since = now
 		}
-		if now.Sub(since) < strayFor {
+		if now.Sub(since) < orphanGrace {
 			stray[name] = since
 			continue
 		}
-		i.config.Log.Warn("a broker account that is nobody's is deleted", "account", name)
+		i.config.Log.Warn("deleting orphaned broker account", "account", name)
 		problems = append(problems, i.config.Admin.DeleteAccount(ctx, name))
 	}
-	i.stray = stray
+	i.orphanedSince = stray
 	return errors.Join(problems...)
 }
 
-// selfCheck finds accounts that the broker lacks and that cannot be made again.
+// selfCheck reports missing broker accounts that cannot be recreated.
 func (i *Inventory) selfCheck(ctx context.Context, c *extension.Context) ([]api.Finding, error) {
-	ctx, cancel := context.WithTimeout(ctx, brokerWait)
+	ctx, cancel := context.WithTimeout(ctx, brokerTimeout)
 	defer cancel()
-	wanted, there, err := i.accounts(ctx, c.Store)
+	wanted, onBroker, err := i.loadAccounts(ctx, c.Store)
 	if err != nil {
 		return []api.Finding{{
-			Check: "broker.accounts", Severity: extension.SeverityWarning, Message: "the broker does not say which accounts it has: " + err.Error(),
-			Fix: "see that its management API answers, and that the controller's secret broker-admin is right",
+			Check: "broker.accounts", Severity: extension.SeverityWarning, Message: "cannot list the broker's accounts: " + err.Error(),
+			Fix: "check that the broker's management API is reachable and that the controller's broker-admin secret is correct",
 		}}, nil
 	}
 	var findings []api.Finding
 	for _, account := range wanted {
-		if there[account.Name] != "" || account.Hash != nil {
+		if onBroker[account.Name] != "" || account.Hash != nil {
 			continue
 		}
-		fix := "mesh node invite " + account.Node + " --rejoin, and its line on the machine"
+		fix := "mesh node invite " + account.Node + " --rejoin, then run the printed command on the machine"
 		if strings.HasPrefix(account.Name, bus.BuilderName("")) {
 			fix = "mesh builder issue --node " + account.Node + ", then mesh push " + account.Node
 		}

@@ -10,7 +10,7 @@ import (
 	"github.com/mesh-control/mesh/internal/bus"
 )
 
-func TestAnAccountIsNobodysForLongBeforeItIsDeleted(t *testing.T) {
+func TestOrphanedAccountIsDeletedAfterGracePeriod(t *testing.T) {
 	t.Parallel()
 	var deleted []string
 	broker := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -20,24 +20,24 @@ func TestAnAccountIsNobodysForLongBeforeItIsDeleted(t *testing.T) {
 	defer broker.Close()
 	i := New(Config{Admin: bus.Admin{URL: broker.URL}})
 	now := time.Now()
-	look := func(after time.Duration, names ...string) {
+	sweep := func(after time.Duration, names ...string) {
 		t.Helper()
-		others := map[string]string{"controller": "hash", "somebody": "hash"}
+		others := map[string]string{"controller": "hash", "monitoring": "hash"}
 		for _, name := range names {
 			others[name] = "hash"
 		}
-		if err := i.sweepAccounts(t.Context(), others, now.Add(after)); err != nil {
+		if err := i.deleteOrphanedAccounts(t.Context(), others, now.Add(after)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	look(0, "node.joins", "node.gone", "builder.gone")
-	look(strayFor-time.Second, "node.gone", "builder.gone") // the other is recorded by now
+	sweep(0, "node.joins", "node.gone", "builder.gone")
+	sweep(orphanGrace-time.Second, "node.gone", "builder.gone") // node.joins has been recorded by now
 	if len(deleted) != 0 {
-		t.Fatalf("too soon: %v", deleted)
+		t.Fatalf("deleted before the grace period ended: %v", deleted)
 	}
-	look(strayFor, "node.gone", "builder.gone", "node.joins")
+	sweep(orphanGrace, "node.gone", "builder.gone", "node.joins")
 	slices.Sort(deleted)
 	if want := []string{"DELETE /api/users/builder.gone", "DELETE /api/users/node.gone"}; !slices.Equal(deleted, want) {
-		t.Errorf("%v, want %v", deleted, want)
+		t.Errorf("requests = %v, want %v", deleted, want)
 	}
 }

@@ -16,7 +16,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// Origins of an assignment.
+// Origins record who created an assignment: an operator, the scheduler, the installer or dependency
+// resolution.
 const (
 	OriginHand    = "hand"
 	OriginPlacer  = "placer"
@@ -24,25 +25,25 @@ const (
 	OriginBrought = "brought"
 )
 
-// Assignments reads every assignment, by node and module.
+// Assignments returns all assignments, sorted by node and module.
 func Assignments(ctx context.Context, q Queryer) ([]api.Assignment, error) {
-	return assignments(ctx, q, "true")
+	return queryAssignments(ctx, q, "true")
 }
 
-// AssignmentsOf reads what is assigned to one node, by module.
+// AssignmentsOf returns a node's assignments, sorted by module.
 func AssignmentsOf(ctx context.Context, q Queryer, node string) ([]api.Assignment, error) {
-	return assignments(ctx, q, "node = $1", node)
+	return queryAssignments(ctx, q, "node = $1", node)
 }
 
-// AssignmentsTo reads where one module is assigned, by node.
+// AssignmentsTo returns a module's assignments, sorted by node.
 func AssignmentsTo(ctx context.Context, q Queryer, module string) ([]api.Assignment, error) {
-	return assignments(ctx, q, "module = $1", module)
+	return queryAssignments(ctx, q, "module = $1", module)
 }
 
-func assignments(ctx context.Context, q Queryer, which string, args ...any) ([]api.Assignment, error) {
+func queryAssignments(ctx context.Context, q Queryer, where string, args ...any) ([]api.Assignment, error) {
 	rows, err := q.Query(ctx, `
 SELECT module, node, settings, bindings, origin, coalesce(pinned, ''), coalesce(rolled_back, '')
-FROM mesh.assignments WHERE `+which+` ORDER BY node, module`, args...)
+FROM mesh.assignments WHERE `+where+` ORDER BY node, module`, args...)
 	if err != nil {
 		return nil, fmt.Errorf("read assignments: %w", err)
 	}
@@ -58,7 +59,8 @@ func scanAssignment(row pgx.CollectableRow) (a api.Assignment, err error) {
 	return a, err
 }
 
-// PutAssignment records an assignment. One made by hand takes the place of one brought.
+// PutAssignment creates or updates an assignment. One with [OriginBrought] never overwrites an existing
+// assignment.
 func PutAssignment(ctx context.Context, tx pgx.Tx, a api.Assignment) error {
 	if a.Settings == nil {
 		a.Settings = map[string]string{}
@@ -72,8 +74,8 @@ VALUES ($1, $2, $3, $4, $5, nullif($6, ''), nullif($7, ''))
 ON CONFLICT (node, module) DO UPDATE SET settings = excluded.settings, bindings = excluded.bindings,
   origin = excluded.origin, pinned = excluded.pinned, rolled_back = excluded.rolled_back
 WHERE excluded.origin <> 'brought'`, a.Module, a.Node, a.Settings, a.Bindings, a.Origin, a.At, a.RolledBack)
-	if refused := (*pgconn.PgError)(nil); errors.As(err, &refused) && refused.ConstraintName == "assignments_node_fkey" {
-		return api.NoNode(a.Node) // forgotten since somebody looked
+	if pgErr := (*pgconn.PgError)(nil); errors.As(err, &pgErr) && pgErr.ConstraintName == "assignments_node_fkey" {
+		return api.NoNode(a.Node) // the node was deleted concurrently
 	}
 	if err != nil {
 		return fmt.Errorf("assign %s to %s: %w", a.Module, a.Node, err)
@@ -81,16 +83,16 @@ WHERE excluded.origin <> 'brought'`, a.Module, a.Node, a.Settings, a.Bindings, a
 	return nil
 }
 
-// LockAssignments makes changes of assignments one after the other, so that closure and
-// claims are decided on what the others have committed.
+// LockAssignments serialises assignment changes until tx ends, so that dependencies and claims are checked
+// against committed state.
 func LockAssignments(ctx context.Context, tx pgx.Tx) error {
 	_, err := tx.Exec(ctx, `SELECT pg_advisory_xact_lock(hashtext('mesh.assignments'))`)
 	return err
 }
 
-// BringAlong records what a node's assignments require and nothing provides yet, and gives it with
-// [MeshOf] the node as it is then.
-func BringAlong(ctx context.Context, tx pgx.Tx, node string) (mesh compose.Mesh, brought []compose.Assignment, err error) {
+// BringAlong assigns providers for the unmet requirements of a node's modules. It returns the updated
+// [MeshOf] and the added assignments.
+func BringAlong(ctx context.Context, tx pgx.Tx, node string) (mesh compose.Mesh, added []compose.Assignment, err error) {
 	if mesh, err = MeshOf(ctx, tx, node); err != nil || len(compose.Resolve(mesh, node).Brought()) == 0 {
 		return mesh, nil, err
 	}
@@ -100,19 +102,19 @@ func BringAlong(ctx context.Context, tx pgx.Tx, node string) (mesh compose.Mesh,
 	if mesh, err = MeshOf(ctx, tx, node); err != nil {
 		return mesh, nil, err
 	}
-	brought = compose.Resolve(mesh, node).Brought()
-	for _, a := range brought {
+	added = compose.Resolve(mesh, node).Brought()
+	for _, a := range added {
 		if err = PutAssignment(ctx, tx, api.Assignment{Module: a.Module, Node: a.Node, Origin: OriginBrought}); err != nil {
 			return mesh, nil, err
 		}
 	}
 	mesh, err = MeshOf(ctx, tx, node)
-	return mesh, brought, err
+	return mesh, added, err
 }
 
-// dropUnneeded removes what was brought along and no requirement is bound to any more, and
-// names it, as postgres@n1. Who it bears on is composed anew.
-func dropUnneeded(ctx context.Context, c *extension.Context, tx pgx.Tx) ([]string, error) {
+// removeUnusedDependencies removes automatically added assignments that no module requires any more, and
+// recomposes the affected nodes. It returns them as module@node.
+func removeUnusedDependencies(ctx context.Context, c *extension.Context, tx pgx.Tx) ([]string, error) {
 	dropped := []string{}
 	for {
 		mesh, err := Mesh(ctx, tx)
@@ -135,16 +137,16 @@ func dropUnneeded(ctx context.Context, c *extension.Context, tx pgx.Tx) ([]strin
 		rows, err := tx.Query(ctx, `DELETE FROM mesh.assignments WHERE origin = 'brought' AND NOT (module || '@' || node = ANY($1)) RETURNING module || '@' || node`,
 			slices.AppendSeq([]string{}, maps.Keys(needed)))
 		if err != nil {
-			return nil, fmt.Errorf("remove assignments nothing needs: %w", err)
+			return nil, fmt.Errorf("remove unused dependencies: %w", err)
 		}
 		removed, err := pgx.CollectRows(rows, pgx.RowTo[string])
 		if err != nil || len(removed) == 0 {
 			return dropped, err
 		}
 		dropped = append(dropped, removed...)
-		for _, one := range removed {
-			module, node, _ := strings.Cut(one, "@")
-			if err := invalidateRound(ctx, c, tx, node, module); err != nil {
+		for _, name := range removed {
+			module, node, _ := strings.Cut(name, "@")
+			if err := invalidateAffectedNodes(ctx, c, tx, node, module); err != nil {
 				return dropped, err
 			}
 		}

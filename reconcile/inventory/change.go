@@ -13,21 +13,22 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// ChangeAssignments takes modules off nodes and puts others on, each with exactly the settings and
-// bindings given, and says what follows. All are checked against the mesh as it is with every one
-// of them, so that a module can take the place of another whose port it claims. What they bring
-// along is recorded when their nodes are composed.
+// ChangeAssignments removes and adds assignments as one change, and returns notes for the operator. Each
+// assignment in put gets exactly the given settings and bindings.
+//
+// Validation runs against the final state, so a module can replace another that claims the same port.
+// Dependencies are recorded later, when the nodes are composed.
 func ChangeAssignments(ctx context.Context, c *extension.Context, tx pgx.Tx, put []api.Assignment, remove []api.UnassignIn) ([]string, error) {
 	if err := LockAssignments(ctx, tx); err != nil {
 		return nil, err
 	}
 	for _, a := range remove {
-		if err := take(ctx, tx, a); err != nil {
+		if err := deleteAssignment(ctx, tx, a); err != nil {
 			return nil, err
 		}
 	}
 	for _, a := range put {
-		if err := refuseCordoned(ctx, tx, a.Module, a.Node); err != nil {
+		if err := checkNotCordoned(ctx, tx, a.Module, a.Node); err != nil {
 			return nil, err
 		}
 		if c.Capacity != nil {
@@ -39,47 +40,49 @@ func ChangeAssignments(ctx context.Context, c *extension.Context, tx pgx.Tx, put
 			return nil, err
 		}
 	}
-	dropped, err := dropUnneeded(ctx, c, tx)
+	dropped, err := removeUnusedDependencies(ctx, c, tx)
 	if err != nil {
 		return nil, err
 	}
 	var notes []string
 	for _, name := range dropped {
-		notes = append(notes, name+" goes as well: it was brought along, and nothing needs it any more")
+		notes = append(notes, name+" is also removed: it was added as a dependency and nothing needs it any more")
 	}
 	mesh, err := Mesh(ctx, tx)
 	if err != nil {
 		return nil, err
 	}
-	followed, err := follow(ctx, tx, mesh, put)
+	putNotes, err := validateNewAssignments(ctx, tx, mesh, put)
 	if err != nil {
 		return nil, err
 	}
-	return append(notes, followed...), errors.Join(InvalidateAll(ctx, c, tx), placeAgain(ctx, c, tx))
+	return append(notes, putNotes...), errors.Join(InvalidateAll(ctx, c, tx), enqueuePlacement(ctx, c, tx))
 }
 
-// follow checks assignments that are recorded, and says what they bring along and wait for.
-func follow(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, put []api.Assignment) ([]string, error) {
+// validateNewAssignments validates assignments that were just stored, and returns notes about their
+// dependencies and source problems.
+func validateNewAssignments(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, put []api.Assignment) ([]string, error) {
 	var notes []string
-	resolved, told := map[string]bool{}, map[string]bool{}
+	resolved, noted := map[string]bool{}, map[string]bool{}
 	for _, a := range put {
-		node, ok := nodeOf(mesh, a.Node)
+		node, ok := findNode(mesh, a.Node)
 		if !ok {
 			return nil, api.NoNode(a.Node)
 		}
 		_, built := mesh.Manifests[a.Module]
 		if built {
-			if err := check(mesh, node, mesh.On(a.Module, a.Node), api.AssignIn{Module: a.Module, Node: a.Node, Settings: a.Settings, Bindings: a.Bindings}); err != nil {
+			if err := validateAssignment(mesh, node, mesh.On(a.Module, a.Node),
+				api.AssignIn{Module: a.Module, Node: a.Node, Settings: a.Settings, Bindings: a.Bindings}); err != nil {
 				return nil, err
 			}
 		}
-		if !told[a.Module] {
-			told[a.Module] = true
-			state, problem, err := sourceOf(ctx, tx, a.Module)
+		if !noted[a.Module] {
+			noted[a.Module] = true
+			state, problem, err := readSourceState(ctx, tx, a.Module)
 			if err != nil {
 				return nil, err
 			}
-			if note := sourceNote(a.Module, state, problem, built); state == "" && !built {
+			if note := sourceWarning(a.Module, state, problem, built); state == "" && !built {
 				notes = append(notes, a.Module+" is not known yet: its repository has to be read first")
 			} else if note != "" {
 				notes = append(notes, note)
@@ -89,39 +92,38 @@ func follow(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, put []api.Assignm
 			continue
 		}
 		resolved[a.Node] = true
-		for _, brought := range compose.Resolve(mesh, a.Node).Brought() {
-			if err := check(mesh, node, mesh.Manifests[brought.Module], api.AssignIn{Module: brought.Module, Node: brought.Node}); err != nil {
+		for _, dep := range compose.Resolve(mesh, a.Node).Brought() {
+			if err := validateAssignment(mesh, node, mesh.Manifests[dep.Module], api.AssignIn{Module: dep.Module, Node: dep.Node}); err != nil {
 				return nil, err
 			}
-			notes = append(notes, fmt.Sprintf("%s@%s is brought along", brought.Module, brought.Node))
+			notes = append(notes, fmt.Sprintf("%s@%s is added as a dependency", dep.Module, dep.Node))
 		}
 	}
 	return notes, nil
 }
 
-// take removes one assignment.
-func take(ctx context.Context, tx pgx.Tx, in api.UnassignIn) error {
+func deleteAssignment(ctx context.Context, tx pgx.Tx, in api.UnassignIn) error {
 	if in.Module == RegistryModule {
 		if err := dropRegistry(ctx, tx, in.Node); err != nil {
 			return err
 		}
 	}
-	gone, err := tx.Exec(ctx, `DELETE FROM mesh.assignments WHERE module = $1 AND node = $2`, in.Module, in.Node)
+	deleted, err := tx.Exec(ctx, `DELETE FROM mesh.assignments WHERE module = $1 AND node = $2`, in.Module, in.Node)
 	if err != nil {
 		return fmt.Errorf("unassign %s from %s: %w", in.Module, in.Node, err)
 	}
-	if gone.RowsAffected() == 0 {
+	if deleted.RowsAffected() == 0 {
 		return &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("%s is not assigned to %s", in.Module, in.Node), Remedy: "mesh node show " + in.Node}
 	}
 	return nil
 }
 
-// Known says whether the mesh has seen a module: its source, or something built of it.
+// Known reports whether a module has a manifest or a source in the catalogue.
 func Known(ctx context.Context, tx pgx.Tx, module string) (bool, error) {
 	var built bool
 	if err := tx.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.manifests WHERE module = $1)`, module).Scan(&built); err != nil || built {
 		return built, err
 	}
-	state, _, err := sourceOf(ctx, tx, module)
+	state, _, err := readSourceState(ctx, tx, module)
 	return state != "" && state != catalogue.StateRemoved, err
 }

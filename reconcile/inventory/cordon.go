@@ -13,8 +13,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// cordon has a node get no new module. Said again, the newest reason stands, if there is one.
-func cordon(ctx context.Context, tx pgx.Tx, caller string, in api.NodeCordonIn) error {
+// cordonNode blocks new assignments to a node. If the node is already cordoned, a non-empty reason replaces
+// the old one.
+func cordonNode(ctx context.Context, tx pgx.Tx, caller string, in api.NodeCordonIn) error {
 	if err := RequireNode(ctx, tx, in.Node); err != nil {
 		return err
 	}
@@ -31,7 +32,7 @@ WHERE excluded.reason <> ''`, in.Node, in.Reason, caller)
 	return nil
 }
 
-// Cordoned are the nodes that take no new module, by name.
+// Cordoned returns the sorted names of the cordoned nodes.
 func Cordoned(ctx context.Context, q Queryer) ([]string, error) {
 	rows, err := q.Query(ctx, `SELECT node FROM mesh.cordoned_nodes ORDER BY node`)
 	if err != nil {
@@ -40,8 +41,8 @@ func Cordoned(ctx context.Context, q Queryer) ([]string, error) {
 	return pgx.CollectRows(rows, pgx.RowTo[string])
 }
 
-// refuseCordoned refuses a module that is new on a node that is cordoned.
-func refuseCordoned(ctx context.Context, tx pgx.Tx, module, node string) error {
+// checkNotCordoned returns an error if the node is cordoned and does not already have the module.
+func checkNotCordoned(ctx context.Context, tx pgx.Tx, module, node string) error {
 	var by, reason string
 	var at time.Time
 	err := tx.QueryRow(ctx, `
@@ -51,17 +52,17 @@ AND NOT EXISTS (SELECT FROM mesh.assignments WHERE node = $1 AND module = $2)`, 
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("look whether node %s is cordoned: %w", node, err)
+		return fmt.Errorf("check whether node %s is cordoned: %w", node, err)
 	}
 	return &api.Error{
-		Code: api.CodeConflict, Message: fmt.Sprintf("node %s takes no new module, as %s: it is %s", node, module, ByWhom("cordoned", by, at, reason)),
+		Code: api.CodeConflict, Message: fmt.Sprintf("node %s cannot accept new module %s: it is %s", node, module, ByWhom("cordoned", by, at, reason)),
 		Remedy: "mesh node uncordon " + node + ", or mesh assign " + module + " --node " + node + " --cordoned",
 	}
 }
 
-// uncordon has a node take modules again, and puts back what a drain took off. What somebody has assigned
-// to it meanwhile stays as it is.
-func uncordon(ctx context.Context, c *extension.Context, tx pgx.Tx, node string) (api.NodeUncordonOut, error) {
+// uncordonNode allows new assignments again and restores the drained ones. Modules that were reassigned in
+// the meantime are left unchanged.
+func uncordonNode(ctx context.Context, c *extension.Context, tx pgx.Tx, node string) (api.NodeUncordonOut, error) {
 	out := api.NodeUncordonOut{Back: []string{}}
 	if err := errors.Join(LockAssignments(ctx, tx), RequireNode(ctx, tx, node)); err != nil {
 		return out, err
@@ -70,75 +71,77 @@ func uncordon(ctx context.Context, c *extension.Context, tx pgx.Tx, node string)
 SELECT module, node, settings, bindings, origin, coalesce(pinned, ''), coalesce(rolled_back, '') FROM mesh.drained_assignments d
 WHERE node = $1 AND NOT EXISTS (SELECT FROM mesh.assignments a WHERE a.node = d.node AND a.module = d.module) ORDER BY module`, node)
 	if err != nil {
-		return out, fmt.Errorf("read what was taken off %s: %w", node, err)
+		return out, fmt.Errorf("list drained assignments of %s: %w", node, err)
 	}
-	back, err := pgx.CollectRows(rows, scanAssignment)
+	drained, err := pgx.CollectRows(rows, scanAssignment)
 	if err != nil {
-		return out, fmt.Errorf("read what was taken off %s: %w", node, err)
+		return out, fmt.Errorf("list drained assignments of %s: %w", node, err)
 	}
-	gone, err := tx.Exec(ctx, `DELETE FROM mesh.cordoned_nodes WHERE node = $1`, node)
+	deleted, err := tx.Exec(ctx, `DELETE FROM mesh.cordoned_nodes WHERE node = $1`, node)
 	if err != nil {
 		return out, fmt.Errorf("uncordon node %s: %w", node, err)
 	}
-	if gone.RowsAffected() == 0 {
+	if deleted.RowsAffected() == 0 {
 		return out, &api.Error{Code: api.CodeConflict, Message: "node " + node + " is not cordoned", Remedy: "mesh node show " + node}
 	}
-	if len(back) == 0 {
-		return out, placeAgain(ctx, c, tx)
+	if len(drained) == 0 {
+		return out, enqueuePlacement(ctx, c, tx)
 	}
-	for _, a := range back {
+	for _, a := range drained {
 		out.Back = append(out.Back, a.Module)
 	}
-	out.Notes, err = ChangeAssignments(ctx, c, tx, back, nil)
+	out.Notes, err = ChangeAssignments(ctx, c, tx, drained, nil)
 	return out, err
 }
 
-// drain cordons a node and takes off it what can be, if that is what the caller was shown.
-func drain(ctx context.Context, c *extension.Context, tx pgx.Tx, caller string, in api.NodeDrainIn) (api.DrainPlan, error) {
+// drainNode cordons a node and unassigns the modules that can be removed. It fails if they differ from the
+// plan that the caller confirmed.
+func drainNode(ctx context.Context, c *extension.Context, tx pgx.Tx, caller string, in api.NodeDrainIn) (api.DrainPlan, error) {
 	if err := LockAssignments(ctx, tx); err != nil {
 		return api.DrainPlan{}, err
 	}
-	plan, err := drainPlan(ctx, c, tx, in.Node, in.RelocateStateful)
+	plan, err := planDrain(ctx, c, tx, in.Node, in.RelocateStateful)
 	if err != nil {
 		return plan, err
 	}
-	off := plan.Off()
-	if wanted := slices.Sorted(slices.Values(in.Modules)); !slices.Equal(off, wanted) {
+	removable := plan.Off()
+	if wanted := slices.Sorted(slices.Values(in.Modules)); !slices.Equal(removable, wanted) {
 		return plan, &api.Error{
-			Code: api.CodeConflict, Message: fmt.Sprintf("the modules of %s have changed since the plan: %v would be taken off, and not %v", in.Node, off, wanted),
-			Remedy: "mesh node drain " + in.Node,
+			Code:    api.CodeConflict,
+			Message: fmt.Sprintf("the modules of %s have changed since the plan: the drain would remove %v instead of %v", in.Node, removable, wanted),
+			Remedy:  "mesh node drain " + in.Node,
 		}
 	}
-	if err := cordon(ctx, tx, caller, api.NodeCordonIn{Node: in.Node, Reason: in.Reason}); err != nil {
+	if err := cordonNode(ctx, tx, caller, api.NodeCordonIn{Node: in.Node, Reason: in.Reason}); err != nil {
 		return plan, err
 	}
 	if c.Capacity != nil {
-		moved, err := c.Capacity.Leave(ctx, tx, in.Node, off)
+		moved, err := c.Capacity.Leave(ctx, tx, in.Node, removable)
 		if err != nil {
 			return plan, err
 		}
 		plan.Moved(moved)
 	}
-	left, err := AssignmentsOf(ctx, tx, in.Node) // what was brought along for those that moved is gone as well
+	remaining, err := AssignmentsOf(ctx, tx, in.Node) // moving modules also removed their dependencies
 	if err != nil {
 		return plan, err
 	}
-	off = slices.DeleteFunc(off, func(module string) bool {
-		return !slices.ContainsFunc(left, func(a api.Assignment) bool { return a.Module == module })
+	removable = slices.DeleteFunc(removable, func(module string) bool {
+		return !slices.ContainsFunc(remaining, func(a api.Assignment) bool { return a.Module == module })
 	})
-	remove := make([]api.UnassignIn, 0, len(off))
-	for _, module := range off {
+	remove := make([]api.UnassignIn, 0, len(removable))
+	for _, module := range removable {
 		remove = append(remove, api.UnassignIn{Module: module, Node: in.Node})
 	}
-	// What was brought along comes back by itself with what needs it.
+	// Unpinned dependencies need not be saved: they are added again with the modules that require them.
 	_, err = tx.Exec(ctx, `
 INSERT INTO mesh.drained_assignments (node, module, settings, bindings, origin, pinned, rolled_back)
 SELECT node, module, settings, bindings, origin, pinned, rolled_back FROM mesh.assignments
 WHERE node = $1 AND module = ANY($2) AND (origin <> 'brought' OR pinned IS NOT NULL)
 ON CONFLICT (node, module) DO UPDATE SET settings = excluded.settings, bindings = excluded.bindings,
-  origin = excluded.origin, pinned = excluded.pinned, rolled_back = excluded.rolled_back`, in.Node, off)
+  origin = excluded.origin, pinned = excluded.pinned, rolled_back = excluded.rolled_back`, in.Node, removable)
 	if err != nil {
-		return plan, fmt.Errorf("remember what is taken off %s: %w", in.Node, err)
+		return plan, fmt.Errorf("save drained assignments of %s: %w", in.Node, err)
 	}
 	_, err = ChangeAssignments(ctx, c, tx, nil, remove)
 	return plan, err

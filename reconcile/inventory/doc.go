@@ -1,20 +1,18 @@
-// Package inventory is the extension that knows what there is: nodes with what they last
-// reported, which module is assigned where, the manifest the mesh holds of each module, and
-// the resources that genesis laid beneath them.
+// Package inventory is the controller extension that stores nodes and their last reports, module assignments,
+// each module's current manifest, and the foundation: the resources that the installer created.
 //
-// An assignment is checked when it is made (capabilities, claims, settings, bindings), and
-// refused by name; composition checks again, because nodes and manifests change. What an
-// assignment requires and nothing provides yet is brought along as assignments of their own,
-// with origin "brought"; they go when nothing needs them any more.
+// An assignment is validated when it is created (capabilities, claims, settings and bindings), and again
+// whenever the node's declaration is composed, because nodes and manifests change. Providers for unmet
+// requirements are assigned automatically with origin "brought", and removed when nothing needs them.
 //
-// An assignment gets the newest manifest of its module, unless it is pinned to another. What a rollback
-// has pinned is released by the next manifest that is recorded.
+// An assignment uses its module's newest manifest unless it is pinned. A pin set by a rollback is released
+// when the next manifest is recorded.
 //
-// A node that is cordoned gets no new assignment. A drain takes off it those that nothing needs there,
-// and remembers them, to be put back as they were.
+// A cordoned node accepts no new assignments. A drain also removes the assignments that need not stay on the
+// node, and saves them so that uncordoning can restore them.
 //
-// A report is believed only from the account of the node it speaks of, and only if its
-// sequence is the highest so far; anything else is recorded as refused.
+// A report is accepted only from the broker account of the node it describes; others are recorded as
+// rejected. Reports older than the stored one are ignored.
 //
-// [Mesh] reads everything bindings are decided from in one transaction's view.
+// [Mesh] loads all the data needed to bind requirements to providers.
 package inventory

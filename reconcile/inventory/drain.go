@@ -13,9 +13,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// drainPlan says what becomes of each module of a node when it is drained. What was placed goes elsewhere, and
-// what somebody has assigned only here does not run meanwhile.
-func drainPlan(ctx context.Context, c *extension.Context, tx pgx.Tx, node string, relocateStateful bool) (api.DrainPlan, error) {
+// planDrain returns the effect of a drain on each module of a node. Modules placed by the scheduler move to
+// other nodes; manually assigned ones stop until the node is uncordoned.
+func planDrain(ctx context.Context, c *extension.Context, tx pgx.Tx, node string, relocateStateful bool) (api.DrainPlan, error) {
 	plan := api.DrainPlan{Node: node, Modules: []api.DrainedModule{}}
 	if err := RequireNode(ctx, tx, node); err != nil {
 		return plan, err
@@ -24,15 +24,15 @@ func drainPlan(ctx context.Context, c *extension.Context, tx pgx.Tx, node string
 	if err != nil {
 		return plan, err
 	}
-	secrets, err := given(ctx, tx, node)
+	secrets, err := suppliedSecretNames(ctx, tx, node)
 	if err != nil {
 		return plan, err
 	}
-	stays, err := statefulStays(ctx, tx, mesh, node, relocateStateful)
+	stays, err := unmovableStatefulModules(ctx, tx, mesh, node, relocateStateful)
 	if err != nil {
 		return plan, err
 	}
-	addRequiredStays(mesh, node, stays)
+	addEssentialModules(mesh, node, stays)
 	for _, a := range mesh.Assignments {
 		if a.Node != node {
 			continue
@@ -59,10 +59,10 @@ func drainPlan(ctx context.Context, c *extension.Context, tx pgx.Tx, node string
 	return plan, nil
 }
 
-// statefulStays returns the stateful modules that a drain must not move, with the reason. A provider stays even
+// unmovableStatefulModules returns the stateful modules that a drain must not move, with the reason. A provider stays even
 // with relocateStateful: its consumers can reach it from their new node.
-func statefulStays(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, node string, relocateStateful bool) (map[string]string, error) {
-	moves, err := relocatable(ctx, tx, mesh, node)
+func unmovableStatefulModules(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, node string, relocateStateful bool) (map[string]string, error) {
+	moves, err := relocatableModules(ctx, tx, mesh, node)
 	if err != nil {
 		return nil, err
 	}
@@ -86,9 +86,9 @@ func statefulStays(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, node strin
 	return stays, nil
 }
 
-// addRequiredStays adds the modules that the mesh itself needs, and the providers of modules that stay where they are.
-// No flag overrides these reasons, so they replace the ones in stays.
-func addRequiredStays(mesh compose.Mesh, node string, stays map[string]string) {
+// addEssentialModules adds to stays the modules that the mesh itself needs, and the providers of modules that
+// are not drained. No flag overrides these reasons, so they replace existing ones.
+func addEssentialModules(mesh compose.Mesh, node string, stays map[string]string) {
 	count, required := map[string]int{}, map[string]bool{}
 	for _, a := range mesh.Assignments {
 		count[a.Module]++
@@ -100,7 +100,7 @@ func addRequiredStays(mesh compose.Mesh, node string, stays map[string]string) {
 	}
 	for _, used := range mesh.InUse {
 		if used.Node == node {
-			stays[used.Module], required[used.Module] = "the whole mesh uses it; mesh registry use moves that", true
+			stays[used.Module], required[used.Module] = "the whole mesh uses it; switch to another with mesh registry move", true
 		}
 	}
 	for changed := true; changed; {
@@ -109,7 +109,7 @@ func addRequiredStays(mesh compose.Mesh, node string, stays map[string]string) {
 			for _, placed := range compose.Resolve(mesh, consumer.Name).Modules {
 				name := placed.Assignment.Module
 				if consumer.Name == node && stays[name] == "" {
-					continue // it goes as well
+					continue // this consumer is drained too
 				}
 				for _, binding := range placed.Bindings {
 					if binding.Node == node && binding.Module != compose.FoundationModule && !required[binding.Module] {
@@ -122,11 +122,11 @@ func addRequiredStays(mesh compose.Mesh, node string, stays map[string]string) {
 	}
 }
 
-// controlPlane are the modules without which nothing could be put back.
+// controlPlane lists the modules without which a drain could not be undone.
 var controlPlane = []string{"controller", "catalogue"}
 
-// given are the names of the secrets that people gave for the modules of a node.
-func given(ctx context.Context, tx pgx.Tx, node string) (map[string][]string, error) {
+// suppliedSecretNames returns the names of the operator-supplied secrets on a node, keyed by module.
+func suppliedSecretNames(ctx context.Context, tx pgx.Tx, node string) (map[string][]string, error) {
 	rows, err := tx.Query(ctx, `SELECT module, name FROM mesh.secrets WHERE node = $1 AND origin = 'given' ORDER BY module, name`, node)
 	if err != nil {
 		return nil, fmt.Errorf("read the secrets of %s: %w", node, err)

@@ -11,20 +11,20 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// provided is what modules, the first argument, provide in any of their manifests: one that is pinned, or
-// was until now, may provide something else than the newest.
-const provided = `WITH provided AS (
+// providedSQL is a CTE of the provisions of the modules in $1. It covers all stored manifests, because a
+// pinned or just-unpinned manifest may differ from the newest.
+const providedSQL = `WITH provided AS (
   SELECT p->>'name' AS name, p->>'scope' AS scope
   FROM mesh.manifest_documents, jsonb_array_elements(document->'provides') p WHERE module = ANY($1))
 `
 
-// requiring selects the modules that require one of the provisions that follow.
-const requiring = `SELECT module FROM mesh.placed_manifests, jsonb_array_elements(document->'requires') r WHERE r->>'name' IN `
+// consumersSQL selects the modules that require any of a set of provisions. The caller appends the set.
+const consumersSQL = `SELECT module FROM mesh.placed_manifests, jsonb_array_elements(document->'requires') r WHERE r->>'name' IN `
 
-// listing selects the modules that are told by ${module.nodes} on which nodes they are.
-const listing = `SELECT module FROM mesh.placed_manifests, jsonb_array_elements(document->'resources') r WHERE r->>'content' LIKE '%${module.nodes}%'`
+// nodeListUsersSQL selects the modules that use the ${module.nodes} placeholder.
+const nodeListUsersSQL = `SELECT module FROM mesh.placed_manifests, jsonb_array_elements(document->'resources') r WHERE r->>'content' LIKE '%${module.nodes}%'`
 
-// InvalidateAll has every node composed anew: what changed may bear on any of them.
+// InvalidateAll schedules every node's declaration to be recomposed.
 func InvalidateAll(ctx context.Context, c *extension.Context, tx pgx.Tx) error {
 	names, err := NodeNames(ctx, tx)
 	if err != nil {
@@ -33,20 +33,20 @@ func InvalidateAll(ctx context.Context, c *extension.Context, tx pgx.Tx) error {
 	return c.Work.EnqueueMany(ctx, tx, extension.ComposeKind, names)
 }
 
-// InvalidateUsers has composed anew what another manifest of a module may bear on: the nodes that
-// have the module, those with something that requires what it provides or provided, and those that are
-// told of the private address that it gives.
+// InvalidateUsers recomposes the nodes affected by a module's new manifest: those that run the module, those
+// that require one of its past or present provisions, and those whose declarations contain a private address
+// that it provides.
 func InvalidateUsers(ctx context.Context, c *extension.Context, tx pgx.Tx, module string) error {
-	err := invalidate(ctx, c, tx, provided+`
-SELECT node FROM mesh.assignments WHERE module = ANY($1) OR module IN (`+requiring+`(SELECT name FROM provided))
-  OR EXISTS (SELECT FROM provided WHERE name = $2) AND module IN (`+listing+` AND module IN (
+	err := invalidateByQuery(ctx, c, tx, providedSQL+`
+SELECT node FROM mesh.assignments WHERE module = ANY($1) OR module IN (`+consumersSQL+`(SELECT name FROM provided))
+  OR EXISTS (SELECT FROM provided WHERE name = $2) AND module IN (`+nodeListUsersSQL+` AND module IN (
     SELECT module FROM mesh.assignments WHERE node IN (SELECT node FROM mesh.assignments WHERE module = ANY($1))))`, []string{module}, compose.PrivateNetwork)
-	return errors.Join(err, placeAgain(ctx, c, tx)) // it may have waited for being built
+	return errors.Join(err, enqueuePlacement(ctx, c, tx)) // a reservation may have been waiting for this build
 }
 
-// invalidateRound has a node composed anew on which modules came, went or moved to another address,
-// and whoever else that bears on. Who is assigned something beside it waits, and finds it as it is then.
-func invalidateRound(ctx context.Context, c *extension.Context, tx pgx.Tx, node string, modules ...string) error {
+// invalidateAffectedNodes recomposes the nodes returned by [Round] after modules were added, removed or
+// readdressed. It locks assignments so that a concurrent assignment sees this change.
+func invalidateAffectedNodes(ctx context.Context, c *extension.Context, tx pgx.Tx, node string, modules ...string) error {
 	if err := LockAssignments(ctx, tx); err != nil {
 		return err
 	}
@@ -57,55 +57,55 @@ func invalidateRound(ctx context.Context, c *extension.Context, tx pgx.Tx, node 
 	return c.Work.EnqueueMany(ctx, tx, extension.ComposeKind, names)
 }
 
-// Round lists a node on which modules came or went, and whoever else that bears on: every node with
-// something that requires what they provide to the whole mesh; those that have granted them something,
-// since a grant ends with its assignment; and every node of a module that is told by ${module.nodes}
-// where it is, or of the private address.
+// Round returns the nodes affected by adding or removing modules on node. Besides node itself, these are the
+// nodes that consume the modules' mesh-wide provisions, the nodes whose providers issued credentials to the
+// modules (credentials end with the assignment), and the nodes whose ${module.nodes} value changes in
+// membership or in a private address.
 func Round(ctx context.Context, q Queryer, node string, modules ...string) ([]string, error) {
-	return affected(ctx, q, provided+`
+	return queryNodeNames(ctx, q, providedSQL+`
 SELECT name FROM mesh.nodes WHERE name = $2
-UNION SELECT node FROM mesh.assignments WHERE module IN (`+requiring+`(SELECT name FROM provided WHERE scope = 'mesh'))
+UNION SELECT node FROM mesh.assignments WHERE module IN (`+consumersSQL+`(SELECT name FROM provided WHERE scope = 'mesh'))
 UNION SELECT provider_node FROM mesh.credentials WHERE node = $2 AND consumer = ANY($1) AND request IS NOT NULL
-UNION SELECT node FROM mesh.assignments WHERE module IN (`+listing+` AND (module = ANY($1)
+UNION SELECT node FROM mesh.assignments WHERE module IN (`+nodeListUsersSQL+` AND (module = ANY($1)
   OR module IN (SELECT module FROM mesh.assignments WHERE node = $2) AND EXISTS (SELECT FROM provided WHERE name = $3)))`,
 		modules, node, compose.PrivateNetwork)
 }
 
-// HoldNodesOf adds the nodes that have a module to a set. It gets no other before the transaction ends, so
-// that whoever comes later sees what was done in it.
+// HoldNodesOf adds the nodes that have a module to the given set. It locks assignments until tx
+// ends, so a later assignment sees the changes made in tx.
 func HoldNodesOf(ctx context.Context, tx pgx.Tx, module string, into map[string]bool) error {
 	if err := LockAssignments(ctx, tx); err != nil {
 		return err
 	}
-	names, err := affected(ctx, tx, `SELECT node FROM mesh.assignments WHERE module = $1`, module)
+	names, err := queryNodeNames(ctx, tx, `SELECT node FROM mesh.assignments WHERE module = $1`, module)
 	for _, name := range names {
 		into[name] = true
 	}
 	return err
 }
 
-func invalidate(ctx context.Context, c *extension.Context, tx pgx.Tx, sql string, args ...any) error {
-	names, err := affected(ctx, tx, sql, args...)
+func invalidateByQuery(ctx context.Context, c *extension.Context, tx pgx.Tx, sql string, args ...any) error {
+	names, err := queryNodeNames(ctx, tx, sql, args...)
 	if err != nil {
 		return err
 	}
 	return c.Work.EnqueueMany(ctx, tx, extension.ComposeKind, names)
 }
 
-func affected(ctx context.Context, q Queryer, sql string, args ...any) ([]string, error) {
+func queryNodeNames(ctx context.Context, q Queryer, sql string, args ...any) ([]string, error) {
 	rows, err := q.Query(ctx, sql, args...)
 	if err != nil {
-		return nil, fmt.Errorf("find the nodes to compose anew: %w", err)
+		return nil, fmt.Errorf("find nodes to recompose: %w", err)
 	}
 	names, err := pgx.CollectRows(rows, pgx.RowTo[string])
 	if err != nil {
-		return nil, fmt.Errorf("find the nodes to compose anew: %w", err)
+		return nil, fmt.Errorf("find nodes to recompose: %w", err)
 	}
 	return names, nil
 }
 
-// invalidateNode has a node composed anew that came, went or has another address or other keys,
-// and whoever uses what it provides.
+// invalidateNode recomposes a node and the consumers of its modules. Call it when the node is added or
+// removed, or changes its address or keys.
 func invalidateNode(ctx context.Context, c *extension.Context, tx pgx.Tx, node string) error {
 	if err := LockAssignments(ctx, tx); err != nil {
 		return err
@@ -118,5 +118,5 @@ func invalidateNode(ctx context.Context, c *extension.Context, tx pgx.Tx, node s
 	if err != nil {
 		return fmt.Errorf("read assignments of %s: %w", node, err)
 	}
-	return invalidateRound(ctx, c, tx, node, modules...)
+	return invalidateAffectedNodes(ctx, c, tx, node, modules...)
 }

@@ -21,30 +21,31 @@ import (
 //go:embed migrations/*.sql
 var migrationFiles embed.FS
 
-// Config of the extension.
+// Config configures the inventory extension.
 type Config struct {
 	Bus     *bus.Conn
 	Admin   bus.Admin
-	Account *bus.Account // the controller's own, to be made again; nil where somebody else keeps it
+	Account *bus.Account // the controller's broker account, recreated if lost; nil if managed externally
 	Joining Joining
 	Log     *slog.Logger
-	// Topics take what hosts say beside their reports, by what follows report.<node>. in its key.
+	// Topics handle host messages other than reports. They are keyed by the routing key's suffix after
+	// "report.<node>.".
 	Topics map[string]Topic
 }
 
-// Topic takes a message of a node's host; an error has it delivered again.
+// Topic handles a message from a node's host. Returning an error requeues the message.
 type Topic func(ctx context.Context, c *extension.Context, node string, d bus.Delivery) error
 
-// Inventory knows what there is.
+// Inventory manages nodes, their reports and their assignments.
 type Inventory struct {
-	config  Config
-	host    *extension.Context
-	running sync.WaitGroup
-	stop    context.CancelFunc
-	stray   map[string]time.Time // accounts that are nobody's, since when; of the one run of workAccounts
+	config        Config
+	host          *extension.Context
+	running       sync.WaitGroup
+	stop          context.CancelFunc
+	orphanedSince map[string]time.Time // by broker account name; used only by syncAccounts, which never runs concurrently
 }
 
-// New makes the extension's state; it talks to nobody before Start.
+// New creates the extension. It does no I/O until it is started.
 func New(config Config) *Inventory {
 	if config.Log == nil {
 		config.Log = slog.New(slog.DiscardHandler)
@@ -52,20 +53,21 @@ func New(config Config) *Inventory {
 	return &Inventory{config: config}
 }
 
-// Migrations of the extension, also for whoever adopts a mesh before a controller runs.
+// Migrations returns the extension's migrations. The installer applies them before the first controller
+// starts.
 func Migrations() []store.Migration { return store.Embedded(migrationFiles, "inventory") }
 
-// Extension is what the controller registers.
+// Extension returns the extension for the controller to register.
 func (i *Inventory) Extension() extension.Extension {
 	return extension.Extension{
 		Name:       "inventory",
 		Migrations: Migrations(),
 		API: func(c *extension.Context) []extension.Method {
 			i.host = c
-			return i.methods()
+			return i.apiMethods()
 		},
 		Nodes:     listNodes,
-		Projected: projected,
+		Projected: listNodeLabels,
 		Gives:     extension.Ports{Inventory: i, PKI: i},
 		Catalog: extension.Catalog{
 			Actions: []string{
@@ -75,12 +77,12 @@ func (i *Inventory) Extension() extension.Extension {
 			ResourceTypes: []string{"node"},
 		},
 		Reconcilers: []extension.Reconciler{
-			{Name: workAccounts, ShardBy: extension.ShardNone, Run: i.keepAccounts, Periodic: []extension.Periodic{{Key: "all", Every: accountsEvery}}},
-			{Name: "inventory.hygiene", ShardBy: extension.ShardNone, Run: hygiene, Periodic: []extension.Periodic{{Key: "all", Every: 5 * time.Minute}}},
+			{Name: workAccounts, ShardBy: extension.ShardNone, Run: i.syncAccounts, Periodic: []extension.Periodic{{Key: "all", Every: accountSyncInterval}}},
+			{Name: "inventory.hygiene", ShardBy: extension.ShardNone, Run: pruneInvitations, Periodic: []extension.Periodic{{Key: "all", Every: 5 * time.Minute}}},
 		},
 		SelfCheck: i.selfCheck,
-		Start:     i.start,
-		Stop:      i.end,
+		Start:     i.startReportConsumer,
+		Stop:      i.stopReportConsumer,
 	}
 }
 
@@ -93,58 +95,58 @@ func listNodes(ctx context.Context, c *extension.Context) ([]extension.Node, err
 	return out, err
 }
 
-func (i *Inventory) methods() []extension.Method {
+func (i *Inventory) apiMethods() []extension.Method {
 	type mc = extension.MethodContext
-	all := extension.Options{} // these take off, or bring back, whatever module is there
-	ref := extension.Options{Resources: extension.On("node", func(in api.NodeRef) string { return in.Node })}
+	meshWide := extension.Options{} // drain and uncordon can affect any module, so they need mesh-wide permission
+	nodeScoped := extension.Options{Resources: extension.On("node", func(in api.NodeRef) string { return in.Node })}
 	return []extension.Method{
 		extension.Handle(api.NodeAdd, extension.Options{Resources: extension.On("node", func(in api.NodeAddIn) string { return in.Name })}, func(ctx context.Context, c *mc, in api.NodeAddIn) (api.Node, error) {
 			return i.addNode(ctx, c.Context, c.Tx, in)
 		}),
-		extension.Handle(api.NodeForget, ref, func(ctx context.Context, c *mc, in api.NodeRef) (api.None, error) {
-			if err := checkForget(ctx, c.Tx, in.Node); err != nil {
+		extension.Handle(api.NodeForget, nodeScoped, func(ctx context.Context, c *mc, in api.NodeRef) (api.None, error) {
+			if err := checkCanForgetNode(ctx, c.Tx, in.Node); err != nil {
 				return api.None{}, err
 			}
 			return api.None{}, i.forgetNode(ctx, c.Context, c.Tx, in.Node)
 		}),
-		extension.Handle(api.NodeAbandon, ref, func(ctx context.Context, c *mc, in api.NodeRef) (api.None, error) {
+		extension.Handle(api.NodeAbandon, nodeScoped, func(ctx context.Context, c *mc, in api.NodeRef) (api.None, error) {
 			return api.None{}, i.forgetNode(ctx, c.Context, c.Tx, in.Node)
 		}),
 		extension.Handle(api.NodeInvite, extension.Options{Secret: true, Resources: extension.On("node", func(in api.NodeInviteIn) string { return in.Node })}, func(ctx context.Context, c *mc, in api.NodeInviteIn) (api.NodeInviteOut, error) {
-			return i.invite(ctx, c.Tx, c.Caller.Name, in)
+			return i.inviteNode(ctx, c.Tx, c.Caller.Name, in)
 		}),
 		extension.Handle(api.NodeJoin, extension.Options{Open: true}, func(ctx context.Context, c *mc, in api.NodeJoinIn) (api.NodeJoinOut, error) {
-			return i.join(ctx, c.Context, c.Tx, in)
+			return i.joinNode(ctx, c.Context, c.Tx, in)
 		}),
 		extension.Handle(api.NodeLabel, extension.Options{Resources: extension.On("node", func(in api.NodeLabelIn) string { return in.Node })}, func(ctx context.Context, c *mc, in api.NodeLabelIn) (api.Node, error) {
 			return Label(ctx, c.Context, c.Tx, in)
 		}),
 		extension.Handle(api.NodeCordon, extension.Options{Resources: extension.On("node", func(in api.NodeCordonIn) string { return in.Node })}, func(ctx context.Context, c *mc, in api.NodeCordonIn) (api.None, error) {
-			return api.None{}, errors.Join(cordon(ctx, c.Tx, c.Caller.Name, in), placeAgain(ctx, c.Context, c.Tx))
+			return api.None{}, errors.Join(cordonNode(ctx, c.Tx, c.Caller.Name, in), enqueuePlacement(ctx, c.Context, c.Tx))
 		}),
-		extension.Handle(api.NodeUncordon, all, func(ctx context.Context, c *mc, in api.NodeRef) (api.NodeUncordonOut, error) {
-			return uncordon(ctx, c.Context, c.Tx, in.Node)
+		extension.Handle(api.NodeUncordon, meshWide, func(ctx context.Context, c *mc, in api.NodeRef) (api.NodeUncordonOut, error) {
+			return uncordonNode(ctx, c.Context, c.Tx, in.Node)
 		}),
-		extension.Handle(api.NodeDrainPlan, ref, func(ctx context.Context, c *mc, in api.NodeRef) (api.DrainPlan, error) {
-			return drainPlan(ctx, c.Context, c.Tx, in.Node, false)
+		extension.Handle(api.NodeDrainPlan, nodeScoped, func(ctx context.Context, c *mc, in api.NodeRef) (api.DrainPlan, error) {
+			return planDrain(ctx, c.Context, c.Tx, in.Node, false)
 		}),
 		extension.Handle(api.NodeDrainPreview, extension.Options{Resources: extension.On("node", func(in api.NodeDrainIn) string { return in.Node })}, func(ctx context.Context, c *mc, in api.NodeDrainIn) (api.DrainPlan, error) {
-			return drainPlan(ctx, c.Context, c.Tx, in.Node, in.RelocateStateful)
+			return planDrain(ctx, c.Context, c.Tx, in.Node, in.RelocateStateful)
 		}),
-		extension.Handle(api.NodeDrain, all, func(ctx context.Context, c *mc, in api.NodeDrainIn) (api.DrainPlan, error) {
-			return drain(ctx, c.Context, c.Tx, c.Caller.Name, in)
+		extension.Handle(api.NodeDrain, meshWide, func(ctx context.Context, c *mc, in api.NodeDrainIn) (api.DrainPlan, error) {
+			return drainNode(ctx, c.Context, c.Tx, c.Caller.Name, in)
 		}),
-		extension.Handle(api.AssignmentAdd, extension.Options{Resources: extension.OnAll(func(in api.AssignIn) []extension.Resource { return placed(in.Module, in.Node) }, "module", "node")}, func(ctx context.Context, c *mc, in api.AssignIn) (api.AssignOut, error) {
+		extension.Handle(api.AssignmentAdd, extension.Options{Resources: extension.OnAll(func(in api.AssignIn) []extension.Resource { return assignmentResources(in.Module, in.Node) }, "module", "node")}, func(ctx context.Context, c *mc, in api.AssignIn) (api.AssignOut, error) {
 			if c.Capacity != nil {
 				admission := c.Admission("", api.AssignmentAdd.Action, extension.Resource{Type: "module", ID: in.Module})
 				if err := c.Capacity.Admit(ctx, c.Tx, in.Module, in.Node, &admission); err != nil {
 					return api.AssignOut{}, err
 				}
 			}
-			return assign(ctx, c.Context, c.Tx, in, OriginHand)
+			return assignModule(ctx, c.Context, c.Tx, in, OriginHand)
 		}),
-		extension.Handle(api.AssignmentRemove, extension.Options{Resources: extension.OnAll(func(in api.UnassignIn) []extension.Resource { return placed(in.Module, in.Node) }, "module", "node")}, func(ctx context.Context, c *mc, in api.UnassignIn) (api.UnassignOut, error) {
-			return unassign(ctx, c.Context, c.Tx, in)
+		extension.Handle(api.AssignmentRemove, extension.Options{Resources: extension.OnAll(func(in api.UnassignIn) []extension.Resource { return assignmentResources(in.Module, in.Node) }, "module", "node")}, func(ctx context.Context, c *mc, in api.UnassignIn) (api.UnassignOut, error) {
+			return unassignModule(ctx, c.Context, c.Tx, in)
 		}),
 		extension.Handle(api.AssignmentList, extension.Options{}, func(ctx context.Context, c *mc, _ api.None) (api.AssignmentListOut, error) {
 			all, err := Assignments(ctx, c.Tx)
@@ -156,13 +158,13 @@ func (i *Inventory) methods() []extension.Method {
 	}
 }
 
-// placed is what a module's being on a node is about.
-func placed(module, node string) []extension.Resource {
+// assignmentResources returns the resources on which changing an assignment requires permission.
+func assignmentResources(module, node string) []extension.Resource {
 	return []extension.Resource{{Type: "module", ID: module}, {Type: "node", ID: node}}
 }
 
-// start listens to reports. It waits for no broker.
-func (i *Inventory) start(_ context.Context, c *extension.Context) error {
+// startReportConsumer consumes node reports in the background, without waiting for the broker.
+func (i *Inventory) startReportConsumer(_ context.Context, c *extension.Context) error {
 	i.host = c
 	ctx, cancel := context.WithCancel(context.Background())
 	i.stop = cancel
@@ -172,13 +174,13 @@ func (i *Inventory) start(_ context.Context, c *extension.Context) error {
 			err = i.config.Bus.Consume(ctx, bus.Reports, 16, i.onReport)
 		}
 		if err != nil && ctx.Err() == nil {
-			i.config.Log.Error("reports not read", "error", err)
+			i.config.Log.Error("failed to consume node reports", "error", err)
 		}
 	})
 	return nil
 }
 
-func (i *Inventory) end(context.Context) error {
+func (i *Inventory) stopReportConsumer(context.Context) error {
 	if i.stop != nil {
 		i.stop()
 		i.running.Wait()
@@ -186,7 +188,7 @@ func (i *Inventory) end(context.Context) error {
 	return nil
 }
 
-// Refuse records a message that is not what it claims to be.
+// Refuse records that a broker message was rejected, with the reason.
 func Refuse(ctx context.Context, pool *store.Pool, d bus.Delivery, reason string) error {
 	_, err := pool.Exec(ctx, `INSERT INTO mesh.refused_messages (queue, user_id, key, reason) VALUES ($1, $2, $3, left($4, 2000))`,
 		d.Queue, d.UserID, d.Key, store.Text(reason))
@@ -196,34 +198,35 @@ func Refuse(ctx context.Context, pool *store.Pool, d bus.Delivery, reason string
 	return nil
 }
 
-// onReport stores a report and hands it to whoever wants it, in one transaction.
+// onReport stores a report and runs the extensions' report handlers in one transaction.
 func (i *Inventory) onReport(ctx context.Context, d bus.Delivery) error {
 	node, topic, err := d.Reporter()
 	if err != nil {
 		return Refuse(ctx, i.host.Store, d, err.Error())
 	}
 	if topic != "" {
-		if take := i.config.Topics[topic]; take != nil {
-			return later(ctx, take(ctx, i.host, node, d))
+		if handle := i.config.Topics[topic]; handle != nil {
+			return requeueOnError(ctx, handle(ctx, i.host, node, d))
 		}
-		return nil // of a newer host
+		return nil // unknown topic from a newer host
 	}
 	report, err := schema.ParseReport("report", d.Body)
 	if err != nil {
 		return Refuse(ctx, i.host.Store, d, err.Error())
 	}
 	if report.Node != node {
-		return Refuse(ctx, i.host.Store, d, fmt.Sprintf("the report of %s speaks of %s", node, report.Node))
+		return Refuse(ctx, i.host.Store, d, fmt.Sprintf("node %s sent a report for node %s", node, report.Node))
 	}
 	err = i.host.Transact(ctx, func(tx pgx.Tx) error { return Report(ctx, i.host, tx, *report) })
 	if errors.Is(err, errUnknownNode) {
 		return Refuse(ctx, i.host.Store, d, err.Error())
 	}
-	return later(ctx, err)
+	return requeueOnError(ctx, err)
 }
 
-// later has a message delivered again that could not be recorded.
-func later(ctx context.Context, err error) error {
+// requeueOnError wraps a non-nil error so that the message is redelivered. It pauses first if the database is
+// unreachable.
+func requeueOnError(ctx context.Context, err error) error {
 	if err == nil {
 		return nil
 	}

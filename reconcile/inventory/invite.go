@@ -15,31 +15,31 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
-// invitationValidity is how long a machine may wait before it joins.
+// invitationValidity is the lifetime of a join token.
 const invitationValidity = 15 * time.Minute
 
-// Joining is what a machine that joins has to know of the mesh.
+// Joining holds the connection details given to a machine that joins the mesh.
 type Joining struct {
 	Mesh               string
-	Controller         string // host:port as machines reach it; "" invites nobody
-	Fingerprint        string // pin of what stands in the chain of its certificate
-	Broker             string // host:port as machines reach it
-	BrokerFingerprints string // its pins, with spaces between
+	Controller         string // host:port that machines connect to; empty disables invitations
+	Fingerprint        string // pins a certificate in the controller's chain
+	Broker             string // host:port that machines connect to
+	BrokerFingerprints string // space-separated certificate pins
 	DeclarationKey     []byte // ed25519 public key
 	Epoch              int64
 }
 
-// invite makes the token with which one machine may become a node. It takes the place of an
-// earlier one for the same name. The database keeps only a hash of what makes it valid.
-func (i *Inventory) invite(ctx context.Context, tx pgx.Tx, caller string, in api.NodeInviteIn) (api.NodeInviteOut, error) {
+// inviteNode creates a single-use join token, replacing any earlier one for the node. Only a hash of the
+// token's nonce is stored.
+func (i *Inventory) inviteNode(ctx context.Context, tx pgx.Tx, caller string, in api.NodeInviteIn) (api.NodeInviteOut, error) {
 	joining := i.config.Joining
 	if joining.Controller == "" {
 		return api.NodeInviteOut{}, &api.Error{
-			Code: api.CodeBlocked, Message: "the controller does not know at which address other machines reach it",
-			Remedy: "give it one of its listen addresses as address, in its configuration",
+			Code: api.CodeBlocked, Message: "cannot invite a node: the controller has no address for other machines to connect to",
+			Remedy: "set address in the controller's configuration to the host of one of its listen addresses",
 		}
 	}
-	if err := checkInvited(ctx, tx, in); err != nil {
+	if err := validateInvitation(ctx, tx, in); err != nil {
 		return api.NodeInviteOut{}, err
 	}
 	labels := in.Labels
@@ -63,9 +63,9 @@ RETURNING expires_at`, in.Node, nonceHash(token.Nonce), labels, in.Rejoin, calle
 		return api.NodeInviteOut{}, err
 	}
 	token.Expires = token.Expires.UTC().Truncate(time.Second)
-	// A shell's own echo: no process has the token on its command line, which everybody could read.
+	// echo is a shell builtin, so the token never appears in the world-readable process list.
 	command := "echo " + token.String() + " | mesh-host join --token-file -"
-	return api.NodeInviteOut{Node: in.Node, Command: command, Expires: token.Expires, Notes: i.confined(used)}, nil
+	return api.NodeInviteOut{Node: in.Node, Command: command, Expires: token.Expires, Notes: i.localAddressWarnings(used)}, nil
 }
 
 func nonceHash(nonce string) []byte {
@@ -73,14 +73,14 @@ func nonceHash(nonce string) []byte {
 	return sum[:]
 }
 
-// checkInvited refuses what the machine would be refused for.
-func checkInvited(ctx context.Context, tx pgx.Tx, in api.NodeInviteIn) error {
+// validateInvitation rejects an invitation that would fail at join time.
+func validateInvitation(ctx context.Context, tx pgx.Tx, in api.NodeInviteIn) error {
 	if err := CheckName(in.Node); err != nil {
 		return err
 	}
 	for key, value := range in.Labels {
 		if key == "" || value == "" {
-			return invalid("label %q=%q: a name and a value are needed", key, value)
+			return invalidInput("label %q=%q: a name and a value are needed", key, value)
 		}
 	}
 	var known bool
@@ -88,27 +88,27 @@ func checkInvited(ctx context.Context, tx pgx.Tx, in api.NodeInviteIn) error {
 		return fmt.Errorf("invite node %s: %w", in.Node, err)
 	}
 	if in.Rejoin && !known {
-		return &api.Error{Code: api.CodeNotFound, Message: "there is no node " + in.Node + " to take the place of", Remedy: "mesh node invite " + in.Node}
+		return &api.Error{Code: api.CodeNotFound, Message: "there is no node " + in.Node + " to replace", Remedy: "mesh node invite " + in.Node}
 	}
 	if known && !in.Rejoin {
-		return nameTaken(in.Node)
+		return nameTakenError(in.Node)
 	}
 	return nil
 }
 
-func nameTaken(node string) error {
+func nameTakenError(node string) error {
 	return &api.Error{
 		Code: api.CodeConflict, Message: "another machine is recorded as node " + node,
-		Remedy: "mesh node invite " + node + " --rejoin puts a new machine in its place; mesh node forget " + node + " takes it out of the mesh",
+		Remedy: "mesh node invite " + node + " --rejoin replaces that machine; mesh node forget " + node + " removes it from the mesh",
 	}
 }
 
-// confined says which parts of the mesh stand at an address that only their own machine
-// reaches. What joins may still be on that machine, so it is told and not refused.
-func (i *Inventory) confined(used *Registry) []string {
+// localAddressWarnings warns if the controller, broker or registry has a loopback or container bridge
+// address. That is not an error, because the new node may run on the same machine.
+func (i *Inventory) localAddressWarnings(used *Registry) []string {
 	parts := []struct{ name, host string }{{"controller", hostOf(i.config.Joining.Controller)}, {"broker", hostOf(i.config.Joining.Broker)}}
 	if used != nil {
-		parts = append(parts, struct{ name, host string }{"registry", used.provider().Host})
+		parts = append(parts, struct{ name, host string }{"registry", used.asProvider().Host})
 	}
 	bridge, _ := foundation.BridgeAddress()
 	var names []string
@@ -120,8 +120,8 @@ func (i *Inventory) confined(used *Registry) []string {
 	if names == nil {
 		return nil
 	}
-	return []string{"other machines do not reach the " + strings.Join(names, ", the ") +
-		": mesh-genesis install --address ADDRESS raises a mesh at an address that they do"}
+	return []string{"other machines cannot reach the " + strings.Join(names, ", the ") +
+		": use mesh-genesis install --address ADDRESS to install a mesh at a reachable address"}
 }
 
 func hostOf(address string) string {

@@ -17,10 +17,10 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// join makes a machine the node it was invited as, and tells it what its host has to know. A
-// machine that asks again with the same keys gets the same answer, whenever it does: it may
-// have ended before it wrote the first one down.
-func (i *Inventory) join(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.NodeJoinIn) (api.NodeJoinOut, error) {
+// joinNode registers an invited machine and returns its host's configuration. A retry with the same keys gets
+// the same response, even after the invitation expires, because the machine may have crashed before saving
+// the first one.
+func (i *Inventory) joinNode(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.NodeJoinIn) (api.NodeJoinOut, error) {
 	joining := i.config.Joining
 	out := api.NodeJoinOut{Mesh: joining.Mesh, DeclarationKey: joining.DeclarationKey, Epoch: joining.Epoch}
 	machine := api.NodeAddIn{Name: in.Node, Address: in.Address, Identity: in.Identity, SealingKey: in.SealingKey}
@@ -28,10 +28,13 @@ func (i *Inventory) join(ctx context.Context, c *extension.Context, tx pgx.Tx, i
 		return out, err
 	}
 	if net.ParseIP(in.Address) == nil {
-		return out, invalid("node %s: the address %q is not an IP address", in.Node, in.Address)
+		return out, invalidInput("node %s: the address %q is not an IP address", in.Node, in.Address)
 	}
 	if !in.Proved() {
-		return out, &api.Error{Code: api.CodeForbidden, Message: "the machine does not hold the private key of the identity it gives", Remedy: "the line that mesh node invite prints, on the machine itself"}
+		return out, &api.Error{
+			Code: api.CodeForbidden, Message: "the join request is not signed with the private key of the machine's identity",
+			Remedy: "run the command printed by mesh node invite on the machine itself",
+		}
 	}
 	invited, err := lockInvitation(ctx, tx, in)
 	if err != nil {
@@ -39,13 +42,13 @@ func (i *Inventory) join(ctx context.Context, c *extension.Context, tx pgx.Tx, i
 	}
 	if invited.broker != nil {
 		out.Broker = *invited.broker
-		out.Heard, err = i.again(ctx, c, tx, machine)
+		out.Heard, err = i.handleRepeatedJoin(ctx, c, tx, machine)
 		return out, err
 	}
 	if invited.expired {
 		return out, &api.Error{
 			Code: api.CodeForbidden, Message: "the invitation of node " + in.Node + " expired at " + invited.expires.UTC().Format(time.RFC3339),
-			Remedy: invited.renew(in.Node),
+			Remedy: invited.reinviteCommand(in.Node),
 		}
 	}
 	machine.Labels = invited.labels
@@ -61,11 +64,11 @@ func (i *Inventory) join(ctx context.Context, c *extension.Context, tx pgx.Tx, i
 	if err != nil {
 		return out, err
 	}
-	out.Broker, err = i.account(ctx, tx, machine)
+	out.Broker, err = i.createNodeAccount(ctx, tx, machine)
 	return out, err
 }
 
-// invitation is what is kept of one.
+// invitation is a row of mesh.invitations.
 type invitation struct {
 	labels  map[string]string
 	rejoin  bool
@@ -74,15 +77,15 @@ type invitation struct {
 	broker  *schema.Sealed // nil until it is used
 }
 
-func (i invitation) renew(node string) string {
+func (i invitation) reinviteCommand(node string) string {
 	if i.rejoin {
 		return "mesh node invite " + node + " --rejoin"
 	}
 	return "mesh node invite " + node
 }
 
-// lockInvitation finds the invitation a machine speaks of. Of two machines at once the second
-// waits, and finds it used.
+// lockInvitation reads and locks the invitation for a join request. If two machines race, the second waits
+// and finds it used.
 func lockInvitation(ctx context.Context, tx pgx.Tx, in api.NodeJoinIn) (invitation, error) {
 	var found invitation
 	err := tx.QueryRow(ctx, `
@@ -91,8 +94,9 @@ WHERE node = $1 AND nonce_sha256 = $2 FOR UPDATE`, in.Node, nonceHash(in.Nonce))
 		Scan(&found.labels, &found.rejoin, &found.expires, &found.expired, &found.broker)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return found, &api.Error{
-			Code: api.CodeForbidden, Message: "the mesh did not make this token for node " + in.Node + ", or has made a newer one, or has forgotten the node since",
-			Remedy: "mesh node invite " + in.Node,
+			Code:    api.CodeForbidden,
+			Message: "invalid join token for node " + in.Node + ": it was not issued by this mesh, a newer one replaced it, or the node was forgotten",
+			Remedy:  "mesh node invite " + in.Node,
 		}
 	}
 	if err != nil {
@@ -101,76 +105,76 @@ WHERE node = $1 AND nonce_sha256 = $2 FOR UPDATE`, in.Node, nonceHash(in.Nonce))
 	return found, nil
 }
 
-// again takes a machine that has joined back in, maybe at another address, and says when it
-// was last heard of. Another machine is refused.
-func (i *Inventory) again(ctx context.Context, c *extension.Context, tx pgx.Tx, machine api.NodeAddIn) (time.Time, error) {
+// handleRepeatedJoin accepts a used token from the machine that used it, updates its address and returns the
+// time of its last report. It rejects any other machine.
+func (i *Inventory) handleRepeatedJoin(ctx context.Context, c *extension.Context, tx pgx.Tx, machine api.NodeAddIn) (time.Time, error) {
 	var same, moved bool
-	var heard *time.Time
+	var lastReport *time.Time
 	err := tx.QueryRow(ctx, `
 SELECT n.identity = $2 AND n.sealing_key = $3, n.address <> $4, r.received_at
 FROM mesh.nodes n LEFT JOIN mesh.reports r ON r.node = n.name WHERE n.name = $1`,
-		machine.Name, machine.Identity, machine.SealingKey, machine.Address).Scan(&same, &moved, &heard)
+		machine.Name, machine.Identity, machine.SealingKey, machine.Address).Scan(&same, &moved, &lastReport)
 	switch {
 	case err != nil:
 		return time.Time{}, fmt.Errorf("read node %s: %w", machine.Name, err)
 	case !same:
 		return time.Time{}, &api.Error{
 			Code: api.CodeForbidden, Message: "the token was used: another machine has joined with it as node " + machine.Name,
-			Remedy: "mesh node invite with another name for this machine, or mesh node invite " + machine.Name + " --rejoin to put it in that one's place",
+			Remedy: "mesh node invite with another name for this machine, or mesh node invite " + machine.Name + " --rejoin to replace the other one",
 		}
 	case moved:
 		_, err = i.addNode(ctx, c, tx, machine)
 	}
-	if err != nil || heard == nil {
+	if err != nil || lastReport == nil {
 		return time.Time{}, err
 	}
-	return *heard, nil
+	return *lastReport, nil
 }
 
-// account makes the broker account of a machine that joins, with its queues, and seals it to
-// the machine. It is stored before it is made, in a transaction that rolls back if that fails.
-func (i *Inventory) account(ctx context.Context, tx pgx.Tx, machine api.NodeAddIn) (schema.Sealed, error) {
+// createNodeAccount creates the broker account and queues of a joining machine, and returns the credential
+// sealed to it. The credential is stored first, so a broker failure rolls it back.
+func (i *Inventory) createNodeAccount(ctx context.Context, tx pgx.Tx, machine api.NodeAddIn) (schema.Sealed, error) {
 	joining := i.config.Joining
 	account := bus.NodeAccount(machine.Name, rand.Text()+rand.Text())
 	credential, err := schema.Canonical(schema.Credential{URL: account.URL(joining.Broker), Fingerprint: joining.BrokerFingerprints})
 	if err != nil {
-		return schema.Sealed{}, fmt.Errorf("make the account of node %s: %w", machine.Name, err)
+		return schema.Sealed{}, fmt.Errorf("encode broker credential of node %s: %w", machine.Name, err)
 	}
 	sealed, err := pki.SealAccount(machine.SealingKey, joining.Mesh, machine.Name, credential)
 	if err != nil {
-		return sealed, fmt.Errorf("make the account of node %s: %w", machine.Name, err)
+		return sealed, fmt.Errorf("seal broker credential of node %s: %w", machine.Name, err)
 	}
 	if _, err := tx.Exec(ctx, `UPDATE mesh.invitations SET broker = $2 WHERE node = $1`, machine.Name, sealed); err != nil {
-		return sealed, fmt.Errorf("keep the account of node %s: %w", machine.Name, err)
+		return sealed, fmt.Errorf("store broker credential of node %s: %w", machine.Name, err)
 	}
-	// Whoever was this node before is cut off, its builder too.
-	if err = i.revoke(ctx, tx, machine.Name); err == nil {
+	// Disconnect any previous machine with this name, and its builder.
+	if err = i.revokeAccounts(ctx, tx, machine.Name); err == nil {
 		err = PutAccount(ctx, tx, i.config.Admin, machine.Name, account)
 	}
 	if err == nil {
-		err = i.declare(ctx, machine.Name)
+		err = i.declareNodeQueues(ctx, machine.Name)
 	}
 	if err != nil {
-		i.config.Log.Error("broker account not made", "node", machine.Name, "error", err)
+		i.config.Log.Error("failed to create broker account", "node", machine.Name, "error", err)
 		return sealed, &api.Error{
-			Code: api.CodeUnavailable, Message: "the broker made no account for node " + machine.Name,
-			Remedy: "look at the broker, then run the same line again",
+			Code: api.CodeUnavailable, Message: "cannot create a broker account for node " + machine.Name,
+			Remedy: "check the broker, then run the join command again",
 		}
 	}
 	return sealed, nil
 }
 
-// brokerWait is how long a call may wait for the broker to declare queues.
-const brokerWait = 10 * time.Second
+// brokerTimeout limits broker operations during an API call.
+const brokerTimeout = 10 * time.Second
 
-func (i *Inventory) declare(ctx context.Context, node string) error {
-	ctx, cancel := context.WithTimeout(ctx, brokerWait)
+func (i *Inventory) declareNodeQueues(ctx context.Context, node string) error {
+	ctx, cancel := context.WithTimeout(ctx, brokerTimeout)
 	defer cancel()
 	return bus.DeclareNode(ctx, i.config.Bus, node)
 }
 
-// revoke deletes the accounts of a node's host and builder, and their connections with them.
-func (i *Inventory) revoke(ctx context.Context, tx pgx.Tx, node string) error {
+// revokeAccounts deletes the broker accounts of a node's host and builder, which closes their connections.
+func (i *Inventory) revokeAccounts(ctx context.Context, tx pgx.Tx, node string) error {
 	if _, err := tx.Exec(ctx, `DELETE FROM mesh.accounts WHERE node = $1`, node); err != nil {
 		return fmt.Errorf("revoke the broker accounts of %s: %w", node, err)
 	}

@@ -18,16 +18,16 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// ManifestRow is the manifest the mesh holds of a module, with the build that made it.
+// ManifestRow is a module's current manifest and the build that produced it.
 type ManifestRow struct {
 	Digest   string
-	Document schema.Manifest // shared by whoever reads it
+	Document schema.Manifest // shared with other callers; do not modify
 	Build    string
 	Recorded time.Time
-	Lost     bool // the registry does not have what it names
+	Lost     bool // its artifacts are missing from the registry
 }
 
-// Manifests reads what the mesh holds, by module.
+// Manifests returns the current manifests, keyed by module.
 func Manifests(ctx context.Context, q Queryer) (map[string]ManifestRow, error) {
 	rows, err := q.Query(ctx, `SELECT module, digest, build, recorded_at, lost FROM mesh.manifests`)
 	if err != nil {
@@ -52,29 +52,29 @@ func Manifests(ctx context.Context, q Queryer) (map[string]ManifestRow, error) {
 	return out, err
 }
 
-// parsed keeps the documents that were read before: every node is composed from the same ones, and
-// a digest says all that is in one.
-var parsed = struct {
+// manifestCache caches parsed manifests by digest, because composing every node reads the same ones. Entries
+// are content-addressed and never go stale.
+var manifestCache = struct {
 	sync.Mutex
 	documents map[string]schema.Manifest
 }{documents: map[string]schema.Manifest{}}
 
-// mostParsed bounds what is kept; beyond it, what is asked for is all that stays.
-const mostParsed = 10_000
+// maxCachedManifests is the size above which manifestCache is cleared.
+const maxCachedManifests = 10_000
 
-// Documents reads manifests by their digests. They are shared by whoever reads them.
+// Documents returns the manifests with the given digests. They are cached, so callers must not modify them.
 func Documents(ctx context.Context, q Queryer, digests []string) (map[string]schema.Manifest, error) {
 	out := make(map[string]schema.Manifest, len(digests))
 	var missing []string
-	parsed.Lock()
+	manifestCache.Lock()
 	for _, digest := range digests {
-		if document, ok := parsed.documents[digest]; ok {
+		if document, ok := manifestCache.documents[digest]; ok {
 			out[digest] = document
 		} else {
 			missing = append(missing, digest)
 		}
 	}
-	parsed.Unlock()
+	manifestCache.Unlock()
 	if len(missing) == 0 {
 		return out, nil
 	}
@@ -93,19 +93,19 @@ func Documents(ctx context.Context, q Queryer, digests []string) (map[string]sch
 	if err != nil {
 		return nil, fmt.Errorf("read manifest %s: %w", digest, err)
 	}
-	parsed.Lock()
-	defer parsed.Unlock()
-	if len(parsed.documents)+len(missing) > mostParsed {
-		clear(parsed.documents)
+	manifestCache.Lock()
+	defer manifestCache.Unlock()
+	if len(manifestCache.documents)+len(missing) > maxCachedManifests {
+		clear(manifestCache.documents)
 	}
 	for _, digest := range missing {
-		parsed.documents[digest] = out[digest]
+		manifestCache.documents[digest] = out[digest]
 	}
 	return out, nil
 }
 
-// readPinned reads the manifests that assignments are pinned to.
-func readPinned(ctx context.Context, q Queryer) ([]schema.Manifest, error) {
+// readPinnedManifests reads the manifests that assignments are pinned to.
+func readPinnedManifests(ctx context.Context, q Queryer) ([]schema.Manifest, error) {
 	rows, err := q.Query(ctx, `SELECT DISTINCT pinned FROM mesh.assignments WHERE pinned IS NOT NULL`)
 	if err != nil {
 		return nil, fmt.Errorf("read pinned manifests: %w", err)
@@ -118,8 +118,8 @@ func readPinned(ctx context.Context, q Queryer) ([]schema.Manifest, error) {
 	return slices.Collect(maps.Values(documents)), err
 }
 
-// RecordManifest makes a manifest the one the mesh holds of its module. Nobody assigns anything until
-// the transaction ends: an assignment made beside it would follow from the manifest before.
+// RecordManifest sets a module's current manifest. It locks assignments until tx ends, because a concurrent
+// assignment would be based on the previous manifest.
 func RecordManifest(ctx context.Context, tx pgx.Tx, digest string, manifest schema.Manifest, build string) error {
 	document, err := schema.Canonical(manifest)
 	if err != nil {
@@ -133,7 +133,7 @@ INSERT INTO mesh.manifests (module, digest, document, build) VALUES ($1, $2, $3,
 ON CONFLICT (module) DO UPDATE SET digest = excluded.digest, document = excluded.document,
   build = excluded.build, recorded_at = excluded.recorded_at, lost = false`, manifest.Module, digest, document, build)
 	if err == nil {
-		err = keepDocument(ctx, tx, manifest.Module, digest, document)
+		err = addToManifestHistory(ctx, tx, manifest.Module, digest, document)
 	}
 	if err != nil {
 		return fmt.Errorf("record manifest of %s: %w", manifest.Module, err)
@@ -141,7 +141,7 @@ ON CONFLICT (module) DO UPDATE SET digest = excluded.digest, document = excluded
 	return nil
 }
 
-// FoundManifest notes that the registry has again what the mesh's manifest of a module names.
+// FoundManifest clears the lost flag of a module's manifest once its artifacts are back in the registry.
 func FoundManifest(ctx context.Context, tx pgx.Tx, module string) error {
 	if _, err := tx.Exec(ctx, `UPDATE mesh.manifests SET lost = false WHERE module = $1 AND lost`, module); err != nil {
 		return fmt.Errorf("record manifest of %s: %w", module, err)
@@ -149,9 +149,9 @@ func FoundManifest(ctx context.Context, tx pgx.Tx, module string) error {
 	return nil
 }
 
-// keepDocument keeps a manifest's document beyond the time in which it is the newest of its
-// module, and ends what a rollback pinned until there is a newer one.
-func keepDocument(ctx context.Context, tx pgx.Tx, module, digest string, document []byte) error {
+// addToManifestHistory stores a manifest so that it stays available after it is superseded, and releases
+// rollback pins that were waiting for a newer manifest.
+func addToManifestHistory(ctx context.Context, tx pgx.Tx, module, digest string, document []byte) error {
 	_, err := tx.Exec(ctx, `
 INSERT INTO mesh.manifest_documents (module, digest, document) VALUES ($1, $2, $3)
 ON CONFLICT (module, digest) DO UPDATE SET recorded_at = excluded.recorded_at`, module, digest, document)
@@ -163,20 +163,19 @@ UPDATE mesh.assignments SET pinned = NULL, rolled_back = NULL WHERE module = $1 
 	return err
 }
 
-// digestForm is a manifest's digest, or the beginning of one. Fewer than four digits would be
-// anything.
-var digestForm = regexp.MustCompile(`^(sha256:)?[0-9a-f]{4,64}$`)
+// digestPattern matches a manifest digest or a prefix of one. Fewer than four digits would be too ambiguous.
+var digestPattern = regexp.MustCompile(`^(sha256:)?[0-9a-f]{4,64}$`)
 
-// FindManifest finds a manifest that a module had, by its digest or a unique prefix of it. One
-// that is not there any more is refused with what makes it again.
-func FindManifest(ctx context.Context, q Queryer, module, begin string) (compose.Manifest, error) {
+// FindManifest returns a current or past manifest of a module by digest or unique prefix. If the manifest was
+// deleted, the error includes the command to rebuild it.
+func FindManifest(ctx context.Context, q Queryer, module, prefix string) (compose.Manifest, error) {
 	var found compose.Manifest
-	if !digestForm.MatchString(begin) {
-		return found, invalid("%q is no digest of a manifest, nor at least four hex digits that one begins with", begin)
+	if !digestPattern.MatchString(prefix) {
+		return found, invalidInput("invalid manifest digest %q: expected a digest or a prefix of at least four hex digits", prefix)
 	}
 	rows, err := q.Query(ctx, `
 SELECT digest, document FROM mesh.manifest_documents WHERE module = $1 AND starts_with(digest, $2) ORDER BY digest`,
-		module, "sha256:"+strings.TrimPrefix(begin, "sha256:"))
+		module, "sha256:"+strings.TrimPrefix(prefix, "sha256:"))
 	if err != nil {
 		return found, fmt.Errorf("find manifest of %s: %w", module, err)
 	}
@@ -191,28 +190,28 @@ SELECT digest, document FROM mesh.manifest_documents WHERE module = $1 AND start
 	case err != nil:
 		return found, fmt.Errorf("find manifest of %s: %w", module, err)
 	case len(digests) == 0:
-		return found, noManifest(ctx, q, module, begin)
+		return found, manifestNotFoundError(ctx, q, module, prefix)
 	case len(digests) > 1:
-		return found, invalid("several manifests of %s begin so: %s", module, strings.Join(digests, ", "))
+		return found, invalidInput("digest prefix matches several manifests of %s: %s", module, strings.Join(digests, ", "))
 	}
 	return found, nil
 }
 
-// noManifest says why a manifest cannot be had: nobody built it, or the registry gave it up.
-func noManifest(ctx context.Context, q Queryer, module, begin string) error {
+// manifestNotFoundError explains a missing manifest: it was never built, or retention deleted it.
+func manifestNotFoundError(ctx context.Context, q Queryer, module, prefix string) error {
 	var repository, path, commit string
 	err := q.QueryRow(ctx, `
 SELECT repository, path, commit FROM mesh.builds
 WHERE module = $1 AND starts_with(digest, $2) ORDER BY requested_at DESC LIMIT 1`,
-		module, "sha256:"+strings.TrimPrefix(begin, "sha256:")).Scan(&repository, &path, &commit)
+		module, "sha256:"+strings.TrimPrefix(prefix, "sha256:")).Scan(&repository, &path, &commit)
 	if err == nil {
 		return &api.Error{
-			Code: api.CodeNotFound, Message: fmt.Sprintf("manifest %s of %s was built, and what it names is not kept any more", begin, module),
-			Remedy: strings.Join(strings.Fields("mesh build "+repository+" "+path+" --ref "+commit), " ") + " makes it again",
+			Code: api.CodeNotFound, Message: fmt.Sprintf("manifest %s of %s was built but has been deleted from the registry", prefix, module),
+			Remedy: strings.Join(strings.Fields("mesh build "+repository+" "+path+" --ref "+commit), " ") + " rebuilds it",
 		}
 	}
 	return &api.Error{
-		Code: api.CodeNotFound, Message: fmt.Sprintf("the mesh has built no manifest %s of %s", begin, module),
-		Remedy: "mesh builds --module " + module + " lists what was built",
+		Code: api.CodeNotFound, Message: fmt.Sprintf("manifest %s of %s was never built", prefix, module),
+		Remedy: "mesh builds --module " + module + " lists its builds",
 	}
 }

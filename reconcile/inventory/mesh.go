@@ -12,37 +12,36 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Queryer reads: a pool or a transaction.
+// Queryer is a connection pool or a transaction.
 type Queryer = extension.Queryer
 
-// Mesh reads what bindings are decided from, on every node.
+// Mesh loads the nodes, manifests and assignments needed to resolve the bindings of every node.
 func Mesh(ctx context.Context, q Queryer) (compose.Mesh, error) {
-	return mesh(ctx, q, func(compose.Mesh) ([]api.Assignment, error) { return Assignments(ctx, q) })
+	return loadMesh(ctx, q, func(compose.Mesh) ([]api.Assignment, error) { return Assignments(ctx, q) })
 }
 
-// MeshOf reads as much of the mesh as the bindings of one node are decided from: of what is assigned
-// to others, only what provides something to the whole mesh, and where else the node's modules are
-// if they are told.
+// MeshOf is like [Mesh] but loads only the assignments that can affect one node: its own, pinned ones,
+// mesh-wide providers, and those needed to expand ${module.nodes}.
 func MeshOf(ctx context.Context, q Queryer, node string) (compose.Mesh, error) {
-	return mesh(ctx, q, func(mesh compose.Mesh) ([]api.Assignment, error) {
-		pinned, err := readPinned(ctx, q)
+	return loadMesh(ctx, q, func(mesh compose.Mesh) ([]api.Assignment, error) {
+		pinned, err := readPinnedManifests(ctx, q)
 		if err != nil {
 			return nil, err
 		}
 		listed := mesh.Listed(pinned)
-		return assignments(ctx, q, `node = $1 OR pinned IS NOT NULL OR module = ANY($2)
+		return queryAssignments(ctx, q, `node = $1 OR pinned IS NOT NULL OR module = ANY($2)
   OR module = ANY($3) AND EXISTS (SELECT FROM mesh.assignments own WHERE own.node = $1 AND own.module = ANY($3))`, node, mesh.Shared(), listed)
 	})
 }
 
-func mesh(ctx context.Context, q Queryer, assigned func(compose.Mesh) ([]api.Assignment, error)) (compose.Mesh, error) {
+func loadMesh(ctx context.Context, q Queryer, loadAssignments func(compose.Mesh) ([]api.Assignment, error)) (compose.Mesh, error) {
 	mesh := compose.Mesh{Manifests: map[string]compose.Manifest{}}
 	used, err := RegistryInUse(ctx, q)
 	if err != nil {
 		return mesh, err
 	}
 	if used != nil {
-		mesh.InUse = append(mesh.InUse, used.provider())
+		mesh.InUse = append(mesh.InUse, used.asProvider())
 	}
 	nodes, err := Nodes(ctx, q)
 	if err != nil {
@@ -58,7 +57,7 @@ func mesh(ctx context.Context, q Queryer, assigned func(compose.Mesh) ([]api.Ass
 	for module, row := range manifests {
 		mesh.Manifests[module] = compose.Manifest{Digest: row.Digest, Document: row.Document}
 	}
-	assignments, err := assigned(mesh)
+	assignments, err := loadAssignments(mesh)
 	if err != nil {
 		return mesh, err
 	}
@@ -73,16 +72,16 @@ func mesh(ctx context.Context, q Queryer, assigned func(compose.Mesh) ([]api.Ass
 		return mesh, err
 	}
 	for _, a := range assignments {
-		one := compose.Assignment{Module: a.Module, Node: a.Node, Settings: a.Settings, Bindings: a.Bindings}
+		assignment := compose.Assignment{Module: a.Module, Node: a.Node, Settings: a.Settings, Bindings: a.Bindings}
 		if document, ok := pinned[a.At]; ok {
-			one.Pinned = &compose.Manifest{Digest: a.At, Document: document}
+			assignment.Pinned = &compose.Manifest{Digest: a.At, Document: document}
 		}
-		mesh.Assignments = append(mesh.Assignments, one)
+		mesh.Assignments = append(mesh.Assignments, assignment)
 	}
 	return mesh.Indexed(), nil
 }
 
-// Foundation reads a node's foundation resources.
+// Foundation returns the resources that the installer created on a node.
 func Foundation(ctx context.Context, q Queryer, node string) ([]schema.Resource, error) {
 	rows, err := q.Query(ctx, `SELECT document FROM mesh.foundation_resources WHERE node = $1 ORDER BY id`, node)
 	if err != nil {
@@ -99,7 +98,7 @@ func Foundation(ctx context.Context, q Queryer, node string) ([]schema.Resource,
 	return out, nil
 }
 
-// PutFoundation records a node's foundation resources in place of those it had.
+// PutFoundation replaces a node's foundation resources.
 func PutFoundation(ctx context.Context, tx pgx.Tx, node string, resources []schema.Resource) error {
 	if _, err := tx.Exec(ctx, `DELETE FROM mesh.foundation_resources WHERE node = $1`, node); err != nil {
 		return fmt.Errorf("record foundation of %s: %w", node, err)

@@ -19,40 +19,41 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-var nameForm = regexp.MustCompile(`^[a-z][a-z0-9-]{0,62}$`)
+var namePattern = regexp.MustCompile(`^[a-z][a-z0-9-]{0,62}$`)
 
-// sealingKeySize is that of an X25519 public key.
+// sealingKeySize is the length of an X25519 public key in bytes.
 const sealingKeySize = 32
 
-func invalid(format string, args ...any) error {
+func invalidInput(format string, args ...any) error {
 	return &api.Error{Code: api.CodeInvalidInput, Message: fmt.Sprintf(format, args...)}
 }
 
-// CheckName says what is wrong with a node's name.
+// CheckName validates a node name.
 func CheckName(name string) error {
-	if !nameForm.MatchString(name) {
-		return invalid("node name %q must match %s", name, nameForm)
+	if !namePattern.MatchString(name) {
+		return invalidInput("node name %q must match %s", name, namePattern)
 	}
 	return nil
 }
 
-// checkNode says what is wrong with a node to be recorded.
+// checkNode validates a node's name, address and keys.
 func checkNode(in api.NodeAddIn) error {
 	if err := CheckName(in.Name); err != nil {
 		return err
 	}
 	switch {
 	case in.Address == "":
-		return invalid("node %s: no address", in.Name)
+		return invalidInput("node %s: address is required", in.Name)
 	case len(in.Identity) != ed25519.PublicKeySize:
-		return invalid("node %s: the identity must be an ed25519 public key", in.Name)
+		return invalidInput("node %s: the identity must be an ed25519 public key", in.Name)
 	case len(in.SealingKey) != sealingKeySize:
-		return invalid("node %s: the sealing key must be an X25519 public key", in.Name)
+		return invalidInput("node %s: the sealing key must be an X25519 public key", in.Name)
 	}
 	return nil
 }
 
-// PutNode records a node. One that is known already is refused unless it is the same machine.
+// PutNode records a node or updates its address. It fails if the name belongs to a machine with different
+// keys.
 func PutNode(ctx context.Context, tx pgx.Tx, in api.NodeAddIn) error {
 	if err := checkNode(in); err != nil {
 		return err
@@ -70,7 +71,7 @@ WHERE n.identity = excluded.identity AND n.sealing_key = excluded.sealing_key`,
 		return fmt.Errorf("record node %s: %w", in.Name, err)
 	}
 	if put.RowsAffected() == 0 {
-		return nameTaken(in.Name)
+		return nameTakenError(in.Name)
 	}
 	_, err = tx.Exec(ctx, `INSERT INTO mesh.accounts (name, node) VALUES ($1, $2) ON CONFLICT (name) DO NOTHING`, bus.NodeName(in.Name), in.Name)
 	if err != nil {
@@ -79,8 +80,8 @@ WHERE n.identity = excluded.identity AND n.sealing_key = excluded.sealing_key`,
 	return nil
 }
 
-// Rejoin gives a node the keys of the machine that now stands for it. Whatever was generated
-// for it is made anew when it is next composed; what was given has to be given again.
+// Rejoin replaces a node's keys with those of a new machine. Generated secrets are recreated when the node is
+// next composed; operator-supplied secrets must be set again.
 func Rejoin(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.NodeAddIn) error {
 	if err := checkNode(in); err != nil {
 		return err
@@ -89,7 +90,7 @@ func Rejoin(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.NodeAdd
 	if labels == nil {
 		labels = map[string]string{}
 	}
-	if err := LockAssignments(ctx, tx); err != nil { // before the node's row, as everybody does
+	if err := LockAssignments(ctx, tx); err != nil { // lock order: assignments, then the node row
 		return err
 	}
 	put, err := tx.Exec(ctx, `
@@ -101,9 +102,9 @@ UPDATE mesh.nodes SET address = $2, identity = $3, sealing_key = $4, fingerprint
 	if put.RowsAffected() == 0 {
 		return api.NoNode(in.Name)
 	}
-	// The machine counts its reports from the beginning, and who else spoke as the node is cut off.
-	for _, heard := range []string{`DELETE FROM mesh.reports WHERE node = $1`, `DELETE FROM mesh.speakers WHERE node = $1`} {
-		if _, err := tx.Exec(ctx, heard, in.Name); err != nil {
+	// The new machine restarts its report sequence, and earlier sessions are disconnected.
+	for _, statement := range []string{`DELETE FROM mesh.reports WHERE node = $1`, `DELETE FROM mesh.speakers WHERE node = $1`} {
+		if _, err := tx.Exec(ctx, statement, in.Name); err != nil {
 			return fmt.Errorf("rejoin node %s: %w", in.Name, err)
 		}
 	}
@@ -114,7 +115,7 @@ UPDATE mesh.nodes SET address = $2, identity = $3, sealing_key = $4, fingerprint
 }
 
 func (i *Inventory) addNode(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.NodeAddIn) (api.Node, error) {
-	if err := LockAssignments(ctx, tx); err != nil { // before the node's row, as everybody does
+	if err := LockAssignments(ctx, tx); err != nil { // lock order: assignments, then the node row
 		return api.Node{}, err
 	}
 	if err := PutNode(ctx, tx, in); err != nil {
@@ -123,13 +124,13 @@ func (i *Inventory) addNode(ctx context.Context, c *extension.Context, tx pgx.Tx
 	if err := c.Project(ctx, tx, "inventory"); err != nil {
 		return api.Node{}, err
 	}
-	if err := errors.Join(invalidateNode(ctx, c, tx, in.Name), placeAgain(ctx, c, tx)); err != nil {
+	if err := errors.Join(invalidateNode(ctx, c, tx, in.Name), enqueuePlacement(ctx, c, tx)); err != nil {
 		return api.Node{}, err
 	}
 	return api.Node{Name: in.Name, Address: in.Address, State: api.NodeNeverHeard, Labels: in.Labels}, nil
 }
 
-// forgetNode removes a node with everything recorded of it, its accounts and its queues.
+// forgetNode deletes a node with all its records, broker accounts and queues.
 func (i *Inventory) forgetNode(ctx context.Context, c *extension.Context, tx pgx.Tx, name string) error {
 	if err := dropRegistry(ctx, tx, name); err != nil {
 		return err
@@ -142,11 +143,11 @@ func (i *Inventory) forgetNode(ctx context.Context, c *extension.Context, tx pgx
 	if err := invalidateNode(ctx, c, tx, name); err != nil {
 		return err
 	}
-	gone, err := tx.Exec(ctx, `DELETE FROM mesh.nodes WHERE name = $1`, name)
+	deleted, err := tx.Exec(ctx, `DELETE FROM mesh.nodes WHERE name = $1`, name)
 	if err != nil {
 		return fmt.Errorf("forget node %s: %w", name, err)
 	}
-	if gone.RowsAffected() == 0 {
+	if deleted.RowsAffected() == 0 {
 		return api.NoNode(name)
 	}
 	if _, err := tx.Exec(ctx, `DELETE FROM mesh.invitations WHERE node = $1`, name); err != nil {
@@ -155,22 +156,25 @@ func (i *Inventory) forgetNode(ctx context.Context, c *extension.Context, tx pgx
 	if err := c.Project(ctx, tx, "inventory"); err != nil {
 		return err
 	}
-	if _, err := dropUnneeded(ctx, c, tx); err != nil {
+	if _, err := removeUnusedDependencies(ctx, c, tx); err != nil {
 		return err
 	}
-	if err := placeAgain(ctx, c, tx); err != nil {
+	if err := enqueuePlacement(ctx, c, tx); err != nil {
 		return err
 	}
-	if err := i.revoke(ctx, tx, name); err != nil {
-		i.config.Log.Error("broker account not deleted", "node", name, "error", err)
-		return &api.Error{Code: api.CodeUnavailable, Message: "the broker did not revoke the accounts of " + name, Remedy: "look at the broker, then mesh node forget " + name}
+	if err := i.revokeAccounts(ctx, tx, name); err != nil {
+		i.config.Log.Error("failed to delete broker accounts", "node", name, "error", err)
+		return &api.Error{
+			Code: api.CodeUnavailable, Message: "cannot revoke the broker accounts of node " + name,
+			Remedy: "check the broker, then run mesh node forget " + name,
+		}
 	}
 	c.AfterCommit(tx, func() {
 		i.running.Go(func() {
 			ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 			defer cancel()
 			if err := bus.Undeclare(ctx, i.config.Bus, bus.NodeTopology(name)); err != nil {
-				i.config.Log.Warn("queues not deleted", "node", name, "error", err)
+				i.config.Log.Warn("failed to delete node queues", "node", name, "error", err)
 			}
 		})
 	})
@@ -192,7 +196,7 @@ func Label(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.NodeLabe
 	}
 	for _, key := range slices.Sorted(maps.Keys(in.Labels)) {
 		if key == "" {
-			return api.Node{}, invalid("a label has no name")
+			return api.Node{}, invalidInput("a label has no name")
 		}
 		if in.Labels[key] == "" {
 			delete(node.Labels, key)
@@ -206,13 +210,13 @@ func Label(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.NodeLabe
 	if err := c.Project(ctx, tx, "inventory"); err != nil {
 		return api.Node{}, err
 	}
-	if err := errors.Join(c.Desired.Invalidate(ctx, tx, in.Node), placeAgain(ctx, c, tx)); err != nil {
+	if err := errors.Join(c.Desired.Invalidate(ctx, tx, in.Node), enqueuePlacement(ctx, c, tx)); err != nil {
 		return api.Node{}, err
 	}
 	return api.Node{Name: node.Name, Address: node.Address, Labels: node.Labels, Capabilities: node.Capabilities}, nil
 }
 
-// NodeRow is a node as it is recorded.
+// NodeRow is a row of mesh.nodes.
 type NodeRow struct {
 	Name, Address, Fingerprint, Platform string
 	Identity, SealingKey                 []byte
@@ -230,7 +234,7 @@ func scanNode(row pgx.CollectableRow) (NodeRow, error) {
 	return n, err
 }
 
-// Nodes reads every node, by name.
+// Nodes returns all nodes, sorted by name.
 func Nodes(ctx context.Context, q Queryer) ([]NodeRow, error) {
 	rows, err := q.Query(ctx, `SELECT `+nodeColumns+` FROM mesh.nodes ORDER BY name`)
 	if err != nil {
@@ -243,7 +247,7 @@ func Nodes(ctx context.Context, q Queryer) ([]NodeRow, error) {
 	return nodes, nil
 }
 
-// Compose is the node as composition knows it.
+// Compose converts the row to a [compose.Node].
 func (n NodeRow) Compose() compose.Node {
 	return compose.Node{
 		Name: n.Name, Address: n.Address, Platform: n.Platform, Schema: n.Schema,
@@ -251,7 +255,7 @@ func (n NodeRow) Compose() compose.Node {
 	}
 }
 
-// NodeNames lists every node.
+// NodeNames returns the sorted names of all nodes.
 func NodeNames(ctx context.Context, q Queryer) ([]string, error) {
 	rows, err := q.Query(ctx, `SELECT name FROM mesh.nodes ORDER BY name`)
 	if err != nil {
@@ -260,13 +264,13 @@ func NodeNames(ctx context.Context, q Queryer) ([]string, error) {
 	return pgx.CollectRows(rows, pgx.RowTo[string])
 }
 
-// RequireNode refuses a node that the mesh does not have.
+// RequireNode returns a not-found error if the node does not exist.
 func RequireNode(ctx context.Context, q Queryer, name string) error {
-	var there bool
-	if err := q.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.nodes WHERE name = $1)`, name).Scan(&there); err != nil {
-		return fmt.Errorf("look for node %s: %w", name, err)
+	var exists bool
+	if err := q.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.nodes WHERE name = $1)`, name).Scan(&exists); err != nil {
+		return fmt.Errorf("look up node %s: %w", name, err)
 	}
-	if !there {
+	if !exists {
 		return api.NoNode(name)
 	}
 	return nil

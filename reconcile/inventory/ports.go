@@ -27,11 +27,11 @@ func (i *Inventory) Get(ctx context.Context, node string) (*schema.Report, error
 
 // IssueJoinToken implements [extension.PKI].
 func (i *Inventory) IssueJoinToken(ctx context.Context, tx pgx.Tx, in api.NodeInviteIn, by string) (api.NodeInviteOut, error) {
-	return i.invite(ctx, tx, by, in)
+	return i.inviteNode(ctx, tx, by, in)
 }
 
-// projected has grants scoped by the labels of nodes.
-func projected(ctx context.Context, _ *extension.Context, tx pgx.Tx) ([]extension.Projected, error) {
+// listNodeLabels exposes each node's labels to IAM, so that grants can be scoped by label.
+func listNodeLabels(ctx context.Context, _ *extension.Context, tx pgx.Tx) ([]extension.Projected, error) {
 	nodes, err := Nodes(ctx, tx)
 	all := make([]extension.Projected, len(nodes))
 	for i, node := range nodes {

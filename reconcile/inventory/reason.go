@@ -8,15 +8,15 @@ import (
 // maxReason is how long a reason to cordon or suspend a node may be, in bytes.
 const maxReason = 500
 
-// CheckReason refuses a reason that is too long to stand in a table.
+// CheckReason rejects a reason that is too long to display in a table.
 func CheckReason(reason string) error {
 	if len(reason) > maxReason {
-		return invalid("the reason has %d bytes, and may have %d", len(reason), maxReason)
+		return invalidInput("the reason is %d bytes long; the limit is %d", len(reason), maxReason)
 	}
 	return nil
 }
 
-// ByWhom is who has a node be cordoned or suspended, since when and why, in words; "" of one that is not.
+// ByWhom formats a cordon or suspension as "STATE by USER on DATE: REASON". It returns "" if by is empty.
 func ByWhom(state, by string, at time.Time, reason string) string {
 	if by == "" {
 		return ""

@@ -18,16 +18,16 @@ import (
 // RegistryModule is the module that runs a registry.
 const RegistryModule = "registry"
 
-// Registry is one that can hold what the mesh builds, and how it is reached and trusted.
+// Registry is the address and TLS trust settings of one of the mesh's artifact registries.
 type Registry struct {
-	Node        string `json:"node,omitempty"` // that runs the registry module; "" is the foundation's
+	Node        string `json:"node,omitempty"` // node that runs the registry module; empty for the installer's registry
 	URL         string `json:"url"`            // https://host:port
 	CA          string `json:"ca"`             // PEM
 	Fingerprint string `json:"fingerprint,omitempty"`
 	InUse       bool   `json:"inUse,omitempty"`
 }
 
-// Name is what people are told: registry@n1, or foundation.
+// Name returns the display name, such as "registry@n1" or "foundation".
 func (r Registry) Name() string {
 	if r.Node == "" {
 		return compose.FoundationModule
@@ -35,8 +35,8 @@ func (r Registry) Name() string {
 	return RegistryModule + "@" + r.Node
 }
 
-// provider is the registry as bindings are decided from it.
-func (r Registry) provider() compose.InUse {
+// asProvider returns the registry as a provider of the artifact-store provision.
+func (r Registry) asProvider() compose.InUse {
 	used := compose.InUse{Provision: schema.ConfigArtifactStore, Module: compose.FoundationModule, Node: r.Node}
 	if r.Node != "" {
 		used.Module = RegistryModule
@@ -48,7 +48,7 @@ func (r Registry) provider() compose.InUse {
 	return used
 }
 
-// Registries reads every registry, the foundation's first.
+// Registries returns all registries, starting with the installer's.
 func Registries(ctx context.Context, q Queryer) ([]Registry, error) {
 	rows, err := q.Query(ctx, `SELECT node, url, ca, fingerprint, in_use FROM mesh.registries ORDER BY node`)
 	if err != nil {
@@ -61,7 +61,7 @@ func Registries(ctx context.Context, q Queryer) ([]Registry, error) {
 	return registries, nil
 }
 
-// RegistryInUse is the registry that everybody is told of; nil where there is none yet.
+// RegistryInUse returns the active registry, which declarations point to, or nil if there is none yet.
 func RegistryInUse(ctx context.Context, q Queryer) (*Registry, error) {
 	registries, err := Registries(ctx, q)
 	for _, r := range registries {
@@ -72,7 +72,7 @@ func RegistryInUse(ctx context.Context, q Queryer) (*Registry, error) {
 	return nil, err
 }
 
-// RegistryOf is the registry of a node, "" for the foundation's; nil where there is none.
+// RegistryOf returns the registry on a node, or nil. An empty node selects the installer's registry.
 func RegistryOf(ctx context.Context, q Queryer, node string) (*Registry, error) {
 	registries, err := Registries(ctx, q)
 	for _, r := range registries {
@@ -83,8 +83,8 @@ func RegistryOf(ctx context.Context, q Queryer, node string) (*Registry, error) 
 	return nil, err
 }
 
-// PutRegistry records a registry, or how one that is known is reached now. The first one is
-// used; after that only [UseRegistry] changes which.
+// PutRegistry creates or updates a registry. The first registry becomes active; after that only [UseRegistry]
+// changes the active one.
 func PutRegistry(ctx context.Context, tx pgx.Tx, r Registry) error {
 	_, err := tx.Exec(ctx, `
 INSERT INTO mesh.registries (node, url, ca, fingerprint, in_use)
@@ -97,32 +97,31 @@ ON CONFLICT (node) DO UPDATE SET url = excluded.url, ca = excluded.ca, fingerpri
 	return nil
 }
 
-// UseRegistry makes the registry of a node the one that everybody is told of.
+// UseRegistry makes the registry on a node the active one.
 func UseRegistry(ctx context.Context, tx pgx.Tx, node string) error {
 	_, err := tx.Exec(ctx, `UPDATE mesh.registries SET in_use = false WHERE in_use AND node <> $1`, node)
 	if err == nil {
 		_, err = tx.Exec(ctx, `UPDATE mesh.registries SET in_use = true WHERE node = $1`, node)
 	}
 	if err != nil {
-		return fmt.Errorf("use registry of %q: %w", node, err)
+		return fmt.Errorf("activate registry on node %q: %w", node, err)
 	}
 	return nil
 }
 
-// ToldRegistry lists the nodes that were last known to live by a declaration that names a
-// registry: they fetch from it.
+// ToldRegistry returns the nodes that pull from a registry, according to their last applied declarations.
 func ToldRegistry(ctx context.Context, q Queryer, r Registry) ([]string, error) {
 	rows, err := q.Query(ctx, `
 SELECT r.node FROM mesh.reports r JOIN mesh.declarations d ON (d.node, d.epoch, d.generation) = (r.node, r.epoch, r.applied)
 WHERE d.body #>> '{host,config,artifact-store,url}' = $1 ORDER BY r.node`, r.URL)
 	if err != nil {
-		return nil, fmt.Errorf("read who uses registry %s: %w", r.Name(), err)
+		return nil, fmt.Errorf("list nodes using registry %s: %w", r.Name(), err)
 	}
 	return pgx.CollectRows(rows, pgx.RowTo[string])
 }
 
-// dropRegistry forgets the registry of a node, unless the mesh uses it, since what it holds is
-// nowhere else, or another node still does.
+// dropRegistry deletes the record of a node's registry. It fails if the registry is active, since it may have
+// the only copy of the artifacts, or if another node still pulls from it.
 func dropRegistry(ctx context.Context, tx pgx.Tx, node string) error {
 	r, err := RegistryOf(ctx, tx, node)
 	if err != nil || r == nil {
@@ -130,22 +129,22 @@ func dropRegistry(ctx context.Context, tx pgx.Tx, node string) error {
 	}
 	if r.InUse {
 		return &api.Error{
-			Code: api.CodeConflict, Message: r.Name() + " is the registry the mesh uses: everything that was built is there",
+			Code: api.CodeConflict, Message: r.Name() + " is the registry the mesh uses and stores all built artifacts",
 			Remedy: "mesh registry move --to another node",
 		}
 	}
-	told, err := ToldRegistry(ctx, tx, *r)
+	users, err := ToldRegistry(ctx, tx, *r)
 	if err != nil {
 		return err
 	}
-	if told = slices.DeleteFunc(told, func(n string) bool { return n == node }); len(told) > 0 {
+	if users = slices.DeleteFunc(users, func(n string) bool { return n == node }); len(users) > 0 {
 		return &api.Error{
-			Code: api.CodeConflict, Message: fmt.Sprintf("%s still fetch from %s", strings.Join(told, ", "), r.Name()),
-			Remedy: "mesh push --behind; mesh node forget those that never come back",
+			Code: api.CodeConflict, Message: fmt.Sprintf("%s still fetch from %s", strings.Join(users, ", "), r.Name()),
+			Remedy: "run mesh push --behind, and mesh node forget for nodes that are permanently gone",
 		}
 	}
 	if _, err := tx.Exec(ctx, `DELETE FROM mesh.registries WHERE node = $1`, node); err != nil {
-		return fmt.Errorf("forget the registry of %s: %w", node, err)
+		return fmt.Errorf("delete registry of node %s: %w", node, err)
 	}
 	return nil
 }

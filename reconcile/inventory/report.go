@@ -14,22 +14,22 @@ import (
 
 var errUnknownNode = errors.New("the mesh has no such node")
 
-// Report stores a node's report if it is newer than the last: a higher epoch, or a higher sequence in
-// the same one, or the first over a new connection. What the node can do is kept with the node, and
-// composition looks again when that has changed.
+// Report stores a node's report if it is newer than the stored one: it has a higher epoch or sequence, or is
+// the first of a new session. If the node's platform, schema version or capabilities changed, it updates the
+// node and recomposes its declaration.
 func Report(ctx context.Context, c *extension.Context, tx pgx.Tx, report schema.Report) error {
 	var platform string
-	var known int
+	var schemaVersion int
 	var capabilities []string
 	err := tx.QueryRow(ctx, `SELECT platform, schema, capabilities FROM mesh.nodes WHERE name = $1 FOR NO KEY UPDATE`, report.Node).
-		Scan(&platform, &known, &capabilities)
+		Scan(&platform, &schemaVersion, &capabilities)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return fmt.Errorf("report of %s: %w", report.Node, errUnknownNode)
 	}
 	if err != nil {
-		return fmt.Errorf("report of %s: %w", report.Node, err)
+		return fmt.Errorf("lock node %s to store its report: %w", report.Node, err)
 	}
-	fresh, err := hear(ctx, c, tx, report)
+	fresh, err := trackSession(ctx, c, tx, report)
 	if err != nil {
 		return err
 	}
@@ -44,25 +44,25 @@ WHERE $10 OR (r.epoch, r.sequence) < (excluded.epoch, excluded.sequence)`,
 		report.Node, report.Epoch, report.Sequence, report.Seen, report.Applied, report.AppliedHash,
 		report.Outcome, report.Cause, report, fresh)
 	if err != nil {
-		return fmt.Errorf("report of %s: %w", report.Node, err)
+		return fmt.Errorf("store report of node %s: %w", report.Node, err)
 	}
 	if stored.RowsAffected() == 0 {
-		return nil // late or doubled
+		return nil // stale or duplicate
 	}
-	now := slices.Clone(report.Capabilities)
-	slices.Sort(now)
-	now = slices.Compact(now)
-	if platform != report.Agent.Platform || known != report.Agent.Schema || !slices.Equal(now, capabilities) {
-		if now == nil {
-			now = []string{}
+	reported := slices.Clone(report.Capabilities)
+	slices.Sort(reported)
+	reported = slices.Compact(reported)
+	if platform != report.Agent.Platform || schemaVersion != report.Agent.Schema || !slices.Equal(reported, capabilities) {
+		if reported == nil {
+			reported = []string{}
 		}
 		_, err := tx.Exec(ctx, `UPDATE mesh.nodes SET platform = $2, schema = $3, capabilities = $4, signs = signs OR $5 = ANY($4) WHERE name = $1`,
-			report.Node, report.Agent.Platform, report.Agent.Schema, now, schema.CapabilitySignedAnswers)
+			report.Node, report.Agent.Platform, report.Agent.Schema, reported, schema.CapabilitySignedAnswers)
 		if err != nil {
-			return fmt.Errorf("report of %s: %w", report.Node, err)
+			return fmt.Errorf("update capabilities of node %s: %w", report.Node, err)
 		}
-		if slices.Contains(now, schema.CapabilityTunnel) != slices.Contains(capabilities, schema.CapabilityTunnel) {
-			err = invalidateNode(ctx, c, tx, report.Node) // others are told its private address
+		if slices.Contains(reported, schema.CapabilityTunnel) != slices.Contains(capabilities, schema.CapabilityTunnel) {
+			err = invalidateNode(ctx, c, tx, report.Node) // other nodes' declarations contain its private address
 		} else {
 			err = c.Desired.Invalidate(ctx, tx, report.Node)
 		}

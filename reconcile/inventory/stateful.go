@@ -65,9 +65,9 @@ func RefuseRelocation(ctx context.Context, q Queryer, module string, nodes ...st
 	return nil
 }
 
-// relocatable returns the modules that would start elsewhere if they were removed from a node: the placed ones,
+// relocatableModules returns the modules that would start elsewhere if they were removed from a node: the placed ones,
 // and the mesh-wide providers that they, other nodes or drained modules use.
-func relocatable(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, node string) (map[string]bool, error) {
+func relocatableModules(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, node string) (map[string]bool, error) {
 	absent, err := absentConsumers(ctx, tx)
 	if err != nil {
 		return nil, err
@@ -100,8 +100,8 @@ func sharesProvision(provider compose.Manifest, name string) bool {
 	return slices.ContainsFunc(provider.Document.Provides, func(p schema.Provision) bool { return p.Name == name && p.Scope == "mesh" })
 }
 
-// checkForget refuses to forget a node if a stateful module would then start elsewhere.
-func checkForget(ctx context.Context, tx pgx.Tx, node string) error {
+// checkCanForgetNode refuses to forget a node if a stateful module would then start elsewhere.
+func checkCanForgetNode(ctx context.Context, tx pgx.Tx, node string) error {
 	if err := LockAssignments(ctx, tx); err != nil {
 		return err
 	}
@@ -109,7 +109,7 @@ func checkForget(ctx context.Context, tx pgx.Tx, node string) error {
 	if err != nil {
 		return err
 	}
-	moves, err := relocatable(ctx, tx, mesh, node)
+	moves, err := relocatableModules(ctx, tx, mesh, node)
 	if err != nil {
 		return err
 	}
@@ -125,7 +125,7 @@ func checkForget(ctx context.Context, tx pgx.Tx, node string) error {
 // the moment because they are drained or being moved. If dropped, such a provider would be added again, empty,
 // on the consumer's next node.
 func keepAwaitedProviders(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, needed map[string]bool) error {
-	unused, err := assignments(ctx, tx, `origin = 'brought' AND module = ANY($1) AND NOT (module || '@' || node = ANY($2))`,
+	unused, err := queryAssignments(ctx, tx, `origin = 'brought' AND module = ANY($1) AND NOT (module || '@' || node = ANY($2))`,
 		mesh.Shared(), slices.AppendSeq([]string{}, maps.Keys(needed)))
 	if err != nil || len(unused) == 0 {
 		return err
@@ -177,6 +177,6 @@ func DropUnneeded(ctx context.Context, c *extension.Context, tx pgx.Tx) error {
 	if err := tx.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.assignments WHERE origin = 'brought')`).Scan(&found); err != nil || !found {
 		return err
 	}
-	_, err := dropUnneeded(ctx, c, tx)
+	_, err := removeUnusedDependencies(ctx, c, tx)
 	return err
 }

@@ -9,9 +9,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// Restore makes a node's assignments those given, each at the manifest that the node had of it
-// then, by module. One that is not the newest is pinned until there is a newer one. Who it bears on
-// is composed anew.
+// Restore replaces a node's assignments for a rollback and recomposes the affected nodes. manifests maps each
+// module to the digest to return to. If that is not the newest manifest, the module is pinned until a new one
+// is built.
 func Restore(ctx context.Context, c *extension.MethodContext, node string, assignments []api.Assignment, manifests map[string]string) error {
 	if err := LockAssignments(ctx, c.Tx); err != nil {
 		return err
@@ -32,14 +32,14 @@ func Restore(ctx context.Context, c *extension.MethodContext, node string, assig
 		return fmt.Errorf("restore assignments of %s: %w", node, err)
 	}
 	for _, a := range assignments {
-		then, now := manifests[a.Module], newest[a.Module].Digest
-		byHand := a.At != "" && a.RolledBack == ""
+		target, latest := manifests[a.Module], newest[a.Module].Digest
+		manualPin := a.At != "" && a.RolledBack == ""
 		switch {
-		case byHand && (then == "" || then == a.At):
-		case then == "" || then == now: // "": it was held back then
+		case manualPin && (target == "" || target == a.At):
+		case target == "" || target == latest: // target is empty if the module was blocked at the time
 			a.At, a.RolledBack = "", ""
 		default:
-			a.At, a.RolledBack = then, now
+			a.At, a.RolledBack = target, latest
 		}
 		if a.At != "" {
 			if _, err := FindManifest(ctx, c.Tx, a.Module, a.At); err != nil {

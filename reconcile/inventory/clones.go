@@ -1,0 +1,112 @@
+package inventory
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// cloneThreshold is how many times an older session must report after a newer one before it counts as a
+// second machine. Requeued or slowly processed reports can cause one or two such reorderings.
+const cloneThreshold = 3
+
+// sessionTTL is how long a host session is retained after its last report.
+const sessionTTL = 10 * time.Minute
+
+// eventCloned is published when two machines report as the same node.
+const eventCloned = "node.cloned"
+
+// trackSession records the host session that sent a report, to detect cloned machines. fresh means that the
+// report is the newest regardless of its sequence number, which goes backwards when a machine is restored
+// from a snapshot.
+func trackSession(ctx context.Context, c *extension.Context, tx pgx.Tx, report schema.Report) (fresh bool, err error) {
+	var machine schema.Machine
+	if json.Unmarshal(report.Inventory[schema.InventoryMachine], &machine) != nil || machine.Session == "" {
+		return false, nil //nolint:nilerr // older hosts do not report a session
+	}
+	var known, alone, last bool
+	err = tx.QueryRow(ctx, `
+SELECT coalesce(bool_or(session = $2), false), count(*) = 1,
+  coalesce((array_agg(session ORDER BY heard_at DESC, id DESC))[1] = $2, false)
+FROM mesh.speakers WHERE node = $1`, report.Node, machine.Session).Scan(&known, &alone, &last)
+	if err != nil {
+		return false, fmt.Errorf("read host sessions of node %s: %w", report.Node, err)
+	}
+	if known && alone {
+		return false, nil // with a single session, avoid a write per report
+	}
+	var returns int
+	rows, err := tx.Query(ctx, `
+INSERT INTO mesh.speakers AS s (node, session, sequence, machine) VALUES ($1, $2, $3, $4)
+ON CONFLICT (node, session) DO UPDATE SET sequence = excluded.sequence, machine = excluded.machine, heard_at = excluded.heard_at,
+  returns = s.returns + (EXISTS (SELECT FROM mesh.speakers l WHERE l.node = s.node AND l.id > s.id AND l.heard_at > s.heard_at))::int
+WHERE s.sequence < excluded.sequence RETURNING returns`, report.Node, machine.Session, report.Sequence, machine)
+	if err == nil {
+		returns, err = pgx.CollectOneRow(rows, pgx.RowTo[int])
+	}
+	if errors.Is(err, pgx.ErrNoRows) {
+		return false, nil // stale or duplicate report
+	}
+	if err == nil {
+		// When a session expires, reset the reordering counts that it caused in the others.
+		_, err = tx.Exec(ctx, `
+WITH gone AS (DELETE FROM mesh.speakers WHERE node = $1 AND heard_at < mesh.mesh_now() - $2::interval RETURNING session)
+UPDATE mesh.speakers s SET returns = 0 WHERE node = $1 AND returns > 0
+  AND EXISTS (SELECT FROM gone) AND NOT EXISTS (SELECT FROM gone WHERE gone.session = s.session)`, report.Node, sessionTTL)
+	}
+	if err == nil && returns == cloneThreshold && !last {
+		err = publishClonedEvent(ctx, c, tx, report.Node)
+	}
+	if err != nil {
+		return false, fmt.Errorf("record host session of node %s: %w", report.Node, err)
+	}
+	return !known || last, nil
+}
+
+func publishClonedEvent(ctx context.Context, c *extension.Context, tx pgx.Tx, node string) error {
+	machines, err := Clones(ctx, tx, node)
+	if err != nil || machines == nil {
+		return err
+	}
+	c.Log.Warn("multiple machines report as the same node", "node", node, "machines", DescribeMachines(machines))
+	return c.Events.Publish(ctx, tx, extension.Event{Type: eventCloned, Subject: extension.Resource{Type: "node", ID: node}, Data: machines})
+}
+
+// clonesSQL is a subquery for use with mesh.nodes aliased as n. It yields a JSON array of the machines
+// reporting as that node, or NULL unless there are several.
+var clonesSQL = fmt.Sprintf(`(SELECT jsonb_agg(machine || jsonb_build_object('heard', heard_at) ORDER BY id) FROM mesh.speakers
+  WHERE node = n.name AND heard_at > mesh.mesh_now() - interval '%[1]f seconds'
+  HAVING count(*) > 1 AND max(returns) >= %[2]d)`, api.SilentAfter.Seconds(), cloneThreshold)
+
+// ClonesColumn returns the SQL expression behind [Clones], for queries that alias mesh.nodes as n.
+func ClonesColumn() string { return clonesSQL }
+
+// Clones returns the machines currently reporting as a node, or nil unless there are several.
+func Clones(ctx context.Context, q Queryer, node string) (machines []api.Machine, err error) {
+	if err := q.QueryRow(ctx, `SELECT `+clonesSQL+` FROM mesh.nodes n WHERE name = $1`, node).Scan(&machines); err != nil {
+		return nil, fmt.Errorf("list clones of node %s: %w", node, err)
+	}
+	return machines, nil
+}
+
+// DescribeMachines formats the hostname, address and machine ID of each machine.
+func DescribeMachines(machines []api.Machine) string {
+	names := make([]string, 0, len(machines))
+	for _, m := range machines {
+		name := m.Hostname + " at " + m.Address
+		if m.ID != "" {
+			name += " (machine id " + m.ID + ")"
+		}
+		names = append(names, name)
+	}
+	return strings.Join(names, " and ")
+}

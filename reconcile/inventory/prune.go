@@ -1,0 +1,26 @@
+package inventory
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/extension"
+)
+
+// expiredInvitationTTL is how long an unused invitation is retained after it expires, so that a late join
+// gets an "expired" error.
+const expiredInvitationTTL = 24 * time.Hour
+
+// pruneInvitations deletes unused invitations that expired more than expiredInvitationTTL ago.
+func pruneInvitations(ctx context.Context, run *extension.Run, _ string) (string, error) {
+	return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
+		_, err := tx.Exec(ctx, `DELETE FROM mesh.invitations WHERE broker IS NULL AND expires_at < mesh.mesh_now() - $1::interval`, expiredInvitationTTL)
+		if err != nil {
+			return fmt.Errorf("delete expired invitations: %w", err)
+		}
+		return nil
+	})
+}
