@@ -1,13 +1,13 @@
-// Package history is the extension that keeps the controller's own history from growing for
-// ever. Each hour the oldest of each kind goes, in batches, beyond these bounds ([Default]):
+// Package history is the controller extension that prunes old database rows. Every hour it
+// deletes, in batches, everything beyond these limits ([Default]):
 //
-//	events          7 days, and until every reader has read them, but 30 days at most
-//	refused messages  30 days, and the newest 10,000
-//	declarations    of each node the newest 50, those it runs or can be put back to
-//	                (mesh.standing_declarations), and the first with each manifest it was last told
-//	logs of builds  the newest, up to 1 GiB in all as the database compresses them
+//   - events: 7 days, or up to 30 days while a consumer has not read them
+//   - rejected messages: 30 days, and at most 10,000
+//   - declarations: the newest 50 per node, those it runs or can roll back to
+//     (mesh.standing_declarations), and those that introduced its last pushed manifests
+//   - build logs: the newest 1 GiB, measured after compression
 //
-// What builds gave is kept: a row without its log is small, and a later question is about it.
+// Build results are never deleted. They are small without their logs, and later queries need them.
 package history
 
 import (
@@ -26,30 +26,29 @@ import (
 //go:embed sql/*.sql
 var files embed.FS
 
-// Bounds are how much of each kind is kept.
+// Bounds are the retention limits for each kind of history.
 type Bounds struct {
-	Batch        int           // rows that one transaction removes at most
-	Events       time.Duration // of the outbox
-	UnreadEvents time.Duration // the same, while a reader is behind
-	Refused      time.Duration // messages
+	Batch        int           // maximum rows deleted per transaction
+	Events       time.Duration // maximum age of events that all consumers have read
+	UnreadEvents time.Duration // maximum age of unread events
+	Refused      time.Duration // maximum age of rejected messages
 	RefusedCount int
-	Declarations int   // of a node
-	Logs         int64 // bytes
+	Declarations int   // declarations retained per node
+	Logs         int64 // total size of build logs in bytes
 }
 
-// Default is what a controller keeps.
+// Default holds the limits that the controller uses.
 var Default = Bounds{
 	Batch: 1000, Events: 7 * 24 * time.Hour, UnreadEvents: 30 * 24 * time.Hour,
 	Refused: 30 * 24 * time.Hour, RefusedCount: 10_000, Declarations: 50, Logs: 1 << 30,
 }
 
-// workPrune has a key for each kind of history.
+// workPrune is the work kind for pruning. Its key is the kind of history.
 const workPrune = "history.prune"
 
-// every is the time between two looks at a kind.
-const every = time.Hour
+const pruneInterval = time.Hour
 
-// Extension is what the controller registers.
+// Extension returns the extension for the controller to register.
 func Extension(bounds Bounds) extension.Extension {
 	kinds := map[string][]any{
 		"events":       {bounds.Batch, bounds.Events, bounds.UnreadEvents},
@@ -59,12 +58,12 @@ func Extension(bounds Bounds) extension.Extension {
 	}
 	prune := extension.Reconciler{Name: workPrune, ShardBy: extension.ShardNone}
 	for kind := range kinds {
-		prune.Periodic = append(prune.Periodic, extension.Periodic{Key: kind, Every: every})
+		prune.Periodic = append(prune.Periodic, extension.Periodic{Key: kind, Every: pruneInterval})
 	}
 	prune.Run = func(ctx context.Context, run *extension.Run, kind string) (string, error) {
 		arguments, ok := kinds[kind]
 		if !ok {
-			return extension.Done, nil // of another version
+			return extension.Done, nil // queued by a different release
 		}
 		sql, err := files.ReadFile(path.Join("sql", kind+".sql"))
 		if err != nil {

@@ -1,4 +1,5 @@
--- $1 rows, $2 age, $3 age that no reader holds up. Only the oldest are looked at.
+-- $1 is the batch size, $2 the maximum age of read events, $3 that of unread ones.
+-- Only the oldest $1 rows are examined.
 DELETE FROM mesh.outbox WHERE id = ANY(ARRAY(
   SELECT o.id FROM (SELECT id, xid, at FROM mesh.outbox ORDER BY xid, id LIMIT $1) AS o
   WHERE o.at < mesh.mesh_now() - $2::interval AND (

@@ -1,4 +1,4 @@
--- $1 rows, $2 bytes of the newest in all. Neither size reads the logs themselves.
+-- $1 is the batch size, $2 the total bytes of logs to retain. Neither size function reads the log text.
 UPDATE mesh.builds SET log = 'This log is no longer kept.' WHERE id = ANY(ARRAY(
   SELECT id FROM (
     SELECT id, sum(pg_column_size(log)) OVER (ORDER BY requested_at DESC, id) AS size FROM mesh.builds WHERE octet_length(log) > 100
