@@ -1,29 +1,26 @@
-// Package retention is the extension that takes out of the mesh's registry what nothing needs.
+// Package retention is the controller extension that deletes unreferenced content from the registry.
 //
-// A retention is a row that goes through states: the registry is read (looking), the plan can be
-// seen (planned), and, once somebody has said yes to that very plan, what it shows is deleted
-// (deleting) and the registry frees the bytes that nothing names any more (collecting). The
-// reconciler registry.retain does the work, so that whichever controller is there goes on with
-// what another has begun.
+// Each run is a database row that moves through these states: "looking" scans the registry, "planned" waits
+// for an operator to confirm the plan, "deleting" deletes the planned manifests, and "collecting" has the
+// registry free unreferenced blobs. The registry.retain reconciler does the work, so any controller can
+// resume a run.
 //
-// # What stays
+// # What is retained
 //
-// [Make] decides, purely. Needed is every digest that stands anywhere in what a node is told
-// now, was last told, runs, or ran before that; in the manifest the mesh holds of a module; and
-// in what genesis built. Beside that stay the newest manifests of each module, and what was
-// carried in. The rest goes once nothing has needed it for a grace period. Registries tell no
-// age, so the mesh remembers since when it has seen something unneeded (mesh.unneeded), and
-// looks once a day by itself.
+// [Make] computes the plan as a pure function. A digest is needed if it appears in a node's desired, pushed,
+// applied or previous declaration, in a module's current manifest, or in one of the installer's builds. Each
+// module's newest manifests and imported images are retained too. Everything else is deleted once it has been
+// unneeded for a grace period. Registries do not report ages, so a daily scan records in mesh.unneeded when
+// content first became unneeded.
 //
-// # Builds
+// # Concurrent builds
 //
-// A builder that finds an image in the registry does not push it again, and names it in a
-// manifest moments later. So nothing of a module goes while the module is being built: each
-// batch of deletions holds new requests for builds (builds.HoldRequests) for the seconds it
-// takes, and leaves what belongs to modules that were built since the plan was said yes to.
-// Whatever else comes to be named is named by a build's result first, or by a setting: each batch
-// looks for that anew, and holds assignments too.
+// A builder does not push an image that the registry already has, and references it from a manifest moments
+// later. So a module's content must not be deleted during its build. Each batch of deletions blocks new build
+// requests for a few seconds (builds.HoldRequests) and skips modules built since the plan was confirmed.
+// Other new references can only come from a build result or a setting, so each batch also locks assignments
+// and re-reads the references.
 //
-// Deleting is by digest, and deleting what is gone is done already: a batch that was broken off
-// is done again. A manifest goes before what it names, so that whatever resolves is whole.
+// Deletion is by digest and idempotent, so an interrupted batch is repeated. A manifest is deleted before the
+// content it references, so every manifest that still resolves is complete.
 package retention

@@ -28,14 +28,14 @@ import (
 
 func TestMain(m *testing.M) { testenv.Run(m, registrytest.Leaks()) }
 
-// lab is a registry with the part of a controller that retains it.
+// lab is a registry and a minimal controller that runs the retention extension.
 type lab struct {
-	t      *testing.T
-	store  *registrytest.Registry
-	client *registry.Client
-	pool   *store.Pool
-	host   *extension.Host
-	looks  time.Duration // how often controllers look by themselves
+	t            *testing.T
+	store        *registrytest.Registry
+	client       *registry.Client
+	pool         *store.Pool
+	host         *extension.Host
+	scanInterval time.Duration // 0 disables periodic scans
 }
 
 func newLab(t *testing.T, from *registrytest.Registry) *lab {
@@ -46,29 +46,29 @@ func newLab(t *testing.T, from *registrytest.Registry) *lab {
 	}
 	t.Cleanup(pool.Close)
 	l := &lab{t: t, store: from, client: from.Client(t), pool: pool}
-	l.host = l.controller(l.direct)
+	l.host = l.startController(l.directClient)
 	return l
 }
 
-// reach is how a controller comes to its registry.
-type reach = func(context.Context, inventory.Queryer) (*registry.Client, error)
+// clientFactory creates a controller's registry client.
+type clientFactory = func(context.Context, inventory.Queryer) (*registry.Client, error)
 
-func (l *lab) direct(context.Context, inventory.Queryer) (*registry.Client, error) {
-	return registry.NewClient(l.config())
+func (l *lab) directClient(context.Context, inventory.Queryer) (*registry.Client, error) {
+	return registry.NewClient(l.clientConfig())
 }
 
-// config is what the controller's own client may.
-func (l *lab) config() registry.Config {
+// clientConfig returns a client configuration with the permissions that retention needs.
+func (l *lab) clientConfig() registry.Config {
 	config := l.store.Config()
 	config.Token = l.store.Token("*", registry.ActionPull, registry.ActionDelete, registry.ActionList, registry.ActionCollect)
 	config.Attempts, config.Delay = 3, time.Millisecond
 	return config
 }
 
-// controller starts one on the lab's database; there may be several.
-func (l *lab) controller(client reach) *extension.Host {
+// startController starts a controller on the lab's database. Several can run at once.
+func (l *lab) startController(client clientFactory) *extension.Host {
 	l.t.Helper()
-	places, err := capacity.New(capacity.Config{})
+	scheduler, err := capacity.New(capacity.Config{})
 	if err != nil {
 		l.t.Fatal(err)
 	}
@@ -78,8 +78,8 @@ func (l *lab) controller(client reach) *extension.Host {
 			{Name: "secrets", Migrations: secrets.New(secrets.Config{Mesh: "lab"}).Extension().Migrations},
 			{Name: "builds", Migrations: builds.Migrations()},
 			{Name: "delivery", Migrations: delivery.Migrations()},
-			{Name: "capacity", Migrations: places.Extension().Migrations},
-			retention.New(retention.Config{Registry: client, Interval: l.looks}).Extension(),
+			{Name: "capacity", Migrations: scheduler.Extension().Migrations},
+			retention.New(retention.Config{Registry: client, Interval: l.scanInterval}).Extension(),
 		},
 	})
 	if err == nil {
@@ -88,11 +88,11 @@ func (l *lab) controller(client reach) *extension.Host {
 	if err != nil {
 		l.t.Fatal(err)
 	}
-	l.t.Cleanup(func() { l.stop(host) })
+	l.t.Cleanup(func() { l.stopController(host) })
 	return host
 }
 
-func (l *lab) stop(host *extension.Host) {
+func (l *lab) stopController(host *extension.Host) {
 	if err := host.Stop(l.t.Context()); err != nil && l.t.Context().Err() == nil {
 		l.t.Error(err)
 	}
@@ -112,8 +112,8 @@ func (l *lab) exec(sql string, args ...any) {
 	}
 }
 
-// publish publishes a version of a module, and gives its manifest's digest.
-func (l *lab) publish(module, version string) schema.Result {
+// publishModule pushes a module version to the registry without recording a build.
+func (l *lab) publishModule(module, version string) schema.Result {
 	l.t.Helper()
 	r, err := reconciletest.Publish(l.t.Context(), l.client, module, version)
 	if err != nil {
@@ -122,11 +122,11 @@ func (l *lab) publish(module, version string) schema.Result {
 	return r
 }
 
-// built publishes versions and records their builds, the last one's as what the mesh holds.
-func (l *lab) built(module string, versions ...string) (results []schema.Result) {
+// buildVersions publishes and records each version. The last one becomes current.
+func (l *lab) buildVersions(module string, versions ...string) (results []schema.Result) {
 	l.t.Helper()
 	for _, version := range versions {
-		r := l.publish(module, version)
+		r := l.publishModule(module, version)
 		r.Started = r.Started.Add(time.Duration(len(results)) * time.Second)
 		l.transact(func(tx pgx.Tx) error { return builds.Adopt(l.t.Context(), tx, "test", r) })
 		results = append(results, r)
@@ -134,8 +134,7 @@ func (l *lab) built(module string, versions ...string) (results []schema.Result)
 	return results
 }
 
-// node is one that the mesh has.
-func (l *lab) node(name string) {
+func (l *lab) addNode(name string) {
 	l.t.Helper()
 	l.transact(func(tx pgx.Tx) error {
 		return inventory.PutNode(l.t.Context(), tx, api.NodeAddIn{
@@ -145,7 +144,7 @@ func (l *lab) node(name string) {
 	l.exec(`INSERT INTO mesh.node_state (node, hash, document) VALUES ($1, '', '{}')`, name)
 }
 
-// push tells a node to run a module, under the next generation.
+// push records a node's next declaration, containing the module of r.
 func (l *lab) push(node string, r schema.Result) (generation int64) {
 	l.t.Helper()
 	if err := l.pool.QueryRow(l.t.Context(), `SELECT pushed + 1 FROM mesh.node_state WHERE node = $1`, node).Scan(&generation); err != nil {
@@ -160,26 +159,26 @@ func (l *lab) push(node string, r schema.Result) (generation int64) {
 	return generation
 }
 
-// applied has a node report what it runs.
-func (l *lab) applied(node string, generation int64) {
+// reportApplied records that a node has applied a generation.
+func (l *lab) reportApplied(node string, generation int64) {
 	l.t.Helper()
 	l.exec(`
 INSERT INTO mesh.reports (node, epoch, sequence, seen, applied, body) VALUES ($1, 1, $2, $2, $2, '{}')
 ON CONFLICT (node) DO UPDATE SET sequence = $2, seen = $2, applied = $2`, node, generation)
 }
 
-// call calls a method of a controller's.
-func call[In, Out any](l *lab, host *extension.Host, c api.Call[In, Out], in In) (Out, error) {
+// callAPI calls a controller method as an operator with all permissions.
+func callAPI[In, Out any](l *lab, host *extension.Host, c api.Call[In, Out], in In) (Out, error) {
 	l.t.Helper()
 	return c.Do(l.t.Context(), reconciletest.Operator{Host: host}, in)
 }
 
-// plan asks for one, and waits for it.
-func (l *lab) plan(in api.RegistryPlanIn) api.Retention {
+// createPlan requests a retention plan and waits for it.
+func (l *lab) createPlan(in api.RegistryPlanIn) api.Retention {
 	l.t.Helper()
 	in.Keep = max(in.Keep, 1)
 	for {
-		out, err := call(l, l.host, api.RegistryPlan, in)
+		out, err := callAPI(l, l.host, api.RegistryPlan, in)
 		if err != nil {
 			l.t.Fatal(err)
 		}
@@ -190,11 +189,11 @@ func (l *lab) plan(in api.RegistryPlanIn) api.Retention {
 	}
 }
 
-// retain has a plan done, and waits for the end.
-func (l *lab) retain(id string) api.Retention {
+// applyPlan confirms a plan and waits until the run ends.
+func (l *lab) applyPlan(id string) api.Retention {
 	l.t.Helper()
 	for {
-		out, err := call(l, l.host, api.RegistryRetain, api.RegistryRetainIn{ID: id})
+		out, err := callAPI(l, l.host, api.RegistryRetain, api.RegistryRetainIn{ID: id})
 		if err != nil {
 			l.t.Fatal(err)
 		}
@@ -204,43 +203,43 @@ func (l *lab) retain(id string) api.Retention {
 	}
 }
 
-// done plans without any grace, has it done, and checks that all of it was.
-func (l *lab) done(in api.RegistryPlanIn) api.Retention {
+// planAndApply runs retention and checks that every planned deletion succeeded.
+func (l *lab) planAndApply(in api.RegistryPlanIn) api.Retention {
 	l.t.Helper()
-	plan := l.plan(in)
-	out := l.retain(plan.ID)
+	plan := l.createPlan(in)
+	out := l.applyPlan(plan.ID)
 	if out.State != api.RetentionDone || out.Deleted != plan.Plan.Goes || out.Trouble != "" {
-		l.t.Fatalf("%d were to go: %+v", plan.Plan.Goes, out)
+		l.t.Fatalf("want %d deletions without errors, got %+v", plan.Plan.Goes, out)
 	}
 	return out
 }
 
-// whole checks that modules pull, to the last byte.
-func (l *lab) whole(results ...schema.Result) {
+// expectPullable checks that the modules can be downloaded completely.
+func (l *lab) expectPullable(results ...schema.Result) {
 	l.t.Helper()
 	for _, r := range results {
 		if err := reconciletest.Pull(l.t.Context(), l.client, r.Module, r.Digest); err != nil {
-			l.t.Errorf("%s at commit %s: %v", r.Module, r.Commit, err)
+			l.t.Errorf("pull %s at commit %s: %v", r.Module, r.Commit, err)
 		}
 	}
 }
 
-// gone checks that nothing is left of modules: neither manifest nor image.
-func (l *lab) gone(results ...schema.Result) {
+// expectDeleted checks that the modules' manifests and images are gone from the registry.
+func (l *lab) expectDeleted(results ...schema.Result) {
 	l.t.Helper()
 	for _, r := range results {
 		image := r.Manifest.Artifacts["server"].Digest
 		if err := l.client.Resolve(l.t.Context(), registry.ManifestRepository(r.Module), r.Digest); !registry.NotFound(err) {
-			l.t.Errorf("%s at commit %s is there: %v", r.Module, r.Commit, err)
+			l.t.Errorf("resolve %s at commit %s = %v, want not found", r.Module, r.Commit, err)
 		}
 		if err := l.client.Resolve(l.t.Context(), registry.ImageRepository(r.Module, "server"), image); !registry.NotFound(err) {
-			l.t.Errorf("the image of %s at commit %s is there: %v", r.Module, r.Commit, err)
+			l.t.Errorf("resolve image of %s at commit %s = %v, want not found", r.Module, r.Commit, err)
 		}
 	}
 }
 
-// refusal is the answer of a call that was refused.
-func refusal(t *testing.T, err error, code string, words ...string) {
+// expectAPIError checks that err has the given code and that its message contains all of words.
+func expectAPIError(t *testing.T, err error, code string, words ...string) {
 	t.Helper()
 	var refused *api.Error
 	if !errors.As(err, &refused) || refused.Code != code {
@@ -248,7 +247,7 @@ func refusal(t *testing.T, err error, code string, words ...string) {
 	}
 	for _, word := range words {
 		if !strings.Contains(refused.Message, word) {
-			t.Errorf("%q does not say %q", refused.Message, word)
+			t.Errorf("message %q does not contain %q", refused.Message, word)
 		}
 	}
 }

@@ -10,72 +10,72 @@ import (
 	"github.com/mesh-control/mesh/registry"
 )
 
-// Place is where something lies.
+// Place identifies content in the registry.
 type Place struct {
 	Repository string
 	Digest     string
 }
 
-// Facts are what a plan is made from.
+// Facts is the registry and mesh state from which [Make] computes a plan.
 type Facts struct {
 	Contents []registry.Content
-	// Named are the digests that the mesh names, each with why it stays. What is named as
-	// [api.StaysRecent] is needed by nothing.
+	// Named maps each referenced digest to the reason for retaining it. A digest with reason
+	// [api.StaysRecent] is retained but counts as unneeded.
 	Named map[string]string
-	// Images are those that a module's manifest names, by its digest.
+	// Images maps the digest of a module manifest to the images it references.
 	Images map[string][]Place
-	// Building are the modules that are being built; "" is one whose name nobody knows yet.
+	// Building lists the modules being built. "" stands for a build whose module name is not known yet.
 	Building []string
-	// Since is when it was first seen that nothing needs something.
+	// Since records when each item was first found to be unneeded.
 	Since map[Place]time.Time
 	Now   time.Time
 }
 
-// Rules are what the operator decides.
+// Rules is the operator's retention policy.
 type Rules struct {
-	Grace   time.Duration // how long something stays once nothing needs it
-	Carried bool          // carried images go as well when no tag of theirs names them
+	Grace   time.Duration // how long unneeded content is retained
+	Carried bool          // also delete untagged imported images
 }
 
 // States of an [Entry].
 const (
-	Kept  = "kept"  // something names it
-	Waits = "waits" // it would go, and not now
+	Kept  = "kept"  // still referenced
+	Waits = "waits" // unreferenced, but cannot be deleted yet
 	Goes  = "goes"
 )
 
-// Entry is something the registry holds, and what the plan has for it.
+// Entry is a manifest in the registry with the plan's decision about it.
 type Entry struct {
 	registry.Content
 	State    string
-	Why      string // one of api.Stays…; "" of what goes
-	Unneeded bool   // whatever its state: nothing needs it
+	Why      string // one of the api.Stays constants; empty if the entry is to be deleted
+	Unneeded bool   // nothing needs the entry, even if it is retained
 	Since    time.Time
-	Bytes    int64 // that only what goes names, and nothing that goes before it
+	Bytes    int64 // bytes freed by deleting it; a shared blob counts for the first entry only
 }
 
-// Place is where the entry lies.
+// Place returns the entry's repository and digest.
 func (e *Entry) Place() Place { return Place{e.Repository, e.Digest} }
 
-// Plan is every entry: first what goes, in the order in which it has to.
+// Plan lists all entries. Those to delete come first, in deletion order.
 type Plan []*Entry
 
-// Make decides what stays and what goes. Whatever stays, stays whole: an index with its
-// manifests, a module's manifest with its images, either with what is attached to it.
+// Make decides which content to retain and which to delete. Retained content stays complete: an index keeps
+// its manifests, a module manifest keeps its images, and both keep their attachments.
 func Make(f Facts, r Rules) Plan {
-	p := newPlanning(f)
-	p.settle(Kept, func(e *Entry) string {
+	p := newPlanner(f)
+	p.markUndecided(Kept, func(e *Entry) string {
 		switch {
-		case !tagged(e.Content):
-		case moduleOf(e.Repository) == "":
+		case !hasExplicitTag(e.Content):
+		case repositoryModule(e.Repository) == "":
 			return api.StaysCarried
 		default:
 			return api.StaysPinned
 		}
-		// What is attached to something needed stays before that is there.
-		return cmp.Or(p.needed(e.Digest), p.needed(e.Subject))
+		// Retain attachments of a needed digest even if their subject has not been uploaded yet.
+		return cmp.Or(p.neededReason(e.Digest), p.neededReason(e.Subject))
 	})
-	p.cover()
+	p.retainReferencedBlobs()
 	for _, e := range p.entries {
 		if e.State != "" {
 			continue
@@ -85,38 +85,39 @@ func Make(f Facts, r Rules) Plan {
 			e.Since = since
 		}
 	}
-	p.settle(Kept, func(e *Entry) string { return cmp.Or(f.Named[e.Digest], f.Named[e.Subject]) })
-	p.settle(Kept, func(e *Entry) string {
-		if r.Carried || moduleOf(e.Repository) != "" {
+	p.markUndecided(Kept, func(e *Entry) string { return cmp.Or(f.Named[e.Digest], f.Named[e.Subject]) })
+	p.markUndecided(Kept, func(e *Entry) string {
+		if r.Carried || repositoryModule(e.Repository) != "" {
 			return ""
 		}
 		return api.StaysCarried
 	})
-	p.settle(Waits, func(e *Entry) string {
+	p.markUndecided(Waits, func(e *Entry) string {
 		if usedByBuild(f.Building, e.Repository) {
 			return api.StaysBuilding
 		}
 		return ""
 	})
-	p.settle(Waits, func(e *Entry) string {
+	p.markUndecided(Waits, func(e *Entry) string {
 		if f.Now.Sub(e.Since) < r.Grace {
 			return api.StaysYoung
 		}
 		return ""
 	})
-	return p.finish()
+	return p.buildPlan()
 }
 
-// tagged says whether something has a tag of its own that it is found by: as a module.json names
-// what was carried in, or as builders name the toolchain image they have settled on.
-func tagged(c registry.Content) bool {
+// hasExplicitTag reports whether content has a tag other than the automatic ones. Examples are the tag of an
+// imported image and the tag with which builders pin a toolchain image.
+func hasExplicitTag(c registry.Content) bool {
 	return slices.ContainsFunc(c.Tags, func(tag string) bool {
-		// What is newest of a module that nobody has any more is needed by nothing.
+		// Ignore NewestTag, or the last build of a removed module would be retained forever.
 		return tag != registry.NewestTag && tag != registry.ContentTag(c.Digest) && tag != registry.ReferrersTag(c.Subject)
 	})
 }
 
-// Building says whether a module may be among those that are being built.
+// Building reports whether module may be one of the modules being built. An empty name in modules matches any
+// module.
 func Building(modules []string, module string) bool {
 	return slices.Contains(modules, module) || slices.Contains(modules, "")
 }
@@ -126,12 +127,12 @@ func usedByBuild(building []string, repository string) bool {
 	if repository == registry.UpstreamRepository {
 		return len(building) > 0 // any build may have a base there
 	}
-	module := moduleOf(repository)
+	module := repositoryModule(repository)
 	return module != "" && Building(building, module)
 }
 
-// moduleOf is the module that a repository is of; "" of what was carried in.
-func moduleOf(repository string) string {
+// repositoryModule returns the module that owns a repository, or "" for imported images.
+func repositoryModule(repository string) string {
 	rest, ok := strings.CutPrefix(repository, registry.ManifestRepository(""))
 	if !ok {
 		return ""
@@ -140,82 +141,82 @@ func moduleOf(repository string) string {
 	return module
 }
 
-type planning struct {
+type planner struct {
 	Facts
-	entries []*Entry
-	below   map[*Entry][]*Entry // what belongs to an entry
+	entries  []*Entry
+	children map[*Entry][]*Entry // each entry's child manifests, images and attachments
 }
 
-func newPlanning(f Facts) *planning {
-	p := &planning{Facts: f, below: map[*Entry][]*Entry{}}
-	at := map[Place]*Entry{}
+func newPlanner(f Facts) *planner {
+	p := &planner{Facts: f, children: map[*Entry][]*Entry{}}
+	byPlace := map[Place]*Entry{}
 	for _, content := range f.Contents {
 		e := &Entry{Content: content}
 		p.entries = append(p.entries, e)
-		at[e.Place()] = e
+		byPlace[e.Place()] = e
 	}
 	slices.SortFunc(p.entries, func(a, b *Entry) int {
 		return cmp.Or(strings.Compare(a.Repository, b.Repository), strings.Compare(a.Digest, b.Digest))
 	})
-	belongs := func(e *Entry, to Place) {
-		if owner := at[to]; owner != nil && e != nil && owner != e {
-			p.below[owner] = append(p.below[owner], e)
+	addChild := func(e *Entry, parent Place) {
+		if owner := byPlace[parent]; owner != nil && e != nil && owner != e {
+			p.children[owner] = append(p.children[owner], e)
 		}
 	}
 	for _, e := range p.entries {
 		for _, child := range e.Children {
-			belongs(at[Place{e.Repository, child}], e.Place())
+			addChild(byPlace[Place{e.Repository, child}], e.Place())
 		}
 		for _, image := range f.Images[e.Digest] {
-			belongs(at[image], e.Place())
+			addChild(byPlace[image], e.Place())
 		}
-		belongs(e, Place{e.Repository, e.Subject})
+		addChild(e, Place{e.Repository, e.Subject})
 	}
 	return p
 }
 
-// needed is why something needs a digest, or "".
-func (p *planning) needed(digest string) string {
+// neededReason returns why a digest is needed, or "" if it is not.
+func (p *planner) neededReason(digest string) string {
 	if why := p.Named[digest]; why != api.StaysRecent {
 		return why
 	}
 	return ""
 }
 
-// settle gives a state to everything undecided that there is a reason for, and to all that
-// belongs to it.
-func (p *planning) settle(state string, why func(*Entry) string) {
+// markUndecided sets state on every undecided entry for which reasonFor returns a reason, and on its
+// descendants.
+func (p *planner) markUndecided(state string, reasonFor func(*Entry) string) {
 	for _, e := range p.entries {
 		if e.State != "" {
 			continue
 		}
-		if reason := why(e); reason != "" {
-			p.spread(e, state, reason)
+		if reason := reasonFor(e); reason != "" {
+			p.markTree(e, state, reason)
 		}
 	}
 }
 
-func (p *planning) spread(e *Entry, state, why string) {
-	e.State, e.Why = state, why
-	for _, part := range p.below[e] {
+func (p *planner) markTree(e *Entry, state, reason string) {
+	e.State, e.Why = state, reason
+	for _, part := range p.children[e] {
 		if part.State == "" {
-			p.spread(part, state, why)
+			p.markTree(part, state, reason)
 		}
 	}
 }
 
-// cover keeps, for each blob that something needs by its own digest, one manifest that has it:
-// an archive is read as a blob, and a host may know an image by the digest of its config.
-func (p *planning) cover() {
-	held := map[Place]bool{}
-	hold := func(e *Entry) {
+// retainReferencedBlobs retains one manifest for each blob that is referenced directly. Archives are pulled
+// as blobs, and a host may identify an image by its config digest.
+func (p *planner) retainReferencedBlobs() {
+	retained := map[Place]bool{}
+	retainBlobs := func(e *Entry) {
 		for _, blob := range e.Blobs {
-			held[Place{e.Repository, blob.Digest}] = true
+			retained[Place{e.Repository, blob.Digest}] = true
 		}
 	}
 	for _, e := range p.entries {
 		if e.State != "" {
-			hold(e)
+			retainBlobs(e)
 		}
 	}
 	for _, e := range p.entries {
@@ -223,89 +224,90 @@ func (p *planning) cover() {
 			continue
 		}
 		for _, blob := range e.Blobs {
-			if why := p.needed(blob.Digest); why != "" && !held[Place{e.Repository, blob.Digest}] {
-				p.spread(e, Kept, why)
-				hold(e)
+			if why := p.neededReason(blob.Digest); why != "" && !retained[Place{e.Repository, blob.Digest}] {
+				p.markTree(e, Kept, why)
+				retainBlobs(e)
 				break
 			}
 		}
 	}
 }
 
-// finish has the rest go, in an order in which nothing that still resolves names what has gone.
-func (p *planning) finish() Plan {
+// buildPlan schedules the undecided entries for deletion, parents first, so that no remaining manifest
+// references deleted content.
+func (p *planner) buildPlan() Plan {
 	seen := map[*Entry]bool{}
-	var after Plan // whatever belongs to something stands before it
+	var deletions Plan // children first until reversed
 	var visit func(e *Entry)
 	visit = func(e *Entry) {
 		if seen[e] || e.State != "" {
 			return
 		}
 		seen[e] = true
-		for _, part := range slices.Backward(p.below[e]) {
+		for _, part := range slices.Backward(p.children[e]) {
 			visit(part)
 		}
-		after = append(after, e)
+		deletions = append(deletions, e)
 	}
 	for _, e := range slices.Backward(p.entries) {
 		visit(e)
 	}
-	slices.Reverse(after)
-	stays := slices.DeleteFunc(slices.Clone(p.entries), func(e *Entry) bool { return seen[e] })
-	freed(after, stays)
-	return append(after, stays...)
+	slices.Reverse(deletions)
+	retained := slices.DeleteFunc(slices.Clone(p.entries), func(e *Entry) bool { return seen[e] })
+	markForDeletion(deletions, retained)
+	return append(deletions, retained...)
 }
 
-// freed says how many bytes go with each entry. What several name is counted once.
-func freed(goes, stays Plan) {
-	named := map[string]bool{}
-	each := func(e *Entry) (size int64) {
+// markForDeletion sets the state of each deletion and the bytes it frees. Shared blobs are counted once.
+func markForDeletion(deletions, retained Plan) {
+	counted := map[string]bool{}
+	countBytes := func(e *Entry) (size int64) {
 		for _, blob := range append(slices.Clone(e.Blobs), registry.Blob{Digest: e.Digest, Size: e.Size}) {
-			if !named[blob.Digest] {
-				named[blob.Digest] = true
+			if !counted[blob.Digest] {
+				counted[blob.Digest] = true
 				size += blob.Size
 			}
 		}
 		return size
 	}
-	for _, e := range stays {
-		each(e)
+	for _, e := range retained {
+		countBytes(e)
 	}
-	for _, e := range goes {
-		e.State, e.Bytes = Goes, each(e)
+	for _, e := range deletions {
+		e.State, e.Bytes = Goes, countBytes(e)
 	}
 }
 
-// Summary is the plan as an operator reads it.
+// Summary returns the plan in API form, with totals per repository.
 func (p Plan) Summary(grace time.Duration) api.RetentionPlan {
 	out := api.RetentionPlan{Repositories: []api.RetentionRepository{}, Items: []api.RetentionItem{}}
-	by := map[string]*api.RetentionRepository{}
+	byRepository := map[string]*api.RetentionRepository{}
 	for _, e := range p {
-		in := by[e.Repository]
-		if in == nil {
-			in = &api.RetentionRepository{Repository: e.Repository, Why: map[string]int{}}
-			by[e.Repository] = in
+		repo := byRepository[e.Repository]
+		if repo == nil {
+			repo = &api.RetentionRepository{Repository: e.Repository, Why: map[string]int{}}
+			byRepository[e.Repository] = repo
 		}
 		switch e.State {
 		case Kept:
-			in.Kept++
+			repo.Kept++
 		case Waits:
-			in.Waits++
+			repo.Waits++
 		case Goes:
-			in.Goes++
-			in.Bytes += e.Bytes
+			repo.Goes++
+			repo.Bytes += e.Bytes
 			out.Items = append(out.Items, api.RetentionItem{Repository: e.Repository, Digest: e.Digest, Bytes: e.Bytes, Since: e.Since})
 		}
 		if e.Why != "" {
-			in.Why[e.Why]++
+			repo.Why[e.Why]++
 		}
 		if due := e.Since.Add(grace); e.Why == api.StaysYoung && (out.Next.IsZero() || due.Before(out.Next)) {
 			out.Next = due
 		}
 	}
-	for _, in := range by {
-		out.Kept, out.Waits, out.Goes, out.Bytes = out.Kept+in.Kept, out.Waits+in.Waits, out.Goes+in.Goes, out.Bytes+in.Bytes
-		out.Repositories = append(out.Repositories, *in)
+	for _, repo := range byRepository {
+		out.Kept, out.Waits, out.Goes, out.Bytes = out.Kept+repo.Kept, out.Waits+repo.Waits, out.Goes+repo.Goes, out.Bytes+repo.Bytes
+		out.Repositories = append(out.Repositories, *repo)
 	}
 	slices.SortFunc(out.Repositories, func(a, b api.RetentionRepository) int { return strings.Compare(a.Repository, b.Repository) })
 	return out

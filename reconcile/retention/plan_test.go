@@ -18,8 +18,8 @@ var now = time.Date(2026, 5, 1, 12, 0, 0, 0, time.UTC)
 
 func digest(name string) string { return schema.Digest([]byte(name)) }
 
-// content is one that stands by itself, with a layer of its own.
-func content(repository, name string, change func(*registry.Content)) registry.Content {
+// newContent returns a standalone manifest with one unique layer.
+func newContent(repository, name string, change func(*registry.Content)) registry.Content {
 	c := registry.Content{
 		Repository: repository, Digest: digest(name), Size: 1, Tags: []string{registry.ContentTag(digest(name))},
 		Blobs: []registry.Blob{{Digest: digest("layer of " + name), Size: 10}},
@@ -30,8 +30,8 @@ func content(repository, name string, change func(*registry.Content)) registry.C
 	return c
 }
 
-// states gives what a plan has for each name, as "state why".
-func states(plan Plan, names ...string) map[string]string {
+// statesByName returns the plan's decision for each name, as "state reason".
+func statesByName(plan Plan, names ...string) map[string]string {
 	found := map[string]string{}
 	for _, e := range plan {
 		for _, name := range names {
@@ -43,14 +43,14 @@ func states(plan Plan, names ...string) map[string]string {
 	return found
 }
 
-func TestWhatBelongsToWhatStaysStays(t *testing.T) {
+func TestMakeRetainsChildrenOfRetainedContent(t *testing.T) {
 	old := now.Add(-time.Hour)
-	web := func(name string) registry.Content { return content("modules/web", name, nil) }
+	web := func(name string) registry.Content { return newContent("modules/web", name, nil) }
 	attached := func(name, to string) registry.Content {
-		return content("modules/web", name, func(c *registry.Content) { c.Subject = digest(to) })
+		return newContent("modules/web", name, func(c *registry.Content) { c.Subject = digest(to) })
 	}
 	index := func(repository, name string, children ...string) registry.Content {
-		return content(repository, name, func(c *registry.Content) {
+		return newContent(repository, name, func(c *registry.Content) {
 			for _, child := range children {
 				c.Children = append(c.Children, digest(child))
 			}
@@ -61,10 +61,10 @@ func TestWhatBelongsToWhatStaysStays(t *testing.T) {
 		Now: now,
 		Contents: []registry.Content{
 			web("declared"), attached("signed", "declared"), index("modules/web/server", "image", "amd64", "arm64"),
-			content("modules/web/server", "amd64", nil), content("modules/web/server", "arm64", nil),
-			web("recent"), web("young"), content("modules/web/server", "of young", nil), web("gone"), attached("of gone", "gone"),
-			content("modules/db", "being built", nil), content("modules/old", "archive's", nil),
-			content(postgres, "tagged", func(c *registry.Content) { c.Tags = append(c.Tags, "15") }), content(postgres, "by digest", nil),
+			newContent("modules/web/server", "amd64", nil), newContent("modules/web/server", "arm64", nil),
+			web("recent"), web("young"), newContent("modules/web/server", "of young", nil), web("gone"), attached("of gone", "gone"),
+			newContent("modules/db", "being built", nil), newContent("modules/old", "archive's", nil),
+			newContent(postgres, "tagged", func(c *registry.Content) { c.Tags = append(c.Tags, "15") }), newContent(postgres, "by digest", nil),
 		},
 		Images: map[string][]Place{
 			digest("declared"): {{"modules/web/server", digest("image")}}, digest("young"): {{"modules/web/server", digest("of young")}},
@@ -87,28 +87,28 @@ func TestWhatBelongsToWhatStaysStays(t *testing.T) {
 		"recent": "kept recent", "young": "waits young", "of young": "waits young", "gone": "goes ", "of gone": "goes ",
 		"being built": "waits building", "archive's": "kept running", "tagged": "kept carried", "by digest": "kept carried",
 	}
-	if got := states(Make(facts, Rules{Grace: time.Minute}), names...); !maps.Equal(got, want) {
+	if got := statesByName(Make(facts, Rules{Grace: time.Minute}), names...); !maps.Equal(got, want) {
 		t.Errorf("got  %v\nwant %v", got, want)
 	}
 	want["by digest"] = "goes "
-	if got := states(Make(facts, Rules{Grace: time.Minute, Carried: true}), names...); !maps.Equal(got, want) {
+	if got := statesByName(Make(facts, Rules{Grace: time.Minute, Carried: true}), names...); !maps.Equal(got, want) {
 		t.Errorf("with carried images:\ngot  %v\nwant %v", got, want)
 	}
 	facts.Building = append(facts.Building, "")
-	if got := states(Make(facts, Rules{}), "gone", "young")["gone"]; got != "waits building" {
-		t.Errorf("while a module is built that nobody knows, it is %s", got)
+	if got := statesByName(Make(facts, Rules{}), "gone", "young")["gone"]; got != "waits building" {
+		t.Errorf("state during a build of an unknown module = %s, want waits building", got)
 	}
 }
 
-// drawFacts draws a registry of a few modules whose parts name each other, and a mesh that
-// names some of them.
+// drawFacts generates a registry of manifests that reference each other, some of which the mesh references
+// too.
 func drawFacts(t *rapid.T) Facts {
 	repositories := []string{"modules/web", "modules/web/server", "modules/db", "modules/db/server", "carried/docker.io/library/postgres"}
 	f := Facts{Now: now, Named: map[string]string{}, Images: map[string][]Place{}, Since: map[Place]time.Time{}}
 	reasons := []string{api.StaysDeclared, api.StaysRunning, api.StaysCurrent, api.StaysRecent}
 	for i := range rapid.IntRange(0, 14).Draw(t, "contents") {
-		c := content(rapid.SampledFrom(repositories).Draw(t, "repository"), fmt.Sprint(i), nil)
-		// A digest names only what was there before it.
+		c := newContent(rapid.SampledFrom(repositories).Draw(t, "repository"), fmt.Sprint(i), nil)
+		// Content can only reference earlier content, so there are no cycles.
 		for _, before := range f.Contents {
 			switch rapid.IntRange(0, 7).Draw(t, "relation") {
 			case 0:
@@ -121,8 +121,8 @@ func drawFacts(t *rapid.T) Facts {
 		}
 		f.Contents = append(f.Contents, c)
 		if rapid.IntRange(0, 3).Draw(t, "attached") == 0 {
-			signed := content(c.Repository, fmt.Sprint("signed ", i), func(a *registry.Content) { a.Subject = c.Digest })
-			f.Contents = append(f.Contents, signed, content(c.Repository, fmt.Sprint("list ", i), func(l *registry.Content) {
+			signed := newContent(c.Repository, fmt.Sprint("signed ", i), func(a *registry.Content) { a.Subject = c.Digest })
+			f.Contents = append(f.Contents, signed, newContent(c.Repository, fmt.Sprint("list ", i), func(l *registry.Content) {
 				l.Subject, l.Tags, l.Children = c.Digest, []string{registry.ReferrersTag(c.Digest)}, []string{signed.Digest}
 			}))
 		}
@@ -144,47 +144,47 @@ func drawRules(t *rapid.T) Rules {
 	return Rules{Grace: time.Duration(rapid.IntRange(0, 8).Draw(t, "grace")) * 24 * time.Hour, Carried: rapid.Bool().Draw(t, "carried")}
 }
 
-// parts are what resolves only as a whole with an entry.
-func parts(f Facts, e *Entry) (places []Place) {
+// referencedPlaces returns an entry's child manifests and images.
+func referencedPlaces(f Facts, e *Entry) (places []Place) {
 	for _, child := range e.Children {
 		places = append(places, Place{e.Repository, child})
 	}
 	return append(places, f.Images[e.Digest]...)
 }
 
-func TestNothingThatStaysLosesAPart(t *testing.T) {
+func TestMakeLeavesNoDanglingReferences(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		f, r := drawFacts(t), drawRules(t)
 		plan := Make(f, r)
 		if len(plan) != len(f.Contents) {
-			t.Fatalf("%d entries of %d contents", len(plan), len(f.Contents))
+			t.Fatalf("plan has %d entries, want %d", len(plan), len(f.Contents))
 		}
-		gone := map[Place]int{} // with its turn
+		deleted := map[Place]int{} // position in the plan
 		blobs := map[Place]bool{}
-		for turn, e := range plan {
+		for position, e := range plan {
 			if e.State == Goes {
-				gone[e.Place()] = turn
+				deleted[e.Place()] = position
 				continue
 			}
 			for _, blob := range e.Blobs {
 				blobs[Place{e.Repository, blob.Digest}] = true
 			}
 		}
-		for turn, e := range plan {
-			for _, part := range parts(f, e) {
-				if at, ok := gone[part]; ok && (e.State != Goes || at < turn) {
-					t.Errorf("%v is %s in turn %d and names %v, which goes in turn %d", e.Place(), e.State, turn, part, at)
+		for position, e := range plan {
+			for _, part := range referencedPlaces(f, e) {
+				if at, ok := deleted[part]; ok && (e.State != Goes || at < position) {
+					t.Errorf("%v (state %s, position %d) references %v, which is deleted at position %d", e.Place(), e.State, position, part, at)
 				}
 			}
 			for _, blob := range e.Blobs {
 				if why := f.Named[blob.Digest]; why != "" && why != api.StaysRecent && !blobs[Place{e.Repository, blob.Digest}] {
-					t.Errorf("blob %v is %s and nothing is left that has it", blob, why)
+					t.Errorf("blob %v is needed (%s), but no retained manifest contains it", blob, why)
 				}
 			}
 			if e.State != Goes && e.Subject == "" {
 				for _, other := range plan {
 					if other.Repository == e.Repository && other.Subject == e.Digest && other.State == Goes {
-						t.Errorf("%v stays, and what is attached to it goes", e.Place())
+						t.Errorf("%v is retained, but its attachment is deleted", e.Place())
 					}
 				}
 			}
@@ -192,7 +192,7 @@ func TestNothingThatStaysLosesAPart(t *testing.T) {
 	})
 }
 
-func TestNothingGoesThatIsNamedYoungOrBeingBuilt(t *testing.T) {
+func TestMakeNeverDeletesProtectedContent(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		f, r := drawFacts(t), drawRules(t)
 		for _, e := range Make(f, r) {
@@ -200,22 +200,22 @@ func TestNothingGoesThatIsNamedYoungOrBeingBuilt(t *testing.T) {
 				continue
 			}
 			since, seen := f.Since[e.Place()]
-			module := moduleOf(e.Repository)
+			module := repositoryModule(e.Repository)
 			switch {
 			case f.Named[e.Digest] != "":
-				t.Errorf("%v is %s", e.Place(), f.Named[e.Digest])
+				t.Errorf("deleted %v, which is referenced (%s)", e.Place(), f.Named[e.Digest])
 			case !seen && r.Grace > 0, seen && now.Sub(since) < r.Grace:
-				t.Errorf("%v is unneeded since %s only", e.Place(), since)
+				t.Errorf("deleted %v within its grace period (unneeded since %s)", e.Place(), since)
 			case module == "" && !r.Carried:
-				t.Errorf("%v was carried in", e.Place())
+				t.Errorf("deleted imported image %v", e.Place())
 			case module != "" && Building(f.Building, module):
-				t.Errorf("%v is of a module that is being built", e.Place())
+				t.Errorf("deleted %v while its module is being built", e.Place())
 			}
 		}
 	})
 }
 
-func TestDoingAPlanLeavesNothingToDo(t *testing.T) {
+func TestMakeIsIdempotent(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		f, r := drawFacts(t), drawRules(t)
 		sizes := func(contents []registry.Content) (total int64) {
@@ -240,21 +240,21 @@ func TestDoingAPlanLeavesNothingToDo(t *testing.T) {
 			}
 		}
 		if freed := before - sizes(f.Contents); summary.Bytes != freed {
-			t.Errorf("the plan says %d bytes, and it frees %d", summary.Bytes, freed)
+			t.Errorf("planned bytes = %d, want %d", summary.Bytes, freed)
 		}
 		if again := Make(f, r).Summary(r.Grace); again.Goes != 0 || again.Kept != summary.Kept || again.Waits != summary.Waits {
-			t.Errorf("after %+v there is %+v", summary, again)
+			t.Errorf("first plan = %+v, second = %+v; want the same retained content and no deletions", summary, again)
 		}
 	})
 }
 
-func TestNamingMoreDeletesNothingMore(t *testing.T) {
+func TestMoreReferencesNeverCauseMoreDeletions(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		f, r := drawFacts(t), drawRules(t)
 		for _, c := range f.Contents {
-			delete(f.Named, c.Blobs[0].Digest) // one manifest that has a blob is enough, whichever
+			delete(f.Named, c.Blobs[0].Digest) // the choice of manifest retained for a blob may change
 		}
-		goes := func() (places []Place) {
+		deletions := func() (places []Place) {
 			for _, e := range Make(f, r) {
 				if e.State == Goes {
 					places = append(places, e.Place())
@@ -262,25 +262,25 @@ func TestNamingMoreDeletesNothingMore(t *testing.T) {
 			}
 			return places
 		}
-		before := goes()
+		before := deletions()
 		for _, c := range f.Contents {
 			if f.Named[c.Digest] == "" && rapid.Bool().Draw(t, "named now") {
 				f.Named[c.Digest] = api.StaysDeclared
 			}
 		}
-		for _, place := range goes() {
+		for _, place := range deletions() {
 			if !slices.Contains(before, place) {
-				t.Errorf("%v goes now", place)
+				t.Errorf("adding references caused the deletion of %v", place)
 			}
 		}
 	})
 }
 
-func TestBaseImageStaysWhileNamedOrAnyBuildRuns(t *testing.T) {
+func TestBaseImageIsRetainedWhileReferencedOrBuilding(t *testing.T) {
 	t.Parallel()
 	contents := []registry.Content{
-		content(registry.UpstreamRepository, "amd64", nil),
-		content(registry.UpstreamRepository, "reduced index", func(c *registry.Content) {
+		newContent(registry.UpstreamRepository, "amd64", nil),
+		newContent(registry.UpstreamRepository, "reduced index", func(c *registry.Content) {
 			c.Subject, c.Children = digest("upstream"), []string{digest("amd64")}
 		}),
 	}

@@ -18,29 +18,29 @@ import (
 //go:embed migrations/*.sql
 var migrationFiles embed.FS
 
-// The work kinds of this extension. The key of the first is a retention's id.
+// The work kinds of this extension. The key of workRetain is the ID of a retention run.
 const (
 	workRetain = "registry.retain"
-	workLook   = "registry.look"
+	workScan   = "registry.look"
 )
 
-// Config of the extension.
+// Config configures the retention extension.
 type Config struct {
-	// Registry makes a client that may list, pull, delete and collect.
+	// Registry returns a client with list, pull, delete and garbage-collection access.
 	Registry func(ctx context.Context, q inventory.Queryer) (*registry.Client, error)
-	// Interval is the time between two looks by itself; 0 never looks.
+	// Interval is the time between periodic scans; 0 disables them.
 	Interval time.Duration
 }
 
-// Retention takes out of the registry what nothing needs.
+// Retention deletes unreferenced content from the registry.
 type Retention struct {
 	config Config
 }
 
-// New makes the extension's state.
+// New creates the extension.
 func New(config Config) *Retention { return &Retention{config: config} }
 
-// Extension is what the controller registers.
+// Extension returns the extension for the controller to register.
 func (r *Retention) Extension() extension.Extension {
 	type mc = extension.MethodContext
 	e := extension.Extension{
@@ -49,92 +49,92 @@ func (r *Retention) Extension() extension.Extension {
 		Migrations: store.Embedded(migrationFiles, "retention"),
 		API: func(*extension.Context) []extension.Method {
 			return []extension.Method{
-				extension.Handle(api.RegistryPlan, extension.Options{LongPoll: true, Validate: extension.Valid(check)},
+				extension.Handle(api.RegistryPlan, extension.Options{LongPoll: true, Validate: extension.Valid(validatePlanRequest)},
 					func(ctx context.Context, c *mc, in api.RegistryPlanIn) (api.Retention, error) {
-						return r.plan(ctx, c, in)
+						return r.requestPlan(ctx, c, in)
 					}),
 				extension.Handle(api.RegistryRetain, extension.Options{LongPoll: true},
 					func(ctx context.Context, c *mc, in api.RegistryRetainIn) (api.Retention, error) {
-						return r.retain(ctx, c, in.ID)
+						return r.applyPlan(ctx, c, in.ID)
 					}),
 			}
 		},
 		Catalog:     extension.Catalog{Actions: []string{api.RegistryPlan.Action, api.RegistryRetain.Action}},
-		Reconcilers: []extension.Reconciler{{Name: workRetain, ShardBy: extension.ShardNone, Run: r.run}},
+		Reconcilers: []extension.Reconciler{{Name: workRetain, ShardBy: extension.ShardNone, Run: r.reconcileRun}},
 		SelfCheck:   selfCheck,
 	}
 	if r.config.Interval > 0 {
 		e.Reconcilers = append(e.Reconcilers, extension.Reconciler{
-			Name: workLook, ShardBy: extension.ShardNone, Run: lookByItself,
+			Name: workScan, ShardBy: extension.ShardNone, Run: startPeriodicScan,
 			Periodic: []extension.Periodic{{Key: "all", Every: r.config.Interval}},
 		})
 	}
 	return e
 }
 
-// check refuses rules that cannot be meant.
-func check(in api.RegistryPlanIn) error {
+func validatePlanRequest(in api.RegistryPlanIn) error {
 	switch {
 	case in.ID == "" && in.Keep < 1:
-		return errors.New("keep: at least the newest manifest of each module stays")
+		return errors.New("keep: must be at least 1, because the newest manifest of each module is always retained")
 	case in.Grace < 0:
-		return errors.New("grace: a time in seconds, 0 for none")
+		return errors.New("grace: must be 0 or a positive number of seconds")
 	}
 	return nil
 }
 
-// How long a call waits for news, and how often it looks for them.
+// Timeout and poll interval of calls that wait for a retention run.
 const (
-	waitFor  = 5 * time.Second
-	waitPoll = 100 * time.Millisecond
+	waitTimeout  = 5 * time.Second
+	pollInterval = 100 * time.Millisecond
 )
 
-// plan has the registry read, and waits for the plan.
-func (r *Retention) plan(ctx context.Context, c *extension.MethodContext, in api.RegistryPlanIn) (api.Retention, error) {
+// requestPlan starts a registry scan, unless in.ID names an existing one, and long-polls for its plan.
+func (r *Retention) requestPlan(ctx context.Context, c *extension.MethodContext, in api.RegistryPlanIn) (api.Retention, error) {
 	id := in.ID
 	if id == "" {
 		err := c.Transact(ctx, func(tx pgx.Tx) (err error) {
-			id, err = ask(ctx, c.Context, tx, c.Caller.Name, in)
+			id, err = createRun(ctx, c.Context, tx, c.Caller.Name, in)
 			return err
 		})
 		if err != nil {
 			return api.Retention{}, err
 		}
 	}
-	out, err := await(ctx, c.Store, id, func(state string) bool { return state != api.RetentionLooking })
+	out, err := waitForState(ctx, c.Store, id, func(state string) bool { return state != api.RetentionLooking })
 	if err != nil || out.Plan == nil {
 		return out, err
 	}
-	out.Plan.Items, err = readItems(ctx, c.Store, id)
+	out.Plan.Items, err = readPlanItems(ctx, c.Store, id)
 	return out, err
 }
 
-// lookByItself keeps since when nothing needs something, for the plan that somebody asks for.
-func lookByItself(ctx context.Context, run *extension.Run, _ string) (string, error) {
+// startPeriodicScan queues a scan so that grace periods start running before an operator requests a plan.
+func startPeriodicScan(ctx context.Context, run *extension.Run, _ string) (string, error) {
 	return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
-		_, err := ask(ctx, run.Context, tx, "", api.RegistryPlanIn{Keep: api.DefaultKeep, Grace: int64(api.DefaultGrace / time.Second)})
+		_, err := createRun(ctx, run.Context, tx, "", api.RegistryPlanIn{Keep: api.DefaultKeep, Grace: int64(api.DefaultGrace / time.Second)})
 		return err
 	})
 }
 
-// await reads a retention until it is settled, or for a while.
-func await(ctx context.Context, pool *store.Pool, id string, settled func(state string) bool) (api.Retention, error) {
-	for deadline := time.Now().Add(waitFor); ; {
-		found, err := read(ctx, pool, id)
+// waitForState polls a retention run until done accepts its state or waitTimeout passes, and returns the run
+// in either case.
+func waitForState(ctx context.Context, pool *store.Pool, id string, done func(state string) bool) (api.Retention, error) {
+	for deadline := time.Now().Add(waitTimeout); ; {
+		found, err := readRun(ctx, pool, id)
 		switch {
 		case err != nil:
 			return api.Retention{}, err
 		case found == nil:
-			return api.Retention{}, errGone
-		case settled(found.State), time.Now().After(deadline):
+			return api.Retention{}, errPlanNotFound
+		case done(found.State), time.Now().After(deadline):
 			return found.Retention, nil
 		}
 		select {
 		case <-ctx.Done():
 			return api.Retention{}, ctx.Err()
-		case <-time.After(waitPoll):
+		case <-time.After(pollInterval):
 		}
 	}
 }
 
-var errGone = &api.Error{Code: api.CodeNotFound, Message: "there is no such plan, or newer ones took its place", Remedy: "mesh registry retain makes a new one"}
+var errPlanNotFound = &api.Error{Code: api.CodeNotFound, Message: "retention plan not found; newer plans may have replaced it", Remedy: "run mesh registry retain to create a new plan"}

@@ -22,104 +22,105 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func TestWhatAnyNodeRunsOrCouldBePutBackToStillPulls(t *testing.T) {
+func TestRetentionPreservesRunningAndRollbackReleases(t *testing.T) {
 	t.Parallel()
 	registrytest.Each(t, func(t *testing.T, store *registrytest.Registry) {
 		l := newLab(t, store)
-		web := l.built("web", "1", "2", "3", "4", "5", "6", "7", "8")
-		db := l.built("db", "1", "2")
-		l.node("n1")
+		web := l.buildVersions("web", "1", "2", "3", "4", "5", "6", "7", "8")
+		db := l.buildVersions("db", "1", "2")
+		l.addNode("n1")
 		var generations []int64
 		for _, r := range web[:6] {
 			generations = append(generations, l.push("n1", r))
 		}
-		// It was told 6, and before that 5. It runs 3, and ran 2.
-		l.applied("n1", generations[2])
-		stay := slices.Concat(web[1:3], web[4:6], web[7:], db[1:])
-		leave := slices.Concat(web[:1], web[3:4], web[6:7], db[:1])
+		// n1 was last pushed version 6 (after 5) and runs version 3 (after 2).
+		l.reportApplied("n1", generations[2])
+		retained := slices.Concat(web[1:3], web[4:6], web[7:], db[1:])
+		deleted := slices.Concat(web[:1], web[3:4], web[6:7], db[:1])
 
-		plan := l.plan(api.RegistryPlanIn{})
-		// A module is a manifest, an image, two attachments and their list.
-		if plan.State != api.RetentionPlanned || plan.Plan.Goes != 5*len(leave) || plan.Plan.Kept != 5*len(stay) || plan.Plan.ByHand == (store.Process == nil) {
-			t.Fatalf("planned %+v, %+v", plan, plan.Plan)
+		plan := l.createPlan(api.RegistryPlanIn{})
+		// Each release has five entries: a manifest, an image, two attachments and their index.
+		if plan.State != api.RetentionPlanned || plan.Plan.Goes != 5*len(deleted) || plan.Plan.Kept != 5*len(retained) ||
+			plan.Plan.ByHand == (store.Process == nil) {
+			t.Fatalf("run = %+v, plan = %+v; want 20 entries deleted and 30 kept", plan, plan.Plan)
 		}
-		l.whole(slices.Concat(stay, leave)...)
-		out := l.retain(plan.ID)
+		l.expectPullable(slices.Concat(retained, deleted)...)
+		out := l.applyPlan(plan.ID)
 		if out.State != api.RetentionDone || out.Deleted != plan.Plan.Goes || out.Failed+out.Left != 0 || (out.Freed == nil) != plan.Plan.ByHand {
-			t.Errorf("came to %+v", out)
+			t.Errorf("run = %+v, want done with every planned entry deleted", out)
 		}
-		l.whole(stay...)
-		l.gone(leave...)
-		if again := l.plan(api.RegistryPlanIn{}).Plan; again.Goes != 0 || again.Kept != plan.Plan.Kept {
-			t.Errorf("afterwards there is %+v", again)
+		l.expectPullable(retained...)
+		l.expectDeleted(deleted...)
+		if again := l.createPlan(api.RegistryPlanIn{}).Plan; again.Goes != 0 || again.Kept != plan.Plan.Kept {
+			t.Errorf("second plan = %+v, want no deletions and the same entries kept", again)
 		}
 	})
 }
 
-func TestSomethingStaysForAGracePeriodOnceNothingNeedsIt(t *testing.T) {
+func TestRetentionGracePeriod(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, registrytest.Start(t))
-	web := l.built("web", "1", "2")
+	web := l.buildVersions("web", "1", "2")
 	day := int64(24 * time.Hour / time.Second)
-	plan := l.plan(api.RegistryPlanIn{Grace: 7 * day})
+	plan := l.createPlan(api.RegistryPlanIn{Grace: 7 * day})
 	if p := plan.Plan; p.Goes != 0 || p.Waits != 5 || time.Until(p.Next).Round(time.Hour) != 7*24*time.Hour {
-		t.Fatalf("the first look says %+v", p)
+		t.Fatalf("first plan = %+v, want 5 entries waiting 7 days", p)
 	}
 	l.exec(`UPDATE mesh.unneeded SET since = since - interval '8 days'`)
-	if p := l.plan(api.RegistryPlanIn{Grace: 9 * day}).Plan; p.Goes != 0 {
-		t.Errorf("after 8 days of 9 there go %+v", p)
+	if p := l.createPlan(api.RegistryPlanIn{Grace: 9 * day}).Plan; p.Goes != 0 {
+		t.Errorf("plan after 8 of 9 days = %+v, want no deletions", p)
 	}
-	if p := l.plan(api.RegistryPlanIn{Grace: 7 * day, Keep: 2}).Plan; p.Goes != 0 || p.Waits != 0 {
-		t.Errorf("of the newest two there go %+v", p)
+	if p := l.createPlan(api.RegistryPlanIn{Grace: 7 * day, Keep: 2}).Plan; p.Goes != 0 || p.Waits != 0 {
+		t.Errorf("plan with Keep 2 = %+v, want everything kept", p)
 	}
-	// What is needed again for a while is needed by nothing since then only.
-	l.node("n1")
+	// Content that is needed again restarts its grace period.
+	l.addNode("n1")
 	l.push("n1", web[0])
-	l.plan(api.RegistryPlanIn{})
+	l.createPlan(api.RegistryPlanIn{})
 	l.exec(`DELETE FROM mesh.declarations`)
-	if p := l.plan(api.RegistryPlanIn{Grace: 7 * day}).Plan; p.Goes != 0 || p.Waits != 5 {
-		t.Errorf("what was needed a moment ago: %+v", p)
+	if p := l.createPlan(api.RegistryPlanIn{Grace: 7 * day}).Plan; p.Goes != 0 || p.Waits != 5 {
+		t.Errorf("plan for recently needed content = %+v, want 5 entries waiting", p)
 	}
 	l.exec(`UPDATE mesh.unneeded SET since = since - interval '8 days'`)
-	l.done(api.RegistryPlanIn{Grace: 7 * day})
-	l.whole(web[1])
-	l.gone(web[0])
+	l.planAndApply(api.RegistryPlanIn{Grace: 7 * day})
+	l.expectPullable(web[1])
+	l.expectDeleted(web[0])
 }
 
-func TestAModuleThatWentIsBuiltAgain(t *testing.T) {
+func TestDeletedReleaseCanBeRepublished(t *testing.T) {
 	t.Parallel()
 	registrytest.Each(t, func(t *testing.T, store *registrytest.Registry) {
 		l := newLab(t, store)
-		web := l.built("web", "1", "2")
+		web := l.buildVersions("web", "1", "2")
 		for range 2 {
-			l.done(api.RegistryPlanIn{})
-			l.gone(web[0])
-			if again := l.publish("web", "1"); again.Digest != web[0].Digest {
-				t.Errorf("published as %s, before %s", again.Digest, web[0].Digest)
+			l.planAndApply(api.RegistryPlanIn{})
+			l.expectDeleted(web[0])
+			if again := l.publishModule("web", "1"); again.Digest != web[0].Digest {
+				t.Errorf("republished digest = %s, want %s", again.Digest, web[0].Digest)
 			}
-			l.whole(web...)
-			if store.Process == nil { // the second time its bytes are gone from the disk as well
+			l.expectPullable(web...)
+			if store.Process == nil { // let the second round also delete the blobs
 				store.Age(t, 100*time.Hour)
 			}
 		}
 	})
 }
 
-// Leftovers of publications that were broken off go with everything that only they had.
-func TestS1_094_RetainLeavesNoDigestWithoutARecordedManifest(t *testing.T) {
+// Leftovers of interrupted publishes are deleted together with their unshared blobs.
+func TestRetentionDeletesUnrecordedContent(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, registrytest.Start(t))
-	web := l.built("web", "1", "2")
+	web := l.buildVersions("web", "1", "2")
 	if _, err := registrytest.PushImage(t.Context(), l.client, "modules/web/server", "of no manifest"); err != nil {
 		t.Fatal(err)
 	}
-	lost := l.publish("old", "1") // and its result never came
+	lost := l.publishModule("old", "1") // published, but no result is recorded
 	l.store.Age(t, 100*time.Hour)
-	if out := l.done(api.RegistryPlanIn{}); out.Freed.Blobs == 0 || out.Freed.Bytes == 0 {
-		t.Errorf("freed %+v", out.Freed)
+	if out := l.planAndApply(api.RegistryPlanIn{}); out.Freed.Blobs == 0 || out.Freed.Bytes == 0 {
+		t.Errorf("freed = %+v, want some blobs and bytes", out.Freed)
 	}
-	l.gone(web[0], lost)
-	l.whole(web[1])
+	l.expectDeleted(web[0], lost)
+	l.expectPullable(web[1])
 	contents, _, err := l.client.Contents(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -136,74 +137,74 @@ func TestS1_094_RetainLeavesNoDigestWithoutARecordedManifest(t *testing.T) {
 	}
 	stored, err := filepath.Glob(filepath.Join(l.store.Dir, "docker/registry/v2/blobs/sha256/*/*/data"))
 	if err != nil || len(stored) != len(named) {
-		t.Errorf("%d blobs on the disk, %d are named: %v", len(stored), len(named), err)
+		t.Errorf("blobs on disk = %d, want %d (error: %v)", len(stored), len(named), err)
 	}
 }
 
-func TestAPlanIsRefusedOnceSomethingInItIsNeeded(t *testing.T) {
+func TestStalePlanIsRejected(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, registrytest.Start(t))
-	web := l.built("web", "1", "2")
-	l.node("n1")
-	plan := l.plan(api.RegistryPlanIn{})
+	web := l.buildVersions("web", "1", "2")
+	l.addNode("n1")
+	plan := l.createPlan(api.RegistryPlanIn{})
 	l.push("n1", web[0])
-	_, err := call(l, l.host, api.RegistryRetain, api.RegistryRetainIn{ID: plan.ID})
-	refusal(t, err, api.CodeConflict, "nothing was deleted", "modules/web", "declared")
-	l.whole(web...)
-	_, err = call(l, l.host, api.RegistryRetain, api.RegistryRetainIn{ID: "another"})
-	refusal(t, err, api.CodeNotFound, "no such plan")
+	_, err := callAPI(l, l.host, api.RegistryRetain, api.RegistryRetainIn{ID: plan.ID})
+	expectAPIError(t, err, api.CodeConflict, "nothing was deleted", "modules/web", "declared")
+	l.expectPullable(web...)
+	_, err = callAPI(l, l.host, api.RegistryRetain, api.RegistryRetainIn{ID: "another"})
+	expectAPIError(t, err, api.CodeNotFound, "plan not found")
 }
 
-// open records that a module is being built, as the controller does when somebody asks.
-func (l *lab) open(r schema.Result) {
+// addPendingBuild records a build of r's module that has no result yet.
+func (l *lab) addPendingBuild(r schema.Result) {
 	l.t.Helper()
 	l.exec(`INSERT INTO mesh.builds (id, repository, path, module, job) VALUES ($1, $2, $3, $4, '{}')`, r.ID, r.Repository, r.Path, r.Module)
 }
 
-func TestWhatIsBeingBuiltIsLeft(t *testing.T) {
+func TestRetentionSkipsModulesBeingBuilt(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, registrytest.Start(t))
-	web, db := l.built("web", "1", "2"), l.built("db", "1", "2")
+	web, db := l.buildVersions("web", "1", "2"), l.buildVersions("db", "1", "2")
 	again := reconciletest.Result(*web[0].Manifest)
-	plan := l.plan(api.RegistryPlanIn{})
-	l.open(again)
-	if p := l.plan(api.RegistryPlanIn{}).Plan; p.Goes != 5 || p.Waits != 5 {
-		t.Errorf("while web is built the plan is %+v", p)
+	plan := l.createPlan(api.RegistryPlanIn{})
+	l.addPendingBuild(again)
+	if p := l.createPlan(api.RegistryPlanIn{}).Plan; p.Goes != 5 || p.Waits != 5 {
+		t.Errorf("plan during web's build = %+v, want 5 deleted and 5 waiting", p)
 	}
-	if out := l.retain(plan.ID); out.State != api.RetentionDone || out.Left != 5 || out.Deleted != 5 {
-		t.Errorf("asked for before it was built: %+v", out)
+	if out := l.applyPlan(plan.ID); out.State != api.RetentionDone || out.Left != 5 || out.Deleted != 5 {
+		t.Errorf("run planned before the build = %+v, want 5 skipped and 5 deleted", out)
 	}
-	l.whole(web...)
-	l.gone(db[0])
+	l.expectPullable(web...)
+	l.expectDeleted(db[0])
 	unknown := reconciletest.Result(schema.Manifest{Source: schema.Source{Repository: "https://forge.example/new.git"}})
-	l.open(unknown)
+	l.addPendingBuild(unknown)
 	l.exec(`UPDATE mesh.builds SET outcome = 'failed' WHERE id = $1`, again.ID)
-	if p := l.plan(api.RegistryPlanIn{}).Plan; p.Goes != 0 || p.Waits != 5 {
-		t.Errorf("while something is built that may be called web the plan is %+v", p)
+	if p := l.createPlan(api.RegistryPlanIn{}).Plan; p.Goes != 0 || p.Waits != 5 {
+		t.Errorf("plan during a build of an unknown module = %+v, want 5 waiting and no deletions", p)
 	}
 }
 
-// A deletion that was broken off left what was attached to a module, and the plan finds it. The
-// module is built again before somebody says yes.
-func TestWhatWasLeftOverIsNotTakenFromWhatIsBuiltAgain(t *testing.T) {
+// The plan includes attachments orphaned by an interrupted deletion. Their module is rebuilt before the plan
+// is confirmed.
+func TestRetentionSkipsAttachmentsOfRebuiltModule(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, registrytest.Start(t))
-	web := l.built("web", "1", "2")
+	web := l.buildVersions("web", "1", "2")
 	for repository, digest := range map[string]string{"modules/web": web[0].Digest, "modules/web/server": web[0].Manifest.Artifacts["server"].Digest} {
 		if err := l.client.DeleteManifest(t.Context(), repository, digest); err != nil {
 			t.Fatal(err)
 		}
 	}
-	plan := l.plan(api.RegistryPlanIn{})
-	again := l.rebuilt("web", "1")
-	if out := l.retain(plan.ID); plan.Plan.Goes != 3 || out.Left != 3 || out.Deleted != 0 {
-		t.Errorf("%d were left over: %+v", plan.Plan.Goes, out)
+	plan := l.createPlan(api.RegistryPlanIn{})
+	again := l.rebuildVersion("web", "1")
+	if out := l.applyPlan(plan.ID); plan.Plan.Goes != 3 || out.Left != 3 || out.Deleted != 0 {
+		t.Errorf("planned %d deletions, run = %+v; want 3 planned and all skipped", plan.Plan.Goes, out)
 	}
-	l.whole(again)
+	l.expectPullable(again)
 }
 
-// through is how a controller reaches the registry whose every request can be spoiled.
-func (l *lab) through(spoil func(deletion int64, w http.ResponseWriter, pass func())) reach {
+// interceptDeletes returns a client factory whose DELETE requests pass through fault.
+func (l *lab) interceptDeletes(fault func(deletion int64, w http.ResponseWriter, pass func())) clientFactory {
 	front := registrytest.NewFront(l.t, l.store)
 	var deletions atomic.Int64
 	front.Spoil = func(_ int, w http.ResponseWriter, r *http.Request, pass http.Handler) {
@@ -211,92 +212,92 @@ func (l *lab) through(spoil func(deletion int64, w http.ResponseWriter, pass fun
 			pass.ServeHTTP(w, r)
 			return
 		}
-		spoil(deletions.Add(1), w, func() { pass.ServeHTTP(w, r) })
+		fault(deletions.Add(1), w, func() { pass.ServeHTTP(w, r) })
 	}
 	return func(context.Context, inventory.Queryer) (*registry.Client, error) {
-		config := l.config()
+		config := l.clientConfig()
 		config.URL, config.Fingerprint = front.Reach().URL, front.Reach().Fingerprint
 		return registry.NewClient(config)
 	}
 }
 
-// A controller that loses the record of what it has just deleted and ends, at each deletion in
-// turn: another one goes on, and whatever resolves meanwhile is whole.
-func TestAnotherControllerFinishesWhatOneHasBegun(t *testing.T) {
+// At each deletion in turn, the controller loses its transaction and stops. Retained content must stay
+// complete, and another controller must finish the run.
+func TestRetentionResumesAfterCrash(t *testing.T) {
 	t.Parallel()
 	registrytest.Each(t, func(t *testing.T, store *registrytest.Registry) {
 		l := newLab(t, store)
-		web := l.built("web", "1", "2")
-		l.stop(l.host)
-		for dies := int64(1); ; dies++ {
+		web := l.buildVersions("web", "1", "2")
+		l.stopController(l.host)
+		for crashAt := int64(1); ; crashAt++ {
 			reached := make(chan struct{})
-			l.host = l.controller(l.through(func(deletion int64, _ http.ResponseWriter, pass func()) {
+			l.host = l.startController(l.interceptDeletes(func(deletion int64, _ http.ResponseWriter, pass func()) {
 				pass()
-				if deletion == dies {
+				if deletion == crashAt {
 					l.exec(`
 SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = current_database() AND state = 'idle in transaction'`)
 					close(reached)
 				}
 			}))
-			plan := l.plan(api.RegistryPlanIn{})
-			asking, enough := context.WithCancel(t.Context())
+			plan := l.createPlan(api.RegistryPlanIn{})
+			ctx, cancel := context.WithCancel(t.Context())
 			ended := make(chan struct{})
 			go func() {
 				defer close(ended)
-				_, _ = api.RegistryRetain.Do(asking, reconciletest.Operator{Host: l.host}, api.RegistryRetainIn{ID: plan.ID})
+				_, _ = api.RegistryRetain.Do(ctx, reconciletest.Operator{Host: l.host}, api.RegistryRetainIn{ID: plan.ID})
 			}()
 			select {
 			case <-reached:
 			case <-ended:
 			}
-			enough()
+			cancel()
 			<-ended
 			select {
 			case <-reached:
-			default: // there are not so many deletions
-				if out := l.retain(plan.ID); out.State != api.RetentionDone || dies < 5 {
-					t.Errorf("after %d deletions: %+v", dies-1, out)
+			default: // the run had fewer than crashAt deletions
+				if out := l.applyPlan(plan.ID); out.State != api.RetentionDone || crashAt < 5 {
+					t.Errorf("run with %d deletions = %+v, want done after at least 4", crashAt-1, out)
 				}
 				return
 			}
-			l.stop(l.host)
-			l.whole(web[1])
-			l.host = l.controller(l.direct)
-			if out := l.retain(plan.ID); out.State != api.RetentionDone || out.Deleted != plan.Plan.Goes {
-				t.Errorf("ended at deletion %d of %d: %+v", dies, plan.Plan.Goes, out)
+			l.stopController(l.host)
+			l.expectPullable(web[1])
+			l.host = l.startController(l.directClient)
+			if out := l.applyPlan(plan.ID); out.State != api.RetentionDone || out.Deleted != plan.Plan.Goes {
+				t.Errorf("run after a crash at deletion %d of %d = %+v, want all deleted", crashAt, plan.Plan.Goes, out)
 			}
-			l.whole(web[1])
-			l.gone(web[0])
-			l.publish("web", "1")
-			l.stop(l.host)
+			l.expectPullable(web[1])
+			l.expectDeleted(web[0])
+			l.publishModule("web", "1")
+			l.stopController(l.host)
 		}
 	})
 }
 
-func TestARegistryThatIsAwayForAMomentIsWaitedFor(t *testing.T) {
+func TestRetentionRetriesRegistryOutage(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, registrytest.Start(t))
-	web := l.built("web", "1", "2")
-	l.stop(l.host)
-	l.host = l.controller(l.through(func(deletion int64, w http.ResponseWriter, pass func()) {
-		if deletion > 2 && deletion < 7 { // more than a client tries
+	web := l.buildVersions("web", "1", "2")
+	l.stopController(l.host)
+	l.host = l.startController(l.interceptDeletes(func(deletion int64, w http.ResponseWriter, pass func()) {
+		if deletion > 2 && deletion < 7 { // outlasts the client's own retries
 			w.WriteHeader(http.StatusServiceUnavailable)
 			return
 		}
 		pass()
 	}))
-	l.done(api.RegistryPlanIn{})
-	l.whole(web[1])
-	l.gone(web[0])
+	l.planAndApply(api.RegistryPlanIn{})
+	l.expectPullable(web[1])
+	l.expectDeleted(web[0])
 }
 
-// interrupted has the registry refuse what a plan deletes until between has returned, and gives the
-// plan as it was and as it ended. During is called while the first deletion is under way.
-func (l *lab) interrupted(during, between func()) (plan, ended api.Retention) {
+// applyWithOutage applies a plan while the registry fails all deletions. It calls during inside the first
+// deletion, then calls between and ends the outage. It returns the run as planned and as finished.
+func (l *lab) applyWithOutage(during, between func()) (plan, ended api.Retention) {
 	l.t.Helper()
-	l.stop(l.host)
-	begun, over := make(chan struct{}), make(chan struct{})
-	l.host = l.controller(l.through(func(deletion int64, w http.ResponseWriter, pass func()) {
+	l.stopController(l.host)
+	started, over := make(chan struct{}), make(chan struct{})
+	l.host = l.startController(l.interceptDeletes(func(deletion int64, w http.ResponseWriter, pass func()) {
 		select {
 		case <-over:
 			pass()
@@ -305,81 +306,82 @@ func (l *lab) interrupted(during, between func()) (plan, ended api.Retention) {
 		}
 		if deletion == 1 {
 			during()
-			close(begun)
+			close(started)
 		}
 		w.WriteHeader(http.StatusServiceUnavailable)
 	}))
-	plan = l.plan(api.RegistryPlanIn{})
-	var yes sync.WaitGroup
-	yes.Go(func() {
-		if _, err := call(l, l.host, api.RegistryRetain, api.RegistryRetainIn{ID: plan.ID}); err != nil {
+	plan = l.createPlan(api.RegistryPlanIn{})
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		if _, err := callAPI(l, l.host, api.RegistryRetain, api.RegistryRetainIn{ID: plan.ID}); err != nil {
 			l.t.Error(err)
 		}
 	})
-	<-begun
+	<-started
 	between()
 	close(over)
-	yes.Wait()
-	return plan, l.retain(plan.ID)
+	wg.Wait()
+	return plan, l.applyPlan(plan.ID)
 }
 
-func TestABuildAskedForBetweenTwoBatchesLosesNothing(t *testing.T) {
+func TestRetentionSkipsModuleBuiltBetweenBatches(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, registrytest.Start(t))
-	l.built("web", "1", "2")
+	l.buildVersions("web", "1", "2")
 	var again schema.Result
-	plan, out := l.interrupted(func() {}, func() { again = l.rebuilt("web", "1") })
+	plan, out := l.applyWithOutage(func() {}, func() { again = l.rebuildVersion("web", "1") })
 	if out.State != api.RetentionDone || out.Left != plan.Plan.Goes {
-		t.Errorf("it was built again, and %+v", out)
+		t.Errorf("run = %+v, want done with all entries skipped", out)
 	}
-	l.whole(again)
+	l.expectPullable(again)
 }
 
-// A plan that was begun can be days old when it is finished.
-func TestWhatASettingNamesBetweenTwoBatchesStaysWhole(t *testing.T) {
+// A run can resume days after it started, so references may have changed.
+func TestRetentionSkipsImageReferencedBetweenBatches(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, registrytest.Start(t))
-	web := l.built("web", "1", "2")
-	l.node("n1")
+	web := l.buildVersions("web", "1", "2")
+	l.addNode("n1")
 	image := web[0].Manifest.Artifacts["server"].Digest
-	name := func(ctx context.Context, tx pgx.Tx) error {
+	addReference := func(ctx context.Context, tx pgx.Tx) error {
 		_, err := tx.Exec(ctx, `INSERT INTO mesh.assignments (module, node, settings, origin) VALUES ('proxy', 'n1', $1, 'hand')`,
 			map[string]string{"base": schema.RegistryName + "/modules/web/server@" + image})
 		return err
 	}
-	plan, out := l.interrupted(func() {
+	plan, out := l.applyWithOutage(func() {
 		err := pgx.BeginFunc(context.Background(), l.pool, func(tx pgx.Tx) error {
 			if _, err := tx.Exec(context.Background(), `SET LOCAL lock_timeout = '50ms'`); err != nil {
 				return err
 			}
-			return name(context.Background(), tx)
+			return addReference(context.Background(), tx)
 		})
 		if err == nil {
-			t.Error("a setting names something while it is deleted")
+			t.Error("assignments were not locked during a deletion")
 		}
 	}, func() {
-		l.transact(func(tx pgx.Tx) error { return name(t.Context(), tx) })
+		l.transact(func(tx pgx.Tx) error { return addReference(t.Context(), tx) })
 	})
 	if out.State != api.RetentionDone || out.Left != plan.Plan.Goes {
-		t.Errorf("a setting names the image, and %+v", out)
+		t.Errorf("run = %+v, want done with all entries skipped", out)
 	}
 	if err := registrytest.Pull(t.Context(), l.client, "modules/web/server", image); err != nil {
 		t.Error(err)
 	}
 }
 
-// Two of three go by, and the one that a node is pinned to stays; what went cannot be pinned to.
-func TestAPinnedManifestStaysAndADeletedOneIsForgotten(t *testing.T) {
+// Manifests pinned by an assignment or a reservation are retained. A deleted manifest can no longer be
+// pinned.
+func TestRetentionPreservesPinnedManifests(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, registrytest.Start(t))
-	web, shop := l.built("web", "1", "2", "3"), l.built("shop", "1", "2")
-	l.node("n1")
+	web, shop := l.buildVersions("web", "1", "2", "3"), l.buildVersions("shop", "1", "2")
+	l.addNode("n1")
 	l.exec(`INSERT INTO mesh.assignments (module, node, origin, pinned) VALUES ('web', 'n1', 'hand', $1)`, web[0].Digest)
 	l.exec(`
 INSERT INTO mesh.reservations (id, state, tenant, pool, module, replica, assignment, wanted, seed, demand, priority, spot, starts_at, created_by)
 VALUES ('waits', 'pending', '', 'default', 'shop', true, jsonb_build_object('at', $1::text), '{}', 0, '{}', 0, false, now(), 'anna')`, shop[0].Digest)
-	l.done(api.RegistryPlanIn{Keep: 1})
-	l.whole(web[0], web[2], shop[0], shop[1])
+	l.planAndApply(api.RegistryPlanIn{Keep: 1})
+	l.expectPullable(web[0], web[2], shop[0], shop[1])
 	find := func(digest string) error {
 		_, err := inventory.FindManifest(t.Context(), l.pool, "web", digest)
 		return err
@@ -387,104 +389,104 @@ VALUES ('waits', 'pending', '', 'default', 'shop', true, jsonb_build_object('at'
 	if err := find(web[0].Digest); err != nil {
 		t.Error(err)
 	}
-	if err := find(web[1].Digest); err == nil || !strings.Contains(err.Error(), "not kept any more") {
-		t.Errorf("a manifest that is deleted: %v", err)
+	if err := find(web[1].Digest); err == nil || !strings.Contains(err.Error(), "deleted from the registry") {
+		t.Errorf("FindManifest = %v, want an error that the manifest was deleted", err)
 	}
 }
 
-// Of an image that is needed the index is lost, and its platforms look as if nothing needed them.
-func TestNothingIsPlannedForARegistryThatLostWhatIsNeeded(t *testing.T) {
+// If a needed manifest is lost, the content that it references looks unneeded.
+func TestPlanFailsIfNeededManifestIsLost(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, registrytest.Start(t))
-	web := l.built("web", "1", "2")
+	web := l.buildVersions("web", "1", "2")
 	l.store.Lose(t, web[1].Digest)
-	out := l.plan(api.RegistryPlanIn{})
+	out := l.createPlan(api.RegistryPlanIn{})
 	if out.State != api.RetentionFailed || !strings.Contains(out.Trouble, "modules/web:"+registry.ContentTag(web[1].Digest)) || !strings.Contains(out.Trouble, "mesh build") {
-		t.Errorf("planned %+v", out)
+		t.Errorf("run = %+v, want a failure that names the manifest and mesh build", out)
 	}
-	l.publish("web", "2")
-	l.done(api.RegistryPlanIn{})
-	l.whole(web[1])
+	l.publishModule("web", "2")
+	l.planAndApply(api.RegistryPlanIn{})
+	l.expectPullable(web[1])
 }
 
-func TestWhatARegistryRefusesToDeleteIsTold(t *testing.T) {
+func TestRetentionReportsRefusedDeletions(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, registrytest.Start(t))
-	l.built("web", "1", "2")
-	l.stop(l.host)
-	l.host = l.controller(l.through(func(deletion int64, w http.ResponseWriter, pass func()) {
+	l.buildVersions("web", "1", "2")
+	l.stopController(l.host)
+	l.host = l.startController(l.interceptDeletes(func(deletion int64, w http.ResponseWriter, pass func()) {
 		if deletion == 2 {
 			w.WriteHeader(http.StatusForbidden)
 			return
 		}
 		pass()
 	}))
-	plan := l.plan(api.RegistryPlanIn{})
-	if out := l.retain(plan.ID); out.State != api.RetentionDone || out.Failed != 1 || out.Deleted != plan.Plan.Goes-1 || out.Trouble == "" {
-		t.Errorf("one was refused: %+v", out)
+	plan := l.createPlan(api.RegistryPlanIn{})
+	if out := l.applyPlan(plan.ID); out.State != api.RetentionDone || out.Failed != 1 || out.Deleted != plan.Plan.Goes-1 || out.Trouble == "" {
+		t.Errorf("run = %+v, want done with one failed deletion and its error", out)
 	}
-	l.stop(l.host)
-	l.host = l.controller(l.through(func(_ int64, w http.ResponseWriter, _ func()) { w.WriteHeader(http.StatusMethodNotAllowed) }))
-	l.publish("web", "1")
-	if out := l.retain(l.plan(api.RegistryPlanIn{}).ID); out.State != api.RetentionFailed || out.Deleted != 0 || out.Trouble == "" {
-		t.Errorf("a registry that deletes nothing: %+v", out)
+	l.stopController(l.host)
+	l.host = l.startController(l.interceptDeletes(func(_ int64, w http.ResponseWriter, _ func()) { w.WriteHeader(http.StatusMethodNotAllowed) }))
+	l.publishModule("web", "1")
+	if out := l.applyPlan(l.createPlan(api.RegistryPlanIn{}).ID); out.State != api.RetentionFailed || out.Deleted != 0 || out.Trouble == "" {
+		t.Errorf("run with deletion disabled = %+v, want failed with an error", out)
 	}
 }
 
-// Two operators on two controllers, while a builder builds what is about to go.
-func TestNothingIsLostToRetentionsAndBuildsAtOnce(t *testing.T) {
+// Two controllers run retention while a builder rebuilds a release that is about to be deleted.
+func TestConcurrentRetentionAndBuilds(t *testing.T) {
 	t.Parallel()
 	registrytest.Each(t, func(t *testing.T, store *registrytest.Registry) {
 		l := newLab(t, store)
-		second := l.controller(l.direct)
+		second := l.startController(l.directClient)
 		versions := []string{"1", "2", "3"}
-		l.built("web", versions...)
+		l.buildVersions("web", versions...)
 		for round := range 8 {
 			if store.Process == nil {
 				store.Age(t, 100*time.Hour)
 			}
-			var at sync.WaitGroup
-			for _, one := range []*lab{l, {t: t, store: store, client: l.client, pool: l.pool, host: second}} {
-				at.Go(func() {
-					plan := one.plan(api.RegistryPlanIn{})
-					_, err := call(one, one.host, api.RegistryRetain, api.RegistryRetainIn{ID: plan.ID})
-					if err != nil { // what the build made has come to be needed
-						refusal(t, err, api.CodeConflict)
+			var wg sync.WaitGroup
+			for _, runner := range []*lab{l, {t: t, store: store, client: l.client, pool: l.pool, host: second}} {
+				wg.Go(func() {
+					plan := runner.createPlan(api.RegistryPlanIn{})
+					_, err := callAPI(runner, runner.host, api.RegistryRetain, api.RegistryRetainIn{ID: plan.ID})
+					if err != nil { // the build made the plan stale
+						expectAPIError(t, err, api.CodeConflict)
 					}
 				})
 			}
-			r := l.rebuilt("web", versions[round%len(versions)])
-			l.whole(r)
-			at.Wait()
-			l.whole(r)
+			r := l.rebuildVersion("web", versions[round%len(versions)])
+			l.expectPullable(r)
+			wg.Wait()
+			l.expectPullable(r)
 		}
 	})
 }
 
-// rebuilt builds a version as the mesh does: asked for, published, and then recorded.
-func (l *lab) rebuilt(module, version string) schema.Result {
+// rebuildVersion follows the steps of a real build: request, publish, record.
+func (l *lab) rebuildVersion(module, version string) schema.Result {
 	l.t.Helper()
-	asked := reconciletest.Result(reconciletest.Manifest(module, version, nil))
+	pending := reconciletest.Result(reconciletest.Manifest(module, version, nil))
 	l.transact(func(tx pgx.Tx) error {
 		if err := builds.AwaitHold(l.t.Context(), tx); err != nil {
 			return err
 		}
 		_, err := tx.Exec(l.t.Context(), `INSERT INTO mesh.builds (id, repository, path, module, job) VALUES ($1, $2, $3, $4, '{}')`,
-			asked.ID, asked.Repository, asked.Path, asked.Module)
+			pending.ID, pending.Repository, pending.Path, pending.Module)
 		return err
 	})
-	r := l.publish(module, version)
+	r := l.publishModule(module, version)
 	l.transact(func(tx pgx.Tx) error {
 		if err := builds.Adopt(l.t.Context(), tx, "test", r); err != nil {
 			return err
 		}
-		_, err := tx.Exec(l.t.Context(), `UPDATE mesh.builds SET outcome = 'built', recorded_at = mesh.mesh_now() WHERE id = $1`, asked.ID)
+		_, err := tx.Exec(l.t.Context(), `UPDATE mesh.builds SET outcome = 'built', recorded_at = mesh.mesh_now() WHERE id = $1`, pending.ID)
 		return err
 	})
 	return r
 }
 
-func TestCarriedImagesGoOnlyWhenAskedAndNamedByNothing(t *testing.T) {
+func TestImportedImagesAreDeletedOnlyOnRequest(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, registrytest.Start(t))
 	const repository = "carried/docker.io/library/golang"
@@ -496,23 +498,23 @@ func TestCarriedImagesGoOnlyWhenAskedAndNamedByNothing(t *testing.T) {
 		return image.Digest
 	}
 	unused, used := push("1.25"), push("1.26")
-	l.node("n1")
+	l.addNode("n1")
 	l.exec(`INSERT INTO mesh.assignments (module, node, settings, origin) VALUES ('builder', 'n1', $1, 'hand')`,
 		map[string]string{"toolchain-go": "docker.io/library/golang@" + used})
-	if p := l.plan(api.RegistryPlanIn{}).Plan; p.Goes != 0 || p.Kept != 2 {
-		t.Errorf("unasked there go %+v", p)
+	if p := l.createPlan(api.RegistryPlanIn{}).Plan; p.Goes != 0 || p.Kept != 2 {
+		t.Errorf("plan without Carried = %+v, want both images kept", p)
 	}
-	l.done(api.RegistryPlanIn{Carried: true})
+	l.planAndApply(api.RegistryPlanIn{Carried: true})
 	if err := l.client.Resolve(t.Context(), repository, unused); !registry.NotFound(err) {
-		t.Errorf("what nothing names is there: %v", err)
+		t.Errorf("resolve unreferenced image = %v, want not found", err)
 	}
 	if err := registrytest.Pull(t.Context(), l.client, repository, used); err != nil {
-		t.Errorf("the toolchain: %v", err)
+		t.Errorf("pull referenced toolchain image: %v", err)
 	}
 }
 
-// A tag that builders pin means the same for the whole mesh, for as long as the pin is there.
-func TestTheToolchainImagesThatBuildersPinnedStay(t *testing.T) {
+// The pin makes a toolchain tag resolve to the same image on every builder.
+func TestRetentionPreservesPinnedToolchains(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, registrytest.Start(t))
 	if _, err := registrytest.PushImage(t.Context(), l.client, "carried/docker.io/library/golang", "1.26"); err != nil {
@@ -527,58 +529,58 @@ func TestTheToolchainImagesThatBuildersPinnedStay(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l.built("web", "1", "2")
-	l.done(api.RegistryPlanIn{})
+	l.buildVersions("web", "1", "2")
+	l.planAndApply(api.RegistryPlanIn{})
 	if err := registrytest.Pull(t.Context(), l.client, repository, pinned.Digest); err != nil {
 		t.Error(err)
 	}
 }
 
-func TestARegistryThatCannotBeReadIsTold(t *testing.T) {
+func TestUnreadableRegistryFailsPlan(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, registrytest.Start(t))
-	l.stop(l.host)
-	l.host = l.controller(func(context.Context, inventory.Queryer) (*registry.Client, error) {
-		config := l.config()
+	l.stopController(l.host)
+	l.host = l.startController(func(context.Context, inventory.Queryer) (*registry.Client, error) {
+		config := l.clientConfig()
 		config.Token = l.store.Token("modules/*", registry.ActionPull)
 		return registry.NewClient(config)
 	})
-	if out := l.plan(api.RegistryPlanIn{}); out.State != api.RetentionFailed || out.Trouble == "" {
-		t.Errorf("planned %+v", out)
+	if out := l.createPlan(api.RegistryPlanIn{}); out.State != api.RetentionFailed || out.Trouble == "" {
+		t.Errorf("run = %+v, want failed with an error", out)
 	}
 	check := l.host.SelfCheck(t.Context())
 	if !slices.ContainsFunc(check.Findings, func(f api.Finding) bool { return f.Check == "registry.retention" }) {
-		t.Errorf("found %+v", check.Findings)
+		t.Errorf("findings = %+v, want registry.retention", check.Findings)
 	}
 }
 
-func TestTheControllerLooksByItselfAndTellsOfMuchThatIsUnneeded(t *testing.T) {
+func TestPeriodicScanReportsReclaimableSpace(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, registrytest.Start(t))
-	l.built("web", "1", "2")
-	l.stop(l.host)
-	l.looks = time.Hour
-	l.host = l.controller(l.direct)
+	l.buildVersions("web", "1", "2")
+	l.stopController(l.host)
+	l.scanInterval = time.Hour
+	l.host = l.startController(l.directClient)
 	count := func(sql string) (n int) {
 		if err := l.pool.QueryRow(t.Context(), sql).Scan(&n); err != nil {
 			t.Fatal(err)
 		}
 		return n
 	}
-	reconciletest.Until(t, "the controller has looked", func() bool {
+	reconciletest.Until(t, "the periodic scan has finished", func() bool {
 		return count(`SELECT count(*) FROM mesh.retentions WHERE asked_by = '' AND state = 'planned'`) == 1
 	})
 	if n := count(`SELECT count(*) FROM mesh.unneeded`); n != 5 {
-		t.Errorf("%d are unneeded", n)
+		t.Errorf("unneeded entries = %d, want 5", n)
 	}
-	told := func() bool {
+	reported := func() bool {
 		return slices.ContainsFunc(l.host.SelfCheck(t.Context()).Findings, func(f api.Finding) bool { return f.Check == "registry.garbage" })
 	}
-	if told() {
-		t.Error("it speaks of nothing")
+	if reported() {
+		t.Error("unexpected registry.garbage finding below the threshold")
 	}
 	l.exec(`UPDATE mesh.retentions SET plan = jsonb_set(plan, '{bytes}', '2000000000')`)
-	if !told() {
-		t.Error("it does not speak of two gigabytes")
+	if !reported() {
+		t.Error("no registry.garbage finding for 2 GB")
 	}
 }

@@ -17,176 +17,180 @@ import (
 	"github.com/mesh-control/mesh/registry"
 )
 
-// giveUp is how long a registry that fails is tried again.
-const giveUp = time.Hour
+// retryWindow is how long registry errors are retried before the run fails.
+const retryWindow = time.Hour
 
-// pass is one run for one retention.
-type pass struct {
+// runStep holds the state for one step of a retention run.
+type runStep struct {
 	*extension.Run
-	*record
+	*runRecord
 	client *registry.Client
 }
 
-// run brings a retention as far as it goes by itself, step by step.
-func (r *Retention) run(ctx context.Context, run *extension.Run, id string) (string, error) {
-	steps := map[string]func(*pass, context.Context) error{
-		api.RetentionLooking: (*pass).look, api.RetentionDeleting: (*pass).deleteSome, api.RetentionCollecting: (*pass).collect,
+// reconcileRun advances a retention run until it finishes or needs an operator's confirmation.
+func (r *Retention) reconcileRun(ctx context.Context, reconcileRun *extension.Run, id string) (string, error) {
+	steps := map[string]func(*runStep, context.Context) error{
+		api.RetentionLooking: (*runStep).scanRegistry, api.RetentionDeleting: (*runStep).deleteNextBatch,
+		api.RetentionCollecting: (*runStep).collectGarbageAndFinish,
 	}
 	for {
-		found, err := read(ctx, run.Store, id)
+		found, err := readRun(ctx, reconcileRun.Store, id)
 		if err != nil || found == nil || steps[found.State] == nil {
 			return extension.Done, err
 		}
-		p := &pass{Run: run, record: found}
-		// For each step, because the mesh may have moved to another: what nothing needs in the one,
-		// nothing needs there.
-		if p.client, err = r.config.Registry(ctx, run.Store); err == nil {
-			err = steps[found.State](p, ctx)
-			p.client.Close()
+		s := &runStep{Run: reconcileRun, runRecord: found}
+		// Create a client per step, because the active registry may change. The plan stays valid: content is
+		// unneeded regardless of which registry stores it.
+		if s.client, err = r.config.Registry(ctx, reconcileRun.Store); err == nil {
+			err = steps[found.State](s, ctx)
+			s.client.Close()
 		} else if !store.Unreachable(err) {
-			err = troubled(err)
+			err = wrapRegistryError(err)
 		}
-		if errors.Is(err, errMoved) {
+		if errors.Is(err, errConcurrentDelete) {
 			return extension.SyncAgain, nil
 		}
-		if err := p.failed(ctx, err); err != nil {
+		if err := s.handleStepError(ctx, err); err != nil {
 			return "", err
 		}
 	}
 }
 
-// trouble is what went wrong with the registry: whoever waits is told. final is what trying
-// again does not mend.
-type trouble struct {
+// registryError is a registry failure that is stored with the run and shown to the operator. A permanent one
+// is not retried.
+type registryError struct {
 	error
-	final bool
+	permanent bool
 }
 
-func (t trouble) Unwrap() error { return t.error }
+func (e registryError) Unwrap() error { return e.error }
 
-func troubled(err error) error {
+func wrapRegistryError(err error) error {
 	switch {
 	case err == nil:
 		return nil
 	case errors.Is(err, registry.ErrUnsupported):
-		return trouble{fmt.Errorf("the registry deletes nothing; set storage.delete.enabled to true in its configuration: %w", err), true}
+		return registryError{fmt.Errorf("deletion is disabled in the registry; set storage.delete.enabled to true in its configuration: %w", err), true}
 	}
-	return trouble{err, false}
+	return registryError{err, false}
 }
 
-// failed records what a step had for trouble. A registry that does not answer is tried again,
-// but not when somebody waits for a plan.
-func (p *pass) failed(ctx context.Context, err error) error {
-	var t trouble
-	if ctx.Err() != nil || !errors.As(err, &t) {
+// handleStepError stores a registry error and returns it if the step should be retried. It fails the run
+// instead if the error is permanent, an operator is waiting for the plan, or retryWindow has passed.
+func (s *runStep) handleStepError(ctx context.Context, err error) error {
+	var regErr registryError
+	if ctx.Err() != nil || !errors.As(err, &regErr) {
 		return err
 	}
-	state, since := p.State, p.AskedAt
-	if !p.begun.IsZero() {
-		since = p.begun
+	state, since := s.State, s.AskedAt
+	if !s.started.IsZero() {
+		since = s.started
 	}
-	if t.final || state == api.RetentionLooking && p.AskedBy != "" || p.Clock.Now().Sub(since) > giveUp {
+	if regErr.permanent || state == api.RetentionLooking && s.AskedBy != "" || s.Clock.Now().Sub(since) > retryWindow {
 		state, err = api.RetentionFailed, nil
 	}
-	return errors.Join(err, p.Tx(ctx, func(tx pgx.Tx) error {
-		_, err := tx.Exec(ctx, `UPDATE mesh.retentions SET state = $2, trouble = $3 WHERE id = $1`, p.ID, state, t.Error())
+	return errors.Join(err, s.Tx(ctx, func(tx pgx.Tx) error {
+		_, err := tx.Exec(ctx, `UPDATE mesh.retentions SET state = $2, trouble = $3 WHERE id = $1`, s.ID, state, regErr.Error())
 		return err
 	}))
 }
 
-// advance records the state that follows. What held the retention up is over; why something was
-// not deleted still counts.
-func (p *pass) advance(ctx context.Context, tx pgx.Tx, state string, freed *api.Freed) error {
+// setState moves the run to its next state. It clears the stored error, unless that explains a failed
+// deletion.
+func (s *runStep) setState(ctx context.Context, tx pgx.Tx, state string, freed *api.Freed) error {
 	_, err := tx.Exec(ctx, `
 UPDATE mesh.retentions SET state = $2, freed = $3,
   trouble = CASE WHEN EXISTS (SELECT FROM mesh.retention_items WHERE retention = id AND state = 'failed') THEN trouble ELSE '' END
-WHERE id = $1`, p.ID, state, freed)
+WHERE id = $1`, s.ID, state, freed)
 	if err != nil {
-		return fmt.Errorf("record state of retention %s: %w", p.ID, err)
+		return fmt.Errorf("record state of retention %s: %w", s.ID, err)
 	}
 	return nil
 }
 
-// errMoved says that another retention deleted while the registry was read: what was listed of
-// an index or of a module may be half of it.
-var errMoved = errors.New("the registry was changed while it was read")
+// errConcurrentDelete means that another run deleted content during the scan, so the listing of an index or
+// module may be incomplete.
+var errConcurrentDelete = errors.New("the registry changed during the scan")
 
-// look reads the registry and writes the plan.
-func (p *pass) look(ctx context.Context) error {
+// scanRegistry lists the registry's content, then computes and stores the plan.
+func (s *runStep) scanRegistry(ctx context.Context) error {
 	var started time.Time
-	if err := p.Store.QueryRow(ctx, `SELECT mesh.mesh_now()`).Scan(&started); err != nil {
+	if err := s.Store.QueryRow(ctx, `SELECT mesh.mesh_now()`).Scan(&started); err != nil {
 		return err
 	}
-	contents, dangling, err := p.client.Contents(ctx, "modules/", "carried/")
+	contents, dangling, err := s.client.Contents(ctx, "modules/", "carried/")
 	if err != nil {
-		return troubled(err)
+		return wrapRegistryError(err)
 	}
-	unnamed, byHand, err := p.free(ctx, true)
+	unnamed, offlineOnly, err := s.collectGarbage(ctx, true)
 	if err != nil {
 		return err
 	}
-	images, err := readImages(ctx, p.Store, p.client, contents)
+	images, err := readImages(ctx, s.Store, s.client, contents)
 	if err != nil {
 		return err
 	}
 	facts := Facts{Contents: contents, Images: images}
-	// Before what is named: a build that ends in between is in one of the two.
-	if facts.Building, err = p.still(ctx, started); err != nil {
+	// Read the builds before the references, so that a build finishing in between appears in at least one.
+	if facts.Building, err = s.modulesBeingBuilt(ctx, started); err != nil {
 		return err
 	}
-	return p.Tx(ctx, func(tx pgx.Tx) error {
-		// One after the other: each look says what is unneeded.
+	return s.Tx(ctx, func(tx pgx.Tx) error {
+		// Serialise scans, because each one rewrites mesh.unneeded.
 		if _, err := tx.Exec(ctx, `SELECT pg_advisory_xact_lock(hashtext('mesh.unneeded'))`); err != nil {
 			return err
 		}
-		if facts.Named, err = readNamed(ctx, tx, p.Keep); err != nil {
+		if facts.Named, err = readReferencedDigests(ctx, tx, s.Keep); err != nil {
 			return err
 		}
-		if err := checkLost(dangling, facts.Named); err != nil {
+		if err := checkLostManifests(dangling, facts.Named); err != nil {
 			return err
 		}
-		if facts.Since, err = readSince(ctx, tx); err != nil {
+		if facts.Since, err = readUnneededSince(ctx, tx); err != nil {
 			return err
 		}
 		if err := tx.QueryRow(ctx, `SELECT mesh.mesh_now()`).Scan(&facts.Now); err != nil {
 			return err
 		}
-		plan := Make(facts, Rules{Grace: p.grace(), Carried: p.Carried})
-		summary := plan.Summary(p.grace())
-		summary.Unnamed, summary.ByHand = unnamed, byHand
-		return write(ctx, tx, p.ID, plan, summary)
+		plan := Make(facts, Rules{Grace: s.gracePeriod(), Carried: s.Carried})
+		summary := plan.Summary(s.gracePeriod())
+		summary.Unnamed, summary.ByHand = unnamed, offlineOnly
+		return savePlan(ctx, tx, s.ID, plan, summary)
 	})
 }
 
-// checkLost ends a look at a registry that has lost a manifest which is needed: what belonged to
-// it would seem to be needed by nothing, and it may be all that is left.
-func checkLost(dangling []registry.Tag, named map[string]string) error {
+// checkLostManifests fails the scan if the registry has lost a needed manifest. Its images would look
+// unreferenced, and may be the only copies.
+func checkLostManifests(dangling []registry.Tag, referenced map[string]string) error {
 	needed := map[string]string{} // by content tag
-	for digest, why := range named {
-		if why != api.StaysRecent {
-			needed[registry.ContentTag(digest)] = why
+	for digest, reason := range referenced {
+		if reason != api.StaysRecent {
+			needed[registry.ContentTag(digest)] = reason
 		}
 	}
 	for _, tag := range dangling {
-		if why := needed[tag.Name]; why != "" {
-			return trouble{fmt.Errorf("the registry has lost %s:%s, which is needed (%s), so nothing is deleted; mesh build MODULE makes one anew", tag.Repository, tag.Name, why), true}
+		if reason := needed[tag.Name]; reason != "" {
+			err := fmt.Errorf("the registry has lost %s:%s, which is needed (%s), so nothing is deleted; rebuild it with mesh build MODULE",
+				tag.Repository, tag.Name, reason)
+			return registryError{err, true}
 		}
 	}
 	return nil
 }
 
-// still gives the modules that are being built, if nothing was deleted since a time.
-func (p *pass) still(ctx context.Context, since time.Time) (building []string, err error) {
-	err = p.Tx(ctx, func(tx pgx.Tx) error {
-		if err := builds.HoldRequests(ctx, tx); err != nil { // waits for a batch that deletes now
+// modulesBeingBuilt returns the modules with a build in progress, or errConcurrentDelete if any run has
+// deleted content since the given time.
+func (s *runStep) modulesBeingBuilt(ctx context.Context, since time.Time) (building []string, err error) {
+	err = s.Tx(ctx, func(tx pgx.Tx) error {
+		if err := builds.HoldRequests(ctx, tx); err != nil { // also waits for a deletion batch in progress
 			return err
 		}
-		var moved bool
-		if err := tx.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.retentions WHERE deleted_at >= $1)`, since).Scan(&moved); err != nil {
+		var deleted bool
+		if err := tx.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.retentions WHERE deleted_at >= $1)`, since).Scan(&deleted); err != nil {
 			return err
 		}
-		if moved {
-			return errMoved
+		if deleted {
+			return errConcurrentDelete
 		}
 		building, err = builds.Underway(ctx, tx, time.Time{})
 		return err
@@ -194,122 +198,123 @@ func (p *pass) still(ctx context.Context, since time.Time) (building []string, e
 	return building, err
 }
 
-// free has the registry free what no manifest names, or with dry says what it would. byHand is
-// a registry that does not while it runs.
-func (p *pass) free(ctx context.Context, dry bool) (freed api.Freed, byHand bool, err error) {
+// collectGarbage asks the registry to free unreferenced blobs, or only to count them if dryRun is set.
+// offlineOnly is true if the registry cannot collect garbage while it is running.
+func (s *runStep) collectGarbage(ctx context.Context, dryRun bool) (freed api.Freed, offlineOnly bool, err error) {
 	for run := int64(0); ; {
-		answer, err := p.client.Collect(ctx, max(p.grace(), registry.MinGrace), dry, run)
+		response, err := s.client.Collect(ctx, max(s.gracePeriod(), registry.MinGrace), dryRun, run)
 		switch {
 		case errors.Is(err, registry.ErrUnsupported):
 			return api.Freed{}, true, nil
-		case answer.Error != "":
-			return api.Freed{}, false, trouble{err, true}
+		case response.Error != "":
+			return api.Freed{}, false, registryError{err, true}
 		case err != nil:
-			return api.Freed{}, false, troubled(err)
-		case !answer.Running:
-			return api.Freed(answer.Collected), false, nil
+			return api.Freed{}, false, wrapRegistryError(err)
+		case !response.Running:
+			return api.Freed(response.Collected), false, nil
 		}
-		run = answer.ID
+		run = response.ID
 	}
 }
 
-func (p *pass) collect(ctx context.Context) error {
-	freed, byHand, err := p.free(ctx, false)
+func (s *runStep) collectGarbageAndFinish(ctx context.Context) error {
+	freed, offlineOnly, err := s.collectGarbage(ctx, false)
 	if err != nil {
 		return err
 	}
 	result := &freed
-	if byHand {
+	if offlineOnly {
 		result = nil
 	}
-	return p.Tx(ctx, func(tx pgx.Tx) error { return p.advance(ctx, tx, api.RetentionDone, result) })
+	return s.Tx(ctx, func(tx pgx.Tx) error { return s.setState(ctx, tx, api.RetentionDone, result) })
 }
 
-// The limits of a batch: builds asked for meanwhile wait for its end.
+// Limits of a deletion batch, which blocks build requests while it runs.
 const (
 	batchItems = 200
-	batchTime  = 2 * time.Second  // no deletion begins after it
-	batchLimit = 10 * time.Second // none lasts longer; under what a transaction may sit idle
+	batchTime  = 2 * time.Second  // no deletion starts after this time
+	batchLimit = 10 * time.Second // hard timeout; below the idle-in-transaction timeout
 )
 
-// item is one of a plan's that is still to be deleted.
-type item struct {
+// planItem is a manifest that is still to be deleted.
+type planItem struct {
 	Position           int
 	Repository, Digest string
 	Earlier            []string
 }
 
-// deleteSome deletes what comes next in a plan, or goes on to the next state after the last.
-func (p *pass) deleteSome(ctx context.Context) error {
+// deleteNextBatch deletes the plan's next items, or moves on to garbage collection if none remain.
+func (s *runStep) deleteNextBatch(ctx context.Context) error {
 	var failure error
-	err := p.Tx(ctx, func(tx pgx.Tx) error {
+	err := s.Tx(ctx, func(tx pgx.Tx) error {
 		if err := builds.HoldRequests(ctx, tx); err != nil {
 			return err
 		}
-		building, err := builds.Underway(ctx, tx, p.begun)
+		building, err := builds.Underway(ctx, tx, s.started)
 		if err != nil {
 			return err
 		}
 		rows, err := tx.Query(ctx, `
-SELECT position, repository, digest, earlier FROM mesh.retention_items WHERE retention = $1 AND state = '' ORDER BY position LIMIT $2`, p.ID, batchItems)
+SELECT position, repository, digest, earlier FROM mesh.retention_items WHERE retention = $1 AND state = '' ORDER BY position LIMIT $2`, s.ID, batchItems)
 		if err != nil {
-			return fmt.Errorf("read plan %s: %w", p.ID, err)
+			return fmt.Errorf("read plan %s: %w", s.ID, err)
 		}
-		items, err := pgx.CollectRows(rows, pgx.RowToStructByPos[item])
+		items, err := pgx.CollectRows(rows, pgx.RowToStructByPos[planItem])
 		if err != nil {
-			return fmt.Errorf("read plan %s: %w", p.ID, err)
+			return fmt.Errorf("read plan %s: %w", s.ID, err)
 		}
 		if len(items) == 0 {
-			return p.advance(ctx, tx, api.RetentionCollecting, nil)
+			return s.setState(ctx, tx, api.RetentionCollecting, nil)
 		}
-		if needed, err := p.neededSince(ctx, tx, items, building); err != nil || needed {
+		if needed, err := s.abortIfReferenced(ctx, tx, items, building); err != nil || needed {
 			return err
 		}
 		var states []string
 		var refusal string
-		states, refusal, failure = p.deleteBatch(ctx, items, building)
-		return settle(ctx, tx, p.ID, items[:len(states)], states, refusal)
+		states, refusal, failure = s.deleteBatch(ctx, items, building)
+		return recordDeletions(ctx, tx, s.ID, items[:len(states)], states, refusal)
 	})
 	if err != nil {
 		return err
 	}
-	return troubled(failure)
+	return wrapRegistryError(failure)
 }
 
-// neededSince says whether something that was to go now has come to be named, by a setting for
-// instance. Then the rest of the plan is left as well: what belongs to it stands further down, and
-// nothing else names that.
-func (p *pass) neededSince(ctx context.Context, tx pgx.Tx, items []item, building []string) (bool, error) {
+// abortIfReferenced reports whether any item has become referenced, for example by a setting. If so, it skips
+// the rest of the plan, which may contain that item's children.
+func (s *runStep) abortIfReferenced(ctx context.Context, tx pgx.Tx, items []planItem, building []string) (bool, error) {
 	if _, err := tx.Exec(ctx, `LOCK TABLE mesh.assignments IN SHARE MODE`); err != nil {
-		return false, fmt.Errorf("hold assignments: %w", err)
+		return false, fmt.Errorf("lock assignments: %w", err)
 	}
-	named, err := readNamed(ctx, tx, p.Keep)
+	referenced, err := readReferencedDigests(ctx, tx, s.Keep)
 	if err != nil {
 		return false, err
 	}
-	if !slices.ContainsFunc(items, func(one item) bool {
-		return named[one.Digest] != "" && !usedByBuild(building, one.Repository) // which is left by itself
+	if !slices.ContainsFunc(items, func(it planItem) bool {
+		return referenced[it.Digest] != "" && !usedByBuild(building, it.Repository) // deleteBatch already skips content used by a build
 	}) {
 		return false, nil
 	}
-	if _, err := tx.Exec(ctx, `UPDATE mesh.retention_items SET state = 'left' WHERE retention = $1 AND state = ''`, p.ID); err != nil {
-		return false, fmt.Errorf("leave the rest of %s: %w", p.ID, err)
+	if _, err := tx.Exec(ctx, `UPDATE mesh.retention_items SET state = 'left' WHERE retention = $1 AND state = ''`, s.ID); err != nil {
+		return false, fmt.Errorf("skip remaining items of plan %s: %w", s.ID, err)
 	}
 	return true, nil
 }
 
-// deleteBatch gives what became of the first items, as many as it came to, and why one was
-// refused. A deletion under way is waited for when the controller stops: a registry that was not
-// heard out may delete a moment later, when builds go on.
-func (p *pass) deleteBatch(stopping context.Context, items []item, building []string) (states []string, refusal string, err error) {
+// deleteBatch deletes items until batchTime passes. It returns the state of each processed item and the
+// registry's last refusal.
+//
+// A deletion in flight is not cancelled on shutdown: the registry could still execute it after builds have
+// resumed.
+func (s *runStep) deleteBatch(stopping context.Context, items []planItem, building []string) (states []string, refusal string, err error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(stopping), batchLimit)
 	defer cancel()
 	for started := time.Now(); len(states) < len(items) && time.Since(started) < batchTime && stopping.Err() == nil; {
-		one := items[len(states)]
+		it := items[len(states)]
 		state := "deleted"
-		if usedByBuild(building, one.Repository) {
+		if usedByBuild(building, it.Repository) {
 			state = "left"
-		} else if err := p.deleteItem(ctx, one); refused(err) {
+		} else if err := s.deleteItem(ctx, it); isDeletionRefused(err) {
 			state, refusal = "failed", err.Error()
 		} else if err != nil {
 			return states, refusal, err
@@ -319,28 +324,29 @@ func (p *pass) deleteBatch(stopping context.Context, items []item, building []st
 	return states, refusal, nil
 }
 
-func (p *pass) deleteItem(ctx context.Context, one item) error {
-	for _, digest := range append(one.Earlier, one.Digest) {
-		if err := p.client.DeleteManifest(ctx, one.Repository, digest); err != nil {
+func (s *runStep) deleteItem(ctx context.Context, it planItem) error {
+	for _, digest := range append(it.Earlier, it.Digest) {
+		if err := s.client.DeleteManifest(ctx, it.Repository, digest); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// refused says whether the registry would not do the one thing it was asked. A token that is not
-// taken speaks of the controller, not of the thing.
-func refused(err error) bool {
+// isDeletionRefused reports whether the registry refused to delete one particular item. Errors that affect
+// every request, such as a rejected token, do not count.
+func isDeletionRefused(err error) bool {
 	var status *registry.StatusError
 	return errors.As(err, &status) && !errors.Is(err, registry.ErrUnsupported) &&
 		status.Status < http.StatusInternalServerError && status.Status != http.StatusTooManyRequests && status.Status != http.StatusUnauthorized
 }
 
-// settle records what became of items. What is deleted and comes again is new.
-func settle(ctx context.Context, tx pgx.Tx, id string, items []item, states []string, refusal string) error {
+// recordDeletions stores the outcome of each item. Deleted content is removed from mesh.unneeded, so it gets
+// a new grace period if it is uploaded again.
+func recordDeletions(ctx context.Context, tx pgx.Tx, id string, items []planItem, states []string, refusal string) error {
 	positions := make([]int, len(items))
-	for i, one := range items {
-		positions[i] = one.Position
+	for i, it := range items {
+		positions[i] = it.Position
 	}
 	_, err := tx.Exec(ctx, `
 WITH settled AS (

@@ -16,10 +16,10 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// namedSQL finds every digest in what the mesh has on record, wherever it stands there: a field
-// that comes to hold one has not to be known here. $1 is how many manifests of each module are
-// recent, $2 who asks for builds in genesis's stead.
-const namedSQL = `
+// referencedSQL selects every digest that the mesh's records mention. It searches them as text, so new fields
+// are covered automatically. $1 is the number of recent manifests to retain per module, and $2 the requester
+// name of the installer's builds.
+const referencedSQL = `
 WITH recent AS (
   SELECT digest, artifacts, row_number() OVER (PARTITION BY module ORDER BY last DESC, digest) AS place
   FROM (SELECT module, digest, min(artifacts::text) AS artifacts, max(requested_at) AS last
@@ -42,28 +42,28 @@ SELECT DISTINCT ON (digest) digest, why
 FROM (SELECT 'sha256:' || left(part, 64) AS digest, why, rank FROM texts, string_to_table(text, 'sha256:') AS part WHERE part ~ '^[0-9a-f]{64}') AS found
 ORDER BY digest, rank`
 
-// readNamed gives the digests that the mesh names, each with why it stays.
-func readNamed(ctx context.Context, q inventory.Queryer, keep int) (map[string]string, error) {
-	rows, err := q.Query(ctx, namedSQL, keep, inventory.OriginGenesis)
+// readReferencedDigests maps each referenced digest to the reason for retaining it.
+func readReferencedDigests(ctx context.Context, q inventory.Queryer, keep int) (map[string]string, error) {
+	rows, err := q.Query(ctx, referencedSQL, keep, inventory.OriginGenesis)
 	if err != nil {
-		return nil, fmt.Errorf("read what is named: %w", err)
+		return nil, fmt.Errorf("list referenced digests: %w", err)
 	}
-	named := map[string]string{}
-	var digest, why string
-	_, err = pgx.ForEachRow(rows, []any{&digest, &why}, func() error {
-		named[digest] = why
+	referenced := map[string]string{}
+	var digest, reason string
+	_, err = pgx.ForEachRow(rows, []any{&digest, &reason}, func() error {
+		referenced[digest] = reason
 		return nil
 	})
 	if err != nil {
-		return nil, fmt.Errorf("read what is named: %w", err)
+		return nil, fmt.Errorf("list referenced digests: %w", err)
 	}
-	return named, nil
+	return referenced, nil
 }
 
-func readSince(ctx context.Context, q inventory.Queryer) (map[Place]time.Time, error) {
+func readUnneededSince(ctx context.Context, q inventory.Queryer) (map[Place]time.Time, error) {
 	rows, err := q.Query(ctx, `SELECT repository, digest, since FROM mesh.unneeded`)
 	if err != nil {
-		return nil, fmt.Errorf("read what is unneeded: %w", err)
+		return nil, fmt.Errorf("list unneeded registry content: %w", err)
 	}
 	since := map[Place]time.Time{}
 	var place Place
@@ -73,44 +73,45 @@ func readSince(ctx context.Context, q inventory.Queryer) (map[Place]time.Time, e
 		return nil
 	})
 	if err != nil {
-		return nil, fmt.Errorf("read what is unneeded: %w", err)
+		return nil, fmt.Errorf("list unneeded registry content: %w", err)
 	}
 	return since, nil
 }
 
-// unanswered says whether an error tells nothing of what was asked for.
-func unanswered(err error) bool {
-	var reaching *url.Error
+// isRequestFailure reports whether err is a network error or an HTTP error other than 404. Such an error does
+// not show whether the content exists.
+func isRequestFailure(err error) bool {
+	var urlErr *url.Error
 	var status *registry.StatusError
-	return errors.As(err, &reaching) || errors.As(err, &status) && status.Status != http.StatusNotFound
+	return errors.As(err, &urlErr) || errors.As(err, &status) && status.Status != http.StatusNotFound
 }
 
-// readImages gives the images that each module's manifest among contents names: as its build
-// recorded them, or, of one that no build is recorded of, as the registry has it.
+// readImages returns the images of each module manifest in contents, keyed by manifest digest. It uses the
+// build record if there is one, and otherwise fetches the manifest.
 func readImages(ctx context.Context, q inventory.Queryer, client *registry.Client, contents []registry.Content) (map[string][]Place, error) {
-	module := map[string]string{} // by digest of its manifest
+	module := map[string]string{} // module name by manifest digest
 	for _, content := range contents {
 		if content.ArtifactType == schema.MediaTypeManifest {
-			module[content.Digest] = moduleOf(content.Repository)
+			module[content.Digest] = repositoryModule(content.Repository)
 		}
 	}
 	digests := make([]string, 0, len(module))
 	for digest := range module {
 		digests = append(digests, digest)
 	}
-	made, err := builds.Artifacts(ctx, q, digests)
+	byDigest, err := builds.Artifacts(ctx, q, digests)
 	if err != nil {
 		return nil, err
 	}
 	images := map[string][]Place{}
 	for digest, name := range module {
-		artifacts, recorded := made[digest]
+		artifacts, recorded := byDigest[digest]
 		if !recorded {
 			manifest, err := client.Manifest(ctx, name, digest)
-			if unanswered(err) {
-				return nil, troubled(err)
+			if isRequestFailure(err) {
+				return nil, wrapRegistryError(err)
 			}
-			artifacts = manifest.Artifacts // none, of what is no manifest of ours
+			artifacts = manifest.Artifacts // nil if it is not a valid Mesh manifest
 		}
 		for artifact, built := range artifacts {
 			repository := registry.ImageRepository(name, artifact)

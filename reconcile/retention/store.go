@@ -14,18 +14,18 @@ import (
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
-// remembered is how many retentions are kept.
-const remembered = 10
+// maxStoredRuns is the number of retention runs kept in the database.
+const maxStoredRuns = 10
 
-// ask records a retention, whose registry is read after the commit.
-func ask(ctx context.Context, c *extension.Context, tx pgx.Tx, by string, in api.RegistryPlanIn) (string, error) {
+// createRun stores a new retention run, queues its scan and prunes old runs.
+func createRun(ctx context.Context, c *extension.Context, tx pgx.Tx, by string, in api.RegistryPlanIn) (string, error) {
 	id := rand.Text()
 	_, err := tx.Exec(ctx, `INSERT INTO mesh.retentions (id, keep, grace, carried, asked_by) VALUES ($1, $2, $3, $4, $5)`,
-		id, in.Keep, seconds(in.Grace), in.Carried, by)
+		id, in.Keep, secondsToDuration(in.Grace), in.Carried, by)
 	if err == nil {
 		_, err = tx.Exec(ctx, `
 DELETE FROM mesh.retentions WHERE state NOT IN ('deleting', 'collecting') AND
-  id NOT IN (SELECT id FROM mesh.retentions ORDER BY asked_at DESC, id LIMIT $1)`, remembered)
+  id NOT IN (SELECT id FROM mesh.retentions ORDER BY asked_at DESC, id LIMIT $1)`, maxStoredRuns)
 	}
 	if err != nil {
 		return "", fmt.Errorf("record retention: %w", err)
@@ -33,41 +33,41 @@ DELETE FROM mesh.retentions WHERE state NOT IN ('deleting', 'collecting') AND
 	return id, c.Work.Enqueue(ctx, tx, workRetain, id, time.Time{})
 }
 
-func seconds(n int64) time.Duration { return time.Duration(n) * time.Second }
+func secondsToDuration(n int64) time.Duration { return time.Duration(n) * time.Second }
 
-// record is a retention as it is kept, without the items of its plan.
-type record struct {
+// runRecord is a stored retention run, without its plan's items.
+type runRecord struct {
 	api.Retention
-	begun time.Time
+	started time.Time
 }
 
-// grace is how long something stays once nothing needs it.
-func (r *record) grace() time.Duration { return seconds(r.Grace) }
+// gracePeriod returns how long unneeded content is retained.
+func (r *runRecord) gracePeriod() time.Duration { return secondsToDuration(r.Grace) }
 
-// read gives nil where there is none.
-func read(ctx context.Context, q inventory.Queryer, id string) (*record, error) {
-	var r record
-	var begun *time.Time
+// readRun returns a retention run, or nil if it does not exist.
+func readRun(ctx context.Context, q inventory.Queryer, id string) (*runRecord, error) {
+	var r runRecord
+	var started *time.Time
 	err := q.QueryRow(ctx, `
 SELECT id, state, keep, extract(epoch FROM grace)::bigint, carried, asked_by, asked_at, plan, trouble, freed, begun_at,
   (SELECT count(*) FROM mesh.retention_items WHERE retention = id AND state = 'deleted'),
   (SELECT count(*) FROM mesh.retention_items WHERE retention = id AND state = 'left'),
   (SELECT count(*) FROM mesh.retention_items WHERE retention = id AND state = 'failed')
 FROM mesh.retentions WHERE id = $1`, id).Scan(&r.ID, &r.State, &r.Keep, &r.Grace, &r.Carried, &r.AskedBy, &r.AskedAt, &r.Plan,
-		&r.Trouble, &r.Freed, &begun, &r.Deleted, &r.Left, &r.Failed)
+		&r.Trouble, &r.Freed, &started, &r.Deleted, &r.Left, &r.Failed)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return nil, nil
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read retention %s: %w", id, err)
 	}
-	if begun != nil {
-		r.begun = *begun
+	if started != nil {
+		r.started = *started
 	}
 	return &r, nil
 }
 
-func readItems(ctx context.Context, q inventory.Queryer, id string) ([]api.RetentionItem, error) {
+func readPlanItems(ctx context.Context, q inventory.Queryer, id string) ([]api.RetentionItem, error) {
 	rows, err := q.Query(ctx, `SELECT repository, digest, bytes, since FROM mesh.retention_items WHERE retention = $1 ORDER BY position`, id)
 	if err != nil {
 		return nil, fmt.Errorf("read plan %s: %w", id, err)
@@ -79,16 +79,16 @@ func readItems(ctx context.Context, q inventory.Queryer, id string) ([]api.Reten
 	return items, nil
 }
 
-// write keeps a plan, and since when what it holds is unneeded. A retention that newer ones
-// have replaced has nobody to show it to.
-func write(ctx context.Context, tx pgx.Tx, id string, plan Plan, summary api.RetentionPlan) error {
+// savePlan stores a plan and updates mesh.unneeded. If the run has been pruned in the meantime, the plan's
+// items are not stored.
+func savePlan(ctx context.Context, tx pgx.Tx, id string, plan Plan, summary api.RetentionPlan) error {
 	summary.Items = nil
-	kept, err := tx.Exec(ctx, `UPDATE mesh.retentions SET state = $2, plan = $3 WHERE id = $1`, id, api.RetentionPlanned, summary)
+	updated, err := tx.Exec(ctx, `UPDATE mesh.retentions SET state = $2, plan = $3 WHERE id = $1`, id, api.RetentionPlanned, summary)
 	if err != nil {
 		return fmt.Errorf("write plan %s: %w", id, err)
 	}
-	if kept.RowsAffected() > 0 {
-		if err := writeItems(ctx, tx, id, plan); err != nil {
+	if updated.RowsAffected() > 0 {
+		if err := writePlanItems(ctx, tx, id, plan); err != nil {
 			return fmt.Errorf("write plan %s: %w", id, err)
 		}
 	}
@@ -107,16 +107,16 @@ DELETE FROM mesh.unneeded u WHERE NOT EXISTS (
 INSERT INTO mesh.unneeded (repository, digest) SELECT * FROM unnest($1::text[], $2::text[]) ON CONFLICT DO NOTHING`, repositories, digests)
 	}
 	if err != nil {
-		return fmt.Errorf("record what is unneeded: %w", err)
+		return fmt.Errorf("record unneeded registry content: %w", err)
 	}
 	return nil
 }
 
-func writeItems(ctx context.Context, tx pgx.Tx, id string, plan Plan) error {
+func writePlanItems(ctx context.Context, tx pgx.Tx, id string, plan Plan) error {
 	var rows [][]any
 	for _, e := range plan {
 		if e.State != Goes {
-			break // they stand first
+			break // deletions are sorted first
 		}
 		earlier := e.Earlier
 		if earlier == nil {

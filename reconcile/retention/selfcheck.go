@@ -11,15 +11,15 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// worthTelling is from how many bytes on `mesh doctor` speaks of what nothing needs.
-const worthTelling = 1 << 30
+// garbageThreshold is the number of reclaimable bytes from which `mesh doctor` reports them.
+const garbageThreshold = 1 << 30
 
-// selfCheck tells of the last look, and asks no registry.
+// selfCheck reports on the last retention run, without contacting the registry.
 func selfCheck(ctx context.Context, c *extension.Context) ([]api.Finding, error) {
-	var state, trouble string
+	var state, lastError string
 	var plan *api.RetentionPlan
 	err := c.Store.QueryRow(ctx, `SELECT state, trouble, plan FROM mesh.retentions WHERE state <> 'looking' ORDER BY asked_at DESC LIMIT 1`).
-		Scan(&state, &trouble, &plan)
+		Scan(&state, &lastError, &plan)
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
 		return nil, nil
@@ -27,13 +27,13 @@ func selfCheck(ctx context.Context, c *extension.Context) ([]api.Finding, error)
 		return nil, fmt.Errorf("read retentions: %w", err)
 	case state == api.RetentionFailed:
 		return []api.Finding{{
-			Check: "registry.retention", Severity: extension.SeverityWarning, Message: "the last retention of the registry failed: " + trouble,
-			Fix: "see that the registry answers, then mesh registry retain",
+			Check: "registry.retention", Severity: extension.SeverityWarning, Message: "the last retention of the registry failed: " + lastError,
+			Fix: "check that the registry is reachable, then run mesh registry retain",
 		}}, nil
-	case state == api.RetentionPlanned && plan.Bytes+plan.Unnamed.Bytes >= worthTelling:
+	case state == api.RetentionPlanned && plan.Bytes+plan.Unnamed.Bytes >= garbageThreshold:
 		return []api.Finding{{
 			Check: "registry.garbage", Severity: extension.SeverityInfo, Count: plan.Goes,
-			Message: fmt.Sprintf("%.1f GB in the registry are needed by nothing", float64(plan.Bytes+plan.Unnamed.Bytes)/1e9), Fix: "mesh registry retain",
+			Message: fmt.Sprintf("%.1f GB in the registry can be reclaimed", float64(plan.Bytes+plan.Unnamed.Bytes)/1e9), Fix: "mesh registry retain",
 		}}, nil
 	}
 	return nil, nil
