@@ -12,25 +12,24 @@ import (
 	"github.com/mesh-control/mesh/registry"
 )
 
-// ErrNone says that the mesh uses no registry yet.
+// ErrNone is returned when the mesh has no active registry.
 var ErrNone = errors.New("the mesh uses no registry yet")
 
-// homes are where a mesh's registry keeps what it has: modules, and what was carried in.
-var homes = []string{"modules/*", "carried/*"}
+// repositoryPatterns match all repositories of a mesh's registry: built modules and imported images.
+var repositoryPatterns = []string{"modules/*", "carried/*"}
 
-// Token is what a program of the mesh pulls with, and pushes modules with if push is set. It
-// lasts until the key changes, so that nodes pull while no controller runs. Every registry of
-// the mesh believes it.
+// Token returns a pull token for all of the mesh's registries. If push is set, it can also push modules. It
+// is valid until the key changes, so nodes can pull while no controller is running.
 func Token(key ed25519.PrivateKey, subject string, push bool) string {
 	pull := []string{registry.ActionPull}
-	access := []registry.Access{{Repository: homes[0], Actions: pull}, {Repository: homes[1], Actions: pull}}
+	access := []registry.Access{{Repository: repositoryPatterns[0], Actions: pull}, {Repository: repositoryPatterns[1], Actions: pull}}
 	if push {
 		access[0].Actions = append(access[0].Actions, registry.ActionPush)
 	}
 	return registry.SignToken(key, registry.Claims{Subject: subject, Access: access})
 }
 
-// Client reaches the registry in use, to read from it. The caller closes it.
+// Client returns a read-only client for the active registry. The caller must close it.
 func (r *Registries) Client(ctx context.Context, q inventory.Queryer) (*registry.Client, error) {
 	used, err := inventory.RegistryInUse(ctx, q)
 	if err != nil {
@@ -39,12 +38,14 @@ func (r *Registries) Client(ctx context.Context, q inventory.Queryer) (*registry
 	if used == nil {
 		return nil, ErrNone
 	}
-	return r.client(*used, append(reading(), listing))
+	return r.newClient(*used, append(pullAccess(), listAccess))
 }
 
-// Retained reaches the registry in use, to take out what nothing needs. While it is still being
-// brought what the one before has, what is there of an image may be half of it: then there is none.
-// It may not push: what somebody who may speaks of counts as new there.
+// Retained returns a client that can delete from the active registry, for retention. It fails while a copy to
+// that registry is unfinished, because images may be incomplete.
+//
+// The client has no push access: the registry treats content as recently uploaded when a client with push
+// access touches it.
 func (r *Registries) Retained(ctx context.Context, q inventory.Queryer) (*registry.Client, error) {
 	used, err := inventory.RegistryInUse(ctx, q)
 	if err != nil {
@@ -58,46 +59,46 @@ func (r *Registries) Retained(ctx context.Context, q inventory.Queryer) (*regist
 		return nil, err
 	}
 	if copied != nil && copied.State != api.CopyDone {
-		return nil, fmt.Errorf("%s is still being copied to; mesh registry ls says how far it is", used.Name())
+		return nil, fmt.Errorf("%s is still being copied to; mesh registry ls shows the progress", used.Name())
 	}
-	access := reading()
+	access := pullAccess()
 	for i := range access {
 		access[i].Actions = append(access[i].Actions, registry.ActionDelete)
 	}
-	return r.client(*used, append(access, registry.Access{
+	return r.newClient(*used, append(access, registry.Access{
 		Repository: registry.WholeRegistry, Actions: []string{registry.ActionList, registry.ActionCollect},
 	}))
 }
 
-// listing allows listing the repositories.
-var listing = registry.Access{Repository: registry.WholeRegistry, Actions: []string{registry.ActionList}}
+// listAccess allows listing the repositories.
+var listAccess = registry.Access{Repository: registry.WholeRegistry, Actions: []string{registry.ActionList}}
 
-// reading allows to read everything there is.
-func reading() []registry.Access {
+// pullAccess returns permission to pull from all repositories.
+func pullAccess() []registry.Access {
 	var access []registry.Access
-	for _, home := range homes {
-		access = append(access, registry.Access{Repository: home, Actions: []string{registry.ActionPull}})
+	for _, pattern := range repositoryPatterns {
+		access = append(access, registry.Access{Repository: pattern, Actions: []string{registry.ActionPull}})
 	}
 	return access
 }
 
-// writing allows to add to everything there is.
-func writing() []registry.Access {
-	access := reading()
+// pushAccess returns permission to pull from and push to all repositories.
+func pushAccess() []registry.Access {
+	access := pullAccess()
 	for i := range access {
 		access[i].Actions = append(access[i].Actions, registry.ActionPush)
 	}
 	return access
 }
 
-// tokenTime is how long a token of the controller's own lasts: it is made for one use, and the
-// longest is a copy.
-const tokenTime = 24 * time.Hour
+// tokenTTL is the lifetime of the controller's registry tokens. Each covers one operation, of which a full
+// copy is the longest.
+const tokenTTL = 24 * time.Hour
 
-func (r *Registries) client(of inventory.Registry, access []registry.Access) (*registry.Client, error) {
+func (r *Registries) newClient(target inventory.Registry, access []registry.Access) (*registry.Client, error) {
 	now := time.Now()
 	return registry.NewClient(registry.Config{
-		URL: of.URL, CA: of.CA, Fingerprint: of.Fingerprint, Attempts: 3, Log: r.config.Log,
-		Token: registry.SignToken(r.config.Key, registry.Claims{Subject: "controller", IssuedAt: now, Expires: now.Add(tokenTime), Access: access}),
+		URL: target.URL, CA: target.CA, Fingerprint: target.Fingerprint, Attempts: 3, Log: r.config.Log,
+		Token: registry.SignToken(r.config.Key, registry.Claims{Subject: "controller", IssuedAt: now, Expires: now.Add(tokenTTL), Access: access}),
 	})
 }

@@ -16,11 +16,11 @@ import (
 	"github.com/mesh-control/mesh/registry"
 )
 
-// workCopy brings everything to a registry; its key is the registry's name.
+// workCopy is the work kind that copies a registry. Its key is the target registry's name.
 const workCopy = "registry.copy"
 
-// use makes a registry the one that declarations name from now on.
-func (r *Registries) use(ctx context.Context, c *extension.Context, tx pgx.Tx, node string) error {
+// activateRegistry makes a node's registry the active one and recomposes all declarations.
+func (r *Registries) activateRegistry(ctx context.Context, c *extension.Context, tx pgx.Tx, node string) error {
 	if err := inventory.UseRegistry(ctx, tx, node); err != nil {
 		return err
 	}
@@ -31,183 +31,185 @@ func (r *Registries) use(ctx context.Context, c *extension.Context, tx pgx.Tx, n
 	return inventory.InvalidateAll(ctx, c, tx)
 }
 
-// copy is the reconciler registry.copy.
-func (r *Registries) copy(ctx context.Context, run *extension.Run, name string) (string, error) {
+// reconcileCopy runs or resumes the copy to the named registry and stores its outcome.
+func (r *Registries) reconcileCopy(ctx context.Context, run *extension.Run, name string) (string, error) {
 	known, err := inventory.Registries(ctx, run.Store)
 	if err != nil {
 		return "", err
 	}
 	at := slices.IndexFunc(known, func(r inventory.Registry) bool { return r.Name() == name })
 	if at < 0 {
-		return extension.Done, nil // taken away meanwhile
+		return extension.Done, nil // the registry has been removed
 	}
 	job, err := readCopy(ctx, run.Store, known[at].Node)
 	if err != nil || job == nil || job.State == api.CopyDone {
 		return extension.Done, err
 	}
-	c := &copying{Registries: r, run: run, job: *job, to: known[at]}
-	if err := c.all(ctx); errors.Is(err, errOvertaken) {
+	c := &copyRun{Registries: r, run: run, job: *job, to: known[at]}
+	if err := c.execute(ctx); errors.Is(err, errSuperseded) {
 		return extension.Done, nil
 	} else if err != nil {
 		c.job.State, c.job.Message = api.CopyWaiting, err.Error()
 		if ctx.Err() == nil {
-			_ = c.record(ctx) // the next try says it again
+			_ = c.saveState(ctx) // best effort: the next attempt records the error again
 		}
 		return "", err
 	}
 	c.job.State, c.job.Message = api.CopyDone, ""
-	return extension.Done, c.record(ctx)
+	return extension.Done, c.saveState(ctx)
 }
 
-// copying is one run of a copy.
-type copying struct {
+// copyRun is one attempt at a copy or move.
+type copyRun struct {
 	*Registries
 	run *extension.Run
 	job copyRow
 	to  inventory.Registry
 }
 
-// errOvertaken says that something else was asked for meanwhile, which is another run's.
-var errOvertaken = errors.New("something else was asked for")
+// errSuperseded means that a newer request replaced this copy. Another run handles that request.
+var errSuperseded = errors.New("registry copy superseded by a newer request")
 
-// all copies, and switches where that was asked for. Begun again it finds in the database how
-// far it came: a registry that is in use already only lacks what was published at the last.
-func (c *copying) all(ctx context.Context) error {
+// execute performs the copy and, for a move, switches registries. It resumes from the state in the database:
+// if the target is already active, only the final copy remains.
+func (c *copyRun) execute(ctx context.Context) error {
 	c.job.State, c.job.Message = api.CopyCopying, ""
 	switch {
 	case !c.job.Use:
-		return c.backUp(ctx)
+		return c.copyFromActive(ctx)
 	case c.job.source == c.to.Node:
-		return c.check(ctx)
+		return c.checkTargetContent(ctx)
 	case !c.to.InUse:
-		if err := c.move(ctx); err != nil {
+		if err := c.copyAndSwitch(ctx); err != nil {
 			return fmt.Errorf("the mesh still uses %s: %w", c.job.From, err)
 		}
 	}
-	if err := c.pass(ctx, true); err != nil {
-		return fmt.Errorf("the mesh uses %s now, and looks for what %s was given at the last (mesh registry move --to %s --lost gives that up): %w",
-			c.to.Name(), c.job.From, nameOf(c.to), err)
+	if err := c.copyMissing(ctx, true); err != nil {
+		return fmt.Errorf("the mesh uses %s now, but the final copy from %s failed (skip it with mesh registry move --to %s --lost): %w",
+			c.to.Name(), c.job.From, cliName(c.to), err)
 	}
 	return nil
 }
 
-// backUp copies from whichever registry is in use, also when that changes meanwhile.
-func (c *copying) backUp(ctx context.Context) error {
+// copyFromActive copies from the active registry, and repeats if another one became active during the copy.
+func (c *copyRun) copyFromActive(ctx context.Context) error {
 	for {
 		used, err := inventory.RegistryInUse(ctx, c.run.Store)
 		if err != nil {
 			return err
 		}
 		if used.Node == c.to.Node {
-			return errOvertaken
+			return errSuperseded
 		}
 		c.job.source, c.job.From = used.Node, used.Name()
-		if err := c.pass(ctx, false); err != nil {
+		if err := c.copyMissing(ctx, false); err != nil {
 			return err
 		}
-		if now, err := inventory.RegistryInUse(ctx, c.run.Store); err != nil || now.Node == used.Node {
+		if current, err := inventory.RegistryInUse(ctx, c.run.Store); err != nil || current.Node == used.Node {
 			return err
 		}
 	}
 }
 
-// move copies until the other registry has everything that the mesh needs, and has it used.
-func (c *copying) move(ctx context.Context) error {
-	if err := c.pass(ctx, false); err != nil {
+// copyAndSwitch copies until the target has all required content, then makes it the active registry.
+func (c *copyRun) copyAndSwitch(ctx context.Context) error {
+	if err := c.copyMissing(ctx, false); err != nil {
 		return err
 	}
 	for {
-		needed, err := readNeeded(ctx, c.run.Store)
+		needed, err := readRequiredContent(ctx, c.run.Store)
 		if err != nil {
 			return err
 		}
-		if err := c.pass(ctx, false); err != nil { // what was published while the one before took its time
+		if err := c.copyMissing(ctx, false); err != nil { // pick up content published during the previous pass
 			return err
 		}
-		lacks, err := c.lacking(ctx, c.to, needed)
+		missing, err := c.findMissingContent(ctx, c.to, needed)
 		if err != nil {
 			return err
 		}
-		if len(lacks) > 0 {
-			return fmt.Errorf("%s has lost what the mesh needs: %s; mesh build MODULE makes one anew, and mesh registry move --to %s --lost goes on without it",
-				c.job.From, strings.Join(lacks, "; "), nameOf(c.to))
+		if len(missing) > 0 {
+			return fmt.Errorf("%s is missing required content: %s; "+
+				"rebuild it with mesh build MODULE, or continue without it with mesh registry move --to %s --lost",
+				c.job.From, strings.Join(missing, "; "), cliName(c.to))
 		}
-		if switched, err := c.takeOver(ctx, needed); err != nil || switched {
+		if switched, err := c.trySwitchRegistry(ctx, needed); err != nil || switched {
 			return err
 		}
 	}
 }
 
-// takeOver makes the other registry, which has what is needed, the one in use. It does not when
-// the mesh has come to need more.
-func (c *copying) takeOver(ctx context.Context, needed map[string]string) (switched bool, err error) {
+// trySwitchRegistry activates the target, which must contain everything in needed. It returns false if more
+// content has become required since.
+func (c *copyRun) trySwitchRegistry(ctx context.Context, needed map[string]string) (switched bool, err error) {
 	err = c.run.Tx(ctx, func(tx pgx.Tx) error {
 		if err := lockMoves(ctx, tx); err != nil {
 			return err
 		}
-		now, err := readCopy(ctx, tx, c.to.Node)
+		current, err := readCopy(ctx, tx, c.to.Node)
 		if err != nil {
 			return err
 		}
-		if now == nil || !now.Asked.Equal(c.job.Asked) {
-			return errOvertaken
+		if current == nil || !current.Asked.Equal(c.job.Asked) {
+			return errSuperseded
 		}
-		// A build's result that is recorded after this is followed to the other registry.
+		// Block new manifests until the switch commits. copyPublishedModule handles those recorded
+		// afterwards.
 		if _, err := tx.Exec(ctx, `LOCK TABLE mesh.manifests IN SHARE MODE`); err != nil {
-			return fmt.Errorf("hold the results of builds: %w", err)
+			return fmt.Errorf("lock manifests: %w", err)
 		}
-		since, err := readNeeded(ctx, tx)
+		neededNow, err := readRequiredContent(ctx, tx)
 		if err != nil {
 			return err
 		}
-		for place := range since {
-			if _, seen := needed[place]; !seen {
+		for reference := range neededNow {
+			if _, seen := needed[reference]; !seen {
 				return nil
 			}
 		}
 		switched = true
-		return c.use(ctx, c.run.Context, tx, c.to.Node)
+		return c.activateRegistry(ctx, c.run.Context, tx, c.to.Node)
 	})
 	return switched, err
 }
 
-// pass brings over everything that is not there yet.
-func (c *copying) pass(ctx context.Context, newer bool) error {
+// copyMissing copies all content that the target lacks. keepTags preserves the target's existing tags.
+func (c *copyRun) copyMissing(ctx context.Context, keepTags bool) error {
 	from, err := inventory.RegistryOf(ctx, c.run.Store, c.job.source)
 	if err != nil {
 		return err
 	}
 	if from == nil {
-		return fmt.Errorf("%s, which is copied from, is gone", c.job.From)
+		return fmt.Errorf("source registry %s no longer exists", c.job.From)
 	}
-	did, err := c.replicate(ctx, *from, c.to, registry.ReplicationOptions{KeepTags: newer, Progress: c.progress(ctx)})
-	c.note(did)
+	progress, err := c.replicate(ctx, *from, c.to, registry.ReplicationOptions{KeepTags: keepTags, Progress: c.progressCallback(ctx)})
+	c.updateProgress(progress)
 	return err
 }
 
-// recordEvery is how often progress is written down.
-const recordEvery = time.Second
+// progressInterval is how often copy progress is saved to the database.
+const progressInterval = time.Second
 
-func (c *copying) progress(ctx context.Context) func(registry.Replication) {
+func (c *copyRun) progressCallback(ctx context.Context) func(registry.Replication) {
 	last := time.Now()
-	return func(did registry.Replication) {
-		if time.Since(last) < recordEvery {
+	return func(progress registry.Replication) {
+		if time.Since(last) < progressInterval {
 			return
 		}
 		last = time.Now()
-		c.note(did)
-		if err := c.record(ctx); err != nil && ctx.Err() == nil {
-			c.config.Log.Debug("progress of a copy not recorded", "registry", c.to.Name(), "error", err)
+		c.updateProgress(progress)
+		if err := c.saveState(ctx); err != nil && ctx.Err() == nil {
+			c.config.Log.Debug("failed to save registry copy progress", "registry", c.to.Name(), "error", err)
 		}
 	}
 }
 
-func (c *copying) note(did registry.Replication) {
-	c.job.Done, c.job.Total, c.job.Missing = did.Done, did.Total, did.Missing
-	c.job.Bytes = max(c.job.Bytes, did.Bytes)
+func (c *copyRun) updateProgress(progress registry.Replication) {
+	c.job.Done, c.job.Total, c.job.Missing = progress.Done, progress.Total, progress.Missing
+	c.job.Bytes = max(c.job.Bytes, progress.Bytes)
 }
 
-func (c *copying) record(ctx context.Context) error {
+func (c *copyRun) saveState(ctx context.Context) error {
 	return c.run.Tx(ctx, func(tx pgx.Tx) error {
 		_, err := tx.Exec(ctx, `
 UPDATE mesh.registry_copies SET state = $2, done = $3, total = $4, bytes = $5, message = left($6, 2000), missing = coalesce($7::text[], '{}'),
@@ -221,14 +223,14 @@ WHERE node = $1 AND asked_at = $8`,
 	})
 }
 
-// check sees what the mesh needs that a registry lacks which was taken into use as it was.
-func (c *copying) check(ctx context.Context) error {
-	needed, err := readNeeded(ctx, c.run.Store)
+// checkTargetContent lists the required content missing from a registry that was activated without a copy.
+func (c *copyRun) checkTargetContent(ctx context.Context) error {
+	needed, err := readRequiredContent(ctx, c.run.Store)
 	if err != nil {
 		return err
 	}
 	c.job.Total = len(needed)
-	if c.job.Missing, err = c.lacking(ctx, c.to, needed); err != nil {
+	if c.job.Missing, err = c.findMissingContent(ctx, c.to, needed); err != nil {
 		return err
 	}
 	c.job.Done = c.job.Total
@@ -237,18 +239,18 @@ func (c *copying) check(ctx context.Context) error {
 
 // replicate copies from one registry of the mesh to another.
 func (r *Registries) replicate(ctx context.Context, from, to inventory.Registry, options registry.ReplicationOptions) (registry.Replication, error) {
-	source, err := r.client(from, append(reading(), registry.Access{Repository: registry.WholeRegistry, Actions: []string{registry.ActionList}}))
+	source, err := r.newClient(from, append(pullAccess(), registry.Access{Repository: registry.WholeRegistry, Actions: []string{registry.ActionList}}))
 	if err != nil {
 		return registry.Replication{}, err
 	}
 	defer source.Close()
-	target, err := r.client(to, writing())
+	target, err := r.newClient(to, pushAccess())
 	if err != nil {
 		return registry.Replication{}, err
 	}
 	defer target.Close()
-	if _, err := target.Tags(ctx, "modules/none"); err != nil { // before the other is read in vain
-		return registry.Replication{}, fmt.Errorf("%s does not answer: %w", to.Name(), err)
+	if _, err := target.Tags(ctx, "modules/none"); err != nil { // fail before the expensive scan of the source
+		return registry.Replication{}, fmt.Errorf("%s is unavailable: %w", to.Name(), err)
 	}
 	return source.Replicate(ctx, target, options)
 }

@@ -1,29 +1,30 @@
-// Package registries knows which registry the mesh uses, and brings what one holds to another.
+// Package registries is the controller extension that copies content between the mesh's
+// registries and switches the active one.
 //
-// Which registry is a provision (artifact-store), and the whole mesh uses one: what was built is
-// there and nowhere else, so an assignment alone changes nothing. A registry is issued (a
-// certificate and the key its tokens are checked with, sealed to its node), assigned and pushed
-// like any module, and runs empty beside the one in use.
+// The whole mesh uses one registry, which provides artifact-store. Built artifacts exist only
+// there, so assigning a second registry does not switch to it. A new registry is issued a
+// certificate and a token verification key, is assigned and pushed like any module, and starts
+// empty.
 //
 // # Copies
 //
-// A copy brings over everything by digest and sends nothing that is there already. It is the one
-// way to back a registry up, to replace its disk or machine, and to move. It is a reconciler: what
-// breaks it off, a dead registry or a dead controller, is waited for, and it goes on from there.
+// A copy transfers content by digest and skips anything the target already has. It is used to
+// back up a registry, replace its disk or machine, and move. It runs as a reconciler and resumes
+// after a registry or controller outage.
 //
-// # A move
+// # Moves
 //
-//	copy     everything, and once more what was published meanwhile
-//	look     the other has every module that the mesh holds, tells a node, can put one back to, or
-//	         has from genesis, whole; until then the mesh stays where it is
-//	switch   in one transaction: from here on declarations name the other registry
-//	copy     what was published between the two
-//	follow   a builder that has not been pushed to yet, or that began a build before, publishes to
-//	         an old one: each module it reports is brought over before a plan counts it in
+//  1. Copy everything, then copy again to pick up content published in the meantime.
+//  2. Verify that the target has every manifest that is current, declared, needed for a rollback
+//     or built by the installer, with all its content. The old registry stays active until then.
+//  3. Switch in one transaction. New declarations point to the target.
+//  4. Copy content published between the last copy and the switch.
+//  5. Copy each newly built module before plans include it. A builder publishes to the old
+//     registry if its node has not been pushed yet or its build started before the switch.
 //
-// One move is made at a time: what is published during a second would end where only one of them
-// looks.
+// Only one move runs at a time. With two, a builder could publish to a registry that only one
+// of them reads.
 //
-// Nothing changes on a node until it is pushed to, and the old registry cannot be taken away
-// before every node has taken the new one.
+// A node uses the old registry until its next push, and that registry cannot be removed until
+// every node has switched.
 package registries

@@ -13,13 +13,13 @@ import (
 	"github.com/mesh-control/mesh/registry"
 )
 
-// attachedWait is how long a registry is tried that can only have more attached to what is in use
-// already: it may be gone for good, and plans wait meanwhile.
-const attachedWait = 10 * time.Second
+// attachmentCopyTimeout limits copying from an old registry when only attachments can be missing. That
+// registry may be gone permanently, and plans wait for the copy.
+const attachmentCopyTimeout = 10 * time.Second
 
-// follow is the reconciler [extension.FollowKind]: a builder published a module, maybe to a
-// registry that was used before, which is where its node was last told to.
-func (r *Registries) follow(ctx context.Context, run *extension.Run, module string) (string, error) {
+// copyPublishedModule handles [extension.FollowKind] by copying a newly built module to the active registry.
+// The builder may have published to an old registry that its last declaration still names.
+func (r *Registries) copyPublishedModule(ctx context.Context, run *extension.Run, module string) (string, error) {
 	known, err := inventory.Registries(ctx, run.Store)
 	at := slices.IndexFunc(known, func(r inventory.Registry) bool { return r.InUse })
 	if err != nil || at < 0 || len(known) == 1 {
@@ -30,40 +30,41 @@ func (r *Registries) follow(ctx context.Context, run *extension.Run, module stri
 		return "", err
 	}
 	used, manifest := known[at], manifests[module]
-	built := map[string]string{registry.ManifestRepository(module) + "@" + manifest.Digest: "as it was built last"}
-	lacks, err := r.lacking(ctx, used, built)
+	built := map[string]string{registry.ManifestRepository(module) + "@" + manifest.Digest: "(latest build)"}
+	missing, err := r.findMissingContent(ctx, used, built)
 	if err != nil {
 		return "", err
 	}
-	there := len(lacks) == 0
+	complete := len(missing) == 0
 	repositories := []string{registry.ManifestRepository(module)}
 	for artifact := range manifest.Document.Artifacts {
 		repositories = append(repositories, registry.ImageRepository(module, artifact))
 	}
 	var errs []error
 	for _, other := range slices.Delete(known, at, at+1) {
-		told, err := inventory.ToldRegistry(ctx, run.Store, other)
+		users, err := inventory.ToldRegistry(ctx, run.Store, other)
 		if err != nil {
 			return "", err
 		}
-		bringing, cancel := ctx, context.CancelFunc(func() {})
-		if there {
-			if len(told) == 0 {
+		copyCtx, cancel := ctx, context.CancelFunc(func() {})
+		if complete {
+			if len(users) == 0 {
 				continue
 			}
-			bringing, cancel = context.WithTimeout(ctx, attachedWait)
+			copyCtx, cancel = context.WithTimeout(ctx, attachmentCopyTimeout)
 		}
-		_, err = r.replicate(bringing, other, used, registry.ReplicationOptions{Repositories: repositories, KeepTags: true})
+		_, err = r.replicate(copyCtx, other, used, registry.ReplicationOptions{Repositories: repositories, KeepTags: true})
 		cancel()
-		if !there {
+		if !complete {
 			errs = append(errs, err)
 		}
 	}
-	if there {
+	if complete {
 		return extension.Done, nil
 	}
-	if lacks, err = r.lacking(ctx, used, built); err == nil && len(lacks) > 0 {
-		err = fmt.Errorf("%s does not have all of %s, and no other registry gives the rest: mesh build %s makes it anew", used.Name(), strings.Join(lacks, ""), module)
+	if missing, err = r.findMissingContent(ctx, used, built); err == nil && len(missing) > 0 {
+		err = fmt.Errorf("%s has an incomplete copy of %s, and no other registry has the rest: rebuild it with mesh build %s",
+			used.Name(), strings.Join(missing, ""), module)
 		err = errors.Join(append(errs, err)...)
 	}
 	return extension.Done, err

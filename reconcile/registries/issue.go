@@ -20,81 +20,81 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// The registry module's own secrets that issue gives.
+// Names of the secrets that issueCredentials sets for the registry module.
 const (
 	certificateSecret = "certificate"
 	keySecret         = "certificate-key"
 	tokenSecret       = "token-key"
 )
 
-// issue gives the registry module on a node what it needs to be believed and to believe: a
-// certificate with its key, and the public half of the key that the mesh's tokens are signed
-// with. The authority that signs the certificate is made for this one, and its key goes where the
-// registry's own goes and nowhere else: the registry renews its certificate by itself, and
-// nobody else can make a second one that the mesh takes for this. Issued again, a registry is
-// known by its old and its new certificate until everybody was told.
-func (r *Registries) issue(ctx context.Context, c *extension.Context, tx pgx.Tx, node string) (api.Registry, error) {
-	made, err := r.certify(ctx, tx, node)
+// issueCredentials gives the registry module on a node a TLS certificate, its key, and the public key that
+// verifies the mesh's tokens.
+//
+// Each registry gets its own CA, whose key is sealed only to that node. The registry can therefore renew its
+// certificate, and nothing else can impersonate it. After a reissue, both the old and the new certificate are
+// trusted, so nodes keep working until they are all pushed.
+func (r *Registries) issueCredentials(ctx context.Context, c *extension.Context, tx pgx.Tx, node string) (api.Registry, error) {
+	issued, err := r.createCertificateAndSecrets(ctx, tx, node)
 	if err != nil {
 		return api.Registry{}, err
 	}
-	if err := inventory.PutRegistry(ctx, tx, made); err != nil {
+	if err := inventory.PutRegistry(ctx, tx, issued); err != nil {
 		return api.Registry{}, err
 	}
 	if err := inventory.InvalidateAll(ctx, c, tx); err != nil {
 		return api.Registry{}, err
 	}
-	return find(ctx, tx, node)
+	return findRegistry(ctx, tx, node)
 }
 
-func (r *Registries) certify(ctx context.Context, tx pgx.Tx, node string) (inventory.Registry, error) {
-	made := inventory.Registry{Node: node}
-	address, err := r.address(ctx, tx, node)
+func (r *Registries) createCertificateAndSecrets(ctx context.Context, tx pgx.Tx, node string) (inventory.Registry, error) {
+	issued := inventory.Registry{Node: node}
+	address, err := r.registryAddress(ctx, tx, node)
 	if err != nil {
-		return made, err
+		return issued, err
 	}
-	made.URL = "https://" + address
+	issued.URL = "https://" + address
 	authority, err := pki.NewCA("registry of " + node)
 	if err != nil {
-		return made, err
+		return issued, err
 	}
 	host, _, _ := net.SplitHostPort(address)
-	certificate, key, err := authority.Issue(made.Name(), []string{host})
+	certificate, key, err := authority.Issue(issued.Name(), []string{host})
 	if err != nil {
-		return made, err
+		return issued, err
 	}
 	ca, _, err := authority.PEM()
 	if err == nil {
 		key, err = authority.Keys(key)
 	}
 	if err != nil {
-		return made, err
+		return issued, err
 	}
-	made.CA = string(ca)
-	if made.Fingerprint, err = pki.FingerprintPEM(certificate); err != nil {
-		return made, err
+	issued.CA = string(ca)
+	if issued.Fingerprint, err = pki.FingerprintPEM(certificate); err != nil {
+		return issued, err
 	}
 	if before, err := inventory.RegistryOf(ctx, tx, node); err != nil {
-		return made, err
+		return issued, err
 	} else if before != nil {
-		made.Fingerprint += " " + strings.Fields(before.Fingerprint)[0]
+		issued.Fingerprint += " " + strings.Fields(before.Fingerprint)[0]
 	}
 	der, err := x509.MarshalPKIXPublicKey(r.config.Key.Public().(ed25519.PublicKey))
 	if err != nil {
-		return made, err
+		return issued, err
 	}
 	for name, value := range map[string][]byte{
 		certificateSecret: certificate, keySecret: key, tokenSecret: pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der}),
 	} {
 		if err := r.config.Secrets.Give(ctx, tx, node, inventory.RegistryModule, name, value); err != nil {
-			return made, err
+			return issued, err
 		}
 	}
-	return made, nil
+	return issued, nil
 }
 
-// address is host:port of the registry module on a node.
-func (r *Registries) address(ctx context.Context, tx pgx.Tx, node string) (string, error) {
+// registryAddress returns the host:port of the registry module on a node.
+func (r *Registries) registryAddress(ctx context.Context, tx pgx.Tx, node string) (string, error) {
 	var address string
 	err := tx.QueryRow(ctx, `SELECT address FROM mesh.nodes WHERE name = $1`, node).Scan(&address)
 	if errors.Is(err, pgx.ErrNoRows) {
@@ -113,6 +113,6 @@ func (r *Registries) address(ctx context.Context, tx pgx.Tx, node string) (strin
 		}
 	}
 	return "", &api.Error{
-		Code: api.CodeNotFound, Message: "the mesh holds no module registry that provides " + schema.ConfigArtifactStore, Remedy: "mesh build --behind",
+		Code: api.CodeNotFound, Message: "no built registry module provides " + schema.ConfigArtifactStore, Remedy: "mesh build --behind",
 	}
 }

@@ -14,15 +14,15 @@ import (
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
-func list(ctx context.Context, q inventory.Queryer) ([]api.Registry, error) {
+func listRegistries(ctx context.Context, q inventory.Queryer) ([]api.Registry, error) {
 	known, err := inventory.Registries(ctx, q)
 	if err != nil {
 		return nil, err
 	}
 	registries := make([]api.Registry, 0, len(known))
 	for _, r := range known {
-		one := api.Registry{Name: r.Name(), Node: r.Node, URL: r.URL, Fingerprint: r.Fingerprint, InUse: r.InUse}
-		if one.Told, err = inventory.ToldRegistry(ctx, q, r); err != nil {
+		entry := api.Registry{Name: r.Name(), Node: r.Node, URL: r.URL, Fingerprint: r.Fingerprint, InUse: r.InUse}
+		if entry.Told, err = inventory.ToldRegistry(ctx, q, r); err != nil {
 			return nil, err
 		}
 		copied, err := readCopy(ctx, q, r.Node)
@@ -30,15 +30,15 @@ func list(ctx context.Context, q inventory.Queryer) ([]api.Registry, error) {
 			return nil, err
 		}
 		if copied != nil {
-			one.Copy = &copied.RegistryCopy
+			entry.Copy = &copied.RegistryCopy
 		}
-		registries = append(registries, one)
+		registries = append(registries, entry)
 	}
 	return registries, nil
 }
 
-func find(ctx context.Context, q inventory.Queryer, node string) (api.Registry, error) {
-	registries, err := list(ctx, q)
+func findRegistry(ctx context.Context, q inventory.Queryer, node string) (api.Registry, error) {
+	registries, err := listRegistries(ctx, q)
 	for _, r := range registries {
 		if r.Node == node {
 			return r, err
@@ -50,7 +50,7 @@ func find(ctx context.Context, q inventory.Queryer, node string) (api.Registry, 
 // copyRow is a row of mesh.registry_copies.
 type copyRow struct {
 	api.RegistryCopy
-	source string // node
+	source string // node of the source registry
 }
 
 func readCopy(ctx context.Context, q inventory.Queryer, node string) (*copyRow, error) {
@@ -63,7 +63,7 @@ SELECT source, use, state, done, total, bytes, message, missing, asked_at, compl
 		return nil, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read the copy to registry of %q: %w", node, err)
+		return nil, fmt.Errorf("read copy state of the registry on node %q: %w", node, err)
 	}
 	if completed != nil {
 		c.Completed = *completed
@@ -72,13 +72,13 @@ SELECT source, use, state, done, total, bytes, message, missing, asked_at, compl
 	return &c, nil
 }
 
-// nodeOf is the node of a registry that a person names.
-func nodeOf(name string) string {
+// nodeFromCLIName converts a --to value to a node name, which is empty for the installer's registry.
+func nodeFromCLIName(name string) string {
 	if name == compose.FoundationModule {
 		return ""
 	}
 	return name
 }
 
-// nameOf is how a person names a registry.
-func nameOf(r inventory.Registry) string { return cmp.Or(r.Node, compose.FoundationModule) }
+// cliName returns the --to value that selects a registry.
+func cliName(r inventory.Registry) string { return cmp.Or(r.Node, compose.FoundationModule) }

@@ -30,8 +30,8 @@ func mappingMethod[In, Out any](r *Registries, call api.Call[In, Out], handle fu
 		if used == nil {
 			return out, registryError(ErrNone)
 		}
-		client, err := r.client(*used, []registry.Access{
-			{Repository: homes[1], Actions: []string{registry.ActionPull, registry.ActionPush, registry.ActionDelete}}, listing,
+		client, err := r.newClient(*used, []registry.Access{
+			{Repository: repositoryPatterns[1], Actions: []string{registry.ActionPull, registry.ActionPush, registry.ActionDelete}}, listAccess,
 		})
 		if err != nil {
 			return out, err
@@ -42,7 +42,7 @@ func mappingMethod[In, Out any](r *Registries, call api.Call[In, Out], handle fu
 	})
 }
 
-// registryError tells an image that the registry refused from a registry that is unavailable.
+// registryError converts err to an API error, distinguishing a rejected image from an unavailable registry.
 func registryError(err error) error {
 	var known *api.Error
 	var status *registry.StatusError
@@ -55,7 +55,7 @@ func registryError(err error) error {
 	return &api.Error{Code: api.CodeUnavailable, Message: err.Error(), Remedy: "mesh registry ls"}
 }
 
-func mappingName(text string) (registry.Reference, error) {
+func parseMappingName(text string) (registry.Reference, error) {
 	name, err := registry.ParseMappingName(text)
 	if err != nil {
 		return name, &api.Error{Code: api.CodeInvalidInput, Message: err.Error(), Remedy: "write the name as in FROM, such as node:22 or local.mesh/base:1"}
@@ -64,7 +64,7 @@ func mappingName(text string) (registry.Reference, error) {
 }
 
 func uploadChunk(ctx context.Context, client *registry.Client, in api.ImageChunkIn) (api.ImageChunkOut, error) {
-	name, err := mappingName(in.Name)
+	name, err := parseMappingName(in.Name)
 	if err != nil {
 		return api.ImageChunkOut{}, err
 	}
@@ -81,7 +81,7 @@ func uploadChunk(ctx context.Context, client *registry.Client, in api.ImageChunk
 }
 
 func mapImage(ctx context.Context, client *registry.Client, in api.ImageMapIn) (api.ImageMapping, error) {
-	name, err := mappingName(in.Name)
+	name, err := parseMappingName(in.Name)
 	if err != nil {
 		return api.ImageMapping{}, err
 	}
@@ -103,7 +103,7 @@ func listMappings(ctx context.Context, client *registry.Client, _ api.None) (api
 }
 
 func unmapImage(ctx context.Context, client *registry.Client, in api.ImageRef) (api.None, error) {
-	name, err := mappingName(in.Name)
+	name, err := parseMappingName(in.Name)
 	if err != nil {
 		return api.None{}, err
 	}

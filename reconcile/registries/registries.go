@@ -15,19 +15,19 @@ import (
 //go:embed migrations/*.sql
 var migrationFiles embed.FS
 
-// Config of the extension.
+// Config configures the registries extension.
 type Config struct {
 	Key     ed25519.PrivateKey // signs the tokens of every registry of the mesh
 	Secrets *secrets.Secrets
 	Log     *slog.Logger
 }
 
-// Registries is the extension's state.
+// Registries manages the mesh's registries and the copies between them.
 type Registries struct {
 	config Config
 }
 
-// New makes it; it talks to nobody.
+// New creates the extension. It does no I/O.
 func New(config Config) *Registries {
 	if config.Log == nil {
 		config.Log = slog.New(slog.DiscardHandler)
@@ -35,7 +35,7 @@ func New(config Config) *Registries {
 	return &Registries{config: config}
 }
 
-// Extension is what the controller registers.
+// Extension returns the extension for the controller to register.
 func (r *Registries) Extension() extension.Extension {
 	type mc = extension.MethodContext
 	return extension.Extension{
@@ -43,21 +43,21 @@ func (r *Registries) Extension() extension.Extension {
 		Requires:   []string{"inventory", "secrets", "delivery"},
 		Migrations: store.Embedded(migrationFiles, "registries"),
 		Reconcilers: []extension.Reconciler{
-			{Name: workCopy, ShardBy: extension.ShardNone, Run: r.copy},
-			{Name: extension.FollowKind, ShardBy: extension.ShardNone, Run: r.follow},
+			{Name: workCopy, ShardBy: extension.ShardNone, Run: r.reconcileCopy},
+			{Name: extension.FollowKind, ShardBy: extension.ShardNone, Run: r.copyPublishedModule},
 		},
 		API: func(*extension.Context) []extension.Method {
 			return append(r.mappingMethods(),
 				extension.Handle(api.RegistryIssue, extension.Options{
 					Resources: extension.On("node", func(in api.NodeRef) string { return in.Node }),
 				}, func(ctx context.Context, c *mc, in api.NodeRef) (api.Registry, error) {
-					return r.issue(ctx, c.Context, c.Tx, in.Node)
+					return r.issueCredentials(ctx, c.Context, c.Tx, in.Node)
 				}),
 				extension.Handle(api.RegistryCopyStart, extension.Options{}, func(ctx context.Context, c *mc, in api.RegistryCopyIn) (api.Registry, error) {
-					return r.begin(ctx, c.Context, c.Tx, in)
+					return r.startCopy(ctx, c.Context, c.Tx, in)
 				}),
 				extension.Handle(api.RegistryList, extension.Options{}, func(ctx context.Context, c *mc, _ api.None) (api.RegistryListOut, error) {
-					registries, err := list(ctx, c.Tx)
+					registries, err := listRegistries(ctx, c.Tx)
 					return api.RegistryListOut{Registries: registries}, err
 				}),
 			)

@@ -13,20 +13,20 @@ import (
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
-// begin asks for a copy, or has one that is under way look again now.
-func (r *Registries) begin(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.RegistryCopyIn) (api.Registry, error) {
+// startCopy schedules a copy or move, or retries one in progress immediately.
+func (r *Registries) startCopy(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.RegistryCopyIn) (api.Registry, error) {
 	if err := lockMoves(ctx, tx); err != nil {
 		return api.Registry{}, err
 	}
-	to, used, err := ends(ctx, tx, in)
+	to, used, err := resolveCopyEndpoints(ctx, tx, in)
 	if err != nil {
 		return api.Registry{}, err
 	}
 	switch {
 	case !to.InUse:
-		err = r.ask(ctx, c, tx, *to, *used, in)
+		err = r.recordCopyRequest(ctx, c, tx, *to, *used, in)
 	case in.Lost:
-		err = giveUpRest(ctx, tx, *to)
+		err = skipFinalCopy(ctx, tx, *to)
 	}
 	if err != nil {
 		return api.Registry{}, err
@@ -34,19 +34,19 @@ func (r *Registries) begin(ctx context.Context, c *extension.Context, tx pgx.Tx,
 	if err := c.Work.Enqueue(ctx, tx, workCopy, to.Name(), time.Time{}); err != nil {
 		return api.Registry{}, err
 	}
-	return find(ctx, tx, to.Node)
+	return findRegistry(ctx, tx, to.Node)
 }
 
-// ask records a copy, or a move, that is begun anew.
-func (r *Registries) ask(ctx context.Context, c *extension.Context, tx pgx.Tx, to, used inventory.Registry, in api.RegistryCopyIn) error {
+// recordCopyRequest stores a copy or move request and resets its progress.
+func (r *Registries) recordCopyRequest(ctx context.Context, c *extension.Context, tx pgx.Tx, to, used inventory.Registry, in api.RegistryCopyIn) error {
 	source := used.Node
 	if in.Lost {
-		source = to.Node // there is nothing to copy, and still to see what it lacks
-		// A move that goes on once its registries are back would undo this one.
+		source = to.Node // nothing to copy from; only check the target for missing content
+		// Cancel unfinished moves: one that resumed when its registries came back would undo this one.
 		if _, err := tx.Exec(ctx, `DELETE FROM mesh.registry_copies WHERE use AND state <> 'done'`); err != nil {
-			return fmt.Errorf("give up other moves: %w", err)
+			return fmt.Errorf("cancel other registry moves: %w", err)
 		}
-		if err := r.use(ctx, c, tx, to.Node); err != nil {
+		if err := r.activateRegistry(ctx, c, tx, to.Node); err != nil {
 			return err
 		}
 	}
@@ -55,34 +55,34 @@ INSERT INTO mesh.registry_copies AS c (node, source, use, state) VALUES ($1, $2,
 ON CONFLICT (node) DO UPDATE SET source = excluded.source, use = excluded.use, state = excluded.state, message = '',
   missing = '{}', done = 0, total = 0, bytes = 0, asked_at = excluded.asked_at`, to.Node, source, in.Use)
 	if err != nil {
-		return fmt.Errorf("ask for a copy to %s: %w", to.Name(), err)
+		return fmt.Errorf("request copy to %s: %w", to.Name(), err)
 	}
 	return nil
 }
 
-// giveUpRest ends a move that has made the mesh use its registry already, without what is still to
-// come from the one before.
-func giveUpRest(ctx context.Context, tx pgx.Tx, to inventory.Registry) error {
+// skipFinalCopy lets a move that has already switched registries finish without the last copy from the old
+// one.
+func skipFinalCopy(ctx context.Context, tx pgx.Tx, to inventory.Registry) error {
 	_, err := tx.Exec(ctx, `
 UPDATE mesh.registry_copies SET source = node, state = 'copying', message = '', asked_at = mesh.mesh_now() WHERE node = $1 AND state <> 'done'`, to.Node)
 	if err != nil {
-		return fmt.Errorf("give up the rest of the move to %s: %w", to.Name(), err)
+		return fmt.Errorf("skip final copy to %s: %w", to.Name(), err)
 	}
 	return nil
 }
 
-// lockMoves has moves begin and switch one after the other.
+// lockMoves serialises starting a move and switching registries, until tx ends.
 func lockMoves(ctx context.Context, tx pgx.Tx) error {
 	_, err := tx.Exec(ctx, `SELECT pg_advisory_xact_lock(hashtext('mesh.registries'))`)
 	return err
 }
 
-// ends gives the registry that is copied to and the one in use, or says why nothing can be copied.
-func ends(ctx context.Context, tx pgx.Tx, in api.RegistryCopyIn) (to, used *inventory.Registry, err error) {
+// resolveCopyEndpoints validates a copy request and returns the target and the active registry.
+func resolveCopyEndpoints(ctx context.Context, tx pgx.Tx, in api.RegistryCopyIn) (to, used *inventory.Registry, err error) {
 	refuse := func(code, remedy, format string, args ...any) (to, used *inventory.Registry, err error) {
 		return nil, nil, &api.Error{Code: code, Message: fmt.Sprintf(format, args...), Remedy: remedy}
 	}
-	if to, err = inventory.RegistryOf(ctx, tx, nodeOf(in.To)); err != nil {
+	if to, err = inventory.RegistryOf(ctx, tx, nodeFromCLIName(in.To)); err != nil {
 		return nil, nil, err
 	}
 	if used, err = inventory.RegistryInUse(ctx, tx); err != nil {
@@ -103,19 +103,19 @@ func ends(ctx context.Context, tx pgx.Tx, in api.RegistryCopyIn) (to, used *inve
 	case !in.Use || in.Lost:
 		return to, used, nil
 	}
-	// What is published while two moves are under way would end where only one of them looks.
+	// Allow one move at a time. With two, a builder could publish to a registry that only one of them reads.
 	var other inventory.Registry
 	err = tx.QueryRow(ctx, `SELECT node FROM mesh.registry_copies WHERE use AND state <> 'done' AND node <> $1`, to.Node).Scan(&other.Node)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return to, used, nil
 	}
 	if err != nil {
-		return nil, nil, fmt.Errorf("look for another move: %w", err)
+		return nil, nil, fmt.Errorf("check for another registry move: %w", err)
 	}
 	if other.Node == used.Node {
-		return refuse(api.CodeConflict, "wait for it (mesh registry ls), or, if that one is lost, mesh registry move --to "+nameOf(other)+" --lost",
-			"the mesh has moved to %s, and still looks for what the registry before was given at the last", other.Name())
+		return refuse(api.CodeConflict, "wait for it (mesh registry ls) or, if the previous registry is lost, run mesh registry move --to "+cliName(other)+" --lost",
+			"the mesh has moved to %s and is still copying the last uploads from the previous registry", other.Name())
 	}
-	return refuse(api.CodeConflict, "wait for it (mesh registry ls), or give it up: mesh registry copy --to "+nameOf(other)+" goes on as a copy alone",
+	return refuse(api.CodeConflict, "wait for it (mesh registry ls), or cancel it: mesh registry copy --to "+cliName(other)+" turns it into a plain copy",
 		"the mesh is moving to %s already", other.Name())
 }
