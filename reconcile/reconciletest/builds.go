@@ -16,11 +16,10 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Repository is where every module played comes from, each in modules/NAME.
+// Repository is the URL of the fake repository that contains every test module, under modules/NAME.
 const Repository = "https://forge.example/modules.git"
 
-// CatalogueSpeaks records that a catalogue looks at repositories, now and for as long as any
-// test runs.
+// CatalogueSpeaks records a catalogue heartbeat that stays valid for the rest of the test.
 func (m *Mesh) CatalogueSpeaks() {
 	m.T.Helper()
 	key, err := catalogue.NewKey()
@@ -61,8 +60,8 @@ func (m *Mesh) Spoil(module, state, problem string) {
 	}
 }
 
-// Manifest is one of a module with one container, which the strict parser takes. Its recipe
-// is not today's; [Current] makes it so. change may be nil.
+// Manifest returns a valid manifest with one container, modified by change if that is not nil. Its recipe
+// hash is outdated unless [Current] is applied.
 func Manifest(module, version string, change func(*schema.Manifest)) schema.Manifest {
 	image := Digest(module + version)
 	m := schema.Manifest{
@@ -79,11 +78,11 @@ func Manifest(module, version string, change func(*schema.Manifest)) schema.Mani
 	return m
 }
 
-// Current gives a manifest the recipe it would be built by now, so that only another source
-// makes its module behind.
+// Current sets a manifest's recipe hash to the current one, so that only a source change makes the module
+// behind.
 func Current(m *schema.Manifest) { m.Recipe = recipe.Again(m, nil) }
 
-// Result is what a builder says that made a manifest.
+// Result returns a successful build result for a manifest.
 func Result(m schema.Manifest) schema.Result {
 	now := time.Now().UTC().Truncate(time.Microsecond)
 	document, _ := schema.Canonical(m)
@@ -94,12 +93,12 @@ func Result(m schema.Manifest) schema.Result {
 	}
 }
 
-// Hold makes modules ones the mesh holds, as recording their results does.
+// Hold records build results, makes their manifests current and recomposes all nodes.
 func (m *Mesh) Hold(results ...schema.Result) {
 	m.T.Helper()
 	m.Transact(func(tx pgx.Tx) error {
-		for _, one := range results {
-			if err := builds.Adopt(m.T.Context(), tx, "test", one); err != nil {
+		for _, result := range results {
+			if err := builds.Adopt(m.T.Context(), tx, "test", result); err != nil {
 				return err
 			}
 		}
@@ -107,7 +106,7 @@ func (m *Mesh) Hold(results ...schema.Result) {
 		if err != nil {
 			return err
 		}
-		return m.invalidate(tx, nodes)
+		return m.invalidateNodes(tx, nodes)
 	})
 }
 
@@ -117,14 +116,14 @@ type Work struct {
 	builder *Builder
 }
 
-// Say tells how far the build is.
+// Say publishes a progress message for the build.
 func (w Work) Say(phase schema.Phase, line string) {
 	w.builder.m.Publish(w.builder.conn,
 		bus.Message{Exchange: bus.Answers, Key: bus.KeyBuildProgress(w.ID), CorrelationID: w.ID},
 		schema.Progress{ID: w.ID, Phase: phase, Line: line, Builder: w.builder.node, At: time.Now().UTC()})
 }
 
-// Cancelled asks, as a builder does, whether the build was cancelled.
+// Cancelled reports whether the build was cancelled, by probing the broker like a real builder.
 func (w Work) Cancelled() bool {
 	ctx, cancel := context.WithTimeout(w.builder.m.T.Context(), Patience)
 	defer cancel()
@@ -133,22 +132,21 @@ func (w Work) Cancelled() bool {
 	}) == nil
 }
 
-// Builder plays a builder, with its account.
+// Builder is a fake builder with its own broker account.
 type Builder struct {
 	m    *Mesh
 	node string
 	conn *bus.Conn
 }
 
-// Builder starts one that answers each job with what build makes of it; with nothing, where
-// that is nil.
+// Builder starts a fake builder that calls build for each job and publishes the result, unless it is nil.
 func (m *Mesh) Builder(node string, build func(Work) *schema.Result) *Builder {
 	m.T.Helper()
 	b := &Builder{m: m, node: node, conn: m.Dial(node, bus.BuilderAccount)}
-	m.consume(b.conn, bus.Builds, func(d bus.Delivery) {
+	m.consumeQueue(b.conn, bus.Builds, func(d bus.Delivery) {
 		job, err := schema.ParseJob("job", d.Body)
 		if err != nil {
-			m.T.Errorf("job: %v", err)
+			m.T.Errorf("parse job: %v", err)
 			return
 		}
 		if r := build(Work{*job, b}); r != nil {
@@ -159,7 +157,7 @@ func (m *Mesh) Builder(node string, build func(Work) *schema.Result) *Builder {
 	return b
 }
 
-// Answer sends a result, of whichever build.
+// Answer publishes a result, whether or not this builder received the job.
 func (b *Builder) Answer(r schema.Result) {
 	b.m.Publish(b.conn, bus.Message{Exchange: bus.Answers, Key: bus.KeyBuildResult, CorrelationID: r.ID}, r)
 }

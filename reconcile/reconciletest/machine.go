@@ -10,19 +10,19 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Machine plays a node's host: it has the node's keys and its account.
+// Machine is a fake host with a node's keys and broker account.
 type Machine struct {
 	Name     string
 	Keys     api.NodeAddIn
-	Sealing  []byte // private
+	Sealing  []byte // private sealing key
 	Identity ed25519.PrivateKey
-	Sequence int64 // of the last report
+	Sequence int64 // sequence number of the last report
 
 	m    *Mesh
 	conn *bus.Conn
 }
 
-// Machine is one that the mesh does not know yet.
+// Machine returns a fake host that has not joined the mesh.
 func (m *Mesh) Machine(name string) *Machine {
 	m.T.Helper()
 	sealing, public, err := pki.NewSealingKey()
@@ -35,8 +35,8 @@ func (m *Mesh) Machine(name string) *Machine {
 	}}
 }
 
-// Join adds a node whose host reports once, with the capabilities given, and is not heard of
-// again by itself.
+// Join adds a node and sends one report with the given capabilities. The fake host sends no further reports
+// by itself.
 func (m *Mesh) Join(name string, capabilities ...string) *Machine {
 	m.T.Helper()
 	n := m.Machine(name)
@@ -47,16 +47,16 @@ func (m *Mesh) Join(name string, capabilities ...string) *Machine {
 	return n
 }
 
-// Connect makes the node's account on the broker, and uses it.
+// Connect creates the node's broker account and connects with it.
 func (n *Machine) Connect() { n.conn = n.m.Dial(n.Name, bus.NodeAccount) }
 
-// AwaitKnown waits until the controller has a report of the node's.
+// AwaitKnown waits until the controller has stored a report from the node.
 func (n *Machine) AwaitKnown() {
 	n.m.T.Helper()
-	Until(n.m.T, n.Name+" is known", func() bool { return n.m.Node(n.Name).State != "never-heard" })
+	Until(n.m.T, n.Name+" has reported", func() bool { return n.m.Node(n.Name).State != "never-heard" })
 }
 
-// Report sends the next report, with a change to one that says nothing.
+// Report sends the next report, after change has filled in an empty one.
 func (n *Machine) Report(change func(*schema.Report)) {
 	n.Sequence++
 	report := schema.Report{
@@ -67,15 +67,15 @@ func (n *Machine) Report(change func(*schema.Report)) {
 	n.Send(report)
 }
 
-// Send publishes a report under this node's key, whichever node it speaks of.
+// Send publishes a report with this node's routing key, even if the report names another node.
 func (n *Machine) Send(report schema.Report) {
 	n.m.Publish(n.conn, bus.Message{Exchange: bus.Answers, Key: bus.KeyReport(n.Name), Type: "report"}, report)
 }
 
-// Listen takes the node's declarations from its queue, and checks each signature.
-func (n *Machine) Listen(each func(schema.Declaration)) {
+// Listen consumes the node's declarations, verifies their signatures and passes them to handle.
+func (n *Machine) Listen(handle func(schema.Declaration)) {
 	public := n.m.Config.DeclarationKey.Public().(ed25519.PublicKey)
-	n.m.consume(n.conn, bus.DeclareQueue(n.Name), func(d bus.Delivery) {
+	n.m.consumeQueue(n.conn, bus.DeclareQueue(n.Name), func(d bus.Delivery) {
 		declaration, err := schema.ParseDeclaration("declaration", d.Body)
 		if err == nil {
 			err = pki.VerifyDeclaration(public, *declaration)
@@ -84,11 +84,11 @@ func (n *Machine) Listen(each func(schema.Declaration)) {
 			n.m.T.Errorf("declaration of %s: %v", n.Name, err)
 			return
 		}
-		each(*declaration)
+		handle(*declaration)
 	})
 }
 
-// Applied says in a report that a declaration was applied.
+// Applied marks declaration d as applied in report r.
 func Applied(r *schema.Report, d schema.Declaration) {
 	r.Seen, r.Applied, r.AppliedHash, r.Outcome = d.Generation, d.Generation, d.Hash, "applied"
 }

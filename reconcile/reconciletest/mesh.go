@@ -1,5 +1,5 @@
-// Package reconciletest runs a mesh's controller on real servers for tests, and plays those
-// round it: the catalogue, by what it records; builders and hosts, by what they say.
+// Package reconciletest runs a controller against a real database and broker for tests. It fakes the
+// catalogue by writing its tables, and fakes builders and hosts by sending their messages.
 //
 // Each test has its own database and an empty broker, so tests may run in parallel.
 package reconciletest
@@ -32,7 +32,7 @@ import (
 // Patience is a timeout for a single message from a running controller.
 const Patience = 30 * time.Second
 
-// databases have both schemas already: making them takes longer than many a test.
+// databases provides pre-migrated databases, because migrating takes longer than many tests.
 var databases = testenv.Migrated(func(ctx context.Context, pool *store.Pool) error {
 	return errors.Join(catalogue.Migrate(ctx, pool), reconcile.Migrate(ctx, pool))
 })
@@ -43,12 +43,12 @@ type Mesh struct {
 	T      testing.TB
 	Config reconcile.Config
 	Broker testenv.BrokerInfo
-	Pool   *store.Pool    // of the controller's database, as its owner
-	Logged testenv.Buffer // what the controller logged
+	Pool   *store.Pool    // connects to the controller's database as its owner
+	Logged testenv.Buffer // the controller's log output
 	stop   func()
 }
 
-// New starts a controller, which ends with the test. Its configuration can be changed before.
+// New applies the configuration changes and starts a controller, which stops when the test ends.
 func New(t testing.TB, change ...func(*reconcile.Config)) *Mesh {
 	t.Helper()
 	broker := testenv.CleanBroker(t)
@@ -58,8 +58,8 @@ func New(t testing.TB, change ...func(*reconcile.Config)) *Mesh {
 		Admin:       bus.Admin{URL: broker.AdminURL, User: broker.User, Password: broker.Password},
 		RegistryKey: Key(t), Approvals: 1,
 	}}
-	for _, each := range change {
-		each(&m.Config)
+	for _, apply := range change {
+		apply(&m.Config)
 	}
 	m.Start()
 	m.Uses(inventory.Registry{URL: "https://10.0.0.1:5000", CA: "-----BEGIN CERTIFICATE-----", Fingerprint: "sha256:aa"})
@@ -67,13 +67,13 @@ func New(t testing.TB, change ...func(*reconcile.Config)) *Mesh {
 	return m
 }
 
-// Uses makes a registry the one that genesis laid under the mesh.
+// Uses records a registry as the installer would.
 func (m *Mesh) Uses(r inventory.Registry) {
 	m.T.Helper()
 	m.Transact(func(tx pgx.Tx) error { return inventory.PutRegistry(m.T.Context(), tx, r) })
 }
 
-// Key is a fresh signing key.
+// Key generates a signing key.
 func Key(t testing.TB) ed25519.PrivateKey {
 	t.Helper()
 	_, key, err := ed25519.GenerateKey(rand.Reader)
@@ -83,7 +83,7 @@ func Key(t testing.TB) ed25519.PrivateKey {
 	return key
 }
 
-// Start starts the controller, and returns when it reads its queues.
+// Start starts the controller and waits until it consumes build results.
 func (m *Mesh) Start() {
 	m.T.Helper()
 	log := slog.New(slog.NewTextHandler(io.MultiWriter(m.T.Output(), &m.Logged), &slog.HandlerOptions{Level: slog.LevelWarn}))
@@ -110,7 +110,7 @@ func (m *Mesh) Start() {
 	m.AwaitReader(bus.BuildResults)
 }
 
-// Stop ends the controller; its database and its queues stay, for [Mesh.Start].
+// Stop stops the controller. The database and queues remain, so [Mesh.Start] can restart it.
 func (m *Mesh) Stop() {
 	if m.stop != nil {
 		m.stop()
@@ -118,12 +118,12 @@ func (m *Mesh) Stop() {
 	}
 }
 
-// Post calls a method as an [Operator]: a Mesh is an [api.Caller].
+// Post implements [api.Caller] by calling a method as an [Operator].
 func (m *Mesh) Post(ctx context.Context, path string, body []byte) ([]byte, error) {
 	return Operator{m.Host}.Post(ctx, path, body)
 }
 
-// Operator is an [api.Caller] who may do everything, in the process of a controller.
+// Operator is an in-process [api.Caller] with all permissions.
 type Operator struct{ Host *extension.Host }
 
 // Post calls a method.
@@ -136,7 +136,7 @@ func (o Operator) Post(ctx context.Context, path string, body []byte) ([]byte, e
 	return json.Marshal(out)
 }
 
-// Do calls a method that has to succeed.
+// Do calls an API method and fails the test on error.
 func Do[In, Out any](m *Mesh, c api.Call[In, Out], in In) Out {
 	m.T.Helper()
 	ctx, cancel := context.WithTimeout(m.T.Context(), testenv.Timeout)
@@ -148,7 +148,7 @@ func Do[In, Out any](m *Mesh, c api.Call[In, Out], in In) Out {
 	return out
 }
 
-// Transact runs fn in one transaction of the controller's.
+// Transact runs fn in a controller transaction and fails the test on error.
 func (m *Mesh) Transact(fn func(tx pgx.Tx) error) {
 	m.T.Helper()
 	if err := m.Host.Context().Transact(m.T.Context(), fn); err != nil {
@@ -156,13 +156,13 @@ func (m *Mesh) Transact(fn func(tx pgx.Tx) error) {
 	}
 }
 
-// Recompose has the declarations of nodes composed anew.
+// Recompose schedules the nodes' declarations to be recomposed.
 func (m *Mesh) Recompose(nodes ...string) {
 	m.T.Helper()
-	m.Transact(func(tx pgx.Tx) error { return m.invalidate(tx, nodes) })
+	m.Transact(func(tx pgx.Tx) error { return m.invalidateNodes(tx, nodes) })
 }
 
-func (m *Mesh) invalidate(tx pgx.Tx, nodes []string) error {
+func (m *Mesh) invalidateNodes(tx pgx.Tx, nodes []string) error {
 	for _, node := range nodes {
 		if err := m.Host.Context().Desired.Invalidate(m.T.Context(), tx, node); err != nil {
 			return err
@@ -171,7 +171,7 @@ func (m *Mesh) invalidate(tx pgx.Tx, nodes []string) error {
 	return nil
 }
 
-// Node is what the controller knows of a node.
+// Node returns a node's status.
 func (m *Mesh) Node(name string) api.Node {
 	m.T.Helper()
 	return Do(m, api.NodeShow, api.NodeRef{Node: name}).Node
@@ -184,24 +184,24 @@ func (m *Mesh) AdminConn() *bus.Conn {
 	return conn
 }
 
-// Dial makes an account for a node, and connects with it.
+// Dial creates a broker account for a node and connects with it.
 func (m *Mesh) Dial(node string, account func(node, password string) bus.Account) *bus.Conn {
 	m.T.Helper()
 	password := rand.Text()
-	made := account(node, password)
-	if err := m.Config.Admin.PutAccount(m.T.Context(), made); err != nil {
+	created := account(node, password)
+	if err := m.Config.Admin.PutAccount(m.T.Context(), created); err != nil {
 		m.T.Fatal(err)
 	}
 	conn := bus.Dial(m.T.Context(), bus.Config{
-		URL: "amqps://" + made.Name + ":" + password + "@" + m.Broker.Host + "/", Fingerprints: []string{m.Broker.Fingerprint}, Name: made.Name,
+		URL: "amqps://" + created.Name + ":" + password + "@" + m.Broker.Host + "/", Fingerprints: []string{m.Broker.Fingerprint}, Name: created.Name,
 		Log: slog.New(slog.DiscardHandler),
 	})
 	m.T.Cleanup(conn.Close)
 	return conn
 }
 
-// Publish sends a document. It waits for the controller to have declared its queues, as every
-// program does, and may be called from any goroutine.
+// Publish sends a document as JSON, retrying until the controller has declared its queues. It may be called
+// from any goroutine.
 func (m *Mesh) Publish(conn *bus.Conn, message bus.Message, document any) {
 	ctx, cancel := context.WithTimeout(m.T.Context(), testenv.Timeout)
 	defer cancel()
@@ -221,46 +221,46 @@ func (m *Mesh) Publish(conn *bus.Conn, message bus.Message, document any) {
 		}
 		select {
 		case <-ctx.Done():
-		case <-time.After(pause):
+		case <-time.After(retryInterval):
 		}
 	}
 }
 
-// consume reads a queue until the test ends.
-func (m *Mesh) consume(conn *bus.Conn, queue string, each func(bus.Delivery)) {
+// consumeQueue reads a queue until the test ends.
+func (m *Mesh) consumeQueue(conn *bus.Conn, queue string, handle func(bus.Delivery)) {
 	ctx, cancel := context.WithCancel(m.T.Context())
 	ended := make(chan struct{})
 	m.T.Cleanup(func() { cancel(); <-ended })
 	go func() {
 		defer close(ended)
 		_ = conn.Consume(ctx, queue, 1, func(_ context.Context, d bus.Delivery) error {
-			each(d)
+			handle(d)
 			return nil
 		})
 	}()
 }
 
-// AwaitReader waits until somebody reads a queue.
+// AwaitReader waits until a queue has a consumer.
 func (m *Mesh) AwaitReader(queue string) {
 	m.T.Helper()
 	conn := bus.Dial(m.T.Context(), m.Config.Broker)
 	defer conn.Close()
-	Until(m.T, queue+" is read", func() bool {
+	Until(m.T, queue+" has a consumer", func() bool {
 		state, err := conn.Inspect(m.T.Context(), queue)
 		return err == nil && state.Consumers > 0
 	})
 }
 
-const pause = 20 * time.Millisecond
+const retryInterval = 20 * time.Millisecond
 
-// Until polls a condition.
-func Until(t testing.TB, what string, condition func() bool) {
+// Until polls until condition is true, and fails the test on timeout.
+func Until(t testing.TB, description string, condition func() bool) {
 	t.Helper()
-	testenv.Eventually(t, testenv.Timeout, what, condition)
+	testenv.Eventually(t, testenv.Timeout, description, condition)
 }
 
-// Digest is the digest of a text.
+// Digest returns the SHA-256 digest of text.
 func Digest(text string) string { return schema.Digest([]byte(text)) }
 
-// Hex40 stands for the id of a commit or tree.
+// Hex40 derives a fake Git commit or tree ID from text.
 func Hex40(text string) string { return strings.TrimPrefix(Digest(text), "sha256:")[:40] }

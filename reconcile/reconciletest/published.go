@@ -12,8 +12,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Publish publishes a module of one container and one archive as a builder does, with something
-// attached, and gives what the builder says then. All digests are functions of module and version.
+// Publish pushes a module with one image, one archive and two attachments to a registry, and returns the
+// build result. All digests depend only on module and version.
 func Publish(ctx context.Context, client *registry.Client, module, version string) (schema.Result, error) {
 	image, err := registrytest.PushImage(ctx, client, registry.ImageRepository(module, "server"), "server "+module+version)
 	if err != nil {
@@ -47,7 +47,8 @@ func Publish(ctx context.Context, client *registry.Client, module, version strin
 	return r, err
 }
 
-// Pull reads a published module to the last byte, with its images and what is attached to it.
+// Pull downloads a module created by [Publish], with its images and attachments, and returns an error if
+// anything is missing.
 func Pull(ctx context.Context, client *registry.Client, module, digest string) error {
 	manifest, err := client.Manifest(ctx, module, digest)
 	if err != nil {
@@ -62,7 +63,7 @@ func Pull(ctx context.Context, client *registry.Client, module, digest string) e
 	}
 	attached, err := client.Referrers(ctx, repository, digest)
 	if err == nil && len(attached) != 2 {
-		err = fmt.Errorf("%d things are attached to %s@%s", len(attached), repository, digest)
+		err = fmt.Errorf("found %d attachments on %s@%s, want 2", len(attached), repository, digest)
 	}
 	for _, referrer := range attached {
 		problems = append(problems, registrytest.Pull(ctx, client, repository, referrer.Digest))
