@@ -20,55 +20,54 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// AdoptInput is what genesis hands over.
+// AdoptInput is the initial state of a mesh, as provided by the installer.
 type AdoptInput struct {
 	Config       Config               `json:"-"`
-	Node         api.NodeAddIn        `json:"node"` // public keys
+	Node         api.NodeAddIn        `json:"node"` // includes the node's public keys
 	Platform     string               `json:"platform"`
-	Schema       int                  `json:"schema"` // newest its host knows
+	Schema       int                  `json:"schema"` // newest schema version that the host supports
 	Capabilities []string             `json:"capabilities"`
-	Operator     string               `json:"operator"` // name
-	Token        string               `json:"token"`    // the operator's; only its hash is stored
+	Operator     string               `json:"operator"` // name of the first operator
+	Token        string               `json:"token"`    // the operator's token; only its hash is stored
 	Foundation   []schema.Resource    `json:"foundation,omitempty"`
-	Registry     *inventory.Registry  `json:"registry,omitempty"`   // of the foundation
-	Results      []schema.Result      `json:"results"`              // of the init builder, with their manifests
-	SigningKey   ed25519.PublicKey    `json:"signingKey,omitempty"` // of the init builder's provenance
+	Registry     *inventory.Registry  `json:"registry,omitempty"`   // the registry started by the installer
+	Results      []schema.Result      `json:"results"`              // the installer's builds, with their manifests
+	SigningKey   ed25519.PublicKey    `json:"signingKey,omitempty"` // verifies the provenance of Results
 	Assignments  []api.Assignment     `json:"assignments"`
 	Given        []GivenSecret        `json:"given,omitempty"`
 	Repository   *api.RepositoryAddIn `json:"repository,omitempty"`
 }
 
-// GivenSecret is a module's own secret whose value comes from outside.
+// GivenSecret is a module secret whose value is supplied rather than generated.
 type GivenSecret struct {
 	Module string `json:"module"`
 	Name   string `json:"name"`
 	Value  []byte `json:"value"`
 }
 
-// AdoptOutput is the first declaration, generation 1, signed, and what could not be in it.
+// AdoptOutput holds the first signed declaration and the modules that were blocked from it.
 type AdoptOutput struct {
 	Declaration schema.Declaration `json:"declaration"`
 	Blocked     []api.Blocked      `json:"blocked,omitempty"`
 }
 
-// adoptedBy stands where a person's name would.
+// adoptedBy is recorded in place of an operator name for changes made by the installer.
 const adoptedBy = inventory.OriginGenesis
 
-// Adopt makes the controller's schema and records the mesh's beginning in one transaction:
-// the first node, the operator, what the init builder built, and what is assigned. It
-// composes the node, and gives the declaration that is recorded as pushed. Done again with
-// the same input it changes nothing and gives the declaration again.
+// Adopt creates the controller's schema and records a new mesh in one transaction: the first node, the
+// operator, the installer's builds and the assignments. It returns the node's first declaration and records
+// it as pushed. Adopt is idempotent.
 //
-// The pool is the controller's role. The repository is asked of the catalogue in the same
-// transaction, so the catalogue's schema has to be there if one is given.
+// The pool must connect as the controller's role. If in.Repository is set, the catalogue's schema must
+// already exist, because the repository is added in the same transaction.
 func Adopt(ctx context.Context, pool *store.Pool, in AdoptInput) (AdoptOutput, error) {
 	var out AdoptOutput
-	err := offline(ctx, in.Config, pool, func(_ *extension.Context, tx pgx.Tx) error {
-		if err := record(ctx, tx, in); err != nil {
+	err := transactOffline(ctx, in.Config, pool, func(_ *extension.Context, tx pgx.Tx) error {
+		if err := recordInitialState(ctx, tx, in); err != nil {
 			return err
 		}
 		var err error
-		out, err = first(ctx, tx, in)
+		out, err = ensureFirstDeclaration(ctx, tx, in)
 		return err
 	})
 	if err != nil {
@@ -77,14 +76,14 @@ func Adopt(ctx context.Context, pool *store.Pool, in AdoptInput) (AdoptOutput, e
 	return out, nil
 }
 
-// offline makes the extensions' tables and changes them in one transaction, without workers and without
-// a broker. One at a time does so: a second finds the first one's declaration.
-func offline(ctx context.Context, config Config, pool *store.Pool, change func(*extension.Context, pgx.Tx) error) error {
+// transactOffline migrates the core extensions and runs change in one transaction, without workers or a
+// broker. Calls are serialised, so a second call sees the first one's declaration.
+func transactOffline(ctx context.Context, config Config, pool *store.Pool, change func(*extension.Context, pgx.Tx) error) error {
 	host, err := extension.New(extension.Config{
 		Store: pool, Mesh: config.Mesh, Manual: true,
 		Extensions: []extension.Extension{
 			{Name: "inventory", Migrations: inventory.Migrations()},
-			{Name: "secrets", Migrations: config.keeper().Extension().Migrations},
+			{Name: "secrets", Migrations: config.newSecretStore().Extension().Migrations},
 			{Name: "builds", Migrations: builds.Migrations()},
 			{Name: "delivery", Migrations: delivery.Migrations()},
 			{Name: "backup", Migrations: backup.Migrations()},
@@ -106,7 +105,7 @@ func offline(ctx context.Context, config Config, pool *store.Pool, change func(*
 	return errors.Join(err, host.Stop(ctx))
 }
 
-func record(ctx context.Context, tx pgx.Tx, in AdoptInput) error {
+func recordInitialState(ctx context.Context, tx pgx.Tx, in AdoptInput) error {
 	if err := inventory.PutNode(ctx, tx, in.Node); err != nil {
 		return err
 	}
@@ -151,11 +150,11 @@ func record(ctx context.Context, tx pgx.Tx, in AdoptInput) error {
 			return err
 		}
 	}
-	return watch(ctx, tx, in.Repository)
+	return watchRepository(ctx, tx, in.Repository)
 }
 
-// watch asks the catalogue to watch the source the mesh was built from.
-func watch(ctx context.Context, tx pgx.Tx, repository *api.RepositoryAddIn) error {
+// watchRepository asks the catalogue to watch the repository that the mesh was built from.
+func watchRepository(ctx context.Context, tx pgx.Tx, repository *api.RepositoryAddIn) error {
 	if repository == nil {
 		return nil
 	}
@@ -166,22 +165,23 @@ func watch(ctx context.Context, tx pgx.Tx, repository *api.RepositoryAddIn) erro
 	return nil
 }
 
-// first composes the node and records generation 1, unless something was pushed already.
-func first(ctx context.Context, tx pgx.Tx, in AdoptInput) (AdoptOutput, error) {
+// ensureFirstDeclaration composes the node's declaration and records it as generation 1. If one was already
+// pushed, it returns that instead.
+func ensureFirstDeclaration(ctx context.Context, tx pgx.Tx, in AdoptInput) (AdoptOutput, error) {
 	var out AdoptOutput
-	keeper, node := in.Config.keeper(), in.Node.Name
+	secretStore, node := in.Config.newSecretStore(), in.Node.Name
 	pushed, err := delivery.LastPushed(ctx, tx, node)
 	if err != nil {
 		return out, err
 	}
 	if pushed == nil {
 		for _, secret := range in.Given {
-			if err := keeper.Give(ctx, tx, node, secret.Module, secret.Name, secret.Value); err != nil {
+			if err := secretStore.Give(ctx, tx, node, secret.Module, secret.Name, secret.Value); err != nil {
 				return out, err
 			}
 		}
 	}
-	if _, err := delivery.Compose(ctx, tx, keeper, extension.Section{}, node); err != nil {
+	if _, err := delivery.Compose(ctx, tx, secretStore, extension.Section{}, node); err != nil {
 		return out, err
 	}
 	declaration, blocked, err := delivery.Composed(ctx, tx, node)

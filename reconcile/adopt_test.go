@@ -13,33 +13,33 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Genesis knows where the registry is that it raised; from then on the mesh does, and tells
-// whoever needs it. A mesh that was raised when it was a setting has it in what nodes were told.
-func TestTheFoundationsRegistryIsHandedOverAsAFact(t *testing.T) {
+// The installer's registry must reach the first declaration. Older meshes stored it only in declarations,
+// from which a migration recovers it.
+func TestAdoptRecordsRegistry(t *testing.T) {
 	t.Parallel()
 	pool, err := store.Open(t.Context(), testenv.Database(t))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer pool.Close()
-	raised := inventory.Registry{URL: "https://10.0.0.1:7400", CA: "-----BEGIN CERTIFICATE-----", Fingerprint: "sha256:aa"}
+	installed := inventory.Registry{URL: "https://10.0.0.1:7400", CA: "-----BEGIN CERTIFICATE-----", Fingerprint: "sha256:aa"}
 	sealing := make([]byte, 32)
-	sealing[0] = 9 // a point of the curve
+	sealing[0] = 9 // the X25519 base point
 	input := reconcile.AdoptInput{
 		Config:   reconcile.Config{Mesh: "lab", DeclarationKey: reconciletest.Key(t), RegistryKey: reconciletest.Key(t)},
-		Platform: "linux/amd64", Schema: 1, Registry: &raised,
+		Platform: "linux/amd64", Schema: 1, Registry: &installed,
 	}
 	input.Node.Name, input.Node.Address, input.Node.Identity, input.Node.SealingKey = "n1", "10.0.0.1", make([]byte, 32), sealing
 	adopted, err := reconcile.Adopt(t.Context(), pool, input)
 	if err != nil {
 		t.Fatal(err)
 	}
-	var told schema.ArtifactStore
-	if err := json.Unmarshal(adopted.Declaration.Host.Config[schema.ConfigArtifactStore], &told); err != nil {
+	var declared schema.ArtifactStore
+	if err := json.Unmarshal(adopted.Declaration.Host.Config[schema.ConfigArtifactStore], &declared); err != nil {
 		t.Fatal(err)
 	}
-	if told.URL != raised.URL || told.Fingerprint != raised.Fingerprint || told.Token == nil {
-		t.Errorf("the first node is told %+v", told)
+	if declared.URL != installed.URL || declared.Fingerprint != installed.Fingerprint || declared.Token == nil {
+		t.Errorf("declared artifact store = %+v, want the installer's registry with a token", declared)
 	}
 
 	migration, err := os.ReadFile("inventory/migrations/0004_registries.sql")
@@ -52,7 +52,8 @@ func TestTheFoundationsRegistryIsHandedOverAsAFact(t *testing.T) {
 		}
 	}
 	used, err := inventory.RegistryInUse(t.Context(), pool)
-	if err != nil || used == nil || used.URL != raised.URL || used.CA != raised.CA || used.Fingerprint != raised.Fingerprint || used.Name() != "foundation" {
-		t.Errorf("an older mesh uses %+v, %v", used, err)
+	if err != nil || used == nil || used.URL != installed.URL || used.CA != installed.CA ||
+		used.Fingerprint != installed.Fingerprint || used.Name() != "foundation" {
+		t.Errorf("registry after migration = %+v, %v; want the installer's", used, err)
 	}
 }

@@ -11,95 +11,97 @@ import (
 
 var fixedClock = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 
-func TestS1_008_AssigningWithoutTheCapabilityIsRefused(t *testing.T) {
+func TestAssignRejectsMissingCapability(t *testing.T) {
 	m := newMesh(t)
-	n := m.node("n1")
-	m.built(manifest("builder", "1", func(m *schema.Manifest) { m.Capabilities = []string{"container-runtime"} }))
-	refused(m, api.AssignmentAdd, api.AssignIn{Module: "builder", Node: "n1"}, api.CodeConflict, "container-runtime", "builder", "n1")
+	n := m.addNode("n1")
+	m.recordBuilds(newManifest("builder", "1", func(m *schema.Manifest) { m.Capabilities = []string{"container-runtime"} }))
+	expectAPIError(m, api.AssignmentAdd, api.AssignIn{Module: "builder", Node: "n1"}, api.CodeConflict, "container-runtime", "builder", "n1")
 	n.Report(func(r *schema.Report) { r.Capabilities = []string{"container-runtime"} })
-	until(t, "the node's capabilities are known", func() bool {
+	waitUntil(t, "the node's capabilities are known", func() bool {
 		return slices.Contains(m.Node("n1").Capabilities, "container-runtime")
 	})
 	m.assign("builder", "n1")
 }
 
-func TestS1_050_ANodeNeverEndsUpWithTwoBuilders(t *testing.T) {
+func TestAssignRejectsConflictingClaim(t *testing.T) {
 	m := newMesh(t)
-	m.node("n1")
+	m.addNode("n1")
 	claiming := func(m *schema.Manifest) { m.Claims = []schema.Claim{{Role: "builder"}} }
-	m.built(manifest("builder", "1", claiming), manifest("other", "1", claiming))
+	m.recordBuilds(newManifest("builder", "1", claiming), newManifest("other", "1", claiming))
 	m.assign("builder", "n1")
-	refused(m, api.AssignmentAdd, api.AssignIn{Module: "other", Node: "n1"}, api.CodeConflict, "builder", "other", "n1")
+	expectAPIError(m, api.AssignmentAdd, api.AssignIn{Module: "other", Node: "n1"}, api.CodeConflict, "builder", "other", "n1")
 }
 
-func TestAssignmentsAreCheckedAndBringWhatTheyRequire(t *testing.T) {
+func TestAssignValidatesAndAddsDependencies(t *testing.T) {
 	m := newMesh(t)
-	m.node("n1")
-	m.built(
-		manifest("networking", "1", func(m *schema.Manifest) {
+	m.addNode("n1")
+	m.recordBuilds(
+		newManifest("networking", "1", func(m *schema.Manifest) {
 			m.Requires = []schema.Requirement{{Name: "private-network"}}
 			m.Resources, m.Artifacts = nil, nil
 		}),
-		manifest("wireguard", "1", func(m *schema.Manifest) {
+		newManifest("wireguard", "1", func(m *schema.Manifest) {
 			m.Provides = []schema.Provision{{Name: "private-network", Scope: "node"}}
 			m.Settings = map[string]schema.Setting{"port": {Type: "integer", Default: []byte("51820")}}
 		}),
 	)
-	refused(m, api.AssignmentAdd, api.AssignIn{Module: "nothing", Node: "n1"}, api.CodeNotFound, "nothing")
-	refused(m, api.AssignmentAdd, api.AssignIn{Module: "networking", Node: "n9"}, api.CodeNotFound, "n9")
-	refused(m, api.AssignmentAdd, api.AssignIn{Module: "wireguard", Node: "n1", Settings: map[string]string{"port": "many"}}, api.CodeInvalidInput, "port", "integer")
-	refused(m, api.AssignmentAdd, api.AssignIn{Module: "wireguard", Node: "n1", Settings: map[string]string{"colour": "red"}}, api.CodeInvalidInput, "colour")
+	expectAPIError(m, api.AssignmentAdd, api.AssignIn{Module: "nothing", Node: "n1"}, api.CodeNotFound, "nothing")
+	expectAPIError(m, api.AssignmentAdd, api.AssignIn{Module: "networking", Node: "n9"}, api.CodeNotFound, "n9")
+	expectAPIError(m, api.AssignmentAdd, api.AssignIn{Module: "wireguard", Node: "n1", Settings: map[string]string{"port": "many"}},
+		api.CodeInvalidInput, "port", "integer")
+	expectAPIError(m, api.AssignmentAdd, api.AssignIn{Module: "wireguard", Node: "n1", Settings: map[string]string{"colour": "red"}},
+		api.CodeInvalidInput, "colour")
 	out := m.assign("networking", "n1")
-	if len(out.Notes) != 1 || out.Notes[0] != "brings wireguard along" {
-		t.Errorf("notes %v", out.Notes)
+	if len(out.Notes) != 1 || out.Notes[0] != "adds wireguard as a dependency" {
+		t.Errorf("notes = %v, want one about wireguard", out.Notes)
 	}
-	all := do(m, api.AssignmentList, api.None{}).Assignments
+	all := mustCall(m, api.AssignmentList, api.None{}).Assignments
 	if len(all) != 2 || all[0].Origin != "hand" || all[1].Module != "wireguard" || all[1].Origin != "brought" {
-		t.Fatalf("assignments %+v", all)
+		t.Fatalf("assignments = %+v, want networking and its dependency wireguard", all)
 	}
 	if plan := m.plan("n1"); !slices.ContainsFunc(plan.Changes, func(c api.Change) bool { return c.Resource == "wireguard/run" && c.Action == "create" }) {
-		t.Errorf("plan %+v", plan)
+		t.Errorf("plan = %+v, want it to create wireguard/run", plan)
 	}
-	if gone := do(m, api.AssignmentRemove, api.UnassignIn{Module: "networking", Node: "n1"}); !slices.Equal(gone.Dropped, []string{"wireguard@n1"}) {
-		t.Errorf("what goes as well is said to be %q", gone.Dropped)
+	if gone := mustCall(m, api.AssignmentRemove, api.UnassignIn{Module: "networking", Node: "n1"}); !slices.Equal(gone.Dropped, []string{"wireguard@n1"}) {
+		t.Errorf("dropped = %q, want wireguard@n1", gone.Dropped)
 	}
-	if all = do(m, api.AssignmentList, api.None{}).Assignments; len(all) != 0 {
-		t.Errorf("what nothing needs any more stayed: %+v", all)
+	if all = mustCall(m, api.AssignmentList, api.None{}).Assignments; len(all) != 0 {
+		t.Errorf("assignments after unassign = %+v, want none", all)
 	}
 }
 
-func TestAssigningAgainChangesWhatIsNamedAlone(t *testing.T) {
+func TestReassignPreservesOtherSettings(t *testing.T) {
 	m := newMesh(t)
-	m.node("n1")
-	m.built(manifest("catalogue", "1", func(m *schema.Manifest) {
+	m.addNode("n1")
+	m.recordBuilds(newManifest("catalogue", "1", func(m *schema.Manifest) {
 		m.Settings = map[string]schema.Setting{"port": {Type: "integer"}, "hooks": {Type: "string"}}
 	}))
 	assign := func(in api.AssignIn) map[string]string {
 		in.Module, in.Node = "catalogue", "n1"
-		do(m, api.AssignmentAdd, in)
-		return do(m, api.AssignmentList, api.None{}).Assignments[0].Settings
+		mustCall(m, api.AssignmentAdd, in)
+		return mustCall(m, api.AssignmentList, api.None{}).Assignments[0].Settings
 	}
 	assign(api.AssignIn{Settings: map[string]string{"port": "7407"}})
 	if got := assign(api.AssignIn{Settings: map[string]string{"hooks": "10.0.0.5:7482"}}); got["port"] != "7407" || got["hooks"] != "10.0.0.5:7482" {
-		t.Errorf("after hooks was set: %v", got)
+		t.Errorf("settings after setting hooks = %v, want port and hooks", got)
 	}
 	if got := assign(api.AssignIn{}); len(got) != 2 {
-		t.Errorf("after it was assigned with no setting: %v", got)
+		t.Errorf("settings after a plain assign = %v, want port and hooks", got)
 	}
 	if got := assign(api.AssignIn{Unset: []string{"port"}}); len(got) != 1 || got["hooks"] == "" {
-		t.Errorf("after port was left to the module: %v", got)
+		t.Errorf("settings after unsetting port = %v, want only hooks", got)
 	}
 }
 
-func TestASecondMachineUnderAKnownNameIsRefused(t *testing.T) {
+func TestNodeAddRejectsNameOfAnotherMachine(t *testing.T) {
 	m := newMesh(t)
-	one := m.node("n1")
-	do(m, api.NodeAdd, one.Keys) // the same machine again
-	refused(m, api.NodeAdd, m.Machine("n1").Keys, api.CodeConflict, "n1", "mesh node forget n1")
-	do(m, api.NodeLabel, api.NodeLabelIn{Node: "n1", Labels: map[string]string{"rack": "a"}})
+	one := m.addNode("n1")
+	mustCall(m, api.NodeAdd, one.Keys) // the same machine again
+	expectAPIError(m, api.NodeAdd, m.Machine("n1").Keys, api.CodeConflict, "n1", "mesh node forget n1")
+	mustCall(m, api.NodeLabel, api.NodeLabelIn{Node: "n1", Labels: map[string]string{"rack": "a"}})
 	if labels := m.Node("n1").Labels; labels["rack"] != "a" {
-		t.Errorf("labels %v", labels)
+		t.Errorf("labels = %v, want rack=a", labels)
 	}
-	do(m, api.NodeForget, api.NodeRef{Node: "n1"})
-	refused(m, api.NodeShow, api.NodeRef{Node: "n1"}, api.CodeNotFound, "n1")
+	mustCall(m, api.NodeForget, api.NodeRef{Node: "n1"})
+	expectAPIError(m, api.NodeShow, api.NodeRef{Node: "n1"}, api.CodeNotFound, "n1")
 }

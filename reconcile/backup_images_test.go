@@ -29,8 +29,8 @@ func TestRestoreWithAndWithoutImages(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			m, client := newBorrower(t)
-			key := m.backups()
+			m, client := newUpstreamMesh(t)
+			key := m.enableBackups()
 			var releases []string // unused, pinned, deployed
 			for _, version := range []string{"1", "2", "3"} {
 				built, err := reconciletest.Publish(t.Context(), client, "web", version)
@@ -39,13 +39,13 @@ func TestRestoreWithAndWithoutImages(t *testing.T) {
 				releases = append(releases, built.Digest)
 			}
 			m.Source("web", "3")
-			m.node("n1")
-			m.node("n2")
-			do(m, api.AssignmentAdd, api.AssignIn{Module: "web", Node: "n1", At: releases[1]})
+			m.addNode("n1")
+			m.addNode("n2")
+			mustCall(m, api.AssignmentAdd, api.AssignIn{Module: "web", Node: "n1", At: releases[1]})
 			m.assign("web", "n2")
 			m.push("n2")
-			owns(t, client)
-			do(m, api.BuildSecretSet, api.BuildSecretIn{URL: repository, Name: "npmrc", Value: []byte("token")})
+			pushNewTagImage(t, client)
+			mustCall(m, api.BuildSecretSet, api.BuildSecretIn{URL: repository, Name: "npmrc", Value: []byte("token")})
 			write, err := m.Host.Invoke(t.Context(), extension.Caller{Name: "anna", Actions: []string{"mesh:*:*"}}, route, []byte("{}"))
 			check(err)
 			var file bytes.Buffer
@@ -54,7 +54,7 @@ func TestRestoreWithAndWithoutImages(t *testing.T) {
 
 			store := registrytest.Start(t)
 			client = store.Client(t)
-			url, summary := loaded(t, file.Bytes(), key)
+			url, summary := loadIntoNewDatabase(t, file.Bytes(), key)
 			entries, err := archive.Open(&file, key)
 			check(err)
 			defer entries.Close()
@@ -73,23 +73,23 @@ func TestRestoreWithAndWithoutImages(t *testing.T) {
 
 			mapped, err := client.IsCarried(t.Context(), tag)
 			check(err)
-			findings := do(m, api.SystemSelfCheck, api.None{}).Findings
-			for what, got := range map[string]bool{
+			findings := mustCall(m, api.SystemSelfCheck, api.None{}).Findings
+			for name, got := range map[string]bool{
 				"pinned release restored":   reconciletest.Pull(t.Context(), client, "web", releases[1]) == nil,
 				"deployed release restored": reconciletest.Pull(t.Context(), client, "web", releases[2]) == nil,
 				"mapping restored":          mapped,
-				"module is current":         m.module("web").State == catalogue.StateOK,
+				"module is current":         m.moduleStatus("web").State == catalogue.StateOK,
 				"nothing to rebuild":        len(summary.Rebuilt) == 0,
 				"no missing pin reported":   !slices.ContainsFunc(findings, func(f api.Finding) bool { return f.Check == backup.CheckMissingPin }),
 			} {
 				if got != images {
-					t.Errorf("%s = %t, want %t", what, got, images)
+					t.Errorf("%s = %t, want %t", name, got, images)
 				}
 			}
 			if reconciletest.Pull(t.Context(), client, "web", releases[0]) == nil {
 				t.Error("the backup contains an unused release")
 			}
-			if got := do(m, api.BuildSecretList, api.RepositoryRef{URL: repository}).Secrets; len(got) != 1 {
+			if got := mustCall(m, api.BuildSecretList, api.RepositoryRef{URL: repository}).Secrets; len(got) != 1 {
 				t.Errorf("build secrets = %v, want npmrc", got)
 			}
 			if !images {
@@ -102,10 +102,10 @@ func TestRestoreWithAndWithoutImages(t *testing.T) {
 // expectRebuildIsANewRelease rebuilds a version of web with another digest.
 func (m *mesh) expectRebuildIsANewRelease(version, node string) {
 	m.t.Helper()
-	rebuilt := result(manifest("web", version, current))
-	m.builder("n1", func(schema.Job) *schema.Result { return &rebuilt })
-	m.ended(do(m, api.BuildRequest, api.BuildRequestIn{Behind: true}).Builds)
-	if web := m.module("web"); web.State != catalogue.StateOK || web.Digest != rebuilt.Digest || len(m.plan(node).Changes) == 0 {
+	rebuilt := buildResult(newManifest("web", version, withCurrentRecipe))
+	m.startBuilder("n1", func(schema.Job) *schema.Result { return &rebuilt })
+	m.waitForBuilds(mustCall(m, api.BuildRequest, api.BuildRequestIn{Behind: true}).Builds)
+	if web := m.moduleStatus("web"); web.State != catalogue.StateOK || web.Digest != rebuilt.Digest || len(m.plan(node).Changes) == 0 {
 		m.t.Errorf("module = %+v, plan = %+v, want release %s ready to push", web, m.plan(node), rebuilt.Digest)
 	}
 }

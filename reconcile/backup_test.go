@@ -29,14 +29,14 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// backups prepares a mesh to be backed up, and gives the key to its backups.
-func (m *mesh) backups() archive.Key {
+// enableBackups configures backups and returns the recovery key.
+func (m *mesh) enableBackups() archive.Key {
 	m.t.Helper()
 	key, err := archive.NewKey()
 	if err != nil {
 		m.t.Fatal(err)
 	}
-	do(m, api.BackupKey, api.RecoveryKeyIn{Recipient: key.Recipient()})
+	mustCall(m, api.BackupKey, api.RecoveryKeyIn{Recipient: key.Recipient()})
 	m.Transact(func(tx pgx.Tx) error {
 		return backup.KeepInstallation(m.t.Context(), tx, m.Config.DeclarationKey, backup.Installation{
 			Node: "n1", Address: "10.0.0.1", Files: map[string][]byte{"genesis/keys/ca.pem": []byte("authority")}, Identity: map[string][]byte{"identity.key": []byte("mine")},
@@ -45,7 +45,7 @@ func (m *mesh) backups() archive.Key {
 	return key
 }
 
-func (m *mesh) backUp() []byte {
+func (m *mesh) writeBackup() []byte {
 	m.t.Helper()
 	out, err := m.Host.Invoke(m.t.Context(), extension.Caller{Name: "anna", Actions: []string{"mesh:*:*"}}, "backups/write", []byte("{}"))
 	if err != nil {
@@ -58,15 +58,15 @@ func (m *mesh) backUp() []byte {
 	return file.Bytes()
 }
 
-// loaded is another database with what a backup has.
-func loaded(t *testing.T, file []byte, key archive.Key) (string, archive.Summary) {
+// loadIntoNewDatabase loads a backup into a new database and returns its URL.
+func loadIntoNewDatabase(t *testing.T, file []byte, key archive.Key) (string, archive.Summary) {
 	t.Helper()
 	summary, err := archive.Verify(bytes.NewReader(file), key)
 	if err != nil {
 		t.Fatal(err)
 	}
 	url := testenv.Database(t)
-	for range 2 { // as after a load that was broken off at its end
+	for range 2 { // the second load simulates a retry after an interruption
 		entries, err := archive.Open(bytes.NewReader(file), key)
 		if err != nil {
 			t.Fatal(err)
@@ -81,8 +81,9 @@ func loaded(t *testing.T, file []byte, key archive.Key) (string, archive.Summary
 	return url, summary
 }
 
-// contents are digests of what each table has, but for those that number transactions.
-func contents(t *testing.T, pool *store.Pool) map[string]string {
+// tableChecksums returns each table's row count and checksum. It skips tables that a restore changes, such as
+// those with transaction IDs.
+func tableChecksums(t *testing.T, pool *store.Pool) map[string]string {
 	t.Helper()
 	rows, err := pool.Query(t.Context(), `
 SELECT schemaname || '.' || tablename FROM pg_tables
@@ -105,61 +106,61 @@ WHERE schemaname IN ('mesh', 'catalogue') AND tablename NOT IN ('outbox', 'audit
 	return found
 }
 
-func TestABackupHasEveryRow(t *testing.T) {
+func TestBackupContainsEveryRow(t *testing.T) {
 	m := newMesh(t)
-	key := m.backups()
-	m.built(manifest("web", "1", nil), manifest("odd", "1", func(s *schema.Manifest) { s.Description = "a\ttab, a \\N, a\nline, ünï and an emp''ty \"\"" }))
-	n1 := m.node("n1")
-	n1.listen()
-	m.node("n2")
+	key := m.enableBackups()
+	m.recordBuilds(newManifest("web", "1", nil), newManifest("odd", "1",
+		func(s *schema.Manifest) { s.Description = "a\ttab, a \\N, a\nline, ünï and an emp''ty \"\"" }))
+	n1 := m.addNode("n1")
+	n1.consumeDeclarations()
+	m.addNode("n2")
 	m.assign("web", "n1")
 	m.push("n1")
-	n1.applied(n1.next())
-	file := m.backUp()
+	n1.reportApplied(n1.nextDeclaration())
+	file := m.writeBackup()
 	m.Stop()
 	source, err := store.Open(t.Context(), m.Config.Database)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer source.Close()
-	url, summary := loaded(t, file, key)
+	url, summary := loadIntoNewDatabase(t, file, key)
 	restored, err := store.Open(t.Context(), url)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer restored.Close()
 	if want := []string{"n1", "n2"}; summary.Node != "n1" || !slices.Equal(summary.Nodes, want) || len(summary.Rebuilt) != 2 {
-		t.Errorf("it says of itself %+v", summary)
+		t.Errorf("summary = %+v, want nodes n1 and n2 and 2 modules to rebuild", summary)
 	}
-	was, is := contents(t, source), contents(t, restored)
-	for name, text := range was {
-		// What beats goes on beating between the backup and the end.
-		if is[name] != text && !slices.Contains([]string{"mesh.work", "mesh.workers", "mesh.lease_expiry", "mesh.leases"}, name) {
-			t.Errorf("%s has %s, and had %s", name, is[name], text)
+	original, reloaded := tableChecksums(t, source), tableChecksums(t, restored)
+	for name, text := range original {
+		// The work queue and lease tables keep changing after the backup.
+		if reloaded[name] != text && !slices.Contains([]string{"mesh.work", "mesh.workers", "mesh.lease_expiry", "mesh.leases"}, name) {
+			t.Errorf("restored %s = %s, want %s", name, reloaded[name], text)
 		}
 	}
-	if !strings.HasPrefix(was["mesh.nodes"], "2 rows") || !strings.HasPrefix(was["mesh.declarations"], "1 rows") {
-		t.Errorf("there was nothing to lose: %v", was)
+	if !strings.HasPrefix(original["mesh.nodes"], "2 rows") || !strings.HasPrefix(original["mesh.declarations"], "1 rows") {
+		t.Errorf("source tables = %v, want 2 nodes and 1 declaration", original)
 	}
-	// Numbers go on where they were.
+	// Sequences continue from their backed-up values.
 	var number int
 	if err := restored.QueryRow(t.Context(), `
 INSERT INTO mesh.nodes (name, address, identity, sealing_key, fingerprint) VALUES ('n3', '', '', '', '') RETURNING number`).Scan(&number); err != nil || number != 3 {
-		t.Errorf("the next node has number %d: %v", number, err)
+		t.Errorf("next node number = %d, %v; want 3", number, err)
 	}
 }
 
-// While nodes are pushed to, each backup is one moment: what was pushed last is what is recorded as
-// pushed, of every node.
-func TestABackupWhilePushesGoOnIsOneMoment(t *testing.T) {
+// In every backup, each node's push state must match its newest declaration.
+func TestBackupIsConsistentDuringPushes(t *testing.T) {
 	m := newMesh(t)
-	key := m.backups()
-	m.built(manifest("web", "1", func(s *schema.Manifest) {
+	key := m.enableBackups()
+	m.recordBuilds(newManifest("web", "1", func(s *schema.Manifest) {
 		s.Settings = map[string]schema.Setting{"n": {Type: "string", Default: []byte(`"0"`)}}
 		s.Resources[0].Env = map[string]string{"N": "${n}"}
 	}))
-	m.node("n1")
-	m.node("n2")
+	m.addNode("n1")
+	m.addNode("n2")
 	ctx, cancel := context.WithCancel(t.Context())
 	var pushing sync.WaitGroup
 	for _, node := range []string{"n1", "n2"} {
@@ -183,14 +184,14 @@ func TestABackupWhilePushesGoOnIsOneMoment(t *testing.T) {
 	var files [][]byte
 	for range 5 {
 		before := m.Node("n1").Pushed
-		until(t, "somebody pushes", func() bool { return m.Node("n1").Pushed > before })
-		files = append(files, m.backUp())
+		waitUntil(t, "n1 is pushed again", func() bool { return m.Node("n1").Pushed > before })
+		files = append(files, m.writeBackup())
 	}
 	cancel()
 	pushing.Wait()
 	last := 0
 	for _, file := range files {
-		url, _ := loaded(t, file, key)
+		url, _ := loadIntoNewDatabase(t, file, key)
 		pool, err := store.Open(t.Context(), url)
 		if err != nil {
 			t.Fatal(err)
@@ -201,29 +202,29 @@ SELECT count(*) FILTER (WHERE s.pushed <> d.generation OR s.pushed_hash <> d.has
 JOIN (SELECT DISTINCT ON (node) node, generation, hash FROM mesh.declarations ORDER BY node, generation DESC) d USING (node)`).Scan(&torn, &pushed)
 		pool.Close()
 		if err != nil || torn > 0 || pushed <= last {
-			t.Errorf("%d nodes are recorded as told something else, %d pushes after %d: %v", torn, pushed, last, err)
+			t.Errorf("backup has %d inconsistent nodes and %d pushes, want 0 and more than %d (error: %v)", torn, pushed, last, err)
 		}
 		last = pushed
 	}
 }
 
-// The mesh that was lost told a node more than the backup knows of. The node obeys the restored one
-// all the same, and the lost one no more.
-func TestARestoredMeshIsObeyedByNodesThatHaveSeenMore(t *testing.T) {
+// A node has applied generations newer than the backup. It must accept declarations from the restored mesh,
+// and then reject those from the old one.
+func TestRestoreSupersedesNewerGenerations(t *testing.T) {
 	m := newMesh(t)
-	key := m.backups()
-	m.built(manifest("web", "1", nil))
-	n1 := m.node("n1")
-	do(m, api.BuilderIssue, api.NodeRef{Node: "n1"})
-	n2 := m.node("n2")
-	n2.listen()
+	key := m.enableBackups()
+	m.recordBuilds(newManifest("web", "1", nil))
+	n1 := m.addNode("n1")
+	mustCall(m, api.BuilderIssue, api.NodeRef{Node: "n1"})
+	n2 := m.addNode("n2")
+	n2.consumeDeclarations()
 	m.assign("web", "n2")
 	m.push("n2")
-	n2.applied(n2.next())
-	file := m.backUp()
+	n2.reportApplied(n2.nextDeclaration())
+	file := m.writeBackup()
 	m.Stop()
 
-	url, summary := loaded(t, file, key)
+	url, summary := loadIntoNewDatabase(t, file, key)
 	in := reconcile.ResumeInput{
 		Config: m.Config, Backup: summary, Epoch: reconcile.NextEpoch(summary, time.Now()), Address: "10.0.0.9",
 		Registry: inventory.Registry{URL: "https://10.0.0.9:5000", CA: "-----BEGIN CERTIFICATE-----", Fingerprint: "sha256:aa"},
@@ -235,26 +236,26 @@ func TestARestoredMeshIsObeyedByNodesThatHaveSeenMore(t *testing.T) {
 	}
 	again, err := reconcile.Resume(t.Context(), in)
 	if err != nil || again.Declaration.Hash != first.Declaration.Hash || again.Declaration.Generation != first.Declaration.Generation {
-		t.Errorf("done again it declares another: %v", err)
+		t.Errorf("second Resume returned a different declaration (error: %v)", err)
 	}
 	if first.Declaration.Node != "n1" || first.Declaration.Epoch != in.Epoch {
-		t.Errorf("it begins with %s in epoch %d", first.Declaration.Node, first.Declaration.Epoch)
+		t.Errorf("first declaration is for %s in epoch %d, want n1 in the new epoch", first.Declaration.Node, first.Declaration.Epoch)
 	}
 
 	m.Config.Database = url
 	m.Start()
-	defer m.Stop() // before its database goes
+	defer m.Stop() // before its database is dropped
 	if state := m.Node("n2"); len(state.Reasons) == 0 || !strings.Contains(state.Reasons[0].Message, "restored") {
-		t.Errorf("before it was told anything by this mesh it is %s: %v", state.State, state.Reasons)
+		t.Errorf("n2 is %s with reasons %v, want a reason that mentions the restore", state.State, state.Reasons)
 	}
 	n2.Report(func(r *schema.Report) {
 		r.Seen, r.Applied, r.AppliedHash, r.Outcome = 50, 50, reconciletest.Digest("newer"), "applied"
 	})
-	until(t, "the node's report is stored", func() bool { return m.Node("n2").Applied == 50 })
+	waitUntil(t, "the node's report is stored", func() bool { return m.Node("n2").Applied == 50 })
 	if state := m.Node("n2").State; state != api.NodePushed && state != api.NodeBehind {
-		t.Errorf("a node that has something else is %s", state)
+		t.Errorf("n2 state = %s, want pushed or behind", state)
 	}
-	// The lost one's broker may still answer where it was.
+	// The builder must get the new broker address, because the old broker may still be running.
 	var sealed schema.Sealed
 	var account schema.Credential
 	row := m.Pool.QueryRow(t.Context(), `SELECT recipient, info, sealed FROM mesh.secrets WHERE node = 'n1' AND module = 'builder' AND name = 'broker'`)
@@ -266,35 +267,35 @@ func TestARestoredMeshIsObeyedByNodesThatHaveSeenMore(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := json.Unmarshal(value, &account); err != nil || !strings.HasSuffix(account.URL, "@10.0.0.9:5671/") {
-		t.Errorf("the first machine's builder is told of the broker at %s: %v", account.URL, err)
+		t.Errorf("builder broker URL = %s, %v; want 10.0.0.9:5671", account.URL, err)
 	}
 	m.push("n2")
-	told := n2.next()
-	for told.Epoch != in.Epoch {
-		told = n2.next()
+	declaration := n2.nextDeclaration()
+	for declaration.Epoch != in.Epoch {
+		declaration = n2.nextDeclaration()
 	}
-	body, err := schema.Canonical(told)
+	body, err := schema.Canonical(declaration)
 	if err != nil {
 		t.Fatal(err)
 	}
-	obeys := host.Verifier{Node: "n2", Key: m.Config.DeclarationKey.Public().(ed25519.PublicKey), Epoch: 1, Generation: 50}
-	if _, err := obeys.Verify("declaration", body); err != nil {
-		t.Errorf("the node does not obey: %v", err)
+	verifier := host.Verifier{Node: "n2", Key: m.Config.DeclarationKey.Public().(ed25519.PublicKey), Epoch: 1, Generation: 50}
+	if _, err := verifier.Verify("declaration", body); err != nil {
+		t.Errorf("verify declaration of the restored mesh: %v", err)
 	}
-	obeys.Epoch, obeys.Generation = told.Epoch, told.Generation
-	told.Epoch, told.Generation = 1, 51
-	if err := pki.SignDeclaration(m.Config.DeclarationKey, &told); err != nil {
+	verifier.Epoch, verifier.Generation = declaration.Epoch, declaration.Generation
+	declaration.Epoch, declaration.Generation = 1, 51
+	if err := pki.SignDeclaration(m.Config.DeclarationKey, &declaration); err != nil {
 		t.Fatal(err)
 	}
-	lost, err := schema.Canonical(told)
+	lost, err := schema.Canonical(declaration)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := obeys.Verify("declaration", lost); !errors.Is(err, host.ErrOld) {
-		t.Errorf("it still obeys the mesh that was lost: %v", err)
+	if _, err := verifier.Verify("declaration", lost); !errors.Is(err, host.ErrOld) {
+		t.Errorf("verify declaration of the old mesh = %v, want ErrOld", err)
 	}
 	var registry string
 	if err := m.Pool.QueryRow(t.Context(), `SELECT url FROM mesh.registries WHERE in_use`).Scan(&registry); err != nil || registry != in.Registry.URL {
-		t.Errorf("it uses the registry %s: %v", registry, err)
+		t.Errorf("active registry = %s, %v; want the new machine's", registry, err)
 	}
 }

@@ -17,26 +17,26 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// builder plays a builder that says it clones, and answers jobs with what answer makes of them.
-func (m *mesh) builder(node string, answer func(schema.Job) *schema.Result) *reconciletest.Builder {
+// startBuilder starts a fake builder that reports clone progress and then publishes the result of build.
+func (m *mesh) startBuilder(node string, build func(schema.Job) *schema.Result) *reconciletest.Builder {
 	m.t.Helper()
 	return m.Builder(node, func(work reconciletest.Work) *schema.Result {
 		work.Say(schema.PhaseClone, "cloning "+work.Path)
-		return answer(work.Job)
+		return build(work.Job)
 	})
 }
 
-// ok answers a job with a manifest of the version.
-func ok(version string) func(schema.Job) *schema.Result {
+// buildsVersion returns a build function that succeeds with the given module version.
+func buildsVersion(version string) func(schema.Job) *schema.Result {
 	return func(job schema.Job) *schema.Result {
 		name := strings.TrimPrefix(job.Path, "modules/")
-		r := result(manifest(name, version, current))
+		r := buildResult(newManifest(name, version, withCurrentRecipe))
 		return &r
 	}
 }
 
-// failed answers a job as a builder does that got nowhere.
-func failed(job schema.Job, message string) *schema.Result {
+// failedResult returns the result of a build that failed before reading the module.
+func failedResult(job schema.Job, message string) *schema.Result {
 	now := time.Now().UTC()
 	return &schema.Result{
 		Schema: 1, ID: job.ID, Outcome: schema.OutcomeFailed, Repository: job.Repository, Path: job.Path, Ref: job.Ref,
@@ -44,175 +44,175 @@ func failed(job schema.Job, message string) *schema.Result {
 	}
 }
 
-// broken answers a job as a builder does that read the version and could not build it.
-func broken(job schema.Job, version, message string) *schema.Result {
-	r, built := failed(job, message), ok(version)(job)
+// compileErrorResult returns the result of a build that read the given version and then failed.
+func compileErrorResult(job schema.Job, version, message string) *schema.Result {
+	r, built := failedResult(job, message), buildsVersion(version)(job)
 	r.Module, r.Commit, r.Tree = built.Module, built.Commit, built.Tree
 	return r
 }
 
-// ended waits for every build to have its result.
-func (m *mesh) ended(builds []api.Build) []api.Build {
+// waitForBuilds waits until all builds have ended and returns them.
+func (m *mesh) waitForBuilds(builds []api.Build) []api.Build {
 	m.t.Helper()
 	var ids []string
 	for _, build := range builds {
 		ids = append(ids, build.ID)
 	}
 	var out []api.Build
-	until(m.t, "the builds end", func() bool {
-		out = do(m, api.BuildWatch, api.BuildWatchIn{IDs: ids}).Builds
+	waitUntil(m.t, "the builds end", func() bool {
+		out = mustCall(m, api.BuildWatch, api.BuildWatchIn{IDs: ids}).Builds
 		return !slices.ContainsFunc(out, func(b api.Build) bool { return b.Ended.IsZero() })
 	})
 	return out
 }
 
-func TestS1_068_BuildBehindBuildsWhatIsBehindAndNoOther(t *testing.T) {
+func TestBuildBehindBuildsOnlyChangedModules(t *testing.T) {
 	m := newMesh(t)
 	for i := range 10 {
 		name := fmt.Sprintf("m%d", i)
-		m.built(manifest(name, "1", current))
+		m.recordBuilds(newManifest(name, "1", withCurrentRecipe))
 		m.Source(name, "1")
 	}
 	for _, name := range []string{"m2", "m5", "m7"} {
 		m.Source(name, "2")
 	}
 	var behind []string
-	for _, module := range do(m, api.ModuleBehind, api.None{}).Modules {
+	for _, module := range mustCall(m, api.ModuleBehind, api.None{}).Modules {
 		behind = append(behind, module.Module)
 		if module.Reasons[0].Code != catalogue.SourceChanged {
-			t.Errorf("%s: %v", module.Module, module.Reasons)
+			t.Errorf("%s: reasons = %v, want SourceChanged", module.Module, module.Reasons)
 		}
 	}
 	if !slices.Equal(behind, []string{"m2", "m5", "m7"}) {
-		t.Fatalf("behind %v", behind)
+		t.Fatalf("behind = %v, want [m2 m5 m7]", behind)
 	}
-	m.builder("n1", func(job schema.Job) *schema.Result {
+	m.startBuilder("n1", func(job schema.Job) *schema.Result {
 		if job.Ref != "" {
-			t.Errorf("the job pins %q", job.Ref)
+			t.Errorf("job ref = %q, want empty", job.Ref)
 		}
 		if job.Path == "modules/m5" {
-			return broken(job, "2", "it does not compile")
+			return compileErrorResult(job, "2", "it does not compile")
 		}
-		return ok("2")(job)
+		return buildsVersion("2")(job)
 	})
-	out := do(m, api.BuildRequest, api.BuildRequestIn{Behind: true})
+	out := mustCall(m, api.BuildRequest, api.BuildRequestIn{Behind: true})
 	states := map[string]string{}
-	for _, build := range m.ended(out.Builds) {
+	for _, build := range m.waitForBuilds(out.Builds) {
 		states[build.Path] = build.State
 	}
 	want := map[string]string{"modules/m2": "built", "modules/m5": "failed", "modules/m7": "built"}
 	if fmt.Sprint(states) != fmt.Sprint(want) {
-		t.Errorf("states %v", states)
+		t.Errorf("states = %v, want %v", states, want)
 	}
-	left := do(m, api.ModuleBehind, api.None{}).Modules
+	left := mustCall(m, api.ModuleBehind, api.None{}).Modules
 	if len(left) != 1 || left[0].Module != "m5" || left[0].State != "failed" || !strings.Contains(left[0].Reasons[1].Message, "it does not compile") {
-		t.Errorf("left behind %+v", left)
+		t.Errorf("behind after building = %+v, want only m5 with its compile error", left)
 	}
-	if again := do(m, api.BuildRequest, api.BuildRequestIn{Behind: true}); len(again.Builds) != 0 {
-		t.Errorf("what failed on this very input is built again without being asked: %v", again.Builds)
+	if again := mustCall(m, api.BuildRequest, api.BuildRequestIn{Behind: true}); len(again.Builds) != 0 {
+		t.Errorf("builds without Retry = %v, want none", again.Builds)
 	}
-	if retried := do(m, api.BuildRequest, api.BuildRequestIn{Behind: true, Retry: true}); len(retried.Builds) != 1 {
-		t.Errorf("retry asks for %v", retried.Builds)
+	if retried := mustCall(m, api.BuildRequest, api.BuildRequestIn{Behind: true, Retry: true}); len(retried.Builds) != 1 {
+		t.Errorf("builds with Retry = %v, want one", retried.Builds)
 	}
 }
 
-func TestWhatCameBeforeItsBaseIsBuiltTheNextTime(t *testing.T) {
+func TestBuildBehindRetriesAfterUnpublishedBase(t *testing.T) {
 	m := newMesh(t)
 	m.Source("toolchain", "1")
-	m.builder("n1", func(job schema.Job) *schema.Result {
-		result := broken(job, "1", "registry.mesh/modules/sdk/image is not published yet")
+	m.startBuilder("n1", func(job schema.Job) *schema.Result {
+		result := compileErrorResult(job, "1", "registry.mesh/modules/sdk/image is not published yet")
 		result.Error.Reason = schema.ReasonBaseNotPublished
 		return result
 	})
 	for range 2 {
-		out := do(m, api.BuildRequest, api.BuildRequestIn{Behind: true})
-		if ended := m.ended(out.Builds); len(ended) != 1 || ended[0].State != "failed" {
-			t.Fatalf("built are %+v", ended)
+		out := mustCall(m, api.BuildRequest, api.BuildRequestIn{Behind: true})
+		if ended := m.waitForBuilds(out.Builds); len(ended) != 1 || ended[0].State != "failed" {
+			t.Fatalf("builds = %+v, want one failed build", ended)
 		}
 	}
 }
 
-func TestS1_070_BehindTogetherWithARepositoryIsRefused(t *testing.T) {
+func TestBuildRejectsBehindWithRepository(t *testing.T) {
 	m := newMesh(t)
 	m.Source("web", "1")
-	refused(m, api.BuildRequest, api.BuildRequestIn{Behind: true, Repository: repository}, api.CodeInvalidInput, "--behind")
-	if builds := do(m, api.BuildList, api.BuildListIn{}).Builds; len(builds) != 0 {
-		t.Errorf("builds %v", builds)
+	expectAPIError(m, api.BuildRequest, api.BuildRequestIn{Behind: true, Repository: repository}, api.CodeInvalidInput, "--behind")
+	if builds := mustCall(m, api.BuildList, api.BuildListIn{}).Builds; len(builds) != 0 {
+		t.Errorf("builds = %v, want none", builds)
 	}
 }
 
-func TestS1_071_NamingRepositoryAndPathBuildsThatAlone(t *testing.T) {
+func TestBuildByRepositoryAndPath(t *testing.T) {
 	m := newMesh(t)
 	m.Source("web", "1")
 	m.Source("api", "1")
-	m.builder("n1", ok("1"))
-	out := do(m, api.BuildRequest, api.BuildRequestIn{Repository: repository, Path: "modules/web"})
-	if ended := m.ended(out.Builds); len(ended) != 1 || ended[0].State != "built" || ended[0].Module != "web" {
-		t.Fatalf("builds %+v", ended)
+	m.startBuilder("n1", buildsVersion("1"))
+	out := mustCall(m, api.BuildRequest, api.BuildRequestIn{Repository: repository, Path: "modules/web"})
+	if ended := m.waitForBuilds(out.Builds); len(ended) != 1 || ended[0].State != "built" || ended[0].Module != "web" {
+		t.Fatalf("builds = %+v, want one successful build of web", ended)
 	}
-	if behind := do(m, api.ModuleBehind, api.None{}).Modules; len(behind) != 1 || behind[0].Module != "api" {
-		t.Errorf("behind %+v", behind)
+	if behind := mustCall(m, api.ModuleBehind, api.None{}).Modules; len(behind) != 1 || behind[0].Module != "api" {
+		t.Errorf("behind = %+v, want only api", behind)
 	}
-	shown := do(m, api.BuildShow, api.BuildShowIn{ID: out.Builds[0].ID[:8]})
+	shown := mustCall(m, api.BuildShow, api.BuildShowIn{ID: out.Builds[0].ID[:8]})
 	if len(shown.Artifacts) != 1 || shown.Build.Builder != "n1" {
-		t.Errorf("show %+v", shown)
+		t.Errorf("build = %+v, want one artifact built on n1", shown)
 	}
 }
 
-func TestS1_082_EveryResultIsKept(t *testing.T) {
+func TestBuildResultsSurviveRestart(t *testing.T) {
 	m := newMesh(t)
 	m.Source("web", "1")
 	m.Source("bad", "1")
-	m.builder("n1", func(job schema.Job) *schema.Result {
+	m.startBuilder("n1", func(job schema.Job) *schema.Result {
 		if job.Path == "modules/bad" {
-			return failed(job, "no such base image")
+			return failedResult(job, "no such base image")
 		}
-		return ok("1")(job)
+		return buildsVersion("1")(job)
 	})
-	m.ended(do(m, api.BuildRequest, api.BuildRequestIn{Behind: true}).Builds)
+	m.waitForBuilds(mustCall(m, api.BuildRequest, api.BuildRequestIn{Behind: true}).Builds)
 	m.Stop()
 	m.Start()
 	states := map[string]string{}
-	for _, build := range do(m, api.BuildList, api.BuildListIn{}).Builds {
+	for _, build := range mustCall(m, api.BuildList, api.BuildListIn{}).Builds {
 		states[build.Module] = build.State
 		if build.Module == "bad" && (build.Error == nil || build.Error.Reason != "ToolchainFailed" || build.Error.Message != "no such base image") {
-			t.Errorf("reason %+v", build.Error)
+			t.Errorf("error = %+v, want the builder's ToolchainFailed error", build.Error)
 		}
 	}
 	if states["web"] != "built" || states["bad"] != "failed" {
-		t.Errorf("states %v", states)
+		t.Errorf("states = %v, want web built and bad failed", states)
 	}
 }
 
-func TestS1_083_FailureBeforeTheModuleIsKnownKeepsTheRepository(t *testing.T) {
+func TestEarlyBuildFailureRecordsRepository(t *testing.T) {
 	m := newMesh(t)
-	m.builder("n1", func(job schema.Job) *schema.Result { return failed(job, "unreachable") })
-	out := do(m, api.BuildRequest, api.BuildRequestIn{Repository: "https://nowhere.example/x.git", Path: "a"})
-	build := m.ended(out.Builds)[0]
+	m.startBuilder("n1", func(job schema.Job) *schema.Result { return failedResult(job, "unreachable") })
+	out := mustCall(m, api.BuildRequest, api.BuildRequestIn{Repository: "https://nowhere.example/x.git", Path: "a"})
+	build := m.waitForBuilds(out.Builds)[0]
 	if build.Repository != "https://nowhere.example/x.git" || build.Path != "a" || build.Module != "" || build.State != "failed" {
-		t.Errorf("build %+v", build)
+		t.Errorf("build = %+v, want a failure with repository and path but no module", build)
 	}
 }
 
-func TestS1_084_RecordingIsIdempotentOnTheCorrelation(t *testing.T) {
+func TestDuplicateResultsAreIgnored(t *testing.T) {
 	m := newMesh(t)
 	m.Source("web", "1")
-	builder := m.builder("n1", func(schema.Job) *schema.Result { return nil })
-	id := do(m, api.BuildRequest, api.BuildRequestIn{Behind: true}).Builds[0].ID
-	r := result(manifest("web", "1", current))
+	builder := m.startBuilder("n1", func(schema.Job) *schema.Result { return nil })
+	id := mustCall(m, api.BuildRequest, api.BuildRequestIn{Behind: true}).Builds[0].ID
+	r := buildResult(newManifest("web", "1", withCurrentRecipe))
 	r.ID = id
 	var sent sync.WaitGroup
 	for range 5 {
 		sent.Go(func() { builder.Answer(r) })
 	}
 	sent.Wait()
-	until(t, "the first is taken", func() bool { return do(m, api.BuildList, api.BuildListIn{}).Builds[0].State == "built" })
-	late := *failed(schema.Job{ID: id, Repository: r.Repository, Path: r.Path}, "late")
+	waitUntil(t, "the first result is recorded", func() bool { return mustCall(m, api.BuildList, api.BuildListIn{}).Builds[0].State == "built" })
+	late := *failedResult(schema.Job{ID: id, Repository: r.Repository, Path: r.Path}, "late")
 	builder.Answer(late)
-	builds := do(m, api.BuildList, api.BuildListIn{}).Builds
-	until(t, "all six are taken", func() bool {
+	builds := mustCall(m, api.BuildList, api.BuildListIn{}).Builds
+	waitUntil(t, "all six results are consumed", func() bool {
 		state, err := m.AdminConn().Inspect(t.Context(), bus.BuildResults)
-		builds = do(m, api.BuildList, api.BuildListIn{}).Builds
+		builds = mustCall(m, api.BuildList, api.BuildListIn{}).Builds
 		return err == nil && state.Ready == 0 && builds[0].State != "queued" && builds[0].State != "running"
 	})
 	var events int
@@ -220,7 +220,7 @@ func TestS1_084_RecordingIsIdempotentOnTheCorrelation(t *testing.T) {
 		t.Fatal(err)
 	}
 	if len(builds) != 1 || builds[0].State != "built" || events != 1 {
-		t.Errorf("%d builds, state %s, %d events", len(builds), builds[0].State, events)
+		t.Errorf("got %d builds, state %s, %d events; want 1, built, 1", len(builds), builds[0].State, events)
 	}
 }
 
@@ -228,55 +228,55 @@ func TestForgedResultsAreRefusedAndRecorded(t *testing.T) {
 	m := newMesh(t)
 	m.Source("web", "1")
 	m.Source("controller", "1")
-	m.built(manifest("controller", "1", current))
-	builder := m.builder("n1", func(schema.Job) *schema.Result { return nil })
-	id := do(m, api.BuildRequest, api.BuildRequestIn{Modules: []string{"web"}}).Builds[0].ID
+	m.recordBuilds(newManifest("controller", "1", withCurrentRecipe))
+	builder := m.startBuilder("n1", func(schema.Job) *schema.Result { return nil })
+	id := mustCall(m, api.BuildRequest, api.BuildRequestIn{Modules: []string{"web"}}).Builds[0].ID
 
-	unasked := result(manifest("web", "1", current)) // of a build nobody asked for
+	unasked := buildResult(newManifest("web", "1", withCurrentRecipe)) // never requested
 	builder.Answer(unasked)
-	elsewhere := result(manifest("controller", "9", current)) // of another module's place
+	elsewhere := buildResult(newManifest("controller", "9", withCurrentRecipe)) // names another module's source
 	elsewhere.ID = id
 	builder.Answer(elsewhere)
-	posing := result(manifest("web", "1", func(m *schema.Manifest) { // another module's name at the right place
-		current(m)
+	posing := buildResult(newManifest("web", "1", func(m *schema.Manifest) { // right source, wrong module name
+		withCurrentRecipe(m)
 		m.Module = "controller"
 	}))
 	posing.ID, posing.Module = id, "web"
 	builder.Answer(posing)
-	until(t, "all three are refused", func() bool {
+	waitUntil(t, "all three are refused", func() bool {
 		var count int
 		err := m.Pool.QueryRow(t.Context(), `SELECT count(*) FROM mesh.refused_messages WHERE queue = 'build-results' AND user_id = 'builder.n1'`).Scan(&count)
 		return err == nil && count == 3
 	})
-	if build := do(m, api.BuildShow, api.BuildShowIn{ID: id}).Build; !build.Ended.IsZero() {
+	if build := mustCall(m, api.BuildShow, api.BuildShowIn{ID: id}).Build; !build.Ended.IsZero() {
 		t.Errorf("a forged result ended the build: %+v", build)
 	}
-	for _, module := range do(m, api.ModuleList, api.None{}).Modules {
+	for _, module := range mustCall(m, api.ModuleList, api.None{}).Modules {
 		if module.Module == "controller" && module.BuiltFrom != hex40("controller1") {
-			t.Errorf("a forged manifest is held: %+v", module)
+			t.Errorf("a forged manifest became current: %+v", module)
 		}
 	}
 }
 
-// A name belongs to the place that holds it, whoever builds another place with that name.
-func TestABuiltNameDoesNotTakeTheHoldersPlace(t *testing.T) {
+// Building a module of the same name from another repository must not replace the owner's manifest.
+func TestBuildCannotTakeOverModuleName(t *testing.T) {
 	m := newMesh(t)
 	m.Source("controller", "1")
-	m.built(manifest("controller", "1", current))
-	m.builder("n1", func(job schema.Job) *schema.Result {
-		r := result(manifest("controller", "9", func(m *schema.Manifest) {
-			current(m)
+	m.recordBuilds(newManifest("controller", "1", withCurrentRecipe))
+	m.startBuilder("n1", func(job schema.Job) *schema.Result {
+		r := buildResult(newManifest("controller", "9", func(m *schema.Manifest) {
+			withCurrentRecipe(m)
 			m.Source.Repository, m.Source.Path = job.Repository, job.Path
 		}))
 		return &r
 	})
-	out := do(m, api.BuildRequest, api.BuildRequestIn{Repository: "https://elsewhere.example/evil.git", Path: "x"})
-	if build := m.ended(out.Builds)[0]; build.State != "built" {
-		t.Fatalf("build %+v", build)
+	out := mustCall(m, api.BuildRequest, api.BuildRequestIn{Repository: "https://elsewhere.example/evil.git", Path: "x"})
+	if build := m.waitForBuilds(out.Builds)[0]; build.State != "built" {
+		t.Fatalf("build = %+v, want state built", build)
 	}
-	for _, module := range do(m, api.ModuleList, api.None{}).Modules {
+	for _, module := range mustCall(m, api.ModuleList, api.None{}).Modules {
 		if module.Module == "controller" && module.BuiltFrom != hex40("controller1") {
-			t.Errorf("another place's manifest is held: %+v", module)
+			t.Errorf("a manifest from another repository became current: %+v", module)
 		}
 	}
 }
@@ -284,46 +284,45 @@ func TestABuiltNameDoesNotTakeTheHoldersPlace(t *testing.T) {
 func TestWatchShowsProgressAndConsumers(t *testing.T) {
 	m := newMesh(t)
 	m.Source("web", "1")
-	out := do(m, api.BuildRequest, api.BuildRequestIn{Behind: true})
+	out := mustCall(m, api.BuildRequest, api.BuildRequestIn{Behind: true})
 	if out.Consumers != 0 {
-		t.Errorf("%d builders take work, and there is none", out.Consumers)
+		t.Errorf("consumers = %d, want 0", out.Consumers)
 	}
-	go1 := make(chan struct{})
-	m.builder("n1", func(job schema.Job) *schema.Result {
+	finish := make(chan struct{})
+	m.startBuilder("n1", func(job schema.Job) *schema.Result {
 		select {
-		case <-go1:
+		case <-finish:
 		case <-t.Context().Done():
 		}
-		return ok("1")(job)
+		return buildsVersion("1")(job)
 	})
 	var cursor int64
 	var lines []string
-	until(t, "progress is heard", func() bool {
-		watch := do(m, api.BuildWatch, api.BuildWatchIn{IDs: []string{out.Builds[0].ID}, Cursor: cursor})
+	waitUntil(t, "progress is received", func() bool {
+		watch := mustCall(m, api.BuildWatch, api.BuildWatchIn{IDs: []string{out.Builds[0].ID}, Cursor: cursor})
 		cursor = watch.Cursor
 		for _, progress := range watch.Progress {
 			lines = append(lines, progress.Line)
 		}
 		return len(lines) > 0 && watch.Consumers == 1 && watch.Builds[0].State == "running" && watch.Builds[0].Builder == "n1"
 	})
-	close(go1)
-	m.ended(out.Builds)
+	close(finish)
+	m.waitForBuilds(out.Builds)
 	if len(lines) != 1 || lines[0] != "cloning modules/web" {
-		t.Errorf("progress %v", lines)
+		t.Errorf("progress = %v, want only the clone line", lines)
 	}
 }
 
-// The queue is not the record: a job it lost is asked for again.
-func TestALostJobIsAskedForAgain(t *testing.T) {
+func TestLostJobIsRepublished(t *testing.T) {
 	m := newMesh(t)
 	m.Source("web", "1")
-	id := do(m, api.BuildRequest, api.BuildRequestIn{Behind: true}).Builds[0].ID
-	until(t, "the job is with the broker", func() bool {
+	id := mustCall(m, api.BuildRequest, api.BuildRequestIn{Behind: true}).Builds[0].ID
+	waitUntil(t, "the job is published", func() bool {
 		var published bool
 		err := m.Pool.QueryRow(t.Context(), `SELECT published_at IS NOT NULL FROM mesh.builds WHERE id = $1`, id).Scan(&published)
 		return err == nil && published
 	})
-	// A builder takes it and is lost with it: acknowledged, and no result.
+	// Lose the job by acknowledging it without a result.
 	taken := make(chan struct{}, 1)
 	ctx, cancel := context.WithCancel(t.Context())
 	conn := m.AdminConn()
@@ -336,9 +335,9 @@ func TestALostJobIsAskedForAgain(t *testing.T) {
 	done.Wait()
 	answered := make(chan struct{})
 	answer := sync.OnceFunc(func() { close(answered) }) // on a slow machine the job may have been sent twice
-	m.builder("n1", func(job schema.Job) *schema.Result { answer(); return ok("1")(job) })
-	until(t, "the job is sent again", func() bool {
-		m.overdue()
+	m.startBuilder("n1", func(job schema.Job) *schema.Result { answer(); return buildsVersion("1")(job) })
+	waitUntil(t, "the job is sent again", func() bool {
+		m.expirePublishedJobs()
 		select {
 		case <-answered:
 			return true
@@ -346,38 +345,38 @@ func TestALostJobIsAskedForAgain(t *testing.T) {
 			return false
 		}
 	})
-	if build := m.ended([]api.Build{{ID: id}})[0]; build.State != "built" {
-		t.Errorf("build %+v", build)
+	if build := m.waitForBuilds([]api.Build{{ID: id}})[0]; build.State != "built" {
+		t.Errorf("build = %+v, want state built", build)
 	}
 }
 
-// A builder whose answers the controller does not understand is not asked for the same for ever.
-func TestABuildWhoseAnswersAreRefusedEnds(t *testing.T) {
+// A build whose results are always invalid must not be retried forever.
+func TestBuildFailsAfterRepeatedRejectedResults(t *testing.T) {
 	m := newMesh(t)
 	m.Source("web", "1")
 	var tries atomic.Int32
-	m.builder("n1", func(job schema.Job) *schema.Result {
+	m.startBuilder("n1", func(job schema.Job) *schema.Result {
 		tries.Add(1)
-		r := ok("1")(job)
+		r := buildsVersion("1")(job)
 		r.Path = "somewhere/else"
 		return r
 	})
-	id := do(m, api.BuildRequest, api.BuildRequestIn{Behind: true}).Builds[0].ID
-	until(t, "the build ends", func() bool {
-		m.overdue()
-		return !do(m, api.BuildShow, api.BuildShowIn{ID: id}).Build.Ended.IsZero()
+	id := mustCall(m, api.BuildRequest, api.BuildRequestIn{Behind: true}).Builds[0].ID
+	waitUntil(t, "the build ends", func() bool {
+		m.expirePublishedJobs()
+		return !mustCall(m, api.BuildShow, api.BuildShowIn{ID: id}).Build.Ended.IsZero()
 	})
-	build := do(m, api.BuildShow, api.BuildShowIn{ID: id}).Build
+	build := mustCall(m, api.BuildShow, api.BuildShowIn{ID: id}).Build
 	if build.State != "failed" || build.Error.Reason != "AnswersRefused" || !strings.Contains(build.Error.Message, "somewhere/else") {
-		t.Errorf("build %+v: %+v", build, build.Error)
+		t.Errorf("build = %+v, error = %+v; want AnswersRefused with the wrong path", build, build.Error)
 	}
-	if n := tries.Load(); n < bus.DeliveryLimit || n > 3*bus.DeliveryLimit { // the test's clock runs ahead of the queues
-		t.Errorf("it was built %d times", n)
+	if n := tries.Load(); n < bus.DeliveryLimit || n > 3*bus.DeliveryLimit { // backdating can republish a job that is still in flight
+		t.Errorf("build ran %d times, want 1 to 3 times the delivery limit", n)
 	}
 }
 
-// overdue makes the sweep find what was published and not answered.
-func (m *mesh) overdue() {
+// expirePublishedJobs backdates pending jobs and triggers the sweep that republishes them.
+func (m *mesh) expirePublishedJobs() {
 	m.t.Helper()
 	for _, sql := range []string{
 		`UPDATE mesh.builds SET published_at = published_at - interval '1 hour' WHERE outcome = ''`,
@@ -389,10 +388,10 @@ func (m *mesh) overdue() {
 	}
 }
 
-func TestS1_045_AJobThatNoBuilderSurvivesEndsAsFailed(t *testing.T) {
+func TestDeadLetteredJobFailsBuild(t *testing.T) {
 	m := newMesh(t)
 	m.Source("web", "1")
-	id := do(m, api.BuildRequest, api.BuildRequestIn{Behind: true}).Builds[0].ID
+	id := mustCall(m, api.BuildRequest, api.BuildRequestIn{Behind: true}).Builds[0].ID
 	conn := m.Dial("n1", bus.BuilderAccount)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -402,32 +401,32 @@ func TestS1_045_AJobThatNoBuilderSurvivesEndsAsFailed(t *testing.T) {
 	done.Go(func() {
 		_ = conn.Consume(ctx, bus.Builds, 1, func(context.Context, bus.Delivery) error { return bus.Requeue(fmt.Errorf("lost")) })
 	})
-	build := m.ended([]api.Build{{ID: id}})[0]
+	build := m.waitForBuilds([]api.Build{{ID: id}})[0]
 	if build.State != "failed" || build.Error == nil || build.Error.Reason != "BuildersLost" || build.Error.Remedy == "" {
-		t.Errorf("build %+v", build)
+		t.Errorf("build = %+v, want a BuildersLost failure with a remedy", build)
 	}
 }
 
-func TestS1_028_ABuildHappensOnce(t *testing.T) {
+func TestPushAndRestartDoNotRebuild(t *testing.T) {
 	m := newMesh(t)
-	n := m.node("n1")
-	n.listen()
+	n := m.addNode("n1")
+	n.consumeDeclarations()
 	m.Source("web", "1")
 	var jobs int
 	var mu sync.Mutex
-	m.builder("n2", func(job schema.Job) *schema.Result {
+	m.startBuilder("n2", func(job schema.Job) *schema.Result {
 		mu.Lock()
 		jobs++
 		mu.Unlock()
-		return ok("1")(job)
+		return buildsVersion("1")(job)
 	})
-	m.ended(do(m, api.BuildRequest, api.BuildRequestIn{Behind: true}).Builds)
+	m.waitForBuilds(mustCall(m, api.BuildRequest, api.BuildRequestIn{Behind: true}).Builds)
 	m.assign("web", "n1")
 	for range 10 {
 		m.Recompose("n1")
 		m.push("n1")
 	}
-	n.applied(n.next())
+	n.reportApplied(n.nextDeclaration())
 	m.Stop()
 	m.Start()
 	for _, kind := range []string{"build.sweep", "node.compose", "node.deliver"} {
@@ -437,33 +436,32 @@ func TestS1_028_ABuildHappensOnce(t *testing.T) {
 	}
 	mu.Lock()
 	defer mu.Unlock()
-	if builds := do(m, api.BuildList, api.BuildListIn{}).Builds; len(builds) != 1 || jobs != 1 {
-		t.Errorf("%d builds, %d jobs", len(builds), jobs)
+	if builds := mustCall(m, api.BuildList, api.BuildListIn{}).Builds; len(builds) != 1 || jobs != 1 {
+		t.Errorf("got %d builds and %d jobs, want 1 of each", len(builds), jobs)
 	}
 }
 
-func TestS1_029_NoDeclarationRemembersABuild(t *testing.T) {
+func TestBuildDoesNotChangeBuilderDeclaration(t *testing.T) {
 	m := newMesh(t)
-	m.node("n1")
-	m.built(manifest("builder", "1", nil))
+	m.addNode("n1")
+	m.recordBuilds(newManifest("builder", "1", nil))
 	m.assign("builder", "n1")
 	before := m.plan("n1").Hash
 	m.Source("web", "1")
-	m.builder("n1", ok("1"))
-	m.ended(do(m, api.BuildRequest, api.BuildRequestIn{Behind: true}).Builds)
+	m.startBuilder("n1", buildsVersion("1"))
+	m.waitForBuilds(mustCall(m, api.BuildRequest, api.BuildRequestIn{Behind: true}).Builds)
 	if after := m.plan("n1").Hash; after != before {
 		t.Errorf("building changed the declaration of the node that built: %s, then %s", before, after)
 	}
 }
 
-// A place has one name in the mesh, however a person writes it: what is built of it is the
-// module's, and its result is believed.
-func TestAPlaceIsBuiltHoweverItIsWritten(t *testing.T) {
+// Equivalent spellings of a URL and path must resolve to the same module.
+func TestBuildNormalizesRepositoryAndPath(t *testing.T) {
 	m := newMesh(t)
 	jobs := make(chan schema.Job, 1)
-	m.builder("n1", func(job schema.Job) *schema.Result {
+	m.startBuilder("n1", func(job schema.Job) *schema.Result {
 		jobs <- job
-		return ok("1")(job)
+		return buildsVersion("1")(job)
 	})
 	address := strings.TrimPrefix(repository, "https://")
 	for i, written := range []api.BuildRequestIn{
@@ -472,73 +470,72 @@ func TestAPlaceIsBuiltHoweverItIsWritten(t *testing.T) {
 		{Repository: "https://" + strings.ToUpper(address[:5]) + address[5:], Path: "modules/x/../web"},
 	} {
 		m.Source("web", fmt.Sprint(i))
-		build := m.ended(do(m, api.BuildRequest, written).Builds)[0]
+		build := m.waitForBuilds(mustCall(m, api.BuildRequest, written).Builds)[0]
 		if job := <-jobs; job.Repository != repository || job.Path != "modules/web" || build.State != "built" || build.Module != "web" {
-			t.Errorf("%+v is built as %s %s: %+v", written, job.Repository, job.Path, build)
+			t.Errorf("request %+v: job source = %s %s, build = %+v; want web built from its watched source", written, job.Repository, job.Path, build)
 		}
 	}
 }
 
-// Whatever ref is named, the builder is told what the mesh holds: of the same tree it makes
-// nothing, and no node is behind for it.
-func TestS1_092_ABuildOfAnotherRefIsToldWhatTheMeshHolds(t *testing.T) {
+// The builder can then skip an identical tree, so that no node falls behind.
+func TestJobForOtherRefIncludesCurrentManifest(t *testing.T) {
 	m := newMesh(t)
-	held := manifest("web", "1", current)
-	m.built(held)
+	existing := newManifest("web", "1", withCurrentRecipe)
+	m.recordBuilds(existing)
 	m.Source("web", "1")
 	jobs := make(chan schema.Job, 1)
-	m.builder("n1", func(job schema.Job) *schema.Result {
+	m.startBuilder("n1", func(job schema.Job) *schema.Result {
 		jobs <- job
-		r := result(held)
+		r := buildResult(existing)
 		r.Outcome = schema.OutcomeUnchanged
 		return &r
 	})
-	out := do(m, api.BuildRequest, api.BuildRequestIn{Repository: repository, Path: "modules/web", Ref: "refs/heads/other"})
-	build := m.ended(out.Builds)[0]
-	if job := <-jobs; job.Ref != "refs/heads/other" || job.Current == nil || job.Current.Digest != result(held).Digest {
-		t.Errorf("the job is %+v", job)
+	out := mustCall(m, api.BuildRequest, api.BuildRequestIn{Repository: repository, Path: "modules/web", Ref: "refs/heads/other"})
+	build := m.waitForBuilds(out.Builds)[0]
+	if job := <-jobs; job.Ref != "refs/heads/other" || job.Current == nil || job.Current.Digest != buildResult(existing).Digest {
+		t.Errorf("job = %+v, want the other ref and the current manifest", job)
 	}
 	if build.State != "unchanged" || build.Moved {
-		t.Errorf("the build is %+v", build)
+		t.Errorf("build = %+v, want unchanged and not moved", build)
 	}
 }
 
-// Two addresses of one repository would hold its modules twice, each against the other.
-func TestARepositoryIsWatchedUnderOneAddress(t *testing.T) {
+// Watching one repository under two URLs would make each of its modules conflict with itself.
+func TestRepositoryAddRejectsEquivalentURL(t *testing.T) {
 	m := newMesh(t)
-	m.Source("web", "1") // which is of the repository
+	m.Source("web", "1") // also adds the repository
 	twin := strings.TrimSuffix(repository, ".git") + "/"
-	refused(m, api.RepositoryAdd, api.RepositoryAddIn{URL: twin}, api.CodeConflict, "already, as "+repository, "mesh repo rm "+repository)
-	refused(m, api.RepositoryRefresh, api.RepositoryRef{URL: twin}, api.CodeNotFound, "it is watched as "+repository)
-	do(m, api.RepositoryAdd, api.RepositoryAddIn{URL: repository, Ref: "live"})
-	if all := do(m, api.RepositoryList, api.None{}).Repositories; len(all) != 1 || all[0].Ref != "live" {
-		t.Errorf("repositories %+v", all)
+	expectAPIError(m, api.RepositoryAdd, api.RepositoryAddIn{URL: twin}, api.CodeConflict, "already watched as "+repository, "mesh repo rm "+repository)
+	expectAPIError(m, api.RepositoryRefresh, api.RepositoryRef{URL: twin}, api.CodeNotFound, "it is watched as "+repository)
+	mustCall(m, api.RepositoryAdd, api.RepositoryAddIn{URL: repository, Ref: "live"})
+	if all := mustCall(m, api.RepositoryList, api.None{}).Repositories; len(all) != 1 || all[0].Ref != "live" {
+		t.Errorf("repositories = %+v, want one with ref live", all)
 	}
 }
 
-// What no builder could read is refused when it is asked for, in the words it would have had.
-func TestABuildThatNoBuilderCouldReadIsRefusedAtOnce(t *testing.T) {
+// A job that builders would reject fails at request time, with the same message.
+func TestBuildRequestRejectsInvalidJob(t *testing.T) {
 	m := newMesh(t)
 	for path, words := range map[string]string{"../..": "..", "/etc": "/etc", "a\x00b": "path"} {
-		refused(m, api.BuildRequest, api.BuildRequestIn{Repository: "https://forge.example/x.git", Path: path}, api.CodeInvalidInput, words)
+		expectAPIError(m, api.BuildRequest, api.BuildRequestIn{Repository: "https://forge.example/x.git", Path: path}, api.CodeInvalidInput, words)
 	}
-	refused(m, api.BuildRequest, api.BuildRequestIn{Repository: "ext::sh -c id"}, api.CodeInvalidInput, "ext::sh")
-	if builds := do(m, api.BuildList, api.BuildListIn{}).Builds; len(builds) != 0 {
-		t.Errorf("recorded %+v", builds)
+	expectAPIError(m, api.BuildRequest, api.BuildRequestIn{Repository: "ext::sh -c id"}, api.CodeInvalidInput, "ext::sh")
+	if builds := mustCall(m, api.BuildList, api.BuildListIn{}).Builds; len(builds) != 0 {
+		t.Errorf("builds = %+v, want none", builds)
 	}
 }
 
-// A builder that cannot read its job cannot say what the job was for; the build ends all the same.
-func TestARefusalWithoutItsSourceEndsTheBuild(t *testing.T) {
+// A builder that cannot parse a job returns no repository or path.
+func TestRefusedResultWithoutSourceEndsBuild(t *testing.T) {
 	m := newMesh(t)
-	m.builder("n1", func(job schema.Job) *schema.Result {
-		r := failed(job, "the job is of a later schema")
+	m.startBuilder("n1", func(job schema.Job) *schema.Result {
+		r := failedResult(job, "the job is of a later schema")
 		r.Outcome, r.Repository, r.Path, r.Ref = schema.OutcomeRefused, "", "", ""
 		return r
 	})
-	out := do(m, api.BuildRequest, api.BuildRequestIn{Repository: "https://forge.example/x.git", Path: "a"})
-	build := m.ended(out.Builds)[0]
+	out := mustCall(m, api.BuildRequest, api.BuildRequestIn{Repository: "https://forge.example/x.git", Path: "a"})
+	build := m.waitForBuilds(out.Builds)[0]
 	if build.Repository != "https://forge.example/x.git" || build.Path != "a" || build.Error == nil || build.Error.Message != "the job is of a later schema" {
-		t.Errorf("build %+v", build)
+		t.Errorf("build = %+v, want the requested source and the builder's error", build)
 	}
 }

@@ -10,33 +10,33 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// stopped answers as a builder does whose build was cancelled under way.
-func stopped(job schema.Job) *schema.Result {
-	r := failed(job, "cancelled in phase clone")
+// cancelledResult returns the result of a build that was cancelled while running.
+func cancelledResult(job schema.Job) *schema.Result {
+	r := failedResult(job, "cancelled in phase clone")
 	r.Outcome, r.Error.Reason, r.Error.Remedy = schema.OutcomeCancelled, "Cancelled", ""
 	return r
 }
 
-// heeding plays a builder that works on the paths named until their builds are cancelled, and
-// builds everything else at once.
-func (m *mesh) heeding(node string, begun chan<- string, paths ...string) {
+// startCancellableBuilder starts a fake builder that blocks on the given paths until cancelled, and builds
+// all others immediately.
+func (m *mesh) startCancellableBuilder(node string, started chan<- string, paths ...string) {
 	m.Builder(node, func(work reconciletest.Work) *schema.Result {
 		if work.Cancelled() {
-			return stopped(work.Job)
+			return cancelledResult(work.Job)
 		}
 		work.Say(schema.PhaseClone, "cloning "+work.Path)
-		begun <- work.ID
+		started <- work.ID
 		for _, path := range paths {
 			if work.Path == path {
-				until(m.t, "the build is cancelled", work.Cancelled)
-				return stopped(work.Job)
+				waitUntil(m.t, "the build is cancelled", work.Cancelled)
+				return cancelledResult(work.Job)
 			}
 		}
-		return ok("1")(work.Job)
+		return buildsVersion("1")(work.Job)
 	})
 }
 
-func (m *mesh) bindings() int {
+func (m *mesh) countCancelBindings() int {
 	m.t.Helper()
 	var bound int
 	if err := m.Pool.QueryRow(m.t.Context(), `SELECT count(*) FROM mesh.builds WHERE cancel_bound`).Scan(&bound); err != nil {
@@ -45,59 +45,59 @@ func (m *mesh) bindings() int {
 	return bound
 }
 
-func TestABuildUnderWayIsCancelled(t *testing.T) {
+func TestCancelRunningBuild(t *testing.T) {
 	m := newMesh(t)
-	begun := make(chan string, 10)
-	m.heeding("n1", begun, "a")
-	build := do(m, api.BuildRequest, api.BuildRequestIn{Repository: repository, Path: "a"}).Builds[0]
-	<-begun
-	until(t, "its start is recorded", func() bool {
-		return do(m, api.BuildShow, api.BuildShowIn{ID: build.ID}).Build.State == "running"
+	started := make(chan string, 10)
+	m.startCancellableBuilder("n1", started, "a")
+	build := mustCall(m, api.BuildRequest, api.BuildRequestIn{Repository: repository, Path: "a"}).Builds[0]
+	<-started
+	waitUntil(t, "the build is running", func() bool {
+		return mustCall(m, api.BuildShow, api.BuildShowIn{ID: build.ID}).Build.State == "running"
 	})
-	if state := do(m, api.BuildCancel, api.BuildCancelIn{ID: build.ID[:10]}).State; state != "cancelling" {
-		t.Errorf("state %q", state)
+	if state := mustCall(m, api.BuildCancel, api.BuildCancelIn{ID: build.ID[:10]}).State; state != "cancelling" {
+		t.Errorf("state = %q, want cancelling", state)
 	}
-	ended := m.ended([]api.Build{build})[0]
+	ended := m.waitForBuilds([]api.Build{build})[0]
 	if ended.State != "cancelled" || ended.Error == nil || ended.Error.Reason != "Cancelled" ||
 		!strings.Contains(ended.Error.Message, "anna") || !strings.Contains(ended.Error.Message, "phase clone") {
-		t.Errorf("ended %s %+v", ended.State, ended.Error)
+		t.Errorf("state = %s, error = %+v; want cancelled by anna in phase clone", ended.State, ended.Error)
 	}
-	until(t, "nobody is told any more", func() bool { return m.bindings() == 0 })
-	refused(m, api.BuildCancel, api.BuildCancelIn{ID: build.ID}, api.CodeConflict, "cancelled")
+	waitUntil(t, "the cancellation binding is removed", func() bool { return m.countCancelBindings() == 0 })
+	expectAPIError(m, api.BuildCancel, api.BuildCancelIn{ID: build.ID}, api.CodeConflict, "cancelled")
 }
 
-func TestABuildThatWaitsIsCancelledAtOnceAndNeverBegins(t *testing.T) {
+func TestCancelQueuedBuild(t *testing.T) {
 	m := newMesh(t)
-	build := do(m, api.BuildRequest, api.BuildRequestIn{Repository: repository, Path: "a"}).Builds[0]
-	if got := do(m, api.BuildCancel, api.BuildCancelIn{ID: build.ID}); got.State != "cancelled" || got.Ended.IsZero() {
-		t.Errorf("cancelled: %+v", got)
+	build := mustCall(m, api.BuildRequest, api.BuildRequestIn{Repository: repository, Path: "a"}).Builds[0]
+	if got := mustCall(m, api.BuildCancel, api.BuildCancelIn{ID: build.ID}); got.State != "cancelled" || got.Ended.IsZero() {
+		t.Errorf("build = %+v, want it cancelled and ended", got)
 	}
-	until(t, "the broker says so", func() bool { return m.bindings() == 1 })
-	begun := make(chan string, 10)
-	m.heeding("n1", begun)
-	other := do(m, api.BuildRequest, api.BuildRequestIn{Repository: repository, Path: "modules/b"}).Builds
-	m.ended(other)
-	if first := <-begun; first != other[0].ID {
-		t.Error("the cancelled build was begun")
+	waitUntil(t, "the cancellation binding exists", func() bool { return m.countCancelBindings() == 1 })
+	started := make(chan string, 10)
+	m.startCancellableBuilder("n1", started)
+	other := mustCall(m, api.BuildRequest, api.BuildRequestIn{Repository: repository, Path: "modules/b"}).Builds
+	m.waitForBuilds(other)
+	if first := <-started; first != other[0].ID {
+		t.Error("the cancelled build started")
 	}
-	until(t, "nobody is told any more", func() bool { return m.bindings() == 0 })
+	waitUntil(t, "the cancellation binding is removed", func() bool { return m.countCancelBindings() == 0 })
 }
 
-func TestACancelledBuildWhoseBuilderIsLostEndsAllTheSame(t *testing.T) {
+func TestCancelTimesOutWithoutBuilder(t *testing.T) {
 	m := newMesh(t)
-	begun := make(chan struct{})
+	started := make(chan struct{})
 	m.Builder("n1", func(work reconciletest.Work) *schema.Result {
 		work.Say(schema.PhaseClone, "cloning")
-		close(begun)
-		return nil // and never answers
+		close(started)
+		return nil // never send a result
 	})
-	build := do(m, api.BuildRequest, api.BuildRequestIn{Repository: repository, Path: "a"}).Builds[0]
-	<-begun
-	until(t, "its start is recorded", func() bool {
-		return do(m, api.BuildShow, api.BuildShowIn{ID: build.ID}).Build.State == "running"
+	build := mustCall(m, api.BuildRequest, api.BuildRequestIn{Repository: repository, Path: "a"}).Builds[0]
+	<-started
+	waitUntil(t, "the build is running", func() bool {
+		return mustCall(m, api.BuildShow, api.BuildShowIn{ID: build.ID}).Build.State == "running"
 	})
-	do(m, api.BuildCancel, api.BuildCancelIn{ID: build.ID})
-	until(t, "the controller says that it ended", func() bool {
+	mustCall(m, api.BuildCancel, api.BuildCancelIn{ID: build.ID})
+	waitUntil(t, "the build is cancelled", func() bool {
 		for _, sql := range []string{
 			`UPDATE mesh.builds SET cancelled_at = cancelled_at - interval '1 hour' WHERE outcome = ''`,
 			`UPDATE mesh.work SET due = mesh.mesh_now() WHERE kind = 'build.sweep'`,
@@ -106,70 +106,69 @@ func TestACancelledBuildWhoseBuilderIsLostEndsAllTheSame(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		return do(m, api.BuildShow, api.BuildShowIn{ID: build.ID}).Build.State == "cancelled"
+		return mustCall(m, api.BuildShow, api.BuildShowIn{ID: build.ID}).Build.State == "cancelled"
 	})
 }
 
-func TestABuildThatWaitsIsJoinedAndOneOfOtherWishesSuperseded(t *testing.T) {
+func TestQueuedBuildIsJoinedOrSuperseded(t *testing.T) {
 	m := newMesh(t)
 	m.Source("web", "1")
 	in := api.BuildRequestIn{Repository: repository, Path: "modules/web"}
-	first := do(m, api.BuildRequest, in).Builds[0]
-	again := do(m, api.BuildRequest, in).Builds[0]
+	first := mustCall(m, api.BuildRequest, in).Builds[0]
+	again := mustCall(m, api.BuildRequest, in).Builds[0]
 	if again.ID != first.ID || !again.Joined || first.Joined {
-		t.Errorf("asked twice: %+v, then %+v", first, again)
+		t.Errorf("builds = %+v and %+v, want the second to join the first", first, again)
 	}
-	if behind := do(m, api.BuildRequest, api.BuildRequestIn{Behind: true}).Builds; len(behind) != 1 || behind[0].ID != first.ID {
-		t.Errorf("what is behind: %+v", behind)
+	if behind := mustCall(m, api.BuildRequest, api.BuildRequestIn{Behind: true}).Builds; len(behind) != 1 || behind[0].ID != first.ID {
+		t.Errorf("builds for Behind = %+v, want the queued build", behind)
 	}
 	in.Verify = true
-	verify := do(m, api.BuildRequest, in).Builds[0]
+	verify := mustCall(m, api.BuildRequest, in).Builds[0]
 	if verify.ID == first.ID {
-		t.Error("a build that compares was joined to one that does not")
+		t.Error("a Verify request joined a build without Verify")
 	}
-	old := do(m, api.BuildShow, api.BuildShowIn{ID: first.ID}).Build
+	old := mustCall(m, api.BuildShow, api.BuildShowIn{ID: first.ID}).Build
 	if old.State != "cancelled" || old.Error.Reason != "Superseded" || !strings.Contains(old.Error.Message, verify.ID) {
-		t.Errorf("the older one is %s: %+v", old.State, old.Error)
+		t.Errorf("older build: state = %s, error = %+v; want superseded", old.State, old.Error)
 	}
 }
 
-// A commit that lands while a build is under way is built by another, and the one under way
-// is not waited for once that has succeeded.
-func TestABuildUnderWayIsSupersededByTheSuccessOfALaterOne(t *testing.T) {
+// A commit that arrives during a build needs a second build, whose success cancels the first.
+func TestRunningBuildIsSupersededByNewerSuccess(t *testing.T) {
 	m := newMesh(t)
 	m.Source("web", "1")
-	slow, begun := make(chan string, 10), make(chan string, 10)
-	m.heeding("n1", slow, "modules/web")
-	first := do(m, api.BuildRequest, api.BuildRequestIn{Behind: true}).Builds[0]
+	slow, started := make(chan string, 10), make(chan string, 10)
+	m.startCancellableBuilder("n1", slow, "modules/web")
+	first := mustCall(m, api.BuildRequest, api.BuildRequestIn{Behind: true}).Builds[0]
 	<-slow
-	until(t, "its start is recorded", func() bool {
-		return do(m, api.BuildShow, api.BuildShowIn{ID: first.ID}).Build.State == "running"
+	waitUntil(t, "the build is running", func() bool {
+		return mustCall(m, api.BuildShow, api.BuildShowIn{ID: first.ID}).Build.State == "running"
 	})
-	if joined := do(m, api.BuildRequest, api.BuildRequestIn{Behind: true}).Builds[0]; joined.ID != first.ID {
-		t.Errorf("no commit since, and another build: %+v", joined)
+	if joined := mustCall(m, api.BuildRequest, api.BuildRequestIn{Behind: true}).Builds[0]; joined.ID != first.ID {
+		t.Errorf("build without a new commit = %+v, want the running build", joined)
 	}
 	if _, err := m.Pool.Exec(t.Context(), `UPDATE catalogue.sources SET seen_at = clock_timestamp()`); err != nil {
 		t.Fatal(err)
 	}
-	second := do(m, api.BuildRequest, api.BuildRequestIn{Behind: true}).Builds[0]
+	second := mustCall(m, api.BuildRequest, api.BuildRequestIn{Behind: true}).Builds[0]
 	if second.ID == first.ID {
-		t.Fatal("the commit since is built by nobody")
+		t.Fatal("request after a new commit joined the running build")
 	}
-	m.heeding("n2", begun)
-	if ended := m.ended([]api.Build{second})[0]; ended.State != "built" {
-		t.Errorf("second %+v", ended)
+	m.startCancellableBuilder("n2", started)
+	if ended := m.waitForBuilds([]api.Build{second})[0]; ended.State != "built" {
+		t.Errorf("second build = %+v, want state built", ended)
 	}
-	old := m.ended([]api.Build{first})[0]
+	old := m.waitForBuilds([]api.Build{first})[0]
 	if old.State != "cancelled" || old.Error.Reason != "Superseded" || !strings.Contains(old.Error.Message, second.ID) {
-		t.Errorf("first %s: %+v", old.State, old.Error)
+		t.Errorf("first build: state = %s, error = %+v; want superseded", old.State, old.Error)
 	}
 }
 
-func TestABuilderCannotCancel(t *testing.T) {
+func TestBuilderAccountCannotCancel(t *testing.T) {
 	m := newMesh(t)
 	conn := m.Dial("n1", bus.BuilderAccount)
 	err := conn.Bind(t.Context(), bus.BuildsCancelled, bus.Binding{Exchange: bus.Answers, Key: bus.KeyBuildCancelled("x")})
 	if err == nil {
-		t.Error("a builder's account may bind the queue of cancelled builds")
+		t.Error("a builder account could bind the cancellation queue")
 	}
 }

@@ -17,15 +17,15 @@ import (
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
-// shownWait is how long a server may take to show its certificate. One that is away is another
-// check's finding.
-const shownWait = 3 * time.Second
+// certificateTimeout limits fetching a server's certificate. Other checks report unreachable servers.
+const certificateTimeout = 3 * time.Second
 
-// renewFoundation renews what the foundation's servers show.
-const renewFoundation = "mesh-genesis renew --dir DIR, with the directory of the installation, on the machine where it runs"
+// renewFoundation is the remedy for expiring certificates of the servers that the installer started.
+const renewFoundation = "run mesh-genesis renew --dir DIR on the machine where the mesh was installed; DIR is the installation directory"
 
-// certificates finds certificates that should have been renewed by now, each with what renews it.
-func certificates(config Config) extension.Extension {
+// certificatesExtension returns an extension whose self-check reports certificates that are overdue for
+// renewal.
+func certificatesExtension(config Config) extension.Extension {
 	return extension.Extension{
 		Name: "certificates",
 		SelfCheck: func(ctx context.Context, c *extension.Context) ([]api.Finding, error) {
@@ -34,10 +34,10 @@ func certificates(config Config) extension.Extension {
 	}
 }
 
-// shown is what one server shows.
-type shown struct {
-	whose, fix string
-	look       func(context.Context) ([]*x509.Certificate, error)
+// tlsServer is a server whose certificate is checked for expiry.
+type tlsServer struct {
+	name, fix  string
+	fetchChain func(context.Context) ([]*x509.Certificate, error)
 }
 
 func checkCertificates(ctx context.Context, config Config, pool *store.Pool, now time.Time) ([]api.Finding, error) {
@@ -45,36 +45,36 @@ func checkCertificates(ctx context.Context, config Config, pool *store.Pool, now
 	if err != nil {
 		return nil, err
 	}
-	servers := []shown{
-		{"the broker", renewFoundation, at(config.Broker.URL)},
-		{"the database", renewFoundation, func(ctx context.Context) ([]*x509.Certificate, error) { return databaseShows(ctx, pool) }},
+	servers := []tlsServer{
+		{"the broker", renewFoundation, certificateFetcher(config.Broker.URL)},
+		{"the database", renewFoundation, func(ctx context.Context) ([]*x509.Certificate, error) { return fetchDatabaseCertificates(ctx, pool) }},
 	}
 	for _, r := range registries {
 		fix := renewFoundation
 		if r.Node != "" {
 			fix = "mesh registry issue --node " + r.Node + ", then mesh push --behind"
 		}
-		servers = append(servers, shown{"registry " + r.Name(), fix, at(r.URL)})
+		servers = append(servers, tlsServer{"registry " + r.Name(), fix, certificateFetcher(r.URL)})
 	}
 	if len(config.Certificate) > 0 {
-		servers = append(servers, shown{
-			"the controller", "give it the authority's key, with which it renews the certificate by itself: docs/certificates.md",
-			func(context.Context) ([]*x509.Certificate, error) { return controllerShows(config, now) },
+		servers = append(servers, tlsServer{
+			"the controller", "give the controller the CA key so that it can renew its own certificate; see docs/certificates.md",
+			func(context.Context) ([]*x509.Certificate, error) { return controllerCertificates(config, now) },
 		})
 	}
 	found := make([][]api.Finding, len(servers))
-	var looking sync.WaitGroup
+	var wg sync.WaitGroup
 	for i, server := range servers {
-		looking.Go(func() {
-			ctx, cancel := context.WithTimeout(ctx, shownWait)
+		wg.Go(func() {
+			ctx, cancel := context.WithTimeout(ctx, certificateTimeout)
 			defer cancel()
-			chain, err := server.look(ctx)
+			chain, err := server.fetchChain(ctx)
 			if err == nil {
-				found[i] = server.ending(chain, now)
+				found[i] = server.checkExpiry(chain, now)
 			}
 		})
 	}
-	looking.Wait()
+	wg.Wait()
 	var findings []api.Finding
 	for _, f := range found {
 		findings = append(findings, f...)
@@ -82,8 +82,9 @@ func checkCertificates(ctx context.Context, config Config, pool *store.Pool, now
 	return findings, nil
 }
 
-// ending is a finding where the first of a chain's certificates to end does so soon.
-func (s shown) ending(chain []*x509.Certificate, now time.Time) []api.Finding {
+// checkExpiry returns a finding if a certificate in the chain has expired or is about to. It reports the
+// earliest expiry.
+func (s tlsServer) checkExpiry(chain []*x509.Certificate, now time.Time) []api.Finding {
 	var first *x509.Certificate
 	for _, cert := range chain {
 		if pki.EndsSoon(cert, now) && (first == nil || cert.NotAfter.Before(first.NotAfter)) {
@@ -95,16 +96,16 @@ func (s shown) ending(chain []*x509.Certificate, now time.Time) []api.Finding {
 	}
 	finding := api.Finding{
 		Check: "certificate.ends", Severity: extension.SeverityWarning, Fix: s.fix,
-		Message: "the certificate of " + s.whose + " ends " + first.NotAfter.UTC().Format(time.DateOnly) + ", and should have been renewed by now",
+		Message: "the certificate of " + s.name + " expires on " + first.NotAfter.UTC().Format(time.DateOnly) + " and is overdue for renewal",
 	}
 	if now.After(first.NotAfter) {
 		finding.Severity = extension.SeverityError
-		finding.Message = "the certificate of " + s.whose + " ended " + first.NotAfter.UTC().Format(time.DateOnly) + ": nobody connects to it any more"
+		finding.Message = "the certificate of " + s.name + " expired on " + first.NotAfter.UTC().Format(time.DateOnly) + ": clients cannot connect"
 	}
 	return []api.Finding{finding}
 }
 
-func at(address string) func(context.Context) ([]*x509.Certificate, error) {
+func certificateFetcher(address string) func(context.Context) ([]*x509.Certificate, error) {
 	return func(ctx context.Context) ([]*x509.Certificate, error) {
 		u, err := url.Parse(address)
 		if err != nil {
@@ -114,8 +115,8 @@ func at(address string) func(context.Context) ([]*x509.Certificate, error) {
 	}
 }
 
-func databaseShows(ctx context.Context, pool *store.Pool) (chain []*x509.Certificate, err error) {
-	// A connection of its own: those of the pool may be older than the certificate.
+func fetchDatabaseCertificates(ctx context.Context, pool *store.Pool) (chain []*x509.Certificate, err error) {
+	// Open a new connection: pooled ones may predate a renewal.
 	conn, err := pgx.ConnectConfig(ctx, pool.Config().ConnConfig)
 	if err != nil {
 		return nil, err
@@ -127,8 +128,8 @@ func databaseShows(ctx context.Context, pool *store.Pool) (chain []*x509.Certifi
 	return chain, nil
 }
 
-// controllerShows is what this process shows, wherever it listens.
-func controllerShows(config Config, now time.Time) (chain []*x509.Certificate, err error) {
+// controllerCertificates returns the certificate chain that this process serves.
+func controllerCertificates(config Config, now time.Time) (chain []*x509.Certificate, err error) {
 	served, err := pki.NewServerCertificate(config.Certificate, config.Key)
 	if err != nil {
 		return nil, err

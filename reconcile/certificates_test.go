@@ -15,13 +15,13 @@ import (
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
 )
 
-func TestDoctorFindsCertificatesThatWereNotRenewed(t *testing.T) {
+func TestSelfCheckReportsExpiringCertificates(t *testing.T) {
 	ca, err := pki.NewCA("mesh")
 	if err != nil {
 		t.Fatal(err)
 	}
-	// issued gives a certificate as it is so long after it was issued.
-	issued := func(ago time.Duration) (chain, key []byte) {
+	// issueAged returns a certificate that was issued the given time ago.
+	issueAged := func(ago time.Duration) (chain, key []byte) {
 		t.Helper()
 		chain, key, err := ca.Issue("server", []string{pki.ControllerName})
 		if err != nil {
@@ -37,32 +37,32 @@ func TestDoctorFindsCertificatesThatWereNotRenewed(t *testing.T) {
 		return chain, key
 	}
 	const month = 730 * time.Hour
-	chain, key := issued(20 * month)
+	chain, key := issueAged(20 * month)
 	keys, err := ca.Keys(key)
 	if err != nil {
 		t.Fatal(err)
 	}
 	m := &mesh{reconciletest.New(t, func(c *reconcile.Config) { c.Certificate, c.Key = chain, keys }), t}
-	ends := func(whose string) (found api.Finding, ok bool) {
+	expiryFinding := func(server string) (found api.Finding, ok bool) {
 		t.Helper()
-		findings := do(m, api.SystemSelfCheck, api.None{}).Findings
-		at := slices.IndexFunc(findings, func(f api.Finding) bool { return f.Check == "certificate.ends" && strings.Contains(f.Message, whose) })
+		findings := mustCall(m, api.SystemSelfCheck, api.None{}).Findings
+		at := slices.IndexFunc(findings, func(f api.Finding) bool { return f.Check == "certificate.ends" && strings.Contains(f.Message, server) })
 		if at < 0 {
 			return found, false
 		}
 		return findings[at], true
 	}
-	for _, whose := range []string{"the controller", "the broker", "the database"} {
-		if found, ok := ends(whose); ok {
-			t.Errorf("the controller renews its own, and the others are new: %+v", found)
+	for _, server := range []string{"the controller", "the broker", "the database"} {
+		if found, ok := expiryFinding(server); ok {
+			t.Errorf("unexpected finding for a new or self-renewing certificate: %+v", found)
 		}
 	}
-	old, oldKey := issued(30 * month)
-	shown, err := pki.ServerConfig(old, oldKey)
+	old, oldKey := issueAged(30 * month)
+	tlsConfig, err := pki.ServerConfig(old, oldKey)
 	if err != nil {
 		t.Fatal(err)
 	}
-	listener, err := tls.Listen("tcp", "127.0.0.1:0", shown)
+	listener, err := tls.Listen("tcp", "127.0.0.1:0", tlsConfig)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -77,13 +77,13 @@ func TestDoctorFindsCertificatesThatWereNotRenewed(t *testing.T) {
 		}
 	}()
 	m.Uses(inventory.Registry{Node: "n7", URL: "https://" + listener.Addr().(*net.TCPAddr).String(), CA: "PEM", Fingerprint: "sha256:aa"})
-	if found, ok := ends("registry@n7"); !ok || found.Severity != "error" || !strings.Contains(found.Fix, "mesh registry issue --node n7") {
-		t.Errorf("of a registry's that ended it says %+v", found)
+	if found, ok := expiryFinding("registry@n7"); !ok || found.Severity != "error" || !strings.Contains(found.Fix, "mesh registry issue --node n7") {
+		t.Errorf("finding for an expired registry certificate = %+v, want an error with the reissue command", found)
 	}
 	m.Stop()
 	m.Config.Key = key
 	m.Start()
-	if found, ok := ends("the controller"); !ok || found.Severity != "warning" || !strings.Contains(found.Fix, "docs/certificates.md") {
-		t.Errorf("of a controller's that nobody renews it says %+v", found)
+	if found, ok := expiryFinding("the controller"); !ok || found.Severity != "warning" || !strings.Contains(found.Fix, "docs/certificates.md") {
+		t.Errorf("finding for a controller without the CA key = %+v, want a warning", found)
 	}
 }

@@ -13,16 +13,16 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// speaker is one machine that speaks as a node, with a sequence of its own.
-type speaker struct {
+// hostSession is one machine that reports as a node, with its own sequence numbers.
+type hostSession struct {
 	m       *mesh
 	node    string
 	machine schema.Machine
 	next    int64
 }
 
-// says has the controller take its next report.
-func (s *speaker) says(version string) {
+// sendReport passes the session's next report to the controller.
+func (s *hostSession) sendReport(version string) {
 	s.m.t.Helper()
 	s.next++
 	text, err := json.Marshal(s.machine)
@@ -37,12 +37,12 @@ func (s *speaker) says(version string) {
 	s.m.Transact(func(tx pgx.Tx) error { return inventory.Report(s.m.t.Context(), s.m.Host.Context(), tx, report) })
 }
 
-// cloned is what the mesh says of the machines that are a node.
-func (m *mesh) cloned(node string) string {
+// clonedMessage returns the message of a node's Cloned reason, or "".
+func (m *mesh) clonedMessage(node string) string {
 	m.t.Helper()
 	n := m.Node(node)
 	if (n.State == "cloned") != (len(n.Clones) > 1) {
-		m.t.Errorf("%s is %s, with %d machines", node, n.State, len(n.Clones))
+		m.t.Errorf("node %s: state %s is inconsistent with %d clones", node, n.State, len(n.Clones))
 	}
 	at := slices.IndexFunc(n.Reasons, func(r api.Reason) bool { return r.Code == "Cloned" })
 	if at < 0 {
@@ -51,84 +51,84 @@ func (m *mesh) cloned(node string) string {
 	return n.Reasons[at].Message
 }
 
-func TestTwoMachinesWithOneIdentityAreNamed(t *testing.T) {
+func TestClonedNodeIsDetected(t *testing.T) {
 	m := newMeshWithAnAddress(t)
-	n2 := m.node("n2", "containers")
-	one := &speaker{m, "n2", schema.Machine{Session: "a", Hostname: "web-1", ID: "4c4c", Address: "10.0.0.2"}, 100}
-	other := &speaker{m, "n2", schema.Machine{Session: "b", Hostname: "web-1-copy", ID: "5d5d", Address: "10.0.0.9"}, 100}
-	one.says("")
+	n2 := m.addNode("n2", "containers")
+	one := &hostSession{m, "n2", schema.Machine{Session: "a", Hostname: "web-1", ID: "4c4c", Address: "10.0.0.2"}, 100}
+	other := &hostSession{m, "n2", schema.Machine{Session: "b", Hostname: "web-1-copy", ID: "5d5d", Address: "10.0.0.9"}, 100}
+	one.sendReport("")
 	for range 3 {
-		if told := m.cloned("n2"); told != "" {
-			t.Fatalf("too soon: %s", told)
+		if message := m.clonedMessage("n2"); message != "" {
+			t.Fatalf("clone reported before the threshold: %s", message)
 		}
-		other.says("")
-		one.says("")
+		other.sendReport("")
+		one.sendReport("")
 	}
-	told := m.cloned("n2")
+	message := m.clonedMessage("n2")
 	for _, want := range []string{"web-1 at 10.0.0.2 (machine id 4c4c)", "web-1-copy at 10.0.0.9 (machine id 5d5d)", "mesh node invite n2 --rejoin"} {
-		if !strings.Contains(told, want) {
-			t.Errorf("%q is not said: %s", want, told)
+		if !strings.Contains(message, want) {
+			t.Errorf("message does not contain %q: %s", want, message)
 		}
 	}
-	if findings := do(m, api.SystemSelfCheck, api.None{}).Findings; !slices.ContainsFunc(findings, func(f api.Finding) bool {
+	if findings := mustCall(m, api.SystemSelfCheck, api.None{}).Findings; !slices.ContainsFunc(findings, func(f api.Finding) bool {
 		return f.Check == "node.cloned" && strings.Contains(f.Message, "web-1-copy") && strings.Contains(f.Fix, "mesh node invite n2 --rejoin")
 	}) {
-		t.Errorf("doctor finds %+v", findings)
+		t.Errorf("findings = %+v, want node.cloned", findings)
 	}
 	events := 0
 	if err := m.Pool.QueryRow(t.Context(), `SELECT count(*) FROM mesh.outbox WHERE type = 'node.cloned' AND subject = 'node/n2'`).Scan(&events); err != nil || events != 1 {
-		t.Errorf("%d events: %v", events, err)
+		t.Errorf("node.cloned events = %d, %v; want 1", events, err)
 	}
 
-	// Neither is told anything new, until one is cut off.
-	m.built(manifest("web", "1", nil))
+	// Declarations are withheld until the node rejoins.
+	m.recordBuilds(newManifest("web", "1", nil))
 	m.assign("web", "n2")
 	m.push("n2")
-	n2.listen()
-	until(t, "the controller has decided what to do with it", func() bool {
+	n2.consumeDeclarations()
+	waitUntil(t, "the delivery has been processed", func() bool {
 		var open int
 		err := m.Pool.QueryRow(t.Context(), `SELECT count(*) FROM mesh.work WHERE kind = 'node.deliver' AND key = 'n2'`).Scan(&open)
 		return err == nil && open == 0
 	})
 	select {
-	case d := <-n2.told:
-		t.Errorf("one of them is told generation %d", d.Generation)
+	case d := <-n2.received:
+		t.Errorf("cloned node received generation %d", d.Generation)
 	default:
 	}
-	do(m, api.NodeJoin, m.joining(m.invited(api.NodeInviteIn{Node: "n2", Rejoin: true})).NodeJoinIn)
-	if told := m.cloned("n2"); told != "" {
-		t.Errorf("after it joined again: %s", told)
+	mustCall(m, api.NodeJoin, m.newJoinRequest(m.inviteNode(api.NodeInviteIn{Node: "n2", Rejoin: true})).NodeJoinIn)
+	if message := m.clonedMessage("n2"); message != "" {
+		t.Errorf("node is still cloned after rejoining: %s", message)
 	}
 }
 
-func TestOneMachineIsNeverTakenForTwo(t *testing.T) {
+func TestRestartedHostIsNotReportedAsClone(t *testing.T) {
 	m := newMesh(t)
-	m.node("n2")
-	host := &speaker{m, "n2", schema.Machine{Session: "0", Hostname: "web-1", Address: "10.0.0.2"}, 100}
-	never := func(what string) {
+	m.addNode("n2")
+	host := &hostSession{m, "n2", schema.Machine{Session: "0", Hostname: "web-1", Address: "10.0.0.2"}, 100}
+	expectNotCloned := func(step string) {
 		t.Helper()
-		if told := m.cloned("n2"); told != "" {
-			t.Errorf("%s: %s", what, told)
+		if message := m.clonedMessage("n2"); message != "" {
+			t.Errorf("%s: unexpected clone report: %s", step, message)
 		}
 	}
 	for i, address := range []string{"10.0.0.2", "10.0.0.7", "10.0.0.2", "10.0.0.7", "10.0.0.2"} {
 		before := *host
 		host.machine.Session, host.machine.Address = string(rune('a'+i)), address
-		host.says("")
-		before.next-- // delivered a second time, and late
-		before.says("")
-		host.says("")
-		never("started again, at " + address)
+		host.sendReport("")
+		before.next-- // a late duplicate
+		before.sendReport("")
+		host.sendReport("")
+		expectNotCloned("restarted at " + address)
 	}
-	// Put back to what it was long ago, it is heard all the same.
+	// A machine restored from a snapshot has a lower sequence number, but its reports must be accepted.
 	host.machine.Session, host.next = "z", 3
-	host.says("restored")
-	if version := do(m, api.NodeShow, api.NodeRef{Node: "n2"}).Agent.Version; version != "restored" {
-		t.Errorf("the mesh holds a report of version %q", version)
+	host.sendReport("restored")
+	if version := mustCall(m, api.NodeShow, api.NodeRef{Node: "n2"}).Agent.Version; version != "restored" {
+		t.Errorf("agent version = %q, want restored", version)
 	}
-	host.says("again")
-	if version := do(m, api.NodeShow, api.NodeRef{Node: "n2"}).Agent.Version; version != "again" {
-		t.Errorf("the mesh holds a report of version %q", version)
+	host.sendReport("again")
+	if version := mustCall(m, api.NodeShow, api.NodeRef{Node: "n2"}).Agent.Version; version != "again" {
+		t.Errorf("agent version = %q, want again", version)
 	}
-	never("restored")
+	expectNotCloned("restored")
 }

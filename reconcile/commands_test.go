@@ -18,8 +18,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// enqueue puts a command into the queue as an extension does.
-func enqueue(m *mesh, c extension.Command) (id string, err error) {
+// enqueueCommand queues a command through the extension port.
+func enqueueCommand(m *mesh, c extension.Command) (id string, err error) {
 	err = m.Host.Context().Transact(m.T.Context(), func(tx pgx.Tx) error {
 		id, err = m.Host.Context().Commands.Enqueue(m.T.Context(), tx, c)
 		return err
@@ -27,8 +27,8 @@ func enqueue(m *mesh, c extension.Command) (id string, err error) {
 	return id, err
 }
 
-// stateOf is a command's, "" of one that is not there.
-func stateOf(m *mesh, id string) string {
+// commandState returns a command's state, or "" if it does not exist.
+func commandState(m *mesh, id string) string {
 	var state string
 	err := m.Pool.QueryRow(m.T.Context(), `SELECT state FROM mesh.commands WHERE id = $1`, id).Scan(&state)
 	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
@@ -37,70 +37,70 @@ func stateOf(m *mesh, id string) string {
 	return state
 }
 
-func prune(node, key string, within time.Duration) extension.Command {
+func pruneCommand(node, key string, within time.Duration) extension.Command {
 	return extension.Command{Node: node, Kind: command.Prune.Name, Payload: command.NodeIn{}, Key: key, By: "anna", NotAfter: time.Now().Add(within)}
 }
 
-func TestS2_180_ACommandIsWrittenInTheCallersTransaction(t *testing.T) {
+func TestCommandRollsBackWithTransaction(t *testing.T) {
 	m := newMesh(t)
 	m.Join("n1")
 	var lost string
 	undone := errors.New("undone")
 	err := m.Host.Context().Transact(t.Context(), func(tx pgx.Tx) (err error) {
-		if lost, err = m.Host.Context().Commands.Enqueue(t.Context(), tx, prune("n1", "", time.Hour)); err != nil {
+		if lost, err = m.Host.Context().Commands.Enqueue(t.Context(), tx, pruneCommand("n1", "", time.Hour)); err != nil {
 			return err
 		}
 		return undone
 	})
-	if !errors.Is(err, undone) || stateOf(m, lost) != "" {
+	if !errors.Is(err, undone) || commandState(m, lost) != "" {
 		t.Errorf("a command outlived its transaction: %v", err)
 	}
 }
 
-func TestS2_181_OneKeyOnOneNodeIsOneCommand(t *testing.T) {
+func TestCommandKeyDeduplicatesPerNode(t *testing.T) {
 	m := newMesh(t)
 	m.Join("n1")
 	m.Join("n2")
-	first, err := enqueue(m, prune("n1", "k", time.Hour))
+	first, err := enqueueCommand(m, pruneCommand("n1", "k", time.Hour))
 	if err != nil {
 		t.Fatal(err)
 	}
-	again, err := enqueue(m, prune("n1", "k", time.Hour))
+	again, err := enqueueCommand(m, pruneCommand("n1", "k", time.Hour))
 	if err != nil || again != first {
-		t.Errorf("the same key gave %s and %s, %v", first, again, err)
+		t.Errorf("IDs for the same key = %s and %s, %v; want equal IDs", first, again, err)
 	}
-	if other, err := enqueue(m, prune("n2", "k", time.Hour)); err != nil || other == first {
-		t.Errorf("the same key on another node gave %s, %v", other, err)
+	if other, err := enqueueCommand(m, pruneCommand("n2", "k", time.Hour)); err != nil || other == first {
+		t.Errorf("ID for the same key on another node = %s, %v; want a new ID", other, err)
 	}
 }
 
-func TestS2_164_WhatNoExtensionRegistersIsNoCommand(t *testing.T) {
+func TestEnqueueRejectsUnknownCommand(t *testing.T) {
 	m := newMesh(t)
 	m.Join("n1")
 	for _, wrong := range []extension.Command{
 		{Node: "n1", Kind: "nobody.knows", Payload: command.NodeIn{}, NotAfter: time.Now().Add(time.Hour)},
 		{Node: "n1", Kind: command.Prune.Name, Payload: map[string]int{"more": 1}, NotAfter: time.Now().Add(time.Hour)},
 	} {
-		if id, err := enqueue(m, wrong); err == nil {
-			t.Errorf("%+v is command %s", wrong, id)
+		if id, err := enqueueCommand(m, wrong); err == nil {
+			t.Errorf("Enqueue(%+v) = %s, want an error", wrong, id)
 		}
 	}
 }
 
-func TestS2_182_WhatNoHostTookInTimeExpiresAndIsNeverDelivered(t *testing.T) {
+func TestExpiredCommandIsNotDelivered(t *testing.T) {
 	m := newMesh(t)
 	m.Join("n1")
-	late, err := enqueue(m, prune("n1", "", time.Second))
+	late, err := enqueueCommand(m, pruneCommand("n1", "", time.Second))
 	if err != nil {
 		t.Fatal(err)
 	}
-	taken, err := enqueue(m, prune("n1", "", time.Hour))
+	taken, err := enqueueCommand(m, pruneCommand("n1", "", time.Hour))
 	if err != nil {
 		t.Fatal(err)
 	}
-	until(t, "it expires", func() bool { return stateOf(m, late) == command.StateExpired })
+	waitUntil(t, "the command expires", func() bool { return commandState(m, late) == command.StateExpired })
 
-	// Only now the host is there. It takes what still holds, and its answer is recorded once.
+	// The host connects late. It receives only the unexpired command, and only its first response counts.
 	conn := m.Dial("n1", bus.NodeAccount)
 	var seen atomic.Pointer[command.Order]
 	ctx, stop := context.WithCancel(t.Context())
@@ -110,7 +110,7 @@ func TestS2_182_WhatNoHostTookInTimeExpiresAndIsNeverDelivered(t *testing.T) {
 		_ = conn.Consume(ctx, bus.CommandQueue("n1"), 1, func(_ context.Context, d bus.Delivery) error {
 			var order command.Order
 			if err := json.Unmarshal(d.Body, &order); err != nil || order.ID == late {
-				t.Errorf("delivered %s: %v", d.Body, err)
+				t.Errorf("received an expired or malformed command %s: %v", d.Body, err)
 			}
 			seen.Store(&order)
 			for _, state := range []string{command.StateSucceeded, command.StateFailed} {
@@ -120,23 +120,23 @@ func TestS2_182_WhatNoHostTookInTimeExpiresAndIsNeverDelivered(t *testing.T) {
 		})
 	}()
 	defer func() { stop(); <-done }()
-	until(t, "the other is done", func() bool { return stateOf(m, taken) == command.StateSucceeded })
+	waitUntil(t, "the unexpired command succeeds", func() bool { return commandState(m, taken) == command.StateSucceeded })
 	if order := seen.Load(); order.Node != "n1" || order.By != "anna" || len(order.Signature) == 0 {
-		t.Errorf("the order is %+v", order)
+		t.Errorf("order = %+v, want a signed order for n1 by anna", order)
 	}
 }
 
-// What a host says of commands that are not its own changes nothing, and what it says of its own is
-// taken whatever characters it has: a message that cannot be recorded would come again and again.
-func TestAHostSpeaksOfItsOwnCommandsOnly(t *testing.T) {
+// Responses to other nodes' commands are ignored. NUL bytes must not prevent storing a response, or it would
+// be redelivered forever.
+func TestHostCanOnlyUpdateOwnCommands(t *testing.T) {
 	m := newMesh(t)
 	m.Join("n1")
 	m.Join("n2")
-	own, err := enqueue(m, prune("n1", "", time.Hour))
+	own, err := enqueueCommand(m, pruneCommand("n1", "", time.Hour))
 	if err != nil {
 		t.Fatal(err)
 	}
-	other, err := enqueue(m, prune("n2", "", time.Hour))
+	other, err := enqueueCommand(m, pruneCommand("n2", "", time.Hour))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -148,53 +148,53 @@ func TestAHostSpeaksOfItsOwnCommandsOnly(t *testing.T) {
 	} {
 		m.Publish(conn, bus.Message{Exchange: bus.Answers, Key: bus.KeyReport("n1") + "." + command.Topic}, answer)
 	}
-	until(t, "what the host says of its own command is recorded", func() bool { return stateOf(m, own) == command.StateFailed })
-	if state := stateOf(m, other); state != command.StatePending {
-		t.Errorf("another node's host made a command %s", state)
+	waitUntil(t, "the response to n1's command is recorded", func() bool { return commandState(m, own) == command.StateFailed })
+	if state := commandState(m, other); state != command.StatePending {
+		t.Errorf("state of n2's command = %s, want pending", state)
 	}
 }
 
-func TestS2_179_APayloadThatIsNotOfTheKindsFormIsRefusedAtOnce(t *testing.T) {
+func TestEnqueueRejectsInvalidPayload(t *testing.T) {
 	m := newMesh(t)
 	m.Join("n1")
 	for _, wrong := range []any{
 		map[string]any{"resources": []string{"m/s"}, "more": 1}, map[string]any{"resources": "m/s"}, map[string]any{"Resources": []string{"m/s"}}, []string{"m/s"},
 	} {
-		id, err := enqueue(m, extension.Command{Node: "n1", Kind: command.Restart.Name, Payload: wrong, NotAfter: time.Now().Add(time.Hour)})
+		id, err := enqueueCommand(m, extension.Command{Node: "n1", Kind: command.Restart.Name, Payload: wrong, NotAfter: time.Now().Add(time.Hour)})
 		if refused := (*api.Error)(nil); !errors.As(err, &refused) || refused.Code != api.CodeInvalidInput {
-			t.Errorf("%v is command %q, %v", wrong, id, err)
+			t.Errorf("Enqueue with payload %v = %q, %v; want an invalid input error", wrong, id, err)
 		}
 	}
 }
 
-func TestS2_177_WhatAHostDoesNotAnswerWithinItsKindsTimeFails(t *testing.T) {
+func TestAcceptedCommandTimesOut(t *testing.T) {
 	m := newMesh(t)
 	m.Join("n1")
 	conn := m.Dial("n1", bus.NodeAccount)
 	accepted := func(ago time.Duration) string {
-		id, err := enqueue(m, prune("n1", "", time.Hour))
+		id, err := enqueueCommand(m, pruneCommand("n1", "", time.Hour))
 		if err != nil {
 			t.Fatal(err)
 		}
 		m.Publish(conn, bus.Message{Exchange: bus.Answers, Key: bus.KeyReport("n1") + "." + command.Topic}, command.Answer{ID: id, State: command.StateAccepted})
-		until(t, "it is accepted", func() bool { return stateOf(m, id) == command.StateAccepted })
+		waitUntil(t, "the command is accepted", func() bool { return commandState(m, id) == command.StateAccepted })
 		if _, err := m.Pool.Exec(t.Context(), `UPDATE mesh.commands SET accepted_at = accepted_at - $2::interval WHERE id = $1`, id, ago); err != nil {
 			t.Fatal(err)
 		}
 		return id
 	}
 	before, after := accepted(command.Prune.Timeout-time.Minute), accepted(command.Prune.Timeout+time.Minute)
-	until(t, "the late one has failed", func() bool { return stateOf(m, after) == command.StateTimedOut })
-	if state := stateOf(m, before); state != command.StateAccepted {
-		t.Errorf("one that still has a minute is %s", state)
+	waitUntil(t, "the overdue command times out", func() bool { return commandState(m, after) == command.StateTimedOut })
+	if state := commandState(m, before); state != command.StateAccepted {
+		t.Errorf("state of the command with time left = %s, want accepted", state)
 	}
 }
 
-func TestS2_175_WhatTheNodeDidNotSignChangesNoAttestedCommand(t *testing.T) {
+func TestAttestedCommandRequiresNodeSignature(t *testing.T) {
 	m := newMesh(t)
 	signs, other, old := m.Join("n1", schema.CapabilitySignedAnswers), m.Join("n2"), m.Join("n3")
-	asked := func(n *reconciletest.Machine) string {
-		id, err := enqueue(m, extension.Command{
+	enqueueExec := func(n *reconciletest.Machine) string {
+		id, err := enqueueCommand(m, extension.Command{
 			Node: n.Name, Kind: command.Exec.Name, Payload: command.ExecIn{Resource: "m/c", Command: []string{"date"}}, NotAfter: time.Now().Add(time.Hour),
 		})
 		if err != nil {
@@ -217,7 +217,7 @@ func TestS2_175_WhatTheNodeDidNotSignChangesNoAttestedCommand(t *testing.T) {
 		}
 		m.Publish(conns[n.Name], message, json.RawMessage(body))
 	}
-	id := asked(signs)
+	id := enqueueExec(signs)
 	done := command.Answer{ID: id, State: command.StateSucceeded, Result: json.RawMessage(`{"exitCode":0}`)}
 	accepted := command.Answer{ID: id, State: command.StateAccepted}
 	answer(signs, done, nil)
@@ -226,18 +226,18 @@ func TestS2_175_WhatTheNodeDidNotSignChangesNoAttestedCommand(t *testing.T) {
 	answer(signs, done, func(body []byte) []byte { return command.Attest(other.Identity, "n1", body) })
 	answer(signs, done, func(body []byte) []byte { return command.Attest(signs.Identity, "n2", body) })
 	var refused int
-	until(t, "all five are refused", func() bool {
+	waitUntil(t, "all five are refused", func() bool {
 		err := m.Pool.QueryRow(t.Context(), `SELECT count(*) FROM mesh.refused_messages WHERE reason LIKE 'n1 did not sign this answer to command %'`).Scan(&refused)
 		return err == nil && refused == 5
 	})
-	if state := stateOf(m, id); state != command.StatePending {
-		t.Errorf("what n1 did not sign made its command %s", state)
+	if state := commandState(m, id); state != command.StatePending {
+		t.Errorf("state after badly signed responses = %s, want pending", state)
 	}
 	answer(signs, done, func(body []byte) []byte { return command.Attest(signs.Identity, "n1", body) })
-	until(t, "what it signed is believed", func() bool { return stateOf(m, id) == command.StateSucceeded })
+	waitUntil(t, "the signed response is accepted", func() bool { return commandState(m, id) == command.StateSucceeded })
 
-	// A host of an earlier version signs nothing.
-	id = asked(old)
+	// Older hosts do not sign their responses.
+	id = enqueueExec(old)
 	answer(old, command.Answer{ID: id, State: command.StateSucceeded}, nil)
-	until(t, "an old host is believed", func() bool { return stateOf(m, id) == command.StateSucceeded })
+	waitUntil(t, "the old host's unsigned response is accepted", func() bool { return commandState(m, id) == command.StateSucceeded })
 }

@@ -32,52 +32,54 @@ import (
 // File is the controller's configuration, as JSON. Every secret is the path of a file.
 type File struct {
 	Mesh    string   `json:"mesh"`
-	Version string   `json:"version,omitempty"` // of a program that knows none: the commit it was built from
-	Listen  []string `json:"listen"`            // host:port, each
-	// Address is the host among Listen at which other machines reach it; where empty, none joins.
+	Version string   `json:"version,omitempty"` // fallback if the binary has no version: the commit it was built from
+	Listen  []string `json:"listen"`            // host:port addresses
+	// Address is the host in Listen that other machines connect to. If it is empty, no machine can join.
 	Address string `json:"address,omitempty"`
 	// Database and Broker are credential files ([schema.Credential]).
 	Database string `json:"database"`
 	Broker   string `json:"broker"`
-	// BrokerAdmin is a credential file for the management API: url, user, password, and the
-	// fingerprint where it answers over TLS.
+	// BrokerAdmin is a credential file for the broker's management API: URL, user, password and, for TLS, the
+	// certificate fingerprint.
 	BrokerAdmin string `json:"brokerAdmin"`
-	// BrokerAddress is host:port as nodes reach the broker; the Broker credential's where empty.
+	// BrokerAddress is the host:port that nodes use to reach the broker. It defaults to the address in the
+	// Broker credential.
 	BrokerAddress  string            `json:"brokerAddress,omitempty"`
 	Certificate    string            `json:"certificate"`
 	Key            string            `json:"key"`
 	DeclarationKey string            `json:"declarationKey"`       // PEM, PKCS 8, ed25519
-	RegistryKey    string            `json:"registryKey"`          // PEM, PKCS 8, ed25519: signs the tokens of registries
-	Toolchains     map[string]string `json:"toolchains,omitempty"` // by language; Go's own where empty
-	// UpstreamInterval is the time between two looks at what borrowed tags mean, as "1h", which
-	// is the default; "0" never looks.
+	RegistryKey    string            `json:"registryKey"`          // PEM, PKCS 8, ed25519; signs registry tokens
+	Toolchains     map[string]string `json:"toolchains,omitempty"` // version by language; defaults to this binary's Go version
+	// UpstreamInterval is how often upstream image tags are polled. The default is "1h"; "0" disables
+	// polling.
 	UpstreamInterval string `json:"upstreamInterval,omitempty"`
-	// AuditSinks are given every audit record: the paths of files, and https or http addresses.
+	// AuditSinks are file paths or HTTP(S) URLs that receive every audit record.
 	AuditSinks []string `json:"auditSinks,omitempty"`
-	// Approvals is how many operators, beside the one who asks, have to approve a batch of commands;
-	// 1 where it is absent.
+	// Approvals is how many operators besides the requester must approve a batch of commands. The default is
+	// 1.
 	Approvals *int `json:"approvals,omitempty"`
-	// Placer is inline, the default, or pool-lease; see docs/scheduling.md.
+	// Placer is "inline" (the default) or "pool-lease"; see docs/scheduling.md.
 	Placer string `json:"placer,omitempty"`
-	// Placing is pack, the default, or spread, and PlacingAmong among how many of the best nodes one is drawn.
+	// Placing is "pack" (the default) or "spread". The scheduler picks at random among the PlacingAmong best
+	// nodes.
 	Placing      string `json:"placing,omitempty"`
 	PlacingAmong int    `json:"placingAmong,omitempty"`
 }
 
-// Scheduler shapes where reservations are placed.
+// Scheduler configures how nodes are chosen for reservations.
 type Scheduler struct {
 	Plugins []placement.Plugin
 	Weights map[string]float64 // by scorer
-	TopN    int                // among how many of the best one is drawn; 0 is 5
+	TopN    int                // pick at random among this many best nodes; 0 means 5
 }
 
-// Config is a configuration with its files read.
+// Config is the controller's configuration after [Load] has read the referenced files.
 type Config struct {
 	Mesh           string
 	Version        string
 	Roles          []string
 	Listen         []string
-	Address        string // host:port as other machines reach it; "" lets none join
+	Address        string // host:port that other machines connect to; empty disables joining
 	Database       string // URL
 	Broker         bus.Config
 	Admin          bus.Admin
@@ -85,32 +87,33 @@ type Config struct {
 	Certificate    []byte
 	Key            []byte
 	DeclarationKey ed25519.PrivateKey
-	RegistryKey    ed25519.PrivateKey // signs the tokens of registries
+	RegistryKey    ed25519.PrivateKey // signs registry tokens
 	Toolchains     map[string]string
-	// UpstreamInterval is the time between two looks at what borrowed tags mean; 0 never looks.
+	// UpstreamInterval is how often upstream image tags are polled; 0 disables polling.
 	UpstreamInterval time.Duration
-	// Epoch of declarations: as the database has it, since a control plane that was restored from a
-	// backup begins a new one.
+	// Epoch is the declaration epoch. [New] reads it from the database, because each restore from a backup
+	// starts a new one.
 	Epoch int64
-	// RetentionInterval is the time between two looks at what the registry holds that nothing
-	// needs; 0 never looks.
+	// RetentionInterval is how often the registry is scanned for unreferenced content; 0 disables periodic
+	// scans.
 	RetentionInterval time.Duration
-	Approvals         int // that a batch of commands needs
+	Approvals         int // approvals required for a batch of commands
 	Placer            string
 	Scheduler         Scheduler
-	Plugins           []extension.Extension // made by extension.Plugin
-	Parts             []extension.Part      // beside those of plugins
+	Plugins           []extension.Extension // created with extension.Plugin
+	Parts             []extension.Part      // registered in addition to the plugins' parts
 }
 
-// defaultRetentionInterval is short beside the time that something stays once nothing needs it.
+// defaultRetentionInterval is short compared with the grace period for unreferenced content.
 const defaultRetentionInterval = 24 * time.Hour
 
-// defaultUpstreamInterval is a tag's owner's pace, and far from what registries allow one to ask.
+// defaultUpstreamInterval keeps up with tag updates and stays well below registry rate limits.
 const defaultUpstreamInterval = time.Hour
 
-// Load reads a configuration and the files it names. from is its path, or the JSON itself: as an argument
-// it belongs to the definition of a container, which is made anew when it changes, and a container that is
-// put back has the one it understands.
+// Load reads a configuration and the files it references. from is a path or inline JSON.
+//
+// Inline JSON makes the configuration part of the container's definition: a change recreates the container,
+// and a rollback restores a configuration that the older release understands.
 func Load(from string) (Config, error) {
 	var file File
 	read := readJSON
@@ -121,7 +124,8 @@ func Load(from string) (Config, error) {
 		return Config{}, err
 	}
 	c := Config{
-		Mesh: file.Mesh, Version: file.Version, Listen: file.Listen, Address: file.reached(), BrokerAddress: file.BrokerAddress, Toolchains: file.Toolchains,
+		Mesh: file.Mesh, Version: file.Version, Listen: file.Listen, Address: file.advertisedAddress(),
+		BrokerAddress: file.BrokerAddress, Toolchains: file.Toolchains,
 		Placer: file.Placer, Scheduler: Scheduler{TopN: file.PlacingAmong},
 	}
 	switch file.Placing {
@@ -156,17 +160,18 @@ func Load(from string) (Config, error) {
 	c.RetentionInterval, c.UpstreamInterval = defaultRetentionInterval, defaultUpstreamInterval
 	if file.UpstreamInterval != "" {
 		if c.UpstreamInterval, err = time.ParseDuration(file.UpstreamInterval); err != nil || c.UpstreamInterval != 0 && c.UpstreamInterval < time.Second {
-			return c, fmt.Errorf("configuration: upstreamInterval: %q is neither a duration of 1s or more, as 30m, nor 0 for never", file.UpstreamInterval)
+			return c, fmt.Errorf("configuration: upstreamInterval: %q must be a duration of at least 1s, such as 30m, or 0 to disable polling",
+				file.UpstreamInterval)
 		}
 	}
 	c.Approvals = 1
 	if file.Approvals != nil {
 		if c.Approvals = *file.Approvals; c.Approvals < 0 {
-			return c, fmt.Errorf("configuration: approvals: %d is not a number of operators", c.Approvals)
+			return c, fmt.Errorf("configuration: approvals: must not be negative, got %d", c.Approvals)
 		}
 	}
 	for _, sink := range file.AuditSinks {
-		if sink == "" { // a setting that nobody has set
+		if sink == "" { // an unset module setting expands to ""
 			continue
 		}
 		part, err := auditsinks.Parse(sink)
@@ -178,7 +183,7 @@ func Load(from string) (Config, error) {
 	return c, c.Check()
 }
 
-// auditSinks are given audit records: those of the configuration and those of plugins.
+// auditSinks returns the audit sinks from the configuration and from plugins.
 func (c Config) auditSinks() map[string]extension.AuditSinkFunc {
 	parts := slices.Clone(c.Parts)
 	for _, plugin := range c.Plugins {
@@ -187,8 +192,8 @@ func (c Config) auditSinks() map[string]extension.AuditSinkFunc {
 	return extension.AuditSinks(parts)
 }
 
-// reached is the listener at the address that other machines reach.
-func (f File) reached() string {
+// advertisedAddress returns the Listen entry whose host is Address, or "".
+func (f File) advertisedAddress() string {
 	for _, listen := range f.Listen {
 		if host, _, err := net.SplitHostPort(listen); err == nil && host == f.Address {
 			return listen
@@ -233,12 +238,12 @@ func ReadKey(path string) (ed25519.PrivateKey, error) {
 	}
 	key, ok := parsed.(ed25519.PrivateKey)
 	if !ok {
-		return nil, fmt.Errorf("%s holds no ed25519 key", path)
+		return nil, fmt.Errorf("%s does not contain an ed25519 key", path)
 	}
 	return key, nil
 }
 
-// databaseURL makes the URL of a credential that gives its parts.
+// databaseURL returns the credential's URL, or builds one from its fields.
 func databaseURL(c schema.Credential) string {
 	if c.URL != "" {
 		return c.URL
@@ -247,16 +252,16 @@ func databaseURL(c schema.Credential) string {
 	return u.String()
 }
 
-// Check says everything that is missing.
+// Check validates the configuration and reports all problems together.
 func (c Config) Check() error {
 	var problems []error
-	require := func(ok bool, what string) {
+	require := func(ok bool, problem string) {
 		if !ok {
-			problems = append(problems, errors.New(what))
+			problems = append(problems, errors.New(problem))
 		}
 	}
-	require(c.Mesh != "", "mesh: no name")
-	require(c.Database != "", "database: no URL")
+	require(c.Mesh != "", "mesh: name is required")
+	require(c.Database != "", "database: URL is required")
 	require(len(c.DeclarationKey) == ed25519.PrivateKeySize, "declarationKey: not an ed25519 key")
 	require(len(c.RegistryKey) == ed25519.PrivateKeySize, "registryKey: not an ed25519 key")
 	if err := c.Broker.Check(); err != nil {
@@ -268,7 +273,7 @@ func (c Config) Check() error {
 	return nil
 }
 
-// brokerAddress is host:port as nodes reach the broker.
+// brokerAddress returns the host:port that nodes use to reach the broker.
 func (c Config) brokerAddress() string {
 	if c.BrokerAddress != "" {
 		return c.BrokerAddress
@@ -280,8 +285,9 @@ func (c Config) brokerAddress() string {
 	return u.Host
 }
 
-// account is the controller's own at the broker, as genesis made it; nil where it uses another.
-func (c Config) account() *bus.Account {
+// brokerAccount returns the broker account that the installer created for the controller, or nil if a
+// different one is configured.
+func (c Config) brokerAccount() *bus.Account {
 	u, err := url.Parse(c.Broker.URL)
 	if err != nil || u.User.Username() != bus.ControllerName {
 		return nil
@@ -291,8 +297,8 @@ func (c Config) account() *bus.Account {
 	return &account
 }
 
-// joining is what a machine that joins has to know.
-func (c Config) joining() inventory.Joining {
+// joinInfo returns the connection details given to joining machines.
+func (c Config) joinInfo() inventory.Joining {
 	return inventory.Joining{
 		Mesh: c.Mesh, Controller: c.Address, Fingerprint: pki.ChainFingerprint(c.Certificate),
 		Broker: c.brokerAddress(), BrokerFingerprints: strings.Join(c.Broker.Fingerprints, " "),
@@ -300,33 +306,31 @@ func (c Config) joining() inventory.Joining {
 	}
 }
 
-// pushes are the modules that may push to the registry.
-func pushes() []string { return []string{"builder"} }
+func modulesWithRegistryPush() []string { return []string{"builder"} }
 
-// secretsKey is what the controller encrypts its own secrets with: all controllers of the mesh have it,
-// and a restored one too.
+// secretsKey derives the key that encrypts the controller's stored secrets. All controllers of a mesh derive
+// the same key, including after a restore.
 func (c Config) secretsKey() []byte {
-	key, _ := hkdf.Key(sha256.New, c.DeclarationKey.Seed(), nil, "mesh-kept-secrets/1", 32) // fails for no length that is as short
+	key, _ := hkdf.Key(sha256.New, c.DeclarationKey.Seed(), nil, "mesh-kept-secrets/1", 32) // cannot fail for a 32-byte key
 	return key
 }
 
-// keeper makes the keeper of secrets.
-func (c Config) keeper() *secrets.Secrets {
+func (c Config) newSecretStore() *secrets.Secrets {
 	public, _ := c.RegistryKey.Public().(ed25519.PublicKey)
 	return secrets.New(secrets.Config{
-		Mesh: c.Mesh, Key: c.secretsKey(), Pushes: pushes(), TokenKey: pki.KeyFingerprint(public),
+		Mesh: c.Mesh, Key: c.secretsKey(), Pushes: modulesWithRegistryPush(), TokenKey: pki.KeyFingerprint(public),
 		Token: func(subject string, push bool) string { return registries.Token(c.RegistryKey, subject, push) },
 	})
 }
 
-func (c Config) toolchains() map[string]string {
+func (c Config) toolchainVersions() map[string]string {
 	if len(c.Toolchains) > 0 {
 		return c.Toolchains
 	}
 	return map[string]string{"go": runtime.Version()}
 }
 
-func (s Scheduler) parts() []extension.Part {
+func (s Scheduler) extensionParts() []extension.Part {
 	parts := make([]extension.Part, len(s.Plugins))
 	for i, plugin := range s.Plugins {
 		parts[i] = extension.Scheduler(plugin)

@@ -16,8 +16,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// The configuration that the controller's own module writes, on a node at 10.0.0.5.
-func TestTheControllersModuleSaysWhereMachinesReachIt(t *testing.T) {
+// This loads the configuration from the controller's module.json, expanded for a node at 10.0.0.5.
+func TestLoadControllerModuleConfig(t *testing.T) {
 	t.Parallel()
 	text, err := os.ReadFile("../modules/controller/module.json")
 	if err != nil {
@@ -69,9 +69,9 @@ func TestTheControllersModuleSaysWhereMachinesReachIt(t *testing.T) {
 		t.Fatal(err)
 	}
 	if config.Address != "10.0.0.5:7443" {
-		t.Errorf("machines reach it at %q", config.Address)
+		t.Errorf("Address = %q, want 10.0.0.5:7443", config.Address)
 	}
 	if pin := pki.ChainFingerprint(config.Certificate); pin != pki.Fingerprint(authority.Cert) {
-		t.Errorf("what they are told to look for is %s, and not the authority", pin)
+		t.Errorf("pin = %s, want the CA's fingerprint", pin)
 	}
 }

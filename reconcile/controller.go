@@ -49,11 +49,11 @@ type Controller struct {
 	server *http.Server
 }
 
-// shutdown is how long calls under way may still take when the controller ends.
-const shutdown = 15 * time.Second
+// shutdownTimeout is how long in-flight calls may run once the controller is stopping.
+const shutdownTimeout = 15 * time.Second
 
-// New opens the database, waiting for it until ctx ends, and registers the extensions. The
-// caller closes what it gets.
+// New opens the database, retrying until ctx is done, and registers the extensions. The caller must call
+// Close.
 func New(ctx context.Context, config Config, log *slog.Logger) (*Controller, error) {
 	pool, err := store.WaitOpen(ctx, config.Database)
 	if err != nil {
@@ -67,46 +67,48 @@ func New(ctx context.Context, config Config, log *slog.Logger) (*Controller, err
 	broker := config.Broker
 	broker.Log = log
 	c.bus = bus.Dial(context.WithoutCancel(ctx), broker)
-	if c.Host, err = c.register(); err != nil {
+	if c.Host, err = c.registerExtensions(); err != nil {
 		c.Close()
 		return nil, err
 	}
 	return c, nil
 }
 
-func (c *Controller) register() (*extension.Host, error) {
-	config, keeper := c.config, c.config.keeper()
+func (c *Controller) registerExtensions() (*extension.Host, error) {
+	config, secretStore := c.config, c.config.newSecretStore()
 	id := "controller-" + strings.ToLower(rand.Text()[:12])
-	stock := inventory.New(inventory.Config{
-		Bus: c.bus, Admin: config.Admin, Account: config.account(), Joining: config.joining(), Log: c.log,
+	inventoryExt := inventory.New(inventory.Config{
+		Bus: c.bus, Admin: config.Admin, Account: config.brokerAccount(), Joining: config.joinInfo(), Log: c.log,
 		Topics: map[string]inventory.Topic{command.Topic: dispatch.Answered},
 	})
-	places, err := capacity.New(capacity.Config{Placer: config.Placer, Weights: config.Scheduler.Weights, TopN: config.Scheduler.TopN})
+	capacityExt, err := capacity.New(capacity.Config{Placer: config.Placer, Weights: config.Scheduler.Weights, TopN: config.Scheduler.TopN})
 	if err != nil {
 		return nil, err
 	}
-	stores := registries.New(registries.Config{Key: config.RegistryKey, Secrets: keeper, Log: c.log})
-	built := builds.New(builds.Config{
-		Bus: c.bus, Admin: config.Admin, Secrets: keeper, Client: id, Toolchains: config.toolchains(),
+	registriesExt := registries.New(registries.Config{Key: config.RegistryKey, Secrets: secretStore, Log: c.log})
+	buildsExt := builds.New(builds.Config{
+		Bus: c.bus, Admin: config.Admin, Secrets: secretStore, Client: id, Toolchains: config.toolchainVersions(),
 		BrokerAddress: config.brokerAddress(), Fingerprint: strings.Join(config.Broker.Fingerprints, " "),
-		// Asked through the mesh's own registry, where carried images stand for the outside's.
-		Upstreams:        func(ctx context.Context, q inventory.Queryer) (builds.Upstreams, error) { return stores.Client(ctx, q) },
+		// Resolve through the mesh's registry, so that imported images override external ones.
+		Upstreams: func(ctx context.Context, q inventory.Queryer) (builds.Upstreams, error) {
+			return registriesExt.Client(ctx, q)
+		},
 		UpstreamInterval: config.UpstreamInterval, Log: c.log,
 	})
-	delivered := delivery.New(delivery.Config{
-		Bus: c.bus, Admin: config.Admin, Secrets: keeper, Key: config.DeclarationKey, Epoch: config.Epoch, Log: c.log,
+	deliveryExt := delivery.New(delivery.Config{
+		Bus: c.bus, Admin: config.Admin, Secrets: secretStore, Key: config.DeclarationKey, Epoch: config.Epoch, Log: c.log,
 	})
-	glance := &glance{mesh: config.Mesh, version: config.Version, builds: built, delivery: delivered, registry: stores.Client}
-	// Some stand first: what they record is there for all others. The order is that of
-	// docs/extending.md.
+	status := &statusAPI{mesh: config.Mesh, version: config.Version, builds: buildsExt, delivery: deliveryExt, registry: registriesExt.Client}
+	// Order matters: later extensions read data that earlier ones record. docs/extending.md lists the same
+	// order.
 	builtIn := []extension.Extension{
-		nodes.Extension(), stock.Extension(), places.Extension(), tenancy.Extension(), quorum.Extension(config.Approvals),
-		keeper.Extension(), built.Extension(), delivered.Extension(), iam.Extension(), stores.Extension(), glance.Extension(),
-		certificates(config),
-		retention.New(retention.Config{Registry: stores.Retained, Interval: config.RetentionInterval}).Extension(),
+		nodes.Extension(), inventoryExt.Extension(), capacityExt.Extension(), tenancy.Extension(), quorum.Extension(config.Approvals),
+		secretStore.Extension(), buildsExt.Extension(), deliveryExt.Extension(), iam.Extension(), registriesExt.Extension(), status.Extension(),
+		certificatesExtension(config),
+		retention.New(retention.Config{Registry: registriesExt.Retained, Interval: config.RetentionInterval}).Extension(),
 		dispatch.New(dispatch.Config{Bus: c.bus, Key: config.DeclarationKey, Epoch: config.Epoch}).Extension(),
 		history.Extension(history.Default), state.Extension(),
-		backup.New(backup.Config{Mesh: config.Mesh, Version: config.Version, Epoch: config.Epoch, Key: config.DeclarationKey, Registry: stores.Client}).Extension(),
+		backup.New(backup.Config{Mesh: config.Mesh, Version: config.Version, Epoch: config.Epoch, Key: config.DeclarationKey, Registry: registriesExt.Client}).Extension(),
 	}
 	if sinks := config.auditSinks(); len(sinks) > 0 {
 		builtIn = append(builtIn, auditsinks.Extension(sinks))
@@ -116,20 +118,20 @@ func (c *Controller) register() (*extension.Host, error) {
 		Extensions: slices.Concat(builtIn, []extension.Extension{
 			events.New(events.Config{}), fleet.New(0), rollout.Extension(), audit.New(config.DeclarationKey),
 		}),
-		Plugins: config.Plugins, Parts: slices.Concat(config.Scheduler.parts(), config.Parts), Table: methodTable(),
+		Plugins: config.Plugins, Parts: slices.Concat(config.Scheduler.extensionParts(), config.Parts), Table: methodTable(),
 	})
 }
 
 // Start migrates and starts the extensions and their workers.
 func (c *Controller) Start(ctx context.Context) error { return c.Host.Initialize(ctx) }
 
-// Handler answers the methods to operators.
+// Handler returns the HTTP handler of the operator API.
 func (c *Controller) Handler() http.Handler {
 	return c.Host.Handler(extension.Operators{Store: c.pool})
 }
 
-// Serve starts the controller and answers HTTPS on every address of the configuration until
-// ctx ends; then it lets calls under way end, and stops.
+// Serve starts the controller and serves HTTPS on every configured address. When ctx is done, it waits for
+// in-flight calls and stops.
 func (c *Controller) Serve(ctx context.Context) error {
 	tls, err := pki.ServerConfig(c.config.Certificate, c.config.Key)
 	if err != nil {
@@ -158,15 +160,15 @@ func (c *Controller) Serve(ctx context.Context) error {
 	} else if ctx.Err() != nil {
 		err = nil
 	}
-	ending, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdown)
+	shutdownCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownTimeout)
 	defer cancel()
 	c.Host.Leave()
-	err = errors.Join(err, c.server.Shutdown(ending), c.Host.Stop(ending))
+	err = errors.Join(err, c.server.Shutdown(shutdownCtx), c.Host.Stop(shutdownCtx))
 	serving.Wait()
 	return err
 }
 
-// Close ends the connections. Call it after Serve, or after Host.Stop.
+// Close closes the broker and database connections. Call it after Serve or Host.Stop.
 func (c *Controller) Close() {
 	c.bus.Close()
 	c.pool.Close()

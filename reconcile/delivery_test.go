@@ -11,103 +11,103 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// told is node n1 with module web pushed to it, and the declaration it took from its queue.
-func (m *mesh) told() (*machine, schema.Declaration) {
+// pushWebToNewNode adds node n1, pushes module web to it and returns the declaration it received.
+func (m *mesh) pushWebToNewNode() (*machine, schema.Declaration) {
 	m.t.Helper()
-	n := m.node("n1")
-	n.listen()
-	m.built(manifest("web", "1", nil))
+	n := m.addNode("n1")
+	n.consumeDeclarations()
+	m.recordBuilds(newManifest("web", "1", nil))
 	m.assign("web", "n1")
 	m.push("n1")
-	return n, n.next()
+	return n, n.nextDeclaration()
 }
 
-func TestS1_077_BuiltIsNotReportedAsDelivered(t *testing.T) {
+func TestBuildDoesNotPush(t *testing.T) {
 	m := newMesh(t)
-	n := m.node("n1")
-	n.listen()
-	m.built(manifest("web", "1", nil))
+	n := m.addNode("n1")
+	n.consumeDeclarations()
+	m.recordBuilds(newManifest("web", "1", nil))
 	m.assign("web", "n1")
 	if pushed := m.push("n1"); pushed.State != "pushed" || pushed.Generation != 1 {
-		t.Fatalf("push: %+v", pushed)
+		t.Fatalf("push = %+v, want generation 1 pushed", pushed)
 	}
-	first := n.next()
-	if !has(first, "web/run") || first.Generation != 1 || first.Epoch != 1 {
-		t.Fatalf("declaration %+v", first)
+	first := n.nextDeclaration()
+	if !hasResource(first, "web/run") || first.Generation != 1 || first.Epoch != 1 {
+		t.Fatalf("declaration = %+v, want web/run in generation 1, epoch 1", first)
 	}
 	if state := m.Node("n1").State; state != "pushed" {
-		t.Errorf("sent is not applied: state %s", state)
+		t.Errorf("state before the host reports = %s, want pushed", state)
 	}
-	n.applied(first)
+	n.reportApplied(first)
 	node := m.Node("n1")
 	if node.State != "applied" || len(node.Reasons) != 0 {
-		t.Fatalf("node %+v", node)
+		t.Fatalf("node = %+v, want applied with no reasons", node)
 	}
 	old := node.Modules[0].Running
 
-	m.built(manifest("web", "2", nil))
+	m.recordBuilds(newManifest("web", "2", nil))
 	m.plan("n1") // waits for the composition
 	node = m.Node("n1")
 	if node.State != "behind" || node.Pushed != 1 || node.Modules[0].Running != old || node.Modules[0].Declared == old || node.Modules[0].State != "behind" {
-		t.Errorf("between build and push: %+v", node)
+		t.Errorf("node between build and push = %+v, want behind and running the old manifest", node)
 	}
 	if len(node.Reasons) != 1 || !strings.Contains(node.Reasons[0].Message, "web") {
 		t.Errorf("the reason does not name the module: %v", node.Reasons)
 	}
 	select {
-	case d := <-n.told:
+	case d := <-n.received:
 		t.Errorf("building delivered generation %d", d.Generation)
 	default:
 	}
 	m.push("n1")
-	second := n.next()
+	second := n.nextDeclaration()
 	if second.Generation != 2 || second.Hash == first.Hash {
-		t.Errorf("second declaration %d %s", second.Generation, second.Hash)
+		t.Errorf("second declaration has generation %d and hash %s, want 2 and a new hash", second.Generation, second.Hash)
 	}
-	n.applied(second)
-	if behind := do(m, api.ModuleBehind, api.None{}).Nodes; len(behind) != 0 {
+	n.reportApplied(second)
+	if behind := mustCall(m, api.ModuleBehind, api.None{}).Nodes; len(behind) != 0 {
 		t.Errorf("still behind: %v", behind)
 	}
 }
 
-func TestS1_069_PushBehindTouchesOnlyNodesThatAreBehind(t *testing.T) {
+func TestPushBehindSkipsCurrentNodes(t *testing.T) {
 	m := newMesh(t)
-	one, two := m.node("n1"), m.node("n2")
-	one.listen()
-	two.listen()
-	m.built(manifest("web", "1", nil))
+	one, two := m.addNode("n1"), m.addNode("n2")
+	one.consumeDeclarations()
+	two.consumeDeclarations()
+	m.recordBuilds(newManifest("web", "1", nil))
 	m.assign("web", "n1")
 	for _, n := range []*machine{one, two} {
 		m.push(n.Name)
-		n.applied(n.next())
+		n.reportApplied(n.nextDeclaration())
 	}
 	m.assign("web", "n2")
-	plans := do(m, api.DeliveryPlan, api.PlanIn{Behind: true}).Nodes
+	plans := mustCall(m, api.DeliveryPlan, api.PlanIn{Behind: true}).Nodes
 	if len(plans) != 1 || plans[0].Node != "n2" {
-		t.Fatalf("behind: %+v", plans)
+		t.Fatalf("plans = %+v, want only n2", plans)
 	}
-	do(m, api.DeliveryPush, api.PushIn{Plans: map[string]string{"n2": plans[0].Hash}})
-	two.next()
+	mustCall(m, api.DeliveryPush, api.PushIn{Plans: map[string]string{"n2": plans[0].Hash}})
+	two.nextDeclaration()
 	var generations []int64
-	for _, node := range do(m, api.NodeList, api.None{}).Nodes {
+	for _, node := range mustCall(m, api.NodeList, api.None{}).Nodes {
 		generations = append(generations, node.Pushed)
 	}
 	if generations[0] != 1 || generations[1] != 2 {
-		t.Errorf("generations %v", generations)
+		t.Errorf("generations = %v, want [1 2]", generations)
 	}
 }
 
-func TestS2_196_GenerationGrowsOnlyWithTheHash(t *testing.T) {
+func TestUnchangedDeclarationKeepsGeneration(t *testing.T) {
 	m := newMesh(t)
-	n := m.node("n1")
-	n.listen()
-	m.built(manifest("web", "1", func(m *schema.Manifest) {
+	n := m.addNode("n1")
+	n.consumeDeclarations()
+	m.recordBuilds(newManifest("web", "1", func(m *schema.Manifest) {
 		m.OwnSecrets = map[string]schema.OwnSecret{"key": {Path: "/etc/web/key"}}
 	}))
 	m.assign("web", "n1")
 	hash := m.plan("n1").Hash
 	m.push("n1")
-	n.applied(n.next())
+	n.reportApplied(n.nextDeclaration())
 	for range 100 {
 		m.Recompose("n1")
 		if now := m.plan("n1").Hash; now != hash {
@@ -115,31 +115,31 @@ func TestS2_196_GenerationGrowsOnlyWithTheHash(t *testing.T) {
 		}
 	}
 	if again := m.push("n1"); again.Generation != 1 {
-		t.Errorf("pushing the same again allotted generation %d", again.Generation)
+		t.Errorf("generation after an identical push = %d, want 1", again.Generation)
 	}
 }
 
-func TestPushIsOfThePlanThatWasShown(t *testing.T) {
+func TestPushRejectsStalePlan(t *testing.T) {
 	m := newMesh(t)
-	m.node("n1")
-	m.built(manifest("web", "1", nil), manifest("api", "1", nil))
+	m.addNode("n1")
+	m.recordBuilds(newManifest("web", "1", nil), newManifest("api", "1", nil))
 	m.assign("web", "n1")
 	shown := m.plan("n1").Hash
 	m.assign("api", "n1")
 	m.plan("n1")
-	out := do(m, api.DeliveryPush, api.PushIn{Plans: map[string]string{"n1": shown}})
+	out := mustCall(m, api.DeliveryPush, api.PushIn{Plans: map[string]string{"n1": shown}})
 	if out.Nodes[0].State != "conflict" {
-		t.Errorf("a plan that no longer holds was pushed: %+v", out.Nodes[0])
+		t.Errorf("push of a stale plan = %+v, want conflict", out.Nodes[0])
 	}
 	if node := m.Node("n1"); node.Pushed != 0 {
-		t.Errorf("generation %d was allotted", node.Pushed)
+		t.Errorf("pushed generation = %d, want 0", node.Pushed)
 	}
 }
 
-func TestOnlyTheNewestDeclarationReachesAHostThatWasAway(t *testing.T) {
+func TestReconnectedHostGetsOnlyNewestDeclaration(t *testing.T) {
 	m := newMesh(t)
-	n := m.node("n1")
-	m.built(manifest("web", "1", nil))
+	n := m.addNode("n1")
+	m.recordBuilds(newManifest("web", "1", nil))
 	m.assign("web", "n1")
 	m.push("n1")
 	published := func(generation int64) func() bool {
@@ -149,25 +149,25 @@ func TestOnlyTheNewestDeclarationReachesAHostThatWasAway(t *testing.T) {
 			return err == nil && done
 		}
 	}
-	until(t, "generation 1 is with the broker", published(1))
-	m.built(manifest("web", "2", nil))
+	waitUntil(t, "generation 1 is published", published(1))
+	m.recordBuilds(newManifest("web", "2", nil))
 	m.push("n1")
-	until(t, "generation 2 is with the broker", published(2))
-	watch := do(m, api.DeliveryWatch, api.DeliveryWatchIn{Generations: map[string]int64{"n1": 2}})
+	waitUntil(t, "generation 2 is published", published(2))
+	watch := mustCall(m, api.DeliveryWatch, api.DeliveryWatchIn{Generations: map[string]int64{"n1": 2}})
 	if watch.Done || watch.Nodes[0].State != "waiting" || watch.Nodes[0].Message == "" {
-		t.Errorf("a host that is away: %+v", watch)
+		t.Errorf("watch of a disconnected host = %+v, want waiting with a message", watch)
 	}
-	n.listen()
-	if d := n.next(); d.Generation != 2 {
-		t.Errorf("told generation %d first", d.Generation)
+	n.consumeDeclarations()
+	if d := n.nextDeclaration(); d.Generation != 2 {
+		t.Errorf("first generation received = %d, want 2", d.Generation)
 	}
 }
 
-// A queue is not the record: what it lost is sent again until the node has seen it.
-func TestALostDeclarationIsSentAgain(t *testing.T) {
+// A declaration is republished until the node reports that it has seen it.
+func TestLostDeclarationIsRepublished(t *testing.T) {
 	m := newMesh(t)
-	n, lost := m.told() // taken from the queue and forgotten
-	until(t, "the sweep finds it", func() bool {
+	n, lost := m.pushWebToNewNode() // consumed but never reported
+	waitUntil(t, "the declaration is republished", func() bool {
 		_, err := m.Pool.Exec(t.Context(), `UPDATE mesh.declarations SET published_at = published_at - interval '1 hour'`)
 		if err != nil {
 			t.Fatal(err)
@@ -176,43 +176,43 @@ func TestALostDeclarationIsSentAgain(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return len(n.told) > 0
+		return len(n.received) > 0
 	})
-	if again := n.next(); again.Generation != lost.Generation || again.Hash != lost.Hash {
-		t.Errorf("sent generation %d, then %d", lost.Generation, again.Generation)
+	if again := n.nextDeclaration(); again.Generation != lost.Generation || again.Hash != lost.Hash {
+		t.Errorf("lost generation %d, but received a different declaration with generation %d", lost.Generation, again.Generation)
 	}
 }
 
-func TestReportsAreBelievedFromTheirOwnNodeOnly(t *testing.T) {
+func TestForgedAndStaleReportsAreIgnored(t *testing.T) {
 	m := newMesh(t)
-	one, two := m.node("n1"), m.node("n2")
-	// Under its own key, speaking of another.
+	one, two := m.addNode("n1"), m.addNode("n2")
+	// n1 uses its own routing key to send a report for n2.
 	forged := schema.Report{Schema: 1, Node: "n2", Epoch: 9, Sequence: 99, Seen: 7, Applied: 7, Resources: []schema.ResourceStatus{}, Capabilities: []string{},
 		Agent: schema.Agent{Version: "x", Schema: 1, Platform: "linux/amd64", Clock: fixedClock}}
 	one.Send(forged)
-	until(t, "the forged report is recorded as refused", func() bool {
+	waitUntil(t, "the forged report is recorded as refused", func() bool {
 		var count int
 		err := m.Pool.QueryRow(t.Context(), `SELECT count(*) FROM mesh.refused_messages WHERE user_id = 'node.n1'`).Scan(&count)
 		return err == nil && count == 1
 	})
 	if node := m.Node("n2"); node.Applied != 0 {
-		t.Errorf("a forged report was believed: %+v", node)
+		t.Errorf("a forged report was accepted: %+v", node)
 	}
-	// A late one changes nothing.
+	// A report with an older sequence number is ignored.
 	two.Sequence = 10
 	two.Report(func(r *schema.Report) { r.Seen = 5 })
-	until(t, "the report is stored", func() bool { return seen(m, "n2") == 5 })
+	waitUntil(t, "the report is stored", func() bool { return seenGeneration(m, "n2") == 5 })
 	two.Sequence = 3
 	two.Report(func(r *schema.Report) { r.Seen = 4 })
 	two.Sequence = 20
 	two.Report(func(r *schema.Report) { r.Seen = 6 })
-	until(t, "the newer report is stored", func() bool { now := seen(m, "n2"); return now != 5 })
-	if now := seen(m, "n2"); now != 6 {
-		t.Errorf("a late report was believed: seen %d", now)
+	waitUntil(t, "the newer report is stored", func() bool { now := seenGeneration(m, "n2"); return now != 5 })
+	if now := seenGeneration(m, "n2"); now != 6 {
+		t.Errorf("seen generation = %d, want 6", now)
 	}
 }
 
-func seen(m *mesh, node string) (generation int64) {
+func seenGeneration(m *mesh, node string) (generation int64) {
 	m.t.Helper()
 	if err := m.Pool.QueryRow(m.t.Context(), `SELECT seen FROM mesh.reports WHERE node = $1`, node).Scan(&generation); err != nil {
 		m.t.Fatal(err)
@@ -220,74 +220,73 @@ func seen(m *mesh, node string) (generation int64) {
 	return generation
 }
 
-func TestFailedApplyIsShownAndTriedAgain(t *testing.T) {
+func TestFailedApplyIsReportedAndRetriedByPush(t *testing.T) {
 	m := newMesh(t)
-	n, d := m.told()
+	n, d := m.pushWebToNewNode()
 	n.Report(func(r *schema.Report) { r.Seen, r.Outcome, r.Cause = d.Generation, "failed", "web/run: exit 1" })
-	watch := do(m, api.DeliveryWatch, api.DeliveryWatchIn{Generations: map[string]int64{"n1": d.Generation}})
-	until(t, "the failure is seen", func() bool {
-		watch = do(m, api.DeliveryWatch, api.DeliveryWatchIn{Generations: map[string]int64{"n1": d.Generation}})
+	watch := mustCall(m, api.DeliveryWatch, api.DeliveryWatchIn{Generations: map[string]int64{"n1": d.Generation}})
+	waitUntil(t, "the failure is seen", func() bool {
+		watch = mustCall(m, api.DeliveryWatch, api.DeliveryWatchIn{Generations: map[string]int64{"n1": d.Generation}})
 		return watch.Done
 	})
 	if watch.Nodes[0].State != "failed" || watch.Nodes[0].Message != "web/run: exit 1" {
-		t.Errorf("watch %+v", watch.Nodes[0])
+		t.Errorf("watch = %+v, want failed with the host's cause", watch.Nodes[0])
 	}
 	if node := m.Node("n1"); node.State != "failed" || len(node.Reasons) == 0 {
-		t.Errorf("node %+v", node)
+		t.Errorf("node = %+v, want failed with a reason", node)
 	}
 	if again := m.push("n1"); again.Generation != d.Generation+1 {
-		t.Errorf("pushing after a failure tries again: %+v", again)
+		t.Errorf("push after a failure = %+v, want a new generation", again)
 	}
 }
 
-// A host that refuses says so of the generation, and does not see it: that is final, is told
-// apart from "sent", and pushing again means trying again.
-func TestRefusedIsShownAndTriedAgain(t *testing.T) {
+// A host reports a refused generation without marking it as seen. That ends the watch, and the next push
+// creates a new generation.
+func TestRefusedDeclarationIsReportedAndRetriedByPush(t *testing.T) {
 	m := newMesh(t)
-	n, first := m.told()
+	n, first := m.pushWebToNewNode()
 	n.Report(func(r *schema.Report) {
 		r.Outcome, r.Cause, r.Refused = "refused", "no field of that name", first.Generation
 	})
-	until(t, "the refusal is shown", func() bool {
+	waitUntil(t, "the refusal is shown", func() bool {
 		return m.Node("n1").State == "refused"
 	})
-	watched := do(m, api.DeliveryWatch, api.DeliveryWatchIn{Generations: map[string]int64{"n1": first.Generation}})
+	watched := mustCall(m, api.DeliveryWatch, api.DeliveryWatchIn{Generations: map[string]int64{"n1": first.Generation}})
 	if !watched.Done || watched.Nodes[0].State != "refused" || watched.Nodes[0].Message != "no field of that name" {
-		t.Errorf("watched %+v", watched)
+		t.Errorf("watch = %+v, want done and refused with the host's cause", watched)
 	}
 	if pushed := m.push("n1"); pushed.Generation != first.Generation+1 {
-		t.Errorf("pushed again as generation %d", pushed.Generation)
+		t.Errorf("generation after the retry = %d, want 2", pushed.Generation)
 	}
 }
 
-// A push to a host nobody has heard of says so at once; there is nothing to wait for.
-func TestAPushToASilentHostIsNotWaitedFor(t *testing.T) {
+func TestWatchDoesNotWaitForHostThatNeverReported(t *testing.T) {
 	m := newMesh(t)
-	do(m, api.NodeAdd, m.Machine("n9").Keys)
-	m.built(manifest("web", "1", nil))
+	mustCall(m, api.NodeAdd, m.Machine("n9").Keys)
+	m.recordBuilds(newManifest("web", "1", nil))
 	m.assign("web", "n9")
 	pushed := m.push("n9")
-	watched := do(m, api.DeliveryWatch, api.DeliveryWatchIn{Generations: map[string]int64{"n9": pushed.Generation}})
+	watched := mustCall(m, api.DeliveryWatch, api.DeliveryWatchIn{Generations: map[string]int64{"n9": pushed.Generation}})
 	if !watched.Done || watched.Nodes[0].State != "waiting" || !strings.Contains(watched.Nodes[0].Message, "never reported") {
-		t.Errorf("watched %+v", watched)
+		t.Errorf("watch = %+v, want done with a message that the host never reported", watched)
 	}
 }
 
-// What a caller did just before is in what it is told, although composing takes its time.
-func TestWhyAndBehindFollowFromWhatWasJustRecorded(t *testing.T) {
+// Callers see their own changes even though composition is asynchronous.
+func TestWhyAndBehindWaitForComposition(t *testing.T) {
 	m := newMesh(t)
-	n := m.node("n1")
-	n.listen()
-	m.built(manifest("web", "1", current))
+	n := m.addNode("n1")
+	n.consumeDeclarations()
+	m.recordBuilds(newManifest("web", "1", withCurrentRecipe))
 	m.Source("web", "1")
 	m.assign("web", "n1")
 	m.push("n1")
-	n.applied(n.next())
-	if why := do(m, api.ModuleWhy, api.WhyIn{Module: "web", Node: "n1"}); why.Next != "" {
-		t.Fatalf("why %+v", why)
+	n.reportApplied(n.nextDeclaration())
+	if why := mustCall(m, api.ModuleWhy, api.WhyIn{Module: "web", Node: "n1"}); why.Next != "" {
+		t.Fatalf("why = %+v, want no next step", why)
 	}
 
-	composing, err := m.Pool.Begin(t.Context()) // composition waits for this
+	composing, err := m.Pool.Begin(t.Context()) // this transaction blocks composition
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -296,37 +295,36 @@ func TestWhyAndBehindFollowFromWhatWasJustRecorded(t *testing.T) {
 	}
 	time.AfterFunc(time.Second, func() { _ = composing.Rollback(context.Background()) })
 	m.Source("web", "2")
-	m.built(manifest("web", "2", current))
-	why := do(m, api.ModuleWhy, api.WhyIn{Module: "web", Node: "n1"})
+	m.recordBuilds(newManifest("web", "2", withCurrentRecipe))
+	why := mustCall(m, api.ModuleWhy, api.WhyIn{Module: "web", Node: "n1"})
 	if why.Next != "mesh push n1" {
-		t.Errorf("next %q: %+v", why.Next, why.Facts)
+		t.Errorf("next = %q, want mesh push n1; facts: %+v", why.Next, why.Facts)
 	}
 	for _, fact := range why.Facts {
-		if fact.Fact == "declared" && !strings.Contains(fact.Message, result(manifest("web", "2", current)).Digest) {
-			t.Errorf("declared: %s", fact.Message)
+		if fact.Fact == "declared" && !strings.Contains(fact.Message, buildResult(newManifest("web", "2", withCurrentRecipe)).Digest) {
+			t.Errorf("declared fact = %s, want the new digest", fact.Message)
 		}
 	}
-	if nodes := do(m, api.ModuleBehind, api.None{}).Nodes; len(nodes) != 1 {
-		t.Errorf("nodes behind: %+v", nodes)
+	if nodes := mustCall(m, api.ModuleBehind, api.None{}).Nodes; len(nodes) != 1 {
+		t.Errorf("nodes behind = %+v, want one", nodes)
 	}
 }
 
-// A heartbeat is not an application: each fact keeps the time at which it came about.
-func TestEachFactKeepsItsTime(t *testing.T) {
+func TestHeartbeatPreservesTimestamps(t *testing.T) {
 	m := newMesh(t)
-	n, d := m.told()
-	n.applied(d)
+	n, d := m.pushWebToNewNode()
+	n.reportApplied(d)
 	before := m.Node("n1")
 	if before.DeclaredAt.IsZero() || before.PushedAt.IsZero() || before.AppliedAt.Before(before.PushedAt) {
-		t.Fatalf("declared %s, pushed %s, applied %s", before.DeclaredAt, before.PushedAt, before.AppliedAt)
+		t.Fatalf("declared %s, pushed %s, applied %s; want all set and applied after pushed", before.DeclaredAt, before.PushedAt, before.AppliedAt)
 	}
 	n.Report(func(r *schema.Report) { reconciletest.Applied(r, d) })
-	until(t, "the next report is stored", func() bool { return m.Node("n1").LastReport.After(before.LastReport) })
+	waitUntil(t, "the next report is stored", func() bool { return m.Node("n1").LastReport.After(before.LastReport) })
 	after := m.Node("n1")
 	if !after.AppliedAt.Equal(before.AppliedAt) || !after.DeclaredAt.Equal(before.DeclaredAt) {
-		t.Errorf("applied %s, then %s; declared %s, then %s", before.AppliedAt, after.AppliedAt, before.DeclaredAt, after.DeclaredAt)
+		t.Errorf("heartbeat changed timestamps: applied %s to %s, declared %s to %s", before.AppliedAt, after.AppliedAt, before.DeclaredAt, after.DeclaredAt)
 	}
-	for _, fact := range do(m, api.ModuleWhy, api.WhyIn{Module: "web", Node: "n1"}).Facts {
+	for _, fact := range mustCall(m, api.ModuleWhy, api.WhyIn{Module: "web", Node: "n1"}).Facts {
 		if fact.At.IsZero() && fact.Fact != "behind" && fact.Fact != "built" {
 			t.Errorf("%s has no time: %s", fact.Fact, fact.Message)
 		}

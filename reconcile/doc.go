@@ -1,18 +1,26 @@
-// Package reconcile assembles the controller: what each node should be, was told, and is.
+// Package reconcile assembles the controller, which tracks the desired, pushed and reported
+// state of every node.
 //
-// [New] builds the extensions on one host: inventory (what there is), secrets (what only one
-// node can open), builds (what was asked of builders and what came of it), delivery (what
-// each node is told), retention (what the registry need not hold any more), history (how much is
-// remembered), backup (the mesh as one file), dispatch (commands to hosts), iam (who may do what), quorum (what
-// needs two), tenancy, nodes and fleet (how machines fare), events (and webhooks), rollout (pushes in waves),
-// audit (who did what), and what this package adds, the mesh at a glance
-// ([api.SystemStatus], [api.ModuleBehind], [api.ModuleWhy]). [Controller.Serve] migrates, starts them
-// and answers HTTPS.
+// [New] registers the built-in extensions on one extension host. The main ones are:
 //
-// [Adopt] is how a mesh begins: genesis hands over, in one transaction, the node it stands on, what it
-// built, and the operator, and gets the first declaration back. [LoadBackup] and [Resume] are how one
-// goes on from a backup, in the same way.
+//   - inventory: nodes, assignments and manifests
+//   - secrets: secrets encrypted for a single node
+//   - builds: build requests and results
+//   - delivery, rollout: composing declarations and pushing them, optionally in waves
+//   - retention, history: pruning the registry and the database
+//   - backup: writing the mesh to a single file
+//   - dispatch: commands sent to hosts
+//   - iam, quorum, tenancy, audit: permissions, approvals, tenants and the audit log
+//   - nodes, fleet: node health
+//   - events: events and outgoing webhooks
 //
-// PostgreSQL is the truth. The controller starts and answers while the broker is away; what
-// needs the broker waits on the work queue.
+// This package adds the methods that span extensions, such as [api.SystemStatus],
+// [api.ModuleBehind] and [api.ModuleWhy]. [Controller.Serve] migrates the database, starts
+// the extensions and serves HTTPS.
+//
+// The installer calls [Adopt] to record a new mesh and get its first declaration, or
+// [LoadBackup] and [Resume] to restore one.
+//
+// PostgreSQL is the source of truth. The controller starts and serves requests while the broker
+// is unreachable; work that needs the broker waits in the work queue.
 package reconcile

@@ -14,20 +14,20 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// fleet is a mesh of many nodes whose hosts apply at once whatever they are told.
+// fleet is a mesh of many fake hosts that apply every declaration immediately.
 type fleet struct {
 	*reconciletest.Mesh
 	nodes   []string
 	mu      sync.Mutex
-	applied map[int64]int // nodes by the generation they have applied
+	applied map[int64]int // number of nodes that applied each generation
 }
 
-// newFleet makes a mesh in which each node has a number of as many modules as there are nodes.
-func newFleet(b *testing.B, size, each int) *fleet {
+// newFleet creates size nodes and size modules, and assigns modulesPerNode modules to each node.
+func newFleet(b *testing.B, size, modulesPerNode int) *fleet {
 	f := &fleet{Mesh: reconciletest.New(b), applied: map[int64]int{}}
 	var built []schema.Result
 	for i := range size {
-		built = append(built, result(manifest(fmt.Sprintf("m%d", i), "1", nil)))
+		built = append(built, buildResult(newManifest(fmt.Sprintf("m%d", i), "1", nil)))
 	}
 	f.Hold(built...)
 	for i := range size {
@@ -35,7 +35,7 @@ func newFleet(b *testing.B, size, each int) *fleet {
 		f.nodes = append(f.nodes, node.Name)
 		f.Transact(func(tx pgx.Tx) error {
 			err := inventory.PutNode(b.Context(), tx, node.Keys)
-			for j := 0; j < each && err == nil; j++ {
+			for j := 0; j < modulesPerNode && err == nil; j++ {
 				err = inventory.PutAssignment(b.Context(), tx, api.Assignment{Module: fmt.Sprintf("m%d", (i+j)%size), Node: node.Name, Origin: inventory.OriginHand})
 			}
 			return err
@@ -49,11 +49,11 @@ func newFleet(b *testing.B, size, each int) *fleet {
 			f.applied[d.Generation]++
 		})
 	}
-	reconciletest.Until(b, "all are known", func() bool { return f.count("SELECT count(*) FROM mesh.node_state") == size })
+	reconciletest.Until(b, "all nodes are composed", func() bool { return f.queryCount("SELECT count(*) FROM mesh.node_state") == size })
 	return f
 }
 
-func (f *fleet) count(sql string) (n int) {
+func (f *fleet) queryCount(sql string) (n int) {
 	f.T.Helper()
 	if err := f.Pool.QueryRow(f.T.Context(), sql).Scan(&n); err != nil {
 		f.T.Fatal(err)
@@ -61,14 +61,14 @@ func (f *fleet) count(sql string) (n int) {
 	return n
 }
 
-// push sends every node what it should be, and returns when the mesh knows that all have applied
-// it: how long that took from the plan on.
-func (f *fleet) push(generation int64) time.Duration {
+// pushAll plans and pushes every node, and returns the time until all have reported the generation as
+// applied.
+func (f *fleet) pushAll(generation int64) time.Duration {
 	f.T.Helper()
-	began := time.Now()
+	start := time.Now()
 	plan := reconciletest.Do(f.Mesh, api.DeliveryPlan, api.PlanIn{Behind: true})
 	if len(plan.Nodes) != len(f.nodes) {
-		f.T.Fatalf("%d nodes are behind", len(plan.Nodes))
+		f.T.Fatalf("%d nodes are behind, want all", len(plan.Nodes))
 	}
 	plans, generations := map[string]string{}, map[string]int64{}
 	for _, node := range plan.Nodes {
@@ -78,36 +78,36 @@ func (f *fleet) push(generation int64) time.Duration {
 	for {
 		watched := reconciletest.Do(f.Mesh, api.DeliveryWatch, api.DeliveryWatchIn{Generations: generations})
 		if watched.Done {
-			return time.Since(began)
+			return time.Since(start)
 		}
 	}
 }
 
-// composed waits until no node is about to be composed anew, and says how long that took.
-func (f *fleet) composed(began time.Time) time.Duration {
+// waitComposed waits until no composition is queued and returns the time since start.
+func (f *fleet) waitComposed(start time.Time) time.Duration {
 	f.T.Helper()
-	for f.count("SELECT count(*) FROM mesh.work WHERE kind = 'node.compose'") > 0 {
+	for f.queryCount("SELECT count(*) FROM mesh.work WHERE kind = 'node.compose'") > 0 {
 		time.Sleep(20 * time.Millisecond)
 	}
-	return time.Since(began)
+	return time.Since(start)
 }
 
-// BenchmarkThousandNodes has every module of 1,000 nodes with 50 each built anew, and pushes: how
-// many nodes a second are composed, and how many are told and have answered that they applied it.
+// BenchmarkThousandNodes rebuilds every module of 1,000 nodes with 50 modules each, then pushes. It reports
+// nodes composed per second, and nodes pushed and applied per second.
 func BenchmarkThousandNodes(b *testing.B) {
-	const size, each = 1000, 50
-	f := newFleet(b, size, each)
-	f.composed(time.Now())
-	f.push(1) // which makes the queues
+	const size, modulesPerNode = 1000, 50
+	f := newFleet(b, size, modulesPerNode)
+	f.waitComposed(time.Now())
+	f.pushAll(1) // warm-up: creates the queues
 	var composed, pushed time.Duration
 	for generation := int64(2); b.Loop(); generation++ {
 		var built []schema.Result
 		for i := range size {
-			built = append(built, result(manifest(fmt.Sprintf("m%d", i), fmt.Sprint(generation), nil)))
+			built = append(built, buildResult(newManifest(fmt.Sprintf("m%d", i), fmt.Sprint(generation), nil)))
 		}
 		f.Hold(built...)
-		composed += f.composed(time.Now())
-		pushed += f.push(generation)
+		composed += f.waitComposed(time.Now())
+		pushed += f.pushAll(generation)
 	}
 	b.ReportMetric(float64(b.N*size)/composed.Seconds(), "composed/s")
 	b.ReportMetric(float64(b.N*size)/pushed.Seconds(), "pushed-and-applied/s")

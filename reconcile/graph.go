@@ -11,22 +11,22 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// graph gives what modules provide and require, or the part of it round one module.
-func (g *glance) graph(ctx context.Context, q inventory.Queryer, in api.GraphIn) (api.GraphOut, error) {
+// dependencyGraph returns the dependency graph of all modules, or the subgraph around in.Module.
+func (s *statusAPI) dependencyGraph(ctx context.Context, q inventory.Queryer, in api.GraphIn) (api.GraphOut, error) {
 	out := api.GraphOut{Modules: []api.GraphModule{}, Edges: []api.GraphEdge{}}
-	parts, err := g.builds.Parts(ctx, q)
+	parts, err := s.builds.Parts(ctx, q)
 	if err != nil {
 		return out, err
 	}
-	whole := graph.New(parts)
-	shown := whole.Modules()
+	deps := graph.New(parts)
+	shown := deps.Modules()
 	if in.Module != "" {
-		if !whole.Has(in.Module) {
-			return out, unknownModule(in.Module)
+		if !deps.Has(in.Module) {
+			return out, unknownModuleError(in.Module)
 		}
-		shown = round(whole, in)
+		shown = relatedModules(deps, in)
 	}
-	statuses, err := g.builds.Statuses(ctx, q)
+	statuses, err := s.builds.Statuses(ctx, q)
 	if err != nil {
 		return out, err
 	}
@@ -48,10 +48,10 @@ func (g *glance) graph(ctx context.Context, q inventory.Queryer, in api.GraphIn)
 		}
 		out.Modules = append(out.Modules, module)
 		for _, requirement := range part.Requires {
-			out.Edges = append(out.Edges, edge(whole, part.Name, requirement, used))
+			out.Edges = append(out.Edges, requirementEdge(deps, part.Name, requirement, used))
 		}
 	}
-	for _, cycle := range whole.Cycles() {
+	for _, cycle := range deps.Cycles() {
 		if slices.ContainsFunc(cycle, func(m string) bool { return slices.Contains(shown, m) }) {
 			out.Cycles = append(out.Cycles, cycle)
 		}
@@ -59,15 +59,15 @@ func (g *glance) graph(ctx context.Context, q inventory.Queryer, in api.GraphIn)
 	return out, nil
 }
 
-// round lists a module with what it brings along, every possible provider of what is
-// ambiguous included, or with what depends on it.
-func round(whole *graph.Graph, in api.GraphIn) []string {
+// relatedModules returns in.Module with its dependents if in.Dependents is set, and otherwise with its
+// transitive dependencies, including every candidate for an ambiguous requirement.
+func relatedModules(deps *graph.Graph, in api.GraphIn) []string {
 	if in.Dependents {
-		shown := append(whole.Dependents(in.Module), in.Module)
+		shown := append(deps.Dependents(in.Module), in.Module)
 		slices.Sort(shown)
 		return slices.Compact(shown)
 	}
-	closure := whole.Closure([]string{in.Module}, nil)
+	closure := deps.Closure([]string{in.Module}, nil)
 	shown := closure.Modules
 	for _, need := range closure.Ambiguous {
 		shown = append(shown, need.Providers...)
@@ -76,8 +76,8 @@ func round(whole *graph.Graph, in api.GraphIn) []string {
 	return slices.Compact(shown)
 }
 
-func edge(whole *graph.Graph, module string, requirement schema.Requirement, used *inventory.Registry) api.GraphEdge {
-	e := api.GraphEdge{Module: module, Provision: requirement.Name, Optional: requirement.Optional, Providers: whole.Providers(requirement.Name)}
+func requirementEdge(deps *graph.Graph, module string, requirement schema.Requirement, used *inventory.Registry) api.GraphEdge {
+	e := api.GraphEdge{Module: module, Provision: requirement.Name, Optional: requirement.Optional, Providers: deps.Providers(requirement.Name)}
 	if len(e.Providers) == 0 && used != nil && requirement.Name == schema.ConfigArtifactStore {
 		e.Providers = []string{compose.FoundationModule}
 	}
@@ -92,6 +92,6 @@ func edge(whole *graph.Graph, module string, requirement schema.Requirement, use
 	return e
 }
 
-func unknownModule(name string) error {
+func unknownModuleError(name string) error {
 	return &api.Error{Code: api.CodeNotFound, Message: "there is no module " + name, Remedy: "mesh status"}
 }

@@ -17,29 +17,29 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// joining is what a machine with fresh keys says by a token.
-type joining struct {
+// joinRequest is a signed join request with the machine's private keys.
+type joinRequest struct {
 	api.NodeJoinIn
 	signing ed25519.PrivateKey
 	sealing []byte
 }
 
-func (m *mesh) invited(in api.NodeInviteIn) api.JoinToken {
+func (m *mesh) inviteNode(in api.NodeInviteIn) api.JoinToken {
 	m.t.Helper()
-	token, err := api.ParseJoinToken(strings.Fields(do(m, api.NodeInvite, in).Command)[1]) // after echo
+	token, err := api.ParseJoinToken(strings.Fields(mustCall(m, api.NodeInvite, in).Command)[1]) // the token is echo's argument
 	if err != nil {
 		m.t.Fatal(err)
 	}
 	return token
 }
 
-func (m *mesh) joining(token api.JoinToken) *joining {
+func (m *mesh) newJoinRequest(token api.JoinToken) *joinRequest {
 	m.t.Helper()
 	sealing, public, err := pki.NewSealingKey()
 	if err != nil {
 		m.t.Fatal(err)
 	}
-	j := &joining{signing: reconciletest.Key(m.t), sealing: sealing}
+	j := &joinRequest{signing: reconciletest.Key(m.t), sealing: sealing}
 	j.NodeJoinIn = api.NodeJoinIn{
 		Node: token.Node, Nonce: token.Nonce, Address: "10.0.0.7", Identity: j.signing.Public().(ed25519.PublicKey), SealingKey: public,
 	}
@@ -47,7 +47,7 @@ func (m *mesh) joining(token api.JoinToken) *joining {
 	return j
 }
 
-func (j *joining) sign(t *testing.T) {
+func (j *joinRequest) sign(t *testing.T) {
 	t.Helper()
 	if err := j.Sign(j.signing); err != nil {
 		t.Fatal(err)
@@ -59,20 +59,20 @@ func newMeshWithAnAddress(t *testing.T) *mesh {
 	return &mesh{reconciletest.New(t, func(c *reconcile.Config) { c.Address = "10.0.0.1:7443" }), t}
 }
 
-func TestWhatLetsAMachineJoinStandsNowhereInTheClear(t *testing.T) {
+func TestJoinSecretsAreNotStoredOrLogged(t *testing.T) {
 	m := newMeshWithAnAddress(t)
-	token := m.invited(api.NodeInviteIn{Node: "n7"})
+	token := m.inviteNode(api.NodeInviteIn{Node: "n7"})
 	if token.URL != "https://10.0.0.1:7443" || time.Until(token.Expires) > 16*time.Minute {
-		t.Errorf("token %+v", token)
+		t.Errorf("token = %+v, want the controller's URL and a 15-minute lifetime", token)
 	}
-	machine := m.joining(token)
-	answer := do(m, api.NodeJoin, machine.NodeJoinIn)
+	machine := m.newJoinRequest(token)
+	answer := mustCall(m, api.NodeJoin, machine.NodeJoinIn)
 	account, err := pki.OpenAccount(machine.sealing, "lab", "n7", answer.Broker)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if _, err := pki.OpenAccount(machine.sealing, "lab", "n8", answer.Broker); err == nil {
-		t.Error("the account opens as another node's")
+		t.Error("the credential could be unsealed under another node's name")
 	}
 	var credential schema.Credential
 	if err := json.Unmarshal(account, &credential); err != nil {
@@ -84,13 +84,13 @@ func TestWhatLetsAMachineJoinStandsNowhereInTheClear(t *testing.T) {
 	}
 	password, _ := broker.User.Password()
 	for _, secret := range []string{token.Nonce, password} {
-		m.absent([]byte(secret))
+		m.expectNotInDatabase([]byte(secret))
 		if secret == "" || strings.Contains(m.Logged.String(), secret) {
-			t.Error("the controller's log holds a secret, or there is none")
+			t.Error("secret is empty or appears in the controller's log")
 		}
 	}
 	if broker.User.Username() != "node.n7" || credential.Fingerprint != m.Broker.Fingerprint {
-		t.Errorf("account %s, pin %s", broker.User.Username(), credential.Fingerprint)
+		t.Errorf("account = %s, pin = %s; want node.n7 and the broker's fingerprint", broker.User.Username(), credential.Fingerprint)
 	}
 	conn := bus.Dial(t.Context(), bus.Config{URL: credential.URL, Fingerprints: strings.Fields(credential.Fingerprint), Name: "n7"})
 	defer conn.Close()
@@ -99,43 +99,44 @@ func TestWhatLetsAMachineJoinStandsNowhereInTheClear(t *testing.T) {
 	}
 }
 
-func TestOnlyTheMachineItselfIsAnsweredAgain(t *testing.T) {
+func TestRepeatedJoinRequiresSameMachine(t *testing.T) {
 	m := newMeshWithAnAddress(t)
-	token := m.invited(api.NodeInviteIn{Node: "n7"})
-	machine := m.joining(token)
-	first := do(m, api.NodeJoin, machine.NodeJoinIn)
+	token := m.inviteNode(api.NodeInviteIn{Node: "n7"})
+	machine := m.newJoinRequest(token)
+	first := mustCall(m, api.NodeJoin, machine.NodeJoinIn)
 	if _, err := m.Pool.Exec(t.Context(), `UPDATE mesh.invitations SET expires_at = mesh.mesh_now() - interval '1 day'`); err != nil {
 		t.Fatal(err)
 	}
 	machine.Address = "10.0.0.9"
 	machine.sign(t)
-	if again := do(m, api.NodeJoin, machine.NodeJoinIn); !bytes.Equal(again.Broker.Data, first.Broker.Data) {
-		t.Error("the same machine is given another account")
+	if again := mustCall(m, api.NodeJoin, machine.NodeJoinIn); !bytes.Equal(again.Broker.Data, first.Broker.Data) {
+		t.Error("repeated join returned a different credential")
 	}
 	if node := m.Node("n7"); node.Address != "10.0.0.9" {
-		t.Errorf("it moved, and is at %s", node.Address)
+		t.Errorf("address = %s, want 10.0.0.9", node.Address)
 	}
-	// Who knows the token and the public keys, and not the private ones.
-	thief := m.joining(token)
+	// This caller has the token and the public keys, but not the private keys.
+	thief := m.newJoinRequest(token)
 	thief.Identity, thief.SealingKey, thief.Address = machine.Identity, machine.SealingKey, "10.6.6.6"
 	thief.sign(t)
-	refused(m, api.NodeJoin, thief.NodeJoinIn, api.CodeForbidden, "does not hold the private key")
+	expectAPIError(m, api.NodeJoin, thief.NodeJoinIn, api.CodeForbidden, "not signed with the private key")
 	thief.Proof = machine.Proof
-	refused(m, api.NodeJoin, thief.NodeJoinIn, api.CodeForbidden, "does not hold the private key")
+	expectAPIError(m, api.NodeJoin, thief.NodeJoinIn, api.CodeForbidden, "not signed with the private key")
 	// The name was taken between invitation and joining.
-	late := m.joining(m.invited(api.NodeInviteIn{Node: "n8"}))
-	do(m, api.NodeAdd, m.Machine("n8").Keys)
-	refused(m, api.NodeJoin, late.NodeJoinIn, api.CodeConflict, "another machine is recorded as node n8", "mesh node invite n8 --rejoin", "mesh node forget n8")
+	late := m.newJoinRequest(m.inviteNode(api.NodeInviteIn{Node: "n8"}))
+	mustCall(m, api.NodeAdd, m.Machine("n8").Keys)
+	expectAPIError(m, api.NodeJoin, late.NodeJoinIn, api.CodeConflict, "another machine is recorded as node n8",
+		"mesh node invite n8 --rejoin", "mesh node forget n8")
 }
 
-func TestAnInvitationSaysWhatOtherMachinesDoNotReach(t *testing.T) {
+func TestInviteWarnsAboutLocalAddresses(t *testing.T) {
 	m := newMeshWithAnAddress(t)
-	notes := strings.Join(do(m, api.NodeInvite, api.NodeInviteIn{Node: "n7"}).Notes, "\n")
+	notes := strings.Join(mustCall(m, api.NodeInvite, api.NodeInviteIn{Node: "n7"}).Notes, "\n")
 	if !strings.Contains(notes, "broker at 127.0.0.1") || strings.Contains(notes, "10.0.0.1") {
-		t.Errorf("notes %q", notes)
+		t.Errorf("notes = %q, want a warning about the broker only", notes)
 	}
 	m.Stop()
 	m.Config.Address = ""
 	m.Start()
-	refused(m, api.NodeInvite, api.NodeInviteIn{Node: "n7"}, api.CodeBlocked, "does not know at which address")
+	expectAPIError(m, api.NodeInvite, api.NodeInviteIn{Node: "n7"}, api.CodeBlocked, "the controller has no address")
 }

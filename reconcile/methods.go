@@ -5,13 +5,14 @@ import (
 	"strings"
 )
 
-// methods are the routes of the controller's own methods with their actions, as docs/reference/methods.md
-// has them; both are written by `make generate`.
+// methods lists the route and action of every built-in API method. `make generate` writes it together with
+// docs/reference/methods.md.
 //
 //go:embed methods.txt
 var methods string
 
-// methodTable is what the host holds its extensions to.
+// methodTable maps each built-in route to its action. The extension host checks the registered methods
+// against it.
 func methodTable() map[string]string {
 	table := map[string]string{}
 	for line := range strings.Lines(methods) {

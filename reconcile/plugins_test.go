@@ -28,34 +28,33 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// noted is what a plugin was called with.
-type noted struct {
-	mu   sync.Mutex
-	said map[string]bool
+// callLog records the calls that a plugin receives.
+type callLog struct {
+	mu    sync.Mutex
+	calls map[string]bool
 }
 
-func (n *noted) note(what string) {
+func (n *callLog) recordCall(call string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.said[what] = true
+	n.calls[call] = true
 }
 
-func (n *noted) has(what string) func() bool {
+func (n *callLog) wasCalled(call string) func() bool {
 	return func() bool {
 		n.mu.Lock()
 		defer n.mu.Unlock()
-		return n.said[what]
+		return n.calls[call]
 	}
 }
 
-// forget has what was said until now not count.
-func (n *noted) forget() {
+func (n *callLog) reset() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	clear(n.said)
+	clear(n.calls)
 }
 
-// vault keeps secrets in memory, as a driver.
+// vault is an in-memory secrets driver.
 type vault struct{ sync.Map }
 
 func (v *vault) Put(_ context.Context, name string, value []byte) error {
@@ -74,33 +73,33 @@ func (v *vault) Delete(_ context.Context, name string) error {
 	return nil
 }
 
-// acme is a plugin that notes what it is called with, and uses the ports.
-func acme(n *noted, c **extension.Context) extension.Extension {
+// newRecordingPlugin returns a plugin that logs its calls to n and stores its extension context in c.
+func newRecordingPlugin(n *callLog, c **extension.Context) extension.Extension {
 	return extension.Plugin("acme", extension.Extension{
 		API: func(host *extension.Context) []extension.Method { *c = host; return nil },
 		Reconcilers: []extension.Reconciler{{Name: "acme.widgets", ShardBy: extension.ShardNone, Run: func(_ context.Context, _ *extension.Run, key string) (string, error) {
-			n.note("run " + key)
+			n.recordCall("run " + key)
 			return extension.Done, nil
 		}}},
 		Section: func(_ context.Context, _ *extension.Context, node extension.Node) (extension.Section, error) {
-			n.note("section " + node.Name)
+			n.recordCall("section " + node.Name)
 			return extension.Section{}, nil
 		},
 		StatusHandlers: []extension.StatusHandler{func(_ context.Context, _ *extension.Context, _ pgx.Tx, report schema.Report) error {
-			n.note("report " + report.Node)
+			n.recordCall("report " + report.Node)
 			return nil
 		}},
 		Parts: []extension.Part{
 			extension.Driver("vault", "1", &vault{}),
 			extension.Attestor("names", "1", func(_ context.Context, machine extension.Attestation) error {
 				if machine.Node == "n9" {
-					return &api.Error{Code: api.CodeForbidden, Message: "n9 is no machine of ours"}
+					return &api.Error{Code: api.CodeForbidden, Message: "n9 is not an approved machine"}
 				}
 				return nil
 			}),
 			extension.AuditSink("journal", "1", func(_ context.Context, records []extension.AuditRecord) error {
 				for _, record := range records {
-					n.note("audit " + record.Method)
+					n.recordCall("audit " + record.Method)
 				}
 				return nil
 			}),
@@ -108,45 +107,45 @@ func acme(n *noted, c **extension.Context) extension.Extension {
 	})
 }
 
-func TestS2_023_062_183_184_212_217_218_APluginReachesTheMeshThroughItsPorts(t *testing.T) {
-	n := &noted{said: map[string]bool{}}
+func TestPluginPorts(t *testing.T) {
+	n := &callLog{calls: map[string]bool{}}
 	var c *extension.Context
 	m := &mesh{reconciletest.New(t, func(config *reconcile.Config) {
-		config.Address, config.Plugins = "10.0.0.1:7443", []extension.Extension{acme(n, &c)}
+		config.Address, config.Plugins = "10.0.0.1:7443", []extension.Extension{newRecordingPlugin(n, &c)}
 	}), t}
 	n1 := m.Join("n1")
 
-	t.Run("its status handlers are run", func(t *testing.T) { until(t, "it hears n1", n.has("report n1")) })
-	t.Run("its audit sink is fed", func(t *testing.T) { until(t, "it is told", n.has("audit nodes/add")) })
-	t.Run("the inventory has the last report", func(t *testing.T) {
+	t.Run("status handler receives reports", func(t *testing.T) { waitUntil(t, "the plugin receives n1's report", n.wasCalled("report n1")) })
+	t.Run("audit sink receives records", func(t *testing.T) { waitUntil(t, "the sink receives nodes/add", n.wasCalled("audit nodes/add")) })
+	t.Run("inventory returns the last report", func(t *testing.T) {
 		n1.Report(func(r *schema.Report) { r.Cause = "the newest" })
-		until(t, "the report is there", func() bool {
+		waitUntil(t, "the report is stored", func() bool {
 			report, err := c.Inventory.Get(t.Context(), "n1")
 			return err == nil && report != nil && report.Cause == "the newest" && report.Sequence == n1.Sequence
 		})
 		if report, err := c.Inventory.Get(t.Context(), "n7"); report != nil || err != nil {
-			t.Errorf("of nobody: %v, %v", report, err)
+			t.Errorf("Get for an unknown node = %v, %v; want nil, nil", report, err)
 		}
 	})
-	t.Run("secrets are kept in each store", func(t *testing.T) { secretsAreKept(t, m, c) })
-	t.Run("a command that expires wakes whom it concerns", func(t *testing.T) {
-		until(t, "n1 is composed", n.has("section n1"))
-		n.forget()
-		late := prune("n1", "acme.widgets:w7:x", time.Second)
-		if _, err := enqueue(m, late); err != nil {
+	t.Run("secret stores", func(t *testing.T) { testSecretStores(t, m, c) })
+	t.Run("expired command triggers reconcilers", func(t *testing.T) {
+		waitUntil(t, "n1 is composed", n.wasCalled("section n1"))
+		n.reset()
+		late := pruneCommand("n1", "acme.widgets:w7:x", time.Second)
+		if _, err := enqueueCommand(m, late); err != nil {
 			t.Fatal(err)
 		}
 		late.Key = "nobody:w8:x"
-		if _, err := enqueue(m, late); err != nil {
+		if _, err := enqueueCommand(m, late); err != nil {
 			t.Fatal(err)
 		}
-		until(t, "its reconciler is woken", n.has("run w7"))
-		until(t, "the node's controller is woken", n.has("section n1"))
+		waitUntil(t, "the plugin's reconciler runs", n.wasCalled("run w7"))
+		waitUntil(t, "n1 is recomposed", n.wasCalled("section n1"))
 	})
-	t.Run("a join token is good once", func(t *testing.T) { tokensAreGoodOnce(t, m, c) })
+	t.Run("join token is single-use", func(t *testing.T) { testJoinTokenIsSingleUse(t, m, c) })
 }
 
-func secretsAreKept(t *testing.T, m *mesh, c *extension.Context) {
+func testSecretStores(t *testing.T, m *mesh, c *extension.Context) {
 	for _, store := range []string{"", "vault"} {
 		secret := extension.Secret{Store: store, Name: "key"}
 		change := func(do func(tx pgx.Tx) error) {
@@ -157,64 +156,64 @@ func secretsAreKept(t *testing.T, m *mesh, c *extension.Context) {
 		}
 		change(func(tx pgx.Tx) error { return c.Secrets.Put(t.Context(), tx, secret, []byte("hunter2")) })
 		if value, err := c.Secrets.Resolve(t.Context(), secret); err != nil || string(value) != "hunter2" {
-			t.Errorf("store %q has %q, %v", store, value, err)
+			t.Errorf("Resolve in store %q = %q, %v; want hunter2", store, value, err)
 		}
 		if value, err := m.Host.Context().Secrets.Resolve(t.Context(), secret); err == nil {
-			t.Errorf("another extension reads %q", value)
+			t.Errorf("another extension could read the secret: %q", value)
 		}
 		var shown int
 		if err := m.Pool.QueryRow(t.Context(), `SELECT count(*) FROM mesh.kept_secrets s WHERE s::text LIKE '%hunter2%' OR s::text LIKE '%68756e74657232%'`).Scan(&shown); err != nil || shown != 0 {
-			t.Errorf("%d rows have it in the clear, %v", shown, err)
+			t.Errorf("rows with the plaintext = %d, %v; want 0", shown, err)
 		}
 		change(func(tx pgx.Tx) error { return c.Secrets.Delete(t.Context(), tx, secret) })
 		var gone *api.Error
 		if _, err := c.Secrets.Resolve(t.Context(), secret); !errors.As(err, &gone) || gone.Code != api.CodeNotFound {
-			t.Errorf("store %q, deleted: %v", store, err)
+			t.Errorf("Resolve in store %q after Delete = %v, want not found", store, err)
 		}
 	}
 	if err := c.Transact(t.Context(), func(tx pgx.Tx) error {
 		return c.Secrets.Put(t.Context(), tx, extension.Secret{Store: "safe", Name: "key"}, nil)
 	}); err == nil {
-		t.Error("a store that nobody brings keeps secrets")
+		t.Error("Put succeeded with an unregistered store")
 	}
 }
 
-func tokensAreGoodOnce(t *testing.T, m *mesh, c *extension.Context) {
-	issue := func(node string, end error) api.JoinToken {
+func testJoinTokenIsSingleUse(t *testing.T, m *mesh, c *extension.Context) {
+	issue := func(node string, txErr error) api.JoinToken {
 		t.Helper()
 		var out api.NodeInviteOut
 		err := c.Transact(t.Context(), func(tx pgx.Tx) (err error) {
 			if out, err = c.PKI.IssueJoinToken(t.Context(), tx, api.NodeInviteIn{Node: node}, "acme"); err != nil {
 				return err
 			}
-			return end
+			return txErr
 		})
-		if !errors.Is(err, end) {
+		if !errors.Is(err, txErr) {
 			t.Fatal(err)
 		}
-		token, err := api.ParseJoinToken(strings.Fields(out.Command)[1]) // after echo
+		token, err := api.ParseJoinToken(strings.Fields(out.Command)[1]) // the token is echo's argument
 		if err != nil {
 			t.Fatal(err)
 		}
 		return token
 	}
 	undone := errors.New("undone")
-	refused(m, api.NodeJoin, m.joining(issue("n7", undone)).NodeJoinIn, api.CodeForbidden, "did not make this token")
+	expectAPIError(m, api.NodeJoin, m.newJoinRequest(issue("n7", undone)).NodeJoinIn, api.CodeForbidden, "invalid join token")
 	token := issue("n7", nil)
-	do(m, api.NodeJoin, m.joining(token).NodeJoinIn)
-	refused(m, api.NodeJoin, m.joining(token).NodeJoinIn, api.CodeForbidden, "another machine has joined")
-	refused(m, api.NodeJoin, m.joining(issue("n9", nil)).NodeJoinIn, api.CodeForbidden, "n9 is no machine of ours")
+	mustCall(m, api.NodeJoin, m.newJoinRequest(token).NodeJoinIn)
+	expectAPIError(m, api.NodeJoin, m.newJoinRequest(token).NodeJoinIn, api.CodeForbidden, "another machine has joined")
+	expectAPIError(m, api.NodeJoin, m.newJoinRequest(issue("n9", nil)).NodeJoinIn, api.CodeForbidden, "n9 is not an approved machine")
 }
 
-// The order is that of the page, which people who extend the mesh rely on.
-func TestS2_002_049_051_053_056_WhatIsBuiltInStandsInItsDocumentedOrder(t *testing.T) {
+// Plugin authors rely on the order listed in docs/extending.md.
+func TestBuiltInExtensionOrderMatchesDocs(t *testing.T) {
 	text, err := os.ReadFile("../docs/extending.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	documented := regexp.MustCompile(`(?s)<!-- order -->\s*(.*?)<!-- -->`).FindStringSubmatch(string(text))
 	if documented == nil {
-		t.Fatal("docs/extending.md has no order")
+		t.Fatal("docs/extending.md has no <!-- order --> block")
 	}
 	want := strings.Fields(strings.NewReplacer("`", " ", ",", " ", "\n", " ").Replace(documented[1]))
 	without := slices.DeleteFunc(slices.Clone(want), func(name string) bool { return name == "audit-sinks" })
@@ -225,17 +224,17 @@ func TestS2_002_049_051_053_056_WhatIsBuiltInStandsInItsDocumentedOrder(t *testi
 	}{{nil, without}, {[]extension.Part{sink}, want}} {
 		m := reconciletest.New(t, func(config *reconcile.Config) { config.Parts = c.parts })
 		if got := m.Host.Names(); !slices.Equal(got, c.want) {
-			t.Errorf("hosted are %v\nwant %v", got, c.want)
+			t.Errorf("extensions = %v\nwant %v", got, c.want)
 		}
 		var ticks int
 		if err := m.Pool.QueryRow(t.Context(), `SELECT count(*) FROM mesh.work WHERE kind = 'audit-sinks'`).Scan(&ticks); err != nil || ticks > 0 && c.parts == nil {
-			t.Errorf("S2_155: audit-sinks has %d keys", ticks)
+			t.Errorf("audit-sinks work items = %d, %v; want none without a sink", ticks, err)
 		}
 		m.Stop()
 	}
 }
 
-func TestS2_003_WhatIsNotPassedInIsNotThere(t *testing.T) {
+func TestUnregisteredExtensionsAreAbsent(t *testing.T) {
 	t.Parallel()
 	h, err := extension.New(extension.Config{Extensions: []extension.Extension{{Name: "other"}}})
 	if err != nil {
@@ -251,39 +250,39 @@ func TestS2_003_WhatIsNotPassedInIsNotThere(t *testing.T) {
 		_, err := h.Invoke(t.Context(), extension.Caller{}, route, nil)
 		var refusal *api.Error
 		if !errors.As(err, &refusal) || refusal.Code != api.CodeNotFound || h.Context().Registry.Hosted(e.Name) {
-			t.Errorf("%s is there: %v", route, err)
+			t.Errorf("Invoke(%s) = %v, want not found", route, err)
 		}
 		if len(e.Migrations) == 0 || len(e.Reconcilers) == 0 || h.Context().Registry.Reconciles(e.Reconcilers[0].Name) {
-			t.Errorf("%s has a reconciler, or there is nothing to miss", e.Name)
+			t.Errorf("%s must define migrations and a reconciler that is not registered", e.Name)
 		}
 		if slices.ContainsFunc(h.Migrations(), func(m extension.Migration) bool { return m.Owner() == e.Name }) {
-			t.Errorf("the tables of %s are there", e.Name)
+			t.Errorf("host has migrations of unregistered extension %s", e.Name)
 		}
 	}
 }
 
-func TestS2_054_148_155_156_157_ShippedReconcilersHaveTheirPeriods(t *testing.T) {
+func TestBuiltInReconcilerIntervals(t *testing.T) {
 	sink := extension.AuditSink("x", "1", func(context.Context, []extension.AuditRecord) error { return nil })
 	m := &mesh{reconciletest.New(t, func(config *reconcile.Config) { config.Parts = []extension.Part{sink} }), t}
 	for kind, want := range map[string]time.Duration{
 		"audit-sinks": 5 * time.Second, "fleet.drift": 15 * time.Minute, "rollout": 30 * time.Second, "iam.reconcile": 5 * time.Minute, "inventory.hygiene": 5 * time.Minute,
 		"tenancy": 30 * time.Second, "quorum.batches": time.Minute, "audit.checkpoint": time.Hour,
 	} {
-		until(t, kind+" has run", func() bool {
+		waitUntil(t, kind+" has run", func() bool {
 			var wait time.Duration
 			err := m.Pool.QueryRow(t.Context(), `SELECT due - mesh.mesh_now() FROM mesh.work WHERE kind = $1`, kind).Scan(&wait)
 			return err == nil && wait > want*9/10-3*time.Second && wait <= want
 		})
 	}
-	var before, after bool
+	var hasQuorum, hasSecrets bool
 	err := m.Pool.QueryRow(t.Context(), `
-SELECT bool_or(name LIKE 'quorum/%'), bool_or(name = 'secrets/0002_kept') FROM mesh.mesh_migrations`).Scan(&before, &after)
-	if err != nil || !before || !after {
-		t.Errorf("the ledger has quorum's %v and the secrets' %v, %v", before, after, err)
+SELECT bool_or(name LIKE 'quorum/%'), bool_or(name = 'secrets/0002_kept') FROM mesh.mesh_migrations`).Scan(&hasQuorum, &hasSecrets)
+	if err != nil || !hasQuorum || !hasSecrets {
+		t.Errorf("migrations applied: quorum = %v, secrets = %v, %v; want both", hasQuorum, hasSecrets, err)
 	}
 }
 
-func TestS2_108_EveryDefaultIsTheMeshsClock(t *testing.T) {
+func TestTimestampDefaultsUseMeshClock(t *testing.T) {
 	m := newMesh(t)
 	rows, err := m.Pool.Query(t.Context(), `
 SELECT table_name || '.' || column_name || ' ' || column_default FROM information_schema.columns
@@ -293,19 +292,19 @@ WHERE table_schema = 'mesh' AND column_default ~ '(now\(|_timestamp\(|CURRENT)' 
 	}
 	wrong, err := pgx.CollectRows(rows, pgx.RowTo[string])
 	if err != nil || len(wrong) > 0 {
-		t.Errorf("%v, %v", wrong, err)
+		t.Errorf("defaults that do not use mesh_now() = %v, %v; want none", wrong, err)
 	}
 }
 
-func TestFleetWidePruningWaitsForAnotherOperator(t *testing.T) {
+func TestBatchPruneRequiresApproval(t *testing.T) {
 	m := newMesh(t)
 	m.Join("n1")
 	m.Join("n2")
-	do(m, api.OperatorAdd, api.OperatorAddIn{Name: "anna", Grants: []api.Grant{{Role: "admin"}}})
-	do(m, api.OperatorAdd, api.OperatorAddIn{Name: "max", Grants: []api.Grant{{Role: "admin"}}})
-	out := do(m, api.NodePruneMany, api.NodePruneManyIn{Nodes: []string{"n1", "n2"}, Reason: "disks are full"})
+	mustCall(m, api.OperatorAdd, api.OperatorAddIn{Name: "anna", Grants: []api.Grant{{Role: "admin"}}})
+	mustCall(m, api.OperatorAdd, api.OperatorAddIn{Name: "max", Grants: []api.Grant{{Role: "admin"}}})
+	out := mustCall(m, api.NodePruneMany, api.NodePruneManyIn{Nodes: []string{"n1", "n2"}, Reason: "disks are full"})
 	if !out.Held || out.Size != 2 || out.Required != 1 {
-		t.Fatalf("%+v", out)
+		t.Fatalf("batch = %+v, want 2 commands held for 1 approval", out)
 	}
 	states := func() (all string) {
 		err := m.Pool.QueryRow(t.Context(), `SELECT string_agg(state, ' ' ORDER BY node) FROM mesh.commands WHERE batch = $1`, out.BatchID).Scan(&all)
@@ -316,38 +315,38 @@ func TestFleetWidePruningWaitsForAnotherOperator(t *testing.T) {
 	}
 	conn := m.Dial("n1", bus.NodeAccount)
 	ctx, stop := context.WithCancel(t.Context())
-	given := make(chan string, 4)
+	delivered := make(chan string, 4)
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		_ = conn.Consume(ctx, bus.CommandQueue("n1"), 1, func(_ context.Context, d bus.Delivery) error { given <- d.CorrelationID; return nil })
+		_ = conn.Consume(ctx, bus.CommandQueue("n1"), 1, func(_ context.Context, d bus.Delivery) error { delivered <- d.CorrelationID; return nil })
 	}()
 	defer func() { stop(); <-done }()
-	// What is asked for alone is given at once, what is held is not.
-	if _, err := enqueue(m, prune("n1", "", time.Hour)); err != nil {
+	// A single command is delivered immediately, while the batch is held.
+	if _, err := enqueueCommand(m, pruneCommand("n1", "", time.Hour)); err != nil {
 		t.Fatal(err)
 	}
-	<-given
-	if got := states(); got != "held held" || len(given) != 0 {
-		t.Errorf("they are %s before the approval, and %d were given", got, len(given))
+	<-delivered
+	if got := states(); got != "held held" || len(delivered) != 0 {
+		t.Errorf("before approval: states = %s, %d delivered; want both held and none delivered", got, len(delivered))
 	}
-	if _, err := api.BatchApprove.Do(t.Context(), as{m, "max"}, api.BatchRef{ID: out.BatchID}); err != nil {
+	if _, err := api.BatchApprove.Do(t.Context(), namedOperator{m, "max"}, api.BatchRef{ID: out.BatchID}); err != nil {
 		t.Fatal(err)
 	}
 	select {
-	case <-given:
+	case <-delivered:
 	case <-time.After(reconciletest.Patience):
-		t.Errorf("after the approval they are %s", states())
+		t.Errorf("no command delivered after approval; states = %s", states())
 	}
 }
 
-// as is a caller with another operator's name, who may do everything.
-type as struct {
+// namedOperator is an api.Caller with a given operator name and all permissions.
+type namedOperator struct {
 	m    *mesh
 	name string
 }
 
-func (a as) Post(ctx context.Context, path string, body []byte) ([]byte, error) {
+func (a namedOperator) Post(ctx context.Context, path string, body []byte) ([]byte, error) {
 	out, err := a.m.Host.Invoke(ctx, extension.Caller{Name: a.name, Actions: []string{"mesh:*:*"}}, strings.TrimPrefix(path, "/api/mesh/"), body)
 	if err != nil {
 		return nil, err
@@ -355,28 +354,28 @@ func (a as) Post(ctx context.Context, path string, body []byte) ([]byte, error) 
 	return json.Marshal(out)
 }
 
-func TestS2_206_WhatIsCancelledIsNeverGiven(t *testing.T) {
+func TestCancelledCommandIsNotDelivered(t *testing.T) {
 	m := newMesh(t)
 	m.Join("n1")
-	id, err := enqueue(m, prune("n1", "", time.Hour))
+	id, err := enqueueCommand(m, pruneCommand("n1", "", time.Hour))
 	if err != nil {
 		t.Fatal(err)
 	}
-	cancel := func(end error) {
+	cancel := func(txErr error) {
 		t.Helper()
 		err := m.Host.Context().Transact(t.Context(), func(tx pgx.Tx) error {
-			return errors.Join(m.Host.Context().Commands.Cancel(t.Context(), tx, id), end)
+			return errors.Join(m.Host.Context().Commands.Cancel(t.Context(), tx, id), txErr)
 		})
-		if !errors.Is(err, end) {
+		if !errors.Is(err, txErr) {
 			t.Fatal(err)
 		}
 	}
 	cancel(errors.New("undone"))
-	if state := stateOf(m, id); state != command.StatePending {
-		t.Errorf("it is %s after a cancellation that was rolled back", state)
+	if state := commandState(m, id); state != command.StatePending {
+		t.Errorf("state after a rolled-back cancellation = %s, want pending", state)
 	}
 	cancel(nil)
-	other, err := enqueue(m, prune("n1", "", time.Hour))
+	other, err := enqueueCommand(m, pruneCommand("n1", "", time.Hour))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -390,11 +389,11 @@ func TestS2_206_WhatIsCancelledIsNeverGiven(t *testing.T) {
 		_ = conn.Consume(ctx, bus.CommandQueue("n1"), 1, func(_ context.Context, d bus.Delivery) error { first <- d.CorrelationID; return nil })
 	}()
 	if got := <-first; got != other {
-		t.Errorf("given %s, want %s", got, other)
+		t.Errorf("delivered command = %s, want %s", got, other)
 	}
 	stop()
 	<-done
-	if state := stateOf(m, id); state != command.StateCancelled || len(first) != 0 {
-		t.Errorf("it is %s", state)
+	if state := commandState(m, id); state != command.StateCancelled || len(first) != 0 {
+		t.Errorf("state = %s, want cancelled and no further delivery", state)
 	}
 }

@@ -18,37 +18,37 @@ import (
 	"github.com/mesh-control/mesh/registry"
 )
 
-// checkTime is how long one trace asks the registry, and checkers how many chains at once.
+// Limits on the registry requests of one trace.
 const (
-	checkTime = 20 * time.Second
-	checkers  = 4
+	provenanceTimeout     = 20 * time.Second
+	provenanceConcurrency = 4
 )
 
-// check verifies what builders signed of the manifests of chains.
-func (g *glance) check(ctx context.Context, q inventory.Queryer, chains []api.TraceChain) error {
+// verifyProvenance verifies the signed provenance of each chain's manifest and sets the chain's Check field.
+func (s *statusAPI) verifyProvenance(ctx context.Context, q inventory.Queryer, chains []api.TraceChain) error {
 	keys, err := builds.SigningKeys(ctx, q)
 	if err != nil {
 		return err
 	}
-	asking, cancel := context.WithTimeout(ctx, checkTime)
+	registryCtx, cancel := context.WithTimeout(ctx, provenanceTimeout)
 	defer cancel()
-	c := &checking{ctx: asking, keys: keys}
-	if c.registry, c.trouble = g.registry(ctx, q); c.trouble == nil {
+	c := &provenanceVerifier{ctx: registryCtx, keys: keys}
+	if c.registry, c.registryErr = s.registry(ctx, q); c.registryErr == nil {
 		defer c.registry.Close()
 	}
 	var group errgroup.Group
-	group.SetLimit(checkers)
+	group.SetLimit(provenanceConcurrency)
 	for i := range chains {
 		chain := &chains[i]
 		if chain.Digest == "" {
 			continue
 		}
-		record, recorded, err := g.recordOf(ctx, q, chain)
+		record, recorded, err := s.loadBuildRecord(ctx, q, chain)
 		if err != nil {
 			return errors.Join(err, group.Wait())
 		}
 		group.Go(func() error {
-			check := c.check(chain.Module, chain.Provenance, record, recorded)
+			check := c.verify(chain.Module, chain.Provenance, record, recorded)
 			chain.Check = &check
 			return nil
 		})
@@ -56,8 +56,8 @@ func (g *glance) check(ctx context.Context, q inventory.Queryer, chains []api.Tr
 	return group.Wait()
 }
 
-// recordOf is what the mesh recorded of the build whose provenance a chain has.
-func (g *glance) recordOf(ctx context.Context, q inventory.Queryer, chain *api.TraceChain) (provenance.Build, time.Time, error) {
+// loadBuildRecord returns the stored record of the build that produced a chain's provenance.
+func (s *statusAPI) loadBuildRecord(ctx context.Context, q inventory.Queryer, chain *api.TraceChain) (provenance.Build, time.Time, error) {
 	for _, build := range chain.Builds {
 		if build.Provenance != "" && build.Provenance == chain.Provenance {
 			return builds.Recorded(ctx, q, build.ID)
@@ -66,16 +66,17 @@ func (g *glance) recordOf(ctx context.Context, q inventory.Queryer, chain *api.T
 	return provenance.Build{}, time.Time{}, nil
 }
 
-// checking is one look at what is signed.
-type checking struct {
-	ctx      context.Context //nolint:containedctx // it is one call's
-	keys     []provenance.Key
-	registry *registry.Client
-	trouble  error // there is no registry to ask
+// provenanceVerifier holds the keys and registry client for one trace.
+type provenanceVerifier struct {
+	ctx         context.Context //nolint:containedctx // the verifier lives for one call
+	keys        []provenance.Key
+	registry    *registry.Client
+	registryErr error // set if no registry client could be created
 }
 
-// check holds the provenance of a digest against the record of its build.
-func (c *checking) check(module, digest string, record provenance.Build, recorded time.Time) api.ProvenanceCheck {
+// verify fetches the provenance with the given digest, checks its signature and compares it with the build
+// record.
+func (c *provenanceVerifier) verify(module, digest string, record provenance.Build, recorded time.Time) api.ProvenanceCheck {
 	out := api.ProvenanceCheck{State: api.ProvenanceVerified, Digest: digest}
 	fail := func(state, format string, args ...any) api.ProvenanceCheck {
 		out.State, out.Message = state, fmt.Sprintf(format, args...)
@@ -83,20 +84,20 @@ func (c *checking) check(module, digest string, record provenance.Build, recorde
 	}
 	switch {
 	case digest == "":
-		return fail(api.ProvenanceMissing, "no build of this manifest recorded any")
-	case c.trouble != nil:
-		return fail(api.ProvenanceUnreachable, "%s", c.trouble)
+		return fail(api.ProvenanceMissing, "no build of this manifest recorded provenance")
+	case c.registryErr != nil:
+		return fail(api.ProvenanceUnreachable, "%s", c.registryErr)
 	}
 	attached, subject, err := c.registry.Attachment(c.ctx, registry.ManifestRepository(module), digest)
 	switch {
 	case registry.NotFound(err):
-		return fail(api.ProvenanceMissing, "the registry does not have it any more: %s", err)
+		return fail(api.ProvenanceMissing, "the provenance is no longer in the registry: %s", err)
 	case errors.Is(err, registry.ErrDigest), errors.Is(err, registry.ErrNotAttached):
 		return fail(api.ProvenanceAltered, "%s", err)
 	case err != nil:
 		return fail(api.ProvenanceUnreachable, "%s", err)
 	case len(attached.Files) != 1 || attached.Files[0].MediaType != provenance.MediaTypeEnvelope:
-		return fail(api.ProvenanceAltered, "what is attached as %s is no signed statement", digest)
+		return fail(api.ProvenanceAltered, "attachment %s is not a signed statement", digest)
 	}
 	out.Envelope = string(attached.Files[0].Data)
 	statement, key, err := provenance.Open(attached.Files[0].Data, c.keys, recorded)
@@ -111,7 +112,7 @@ func (c *checking) check(module, digest string, record provenance.Build, recorde
 	case err != nil:
 		return fail(api.ProvenanceAltered, "%s", err)
 	}
-	describe(&out, statement)
+	copyStatementDetails(&out, statement)
 	differences := provenance.Differences(statement, key.Builder, record)
 	if subject != record.Digest {
 		differences = append(differences, "it is attached to "+subject)
@@ -120,12 +121,12 @@ func (c *checking) check(module, digest string, record provenance.Build, recorde
 		return fail(api.ProvenanceContradicts, "%s", strings.Join(differences, "; "))
 	}
 	if !key.Withdrawn.IsZero() {
-		out.Message = "the builder's key was withdrawn later, " + key.Withdrawn.UTC().Format(time.RFC3339)
+		out.Message = "the builder's key was withdrawn later, at " + key.Withdrawn.UTC().Format(time.RFC3339)
 	}
 	return out
 }
 
-func describe(out *api.ProvenanceCheck, s provenance.Statement) {
+func copyStatementDetails(out *api.ProvenanceCheck, s provenance.Statement) {
 	run := s.Predicate.RunDetails
 	out.Build, out.Commit = run.Metadata.InvocationID, s.Predicate.BuildDefinition.ExternalParameters.Commit
 	out.Started, out.Finished = run.Metadata.StartedOn, run.Metadata.FinishedOn
@@ -139,20 +140,19 @@ func describe(out *api.ProvenanceCheck, s provenance.Statement) {
 func publicPEM(key provenance.Key) string {
 	der, err := x509.MarshalPKIXPublicKey(key.Public)
 	if err != nil {
-		return "" // not of an ed25519 key
+		return "" // cannot happen for an ed25519 key
 	}
 	return string(pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der}))
 }
 
-// sboms gives the lists of what the bundles of each module traced were made of, as their
-// builder signed them.
-func (g *glance) sboms(ctx context.Context, q inventory.Queryer, chains []api.TraceChain) ([]api.SBOM, error) {
+// fetchSBOMs downloads the SBOMs listed in the provenance of each chain.
+func (s *statusAPI) fetchSBOMs(ctx context.Context, q inventory.Queryer, chains []api.TraceChain) ([]api.SBOM, error) {
 	found := []api.SBOM{}
 	for _, chain := range chains {
 		if chain.Check == nil || len(chain.Check.SBOMs) == 0 {
 			continue
 		}
-		more, err := g.sbomsOf(ctx, q, chain)
+		more, err := s.fetchChainSBOMs(ctx, q, chain)
 		if err != nil {
 			return nil, err
 		}
@@ -161,21 +161,21 @@ func (g *glance) sboms(ctx context.Context, q inventory.Queryer, chains []api.Tr
 	return found, nil
 }
 
-func (g *glance) sbomsOf(ctx context.Context, q inventory.Queryer, chain api.TraceChain) ([]api.SBOM, error) {
-	client, err := g.registry(ctx, q)
+func (s *statusAPI) fetchChainSBOMs(ctx context.Context, q inventory.Queryer, chain api.TraceChain) ([]api.SBOM, error) {
+	client, err := s.registry(ctx, q)
 	if err != nil {
 		return nil, err
 	}
 	defer client.Close()
-	ctx, cancel := context.WithTimeout(ctx, checkTime)
+	ctx, cancel := context.WithTimeout(ctx, provenanceTimeout)
 	defer cancel()
 	var found []api.SBOM
 	for _, list := range chain.Check.SBOMs {
 		data, err := client.Text(ctx, registry.ManifestRepository(chain.Module), list.Digest)
 		if err != nil {
 			return nil, &api.Error{
-				Code: api.CodeUnavailable, Message: fmt.Sprintf("the list of what %s of module %s was made of cannot be read: %s", list.Artifact, chain.Module, err),
-				Remedy: "see that the registry answers",
+				Code: api.CodeUnavailable, Message: fmt.Sprintf("cannot read the SBOM of artifact %s of module %s: %s", list.Artifact, chain.Module, err),
+				Remedy: "check that the registry is reachable",
 			}
 		}
 		found = append(found, api.SBOM{

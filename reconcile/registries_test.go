@@ -29,35 +29,34 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// mover is a mesh on the registry it was raised on, with modules in it, a builder on n2, and
-// nodes that can run the registry module.
-type mover struct {
+// registryMesh is a mesh with a real initial registry, which contains the registry and builder modules.
+type registryMesh struct {
 	*mesh
 	first *registrytest.Registry
 	port  int
 }
 
-func newMover(t *testing.T) *mover {
+func newRegistryMesh(t *testing.T) *registryMesh {
 	t.Helper()
 	store := registrytest.Start(t)
-	m := &mover{first: store, mesh: &mesh{reconciletest.New(t, func(c *reconcile.Config) { c.RegistryKey = store.Key }), t}}
+	m := &registryMesh{first: store, mesh: &mesh{reconciletest.New(t, func(c *reconcile.Config) { c.RegistryKey = store.Key }), t}}
 	m.Uses(inventory.Registry{URL: store.URL, CA: store.CA, Fingerprint: store.Fingerprint})
 	m.port = testenv.FreePort(t)
 	for _, module := range []schema.Manifest{
-		manifest("registry", "1", func(d *schema.Manifest) {
+		newManifest("registry", "1", func(d *schema.Manifest) {
 			d.Provides = []schema.Provision{{Name: "artifact-store", Scope: "mesh", Port: m.port}}
 			d.OwnSecrets = map[string]schema.OwnSecret{}
 			for _, name := range []string{"certificate", "certificate-key", "token-key"} {
 				d.OwnSecrets[name] = schema.OwnSecret{Path: "/etc/registry/" + name, Given: true}
 			}
 		}),
-		manifest("builder", "1", func(d *schema.Manifest) {
+		newManifest("builder", "1", func(d *schema.Manifest) {
 			d.Requires = []schema.Requirement{{Name: "artifact-store"}}
 			d.Secrets = map[string]string{"artifact-store": "/etc/builder/store.json"}
 		}),
 	} {
 		module.Artifacts = nil // no test pulls its image
-		r := result(module)
+		r := buildResult(module)
 		var err error
 		if r.Digest, err = store.Client(t).PublishManifest(t.Context(), module, nil, nil); err != nil {
 			t.Fatal(err)
@@ -67,30 +66,30 @@ func newMover(t *testing.T) *mover {
 	return m
 }
 
-// at adds a node with an address of its own on this machine.
-func (m *mover) at(name string) *machine {
+// addLoopbackNode adds a node with its own loopback address.
+func (m *registryMesh) addLoopbackNode(name string) *machine {
 	m.t.Helper()
-	n := m.node(name)
+	n := m.addNode(name)
 	n.Keys.Address = "127.0.1." + name[1:]
-	do(m.mesh, api.NodeAdd, n.Keys)
-	n.listen()
+	mustCall(m.mesh, api.NodeAdd, n.Keys)
+	n.consumeDeclarations()
 	return n
 }
 
-// publish publishes a module to a registry as a builder does, and gives its result.
-func (m *mover) publish(client *registry.Client, module, version string) schema.Result {
+// publishArchive pushes a module with one archive to a registry and returns the build result.
+func (m *registryMesh) publishArchive(client *registry.Client, module, version string) schema.Result {
 	m.t.Helper()
 	text := []byte("the files of " + module + version)
 	layer := registry.Layer{
 		Artifact: "site", Digest: schema.Digest(text), Size: int64(len(text)), MediaType: schema.MediaTypeTar,
 		Open: func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(text)), nil },
 	}
-	document := manifest(module, version, func(d *schema.Manifest) {
+	document := newManifest(module, version, func(d *schema.Manifest) {
 		d.Artifacts = map[string]schema.Built{"site": {Kind: schema.KindArchive, Digest: layer.Digest, Size: layer.Size, MediaType: layer.MediaType}}
 		d.Resources = []schema.Resource{{ID: "files", Type: schema.TypeArchive, Path: "/srv/" + module, Digest: layer.Digest,
 			Source: "https://" + schema.RegistryName + "/v2/modules/" + module + "/blobs/" + layer.Digest}}
 	})
-	r := result(document)
+	r := buildResult(document)
 	var err error
 	if r.Digest, err = client.PublishManifest(m.t.Context(), document, []registry.Layer{layer}, nil); err != nil {
 		m.t.Fatal(err)
@@ -98,17 +97,16 @@ func (m *mover) publish(client *registry.Client, module, version string) schema.
 	return r
 }
 
-// serves runs the registry module as its node was told to, with the secrets sealed to it, until
-// the function it gives is called.
-func (m *mover) serves(n *machine, d schema.Declaration, dir string) (stop func()) {
+// startRegistry runs a registry server with the secrets in a node's declaration, until stop is called.
+func (m *registryMesh) startRegistry(n *machine, d schema.Declaration, dir string) (stop func()) {
 	m.t.Helper()
-	block, _ := pem.Decode(n.open(d, "registry/secret.token-key"))
+	block, _ := pem.Decode(n.unsealFile(d, "registry/secret.token-key"))
 	public, err := x509.ParsePKIXPublicKey(block.Bytes)
 	if err != nil {
 		m.t.Fatal(err)
 	}
 	server, err := server.New(server.Config{
-		Dir: dir, Certificate: n.open(d, "registry/secret.certificate"), Key: n.open(d, "registry/secret.certificate-key"),
+		Dir: dir, Certificate: n.unsealFile(d, "registry/secret.certificate"), Key: n.unsealFile(d, "registry/secret.certificate-key"),
 		Public: public.(ed25519.PublicKey), Listen: []string{net.JoinHostPort(n.Keys.Address, strconv.Itoa(m.port))},
 	})
 	if err != nil {
@@ -129,24 +127,24 @@ func (m *mover) serves(n *machine, d schema.Declaration, dir string) (stop func(
 	return stop
 }
 
-// issued issues, assigns and pushes the registry module on a node, and applies it.
-func (m *mover) issued(n *machine) schema.Declaration {
+// deployRegistry issues, assigns and pushes the registry module, and reports it as applied.
+func (m *registryMesh) deployRegistry(n *machine) schema.Declaration {
 	m.t.Helper()
-	if out := do(m.mesh, api.RegistryIssue, api.NodeRef{Node: n.Name}); out.InUse || out.Name != "registry@"+n.Name {
-		m.t.Fatalf("issued %+v", out)
+	if out := mustCall(m.mesh, api.RegistryIssue, api.NodeRef{Node: n.Name}); out.InUse || out.Name != "registry@"+n.Name {
+		m.t.Fatalf("issued registry = %+v, want it inactive and named after its node", out)
 	}
 	m.assign("registry", n.Name)
 	if pushed := m.push(n.Name); len(pushed.Blocked) > 0 {
-		m.t.Fatalf("blocked: %+v", pushed.Blocked)
+		m.t.Fatalf("blocked = %+v, want none", pushed.Blocked)
 	}
-	d := n.next()
-	n.applied(d)
+	d := n.nextDeclaration()
+	n.reportApplied(d)
 	return d
 }
 
-func (m *mover) registry(name string) api.Registry {
+func (m *registryMesh) registryStatus(name string) api.Registry {
 	m.t.Helper()
-	all := do(m.mesh, api.RegistryList, api.None{}).Registries
+	all := mustCall(m.mesh, api.RegistryList, api.None{}).Registries
 	at := slices.IndexFunc(all, func(r api.Registry) bool { return r.Name == name })
 	if at < 0 {
 		m.t.Fatalf("there is no %s among %+v", name, all)
@@ -154,38 +152,39 @@ func (m *mover) registry(name string) api.Registry {
 	return all[at]
 }
 
-func (m *mover) copied(name string) api.Registry {
+func (m *registryMesh) waitCopied(name string) api.Registry {
 	m.t.Helper()
-	until(m.t, "everything is at "+name, func() bool { return m.registry(name).Copy.State == api.CopyDone })
-	return m.registry(name)
+	waitUntil(m.t, "the copy finishes for "+name, func() bool { return m.registryStatus(name).Copy.State == api.CopyDone })
+	return m.registryStatus(name)
 }
 
-// host is a client as a node's host makes it of what it was told.
-func (m *mover) host(n *machine, d schema.Declaration) (schema.ArtifactStore, *registry.Client) {
+// hostClient returns the registry settings in a declaration and the client that a host would create from
+// them.
+func (m *registryMesh) hostClient(n *machine, d schema.Declaration) (schema.ArtifactStore, *registry.Client) {
 	m.t.Helper()
-	var told schema.ArtifactStore
-	if err := json.Unmarshal(d.Host.Config[schema.ConfigArtifactStore], &told); err != nil {
+	var store schema.ArtifactStore
+	if err := json.Unmarshal(d.Host.Config[schema.ConfigArtifactStore], &store); err != nil {
 		m.t.Fatal(err)
 	}
-	token, err := pki.Open(n.Sealing, *told.Token)
+	token, err := pki.Open(n.Sealing, *store.Token)
 	if err != nil {
 		m.t.Fatal(err)
 	}
-	return told, registrytest.Client(m.t, registry.Config{URL: told.URL, CA: told.CA, Fingerprint: told.Fingerprint, Token: string(token), Attempts: 1})
+	return store, registrytest.Client(m.t, registry.Config{URL: store.URL, CA: store.CA, Fingerprint: store.Fingerprint, Token: string(token), Attempts: 1})
 }
 
-// builder is a client as a builder makes it of its credential.
-func (m *mover) builder(n *machine, d schema.Declaration) *registry.Client {
+// builderClient returns a registry client with the builder's credential from a declaration.
+func (m *registryMesh) builderClient(n *machine, d schema.Declaration) *registry.Client {
 	m.t.Helper()
 	var c schema.Credential
-	if err := json.Unmarshal(n.open(d, "builder/credential.artifact-store"), &c); err != nil {
+	if err := json.Unmarshal(n.unsealFile(d, "builder/credential.artifact-store"), &c); err != nil {
 		m.t.Fatal(err)
 	}
 	return registrytest.Client(m.t, registry.Config{URL: c.URL, CA: c.CA, Fingerprint: c.Fingerprint, Token: c.Password, Attempts: 1})
 }
 
-// client may read and write everything in a registry.
-func (m *mover) client(name string) *registry.Client {
+// adminClient returns a client with pull and push access to the whole registry.
+func (m *registryMesh) adminClient(name string) *registry.Client {
 	m.t.Helper()
 	all, err := inventory.Registries(m.t.Context(), m.Pool)
 	if err != nil {
@@ -198,109 +197,110 @@ func (m *mover) client(name string) *registry.Client {
 	})
 }
 
-// builds has a builder answer a request with a result.
-func (m *mover) builds(node string, r schema.Result) {
+// runFakeBuild requests a build, responds with r and waits until it is recorded.
+func (m *registryMesh) runFakeBuild(node string, r schema.Result) {
 	m.t.Helper()
 	m.Builder(node, func(reconciletest.Work) *schema.Result { return &r })
-	asked := do(m.mesh, api.BuildRequest, api.BuildRequestIn{Repository: r.Repository, Path: r.Path, Ref: r.Ref}).Builds[0]
-	until(m.t, "the build is recorded", func() bool {
-		return do(m.mesh, api.BuildShow, api.BuildShowIn{ID: asked.ID}).Build.State == string(schema.OutcomeBuilt)
+	build := mustCall(m.mesh, api.BuildRequest, api.BuildRequestIn{Repository: r.Repository, Path: r.Path, Ref: r.Ref}).Builds[0]
+	waitUntil(m.t, "the build is recorded", func() bool {
+		return mustCall(m.mesh, api.BuildShow, api.BuildShowIn{ID: build.ID}).Build.State == string(schema.OutcomeBuilt)
 	})
 }
 
-func TestS1_142_TheRegistryIsMovedAndWhatFollowsIsAPush(t *testing.T) {
-	m := newMover(t)
-	n1, n2 := m.at("n1"), m.at("n2")
+func TestRegistryMoveTakesEffectOnPush(t *testing.T) {
+	m := newRegistryMesh(t)
+	n1, n2 := m.addLoopbackNode("n1"), m.addLoopbackNode("n2")
 	m.assign("builder", "n2")
 	m.push("n2")
-	before := n2.next()
-	n2.applied(before)
-	old := m.builder(n2, before)
-	web := m.publish(old, "web", "1")
+	before := n2.nextDeclaration()
+	n2.reportApplied(before)
+	old := m.builderClient(n2, before)
+	web := m.publishArchive(old, "web", "1")
 	m.Hold(web)
 
-	// An empty registry beside the one in use changes nothing for anybody.
-	declared := m.issued(n1)
+	// Deploying a second registry does not affect other nodes.
+	declared := m.deployRegistry(n1)
 	if plan := m.plan("n2"); len(plan.Changes) > 0 || len(plan.Blocked) > 0 {
-		t.Errorf("n2 would change by a registry that nobody uses: %+v", plan)
+		t.Errorf("plan for n2 = %+v, want no changes from an inactive registry", plan)
 	}
-	// It does not run yet: the move waits for it, and for a controller that is away.
-	do(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
-	until(t, "the move waits", func() bool { return m.registry("registry@n1").Copy.State == api.CopyWaiting })
-	if why := m.registry("registry@n1").Copy.Message; !strings.Contains(why, "registry@n1 does not answer") {
-		t.Errorf("it waits for %q", why)
+	// The target is not running yet. The move waits for it and survives a controller restart.
+	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
+	waitUntil(t, "the move waits", func() bool { return m.registryStatus("registry@n1").Copy.State == api.CopyWaiting })
+	if why := m.registryStatus("registry@n1").Copy.Message; !strings.Contains(why, "registry@n1 is unavailable") {
+		t.Errorf("copy message = %q, want it to name the unavailable target", why)
 	}
 	m.Stop()
-	m.serves(n1, declared, t.TempDir())
+	m.startRegistry(n1, declared, t.TempDir())
 	m.Start()
-	do(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
-	if moved := m.copied("registry@n1"); !moved.InUse || len(moved.Copy.Missing) > 0 || moved.Copy.Bytes == 0 {
-		t.Fatalf("moved: %+v", moved)
+	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
+	if moved := m.waitCopied("registry@n1"); !moved.InUse || len(moved.Copy.Missing) > 0 || moved.Copy.Bytes == 0 {
+		t.Fatalf("registry = %+v, want active with everything copied", moved)
 	}
 
-	// A builder that has not been pushed to publishes to the old one, and a plan counts it in.
-	shop := m.publish(old, "shop", "1")
-	m.builds("n2", shop)
+	// Until its node is pushed, the builder publishes to the old registry. Planning waits for that module to
+	// be copied.
+	shop := m.publishArchive(old, "shop", "1")
+	m.runFakeBuild("n2", shop)
 	m.assign("shop", "n2")
 	if plan := m.plan("n2"); !slices.ContainsFunc(plan.Changes, func(c api.Change) bool { return c.Resource == "host.config.artifact-store" }) {
-		t.Errorf("the plan does not say that the registry is another one: %+v", plan.Changes)
+		t.Errorf("changes = %+v, want host.config.artifact-store", plan.Changes)
 	}
-	if told := m.registry("foundation").Told; !slices.Contains(told, "n2") {
-		t.Errorf("n2 fetches from the old one still, and it is said of %v", told)
+	if users := m.registryStatus("foundation").Told; !slices.Contains(users, "n2") {
+		t.Errorf("users of the old registry = %v, want n2 among them", users)
 	}
 	m.push("n2")
-	after := n2.newer(before)
-	told, host := m.host(n2, after)
-	if want := "https://127.0.1.1:" + strconv.Itoa(m.port); told.URL != want {
-		t.Errorf("the host is told %s, want %s", told.URL, want)
+	after := n2.declarationAfter(before)
+	store, host := m.hostClient(n2, after)
+	if want := "https://127.0.1.1:" + strconv.Itoa(m.port); store.URL != want {
+		t.Errorf("declared registry URL = %s, want %s", store.URL, want)
 	}
 	for _, r := range []schema.Result{web, shop} {
 		if err := host.Resolve(t.Context(), "modules/"+r.Module, r.Digest); err != nil {
-			t.Errorf("built before: %v", err)
+			t.Errorf("resolve module built before the push: %v", err)
 		}
 	}
-	if got, want := find(t, after, "shop/files").Source, shop.Manifest.Resources[0].Source; got != want {
-		t.Errorf("the source of an archive is %s and was %s", got, want)
+	if got, want := findResource(t, after, "shop/files").Source, shop.Manifest.Resources[0].Source; got != want {
+		t.Errorf("archive source = %s, want %s", got, want)
 	}
-	if err := host.Resolve(t.Context(), "modules/blog", m.publish(m.builder(n2, after), "blog", "1").Digest); err != nil {
-		t.Errorf("built afterwards: %v", err)
+	if err := host.Resolve(t.Context(), "modules/blog", m.publishArchive(m.builderClient(n2, after), "blog", "1").Digest); err != nil {
+		t.Errorf("resolve module built after the push: %v", err)
 	}
-	n2.applied(after)
-	refused(m.mesh, api.AssignmentRemove, api.UnassignIn{Module: "registry", Node: "n1"}, api.CodeConflict, "registry@n1", "mesh registry move")
-	refused(m.mesh, api.NodeForget, api.NodeRef{Node: "n1"}, api.CodeConflict, "registry@n1")
+	n2.reportApplied(after)
+	expectAPIError(m.mesh, api.AssignmentRemove, api.UnassignIn{Module: "registry", Node: "n1"}, api.CodeConflict, "registry@n1", "mesh registry move")
+	expectAPIError(m.mesh, api.NodeForget, api.NodeRef{Node: "n1"}, api.CodeConflict, "registry@n1")
 }
 
-func TestS1_142_TheRegistryIsRestoredFromABackup(t *testing.T) {
-	m := newMover(t)
-	n1, n2, n3 := m.at("n1"), m.at("n2"), m.at("n3")
-	web := m.publish(m.first.Client(t), "web", "1")
+func TestRegistryFailsOverToCopy(t *testing.T) {
+	m := newRegistryMesh(t)
+	n1, n2, n3 := m.addLoopbackNode("n1"), m.addLoopbackNode("n2"), m.addLoopbackNode("n3")
+	web := m.publishArchive(m.first.Client(t), "web", "1")
 	m.Hold(web)
-	lost := m.serves(n1, m.issued(n1), t.TempDir())
-	do(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
-	m.copied("registry@n1")
-	m.serves(n3, m.issued(n3), t.TempDir())
-	do(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n3"})
-	if backup := m.copied("registry@n3"); backup.InUse {
-		t.Fatal("a backup was taken into use")
+	stopActive := m.startRegistry(n1, m.deployRegistry(n1), t.TempDir())
+	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
+	m.waitCopied("registry@n1")
+	m.startRegistry(n3, m.deployRegistry(n3), t.TempDir())
+	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n3"})
+	if backup := m.waitCopied("registry@n3"); backup.InUse {
+		t.Fatal("a plain copy activated its target")
 	}
-	shop := m.publish(m.client("registry@n1"), "shop", "1") // after the backup
+	shop := m.publishArchive(m.adminClient("registry@n1"), "shop", "1") // after the backup
 	m.Hold(shop)
 
-	lost()
-	do(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n3", Use: true, Lost: true})
-	restored := m.copied("registry@n3")
+	stopActive()
+	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n3", Use: true, Lost: true})
+	restored := m.waitCopied("registry@n3")
 	if !restored.InUse || len(restored.Copy.Missing) == 0 || !slices.ContainsFunc(restored.Copy.Missing, func(s string) bool { return strings.Contains(s, "shop") }) ||
 		slices.ContainsFunc(restored.Copy.Missing, func(s string) bool { return strings.Contains(s, "web") }) {
-		t.Fatalf("restored: %+v", restored.Copy)
+		t.Fatalf("copy = %+v, want the registry active with shop missing and web present", restored.Copy)
 	}
 	m.push("n2")
-	_, host := m.host(n2, n2.next())
+	_, host := m.hostClient(n2, n2.nextDeclaration())
 	if err := host.Resolve(t.Context(), "modules/web", web.Digest); err != nil {
 		t.Error(err)
 	}
-	// n3 was told of the lost one, and nobody waits for that.
-	m.builds("n2", m.publish(m.client("registry@n3"), "blog", "1"))
-	until(t, "the build is followed", func() bool {
+	// n3's declaration still names the lost registry. That must not block new builds.
+	m.runFakeBuild("n2", m.publishArchive(m.adminClient("registry@n3"), "blog", "1"))
+	waitUntil(t, "registry.follow has finished", func() bool {
 		var left int
 		if err := m.Pool.QueryRow(t.Context(), `SELECT count(*) FROM mesh.work WHERE kind = 'registry.follow'`).Scan(&left); err != nil {
 			t.Fatal(err)
@@ -309,91 +309,91 @@ func TestS1_142_TheRegistryIsRestoredFromABackup(t *testing.T) {
 	})
 }
 
-// The controller, or the new registry, dies between the switch and the last look at the old one.
-func TestAMoveBrokenOffAfterTheSwitchBringsTheRestOver(t *testing.T) {
-	m := newMover(t)
-	n1 := m.at("n1")
-	m.serves(n1, m.issued(n1), t.TempDir())
-	do(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
-	m.copied("registry@n1")
-	late := m.publish(m.first.Client(t), "late", "1")
+// This simulates a crash between the switch and the final copy.
+func TestRegistryMoveResumesAfterSwitch(t *testing.T) {
+	m := newRegistryMesh(t)
+	n1 := m.addLoopbackNode("n1")
+	m.startRegistry(n1, m.deployRegistry(n1), t.TempDir())
+	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
+	m.waitCopied("registry@n1")
+	late := m.publishArchive(m.first.Client(t), "late", "1")
 	m.Transact(func(tx pgx.Tx) error {
 		if _, err := tx.Exec(t.Context(), `UPDATE mesh.registry_copies SET state = 'copying'`); err != nil {
 			return err
 		}
 		return m.Host.Context().Work.Enqueue(t.Context(), tx, "registry.copy", "registry@n1", time.Time{})
 	})
-	if moved := m.copied("registry@n1"); !moved.InUse {
-		t.Errorf("the switch was taken back: %+v", moved)
+	if moved := m.waitCopied("registry@n1"); !moved.InUse {
+		t.Errorf("registry = %+v, want it still active", moved)
 	}
-	if err := m.client("registry@n1").Resolve(t.Context(), "modules/late", late.Digest); err != nil {
+	if err := m.adminClient("registry@n1").Resolve(t.Context(), "modules/late", late.Digest); err != nil {
 		t.Error(err)
 	}
 }
 
-// Two moves later a builder may still publish to the first registry: its node was told nothing else.
-func TestWhatIsPublishedTwoMovesBehindIsBroughtOver(t *testing.T) {
-	m := newMover(t)
-	n1, n2, n3 := m.at("n1"), m.at("n2"), m.at("n3")
+// A builder whose node was not pushed still publishes to the first registry.
+func TestBuildIsCopiedAfterTwoRegistryMoves(t *testing.T) {
+	m := newRegistryMesh(t)
+	n1, n2, n3 := m.addLoopbackNode("n1"), m.addLoopbackNode("n2"), m.addLoopbackNode("n3")
 	m.assign("builder", "n2")
 	m.push("n2")
-	before := n2.next()
-	n2.applied(before)
+	before := n2.nextDeclaration()
+	n2.reportApplied(before)
 	for _, n := range []*machine{n1, n3} {
-		m.serves(n, m.issued(n), t.TempDir())
-		do(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: n.Name, Use: true})
-		m.copied("registry@" + n.Name)
+		m.startRegistry(n, m.deployRegistry(n), t.TempDir())
+		mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: n.Name, Use: true})
+		m.waitCopied("registry@" + n.Name)
 	}
-	shop := m.publish(m.builder(n2, before), "shop", "1")
-	m.builds("n2", shop)
+	shop := m.publishArchive(m.builderClient(n2, before), "shop", "1")
+	m.runFakeBuild("n2", shop)
 	m.plan("n2")
-	if err := m.client("registry@n3").Resolve(t.Context(), "modules/shop", shop.Digest); err != nil {
+	if err := m.adminClient("registry@n3").Resolve(t.Context(), "modules/shop", shop.Digest); err != nil {
 		t.Error(err)
 	}
 }
 
-func TestOneMoveIsMadeAtATimeAndCanBeGivenUp(t *testing.T) {
-	m := newMover(t)
-	n1, n3 := m.at("n1"), m.at("n3")
-	declared := m.issued(n1)
-	m.issued(n3)
-	do(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
-	refused(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n3", Use: true}, api.CodeConflict, "registry@n1", "mesh registry copy --to n1")
-	until(t, "the move waits", func() bool { return m.registry("registry@n1").Copy.State == api.CopyWaiting })
-	do(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1"})
-	m.serves(n1, declared, t.TempDir())
-	do(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1"})
-	if copied := m.copied("registry@n1"); copied.InUse {
-		t.Error("a move that was given up was made")
+func TestRegistryMoveIsExclusiveAndCancellable(t *testing.T) {
+	m := newRegistryMesh(t)
+	n1, n3 := m.addLoopbackNode("n1"), m.addLoopbackNode("n3")
+	declared := m.deployRegistry(n1)
+	m.deployRegistry(n3)
+	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
+	expectAPIError(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n3", Use: true}, api.CodeConflict, "registry@n1", "mesh registry copy --to n1")
+	waitUntil(t, "the move waits", func() bool { return m.registryStatus("registry@n1").Copy.State == api.CopyWaiting })
+	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1"})
+	m.startRegistry(n1, declared, t.TempDir())
+	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1"})
+	if copied := m.waitCopied("registry@n1"); copied.InUse {
+		t.Error("a cancelled move switched registries")
 	}
-	// What is copied from a registry that is lost never comes.
-	do(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n3", Use: true})
-	do(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true, Lost: true})
-	if given := m.registry("registry@n3"); given.InUse || given.Copy != nil {
-		t.Errorf("still under way: %+v", given.Copy)
+	// A move with Lost cancels the unfinished move.
+	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n3", Use: true})
+	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true, Lost: true})
+	if cancelled := m.registryStatus("registry@n3"); cancelled.InUse || cancelled.Copy != nil {
+		t.Errorf("copy to n3 = %+v, want it cancelled", cancelled.Copy)
 	}
 }
 
-func TestTheRegistryInUseIsBelievedByItsOldAndItsNewCertificate(t *testing.T) {
-	m := newMover(t)
-	n1 := m.at("n1")
-	first, dir := m.issued(n1), t.TempDir()
-	stop := m.serves(n1, first, dir)
-	do(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
-	m.copied("registry@n1")
-	do(m.mesh, api.RegistryIssue, api.NodeRef{Node: "n1"})
+func TestReissueTrustsOldAndNewRegistryCertificates(t *testing.T) {
+	m := newRegistryMesh(t)
+	n1 := m.addLoopbackNode("n1")
+	first, dir := m.deployRegistry(n1), t.TempDir()
+	stop := m.startRegistry(n1, first, dir)
+	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
+	m.waitCopied("registry@n1")
+	mustCall(m.mesh, api.RegistryIssue, api.NodeRef{Node: "n1"})
 	m.push("n1")
-	second := n1.newer(first)
-	if bytes.Equal(n1.open(first, "registry/secret.certificate"), n1.open(second, "registry/secret.certificate")) {
-		t.Fatal("the certificate is the same")
+	second := n1.declarationAfter(first)
+	if bytes.Equal(n1.unsealFile(first, "registry/secret.certificate"), n1.unsealFile(second, "registry/secret.certificate")) {
+		t.Fatal("reissuing did not change the certificate")
 	}
-	_, host := m.host(n1, second)
+	_, host := m.hostClient(n1, second)
 	if _, err := host.Tags(t.Context(), "modules/none"); err != nil {
-		t.Errorf("while it shows the old one: %v", err)
+		t.Errorf("connect with the old certificate: %v", err)
 	}
 	stop()
-	m.serves(n1, second, dir)
+	m.startRegistry(n1, second, dir)
 	if _, err := host.Tags(t.Context(), "modules/none"); err != nil {
-		t.Errorf("when it shows the new one: %v", err)
+		t.Errorf("connect with the new certificate: %v", err)
 	}
 }

@@ -18,25 +18,25 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-type spoiler func(n int, w http.ResponseWriter, r *http.Request, pass http.Handler)
+type faultFunc func(n int, w http.ResponseWriter, r *http.Request, pass http.Handler)
 
-// faulty is a registry of the mesh whose every request can be spoiled.
-type faulty struct {
+// faultyRegistry is a registry behind a proxy that can inject faults.
+type faultyRegistry struct {
 	*registrytest.Registry
-	spoil    atomic.Pointer[spoiler] // nil spoils nothing
-	requests atomic.Int64            // since it was set
+	fault    atomic.Pointer[faultFunc] // nil passes all requests through
+	requests atomic.Int64              // requests since the fault was set
 }
 
-// faulty puts a store behind a front and has the mesh take that for the registry of a node, "" for
-// the foundation's.
-func (m *mover) faulty(node string, store *registrytest.Registry) *faulty {
+// addFaultyRegistry registers a proxy for store as a node's registry. An empty node replaces the installer's
+// registry.
+func (m *registryMesh) addFaultyRegistry(node string, store *registrytest.Registry) *faultyRegistry {
 	m.t.Helper()
-	f, front := &faulty{Registry: store}, registrytest.NewFront(m.t, store)
+	f, front := &faultyRegistry{Registry: store}, registrytest.NewFront(m.t, store)
 	reach := front.Reach()
 	front.Spoil = func(_ int, w http.ResponseWriter, r *http.Request, pass http.Handler) {
-		r.Header.Set("Authorization", "Bearer "+reach.Token) // the store has another key than the mesh
-		if spoil := f.spoil.Load(); spoil != nil {
-			(*spoil)(int(f.requests.Add(1)), w, r, pass)
+		r.Header.Set("Authorization", "Bearer "+reach.Token) // the store does not accept the mesh's tokens
+		if fault := f.fault.Load(); fault != nil {
+			(*fault)(int(f.requests.Add(1)), w, r, pass)
 			return
 		}
 		pass.ServeHTTP(w, r)
@@ -45,17 +45,17 @@ func (m *mover) faulty(node string, store *registrytest.Registry) *faulty {
 	return f
 }
 
-func (f *faulty) spoils(s spoiler) {
+func (f *faultyRegistry) injectFault(s faultFunc) {
 	f.requests.Store(0)
-	f.spoil.Store(&s)
+	f.fault.Store(&s)
 }
 
-func (f *faulty) heals() { f.spoil.Store(nil) }
+func (f *faultyRegistry) clearFault() { f.fault.Store(nil) }
 
-// begins has the mesh as it was before any move, with nothing in the other registry.
-func (m *mover) begins(other *faulty) {
+// resetMove reactivates the initial registry and empties the other one.
+func (m *registryMesh) resetMove(other *faultyRegistry) {
 	m.t.Helper()
-	other.heals()
+	other.clearFault()
 	m.Transact(func(tx pgx.Tx) error {
 		if _, err := tx.Exec(m.t.Context(), `DELETE FROM mesh.registry_copies`); err != nil {
 			return err
@@ -65,15 +65,15 @@ func (m *mover) begins(other *faulty) {
 	other.Empty(m.t)
 }
 
-// waits is what a copy waits for, once it does.
-func (m *mover) waits(name string) api.Registry {
+// waitStalled waits until a copy has failed and is due for a retry, and returns the target's status.
+func (m *registryMesh) waitStalled(name string) api.Registry {
 	m.t.Helper()
-	until(m.t, "the copy to "+name+" waits", func() bool { return m.registry(name).Copy.State == api.CopyWaiting })
-	return m.registry(name)
+	waitUntil(m.t, "the copy to "+name+" waits", func() bool { return m.registryStatus(name).Copy.State == api.CopyWaiting })
+	return m.registryStatus(name)
 }
 
-// whole checks that a registry has modules, to the last byte.
-func (m *mover) whole(when string, store *registrytest.Registry, modules ...schema.Result) {
+// expectPullable checks that the modules and their images can be downloaded completely.
+func (m *registryMesh) expectPullable(when string, store *registrytest.Registry, modules ...schema.Result) {
 	m.t.Helper()
 	for _, r := range modules {
 		if err := registrytest.Pull(m.t.Context(), store.Client(m.t), registry.ManifestRepository(r.Module), r.Digest); err != nil {
@@ -90,8 +90,8 @@ func (m *mover) whole(when string, store *registrytest.Registry, modules ...sche
 	}
 }
 
-// published publishes a module of an image and an archive, and has the mesh hold it.
-func (m *mover) published(module, version string) schema.Result {
+// publishAndRecord pushes a module to the initial registry and makes it current.
+func (m *registryMesh) publishAndRecord(module, version string) schema.Result {
 	m.t.Helper()
 	r, err := reconciletest.Publish(m.t.Context(), m.first.Client(m.t), module, version)
 	if err != nil {
@@ -101,18 +101,18 @@ func (m *mover) published(module, version string) schema.Result {
 	return r
 }
 
-func TestAMoveWhoseRegistryFailsStaysAndSucceedsOnceItDoesNot(t *testing.T) {
-	m := newMover(t)
-	m.at("n1")
-	web := m.published("web", "1")
-	first, other := m.faulty("", m.first), m.faulty("n1", registrytest.Start(t))
-	dies := func(n int, w http.ResponseWriter, r *http.Request, pass http.Handler) {
+func TestRegistryMoveRecoversFromFaults(t *testing.T) {
+	m := newRegistryMesh(t)
+	m.addLoopbackNode("n1")
+	web := m.publishAndRecord("web", "1")
+	first, other := m.addFaultyRegistry("", m.first), m.addFaultyRegistry("n1", registrytest.Start(t))
+	abort := func(n int, w http.ResponseWriter, r *http.Request, pass http.Handler) {
 		if n >= 20 {
 			panic(http.ErrAbortHandler)
 		}
 		pass.ServeHTTP(w, r)
 	}
-	answers := func(status int) spoiler {
+	failWith := func(status int) faultFunc {
 		return func(n int, w http.ResponseWriter, r *http.Request, pass http.Handler) {
 			if n < 20 {
 				pass.ServeHTTP(w, r)
@@ -121,27 +121,27 @@ func TestAMoveWhoseRegistryFailsStaysAndSucceedsOnceItDoesNot(t *testing.T) {
 			w.WriteHeader(status)
 		}
 	}
-	fails := func(of *faulty, what string, spoil spoiler) {
-		m.begins(other)
-		of.spoils(spoil)
-		do(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
-		if waits := m.waits("registry@n1"); waits.InUse || !strings.Contains(waits.Copy.Message, "the mesh still uses foundation") {
-			t.Errorf("%s: %+v", what, waits.Copy)
+	testFault := func(faulty *faultyRegistry, name string, fault faultFunc) {
+		m.resetMove(other)
+		faulty.injectFault(fault)
+		mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
+		if stalled := m.waitStalled("registry@n1"); stalled.InUse || !strings.Contains(stalled.Copy.Message, "the mesh still uses foundation") {
+			t.Errorf("%s: copy = %+v, want the old registry still active", name, stalled.Copy)
 		}
-		of.heals()
-		do(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
-		if moved := m.copied("registry@n1"); !moved.InUse || len(moved.Copy.Missing) > 0 {
-			t.Errorf("%s, and then: %+v", what, moved.Copy)
+		faulty.clearFault()
+		mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
+		if moved := m.waitCopied("registry@n1"); !moved.InUse || len(moved.Copy.Missing) > 0 {
+			t.Errorf("%s: copy after recovery = %+v, want a complete move", name, moved.Copy)
 		}
-		m.whole(what+", and then", other.Registry, web)
+		m.expectPullable(name+", after recovery", other.Registry, web)
 	}
-	fails(first, "the one before dies", dies)
-	fails(first, "the one before answers 503", answers(http.StatusServiceUnavailable))
-	fails(other, "the other dies", dies)
-	for what, spoil := range map[string]spoiler{
-		"500": answers(http.StatusInternalServerError),
-		"429": answers(http.StatusTooManyRequests),
-		"a body cut short": func(_ int, w http.ResponseWriter, r *http.Request, pass http.Handler) {
+	testFault(first, "source drops connections", abort)
+	testFault(first, "source returns 503", failWith(http.StatusServiceUnavailable))
+	testFault(other, "target drops connections", abort)
+	for name, fault := range map[string]faultFunc{
+		"500": failWith(http.StatusInternalServerError),
+		"429": failWith(http.StatusTooManyRequests),
+		"a truncated body": func(_ int, w http.ResponseWriter, r *http.Request, pass http.Handler) {
 			if r.Method != http.MethodGet || !strings.Contains(r.URL.Path, "/manifests/") {
 				pass.ServeHTTP(w, r)
 				return
@@ -155,7 +155,7 @@ func TestAMoveWhoseRegistryFailsStaysAndSucceedsOnceItDoesNot(t *testing.T) {
 			w.WriteHeader(answer.Code)
 			_, _ = w.Write(answer.Body.Bytes()[:answer.Body.Len()/2])
 		},
-		"another digest": func(_ int, w http.ResponseWriter, r *http.Request, pass http.Handler) {
+		"the wrong manifest": func(_ int, w http.ResponseWriter, r *http.Request, pass http.Handler) {
 			if r.Method == http.MethodPut && strings.Contains(r.URL.Path, "/manifests/") {
 				w.WriteHeader(http.StatusCreated)
 				return
@@ -166,104 +166,104 @@ func TestAMoveWhoseRegistryFailsStaysAndSucceedsOnceItDoesNot(t *testing.T) {
 			}
 			pass.ServeHTTP(w, r)
 		},
-		"201, and it keeps nothing": func(_ int, w http.ResponseWriter, r *http.Request, pass http.Handler) {
+		"201 without storing the blob": func(_ int, w http.ResponseWriter, r *http.Request, pass http.Handler) {
 			pass.ServeHTTP(w, r)
 			if digest := r.URL.Query().Get("digest"); r.Method == http.MethodPut && digest != "" {
 				other.Lose(t, digest)
 			}
 		},
 	} {
-		fails(other, "the other answers "+what, spoil)
+		testFault(other, "target returns "+name, fault)
 	}
 }
 
-// The controller ends between any two requests, and another one goes on.
-func TestAMoveWhoseControllerEndsAnywhereGoesOn(t *testing.T) {
-	m := newMover(t)
-	m.at("n1")
-	web := m.published("web", "1")
-	other := m.faulty("n1", registrytest.Start(t))
-	other.spoils(func(_ int, w http.ResponseWriter, r *http.Request, pass http.Handler) { pass.ServeHTTP(w, r) })
-	do(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
-	m.copied("registry@n1")
+// The controller is stopped at points spread across the move's requests.
+func TestRegistryMoveResumesAfterRestart(t *testing.T) {
+	m := newRegistryMesh(t)
+	m.addLoopbackNode("n1")
+	web := m.publishAndRecord("web", "1")
+	other := m.addFaultyRegistry("n1", registrytest.Start(t))
+	other.injectFault(func(_ int, w http.ResponseWriter, r *http.Request, pass http.Handler) { pass.ServeHTTP(w, r) })
+	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
+	m.waitCopied("registry@n1")
 	const kills = 8
-	all := int(other.requests.Load()) * 9 / 10 // which blobs are mounted differs a little each time
-	after := 0                                 // the switch
+	all := int(other.requests.Load()) * 9 / 10 // the request count varies slightly with blob mounts
+	after := 0                                 // number of restarts after the switch
 	for i := range kills {
-		m.begins(other)
-		dies, reached, ended := 1+i*(all-1)/(kills-1), make(chan struct{}), make(chan struct{})
-		other.spoils(func(n int, w http.ResponseWriter, r *http.Request, pass http.Handler) {
-			if n == dies {
+		m.resetMove(other)
+		stopAt, reached, ended := 1+i*(all-1)/(kills-1), make(chan struct{}), make(chan struct{})
+		other.injectFault(func(n int, w http.ResponseWriter, r *http.Request, pass http.Handler) {
+			if n == stopAt {
 				close(reached)
 			}
-			if n >= dies {
+			if n >= stopAt {
 				<-ended
 				panic(http.ErrAbortHandler)
 			}
 			pass.ServeHTTP(w, r)
 		})
-		do(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
+		mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
 		<-reached
 		m.Stop()
 		close(ended)
-		other.heals()
+		other.clearFault()
 		m.Start()
-		if m.registry("registry@n1").InUse {
+		if m.registryStatus("registry@n1").InUse {
 			after++
-			m.whole("it is used already", other.Registry, web)
+			m.expectPullable("restarted after the switch", other.Registry, web)
 		}
-		do(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
-		if moved := m.copied("registry@n1"); !moved.InUse || len(moved.Copy.Missing) > 0 {
-			t.Errorf("ended at request %d of %d, and then %+v", dies, all, moved)
+		mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
+		if moved := m.waitCopied("registry@n1"); !moved.InUse || len(moved.Copy.Missing) > 0 {
+			t.Errorf("after a restart at request %d of %d: registry = %+v, want a complete move", stopAt, all, moved)
 		}
-		m.whole("moved", other.Registry, web)
+		m.expectPullable("moved", other.Registry, web)
 	}
 	if after == 0 || after == kills {
-		t.Errorf("%d of %d ended after the switch: this test does not show both sides of it", after, kills)
+		t.Errorf("%d of %d restarts came after the switch, want some before and some after", after, kills)
 	}
 }
 
-func TestTheMeshDoesNotMoveToWhatLacksSomethingItNeeds(t *testing.T) {
-	m := newMover(t)
-	m.at("n1")
-	web := m.published("web", "1")
-	other := m.faulty("n1", registrytest.Start(t))
-	for what, digest := range map[string]string{
+func TestRegistryMoveRequiresCompleteContent(t *testing.T) {
+	m := newRegistryMesh(t)
+	m.addLoopbackNode("n1")
+	web := m.publishAndRecord("web", "1")
+	other := m.addFaultyRegistry("n1", registrytest.Start(t))
+	for name, digest := range map[string]string{
 		"archive": web.Manifest.Artifacts["site"].Digest, "image": web.Manifest.Artifacts["server"].Digest, "manifest": web.Digest,
 	} {
-		m.begins(other)
+		m.resetMove(other)
 		m.first.Lose(t, digest)
-		do(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
-		waits := m.waits("registry@n1")
-		if waits.InUse {
-			t.Errorf("the mesh moved without the %s of web", what)
+		mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
+		stalled := m.waitStalled("registry@n1")
+		if stalled.InUse {
+			t.Errorf("the mesh moved without the %s of web", name)
 		}
-		for _, word := range []string{"the mesh still uses foundation", "modules/web as it was built last", "mesh build", "--lost"} {
-			if !strings.Contains(waits.Copy.Message, word) {
-				t.Errorf("without its %s it says %q, and not %q", what, waits.Copy.Message, word)
+		for _, word := range []string{"the mesh still uses foundation", "modules/web (latest build)", "mesh build", "--lost"} {
+			if !strings.Contains(stalled.Copy.Message, word) {
+				t.Errorf("lost %s: message %q does not contain %q", name, stalled.Copy.Message, word)
 			}
 		}
-		if lost := strings.Join(waits.Copy.Missing, " "); !strings.Contains(lost, strings.TrimPrefix(digest, "sha256:")) {
-			t.Errorf("its %s is not among what is missing: %s", what, lost)
+		if lost := strings.Join(stalled.Copy.Missing, " "); !strings.Contains(lost, strings.TrimPrefix(digest, "sha256:")) {
+			t.Errorf("lost %s is not listed as missing: %s", name, lost)
 		}
-		m.published("web", "1")
-		do(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
-		if moved := m.copied("registry@n1"); !moved.InUse {
-			t.Errorf("built again, and then %+v", moved)
+		m.publishAndRecord("web", "1")
+		mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
+		if moved := m.waitCopied("registry@n1"); !moved.InUse {
+			t.Errorf("registry after the rebuild = %+v, want active", moved)
 		}
-		m.whole("moved", other.Registry, web)
+		m.expectPullable("moved", other.Registry, web)
 	}
 }
 
-// A module is built while the move looks at the other registry for the last time, and the one
-// before is never seen again after the switch.
-func TestWhatIsBuiltRightBeforeTheSwitchIsThereWithIt(t *testing.T) {
-	m := newMover(t)
-	m.at("n1")
-	web := m.published("web", "1")
-	first, other := m.faulty("", m.first), m.faulty("n1", registrytest.Start(t))
+// A module is built during the move's last check of the target, and the old registry fails right after the
+// switch.
+func TestRegistryMoveCopiesBuildBeforeSwitch(t *testing.T) {
+	m := newRegistryMesh(t)
+	m.addLoopbackNode("n1")
+	web := m.publishAndRecord("web", "1")
+	first, other := m.addFaultyRegistry("", m.first), m.addFaultyRegistry("n1", registrytest.Start(t))
 	var moved atomic.Bool
-	first.spoils(func(_ int, w http.ResponseWriter, r *http.Request, pass http.Handler) {
+	first.injectFault(func(_ int, w http.ResponseWriter, r *http.Request, pass http.Handler) {
 		var used string
 		err := m.Pool.QueryRow(r.Context(), `SELECT node FROM mesh.registries WHERE in_use`).Scan(&used)
 		if err != nil || used != "" {
@@ -273,76 +273,78 @@ func TestWhatIsBuiltRightBeforeTheSwitchIsThereWithIt(t *testing.T) {
 		}
 		pass.ServeHTTP(w, r)
 	})
-	// Modules are looked at last of all, by what their manifests name.
-	looked, goOn := make(chan struct{}), make(chan struct{})
+	// Pause at the last check, which is the only step that reads module blobs from the target.
+	checking, proceed := make(chan struct{}), make(chan struct{})
 	var last atomic.Bool
-	other.spoils(func(_ int, w http.ResponseWriter, r *http.Request, pass http.Handler) {
+	other.injectFault(func(_ int, w http.ResponseWriter, r *http.Request, pass http.Handler) {
 		config := r.Method == http.MethodGet && strings.Contains(r.URL.Path, "/modules/web/blobs/")
 		if config && last.CompareAndSwap(false, true) {
-			close(looked)
-			<-goOn
+			close(checking)
+			<-proceed
 		}
 		pass.ServeHTTP(w, r)
 	})
-	do(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
-	<-looked
-	late := m.published("late", "1")
-	close(goOn)
-	waits := m.waits("registry@n1")
-	if !waits.InUse || !moved.Load() || !strings.Contains(waits.Copy.Message, "the mesh uses registry@n1 now") || !strings.Contains(waits.Copy.Message, "mesh registry move --to n1 --lost") {
-		t.Errorf("after the switch: %+v", waits)
+	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
+	<-checking
+	late := m.publishAndRecord("late", "1")
+	close(proceed)
+	stalled := m.waitStalled("registry@n1")
+	if !stalled.InUse || !moved.Load() || !strings.Contains(stalled.Copy.Message, "the mesh uses registry@n1 now") ||
+		!strings.Contains(stalled.Copy.Message, "mesh registry move --to n1 --lost") {
+		t.Errorf("registry = %+v, want active and stalled on the final copy", stalled)
 	}
-	m.whole("after the switch", other.Registry, web, late)
+	m.expectPullable("after the switch", other.Registry, web, late)
 
-	// It can be asked again, and what cannot come any more be given up.
-	refused(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "foundation", Use: true}, api.CodeConflict, "registry@n1", "--lost")
-	do(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
-	do(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true, Lost: true})
-	if ended := m.copied("registry@n1"); !ended.InUse || len(ended.Copy.Missing) > 0 {
-		t.Errorf("given up: %+v", ended)
+	// The move can be retried, and Lost skips the final copy.
+	expectAPIError(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "foundation", Use: true}, api.CodeConflict, "registry@n1", "--lost")
+	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
+	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true, Lost: true})
+	if ended := m.waitCopied("registry@n1"); !ended.InUse || len(ended.Copy.Missing) > 0 {
+		t.Errorf("registry after skipping the final copy = %+v, want active and complete", ended)
 	}
-	if again := do(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true}); !again.InUse || again.Copy.State != api.CopyDone {
-		t.Errorf("asked for once more: %+v", again)
+	if again := mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true}); !again.InUse || again.Copy.State != api.CopyDone {
+		t.Errorf("repeated move = %+v, want active and done", again)
 	}
 }
 
-// Both registries of a move that was not over are away, and the mesh goes on with a third.
-func TestAMoveThatWasNotOverDoesNotUndoALaterOne(t *testing.T) {
-	m := newMover(t)
-	m.at("n1")
-	m.at("n3")
-	first, other := m.faulty("", m.first), m.faulty("n1", registrytest.Start(t))
-	m.faulty("n3", registrytest.Start(t))
-	do(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n3"})
-	m.copied("registry@n3")
-	first.spoils(func(_ int, w http.ResponseWriter, r *http.Request, pass http.Handler) {
-		if m.registry("registry@n1").InUse {
+// The mesh fails over to a third registry during a move. That move must not resume when its registries
+// recover.
+func TestUnfinishedMoveDoesNotUndoLaterMove(t *testing.T) {
+	m := newRegistryMesh(t)
+	m.addLoopbackNode("n1")
+	m.addLoopbackNode("n3")
+	first, other := m.addFaultyRegistry("", m.first), m.addFaultyRegistry("n1", registrytest.Start(t))
+	m.addFaultyRegistry("n3", registrytest.Start(t))
+	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n3"})
+	m.waitCopied("registry@n3")
+	first.injectFault(func(_ int, w http.ResponseWriter, r *http.Request, pass http.Handler) {
+		if m.registryStatus("registry@n1").InUse {
 			w.WriteHeader(http.StatusBadGateway)
 			return
 		}
 		pass.ServeHTTP(w, r)
 	})
-	do(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
-	if waits := m.waits("registry@n1"); !waits.InUse {
-		t.Fatalf("not moved: %+v", waits)
+	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
+	if stalled := m.waitStalled("registry@n1"); !stalled.InUse {
+		t.Fatalf("registry = %+v, want active", stalled)
 	}
-	do(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n3", Use: true, Lost: true})
-	m.copied("registry@n3")
-	first.heals()
-	other.heals()
-	m.looksAgain("registry@n1")
-	if r := m.registry("registry@n3"); !r.InUse {
-		t.Errorf("the mesh has moved away by itself: %+v", do(m.mesh, api.RegistryList, api.None{}).Registries)
+	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n3", Use: true, Lost: true})
+	m.waitCopied("registry@n3")
+	first.clearFault()
+	other.clearFault()
+	m.retryCopy("registry@n1")
+	if r := m.registryStatus("registry@n3"); !r.InUse {
+		t.Errorf("registries = %+v, want registry@n3 still active", mustCall(m.mesh, api.RegistryList, api.None{}).Registries)
 	}
 }
 
-// looksAgain has the copy to a registry looked at now, as its time comes, and waits for the end.
-func (m *mover) looksAgain(name string) {
+// retryCopy runs the copy reconciler for a registry and waits for it to finish.
+func (m *registryMesh) retryCopy(name string) {
 	m.t.Helper()
 	m.Transact(func(tx pgx.Tx) error {
 		return m.Host.Context().Work.Enqueue(m.t.Context(), tx, "registry.copy", name, time.Time{})
 	})
-	until(m.t, name+" is looked at", func() bool {
+	waitUntil(m.t, name+" has no copy queued", func() bool {
 		var left int
 		if err := m.Pool.QueryRow(m.t.Context(), `SELECT count(*) FROM mesh.work WHERE kind = 'registry.copy' AND key = $1`, name).Scan(&left); err != nil {
 			m.t.Fatal(err)
@@ -351,69 +353,69 @@ func (m *mover) looksAgain(name string) {
 	})
 }
 
-func TestABackupIsOfTheRegistryInUseWhenItIsMade(t *testing.T) {
-	m := newMover(t)
-	m.at("n1")
-	m.at("n3")
-	other, backup := m.faulty("n1", registrytest.Start(t)), m.faulty("n3", registrytest.Start(t))
-	backup.spoils(func(_ int, w http.ResponseWriter, _ *http.Request, _ http.Handler) {
+func TestRegistryCopyFollowsActiveRegistry(t *testing.T) {
+	m := newRegistryMesh(t)
+	m.addLoopbackNode("n1")
+	m.addLoopbackNode("n3")
+	other, backup := m.addFaultyRegistry("n1", registrytest.Start(t)), m.addFaultyRegistry("n3", registrytest.Start(t))
+	backup.injectFault(func(_ int, w http.ResponseWriter, _ *http.Request, _ http.Handler) {
 		w.WriteHeader(http.StatusBadGateway)
 	})
-	do(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n3"})
-	m.waits("registry@n3")
-	do(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
-	m.copied("registry@n1")
+	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n3"})
+	m.waitStalled("registry@n3")
+	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
+	m.waitCopied("registry@n1")
 	shop, err := reconciletest.Publish(t.Context(), other.Client(t), "shop", "1")
 	if err != nil {
 		t.Fatal(err)
 	}
-	backup.heals()
-	m.looksAgain("registry@n3")
-	if made := m.copied("registry@n3"); made.Copy.From != "registry@n1" || made.InUse {
-		t.Errorf("the backup is of %s: %+v", made.Copy.From, made)
+	backup.clearFault()
+	m.retryCopy("registry@n3")
+	if target := m.waitCopied("registry@n3"); target.Copy.From != "registry@n1" || target.InUse {
+		t.Errorf("copy source = %s, want registry@n1 and an inactive target: %+v", target.Copy.From, target)
 	}
-	m.whole("the backup", backup.Registry, shop)
+	m.expectPullable("the backup", backup.Registry, shop)
 }
 
-// Everything that nothing needs goes from the one registry while it is copied to the other.
-func TestARetentionDuringAMoveTakesNothingThatIsNeeded(t *testing.T) {
-	m := newMover(t)
-	m.at("n1")
-	old, web := m.published("web", "1"), m.published("web", "2")
-	other := m.faulty("n1", registrytest.Start(t))
+// Retention deletes from the source registry while it is being copied.
+func TestRetentionDuringMovePreservesNeededContent(t *testing.T) {
+	m := newRegistryMesh(t)
+	m.addLoopbackNode("n1")
+	old, web := m.publishAndRecord("web", "1"), m.publishAndRecord("web", "2")
+	other := m.addFaultyRegistry("n1", registrytest.Start(t))
 	retain := func() api.Retention {
-		plan := do(m.mesh, api.RegistryPlan, api.RegistryPlanIn{Keep: 1})
+		plan := mustCall(m.mesh, api.RegistryPlan, api.RegistryPlanIn{Keep: 1})
 		if plan.State != api.RetentionPlanned {
 			return plan
 		}
-		return do(m.mesh, api.RegistryRetain, api.RegistryRetainIn{ID: plan.ID})
+		return mustCall(m.mesh, api.RegistryRetain, api.RegistryRetainIn{ID: plan.ID})
 	}
-	reached, goOn := make(chan struct{}), make(chan struct{})
-	other.spoils(func(n int, w http.ResponseWriter, r *http.Request, pass http.Handler) {
+	reached, proceed := make(chan struct{}), make(chan struct{})
+	other.injectFault(func(n int, w http.ResponseWriter, r *http.Request, pass http.Handler) {
 		if n == 10 {
 			close(reached)
 		}
 		if n >= 10 {
-			<-goOn
+			<-proceed
 		}
 		pass.ServeHTTP(w, r)
 	})
-	do(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
+	mustCall(m.mesh, api.RegistryCopyStart, api.RegistryCopyIn{To: "n1", Use: true})
 	<-reached
 	if out := retain(); out.State != api.RetentionDone || out.Deleted == 0 || out.Failed > 0 {
-		t.Errorf("retained during the move: %+v", out)
+		t.Errorf("retention during the move = %+v, want done with deletions and no failures", out)
 	}
 	if err := m.first.Client(t).Resolve(t.Context(), "modules/web", old.Digest); !registry.NotFound(err) {
-		t.Errorf("what nothing needs is there: %v", err)
+		t.Errorf("resolve unneeded manifest = %v, want not found", err)
 	}
-	close(goOn)
-	if moved := m.copied("registry@n1"); !moved.InUse || len(moved.Copy.Missing) > 0 {
-		t.Errorf("moved: %+v", moved)
+	close(proceed)
+	if moved := m.waitCopied("registry@n1"); !moved.InUse || len(moved.Copy.Missing) > 0 {
+		t.Errorf("registry = %+v, want active and complete", moved)
 	}
-	m.whole("in the registry before", m.first, web)
-	m.whole("in the other", other.Registry, web)
+	m.expectPullable("old registry", m.first, web)
+	m.expectPullable("new registry", other.Registry, web)
 	if out := retain(); out.State != api.RetentionDone || out.Failed > 0 {
-		t.Errorf("retained after the move: %+v", out)
+		t.Errorf("retention after the move = %+v, want done without failures", out)
 	}
-	m.whole("retained", other.Registry, web)
+	m.expectPullable("retained", other.Registry, web)
 }

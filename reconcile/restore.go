@@ -21,26 +21,27 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// ResumeInput is what a restored mesh is told of the machine it goes on.
+// ResumeInput describes a backup and the machine that it is being restored on.
 type ResumeInput struct {
 	Config     Config
 	Backup     archive.Summary
-	Epoch      int64  // that begins
-	Address    string // of the first machine now
+	Epoch      int64  // the new epoch
+	Address    string // new address of the control-plane node
 	Foundation []schema.Resource
-	Registry   inventory.Registry // the foundation's
-	// Settings of modules on the first machine that follow from where things are now, by module.
+	Registry   inventory.Registry // the registry started by the installer
+	// Settings overrides the settings that depend on the new machine, such as addresses. It is keyed by
+	// module.
 	Settings map[string]map[string]string
 	Given    []GivenSecret
 }
 
-// Resume has a restored mesh go on: the epoch begins, what is known of the first machine is what it
-// is now, and the control plane is declared to it, alone: nothing else is in the registry yet. Done
-// again it gives the same declaration.
+// Resume puts a restored database into service. It starts a new epoch, updates the control-plane node to
+// match the new machine, and returns its declaration. That declaration has only the control-plane modules,
+// because the registry contains nothing else yet. Resume is idempotent.
 func Resume(ctx context.Context, in ResumeInput) (out AdoptOutput, err error) {
-	err = with(ctx, in.Config.Database, func(ctx context.Context, pool *store.Pool) error {
-		return offline(ctx, in.Config, pool, func(c *extension.Context, tx pgx.Tx) error {
-			out, err = in.resume(ctx, c, tx)
+	err = withPool(ctx, in.Config.Database, func(ctx context.Context, pool *store.Pool) error {
+		return transactOffline(ctx, in.Config, pool, func(c *extension.Context, tx pgx.Tx) error {
+			out, err = in.resumeInTx(ctx, c, tx)
 			return err
 		})
 	})
@@ -50,46 +51,47 @@ func Resume(ctx context.Context, in ResumeInput) (out AdoptOutput, err error) {
 	return out, nil
 }
 
-func (in ResumeInput) resume(ctx context.Context, c *extension.Context, tx pgx.Tx) (AdoptOutput, error) {
-	told, err := delivery.LastPushed(ctx, tx, in.Backup.Node)
+func (in ResumeInput) resumeInTx(ctx context.Context, c *extension.Context, tx pgx.Tx) (AdoptOutput, error) {
+	pushed, err := delivery.LastPushed(ctx, tx, in.Backup.Node)
 	if err != nil {
 		return AdoptOutput{}, err
 	}
-	if told != nil && told.Epoch == in.Epoch {
-		return AdoptOutput{Declaration: *told}, nil
+	if pushed != nil && pushed.Epoch == in.Epoch {
+		return AdoptOutput{Declaration: *pushed}, nil
 	}
-	if err := in.forget(ctx, tx); err != nil {
+	if err := in.startEpoch(ctx, tx); err != nil {
 		return AdoptOutput{}, err
 	}
-	if err := in.tell(ctx, tx); err != nil {
+	if err := in.recordNewMachine(ctx, tx); err != nil {
 		return AdoptOutput{}, err
 	}
-	out, err := in.first(ctx, tx)
+	out, err := in.declareControlPlane(ctx, tx)
 	if err != nil {
 		return out, err
 	}
 	return out, inventory.InvalidateAll(ctx, c, tx)
 }
 
-// Resumed says whether the mesh in a database has begun an epoch.
+// Resumed reports whether the mesh in the database at url is in the given epoch.
 func Resumed(ctx context.Context, url string, epoch int64) (resumed bool, err error) {
-	err = with(ctx, url, func(ctx context.Context, pool *store.Pool) error {
-		now, err := backup.Epoch(ctx, pool)
-		resumed = now == epoch
+	err = withPool(ctx, url, func(ctx context.Context, pool *store.Pool) error {
+		current, err := backup.Epoch(ctx, pool)
+		resumed = current == epoch
 		return err
 	})
 	return resumed, err
 }
 
-// forget takes out of the database what was true of the first machine and is not of this one, and
-// notes what the registry lost. The password of its host's account is the installer's again.
-func (in ResumeInput) forget(ctx context.Context, tx pgx.Tx) error {
-	held := make([]string, 0, len(in.Backup.Held)+len(in.Backup.Releases))
+// startEpoch records the new epoch, clears state that belonged to the old machine, and marks manifests
+// missing from the backup as lost. It also clears the host's broker password hash, because the installer sets
+// that password again.
+func (in ResumeInput) startEpoch(ctx context.Context, tx pgx.Tx) error {
+	backedUp := make([]string, 0, len(in.Backup.Held)+len(in.Backup.Releases))
 	for _, m := range in.Backup.Held {
-		held = append(held, m.Digest)
+		backedUp = append(backedUp, m.Digest)
 	}
 	for _, release := range in.Backup.Releases {
-		held = append(held, release.Digest)
+		backedUp = append(backedUp, release.Digest)
 	}
 	for _, step := range []struct {
 		sql       string
@@ -98,21 +100,22 @@ func (in ResumeInput) forget(ctx context.Context, tx pgx.Tx) error {
 		{`DELETE FROM mesh.reports WHERE node = $1`, []any{in.Backup.Node}},
 		{`DELETE FROM mesh.speakers WHERE node = $1`, []any{in.Backup.Node}},
 		{`UPDATE mesh.accounts SET password_hash = NULL WHERE node = $1 AND name = 'node.' || $1`, []any{in.Backup.Node}},
-		{`UPDATE mesh.manifests SET lost = NOT digest = ANY($1)`, []any{held}},
+		{`UPDATE mesh.manifests SET lost = NOT digest = ANY($1)`, []any{backedUp}},
 		{`DELETE FROM mesh.registry_copies`, nil},
-		// What the others were told last is not known, and they are to obey this epoch alone: each is behind.
+		// Mark every node as behind: its last declaration is unknown, and it needs a push to switch to the
+		// new epoch.
 		{`UPDATE mesh.node_state SET pushed_hash = '' WHERE pushed > 0`, nil},
 		{`INSERT INTO mesh.epochs (epoch, backup, made_at) VALUES ($1, $2, $3)`, []any{in.Epoch, in.Backup.ID, in.Backup.Made}},
 	} {
 		if _, err := tx.Exec(ctx, step.sql, step.arguments...); err != nil {
-			return fmt.Errorf("forget what the first machine was: %w", err)
+			return fmt.Errorf("reset node state for the new epoch: %w", err)
 		}
 	}
 	return nil
 }
 
-// tell records what this machine has.
-func (in ResumeInput) tell(ctx context.Context, tx pgx.Tx) error {
+// recordNewMachine stores the new machine's address, foundation resources, registry, settings and secrets.
+func (in ResumeInput) recordNewMachine(ctx context.Context, tx pgx.Tx) error {
 	node := in.Backup.Node
 	if _, err := tx.Exec(ctx, `UPDATE mesh.nodes SET address = $2 WHERE name = $1`, node, in.Address); err != nil {
 		return fmt.Errorf("record address: %w", err)
@@ -128,41 +131,42 @@ func (in ResumeInput) tell(ctx context.Context, tx pgx.Tx) error {
 	}
 	for module, settings := range in.Settings {
 		if _, err := tx.Exec(ctx, `UPDATE mesh.assignments SET settings = settings || $3 WHERE node = $1 AND module = $2`, node, module, settings); err != nil {
-			return fmt.Errorf("settings of %s: %w", module, err)
+			return fmt.Errorf("update settings of module %s: %w", module, err)
 		}
 	}
-	keeper := in.Config.keeper()
+	secretStore := in.Config.newSecretStore()
 	for _, secret := range in.Given {
-		if err := keeper.Give(ctx, tx, node, secret.Module, secret.Name, secret.Value); err != nil {
+		if err := secretStore.Give(ctx, tx, node, secret.Module, secret.Name, secret.Value); err != nil {
 			return err
 		}
 	}
-	building := builds.New(builds.Config{
-		Admin: in.Config.Admin, Secrets: keeper, BrokerAddress: in.Config.brokerAddress(), Fingerprint: strings.Join(in.Config.Broker.Fingerprints, " "),
+	buildsExt := builds.New(builds.Config{
+		Admin: in.Config.Admin, Secrets: secretStore, BrokerAddress: in.Config.brokerAddress(), Fingerprint: strings.Join(in.Config.Broker.Fingerprints, " "),
 	})
-	return building.Readdress(ctx, tx, node)
+	return buildsExt.Readdress(ctx, tx, node)
 }
 
-// first composes the node, and tells it of that what the registry has.
-func (in ResumeInput) first(ctx context.Context, tx pgx.Tx) (AdoptOutput, error) {
+// declareControlPlane signs and records a declaration limited to the foundation and the modules contained in
+// the backup.
+func (in ResumeInput) declareControlPlane(ctx context.Context, tx pgx.Tx) (AdoptOutput, error) {
 	var out AdoptOutput
 	node := in.Backup.Node
-	if _, err := delivery.Compose(ctx, tx, in.Config.keeper(), extension.Section{}, node); err != nil {
+	if _, err := delivery.Compose(ctx, tx, in.Config.newSecretStore(), extension.Section{}, node); err != nil {
 		return out, err
 	}
-	whole, blocked, err := delivery.Composed(ctx, tx, node)
+	declaration, blocked, err := delivery.Composed(ctx, tx, node)
 	if err != nil {
 		return out, err
 	}
-	has := func(module string) bool {
+	inBackup := func(module string) bool {
 		return module == compose.FoundationModule || slices.ContainsFunc(in.Backup.Held, func(m archive.Module) bool { return m.Module == module })
 	}
 	for _, b := range blocked {
-		if has(b.Module) {
+		if inBackup(b.Module) {
 			out.Blocked = append(out.Blocked, b)
 		}
 	}
-	if whole, err = only(whole, has); err != nil {
+	if declaration, err = filterModules(declaration, inBackup); err != nil {
 		return out, err
 	}
 	var generation int64
@@ -170,25 +174,25 @@ func (in ResumeInput) first(ctx context.Context, tx pgx.Tx) (AdoptOutput, error)
 	if err != nil {
 		return out, fmt.Errorf("read the last generation: %w", err)
 	}
-	if out.Declaration, err = delivery.Sign(in.Config.DeclarationKey, in.Epoch, whole, generation); err != nil {
+	if out.Declaration, err = delivery.Sign(in.Config.DeclarationKey, in.Epoch, declaration, generation); err != nil {
 		return out, err
 	}
 	return out, delivery.Record(ctx, tx, out.Declaration, adoptedBy)
 }
 
-// only leaves some modules in a declaration.
-func only(declaration schema.Declaration, has func(module string) bool) (schema.Declaration, error) {
+// filterModules returns a rehashed copy of a declaration with only the modules for which keep returns true.
+func filterModules(declaration schema.Declaration, keep func(module string) bool) (schema.Declaration, error) {
 	declaration.Modules = maps.Clone(declaration.Modules)
-	maps.DeleteFunc(declaration.Modules, func(module, _ string) bool { return !has(module) })
+	maps.DeleteFunc(declaration.Modules, func(module, _ string) bool { return !keep(module) })
 	declaration.Resources = slices.DeleteFunc(slices.Clone(declaration.Resources), func(r schema.Resource) bool {
 		module, _, _ := strings.Cut(r.ID, "/")
-		return !has(module)
+		return !keep(module)
 	})
 	var err error
 	declaration.Hash, err = schema.HashDeclaration(declaration)
 	return declaration, err
 }
 
-// NextEpoch is that which a restore begins: after every one before it, whatever became of a mesh that
-// was restored from the same backup.
+// NextEpoch returns the epoch for a restore. It is based on the clock, so it also exceeds the epochs of
+// earlier restores from the same backup.
 func NextEpoch(from archive.Summary, now time.Time) int64 { return max(from.Epoch+1, now.Unix()) }

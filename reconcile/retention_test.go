@@ -9,20 +9,20 @@ import (
 	"github.com/mesh-control/mesh/reconcile/builds"
 )
 
-// What is being deleted from the registry may be what a build would find there.
-func TestABuildIsAskedForWhenABatchOfDeletionsHasEnded(t *testing.T) {
+// A build could otherwise reuse registry content that is being deleted.
+func TestBuildRequestWaitsForDeletionBatch(t *testing.T) {
 	m := newMesh(t)
 	m.Source("web", "1")
-	asked := make(chan error, 1)
+	requestErr := make(chan error, 1)
 	m.Transact(func(tx pgx.Tx) error {
 		if err := builds.HoldRequests(t.Context(), tx); err != nil {
 			return err
 		}
 		go func() {
 			_, err := api.BuildRequest.Do(t.Context(), m, api.BuildRequestIn{Behind: true})
-			asked <- err
+			requestErr <- err
 		}()
-		until(t, "the request waits", func() bool {
+		waitUntil(t, "the request waits", func() bool {
 			var waits bool
 			err := m.Pool.QueryRow(t.Context(), `
 SELECT EXISTS (SELECT FROM pg_locks WHERE locktype = 'advisory' AND NOT granted AND database = (SELECT oid FROM pg_database WHERE datname = current_database()))`).Scan(&waits)
@@ -30,14 +30,14 @@ SELECT EXISTS (SELECT FROM pg_locks WHERE locktype = 'advisory' AND NOT granted 
 		})
 		found, err := builds.Underway(t.Context(), tx, m.Host.Context().Clock.Now())
 		if len(found) != 0 {
-			t.Errorf("%v are being built", found)
+			t.Errorf("modules being built = %v, want none", found)
 		}
 		return err
 	})
-	if err := <-asked; err != nil {
+	if err := <-requestErr; err != nil {
 		t.Fatal(err)
 	}
-	if listed := do(m, api.BuildList, api.BuildListIn{}).Builds; len(listed) != 1 {
-		t.Errorf("asked for %+v", listed)
+	if listed := mustCall(m, api.BuildList, api.BuildListIn{}).Builds; len(listed) != 1 {
+		t.Errorf("builds = %+v, want one", listed)
 	}
 }

@@ -11,10 +11,11 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// colourful is a web server with a setting, a secret of its own and one that is given.
-func colourful(version string) schema.Manifest {
-	return manifest("web", version, func(m *schema.Manifest) {
-		current(m)
+// configurableManifest returns a web manifest with a setting, a generated secret and an operator-supplied
+// secret.
+func configurableManifest(version string) schema.Manifest {
+	return newManifest("web", version, func(m *schema.Manifest) {
+		withCurrentRecipe(m)
 		m.Settings = map[string]schema.Setting{"colour": {Type: "string", Default: []byte(`"red"`)}}
 		m.Resources[0].Env = map[string]string{"COLOUR": "${colour}"}
 		m.OwnSecrets = map[string]schema.OwnSecret{
@@ -23,142 +24,145 @@ func colourful(version string) schema.Manifest {
 	})
 }
 
-func (m *mesh) nodesBehind() int {
+func (m *mesh) countNodesBehind() int {
 	m.t.Helper()
-	return len(do(m, api.ModuleBehind, api.None{}).Nodes)
+	return len(mustCall(m, api.ModuleBehind, api.None{}).Nodes)
 }
 
-func TestARollbackRestoresWhatAGenerationFollowedFrom(t *testing.T) {
+func TestRollbackRestoresManifestsAndSettings(t *testing.T) {
 	m := newMesh(t)
-	n := m.node("n1")
-	n.listen()
-	m.built(colourful("1"), manifest("site", "1", current))
-	one, two := result(colourful("1")).Digest, result(colourful("2")).Digest
+	n := m.addNode("n1")
+	n.consumeDeclarations()
+	m.recordBuilds(configurableManifest("1"), newManifest("site", "1", withCurrentRecipe))
+	one, two := buildResult(configurableManifest("1")).Digest, buildResult(configurableManifest("2")).Digest
 	assign := func(colour string) {
-		do(m, api.AssignmentAdd, api.AssignIn{Module: "web", Node: "n1", Settings: map[string]string{"colour": colour}})
+		mustCall(m, api.AssignmentAdd, api.AssignIn{Module: "web", Node: "n1", Settings: map[string]string{"colour": colour}})
 	}
 	give := func(value string) {
-		do(m, api.SecretGive, api.SecretGiveIn{Module: "web", Name: "licence", Node: "n1", Value: []byte(value)})
+		mustCall(m, api.SecretGive, api.SecretGiveIn{Module: "web", Name: "licence", Node: "n1", Value: []byte(value)})
 	}
 	assign("green")
 	give("old")
 	m.push("n1")
-	first := n.next()
-	n.applied(first)
-	refused(m, api.DeliveryRollbackPlan, api.RollbackIn{Node: "n1"}, api.CodeNotFound, "nothing else", "mesh node history n1")
+	first := n.nextDeclaration()
+	n.reportApplied(first)
+	expectAPIError(m, api.DeliveryRollbackPlan, api.RollbackIn{Node: "n1"}, api.CodeNotFound, "no earlier applied configuration", "mesh node history n1")
 
-	m.built(colourful("2"))
+	m.recordBuilds(configurableManifest("2"))
 	assign("blue")
 	m.assign("site", "n1")
 	give("new")
 	m.push("n1")
-	second := n.newer(first)
-	n.applied(second)
+	second := n.declarationAfter(first)
+	n.reportApplied(second)
 
-	plan := do(m, api.DeliveryRollbackPlan, api.RollbackIn{Node: "n1"})
+	plan := mustCall(m, api.DeliveryRollbackPlan, api.RollbackIn{Node: "n1"})
 	if plan.To != 1 || plan.PushedBy != "anna" || !slices.ContainsFunc(plan.Plan.Changes, func(c api.Change) bool { return c.Resource == "site/run" && c.Action == "remove" }) {
-		t.Errorf("planned %+v", plan)
+		t.Errorf("plan = %+v, want a rollback to generation 1 that removes site/run", plan)
 	}
 	if now := m.plan("n1"); len(now.Changes) != 0 {
-		t.Fatalf("looking at a rollback has changed the node: %+v", now)
+		t.Fatalf("planning a rollback changed the node: %+v", now)
 	}
-	pushed := do(m, api.DeliveryRollback, api.RollbackIn{Node: "n1", To: 1, Hash: plan.Plan.Hash}).Nodes[0]
-	third := n.newer(second)
-	n.applied(third)
+	pushed := mustCall(m, api.DeliveryRollback, api.RollbackIn{Node: "n1", To: 1, Hash: plan.Plan.Hash}).Nodes[0]
+	third := n.declarationAfter(second)
+	n.reportApplied(third)
 	if pushed.Generation != 3 || third.Generation != 3 || third.Modules["web"] != one || len(third.Modules) != 1 {
-		t.Errorf("pushed %+v, and the node was told %v", pushed, third.Modules)
+		t.Errorf("push = %+v, modules = %v; want generation 3 with only web version 1", pushed, third.Modules)
 	}
-	if colour := find(t, third, "web/run").Env["COLOUR"]; colour != "green" {
-		t.Errorf("the colour is %s", colour)
+	if colour := findResource(t, third, "web/run").Env["COLOUR"]; colour != "green" {
+		t.Errorf("colour = %s, want green", colour)
 	}
-	if licence := string(n.open(third, "web/secret.licence")); licence != "new" {
-		t.Errorf("the secret is that of then: %s", licence)
+	if licence := string(n.unsealFile(third, "web/secret.licence")); licence != "new" {
+		t.Errorf("licence = %s, want new: secrets are not rolled back", licence)
 	}
 
-	// What was rolled back stays away, and what comes after it does not.
-	if behind := m.nodesBehind(); behind != 0 {
-		t.Errorf("%d nodes are behind after a rollback", behind)
+	// The rollback lasts until a newer manifest is built.
+	if behind := m.countNodesBehind(); behind != 0 {
+		t.Errorf("nodes behind after a rollback = %d, want 0", behind)
 	}
 	pin := api.Pin{At: one, Newest: two, RolledBack: two}
-	if on := m.on("n1", "web"); on.Pin == nil || *on.Pin != pin {
+	if on := m.nodeModule("n1", "web"); on.Pin == nil || *on.Pin != pin {
 		t.Errorf("pin %+v, want %+v", on.Pin, pin)
 	}
-	if said := reasonsOf(do(m, api.ModuleWhy, api.WhyIn{Module: "web", Node: "n1"})); !strings.Contains(said, "rolled back from "+two[7:19]) {
-		t.Errorf("why does not say that it was rolled back:\n%s", said)
+	if output := formatFacts(mustCall(m, api.ModuleWhy, api.WhyIn{Module: "web", Node: "n1"})); !strings.Contains(output, "rolled back from "+two[7:19]) {
+		t.Errorf("why does not mention the rollback:\n%s", output)
 	}
-	m.built(colourful("3"))
-	if behind := m.nodesBehind(); behind != 1 {
-		t.Errorf("%d nodes are behind after something newer was built", behind)
+	m.recordBuilds(configurableManifest("3"))
+	if behind := m.countNodesBehind(); behind != 1 {
+		t.Errorf("nodes behind after a new build = %d, want 1", behind)
 	}
-	if on := m.on("n1", "web"); on.Declared != result(colourful("3")).Digest || on.Pin != nil {
-		t.Errorf("after something newer was built: %+v", on)
+	if on := m.nodeModule("n1", "web"); on.Declared != buildResult(configurableManifest("3")).Digest || on.Pin != nil {
+		t.Errorf("module after a new build = %+v, want version 3, unpinned", on)
 	}
-	history := do(m, api.NodeHistory, api.NodeHistoryIn{Node: "n1"}).Generations
+	history := mustCall(m, api.NodeHistory, api.NodeHistoryIn{Node: "n1"}).Generations
 	if len(history) != 3 || history[0].RolledBackTo != 1 || history[1].RolledBackTo != 0 || history[0].State != "applied" {
-		t.Errorf("history %+v", history)
+		t.Errorf("history = %+v, want 3 generations, the newest an applied rollback to 1", history)
 	}
 }
 
-func TestARollbackIsOfThePlanThatWasShown(t *testing.T) {
+func TestRollbackRequiresMatchingPlanHash(t *testing.T) {
 	m := newMesh(t)
-	n := m.node("n1")
-	n.listen()
+	n := m.addNode("n1")
+	n.consumeDeclarations()
 	var last schema.Declaration
 	for _, version := range []string{"1", "2"} {
-		m.built(manifest("web", version, current))
+		m.recordBuilds(newManifest("web", version, withCurrentRecipe))
 		m.assign("web", "n1")
 		m.push("n1")
-		last = n.newer(last)
-		n.applied(last)
+		last = n.declarationAfter(last)
+		n.reportApplied(last)
 	}
-	plan := do(m, api.DeliveryRollbackPlan, api.RollbackIn{Node: "n1"})
-	m.built(manifest("site", "1", current))
-	do(m, api.NodeLabel, api.NodeLabelIn{Node: "n1", Labels: map[string]string{"rack": "a"}}) // changes nothing that was shown
+	plan := mustCall(m, api.DeliveryRollbackPlan, api.RollbackIn{Node: "n1"})
+	m.recordBuilds(newManifest("site", "1", withCurrentRecipe))
+	mustCall(m, api.NodeLabel, api.NodeLabelIn{Node: "n1", Labels: map[string]string{"rack": "a"}}) // does not affect the plan
 	m.assign("site", "n1")
-	refused(m, api.DeliveryRollback, api.RollbackIn{Node: "n1", To: 1, Hash: last.Hash}, api.CodeConflict, "changed after the plan was shown", "mesh rollback n1 --to 1")
+	expectAPIError(m, api.DeliveryRollback, api.RollbackIn{Node: "n1", To: 1, Hash: last.Hash}, api.CodeConflict,
+		"changed after the plan was shown", "mesh rollback n1 --to 1")
 	m.plan("n1") // waits until site is composed
-	if on := m.on("n1", "site"); on.Pin != nil {
+	if on := m.nodeModule("n1", "site"); on.Pin != nil {
 		t.Errorf("a refused rollback has changed the assignments: %+v", on)
 	}
-	// Whatever was assigned meanwhile, the rollback gives what was shown.
-	if pushed := do(m, api.DeliveryRollback, api.RollbackIn{Node: "n1", To: 1, Hash: plan.Plan.Hash}).Nodes[0]; pushed.State != "pushed" {
-		t.Errorf("pushed %+v", pushed)
+	// Later assignments do not change the rollback's result, so its plan is still valid.
+	if pushed := mustCall(m, api.DeliveryRollback, api.RollbackIn{Node: "n1", To: 1, Hash: plan.Plan.Hash}).Nodes[0]; pushed.State != "pushed" {
+		t.Errorf("rollback = %+v, want state pushed", pushed)
 	}
-	refused(m, api.DeliveryRollbackPlan, api.RollbackIn{Node: "n1", To: 9}, api.CodeNotFound, "generation 9", "mesh node history n1")
-	refused(m, api.DeliveryRollbackPlan, api.RollbackIn{Node: "n9"}, api.CodeNotFound, "n9")
+	expectAPIError(m, api.DeliveryRollbackPlan, api.RollbackIn{Node: "n1", To: 9}, api.CodeNotFound, "generation 9", "mesh node history n1")
+	expectAPIError(m, api.DeliveryRollbackPlan, api.RollbackIn{Node: "n9"}, api.CodeNotFound, "n9")
 }
 
-func TestWhatCannotBeRestoredIsNamed(t *testing.T) {
+func TestRollbackReportsMissingSecretOrManifest(t *testing.T) {
 	m := newMesh(t)
-	n := m.node("n1")
-	n.listen()
-	m.built(colourful("1"))
+	n := m.addNode("n1")
+	n.consumeDeclarations()
+	m.recordBuilds(configurableManifest("1"))
 	m.assign("web", "n1")
-	do(m, api.SecretGive, api.SecretGiveIn{Module: "web", Name: "licence", Node: "n1", Value: []byte("x")})
+	mustCall(m, api.SecretGive, api.SecretGiveIn{Module: "web", Name: "licence", Node: "n1", Value: []byte("x")})
 	m.push("n1")
-	first := n.next()
-	n.applied(first)
-	m.built(manifest("web", "2", current)) // needs no licence any more
+	first := n.nextDeclaration()
+	n.reportApplied(first)
+	m.recordBuilds(newManifest("web", "2", withCurrentRecipe)) // needs no licence any more
 	m.push("n1")
-	n.applied(n.newer(first))
+	n.reportApplied(n.declarationAfter(first))
 	exec := func(sql string, args ...any) {
 		if _, err := m.Pool.Exec(t.Context(), sql, args...); err != nil {
 			t.Fatal(err)
 		}
 	}
 	exec(`DELETE FROM mesh.secrets WHERE name = 'licence'`)
-	refused(m, api.DeliveryRollbackPlan, api.RollbackIn{Node: "n1"}, api.CodeBlocked, "web cannot be what it was in generation 1", "licence", "mesh secret give web licence --node n1")
-	exec(`DELETE FROM mesh.manifest_documents WHERE digest = $1`, result(colourful("1")).Digest)
-	refused(m, api.DeliveryRollbackPlan, api.RollbackIn{Node: "n1"}, api.CodeNotFound, "of web", "not kept any more", "mesh build "+repository+" modules/web --ref "+hex40("web1"))
-	if on := m.on("n1", "web"); on.Running != digestOf("web", "2") || on.State != "running" {
+	expectAPIError(m, api.DeliveryRollbackPlan, api.RollbackIn{Node: "n1"}, api.CodeBlocked,
+		"cannot roll back web to generation 1", "licence", "mesh secret give web licence --node n1")
+	exec(`DELETE FROM mesh.manifest_documents WHERE digest = $1`, buildResult(configurableManifest("1")).Digest)
+	expectAPIError(m, api.DeliveryRollbackPlan, api.RollbackIn{Node: "n1"}, api.CodeNotFound, "of web",
+		"deleted from the registry", "mesh build "+repository+" modules/web --ref "+hex40("web1"))
+	if on := m.nodeModule("n1", "web"); on.Running != manifestDigest("web", "2") || on.State != "running" {
 		t.Errorf("a refused rollback has changed the node: %+v", on)
 	}
 }
 
-// A host takes up one after the other, or only the newest; either way the last one stands.
-func TestFiveGenerationsInARowEndWithTheNewest(t *testing.T) {
+// The host may apply every generation or skip to the newest; the final state is the same.
+func TestRapidPushesConvergeOnNewest(t *testing.T) {
 	m := newMesh(t)
-	n := m.node("n1")
+	n := m.addNode("n1")
 	var newest int64
 	n.Listen(func(d schema.Declaration) {
 		if d.Generation > newest {
@@ -168,17 +172,17 @@ func TestFiveGenerationsInARowEndWithTheNewest(t *testing.T) {
 	})
 	var digests []string
 	for version := range 5 {
-		m.built(manifest("web", fmt.Sprint(version), current))
+		m.recordBuilds(newManifest("web", fmt.Sprint(version), withCurrentRecipe))
 		if version == 0 {
 			m.assign("web", "n1")
 		}
 		m.push("n1")
-		digests = append(digests, digestOf("web", fmt.Sprint(version)))
+		digests = append(digests, manifestDigest("web", fmt.Sprint(version)))
 	}
-	until(t, "the newest is applied", func() bool { return m.Node("n1").Applied == 5 })
-	history := do(m, api.NodeHistory, api.NodeHistoryIn{Node: "n1"}).Generations
+	waitUntil(t, "generation 5 is applied", func() bool { return m.Node("n1").Applied == 5 })
+	history := mustCall(m, api.NodeHistory, api.NodeHistoryIn{Node: "n1"}).Generations
 	if len(history) != 5 || history[0].State != "applied" || history[0].SettledAt.IsZero() {
-		t.Fatalf("history %+v", history)
+		t.Fatalf("history = %+v, want 5 generations, the newest applied", history)
 	}
 	for i, g := range history {
 		at := 4 - i
@@ -190,7 +194,7 @@ func TestFiveGenerationsInARowEndWithTheNewest(t *testing.T) {
 			t.Errorf("generation %d: %+v, want %+v", at+1, g, want)
 		}
 	}
-	if short := do(m, api.NodeHistory, api.NodeHistoryIn{Node: "n1", Limit: 2}).Generations; len(short) != 2 || short[1].Changes[0].From != digests[2] {
-		t.Errorf("the newest two: %+v", short)
+	if short := mustCall(m, api.NodeHistory, api.NodeHistoryIn{Node: "n1", Limit: 2}).Generations; len(short) != 2 || short[1].Changes[0].From != digests[2] {
+		t.Errorf("history with limit 2 = %+v, want generations 5 and 4", short)
 	}
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// replaced says whether a plan shows that a secret is replaced, and nothing else.
-func (m *mesh) replaced(node, resource string) {
+// expectSecretReplaced checks that replacing one secret is the only change in a node's plan.
+func (m *mesh) expectSecretReplaced(node, resource string) {
 	m.t.Helper()
 	want := []api.Change{{Resource: resource, Type: schema.TypeFile, Action: "update", Detail: "secret replaced"}}
 	if changes := m.plan(node).Changes; !slices.Equal(changes, want) {
@@ -19,81 +19,84 @@ func (m *mesh) replaced(node, resource string) {
 	}
 }
 
-func TestRotatingAnOwnSecretReplacesIt(t *testing.T) {
-	m, n, told := licensed(t)
-	if out := do(m, api.SecretRotate, api.SecretRotateIn{Module: "shop", Name: "salt", Node: "n1"}); !slices.Equal(out.Nodes, []string{"n1"}) {
-		t.Errorf("it goes out to %v", out.Nodes)
+func TestRotateGeneratedSecret(t *testing.T) {
+	m, n, before := newMeshWithLicence(t)
+	if out := mustCall(m, api.SecretRotate, api.SecretRotateIn{Module: "shop", Name: "salt", Node: "n1"}); !slices.Equal(out.Nodes, []string{"n1"}) {
+		t.Errorf("affected nodes = %v, want [n1]", out.Nodes)
 	}
-	m.replaced("n1", "shop/secret.salt")
+	m.expectSecretReplaced("n1", "shop/secret.salt")
 	m.push("n1")
-	after := n.newer(told)
-	if bytes.Equal(n.open(after, "shop/secret.salt"), n.open(told, "shop/secret.salt")) || string(n.open(after, "shop/secret.licence")) != licence {
-		t.Error("it must have another value, and its neighbour the same")
+	after := n.declarationAfter(before)
+	if bytes.Equal(n.unsealFile(after, "shop/secret.salt"), n.unsealFile(before, "shop/secret.salt")) ||
+		string(n.unsealFile(after, "shop/secret.licence")) != licence {
+		t.Error("rotation must change salt and leave licence unchanged")
 	}
 	rotate := func(module, name, node string) api.SecretRotateIn {
 		return api.SecretRotateIn{Module: module, Name: name, Node: node}
 	}
-	refused(m, api.SecretRotate, rotate("shop", "licence", "n1"), api.CodeConflict, "given from outside", "mesh secret give shop licence --node n1")
-	refused(m, api.SecretRotate, rotate("shop", "other", "n1"), api.CodeNotFound, `no secret "other"`, "mesh secret ls")
-	refused(m, api.SecretRotate, rotate("blog", "salt", "n1"), api.CodeNotFound, "blog is not assigned to n1")
-	refused(m, api.SecretRotate, rotate("shop", "salt", "n9"), api.CodeNotFound, "shop is not assigned to n9")
+	expectAPIError(m, api.SecretRotate, rotate("shop", "licence", "n1"), api.CodeConflict, "set by an operator", "mesh secret give shop licence --node n1")
+	expectAPIError(m, api.SecretRotate, rotate("shop", "other", "n1"), api.CodeNotFound, `no secret "other"`, "mesh secret ls")
+	expectAPIError(m, api.SecretRotate, rotate("blog", "salt", "n1"), api.CodeNotFound, "blog is not assigned to n1")
+	expectAPIError(m, api.SecretRotate, rotate("shop", "salt", "n9"), api.CodeNotFound, "shop is not assigned to n9")
 }
 
-func TestRotatingACredentialReplacesItOnBothSides(t *testing.T) {
+func TestRotateCredentialUpdatesConsumerAndProvider(t *testing.T) {
 	m := newMesh(t)
-	db, n := m.node("n1"), m.node("n2")
-	db.listen()
-	n.listen()
-	m.built(provider, consumer("shop"), consumer("blog"))
+	db, n := m.addNode("n1"), m.addNode("n2")
+	db.consumeDeclarations()
+	n.consumeDeclarations()
+	m.recordBuilds(provider, consumerManifest("shop"), consumerManifest("blog"))
 	m.assign("postgres", "n1")
 	m.assign("shop", "n2")
 	m.assign("blog", "n2")
 	credential := func(d schema.Declaration, module string) (c schema.Credential) {
 		t.Helper()
-		if err := json.Unmarshal(n.open(d, module+"/credential.postgresql"), &c); err != nil {
+		if err := json.Unmarshal(n.unsealFile(d, module+"/credential.postgresql"), &c); err != nil {
 			t.Fatal(err)
 		}
 		return c
 	}
 	m.push("n2")
 	m.push("n1")
-	before, provided := n.next(), db.next()
-	n.applied(before)
-	db.applied(provided)
-	if out := do(m, api.SecretRotate, api.SecretRotateIn{Module: "shop", Name: "postgresql", Node: "n2"}); !slices.Equal(out.Nodes, []string{"n2", "n1"}) {
-		t.Errorf("it goes out to %v", out.Nodes)
+	before, provided := n.nextDeclaration(), db.nextDeclaration()
+	n.reportApplied(before)
+	db.reportApplied(provided)
+	if out := mustCall(m, api.SecretRotate, api.SecretRotateIn{Module: "shop", Name: "postgresql", Node: "n2"}); !slices.Equal(out.Nodes,
+		[]string{"n2", "n1"}) {
+		t.Errorf("affected nodes = %v, want [n2 n1]", out.Nodes)
 	}
-	m.replaced("n1", "postgres/grant.postgresql.shop.n2")
-	m.replaced("n2", "shop/credential.postgresql")
+	m.expectSecretReplaced("n1", "postgres/grant.postgresql.shop.n2")
+	m.expectSecretReplaced("n2", "shop/credential.postgresql")
 	m.push("n2")
 	m.push("n1")
-	after, granting := n.newer(before), db.newer(provided)
+	after, granting := n.declarationAfter(before), db.declarationAfter(provided)
 	fresh := credential(after, "shop")
 	if old := credential(before, "shop"); fresh.Password == old.Password || fresh.User != old.User {
-		t.Error("it must have another password, and the same account")
+		t.Error("rotation must change the password and keep the user")
 	}
 	if credential(after, "blog") != credential(before, "blog") {
-		t.Error("another consumer's was replaced")
+		t.Error("rotation changed another consumer's credential")
 	}
 	var grant schema.Grant
-	if err := json.Unmarshal(db.open(granting, "postgres/grant.postgresql.shop.n2"), &grant); err != nil || grant.Password != fresh.Password {
-		t.Errorf("the provider is told another password: %v", err)
+	if err := json.Unmarshal(db.unsealFile(granting, "postgres/grant.postgresql.shop.n2"), &grant); err != nil || grant.Password != fresh.Password {
+		t.Errorf("the provider's grant lacks the new password (error: %v)", err)
 	}
-	listed := do(m, api.SecretList, api.None{}).Secrets
+	listed := mustCall(m, api.SecretList, api.None{}).Secrets
 	if !slices.ContainsFunc(listed, func(s api.SecretInfo) bool {
 		return s.Name == "postgresql" && s.Module == "shop" && s.Provider == "postgres@n1"
 	}) {
-		t.Errorf("listed: %+v", listed)
+		t.Errorf("secrets = %+v, want shop's credential from postgres@n1", listed)
 	}
 }
 
-func TestTheRegistrysTokenIsNotRotated(t *testing.T) {
+func TestRotateRejectsRegistryToken(t *testing.T) {
 	m := newMesh(t)
-	m.node("n1")
-	m.built(manifest("builder", "1", func(m *schema.Manifest) {
+	m.addNode("n1")
+	m.recordBuilds(newManifest("builder", "1", func(m *schema.Manifest) {
 		m.Requires = []schema.Requirement{{Name: "artifact-store"}}
 		m.Secrets = map[string]string{"artifact-store": "/etc/builder/store.json"}
 	}))
 	m.assign("builder", "n1")
-	refused(m, api.SecretRotate, api.SecretRotateIn{Module: "builder", Name: "artifact-store", Node: "n1"}, api.CodeConflict, "believed by its signature", "docs/secrets.md")
+	expectAPIError(m, api.SecretRotate, api.SecretRotateIn{Module: "builder", Name: "artifact-store", Node: "n1"},
+		api.CodeConflict, "is a signed token", "docs/secrets.md")
 }

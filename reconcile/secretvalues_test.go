@@ -15,37 +15,37 @@ import (
 
 func TestDatabaseURLReachesTheEnvironmentSealed(t *testing.T) {
 	m := newMesh(t)
-	n := m.node("n1", schema.CapabilityApplications)
-	n.listen()
-	m.built(provider, manifest("web", "1", func(web *schema.Manifest) {
+	n := m.addNode("n1", schema.CapabilityApplications)
+	n.consumeDeclarations()
+	m.recordBuilds(provider, newManifest("web", "1", func(web *schema.Manifest) {
 		web.Requires = []schema.Requirement{{Name: "postgresql"}}
 		web.Resources[0].Env = map[string]string{"DATABASE_URL": "${provision.postgresql.url}", "LITERAL": "$${HOME}"}
 	}))
 	m.assign("web", "n1")
 	m.push("n1")
-	d := n.next()
-	text, err := pki.Open(n.Sealing, find(t, d, "web/run").Secrets["provision.postgresql"])
+	d := n.nextDeclaration()
+	text, err := pki.Open(n.Sealing, findResource(t, d, "web/run").Secrets["provision.postgresql"])
 	var credential schema.Credential
 	var grant schema.Grant
-	if err := errors.Join(err, json.Unmarshal(text, &credential), json.Unmarshal(n.open(d, "postgres/grant.postgresql.web.n1"), &grant)); err != nil {
+	if err := errors.Join(err, json.Unmarshal(text, &credential), json.Unmarshal(n.unsealFile(d, "postgres/grant.postgresql.web.n1"), &grant)); err != nil {
 		t.Fatal(err)
 	}
 	config, err := pgx.ParseConfig(credential.URL)
 	if err != nil || config.User != grant.User || config.Password != grant.Password || config.Database != grant.Database || config.Port != 5432 {
 		t.Errorf("url = %q (%v), want the login of %+v", credential.URL, err, grant)
 	}
-	m.absent([]byte(grant.Password))
+	m.expectNotInDatabase([]byte(grant.Password))
 
-	do(m, api.SecretRotate, api.SecretRotateIn{Module: "web", Name: "postgresql", Node: "n1"})
+	mustCall(m, api.SecretRotate, api.SecretRotateIn{Module: "web", Name: "postgresql", Node: "n1"})
 	want := api.Change{Resource: "web/run", Type: "container", Action: "recreate", Detail: "provision.postgresql changed", Interrupts: true}
 	if got := m.plan("n1").Changes; !slices.Contains(got, want) {
 		t.Errorf("changes after rotation = %+v, want %+v", got, want)
 	}
 
 	// A rollback creates the withdrawn credential twice, for its plan and for its push.
-	do(m, api.AssignmentRemove, api.UnassignIn{Module: "web", Node: "n1"})
+	mustCall(m, api.AssignmentRemove, api.UnassignIn{Module: "web", Node: "n1"})
 	m.push("n1")
 	back := api.RollbackIn{Node: "n1", To: d.Generation}
-	back.Hash = do(m, api.DeliveryRollbackPlan, back).Plan.Hash
-	do(m, api.DeliveryRollback, back)
+	back.Hash = mustCall(m, api.DeliveryRollbackPlan, back).Plan.Hash
+	mustCall(m, api.DeliveryRollback, back)
 }

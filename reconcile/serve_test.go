@@ -17,8 +17,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// As the program does it: the same controller again, over HTTPS.
-func TestServeAnswersHTTPSUntilItsContextEnds(t *testing.T) {
+func TestServeHTTPSUntilCancelled(t *testing.T) {
 	m := newMesh(t)
 	token := rand.Text()
 	m.Transact(func(tx pgx.Tx) error { return extension.PutOperator(t.Context(), tx, "anna", token) })
@@ -37,8 +36,8 @@ func TestServeAnswersHTTPSUntilItsContextEnds(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer controller.Close()
-	ctx, end := context.WithCancel(t.Context())
-	defer end()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
 	served := make(chan error, 1)
 	go func() { served <- controller.Serve(ctx) }()
 
@@ -46,15 +45,15 @@ func TestServeAnswersHTTPSUntilItsContextEnds(t *testing.T) {
 		Mesh: "lab", URL: "https://" + config.Listen[0], Fingerprint: pki.Fingerprint(authority.Cert), Token: token,
 	})
 	defer client.Close()
-	until(t, "it answers", func() bool {
+	waitUntil(t, "the controller responds", func() bool {
 		version, err := api.SystemVersion.Do(t.Context(), client, api.None{})
 		return err == nil && version.Mesh == "lab"
 	})
-	end()
+	cancel()
 	if err := <-served; err != nil {
 		t.Error(err)
 	}
 	if _, err := api.SystemVersion.Do(t.Context(), client, api.None{}); err == nil {
-		t.Error("it answers after its end")
+		t.Error("request succeeded after Serve returned")
 	}
 }

@@ -8,10 +8,10 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
-// module is what is said of one module, wherever modules are listed.
-func (m *mesh) module(name string) api.ModuleStatus {
+// moduleStatus returns a module's entry in the module list.
+func (m *mesh) moduleStatus(name string) api.ModuleStatus {
 	m.t.Helper()
-	for _, module := range do(m, api.ModuleList, api.None{}).Modules {
+	for _, module := range mustCall(m, api.ModuleList, api.None{}).Modules {
 		if module.Module == name {
 			return module
 		}
@@ -20,77 +20,78 @@ func (m *mesh) module(name string) api.ModuleStatus {
 	return api.ModuleStatus{}
 }
 
-func TestSuspendedRepositoryAndModuleAreLeftAloneAndSaidToBe(t *testing.T) {
+func TestBuildBehindSkipsSuspendedSources(t *testing.T) {
 	m := newMesh(t)
-	m.built(manifest("web", "1", current))
+	m.recordBuilds(newManifest("web", "1", withCurrentRecipe))
 	m.Source("web", "2")
-	m.built(manifest("api", "1", current))
+	m.recordBuilds(newManifest("api", "1", withCurrentRecipe))
 	m.Source("api", "1")
-	behind := func() int { return len(do(m, api.BuildRequest, api.BuildRequestIn{Behind: true}).Builds) }
+	buildBehind := func() int { return len(mustCall(m, api.BuildRequest, api.BuildRequestIn{Behind: true}).Builds) }
 
-	do(m, api.RepositorySuspend, api.RepositorySuspendIn{URL: repository, Suspended: true})
-	if r := do(m, api.RepositoryList, api.None{}).Repositories[0]; r.State != "suspended" || !strings.Contains(r.Remedy, "mesh repo resume "+repository) {
-		t.Errorf("repository %+v", r)
+	mustCall(m, api.RepositorySuspend, api.RepositorySuspendIn{URL: repository, Suspended: true})
+	if r := mustCall(m, api.RepositoryList, api.None{}).Repositories[0]; r.State != "suspended" ||
+		!strings.Contains(r.Remedy, "mesh repo resume "+repository) {
+		t.Errorf("repository = %+v, want suspended with the resume command", r)
 	}
-	web, other := m.module("web"), m.module("api")
+	web, other := m.moduleStatus("web"), m.moduleStatus("api")
 	if web.State != catalogue.StateSuspended || len(web.Reasons) != 2 || web.Reasons[1].Code != catalogue.Suspended {
-		t.Errorf("a module that is behind in a suspended repository: %+v", web)
+		t.Errorf("changed module = %+v, want suspended with 2 reasons", web)
 	}
 	if other.State != catalogue.StateSuspended || len(other.Reasons) != 0 || other.Suspended == "" {
-		t.Errorf("a current module in a suspended repository: %+v", other)
+		t.Errorf("current module = %+v, want suspended with no reasons", other)
 	}
-	told := do(m, api.ModuleBehind, api.None{})
-	if len(told.Modules) != 1 || len(told.Unread) != 1 || told.Unread[0].State != "suspended" {
-		t.Errorf("behind %+v", told)
+	out := mustCall(m, api.ModuleBehind, api.None{})
+	if len(out.Modules) != 1 || len(out.Unread) != 1 || out.Unread[0].State != "suspended" {
+		t.Errorf("behind = %+v, want one module and one suspended repository", out)
 	}
-	if n := behind(); n != 0 {
-		t.Errorf("building what is behind asks for %d builds of a suspended repository", n)
+	if n := buildBehind(); n != 0 {
+		t.Errorf("builds for a suspended repository = %d, want 0", n)
 	}
-	do(m, api.ModuleSuspend, api.ModuleSuspendIn{Module: "web", Suspended: true})
-	do(m, api.RepositorySuspend, api.RepositorySuspendIn{URL: repository})
-	if web := m.module("web"); web.State != catalogue.StateSuspended || !strings.Contains(web.Suspended, "suspended by anna") {
-		t.Errorf("a suspended module: %+v", web)
+	mustCall(m, api.ModuleSuspend, api.ModuleSuspendIn{Module: "web", Suspended: true})
+	mustCall(m, api.RepositorySuspend, api.RepositorySuspendIn{URL: repository})
+	if web := m.moduleStatus("web"); web.State != catalogue.StateSuspended || !strings.Contains(web.Suspended, "suspended by anna") {
+		t.Errorf("module = %+v, want suspended by anna", web)
 	}
-	if other := m.module("api"); other.State != catalogue.StateOK {
-		t.Errorf("after resuming: %+v", other)
+	if other := m.moduleStatus("api"); other.State != catalogue.StateOK {
+		t.Errorf("module after resuming its repository = %+v, want ok", other)
 	}
-	if n := behind(); n != 0 {
-		t.Errorf("building what is behind asks for %d builds of a suspended module", n)
+	if n := buildBehind(); n != 0 {
+		t.Errorf("builds for a suspended module = %d, want 0", n)
 	}
-	if why := do(m, api.ModuleWhy, api.WhyIn{Module: "web"}); !strings.Contains(why.Next, "mesh module resume web") {
-		t.Errorf("next %q", why.Next)
+	if why := mustCall(m, api.ModuleWhy, api.WhyIn{Module: "web"}); !strings.Contains(why.Next, "mesh module resume web") {
+		t.Errorf("next = %q, want mesh module resume web", why.Next)
 	}
-	do(m, api.ModuleSuspend, api.ModuleSuspendIn{Module: "web"})
-	if n := behind(); n != 1 {
-		t.Errorf("after resuming %d builds are asked for", n)
+	mustCall(m, api.ModuleSuspend, api.ModuleSuspendIn{Module: "web"})
+	if n := buildBehind(); n != 1 {
+		t.Errorf("builds after resuming = %d, want 1", n)
 	}
-	refused(m, api.ModuleSuspend, api.ModuleSuspendIn{Module: "web"}, api.CodeConflict, "not suspended")
-	refused(m, api.ModuleSuspend, api.ModuleSuspendIn{Module: "none", Suspended: true}, api.CodeNotFound, "none")
-	refused(m, api.RepositorySuspend, api.RepositorySuspendIn{URL: "https://forge.example/none", Suspended: true}, api.CodeNotFound, "none")
+	expectAPIError(m, api.ModuleSuspend, api.ModuleSuspendIn{Module: "web"}, api.CodeConflict, "not suspended")
+	expectAPIError(m, api.ModuleSuspend, api.ModuleSuspendIn{Module: "none", Suspended: true}, api.CodeNotFound, "none")
+	expectAPIError(m, api.RepositorySuspend, api.RepositorySuspendIn{URL: "https://forge.example/none", Suspended: true}, api.CodeNotFound, "none")
 }
 
 func TestSuspendedModuleIsBuiltWhenNamed(t *testing.T) {
 	m := newMesh(t)
 	m.Source("web", "1")
-	do(m, api.ModuleSuspend, api.ModuleSuspendIn{Module: "web", Suspended: true})
-	if out := do(m, api.BuildRequest, api.BuildRequestIn{Modules: []string{"web"}}); len(out.Builds) != 1 {
-		t.Errorf("builds %+v", out.Builds)
+	mustCall(m, api.ModuleSuspend, api.ModuleSuspendIn{Module: "web", Suspended: true})
+	if out := mustCall(m, api.BuildRequest, api.BuildRequestIn{Modules: []string{"web"}}); len(out.Builds) != 1 {
+		t.Errorf("builds = %+v, want one", out.Builds)
 	}
 }
 
-func TestACatalogueThatSaysNothingIsToldWhereverItMatters(t *testing.T) {
+func TestMissingCatalogueHeartbeatIsReported(t *testing.T) {
 	m := newMesh(t)
 	finding := func() *api.Finding {
-		for _, f := range do(m, api.SystemSelfCheck, api.None{}).Findings {
+		for _, f := range mustCall(m, api.SystemSelfCheck, api.None{}).Findings {
 			if f.Check == "catalogue.silent" {
 				return &f
 			}
 		}
 		return nil
 	}
-	state := func() string { return do(m, api.ModuleBehind, api.None{}).Catalogue.State }
+	state := func() string { return mustCall(m, api.ModuleBehind, api.None{}).Catalogue.State }
 	if state() != api.CatalogueOK || finding() != nil {
-		t.Errorf("a catalogue that speaks is %s, %+v", state(), finding())
+		t.Errorf("catalogue state = %s, finding = %+v; want ok and no finding", state(), finding())
 	}
 	for want, change := range map[string]string{
 		api.CatalogueSilent: `UPDATE catalogue.instances SET poll = '1 minute', led_at = now() - interval '5 minutes'`,
@@ -99,15 +100,15 @@ func TestACatalogueThatSaysNothingIsToldWhereverItMatters(t *testing.T) {
 		if _, err := m.Pool.Exec(t.Context(), change); err != nil {
 			t.Fatal(err)
 		}
-		if state() != want || do(m, api.SystemStatus, api.None{}).Catalogue.State != want {
+		if state() != want || mustCall(m, api.SystemStatus, api.None{}).Catalogue.State != want {
 			t.Errorf("the catalogue is %s, want %s", state(), want)
 		}
 		if f := finding(); f == nil || f.Severity != "error" || f.Fix == "" {
-			t.Errorf("%s: finding %+v", want, f)
+			t.Errorf("%s: finding = %+v, want an error with a fix", want, f)
 		}
 	}
 	m.CatalogueSpeaks()
 	if state() != api.CatalogueOK {
-		t.Errorf("a catalogue that speaks again is %s", state())
+		t.Errorf("catalogue state after a heartbeat = %s, want ok", state())
 	}
 }

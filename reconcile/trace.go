@@ -16,68 +16,68 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// digits is a commit, digest or build, or the beginning of one. Fewer than four would be
-// anything.
-var digits = regexp.MustCompile(`^(sha256:)?[0-9a-f]{4,64}$`)
+// hexPrefixPattern matches a commit, digest or build ID, or a prefix of one. Fewer than four digits would be
+// too ambiguous.
+var hexPrefixPattern = regexp.MustCompile(`^(sha256:)?[0-9a-f]{4,64}$`)
 
-// trace follows what is named from commit to machine. A name of a node or a module stands
-// before a commit that is spelled like one.
-func (g *glance) trace(ctx context.Context, c *extension.Context, in api.TraceIn) (api.TraceOut, error) {
+// traceDeployment follows a node, module, commit, digest or build from source to the nodes that run it. Node
+// and module names take precedence over hex prefixes.
+func (s *statusAPI) traceDeployment(ctx context.Context, c *extension.Context, in api.TraceIn) (api.TraceOut, error) {
 	out := api.TraceOut{Subject: in.Subject, Chains: []api.TraceChain{}}
-	if err := g.delivery.Await(ctx, c, nil); err != nil {
+	if err := s.delivery.Await(ctx, c, nil); err != nil {
 		return out, err
 	}
-	t := &tracing{glance: g, c: c}
-	if err := t.load(ctx); err != nil {
+	t := &tracer{api: s, c: c}
+	if err := t.loadStatuses(ctx); err != nil {
 		return out, err
 	}
 	var err error
 	switch {
 	case t.hasNode(in.Subject):
 		out.Kind = "node"
-		err = t.ofNode(ctx, &out)
-	case t.status(in.Subject) != nil:
+		err = t.traceNode(ctx, &out)
+	case t.moduleStatus(in.Subject) != nil:
 		out.Kind = "module"
-		status := t.status(in.Subject)
-		err = t.add(ctx, &out, *status, status.BuiltFrom, status.Digest, nil)
-	case digits.MatchString(in.Subject):
-		err = t.ofDigits(ctx, &out)
+		status := t.moduleStatus(in.Subject)
+		err = t.appendChain(ctx, &out, *status, status.BuiltFrom, status.Digest, nil)
+	case hexPrefixPattern.MatchString(in.Subject):
+		err = t.traceHexPrefix(ctx, &out)
 	default:
 		err = &api.Error{
-			Code: api.CodeNotFound, Message: fmt.Sprintf("%q is no module, node, commit or digest the mesh knows", in.Subject),
-			Remedy: "mesh status lists modules and nodes; a commit or digest takes at least four of its hex digits",
+			Code: api.CodeNotFound, Message: fmt.Sprintf("%q is not a known module, node, commit or digest", in.Subject),
+			Remedy: "mesh status lists modules and nodes; a commit or digest needs at least four hex digits",
 		}
 	}
 	if err == nil {
-		err = g.check(ctx, c.Store, out.Chains)
+		err = s.verifyProvenance(ctx, c.Store, out.Chains)
 	}
 	if err == nil && in.SBOM {
-		out.SBOMs, err = g.sboms(ctx, c.Store, out.Chains)
+		out.SBOMs, err = s.fetchSBOMs(ctx, c.Store, out.Chains)
 	}
 	return out, err
 }
 
-// tracing is the state of the mesh that one trace looks at.
-type tracing struct {
-	glance  *glance
+// tracer holds the module and node statuses for one trace.
+type tracer struct {
+	api     *statusAPI
 	c       *extension.Context
 	modules []api.ModuleStatus
 	nodes   []api.Node
 }
 
-func (t *tracing) load(ctx context.Context) (err error) {
-	if t.modules, err = t.glance.builds.Statuses(ctx, t.c.Store); err != nil {
+func (t *tracer) loadStatuses(ctx context.Context) (err error) {
+	if t.modules, err = t.api.builds.Statuses(ctx, t.c.Store); err != nil {
 		return err
 	}
-	t.nodes, err = t.glance.delivery.Nodes(ctx, t.c.Store, nil, t.c.Clock.Now())
+	t.nodes, err = t.api.delivery.Nodes(ctx, t.c.Store, nil, t.c.Clock.Now())
 	return err
 }
 
-func (t *tracing) hasNode(name string) bool {
+func (t *tracer) hasNode(name string) bool {
 	return slices.ContainsFunc(t.nodes, func(n api.Node) bool { return n.Name == name })
 }
 
-func (t *tracing) status(module string) *api.ModuleStatus {
+func (t *tracer) moduleStatus(module string) *api.ModuleStatus {
 	at := slices.IndexFunc(t.modules, func(m api.ModuleStatus) bool { return m.Module == module })
 	if at < 0 {
 		return nil
@@ -85,11 +85,11 @@ func (t *tracing) status(module string) *api.ModuleStatus {
 	return &t.modules[at]
 }
 
-// ofNode follows each module on a node, by the manifest that runs there.
-func (t *tracing) ofNode(ctx context.Context, out *api.TraceOut) error {
+// traceNode traces each module of a node, using the running manifest or else the declared one.
+func (t *tracer) traceNode(ctx context.Context, out *api.TraceOut) error {
 	at := slices.IndexFunc(t.nodes, func(n api.Node) bool { return n.Name == out.Subject })
 	for _, on := range t.nodes[at].Modules {
-		status := t.status(on.Module)
+		status := t.moduleStatus(on.Module)
 		if status == nil {
 			continue
 		}
@@ -97,15 +97,15 @@ func (t *tracing) ofNode(ctx context.Context, out *api.TraceOut) error {
 		if digest == "" {
 			digest = on.Declared
 		}
-		made, err := t.glance.builds.Of(ctx, t.c.Store, hexOf(digest))
+		matches, err := t.api.builds.Of(ctx, t.c.Store, digestHex(digest))
 		if err != nil {
 			return err
 		}
 		commit := status.BuiltFrom
-		if len(made) > 0 && digest != status.Digest {
-			commit = made[0].Commit
+		if len(matches) > 0 && digest != status.Digest {
+			commit = matches[0].Commit
 		}
-		if err := t.add(ctx, out, *status, commit, digest, made); err != nil {
+		if err := t.appendChain(ctx, out, *status, commit, digest, matches); err != nil {
 			return err
 		}
 		last := &out.Chains[len(out.Chains)-1]
@@ -114,27 +114,27 @@ func (t *tracing) ofNode(ctx context.Context, out *api.TraceOut) error {
 	return nil
 }
 
-func hexOf(digest string) string { return strings.TrimPrefix(digest, "sha256:") }
+func digestHex(digest string) string { return strings.TrimPrefix(digest, "sha256:") }
 
-// ofDigits follows a commit, a manifest's digest or a build: every module that has a build of
-// it, and every module whose source it is.
-func (t *tracing) ofDigits(ctx context.Context, out *api.TraceOut) error {
-	begin := hexOf(out.Subject)
-	made, err := t.glance.builds.Of(ctx, t.c.Store, begin)
+// traceHexPrefix traces every module whose source commit, or one of whose builds, matches the prefix in
+// out.Subject.
+func (t *tracer) traceHexPrefix(ctx context.Context, out *api.TraceOut) error {
+	prefix := digestHex(out.Subject)
+	matches, err := t.api.builds.Of(ctx, t.c.Store, prefix)
 	if err != nil {
 		return err
 	}
 	type key struct{ module, commit string }
 	groups := map[key][]api.Build{}
-	for _, build := range made {
+	for _, build := range matches {
 		if build.Module == "" {
 			continue
 		}
 		groups[key{build.Module, build.Commit}] = append(groups[key{build.Module, build.Commit}], build)
-		out.Kind = kindOf(build, begin)
+		out.Kind = matchedFieldName(build, prefix)
 	}
 	for _, module := range t.modules {
-		if strings.HasPrefix(module.Commit, begin) && groups[key{module.Module, module.Commit}] == nil {
+		if strings.HasPrefix(module.Commit, prefix) && groups[key{module.Module, module.Commit}] == nil {
 			groups[key{module.Module, module.Commit}] = []api.Build{}
 			out.Kind = "commit"
 		}
@@ -145,7 +145,7 @@ func (t *tracing) ofDigits(ctx context.Context, out *api.TraceOut) error {
 	}
 	slices.SortFunc(keys, func(a, b key) int { return strings.Compare(a.module+"\n"+a.commit, b.module+"\n"+b.commit) })
 	for _, k := range keys {
-		status := t.status(k.module)
+		status := t.moduleStatus(k.module)
 		if status == nil {
 			status = &api.ModuleStatus{Module: k.module, Repository: groups[k][0].Repository, Path: groups[k][0].Path}
 		}
@@ -155,54 +155,54 @@ func (t *tracing) ofDigits(ctx context.Context, out *api.TraceOut) error {
 				digest = build.Digest
 			}
 		}
-		if err := t.add(ctx, out, *status, k.commit, digest, groups[k]); err != nil {
+		if err := t.appendChain(ctx, out, *status, k.commit, digest, groups[k]); err != nil {
 			return err
 		}
 	}
 	if len(out.Chains) == 0 {
-		return t.unknownDigits(ctx, out, begin)
+		return t.traceRepositoryHead(ctx, out, prefix)
 	}
 	return nil
 }
 
-func kindOf(build api.Build, begin string) string {
+func matchedFieldName(build api.Build, prefix string) string {
 	switch {
-	case strings.HasPrefix(build.Commit, begin):
+	case strings.HasPrefix(build.Commit, prefix):
 		return "commit"
-	case strings.HasPrefix(hexOf(build.Digest), begin):
+	case strings.HasPrefix(digestHex(build.Digest), prefix):
 		return "digest"
 	}
 	return "build"
 }
 
-// unknownDigits says of a commit that stands at the head of a watched repository that it
-// changed no module, and of any other that it is not known.
-func (t *tracing) unknownDigits(ctx context.Context, out *api.TraceOut, begin string) error {
+// traceRepositoryHead handles a prefix that matches no module. If it is the head of a watched repository,
+// that commit changed no module. Otherwise the result is a not-found error.
+func (t *tracer) traceRepositoryHead(ctx context.Context, out *api.TraceOut, prefix string) error {
 	repositories, err := builds.Repositories(ctx, t.c.Store)
 	if err != nil {
 		return err
 	}
 	for _, repository := range repositories {
-		if strings.HasPrefix(repository.Commit, begin) {
+		if strings.HasPrefix(repository.Commit, prefix) {
 			out.Kind = "commit"
 			out.Chains = append(out.Chains, api.TraceChain{
 				Repository: repository.URL, Commit: repository.Commit, Seen: repository.LastSuccess, Nodes: []api.TraceNode{},
-				Answer: "it is read, and changed no module", Next: "mesh repo show " + repository.URL,
+				Answer: "the commit was fetched and changed no module", Next: "mesh repo show " + repository.URL,
 			})
 			return nil
 		}
 	}
 	return &api.Error{
-		Code: api.CodeNotFound, Message: fmt.Sprintf("no module was read or built at %s", out.Subject),
-		Remedy: "mesh repo ls shows what was last read; commits that came between two looks are part of the later one",
+		Code: api.CodeNotFound, Message: fmt.Sprintf("no module source or build matches %s", out.Subject),
+		Remedy: "mesh repo ls shows the last fetched commits; only the newest commit of each poll is recorded",
 	}
 }
 
-// add appends the chain of one module's manifest.
-func (t *tracing) add(ctx context.Context, out *api.TraceOut, module api.ModuleStatus, commit, digest string, made []api.Build) error {
+// appendChain adds the trace of one module's manifest to out.
+func (t *tracer) appendChain(ctx context.Context, out *api.TraceOut, module api.ModuleStatus, commit, digest string, matches []api.Build) error {
 	chain := api.TraceChain{
 		Module: module.Module, Repository: module.Repository, Path: module.Path, Commit: commit, Digest: digest,
-		Builds: made, Nodes: []api.TraceNode{}, Current: digest != "" && digest == module.Digest,
+		Builds: matches, Nodes: []api.TraceNode{}, Current: digest != "" && digest == module.Digest,
 	}
 	if commit == "" {
 		chain.Commit = module.Commit
@@ -210,15 +210,15 @@ func (t *tracing) add(ctx context.Context, out *api.TraceOut, module api.ModuleS
 	if chain.Commit == module.Commit {
 		chain.Seen = module.Seen
 	}
-	if made == nil && digest != "" {
-		found, err := t.glance.builds.Of(ctx, t.c.Store, hexOf(digest))
+	if matches == nil && digest != "" {
+		found, err := t.api.builds.Of(ctx, t.c.Store, digestHex(digest))
 		if err != nil {
 			return err
 		}
 		chain.Builds = found
 	}
-	if made == nil && digest == "" { // nothing came of it yet, and the last build says why
-		last, err := t.glance.builds.Last(ctx, t.c.Store, module.Module)
+	if matches == nil && digest == "" { // no manifest yet; the last build shows why
+		last, err := t.api.builds.Last(ctx, t.c.Store, module.Module)
 		if err != nil {
 			return err
 		}
@@ -228,22 +228,22 @@ func (t *tracing) add(ctx context.Context, out *api.TraceOut, module api.ModuleS
 	}
 	for _, build := range chain.Builds {
 		if chain.Provenance == "" && build.Digest == digest {
-			chain.Provenance = build.Provenance // the newest
+			chain.Provenance = build.Provenance // builds are sorted newest first
 		}
 	}
 	if digest != "" {
-		pushes, err := t.pushes(ctx, module.Module, digest)
+		pushes, err := t.firstPushes(ctx, module.Module, digest)
 		if err != nil {
 			return err
 		}
 		for _, node := range t.nodes {
 			push, pushed := pushes[node.Name]
-			if on := onTrace(node, module.Module, digest, push, pushed); on.State != stateAbsent {
+			if on := manifestStateOnNode(node, module.Module, digest, push, pushed); on.State != stateAbsent {
 				chain.Nodes = append(chain.Nodes, on)
 			}
 		}
 	}
-	chain.Answer, chain.Next = answer(chain, module)
+	chain.Answer, chain.Next = summarizeChain(chain, module)
 	out.Chains = append(out.Chains, chain)
 	return nil
 }
@@ -260,8 +260,8 @@ const (
 	stateAbsent   = "absent"
 )
 
-// pushes are the first declarations that told each node of a manifest, by node.
-func (t *tracing) pushes(ctx context.Context, module, digest string) (map[string]api.TraceNode, error) {
+// firstPushes returns, per node, the first push that included a manifest.
+func (t *tracer) firstPushes(ctx context.Context, module, digest string) (map[string]api.TraceNode, error) {
 	rows, err := t.c.Store.Query(ctx, `
 SELECT DISTINCT ON (node) node, generation, pushed_at, pushed_by FROM mesh.declarations
 WHERE body->'modules'->>$1 = $2 ORDER BY node, epoch, generation`, module, digest)
@@ -280,99 +280,100 @@ WHERE body->'modules'->>$1 = $2 ORDER BY node, epoch, generation`, module, diges
 	return first, nil
 }
 
-// onTrace says how far a manifest has come on a node; on begins as what was first pushed.
-func onTrace(node api.Node, module, digest string, on api.TraceNode, pushed bool) api.TraceNode {
-	on.Node, on.State = node.Name, stateAbsent
-	here := node.On(module)
-	if here == nil {
+// manifestStateOnNode returns a manifest's deployment state on a node. If pushed is true, entry describes the
+// first push.
+func manifestStateOnNode(node api.Node, module, digest string, entry api.TraceNode, pushed bool) api.TraceNode {
+	entry.Node, entry.State = node.Name, stateAbsent
+	deployed := node.On(module)
+	if deployed == nil {
 		if pushed {
-			on.State, on.Note = stateReplaced, "it was pushed, and the module is no longer assigned"
+			entry.State, entry.Note = stateReplaced, "it was pushed, and the module is no longer assigned"
 		}
-		return on
+		return entry
 	}
-	on.Running = here.Running
+	entry.Running = deployed.Running
 	switch {
-	case here.Running == digest && here.State == api.NodeModuleFailing:
-		on.State, on.AppliedAt = stateFailing, node.AppliedAt
-	case here.Running == digest:
-		on.State, on.AppliedAt = stateRunning, node.AppliedAt
-		if here.Declared == "" {
-			on.Note = "no longer assigned: mesh push " + node.Name + " takes it away"
+	case deployed.Running == digest && deployed.State == api.NodeModuleFailing:
+		entry.State, entry.AppliedAt = stateFailing, node.AppliedAt
+	case deployed.Running == digest:
+		entry.State, entry.AppliedAt = stateRunning, node.AppliedAt
+		if deployed.Declared == "" {
+			entry.Note = "no longer assigned: mesh push " + node.Name + " removes it"
 		}
-	case len(here.Blocked) > 0:
-		on.State, on.Note = stateBlocked, api.Messages(here.Blocked)
-	case here.Declared == digest && pushed && toldNewest(node):
-		on.State, on.Note = statePushed, node.Cause
+	case len(deployed.Blocked) > 0:
+		entry.State, entry.Note = stateBlocked, api.Messages(deployed.Blocked)
+	case deployed.Declared == digest && pushed && isLatestPushed(node):
+		entry.State, entry.Note = statePushed, node.Cause
 		if api.ApplyFailed(node.State) {
-			on.State = stateFailed
+			entry.State = stateFailed
 		}
-	case here.Declared == digest:
-		on.State = stateDeclared
+	case deployed.Declared == digest:
+		entry.State = stateDeclared
 	case pushed:
-		on.State = stateReplaced
+		entry.State = stateReplaced
 	default:
 		return api.TraceNode{Node: node.Name, State: stateAbsent}
 	}
-	return on
+	return entry
 }
 
-// toldNewest says whether what the node should be is what it was last told.
-func toldNewest(node api.Node) bool {
+// isLatestPushed reports whether the node's current declaration has been pushed.
+func isLatestPushed(node api.Node) bool {
 	return !slices.ContainsFunc(node.Reasons, func(r api.Reason) bool {
 		return r.Code == delivery.DeclarationChanged || r.Code == delivery.NeverPushed
 	})
 }
 
-// answer says in a sentence whether it went out, and the command that comes next.
-func answer(chain api.TraceChain, module api.ModuleStatus) (text, next string) {
-	by := map[string][]string{}
+// summarizeChain returns a one-sentence deployment status and the suggested next command.
+func summarizeChain(chain api.TraceChain, module api.ModuleStatus) (text, next string) {
+	nodesByState := map[string][]string{}
 	for _, node := range chain.Nodes {
-		by[node.State] = append(by[node.State], node.Node)
+		nodesByState[node.State] = append(nodesByState[node.State], node.Node)
 	}
 	var parts []string
-	say := func(state, words string) {
-		if names := by[state]; len(names) > 0 {
+	addPart := func(state, words string) {
+		if names := nodesByState[state]; len(names) > 0 {
 			parts = append(parts, words+" "+strings.Join(names, ", "))
 		}
 	}
-	say(stateRunning, "runs on")
-	say(stateFailing, "fails on")
-	say(statePushed, "is pushed to and not applied by")
-	say(stateFailed, "could not be applied by")
-	say(stateDeclared, "is built and not pushed to")
-	say(stateBlocked, "is held back from")
-	say(stateReplaced, "was replaced on")
+	addPart(stateRunning, "runs on")
+	addPart(stateFailing, "fails on")
+	addPart(statePushed, "is pushed to and not applied by")
+	addPart(stateFailed, "could not be applied by")
+	addPart(stateDeclared, "is built and not pushed to")
+	addPart(stateBlocked, "is held back from")
+	addPart(stateReplaced, "was replaced on")
 	switch {
-	case chain.Digest == "" && failedLast(chain):
-		return "the build of it failed: " + chain.Builds[0].Error.Message, "mesh builds show " + chain.Builds[0].ID[:12]
-	case chain.Digest == "" && waiting(chain):
-		return "its build has not ended", "mesh builds logs -f " + chain.Builds[0].ID[:12]
+	case chain.Digest == "" && lastBuildFailed(chain):
+		return "its build failed: " + chain.Builds[0].Error.Message, "mesh builds show " + chain.Builds[0].ID[:12]
+	case chain.Digest == "" && lastBuildPending(chain):
+		return "its build has not finished", "mesh builds logs -f " + chain.Builds[0].ID[:12]
 	case chain.Digest == "" && module.State == catalogue.StateRemoved:
-		return "the module is gone from its repository", ""
+		return "the module was removed from its repository", ""
 	case chain.Digest == "" && module.Error != "":
 		return "it cannot be built: " + module.Error, "correct it and commit"
 	case chain.Digest == "":
-		return "it is seen and not built", "mesh build --behind"
+		return "it has not been built yet", "mesh build --behind"
 	case len(parts) == 0 && len(module.Nodes) == 0:
 		return "it is built and assigned to no node", "mesh assign " + chain.Module + " --node NODE"
 	case len(parts) == 0:
 		return "it is built and was replaced before it was pushed anywhere", "mesh trace " + chain.Module
-	case len(by[stateDeclared]) > 0:
-		next = "mesh push " + strings.Join(by[stateDeclared], " ")
-	case len(by[stateBlocked]) > 0:
-		next = "mesh why " + chain.Module + " " + by[stateBlocked][0]
-	case len(by[stateFailed]) > 0:
-		next = "mesh why " + chain.Module + " " + by[stateFailed][0]
-	case len(by[stateFailing])+len(by[statePushed]) > 0:
-		next = "mesh node show " + slices.Concat(by[stateFailing], by[statePushed])[0]
+	case len(nodesByState[stateDeclared]) > 0:
+		next = "mesh push " + strings.Join(nodesByState[stateDeclared], " ")
+	case len(nodesByState[stateBlocked]) > 0:
+		next = "mesh why " + chain.Module + " " + nodesByState[stateBlocked][0]
+	case len(nodesByState[stateFailed]) > 0:
+		next = "mesh why " + chain.Module + " " + nodesByState[stateFailed][0]
+	case len(nodesByState[stateFailing])+len(nodesByState[statePushed]) > 0:
+		next = "mesh node show " + slices.Concat(nodesByState[stateFailing], nodesByState[statePushed])[0]
 	}
 	return "it " + strings.Join(parts, "; "), next
 }
 
-func failedLast(chain api.TraceChain) bool {
+func lastBuildFailed(chain api.TraceChain) bool {
 	return len(chain.Builds) > 0 && chain.Builds[0].Error != nil
 }
 
-func waiting(chain api.TraceChain) bool {
+func lastBuildPending(chain api.TraceChain) bool {
 	return len(chain.Builds) > 0 && chain.Builds[0].Ended.IsZero()
 }

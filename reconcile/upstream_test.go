@@ -18,11 +18,11 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// tag is carried in; outside it is at a port where nobody listens.
+// tag is an imported image. Its upstream registry is a closed local port.
 const tag = "127.0.0.1:1/borrowed:1"
 
-// owns makes a tag mean another image than before, and gives its digest.
-func owns(t *testing.T, client *registry.Client) string {
+// pushNewTagImage points tag at a new random image and returns its digest.
+func pushNewTagImage(t *testing.T, client *registry.Client) string {
 	t.Helper()
 	image, err := random.Image(1024, 1)
 	if err != nil {
@@ -42,19 +42,19 @@ func owns(t *testing.T, client *registry.Client) string {
 	return pushed.Digest
 }
 
-func borrowing(digest string) schema.Manifest {
-	return manifest("web", "1", func(m *schema.Manifest) {
+func upstreamManifest(digest string) schema.Manifest {
+	return newManifest("web", "1", func(m *schema.Manifest) {
 		m.Artifacts["server"] = schema.Built{
 			Kind: schema.KindUpstream, Digest: digest, Size: 10, MediaType: "application/vnd.oci.image.manifest.v1+json", Platforms: []string{"linux/amd64"},
 			Upstream: &schema.BuiltUpstream{Reference: tag, Digest: digest},
 		}
 		m.Resources[0].Image = schema.RegistryName + "/modules/web/server@" + digest
-		current(m)
+		withCurrentRecipe(m)
 	})
 }
 
-// newBorrower is a mesh that looks at tags all the time, and a client of its registry.
-func newBorrower(t *testing.T) (*mesh, *registry.Client) {
+// newUpstreamMesh returns a mesh that polls upstream tags every second, and a client for its registry.
+func newUpstreamMesh(t *testing.T) (*mesh, *registry.Client) {
 	t.Helper()
 	store := registrytest.Start(t)
 	m := newMesh(t)
@@ -66,63 +66,63 @@ func newBorrower(t *testing.T) (*mesh, *registry.Client) {
 	return m, store.Client(t)
 }
 
-func TestS1_102_AMovedUpstreamTagChangesNoNodeAndItsModuleIsBehind(t *testing.T) {
-	m, client := newBorrower(t)
-	n := m.node("n1")
-	n.listen()
-	first := owns(t, client)
+func TestMovedUpstreamTagMarksModuleBehind(t *testing.T) {
+	m, client := newUpstreamMesh(t)
+	n := m.addNode("n1")
+	n.consumeDeclarations()
+	first := pushNewTagImage(t, client)
 	m.Source("web", "1")
-	m.built(borrowing(first))
+	m.recordBuilds(upstreamManifest(first))
 	m.assign("web", "n1")
 	m.push("n1")
-	told := n.next()
-	n.applied(told)
-	if image := find(t, told, "web/run").Image; !strings.HasSuffix(image, "@"+first) {
-		t.Fatalf("the node runs %s", image)
+	declaration := n.nextDeclaration()
+	n.reportApplied(declaration)
+	if image := findResource(t, declaration, "web/run").Image; !strings.HasSuffix(image, "@"+first) {
+		t.Fatalf("image = %s, want digest %s", image, first)
 	}
-	if web := m.module("web"); web.State != catalogue.StateOK {
-		t.Fatalf("before the tag moved: %+v", web)
+	if web := m.moduleStatus("web"); web.State != catalogue.StateOK {
+		t.Fatalf("module before the tag moved = %+v, want ok", web)
 	}
 
-	second := owns(t, client)
-	reconciletest.Until(t, "the module is behind", func() bool { return m.module("web").State == catalogue.StateBehind })
-	reasons := m.module("web").Reasons
+	second := pushNewTagImage(t, client)
+	reconciletest.Until(t, "the module is behind", func() bool { return m.moduleStatus("web").State == catalogue.StateBehind })
+	reasons := m.moduleStatus("web").Reasons
 	if len(reasons) != 1 || reasons[0].Code != catalogue.UpstreamMoved || !strings.Contains(reasons[0].Message, tag) {
-		t.Errorf("reasons %+v", reasons)
+		t.Errorf("reasons = %+v, want UpstreamMoved for the tag", reasons)
 	}
 	m.Recompose("n1")
 	if plan := m.plan("n1"); len(plan.Changes) != 0 {
-		t.Errorf("the node would change: %+v", plan.Changes)
+		t.Errorf("changes before rebuilding = %+v, want none", plan.Changes)
 	}
 
-	// Building makes what the tag means now, though source and recipe are the same.
+	// A rebuild picks up the new digest although the source and recipe are unchanged.
 	jobs := make(chan schema.Job, 1)
 	m.Builder("n2", func(w reconciletest.Work) *schema.Result {
 		jobs <- w.Job
-		r := result(borrowing(second))
+		r := buildResult(upstreamManifest(second))
 		r.Digest = reconciletest.Digest("second")
 		return &r
 	})
-	if out := do(m, api.BuildRequest, api.BuildRequestIn{Behind: true}); len(out.Builds) != 1 {
-		t.Fatalf("builds %+v", out.Builds)
+	if out := mustCall(m, api.BuildRequest, api.BuildRequestIn{Behind: true}); len(out.Builds) != 1 {
+		t.Fatalf("builds = %+v, want one", out.Builds)
 	}
 	if job := <-jobs; job.Current != nil {
-		t.Errorf("the builder is told that it is built already: %+v", job.Current)
+		t.Errorf("job.Current = %+v, want nil to force a rebuild", job.Current)
 	}
-	reconciletest.Until(t, "the module is current", func() bool { return m.module("web").State == catalogue.StateOK })
-	n.applied(told)
+	reconciletest.Until(t, "the module is current", func() bool { return m.moduleStatus("web").State == catalogue.StateOK })
+	n.reportApplied(declaration)
 	m.push("n1")
-	if image := find(t, n.newer(told), "web/run").Image; !strings.HasSuffix(image, "@"+second) {
-		t.Errorf("after build and push the node runs %s", image)
+	if image := findResource(t, n.declarationAfter(declaration), "web/run").Image; !strings.HasSuffix(image, "@"+second) {
+		t.Errorf("image after build and push = %s, want digest %s", image, second)
 	}
 }
 
-func TestAnUpstreamThatCannotBeAskedKeepsItsLastAnswer(t *testing.T) {
-	m, client := newBorrower(t)
+func TestUnreachableUpstreamKeepsLastDigest(t *testing.T) {
+	m, client := newUpstreamMesh(t)
 	m.Source("web", "1")
-	m.built(borrowing(owns(t, client)))
-	owns(t, client)
-	reconciletest.Until(t, "the module is behind", func() bool { return m.module("web").State == catalogue.StateBehind })
+	m.recordBuilds(upstreamManifest(pushNewTagImage(t, client)))
+	pushNewTagImage(t, client)
+	reconciletest.Until(t, "the module is behind", func() bool { return m.moduleStatus("web").State == catalogue.StateBehind })
 	reference, err := registry.ParseReference(tag)
 	if err != nil {
 		t.Fatal(err)
@@ -130,16 +130,16 @@ func TestAnUpstreamThatCannotBeAskedKeepsItsLastAnswer(t *testing.T) {
 	if err := client.DeleteTag(t.Context(), registry.Tag{Repository: reference.CarriedRepository(), Name: "1"}); err != nil {
 		t.Fatal(err)
 	}
-	reconciletest.Until(t, "the question fails", func() bool {
+	reconciletest.Until(t, "the tag lookup fails", func() bool {
 		var failing bool
 		err := m.Pool.QueryRow(t.Context(), `SELECT failing_since IS NOT NULL FROM mesh.upstreams WHERE reference = $1`, tag).Scan(&failing)
 		return err == nil && failing
 	})
-	if web := m.module("web"); web.State != catalogue.StateBehind {
-		t.Errorf("what was seen is forgotten: %+v", web)
+	if web := m.moduleStatus("web"); web.State != catalogue.StateBehind {
+		t.Errorf("module = %+v, want still behind", web)
 	}
 	finding := func() bool {
-		for _, f := range do(m, api.SystemSelfCheck, api.None{}).Findings {
+		for _, f := range mustCall(m, api.SystemSelfCheck, api.None{}).Findings {
 			if f.Check == "builds.upstreams" && strings.Contains(f.Message, tag) {
 				return true
 			}
@@ -147,22 +147,21 @@ func TestAnUpstreamThatCannotBeAskedKeepsItsLastAnswer(t *testing.T) {
 		return false
 	}
 	if finding() {
-		t.Error("a first failure is a finding")
+		t.Error("unexpected finding after the first failure")
 	}
 	if _, err := m.Pool.Exec(t.Context(), `UPDATE mesh.upstreams SET failing_since = failing_since - interval '25 hours'`); err != nil {
 		t.Fatal(err)
 	}
 	if !finding() {
-		t.Error("nobody is told that a tag could not be asked about for a day")
+		t.Error("no finding after a day of failures")
 	}
-	m.built(manifest("web", "2", nil))
-	reconciletest.Until(t, "a tag that nobody borrows any more is forgotten", func() bool { return !finding() })
+	m.recordBuilds(newManifest("web", "2", nil))
+	reconciletest.Until(t, "the finding for the unused tag disappears", func() bool { return !finding() })
 }
 
-// A toolchain that is made from an SDK of the mesh, built before that: the mesh builds it once the
-// SDK is there, and again when there is a newer one.
-func TestWhatIsMadeOnAnotherModulesImageIsBehindItsNewest(t *testing.T) {
-	m, client := newBorrower(t)
+// A module whose base image comes from another module must be rebuilt when that module publishes a new image.
+func TestNewBaseImageMarksModuleBehind(t *testing.T) {
+	m, client := newUpstreamMesh(t)
 	const base = schema.RegistryName + "/modules/sdk/image"
 	publish := func(name string) string {
 		t.Helper()
@@ -174,7 +173,7 @@ func TestWhatIsMadeOnAnotherModulesImageIsBehindItsNewest(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		sdk := manifest("sdk", name, func(m *schema.Manifest) {
+		sdk := newManifest("sdk", name, func(m *schema.Manifest) {
 			m.Resources, m.Artifacts = nil, map[string]schema.Built{"image": {
 				Kind: schema.KindImage, Digest: pushed.Digest, Size: pushed.Size, MediaType: pushed.MediaType, Platforms: []string{"linux/amd64"},
 			}}
@@ -186,18 +185,19 @@ func TestWhatIsMadeOnAnotherModulesImageIsBehindItsNewest(t *testing.T) {
 	}
 	m.Source("web", "1")
 	first := publish("1")
-	m.built(manifest("web", "1", func(m *schema.Manifest) {
-		made := m.Artifacts["server"]
-		made.Bases = map[string]string{base: first, "docker.io/library/tiny:1": first}
-		m.Artifacts["server"] = made
-		current(m)
+	m.recordBuilds(newManifest("web", "1", func(m *schema.Manifest) {
+		artifact := m.Artifacts["server"]
+		artifact.Bases = map[string]string{base: first, "docker.io/library/tiny:1": first}
+		m.Artifacts["server"] = artifact
+		withCurrentRecipe(m)
 	}))
-	if web := m.module("web"); web.State != catalogue.StateOK {
-		t.Fatalf("on the newest it is %+v", web)
+	if web := m.moduleStatus("web"); web.State != catalogue.StateOK {
+		t.Fatalf("module on the newest base = %+v, want ok", web)
 	}
 	publish("2")
-	reconciletest.Until(t, "the module is behind", func() bool { return m.module("web").State == catalogue.StateBehind })
-	if reasons := m.module("web").Reasons; len(reasons) != 1 || reasons[0].Code != catalogue.UpstreamMoved || !strings.Contains(reasons[0].Message, base) {
-		t.Errorf("reasons %+v", reasons)
+	reconciletest.Until(t, "the module is behind", func() bool { return m.moduleStatus("web").State == catalogue.StateBehind })
+	if reasons := m.moduleStatus("web").Reasons; len(reasons) != 1 || reasons[0].Code != catalogue.UpstreamMoved ||
+		!strings.Contains(reasons[0].Message, base) {
+		t.Errorf("reasons = %+v, want UpstreamMoved for the base image", reasons)
 	}
 }

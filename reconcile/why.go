@@ -16,203 +16,203 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// why gives a module's facts in the order in which they come about, and the command that
-// comes next.
-func (g *glance) why(ctx context.Context, c *extension.Context, in api.WhyIn) (api.WhyOut, error) {
-	if err := g.delivery.Await(ctx, c, nil); err != nil {
+// explainModule returns a module's status at each stage from commit to node, and the suggested next command.
+func (s *statusAPI) explainModule(ctx context.Context, c *extension.Context, in api.WhyIn) (api.WhyOut, error) {
+	if err := s.delivery.Await(ctx, c, nil); err != nil {
 		return api.WhyOut{}, err
 	}
-	known, err := g.known(ctx, c, in)
+	details, err := s.loadModuleDetails(ctx, c, in)
 	if err != nil {
 		return api.WhyOut{}, err
 	}
-	return known.explain(), nil
+	return details.buildExplanation(), nil
 }
 
-// known is what is recorded of a module, whoever recorded it.
-type known struct {
-	module     api.ModuleStatus
-	catalogue  api.Catalogue
-	repository *api.Repository // nil when it is not watched
-	last       *api.Build      // nil when it was never asked for
-	builders   bool            // somebody takes work
-	nodes      []api.Node      // those asked about: one, or all that it is on
-	waits      string          // for a place, why; "" where it does not
+// moduleDetails is the data from which mesh why explains a module.
+type moduleDetails struct {
+	module           api.ModuleStatus
+	catalogue        api.Catalogue
+	repository       *api.Repository // nil when it is not watched
+	last             *api.Build      // nil if no build was ever requested
+	builderConnected bool            // checked only while the last build is pending
+	nodes            []api.Node      // the requested node, or all nodes that have the module
+	unplacedReason   string          // why the scheduler has not placed the module, if it is waiting
 }
 
-func (g *glance) known(ctx context.Context, c *extension.Context, in api.WhyIn) (known, error) {
-	var k known
-	modules, err := g.builds.Statuses(ctx, c.Store)
+func (s *statusAPI) loadModuleDetails(ctx context.Context, c *extension.Context, in api.WhyIn) (moduleDetails, error) {
+	var d moduleDetails
+	modules, err := s.builds.Statuses(ctx, c.Store)
 	if err != nil {
-		return k, err
+		return d, err
 	}
 	at := slices.IndexFunc(modules, func(m api.ModuleStatus) bool { return m.Module == in.Module })
 	if at < 0 {
-		return k, unknownModule(in.Module)
+		return d, unknownModuleError(in.Module)
 	}
-	k.module = modules[at]
-	if k.catalogue, err = builds.Catalogue(ctx, c.Store); err != nil {
-		return k, err
+	d.module = modules[at]
+	if d.catalogue, err = builds.Catalogue(ctx, c.Store); err != nil {
+		return d, err
 	}
 	repositories, err := builds.Repositories(ctx, c.Store)
 	if err != nil {
-		return k, err
+		return d, err
 	}
-	if at := slices.IndexFunc(repositories, func(r api.Repository) bool { return r.URL == k.module.Repository }); at >= 0 {
-		k.repository = &repositories[at]
+	if at := slices.IndexFunc(repositories, func(r api.Repository) bool { return r.URL == d.module.Repository }); at >= 0 {
+		d.repository = &repositories[at]
 	}
-	if k.last, err = g.builds.Last(ctx, c.Store, in.Module); err != nil {
-		return k, err
+	if d.last, err = s.builds.Last(ctx, c.Store, in.Module); err != nil {
+		return d, err
 	}
-	if k.last != nil && k.last.Ended.IsZero() {
-		k.builders = g.builds.Consumers(ctx) > 0
+	if d.last != nil && d.last.Ended.IsZero() {
+		d.builderConnected = s.builds.Consumers(ctx) > 0
 	}
-	nodes, err := g.delivery.Nodes(ctx, c.Store, nil, c.Clock.Now())
+	nodes, err := s.delivery.Nodes(ctx, c.Store, nil, c.Clock.Now())
 	if err != nil {
-		return k, err
+		return d, err
 	}
 	for _, node := range nodes {
 		if node.Name == in.Node || in.Node == "" && node.On(in.Module) != nil {
-			k.nodes = append(k.nodes, node)
+			d.nodes = append(d.nodes, node)
 		}
 	}
 	if in.Node == "" {
-		k.waits, err = capacity.Waits(ctx, c.Store, in.Module)
-	} else if len(k.nodes) == 0 {
+		d.unplacedReason, err = capacity.Waits(ctx, c.Store, in.Module)
+	} else if len(d.nodes) == 0 {
 		err = api.NoNode(in.Node)
 	}
-	return k, err
+	return d, err
 }
 
-// explanation grows fact by fact. The first thing to do is the one that is said: what comes
-// later waits for it.
+// explanation accumulates the output of mesh why. Only the first suggested step is kept, because later steps
+// depend on it.
 type explanation struct{ api.WhyOut }
 
-// fact adds one; next is what to do where it has a reason not to be as it should.
-func (e *explanation) fact(fact api.Fact, next string) {
-	fact.OK = fact.Reason == ""
-	e.Facts = append(e.Facts, fact)
-	if !fact.OK {
-		e.then(next)
+// addFact appends a fact. If the fact reports a problem, next is suggested as the fix.
+func (e *explanation) addFact(addFact api.Fact, next string) {
+	addFact.OK = addFact.Reason == ""
+	e.Facts = append(e.Facts, addFact)
+	if !addFact.OK {
+		e.suggestNext(next)
 	}
 }
 
-func (e *explanation) then(next string) { e.Next = cmp.Or(e.Next, next) }
+func (e *explanation) suggestNext(next string) { e.Next = cmp.Or(e.Next, next) }
 
-func (k known) explain() api.WhyOut {
+func (d moduleDetails) buildExplanation() api.WhyOut {
 	var e explanation
-	k.seen(&e)
-	k.built(&e)
-	k.behind(&e)
-	for _, node := range k.nodes {
-		k.on(&e, node)
+	d.explainSource(&e)
+	d.explainBuild(&e)
+	d.explainOutOfDate(&e)
+	for _, node := range d.nodes {
+		d.explainNode(&e, node)
 	}
-	if k.waits != "" {
-		e.fact(api.Fact{Fact: "declared", Reason: api.NotAssigned, Message: k.waits}, "mesh place "+k.module.Module+" --explain")
-	} else if len(k.nodes) == 0 {
-		next := "mesh assign " + k.module.Module + " --node NODE"
-		if k.module.State == catalogue.StateRemoved {
+	if d.unplacedReason != "" {
+		e.addFact(api.Fact{Fact: "declared", Reason: api.NotAssigned, Message: d.unplacedReason}, "mesh place "+d.module.Module+" --explain")
+	} else if len(d.nodes) == 0 {
+		next := "mesh assign " + d.module.Module + " --node NODE"
+		if d.module.State == catalogue.StateRemoved {
 			next = ""
 		}
-		e.fact(api.Fact{Fact: "declared", Reason: api.NotAssigned, Message: "assigned to no node"}, next)
+		e.addFact(api.Fact{Fact: "declared", Reason: api.NotAssigned, Message: "assigned to no node"}, next)
 	}
 	return e.WhyOut
 }
 
-// seen says how the module stands in its repository, and whether anybody still looks there.
-func (k known) seen(e *explanation) {
-	m := k.module
+// explainSource adds the state of the module's source, and any problem with polling its repository.
+func (d moduleDetails) explainSource(e *explanation) {
+	m := d.module
 	if m.Commit != "" || m.Error != "" {
 		fact := api.Fact{Fact: "seen", At: m.Seen, Message: strings.TrimSpace(m.Repository+" "+m.Path) + " at commit " + m.Commit}
 		if m.Error != "" {
 			fact.Message, fact.Reason = m.Error, m.State
 			if m.State != catalogue.StateInvalid && m.State != catalogue.StateRemoved {
-				fact.Reason = catalogue.StateConflict // another place has its name, while it is built and runs
+				fact.Reason = catalogue.StateConflict // the module is usable, but a second source has the same name
 			}
 		}
-		e.fact(fact, k.correct())
+		e.addFact(fact, d.sourceRemedy())
 	}
-	if k.catalogue.State != api.CatalogueOK {
+	if d.catalogue.State != api.CatalogueOK {
 		reason := api.ReasonCatalogueSilent
-		if k.catalogue.State == api.CatalogueAbsent {
+		if d.catalogue.State == api.CatalogueAbsent {
 			reason = api.ReasonCatalogueAbsent
 		}
-		e.fact(api.Fact{Fact: "seen", At: k.catalogue.Spoke, Reason: reason, Message: k.catalogue.Message}, "mesh doctor")
+		e.addFact(api.Fact{Fact: "seen", At: d.catalogue.Spoke, Reason: reason, Message: d.catalogue.Message}, "mesh doctor")
 	}
-	if r := k.repository; r != nil && r.Remedy != "" {
-		e.fact(api.Fact{Fact: "seen", At: r.LastSuccess, Reason: r.State, Message: "its repository is not read: " + cmp.Or(r.Message, r.State)}, r.Remedy)
+	if r := d.repository; r != nil && r.Remedy != "" {
+		e.addFact(api.Fact{Fact: "seen", At: r.LastSuccess, Reason: r.State, Message: "its repository is not being fetched: " + cmp.Or(r.Message, r.State)}, r.Remedy)
 	}
 }
 
-// correct is what to do about a source that cannot be built.
-func (k known) correct() string {
-	m := k.module
+// sourceRemedy returns the suggested fix for a source that cannot be built.
+func (d moduleDetails) sourceRemedy() string {
+	m := d.module
 	switch {
 	case m.State != catalogue.StateRemoved && m.State != catalogue.StateInvalid:
 		return reasons.Sources.Helps(catalogue.StateConflict)
 	case m.State == catalogue.StateInvalid:
 		return reasons.Sources.Helps(m.State)
-	case k.repository == nil:
+	case d.repository == nil:
 		return "mesh repo add " + m.Repository
 	case len(m.Nodes) == 0:
-		return "" // gone, and nowhere missed
+		return "" // removed and unassigned: nothing to fix
 	}
 	return "mesh unassign " + m.Module + " --node " + m.Nodes[0] + ", or commit its folder again"
 }
 
-// built says how the last build went, and what the mesh holds.
-func (k known) built(e *explanation) {
-	if b := k.last; b != nil {
+// explainBuild adds the outcome of the last build and the current manifest.
+func (d moduleDetails) explainBuild(e *explanation) {
+	if b := d.last; b != nil {
 		id := b.ID[:12]
 		fact := api.Fact{Fact: "built", At: b.Ended, Message: "build " + id + " " + b.State}
 		next := ""
 		switch {
 		case b.Error != nil:
 			fact.Reason, fact.Message = b.Error.Reason, fact.Message+": "+b.Error.Message
-			if k.module.State == catalogue.StateFailed {
-				next = "mesh builds show " + id + ", then commit a correction, or mesh build " + k.module.Module
+			if d.module.State == catalogue.StateFailed {
+				next = "mesh builds show " + id + ", then commit a correction, or mesh build " + d.module.Module
 			}
-		case b.Ended.IsZero() && !k.builders:
-			fact.Reason, fact.Message, next = api.NoBuilder, fact.Message+", and no builder takes work", "mesh doctor"
+		case b.Ended.IsZero() && !d.builderConnected:
+			fact.Reason, fact.Message, next = api.NoBuilder, fact.Message+", and no builder is connected", "mesh doctor"
 		case b.Ended.IsZero():
-			e.then("mesh builds logs -f " + id)
+			e.suggestNext("mesh builds logs -f " + id)
 		}
-		e.fact(fact, next)
+		e.addFact(fact, next)
 	}
-	if m := k.module; m.Digest != "" {
-		e.fact(api.Fact{Fact: "published", At: m.Published, Message: "manifest " + m.Digest + " from commit " + m.BuiltFrom}, "")
+	if m := d.module; m.Digest != "" {
+		e.addFact(api.Fact{Fact: "published", At: m.Published, Message: "manifest " + m.Digest + " from commit " + m.BuiltFrom}, "")
 	}
 }
 
-func (k known) behind(e *explanation) {
-	for _, reason := range k.module.Reasons {
+func (d moduleDetails) explainOutOfDate(e *explanation) {
+	for _, reason := range d.module.Reasons {
 		next := "mesh build --behind"
 		switch {
 		case reason.Code == catalogue.Suspended:
-			next = "" // said with the reason before it
-		case k.module.Suspended != "" && k.repository != nil && k.repository.State == "suspended":
-			next = "mesh repo resume " + k.module.Repository
-		case k.module.Suspended != "":
-			next = "mesh module resume " + k.module.Module
+			next = "" // the preceding reason already suggests resuming
+		case d.module.Suspended != "" && d.repository != nil && d.repository.State == "suspended":
+			next = "mesh repo resume " + d.module.Repository
+		case d.module.Suspended != "":
+			next = "mesh module resume " + d.module.Module
 		}
-		e.fact(api.Fact{Fact: "behind", Reason: reason.Code, Message: reason.Message}, next)
+		e.addFact(api.Fact{Fact: "behind", Reason: reason.Code, Message: reason.Message}, next)
 	}
 }
 
-// on gives the facts of the module on one node.
-func (k known) on(e *explanation, node api.Node) {
-	name := k.module.Module
+// explainNode adds whether the module is declared, pushed and applied on a node.
+func (d moduleDetails) explainNode(e *explanation, node api.Node) {
+	name := d.module.Module
 	on := node.On(name)
 	if on == nil {
 		message, next := "not assigned to "+node.Name, "mesh assign "+name+" --node "+node.Name
 		if node.Cordoned != "" {
-			message, next = message+", which is "+node.Cordoned, "mesh node uncordon "+node.Name+", which also brings back what was drained from it"
+			message, next = message+", which is "+node.Cordoned, "mesh node uncordon "+node.Name+", which also restores its drained modules"
 		}
-		e.fact(api.Fact{Fact: "declared", Reason: api.NotAssigned, Message: message}, next)
+		e.addFact(api.Fact{Fact: "declared", Reason: api.NotAssigned, Message: message}, next)
 		return
 	}
 	for _, b := range on.Blocked {
-		e.fact(api.Fact{Fact: "declared", Reason: b.Reason, Message: "held back from " + node.Name + ": " + b.Message}, cmp.Or(b.Remedy, "mesh plan "+node.Name))
+		e.addFact(api.Fact{Fact: "declared", Reason: b.Reason, Message: "held back from " + node.Name + ": " + b.Message},
+			cmp.Or(b.Remedy, "mesh plan "+node.Name))
 	}
 	if len(on.Blocked) > 0 && on.Running == "" {
 		return
@@ -220,37 +220,37 @@ func (k known) on(e *explanation, node api.Node) {
 	if len(on.Blocked) == 0 {
 		declared := api.Fact{Fact: "declared", At: node.DeclaredAt, Message: node.Name + " should run " + cmp.Or(on.Declared, "none of it")}
 		if on.Pin != nil {
-			declared.Message += ": " + on.Pin.String() + "; mesh assign " + name + " --node " + node.Name + " --latest ends that"
+			declared.Message += ": " + on.Pin.String() + "; mesh assign " + name + " --node " + node.Name + " --latest unpins it"
 		}
-		e.fact(declared, "")
+		e.addFact(declared, "")
 	}
-	told := api.Fact{Fact: "pushed", At: node.PushedAt, Message: fmt.Sprintf("%s was told so in generation %d", node.Name, node.Pushed)}
+	pushed := api.Fact{Fact: "pushed", At: node.PushedAt, Message: fmt.Sprintf("pushed to %s in generation %d", node.Name, node.Pushed)}
 	if on.Told != on.Declared {
-		told.Reason, told.Message = delivery.DeclarationChanged, node.Name+" was not told yet"
-	} else if configured(node) {
-		told.Reason = delivery.DeclarationChanged
-		told.Message += ", and its configuration changed since"
+		pushed.Reason, pushed.Message = delivery.DeclarationChanged, "not pushed to "+node.Name+" yet"
+	} else if onlyConfigChanged(node) {
+		pushed.Reason = delivery.DeclarationChanged
+		pushed.Message += ", and its configuration changed since"
 	}
 	push := "mesh push " + node.Name
 	if node.Suspended != "" {
-		told.Message += "; it is " + node.Suspended
+		pushed.Message += "; it is " + node.Suspended
 		push = "mesh node resume " + node.Name + ", then " + push
 	}
-	e.fact(told, push)
+	e.addFact(pushed, push)
 	applied := appliedFact(node, *on)
 	next := "mesh node show " + node.Name
 	switch {
 	case applied.Reason == delivery.Silent || applied.Reason == delivery.NeverHeard:
-		next = "see that mesh-host runs on " + node.Name + " and reaches the broker"
-	case applied.Reason != "" && node.Cause != "" && (on.Cause != "" || strings.HasPrefix(node.Cause, name+"/")): // it is the module's own fault
+		next = "check that mesh-host is running on " + node.Name + " and can reach the broker"
+	case applied.Reason != "" && node.Cause != "" && (on.Cause != "" || strings.HasPrefix(node.Cause, name+"/")): // this module caused the failure
 		next = "correct it and commit, then mesh build --behind and mesh push " + node.Name
 	}
-	e.fact(applied, next)
+	e.addFact(applied, next)
 }
 
 // appliedFact describes what a node runs of a module, and the result of the last push.
 func appliedFact(node api.Node, on api.NodeModule) api.Fact {
-	fact := api.Fact{Fact: "applied", At: node.AppliedAt, Reason: unapplied(node, on)}
+	fact := api.Fact{Fact: "applied", At: node.AppliedAt, Reason: notAppliedReason(node, on)}
 	running, verb := cmp.Or(on.Running, "none of it"), "runs"
 	if fact.Reason == delivery.Silent {
 		verb = "is unreachable; at its last report it ran"
@@ -276,15 +276,16 @@ func appliedFact(node api.Node, on api.NodeModule) api.Fact {
 	return fact
 }
 
-// configured says whether a node is behind with its modules as it was told: by a setting, a secret,
-// or what it knows of other nodes.
-func configured(node api.Node) bool {
+// onlyConfigChanged reports whether a node needs a push although its manifests are unchanged, because a
+// setting, a secret or another node changed.
+func onlyConfigChanged(node api.Node) bool {
 	changed := func(m api.NodeModule) bool { return m.Told != m.Declared }
-	return !toldNewest(node) && !slices.ContainsFunc(node.Modules, changed)
+	return !isLatestPushed(node) && !slices.ContainsFunc(node.Modules, changed)
 }
 
-// unapplied is why what a node runs of a module is not what it should be, or cannot be known.
-func unapplied(node api.Node, on api.NodeModule) string {
+// notAppliedReason returns a reason code if the node is unreachable or is not running the module as declared,
+// and "" otherwise.
+func notAppliedReason(node api.Node, on api.NodeModule) string {
 	switch {
 	case node.State == api.NodeSilent:
 		return delivery.Silent

@@ -12,166 +12,170 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Every reason leads to a command that mends it, and none to one that leads back here.
-func TestWhySaysWhatIsWrongAndWhatComesNext(t *testing.T) {
+// Every reason must suggest a command that fixes it, never mesh why itself.
+func TestWhyReasonsAndNextStep(t *testing.T) {
 	t.Parallel()
 	const id = "0123456789abcdef0123456789abcdef"
 	ended := time.Now()
 	commit := strings.Repeat("a", 40)
 	for name, c := range map[string]struct {
-		change  func(k *known)
-		reasons []string // of what is not as it should be, in order
+		change  func(k *moduleDetails)
+		reasons []string // expected reason codes, in order
 		next    string
 	}{
-		"all is well": {func(*known) {}, nil, ""},
-		"drained from where it was": {
-			func(k *known) { k.nodes[0].Modules, k.nodes[0].Cordoned = nil, "cordoned by anna" },
+		"healthy": {func(*moduleDetails) {}, nil, ""},
+		"drained": {
+			func(k *moduleDetails) { k.nodes[0].Modules, k.nodes[0].Cordoned = nil, "cordoned by anna" },
 			[]string{"NotAssigned"}, "mesh node uncordon n1",
 		},
 		"invalid and never built": {
-			func(k *known) {
+			func(k *moduleDetails) {
 				k.module = api.ModuleStatus{Module: "web", State: catalogue.StateInvalid, Commit: commit, Error: "web/module.json:1:1: no"}
 				k.last = nil
-				held(k, compose.NotBuilt, "mesh why web")
+				markBlocked(k, compose.NotBuilt, "mesh why web")
 			},
 			[]string{"invalid", "NotBuilt"}, "correct it and commit",
 		},
-		"gone from its repository, and running": {
-			func(k *known) { k.module.State, k.module.Error = catalogue.StateRemoved, "not there" },
+		"removed but running": {
+			func(k *moduleDetails) { k.module.State, k.module.Error = catalogue.StateRemoved, "not there" },
 			[]string{"removed"}, "mesh unassign web --node n1",
 		},
-		"gone with its repository": {
-			func(k *known) {
+		"repository removed": {
+			func(k *moduleDetails) {
 				k.module.State, k.module.Error, k.repository = catalogue.StateRemoved, "no longer watched", nil
 			},
 			[]string{"removed"}, "mesh repo add https://forge.example/a",
 		},
-		"gone, and nowhere missed": {
-			func(k *known) {
+		"removed and unassigned": {
+			func(k *moduleDetails) {
 				k.module.State, k.module.Error, k.module.Nodes, k.nodes = catalogue.StateRemoved, "not there", nil, nil
 			},
 			[]string{"removed", "NotAssigned"}, "",
 		},
-		"its name is taken elsewhere too": {
-			func(k *known) { k.module.Error = "at two places" }, []string{"conflict"}, "give one of them another name",
+		"name conflict": {
+			func(k *moduleDetails) { k.module.Error = "at two places" }, []string{"conflict"}, "rename one of the modules",
 		},
 		"behind": {
-			func(k *known) { behind(k, catalogue.SourceChanged) }, []string{"SourceChanged"}, "mesh build --behind",
+			func(k *moduleDetails) { markBehind(k, catalogue.SourceChanged) }, []string{"SourceChanged"}, "mesh build --behind",
 		},
 		"behind, and being built": {
-			func(k *known) {
-				behind(k, catalogue.SourceChanged)
-				k.last, k.builders = &api.Build{ID: id, State: "running"}, true
+			func(k *moduleDetails) {
+				markBehind(k, catalogue.SourceChanged)
+				k.last, k.builderConnected = &api.Build{ID: id, State: "running"}, true
 			},
 			[]string{"SourceChanged"}, "mesh builds logs -f 0123456789ab",
 		},
-		"behind, and nobody builds": {
-			func(k *known) {
-				behind(k, catalogue.SourceChanged)
+		"behind with no builder": {
+			func(k *moduleDetails) {
+				markBehind(k, catalogue.SourceChanged)
 				k.last = &api.Build{ID: id, State: "queued"}
 			},
 			[]string{"NoBuilder", "SourceChanged"}, "mesh doctor",
 		},
-		"its last build failed": {
-			func(k *known) {
-				behind(k, catalogue.SourceChanged, catalogue.LastBuildFailed)
+		"last build failed": {
+			func(k *moduleDetails) {
+				markBehind(k, catalogue.SourceChanged, catalogue.LastBuildFailed)
 				k.module.State = catalogue.StateFailed
 				k.last = &api.Build{ID: id, State: "failed", Ended: ended, Error: &schema.BuildError{Reason: "CompileFailed"}}
 			},
 			[]string{"CompileFailed", "SourceChanged", "LastBuildFailed"}, "mesh builds show 0123456789ab",
 		},
 		"an older source failed": {
-			func(k *known) {
-				behind(k, catalogue.SourceChanged)
+			func(k *moduleDetails) {
+				markBehind(k, catalogue.SourceChanged)
 				k.last = &api.Build{ID: id, State: "failed", Ended: ended, Error: &schema.BuildError{Reason: "CompileFailed"}}
 			},
 			[]string{"CompileFailed", "SourceChanged"}, "mesh build --behind",
 		},
 		"suspended": {
-			func(k *known) {
-				behind(k, catalogue.SourceChanged, catalogue.Suspended)
+			func(k *moduleDetails) {
+				markBehind(k, catalogue.SourceChanged, catalogue.Suspended)
 				k.module.Suspended = "suspended by anna"
 			},
 			[]string{"SourceChanged", "Suspended"}, "mesh module resume web",
 		},
-		"its repository is suspended": {
-			func(k *known) {
-				behind(k, catalogue.SourceChanged, catalogue.Suspended)
+		"repository suspended": {
+			func(k *moduleDetails) {
+				markBehind(k, catalogue.SourceChanged, catalogue.Suspended)
 				k.module.Suspended, k.repository.State, k.repository.Remedy = "its repository is", "suspended", "mesh repo resume https://forge.example/a"
 			},
 			[]string{"suspended", "SourceChanged", "Suspended"}, "mesh repo resume https://forge.example/a",
 		},
-		"its repository is not read": {
-			func(k *known) { k.repository.State, k.repository.Remedy = "Unreachable", "see that it is reached" },
-			[]string{"Unreachable"}, "see that it is reached",
+		"repository unreachable": {
+			func(k *moduleDetails) {
+				k.repository.State, k.repository.Remedy = "Unreachable", "check the connection"
+			},
+			[]string{"Unreachable"}, "check the connection",
 		},
-		"nobody looks": {
-			func(k *known) { k.catalogue.State = api.CatalogueSilent }, []string{"CatalogueSilent"}, "mesh doctor",
+		"catalogue silent": {
+			func(k *moduleDetails) { k.catalogue.State = api.CatalogueSilent }, []string{"CatalogueSilent"}, "mesh doctor",
 		},
-		"held back": {
-			func(k *known) { held(k, compose.SecretNotGiven, "mesh secret give web licence --node n1") },
+		"blocked": {
+			func(k *moduleDetails) {
+				markBlocked(k, compose.SecretNotGiven, "mesh secret give web licence --node n1")
+			},
 			[]string{"SecretNotGiven"}, "mesh secret give web licence --node n1",
 		},
 		"not pushed": {
-			func(k *known) { k.nodes[0].Modules[0].Declared = "sha256:new" },
+			func(k *moduleDetails) { k.nodes[0].Modules[0].Declared = "sha256:new" },
 			[]string{"DeclarationChanged", "NotApplied"}, "mesh push n1",
 		},
 		"a setting changed and is not pushed": {
-			func(k *known) {
+			func(k *moduleDetails) {
 				k.nodes[0].Reasons = []api.Reason{{Code: "DeclarationChanged", Message: "its configuration changed"}}
 			},
 			[]string{"DeclarationChanged"}, "mesh push n1",
 		},
 		"another module of its node changed": {
-			func(k *known) {
+			func(k *moduleDetails) {
 				k.nodes[0].Reasons = []api.Reason{{Code: "DeclarationChanged", Message: "site was assigned"}}
 				k.nodes[0].Modules = append(k.nodes[0].Modules, api.NodeModule{Module: "site", Declared: "sha256:new"})
 			},
 			nil, "",
 		},
 		"pushed and not applied": {
-			func(k *known) {
+			func(k *moduleDetails) {
 				k.nodes[0].Modules[0].Declared, k.nodes[0].Modules[0].Told = "sha256:new", "sha256:new"
 			},
 			[]string{"NotApplied"}, "mesh node show n1",
 		},
-		"pushed, and the node could not run it": {
-			func(k *known) {
+		"apply failed": {
+			func(k *moduleDetails) {
 				k.nodes[0].Modules[0].Declared, k.nodes[0].Modules[0].Told = "sha256:new", "sha256:new"
 				k.nodes[0].Outcome, k.nodes[0].Cause = "failed", "web/server: it does not stay up"
 			},
 			[]string{"NotApplied"}, "correct it and commit, then mesh build --behind and mesh push n1",
 		},
-		"pushed, and the node could not run another": {
-			func(k *known) {
+		"apply of another module failed": {
+			func(k *moduleDetails) {
 				k.nodes[0].Modules[0].Declared, k.nodes[0].Modules[0].Told = "sha256:new", "sha256:new"
 				k.nodes[0].Outcome, k.nodes[0].Cause = "failed", "website/server: it does not stay up"
 			},
 			[]string{"NotApplied"}, "mesh node show n1",
 		},
-		"pushed, never run before, and the node could not run it": {
-			func(k *known) {
+		"first apply failed": {
+			func(k *moduleDetails) {
 				k.nodes[0].Modules[0].State = api.NodeModuleFailing
 				k.nodes[0].Outcome, k.nodes[0].Cause = "failed", "web/server: it does not stay up"
 			},
 			[]string{"Failing"}, "correct it and commit, then mesh build --behind and mesh push n1",
 		},
 		"applied and failing": {
-			func(k *known) { k.nodes[0].Modules[0].State = api.NodeModuleFailing }, []string{"Failing"}, "mesh node show n1",
+			func(k *moduleDetails) { k.nodes[0].Modules[0].State = api.NodeModuleFailing }, []string{"Failing"}, "mesh node show n1",
 		},
-		"its node is silent": {
-			func(k *known) { k.nodes[0].State = api.NodeSilent }, []string{"Silent"}, "see that mesh-host runs on n1",
+		"node silent": {
+			func(k *moduleDetails) { k.nodes[0].State = api.NodeSilent }, []string{"Silent"}, "check that mesh-host is running on n1",
 		},
 		"unassigned and still running": {
-			func(k *known) { k.nodes[0].Modules[0].Declared = "" }, []string{"DeclarationChanged", "NotApplied"}, "mesh push n1",
+			func(k *moduleDetails) { k.nodes[0].Modules[0].Declared = "" }, []string{"DeclarationChanged", "NotApplied"}, "mesh push n1",
 		},
-		"on no node": {
-			func(k *known) { k.nodes = nil }, []string{"NotAssigned"}, "mesh assign web --node NODE",
+		"not assigned": {
+			func(k *moduleDetails) { k.nodes = nil }, []string{"NotAssigned"}, "mesh assign web --node NODE",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			k := known{
+			k := moduleDetails{
 				module: api.ModuleStatus{
 					Module: "web", Repository: "https://forge.example/a", State: catalogue.StateOK, Commit: commit, Digest: "sha256:old", Nodes: []string{"n1"},
 				},
@@ -183,7 +187,7 @@ func TestWhySaysWhatIsWrongAndWhatComesNext(t *testing.T) {
 				}}},
 			}
 			c.change(&k)
-			why := k.explain()
+			why := k.buildExplanation()
 			var reasons []string
 			for _, fact := range why.Facts {
 				if fact.OK != (fact.Reason == "") {
@@ -203,14 +207,14 @@ func TestWhySaysWhatIsWrongAndWhatComesNext(t *testing.T) {
 	}
 }
 
-func behind(k *known, codes ...string) {
+func markBehind(k *moduleDetails, codes ...string) {
 	k.module.State = catalogue.StateBehind
 	for _, code := range codes {
 		k.module.Reasons = append(k.module.Reasons, api.Reason{Code: code, Message: code})
 	}
 }
 
-func held(k *known, reason, remedy string) {
+func markBlocked(k *moduleDetails, reason, remedy string) {
 	k.nodes[0].Modules[0] = api.NodeModule{
 		Module: "web", State: api.NodeModuleBlocked, Blocked: []api.Blocked{{Module: "web", Reason: reason, Remedy: remedy}},
 	}

@@ -13,16 +13,17 @@ import (
 	"github.com/mesh-control/mesh/registry"
 )
 
-// glance answers what takes more than one extension's facts.
-type glance struct {
+// statusAPI serves the read-only methods that combine data from several extensions: status, behind, why,
+// trace and graph.
+type statusAPI struct {
 	mesh, version string
 	builds        *builds.Builds
 	delivery      *delivery.Delivery
-	registry      func(context.Context, inventory.Queryer) (*registry.Client, error) // reads from the one in use
+	registry      func(context.Context, inventory.Queryer) (*registry.Client, error) // returns a read-only client for the active registry
 }
 
-// Extension is what the controller registers.
-func (g *glance) Extension() extension.Extension {
+// Extension returns the extension for the controller to register.
+func (s *statusAPI) Extension() extension.Extension {
 	type mc = extension.MethodContext
 	return extension.Extension{
 		Name:     "glance",
@@ -30,30 +31,30 @@ func (g *glance) Extension() extension.Extension {
 		Catalog:  extension.Catalog{Actions: []string{api.SystemStatus.Action, api.ModuleBehind.Action}},
 		API: func(*extension.Context) []extension.Method {
 			return []extension.Method{
-				// It asks the broker too, so it holds no transaction meanwhile.
+				// LongPoll avoids holding a transaction open while querying the broker.
 				extension.Handle(api.SystemStatus, extension.Options{LongPoll: true}, func(ctx context.Context, c *mc, _ api.None) (api.Status, error) {
-					return g.status(ctx, c.Context)
+					return s.meshStatus(ctx, c.Context)
 				}),
-				// These wait for what was changed just before to be composed.
+				// These methods first wait for recent changes to be composed into declarations.
 				extension.Handle(api.ModuleBehind, extension.Options{LongPoll: true}, func(ctx context.Context, c *mc, _ api.None) (api.BehindOut, error) {
-					return g.behind(ctx, c.Context)
+					return s.listOutOfDate(ctx, c.Context)
 				}),
 				extension.Handle(api.ModuleWhy, extension.Options{LongPoll: true}, func(ctx context.Context, c *mc, in api.WhyIn) (api.WhyOut, error) {
-					return g.why(ctx, c.Context, in)
+					return s.explainModule(ctx, c.Context, in)
 				}),
 				extension.Handle(api.ModuleTrace, extension.Options{LongPoll: true}, func(ctx context.Context, c *mc, in api.TraceIn) (api.TraceOut, error) {
-					return g.trace(ctx, c.Context, in)
+					return s.traceDeployment(ctx, c.Context, in)
 				}),
 				extension.Handle(api.ModuleGraph, extension.Options{}, func(ctx context.Context, c *mc, in api.GraphIn) (api.GraphOut, error) {
-					return g.graph(ctx, c.Tx, in)
+					return s.dependencyGraph(ctx, c.Tx, in)
 				}),
 			}
 		},
 	}
 }
 
-func (g *glance) status(ctx context.Context, c *extension.Context) (api.Status, error) {
-	status := api.Status{Mesh: g.mesh, Version: g.version}
+func (s *statusAPI) meshStatus(ctx context.Context, c *extension.Context) (api.Status, error) {
+	status := api.Status{Mesh: s.mesh, Version: s.version}
 	var err error
 	if status.Catalogue, err = builds.Catalogue(ctx, c.Store); err != nil {
 		return status, err
@@ -64,25 +65,25 @@ func (g *glance) status(ctx context.Context, c *extension.Context) (api.Status, 
 	if status.Notices, err = builds.StrayNotices(ctx, c.Store); err != nil {
 		return status, err
 	}
-	if status.Modules, err = g.builds.Statuses(ctx, c.Store); err != nil {
+	if status.Modules, err = s.builds.Statuses(ctx, c.Store); err != nil {
 		return status, err
 	}
-	if status.Nodes, err = g.delivery.Nodes(ctx, c.Store, nil, c.Clock.Now()); err != nil {
+	if status.Nodes, err = s.delivery.Nodes(ctx, c.Store, nil, c.Clock.Now()); err != nil {
 		return status, err
 	}
-	if status.Builders, err = g.builds.Builders(ctx, c.Store); err != nil {
+	if status.Builders, err = s.builds.Builders(ctx, c.Store); err != nil {
 		return status, err
 	}
 	if status.State, err = state.Watched(ctx, c); err != nil {
 		return status, err
 	}
-	status.Queue, err = g.builds.Queue(ctx, c.Store)
+	status.Queue, err = s.builds.Queue(ctx, c.Store)
 	return status, err
 }
 
-func (g *glance) behind(ctx context.Context, c *extension.Context) (api.BehindOut, error) {
+func (s *statusAPI) listOutOfDate(ctx context.Context, c *extension.Context) (api.BehindOut, error) {
 	out := api.BehindOut{Modules: []api.ModuleStatus{}}
-	if err := g.delivery.Await(ctx, c, nil); err != nil {
+	if err := s.delivery.Await(ctx, c, nil); err != nil {
 		return out, err
 	}
 	var err error
@@ -98,7 +99,7 @@ func (g *glance) behind(ctx context.Context, c *extension.Context) (api.BehindOu
 			out.Unread = append(out.Unread, repository)
 		}
 	}
-	modules, err := g.builds.Statuses(ctx, c.Store)
+	modules, err := s.builds.Statuses(ctx, c.Store)
 	if err != nil {
 		return out, err
 	}
@@ -113,6 +114,6 @@ func (g *glance) behind(ctx context.Context, c *extension.Context) (api.BehindOu
 	if out.State, err = state.Watched(ctx, c); err != nil {
 		return out, err
 	}
-	out.Nodes, err = g.delivery.Behind(ctx, c.Store)
+	out.Nodes, err = s.delivery.Behind(ctx, c.Store)
 	return out, err
 }

@@ -24,8 +24,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// A node is composed anew only after what bears on it. TestSoakNodesAreAlwaysAsComposedAfresh holds
-// that rule against composing every node after every change.
+// A node is recomposed only after changes that affect it. These tests compare that incremental result with
+// recomposing every node after every change.
 
 var (
 	drawnNodes      = []string{"n1", "n2", "n3"}
@@ -33,31 +33,32 @@ var (
 	drawnProvisions = []string{"x", "y", compose.PrivateNetwork}
 )
 
-// changing makes random changes to a mesh.
-type changing struct {
+// mutator applies random changes to a mesh. Its step and draw methods return a function that applies one
+// change and describes it.
+type mutator struct {
 	*mesh
 	keys     map[string]api.NodeAddIn
-	versions int // of modules
+	versions int // last module version used
 }
 
-func TestSoakNodesAreAlwaysAsComposedAfresh(t *testing.T) {
-	few(t, testenv.Scale(3, 100))
-	c := &changing{mesh: newMesh(t)}
+func TestSoakInvalidationMatchesFullRecompose(t *testing.T) {
+	setDefaultChecks(t, testenv.Scale(3, 100))
+	c := &mutator{mesh: newMesh(t)}
 	rapid.Check(t, func(t *rapid.T) {
-		c.clear()
-		c.begin(t)
+		c.resetMesh()
+		c.populateMesh(t)
 		for range rapid.IntRange(5, 15).Draw(t, "changes") {
-			c.compare(t, c.change(t))
+			c.checkUpToDate(t, c.applyRandomChanges(t))
 		}
 	})
 }
 
-// few bounds how much is drawn where nobody says how much.
-func few(t *testing.T, checks int) {
+// setDefaultChecks sets -rapid.checks unless it was given on the command line.
+func setDefaultChecks(t *testing.T, checks int) {
 	t.Helper()
-	asked := false
-	flag.Visit(func(f *flag.Flag) { asked = asked || f.Name == "rapid.checks" })
-	if asked {
+	explicit := false
+	flag.Visit(func(f *flag.Flag) { explicit = explicit || f.Name == "rapid.checks" })
+	if explicit {
 		return
 	}
 	if err := flag.Set("rapid.checks", strconv.Itoa(checks)); err != nil {
@@ -65,83 +66,84 @@ func few(t *testing.T, checks int) {
 	}
 }
 
-// Changes that were once felt by the nodes they were made on alone.
-func TestWhoeverAChangeBearsOnIsComposedAnew(t *testing.T) {
-	c := &changing{mesh: newMesh(t)}
+// Regression cases in which a change on one node must recompose others.
+func TestChangesInvalidateAffectedNodes(t *testing.T) {
+	c := &mutator{mesh: newMesh(t)}
 	provides := func(version, provision string) schema.Manifest {
-		return manifest("a", version, func(m *schema.Manifest) {
+		return newManifest("a", version, func(m *schema.Manifest) {
 			m.Provides = []schema.Provision{{Name: provision, Scope: "mesh", Port: 1000}}
 		})
 	}
-	telling := func(name, content string, requires ...schema.Requirement) schema.Manifest {
-		return manifest(name, "1", func(m *schema.Manifest) {
+	withFile := func(name, content string, requires ...schema.Requirement) schema.Manifest {
+		return newManifest(name, "1", func(m *schema.Manifest) {
 			m.Requires = requires
 			m.Resources = []schema.Resource{{ID: "told", Type: schema.TypeFile, Path: "/told/" + name, Mode: "0444", Content: &content}}
 		})
 	}
 	x := "${provision.x.host}:${provision.x.port}"
-	needs, wants := telling("b", x, schema.Requirement{Name: "x"}), telling("c", x, schema.Requirement{Name: "x", Optional: true})
-	listing := telling("d", schema.ModuleNodes)
+	needs, wants := withFile("b", x, schema.Requirement{Name: "x"}), withFile("c", x, schema.Requirement{Name: "x", Optional: true})
+	listing := withFile("d", schema.ModuleNodes)
 	assign := func(module, node, at string) func() (string, error) {
-		return c.assigning(api.AssignIn{Module: module, Node: node, At: at, Latest: at == ""})
+		return c.assignStep(api.AssignIn{Module: module, Node: node, At: at, Latest: at == ""})
 	}
 	type steps = []func() (string, error)
 	for name, steps := range map[string]steps{
-		"a provider that is built late is brought along": {
-			c.recording(needs), c.recording(wants), assign("b", "n1", ""), assign("c", "n2", ""), assign("c", "n3", ""), c.recording(provides("1", "x")),
+		"dependency is built after its consumer is assigned": {
+			c.buildStep(needs), c.buildStep(wants), assign("b", "n1", ""), assign("c", "n2", ""), assign("c", "n3", ""), c.buildStep(provides("1", "x")),
 		},
-		"a pinned provider is released": {
-			c.recording(provides("1", "x")), c.recording(provides("2", "y")), c.recording(wants),
-			assign("a", "n1", result(provides("1", "x")).Digest), assign("c", "n2", ""), assign("a", "n1", ""),
+		"provider is unpinned": {
+			c.buildStep(provides("1", "x")), c.buildStep(provides("2", "y")), c.buildStep(wants),
+			assign("a", "n1", buildResult(provides("1", "x")).Digest), assign("c", "n2", ""), assign("a", "n1", ""),
 		},
-		"a pinned provider is taken away": {
-			c.recording(provides("1", "x")), c.recording(provides("2", "y")), c.recording(wants),
-			assign("a", "n1", result(provides("1", "x")).Digest), assign("c", "n2", ""), c.unassigning(api.UnassignIn{Module: "a", Node: "n1"}),
+		"pinned provider is unassigned": {
+			c.buildStep(provides("1", "x")), c.buildStep(provides("2", "y")), c.buildStep(wants),
+			assign("a", "n1", buildResult(provides("1", "x")).Digest), assign("c", "n2", ""), c.unassignStep(api.UnassignIn{Module: "a", Node: "n1"}),
 		},
 		"the private network is built late": {
-			c.recording(provides("1", "y")), c.recording(listing), c.able("n1", schema.CapabilityTunnel), assign("a", "n1", ""), assign("d", "n1", ""), assign("d", "n2", ""),
-			c.recording(provides("2", compose.PrivateNetwork)),
+			c.buildStep(provides("1", "y")), c.buildStep(listing), c.reportStep("n1", schema.CapabilityTunnel),
+			assign("a", "n1", ""), assign("d", "n1", ""), assign("d", "n2", ""),
+			c.buildStep(provides("2", compose.PrivateNetwork)),
 		},
-		"a module is pinned to a manifest that is told of its nodes": {
-			c.recording(listing), c.recording(manifest("d", "2", nil)), assign("d", "n1", result(listing).Digest), assign("d", "n2", ""),
+		"pinned manifest uses the node list": {
+			c.buildStep(listing), c.buildStep(newManifest("d", "2", nil)), assign("d", "n1", buildResult(listing).Digest), assign("d", "n2", ""),
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c.clear()
+			c.resetMesh()
 			for _, node := range drawnNodes {
-				steps = append([]func() (string, error){c.adding(node)}, steps...)
+				steps = append([]func() (string, error){c.addNodeStep(node)}, steps...)
 			}
 			for _, do := range steps {
 				done, err := do()
 				if err != nil {
 					t.Fatalf("%s: %v", done, err)
 				}
-				c.compare(t, done)
+				c.checkUpToDate(t, done)
 			}
 		})
 	}
 }
 
-// compare checks that every node is what it would be if it were composed now.
-func (c *changing) compare(t rapid.TB, done string) {
+// checkUpToDate fails if recomposing changes any node's declaration.
+func (c *mutator) checkUpToDate(t rapid.TB, done string) {
 	t.Helper()
-	c.settle()
-	c.partsAreEnough(t, done)
-	was := c.composed()
-	c.Recompose(c.names()...)
-	c.settle()
-	for node, is := range c.composed() {
-		if was[node] != is {
-			t.Fatalf("after %s, %s was left as it was. Composed afresh it is other in\n%s", done, node, differing(was[node], is))
+	c.waitComposed()
+	c.checkPartialMesh(t, done)
+	before := c.declarationsByNode()
+	c.Recompose(c.nodeNames()...)
+	c.waitComposed()
+	for node, after := range c.declarationsByNode() {
+		if before[node] != after {
+			t.Fatalf("after %s, node %s is stale; recomposing changes:\n%s", done, node, diffLines(before[node], after))
 		}
 	}
 }
 
-// clear takes everything away that changes have made.
-func (c *changing) clear() {
+// resetMesh deletes all nodes, manifests and builds.
+func (c *mutator) resetMesh() {
 	c.t.Helper()
 	c.keys = map[string]api.NodeAddIn{}
-	c.settle()
+	c.waitComposed()
 	for _, table := range []string{"nodes", "manifests", "manifest_documents", "builds"} {
 		if _, err := c.Pool.Exec(c.t.Context(), `DELETE FROM mesh.`+table); err != nil {
 			c.t.Fatal(err)
@@ -149,7 +151,7 @@ func (c *changing) clear() {
 	}
 }
 
-func (c *changing) names() []string {
+func (c *mutator) nodeNames() []string {
 	c.t.Helper()
 	names, err := inventory.NodeNames(c.t.Context(), c.Pool)
 	if err != nil {
@@ -158,10 +160,10 @@ func (c *changing) names() []string {
 	return names
 }
 
-// settle waits until no node is about to be composed.
-func (c *changing) settle() {
+// waitComposed waits until no composition is queued.
+func (c *mutator) waitComposed() {
 	c.t.Helper()
-	until(c.t, "every node is composed", func() bool {
+	waitUntil(c.t, "every node is composed", func() bool {
 		var left int
 		if err := c.Pool.QueryRow(c.t.Context(), `SELECT count(*) FROM mesh.work WHERE kind = 'node.compose'`).Scan(&left); err != nil {
 			c.t.Fatal(err)
@@ -170,8 +172,8 @@ func (c *changing) settle() {
 	})
 }
 
-// composed is what each node was composed to.
-func (c *changing) composed() map[string]string {
+// declarationsByNode returns each node's declaration and blocked modules as text.
+func (c *mutator) declarationsByNode() map[string]string {
 	c.t.Helper()
 	rows, err := c.Pool.Query(c.t.Context(), `SELECT node, jsonb_pretty(document) || jsonb_pretty(blocked) FROM mesh.node_state`)
 	if err != nil {
@@ -185,9 +187,9 @@ func (c *changing) composed() map[string]string {
 	return all
 }
 
-// differing are the lines that one text has and the other has not.
-func differing(was, is string) string {
-	before, after := strings.Split(was, "\n"), strings.Split(is, "\n")
+// diffLines returns the lines that appear in only one of two texts.
+func diffLines(oldText, newText string) string {
+	before, after := strings.Split(oldText, "\n"), strings.Split(newText, "\n")
 	var lines []string
 	for _, line := range before {
 		if !slices.Contains(after, line) {
@@ -202,8 +204,9 @@ func differing(was, is string) string {
 	return strings.Join(lines, "\n")
 }
 
-// partsAreEnough checks that what is read of the mesh for one node says the same of it as all of the mesh.
-func (c *changing) partsAreEnough(t rapid.TB, done string) {
+// checkPartialMesh verifies that inventory.MeshOf and inventory.Mesh yield the same declaration for each
+// node.
+func (c *mutator) checkPartialMesh(t rapid.TB, done string) {
 	whole, err := inventory.Mesh(c.t.Context(), c.Pool)
 	if err != nil {
 		t.Fatal(err)
@@ -219,19 +222,19 @@ func (c *changing) partsAreEnough(t rapid.TB, done string) {
 		}
 		return string(text)
 	}
-	for _, node := range c.names() {
+	for _, node := range c.nodeNames() {
 		part, err := inventory.MeshOf(c.t.Context(), c.Pool, node)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if has, wants := composed(part, node), composed(whole, node); has != wants {
-			t.Fatalf("after %s, %s is composed of all of the mesh to something else than of a part of it:\n%s", done, node, differing(has, wants))
+		if got, want := composed(part, node), composed(whole, node); got != want {
+			t.Fatalf("after %s, node %s composes differently from MeshOf (-) and Mesh (+):\n%s", done, node, diffLines(got, want))
 		}
 	}
 }
 
-// change makes one change, or several at once, and says which.
-func (c *changing) change(t *rapid.T) string {
+// applyRandomChanges applies one change, or two concurrently, and describes them.
+func (c *mutator) applyRandomChanges(t *rapid.T) string {
 	kinds := map[string]func(*rapid.T) func() (string, error){
 		"add": c.drawNode, "move": c.drawMove, "rejoin": c.drawRejoin, "forget": c.drawForget, "label": c.drawLabel, "report": c.drawReport,
 		"build": c.drawBuild, "build again": c.drawBuild, "build more": c.drawBuild,
@@ -243,10 +246,10 @@ func (c *changing) change(t *rapid.T) string {
 		names = append(names, name)
 	}
 	slices.Sort(names)
-	at := rapid.IntRange(1, 2).Draw(t, "at once")
-	texts, problems := make([]string, at), make([]error, at)
+	count := rapid.IntRange(1, 2).Draw(t, "at once")
+	texts, problems := make([]string, count), make([]error, count)
 	var running sync.WaitGroup
-	for i := range at {
+	for i := range count {
 		do := kinds[rapid.SampledFrom(names).Draw(t, "kind")](t)
 		running.Go(func() { texts[i], problems[i] = do() })
 	}
@@ -264,11 +267,11 @@ func (c *changing) change(t *rapid.T) string {
 	return strings.Join(texts, " while ")
 }
 
-func (c *changing) transact(fn func(pgx.Tx) error) error {
+func (c *mutator) transact(fn func(pgx.Tx) error) error {
 	return c.Host.Context().Transact(c.t.Context(), fn)
 }
 
-func called[In, Out any](c *changing, call api.Call[In, Out], in In) (string, Out, error) {
+func callAndDescribe[In, Out any](c *mutator, call api.Call[In, Out], in In) (string, Out, error) {
 	ctx, cancel := context.WithTimeout(c.t.Context(), reconciletest.Patience)
 	defer cancel()
 	text, _ := json.Marshal(in)
@@ -276,35 +279,35 @@ func called[In, Out any](c *changing, call api.Call[In, Out], in In) (string, Ou
 	return call.Group + "/" + call.Method + string(text), out, err
 }
 
-func node(t *rapid.T) string   { return rapid.SampledFrom(drawnNodes).Draw(t, "node") }
-func module(t *rapid.T) string { return rapid.SampledFrom(drawnModules).Draw(t, "module") }
+func drawNodeName(t *rapid.T) string   { return rapid.SampledFrom(drawnNodes).Draw(t, "node") }
+func drawModuleName(t *rapid.T) string { return rapid.SampledFrom(drawnModules).Draw(t, "module") }
 
-func (c *changing) drawNode(t *rapid.T) func() (string, error) { return c.adding(node(t)) }
+func (c *mutator) drawNode(t *rapid.T) func() (string, error) { return c.addNodeStep(drawNodeName(t)) }
 
-func (c *changing) adding(name string) func() (string, error) {
+func (c *mutator) addNodeStep(name string) func() (string, error) {
 	in := c.Machine(name).Keys
 	if known, ok := c.keys[in.Name]; ok {
 		in = known
 	}
 	c.keys[in.Name] = in
 	return func() (string, error) {
-		_, _, err := called(c, api.NodeAdd, in)
+		_, _, err := callAndDescribe(c, api.NodeAdd, in)
 		return "adding " + in.Name, err
 	}
 }
 
-// begin makes a mesh that has everything, some of it assigned.
-func (c *changing) begin(t *rapid.T) {
+// populateMesh creates all modules and nodes, with random assignments.
+func (c *mutator) populateMesh(t *rapid.T) {
 	var first []func() (string, error)
 	for _, name := range drawnModules {
-		first = append(first, c.building(t, name))
+		first = append(first, c.randomBuildStep(t, name))
 	}
 	for _, name := range drawnNodes {
-		first = append(first, c.adding(name))
+		first = append(first, c.addNodeStep(name))
 	}
 	for _, name := range drawnNodes {
-		for _, one := range rapid.SliceOfDistinct(rapid.SampledFrom(drawnModules), rapid.ID).Draw(t, "on "+name) {
-			first = append(first, c.assigning(api.AssignIn{Module: one, Node: name}))
+		for _, module := range rapid.SliceOfDistinct(rapid.SampledFrom(drawnModules), rapid.ID).Draw(t, "on "+name) {
+			first = append(first, c.assignStep(api.AssignIn{Module: module, Node: name}))
 		}
 	}
 	for _, do := range first {
@@ -314,55 +317,55 @@ func (c *changing) begin(t *rapid.T) {
 		}
 		t.Log(text, err)
 	}
-	c.settle()
+	c.waitComposed()
 }
 
-func (c *changing) drawMove(t *rapid.T) func() (string, error) {
-	in, known := c.keys[node(t)]
+func (c *mutator) drawMove(t *rapid.T) func() (string, error) {
+	in, known := c.keys[drawNodeName(t)]
 	in.Address = fmt.Sprintf("10.0.1.%d", rapid.IntRange(1, 9).Draw(t, "address"))
 	if known {
 		c.keys[in.Name] = in
 	}
 	return func() (string, error) {
-		_, _, err := called(c, api.NodeAdd, in)
+		_, _, err := callAndDescribe(c, api.NodeAdd, in)
 		return "moving " + in.Name + " to " + in.Address, err
 	}
 }
 
-func (c *changing) drawRejoin(t *rapid.T) func() (string, error) {
-	in := c.Machine(node(t)).Keys
+func (c *mutator) drawRejoin(t *rapid.T) func() (string, error) {
+	in := c.Machine(drawNodeName(t)).Keys
 	c.keys[in.Name] = in
 	return func() (string, error) {
 		return in.Name + " joins again", c.transact(func(tx pgx.Tx) error { return inventory.Rejoin(c.t.Context(), c.Host.Context(), tx, in) })
 	}
 }
 
-func (c *changing) drawForget(t *rapid.T) func() (string, error) {
-	name := node(t)
+func (c *mutator) drawForget(t *rapid.T) func() (string, error) {
+	name := drawNodeName(t)
 	delete(c.keys, name)
 	return func() (string, error) {
-		text, _, err := called(c, api.NodeForget, api.NodeRef{Node: name})
+		text, _, err := callAndDescribe(c, api.NodeForget, api.NodeRef{Node: name})
 		return text, err
 	}
 }
 
-func (c *changing) drawLabel(t *rapid.T) func() (string, error) {
-	in := api.NodeLabelIn{Node: node(t), Labels: map[string]string{"stage": rapid.SampledFrom([]string{"", "test", "live"}).Draw(t, "stage")}}
+func (c *mutator) drawLabel(t *rapid.T) func() (string, error) {
+	in := api.NodeLabelIn{Node: drawNodeName(t), Labels: map[string]string{"stage": rapid.SampledFrom([]string{"", "test", "live"}).Draw(t, "stage")}}
 	return func() (string, error) {
-		text, _, err := called(c, api.NodeLabel, in)
+		text, _, err := callAndDescribe(c, api.NodeLabel, in)
 		return text, err
 	}
 }
 
-// drawReport has a host say what it can, and that it applied what it was told.
-func (c *changing) drawReport(t *rapid.T) func() (string, error) {
-	name := node(t)
-	return c.able(name, rapid.SliceOfDistinct(rapid.SampledFrom([]string{schema.CapabilityTunnel, "gpu"}), rapid.ID).Draw(t, "capabilities")...)
+// drawReport reports random capabilities and marks the last declaration as applied.
+func (c *mutator) drawReport(t *rapid.T) func() (string, error) {
+	name := drawNodeName(t)
+	return c.reportStep(name, rapid.SliceOfDistinct(rapid.SampledFrom([]string{schema.CapabilityTunnel, "gpu"}), rapid.ID).Draw(t, "capabilities")...)
 }
 
-func (c *changing) able(name string, capabilities ...string) func() (string, error) {
+func (c *mutator) reportStep(name string, capabilities ...string) func() (string, error) {
 	return func() (string, error) {
-		return fmt.Sprint(name, " can ", capabilities), c.transact(func(tx pgx.Tx) error {
+		return fmt.Sprint(name, " reports capabilities ", capabilities), c.transact(func(tx pgx.Tx) error {
 			report := schema.Report{Schema: 1, Node: name, Epoch: 1, Capabilities: capabilities, Agent: schema.Agent{Schema: 1, Platform: "linux/amd64"}}
 			if err := tx.QueryRow(c.t.Context(), `
 SELECT coalesce(max(sequence), 0) + 1, (SELECT coalesce(max(generation), 0) FROM mesh.declarations WHERE node = $1) FROM mesh.reports WHERE node = $1`,
@@ -379,19 +382,19 @@ SELECT coalesce(max(sequence), 0) + 1, (SELECT coalesce(max(generation), 0) FROM
 	}
 }
 
-// drawManifest is any manifest of a module that says what others are told of.
+// drawManifest returns a random manifest with features that make nodes depend on each other.
 func drawManifest(t *rapid.T, name, version string) schema.Manifest {
-	return manifest(name, version, func(m *schema.Manifest) {
+	return newManifest(name, version, func(m *schema.Manifest) {
 		m.Secrets, m.OwnSecrets = map[string]string{}, map[string]schema.OwnSecret{}
 		content := ""
 		for i, provision := range drawnProvisions {
 			switch rapid.SampledFrom([]string{"", "", "provides", "requires", "wants"}).Draw(t, provision) {
 			case "provides":
-				one := schema.Provision{Name: provision, Scope: rapid.SampledFrom([]string{"mesh", "mesh", "node"}).Draw(t, "scope"), Port: rapid.IntRange(1000, 1003).Draw(t, "port")}
+				provided := schema.Provision{Name: provision, Scope: rapid.SampledFrom([]string{"mesh", "mesh", "node"}).Draw(t, "scope"), Port: rapid.IntRange(1000, 1003).Draw(t, "port")}
 				if rapid.Bool().Draw(t, "grants") {
-					one.Grants = "/grants/" + name + "/" + provision
+					provided.Grants = "/grants/" + name + "/" + provision
 				}
-				m.Provides = append(m.Provides, one)
+				m.Provides = append(m.Provides, provided)
 			case "requires":
 				m.Requires = append(m.Requires, schema.Requirement{Name: provision})
 				m.Secrets[provision] = fmt.Sprintf("/secrets/%s/%d", name, i)
@@ -401,7 +404,7 @@ func drawManifest(t *rapid.T, name, version string) schema.Manifest {
 				content += "${provision." + provision + ".host}:${provision." + provision + ".port} "
 			}
 		}
-		if rapid.Bool().Draw(t, "told where it is") {
+		if rapid.Bool().Draw(t, "uses node list") {
 			content += schema.ModuleNodes
 			if rapid.Bool().Draw(t, "key pair") {
 				m.OwnSecrets["key"] = schema.OwnSecret{Path: "/secrets/" + name + "/key", KeyPair: "x25519"}
@@ -420,18 +423,20 @@ func drawManifest(t *rapid.T, name, version string) schema.Manifest {
 	})
 }
 
-func (c *changing) drawBuild(t *rapid.T) func() (string, error) { return c.building(t, module(t)) }
-
-func (c *changing) building(t *rapid.T, name string) func() (string, error) {
-	c.versions++
-	return c.recording(drawManifest(t, name, strconv.Itoa(c.versions)))
+func (c *mutator) drawBuild(t *rapid.T) func() (string, error) {
+	return c.randomBuildStep(t, drawModuleName(t))
 }
 
-func (c *changing) recording(m schema.Manifest) func() (string, error) {
-	r := result(m)
-	said, _ := json.Marshal([]any{m.Provides, m.Requires, m.Secrets, m.OwnSecrets, m.Resources})
+func (c *mutator) randomBuildStep(t *rapid.T, name string) func() (string, error) {
+	c.versions++
+	return c.buildStep(drawManifest(t, name, strconv.Itoa(c.versions)))
+}
+
+func (c *mutator) buildStep(m schema.Manifest) func() (string, error) {
+	r := buildResult(m)
+	summary, _ := json.Marshal([]any{m.Provides, m.Requires, m.Secrets, m.OwnSecrets, m.Resources})
 	return func() (string, error) {
-		return fmt.Sprintf("building %s %s %s", m.Module, r.Digest, said), c.transact(func(tx pgx.Tx) error {
+		return fmt.Sprintf("building %s %s %s", m.Module, r.Digest, summary), c.transact(func(tx pgx.Tx) error {
 			_, err := tx.Exec(c.t.Context(), `
 INSERT INTO mesh.builds (id, repository, path, ref, module, job, requested_by, requested_at) VALUES ($1, $2, $3, $4, $5, '{}', 'test', clock_timestamp())`,
 				r.ID, r.Repository, r.Path, r.Ref, r.Module)
@@ -443,8 +448,8 @@ INSERT INTO mesh.builds (id, repository, path, ref, module, job, requested_by, r
 	}
 }
 
-// drawBuilt is the digest of any manifest of a module; "" where there is none.
-func (c *changing) drawBuilt(t *rapid.T, module string) string {
+// drawManifestDigest returns the digest of a random manifest of a module, or "" if it has none.
+func (c *mutator) drawManifestDigest(t *rapid.T, module string) string {
 	rows, err := c.Pool.Query(c.t.Context(), `SELECT digest FROM mesh.manifest_documents WHERE module = $1 ORDER BY recorded_at`, module)
 	if err != nil {
 		t.Fatal(err)
@@ -456,45 +461,45 @@ func (c *changing) drawBuilt(t *rapid.T, module string) string {
 	return digests[rapid.IntRange(0, len(drawnModules)).Draw(t, "at")%len(digests)]
 }
 
-func (c *changing) drawAssign(t *rapid.T) func() (string, error) {
-	in := api.AssignIn{Module: module(t), Node: node(t)}
+func (c *mutator) drawAssign(t *rapid.T) func() (string, error) {
+	in := api.AssignIn{Module: drawModuleName(t), Node: drawNodeName(t)}
 	switch rapid.IntRange(0, 5).Draw(t, "how") {
 	case 0:
-		in.At = c.drawBuilt(t, in.Module)
+		in.At = c.drawManifestDigest(t, in.Module)
 	case 1:
 		in.Latest = true
 	case 2:
-		in.Bindings = map[string]string{rapid.SampledFrom(drawnProvisions).Draw(t, "bound"): module(t) + "@" + node(t)}
+		in.Bindings = map[string]string{rapid.SampledFrom(drawnProvisions).Draw(t, "bound"): drawModuleName(t) + "@" + drawNodeName(t)}
 	case 3:
 		in.Unset = drawnProvisions
 	}
-	return c.assigning(in)
+	return c.assignStep(in)
 }
 
-func (c *changing) assigning(in api.AssignIn) func() (string, error) {
+func (c *mutator) assignStep(in api.AssignIn) func() (string, error) {
 	return func() (string, error) {
-		text, _, err := called(c, api.AssignmentAdd, in)
+		text, _, err := callAndDescribe(c, api.AssignmentAdd, in)
 		return text, err
 	}
 }
 
-func (c *changing) drawUnassign(t *rapid.T) func() (string, error) {
-	return c.unassigning(api.UnassignIn{Module: module(t), Node: node(t)})
+func (c *mutator) drawUnassign(t *rapid.T) func() (string, error) {
+	return c.unassignStep(api.UnassignIn{Module: drawModuleName(t), Node: drawNodeName(t)})
 }
 
-func (c *changing) unassigning(in api.UnassignIn) func() (string, error) {
+func (c *mutator) unassignStep(in api.UnassignIn) func() (string, error) {
 	return func() (string, error) {
-		text, _, err := called(c, api.AssignmentRemove, in)
+		text, _, err := callAndDescribe(c, api.AssignmentRemove, in)
 		return text, err
 	}
 }
 
-// drawApply is what a mesh.json changes.
-func (c *changing) drawApply(t *rapid.T) func() (string, error) {
-	put := []api.Assignment{{Module: module(t), Node: node(t), Origin: inventory.OriginHand}}
+// drawApply changes assignments as applying a mesh.json would.
+func (c *mutator) drawApply(t *rapid.T) func() (string, error) {
+	put := []api.Assignment{{Module: drawModuleName(t), Node: drawNodeName(t), Origin: inventory.OriginHand}}
 	var remove []api.UnassignIn
 	if rapid.Bool().Draw(t, "removes") {
-		remove = append(remove, api.UnassignIn{Module: module(t), Node: node(t)})
+		remove = append(remove, api.UnassignIn{Module: drawModuleName(t), Node: drawNodeName(t)})
 	}
 	return func() (string, error) {
 		return fmt.Sprintf("applying +%v -%v", put, remove), c.transact(func(tx pgx.Tx) error {
@@ -504,35 +509,35 @@ func (c *changing) drawApply(t *rapid.T) func() (string, error) {
 	}
 }
 
-func (c *changing) drawPush(t *rapid.T) func() (string, error) {
-	name := node(t)
+func (c *mutator) drawPush(t *rapid.T) func() (string, error) {
+	name := drawNodeName(t)
 	return func() (string, error) {
-		text, plans, err := called(c, api.DeliveryPlan, api.PlanIn{Nodes: []string{name}})
+		text, plans, err := callAndDescribe(c, api.DeliveryPlan, api.PlanIn{Nodes: []string{name}})
 		if err != nil || len(plans.Nodes) == 0 {
 			return text, err
 		}
-		text, _, err = called(c, api.DeliveryPush, api.PushIn{Plans: map[string]string{name: plans.Nodes[0].Hash}})
+		text, _, err = callAndDescribe(c, api.DeliveryPush, api.PushIn{Plans: map[string]string{name: plans.Nodes[0].Hash}})
 		return text, err
 	}
 }
 
-func (c *changing) drawRollback(t *rapid.T) func() (string, error) {
-	in := api.RollbackIn{Node: node(t)}
+func (c *mutator) drawRollback(t *rapid.T) func() (string, error) {
+	in := api.RollbackIn{Node: drawNodeName(t)}
 	return func() (string, error) {
-		text, plan, err := called(c, api.DeliveryRollbackPlan, in)
+		text, plan, err := callAndDescribe(c, api.DeliveryRollbackPlan, in)
 		if err != nil {
 			return text, err
 		}
 		in.To, in.Hash = plan.To, plan.Plan.Hash
-		text, _, err = called(c, api.DeliveryRollback, in)
+		text, _, err = callAndDescribe(c, api.DeliveryRollback, in)
 		return text, err
 	}
 }
 
-func (c *changing) drawRotate(t *rapid.T) func() (string, error) {
-	in := api.SecretRotateIn{Module: module(t), Node: node(t), Name: rapid.SampledFrom([]string{"key", "x", "y"}).Draw(t, "secret")}
+func (c *mutator) drawRotate(t *rapid.T) func() (string, error) {
+	in := api.SecretRotateIn{Module: drawModuleName(t), Node: drawNodeName(t), Name: rapid.SampledFrom([]string{"key", "x", "y"}).Draw(t, "secret")}
 	return func() (string, error) {
-		text, _, err := called(c, api.SecretRotate, in)
+		text, _, err := callAndDescribe(c, api.SecretRotate, in)
 		return text, err
 	}
 }

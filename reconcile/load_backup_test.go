@@ -7,7 +7,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/backup/archive"
 )
 
-func TestABackupOfANewerReleaseIsRefused(t *testing.T) {
+func TestCheckMigrationsRejectsNewerBackup(t *testing.T) {
 	t.Parallel()
 	known, err := knownMigrations()
 	if err != nil {
@@ -20,10 +20,10 @@ func TestABackupOfANewerReleaseIsRefused(t *testing.T) {
 		}
 	}
 	if err := CheckMigrations(backup); err != nil || len(backup.Migrations) != 2 {
-		t.Errorf("its own is refused: %v", err)
+		t.Errorf("CheckMigrations for this release = %v, want nil and 2 schemas", err)
 	}
 	backup.Migrations["mesh"] = append(backup.Migrations["mesh"], "inventory/0999_wings")
 	if err := CheckMigrations(backup); err == nil || !strings.Contains(err.Error(), "v9") || !strings.Contains(err.Error(), "inventory/0999_wings") {
-		t.Errorf("of a newer one it says %v", err)
+		t.Errorf("CheckMigrations for a newer release = %v, want an error naming the version and migration", err)
 	}
 }
