@@ -2,7 +2,7 @@ package catalogue
 
 import "fmt"
 
-// The states of a source, and of a module as [State] sees it.
+// States of a source, and of a module as returned by [State].
 const (
 	StateOK       = "ok"
 	StateInvalid  = "invalid"
@@ -10,7 +10,7 @@ const (
 	StateRemoved  = "removed"
 	StateBehind   = "behind"
 	StateFailed   = "failed"
-	// StateSuspended is a module that is left alone because somebody said so.
+	// StateSuspended means that an operator has suspended the module or its repository.
 	StateSuspended = "suspended"
 )
 
@@ -25,36 +25,36 @@ const (
 	Suspended       = "Suspended"
 )
 
-// Reason is why a module is behind: a stable code and the words a person reads.
+// Reason explains why a module is behind, with a stable code and a human-readable message.
 type Reason struct {
 	Code    string
 	Message string
 }
 
-// SourceFacts are what the catalogue recorded of a module's source.
+// SourceFacts describes a module's source as recorded by the catalogue.
 type SourceFacts struct {
 	State  string
-	Commit string // at which Tree was first seen
+	Commit string // the commit at which Tree was first seen
 	Tree   string
-	// Suspended says who left the module alone; "" is nobody.
+	// Suspended describes the suspension. It is empty if the module is not suspended.
 	Suspended string
 }
 
-// ManifestFacts are what the mesh holds of a module: what its manifest was built from.
+// ManifestFacts describes the inputs that a module's current manifest was built from.
 type ManifestFacts struct {
 	Digest string
 	Commit string
 	Tree   string
 	Recipe string
 	Moved  []Moved
-	Lost   bool // the registry does not have what it names
+	Lost   bool // the manifest's artifacts are missing from the registry
 }
 
-// Moved is an upstream tag that means another digest now than when a manifest was built.
+// Moved is an upstream tag whose digest has changed since a manifest was built.
 type Moved struct{ Reference, Was, Now string }
 
-// BuildFacts are the last build that ended for a module. Tree and Recipe are its input's; a
-// build that failed before it knew its tree has none, and Commit then stands for it.
+// BuildFacts describes a module's last finished build. Tree and Recipe are its inputs. If the build failed
+// before resolving its tree, Tree is empty and Commit identifies the source.
 type BuildFacts struct {
 	ID      string
 	Failed  bool
@@ -64,14 +64,13 @@ type BuildFacts struct {
 	Message string
 }
 
-// Behind says why a module's manifest does not answer its source: the reasons in the order a
-// person wants them, none when it is current. recipe is the wanted one.
+// Behind returns the reasons why a module's manifest is out of date, most relevant first, or nil if it is
+// current. recipe is the recipe that a new build would use.
 //
-// The tree of the module's path decides, not the commit: a commit elsewhere in the repository
-// leaves it current. A source that is invalid, in conflict or removed makes nothing behind:
-// those are states of their own, and what runs keeps running. [LastBuildFailed] is added when
-// the last build was of this very tree and recipe, [Suspended] when the module or its
-// repository is; see [Buildable].
+// It compares the module's tree hash, so a commit elsewhere in the repository has no effect. An invalid,
+// conflicting or removed source is never behind, and its running modules are not affected. [LastBuildFailed]
+// is appended if the last build failed on the same tree and recipe, and [Suspended] if the module or its
+// repository is suspended; see [Buildable].
 func Behind(source SourceFacts, manifest *ManifestFacts, lastBuild *BuildFacts, recipe string) []Reason {
 	if source.State != StateOK {
 		return nil
@@ -79,23 +78,25 @@ func Behind(source SourceFacts, manifest *ManifestFacts, lastBuild *BuildFacts, 
 	var reasons []Reason
 	switch {
 	case manifest == nil:
-		reasons = append(reasons, Reason{NeverBuilt, "never built; its source stands at commit " + short(source.Commit)})
+		reasons = append(reasons, Reason{NeverBuilt, "never built; its source is at commit " + shortHash(source.Commit)})
 	case manifest.Tree != source.Tree:
-		reasons = append(reasons, Reason{SourceChanged, fmt.Sprintf("source changed from commit %s to %s", short(manifest.Commit), short(source.Commit))})
+		message := fmt.Sprintf("source changed from commit %s to %s", shortHash(manifest.Commit), shortHash(source.Commit))
+		reasons = append(reasons, Reason{SourceChanged, message})
 	}
 	if manifest != nil && manifest.Recipe != recipe {
-		reasons = append(reasons, Reason{RecipeChanged, fmt.Sprintf("built with recipe %s, now %s", short(manifest.Recipe), short(recipe))})
+		reasons = append(reasons, Reason{RecipeChanged, fmt.Sprintf("built with recipe %s, now %s", shortHash(manifest.Recipe), shortHash(recipe))})
 	}
 	if manifest != nil {
 		for _, up := range manifest.Moved {
-			reasons = append(reasons, Reason{UpstreamMoved, fmt.Sprintf("%s is %s now, and was %s when this was built", up.Reference, short(up.Now), short(up.Was))})
+			message := fmt.Sprintf("%s is %s now, and was %s when this was built", up.Reference, shortHash(up.Now), shortHash(up.Was))
+			reasons = append(reasons, Reason{UpstreamMoved, message})
 		}
 	}
 	if manifest != nil && manifest.Lost {
-		reasons = append(reasons, Reason{ArtifactsLost, "the registry does not have what was built; a rebuild with another digest is a new release"})
+		reasons = append(reasons, Reason{ArtifactsLost, "built artifacts are missing from the registry; a rebuild with a different digest is a new release"})
 	}
-	if len(reasons) > 0 && failedOn(lastBuild, source, recipe) {
-		message := fmt.Sprintf("build %s of this very source failed", lastBuild.ID)
+	if len(reasons) > 0 && failedOnSameInput(lastBuild, source, recipe) {
+		message := fmt.Sprintf("build %s of the current source failed", lastBuild.ID)
 		if lastBuild.Message != "" {
 			message += ": " + lastBuild.Message
 		}
@@ -107,7 +108,7 @@ func Behind(source SourceFacts, manifest *ManifestFacts, lastBuild *BuildFacts, 
 	return reasons
 }
 
-func failedOn(build *BuildFacts, source SourceFacts, recipe string) bool {
+func failedOnSameInput(build *BuildFacts, source SourceFacts, recipe string) bool {
 	if build == nil || !build.Failed || build.Recipe != recipe {
 		return false
 	}
@@ -117,8 +118,8 @@ func failedOn(build *BuildFacts, source SourceFacts, recipe string) bool {
 	return build.Commit != "" && build.Commit == source.Commit
 }
 
-// State is a module's one state: the source's own when that is not ok, else suspended, else
-// failed, behind or ok as the reasons of [Behind] have it.
+// State summarises a module's state. In order of precedence it returns the source's state if that is not ok,
+// suspended, and then failed, behind or ok according to the reasons from [Behind].
 func State(source SourceFacts, reasons []Reason) string {
 	switch {
 	case source.State != StateOK:
@@ -133,8 +134,8 @@ func State(source SourceFacts, reasons []Reason) string {
 	return StateBehind
 }
 
-// Buildable says whether building what is behind takes this module: it is behind and not
-// suspended, and its last build did not fail on this very input, unless retry asks for that.
+// Buildable reports whether a module is included when building all modules that are behind. It must be behind
+// and not suspended. Unless retry is set, its last build must not have failed on the same input.
 func Buildable(reasons []Reason, retry bool) bool {
 	return len(reasons) > 0 && !hasCode(reasons, Suspended) && (retry || !hasCode(reasons, LastBuildFailed))
 }
@@ -148,8 +149,8 @@ func hasCode(reasons []Reason, code string) bool {
 	return false
 }
 
-// short is a hash as people read it.
-func short(hash string) string {
+// shortHash abbreviates a digest or commit hash for display.
+func shortHash(hash string) string {
 	const algorithm = "sha256:"
 	if len(hash) > len(algorithm)+12 && hash[:len(algorithm)] == algorithm {
 		return hash[:len(algorithm)+12]

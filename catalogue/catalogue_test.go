@@ -24,24 +24,24 @@ func TestMain(m *testing.M) { testenv.Run(m) }
 
 var migrated = testenv.Migrated(catalogue.Migrate)
 
-// running is a catalogue at work on a database of its own.
-type running struct {
+// fixture is a running catalogue with its own database.
+type fixture struct {
 	t        *testing.T
 	pool     *store.Pool
 	registry *prometheus.Registry
 	key      catalogue.Key
 	service  *catalogue.Service
-	end      func() // the catalogue, before its test ends
+	stop     func() // stops the catalogue before the test ends
 }
 
-// start runs a catalogue that polls once an hour unless told otherwise: what a test sees is
-// the answer to its own request, or to a watch.
-func start(t *testing.T, change ...func(*catalogue.Config)) *running {
+// startCatalogue runs a catalogue that by default polls hourly, so that only a refresh request or a directory
+// watch triggers a poll during the test.
+func startCatalogue(t *testing.T, options ...func(*catalogue.Config)) *fixture {
 	t.Helper()
-	return startOn(t, migrated.Database(t), change...)
+	return startOnDatabase(t, migrated.Database(t), options...)
 }
 
-func startOn(t *testing.T, url string, change ...func(*catalogue.Config)) *running {
+func startOnDatabase(t *testing.T, url string, options ...func(*catalogue.Config)) *fixture {
 	t.Helper()
 	pool, err := store.Open(t.Context(), url)
 	if err != nil {
@@ -57,7 +57,7 @@ func startOn(t *testing.T, url string, change ...func(*catalogue.Config)) *runni
 		Source: source.Config{Dir: t.TempDir()},
 		Log:    slog.New(slog.NewTextHandler(testWriter{t}, nil)),
 	}
-	for _, c := range change {
+	for _, c := range options {
 		c(&config)
 	}
 	service, err := catalogue.New(pool, config)
@@ -67,18 +67,18 @@ func startOn(t *testing.T, url string, change ...func(*catalogue.Config)) *runni
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- service.Run(ctx) }()
-	end := sync.OnceFunc(func() {
+	stop := sync.OnceFunc(func() {
 		cancel()
 		if err := <-done; err != nil {
 			t.Errorf("run: %v", err)
 		}
 		pool.Close()
 	})
-	t.Cleanup(end)
-	return &running{t: t, pool: pool, registry: registry, key: config.Key, service: service, end: end}
+	t.Cleanup(stop)
+	return &fixture{t: t, pool: pool, registry: registry, key: config.Key, service: service, stop: stop}
 }
 
-// testWriter writes into the test's log for as long as the test runs.
+// testWriter writes to the test's log.
 type testWriter struct{ t *testing.T }
 
 func (w testWriter) Write(p []byte) (int, error) {
@@ -86,52 +86,52 @@ func (w testWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func every(d time.Duration) func(*catalogue.Config) {
+func withPollInterval(d time.Duration) func(*catalogue.Config) {
 	return func(c *catalogue.Config) { c.Poll = d }
 }
 
-func (r *running) exec(sql string, args ...any) {
+func (r *fixture) exec(sql string, args ...any) {
 	r.t.Helper()
 	if _, err := r.pool.Exec(r.t.Context(), sql, args...); err != nil {
 		r.t.Fatalf("%s: %v", sql, err)
 	}
 }
 
-func (r *running) add(url, ref string) {
+func (r *fixture) addRepository(url, ref string) {
 	r.t.Helper()
 	r.exec(`SELECT catalogue.request_add_repository($1, $2, '')`, url, ref)
 }
 
-func (r *running) refresh(url string) {
+func (r *fixture) refresh(url string) {
 	r.t.Helper()
 	r.exec(`SELECT catalogue.request_refresh_repository($1)`, url)
 }
 
-// eventually asks until the condition holds, and fails with what it last was.
-func (r *running) eventually(what string, holds func() (bool, string)) {
+// eventually polls until condition returns true. On timeout it reports the last observed state.
+func (r *fixture) eventually(description string, condition func() (bool, string)) {
 	r.t.Helper()
 	var last string
-	testenv.Eventually(r.t, testenv.Timeout, what, func() (ok bool) {
-		ok, last = holds()
+	testenv.Eventually(r.t, testenv.Timeout, description, func() (ok bool) {
+		ok, last = condition()
 		return ok
 	}, func() string { return "last state: " + last })
 }
 
-// at waits until the repository's recorded commit is hash.
-func (r *running) at(url, hash string) {
+// waitForCommit waits until the repository's recorded commit is hash.
+func (r *fixture) waitForCommit(url, hash string) {
 	r.t.Helper()
 	r.eventually("recorded commit of "+url, func() (bool, string) {
-		x := r.repository(url)
+		x := r.loadRepository(url)
 		return x.Commit == hash && x.State == "ok", fmt.Sprintf("%+v, want commit %s", x, hash)
 	})
 }
 
-// inState waits until the repository is in state.
-func (r *running) inState(url, state string) repositoryRow {
+// waitForState waits until the repository is in state.
+func (r *fixture) waitForState(url, state string) repositoryRow {
 	r.t.Helper()
 	var x repositoryRow
 	r.eventually("state of "+url, func() (bool, string) {
-		x = r.repository(url)
+		x = r.loadRepository(url)
 		return x.State == state, fmt.Sprintf("%+v, want %s", x, state)
 	})
 	return x
@@ -143,7 +143,7 @@ type repositoryRow struct {
 	LastSuccess                          time.Time
 }
 
-func (r *running) repository(url string) repositoryRow {
+func (r *fixture) loadRepository(url string) repositoryRow {
 	r.t.Helper()
 	var x repositoryRow
 	err := r.pool.QueryRow(r.t.Context(), `SELECT state, message, coalesce(commit, ''), coalesce(head_ref, ''), ref, modules,
@@ -160,7 +160,7 @@ type sourceRow struct {
 	Holder, Document                              bool
 }
 
-func (r *running) sources() []sourceRow {
+func (r *fixture) listSources() []sourceRow {
 	r.t.Helper()
 	rows, err := r.pool.Query(r.t.Context(), `SELECT s.module, s.path, s.commit, s.tree, s.state, s.error, r.url, s.holder, s.document IS NOT NULL
 FROM catalogue.sources s JOIN catalogue.repositories r ON r.id = s.repository_id ORDER BY s.module, r.id, s.path`)
@@ -174,20 +174,20 @@ FROM catalogue.sources s JOIN catalogue.repositories r ON r.id = s.repository_id
 	return list
 }
 
-// source is the row that holds the name.
-func (r *running) source(module string) sourceRow {
+// sourceOf returns the source row that owns a module name.
+func (r *fixture) sourceOf(module string) sourceRow {
 	r.t.Helper()
-	for _, s := range r.sources() {
+	for _, s := range r.listSources() {
 		if s.Module == module && s.Holder {
 			return s
 		}
 	}
-	r.t.Fatalf("nothing holds %q among %+v", module, r.sources())
+	r.t.Fatalf("no source owns the name %q; sources = %+v", module, r.listSources())
 	return sourceRow{}
 }
 
-// counter is the sum of a counter over its labels.
-func (r *running) counter(name string) int {
+// counterValue returns the sum of a counter over its labels.
+func (r *fixture) counterValue(name string) int {
 	r.t.Helper()
 	families, err := r.registry.Gather()
 	if err != nil {
@@ -204,8 +204,8 @@ func (r *running) counter(name string) int {
 	return int(sum)
 }
 
-// gauge is the value of a gauge under one label value.
-func (r *running) gauge(name, label string) float64 {
+// gaugeValue returns the value of a gauge for one label value.
+func (r *fixture) gaugeValue(name, label string) float64 {
 	r.t.Helper()
 	families, err := r.registry.Gather()
 	if err != nil {
@@ -221,38 +221,38 @@ func (r *running) gauge(name, label string) float64 {
 	return 0
 }
 
-// module is the smallest module.json of that name.
-func module(name string) string { return fmt.Sprintf("{\n  \"name\": %q\n}\n", name) }
+// moduleJSON returns a minimal module.json.
+func moduleJSON(name string) string { return fmt.Sprintf("{\n  \"name\": %q\n}\n", name) }
 
-// many writes n modules m0 … into a repository.
-func many(repo *testenv.Repo, n int) {
+// writeModules writes n modules, named m0, m1 and so on, to a repository.
+func writeModules(repo *testenv.Repo, n int) {
 	for i := range n {
-		repo.Write(fmt.Sprintf("modules/m%d/module.json", i), module(fmt.Sprintf("m%d", i)))
+		repo.Write(fmt.Sprintf("modules/m%d/module.json", i), moduleJSON(fmt.Sprintf("m%d", i)))
 		repo.Write(fmt.Sprintf("modules/m%d/file", i), "one")
 	}
 }
 
-func TestAddedRepositoryIsReadAndItsSourcesRecorded(t *testing.T) {
+func TestAddRepositoryRecordsSources(t *testing.T) {
 	t.Parallel()
 	repo := testenv.Git(t)
-	repo.Write("module.json", module("root"))
-	repo.Write("modules/db/module.json", module("db"))
+	repo.Write("module.json", moduleJSON("root"))
+	repo.Write("modules/db/module.json", moduleJSON("db"))
 	repo.Write("modules/db/config/x", "1")
 	hash := repo.Commit("first")
-	r := start(t)
-	r.add(repo.URL(), "")
-	r.at(repo.URL(), hash)
+	r := startCatalogue(t)
+	r.addRepository(repo.URL(), "")
+	r.waitForCommit(repo.URL(), hash)
 	for name, path := range map[string]string{"root": "", "db": "modules/db"} {
-		got := r.source(name)
+		got := r.sourceOf(name)
 		want := repo.Run("rev-parse", "HEAD:"+path)
 		if got.Path != path || got.Commit != hash || got.Tree != want || got.State != "ok" || !got.Document {
 			t.Errorf("source of %s is %+v, want path %q, commit %s, tree %s", name, got, path, hash, want)
 		}
 	}
-	if x := r.repository(repo.URL()); x.HeadRef != "refs/heads/main" || x.Modules != 2 || x.Ref != "" {
-		t.Errorf("repository is %+v", x)
+	if x := r.loadRepository(repo.URL()); x.HeadRef != "refs/heads/main" || x.Modules != 2 || x.Ref != "" {
+		t.Errorf("repository = %+v, want 2 modules on refs/heads/main and no explicit ref", x)
 	}
 	if left, _ := filepath.Glob(filepath.Join(os.TempDir(), "mesh-catalogue", "fetch-*")); len(left) > 0 {
-		t.Errorf("left behind: %v", left)
+		t.Errorf("leftover fetch directories = %v, want none", left)
 	}
 }

@@ -1,51 +1,49 @@
-// Package catalogue watches repositories and records what stands in them: the source of
-// every module, who holds a name when two places claim it, and the wake-up that tells the
-// controller. It never builds and never removes anything from a machine.
+// Package catalogue polls git repositories and records the module sources it finds in them. It
+// resolves name conflicts and notifies the controller of changes. It never builds a module and
+// never removes anything from a machine.
 //
-// # The life of a commit here
+// # Polling
 //
-// [Service.Run] leads when it holds an advisory lock, so that several catalogues can run and
-// one polls. Each repository has a loop of its own: one ls-remote per tick; when the ref
-// moved, one shallow fetch ([source.Client.Fetch]), a walk over the trees that does not
-// descend into what is known, and a parse of each module.json that changed. Then ONE
-// transaction records sources, conflicts, the repository's commit and a row in
-// catalogue.changes. The commit moves forward there or not at all: whatever fails before
-// leaves the ref looking new, and the next tick does it again.
+// Several catalogues can run at once. The one whose [Service.Run] holds an advisory lock is the
+// leader, and only the leader polls. Each repository has its own goroutine, which runs one
+// ls-remote per interval. If the ref has moved, it makes one shallow fetch
+// ([source.Client.Fetch]), walks the trees that changed and parses each changed module.json.
+// A single transaction then records the sources, the conflicts, the repository's commit and a row
+// in catalogue.changes. After a failure the recorded commit is still the old one, so the next
+// poll starts over.
 //
-// A tick on which nothing moved writes nothing, save that last_checked is brought up to date
-// once in ten intervals.
+// A poll that finds no change writes nothing, except to update last_checked every ten intervals.
 //
-// # What is true of sources
+// # Module names
 //
-// A module's identity is its name. At most one row holds a name (unique index). The holder
-// stands, even while its file is invalid, until the file goes or is renamed; another place
-// with the same name is a conflict whose error names both. When the holder goes, a claimant
-// takes the name: a moved module is the same module. With no claimant the row stays as
-// "removed", and nothing else happens. A repository that cannot be read, or whose branch is
-// gone, changes no source at all.
+// A module is identified by its name. A unique index ensures that at most one source row, the
+// holder, owns a name. The holder keeps the name, even while its module.json is invalid, until
+// the file is deleted or the module is renamed. Any other source with that name is a claimant: it
+// is in conflict, and its error names both locations. When the holder disappears a claimant takes
+// over, so a module keeps its identity when it moves. Without a claimant the row is only marked
+// "removed". An unreadable repository or a deleted branch changes no source.
 //
-// # The mesh's own document
+// # mesh.json
 //
-// A repository may have a mesh.json at its root, which says what runs where. It is read like a
-// module.json, and only of the one repository that an operator named for it: whoever may write
-// there decides. The controller compares; nothing follows from a commit by itself.
+// A mesh.json at the root of a repository specifies which modules run on which nodes. Write access
+// to that file controls the mesh, so it is parsed only in the one repository that an operator has
+// selected. The controller compares it with the current state; a commit alone applies nothing.
 //
-// # Failure
+// # Failures
 //
-// A repository's failures are its own: a reason with a message, its loop backing off up to
-// [Config.MaxBackoff]. Repositories whose last try failed use other slots than the healthy
-// ones, so that a dozen hanging servers delay nobody. When the database goes, the leader
-// stops, reconnects and loads everything anew; nothing is remembered that is not recorded.
+// A failure affects only its repository, which gets a reason and a message and is retried with
+// exponential backoff up to [Config.MaxBackoff]. Failing and healthy repositories have separate
+// concurrency limits, so hanging servers do not delay the others. If the database connection is
+// lost, the leader stops, reconnects and reloads all state from the database.
 //
-// Notifications, webhooks and watches of directories only shorten the wait: each may be lost,
-// and polling finds what they missed.
+// Database notifications, webhooks and directory watches only reduce latency. Any of them may be
+// lost, and the next poll then finds the change.
 //
 // # Webhooks
 //
-// [Service.Hooks] takes the notices of forges in any process, the leader or not. A notice is
-// matched by the addresses it names to the watched repositories, must be proved by the secret of
-// one of them (see package notice), and then asks the leader through the database to look.
-// It says nothing that is believed, so sending one again does no more than the first did, and
-// however many come, a repository is looked at once in [noticeGap]. What became of them is
-// counted in memory and stored once a second, when there is anything.
+// Every instance, leader or not, can serve [Service.Hooks]. An incoming webhook is matched to
+// watched repositories by URL and authenticated with their secrets (see package notice). It then
+// triggers a poll by the leader through the database. Nothing else in the payload is trusted, so
+// replays are harmless. Webhooks trigger at most one poll of a repository per
+// [minRefreshInterval]. Their outcomes are counted in memory and flushed once a second.
 package catalogue

@@ -1,9 +1,9 @@
--- Run at every start, since the role may be made after the schema was.
+-- Runs at every start, because the role may be created after the schema.
 DO $$
 BEGIN
   IF EXISTS (SELECT FROM pg_roles WHERE rolname = 'mesh_controller') THEN
     GRANT USAGE ON SCHEMA catalogue TO mesh_controller;
-    -- All of them, with where sequences stand: the controller writes backups.
+    -- The controller writes backups, so it reads every table and sequence.
     GRANT SELECT ON ALL TABLES IN SCHEMA catalogue TO mesh_controller;
     GRANT SELECT ON ALL SEQUENCES IN SCHEMA catalogue TO mesh_controller;
     GRANT EXECUTE ON FUNCTION catalogue.request_add_repository(text, text, text),

@@ -10,34 +10,34 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// noticeKey is what notices are counted by.
-type noticeKey struct{ Subject, Outcome, Forge string }
+// webhookCountKey identifies a counter of incoming webhooks.
+type webhookCountKey struct{ Subject, Outcome, Forge string }
 
-type noticeCount struct {
+type webhookCount struct {
 	n     int64
 	first time.Time
 	last  time.Time
 }
 
 const (
-	// countsHeld bounds the counts that wait to be stored. Beyond it subjects are dropped:
-	// whoever sends without a secret may name a new one each time.
-	countsHeld = 256
-	// unmatchedKept bounds the rows of repositories that nobody watches; the latest stay.
-	unmatchedKept = 100
-	// noticesKept is how long a count that no longer grows is kept.
-	noticesKept = "90 days"
+	// maxPendingCounts limits the unflushed counters. Further webhooks are counted without a subject, because
+	// an unauthenticated sender can use a new one in every request.
+	maxPendingCounts = 256
+	// maxUnmatchedRows limits the counters stored for unwatched repositories. The newest are retained.
+	maxUnmatchedRows = 100
+	// webhookCountRetention is how long a counter is retained after its last update.
+	webhookCountRetention = "90 days"
 )
 
-func (s *Service) countNotice(v verdict, forge string) {
+func (s *Service) countWebhook(v webhookResult, forge string) {
 	s.metrics.notices.WithLabelValues(forge, v.outcome).Inc()
-	s.hooks.add(noticeKey{v.subject, v.outcome, forge}, noticeCount{1, time.Now(), time.Now()})
+	s.hooks.addCount(webhookCountKey{v.subject, v.outcome, forge}, webhookCount{1, time.Now(), time.Now()})
 }
 
-func (b *hookBook) add(key noticeKey, c noticeCount) {
+func (b *hookState) addCount(key webhookCountKey, c webhookCount) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if _, ok := b.counts[key]; !ok && len(b.counts) >= countsHeld {
+	if _, ok := b.counts[key]; !ok && len(b.counts) >= maxPendingCounts {
 		key.Subject = ""
 	}
 	if have, ok := b.counts[key]; ok {
@@ -46,44 +46,44 @@ func (b *hookBook) add(key noticeKey, c noticeCount) {
 	b.counts[key] = c
 }
 
-func (b *hookBook) takeCounts() map[noticeKey]noticeCount {
+func (b *hookState) takeCounts() map[webhookCountKey]webhookCount {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	taken := b.counts
-	b.counts = map[noticeKey]noticeCount{}
+	b.counts = map[webhookCountKey]webhookCount{}
 	return taken
 }
 
-// keepCounts stores what was counted since it last did. A flood costs one transaction a tick.
-func (s *Service) keepCounts(ctx context.Context) {
+// flushCounts stores the pending counts, so that a flood of webhooks costs one transaction per flush.
+func (s *Service) flushCounts(ctx context.Context) {
 	counts := s.hooks.takeCounts()
 	if len(counts) == 0 {
 		return
 	}
 	if err := s.storeCounts(ctx, counts); err != nil {
 		if ctx.Err() == nil {
-			s.log.Warn("keep the counts of notices", "error", err)
+			s.log.Warn("failed to flush webhook counts", "error", err)
 		}
 		for key, c := range counts {
-			s.hooks.add(key, c)
+			s.hooks.addCount(key, c)
 		}
 	}
 }
 
-func (s *Service) storeCounts(ctx context.Context, counts map[noticeKey]noticeCount) error {
-	keys := make([]noticeKey, 0, len(counts))
+func (s *Service) storeCounts(ctx context.Context, counts map[webhookCountKey]webhookCount) error {
+	keys := make([]webhookCountKey, 0, len(counts))
 	for key := range counts {
 		keys = append(keys, key)
 	}
-	// One order for all processes, so that none waits for another in a circle.
-	slices.SortFunc(keys, func(a, b noticeKey) int {
+	// Lock rows in the same order in every process to avoid deadlocks.
+	slices.SortFunc(keys, func(a, b webhookCountKey) int {
 		return cmp.Or(cmp.Compare(a.Subject, b.Subject), cmp.Compare(a.Outcome, b.Outcome), cmp.Compare(a.Forge, b.Forge))
 	})
 	batch := &pgx.Batch{}
 	unmatched := false
 	for _, key := range keys {
 		c := counts[key]
-		unmatched = unmatched || key.Outcome == noticeUnmatched
+		unmatched = unmatched || key.Outcome == outcomeUnmatched
 		batch.Queue(`
 INSERT INTO catalogue.hooks AS h (subject, outcome, forge, count, first_at, last_at)
 VALUES ($1, $2, $3, $4, catalogue.mesh_now() - make_interval(secs => $5), catalogue.mesh_now() - make_interval(secs => $6))
@@ -93,11 +93,11 @@ ON CONFLICT (subject, outcome, forge) DO UPDATE SET count = h.count + excluded.c
 	if unmatched {
 		batch.Queue(`
 DELETE FROM catalogue.hooks WHERE outcome = $1 AND ctid NOT IN
-  (SELECT ctid FROM catalogue.hooks WHERE outcome = $1 ORDER BY last_at DESC, subject LIMIT $2)`, noticeUnmatched, unmatchedKept)
+  (SELECT ctid FROM catalogue.hooks WHERE outcome = $1 ORDER BY last_at DESC, subject LIMIT $2)`, outcomeUnmatched, maxUnmatchedRows)
 	}
 	err := s.pool.Tx(ctx, func(tx pgx.Tx) error { return tx.SendBatch(ctx, batch).Close() })
 	if err != nil {
-		return fmt.Errorf("count notices: %w", err)
+		return fmt.Errorf("store webhook counts: %w", err)
 	}
 	return nil
 }

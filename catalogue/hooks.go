@@ -13,52 +13,52 @@ import (
 	"github.com/mesh-control/mesh/catalogue/notice"
 )
 
-// HooksPath is where [Service.Hooks] takes notices, of all forges and all repositories.
+// HooksPath is the path at which [Service.Hooks] receives webhooks for all forges and repositories.
 const HooksPath = "/hooks"
 
-// The bounds of one notice. One that is larger than maxNotice is not read; polling finds what
-// it told of. Few of those larger than smallNotice are held at a time.
+// Limits on incoming webhooks. A body over maxWebhookBytes is rejected, and polling finds the push instead.
+// At most maxLargeWebhooks bodies over smallWebhookBytes are read concurrently.
 const (
-	maxNotice    = 4 << 20
-	smallNotice  = 64 << 10
-	largeNotices = 4
-	noticeTime   = 10 * time.Second // for all of its body to arrive, and then for the database
+	maxWebhookBytes   = 4 << 20
+	smallWebhookBytes = 64 << 10
+	maxLargeWebhooks  = 4
+	webhookTimeout    = 10 * time.Second // applies separately to reading the body and to the database
 )
 
-// What became of a notice: a label of the metric, and catalogue.hooks.outcome.
+// Webhook outcomes, used as metric labels and stored in catalogue.hooks.outcome.
 const (
-	noticeAccepted  = "accepted"
-	noticeIgnored   = "ignored" // proved, and of something else than a push
-	noticeRefused   = "bad-signature"
-	noticeUnsigned  = "unsigned"
-	noticeUnmatched = "unmatched"
-	noticeSealed    = "sealed-away" // this process cannot open the hook's secret
-	noticeMalformed = "malformed"
-	noticeTooLarge  = "too-large"
-	noticeTooSlow   = "too-slow"
-	noticeFailed    = "failed" // the database did not answer
+	outcomeAccepted     = "accepted"
+	outcomeIgnored      = "ignored" // authenticated, but not a push event
+	outcomeBadSignature = "bad-signature"
+	outcomeUnsigned     = "unsigned"
+	outcomeUnmatched    = "unmatched"
+	outcomeSealed       = "sealed-away" // this instance cannot decrypt the webhook secret
+	outcomeMalformed    = "malformed"
+	outcomeTooLarge     = "too-large"
+	outcomeTooSlow      = "too-slow"
+	outcomeFailed       = "failed" // the database is unavailable or the server is busy
 )
 
-// verdict is how a notice is answered and counted.
-type verdict struct {
+// webhookResult is the HTTP response to a webhook and the outcome to count.
+type webhookResult struct {
 	status  int
 	outcome string
-	subject string // URL of a watched repository, or what the sender called its own
+	subject string // URL of the matched repository, or the URL from the payload
 	text    string
 }
 
-// Whoever does not hold a repository's secret hears the same of one that is watched, one that
-// is not, and one that has no hook.
-const notProved = "no repository of this address has a hook with this secret"
+// unauthorizedMessage is the response to every failed authentication, so that a sender cannot learn whether a
+// repository is watched or has a webhook.
+const unauthorizedMessage = "no webhook matches this repository URL and secret"
 
-// Hooks takes the notices of forges under [HooksPath]. Any catalogue can, the one that leads
-// or not: a notice only asks the leader, through the database, to look at its repository.
+// Hooks returns the handler for incoming webhooks at [HooksPath]. Any instance can serve it, because a
+// webhook only triggers a poll by the leader through the database.
 func (s *Service) Hooks() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST "+HooksPath, func(w http.ResponseWriter, r *http.Request) {
-		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(noticeTime))
-		v := s.notice(w, r)
-		s.countNotice(v, notice.ForgeOf(r.Header))
+		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(webhookTimeout))
+		v := s.handleWebhook(w, r)
+		s.countWebhook(v, notice.ForgeOf(r.Header))
 		if v.status == http.StatusServiceUnavailable {
 			w.Header().Set("Retry-After", "5")
 		}
@@ -69,38 +69,39 @@ func (s *Service) Hooks() http.Handler {
 	return mux
 }
 
-func (s *Service) notice(w http.ResponseWriter, r *http.Request) verdict {
-	body, v := s.noticeBody(w, r)
+func (s *Service) handleWebhook(w http.ResponseWriter, r *http.Request) webhookResult {
+	body, v := s.readWebhookBody(w, r)
 	if v != nil {
 		return *v
 	}
 	n, err := notice.Read(r.Header, body)
 	switch {
 	case errors.Is(err, notice.ErrUnsigned):
-		return verdict{http.StatusUnauthorized, noticeUnsigned, "", err.Error()}
+		return webhookResult{http.StatusUnauthorized, outcomeUnsigned, "", err.Error()}
 	case err != nil:
-		return verdict{http.StatusBadRequest, noticeMalformed, "", err.Error()}
+		return webhookResult{http.StatusBadRequest, outcomeMalformed, "", err.Error()}
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), noticeTime)
+	ctx, cancel := context.WithTimeout(r.Context(), webhookTimeout)
 	defer cancel()
-	return s.judge(ctx, n)
+	return s.authenticateAndRefresh(ctx, n)
 }
 
-// noticeBody reads all of a notice, or says why it does not.
-func (s *Service) noticeBody(w http.ResponseWriter, r *http.Request) ([]byte, *verdict) {
-	tooLarge := &verdict{http.StatusRequestEntityTooLarge, noticeTooLarge, "", fmt.Sprintf("a notice has %d bytes at most; polling finds what it tells of", maxNotice)}
-	if r.ContentLength > maxNotice {
+// readWebhookBody returns the request body, or the error response to send.
+func (s *Service) readWebhookBody(w http.ResponseWriter, r *http.Request) ([]byte, *webhookResult) {
+	message := fmt.Sprintf("webhook body exceeds %d bytes; the next poll will find the push", maxWebhookBytes)
+	tooLarge := &webhookResult{http.StatusRequestEntityTooLarge, outcomeTooLarge, "", message}
+	if r.ContentLength > maxWebhookBytes {
 		return nil, tooLarge
 	}
-	limited := http.MaxBytesReader(w, r.Body, maxNotice)
-	body, err := io.ReadAll(io.LimitReader(limited, smallNotice))
-	if err == nil && len(body) == smallNotice {
-		ctx, cancel := context.WithTimeout(r.Context(), noticeTime/2)
+	limited := http.MaxBytesReader(w, r.Body, maxWebhookBytes)
+	body, err := io.ReadAll(io.LimitReader(limited, smallWebhookBytes))
+	if err == nil && len(body) == smallWebhookBytes {
+		ctx, cancel := context.WithTimeout(r.Context(), webhookTimeout/2)
 		defer cancel()
-		if !enter(ctx, s.hooks.large) {
-			return nil, &verdict{http.StatusServiceUnavailable, noticeFailed, "", "too many large notices at a time; send it again"}
+		if !acquireSlot(ctx, s.hooks.largeBodySlots) {
+			return nil, &webhookResult{http.StatusServiceUnavailable, outcomeFailed, "", "too many concurrent large webhooks; retry later"}
 		}
-		defer leave(s.hooks.large)
+		defer releaseSlot(s.hooks.largeBodySlots)
 		var rest []byte
 		rest, err = io.ReadAll(limited)
 		body = append(body, rest...)
@@ -112,55 +113,55 @@ func (s *Service) noticeBody(w http.ResponseWriter, r *http.Request) ([]byte, *v
 	case errors.As(err, &over):
 		return nil, tooLarge
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		return nil, &verdict{http.StatusRequestTimeout, noticeTooSlow, "", fmt.Sprintf("the notice took longer than %s to arrive", noticeTime)}
+		return nil, &webhookResult{http.StatusRequestTimeout, outcomeTooSlow, "", fmt.Sprintf("timed out after %s reading the webhook body", webhookTimeout)}
 	}
-	return nil, &verdict{http.StatusBadRequest, noticeMalformed, "", "the notice did not arrive whole"}
+	return nil, &webhookResult{http.StatusBadRequest, outcomeMalformed, "", "incomplete webhook body"}
 }
 
-// judge finds the hooks that a notice may be meant for, and acts on those whose secret its
-// sender holds.
-func (s *Service) judge(ctx context.Context, n *notice.Notice) verdict {
-	matched, err := s.hooks.find(ctx, s, n.Repositories)
+// authenticateAndRefresh finds the hooks that match the webhook's URLs, and schedules a refresh for each one
+// whose secret authenticates it.
+func (s *Service) authenticateAndRefresh(ctx context.Context, n *notice.Notice) webhookResult {
+	matched, err := s.hooks.findHooks(ctx, s, n.Repositories)
 	if err != nil {
-		s.log.Warn("read the hooks", "error", err)
-		return verdict{http.StatusServiceUnavailable, noticeFailed, "", "the catalogue's database does not answer; send it again"}
+		s.log.Warn("failed to load webhook secrets", "error", err)
+		return webhookResult{http.StatusServiceUnavailable, outcomeFailed, "", "catalogue database is unavailable; retry later"}
 	}
-	refused := verdict{http.StatusUnauthorized, noticeUnmatched, subjectOf(n), notProved}
+	refused := webhookResult{http.StatusUnauthorized, outcomeUnmatched, webhookSubject(n), unauthorizedMessage}
 	if len(matched) == 0 {
-		n.ProvedBy(s.hooks.nobodys) // takes the time that a matched one takes
+		n.ProvedBy(s.hooks.dummySecret) // take as long as a request that matches a hook
 	}
-	var proved []hook
+	var verified []hook
 	for _, h := range matched {
 		switch {
 		case n.ProvedBy(h.secret):
-			proved = append(proved, h)
+			verified = append(verified, h)
 		case h.secret == "":
-			refused.outcome, refused.subject = noticeSealed, h.url
+			refused.outcome, refused.subject = outcomeSealed, h.url
 		default:
-			refused.outcome, refused.subject = noticeRefused, h.url
+			refused.outcome, refused.subject = outcomeBadSignature, h.url
 		}
 	}
 	switch {
-	case len(proved) == 0:
+	case len(verified) == 0:
 		return refused
 	case !n.Push:
-		return verdict{http.StatusOK, noticeIgnored, proved[0].url, "the secret is right; only pushes are acted upon"}
+		return webhookResult{http.StatusOK, outcomeIgnored, verified[0].url, "secret is valid; event ignored because it is not a push"}
 	}
-	for _, h := range proved {
-		if err := s.lookSoon(ctx, h); err != nil {
-			s.log.Warn("act upon a notice", "repository", h.url, "error", err)
-			return verdict{http.StatusServiceUnavailable, noticeFailed, h.url, "the catalogue's database does not answer; send it again"}
+	for _, h := range verified {
+		if err := s.scheduleRefresh(ctx, h); err != nil {
+			s.log.Warn("failed to request refresh for webhook", "repository", h.url, "error", err)
+			return webhookResult{http.StatusServiceUnavailable, outcomeFailed, h.url, "catalogue database is unavailable; retry later"}
 		}
 	}
-	return verdict{http.StatusAccepted, noticeAccepted, proved[0].url, "the repository is looked at"}
+	return webhookResult{http.StatusAccepted, outcomeAccepted, verified[0].url, "repository refresh scheduled"}
 }
 
-// subjectOf is what a sender calls its repository, as it may be stored and shown.
-func subjectOf(n *notice.Notice) string {
-	const longest = 200
+// webhookSubject returns the payload's first repository URL, truncated for storage and display.
+func webhookSubject(n *notice.Notice) string {
+	const maxLength = 200
 	name := n.Repositories[0].String()
-	if len(name) > longest {
-		name = strings.ToValidUTF8(name[:longest], "") + "…"
+	if len(name) > maxLength {
+		name = strings.ToValidUTF8(name[:maxLength], "") + "…"
 	}
 	return name
 }

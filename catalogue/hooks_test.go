@@ -19,40 +19,40 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
-// hooks is a catalogue's webhooks, served, and what of it was logged.
-type hooks struct {
-	*running
+// hookFixture is a catalogue with a webhook server and a captured log.
+type hookFixture struct {
+	*fixture
 	url string
 	log *testenv.Buffer
 }
 
-func (r *running) hooks(log *testenv.Buffer) *hooks {
+func (r *fixture) serveHooks(log *testenv.Buffer) *hookFixture {
 	server := httptest.NewServer(r.service.Hooks())
 	r.t.Cleanup(server.Close)
-	return &hooks{running: r, url: server.URL + catalogue.HooksPath, log: log}
+	return &hookFixture{fixture: r, url: server.URL + catalogue.HooksPath, log: log}
 }
 
-// startHooks runs a catalogue that looks once an hour: what it sees before, a notice told it.
-func startHooks(t *testing.T) *hooks {
+// startHooks runs a catalogue with a webhook server. It polls hourly, so only webhooks reveal new commits.
+func startHooks(t *testing.T) *hookFixture {
 	t.Helper()
 	log := &testenv.Buffer{}
-	return start(t, logged(log)).hooks(log)
+	return startCatalogue(t, withLogBuffer(log)).serveHooks(log)
 }
 
-func logged(log *testenv.Buffer) func(*catalogue.Config) {
+func withLogBuffer(log *testenv.Buffer) func(*catalogue.Config) {
 	return func(c *catalogue.Config) {
 		c.Log = slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	}
 }
 
-// hook gives a repository a secret, sealed as the controller does it.
-func (r *running) hook(url, secret string) {
+// setHookSecret seals and stores a repository's webhook secret, as the controller does.
+func (r *fixture) setHookSecret(url, secret string) {
 	r.t.Helper()
-	r.seal(url, pki.RepositoryHook, []byte(secret))
+	r.setSealedSecret(url, pki.RepositoryHook, []byte(secret))
 }
 
-// send posts a delivery and gives the status and the words of the answer.
-func (h *hooks) send(d noticetest.Delivery) (int, string) {
+// sendWebhook posts a delivery and returns the response status and body.
+func (h *hookFixture) sendWebhook(d noticetest.Delivery) (int, string) {
 	h.t.Helper()
 	response, err := http.DefaultClient.Do(d.Request(h.t.Context(), h.url))
 	if err != nil {
@@ -66,26 +66,27 @@ func (h *hooks) send(d noticetest.Delivery) (int, string) {
 	return response.StatusCode, string(text)
 }
 
-// until sends until the status is want: what is known of the hooks may be a second old.
-func (h *hooks) until(want int, d noticetest.Delivery) {
+// sendUntilStatus retries a delivery until it gets the wanted status, because secrets are cached for a
+// second.
+func (h *hookFixture) sendUntilStatus(want int, d noticetest.Delivery) {
 	h.t.Helper()
-	h.eventually("answer to a notice", func() (bool, string) {
-		status, text := h.send(d)
+	h.eventually("the expected webhook response", func() (bool, string) {
+		status, text := h.sendWebhook(d)
 		return status == want, fmt.Sprintf("%d %s", status, text)
 	})
 }
 
-// counted waits until so many notices of an outcome are stored under a subject.
-func (h *hooks) counted(subject, outcome string, want int64) {
+// waitForCount waits until the stored count for a subject and outcome equals want.
+func (h *hookFixture) waitForCount(subject, outcome string, want int64) {
 	h.t.Helper()
-	h.eventually(fmt.Sprintf("%s notices of %q", outcome, subject), func() (bool, string) {
+	h.eventually(fmt.Sprintf("%s webhooks for %q", outcome, subject), func() (bool, string) {
 		var n int64
 		err := h.pool.QueryRow(h.t.Context(), `SELECT coalesce(sum(count), 0) FROM catalogue.hooks WHERE subject = $1 AND outcome = $2`, subject, outcome).Scan(&n)
 		return err == nil && n == want, fmt.Sprintf("%d, %v, want %d", n, err, want)
 	})
 }
 
-func TestPushIsNoticedByEveryForgesWebhookWithoutWaitingForAPoll(t *testing.T) {
+func TestWebhookFromEveryForgeTriggersPoll(t *testing.T) {
 	t.Parallel()
 	h := startHooks(t)
 	secret := notice.NewSecret()
@@ -94,25 +95,25 @@ func TestPushIsNoticedByEveryForgesWebhookWithoutWaitingForAPoll(t *testing.T) {
 	moduleOf := strings.NewReplacer(" ", "-").Replace
 	for forge := range noticetest.Pushes(noticetest.Addresses{}, secret) {
 		repo := testenv.Git(t)
-		repo.Write("module.json", module(moduleOf(forge)))
+		repo.Write("module.json", moduleJSON(moduleOf(forge)))
 		first := repo.Commit("first")
-		h.add(repo.URL(), "")
-		h.at(repo.URL(), first)
-		h.hook(repo.URL(), secret)
+		h.addRepository(repo.URL(), "")
+		h.waitForCommit(repo.URL(), first)
+		h.setHookSecret(repo.URL(), secret)
 		repos[forge] = repo
 	}
 	for forge, repo := range repos {
 		repo.Write("file", forge)
 		hash := repo.Commit(forge)
-		h.until(http.StatusAccepted, noticetest.Pushes(noticetest.Of(repo.URL()), secret)[forge])
-		h.at(repo.URL(), hash)
-		if s := h.source(moduleOf(forge)); s.State != "ok" {
+		h.sendUntilStatus(http.StatusAccepted, noticetest.Pushes(noticetest.Of(repo.URL()), secret)[forge])
+		h.waitForCommit(repo.URL(), hash)
+		if s := h.sourceOf(moduleOf(forge)); s.State != "ok" {
 			t.Errorf("%s: source = %+v, want state ok", forge, s)
 		}
 	}
 }
 
-func TestSpellingsOfARepositorysAddressAreMatched(t *testing.T) {
+func TestWebhookMatchesEquivalentURLs(t *testing.T) {
 	t.Parallel()
 	h := startHooks(t)
 	for watched, spellings := range map[string][]string{
@@ -126,61 +127,62 @@ func TestSpellingsOfARepositorysAddressAreMatched(t *testing.T) {
 	} {
 		h.exec(`INSERT INTO catalogue.repositories (url, suspended) VALUES ($1, true)`, watched)
 		secret := notice.NewSecret()
-		h.hook(watched, secret)
+		h.setHookSecret(watched, secret)
 		for i, spelling := range spellings {
-			h.until(http.StatusAccepted, noticetest.Generic(spelling, secret))
-			h.counted(watched, "accepted", int64(i+1))
+			h.sendUntilStatus(http.StatusAccepted, noticetest.Generic(spelling, secret))
+			h.waitForCount(watched, "accepted", int64(i+1))
 		}
 	}
-	// Two spellings that are both watched are both looked at, each with its own secret.
+	// If a repository is watched under two URLs, both are refreshed. Each is checked against its own secret.
 	secret := notice.NewSecret()
 	for _, twin := range []string{"https://forge.example/twin", "git@forge.example:twin.git"} {
 		h.exec(`INSERT INTO catalogue.repositories (url, suspended) VALUES ($1, true)`, twin)
-		h.hook(twin, secret)
+		h.setHookSecret(twin, secret)
 	}
-	h.until(http.StatusAccepted, noticetest.Generic("https://forge.example/twin", secret))
-	h.eventually("both twins asked for", func() (bool, string) {
+	h.sendUntilStatus(http.StatusAccepted, noticetest.Generic("https://forge.example/twin", secret))
+	h.eventually("both URLs have a refresh request", func() (bool, string) {
 		var n int
 		err := h.pool.QueryRow(t.Context(), `SELECT count(refresh_requested) FROM catalogue.repositories WHERE url LIKE '%twin%'`).Scan(&n)
 		return err == nil && n == 2, fmt.Sprint(n, err)
 	})
 }
 
-// Whoever does not hold the secret hears the same whether the repository is watched or not.
-func TestWithoutTheSecretNothingIsToldAndNothingIsDone(t *testing.T) {
+// The response to an unauthenticated sender must not reveal whether the repository is watched.
+func TestUnauthenticatedWebhookIsRejected(t *testing.T) {
 	t.Parallel()
 	repo := testenv.Git(t)
-	many(repo, 1)
+	writeModules(repo, 1)
 	first := repo.Commit("first")
 	h := startHooks(t)
-	h.add(repo.URL(), "")
-	h.at(repo.URL(), first)
+	h.addRepository(repo.URL(), "")
+	h.waitForCommit(repo.URL(), first)
 	secret := notice.NewSecret()
-	h.hook(repo.URL(), secret)
-	h.until(http.StatusOK, noticetest.GitHub("ping", noticetest.Of(repo.URL()), secret))
+	h.setHookSecret(repo.URL(), secret)
+	h.sendUntilStatus(http.StatusOK, noticetest.GitHub("ping", noticetest.Of(repo.URL()), secret))
 	bare := "https://forge.example/no-hook.git"
 	h.exec(`INSERT INTO catalogue.repositories (url, suspended) VALUES ($1, true)`, bare)
-	asks := h.counter("mesh_git_ls_remote_total")
+	pollsBefore := h.counterValue("mesh_git_ls_remote_total")
 
-	answers := map[string]bool{}
+	responses := map[string]bool{}
 	unknown := "https://forge.example/unknown.git"
 	for _, address := range []string{repo.URL(), bare, unknown} {
-		status, text := h.send(noticetest.Generic(address, notice.NewSecret()))
-		answers[fmt.Sprint(status, text)] = true
+		status, text := h.sendWebhook(noticetest.Generic(address, notice.NewSecret()))
+		responses[fmt.Sprint(status, text)] = true
 		if status != http.StatusUnauthorized || strings.Contains(text, address) {
-			t.Errorf("%s: %d %s", address, status, text)
+			t.Errorf("%s: response = %d %s, want 401 without the URL", address, status, text)
 		}
 	}
-	if len(answers) != 1 {
-		t.Errorf("the answers differ: %v", answers)
+	if len(responses) != 1 {
+		t.Errorf("responses = %v, want all identical", responses)
 	}
 	unsigned := noticetest.Generic(repo.URL(), secret)
 	unsigned.Header.Del("X-Hub-Signature-256")
-	if status, _ := h.send(unsigned); status != http.StatusUnauthorized {
-		t.Errorf("unsigned: %d", status)
+	if status, _ := h.sendWebhook(unsigned); status != http.StatusUnauthorized {
+		t.Errorf("unsigned: status = %d, want 401", status)
 	}
-	if status, _ := h.send(noticetest.Delivery{Header: http.Header{"X-Hub-Signature-256": {"00"}}, Body: []byte("{")}); status != http.StatusBadRequest {
-		t.Errorf("malformed: %d", status)
+	malformed := noticetest.Delivery{Header: http.Header{"X-Hub-Signature-256": {"00"}}, Body: []byte("{")}
+	if status, _ := h.sendWebhook(malformed); status != http.StatusBadRequest {
+		t.Errorf("malformed: status = %d, want 400", status)
 	}
 	response, err := http.Get(h.url)
 	if err != nil {
@@ -188,40 +190,40 @@ func TestWithoutTheSecretNothingIsToldAndNothingIsDone(t *testing.T) {
 	}
 	_ = response.Body.Close()
 	if response.StatusCode != http.StatusMethodNotAllowed {
-		t.Errorf("GET: %d", response.StatusCode)
+		t.Errorf("GET: status = %d, want 405", response.StatusCode)
 	}
-	h.counted(repo.URL(), "bad-signature", 1)
-	h.counted(repo.URL(), "ignored", 1)
-	h.counted(bare, "unmatched", 1)
-	h.counted(unknown, "unmatched", 1)
-	h.counted("", "unsigned", 1)
-	h.counted("", "malformed", 1)
-	if n := h.counter("mesh_catalogue_notices_total"); n < 6 {
-		t.Errorf("%d notices in the metric", n)
+	h.waitForCount(repo.URL(), "bad-signature", 1)
+	h.waitForCount(repo.URL(), "ignored", 1)
+	h.waitForCount(bare, "unmatched", 1)
+	h.waitForCount(unknown, "unmatched", 1)
+	h.waitForCount("", "unsigned", 1)
+	h.waitForCount("", "malformed", 1)
+	if n := h.counterValue("mesh_catalogue_notices_total"); n < 6 {
+		t.Errorf("webhook metric = %d, want at least 6", n)
 	}
-	if n := h.counter("mesh_git_ls_remote_total"); n != asks {
-		t.Errorf("%d looks for notices that were refused or no push", n-asks)
+	if n := h.counterValue("mesh_git_ls_remote_total"); n != pollsBefore {
+		t.Errorf("rejected and non-push webhooks triggered %d polls, want 0", n-pollsBefore)
 	}
 }
 
-func TestLargeAndSlowNoticesAreBounded(t *testing.T) {
+func TestWebhookSizeAndTimeLimits(t *testing.T) {
 	t.Parallel()
 	h := startHooks(t)
 	const watched = "https://forge.example/app"
 	h.exec(`INSERT INTO catalogue.repositories (url, suspended) VALUES ($1, true)`, watched)
 	secret := notice.NewSecret()
-	h.hook(watched, secret)
+	h.setHookSecret(watched, secret)
 	large := func(bytes int) noticetest.Delivery {
 		return noticetest.Generic(watched+strings.Repeat("/", bytes), secret)
 	}
-	// The address is too long to be one, so that a body that was read whole is malformed.
-	if status, _ := h.send(large(3 << 20)); status != http.StatusBadRequest {
-		t.Errorf("3 MiB: %d", status)
+	// The URL is too long to be valid, so a 400 shows that the whole body was read.
+	if status, _ := h.sendWebhook(large(3 << 20)); status != http.StatusBadRequest {
+		t.Errorf("3 MiB: status = %d, want 400", status)
 	}
-	if status, _ := h.send(large(5 << 20)); status != http.StatusRequestEntityTooLarge {
-		t.Errorf("5 MiB: %d", status)
+	if status, _ := h.sendWebhook(large(5 << 20)); status != http.StatusRequestEntityTooLarge {
+		t.Errorf("5 MiB: status = %d, want 413", status)
 	}
-	// Without a length, it is only seen while it comes.
+	// Without Content-Length, the limit must be enforced while reading.
 	request := large(5<<20).Request(h.t.Context(), h.url)
 	request.ContentLength = -1
 	response, err := http.DefaultClient.Do(request)
@@ -230,7 +232,7 @@ func TestLargeAndSlowNoticesAreBounded(t *testing.T) {
 	}
 	_ = response.Body.Close()
 	if response.StatusCode != http.StatusRequestEntityTooLarge {
-		t.Errorf("5 MiB without a length: %d", response.StatusCode)
+		t.Errorf("5 MiB without Content-Length: status = %d, want 413", response.StatusCode)
 	}
 	conn, err := net.Dial("tcp", strings.TrimSuffix(strings.TrimPrefix(h.url, "http://"), catalogue.HooksPath))
 	if err != nil {
@@ -238,29 +240,28 @@ func TestLargeAndSlowNoticesAreBounded(t *testing.T) {
 	}
 	defer conn.Close()
 	fmt.Fprintf(conn, "POST %s HTTP/1.1\r\nHost: x\r\nContent-Length: 1000\r\nX-Hub-Signature-256: 00\r\n\r\n{", catalogue.HooksPath)
-	answer, err := io.ReadAll(conn)
-	if err != nil || !bytes.HasPrefix(answer, []byte("HTTP/1.1 408")) {
-		t.Errorf("a body that never ends: %s, %v", answer, err)
+	raw, err := io.ReadAll(conn)
+	if err != nil || !bytes.HasPrefix(raw, []byte("HTTP/1.1 408")) {
+		t.Errorf("stalled body: response = %s, %v, want 408", raw, err)
 	}
-	h.counted("", "too-large", 2)
-	h.counted("", "too-slow", 1)
+	h.waitForCount("", "too-large", 2)
+	h.waitForCount("", "too-slow", 1)
 }
 
-// However many valid notices come, replayed ones among them, they are few looks, and the last
-// push is seen.
-func TestFloodOfNoticesIsFewLooks(t *testing.T) {
+// Many valid or replayed webhooks trigger only a few polls, and the last push is still recorded.
+func TestWebhookFloodIsRateLimited(t *testing.T) {
 	t.Parallel()
 	repo := testenv.Git(t)
-	many(repo, 1)
+	writeModules(repo, 1)
 	first := repo.Commit("first")
 	h := startHooks(t)
-	h.add(repo.URL(), "")
-	h.at(repo.URL(), first)
+	h.addRepository(repo.URL(), "")
+	h.waitForCommit(repo.URL(), first)
 	secret := notice.NewSecret()
-	h.hook(repo.URL(), secret)
+	h.setHookSecret(repo.URL(), secret)
 	d := noticetest.GitHub("push", noticetest.Of(repo.URL()), secret)
-	asks := h.counter("mesh_git_ls_remote_total")
-	began := time.Now()
+	pollsBefore := h.counterValue("mesh_git_ls_remote_total")
+	start := time.Now()
 	var last string
 	const sent = 200
 	for i := range sent {
@@ -268,66 +269,65 @@ func TestFloodOfNoticesIsFewLooks(t *testing.T) {
 			repo.Write("modules/m0/file", "last")
 			last = repo.Commit("last")
 		}
-		h.until(http.StatusAccepted, d)
+		h.sendUntilStatus(http.StatusAccepted, d)
 	}
-	h.at(repo.URL(), last)
-	looks := h.counter("mesh_git_ls_remote_total") - asks
-	if most := int(time.Since(began)/(5*time.Second)) + 2; looks > most || looks < 1 {
-		t.Errorf("%d notices in %s are %d looks, want %d at most", sent, time.Since(began), looks, most)
+	h.waitForCommit(repo.URL(), last)
+	polls := h.counterValue("mesh_git_ls_remote_total") - pollsBefore
+	if limit := int(time.Since(start)/(5*time.Second)) + 2; polls > limit || polls < 1 {
+		t.Errorf("%d webhooks in %s triggered %d polls, want 1 to %d", sent, time.Since(start), polls, limit)
 	}
-	h.counted(repo.URL(), "accepted", sent)
+	h.waitForCount(repo.URL(), "accepted", sent)
 }
 
-// A second process, which does not lead, takes a notice and the leader looks.
-func TestNoticeIsTakenByACatalogueThatDoesNotLead(t *testing.T) {
+func TestWebhookToStandbyTriggersLeaderPoll(t *testing.T) {
 	t.Parallel()
 	repo := testenv.Git(t)
-	many(repo, 1)
+	writeModules(repo, 1)
 	first := repo.Commit("first")
 	url := migrated.Database(t)
-	leader := startOn(t, url)
-	leader.eventually("leading", func() (bool, string) { return leader.service.Leading(), "not" })
+	leader := startOnDatabase(t, url)
+	leader.eventually("the first catalogue is the leader", func() (bool, string) { return leader.service.Leading(), "not leading" })
 	log := &testenv.Buffer{}
-	second := startOn(t, url, logged(log)).hooks(log)
-	leader.add(repo.URL(), "")
-	leader.at(repo.URL(), first)
-	// Sealed to the leader alone: the leader seals it on.
-	second.eventually("known to the database", func() (bool, string) {
+	second := startOnDatabase(t, url, withLogBuffer(log)).serveHooks(log)
+	leader.addRepository(repo.URL(), "")
+	leader.waitForCommit(repo.URL(), first)
+	// The secret is sealed only to the leader, which must reseal it to the standby.
+	second.eventually("both instances are registered", func() (bool, string) {
 		var n int
 		err := second.pool.QueryRow(t.Context(), `SELECT count(*) FROM catalogue.instances`).Scan(&n)
 		return err == nil && n == 2, fmt.Sprint(n, err)
 	})
 	secret := notice.NewSecret()
-	leader.hook(repo.URL(), secret)
+	leader.setHookSecret(repo.URL(), secret)
 	repo.Write("modules/m0/file", "two")
 	hash := repo.Commit("second")
-	second.until(http.StatusAccepted, noticetest.GitHub("push", noticetest.Of(repo.URL()), secret))
-	leader.at(repo.URL(), hash)
-	if second.service.Leading() || second.counter("mesh_git_ls_remote_total") != 0 {
-		t.Error("the second process leads, or looked")
+	second.sendUntilStatus(http.StatusAccepted, noticetest.GitHub("push", noticetest.Of(repo.URL()), secret))
+	leader.waitForCommit(repo.URL(), hash)
+	if second.service.Leading() || second.counterValue("mesh_git_ls_remote_total") != 0 {
+		t.Error("the standby became leader or polled the repository")
 	}
 }
 
-func TestSecretThatWasReplacedOrRemovedIsRefused(t *testing.T) {
+func TestWebhookRejectsReplacedOrRemovedSecret(t *testing.T) {
 	t.Parallel()
 	h := startHooks(t)
 	const watched = "https://forge.example/app"
 	h.exec(`INSERT INTO catalogue.repositories (url, suspended) VALUES ($1, true)`, watched)
 	old, current := notice.NewSecret(), notice.NewSecret()
-	h.hook(watched, old)
-	h.until(http.StatusAccepted, noticetest.Generic(watched, old))
-	h.hook(watched, current)
-	h.until(http.StatusUnauthorized, noticetest.Generic(watched, old))
-	h.until(http.StatusAccepted, noticetest.Generic(watched, current))
+	h.setHookSecret(watched, old)
+	h.sendUntilStatus(http.StatusAccepted, noticetest.Generic(watched, old))
+	h.setHookSecret(watched, current)
+	h.sendUntilStatus(http.StatusUnauthorized, noticetest.Generic(watched, old))
+	h.sendUntilStatus(http.StatusAccepted, noticetest.Generic(watched, current))
 	h.exec(`SELECT catalogue.request_remove_secret($1, $2)`, watched, pki.RepositoryHook)
-	h.until(http.StatusUnauthorized, noticetest.Generic(watched, current))
+	h.sendUntilStatus(http.StatusUnauthorized, noticetest.Generic(watched, current))
 
-	// Sealed to a key that is gone, it proves nothing, and that is shown.
-	h.hook(watched, current)
+	// A secret sealed to an unknown key authenticates nothing, and has its own outcome.
+	h.setHookSecret(watched, current)
 	h.exec(`UPDATE catalogue.sealed SET recipient = 'sha256:gone'`)
-	h.until(http.StatusUnauthorized, noticetest.Generic(watched, current))
-	h.eventually("sealed-away", func() (bool, string) {
-		h.send(noticetest.Generic(watched, current))
+	h.sendUntilStatus(http.StatusUnauthorized, noticetest.Generic(watched, current))
+	h.eventually("the sealed-away outcome is counted", func() (bool, string) {
+		h.sendWebhook(noticetest.Generic(watched, current))
 		var n int
 		err := h.pool.QueryRow(t.Context(), `SELECT count(*) FROM catalogue.hooks WHERE subject = $1 AND outcome = 'sealed-away'`, watched).Scan(&n)
 		return err == nil && n == 1, fmt.Sprint(n, err)
@@ -336,25 +336,25 @@ func TestSecretThatWasReplacedOrRemovedIsRefused(t *testing.T) {
 	h.exec(`SELECT catalogue.request_remove_repository($1)`, watched)
 	var n int
 	if err := h.pool.QueryRow(t.Context(), `SELECT (SELECT count(*) FROM catalogue.secrets) + (SELECT count(*) FROM catalogue.sealed)`).Scan(&n); err != nil || n != 0 {
-		t.Errorf("%d secrets are left of a repository that is not watched, %v", n, err)
+		t.Errorf("secrets of a removed repository = %d, %v, want 0", n, err)
 	}
 	for _, secret := range []string{old, current, strings.TrimPrefix(current, "whsec_"), fmt.Sprintf("%x", current)} {
-		h.absent(secret)
+		h.assertNotStored(secret)
 		if strings.Contains(h.log.String(), secret) {
 			t.Errorf("%.10s… is in the log", secret)
 		}
 	}
 }
 
-// Strangers may name a new repository with each notice; what is kept of them is bounded.
-func TestUnmatchedNoticesKeepFewRows(t *testing.T) {
+// An unauthenticated sender can use a new URL in every webhook, so the stored counts must be limited.
+func TestUnmatchedWebhookCountsAreLimited(t *testing.T) {
 	t.Parallel()
 	h := startHooks(t)
 	secret := notice.NewSecret()
 	for i := range 400 {
-		h.send(noticetest.Generic(fmt.Sprintf("https://forge.example/%d/%s", i, strings.Repeat("x", 1000)), secret))
+		h.sendWebhook(noticetest.Generic(fmt.Sprintf("https://forge.example/%d/%s", i, strings.Repeat("x", 1000)), secret))
 	}
-	h.eventually("few rows", func() (bool, string) {
+	h.eventually("at most 100 counts are stored", func() (bool, string) {
 		var rows, longest int
 		var sum int64
 		err := h.pool.QueryRow(t.Context(), `SELECT count(*), coalesce(max(length(subject)), 0), coalesce(sum(count), 0) FROM catalogue.hooks`).Scan(&rows, &longest, &sum)
@@ -362,16 +362,16 @@ func TestUnmatchedNoticesKeepFewRows(t *testing.T) {
 	})
 }
 
-// A database that does not answer is told as such, and never as a wrong secret.
-func TestNoticeWithoutADatabaseIsToBeSentAgain(t *testing.T) {
+// A database failure must not be reported as a wrong secret.
+func TestWebhookReturns503OnDatabaseFailure(t *testing.T) {
 	t.Parallel()
 	h := startHooks(t)
 	const watched = "https://forge.example/app"
 	h.exec(`INSERT INTO catalogue.repositories (url, suspended) VALUES ($1, true)`, watched)
 	secret := notice.NewSecret()
-	h.hook(watched, secret)
+	h.setHookSecret(watched, secret)
 	h.exec(`ALTER TABLE catalogue.secrets RENAME TO away`)
-	h.until(http.StatusServiceUnavailable, noticetest.Generic(watched, secret))
+	h.sendUntilStatus(http.StatusServiceUnavailable, noticetest.Generic(watched, secret))
 	h.exec(`ALTER TABLE catalogue.away RENAME TO secrets`)
-	h.until(http.StatusAccepted, noticetest.Generic(watched, secret))
+	h.sendUntilStatus(http.StatusAccepted, noticetest.Generic(watched, secret))
 }

@@ -11,14 +11,14 @@ import (
 func TestModuleIsBehindOnlyWhenItOrItsInputsChange(t *testing.T) {
 	t.Parallel()
 	repo := testenv.Git(t)
-	repo.Write("apps/module.json", module("parent"))
+	repo.Write("apps/module.json", moduleJSON("parent"))
 	repo.Write("apps/web/module.json", `{"name": "web", "inputs": ["libs/words", "go.work"]}`)
 	repo.Write("libs/words/a", "1")
 	first := repo.Commit("without go.work")
-	r := start(t)
-	r.add(repo.URL(), "")
-	r.at(repo.URL(), first)
-	if s := r.sources()[1]; s.State != "invalid" || !strings.Contains(s.Error, `apps/web/module.json: input "go.work"`) {
+	r := startCatalogue(t)
+	r.addRepository(repo.URL(), "")
+	r.waitForCommit(repo.URL(), first)
+	if s := r.listSources()[1]; s.State != "invalid" || !strings.Contains(s.Error, `apps/web/module.json: input "go.work"`) {
 		t.Fatalf("source = %+v, want it invalid for the missing input", s)
 	}
 	var built *catalogue.ManifestFacts
@@ -29,13 +29,13 @@ func TestModuleIsBehindOnlyWhenItOrItsInputsChange(t *testing.T) {
 		repo.Write(step.file, step.content)
 		commit := repo.Commit("change")
 		r.refresh(repo.URL())
-		r.at(repo.URL(), commit)
-		if got := r.behind("web", built); (len(got) > 0) != step.behind || (r.source("web").Commit == commit) != step.behind {
-			t.Errorf("after changing %s: reasons = %v, source = %+v, want behind = %t", step.file, got, r.source("web"), step.behind)
+		r.waitForCommit(repo.URL(), commit)
+		if got := r.behindReasons("web", built); (len(got) > 0) != step.behind || (r.sourceOf("web").Commit == commit) != step.behind {
+			t.Errorf("after changing %s: reasons = %v, source = %+v, want behind = %t", step.file, got, r.sourceOf("web"), step.behind)
 		}
-		built = r.built("web")
+		built = r.simulateBuild("web")
 	}
-	if s, tree := r.source("parent"), repo.Run("rev-parse", "HEAD:apps"); s.Commit != first || s.Tree != tree {
+	if s, tree := r.sourceOf("parent"), repo.Run("rev-parse", "HEAD:apps"); s.Commit != first || s.Tree != tree {
 		t.Errorf("module without inputs = %+v, want commit %s and tree %s", s, first, tree)
 	}
 }
@@ -43,13 +43,13 @@ func TestModuleIsBehindOnlyWhenItOrItsInputsChange(t *testing.T) {
 func TestModuleRefusedByOlderRulesIsReadAgain(t *testing.T) {
 	t.Parallel()
 	repo := testenv.Git(t)
-	repo.Write("web/module.json", module("web"))
+	repo.Write("web/module.json", moduleJSON("web"))
 	commit := repo.Commit("first")
-	r := start(t)
-	r.add(repo.URL(), "")
-	r.at(repo.URL(), commit)
+	r := startCatalogue(t)
+	r.addRepository(repo.URL(), "")
+	r.waitForCommit(repo.URL(), commit)
 	r.exec(`UPDATE catalogue.sources SET state = 'invalid', document = NULL, error = 'unknown field'`)
 	r.exec(`UPDATE catalogue.repositories SET reader = 1`)
 	r.refresh(repo.URL())
-	r.eventually("the module is valid", func() (bool, string) { return r.source("web").State == "ok", r.source("web").Error })
+	r.eventually("the module is valid", func() (bool, string) { return r.sourceOf("web").State == "ok", r.sourceOf("web").Error })
 }

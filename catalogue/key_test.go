@@ -10,7 +10,7 @@ import (
 	"github.com/mesh-control/mesh/catalogue"
 )
 
-func TestKeyIsMadeOnceAndKept(t *testing.T) {
+func TestConcurrentLoadKeyCreatesOneKey(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "new", "key")
 	var keys [8]catalogue.Key
@@ -26,19 +26,19 @@ func TestKeyIsMadeOnceAndKept(t *testing.T) {
 	loading.Wait()
 	for _, key := range keys {
 		if key.Fingerprint == "" || key.Fingerprint != keys[0].Fingerprint {
-			t.Errorf("keys %v", keys)
+			t.Errorf("keys = %v, want all equal", keys)
 		}
 	}
 	info, err := os.Stat(path)
 	if err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("%v, %v", info.Mode(), err)
+		t.Errorf("key file mode = %v, %v, want 0600", info.Mode(), err)
 	}
 	if files, err := os.ReadDir(filepath.Dir(path)); err != nil || len(files) != 1 {
-		t.Errorf("left behind: %v, %v", files, err)
+		t.Errorf("files = %v, %v, want only the key", files, err)
 	}
 }
 
-func TestAFileThatIsNoKeyIsLeftAlone(t *testing.T) {
+func TestLoadKeyPreservesInvalidFile(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "key")
 	const text = "something a person still wants"
@@ -47,9 +47,9 @@ func TestAFileThatIsNoKeyIsLeftAlone(t *testing.T) {
 	}
 	_, err := catalogue.LoadKey(path)
 	if err == nil || !strings.Contains(err.Error(), path) || strings.Contains(err.Error(), text) {
-		t.Errorf("error %v", err)
+		t.Errorf("error = %v, want it to contain the path but not the file's contents", err)
 	}
 	if left, err := os.ReadFile(path); err != nil || string(left) != text {
-		t.Errorf("the file now holds %q, %v", left, err)
+		t.Errorf("file = %q, %v, want it unchanged", left, err)
 	}
 }

@@ -10,28 +10,29 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// meshFile is the mesh.json at the root of a commit. Blob is "" where there is none.
+// meshFile is the mesh.json at the root of a commit. Blob is empty if the file does not exist.
 type meshFile struct {
 	Blob     string
 	Document json.RawMessage
 	Error    string
 }
 
-// readMeshFile looks for a commit's mesh.json, and reads it where it counts: what stands in
-// another repository's is nobody's business, and may be made to take long.
-func readMeshFile(base repository, snapshot *source.Snapshot) (meshFile, error) {
+// readMeshFile finds a commit's mesh.json, and parses it only if repo is the repository selected to define
+// the mesh. In any other repository the file is unused and could be crafted to parse slowly.
+func readMeshFile(repo repository, snapshot *source.Snapshot) (meshFile, error) {
 	found, err := snapshot.MeshFile()
 	if err != nil || found == nil {
 		return meshFile{}, err
 	}
-	if !base.Decides {
+	if !repo.Decides {
 		return meshFile{Blob: found.Blob}, nil
 	}
-	return judgeMeshFile(snapshot, *found), nil
+	return parseMeshFile(snapshot, *found), nil
 }
 
-// judgeMeshFile is the verdict on a mesh.json that counts. Whatever is wrong with it is its own.
-func judgeMeshFile(snapshot *source.Snapshot, found source.File) meshFile {
+// parseMeshFile reads and validates a mesh.json. Errors are reported in the result and do not fail the
+// commit.
+func parseMeshFile(snapshot *source.Snapshot, found source.File) meshFile {
 	file := meshFile{Blob: found.Blob}
 	if found.Problem != "" {
 		file.Error = source.MeshFileName + ": " + found.Problem
@@ -52,7 +53,7 @@ func judgeMeshFile(snapshot *source.Snapshot, found source.File) meshFile {
 	return file
 }
 
-// recordMeshFile writes what a commit's mesh.json says, in the transaction of the commit.
+// recordMeshFile stores a commit's mesh.json in the transaction that records the commit.
 func recordMeshFile(ctx context.Context, tx pgx.Tx, c commit, file meshFile) error {
 	if file.Blob == "" {
 		_, err := tx.Exec(ctx, `DELETE FROM catalogue.mesh_files WHERE repository_id = $1`, c.Repository)

@@ -8,8 +8,9 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
-// meshFile is what is recorded of a repository's mesh.json, as "commit document error"; "" of none.
-func (r *running) meshFile(url string) string {
+// recordedMeshFile returns a repository's recorded mesh.json as "commit document error", or "" if there is
+// none.
+func (r *fixture) recordedMeshFile(url string) string {
 	r.t.Helper()
 	var text string
 	err := r.pool.QueryRow(r.t.Context(), `
@@ -21,47 +22,47 @@ FROM catalogue.mesh_files f JOIN catalogue.repositories r ON r.id = f.repository
 	return text
 }
 
-func TestOnlyTheRepositoryThatWasNamedHasItsMeshFileRead(t *testing.T) {
+func TestMeshFileIsParsedOnlyInSelectedRepository(t *testing.T) {
 	t.Parallel()
 	repo := testenv.Git(t)
 	repo.Write("mesh.json", `{"schema": 1, "assignments": []}`)
 	first := repo.Commit("first")
-	r := start(t)
-	r.add(repo.URL(), "")
-	r.at(repo.URL(), first)
-	if got := r.meshFile(repo.URL()); got != first+" - " {
-		t.Errorf("of a repository that decides nothing: %q", got)
+	r := startCatalogue(t)
+	r.addRepository(repo.URL(), "")
+	r.waitForCommit(repo.URL(), first)
+	if got := r.recordedMeshFile(repo.URL()); got != first+" - " {
+		t.Errorf("mesh.json of an unselected repository = %q, want no document", got)
 	}
-	reads := func(what, want string) {
+	waitForMeshFile := func(description, want string) {
 		t.Helper()
-		r.eventually(what, func() (bool, string) {
-			got := r.meshFile(repo.URL())
+		r.eventually(description, func() (bool, string) {
+			got := r.recordedMeshFile(repo.URL())
 			return strings.HasPrefix(got, want), fmt.Sprintf("%q, want %q", got, want)
 		})
 	}
 	r.exec(`SELECT catalogue.request_decide_repository($1, true)`, repo.URL())
-	reads("once it was named", first+` {"schema": 1, "assignments": []} `)
+	waitForMeshFile("mesh.json is parsed once the repository is selected", first+` {"schema": 1, "assignments": []} `)
 
-	// A commit elsewhere leaves the document where it was first seen.
+	// An unrelated commit does not change the document's recorded commit.
 	repo.Write("README", "elsewhere")
 	second := repo.Commit("second")
 	r.refresh(repo.URL())
-	r.at(repo.URL(), second)
-	reads("after a commit elsewhere", first+` {"schema"`)
+	r.waitForCommit(repo.URL(), second)
+	waitForMeshFile("mesh.json keeps its commit", first+` {"schema"`)
 
 	repo.Write("mesh.json", `{"schema": 1, "assignment": []}`)
 	third := repo.Commit("third")
 	r.refresh(repo.URL())
-	reads("invalid", third+` - mesh.json:1:15: assignment: not a field of mesh.json; did you mean "assignments"?`)
+	waitForMeshFile("mesh.json is invalid", third+` - mesh.json:1:15: assignment: not a field of mesh.json; did you mean "assignments"?`)
 
 	repo.Run("rm", "mesh.json")
-	r.at(repo.URL(), func() string { hash := repo.Commit("fourth"); r.refresh(repo.URL()); return hash }())
-	if got := r.meshFile(repo.URL()); got != "" {
-		t.Errorf("after it was removed: %q", got)
+	r.waitForCommit(repo.URL(), func() string { hash := repo.Commit("fourth"); r.refresh(repo.URL()); return hash }())
+	if got := r.recordedMeshFile(repo.URL()); got != "" {
+		t.Errorf("deleted mesh.json = %q, want no record", got)
 	}
 	r.exec(`SELECT catalogue.request_remove_repository($1)`, repo.URL())
 	var decides bool
 	if err := r.pool.QueryRow(t.Context(), `SELECT bool_or(decides) FROM catalogue.repositories`).Scan(&decides); err != nil || decides {
-		t.Errorf("a repository that is watched no longer decides: %v", err)
+		t.Errorf("a removed repository is still selected (error: %v)", err)
 	}
 }

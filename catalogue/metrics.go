@@ -6,7 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// metrics of the service; those of git are package source's.
+// metrics holds the service's metrics. Git metrics are in package source.
 type metrics struct {
 	repositories *prometheus.GaugeVec
 	parsed       prometheus.Counter
@@ -23,11 +23,11 @@ func newMetrics(registry prometheus.Registerer) *metrics {
 			Name: "mesh_catalogue_parsed_total", Help: "module.json files parsed.",
 		}),
 		read: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name: "mesh_catalogue_read_seconds", Help: "Fetching, reading and recording one commit.",
+			Name: "mesh_catalogue_read_seconds", Help: "Time to fetch, parse and record one commit.",
 			Buckets: prometheus.ExponentialBuckets(0.01, 4, 8),
 		}),
 		notices: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "mesh_catalogue_notices_total", Help: "Notices of forges, by what became of them.",
+			Name: "mesh_catalogue_notices_total", Help: "Incoming webhooks, by forge and outcome.",
 		}, []string{"forge", "outcome"}),
 	}
 	if registry != nil {
@@ -36,7 +36,7 @@ func newMetrics(registry prometheus.Registerer) *metrics {
 	return m
 }
 
-func (m *metrics) count(list []repository) {
+func (m *metrics) countRepositories(list []repository) {
 	states := map[string]float64{}
 	for _, r := range list {
 		switch {

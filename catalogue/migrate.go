@@ -8,7 +8,7 @@ import (
 	"github.com/mesh-control/mesh/internal/store"
 )
 
-// Schema is the database schema the catalogue owns; nobody else writes it.
+// Schema is the database schema that the catalogue owns. No other component writes to it.
 const Schema = "catalogue"
 
 //go:embed migrations/*.sql
@@ -17,7 +17,7 @@ var migrations embed.FS
 //go:embed grants.sql
 var grants string
 
-// Migrations of the catalogue's schema, in order.
+// Migrations returns the migrations of the catalogue's schema, in order.
 func Migrations() []store.Migration { return store.Embedded(migrations, Schema) }
 
 // Migrate brings the schema up to date and lets the role mesh_controller, where it exists,

@@ -9,10 +9,10 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
-// claims are the rows of a name that do not hold it.
-func (r *running) claims(module string) []sourceRow {
+// listClaimants returns the rows that have a module's name but do not own it.
+func (r *fixture) listClaimants(module string) []sourceRow {
 	var list []sourceRow
-	for _, s := range r.sources() {
+	for _, s := range r.listSources() {
 		if s.Module == module && !s.Holder {
 			list = append(list, s)
 		}
@@ -20,172 +20,172 @@ func (r *running) claims(module string) []sourceRow {
 	return list
 }
 
-func TestConflictNamesBothPlacesAndTheIncumbentStands(t *testing.T) {
+func TestNameConflictKeepsHolderAndReportsBothPaths(t *testing.T) {
 	t.Parallel()
 	one, two := testenv.Git(t), testenv.Git(t)
-	one.Write("modules/db/module.json", module("db"))
+	one.Write("modules/db/module.json", moduleJSON("db"))
 	first := one.Commit("first")
-	two.Write("other/module.json", module("db"))
-	two.Write("fine/module.json", module("fine"))
+	two.Write("other/module.json", moduleJSON("db"))
+	two.Write("fine/module.json", moduleJSON("fine"))
 	second := two.Commit("first")
-	r := start(t)
-	r.add(one.URL(), "")
-	r.at(one.URL(), first)
-	incumbent := r.source("db")
-	r.add(two.URL(), "")
-	r.at(two.URL(), second)
-	if s := r.source("db"); s != incumbent {
-		t.Errorf("the incumbent became %+v", s)
+	r := startCatalogue(t)
+	r.addRepository(one.URL(), "")
+	r.waitForCommit(one.URL(), first)
+	holder := r.sourceOf("db")
+	r.addRepository(two.URL(), "")
+	r.waitForCommit(two.URL(), second)
+	if s := r.sourceOf("db"); s != holder {
+		t.Errorf("holder = %+v, want it unchanged", s)
 	}
-	claims := r.claims("db")
+	claims := r.listClaimants("db")
 	if len(claims) != 1 || claims[0].State != "conflict" {
-		t.Fatalf("claims: %+v", claims)
+		t.Fatalf("claimants = %+v, want one conflict", claims)
 	}
-	for _, part := range []string{"modules/db/module.json in " + one.URL(), "other/module.json in " + two.URL(), "stands"} {
+	for _, part := range []string{"modules/db/module.json in " + one.URL(), "other/module.json in " + two.URL(), "came first and is used"} {
 		if !strings.Contains(claims[0].Error, part) {
-			t.Errorf("%q does not say %q", claims[0].Error, part)
+			t.Errorf("error = %q, want it to contain %q", claims[0].Error, part)
 		}
 	}
-	if s := r.source("fine"); s.State != "ok" {
-		t.Errorf("the conflict's neighbour is %+v", s)
+	if s := r.sourceOf("fine"); s.State != "ok" {
+		t.Errorf("unrelated module = %+v, want ok", s)
 	}
 
-	// The incumbent keeps moving; the conflict does not hold it.
+	// The conflict does not block updates to the holder.
 	one.Write("modules/db/file", "x")
 	third := one.Commit("second")
 	r.refresh(one.URL())
-	r.at(one.URL(), third)
-	if s := r.source("db"); s.Commit != third || s.URL != one.URL() {
-		t.Errorf("the incumbent is %+v", s)
+	r.waitForCommit(one.URL(), third)
+	if s := r.sourceOf("db"); s.Commit != third || s.URL != one.URL() {
+		t.Errorf("holder = %+v, want the new commit of the first repository", s)
 	}
 
-	// When it goes, the claimant takes the name.
+	// When the holder is deleted, the claimant takes over the name.
 	one.Run("rm", "-r", "--quiet", "modules/db")
 	fourth := one.Commit("third")
 	r.refresh(one.URL())
-	r.at(one.URL(), fourth)
-	if s := r.source("db"); s.State != "ok" || s.URL != two.URL() || s.Path != "other" || s.Error != "" {
-		t.Errorf("the heir is %+v", s)
+	r.waitForCommit(one.URL(), fourth)
+	if s := r.sourceOf("db"); s.State != "ok" || s.URL != two.URL() || s.Path != "other" || s.Error != "" {
+		t.Errorf("holder = %+v, want the former claimant", s)
 	}
-	if len(r.claims("db")) != 0 {
-		t.Errorf("claims: %+v", r.claims("db"))
+	if len(r.listClaimants("db")) != 0 {
+		t.Errorf("claimants = %+v, want none", r.listClaimants("db"))
 	}
 }
 
-func TestMovedModuleIsTheSameModule(t *testing.T) {
+func TestMovedModuleKeepsIdentity(t *testing.T) {
 	t.Parallel()
 	repo := testenv.Git(t)
-	many(repo, 2)
+	writeModules(repo, 2)
 	repo.Commit("first")
-	r := start(t)
-	r.add(repo.URL(), "")
-	r.inState(repo.URL(), "ok")
-	tree := r.source("m0").Tree
+	r := startCatalogue(t)
+	r.addRepository(repo.URL(), "")
+	r.waitForState(repo.URL(), "ok")
+	tree := r.sourceOf("m0").Tree
 	repo.Run("mv", "modules/m0", "moved")
 	hash := repo.Commit("moved")
 	r.refresh(repo.URL())
-	r.at(repo.URL(), hash)
-	if s := r.source("m0"); s.Path != "moved" || s.State != "ok" || s.Tree != tree {
-		t.Errorf("m0 is %+v", s)
+	r.waitForCommit(repo.URL(), hash)
+	if s := r.sourceOf("m0"); s.Path != "moved" || s.State != "ok" || s.Tree != tree {
+		t.Errorf("m0 = %+v, want ok at the new path with the same tree", s)
 	}
-	if len(r.sources()) != 2 {
-		t.Errorf("sources: %+v", r.sources())
+	if len(r.listSources()) != 2 {
+		t.Errorf("sources = %+v, want 2", r.listSources())
 	}
 	var moved []string
 	if _ = json.Unmarshal(r.lastChange("sources")["moved"], &moved); !slices.Equal(moved, []string{"m0"}) {
-		t.Errorf("told as moved: %v", moved)
+		t.Errorf("moved modules = %v, want m0", moved)
 	}
 
-	// Two modules that trade places, and one that is renamed where it stands.
-	repo.Write("moved/module.json", module("m1"))
-	repo.Write("modules/m1/module.json", module("m0"))
+	// Swap two modules, then rename one in place.
+	repo.Write("moved/module.json", moduleJSON("m1"))
+	repo.Write("modules/m1/module.json", moduleJSON("m0"))
 	hash = repo.Commit("swapped")
 	r.refresh(repo.URL())
-	r.at(repo.URL(), hash)
-	if a, b := r.source("m0"), r.source("m1"); a.Path != "modules/m1" || b.Path != "moved" || a.State != "ok" || b.State != "ok" {
-		t.Errorf("swapped: %+v, %+v", a, b)
+	r.waitForCommit(repo.URL(), hash)
+	if a, b := r.sourceOf("m0"), r.sourceOf("m1"); a.Path != "modules/m1" || b.Path != "moved" || a.State != "ok" || b.State != "ok" {
+		t.Errorf("m0 = %+v, m1 = %+v, want both ok with swapped paths", a, b)
 	}
-	repo.Write("moved/module.json", module("renamed"))
+	repo.Write("moved/module.json", moduleJSON("renamed"))
 	hash = repo.Commit("renamed")
 	r.refresh(repo.URL())
-	r.at(repo.URL(), hash)
-	if s := r.source("renamed"); s.State != "ok" || s.Path != "moved" {
-		t.Errorf("renamed is %+v", s)
+	r.waitForCommit(repo.URL(), hash)
+	if s := r.sourceOf("renamed"); s.State != "ok" || s.Path != "moved" {
+		t.Errorf("renamed module = %+v, want ok at the same path", s)
 	}
-	if s := r.source("m1"); s.State != "removed" || !strings.Contains(s.Error, `"renamed"`) {
-		t.Errorf("m1 is %+v", s)
+	if s := r.sourceOf("m1"); s.State != "removed" || !strings.Contains(s.Error, `"renamed"`) {
+		t.Errorf("m1 = %+v, want removed with the new name in the error", s)
 	}
 }
 
-func TestRemovalIsReportedAndNothingElseHappens(t *testing.T) {
+func TestDeletedModuleIsOnlyMarkedRemoved(t *testing.T) {
 	t.Parallel()
 	repo := testenv.Git(t)
-	many(repo, 3)
+	writeModules(repo, 3)
 	repo.Commit("first")
-	r := start(t)
-	r.add(repo.URL(), "main")
-	r.inState(repo.URL(), "ok")
-	before := []sourceRow{r.source("m1"), r.source("m2")}
+	r := startCatalogue(t)
+	r.addRepository(repo.URL(), "main")
+	r.waitForState(repo.URL(), "ok")
+	before := []sourceRow{r.sourceOf("m1"), r.sourceOf("m2")}
 	repo.Remove("modules/m0")
 	hash := repo.Commit("second")
 	r.refresh(repo.URL())
-	r.at(repo.URL(), hash)
-	if s := r.source("m0"); s.State != "removed" || !strings.Contains(s.Error, hash[:12]) {
-		t.Errorf("m0 is %+v", s)
+	r.waitForCommit(repo.URL(), hash)
+	if s := r.sourceOf("m0"); s.State != "removed" || !strings.Contains(s.Error, hash[:12]) {
+		t.Errorf("m0 = %+v, want removed with the commit in the error", s)
 	}
-	if after := []sourceRow{r.source("m1"), r.source("m2")}; !slices.Equal(before, after) {
-		t.Errorf("the others became %+v", after)
+	if after := []sourceRow{r.sourceOf("m1"), r.sourceOf("m2")}; !slices.Equal(before, after) {
+		t.Errorf("other modules = %+v, want them unchanged", after)
 	}
-	if reasons := r.behind("m0", nil); len(reasons) > 0 {
-		t.Errorf("a removed module is behind: %v", reasons)
+	if reasons := r.behindReasons("m0", nil); len(reasons) > 0 {
+		t.Errorf("reasons for a removed module = %v, want none", reasons)
 	}
 	var removed []string
 	if _ = json.Unmarshal(r.lastChange("sources")["removed"], &removed); !slices.Equal(removed, []string{"m0"}) {
-		t.Errorf("told as removed: %v", removed)
+		t.Errorf("removed modules = %v, want m0", removed)
 	}
 
-	// A branch that is gone is a state of the repository; it removes nothing.
-	sources := r.sources()
+	// Deleting the branch changes the repository's state but not its sources.
+	sources := r.listSources()
 	repo.Run("branch", "other")
 	repo.Run("symbolic-ref", "HEAD", "refs/heads/other")
 	repo.Run("branch", "--delete", "--force", "main")
 	r.refresh(repo.URL())
-	r.inState(repo.URL(), "RefNotFound")
-	if after := r.sources(); !slices.Equal(sources, after) {
-		t.Errorf("sources became %+v", after)
+	r.waitForState(repo.URL(), "RefNotFound")
+	if after := r.listSources(); !slices.Equal(sources, after) {
+		t.Errorf("sources = %+v, want them unchanged", after)
 	}
 
-	// The module comes back under its name.
+	// A restored module regains its name.
 	repo.Run("branch", "main")
 	repo.Run("symbolic-ref", "HEAD", "refs/heads/main")
-	repo.Write("modules/m0/module.json", module("m0"))
+	repo.Write("modules/m0/module.json", moduleJSON("m0"))
 	hash = repo.Commit("third")
 	r.refresh(repo.URL())
-	r.at(repo.URL(), hash)
-	if s := r.source("m0"); s.State != "ok" || len(r.sources()) != 3 {
-		t.Errorf("m0 is %+v among %+v", s, r.sources())
+	r.waitForCommit(repo.URL(), hash)
+	if s := r.sourceOf("m0"); s.State != "ok" || len(r.listSources()) != 3 {
+		t.Errorf("m0 = %+v, sources = %+v, want m0 ok and 3 sources", s, r.listSources())
 	}
 }
 
-func TestUnwatchedRepositoryLeavesItsModulesRemoved(t *testing.T) {
+func TestRemoveRepositoryMarksModulesRemoved(t *testing.T) {
 	t.Parallel()
 	repo := testenv.Git(t)
-	many(repo, 2)
+	writeModules(repo, 2)
 	hash := repo.Commit("first")
-	r := start(t)
-	r.add(repo.URL(), "")
-	r.at(repo.URL(), hash)
+	r := startCatalogue(t)
+	r.addRepository(repo.URL(), "")
+	r.waitForCommit(repo.URL(), hash)
 	r.exec(`SELECT catalogue.request_remove_repository($1)`, repo.URL())
-	r.eventually("m1", func() (bool, string) {
-		s := r.source("m1")
+	r.eventually("m1 is removed", func() (bool, string) {
+		s := r.sourceOf("m1")
 		return s.State == "removed", s.State + ": " + s.Error
 	})
-	if s := r.source("m0"); s.State != "removed" || !strings.Contains(s.Error, "no longer watched") {
-		t.Errorf("m0 is %+v", s)
+	if s := r.sourceOf("m0"); s.State != "removed" || !strings.Contains(s.Error, "no longer watched") {
+		t.Errorf("m0 = %+v, want removed as no longer watched", s)
 	}
-	r.add(repo.URL(), "")
-	r.at(repo.URL(), hash)
-	if s := r.source("m0"); s.State != "ok" || len(r.sources()) != 2 {
-		t.Errorf("m0 is %+v among %+v", s, r.sources())
+	r.addRepository(repo.URL(), "")
+	r.waitForCommit(repo.URL(), hash)
+	if s := r.sourceOf("m0"); s.State != "ok" || len(r.listSources()) != 2 {
+		t.Errorf("m0 = %+v, sources = %+v, want m0 ok and 2 sources", s, r.listSources())
 	}
 }

@@ -17,119 +17,119 @@ import (
 	"pgregory.net/rapid"
 )
 
-// mirror is the table, as plan's outcomes make it.
-type mirror struct {
-	rows []*row
-	next int64
+// fakeTable is an in-memory catalogue.sources table.
+type fakeTable struct {
+	rows   []*sourceRow
+	lastID int64
 }
 
-func (m *mirror) apply(c commit, readings []reading) {
-	var given []*row
+func (m *fakeTable) applyCommit(c commit, files []moduleFile) {
+	var rows []*sourceRow
 	for _, r := range m.rows {
-		own := *r
-		given = append(given, &own)
+		copied := *r
+		rows = append(rows, &copied)
 	}
-	decided := plan(c, given, readings)
+	planned := planSources(c, rows, files)
 	drop := map[int64]bool{}
-	for _, id := range decided.Delete {
+	for _, id := range planned.Delete {
 		drop[id] = true
 	}
-	for _, r := range decided.Write {
+	for _, r := range planned.Write {
 		drop[r.ID] = r.ID != 0
 	}
-	m.rows = slices.DeleteFunc(m.rows, func(r *row) bool { return drop[r.ID] })
-	for _, r := range decided.Write {
+	m.rows = slices.DeleteFunc(m.rows, func(r *sourceRow) bool { return drop[r.ID] })
+	for _, r := range planned.Write {
 		if r.ID == 0 {
-			m.next++
-			r.ID = m.next
+			m.lastID++
+			r.ID = m.lastID
 		}
 		m.rows = append(m.rows, r)
 	}
-	slices.SortFunc(m.rows, func(a, b *row) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortFunc(m.rows, func(a, b *sourceRow) int { return cmp.Compare(a.ID, b.ID) })
 }
 
-func (m *mirror) copy() *mirror {
-	c := &mirror{next: m.next}
+func (m *fakeTable) clone() *fakeTable {
+	c := &fakeTable{lastID: m.lastID}
 	for _, r := range m.rows {
-		own := *r
-		c.rows = append(c.rows, &own)
+		copied := *r
+		c.rows = append(c.rows, &copied)
 	}
 	return c
 }
 
-func drawReadings(t *rapid.T) []reading {
-	var readings []reading
+func drawModuleFiles(t *rapid.T) []moduleFile {
+	var files []moduleFile
 	for _, place := range []string{"", "a", "b", "c"} {
 		switch rapid.IntRange(0, 3).Draw(t, "kind") {
 		case 0:
 		case 1:
-			readings = append(readings, reading{Path: place, Tree: "t", Blob: "b", Error: "bad"})
+			files = append(files, moduleFile{Path: place, Tree: "t", Blob: "b", Error: "bad"})
 		default:
 			name := rapid.SampledFrom([]string{"x", "y", "z"}).Draw(t, "name")
-			readings = append(readings, reading{Path: place, Tree: "t", Blob: "b", Module: name, Document: json.RawMessage(`{}`)})
+			files = append(files, moduleFile{Path: place, Tree: "t", Blob: "b", Module: name, Document: json.RawMessage(`{}`)})
 		}
 	}
-	return readings
+	return files
 }
 
-// Whatever is committed in whatever order to two repositories: a name has at most one holder,
-// a place at most one source, every valid file's name is held, a holder that is still there
-// stands, and reading the same commit again changes nothing.
-func TestNamesAreHeldOnceWhateverIsCommitted(t *testing.T) {
+// For any sequence of commits to two repositories: a name has at most one holder, a path has at most one
+// source, every valid file's name has a holder, a holder keeps its name while its file exists, and applying a
+// commit twice changes nothing.
+func TestPlanSourcesInvariants(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		table := &mirror{}
+		table := &fakeTable{}
 		for i := range rapid.IntRange(1, 8).Draw(t, "commits") {
 			id := rapid.Int64Range(1, 2).Draw(t, "repository")
 			c := commit{Repository: id, URL: fmt.Sprintf("r%d", id), Hash: fmt.Sprint(i)}
-			readings := drawReadings(t)
-			before := table.copy()
-			table.apply(c, readings)
-			checkTable(t, before, table, c, readings)
-			again := table.copy()
-			again.apply(c, readings)
-			if !slices.EqualFunc(again.rows, table.rows, func(a, b *row) bool { return reflect.DeepEqual(a, b) }) {
-				t.Fatalf("read again, %s became %s", show(table.rows), show(again.rows))
+			files := drawModuleFiles(t)
+			before := table.clone()
+			table.applyCommit(c, files)
+			checkTable(t, before, table, c, files)
+			again := table.clone()
+			again.applyCommit(c, files)
+			if !slices.EqualFunc(again.rows, table.rows, func(a, b *sourceRow) bool { return reflect.DeepEqual(a, b) }) {
+				t.Fatalf("reapplying the commit changed %s to %s", formatRows(table.rows), formatRows(again.rows))
 			}
 		}
 	})
 }
 
-func checkTable(t *rapid.T, before, after *mirror, c commit, readings []reading) {
-	holders, places := map[string]*row{}, map[string]bool{}
+func checkTable(t *rapid.T, before, after *fakeTable, c commit, files []moduleFile) {
+	holders, places := map[string]*sourceRow{}, map[string]bool{}
 	for _, r := range after.rows {
 		if r.Holder {
 			if holders[r.Module] != nil {
-				t.Fatalf("%q is held twice in %s", r.Module, show(after.rows))
+				t.Fatalf("%q has two holders in %s", r.Module, formatRows(after.rows))
 			}
 			holders[r.Module] = r
 		}
 		place := fmt.Sprint(r.Repository, "/", r.Path)
 		if r.State != StateRemoved && places[place] {
-			t.Fatalf("%s has two sources in %s", place, show(after.rows))
+			t.Fatalf("%s has two sources in %s", place, formatRows(after.rows))
 		}
 		places[place] = places[place] || r.State != StateRemoved
 	}
 	valid := map[string]string{}
-	for _, reading := range readings {
-		if !places[fmt.Sprint(c.Repository, "/", reading.Path)] {
-			t.Fatalf("%q was read and has no source in %s", reading.Path, show(after.rows))
+	for _, file := range files {
+		if !places[fmt.Sprint(c.Repository, "/", file.Path)] {
+			t.Fatalf("path %q has no source in %s", file.Path, formatRows(after.rows))
 		}
-		if reading.Document != nil {
-			valid[reading.Path] = reading.Module
-			if h := holders[reading.Module]; h == nil || h.State == StateRemoved {
-				t.Fatalf("nobody holds %q in %s", reading.Module, show(after.rows))
+		if file.Document != nil {
+			valid[file.Path] = file.Module
+			if h := holders[file.Module]; h == nil || h.State == StateRemoved {
+				t.Fatalf("%q has no holder in %s", file.Module, formatRows(after.rows))
 			}
 		}
 	}
 	for _, r := range before.rows {
 		stays := r.Repository != c.Repository || valid[r.Path] == r.Module
 		if r.Holder && r.State == StateOK && stays && holders[r.Module].ID != r.ID {
-			t.Fatalf("the incumbent %s lost its name in %s", show([]*row{r}), show(after.rows))
+			t.Fatalf("holder %s lost its name in %s", formatRows([]*sourceRow{r}), formatRows(after.rows))
 		}
 	}
 }
 
-func show(rows []*row) string {
+func formatRows(rows []*sourceRow) string {
 	text := ""
 	for _, r := range rows {
 		text += fmt.Sprintf("[%d %s %s/%q %s holder=%t]", r.ID, r.Module, r.URL, r.Path, r.State, r.Holder)
@@ -137,39 +137,39 @@ func show(rows []*row) string {
 	return text
 }
 
-func TestKnownDirectoryKeepsWhatLiesBeneath(t *testing.T) {
-	table := &mirror{}
+func TestUnchangedDirectoryKeepsNestedModules(t *testing.T) {
+	table := &fakeTable{}
 	c := commit{Repository: 1, URL: "r", Hash: "1"}
 	doc := json.RawMessage(`{}`)
-	table.apply(c, []reading{
+	table.applyCommit(c, []moduleFile{
 		{Path: "", Module: "root", Document: doc}, {Path: "a", Module: "a", Document: doc},
 		{Path: "a/b", Module: "b", Document: doc}, {Path: "ab", Module: "ab", Document: doc},
 	})
-	table.apply(c, []reading{{Path: "", Module: "root", Document: doc}, {Path: "a", Known: true}})
+	table.applyCommit(c, []moduleFile{{Path: "", Module: "root", Document: doc}, {Path: "a", Known: true}})
 	states := map[string]string{}
 	for _, r := range table.rows {
 		states[r.Module] = r.State
 	}
 	if want := map[string]string{"root": "ok", "a": "ok", "b": "ok", "ab": "removed"}; !reflect.DeepEqual(states, want) {
-		t.Errorf("states %v", states)
+		t.Errorf("states = %v, want %v", states, want)
 	}
 }
 
-func TestBehindHasItsReasons(t *testing.T) {
+func TestBehindReasons(t *testing.T) {
 	source := SourceFacts{State: StateOK, Commit: "c2", Tree: "t2"}
 	current := &ManifestFacts{Commit: "c1", Tree: "t2", Recipe: "r"}
 	old := &ManifestFacts{Commit: "c1", Tree: "t1", Recipe: "r"}
-	borrows := &ManifestFacts{Commit: "c1", Tree: "t2", Recipe: "r", Moved: []Moved{{"docker.io/library/a:1", "sha256:1", "sha256:2"}}}
+	movedTag := &ManifestFacts{Commit: "c1", Tree: "t2", Recipe: "r", Moved: []Moved{{"docker.io/library/a:1", "sha256:1", "sha256:2"}}}
 	failed := &BuildFacts{ID: "7", Failed: true, Tree: "t2", Recipe: "r", Message: "no compiler"}
 	for name, c := range map[string]struct {
-		source   SourceFacts
-		manifest *ManifestFacts
-		build    *BuildFacts
-		recipe   string
-		codes    []string
-		state    string
-		build0   bool // taken by build --behind
-		retry    bool // and with --retry
+		source    SourceFacts
+		manifest  *ManifestFacts
+		build     *BuildFacts
+		recipe    string
+		codes     []string
+		state     string
+		buildable bool // included by build --behind
+		retry     bool // included by build --behind --retry
 	}{
 		"current":                          {source, current, nil, "r", nil, StateOK, false, false},
 		"current though a build failed":    {source, current, failed, "r", nil, StateOK, false, false},
@@ -177,8 +177,8 @@ func TestBehindHasItsReasons(t *testing.T) {
 		"source changed":                   {source, old, nil, "r", []string{SourceChanged}, StateBehind, true, true},
 		"recipe changed":                   {source, current, nil, "r2", []string{RecipeChanged}, StateBehind, true, true},
 		"both changed":                     {source, old, nil, "r2", []string{SourceChanged, RecipeChanged}, StateBehind, true, true},
-		"an upstream tag moved":            {source, borrows, nil, "r", []string{UpstreamMoved}, StateBehind, true, true},
-		"the registry lost it":             {source, &ManifestFacts{Commit: "c2", Tree: "t2", Recipe: "r", Lost: true}, nil, "r", []string{ArtifactsLost}, StateBehind, true, true},
+		"an upstream tag moved":            {source, movedTag, nil, "r", []string{UpstreamMoved}, StateBehind, true, true},
+		"artifacts lost":                   {source, &ManifestFacts{Commit: "c2", Tree: "t2", Recipe: "r", Lost: true}, nil, "r", []string{ArtifactsLost}, StateBehind, true, true},
 		"failed on this input":             {source, old, failed, "r", []string{SourceChanged, LastBuildFailed}, StateFailed, false, true},
 		"failed, never built":              {source, nil, failed, "r", []string{NeverBuilt, LastBuildFailed}, StateFailed, false, true},
 		"failed on another tree":           {source, old, &BuildFacts{Failed: true, Tree: "t1", Recipe: "r"}, "r", []string{SourceChanged}, StateBehind, true, true},
@@ -194,20 +194,21 @@ func TestBehindHasItsReasons(t *testing.T) {
 		for _, r := range reasons {
 			codes = append(codes, r.Code)
 			if r.Message == "" {
-				t.Errorf("%s: %s says nothing", name, r.Code)
+				t.Errorf("%s: reason %s has no message", name, r.Code)
 			}
 		}
 		if !slices.Equal(codes, c.codes) || State(c.source, reasons) != c.state {
-			t.Errorf("%s: %v, %s", name, codes, State(c.source, reasons))
+			t.Errorf("%s: reasons = %v, state = %s, want %v, %s", name, codes, State(c.source, reasons), c.codes, c.state)
 		}
-		if Buildable(reasons, false) != c.build0 || Buildable(reasons, true) != c.retry {
-			t.Errorf("%s: buildable %t, with retry %t", name, Buildable(reasons, false), Buildable(reasons, true))
+		if Buildable(reasons, false) != c.buildable || Buildable(reasons, true) != c.retry {
+			t.Errorf("%s: Buildable = %t, with retry %t, want %t, %t",
+				name, Buildable(reasons, false), Buildable(reasons, true), c.buildable, c.retry)
 		}
 	}
 }
 
 // After an overflow of events every repository may have moved, and watches may be stale.
-func TestOverflowLooksAtEverythingAgain(t *testing.T) {
+func TestWatcherRescansAfterOverflow(t *testing.T) {
 	root := t.TempDir()
 	for _, dir := range []string{"one/objects", "one/refs/heads", "two/objects", "two/refs"} {
 		if err := os.MkdirAll(filepath.Join(root, dir), 0o755); err != nil {
@@ -222,10 +223,10 @@ func TestOverflowLooksAtEverythingAgain(t *testing.T) {
 	woke := make(chan int64, 8)
 	w := newWatcher(slog.New(slog.DiscardHandler), func(id int64) { woke <- id })
 	if w.events == nil {
-		t.Fatal("this machine has no watches")
+		t.Fatal("fsnotify is unavailable")
 	}
-	w.set(1, filepath.Join(root, "one"))
-	w.set(2, filepath.Join(root, "two"))
+	w.setDirectory(1, filepath.Join(root, "one"))
+	w.setDirectory(2, filepath.Join(root, "two"))
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
 	go func() { defer close(done); w.run(ctx) }()
@@ -237,7 +238,7 @@ func TestOverflowLooksAtEverythingAgain(t *testing.T) {
 		case id := <-woke:
 			got[id] = true
 		case <-time.After(10 * time.Second):
-			t.Fatalf("only %v were woken", got)
+			t.Fatalf("changed repositories = %v, want 1 and 2", got)
 		}
 	}
 }

@@ -14,17 +14,18 @@ import (
 	"github.com/mesh-control/mesh/internal/git"
 )
 
-// readingRules is the version of how a module.json is found and judged. Raise it when a
-// verdict may change, and every repository is read once more.
-const readingRules = 2
+// readerVersion versions the rules for finding and validating module.json files. Increment it when a result
+// may change, so that every repository is read again.
+const readerVersion = 2
 
-// changesKept is how long wake-ups are kept; a reader further behind reads the tables.
-const changesKept = "90 days"
+// changeRetention is how long rows of catalogue.changes are retained. A consumer that lags further must read
+// the tables instead.
+const changeRetention = "90 days"
 
-// stateNew is a repository that was added and not looked at yet.
+// stateNew is the state of a repository that has not been polled yet.
 const stateNew = "new"
 
-// repository is one of catalogue.repositories as a loop last loaded it.
+// repository is a row of catalogue.repositories.
 type repository struct {
 	ID          int64
 	URL         string
@@ -40,7 +41,7 @@ type repository struct {
 	Refresh     time.Time
 	Suspended   bool
 	Removed     bool
-	Decides     bool // its mesh.json says what the mesh should be
+	Decides     bool // its mesh.json defines the desired state of the mesh
 }
 
 const repositoryColumns = `id, url, ref, watch, state, message, coalesce(head_ref, ''), coalesce(commit, ''), reader,
@@ -53,7 +54,7 @@ func scanRepository(r pgx.Row) (repository, error) {
 	return x, err
 }
 
-// loadRepositories is all there is to poll, and what was removed and still has sources.
+// loadRepositories returns the watched repositories, and removed ones that still have sources.
 func (s *Service) loadRepositories(ctx context.Context) ([]repository, error) {
 	rows, err := s.pool.Query(ctx, `SELECT `+repositoryColumns+` FROM catalogue.repositories r
 WHERE NOT removed OR EXISTS (SELECT FROM catalogue.sources s WHERE s.repository_id = r.id AND s.state <> 'removed')
@@ -76,7 +77,7 @@ func (s *Service) loadRepository(ctx context.Context, id int64) (repository, err
 	return r, nil
 }
 
-// loadTrees maps the paths at which a repository's modules stand to their trees.
+// loadTrees returns the recorded tree hash of each module in a repository, by path.
 func (s *Service) loadTrees(ctx context.Context, id int64) (map[string]string, error) {
 	rows, err := s.pool.Query(ctx, `SELECT path, tree FROM catalogue.sources WHERE repository_id = $1 AND state <> 'removed'`, id)
 	if err != nil {
@@ -94,110 +95,111 @@ func (s *Service) loadTrees(ctx context.Context, id int64) (map[string]string, e
 	return trees, nil
 }
 
-// errOvertaken: the repository's row is not as it was when the read began; read again.
-var errOvertaken = errors.New("the repository changed while it was read")
+// errRepositoryChanged means that the repository's row changed during a poll, which must be retried.
+var errRepositoryChanged = errors.New("repository changed during the poll")
 
-// lockRepository holds the row of base until the transaction ends, if nobody changed what
-// the read rests on. It then takes the one lock under which names are settled.
-func lockRepository(ctx context.Context, tx pgx.Tx, base repository) error {
-	now, err := scanRepository(tx.QueryRow(ctx, `SELECT `+repositoryColumns+` FROM catalogue.repositories WHERE id = $1 FOR NO KEY UPDATE`, base.ID))
+// lockRepository locks the repository's row and then the global lock for module names, until the transaction
+// ends. It returns errRepositoryChanged if the row no longer matches repo.
+func lockRepository(ctx context.Context, tx pgx.Tx, repo repository) error {
+	current, err := scanRepository(tx.QueryRow(ctx, `SELECT `+repositoryColumns+` FROM catalogue.repositories WHERE id = $1 FOR NO KEY UPDATE`, repo.ID))
 	if err != nil {
 		return err
 	}
-	if now.Commit != base.Commit || now.Ref != base.Ref || now.Removed != base.Removed || now.Suspended != base.Suspended || now.Decides != base.Decides {
-		return errOvertaken
+	if current.Commit != repo.Commit || current.Ref != repo.Ref || current.Removed != repo.Removed ||
+		current.Suspended != repo.Suspended || current.Decides != repo.Decides {
+		return errRepositoryChanged
 	}
 	_, err = tx.Exec(ctx, `SELECT pg_advisory_xact_lock(hashtext('catalogue.names'))`)
 	return err
 }
 
-// record writes what a commit holds: sources, conflicts, the repository's commit and the
-// wake-up, in one transaction. The commit never moves forward without them.
-func (s *Service) record(ctx context.Context, base repository, head git.Head, at time.Time, found comparison) (report, error) {
-	var told report
+// recordCommit stores the sources, the conflicts, the repository's commit and the change event in one
+// transaction, so that the commit never advances without the rest.
+func (s *Service) recordCommit(ctx context.Context, repo repository, head git.Head, at time.Time, diff commitDiff) (report, error) {
+	var changes report
 	err := s.pool.Tx(ctx, func(tx pgx.Tx) error {
-		if err := lockRepository(ctx, tx, base); err != nil {
+		if err := lockRepository(ctx, tx, repo); err != nil {
 			return err
 		}
 		now, err := databaseNow(ctx, tx)
 		if err != nil {
 			return err
 		}
-		c := commit{Repository: base.ID, URL: base.URL, Hash: head.Commit, CommittedAt: at, Now: now}
-		if told, err = applyPlan(ctx, tx, c, found); err != nil {
+		c := commit{Repository: repo.ID, URL: repo.URL, Hash: head.Commit, CommittedAt: at, Now: now}
+		if changes, err = applyPlan(ctx, tx, c, diff); err != nil {
 			return err
 		}
-		if err := recordMeshFile(ctx, tx, c, found.meshFile); err != nil {
+		if err := recordMeshFile(ctx, tx, c, diff.meshFile); err != nil {
 			return err
 		}
 		if _, err := tx.Exec(ctx, `UPDATE catalogue.repositories SET state = 'ok', message = '', head_ref = $2, commit = $3,
 committed_at = $4, reader = $5, last_checked = $6, last_success = $6, modules = $7 WHERE id = $1`,
-			base.ID, head.Ref, head.Commit, at, readingRules, now, found.modules); err != nil {
+			repo.ID, head.Ref, head.Commit, at, readerVersion, now, diff.modules); err != nil {
 			return err
 		}
-		return wake(ctx, tx, "sources", base.URL, struct {
+		return publishChange(ctx, tx, "sources", repo.URL, struct {
 			From   string `json:"from,omitempty"`
 			Commit string `json:"commit"`
 			Ref    string `json:"ref"`
 			report
-		}{base.Commit, head.Commit, head.Ref, told})
+		}{repo.Commit, head.Commit, head.Ref, changes})
 	})
 	if err != nil {
-		return told, fmt.Errorf("record commit %s of %s: %w", short(head.Commit), base.URL, err)
+		return changes, fmt.Errorf("record commit %s of %s: %w", shortHash(head.Commit), repo.URL, err)
 	}
-	return told, nil
+	return changes, nil
 }
 
 // recordUnwatched marks the sources of a removed repository as removed, and nothing else.
-func (s *Service) recordUnwatched(ctx context.Context, base repository) error {
-	trees, err := s.loadTrees(ctx, base.ID)
+func (s *Service) recordUnwatched(ctx context.Context, repo repository) error {
+	trees, err := s.loadTrees(ctx, repo.ID)
 	if err != nil {
 		return err
 	}
-	all := comparison{places: slices.Collect(maps.Keys(trees))}
+	all := commitDiff{changedPaths: slices.Collect(maps.Keys(trees))}
 	err = s.pool.Tx(ctx, func(tx pgx.Tx) error {
-		if err := lockRepository(ctx, tx, base); err != nil {
+		if err := lockRepository(ctx, tx, repo); err != nil {
 			return err
 		}
 		now, err := databaseNow(ctx, tx)
 		if err != nil {
 			return err
 		}
-		told, err := applyPlan(ctx, tx, commit{Repository: base.ID, URL: base.URL, Now: now, Unwatched: true}, all)
+		changes, err := applyPlan(ctx, tx, commit{Repository: repo.ID, URL: repo.URL, Now: now, Unwatched: true}, all)
 		if err != nil {
 			return err
 		}
-		if _, err := tx.Exec(ctx, `UPDATE catalogue.repositories SET modules = 0 WHERE id = $1`, base.ID); err != nil {
+		if _, err := tx.Exec(ctx, `UPDATE catalogue.repositories SET modules = 0 WHERE id = $1`, repo.ID); err != nil {
 			return err
 		}
-		return wake(ctx, tx, "sources", base.URL, told)
+		return publishChange(ctx, tx, "sources", repo.URL, changes)
 	})
 	if err != nil {
-		return fmt.Errorf("record removal of %s: %w", base.URL, err)
+		return fmt.Errorf("record removal of %s: %w", repo.URL, err)
 	}
 	return nil
 }
 
-// recordState writes a repository's state and wakes whoever shows it. touched only brings
-// the times up to date.
-func (s *Service) recordState(ctx context.Context, base repository, state, message string, touched bool) error {
+// recordState stores a repository's state and timestamps. It also publishes a change event, unless
+// timestampsOnly is set.
+func (s *Service) recordState(ctx context.Context, repo repository, state, message string, timestampsOnly bool) error {
 	err := s.pool.Tx(ctx, func(tx pgx.Tx) error {
 		tag, err := tx.Exec(ctx, `UPDATE catalogue.repositories SET state = $2, message = $3, last_checked = catalogue.mesh_now(),
 last_success = CASE WHEN $2 = 'ok' THEN catalogue.mesh_now() ELSE last_success END
-WHERE id = $1 AND ref = $4 AND NOT removed`, base.ID, state, message, base.Ref)
-		if err != nil || touched || tag.RowsAffected() == 0 {
+WHERE id = $1 AND ref = $4 AND NOT removed`, repo.ID, state, message, repo.Ref)
+		if err != nil || timestampsOnly || tag.RowsAffected() == 0 {
 			return err
 		}
-		return wake(ctx, tx, "repository", base.URL, map[string]string{"state": state, "message": message})
+		return publishChange(ctx, tx, "repository", repo.URL, map[string]string{"state": state, "message": message})
 	})
 	if err != nil {
-		return fmt.Errorf("record state of %s: %w", base.URL, err)
+		return fmt.Errorf("record state of %s: %w", repo.URL, err)
 	}
 	return nil
 }
 
-// wake appends a wake-up. The notification only saves its reader a wait.
-func wake(ctx context.Context, tx pgx.Tx, kind, subject string, data any) error {
+// publishChange appends a row to catalogue.changes. The NOTIFY only reduces latency.
+func publishChange(ctx context.Context, tx pgx.Tx, kind, subject string, data any) error {
 	encoded, err := json.Marshal(data)
 	if err != nil {
 		return err
@@ -219,11 +221,11 @@ func databaseNow(ctx context.Context, tx pgx.Tx) (time.Time, error) {
 const sourceColumns = `s.id, s.module, s.holder, s.repository_id, r.url, s.path, s.commit, s.tree, s.blob, s.document, s.error, s.state,
   coalesce(s.committed_at, 'epoch'), s.seen_at`
 
-// loadSources is what [plan] asks for. It is as much as the commit changed, however many modules
-// the repository has.
-func loadSources(ctx context.Context, tx pgx.Tx, id int64, found comparison) ([]*row, error) {
+// loadSources loads the rows that [planSources] needs. Their number depends on the size of the change, not of
+// the repository.
+func loadSources(ctx context.Context, tx pgx.Tx, id int64, diff commitDiff) ([]*sourceRow, error) {
 	names := []string{}
-	for _, r := range found.readings {
+	for _, r := range diff.files {
 		if r.Module != "" {
 			names = append(names, r.Module)
 		}
@@ -235,28 +237,28 @@ wanted AS (
   UNION SELECT id FROM catalogue.sources WHERE module = ANY ($3)
   UNION SELECT namesake.id FROM places p JOIN catalogue.sources namesake ON namesake.module = p.module AND p.module <> '')
 SELECT `+sourceColumns+` FROM wanted JOIN catalogue.sources s USING (id) JOIN catalogue.repositories r ON r.id = s.repository_id
-ORDER BY s.id`, id, found.places, names)
+ORDER BY s.id`, id, diff.changedPaths, names)
 	if err != nil {
 		return nil, err
 	}
-	return pgx.CollectRows(rows, func(r pgx.CollectableRow) (*row, error) {
-		var x row
+	return pgx.CollectRows(rows, func(r pgx.CollectableRow) (*sourceRow, error) {
+		var x sourceRow
 		err := r.Scan(&x.ID, &x.Module, &x.Holder, &x.Repository, &x.URL, &x.Path, &x.Commit, &x.Tree, &x.Blob,
 			(*[]byte)(&x.Document), &x.Error, &x.State, &x.CommittedAt, &x.SeenAt)
 		return &x, err
 	})
 }
 
-// applyPlan plans and writes. Rows written again are deleted first and keep their id, so that
-// no order of updates can meet the unique indexes half way (two paths may swap names).
-func applyPlan(ctx context.Context, tx pgx.Tx, c commit, found comparison) (report, error) {
-	rows, err := loadSources(ctx, tx, c.Repository, found)
+// applyPlan plans and writes the source changes. Updated rows are deleted and reinserted with the same ID,
+// because updating in place could violate a unique index when two paths swap names.
+func applyPlan(ctx context.Context, tx pgx.Tx, c commit, diff commitDiff) (report, error) {
+	rows, err := loadSources(ctx, tx, c.Repository, diff)
 	if err != nil {
 		return report{}, err
 	}
-	decided := plan(c, rows, found.readings)
-	ids := decided.Delete
-	for _, r := range decided.Write {
+	planned := planSources(c, rows, diff.files)
+	ids := planned.Delete
+	for _, r := range planned.Write {
 		if r.ID != 0 {
 			ids = append(ids, r.ID)
 		}
@@ -266,19 +268,19 @@ func applyPlan(ctx context.Context, tx pgx.Tx, c commit, found comparison) (repo
 			return report{}, err
 		}
 	}
-	for rows := range slices.Chunk(decided.Write, rowsAtOnce) {
+	for rows := range slices.Chunk(planned.Write, insertBatchSize) {
 		if err := insertSources(ctx, tx, rows); err != nil {
 			return report{}, err
 		}
 	}
-	return decided.Report, nil
+	return planned.Report, nil
 }
 
-// rowsAtOnce bounds what is encoded at a time: the first commit of a repository may have ten
-// thousand modules.
-const rowsAtOnce = 500
+// insertBatchSize limits the rows encoded at once. A repository's first commit may contain ten thousand
+// modules.
+const insertBatchSize = 500
 
-func insertSources(ctx context.Context, tx pgx.Tx, rows []*row) error {
+func insertSources(ctx context.Context, tx pgx.Tx, rows []*sourceRow) error {
 	batch := &pgx.Batch{}
 	for _, r := range rows {
 		batch.Queue(`INSERT INTO catalogue.sources
@@ -290,13 +292,13 @@ VALUES (coalesce(nullif($1::bigint, 0), nextval(pg_get_serial_sequence('catalogu
 	return tx.SendBatch(ctx, batch).Close()
 }
 
-func (s *Service) prune(ctx context.Context) error {
-	_, err := s.pool.Exec(ctx, `DELETE FROM catalogue.changes WHERE at < catalogue.mesh_now() - $1::interval`, changesKept)
+func (s *Service) pruneHistory(ctx context.Context) error {
+	_, err := s.pool.Exec(ctx, `DELETE FROM catalogue.changes WHERE at < catalogue.mesh_now() - $1::interval`, changeRetention)
 	if err != nil {
 		return fmt.Errorf("prune changes: %w", err)
 	}
-	if _, err = s.pool.Exec(ctx, `DELETE FROM catalogue.hooks WHERE last_at < catalogue.mesh_now() - $1::interval`, noticesKept); err != nil {
-		return fmt.Errorf("prune counts of notices: %w", err)
+	if _, err = s.pool.Exec(ctx, `DELETE FROM catalogue.hooks WHERE last_at < catalogue.mesh_now() - $1::interval`, webhookCountRetention); err != nil {
+		return fmt.Errorf("prune webhook counts: %w", err)
 	}
 	return nil
 }

@@ -20,21 +20,20 @@ import (
 	"github.com/mesh-control/mesh/internal/store"
 )
 
-// Config of a [Service]; zero fields take the defaults named.
+// Config configures a [Service]. Zero fields use their defaults.
 type Config struct {
-	Poll         time.Duration // between two looks at a repository, ± 10 %. Default 60 s, at least 1 s
-	MaxBackoff   time.Duration // ceiling between tries of one that fails. Default 10 min, never below Poll
-	AskTimeout   time.Duration // one ls-remote. Default 30 s
-	FetchTimeout time.Duration // one fetch, walk and parse. Default 10 min
-	Asks         int           // ls-remotes at a time. Default 64
-	Fetches      int           // fetches at a time. Default 2, since each holds a commit in memory
-	// Source says how git is spoken.
+	Poll         time.Duration // poll interval, with 10% jitter; default 60s, minimum 1s
+	MaxBackoff   time.Duration // longest delay between retries; default 10m, minimum Poll
+	AskTimeout   time.Duration // timeout of one ls-remote; default 30s
+	FetchTimeout time.Duration // timeout to fetch and parse one commit; default 10m
+	Asks         int           // maximum concurrent ls-remotes; default 64
+	Fetches      int           // maximum concurrent fetches; default 2, as each holds a commit in memory
+	// Source configures the git client.
 	Source source.Config
-	// Key is what this process is trusted under; see [LoadKey]. Default: one made now, for
-	// as long as the process lives.
+	// Key decrypts repository secrets; see [LoadKey]. The default is an ephemeral key.
 	Key Key
-	// HooksURL is where forges reach this process's [Service.Hooks], or [HooksPath] when only
-	// that is known; "" when it takes none.
+	// HooksURL is the external URL of [Service.Hooks], or [HooksPath] if the host name is unknown. It is
+	// empty if this instance does not serve webhooks.
 	HooksURL string
 	Registry prometheus.Registerer
 	Log      *slog.Logger
@@ -67,29 +66,28 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Service polls and records. Make it with [New].
+// Service polls repositories and records their modules. Create one with [New].
 type Service struct {
 	config  Config
 	pool    *store.Pool
 	git     *source.Client
 	metrics *metrics
 	log     *slog.Logger
-	// The slots of repositories whose last try went well, of those never tried, and of those
-	// whose last try failed: none of them waits for one of another kind.
-	healthy, fresh, failing lane
-	hooks                   *hookBook
+	// Healthy, new and failing repositories have separate limits, so that no group delays another.
+	healthy, fresh, failing gitLimits
+	hooks                   *hookState
 	leading                 atomic.Bool
 	connected               atomic.Bool
 }
 
-// lane bounds how many repositories do a thing at a time.
-type lane struct{ ask, fetch chan struct{} }
+// gitLimits holds the semaphores that limit concurrent git operations.
+type gitLimits struct{ lsRemote, fetch chan struct{} }
 
-func newLane(asks, fetches int) lane {
-	return lane{ask: make(chan struct{}, asks), fetch: make(chan struct{}, fetches)}
+func newGitLimits(lsRemotes, fetches int) gitLimits {
+	return gitLimits{lsRemote: make(chan struct{}, lsRemotes), fetch: make(chan struct{}, fetches)}
 }
 
-// New makes a service on a database whose schema [Migrate] brought up to date.
+// New creates a service. The caller must have run [Migrate] on the database.
 func New(pool *store.Pool, config Config) (*Service, error) {
 	config = config.withDefaults()
 	if config.Key.Fingerprint == "" {
@@ -100,20 +98,20 @@ func New(pool *store.Pool, config Config) (*Service, error) {
 	}
 	git, err := source.New(config.Source)
 	if err != nil {
-		return nil, fmt.Errorf("prepare git: %w", err)
+		return nil, fmt.Errorf("create git client: %w", err)
 	}
 	return &Service{
 		config: config, pool: pool, git: git, log: config.Log,
 		metrics: newMetrics(config.Registry),
-		hooks:   newHookBook(),
-		healthy: newLane(config.Asks, config.Fetches),
-		fresh:   newLane(max(config.Asks/4, 1), max(config.Fetches/2, 1)),
-		failing: newLane(max(config.Asks/4, 1), max(config.Fetches/2, 1)),
+		hooks:   newHookState(),
+		healthy: newGitLimits(config.Asks, config.Fetches),
+		fresh:   newGitLimits(max(config.Asks/4, 1), max(config.Fetches/2, 1)),
+		failing: newGitLimits(max(config.Asks/4, 1), max(config.Fetches/2, 1)),
 	}, nil
 }
 
-// lane is the slots a repository waits for.
-func (s *Service) lane(r repository) *lane {
+// gitLimitsFor returns the concurrency limits for a repository's state.
+func (s *Service) gitLimitsFor(r repository) *gitLimits {
 	switch r.State {
 	case StateOK:
 		return &s.healthy
@@ -123,96 +121,96 @@ func (s *Service) lane(r repository) *lane {
 	return &s.failing
 }
 
-// Leading says whether this process is the one that polls.
+// Leading reports whether this instance is the leader, which polls the repositories.
 func (s *Service) Leading() bool { return s.leading.Load() }
 
-// Connected says whether the database answers: leading, or waiting to.
+// Connected reports whether this instance is connected to the database, as leader or standby.
 func (s *Service) Connected() bool { return s.connected.Load() }
 
-// The pauses of the leader's loop.
+// Backoff limits for reconnecting to the database.
 const (
-	firstPause  = 200 * time.Millisecond
-	longestWait = 15 * time.Second
+	minReconnectDelay = 200 * time.Millisecond
+	maxReconnectDelay = 15 * time.Second
 )
 
-// Run polls until ctx ends, for as long as this process leads, and tries for ever to lead
-// again. It returns nil when ctx ended.
+// Run campaigns for leadership and polls while it is the leader, reconnecting after errors. It returns nil
+// once ctx is cancelled.
 func (s *Service) Run(ctx context.Context) error {
 	defer s.git.Close()
-	var notices sync.WaitGroup
-	defer notices.Wait()
-	notices.Go(func() { s.keepHooks(ctx) })
-	pause := firstPause
+	var flusher sync.WaitGroup
+	defer flusher.Wait()
+	flusher.Go(func() { s.flushHooksLoop(ctx) })
+	pause := minReconnectDelay
 	for {
-		began := time.Now()
-		err := s.lead(ctx)
+		start := time.Now()
+		err := s.runAsLeader(ctx)
 		s.leading.Store(false)
 		s.connected.Store(false)
 		if ctx.Err() != nil {
 			return nil
 		}
-		if time.Since(began) > longestWait {
-			pause = firstPause
+		if time.Since(start) > maxReconnectDelay {
+			pause = minReconnectDelay
 		}
-		s.log.Warn("the database is gone; connecting again", "error", err, "pause", pause.String())
+		s.log.Warn("lost database connection; reconnecting", "error", err, "pause", pause.String())
 		if !sleep(ctx, pause) {
 			return nil
 		}
-		pause = min(pause*2, longestWait)
+		pause = min(pause*2, maxReconnectDelay)
 	}
 }
 
-// lead holds the leader's lock on one connection and polls until that connection or ctx
-// ends. The same connection listens: whoever cannot hear has no business leading.
-func (s *Service) lead(ctx context.Context) error {
+// runAsLeader acquires the leader lock and polls until the connection fails or ctx is cancelled. The lock and
+// LISTEN share a connection, so an instance that stops receiving notifications also stops leading.
+func (s *Service) runAsLeader(ctx context.Context) error {
 	pooled, err := s.pool.Acquire(ctx)
 	if err != nil {
-		return fmt.Errorf("connect: %w", err)
+		return fmt.Errorf("connect to database: %w", err)
 	}
 	conn := pooled.Hijack()
 	defer closeConn(conn)
 	s.connected.Store(true)
 	if _, err := conn.Exec(ctx, `LISTEN catalogue`); err != nil {
-		return fmt.Errorf("listen: %w", err)
+		return fmt.Errorf("listen for notifications: %w", err)
 	}
-	if err := s.awaitLead(ctx, conn, max(s.config.Poll, time.Minute)); err != nil {
+	if err := s.acquireLeadership(ctx, conn, max(s.config.Poll, time.Minute)); err != nil {
 		return err
 	}
 	s.leading.Store(true)
-	s.log.Info("leading")
-	if err := errors.Join(s.prune(ctx), s.forgetInstances(ctx)); err != nil {
+	s.log.Info("became leader")
+	if err := errors.Join(s.pruneHistory(ctx), s.pruneInstances(ctx)); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	var loops sync.WaitGroup
 	defer loops.Wait()
 	defer cancel()
-	crew := &crew{service: s, loops: &loops, members: map[int64]*member{}}
-	crew.watcher = newWatcher(s.log, crew.wakeWatched)
-	loops.Go(func() { crew.watcher.run(ctx) })
-	var spoke, synced time.Time
+	pollers := &pollerSet{service: s, loops: &loops, byID: map[int64]*poller{}}
+	pollers.watcher = newWatcher(s.log, pollers.wakePoller)
+	loops.Go(func() { pollers.watcher.run(ctx) })
+	var lastHeartbeat, lastSync time.Time
 	for {
-		// Whatever a lost notification would have told is found here at the latest.
-		if time.Since(synced) >= s.config.Poll {
-			if err := errors.Join(crew.sync(ctx), s.reseal(ctx)); err != nil {
+		// Resync periodically in case a notification was lost.
+		if time.Since(lastSync) >= s.config.Poll {
+			if err := errors.Join(pollers.syncPollers(ctx), s.resealSecrets(ctx)); err != nil {
 				return err
 			}
-			synced = time.Now()
+			lastSync = time.Now()
 		}
-		if time.Since(spoke) >= s.config.Poll/2 {
-			if err := s.beat(ctx); err != nil {
+		if time.Since(lastHeartbeat) >= s.config.Poll/2 {
+			if err := s.recordHeartbeat(ctx); err != nil {
 				return err
 			}
-			spoke = time.Now()
+			lastHeartbeat = time.Now()
 		}
-		heard, err := hear(ctx, conn, s.config.Poll-time.Since(synced))
+		payload, err := waitForNotification(ctx, conn, s.config.Poll-time.Since(lastSync))
 		if err != nil {
 			return err
 		}
-		if id, ok := strings.CutPrefix(heard, "refresh "); ok {
-			err = crew.refresh(ctx, id)
-		} else if heard != "" {
-			synced = time.Time{}
+		if id, ok := strings.CutPrefix(payload, "refresh "); ok {
+			err = pollers.refreshRepository(ctx, id)
+		} else if payload != "" {
+			lastSync = time.Time{}
 		}
 		if err != nil {
 			return err
@@ -220,22 +218,22 @@ func (s *Service) lead(ctx context.Context) error {
 	}
 }
 
-// hear waits for a notification, and gives its text, or "" when none came in time on a
-// connection that is well.
-func hear(ctx context.Context, conn *pgx.Conn, patience time.Duration) (string, error) {
-	wait, stop := context.WithTimeout(ctx, max(patience, 0))
+// waitForNotification returns the payload of the next notification. On timeout it pings the connection and
+// returns "".
+func waitForNotification(ctx context.Context, conn *pgx.Conn, timeout time.Duration) (string, error) {
+	wait, stop := context.WithTimeout(ctx, max(timeout, 0))
 	defer stop()
-	heard, err := conn.WaitForNotification(wait)
+	notification, err := conn.WaitForNotification(wait)
 	switch {
 	case ctx.Err() != nil:
 		return "", ctx.Err()
 	case err == nil:
-		return heard.Payload, nil
+		return notification.Payload, nil
 	case wait.Err() != nil:
 		err = conn.Ping(ctx)
 	}
 	if err != nil {
-		return "", fmt.Errorf("listen: %w", err)
+		return "", fmt.Errorf("wait for notification: %w", err)
 	}
 	return "", nil
 }
@@ -243,20 +241,20 @@ func hear(ctx context.Context, conn *pgx.Conn, patience time.Duration) (string, 
 func closeConn(conn *pgx.Conn) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
-	_ = conn.Close(ctx) // the server ends what a lost connection held
+	_ = conn.Close(ctx) // the server releases the locks even if closing fails
 }
 
-// crew are the loops under way, one for each repository.
-type crew struct {
+// pollerSet manages one poller per repository.
+type pollerSet struct {
 	service *Service
 	loops   *sync.WaitGroup
 	watcher *watcher
 	mu      sync.Mutex
-	members map[int64]*member
+	byID    map[int64]*poller
 }
 
-// member is the loop of one repository. wake holds at most one request to look now.
-type member struct {
+// poller controls one repository's poll loop. wake buffers at most one request to poll immediately.
+type poller struct {
 	id      int64
 	wake    chan struct{}
 	stop    context.CancelFunc
@@ -264,50 +262,50 @@ type member struct {
 	refresh time.Time
 }
 
-func (m *member) nudge() {
+func (p *poller) triggerPoll() {
 	select {
-	case m.wake <- struct{}{}:
+	case p.wake <- struct{}{}:
 	default:
 	}
 }
 
-// sync brings the loops in line with the table.
-func (c *crew) sync(ctx context.Context) error {
+// syncPollers starts and stops pollers to match catalogue.repositories.
+func (c *pollerSet) syncPollers(ctx context.Context) error {
 	list, err := c.service.loadRepositories(ctx)
 	if err != nil {
 		return err
 	}
-	c.service.metrics.count(list)
+	c.service.metrics.countRepositories(list)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	wanted := map[int64]bool{}
 	for _, r := range list {
 		switch {
 		case r.Removed:
-			c.end(r.ID)
-			if err := c.service.recordUnwatched(ctx, r); err != nil && !errors.Is(err, errOvertaken) {
-				c.service.log.Warn("end a repository", "repository", r.URL, "error", err)
+			c.stopPoller(r.ID)
+			if err := c.service.recordUnwatched(ctx, r); err != nil && !errors.Is(err, errRepositoryChanged) {
+				c.service.log.Warn("failed to record repository removal", "repository", r.URL, "error", err)
 			}
 		case r.Suspended:
 		default:
 			wanted[r.ID] = true
-			c.keep(ctx, r)
+			c.ensurePoller(ctx, r)
 		}
 	}
-	for id := range c.members {
+	for id := range c.byID {
 		if !wanted[id] {
-			c.end(id)
+			c.stopPoller(id)
 		}
 	}
 	return nil
 }
 
-// refresh looks again at the one repository with this id. What it finds that is not a wish for
-// a look is left to sync.
-func (c *crew) refresh(ctx context.Context, id string) error {
+// refreshRepository handles a refresh notification for one repository. Removal and suspension are left to
+// syncPollers.
+func (c *pollerSet) refreshRepository(ctx context.Context, id string) error {
 	number, err := strconv.ParseInt(id, 10, 64)
 	if err != nil {
-		return nil //nolint:nilerr // nobody of ours said it
+		return nil //nolint:nilerr // Mesh did not send this notification
 	}
 	r, err := c.service.loadRepository(ctx, number)
 	if errors.Is(err, pgx.ErrNoRows) {
@@ -318,45 +316,45 @@ func (c *crew) refresh(ctx context.Context, id string) error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.keep(ctx, r)
+	c.ensurePoller(ctx, r)
 	return nil
 }
 
-func (c *crew) keep(ctx context.Context, r repository) {
-	m := c.members[r.ID]
-	if m == nil {
+func (c *pollerSet) ensurePoller(ctx context.Context, r repository) {
+	p := c.byID[r.ID]
+	if p == nil {
 		inner, stop := context.WithCancel(ctx)
-		m = &member{id: r.ID, wake: make(chan struct{}, 1), stop: stop, refresh: r.Refresh}
-		c.members[r.ID] = m
-		c.loops.Go(func() { c.service.follow(inner, m, c.watcher) })
-	} else if r.Refresh.After(m.refresh) {
-		m.refresh = r.Refresh
-		m.nudge()
+		p = &poller{id: r.ID, wake: make(chan struct{}, 1), stop: stop, refresh: r.Refresh}
+		c.byID[r.ID] = p
+		c.loops.Go(func() { c.service.pollLoop(inner, p, c.watcher) })
+	} else if r.Refresh.After(p.refresh) {
+		p.refresh = r.Refresh
+		p.triggerPoll()
 	}
-	if directory := watchDirectory(r); directory != m.watch {
-		m.watch = directory
-		c.watcher.set(r.ID, directory)
-	}
-}
-
-func (c *crew) end(id int64) {
-	if m := c.members[id]; m != nil {
-		m.stop()
-		c.watcher.set(id, "")
-		delete(c.members, id)
+	if directory := watchDirectory(r); directory != p.watch {
+		p.watch = directory
+		c.watcher.setDirectory(r.ID, directory)
 	}
 }
 
-func (c *crew) wakeWatched(id int64) {
+func (c *pollerSet) stopPoller(id int64) {
+	if p := c.byID[id]; p != nil {
+		p.stop()
+		c.watcher.setDirectory(id, "")
+		delete(c.byID, id)
+	}
+}
+
+func (c *pollerSet) wakePoller(id int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if m := c.members[id]; m != nil {
-		m.nudge()
+	if p := c.byID[id]; p != nil {
+		p.triggerPoll()
 	}
 }
 
-// watchDirectory is the directory whose refs are watched for r: the one named, or the
-// repository itself when it is on this machine.
+// watchDirectory returns the directory to watch for ref changes: the configured one, or else the repository
+// itself if it is local.
 func watchDirectory(r repository) string {
 	if r.Watch != "" {
 		return r.Watch
@@ -365,7 +363,7 @@ func watchDirectory(r repository) string {
 	return directory
 }
 
-// sleep waits, and says whether it did to the end.
+// sleep waits for d. It returns false if ctx is cancelled first.
 func sleep(ctx context.Context, d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()

@@ -12,8 +12,8 @@ import (
 	"github.com/mesh-control/mesh/catalogue/source"
 )
 
-// row is one of catalogue.sources, in memory. ID 0 is not yet stored.
-type row struct {
+// sourceRow is a row of catalogue.sources. ID is 0 until it is stored.
+type sourceRow struct {
 	ID          int64
 	Module      string
 	Holder      bool
@@ -30,123 +30,121 @@ type row struct {
 	SeenAt      time.Time
 }
 
-// reading is what was found at one path of a commit. Document is nil when the file is not
-// valid; Module is then its name as far as it could be read.
-type reading struct {
+// moduleFile is the result of reading one module.json. If the file is invalid, Document is nil and Module is
+// a best-effort name.
+type moduleFile struct {
 	Path     string
 	Tree     string
 	Blob     string
-	Known    bool // as recorded, and so is everything beneath
-	Same     bool // read again and found as recorded; modules beneath may differ
+	Known    bool // the directory and everything below it are unchanged
+	Same     bool // parsed again and unchanged; nested modules may differ
 	Module   string
 	Document json.RawMessage
 	Error    string
 }
 
-// commit is what the readings are of.
+// commit identifies the commit being recorded.
 type commit struct {
 	Repository  int64
 	URL         string
 	Hash        string
 	CommittedAt time.Time
 	Now         time.Time
-	// Unwatched: there is no commit; the repository is no longer watched.
+	// Unwatched is true if the repository is no longer watched. Hash is then empty.
 	Unwatched bool
 }
 
-// outcome is what [plan] decided: rows to write (new, or again under their id), ids to
-// delete, and what to tell.
-type outcome struct {
-	Write  []*row
+// sourcePlan is the result of [planSources]: rows to insert or replace, IDs to delete, and a summary.
+type sourcePlan struct {
+	Write  []*sourceRow
 	Delete []int64
 	Report report
 }
 
-// report goes into catalogue.changes: names of modules, sorted.
+// report is the summary stored in catalogue.changes. Its fields are sorted lists of module names.
 type report struct {
 	Changed   []string `json:"changed,omitempty"`
 	Removed   []string `json:"removed,omitempty"`
 	Moved     []string `json:"moved,omitempty"`
 	Conflicts []string `json:"conflicts,omitempty"`
-	Invalid   []string `json:"invalid,omitempty"` // paths
+	Invalid   []string `json:"invalid,omitempty"` // paths instead of names
 }
 
-// planner is the state of one [plan].
+// planner holds the state of one [planSources] call.
 type planner struct {
-	commit commit
-	rows   map[*row]bool // all there are; true when it must be written
-	gone   []int64
-	names  map[string]bool // whose holder must be decided anew
-	report report
+	commit  commit
+	rows    map[*sourceRow]bool // all loaded rows; true if the row must be written
+	deleted []int64
+	names   map[string]bool // module names whose holder must be resolved again
+	report  report
 }
 
-// plan decides what the readings of a commit make of the sources. readings are all of the
-// commit's, known ones too. rows are the repository's at every path where something differs,
-// and all, of any repository, whose name one of those or of the readings bears. It is pure;
-// rows are its own to change.
-func plan(c commit, rows []*row, readings []reading) outcome {
-	p := &planner{commit: c, rows: map[*row]bool{}, names: map[string]bool{}}
-	at := map[string]*row{}
+// planSources computes the changes that a commit makes to catalogue.sources. files must list all module files
+// of the commit, including unchanged ones. rows must contain the repository's rows at every changed path, and
+// the rows of any repository that share a name with those or with files. It does no I/O but may modify rows.
+func planSources(c commit, rows []*sourceRow, files []moduleFile) sourcePlan {
+	p := &planner{commit: c, rows: map[*sourceRow]bool{}, names: map[string]bool{}}
+	byPath := map[string]*sourceRow{}
 	for _, r := range rows {
 		p.rows[r] = false
 		if r.Repository == c.Repository && r.State != StateRemoved {
-			at[r.Path] = r
+			byPath[r.Path] = r
 		}
 	}
-	for _, reading := range readings {
-		if !reading.Known && !reading.Same {
-			p.read(at[reading.Path], reading)
+	for _, file := range files {
+		if !file.Known && !file.Same {
+			p.applyFile(byPath[file.Path], file)
 		}
 	}
-	for _, place := range lost(sortedKeys(at), readings) {
-		p.lose(at[place])
+	for _, dir := range removedPaths(sortedKeys(byPath), files) {
+		p.handleMissingFile(byPath[dir])
 	}
-	byName := map[string][]*row{}
+	byName := map[string][]*sourceRow{}
 	for r := range p.rows {
 		if p.names[r.Module] {
 			byName[r.Module] = append(byName[r.Module], r)
 		}
 	}
 	for _, name := range sortedKeys(p.names) {
-		p.settle(name, byName[name])
+		p.resolveHolder(name, byName[name])
 	}
-	return p.outcome()
+	return p.buildPlan()
 }
 
-// lost are those of the recorded places at which the readings have found no file: it is there
-// neither by itself nor beneath a directory that is as it was.
-func lost(places []string, readings []reading) []string {
+// removedPaths returns the recorded paths that no longer have a module file: they are neither in files nor
+// below an unchanged directory.
+func removedPaths(recorded []string, files []moduleFile) []string {
 	found, unchanged := map[string]bool{}, map[string]bool{}
-	for _, r := range readings {
+	for _, r := range files {
 		found[r.Path] = true
 		if r.Known {
 			unchanged[r.Path] = true
 		}
 	}
-	return slices.DeleteFunc(places, func(place string) bool { return found[place] || beneath(place, unchanged) })
+	return slices.DeleteFunc(recorded, func(dir string) bool { return found[dir] || isBelowAny(dir, unchanged) })
 }
 
-// beneath says whether place lies in one of the directories.
-func beneath(place string, directories map[string]bool) bool {
-	for place != "" {
-		place = path.Dir(place)
-		if place == "." {
-			place = ""
+// isBelowAny reports whether dir is inside one of the directories.
+func isBelowAny(dir string, directories map[string]bool) bool {
+	for dir != "" {
+		dir = path.Dir(dir)
+		if dir == "." {
+			dir = ""
 		}
-		if directories[place] {
+		if directories[dir] {
 			return true
 		}
 	}
 	return false
 }
 
-func (p *planner) read(r *row, found reading) {
+func (p *planner) applyFile(r *sourceRow, found moduleFile) {
 	if r != nil && r.Holder && found.Document != nil && r.Module != found.Module {
-		p.bury(r, fmt.Sprintf("%s: the module there is now called %q", p.file(r.Path), found.Module))
+		p.markRemoved(r, fmt.Sprintf("%s: module was renamed to %q", p.moduleFilePath(r.Path), found.Module))
 		r = nil
 	}
 	if r == nil {
-		r = &row{Repository: p.commit.Repository, URL: p.commit.URL, Path: found.Path}
+		r = &sourceRow{Repository: p.commit.Repository, URL: p.commit.URL, Path: found.Path}
 	}
 	if r.Module != "" {
 		p.names[r.Module] = true
@@ -163,7 +161,7 @@ func (p *planner) read(r *row, found reading) {
 	case r.Holder:
 		r.State = StateOK
 		p.report.Changed = append(p.report.Changed, r.Module)
-	default: // a claim, until the name is settled
+	default: // a claimant until resolveHolder runs
 		r.State = StateConflict
 		r.Module = found.Module
 	}
@@ -173,29 +171,29 @@ func (p *planner) read(r *row, found reading) {
 	p.rows[r] = true
 }
 
-func (p *planner) file(at string) string { return path.Join(at, source.FileName) }
+func (p *planner) moduleFilePath(at string) string { return path.Join(at, source.FileName) }
 
-// lose takes note that the file of r is no longer there.
-func (p *planner) lose(r *row) {
+// handleMissingFile updates a row whose module.json no longer exists.
+func (p *planner) handleMissingFile(r *sourceRow) {
 	if r.Module != "" {
 		p.names[r.Module] = true
 	}
 	if !r.Holder {
-		p.drop(r)
+		p.deleteRow(r)
 		return
 	}
 	if p.commit.Unwatched {
-		p.bury(r, fmt.Sprintf("%s: repository %s is no longer watched", p.file(r.Path), p.commit.URL))
+		p.markRemoved(r, fmt.Sprintf("%s: repository %s is no longer watched", p.moduleFilePath(r.Path), p.commit.URL))
 		return
 	}
-	p.bury(r, fmt.Sprintf("%s: not in %s at commit %s; a module's file stands at its path and is called %s",
-		p.file(r.Path), p.commit.URL, short(p.commit.Hash), source.FileName))
+	p.markRemoved(r, fmt.Sprintf("%s: not in %s at commit %s; a module's directory must contain a %s",
+		p.moduleFilePath(r.Path), p.commit.URL, shortHash(p.commit.Hash), source.FileName))
 }
 
-// bury makes r the reminder of a module that is no longer anywhere.
-func (p *planner) bury(r *row, why string) {
+// markRemoved turns r into a tombstone for its module.
+func (p *planner) markRemoved(r *sourceRow, message string) {
 	p.names[r.Module] = true
-	r.State, r.Error = StateRemoved, why
+	r.State, r.Error = StateRemoved, message
 	r.SeenAt = p.commit.Now
 	if !p.commit.Unwatched {
 		r.Commit, r.CommittedAt = p.commit.Hash, p.commit.CommittedAt
@@ -203,18 +201,18 @@ func (p *planner) bury(r *row, why string) {
 	p.rows[r] = true
 }
 
-func (p *planner) drop(r *row) {
+func (p *planner) deleteRow(r *sourceRow) {
 	if r.ID != 0 {
-		p.gone = append(p.gone, r.ID)
+		p.deleted = append(p.deleted, r.ID)
 	}
 	delete(p.rows, r)
 }
 
-// settle decides who holds name: the holder while its file is there, else the first claimant,
-// one of the same repository before others.
-func (p *planner) settle(name string, rows []*row) {
-	var holder *row
-	var claims []*row
+// resolveHolder decides which row owns a module name. The current holder keeps it while its file exists.
+// Otherwise the oldest claimant wins, preferring those in the previous holder's repository.
+func (p *planner) resolveHolder(name string, rows []*sourceRow) {
+	var holder *sourceRow
+	var claims []*sourceRow
 	for _, r := range rows {
 		switch {
 		case r.Holder:
@@ -223,24 +221,24 @@ func (p *planner) settle(name string, rows []*row) {
 			claims = append(claims, r)
 		}
 	}
-	slices.SortFunc(claims, func(a, b *row) int { return p.precedence(holder, a, b) })
+	slices.SortFunc(claims, func(a, b *sourceRow) int { return p.compareClaimants(holder, a, b) })
 	if (holder == nil || holder.State == StateRemoved) && len(claims) > 0 {
-		heir := claims[0]
+		successor := claims[0]
 		claims = claims[1:]
 		if holder != nil {
-			p.drop(holder)
-			if holder.Repository != heir.Repository || holder.Path != heir.Path {
+			p.deleteRow(holder)
+			if holder.Repository != successor.Repository || holder.Path != successor.Path {
 				p.report.Moved = append(p.report.Moved, name)
 			}
 		}
-		heir.Holder, heir.State, heir.Error = true, StateOK, ""
-		p.rows[heir] = true
+		successor.Holder, successor.State, successor.Error = true, StateOK, ""
+		p.rows[successor] = true
 		p.report.Changed = append(p.report.Changed, name)
-		holder = heir
+		holder = successor
 	}
 	for _, claim := range claims {
-		claim.Error = fmt.Sprintf("module %q is at two places: %s in %s, which came first and stands, and %s in %s; rename one of them",
-			name, p.file(holder.Path), holder.URL, p.file(claim.Path), claim.URL)
+		claim.Error = fmt.Sprintf("module %q is defined twice: %s in %s, which came first and is used, and %s in %s; rename one of them",
+			name, p.moduleFilePath(holder.Path), holder.URL, p.moduleFilePath(claim.Path), claim.URL)
 		p.rows[claim] = true
 		p.report.Conflicts = append(p.report.Conflicts, name)
 	}
@@ -249,7 +247,7 @@ func (p *planner) settle(name string, rows []*row) {
 	}
 }
 
-func (p *planner) precedence(last, a, b *row) int {
+func (p *planner) compareClaimants(last, a, b *sourceRow) int {
 	if last != nil && (a.Repository == last.Repository) != (b.Repository == last.Repository) {
 		if a.Repository == last.Repository {
 			return -1
@@ -265,14 +263,14 @@ func (p *planner) precedence(last, a, b *row) int {
 	return cmp.Or(cmp.Compare(a.ID, b.ID), strings.Compare(a.Path, b.Path))
 }
 
-func (p *planner) outcome() outcome {
-	o := outcome{Delete: p.gone, Report: p.report}
+func (p *planner) buildPlan() sourcePlan {
+	o := sourcePlan{Delete: p.deleted, Report: p.report}
 	for r, write := range p.rows {
 		if write {
 			o.Write = append(o.Write, r)
 		}
 	}
-	slices.SortFunc(o.Write, func(a, b *row) int {
+	slices.SortFunc(o.Write, func(a, b *sourceRow) int {
 		return cmp.Or(cmp.Compare(a.Repository, b.Repository), strings.Compare(a.Path, b.Path), strings.Compare(a.Module, b.Module))
 	})
 	for _, list := range []*[]string{&o.Report.Changed, &o.Report.Removed, &o.Report.Moved, &o.Report.Conflicts, &o.Report.Invalid} {

@@ -17,33 +17,32 @@ import (
 	"github.com/mesh-control/mesh/internal/git"
 )
 
-// watcher watches directories that hold refs and calls woke for the repository they belong
-// to. Directories, never files: git replaces a file by renaming another over it, and a watch
-// on the old one would go blind. A directory that was itself replaced goes silent without an
-// error, so [watcher.check] compares what is watched with what is there; an overflow means
-// that every repository may have moved.
+// watcher watches the ref directories of local repositories and calls onChange when a ref may have moved. It
+// watches directories because git replaces files by renaming, which ends a file watch. Replacing a directory
+// also ends its watch silently, so [watcher.syncWatches] compares the watches with the file system. After an
+// event overflow, every repository counts as changed.
 //
-// A machine out of watches, or without the facility, leaves polling: check tries again.
+// If watches are exhausted or unsupported, polling still finds changes. syncWatches retries failed watches.
 type watcher struct {
-	log    *slog.Logger
-	woke   func(id int64)
-	events *fsnotify.Watcher // nil: not available
-	mu     sync.Mutex
-	views  map[int64]*view
+	log      *slog.Logger
+	onChange func(id int64)
+	events   *fsnotify.Watcher // nil if fsnotify is unavailable
+	mu       sync.Mutex
+	repos    map[int64]*watchedRepo
 }
 
-// view is what is watched for one repository.
-type view struct {
-	root string // as asked for
-	// target is the git directory, or where one is to appear. Beside it lies its parent,
-	// watched for the one event that target came or went.
+// watchedRepo holds the watches of one repository.
+type watchedRepo struct {
+	root string // the configured directory
+	// target is the git directory, which may not exist yet. Its parent is watched only to detect its creation
+	// or removal.
 	target string
-	// directories and what they were when the watch was set.
+	// directories records the identity of each directory at the time its watch was added.
 	directories map[string]fs.FileInfo
 }
 
-// concerns says whether an event at name may mean that a ref moved.
-func (v *view) concerns(name string) bool {
+// isAffectedBy reports whether an event for the path name may mean that a ref moved.
+func (v *watchedRepo) isAffectedBy(name string) bool {
 	if name == v.target || name == v.root {
 		return true
 	}
@@ -52,16 +51,16 @@ func (v *view) concerns(name string) bool {
 	return watched && directory != filepath.Dir(v.target)
 }
 
-func newWatcher(log *slog.Logger, woke func(int64)) *watcher {
+func newWatcher(log *slog.Logger, onChange func(int64)) *watcher {
 	events, err := fsnotify.NewWatcher()
 	if err != nil {
-		log.Warn("directories cannot be watched; polling alone", "error", err)
+		log.Warn("cannot watch directories; falling back to polling", "error", err)
 		events = nil
 	}
-	return &watcher{log: log, woke: woke, events: events, views: map[int64]*view{}}
+	return &watcher{log: log, onChange: onChange, events: events, repos: map[int64]*watchedRepo{}}
 }
 
-// run hands events on until ctx ends.
+// run dispatches file system events until ctx is cancelled.
 func (w *watcher) run(ctx context.Context) {
 	if w.events == nil {
 		return
@@ -75,12 +74,12 @@ func (w *watcher) run(ctx context.Context) {
 			if !ok {
 				return
 			}
-			w.handle(event)
+			w.handleEvent(event)
 		case err, ok := <-w.events.Errors:
 			if !ok {
 				return
 			}
-			w.log.Warn("watch directories", "error", err)
+			w.log.Warn("directory watch failed", "error", err)
 			if errors.Is(err, fsnotify.ErrEventOverflow) {
 				w.rescan()
 			}
@@ -88,68 +87,68 @@ func (w *watcher) run(ctx context.Context) {
 	}
 }
 
-func (w *watcher) handle(event fsnotify.Event) {
+func (w *watcher) handleEvent(event fsnotify.Event) {
 	if strings.HasSuffix(event.Name, ".lock") || event.Has(fsnotify.Chmod) && event.Op == fsnotify.Chmod {
 		return
 	}
-	reshaped := event.Has(fsnotify.Create) || event.Has(fsnotify.Remove) || event.Has(fsnotify.Rename)
-	for _, id := range w.concerned(event.Name) {
-		if reshaped {
-			w.check(id)
+	layoutChanged := event.Has(fsnotify.Create) || event.Has(fsnotify.Remove) || event.Has(fsnotify.Rename)
+	for _, id := range w.affectedRepositories(event.Name) {
+		if layoutChanged {
+			w.syncWatches(id)
 		}
-		w.woke(id)
+		w.onChange(id)
 	}
 }
 
-// concerned are the repositories that an event at name may mean.
-func (w *watcher) concerned(name string) []int64 {
+// affectedRepositories returns the IDs of the repositories affected by an event for the path name.
+func (w *watcher) affectedRepositories(name string) []int64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	var ids []int64
-	for id, v := range w.views {
-		if v.concerns(name) {
+	for id, v := range w.repos {
+		if v.isAffectedBy(name) {
 			ids = append(ids, id)
 		}
 	}
 	return ids
 }
 
-// rescan looks at every repository again.
+// rescan updates the watches of every repository and reports each as changed.
 func (w *watcher) rescan() {
 	w.mu.Lock()
-	ids := slices.Collect(maps.Keys(w.views))
+	ids := slices.Collect(maps.Keys(w.repos))
 	w.mu.Unlock()
 	for _, id := range ids {
-		w.check(id)
-		w.woke(id)
+		w.syncWatches(id)
+		w.onChange(id)
 	}
 }
 
-// set names the directory watched for a repository; "" ends that.
-func (w *watcher) set(id int64, root string) {
+// setDirectory sets the directory to watch for a repository. An empty root stops watching.
+func (w *watcher) setDirectory(id int64, root string) {
 	w.mu.Lock()
-	v := w.views[id]
+	v := w.repos[id]
 	switch {
 	case root == "" && v != nil:
-		delete(w.views, id)
+		delete(w.repos, id)
 		for name := range v.directories {
 			w.unwatch(name)
 		}
 	case root == "":
 	case v == nil:
-		w.views[id] = &view{root: filepath.Clean(root), directories: map[string]fs.FileInfo{}}
+		w.repos[id] = &watchedRepo{root: filepath.Clean(root), directories: map[string]fs.FileInfo{}}
 	default:
 		v.root = filepath.Clean(root)
 	}
 	w.mu.Unlock()
-	w.check(id)
+	w.syncWatches(id)
 }
 
-// check brings the watches of a repository in line with the directories that are there now.
-func (w *watcher) check(id int64) {
+// syncWatches updates a repository's watches to match the directories that currently exist.
+func (w *watcher) syncWatches(id int64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	v := w.views[id]
+	v := w.repos[id]
 	if v == nil || w.events == nil {
 		return
 	}
@@ -165,27 +164,27 @@ func (w *watcher) check(id int64) {
 	}
 	for name, info := range wanted {
 		if err := w.events.Add(name); err != nil {
-			w.log.Warn("watch directory; polling finds what it misses", "directory", name, "error", err)
+			w.log.Warn("cannot watch directory; falling back to polling", "directory", name, "error", err)
 			return
 		}
 		v.directories[name] = info
 	}
 }
 
-// unwatch ends the watch of a directory nobody else asks for. The caller holds mu.
+// unwatch removes a directory's watch unless another repository uses it. The caller must hold mu.
 func (w *watcher) unwatch(name string) {
-	for _, v := range w.views {
+	for _, v := range w.repos {
 		if _, ok := v.directories[name]; ok {
 			return
 		}
 	}
 	if w.events != nil {
-		_ = w.events.Remove(name) // already gone when its directory is
+		_ = w.events.Remove(name) // deleting the directory has already removed the watch
 	}
 }
 
-// refDirectories are the directories in which a change of a ref shows: the git directory
-// (HEAD, packed-refs), every one below refs, and the parent, in which a replacement shows.
+// refDirectories returns the directories to watch for ref changes: the git directory (for HEAD and
+// packed-refs), every directory below refs, and the parent, to detect a replaced repository.
 func refDirectories(root string) (target string, found map[string]fs.FileInfo) {
 	found = map[string]fs.FileInfo{}
 	add := func(name string) {
@@ -204,7 +203,7 @@ func refDirectories(root string) (target string, found map[string]fs.FileInfo) {
 	common := git.CommonDirectory(target)
 	add(common)
 	_ = filepath.WalkDir(filepath.Join(common, "refs"), func(name string, entry fs.DirEntry, err error) error {
-		// What went while it was looked at has an event of its own.
+		// Ignore errors: a directory removed during the walk triggers its own event.
 		if err == nil && entry.IsDir() {
 			add(name)
 		}

@@ -5,12 +5,12 @@ import (
 	"strings"
 )
 
-// Cycles are the circles of requirements: each a set of modules of which every one requires,
-// through the others, itself. Sorted within and among themselves.
+// Cycles returns the dependency cycles: sets of modules that transitively require each other. Each cycle and
+// the list itself are sorted.
 func (g *Graph) Cycles() [][]string {
-	t := &tarjan{graph: g, index: map[string]int{}, low: map[string]int{}, on: map[string]bool{}}
+	t := &tarjan{graph: g, index: map[string]int{}, low: map[string]int{}, onStack: map[string]bool{}}
 	for _, m := range g.Modules() {
-		if _, met := t.index[m]; !met {
+		if _, visited := t.index[m]; !visited {
 			t.visit(m)
 		}
 	}
@@ -20,25 +20,25 @@ func (g *Graph) Cycles() [][]string {
 
 // tarjan finds strongly connected components (R. Tarjan, 1972).
 type tarjan struct {
-	graph  *Graph
-	index  map[string]int
-	low    map[string]int
-	on     map[string]bool
-	stack  []string
-	cycles [][]string
+	graph   *Graph
+	index   map[string]int
+	low     map[string]int
+	onStack map[string]bool
+	stack   []string
+	cycles  [][]string
 }
 
 func (t *tarjan) visit(m string) {
 	t.index[m], t.low[m] = len(t.index), len(t.index)
 	t.stack = append(t.stack, m)
-	t.on[m] = true
-	itself := false
-	for _, next := range t.graph.needed(m) {
-		itself = itself || next == m
-		if _, met := t.index[next]; !met {
+	t.onStack[m] = true
+	selfLoop := false
+	for _, next := range t.graph.dependencies(m) {
+		selfLoop = selfLoop || next == m
+		if _, visited := t.index[next]; !visited {
 			t.visit(next)
 			t.low[m] = min(t.low[m], t.low[next])
-		} else if t.on[next] {
+		} else if t.onStack[next] {
 			t.low[m] = min(t.low[m], t.index[next])
 		}
 	}
@@ -49,16 +49,16 @@ func (t *tarjan) visit(m string) {
 	component := slices.Clone(t.stack[at:])
 	t.stack = t.stack[:at]
 	for _, member := range component {
-		t.on[member] = false
+		t.onStack[member] = false
 	}
-	if len(component) > 1 || itself {
+	if len(component) > 1 || selfLoop {
 		slices.Sort(component)
 		t.cycles = append(t.cycles, component)
 	}
 }
 
-// needed are the modules that provide what m requires, sorted.
-func (g *Graph) needed(m string) []string {
+// dependencies returns the sorted names of the modules that provide any of m's requirements.
+func (g *Graph) dependencies(m string) []string {
 	var needed []string
 	for _, r := range g.modules[m].Requires {
 		needed = append(needed, g.providers[r.Name]...)

@@ -1,7 +1,6 @@
-// Package graph answers questions about what modules provide and require: who provides, what
-// an assignment brings along, what nobody provides, where two could, and what goes round in
-// circles. It is pure: values in, values out, in an order that depends on nothing but them.
-// It imports no database, so that composition can use it.
+// Package graph resolves dependencies between modules. It finds providers, transitive dependencies, missing
+// or ambiguous providers, and cycles. Its functions are pure and deterministic, and it imports no database
+// code, so that package compose can use it.
 package graph
 
 import (
@@ -11,30 +10,30 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Module is what the graph knows of one module.
+// Module is a node of the graph.
 type Module struct {
 	Name     string
 	Provides []schema.Provision
 	Requires []schema.Requirement
 }
 
-// OfModule is a source's part in the graph.
+// OfModule returns the graph node for a module's source.
 func OfModule(m *schema.Module) Module {
 	return Module{Name: m.Name, Provides: m.Provides, Requires: m.Requires}
 }
 
-// OfManifest is a built module's part in the graph.
+// OfManifest returns the graph node for a built module.
 func OfManifest(m *schema.Manifest) Module {
 	return Module{Name: m.Module, Provides: m.Provides, Requires: m.Requires}
 }
 
-// Graph is what a set of modules provide and require. It does not change.
+// Graph is an immutable dependency graph of modules.
 type Graph struct {
 	modules   map[string]Module
 	providers map[string][]string // provision -> modules, sorted
 }
 
-// New makes a graph. Of two modules with one name the later counts.
+// New builds a graph. If two modules have the same name, the later one wins.
 func New(modules []Module) *Graph {
 	g := &Graph{modules: map[string]Module{}, providers: map[string][]string{}}
 	for _, m := range modules {
@@ -50,46 +49,46 @@ func New(modules []Module) *Graph {
 	return g
 }
 
-// Has says whether the graph knows a module.
+// Has reports whether the graph contains a module.
 func (g *Graph) Has(module string) bool { _, ok := g.modules[module]; return ok }
 
-// Modules are all names, sorted.
+// Modules returns the sorted names of all modules.
 func (g *Graph) Modules() []string { return slices.Sorted(maps.Keys(g.modules)) }
 
-// Providers are the modules that provide a provision, sorted.
+// Providers returns the sorted names of the modules that offer a provision.
 func (g *Graph) Providers(provision string) []string { return slices.Clone(g.providers[provision]) }
 
-// Need is a requirement of a module that the graph alone does not answer.
+// Need is a requirement for which no provider could be chosen.
 type Need struct {
 	Module    string
 	Provision string
 	Optional  bool
-	// Providers are the modules that could: none (unresolved) or several (ambiguous).
+	// Providers lists the candidates: none if unresolved, several if ambiguous.
 	Providers []string
 }
 
-// Closure is what a set of modules brings along.
+// Closure is a set of modules together with their transitive dependencies.
 type Closure struct {
-	// Modules are those asked for and their providers, providers before what requires them;
-	// modules in a circle stand in the order they were met.
+	// Modules lists the requested modules and their providers, providers first. Modules in a cycle are in
+	// traversal order.
 	Modules []string
 	// Bound maps each module's requirement to the provider chosen for it.
 	Bound map[Edge]string
-	// Unresolved and Ambiguous keep an assignment from being whole.
+	// Unresolved and Ambiguous list the requirements with no provider and with several.
 	Unresolved []Need
 	Ambiguous  []Need
-	// Unknown are modules asked for that the graph does not have.
+	// Unknown lists the requested modules that are not in the graph.
 	Unknown []string
 }
 
 // Edge is one module's requirement.
 type Edge struct{ Module, Provision string }
 
-// Closure follows the requirements of modules. bindings choose a provider by provision; where
-// there is no choice none is needed, and a provider that is itself asked for is preferred.
-// Optional requirements bind what is asked for or bound, and bring nothing along.
+// Closure resolves the requirements of modules transitively. bindings maps a provision to its provider.
+// Without a binding, a provider listed in modules is preferred, and then the only provider. An optional
+// requirement is resolved only by a binding or a listed module.
 func (g *Graph) Closure(modules []string, bindings map[string]string) Closure {
-	w := &closing{graph: g, bindings: bindings, asked: map[string]bool{}, state: map[string]bool{}}
+	w := &closureWalker{graph: g, bindings: bindings, requested: map[string]bool{}, visited: map[string]bool{}}
 	w.closure.Bound = map[Edge]string{}
 	wanted := slices.Sorted(slices.Values(modules))
 	wanted = slices.Compact(wanted)
@@ -98,31 +97,31 @@ func (g *Graph) Closure(modules []string, bindings map[string]string) Closure {
 			w.closure.Unknown = append(w.closure.Unknown, m)
 			continue
 		}
-		w.asked[m] = true
+		w.requested[m] = true
 	}
 	for _, m := range wanted {
-		if w.asked[m] {
+		if w.requested[m] {
 			w.visit(m)
 		}
 	}
 	return w.closure
 }
 
-type closing struct {
-	graph    *Graph
-	bindings map[string]string
-	asked    map[string]bool
-	state    map[string]bool // met
-	closure  Closure
+type closureWalker struct {
+	graph     *Graph
+	bindings  map[string]string
+	requested map[string]bool
+	visited   map[string]bool
+	closure   Closure
 }
 
-func (w *closing) visit(module string) {
-	if w.state[module] {
+func (w *closureWalker) visit(module string) {
+	if w.visited[module] {
 		return
 	}
-	w.state[module] = true
+	w.visited[module] = true
 	for _, r := range w.graph.modules[module].Requires {
-		provider, need := w.choose(module, r)
+		provider, need := w.chooseProvider(module, r)
 		switch {
 		case provider != "":
 			w.closure.Bound[Edge{module, r.Name}] = provider
@@ -137,7 +136,7 @@ func (w *closing) visit(module string) {
 	w.closure.Modules = append(w.closure.Modules, module)
 }
 
-func (w *closing) choose(module string, r schema.Requirement) (string, Need) {
+func (w *closureWalker) chooseProvider(module string, r schema.Requirement) (string, Need) {
 	providers := w.graph.providers[r.Name]
 	need := Need{module, r.Name, r.Optional, slices.Clone(providers)}
 	if bound, ok := w.bindings[r.Name]; ok {
@@ -147,15 +146,15 @@ func (w *closing) choose(module string, r schema.Requirement) (string, Need) {
 		need.Providers = nil
 		return "", need
 	}
-	var asked []string
+	var requested []string
 	for _, p := range providers {
-		if w.asked[p] {
-			asked = append(asked, p)
+		if w.requested[p] {
+			requested = append(requested, p)
 		}
 	}
 	switch {
-	case len(asked) == 1:
-		return asked[0], need
+	case len(requested) == 1:
+		return requested[0], need
 	case r.Optional:
 		return "", need
 	case len(providers) == 1:
@@ -164,8 +163,8 @@ func (w *closing) choose(module string, r schema.Requirement) (string, Need) {
 	return "", need
 }
 
-// Dependents are the modules that require, directly or through others, something module
-// provides; sorted, without module itself unless it stands in a circle.
+// Dependents returns the sorted names of the modules that directly or transitively require one of module's
+// provisions. It includes module itself only if it is part of a cycle.
 func (g *Graph) Dependents(module string) []string {
 	dependents := map[string]bool{}
 	queue := []string{module}
@@ -173,7 +172,7 @@ func (g *Graph) Dependents(module string) []string {
 		at := queue[0]
 		queue = queue[1:]
 		for name, m := range g.modules {
-			if !dependents[name] && requiresOf(m, g.modules[at].Provides) {
+			if !dependents[name] && requiresAny(m, g.modules[at].Provides) {
 				dependents[name] = true
 				queue = append(queue, name)
 			}
@@ -182,7 +181,7 @@ func (g *Graph) Dependents(module string) []string {
 	return slices.Sorted(maps.Keys(dependents))
 }
 
-func requiresOf(m Module, provided []schema.Provision) bool {
+func requiresAny(m Module, provided []schema.Provision) bool {
 	for _, r := range m.Requires {
 		for _, p := range provided {
 			if p.Name == r.Name {

@@ -1,20 +1,19 @@
-// Package notice reads what a forge sends when somebody pushed, and tells whether its sender
-// holds the secret it should. It does no I/O and trusts nothing it reads: a notice says which
-// repository to look at and nothing about what stands there.
+// Package notice parses and authenticates incoming push webhooks ("notices") from git forges. It
+// does no I/O. A payload is used only to identify the repository to poll, never for its contents.
 //
-// # Who sends what
+// # Supported senders
 //
 //	GitHub          X-GitHub-Event, X-Hub-Signature-256: sha256=<hex>
 //	Gitea, Forgejo  X-Gitea-Event or X-Forgejo-Event; X-Gitea-Signature, X-Forgejo-Signature: <hex>
-//	                and X-Hub-Signature-256 of the same value
-//	GitLab          X-Gitlab-Event; X-Gitlab-Token: the secret itself, and where a signing token
-//	                is set, webhook-id, webhook-timestamp, webhook-signature: v1,<base64>
-//	anybody else    X-Hub-Signature-256, or the three of Standard Webhooks
+//	                and X-Hub-Signature-256 with the same value
+//	GitLab          X-Gitlab-Event; X-Gitlab-Token: the secret itself; if a signing token is
+//	                set, webhook-id, webhook-timestamp, webhook-signature: v1,<base64>
+//	others          X-Hub-Signature-256, or the three Standard Webhooks headers
 //
-// Every <hex> is HMAC-SHA256 over the body, keyed with the bytes of the secret. Gitea signs the
-// JSON also where it sends it as a form. Standard Webhooks signs "<id>.<timestamp>.<body>", keyed
-// with what stands in base64 behind "whsec_". A secret of [NewSecret] serves all of them.
+// Every <hex> is the HMAC-SHA256 of the body, keyed with the secret. Gitea signs the JSON payload
+// even when it sends a form. Standard Webhooks signs "<id>.<timestamp>.<body>", keyed with the
+// base64-decoded part of the secret after "whsec_". A secret from [NewSecret] works with all of them.
 //
-// Each proof that a notice carries must hold, and it must carry one. Time stamps are not
-// compared with the clock: a notice that is sent again only causes a look.
+// A request must carry at least one signature or token, and all that it carries must be valid.
+// Timestamps are not checked, because a replayed webhook only triggers a poll.
 package notice

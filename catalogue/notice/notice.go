@@ -13,7 +13,7 @@ import (
 	"github.com/mesh-control/mesh/internal/giturl"
 )
 
-// The forges.
+// Supported forges.
 const (
 	GitHub  = "github"
 	GitLab  = "gitlab"
@@ -21,27 +21,28 @@ const (
 	Generic = "generic"
 )
 
-// Notice is what was sent, as far as it matters here.
+// Notice is a parsed incoming webhook.
 type Notice struct {
 	Forge string
-	// Push: something was pushed, so a look is worth while. Other events are not acted upon.
+	// Push is true for push events, the only ones that trigger a poll.
 	Push bool
-	// Repositories are all addresses that the notice gives the repository, each one readable.
+	// Repositories lists the valid repository URLs in the payload.
 	Repositories []giturl.URL
 
 	proofs proofs
 }
 
-// Errors of [Read]. Neither tells anything that the sender did not say.
+// Errors returned by [Read]. They are safe to show to an unauthenticated sender.
 var (
-	ErrUnsigned  = errors.New("it carries no signature; give the forge the hook's secret")
-	ErrMalformed = errors.New("it names no repository")
+	ErrUnsigned  = errors.New("webhook has no signature; configure the webhook secret in the forge")
+	ErrMalformed = errors.New("webhook payload has no repository URL")
 )
 
-// maxAddresses bounds what one notice may ask to be compared.
+// maxAddresses limits the repository URLs taken from one payload.
 const maxAddresses = 16
 
-// ForgeOf is the forge that a request's headers speak of. Gitea sends GitHub's as well.
+// ForgeOf identifies the forge from a request's headers. Gitea is checked first, because it also sends
+// GitHub's headers.
 func ForgeOf(header http.Header) string {
 	switch {
 	case header.Get("X-Gitea-Event") != "" || header.Get("X-Forgejo-Event") != "":
@@ -54,8 +55,8 @@ func ForgeOf(header http.Header) string {
 	return Generic
 }
 
-// Read takes a request apart. Body is all of it, as it came over the wire: JSON, or a form whose
-// field "payload" is JSON.
+// Read parses a webhook request. body is the complete raw body: either JSON, or a form with JSON in its
+// "payload" field.
 func Read(header http.Header, body []byte) (*Notice, error) {
 	n := &Notice{Forge: ForgeOf(header)}
 	document := body
@@ -66,23 +67,23 @@ func Read(header http.Header, body []byte) (*Notice, error) {
 		}
 		document = []byte(form.Get("payload"))
 	}
-	if n.proofs = readProofs(header, body, document); !n.proofs.any() {
+	if n.proofs = parseAuthHeaders(header, body, document); !n.proofs.hasSignatureOrToken() {
 		return nil, ErrUnsigned
 	}
 	var p payload
 	if err := json.Unmarshal(document, &p); err != nil {
 		return nil, fmt.Errorf("%w: %s is not JSON", ErrMalformed, header.Get("Content-Type"))
 	}
-	n.Push = p.push(n.Forge, header)
-	n.Repositories = p.addresses()
+	n.Push = p.isPush(n.Forge, header)
+	n.Repositories = p.repositoryURLs()
 	if len(n.Repositories) == 0 {
 		return nil, ErrMalformed
 	}
 	return n, nil
 }
 
-// payload is what of the forges' documents is read. GitLab says project where the others say
-// repository, and both in a push.
+// payload holds the webhook fields that Mesh uses. GitLab calls a repository a project, and sends both fields
+// in a push event.
 type payload struct {
 	Repository repository `json:"repository"`
 	Project    repository `json:"project"`
@@ -90,8 +91,8 @@ type payload struct {
 	EventName  string     `json:"event_name"`  // GitLab's system hooks
 }
 
-// push says whether the event is one after which a ref may stand elsewhere.
-func (p payload) push(forge string, header http.Header) bool {
+// isPush reports whether the event may have moved a ref.
+func (p payload) isPush(forge string, header http.Header) bool {
 	pushes := func(kinds ...string) bool {
 		return slices.ContainsFunc(kinds, func(kind string) bool { return kind == "push" || kind == "tag_push" })
 	}
@@ -106,10 +107,10 @@ func (p payload) push(forge string, header http.Header) bool {
 	return true
 }
 
-// repository is an object with addresses in it, or an address.
+// repository holds the URLs from a payload's repository or project field.
 type repository struct{ addresses []string }
 
-// UnmarshalJSON reads either.
+// UnmarshalJSON accepts a URL string or an object with URL fields.
 func (r *repository) UnmarshalJSON(data []byte) error {
 	var address string
 	if json.Unmarshal(data, &address) == nil {
@@ -132,8 +133,8 @@ func (r *repository) UnmarshalJSON(data []byte) error {
 	return nil
 }
 
-// addresses are those that the mesh could watch, without repetition.
-func (p payload) addresses() []giturl.URL {
+// repositoryURLs returns the payload's valid repository URLs without duplicates.
+func (p payload) repositoryURLs() []giturl.URL {
 	var found []giturl.URL
 	for _, address := range slices.Concat(p.Repository.addresses, p.Project.addresses) {
 		u, err := giturl.Parse(strings.TrimSpace(address))

@@ -15,7 +15,7 @@ var app = noticetest.Addresses{
 	Clone: "https://forge.example/team/app.git", SSH: "git@forge.example:team/app.git", HTML: "https://forge.example/team/app",
 }
 
-func read(t *testing.T, d noticetest.Delivery) *notice.Notice {
+func mustRead(t *testing.T, d noticetest.Delivery) *notice.Notice {
 	t.Helper()
 	n, err := notice.Read(d.Header, d.Body)
 	if err != nil {
@@ -24,40 +24,40 @@ func read(t *testing.T, d noticetest.Delivery) *notice.Notice {
 	return n
 }
 
-func TestEveryForgesPushIsProvedByItsSecretAlone(t *testing.T) {
+func TestProvedByAcceptsOnlyCorrectSecret(t *testing.T) {
 	t.Parallel()
 	secret := notice.NewSecret()
 	for name, d := range noticetest.Pushes(app, secret) {
-		n := read(t, d)
+		n := mustRead(t, d)
 		if !n.Push || n.Forge != strings.Fields(strings.Replace(name, "forgejo", "gitea", 1))[0] {
-			t.Errorf("%s: read as %+v", name, n)
+			t.Errorf("%s: Read = %+v, want a push from that forge", name, n)
 		}
 		for _, u := range n.Repositories {
 			if u.Key() != "forge.example/team/app" {
-				t.Errorf("%s: names %s", name, u)
+				t.Errorf("%s: repository = %s, want forge.example/team/app", name, u)
 			}
 		}
 		if !n.ProvedBy(secret) {
-			t.Errorf("%s: the right secret does not prove it", name)
+			t.Errorf("%s: correct secret was rejected", name)
 		}
 		for _, wrong := range []string{"", notice.NewSecret(), secret + "x", secret[:len(secret)-1], "whsec_", strings.ToLower(secret)} {
 			if n.ProvedBy(wrong) {
-				t.Errorf("%s: %q proves it", name, wrong)
+				t.Errorf("%s: wrong secret %q was accepted", name, wrong)
 			}
 		}
 	}
 }
 
-func TestAlteredNoticeIsNotProved(t *testing.T) {
+func TestProvedByRejectsTamperedRequest(t *testing.T) {
 	t.Parallel()
 	secret := notice.NewSecret()
 	for name, d := range noticetest.Pushes(app, secret) {
 		if name == "gitlab token" {
-			continue // a token says nothing about the body
+			continue // a token does not cover the body
 		}
 		altered := noticetest.Delivery{Header: d.Header, Body: []byte(strings.Replace(string(d.Body), "app", "zap", 1))}
 		if n, err := notice.Read(altered.Header, altered.Body); err == nil && n.ProvedBy(secret) {
-			t.Errorf("%s: proved with another body", name)
+			t.Errorf("%s: altered body was accepted", name)
 		}
 		for header := range d.Header {
 			if !strings.Contains(header, "ignature") && !strings.HasPrefix(header, "Webhook-") || header == "X-Gogs-Signature" {
@@ -67,53 +67,53 @@ func TestAlteredNoticeIsNotProved(t *testing.T) {
 			for _, value := range []string{"sha256=", "sha256=00", "v1,", "v1,AAAA", "v2," + d.Header.Get(header), strings.Repeat("0", 64), "\x00"} {
 				wrong.Header.Set(header, value)
 				if n, err := notice.Read(wrong.Header, wrong.Body); err == nil && n.ProvedBy(secret) {
-					t.Errorf("%s: proved with %s: %q", name, header, value)
+					t.Errorf("%s: altered header %s: %q was accepted", name, header, value)
 				}
 			}
 		}
 	}
 }
 
-// A token beside a signature that does not fit is not enough.
-func TestEveryProofGivenMustHold(t *testing.T) {
+// If a request has both a token and a signature, both must be valid.
+func TestProvedByChecksTokenAndSignature(t *testing.T) {
 	t.Parallel()
 	secret := notice.NewSecret()
 	d := noticetest.Pushes(app, secret)["gitlab both"]
 	d.Header.Set("X-Gitlab-Token", notice.NewSecret())
-	if read(t, d).ProvedBy(secret) {
-		t.Error("proved by the signature beside a wrong token")
+	if mustRead(t, d).ProvedBy(secret) {
+		t.Error("valid signature with a wrong token was accepted")
 	}
 	d = noticetest.Pushes(app, secret)["gitlab both"]
 	d.Header.Set("webhook-timestamp", "0")
-	if read(t, d).ProvedBy(secret) {
-		t.Error("proved by the token beside a wrong signature")
+	if mustRead(t, d).ProvedBy(secret) {
+		t.Error("valid token with a wrong signature was accepted")
 	}
-	// While its forge's key is replaced, Standard Webhooks signs with both.
+	// During key rotation, Standard Webhooks sends several signatures, of which one must match.
 	d = noticetest.Pushes(app, secret)["generic standard"]
 	d.Header.Set("webhook-signature", "v1a,x "+d.Header.Get("webhook-signature")+" v1,AAAA")
-	if !read(t, d).ProvedBy(secret) {
-		t.Error("not proved by the second of several signatures")
+	if !mustRead(t, d).ProvedBy(secret) {
+		t.Error("valid signature in a list was rejected")
 	}
 }
 
-func TestWhatIsNoPushIsTold(t *testing.T) {
+func TestReadDetectsPushEvents(t *testing.T) {
 	t.Parallel()
 	secret := notice.NewSecret()
-	if n := read(t, noticetest.GitHub("ping", app, secret)); n.Push || !n.ProvedBy(secret) {
-		t.Errorf("ping is %+v", n)
+	if n := mustRead(t, noticetest.GitHub("ping", app, secret)); n.Push || !n.ProvedBy(secret) {
+		t.Errorf("ping = %+v, want an authenticated non-push event", n)
 	}
 	d := noticetest.GitLab(app, secret)
 	d.Body = []byte(strings.ReplaceAll(strings.ReplaceAll(string(d.Body), `"object_kind": "push"`, `"object_kind": "issue"`), `"event_name": "push"`, `"event_name": "issue"`))
-	if n := read(t, d); n.Push {
-		t.Errorf("an issue is %+v", n)
+	if n := mustRead(t, d); n.Push {
+		t.Errorf("issue event = %+v, want Push false", n)
 	}
 	d.Body = []byte(strings.ReplaceAll(string(d.Body), `"event_name": "issue"`, `"event_name": "tag_push"`))
-	if n := read(t, d); !n.Push {
-		t.Errorf("a system hook's tag is %+v", n)
+	if n := mustRead(t, d); !n.Push {
+		t.Errorf("system hook tag_push = %+v, want Push true", n)
 	}
 }
 
-func TestWhatCannotBeReadIsRefused(t *testing.T) {
+func TestReadRejectsMalformedRequests(t *testing.T) {
 	t.Parallel()
 	signed := http.Header{"X-Hub-Signature-256": {"sha256=00"}}
 	for body, want := range map[string]error{
@@ -122,30 +122,30 @@ func TestWhatCannotBeReadIsRefused(t *testing.T) {
 		`{"repository": {"clone_url": {}}}`: notice.ErrMalformed, strings.Repeat("[", 20000): notice.ErrMalformed, "\xff\xfe": notice.ErrMalformed,
 	} {
 		if n, err := notice.Read(signed, []byte(body)); !errors.Is(err, want) || strings.Contains(err.Error(), "canary") {
-			t.Errorf("%.40q: %+v, %v", body, n, err)
+			t.Errorf("Read(%.40q) = %+v, %v, want ErrMalformed without credentials", body, n, err)
 		}
 	}
 	if _, err := notice.Read(http.Header{"Content-Type": {"application/x-www-form-urlencoded"}, "X-Hub-Signature-256": {"00"}}, []byte("payload=%zz")); !errors.Is(err, notice.ErrMalformed) {
-		t.Errorf("a form that is none: %v", err)
+		t.Errorf("invalid form: error = %v, want ErrMalformed", err)
 	}
 	if _, err := notice.Read(http.Header{"X-Github-Event": {"push"}, "X-Hub-Signature": {"sha1=00"}}, []byte("{")); !errors.Is(err, notice.ErrUnsigned) {
-		t.Errorf("signed with SHA-1 alone: %v", err)
+		t.Errorf("SHA-1 signature only: error = %v, want ErrUnsigned", err)
 	}
 }
 
-func TestSecretsThatCanBeGuessedOrSentNowhereAreRefused(t *testing.T) {
+func TestCheckSecretRejectsInvalidSecrets(t *testing.T) {
 	t.Parallel()
 	seen := map[string]bool{}
 	for range 100 {
 		secret := notice.NewSecret()
 		if err := notice.CheckSecret(secret); err != nil || seen[secret] {
-			t.Fatalf("%q: %v, seen before: %v", secret, err, seen[secret])
+			t.Fatalf("NewSecret = %q: error = %v, duplicate = %v", secret, err, seen[secret])
 		}
 		seen[secret] = true
 	}
 	for _, secret := range []string{"", "short", strings.Repeat("x", 257), "with spaces in the middle", "with-a-newline-at-the-end\n", "café-café-café-café"} {
 		if notice.CheckSecret(secret) == nil {
-			t.Errorf("%q is taken", secret)
+			t.Errorf("CheckSecret(%q) succeeded, want an error", secret)
 		}
 	}
 }
@@ -160,11 +160,11 @@ func FuzzRead(f *testing.F) {
 			return
 		}
 		if n.ProvedBy(notice.NewSecret()) {
-			t.Error("proved by a secret that nobody knew")
+			t.Error("a random secret was accepted")
 		}
 		for _, u := range n.Repositories {
 			if again, err := giturl.Parse(u.String()); err != nil || again.Key() != u.Key() {
-				t.Errorf("names %s, which is read as %s, %v", u, again, err)
+				t.Errorf("URL %s does not round-trip: got %s, %v", u, again, err)
 			}
 		}
 	})

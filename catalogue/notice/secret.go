@@ -7,35 +7,36 @@ import (
 	"strings"
 )
 
-// The bounds of a secret, in bytes. Below the lower one it can be guessed from a signature.
+// Length limits of a secret, in bytes. A shorter secret could be brute-forced from a signature.
 const (
 	minSecret = 16
 	maxSecret = 256
 )
 
-// standardPrefix marks a secret as Standard Webhooks writes them.
+// standardPrefix is the prefix of a Standard Webhooks secret.
 const standardPrefix = "whsec_"
 
-// NewSecret makes a secret of 32 random bytes that every forge takes: "whsec_" and base64.
+// NewSecret generates a secret that every forge accepts: "whsec_" followed by 32 random bytes in base64.
 func NewSecret() string {
 	key := make([]byte, 32)
-	_, _ = rand.Read(key) // it does not fail; see crypto/rand
+	_, _ = rand.Read(key) // crypto/rand.Read never fails
 	return standardPrefix + base64.StdEncoding.EncodeToString(key)
 }
 
-// CheckSecret refuses a secret that is too short to be one, or that a header cannot carry.
+// CheckSecret validates a secret's length and checks that it can be sent in an HTTP header.
 func CheckSecret(secret string) error {
 	if len(secret) < minSecret || len(secret) > maxSecret {
-		return errors.New("a hook's secret has 16 to 256 characters")
+		return errors.New("webhook secret must be 16 to 256 characters long")
 	}
 	if strings.ContainsFunc(secret, func(r rune) bool { return r <= ' ' || r > '~' }) {
-		return errors.New("a hook's secret holds printable ASCII without spaces")
+		return errors.New("webhook secret must be printable ASCII without spaces")
 	}
 	return nil
 }
 
-// standardKey is what Standard Webhooks signs with; nil when the secret is not one of theirs.
-func standardKey(secret string) []byte {
+// standardWebhooksKey returns the signing key in a Standard Webhooks secret, or nil if the secret has another
+// format.
+func standardWebhooksKey(secret string) []byte {
 	encoded, ok := strings.CutPrefix(secret, standardPrefix)
 	if !ok {
 		return nil

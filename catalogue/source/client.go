@@ -10,53 +10,53 @@ import (
 	"github.com/mesh-control/mesh/internal/git"
 )
 
-// Config of a [Client]; zero fields take the defaults named.
+// Config configures a [Client]. Zero fields use their defaults.
 type Config struct {
 	// Dir holds packs too large for memory, see [git.Config]. Default: a directory below the
 	// system's temporary one.
 	Dir         string
-	MemoryBytes int64 // of unpacked objects, see [git.Config]
-	MaxBytes    int64 // the largest pack accepted at all
-	// Registry takes the counters; nil keeps them unregistered.
+	MemoryBytes int64 // memory limit for unpacked objects; see [git.Config]
+	MaxBytes    int64 // maximum pack size
+	// Registry, if not nil, registers the client's metrics.
 	Registry prometheus.Registerer
 }
 
-// Client asks and fetches. It holds no state of any repository and may be shared.
+// Client resolves refs and fetches commits. It keeps no per-repository state and is safe for concurrent use.
 type Client struct {
 	git     *git.Client
 	metrics *metrics
 }
 
-// New makes a client and removes what an earlier process left in its directory.
+// New creates a client and removes packs that an earlier process left in its directory.
 func New(config Config) (*Client, error) {
 	if config.Dir == "" {
 		config.Dir = filepath.Join(os.TempDir(), "mesh-catalogue")
 	}
 	metrics := newMetrics(config.Registry)
-	speaker, err := git.New(git.Config{
+	client, err := git.New(git.Config{
 		Dir: config.Dir, MemoryBytes: config.MemoryBytes, MaxBytes: config.MaxBytes,
 		Received: func(n int) { metrics.bytes.Add(float64(n)) },
 	})
 	if err != nil {
 		return nil, err
 	}
-	return &Client{git: speaker, metrics: metrics}, nil
+	return &Client{git: client, metrics: metrics}, nil
 }
 
-// Close ends idle connections.
+// Close closes idle connections.
 func (c *Client) Close() { c.git.Close() }
 
-// LsRemote asks the repository at address where ref stands; see [git.Client.LsRemote].
+// LsRemote resolves ref in the repository at address; see [git.Client.LsRemote].
 func (c *Client) LsRemote(ctx context.Context, address, ref string, credential *git.Credential) (git.Head, error) {
 	head, err := c.git.LsRemote(ctx, address, ref, credential)
-	c.metrics.lsRemote.WithLabelValues(outcome(err)).Inc()
+	c.metrics.lsRemote.WithLabelValues(outcomeLabel(err)).Inc()
 	return head, err
 }
 
-// Fetch reads the commit at which ref stands now; see [git.Client.Fetch]. Close the snapshot.
+// Fetch fetches the commit that ref points to; see [git.Client.Fetch]. The caller must close the snapshot.
 func (c *Client) Fetch(ctx context.Context, address, ref string, credential *git.Credential) (*Snapshot, error) {
 	commit, err := c.git.Fetch(ctx, address, ref, credential)
-	c.metrics.fetch.WithLabelValues(outcome(err)).Inc()
+	c.metrics.fetch.WithLabelValues(outcomeLabel(err)).Inc()
 	if err != nil {
 		return nil, err
 	}

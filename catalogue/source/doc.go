@@ -1,9 +1,10 @@
-// Package source is what the catalogue asks of repositories: where a ref stands, and every
-// module.json of the commit there.
+// Package source reads repositories for the catalogue: it resolves a ref and finds every
+// module.json in its commit.
 //
-// Git itself is spoken by [git.Client]: one shallow fetch, in memory unless it is large, nothing
-// checked out. A repository on this machine is read where it lies. Failures are [*git.Error].
+// It wraps [git.Client], which makes one shallow fetch without a checkout and keeps the objects in
+// memory unless they are large. Local repositories are read in place. Errors are of type
+// [*git.Error].
 //
-// Both operations are counted (mesh_git_ls_remote_total, mesh_git_fetch_total): a commit costs
-// one of each, however many modules a repository has.
+// The metrics mesh_git_ls_remote_total and mesh_git_fetch_total count both operations. A new commit
+// costs one of each, regardless of the number of modules in the repository.
 package source

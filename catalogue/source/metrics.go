@@ -6,7 +6,7 @@ import (
 	"github.com/mesh-control/mesh/internal/git"
 )
 
-// metrics count what was asked of remotes. The label is "ok" or a [git.Reason], never an address.
+// metrics counts requests to remotes. The outcome label is "ok" or a [git.Reason], never an address.
 type metrics struct {
 	lsRemote *prometheus.CounterVec
 	fetch    *prometheus.CounterVec
@@ -16,10 +16,10 @@ type metrics struct {
 func newMetrics(registry prometheus.Registerer) *metrics {
 	m := &metrics{
 		lsRemote: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "mesh_git_ls_remote_total", Help: "Times a remote was asked where a ref stands, by outcome.",
+			Name: "mesh_git_ls_remote_total", Help: "Git ls-remote requests, by outcome.",
 		}, []string{"outcome"}),
 		fetch: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "mesh_git_fetch_total", Help: "Times a commit was fetched, by outcome.",
+			Name: "mesh_git_fetch_total", Help: "Git fetches, by outcome.",
 		}, []string{"outcome"}),
 		bytes: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "mesh_git_fetch_bytes_total", Help: "Bytes of packs received.",
@@ -31,7 +31,7 @@ func newMetrics(registry prometheus.Registerer) *metrics {
 	return m
 }
 
-func outcome(err error) string {
+func outcomeLabel(err error) string {
 	if err == nil {
 		return "ok"
 	}

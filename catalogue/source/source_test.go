@@ -11,7 +11,7 @@ import (
 
 func TestMain(m *testing.M) { testenv.Run(m) }
 
-func client(t *testing.T, config source.Config) *source.Client {
+func newClient(t *testing.T, config source.Config) *source.Client {
 	t.Helper()
 	if config.Dir == "" {
 		config.Dir = t.TempDir()
@@ -24,14 +24,14 @@ func client(t *testing.T, config source.Config) *source.Client {
 	return c
 }
 
-func TestKnownDirectoriesAreNotDescendedInto(t *testing.T) {
+func TestWalkSkipsKnownDirectories(t *testing.T) {
 	t.Parallel()
 	repo := testenv.Git(t)
 	for _, path := range []string{"a/module.json", "a/b/module.json", "c/module.json"} {
 		repo.Write(path, path)
 	}
 	repo.Commit("first")
-	c := client(t, source.Config{})
+	c := newClient(t, source.Config{})
 	snapshot, err := c.Fetch(t.Context(), repo.URL(), "", nil)
 	if err != nil {
 		t.Fatal(err)
@@ -40,11 +40,11 @@ func TestKnownDirectoriesAreNotDescendedInto(t *testing.T) {
 	known := repo.Run("rev-parse", "HEAD:a")
 	files, err := snapshot.Walk(t.Context(), func(path, tree string) bool { return path == "a" && tree == known })
 	if err != nil || len(files) != 2 || files[0].Path != "a" || !files[0].Known || files[1].Path != "c" || files[1].Known {
-		t.Errorf("%+v, %v", files, err)
+		t.Errorf("Walk = %+v, %v, want a (known) and c (not known)", files, err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := snapshot.Walk(ctx, nil); !errors.Is(err, context.Canceled) {
-		t.Errorf("cancelled: %v", err)
+		t.Errorf("error = %v, want context.Canceled", err)
 	}
 }

@@ -1,6 +1,5 @@
-// Package noticetest makes the requests that forges send, in the shapes their documentation
-// gives: headers, bodies and signatures, each signed as its forge does it and not by the code
-// that reads them.
+// Package noticetest builds webhook requests in the formats that the forges document. It signs them
+// independently of package notice, so that it can test that package.
 package noticetest
 
 import (
@@ -21,21 +20,21 @@ import (
 //go:embed payloads/*.json
 var payloads embed.FS
 
-// Addresses are what a forge calls a repository.
+// Addresses holds the URLs that a forge reports for a repository.
 type Addresses struct{ Clone, SSH, HTML string }
 
-// Of gives an address in the place of all three.
+// Of derives all three URLs from one address.
 func Of(address string) Addresses {
 	return Addresses{Clone: address, SSH: address, HTML: strings.TrimSuffix(address, ".git")}
 }
 
-// Delivery is a request of a forge.
+// Delivery is a webhook request from a forge.
 type Delivery struct {
 	Header http.Header
 	Body   []byte
 }
 
-// Request posts the delivery to an address.
+// Request returns a POST request that sends the delivery to address.
 func (d Delivery) Request(ctx context.Context, address string) *http.Request {
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, address, bytes.NewReader(d.Body))
 	if err != nil {
@@ -45,61 +44,61 @@ func (d Delivery) Request(ctx context.Context, address string) *http.Request {
 	return request
 }
 
-// Pushes are all forms in which a push is told, by name.
+// Pushes returns a push event in every supported format, keyed by the format's name.
 func Pushes(a Addresses, secret string) map[string]Delivery {
 	return map[string]Delivery{
 		"github":           GitHub("push", a, secret),
-		"github form":      githubForm(a, secret),
+		"github form":      githubFormPush(a, secret),
 		"gitlab token":     GitLab(a, secret),
-		"gitlab signed":    gitlabSigned(a, secret, false),
-		"gitlab both":      gitlabSigned(a, secret, true),
-		"gitea":            gitea("Gitea", a, secret),
-		"forgejo":          gitea("Forgejo", a, secret),
-		"gitea form":       giteaForm(a, secret),
+		"gitlab signed":    gitlabSignedPush(a, secret, false),
+		"gitlab both":      gitlabSignedPush(a, secret, true),
+		"gitea":            giteaPush("Gitea", a, secret),
+		"forgejo":          giteaPush("Forgejo", a, secret),
+		"gitea form":       giteaFormPush(a, secret),
 		"generic":          Generic(a.Clone, secret),
-		"generic standard": genericStandard(a.Clone, secret),
+		"generic standard": standardWebhooksPush(a.Clone, secret),
 	}
 }
 
-// GitHub is an event of GitHub's.
+// GitHub returns a signed GitHub event.
 func GitHub(event string, a Addresses, secret string) Delivery {
-	d := delivery("application/json", payload("github-"+event, a),
+	d := newDelivery("application/json", renderPayload("github-"+event, a),
 		"User-Agent", "GitHub-Hookshot/760256b", "X-GitHub-Event", event, "X-GitHub-Delivery", "72d3162e-cc78-11e3-81ab-4c9367dc0958", "X-GitHub-Hook-ID", "292430182")
-	d.Header.Set("X-Hub-Signature-256", "sha256="+mac([]byte(secret), d.Body))
+	d.Header.Set("X-Hub-Signature-256", "sha256="+hexHMAC([]byte(secret), d.Body))
 	return d
 }
 
-// githubForm is signed over the form.
-func githubForm(a Addresses, secret string) Delivery {
-	d := form(GitHub("push", a, secret))
-	d.Header.Set("X-Hub-Signature-256", "sha256="+mac([]byte(secret), d.Body))
+// githubFormPush returns a form-encoded push. GitHub signs the encoded form.
+func githubFormPush(a Addresses, secret string) Delivery {
+	d := encodeAsForm(GitHub("push", a, secret))
+	d.Header.Set("X-Hub-Signature-256", "sha256="+hexHMAC([]byte(secret), d.Body))
 	return d
 }
 
-// GitLab is a push of GitLab's with its secret token.
+// GitLab returns a GitLab push authenticated with a secret token.
 func GitLab(a Addresses, secret string) Delivery {
-	return delivery("application/json", payload("gitlab-push", a),
+	return newDelivery("application/json", renderPayload("gitlab-push", a),
 		"User-Agent", "GitLab/18.2.0", "X-Gitlab-Event", "Push Hook", "X-Gitlab-Instance", "https://forge.example",
 		"X-Gitlab-Webhook-UUID", "13792a34-cac6-4fda-95a8-c58e00a3954e", "Idempotency-Key", "f5e57e6a-0b2b-4f4e-b0a0-8c4c5f4b2a10", "X-Gitlab-Token", secret)
 }
 
-func gitlabSigned(a Addresses, secret string, token bool) Delivery {
+func gitlabSignedPush(a Addresses, secret string, token bool) Delivery {
 	d := GitLab(a, secret)
 	if !token {
 		d.Header.Del("X-Gitlab-Token")
 	}
-	return standard(d, secret)
+	return signStandardWebhooks(d, secret)
 }
 
-// gitea is a push of Gitea's or Forgejo's; each sends the headers of those it came from too.
-func gitea(name string, a Addresses, secret string) Delivery {
-	d := delivery("application/json", payload("gitea-push", a))
+// giteaPush returns a Gitea or Forgejo push, including their Gogs and GitHub compatibility headers.
+func giteaPush(name string, a Addresses, secret string) Delivery {
+	d := newDelivery("application/json", renderPayload("gitea-push", a))
 	for _, prefix := range []string{name, "Gitea", "Gogs", "GitHub"} {
 		d.Header.Set("X-"+prefix+"-Event", "push")
 		d.Header.Set("X-"+prefix+"-Event-Type", "push")
 		d.Header.Set("X-"+prefix+"-Delivery", "f6266f16-1bf3-46a5-9ea4-602e06ead473")
 	}
-	signature := mac([]byte(secret), d.Body)
+	signature := hexHMAC([]byte(secret), d.Body)
 	d.Header.Set("X-"+name+"-Signature", signature)
 	d.Header.Set("X-Gitea-Signature", signature)
 	d.Header.Set("X-Gogs-Signature", signature)
@@ -107,34 +106,37 @@ func gitea(name string, a Addresses, secret string) Delivery {
 	return d
 }
 
-// giteaForm keeps the signature over the JSON.
-func giteaForm(a Addresses, secret string) Delivery { return form(gitea("Gitea", a, secret)) }
+// giteaFormPush returns a form-encoded push. Gitea signs the JSON, not the form.
+func giteaFormPush(a Addresses, secret string) Delivery {
+	return encodeAsForm(giteaPush("Gitea", a, secret))
+}
 
-// Generic is what a script sends.
+// Generic returns a minimal push, such as a script would send.
 func Generic(address, secret string) Delivery {
 	body, err := json.Marshal(map[string]string{"repository": address})
 	if err != nil {
 		panic(err)
 	}
-	d := delivery("application/json", body)
-	d.Header.Set("X-Hub-Signature-256", "sha256="+mac([]byte(secret), body))
+	d := newDelivery("application/json", body)
+	d.Header.Set("X-Hub-Signature-256", "sha256="+hexHMAC([]byte(secret), body))
 	return d
 }
 
-func genericStandard(address, secret string) Delivery {
+func standardWebhooksPush(address, secret string) Delivery {
 	d := Generic(address, secret)
 	d.Header.Del("X-Hub-Signature-256")
-	return standard(d, secret)
+	return signStandardWebhooks(d, secret)
 }
 
-// standard signs as Standard Webhooks does: with the bytes that stand in base64 behind "whsec_".
-func standard(d Delivery, secret string) Delivery {
+// signStandardWebhooks adds a Standard Webhooks signature, keyed with the base64-decoded part of the secret
+// after "whsec_".
+func signStandardWebhooks(d Delivery, secret string) Delivery {
 	key, err := base64.StdEncoding.DecodeString(strings.TrimPrefix(secret, "whsec_"))
 	if err != nil {
 		panic(err)
 	}
 	const id, at = "f5e57e6a-0b2b-4f4e-b0a0-8c4c5f4b2a10", "1772616057"
-	signature, err := hex.DecodeString(mac(key, []byte(id+"."+at+"."+string(d.Body))))
+	signature, err := hex.DecodeString(hexHMAC(key, []byte(id+"."+at+"."+string(d.Body))))
 	if err != nil {
 		panic(err)
 	}
@@ -144,13 +146,13 @@ func standard(d Delivery, secret string) Delivery {
 	return d
 }
 
-func form(d Delivery) Delivery {
+func encodeAsForm(d Delivery) Delivery {
 	d.Body = []byte(url.Values{"payload": {string(d.Body)}}.Encode())
 	d.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	return d
 }
 
-func delivery(contentType string, body []byte, header ...string) Delivery {
+func newDelivery(contentType string, body []byte, header ...string) Delivery {
 	d := Delivery{Header: http.Header{"Content-Type": {contentType}}, Body: body}
 	for pair := range slices.Chunk(header, 2) {
 		d.Header.Set(pair[0], pair[1])
@@ -158,7 +160,7 @@ func delivery(contentType string, body []byte, header ...string) Delivery {
 	return d
 }
 
-func payload(name string, a Addresses) []byte {
+func renderPayload(name string, a Addresses) []byte {
 	text, err := payloads.ReadFile("payloads/" + name + ".json")
 	if err != nil {
 		panic(err)
@@ -166,7 +168,7 @@ func payload(name string, a Addresses) []byte {
 	return []byte(strings.NewReplacer("@CLONE@", a.Clone, "@SSH@", a.SSH, "@HTML@", a.HTML).Replace(string(text)))
 }
 
-func mac(key, message []byte) string {
+func hexHMAC(key, message []byte) string {
 	m := hmac.New(sha256.New, key)
 	m.Write(message)
 	return hex.EncodeToString(m.Sum(nil))

@@ -1,12 +1,10 @@
-// Package gitserve serves the repositories of a directory to builders: read-only, over git's
-// smart HTTP, in this process. No git program is needed, so a catalogue in an image with
-// nothing else in it can serve; and none is started, so no configuration or hook of a
-// repository runs.
+// Package gitserve serves the repositories in a directory to builders, read-only, over git's smart HTTP
+// protocol. It does not run the git executable, so it works in a minimal image and never runs a repository's
+// hooks or configured commands.
 //
-// It answers protocol version 0, which every client speaks: clones and fetches, full or of a
-// depth, of anything the refs reach. Nothing is ever written. Packs are made without deltas,
-// one object in memory at a time: machines beside each other have bandwidth, and a builder
-// asks for one commit.
+// It implements protocol version 0, which every client supports, with full and shallow fetches of anything
+// reachable from a ref. Packs are streamed one object at a time without deltas, because builders are on a
+// fast network and fetch a single commit.
 package gitserve
 
 import (
@@ -27,21 +25,21 @@ import (
 )
 
 const (
-	service      = "git-upload-pack"
-	requestBytes = 8 << 20 // wants and haves of one request
+	service         = "git-upload-pack"
+	maxRequestBytes = 8 << 20 // limits the wants and haves in one request
 )
 
-// readOnly is what git prints to whoever pushes, or speaks the protocol that was before the smart one.
-const readOnly = "this server is only read from: push to the repository's directory on the machine that serves it"
+// readOnlyMessage is shown to clients that push or use the dumb HTTP protocol.
+const readOnlyMessage = "this server is read-only: push to the repository's directory on the machine that serves it"
 
-// GoProxy is the directory below [Handler.Root] that may hold Go modules as the proxy protocol has
-// them, and the path under which they are served: a mesh that reaches nothing outside builds from it.
+// GoProxy is the name of an optional directory below [Handler.Root] that holds Go modules in GOPROXY layout,
+// and the URL path that serves them. An air-gapped mesh builds from it.
 const GoProxy = "go-proxy"
 
 // Handler serves the repositories below Root: Root/a.git at /a.git.
 type Handler struct {
 	Root string
-	Log  *slog.Logger // nil is silent
+	Log  *slog.Logger // nil disables logging
 }
 
 // ServeHTTP implements http.Handler.
@@ -49,47 +47,47 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case r.Method == http.MethodGet && strings.HasSuffix(r.URL.Path, "/info/refs"):
 		if r.URL.Query().Get("service") != service {
-			http.Error(w, readOnly, http.StatusForbidden)
+			http.Error(w, readOnlyMessage, http.StatusForbidden)
 			return
 		}
-		h.serve(w, r, strings.TrimSuffix(r.URL.Path, "/info/refs"), advertise)
+		h.serveRepository(w, r, strings.TrimSuffix(r.URL.Path, "/info/refs"), serveRefs)
 	case r.Method == http.MethodPost && strings.HasSuffix(r.URL.Path, "/"+service):
-		h.serve(w, r, strings.TrimSuffix(r.URL.Path, "/"+service), upload)
+		h.serveRepository(w, r, strings.TrimSuffix(r.URL.Path, "/"+service), serveUploadPack)
 	case r.Method == http.MethodGet && strings.HasPrefix(r.URL.Path, "/"+GoProxy+"/"):
-		h.serveModule(w, r)
+		h.serveGoProxy(w, r)
 	case strings.HasSuffix(r.URL.Path, "/git-receive-pack"):
-		http.Error(w, readOnly, http.StatusForbidden)
+		http.Error(w, readOnlyMessage, http.StatusForbidden)
 	default:
 		http.NotFound(w, r)
 	}
 }
 
-type answer func(w http.ResponseWriter, r *http.Request, repository *filesystem.Storage) error
+type repositoryHandler func(w http.ResponseWriter, r *http.Request, repository *filesystem.Storage) error
 
-func (h *Handler) serve(w http.ResponseWriter, r *http.Request, name string, answer answer) {
-	dir, ok := h.directory(name)
+func (h *Handler) serveRepository(w http.ResponseWriter, r *http.Request, name string, handle repositoryHandler) {
+	dir, ok := h.findGitDirectory(name)
 	if !ok {
 		http.NotFound(w, r)
 		return
 	}
-	repository := open(dir)
+	repository := openRepository(dir)
 	defer repository.Close()
 	w.Header().Set("Cache-Control", "no-cache")
 	tracked := &trackedWriter{ResponseWriter: w}
-	if err := answer(tracked, r, repository); err != nil {
+	if err := handle(tracked, r, repository); err != nil {
 		if h.Log != nil {
-			h.Log.Warn("serve repository", "repository", name, "error", err)
+			h.Log.Warn("failed to serve repository", "repository", name, "error", err)
 		}
 		if !tracked.wrote {
-			http.Error(w, "the request cannot be answered", http.StatusBadRequest)
+			http.Error(w, "cannot serve this git request", http.StatusBadRequest)
 			return
 		}
-		panic(http.ErrAbortHandler) // so that the client sees a broken answer, not a short one
+		panic(http.ErrAbortHandler) // so that the client sees an error instead of a truncated response
 	}
 }
 
-// serveModule answers with a file of the proxy's. The protocol has no other requests.
-func (h *Handler) serveModule(w http.ResponseWriter, r *http.Request) {
+// serveGoProxy serves a file from the Go proxy directory. The protocol needs only static files.
+func (h *Handler) serveGoProxy(w http.ResponseWriter, r *http.Request) {
 	root, err := os.OpenRoot(filepath.Join(h.Root, GoProxy))
 	if err != nil {
 		http.NotFound(w, r)
@@ -104,8 +102,8 @@ func (h *Handler) serveModule(w http.ResponseWriter, r *http.Request) {
 	http.ServeFileFS(w, r, root.FS(), name)
 }
 
-// directory is the git directory that name means, if there is one below Root.
-func (h *Handler) directory(name string) (string, bool) {
+// findGitDirectory resolves a URL path to a git directory below Root.
+func (h *Handler) findGitDirectory(name string) (string, bool) {
 	local := filepath.FromSlash(strings.TrimPrefix(name, "/"))
 	if !filepath.IsLocal(local) || strings.ContainsRune(local, 0) {
 		return "", false
@@ -122,23 +120,23 @@ func (h *Handler) directory(name string) (string, bool) {
 	return "", false
 }
 
-// open opens a repository so that objects are read when they are sent, not before.
-func open(dir string) *filesystem.Storage {
+// openRepository opens a repository so that large objects are read lazily, as they are sent.
+func openRepository(dir string) *filesystem.Storage {
 	return filesystem.NewStorageWithOptions(osfs.New(dir, osfs.WithBoundOS()), cache.NewObjectLRU(4*cache.MiByte),
 		filesystem.Options{LargeObjectThreshold: 64 << 10, AlternatesFS: osfs.New("/", osfs.WithBoundOS())})
 }
 
-// body is a request's, unpacked when the client packed it.
-func body(r *http.Request) (io.Reader, error) {
-	limited := io.LimitReader(r.Body, requestBytes)
+// requestBody returns the size-limited request body, decompressed if necessary.
+func requestBody(r *http.Request) (io.Reader, error) {
+	limited := io.LimitReader(r.Body, maxRequestBytes)
 	if r.Header.Get("Content-Encoding") != "gzip" {
 		return limited, nil
 	}
 	unpacked, err := gzip.NewReader(limited)
 	if err != nil {
-		return nil, fmt.Errorf("unpack request: %w", err)
+		return nil, fmt.Errorf("decompress request: %w", err)
 	}
-	return io.LimitReader(unpacked, requestBytes), nil
+	return io.LimitReader(unpacked, maxRequestBytes), nil
 }
 
 type trackedWriter struct {

@@ -19,9 +19,9 @@ import (
 
 func TestMain(m *testing.M) { testenv.Run(m) }
 
-// serve serves a repository with three commits, a nested tree, an annotated tag and a packed
-// half, and gives its URL.
-func serve(t *testing.T) (*testenv.Repo, string) {
+// serveRepository serves a repository with three commits, nested trees, an annotated tag, and both packed and
+// loose objects. It returns the repository and its URL.
+func serveRepository(t *testing.T) (*testenv.Repo, string) {
 	t.Helper()
 	repo := testenv.Git(t)
 	random := rand.New(rand.NewPCG(1, 2))
@@ -46,8 +46,8 @@ func serve(t *testing.T) (*testenv.Repo, string) {
 	return repo, server.URL + "/" + filepath.Base(repo.Bare)
 }
 
-// git runs the git program without the machine's configuration.
-func git(t *testing.T, dir string, args ...string) (string, error) {
+// runGit runs the git program without the machine's configuration.
+func runGit(t *testing.T, dir string, args ...string) (string, error) {
 	t.Helper()
 	cmd := exec.Command("git", args...)
 	cmd.Dir = dir
@@ -56,18 +56,18 @@ func git(t *testing.T, dir string, args ...string) (string, error) {
 	return strings.TrimSpace(string(out)), err
 }
 
-func must(t *testing.T, dir string, args ...string) string {
+func mustRunGit(t *testing.T, dir string, args ...string) string {
 	t.Helper()
-	out, err := git(t, dir, args...)
+	out, err := runGit(t, dir, args...)
 	if err != nil {
 		t.Fatalf("git %v: %v: %s", args, err, out)
 	}
 	return out
 }
 
-func TestGitClonesInFullAndOfADepth(t *testing.T) {
+func TestFullAndShallowClone(t *testing.T) {
 	t.Parallel()
-	repo, url := serve(t)
+	repo, url := serveRepository(t)
 	head := repo.Run("rev-parse", "HEAD")
 	for _, version := range []string{"0", "2"} {
 		for _, depth := range []int{0, 1, 2} {
@@ -77,51 +77,51 @@ func TestGitClonesInFullAndOfADepth(t *testing.T) {
 				args, want = append(args, fmt.Sprintf("--depth=%d", depth)), depth
 			}
 			dir := filepath.Join(t.TempDir(), "clone")
-			must(t, "", append(args, url, dir)...)
-			if got := must(t, dir, "rev-parse", "HEAD"); got != head {
+			mustRunGit(t, "", append(args, url, dir)...)
+			if got := mustRunGit(t, dir, "rev-parse", "HEAD"); got != head {
 				t.Errorf("depth %d: head %s, want %s", depth, got, head)
 			}
-			if got := must(t, dir, "rev-list", "--count", "HEAD"); got != fmt.Sprint(want) {
+			if got := mustRunGit(t, dir, "rev-list", "--count", "HEAD"); got != fmt.Sprint(want) {
 				t.Errorf("depth %d: %s commits, want %d", depth, got, want)
 			}
-			if out := must(t, dir, "fsck", "--full", "--strict"); strings.Contains(out, "missing") {
-				t.Errorf("depth %d: %s", depth, out)
+			if out := mustRunGit(t, dir, "fsck", "--full", "--strict"); strings.Contains(out, "missing") {
+				t.Errorf("depth %d: fsck found missing objects: %s", depth, out)
 			}
 			if depth != 1 {
 				continue
 			}
-			must(t, dir, "fetch", "--quiet", "--unshallow")
-			if got := must(t, dir, "rev-list", "--count", "HEAD"); got != "3" {
-				t.Errorf("unshallowed: %s commits", got)
+			mustRunGit(t, dir, "fetch", "--quiet", "--unshallow")
+			if got := mustRunGit(t, dir, "rev-list", "--count", "HEAD"); got != "3" {
+				t.Errorf("got %s commits after --unshallow, want 3", got)
 			}
-			must(t, dir, "fsck", "--full")
+			mustRunGit(t, dir, "fsck", "--full")
 		}
 	}
 }
 
-func TestGitFetchesWhatIsNew(t *testing.T) {
+func TestIncrementalFetch(t *testing.T) {
 	t.Parallel()
-	repo, url := serve(t)
+	repo, url := serveRepository(t)
 	dir, shallow := filepath.Join(t.TempDir(), "clone"), filepath.Join(t.TempDir(), "shallow")
-	must(t, "", "clone", "--quiet", url, dir)
-	must(t, "", "clone", "--quiet", "--depth=1", url, shallow)
+	mustRunGit(t, "", "clone", "--quiet", url, dir)
+	mustRunGit(t, "", "clone", "--quiet", "--depth=1", url, shallow)
 	repo.Write("more", "more")
 	hash := repo.Commit("fourth")
 	for _, clone := range []string{dir, shallow} {
-		must(t, clone, "pull", "--quiet")
-		if got := must(t, clone, "rev-parse", "HEAD"); got != hash {
+		mustRunGit(t, clone, "pull", "--quiet")
+		if got := mustRunGit(t, clone, "rev-parse", "HEAD"); got != hash {
 			t.Errorf("pulled %s, want %s", got, hash)
 		}
-		must(t, clone, "fsck", "--full")
+		mustRunGit(t, clone, "fsck", "--full")
 	}
-	if out := must(t, dir, "count-objects", "-v"); !strings.Contains(out, "packs: 1") {
-		t.Errorf("the second fetch was not small: %s", out)
+	if out := mustRunGit(t, dir, "count-objects", "-v"); !strings.Contains(out, "packs: 1") {
+		t.Errorf("count-objects = %s, want 1 pack after a small fetch", out)
 	}
 }
 
-func TestCatalogueReadsWhatIsServed(t *testing.T) {
+func TestSourceClientFetchesFromHandler(t *testing.T) {
 	t.Parallel()
-	repo, url := serve(t)
+	repo, url := serveRepository(t)
 	client, err := source.New(source.Config{Dir: t.TempDir()})
 	if err != nil {
 		t.Fatal(err)
@@ -134,26 +134,26 @@ func TestCatalogueReadsWhatIsServed(t *testing.T) {
 		}
 		files, err := snapshot.Walk(t.Context(), nil)
 		if err != nil || len(files) != 1 || snapshot.Head.Commit != repo.Run("rev-parse", "HEAD") {
-			t.Errorf("ref %q: %v, %+v, %+v", ref, err, files, snapshot.Head)
+			t.Errorf("ref %q: error = %v, files = %+v, head = %+v, want one file at HEAD", ref, err, files, snapshot.Head)
 		}
 		_ = snapshot.Close()
 	}
 }
 
-func TestNothingIsWrittenAndNothingElseServed(t *testing.T) {
+func TestHandlerRejectsPushesAndOtherPaths(t *testing.T) {
 	t.Parallel()
-	repo, url := serve(t)
+	repo, url := serveRepository(t)
 	dir := filepath.Join(t.TempDir(), "clone")
-	must(t, "", "clone", "--quiet", url, dir)
+	mustRunGit(t, "", "clone", "--quiet", url, dir)
 	before := repo.Run("for-each-ref")
-	if out, err := git(t, dir, "push", "origin", "HEAD:refs/heads/other"); err == nil {
-		t.Errorf("a push went through: %s", out)
+	if out, err := runGit(t, dir, "push", "origin", "HEAD:refs/heads/other"); err == nil {
+		t.Errorf("push succeeded: %s", out)
 	}
 	if after := repo.Run("for-each-ref"); after != before {
-		t.Errorf("refs were %s and are %s", before, after)
+		t.Errorf("refs changed from %s to %s", before, after)
 	}
-	if out, err := git(t, "", "ls-remote", strings.TrimSuffix(url, "repo.git")+"nowhere.git"); err == nil {
-		t.Errorf("an unknown repository answers %s", out)
+	if out, err := runGit(t, "", "ls-remote", strings.TrimSuffix(url, "repo.git")+"nowhere.git"); err == nil {
+		t.Errorf("ls-remote of an unknown repository succeeded: %s", out)
 	}
 	for _, path := range []string{"/../repo.git/info/refs?service=git-upload-pack", "/HEAD", "/info/refs", "/objects/info/packs"} {
 		response, err := http.Get(url + path)
@@ -162,7 +162,7 @@ func TestNothingIsWrittenAndNothingElseServed(t *testing.T) {
 		}
 		_ = response.Body.Close()
 		if response.StatusCode == http.StatusOK && !strings.Contains(path, "..") {
-			t.Errorf("%s answers %s", path, response.Status)
+			t.Errorf("GET %s = %s, want an error", path, response.Status)
 		}
 	}
 	outside := httptest.NewRequest(http.MethodGet, "/x/info/refs?service=git-upload-pack", nil)
@@ -170,14 +170,14 @@ func TestNothingIsWrittenAndNothingElseServed(t *testing.T) {
 	recorder := httptest.NewRecorder()
 	(&gitserve.Handler{Root: filepath.Dir(repo.Bare)}).ServeHTTP(recorder, outside)
 	if recorder.Code != http.StatusNotFound {
-		t.Errorf("a path out of the root answers %d", recorder.Code)
+		t.Errorf("path outside the root: status = %d, want 404", recorder.Code)
 	}
 }
 
-// A commit that was taken back must not be had by whoever remembers its hash.
-func TestCommitNoRefReachesIsRefused(t *testing.T) {
+// A commit removed from history must not be fetchable by its hash.
+func TestUnreachableCommitIsRejected(t *testing.T) {
 	t.Parallel()
-	repo, url := serve(t)
+	repo, url := serveRepository(t)
 	repo.Write("secret", "secret")
 	secret := repo.Commit("secret")
 	repo.Run("reset", "--quiet", "--hard", "HEAD~1")
@@ -188,13 +188,13 @@ func TestCommitNoRefReachesIsRefused(t *testing.T) {
 	}
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusBadRequest {
-		t.Errorf("answers %s", response.Status)
+		t.Errorf("status = %s, want 400", response.Status)
 	}
 }
 
 func TestIncompressibleFilesAreServed(t *testing.T) {
 	t.Parallel()
-	repo, url := serve(t)
+	repo, url := serveRepository(t)
 	for i, size := range []int{65_515, 100_000, 1 << 20} {
 		content := make([]byte, size)
 		rand.NewChaCha8([32]byte{byte(i)}).Read(content)
@@ -203,8 +203,8 @@ func TestIncompressibleFilesAreServed(t *testing.T) {
 	repo.Commit("incompressible")
 	for _, storage := range []string{"loose", "packed"} {
 		dir := filepath.Join(t.TempDir(), storage)
-		must(t, "", "clone", "--quiet", url, dir)
-		must(t, dir, "fsck", "--full", "--strict")
-		must(t, repo.Bare, "gc", "--quiet")
+		mustRunGit(t, "", "clone", "--quiet", url, dir)
+		mustRunGit(t, dir, "fsck", "--full", "--strict")
+		mustRunGit(t, repo.Bare, "gc", "--quiet")
 	}
 }

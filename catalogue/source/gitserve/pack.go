@@ -3,7 +3,7 @@ package gitserve
 import (
 	"compress/zlib"
 	"context"
-	"crypto/sha1" //nolint:gosec // the pack format's own checksum
+	"crypto/sha1" //nolint:gosec // the pack format requires SHA-1
 	"encoding/binary"
 	"fmt"
 	"io"
@@ -17,14 +17,13 @@ import (
 	"github.com/go-git/go-git/v5/storage/filesystem"
 )
 
-// selection is what one answer holds: the objects, in sending order, and where the history
-// the client then has is cut.
+// selection holds the objects to send, in order, and the client's new shallow boundary.
 type selection struct {
 	objects []plumbing.Hash
 	shallow packp.ShallowUpdate
 }
 
-// history is the commits reached from some tips and the tags on the way.
+// history holds the commits and tags reachable from a set of tips.
 type history struct {
 	commits  []*object.Commit
 	tags     []plumbing.Hash
@@ -33,22 +32,22 @@ type history struct {
 	seen     map[plumbing.Hash]bool
 }
 
-// reach follows parents from tips for depth generations, 0 for all. At cuts it stops: those
-// are commits whose parents the client does not have.
-func reach(repository *filesystem.Storage, tips []plumbing.Hash, depth int, cuts map[plumbing.Hash]bool) (*history, error) {
+// walkHistory follows parents from tips for depth generations, or without limit if depth is 0. It stops at
+// shallows, the commits whose parents the client does not have.
+func walkHistory(repository *filesystem.Storage, tips []plumbing.Hash, depth int, shallows map[plumbing.Hash]bool) (*history, error) {
 	h := &history{boundary: map[plumbing.Hash]bool{}, seen: map[plumbing.Hash]bool{}}
 	level := tips
 	for generation := 1; len(level) > 0; generation++ {
 		var next []plumbing.Hash
 		for _, hash := range level {
-			parents, err := h.add(repository, hash)
+			parents, err := h.addObject(repository, hash)
 			if err != nil {
 				return nil, err
 			}
 			switch {
 			case depth > 0 && generation >= depth && len(parents) > 0:
 				h.boundary[h.commits[len(h.commits)-1].Hash] = true
-			case !cuts[hash]:
+			case !shallows[hash]:
 				next = append(next, parents...)
 			}
 		}
@@ -57,8 +56,8 @@ func reach(repository *filesystem.Storage, tips []plumbing.Hash, depth int, cuts
 	return h, nil
 }
 
-// add takes note of one object and gives the parents of the commit it is or names.
-func (h *history) add(repository *filesystem.Storage, hash plumbing.Hash) ([]plumbing.Hash, error) {
+// addObject records an object. For a commit, or a tag of one, it returns the commit's parents.
+func (h *history) addObject(repository *filesystem.Storage, hash plumbing.Hash) ([]plumbing.Hash, error) {
 	if h.seen[hash] {
 		return nil, nil
 	}
@@ -69,7 +68,7 @@ func (h *history) add(repository *filesystem.Storage, hash plumbing.Hash) ([]plu
 	}
 	if tag, err := object.GetTag(repository, hash); err == nil {
 		h.tags = append(h.tags, hash)
-		return h.add(repository, tag.Target)
+		return h.addObject(repository, tag.Target)
 	}
 	if err := repository.HasEncodedObject(hash); err != nil {
 		return nil, fmt.Errorf("object %s: %w", hash, err)
@@ -78,44 +77,44 @@ func (h *history) add(repository *filesystem.Storage, hash plumbing.Hash) ([]plu
 	return nil, nil
 }
 
-// choose decides what the client lacks.
-func choose(repository *filesystem.Storage, n *negotiation) (*selection, error) {
-	cuts := map[plumbing.Hash]bool{}
+// selectObjects returns the objects that the client wants and does not have.
+func selectObjects(repository *filesystem.Storage, n *negotiation) (*selection, error) {
+	shallows := map[plumbing.Hash]bool{}
 	for _, hash := range n.Shallows {
-		cuts[hash] = true
+		shallows[hash] = true
 	}
 	depth, _ := n.Depth.(packp.DepthCommits)
-	wantedCuts := cuts
+	stopAt := shallows
 	if depth > 0 {
-		wantedCuts = nil // the depth alone says where the history ends
+		stopAt = nil // only the depth limits the history
 	}
-	wanted, err := reach(repository, n.Wants, int(depth), wantedCuts)
+	wanted, err := walkHistory(repository, n.Wants, int(depth), stopAt)
 	if err != nil {
 		return nil, err
 	}
-	held, err := reach(repository, n.haves, 0, cuts)
+	common, err := walkHistory(repository, n.haves, 0, shallows)
 	if err != nil {
 		return nil, err
 	}
 	s := &selection{}
 	if depth > 0 {
-		s.shallow = shallowUpdate(wanted, cuts)
+		s.shallow = shallowUpdate(wanted, shallows)
 	}
 	w := &treeWalk{repository: repository, seen: map[plumbing.Hash]bool{}}
-	for _, commit := range held.commits {
+	for _, commit := range common.commits {
 		if slices.Contains(n.haves, commit.Hash) {
-			if err := w.tree(commit.TreeHash); err != nil {
+			if err := w.walkTree(commit.TreeHash); err != nil {
 				return nil, err
 			}
 		}
 	}
 	w.found = nil
 	for _, commit := range wanted.commits {
-		if held.seen[commit.Hash] {
+		if common.seen[commit.Hash] {
 			continue
 		}
 		s.objects = append(s.objects, commit.Hash)
-		if err := w.tree(commit.TreeHash); err != nil {
+		if err := w.walkTree(commit.TreeHash); err != nil {
 			return nil, err
 		}
 	}
@@ -125,14 +124,14 @@ func choose(repository *filesystem.Storage, n *negotiation) (*selection, error) 
 	return s, nil
 }
 
-func shallowUpdate(wanted *history, cuts map[plumbing.Hash]bool) packp.ShallowUpdate {
+func shallowUpdate(wanted *history, shallows map[plumbing.Hash]bool) packp.ShallowUpdate {
 	var update packp.ShallowUpdate
 	for hash := range wanted.boundary {
-		if !cuts[hash] {
+		if !shallows[hash] {
 			update.Shallows = append(update.Shallows, hash)
 		}
 	}
-	for hash := range maps.Keys(cuts) {
+	for hash := range maps.Keys(shallows) {
 		if wanted.seen[hash] && !wanted.boundary[hash] {
 			update.Unshallows = append(update.Unshallows, hash)
 		}
@@ -140,14 +139,14 @@ func shallowUpdate(wanted *history, cuts map[plumbing.Hash]bool) packp.ShallowUp
 	return update
 }
 
-// treeWalk lists trees and blobs, each once. Commits of submodules are not this repository's.
+// treeWalk lists each tree and blob once. It skips submodules, whose commits are in other repositories.
 type treeWalk struct {
 	repository *filesystem.Storage
 	seen       map[plumbing.Hash]bool
 	found      []plumbing.Hash
 }
 
-func (w *treeWalk) tree(hash plumbing.Hash) error {
+func (w *treeWalk) walkTree(hash plumbing.Hash) error {
 	if w.seen[hash] {
 		return nil
 	}
@@ -161,7 +160,7 @@ func (w *treeWalk) tree(hash plumbing.Hash) error {
 		switch {
 		case entry.Mode == filemode.Submodule:
 		case entry.Mode == filemode.Dir:
-			if err := w.tree(entry.Hash); err != nil {
+			if err := w.walkTree(entry.Hash); err != nil {
 				return err
 			}
 		case !w.seen[entry.Hash]:
@@ -172,9 +171,9 @@ func (w *treeWalk) tree(hash plumbing.Hash) error {
 	return nil
 }
 
-// writePack writes objects as a pack, version 2, each whole and compressed by itself.
+// writePack writes objects as a version 2 pack without deltas.
 func writePack(ctx context.Context, w io.Writer, repository *filesystem.Storage, objects []plumbing.Hash) error {
-	sum := sha1.New() //nolint:gosec // see the import
+	sum := sha1.New() //nolint:gosec // the pack format requires SHA-1
 	out := io.MultiWriter(w, sum)
 	header := binary.BigEndian.AppendUint32([]byte("PACK"), 2)
 	header = binary.BigEndian.AppendUint32(header, uint32(len(objects)))
@@ -216,12 +215,13 @@ func writeObject(out io.Writer, deflate *zlib.Writer, repository *filesystem.Sto
 		return err
 	}
 	if n != o.Size() {
-		return fmt.Errorf("%d bytes instead of %d", n, o.Size())
+		return fmt.Errorf("read %d bytes, expected %d", n, o.Size())
 	}
 	return deflate.Close()
 }
 
-// objectHeader is the type in three bits and the size in groups of seven, four first.
+// objectHeader encodes a pack entry header: three bits of type, the low four bits of the size, and then seven
+// more bits of the size per byte.
 func objectHeader(kind plumbing.ObjectType, size int64) []byte {
 	first := byte(kind)<<4 | byte(size&0x0f)
 	size >>= 4

@@ -20,12 +20,12 @@ import (
 	"github.com/mesh-control/mesh/internal/git"
 )
 
-// advertise answers where every ref stands.
-func advertise(w http.ResponseWriter, _ *http.Request, repository *filesystem.Storage) error {
+// serveRefs responds with the ref advertisement.
+func serveRefs(w http.ResponseWriter, _ *http.Request, repository *filesystem.Storage) error {
 	if err := git.CheckFormat("this repository", repository); err != nil {
-		return refuse(w, err)
+		return writeErrorLine(w, err)
 	}
-	refs, err := advertised(repository)
+	refs, err := advertisedRefs(repository)
 	if err != nil {
 		return err
 	}
@@ -34,17 +34,17 @@ func advertise(w http.ResponseWriter, _ *http.Request, repository *filesystem.St
 	return refs.Encode(w)
 }
 
-// refuse tells a client why, in the way that git shows.
-func refuse(w http.ResponseWriter, why error) error {
+// writeErrorLine sends an error as an ERR pkt-line, which git prints to the user.
+func writeErrorLine(w http.ResponseWriter, cause error) error {
 	w.Header().Set("Content-Type", "application/x-"+service+"-advertisement")
 	lines := pktline.NewEncoder(w)
 	if err := errors.Join(lines.EncodeString("# service="+service+"\n"), lines.Flush()); err != nil {
 		return err
 	}
-	return (&pktline.ErrorLine{Text: why.Error()}).Encode(w)
+	return (&pktline.ErrorLine{Text: cause.Error()}).Encode(w)
 }
 
-func advertised(repository *filesystem.Storage) (*packp.AdvRefs, error) {
+func advertisedRefs(repository *filesystem.Storage) (*packp.AdvRefs, error) {
 	refs := packp.NewAdvRefs()
 	for _, c := range []capability.Capability{capability.Shallow, capability.Sideband64k, capability.NoProgress, capability.OFSDelta} {
 		if err := refs.Capabilities.Set(c); err != nil {
@@ -77,10 +77,10 @@ func advertised(repository *filesystem.Storage) (*packp.AdvRefs, error) {
 func advertiseHead(repository *filesystem.Storage, refs *packp.AdvRefs) error {
 	head, err := repository.Reference(plumbing.HEAD)
 	if err != nil {
-		return nil //nolint:nilerr // a repository without HEAD has refs all the same
+		return nil //nolint:nilerr // the other refs are usable without HEAD
 	}
 	if head.Type() == plumbing.SymbolicReference {
-		if _, born := refs.References[head.Target().String()]; !born {
+		if _, exists := refs.References[head.Target().String()]; !exists {
 			return nil
 		}
 		if err := refs.AddReference(head); err != nil {
@@ -96,17 +96,17 @@ func advertiseHead(repository *filesystem.Storage, refs *packp.AdvRefs) error {
 	return nil
 }
 
-// negotiation is one request: what the client wants, has, and where its history is cut.
+// negotiation is a parsed upload-pack request: the client's wants, haves and shallow commits.
 type negotiation struct {
 	packp.UploadRequest
-	haves []plumbing.Hash // those this repository has too
+	haves []plumbing.Hash // only those that also exist in this repository
 	done  bool
-	// asked: something followed the wants. A client that deepens first sends those alone, to
-	// learn where its history will end, and takes any word beyond that for an error.
-	asked bool
+	// expectsAck is true if any line followed the wants. A deepening client first sends only its wants to
+	// learn the shallow boundary, and fails if the response contains anything more.
+	expectsAck bool
 }
 
-var errProtocol = errors.New("not a request of git's")
+var errProtocol = errors.New("invalid upload-pack request")
 
 func readNegotiation(r io.Reader, repository *filesystem.Storage) (*negotiation, error) {
 	n := &negotiation{UploadRequest: *packp.NewUploadRequest()}
@@ -114,11 +114,11 @@ func readNegotiation(r io.Reader, repository *filesystem.Storage) (*negotiation,
 		return nil, fmt.Errorf("%w: %w", errProtocol, err)
 	}
 	if depth, ok := n.Depth.(packp.DepthCommits); !ok || depth < 0 {
-		return nil, fmt.Errorf("%w: only a depth in commits is served", errProtocol)
+		return nil, fmt.Errorf("%w: depth must be a number of commits", errProtocol)
 	}
 	lines := pktline.NewScanner(r)
 	for lines.Scan() {
-		n.asked = true
+		n.expectsAck = true
 		line := bytes.TrimSpace(lines.Bytes())
 		switch hash, isHave := bytes.CutPrefix(line, []byte("have ")); {
 		case isHave:
@@ -134,11 +134,10 @@ func readNegotiation(r io.Reader, repository *filesystem.Storage) (*negotiation,
 	return n, lines.Err()
 }
 
-// upload answers a request with a pack, or with what is held in common while the client is
-// still telling. Without the multi_ack capability that is one ACK, or a NAK (git's
-// Documentation/gitprotocol-pack).
-func upload(w http.ResponseWriter, r *http.Request, repository *filesystem.Storage) error {
-	content, err := body(r)
+// serveUploadPack acknowledges the client's haves and, once the client is done, sends the pack. Without the
+// multi_ack capability the acknowledgement is a single ACK or NAK; see gitprotocol-pack(5).
+func serveUploadPack(w http.ResponseWriter, r *http.Request, repository *filesystem.Storage) error {
+	content, err := requestBody(r)
 	if err != nil {
 		return err
 	}
@@ -146,10 +145,10 @@ func upload(w http.ResponseWriter, r *http.Request, repository *filesystem.Stora
 	if err != nil {
 		return err
 	}
-	if err := permitted(repository, n.Wants); err != nil {
+	if err := checkWantsReachable(repository, n.Wants); err != nil {
 		return err
 	}
-	selected, err := choose(repository, n)
+	selected, err := selectObjects(repository, n)
 	if err != nil {
 		return err
 	}
@@ -159,7 +158,7 @@ func upload(w http.ResponseWriter, r *http.Request, repository *filesystem.Stora
 			return err
 		}
 	}
-	if !n.asked {
+	if !n.expectsAck {
 		return nil
 	}
 	lines := pktline.NewEncoder(w)
@@ -194,13 +193,13 @@ func (b packBand) Write(p []byte) (written int, err error) {
 	return written, nil
 }
 
-// reachLimit bounds the search for a commit that is no ref's tip any more.
-const reachLimit = 10_000
+// maxAncestorSearch limits the commits visited when a wanted commit is not the tip of a ref.
+const maxAncestorSearch = 10_000
 
-// permitted refuses what no ref reaches: a commit that was taken back is not to be had. A
-// ref may have moved on since it was advertised, so ancestors of tips are served.
-func permitted(repository *filesystem.Storage, wants []plumbing.Hash) error {
-	refs, err := advertised(repository)
+// checkWantsReachable rejects wants that no ref reaches, such as commits removed by a force push. It allows
+// ancestors of tips, because a ref may have advanced since it was advertised.
+func checkWantsReachable(repository *filesystem.Storage, wants []plumbing.Hash) error {
+	refs, err := advertisedRefs(repository)
 	if err != nil {
 		return err
 	}
@@ -228,7 +227,7 @@ func permitted(repository *filesystem.Storage, wants []plumbing.Hash) error {
 	for tip := range tips {
 		queue = append(queue, tip)
 	}
-	for len(queue) > 0 && len(missing) > 0 && len(seen) < reachLimit {
+	for len(queue) > 0 && len(missing) > 0 && len(seen) < maxAncestorSearch {
 		hash := queue[0]
 		queue = queue[1:]
 		delete(missing, hash)
@@ -240,7 +239,7 @@ func permitted(repository *filesystem.Storage, wants []plumbing.Hash) error {
 		queue = append(queue, commit.ParentHashes...)
 	}
 	if len(missing) > 0 {
-		return fmt.Errorf("%w: a commit no ref reaches is wanted", errProtocol)
+		return fmt.Errorf("%w: wanted commit is not reachable from any ref", errProtocol)
 	}
 	return nil
 }

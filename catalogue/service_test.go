@@ -22,50 +22,50 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
-func TestEachReadFailureHasItsReasonAndRecovers(t *testing.T) {
+func TestPollFailureReasonsAndRecovery(t *testing.T) {
 	t.Parallel()
 	repo := testenv.Git(t)
-	many(repo, 1)
+	writeModules(repo, 1)
 	hash := repo.Commit("first")
 	private := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("WWW-Authenticate", `Basic realm="git"`)
 		http.Error(w, "who are you?", http.StatusUnauthorized)
 	}))
 	t.Cleanup(private.Close)
-	nobody := fmt.Sprintf("http://127.0.0.1:%d/x.git", testenv.FreePort(t))
-	r := start(t)
+	closedPort := fmt.Sprintf("http://127.0.0.1:%d/x.git", testenv.FreePort(t))
+	r := startCatalogue(t)
 	for url, reason := range map[string]string{
 		private.URL + "/x.git": "AuthenticationFailed",
-		nobody:                 "Unreachable",
+		closedPort:             "Unreachable",
 		strings.TrimSuffix(repo.URL(), ".git") + "-no.git": "RepositoryNotFound",
 		t.TempDir():                   "RepositoryNotFound",
 		"/does/not/exist":             "Unreachable",
 		"ssh://git@127.0.0.1:1/x.git": "AuthenticationFailed",
 	} {
-		r.add(url, "")
-		if x := r.inState(url, reason); x.Message == "" {
+		r.addRepository(url, "")
+		if x := r.waitForState(url, reason); x.Message == "" {
 			t.Errorf("%s: no message", url)
 		}
 	}
-	r.add(repo.URL(), "later")
-	if x := r.inState(repo.URL(), "RefNotFound"); !strings.Contains(x.Message, `"later"`) {
-		t.Errorf("message %q", x.Message)
+	r.addRepository(repo.URL(), "later")
+	if x := r.waitForState(repo.URL(), "RefNotFound"); !strings.Contains(x.Message, `"later"`) {
+		t.Errorf("message = %q, want it to contain the ref", x.Message)
 	}
 	repo.Run("branch", "later")
 	r.refresh(repo.URL())
-	r.at(repo.URL(), hash)
+	r.waitForCommit(repo.URL(), hash)
 }
 
-func TestAddressWithACredentialIsRefused(t *testing.T) {
+func TestAddRepositoryRejectsUnsafeURLsAndRefs(t *testing.T) {
 	t.Parallel()
-	r := start(t)
+	r := startCatalogue(t)
 	for _, url := range []string{
 		"https://user:canary-secret@example.org/x.git", "https://canary-token@example.org/x", "ssh://git:canary@example.org/x",
 		"ext::sh -c true", "-upload-pack=x", "relative/path", "", "http://example.org/a b", "https://example.org/x\n",
 	} {
 		_, err := r.pool.Exec(t.Context(), `SELECT catalogue.request_add_repository($1, '', '')`, url)
 		if err == nil || strings.Contains(err.Error(), "canary") {
-			t.Errorf("%q: %v", url, err)
+			t.Errorf("%q: error = %v, want a rejection without the credential", url, err)
 		}
 	}
 	for _, ref := range []string{"-x", "a..b", "a b", "refs/heads/*", "/x"} {
@@ -82,17 +82,17 @@ func TestSilentServerTimesOut(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = silent.Close() })
-	r := start(t, func(c *catalogue.Config) { c.AskTimeout = 200 * time.Millisecond })
+	r := startCatalogue(t, func(c *catalogue.Config) { c.AskTimeout = 200 * time.Millisecond })
 	url := fmt.Sprintf("http://%s/silent.git", silent.Addr())
-	r.add(url, "")
-	if x := r.inState(url, "Unreachable"); !strings.Contains(x.Message, "no answer in time") {
+	r.addRepository(url, "")
+	if x := r.waitForState(url, "Unreachable"); !strings.Contains(x.Message, ": timed out") {
 		t.Errorf("message = %q, want a timeout", x.Message)
 	}
 }
 
 // Failing and new repositories hang until the test ends. If they could take the slots of the
 // healthy repository, its commits would never be read.
-func TestHangingServersDelayNobody(t *testing.T) {
+func TestHangingServersDoNotBlockHealthyRepository(t *testing.T) {
 	t.Parallel()
 	var hangs atomic.Bool
 	var hanging atomic.Int32
@@ -105,54 +105,54 @@ func TestHangingServersDelayNobody(t *testing.T) {
 	}))
 	t.Cleanup(server.Close)
 	repo := testenv.Git(t)
-	many(repo, 1)
+	writeModules(repo, 1)
 	hash := repo.Commit("first")
-	r := start(t, func(c *catalogue.Config) { c.Poll, c.Asks, c.AskTimeout = time.Second, 4, time.Hour })
-	r.add(repo.URL(), "")
-	r.at(repo.URL(), hash)
+	r := startCatalogue(t, func(c *catalogue.Config) { c.Poll, c.Asks, c.AskTimeout = time.Second, 4, time.Hour })
+	r.addRepository(repo.URL(), "")
+	r.waitForCommit(repo.URL(), hash)
 	url := func(kind string, i int) string { return fmt.Sprintf("%s/%s-%d.git", server.URL, kind, i) }
 	for i := range 6 {
-		r.add(url("failing", i), "")
-		r.inState(url("failing", i), "Unreachable")
+		r.addRepository(url("failing", i), "")
+		r.waitForState(url("failing", i), "Unreachable")
 	}
 	hangs.Store(true)
 	for i := range 6 {
 		r.refresh(url("failing", i))
-		r.add(url("new", i), "")
+		r.addRepository(url("new", i), "")
 	}
 	testenv.Eventually(t, testenv.Timeout, "two requests hang", func() bool { return hanging.Load() >= 2 })
 	for i := range 3 {
 		repo.Write("modules/m0/file", fmt.Sprint(i))
 		hash := repo.Commit("next")
 		r.refresh(repo.URL())
-		r.at(repo.URL(), hash)
+		r.waitForCommit(repo.URL(), hash)
 	}
 }
 
-// A repository that was well goes quiet in the middle of a fetch: the others are read meanwhile.
-func TestAFetchThatHangsDelaysNobody(t *testing.T) {
+// While the fetch of a previously healthy repository stalls, other repositories are still polled.
+func TestStalledFetchDoesNotBlockOthers(t *testing.T) {
 	t.Parallel()
 	bad, good := testenv.Git(t), testenv.Git(t)
-	bad.Write("bad/module.json", module("bad"))
+	bad.Write("bad/module.json", moduleJSON("bad"))
 	bad.Commit("first")
-	many(good, 1)
+	writeModules(good, 1)
 	good.Commit("first")
 	var hangs atomic.Bool
 	hanging := make(chan struct{}, 1)
 	url := bad.URLBehind(func(w http.ResponseWriter, r *http.Request) http.ResponseWriter {
 		if hangs.Load() && r.Method == http.MethodPost {
-			_, _ = io.Copy(io.Discard, r.Body) // a server notices who hangs up once the body is read
+			_, _ = io.Copy(io.Discard, r.Body) // net/http detects a disconnect only after the body is read
 			hanging <- struct{}{}
 			<-r.Context().Done()
 			return nil
 		}
 		return w
 	})
-	r := start(t)
-	r.add(url, "")
-	r.inState(url, "ok")
-	r.add(good.URL(), "")
-	r.inState(good.URL(), "ok")
+	r := startCatalogue(t)
+	r.addRepository(url, "")
+	r.waitForState(url, "ok")
+	r.addRepository(good.URL(), "")
+	r.waitForState(good.URL(), "ok")
 	hangs.Store(true)
 	bad.Commit("second")
 	r.refresh(url)
@@ -161,31 +161,31 @@ func TestAFetchThatHangsDelaysNobody(t *testing.T) {
 		good.Write("modules/m0/file", fmt.Sprint(i))
 		hash := good.Commit("next")
 		r.refresh(good.URL())
-		r.at(good.URL(), hash)
+		r.waitForCommit(good.URL(), hash)
 	}
 	if len(hanging) > 0 {
-		t.Error("the fetch was over before the others were read: this test shows nothing")
+		t.Error("test is ineffective: the stalled fetch ended before the other polls")
 	}
 }
 
-// Polling is off: only the watch can tell.
-func TestWatchedDirectoryTellsOfACommit(t *testing.T) {
+// The poll interval is an hour, so only the watch can detect these commits.
+func TestDirectoryWatchDetectsCommits(t *testing.T) {
 	t.Parallel()
 	repo := testenv.Git(t)
-	many(repo, 1)
+	writeModules(repo, 1)
 	hash := repo.Commit("first")
-	r := start(t)
+	r := startCatalogue(t)
 	local := "file://" + repo.Bare
-	r.add(local, "main")
+	r.addRepository(local, "main")
 	r.exec(`SELECT catalogue.request_add_repository($1, 'main', $2)`, repo.URL(), repo.Bare)
-	r.at(local, hash)
-	r.at(repo.URL(), hash)
-	commit := func(what string) {
+	r.waitForCommit(local, hash)
+	r.waitForCommit(repo.URL(), hash)
+	commit := func(message string) {
 		t.Helper()
-		repo.Write("modules/m0/file", what)
-		hash := repo.Commit(what)
-		r.at(local, hash)
-		r.at(repo.URL(), hash)
+		repo.Write("modules/m0/file", message)
+		hash := repo.Commit(message)
+		r.waitForCommit(local, hash)
+		r.waitForCommit(repo.URL(), hash)
 	}
 	commit("a loose ref, replaced by a rename")
 	repo.Run("pack-refs", "--all", "--prune")
@@ -201,12 +201,12 @@ func TestWatchedDirectoryTellsOfACommit(t *testing.T) {
 func TestReplacedDirectoryIsWatchedAgain(t *testing.T) {
 	t.Parallel()
 	repo := testenv.Git(t)
-	many(repo, 1)
+	writeModules(repo, 1)
 	hash := repo.Commit("first")
-	r := start(t)
+	r := startCatalogue(t)
 	local := "file://" + repo.Bare
-	r.add(local, "main")
-	r.at(local, hash)
+	r.addRepository(local, "main")
+	r.waitForCommit(local, hash)
 	for i := range 2 {
 		replacement := filepath.Join(filepath.Dir(repo.Bare), fmt.Sprintf("replacement-%d", i))
 		if err := os.CopyFS(replacement, os.DirFS(repo.Bare)); err != nil {
@@ -218,108 +218,107 @@ func TestReplacedDirectoryIsWatchedAgain(t *testing.T) {
 		if err := os.Rename(replacement, repo.Bare); err != nil {
 			t.Fatal(err)
 		}
-		// The first may be seen because the replacement was; the second shows only to a watch
-		// on the new directory.
+		// The rename event may reveal the first commit. Only a watch on the new directory reveals the second.
 		for range 2 {
 			repo.Write("modules/m0/file", fmt.Sprint(i, time.Now().UnixNano()))
-			r.at(local, repo.Commit("into the replacement"))
+			r.waitForCommit(local, repo.Commit("into the replacement"))
 		}
 	}
 	if err := os.Rename(repo.Bare, repo.Bare+"-gone"); err != nil {
 		t.Fatal(err)
 	}
-	r.inState(local, "Unreachable")
+	r.waitForState(local, "Unreachable")
 	if err := os.Rename(repo.Bare+"-gone", repo.Bare); err != nil {
 		t.Fatal(err)
 	}
-	r.inState(local, "ok")
+	r.waitForState(local, "ok")
 }
 
-func TestPollingNoticesWithoutAWatch(t *testing.T) {
+func TestPollingDetectsCommitWithoutWatch(t *testing.T) {
 	t.Parallel()
 	repo := testenv.Git(t)
-	many(repo, 1)
+	writeModules(repo, 1)
 	hash := repo.Commit("first")
-	r := start(t, every(time.Second))
-	r.add(repo.URL(), "")
-	r.at(repo.URL(), hash)
+	r := startCatalogue(t, withPollInterval(time.Second))
+	r.addRepository(repo.URL(), "")
+	r.waitForCommit(repo.URL(), hash)
 	repo.Write("modules/m0/file", "two")
-	r.at(repo.URL(), repo.Commit("second"))
+	r.waitForCommit(repo.URL(), repo.Commit("second"))
 }
 
-func TestSuspendedRepositoryIsLeftAlone(t *testing.T) {
+func TestSuspendedRepositoryIsNotPolled(t *testing.T) {
 	t.Parallel()
 	suspended, clock := testenv.Git(t), testenv.Git(t)
-	many(suspended, 1)
+	writeModules(suspended, 1)
 	first := suspended.Commit("first")
 	clock.Commit("first")
-	r := start(t, every(time.Second))
-	r.add(suspended.URL(), "")
-	r.add(clock.URL(), "")
-	r.at(suspended.URL(), first)
+	r := startCatalogue(t, withPollInterval(time.Second))
+	r.addRepository(suspended.URL(), "")
+	r.addRepository(clock.URL(), "")
+	r.waitForCommit(suspended.URL(), first)
 	r.exec(`SELECT catalogue.request_suspend_repository($1, true)`, suspended.URL())
 	r.eventually("suspended repositories", func() (bool, string) {
-		n := r.gauge("mesh_catalogue_repositories", "suspended")
+		n := r.gaugeValue("mesh_catalogue_repositories", "suspended")
 		return n == 1, fmt.Sprint(n)
 	})
 	second := suspended.Commit("second")
-	for i := range 3 { // commits that are noticed by polling: time enough for one more
+	for i := range 3 { // use the other repository's polls to wait for several intervals
 		clock.Write("file", fmt.Sprint(i))
-		r.at(clock.URL(), clock.Commit("next"))
+		r.waitForCommit(clock.URL(), clock.Commit("next"))
 	}
-	if x := r.repository(suspended.URL()); x.Commit != first {
-		t.Errorf("the suspended repository is %+v", x)
+	if x := r.loadRepository(suspended.URL()); x.Commit != first {
+		t.Errorf("suspended repository = %+v, want the first commit", x)
 	}
 	r.exec(`SELECT catalogue.request_suspend_repository($1, false)`, suspended.URL())
-	r.at(suspended.URL(), second)
+	r.waitForCommit(suspended.URL(), second)
 }
 
-func TestStandbyTakesOverFromALeaderThatDies(t *testing.T) {
+func TestStandbyTakesOverFromFailedLeader(t *testing.T) {
 	t.Parallel()
 	repo := testenv.Git(t)
-	many(repo, 1)
+	writeModules(repo, 1)
 	first := repo.Commit("first")
 	url := migrated.Database(t)
-	a, b := startOn(t, url), startOn(t, url)
-	a.add(repo.URL(), "")
-	a.at(repo.URL(), first)
-	if n := a.counter("mesh_git_fetch_total") + b.counter("mesh_git_fetch_total"); n != 1 {
-		t.Errorf("%d fetches by two catalogues", n)
+	a, b := startOnDatabase(t, url), startOnDatabase(t, url)
+	a.addRepository(repo.URL(), "")
+	a.waitForCommit(repo.URL(), first)
+	if n := a.counterValue("mesh_git_fetch_total") + b.counterValue("mesh_git_fetch_total"); n != 1 {
+		t.Errorf("two catalogues made %d fetches, want 1", n)
 	}
 	leader, standby := a, b
-	if b.counter("mesh_git_fetch_total") == 1 {
+	if b.counterValue("mesh_git_fetch_total") == 1 {
 		leader, standby = b, a
 	}
 	leader.exec(`SELECT pg_terminate_backend(pid) FROM pg_locks WHERE locktype = 'advisory' AND granted
 AND database = (SELECT oid FROM pg_database WHERE datname = current_database())`)
 	repo.Write("modules/m0/file", "two")
 	second := repo.Commit("second")
-	leader.eventually("somebody leading", func() (bool, string) {
+	leader.eventually("a new leader records the commit", func() (bool, string) {
 		leader.refresh(repo.URL())
-		return leader.repository(repo.URL()).Commit == second, "not recorded"
+		return leader.loadRepository(repo.URL()).Commit == second, "not recorded"
 	})
-	if n := standby.counter("mesh_git_ls_remote_total"); n == 0 {
+	if n := standby.counterValue("mesh_git_ls_remote_total"); n == 0 {
 		t.Error("the standby did not take over")
 	}
 }
 
-// A restart of PostgreSQL under load: everything connects again and nothing is lost.
-func TestPostgresRestartLosesNothing(t *testing.T) {
+// After PostgreSQL restarts, the catalogue reconnects and records the commits made during the outage.
+func TestCatalogueRecoversFromPostgresRestart(t *testing.T) {
 	t.Parallel()
-	server := newServer(t)
+	server := newPostgres(t)
 	server.start()
 	url := server.recipe.URL(foundation.DefaultDatabaseUser, server.recipe.Password, "postgres")
 	if err := migrated.Prepare(t.Context(), url); err != nil {
 		t.Fatal(err)
 	}
 	repos := make([]*testenv.Repo, 5)
-	r := startOn(t, url, every(time.Second))
+	r := startOnDatabase(t, url, withPollInterval(time.Second))
 	for i := range repos {
 		repos[i] = testenv.Git(t)
-		repos[i].Write("m/module.json", module(fmt.Sprintf("r%d", i)))
+		repos[i].Write("m/module.json", moduleJSON(fmt.Sprintf("r%d", i)))
 		hash := repos[i].Commit("first")
-		r.add(repos[i].URL(), "")
-		r.at(repos[i].URL(), hash)
+		r.addRepository(repos[i].URL(), "")
+		r.waitForCommit(repos[i].URL(), hash)
 	}
 	server.stop()
 	hashes := make([]string, len(repos))
@@ -329,24 +328,24 @@ func TestPostgresRestartLosesNothing(t *testing.T) {
 	}
 	server.start()
 	for i, repo := range repos {
-		r.at(repo.URL(), hashes[i])
-		if s := r.source(fmt.Sprintf("r%d", i)); s.Commit != hashes[i] || s.State != "ok" {
-			t.Errorf("source %+v", s)
+		r.waitForCommit(repo.URL(), hashes[i])
+		if s := r.sourceOf(fmt.Sprintf("r%d", i)); s.Commit != hashes[i] || s.State != "ok" {
+			t.Errorf("source = %+v, want ok at the second commit", s)
 		}
 	}
-	// The notification works again too, not only polling.
-	r.add("/does/not/exist", "")
-	r.inState("/does/not/exist", "Unreachable")
+	// Database notifications must also work again.
+	r.addRepository("/does/not/exist", "")
+	r.waitForState("/does/not/exist", "Unreachable")
 }
 
-// postgres is a server of one test's own.
+// postgres is a dedicated server that a test can restart.
 type postgres struct {
 	t      *testing.T
 	recipe foundation.Postgres
 	quit   func()
 }
 
-func newServer(t *testing.T) *postgres {
+func newPostgres(t *testing.T) *postgres {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "catalogue-postgres-")
 	if err != nil {
@@ -386,7 +385,7 @@ func (p *postgres) start() {
 		p.t.Fatal(err)
 	}
 	p.quit = func() {
-		_ = cmd.Process.Signal(syscall.SIGQUIT) // at once, as a crash would
+		_ = cmd.Process.Signal(syscall.SIGQUIT) // immediate shutdown, like a crash
 		_ = cmd.Wait()
 	}
 	if err := p.recipe.WaitReady(p.t.Context()); err != nil {
@@ -401,17 +400,17 @@ func (p *postgres) stop() {
 	}
 }
 
-// TestControllerRoleReadsAndAsksAndWritesNothing is the border between the two schemas.
-func TestControllerRoleReadsAndAsksAndWritesNothing(t *testing.T) {
+// The controller may read the catalogue's tables and call its request functions, but not write.
+func TestControllerRolePermissions(t *testing.T) {
 	t.Parallel()
-	r := start(t)
+	r := startCatalogue(t)
 	r.exec(`DO $$ BEGIN
 IF NOT EXISTS (SELECT FROM pg_roles WHERE rolname = 'mesh_controller') THEN CREATE ROLE mesh_controller LOGIN; END IF;
 IF NOT EXISTS (SELECT FROM pg_roles WHERE rolname = 'mesh_stranger') THEN CREATE ROLE mesh_stranger LOGIN; END IF; END $$`)
 	if err := catalogue.Migrate(t.Context(), r.pool); err != nil {
 		t.Fatal(err)
 	}
-	as := func(role, sql string) error {
+	execAs := func(role, sql string) error {
 		tx, err := r.pool.Begin(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -429,11 +428,11 @@ IF NOT EXISTS (SELECT FROM pg_roles WHERE rolname = 'mesh_stranger') THEN CREATE
 		`SELECT catalogue.request_remove_repository('x')`, `SELECT catalogue.request_refresh_repository('x')`,
 		`SELECT catalogue.request_decide_repository('x', true)`,
 	} {
-		if err := as("mesh_controller", sql); err != nil {
+		if err := execAs("mesh_controller", sql); err != nil {
 			t.Errorf("%s: %v", sql, err)
 		}
-		if err := as("mesh_stranger", sql); err == nil {
-			t.Errorf("a stranger may %s", sql)
+		if err := execAs("mesh_stranger", sql); err == nil {
+			t.Errorf("an unprivileged role was allowed to run %s", sql)
 		}
 	}
 	for _, sql := range []string{
@@ -441,8 +440,8 @@ IF NOT EXISTS (SELECT FROM pg_roles WHERE rolname = 'mesh_stranger') THEN CREATE
 		`DELETE FROM catalogue.changes`, `TRUNCATE catalogue.sources`, `DROP TABLE catalogue.sources`,
 		`CREATE TABLE catalogue.x ()`,
 	} {
-		if err := as("mesh_controller", sql); err == nil {
-			t.Errorf("the controller may %s", sql)
+		if err := execAs("mesh_controller", sql); err == nil {
+			t.Errorf("the controller was allowed to run %s", sql)
 		}
 	}
 }

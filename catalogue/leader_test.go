@@ -10,7 +10,7 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
-func TestOneThatWaitsToLeadSaysThatItIsThere(t *testing.T) {
+func TestStandbyRenewsRegistration(t *testing.T) {
 	t.Parallel()
 	url := testenv.Database(t)
 	pool, err := store.Open(t.Context(), url)
@@ -27,32 +27,32 @@ func TestOneThatWaitsToLeadSaysThatItIsThere(t *testing.T) {
 	}
 	defer service.git.Close()
 	leader, waiting := connect(t, url), connect(t, url)
-	if err := service.awaitLead(t.Context(), leader, time.Minute); err != nil {
+	if err := service.acquireLeadership(t.Context(), leader, time.Minute); err != nil {
 		t.Fatal(err)
 	}
 	var seen time.Time
-	look := func() {
+	readSeenAt := func() {
 		t.Helper()
 		if err := pool.QueryRow(t.Context(), `SELECT seen_at FROM catalogue.instances`).Scan(&seen); err != nil {
 			t.Fatal(err)
 		}
 	}
-	look()
-	led := make(chan error, 1)
-	go func() { led <- service.awaitLead(t.Context(), waiting, 20*time.Millisecond) }()
-	for range 3 { // the first is before it waits
+	readSeenAt()
+	acquired := make(chan error, 1)
+	go func() { acquired <- service.acquireLeadership(t.Context(), waiting, 20*time.Millisecond) }()
+	for range 3 { // the first registration precedes the wait
 		for before := seen; !seen.After(before); {
 			select {
-			case err := <-led:
-				t.Fatalf("there are two leaders, or none: %v", err)
+			case err := <-acquired:
+				t.Fatalf("acquireLeadership returned %v while another connection held the lock", err)
 			default:
-				look()
+				readSeenAt()
 			}
 		}
 	}
 	closeConn(leader)
-	if err := <-led; err != nil {
-		t.Errorf("the leader is gone, and nobody follows: %v", err)
+	if err := <-acquired; err != nil {
+		t.Errorf("standby failed to take over: %v", err)
 	}
 }
 

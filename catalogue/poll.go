@@ -1,0 +1,321 @@
+package catalogue
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"math/rand/v2"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/mesh-control/mesh/catalogue/source"
+	"github.com/mesh-control/mesh/internal/git"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// pollLoop polls one repository until ctx is cancelled. It backs off after failures and polls early when
+// woken.
+func (s *Service) pollLoop(ctx context.Context, p *poller, watcher *watcher) {
+	log := s.log.With("repository", p.id)
+	failures, spread := 0, true
+	for {
+		watcher.syncWatches(p.id)
+		err := s.pollRepository(ctx, p.id)
+		switch {
+		case ctx.Err() != nil:
+			return
+		case err == nil:
+			failures = 0
+		case errors.Is(err, errRepositoryChanged):
+			p.triggerPoll()
+		default:
+			failures++
+			log.Warn("failed to poll repository", "error", err, "failures", failures)
+		}
+		pause := s.pollDelay(failures)
+		if spread && failures == 0 {
+			// All loops start together, so randomise the first delay to spread them over the interval.
+			spread, pause = false, time.Duration((0.1+0.9*rand.Float64())*float64(s.config.Poll))
+		}
+		timer := time.NewTimer(pause)
+		select {
+		case <-ctx.Done():
+		case <-timer.C:
+		case <-p.wake:
+		}
+		timer.Stop()
+	}
+}
+
+// pollDelay returns the poll interval with exponential backoff, capped at MaxBackoff. Backoff starts at the
+// third failure, so that a server restart costs only one or two intervals.
+func (s *Service) pollDelay(failures int) time.Duration {
+	doubled := min(max(failures-2, 0), 16)
+	return jitter(min(s.config.Poll<<doubled, s.config.MaxBackoff))
+}
+
+// pollRepository resolves the repository's ref and records its commit if the ref has moved.
+func (s *Service) pollRepository(ctx context.Context, id int64) error {
+	repo, err := s.loadRepository(ctx, id)
+	if err != nil || repo.Removed || repo.Suspended {
+		return err
+	}
+	limits := s.gitLimitsFor(repo)
+	auth, err := s.loadCredential(ctx, repo)
+	if err != nil {
+		return s.recordFailure(ctx, repo, err)
+	}
+	head, err := s.lsRemote(ctx, repo, auth, limits)
+	if err != nil {
+		return s.recordFailure(ctx, repo, err)
+	}
+	// head.Ref is empty for a commit that no ref points to; only a fetch finds its name.
+	if head.Commit == repo.Commit && (head.Ref == repo.HeadRef || head.Ref == "") && repo.Reader == readerVersion {
+		return s.recordUnchanged(ctx, repo)
+	}
+	start := time.Now()
+	err = s.fetchAndRecord(ctx, repo, auth, limits)
+	if err != nil {
+		return s.recordFailure(ctx, repo, err)
+	}
+	s.metrics.read.Observe(time.Since(start).Seconds())
+	return nil
+}
+
+func (s *Service) lsRemote(ctx context.Context, repo repository, auth *git.Credential, limits *gitLimits) (git.Head, error) {
+	if !acquireSlot(ctx, limits.lsRemote) {
+		return git.Head{}, ctx.Err()
+	}
+	defer releaseSlot(limits.lsRemote)
+	ctx, cancel := context.WithTimeout(ctx, s.config.AskTimeout)
+	defer cancel()
+	return s.git.LsRemote(ctx, repo.URL, repo.Ref, auth)
+}
+
+// shouldUpdateLastChecked reports whether to record a poll that found no change. That happens every ten
+// intervals, and after a refresh request, whose caller waits for last_checked to advance.
+func (s *Service) shouldUpdateLastChecked(repo repository) bool {
+	return time.Since(repo.LastChecked) > 10*s.config.Poll || repo.Refresh.After(repo.LastChecked)
+}
+
+// recordUnchanged handles a poll that found no new commit. It writes only to clear a failure or to update
+// stale timestamps.
+func (s *Service) recordUnchanged(ctx context.Context, repo repository) error {
+	if repo.State != StateOK {
+		return s.recordState(ctx, repo, StateOK, "", false)
+	}
+	if s.shouldUpdateLastChecked(repo) {
+		return s.recordState(ctx, repo, StateOK, "", true)
+	}
+	return nil
+}
+
+// recordFailure stores why the repository cannot be read and returns err. Errors that the repository did not
+// cause, such as database errors and cancellation, are not stored.
+func (s *Service) recordFailure(ctx context.Context, repo repository, err error) error {
+	reason := git.ReasonOf(err)
+	if reason == "" || ctx.Err() != nil {
+		return err
+	}
+	var gitErr *git.Error
+	errors.As(err, &gitErr)
+	changed := repo.State != string(reason)
+	if changed || s.shouldUpdateLastChecked(repo) {
+		if recordErr := s.recordState(ctx, repo, string(reason), gitErr.Message, !changed); recordErr != nil {
+			return errors.Join(err, recordErr)
+		}
+	}
+	return err
+}
+
+// fetchAndRecord fetches the commit, parses its changed modules and records the result.
+func (s *Service) fetchAndRecord(ctx context.Context, repo repository, auth *git.Credential, limits *gitLimits) error {
+	if !acquireSlot(ctx, limits.fetch) {
+		return ctx.Err()
+	}
+	defer releaseSlot(limits.fetch)
+	bounded, cancel := context.WithTimeout(ctx, s.config.FetchTimeout)
+	defer cancel()
+	snapshot, err := s.git.Fetch(bounded, repo.URL, repo.Ref, auth)
+	if err != nil {
+		return err
+	}
+	found, err := s.diffCommit(bounded, repo, snapshot)
+	if err = errors.Join(err, snapshot.Close()); err != nil {
+		return err
+	}
+	// The snapshot is not used below, so its objects can be freed while the commit is recorded.
+	head, at := snapshot.Head, snapshot.CommittedAt
+	changes, err := s.recordCommit(ctx, repo, head, at, found)
+	if err != nil {
+		return err
+	}
+	s.log.Info("recorded commit", "repository", repo.URL, "commit", head.Commit,
+		"changed", len(changes.Changed), "removed", len(changes.Removed), "conflicts", len(changes.Conflicts), "invalid", len(changes.Invalid))
+	return nil
+}
+
+// commitDiff is the difference between a commit and its repository's recorded sources.
+type commitDiff struct {
+	files        []moduleFile
+	changedPaths []string // only the rows at these paths are loaded and written
+	modules      int      // number of modules in the commit
+	meshFile     meshFile
+}
+
+// diffCommit parses the module files that differ from the recorded sources. The result is relative to
+// repo.Commit, which lockRepository checks again before recording.
+func (s *Service) diffCommit(ctx context.Context, repo repository, snapshot *source.Snapshot) (commitDiff, error) {
+	trees, err := s.loadTrees(ctx, repo.ID)
+	if err != nil {
+		return commitDiff{}, err
+	}
+	inputUsers, err := s.loadInputUsers(ctx, repo.ID)
+	if err != nil {
+		return commitDiff{}, err
+	}
+	files, err := snapshot.Walk(ctx, func(at, tree string) bool {
+		return repo.Reader == readerVersion && trees[storablePath(at)] == tree && !inputUsers[at]
+	})
+	if err != nil {
+		return commitDiff{}, err
+	}
+	c := commitDiff{files: make([]moduleFile, 0, len(files)), modules: len(trees)}
+	for _, f := range files {
+		if f.Known {
+			c.files = append(c.files, moduleFile{Path: storablePath(f.Path), Known: true})
+			continue
+		}
+		if err := ctx.Err(); err != nil {
+			return c, err
+		}
+		s.metrics.parsed.Inc()
+		read := parseModuleFile(snapshot, f)
+		read.Same = repo.Reader == readerVersion && trees[read.Path] == read.Tree
+		c.files = append(c.files, read)
+		if read.Same {
+			continue
+		}
+		c.changedPaths = append(c.changedPaths, read.Path)
+		if _, recorded := trees[read.Path]; !recorded {
+			c.modules++
+		}
+	}
+	if c.meshFile, err = readMeshFile(repo, snapshot); err != nil {
+		return c, err
+	}
+	gone := removedPaths(slices.Collect(maps.Keys(trees)), c.files)
+	c.changedPaths = append(c.changedPaths, gone...)
+	c.modules -= len(gone)
+	return c, nil
+}
+
+// parseModuleFile reads and validates one module.json. Errors are reported in the result, so that an invalid
+// file does not fail the whole commit.
+func parseModuleFile(snapshot *source.Snapshot, f source.File) moduleFile {
+	r := moduleFile{Path: storablePath(f.Path), Tree: f.Tree, Blob: f.Blob}
+	name := path.Join(r.Path, source.FileName)
+	if f.Problem != "" {
+		r.Error = name + ": " + f.Problem
+		return r
+	}
+	if !utf8.ValidString(f.Path) {
+		r.Error = name + ": the path is not valid UTF-8"
+		return r
+	}
+	data, err := snapshot.Read(f.Blob)
+	if err != nil {
+		r.Error = name + ": " + err.Error()
+		return r
+	}
+	module, err := schema.ParseModule(name, data)
+	if err != nil {
+		r.Module, r.Error = guessModuleName(data), storableText(err.Error())
+		return r
+	}
+	if r.Tree, err = git.SourceHash(snapshot.Objects, snapshot.Tree, f.Tree, module.Inputs); err != nil {
+		// Record the root tree instead, so that the error is refreshed at the next commit.
+		r.Tree, r.Module, r.Error = snapshot.Tree.String(), module.Name, storableText(name+": "+err.Error())
+		return r
+	}
+	document, err := json.Marshal(module)
+	if err == nil {
+		err = checkStorableJSON(document)
+	}
+	if err != nil {
+		r.Module, r.Error = guessModuleName(data), name+": "+err.Error()
+		return r
+	}
+	r.Module, r.Document = module.Name, document
+	return r
+}
+
+// guessModuleName extracts a display name from an invalid module.json, or returns "".
+func guessModuleName(data []byte) string {
+	var named struct {
+		Name string `json:"name"`
+	}
+	if json.Unmarshal(data, &named) != nil || len(named.Name) > 63 {
+		return ""
+	}
+	return storableText(named.Name)
+}
+
+// checkStorableJSON rejects valid JSON that PostgreSQL cannot store.
+func checkStorableJSON(document []byte) error {
+	decoder := json.NewDecoder(bytes.NewReader(document))
+	decoder.UseNumber()
+	for {
+		token, err := decoder.Token()
+		if err != nil {
+			return nil //nolint:nilerr // only EOF is possible: the input came from json.Marshal
+		}
+		switch v := token.(type) {
+		case string:
+			if strings.ContainsRune(v, 0) {
+				return errors.New("a string contains a NUL character")
+			}
+		case json.Number:
+			if f, err := strconv.ParseFloat(v.String(), 64); err != nil || math.IsInf(f, 0) {
+				return fmt.Errorf("the number %.40s is out of range", v)
+			}
+		}
+	}
+}
+
+const maxTextBytes = 8 << 10
+
+func storableText(s string) string {
+	s = strings.ReplaceAll(strings.ToValidUTF8(s, "\uFFFD"), "\x00", "\uFFFD")
+	if len(s) > maxTextBytes {
+		s = strings.ToValidUTF8(s[:maxTextBytes], "") + "…"
+	}
+	return s
+}
+
+// storablePath quotes a path that is not valid UTF-8. Git allows such paths, but text columns do not.
+func storablePath(at string) string {
+	if utf8.ValidString(at) {
+		return at
+	}
+	return strconv.Quote(at)
+}
+
+func acquireSlot(ctx context.Context, slots chan struct{}) bool {
+	select {
+	case slots <- struct{}{}:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+func releaseSlot(slots chan struct{}) { <-slots }
