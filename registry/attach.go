@@ -12,14 +12,14 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Subject is what something is attached to: a manifest that is published, or is about to be.
+// Subject is the manifest that an attachment refers to. It need not be published yet.
 type Subject struct {
 	Repository string
 	Digest     string
-	Size       int64 // of the document
+	Size       int64 // size of the manifest
 }
 
-// Attachment is what says something of a [Subject].
+// Attachment is an OCI artifact that describes a [Subject], such as its provenance.
 type Attachment struct {
 	ArtifactType string
 	Annotations  map[string]string
@@ -33,28 +33,27 @@ type AttachedFile struct {
 	Data      []byte
 }
 
-// MaxAttachedFile bounds what is read of an attachment.
+// MaxAttachedFile is the size limit for reading a file of an attachment.
 const MaxAttachedFile = 64 << 20
 
-// Referrer is an attachment as it is listed with its subject.
+// Referrer is an entry in a subject's list of attachments.
 type Referrer struct {
 	Digest       string
 	ArtifactType string
 	Annotations  map[string]string
 }
 
-// ErrNotAttached says that a manifest is attached to nothing.
-var ErrNotAttached = errors.New("it is attached to nothing")
+// ErrNotAttached means that a manifest is not an attachment.
+var ErrNotAttached = errors.New("manifest has no subject")
 
-// fileTitle is the annotation that names a layer.
-const fileTitle = "org.opencontainers.image.title"
+// titleAnnotation is the annotation that holds a layer's file name.
+const titleAnnotation = "org.opencontainers.image.title"
 
-// referrersAttempts is how often the list of a subject is written before another writer wins.
+// referrersAttempts limits retries when concurrent writers overwrite a referrers index.
 const referrersAttempts = 5
 
-// Attach pushes an attachment, lists it with its subject and gives its digest, which is a
-// function of attachment and subject alone. The subject need not be there yet. Doing it again
-// changes nothing.
+// Attach pushes an attachment, adds it to its subject's referrers and returns its digest, which depends only
+// on the attachment and the subject. The subject need not exist yet. Attach is idempotent.
 func (c *Client) Attach(ctx context.Context, to Subject, a Attachment) (string, error) {
 	digest, err := c.attach(ctx, to, a)
 	if err != nil {
@@ -64,22 +63,22 @@ func (c *Client) Attach(ctx context.Context, to Subject, a Attachment) (string, 
 }
 
 func (c *Client) attach(ctx context.Context, to Subject, a Attachment) (string, error) {
-	if err := checkName(to.Repository, to.Digest); err != nil {
+	if err := checkRepoAndDigest(to.Repository, to.Digest); err != nil {
 		return "", err
 	}
 	m := ociManifest{
 		SchemaVersion: 2, MediaType: mediaTypeImage, ArtifactType: a.ArtifactType, Annotations: a.Annotations, Config: emptyDescriptor,
 		Subject: &ociDescriptor{MediaType: mediaTypeImage, Digest: to.Digest, Size: to.Size},
 	}
-	if err := c.pushText(ctx, to.Repository, []byte(emptyBody)); err != nil {
+	if err := c.pushBytes(ctx, to.Repository, []byte(emptyBody)); err != nil {
 		return "", err
 	}
 	for _, file := range a.Files {
-		if err := c.pushText(ctx, to.Repository, file.Data); err != nil {
+		if err := c.pushBytes(ctx, to.Repository, file.Data); err != nil {
 			return "", err
 		}
 		m.Layers = append(m.Layers, ociDescriptor{
-			MediaType: file.MediaType, Digest: schema.Digest(file.Data), Size: int64(len(file.Data)), Annotations: map[string]string{fileTitle: file.Name},
+			MediaType: file.MediaType, Digest: schema.Digest(file.Data), Size: int64(len(file.Data)), Annotations: map[string]string{titleAnnotation: file.Name},
 		})
 	}
 	data, err := schema.Canonical(m)
@@ -87,20 +86,20 @@ func (c *Client) attach(ctx context.Context, to Subject, a Attachment) (string, 
 		return "", err
 	}
 	d := document{mediaType: mediaTypeImage, data: data}
-	if err := c.put(ctx, to.Repository, ContentTag(d.digest()), d); err != nil {
+	if err := c.putDocument(ctx, to.Repository, ContentTag(d.digest()), d); err != nil {
 		return "", err
 	}
-	return d.digest(), c.list(ctx, to, ociDescriptor{
+	return d.digest(), c.addReferrer(ctx, to, ociDescriptor{
 		MediaType: mediaTypeImage, Digest: d.digest(), Size: int64(len(data)), ArtifactType: a.ArtifactType, Annotations: a.Annotations,
 	})
 }
 
-// list adds a referrer to the list of its subject. Registries have no compare-and-swap, so it
-// looks again whether another writer took the entry away. One that writes still later may:
-// whoever recorded the referrer's digest finds it all the same.
-func (c *Client) list(ctx context.Context, to Subject, entry ociDescriptor) error {
+// addReferrer adds an entry to the subject's referrers index. Registries have no compare-and-swap, so it
+// reads the index again and retries if another writer dropped the entry. A later writer can still drop it,
+// but the attachment remains readable by digest.
+func (c *Client) addReferrer(ctx context.Context, to Subject, entry ociDescriptor) error {
 	for range referrersAttempts {
-		index, err := c.referrers(ctx, to.Repository, to.Digest)
+		index, err := c.readReferrers(ctx, to.Repository, to.Digest)
 		if err != nil {
 			return err
 		}
@@ -112,11 +111,11 @@ func (c *Client) list(ctx context.Context, to Subject, entry ociDescriptor) erro
 		if err != nil {
 			return err
 		}
-		if err := c.put(ctx, to.Repository, ReferrersTag(to.Digest), document{mediaType: mediaTypeIndex, data: data}); err != nil {
+		if err := c.putDocument(ctx, to.Repository, ReferrersTag(to.Digest), document{mediaType: mediaTypeIndex, data: data}); err != nil {
 			return err
 		}
 	}
-	return errors.New("its list of referrers is written by others all the time")
+	return errors.New("update referrers index: too many concurrent writes")
 }
 
 // ociIndex is an OCI image index (image-spec 1.1).
@@ -126,10 +125,10 @@ type ociIndex struct {
 	Manifests     []ociDescriptor `json:"manifests"`
 }
 
-// earlierLists are the digests that a list of referrers had before: [Client.list] adds to its
-// end, and writing the tag anew leaves the list of before behind. Of any other document there
-// are none.
-func earlierLists(d document) ([]string, error) {
+// supersededIndexDigests returns the digests of the previous versions of a referrers index, or nil for any
+// other document. [Client.addReferrer] only appends, so each version is a prefix of the next. Moving the tag
+// leaves the old versions in the registry.
+func supersededIndexDigests(d document) ([]string, error) {
 	if d.mediaType != mediaTypeIndex {
 		return nil, nil
 	}
@@ -153,10 +152,10 @@ func earlierLists(d document) ([]string, error) {
 	return earlier, nil
 }
 
-// referrers reads a subject's list; of one that has none it is empty.
-func (c *Client) referrers(ctx context.Context, repository, digest string) (ociIndex, error) {
+// readReferrers returns a subject's referrers index, or an empty index if there is none.
+func (c *Client) readReferrers(ctx context.Context, repository, digest string) (ociIndex, error) {
 	index := ociIndex{SchemaVersion: 2, MediaType: mediaTypeIndex, Manifests: []ociDescriptor{}}
-	d, err := c.document(ctx, repository, ReferrersTag(digest))
+	d, err := c.getDocument(ctx, repository, ReferrersTag(digest))
 	if NotFound(err) {
 		return index, nil
 	}
@@ -169,12 +168,12 @@ func (c *Client) referrers(ctx context.Context, repository, digest string) (ociI
 	return index, json.Unmarshal(d.data, &index)
 }
 
-// Referrers lists what is attached to a digest.
+// Referrers lists the attachments of a digest.
 func (c *Client) Referrers(ctx context.Context, repository, digest string) ([]Referrer, error) {
-	if err := checkName(repository, digest); err != nil {
+	if err := checkRepoAndDigest(repository, digest); err != nil {
 		return nil, fmt.Errorf("list referrers: %w", err)
 	}
-	index, err := c.referrers(ctx, repository, digest)
+	index, err := c.readReferrers(ctx, repository, digest)
 	if err != nil {
 		return nil, fmt.Errorf("list referrers of %s@%s: %w", repository, digest, err)
 	}
@@ -185,8 +184,8 @@ func (c *Client) Referrers(ctx context.Context, repository, digest string) ([]Re
 	return found, nil
 }
 
-// Attachment reads an attachment by its own digest, and gives the digest of its subject. Every
-// byte is checked on the way.
+// Attachment reads and verifies the attachment with the given digest. It also returns the digest of its
+// subject.
 func (c *Client) Attachment(ctx context.Context, repository, digest string) (a Attachment, subject string, err error) {
 	a, subject, err = c.readAttachment(ctx, repository, digest)
 	if err != nil {
@@ -196,10 +195,10 @@ func (c *Client) Attachment(ctx context.Context, repository, digest string) (a A
 }
 
 func (c *Client) readAttachment(ctx context.Context, repository, digest string) (Attachment, string, error) {
-	if err := checkName(repository, digest); err != nil {
+	if err := checkRepoAndDigest(repository, digest); err != nil {
 		return Attachment{}, "", err
 	}
-	d, err := c.document(ctx, repository, digest)
+	d, err := c.getDocument(ctx, repository, digest)
 	if err != nil {
 		return Attachment{}, "", err
 	}
@@ -216,7 +215,7 @@ func (c *Client) readAttachment(ctx context.Context, repository, digest string) 
 		if err != nil {
 			return Attachment{}, "", err
 		}
-		a.Files = append(a.Files, AttachedFile{Name: layer.Annotations[fileTitle], MediaType: layer.MediaType, Data: data})
+		a.Files = append(a.Files, AttachedFile{Name: layer.Annotations[titleAnnotation], MediaType: layer.MediaType, Data: data})
 	}
 	return a, m.Subject.Digest, nil
 }
@@ -229,13 +228,13 @@ func (c *Client) Text(ctx context.Context, repository, digest string) ([]byte, e
 	}
 	defer body.Close()
 	if size > MaxAttachedFile {
-		return nil, fmt.Errorf("blob %s has %d bytes, and %d are read at most", digest, size, MaxAttachedFile)
+		return nil, fmt.Errorf("blob %s is %d bytes; the limit is %d", digest, size, MaxAttachedFile)
 	}
 	return io.ReadAll(body)
 }
 
-// pushText pushes a blob that is held in memory.
-func (c *Client) pushText(ctx context.Context, repository string, text []byte) error {
+// pushBytes pushes a blob from memory.
+func (c *Client) pushBytes(ctx context.Context, repository string, text []byte) error {
 	open := func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(text)), nil }
 	return c.PushBlob(ctx, repository, schema.Digest(text), int64(len(text)), open)
 }

@@ -18,18 +18,18 @@ import (
 	"github.com/mesh-control/mesh/registry/registrytest"
 )
 
-func TestAttachmentIsFoundWithItsSubjectAndReadBack(t *testing.T) {
+func TestAttachmentRoundTrip(t *testing.T) {
 	t.Parallel()
 	registrytest.Each(t, func(t *testing.T, store *registrytest.Registry) {
 		client := store.Client(t)
 		p := publications["signed"](t)
-		digest := must(p.run(t.Context(), client))
-		if again := must(p.run(t.Context(), client)); again != digest {
-			t.Errorf("published again as %s, before %s", again, digest)
+		digest := must(p.publish(t.Context(), client))
+		if again := must(p.publish(t.Context(), client)); again != digest {
+			t.Errorf("second digest = %s, want %s", again, digest)
 		}
-		plainly := must(publication{built: p.built}.run(t.Context(), client))
-		if plainly != digest {
-			t.Errorf("what is attached changed the manifest's digest: %s, without it %s", digest, plainly)
+		unsigned := must(publication{built: p.built}.publish(t.Context(), client))
+		if unsigned != digest {
+			t.Errorf("digest with attachments = %s, without = %s, want them equal", digest, unsigned)
 		}
 		listed := must(client.Referrers(t.Context(), "modules/web", digest))
 		if len(listed) != len(attachments) {
@@ -41,59 +41,59 @@ func TestAttachmentIsFoundWithItsSubjectAndReadBack(t *testing.T) {
 				t.Fatal(err)
 			}
 			if subject != digest || got.ArtifactType != want.ArtifactType || got.Annotations["of"] != want.Annotations["of"] || listed[i].ArtifactType != want.ArtifactType {
-				t.Errorf("got %+v of %s, listed as %+v", got, subject, listed[i])
+				t.Errorf("attachment = %+v, subject = %s, listed as %+v, want %+v with subject %s", got, subject, listed[i], want, digest)
 			}
 			for n, file := range want.Files {
 				if string(got.Files[n].Data) != string(file.Data) || got.Files[n].Name != file.Name {
-					t.Errorf("file %s is %+v", file.Name, got.Files[n])
+					t.Errorf("file = %+v, want %+v", got.Files[n], file)
 				}
 			}
 		}
 		if _, _, err := client.Attachment(t.Context(), "modules/web", digest); !errors.Is(err, registry.ErrNotAttached) {
-			t.Errorf("a module read as an attachment: %v", err)
+			t.Errorf("Attachment(module digest) error = %v, want ErrNotAttached", err)
 		}
 		none := digestOf("nothing")
 		if listed, err := client.Referrers(t.Context(), "modules/web", none); err != nil || len(listed) != 0 {
-			t.Errorf("referrers of nothing: %v, %v", listed, err)
+			t.Errorf("referrers of an unknown digest = %v, %v, want none", listed, err)
 		}
 	})
 }
 
-// The field's client finds what we attached.
-func TestAttachmentsAreReferrersToOtherClients(t *testing.T) {
+// Attachments must be discoverable with go-containerregistry.
+func TestOtherClientsListAttachments(t *testing.T) {
 	t.Parallel()
 	store := registrytest.Start(t)
-	digest := must(publications["signed"](t).run(t.Context(), store.Client(t)))
+	digest := must(publications["signed"](t).publish(t.Context(), store.Client(t)))
 	at := must(name.NewDigest(store.Address + "/modules/web@" + digest))
 	transport := store.Transport()
 	t.Cleanup(transport.CloseIdleConnections)
 	token := store.Token("*", registry.ActionPull)
-	index := must(remote.Referrers(at, remote.WithContext(t.Context()), remote.WithTransport(bearer{transport, token})))
+	index := must(remote.Referrers(at, remote.WithContext(t.Context()), remote.WithTransport(bearerTransport{transport, token})))
 	if listed := must(index.IndexManifest()).Manifests; len(listed) != len(attachments) || listed[0].ArtifactType != attachments[0].ArtifactType {
-		t.Errorf("referrers: %+v", listed)
+		t.Errorf("referrers = %+v, want both attachments", listed)
 	}
 }
 
-type bearer struct {
+type bearerTransport struct {
 	next  http.RoundTripper
 	token string
 }
 
-func (b bearer) RoundTrip(r *http.Request) (*http.Response, error) {
+func (b bearerTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	r = r.Clone(r.Context())
 	r.Header.Set("Authorization", "Bearer "+b.token)
 	return b.next.RoundTrip(r)
 }
 
-// Another builder writes the list it had read before, just after ours was written.
-func TestAnEntryThatAnotherWriterTookAwayIsMadeAgain(t *testing.T) {
+// Another builder overwrites the referrers index with a stale copy just after Attach has updated it.
+func TestAttachRetriesAfterLostUpdate(t *testing.T) {
 	t.Parallel()
 	store := registrytest.Start(t)
 	to := registry.Subject{Repository: "modules/web", Digest: digestOf("the subject"), Size: 11}
 	theirs := must(store.Client(t).Attach(t.Context(), to, attachments[1]))
 	list := store.URL + "/v2/modules/web/manifests/" + strings.Replace(to.Digest, ":", "-", 1)
 	token := store.Token("*", registry.ActionPull, registry.ActionPush)
-	old := must(io.ReadAll(get(t, plain(t, store), http.MethodGet, list, token, "Accept", documentTypes).Body))
+	old := must(io.ReadAll(sendRequest(t, newHTTPClient(t, store), http.MethodGet, list, token, "Accept", documentTypes).Body))
 	f := registrytest.NewFront(t, store)
 	var once sync.Once
 	f.Spoil = func(_ int, w http.ResponseWriter, r *http.Request, pass http.Handler) {
@@ -105,10 +105,10 @@ func TestAnEntryThatAnotherWriterTookAwayIsMadeAgain(t *testing.T) {
 			put := must(http.NewRequestWithContext(t.Context(), http.MethodPut, list, bytes.NewReader(old)))
 			put.Header.Set("Authorization", "Bearer "+token)
 			put.Header.Set("Content-Type", "application/vnd.oci.image.index.v1+json")
-			response := must(plain(t, store).Do(put))
+			response := must(newHTTPClient(t, store).Do(put))
 			_ = response.Body.Close()
 			if response.StatusCode != http.StatusCreated {
-				t.Errorf("the other writer: %s", response.Status)
+				t.Errorf("concurrent write: status = %s, want 201", response.Status)
 			}
 		})
 	}
@@ -118,15 +118,15 @@ func TestAnEntryThatAnotherWriterTookAwayIsMadeAgain(t *testing.T) {
 		listed = append(listed, r.Digest)
 	}
 	if !slices.Equal(listed, []string{theirs, ours}) {
-		t.Errorf("listed are %q, want %s and %s", listed, theirs, ours)
+		t.Errorf("referrers = %q, want %s and %s", listed, theirs, ours)
 	}
 }
 
-func TestAttachmentThatWasAlteredIsNotRead(t *testing.T) {
+func TestTamperedAttachmentIsRejected(t *testing.T) {
 	t.Parallel()
 	store := registrytest.Start(t)
 	client := store.Client(t)
-	digest := must(publications["signed"](t).run(t.Context(), client))
+	digest := must(publications["signed"](t).publish(t.Context(), client))
 	listed := must(client.Referrers(t.Context(), "modules/web", digest))
 	f := registrytest.NewFront(t, store)
 	f.Spoil = func(_ int, w http.ResponseWriter, r *http.Request, pass http.Handler) {
@@ -138,6 +138,6 @@ func TestAttachmentThatWasAlteredIsNotRead(t *testing.T) {
 	}
 	_, _, err := registrytest.Client(t, f.Reach()).Attachment(context.WithoutCancel(t.Context()), "modules/web", listed[1].Digest)
 	if !errors.Is(err, registry.ErrDigest) {
-		t.Errorf("read with another part: %v", err)
+		t.Errorf("error = %v, want ErrDigest", err)
 	}
 }

@@ -21,7 +21,7 @@ func (c *Client) WalkImage(ctx context.Context, reference, platform string, visi
 	if err != nil {
 		return nil, err
 	}
-	image, err := c.baseImage(ctx, reference, wanted)
+	image, err := c.resolveBaseImage(ctx, reference, wanted)
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", reference, err)
 	}
@@ -33,8 +33,8 @@ func (c *Client) WalkImage(ctx context.Context, reference, platform string, visi
 	return image.config.Config.Env, nil
 }
 
-func (b *base) walkLayer(ctx context.Context, layer v1.Descriptor, visit func(name string)) error {
-	body, err := b.source.blob(ctx, layer.Digest.String(), layer.Size)
+func (b *baseImage) walkLayer(ctx context.Context, layer v1.Descriptor, visit func(name string)) error {
+	body, err := b.source.openBlob(ctx, layer.Digest.String(), layer.Size)
 	if err != nil {
 		return err
 	}

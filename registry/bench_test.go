@@ -18,8 +18,8 @@ import (
 	"github.com/mesh-control/mesh/registry/registrytest"
 )
 
-// BenchmarkMirror1GBImage mirrors an image from a registry outside into the mesh's, each a
-// process of its own, as is who mirrors. What it is compared with is reading the layer once.
+// BenchmarkMirror1GBImage mirrors an external image into the mesh's registry. The client and both registries
+// are separate processes. The baseline is sha256sum of the layer.
 func BenchmarkMirror1GBImage(b *testing.B) {
 	dir := b.TempDir()
 	image, err := registry.Normalise(saveImage(b, 100, 1<<30), dir, nil)
@@ -28,13 +28,13 @@ func BenchmarkMirror1GBImage(b *testing.B) {
 	}
 	outside := testenv.StartDockerRegistry(b, testenv.RegistryConfig{})
 	reference := outside.Address + "/library/large@" + image.Digest
-	pushOutside(b, dir, reference)
+	pushInsecure(b, dir, reference)
 	layers, err := filepath.Glob(filepath.Join(dir, "blobs/sha256/*"))
 	if err != nil {
 		b.Fatal(err)
 	}
 	var ours, sums testenv.Costs
-	held := 0.0
+	peakMiB := 0.0
 	for b.Loop() {
 		store, pid := registrytest.StartProgram(b, testenv.Program(b, "../cmd/mesh-registry"))
 		config := store.Config()
@@ -44,19 +44,18 @@ func BenchmarkMirror1GBImage(b *testing.B) {
 			b.Fatal(err)
 		}
 		ours.Measure(b, testenv.Child(b, "mirror", string(text), reference))
-		held = max(held, testenv.Spent(b, pid).MiB())
+		peakMiB = max(peakMiB, testenv.Spent(b, pid).MiB())
 		if err := os.RemoveAll(store.Dir); err != nil {
 			b.Fatal(err)
 		}
 		sums.Measure(b, exec.Command("sha256sum", layers...))
 	}
 	ours.Report(b, "sha256sum", sums)
-	b.ReportMetric(held, "MiB-registry")
+	b.ReportMetric(peakMiB, "MiB-registry")
 }
 
-// mirror mirrors the image at the second argument into the registry whose configuration is the
-// first.
-func mirror(args ...string) error {
+// mirrorInChild mirrors the image args[1] into the registry configured by the JSON in args[0].
+func mirrorInChild(args ...string) error {
 	var config registry.Config
 	if err := json.Unmarshal([]byte(args[0]), &config); err != nil {
 		return err
@@ -71,8 +70,8 @@ func mirror(args ...string) error {
 	return err
 }
 
-// pushOutside puts the image of a layout into a registry without TLS.
-func pushOutside(t testing.TB, dir, reference string) {
+// pushInsecure pushes a layout's image to a registry without TLS.
+func pushInsecure(t testing.TB, dir, reference string) {
 	t.Helper()
 	to, err := name.NewDigest(reference, name.Insecure)
 	if err != nil {

@@ -12,74 +12,74 @@ import (
 // buildahLabel is on every image that Podman built.
 const buildahLabel = "io.buildah.version"
 
-// steps takes out of the layers of an image that Podman built what it puts into a container
-// for the time of a RUN and does not take away again: mount points and the directories they
-// stand in. Docker keeps none of them, so that both give one digest, but for this: /run is left
-// to the first RUN on an image that has none, for the step may have wanted it.
-type steps struct {
-	run []bool // by layer, whether a RUN made it; nil of images that Podman did not build
-	// below is /run as the layers below have it, which matters because every RUN touches it.
-	below *tar.Header
+// podmanCleaner removes the mount points, and their parent directories, that Podman leaves in the layer of a
+// RUN step. Docker leaves none, so this makes both engines produce the same digest. The exception is /run in
+// the first RUN on a base without it, which the step may have created on purpose.
+type podmanCleaner struct {
+	isRunLayer []bool // indexed by layer; nil if Podman did not build the image
+	// lowerRunDir is the /run entry of the lower layers. Every RUN step touches that directory.
+	lowerRunDir *tar.Header
 }
 
-func stepsOf(config *v1.ConfigFile) *steps {
-	s := &steps{}
+func newPodmanCleaner(config *v1.ConfigFile) *podmanCleaner {
+	s := &podmanCleaner{}
 	if _, ok := config.Config.Labels[buildahLabel]; !ok {
 		return s
 	}
 	for _, h := range config.History {
 		if !h.EmptyLayer {
-			s.run = append(s.run, !strings.Contains(h.CreatedBy, "#(nop)"))
+			s.isRunLayer = append(s.isRunLayer, !strings.Contains(h.CreatedBy, "#(nop)"))
 		}
 	}
 	return s
 }
 
-// clean gives the entries of layer i without those. Layers come in their order, the base's too.
-func (s *steps) clean(i int, entries []layerEntry) []layerEntry {
-	if i >= len(s.run) {
+// cleanLayer removes Podman's leftovers from the entries of layer i. It must be called for every layer in
+// order, including those of the base.
+func (s *podmanCleaner) cleanLayer(i int, entries []layerEntry) []layerEntry {
+	if i >= len(s.isRunLayer) {
 		return entries
 	}
-	if s.run[i] {
+	if s.isRunLayer[i] {
 		before := len(entries)
-		entries = slices.DeleteFunc(entries, func(e layerEntry) bool { return isPlaceholder(e.header) })
-		made := len(entries) < before
+		entries = slices.DeleteFunc(entries, func(e layerEntry) bool { return isMountPlaceholder(e.header) })
+		hadPlaceholders := len(entries) < before
 		entries = slices.DeleteFunc(entries, func(e layerEntry) bool {
 			switch e.header.Name {
-			case "dev/", "proc/", "sys/": // covered in every container
-				return isLeaf(e, entries)
+			case "dev/", "proc/", "sys/": // mounted over in every container
+				return isEmptyDir(e, entries)
 			case "etc/":
-				return made && isLeaf(e, entries)
+				return hadPlaceholders && isEmptyDir(e, entries)
 			case "run/":
-				return s.below != nil && sameStanding(s.below, e.header) && isLeaf(e, entries)
+				return s.lowerRunDir != nil && sameModeAndOwner(s.lowerRunDir, e.header) && isEmptyDir(e, entries)
 			}
 			return false
 		})
 	}
 	for _, e := range entries {
 		if e.header.Name == "run/" {
-			s.below = e.header
+			s.lowerRunDir = e.header
 		}
 		if strings.HasPrefix(path.Base(e.header.Name), ".wh.") {
-			e.header.Mode = 0o600 // of a file that says that another is gone; Docker's have this one
+			e.header.Mode = 0o600 // the mode that Docker gives whiteout files
 		}
 	}
 	return entries
 }
 
-// isPlaceholder says whether an entry is a file that another was mounted on.
-func isPlaceholder(h *tar.Header) bool {
+// isMountPlaceholder reports whether an entry is an empty file created as a mount point.
+func isMountPlaceholder(h *tar.Header) bool {
 	names := []string{"etc/hosts", "etc/hostname", "etc/resolv.conf", "run/.containerenv"}
 	return h.Typeflag == tar.TypeReg && h.Size == 0 && slices.Contains(names, h.Name)
 }
 
-// isLeaf says whether the layer has nothing in a directory.
-func isLeaf(dir layerEntry, entries []layerEntry) bool {
+// isEmptyDir reports whether the layer has no entries in dir.
+func isEmptyDir(dir layerEntry, entries []layerEntry) bool {
 	return !slices.ContainsFunc(entries, func(e layerEntry) bool {
 		return e.header.Name != dir.header.Name && path.Dir(strings.TrimSuffix(e.header.Name, "/"))+"/" == dir.header.Name
 	})
 }
 
-func sameStanding(a, b *tar.Header) bool {
+func sameModeAndOwner(a, b *tar.Header) bool {
 	return a.Mode == b.Mode && a.Uid == b.Uid && a.Gid == b.Gid
 }

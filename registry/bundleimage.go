@@ -17,11 +17,11 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// BundleImage is an image to be made of a bundle: its tar as the one layer on a base. The
-// layer stays uncompressed, so that its digest is the bundle's.
+// BundleImage describes an image that consists of a base and a bundle's tar as the top layer. That layer is
+// not compressed, so its digest equals the bundle's.
 type BundleImage struct {
 	Layer      string // path of the tar
-	Digest     string // of the tar
+	Digest     string // digest of the tar
 	Size       int64
 	Platform   string // "os/arch"
 	Base       string // upstream reference; "" is the empty image
@@ -37,10 +37,10 @@ type BundleImage struct {
 	Path       []string // directories to prepend to PATH
 }
 
-// BundleImage writes the image as an OCI layout into dir, for [Client.PushImageLayout]. The
-// same bundle on the same base is the same image wherever it is made.
+// BundleImage writes the image as an OCI layout into dir, for [Client.PushImageLayout]. The result is
+// reproducible: the same bundle and base always produce the same image.
 func (c *Client) BundleImage(ctx context.Context, dir string, b BundleImage) (Image, error) {
-	if err := makeLayout(dir); err != nil {
+	if err := createLayoutDir(dir); err != nil {
 		return Image{}, err
 	}
 	platform, err := splitPlatform(b.Platform)
@@ -50,12 +50,12 @@ func (c *Client) BundleImage(ctx context.Context, dir string, b BundleImage) (Im
 	base := v1.ConfigFile{OS: platform.OS, Architecture: platform.Architecture}
 	var layers []imageLayer
 	if b.Base != "" {
-		found, err := c.baseImage(ctx, b.Base, platform)
+		found, err := c.resolveBaseImage(ctx, b.Base, platform)
 		if err != nil {
 			return Image{}, fmt.Errorf("base %s: %w", b.Base, err)
 		}
 		base = found.config
-		if layers, err = found.store(ctx, dir, b.OmitLayer); err != nil {
+		if layers, err = found.storeLayers(ctx, dir, b.OmitLayer); err != nil {
 			return Image{}, fmt.Errorf("base %s: %w", b.Base, err)
 		}
 	}
@@ -69,15 +69,15 @@ func (c *Client) BundleImage(ctx context.Context, dir string, b BundleImage) (Im
 	if err := os.Link(b.Layer, blobPath(dir, b.Digest)); err != nil && !os.IsExist(err) {
 		return Image{}, err
 	}
-	return finishLayout(dir, base, b.configure(cleanConfig(base.Config)), append(layers, tarLayer(b.Digest, b.Size)))
+	return finishLayout(dir, base, b.applyToConfig(cleanConfig(base.Config)), append(layers, tarLayer(b.Digest, b.Size)))
 }
 
 func tarLayer(digest string, size int64) imageLayer {
 	return imageLayer{ociDescriptor: ociDescriptor{MediaType: schema.MediaTypeTar, Digest: digest, Size: size}, diffID: digest}
 }
 
-// configure applies the bundle's start command and environment to the base's configuration.
-func (b BundleImage) configure(config v1.Config) v1.Config {
+// applyToConfig applies the bundle's start command and environment to the base's configuration.
+func (b BundleImage) applyToConfig(config v1.Config) v1.Config {
 	config.Entrypoint, config.Cmd, config.WorkingDir = b.Entrypoint, nil, cmp.Or(b.WorkingDir, config.WorkingDir)
 	env := slices.Clone(b.Env)
 	if len(b.Path) > 0 {
@@ -96,31 +96,30 @@ func (b BundleImage) configure(config v1.Config) v1.Config {
 	return config
 }
 
-// base is an image of one platform that another is made on.
-type base struct {
-	source   source
-	manifest *v1.Manifest
-	config   v1.ConfigFile
-	raw      []byte // config as it is
-	digest   string // of the image, or of the index it was chosen from
+// baseImage is a single-platform image used as the base of another.
+type baseImage struct {
+	source    source
+	manifest  *v1.Manifest
+	config    v1.ConfigFile
+	rawConfig []byte
+	digest    string // digest of the image, or of the index it was selected from
 }
 
-// baseImage finds an image and its variant for a platform: carried, outside, or, under
-// registry.mesh, in the repository of the mesh's registry that it names.
-func (c *Client) baseImage(ctx context.Context, reference string, platform v1.Platform) (*base, error) {
+// resolveBaseImage loads a mapped, external or mesh-built image for one platform.
+func (c *Client) resolveBaseImage(ctx context.Context, reference string, platform v1.Platform) (*baseImage, error) {
 	r, err := ParseReference(reference)
 	if err != nil {
-		return nil, permanent{err}
+		return nil, permanentError{err}
 	}
-	from, root, err := c.find(ctx, r)
+	from, root, err := c.findImage(ctx, r)
 	if err != nil {
 		return nil, err
 	}
-	return c.baseOf(ctx, from, root, platform)
+	return c.loadBaseImage(ctx, from, root, platform)
 }
 
-// variant gives the image of an index that is for a platform.
-func variant(ctx context.Context, from source, root document, platform v1.Platform) (document, error) {
+// readPlatformManifest returns the manifest for one platform of an index.
+func readPlatformManifest(ctx context.Context, from source, root document, platform v1.Platform) (document, error) {
 	index, err := v1.ParseIndexManifest(bytes.NewReader(root.data))
 	if err != nil {
 		return document{}, err
@@ -129,20 +128,20 @@ func variant(ctx context.Context, from source, root document, platform v1.Platfo
 		if m.Platform == nil || m.Platform.OS != platform.OS || m.Platform.Architecture != platform.Architecture {
 			continue
 		}
-		found, err := from.document(ctx, m.Digest.String())
+		found, err := from.getDocument(ctx, m.Digest.String())
 		if err == nil && found.digest() != m.Digest.String() {
 			err = ErrDigest
 		}
 		return found, err
 	}
-	return document{}, fmt.Errorf("it has no platform %s/%s", platform.OS, platform.Architecture)
+	return document{}, fmt.Errorf("image has no platform %s/%s", platform.OS, platform.Architecture)
 }
 
-func (c *Client) baseOf(ctx context.Context, from source, root document, platform v1.Platform) (*base, error) {
+func (c *Client) loadBaseImage(ctx context.Context, from source, root document, platform v1.Platform) (*baseImage, error) {
 	digest := root.digest()
 	if types.MediaType(root.mediaType).IsIndex() {
 		var err error
-		if root, err = variant(ctx, from, root, platform); err != nil {
+		if root, err = readPlatformManifest(ctx, from, root, platform); err != nil {
 			return nil, err
 		}
 	}
@@ -150,48 +149,48 @@ func (c *Client) baseOf(ctx context.Context, from source, root document, platfor
 	if err != nil {
 		return nil, err
 	}
-	b := &base{source: from, manifest: manifest, digest: digest}
+	b := &baseImage{source: from, manifest: manifest, digest: digest}
 	err = c.retry(ctx, func() error {
-		body, err := from.blob(ctx, manifest.Config.Digest.String(), manifest.Config.Size)
+		body, err := from.openBlob(ctx, manifest.Config.Digest.String(), manifest.Config.Size)
 		if err != nil {
 			return err
 		}
 		defer body.Close()
-		b.raw, err = io.ReadAll(io.LimitReader(body, MaxDocument))
+		b.rawConfig, err = io.ReadAll(io.LimitReader(body, MaxDocument))
 		return err
 	})
 	if err != nil {
 		return nil, fmt.Errorf("read image config: %w", err)
 	}
-	config, err := v1.ParseConfigFile(bytes.NewReader(b.raw))
+	config, err := v1.ParseConfigFile(bytes.NewReader(b.rawConfig))
 	if err != nil {
 		return nil, fmt.Errorf("read image config: %w", err)
 	}
 	if len(config.RootFS.DiffIDs) != len(manifest.Layers) {
-		return nil, fmt.Errorf("its config names %d layers and its manifest %d", len(config.RootFS.DiffIDs), len(manifest.Layers))
+		return nil, fmt.Errorf("image config lists %d layers, but the manifest lists %d", len(config.RootFS.DiffIDs), len(manifest.Layers))
 	}
 	b.config = *config
 	return b, nil
 }
 
-func (b *base) copyLayer(ctx context.Context, dir string, layer v1.Descriptor) error {
-	body, err := b.source.blob(ctx, layer.Digest.String(), layer.Size)
+func (b *baseImage) copyLayer(ctx context.Context, dir string, layer v1.Descriptor) error {
+	body, err := b.source.openBlob(ctx, layer.Digest.String(), layer.Size)
 	if err != nil {
 		return err
 	}
 	return writeFile(blobPath(dir, layer.Digest.String()), body)
 }
 
-// store copies the layers into a layout, or passes them to omit if the mesh's registry has them.
-func (b *base) store(ctx context.Context, dir string, omit func(StoredBlob)) ([]imageLayer, error) {
+// storeLayers copies the layers into a layout, or passes them to omit if the mesh's registry has them.
+func (b *baseImage) storeLayers(ctx context.Context, dir string, omit func(StoredBlob)) ([]imageLayer, error) {
 	var layers []imageLayer
 	for i, l := range b.manifest.Layers {
 		mediaType, err := ociLayerType(l.MediaType)
 		if err != nil {
 			return nil, err
 		}
-		if own, ok := b.source.(meshSource); ok && omit != nil {
-			omit(StoredBlob{Repository: own.repository, Digest: l.Digest.String(), Size: l.Size})
+		if local, ok := b.source.(meshSource); ok && omit != nil {
+			omit(StoredBlob{Repository: local.repository, Digest: l.Digest.String(), Size: l.Size})
 		} else if err := b.copyLayer(ctx, dir, l); err != nil {
 			return nil, fmt.Errorf("read layer %s: %w", l.Digest, err)
 		}
@@ -216,10 +215,10 @@ func writeFile(name string, body io.ReadCloser) error {
 	return f.Close()
 }
 
-// cleanConfig leaves out of a config what an engine put there by itself.
+// cleanConfig removes the fields and labels that container engines add to an image config.
 func cleanConfig(config v1.Config) v1.Config {
 	config.Hostname, config.Domainname, config.Image, config.ArgsEscaped = "", "", "", false
-	config.Labels = maps.Clone(config.Labels) // the caller's stay
+	config.Labels = maps.Clone(config.Labels) // do not modify the caller's map
 	for _, label := range []string{buildahLabel, BuilderLabel} {
 		delete(config.Labels, label)
 	}

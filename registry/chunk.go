@@ -14,7 +14,7 @@ import (
 // first call has an empty session, and later calls the one that the previous call returned.
 // The last chunk completes the upload, and the registry then verifies the digest.
 func (c *Client) PushChunk(ctx context.Context, repository, digest, session string, chunk []byte, last bool) (string, error) {
-	if err := checkName(repository, digest); err != nil {
+	if err := checkRepoAndDigest(repository, digest); err != nil {
 		return "", err
 	}
 	uploads := "/v2/" + repository + "/blobs/uploads/"
@@ -44,12 +44,12 @@ func (c *Client) PushChunk(ctx context.Context, repository, digest, session stri
 
 // uploadStep sends one request of an upload and returns where the upload continues.
 func (c *Client) uploadStep(ctx context.Context, r request) (string, error) {
-	response, err := c.once(ctx, r)
+	response, err := c.sendOnce(ctx, r)
 	if err != nil {
 		return "", err
 	}
 	_ = response.Body.Close()
-	location, err := c.session(response.Header)
+	location, err := c.uploadLocation(response.Header)
 	if err != nil {
 		return "", err
 	}

@@ -22,56 +22,56 @@ import (
 	"github.com/mesh-control/mesh/internal/pki"
 )
 
-// Config says where a registry is and how it is trusted.
+// Config specifies a registry's address, trust settings and credentials.
 type Config struct {
 	URL         string // https://host:port
 	CA          string // PEM; trusted when no Fingerprint is given
-	Fingerprint string // pin of the server's certificate or of its CA; several, with spaces between, while it changes
+	Fingerprint string // pins the server's certificate or CA; a space-separated list during rotation
 	Token       string // from [SignToken]
 	Log         *slog.Logger
-	// Outside reaches registries that are not the mesh's; nil is a plain HTTPS client.
+	// Outside is the transport for external registries. If nil, a default HTTPS transport is used.
 	Outside http.RoundTripper
-	// Insecure names outside registries spoken to without TLS, as "127.0.0.1:5001".
+	// Insecure lists external registries to access without TLS, such as "127.0.0.1:5001".
 	Insecure []string
-	// Attempts bounds how often a failing request is tried; 0 is [DefaultAttempts]. The
-	// context bounds how long.
+	// Attempts is the maximum number of attempts per request. Zero means [DefaultAttempts]. Use the context
+	// to limit the total time.
 	Attempts int
-	// Delay is about how long is waited before the second attempt, and half as long as before
-	// the third; 0 is [DefaultDelay].
+	// Delay is the initial retry delay, which has jitter and doubles after each attempt. Zero means
+	// [DefaultDelay].
 	Delay time.Duration
-	// Idle ends a transfer that moves nothing for so long; 0 is [DefaultIdle].
+	// Idle is how long a transfer may make no progress. Zero means [DefaultIdle].
 	Idle time.Duration
 }
 
-// DefaultAttempts spans about a minute of a registry that answers nothing.
+// DefaultAttempts is enough to outlast a registry outage of about a minute.
 const DefaultAttempts = 10
 
-// Delays between attempts double from the first to the last. A server that asks for more is
-// heard, up to a bound: an hour asked for by mistake would be an hour of a build.
+// Retry delays double from DefaultDelay up to maxDelay. A longer Retry-After is honoured up to maxRetryAfter,
+// so that a misconfigured server cannot stall a build for an hour.
 const (
 	DefaultDelay  = 200 * time.Millisecond
-	lastDelay     = 15 * time.Second
+	maxDelay      = 15 * time.Second
 	maxRetryAfter = time.Minute
 )
 
-// Client speaks to the mesh's registry. It is safe for concurrent use.
+// Client is a client for the mesh's registry. It is safe for concurrent use.
 type Client struct {
-	to       atomic.Pointer[destination]
+	conn     atomic.Pointer[connection]
 	idle     time.Duration
 	log      *slog.Logger
 	attempts int
 	delay    time.Duration
-	outside  outside
+	external externalClient
 }
 
-// destination is a registry as a client reaches it.
-type destination struct {
+// connection holds a registry's URL, HTTP client and token, which Update replaces together.
+type connection struct {
 	base  *url.URL
 	http  *http.Client
 	token string
 }
 
-// NewClient makes a client; nothing is sent yet.
+// NewClient creates a client. It does not contact the registry.
 func NewClient(config Config) (*Client, error) {
 	if config.Log == nil {
 		config.Log = slog.New(slog.DiscardHandler)
@@ -92,25 +92,25 @@ func NewClient(config Config) (*Client, error) {
 	if config.Outside == nil {
 		config.Outside = newTransport(nil, http.ProxyFromEnvironment)
 	}
-	client.outside = outside{transport: IdleTimeout(config.Outside, config.Idle), insecure: config.Insecure}
+	client.external = externalClient{transport: IdleTimeout(config.Outside, config.Idle), insecure: config.Insecure}
 	return client, nil
 }
 
-// Update makes the client use another registry, or the same with another token or trust, from
-// the next request on; the rest of the configuration stays. A call under way, of several
-// requests, would find half of what it did: let it end first.
+// Update changes the registry URL, token and trust settings for subsequent requests, and ignores the other
+// fields of config. Wait for calls in progress to finish first, or their requests may be split between two
+// registries.
 func (c *Client) Update(config Config) error {
-	base, err := parseBase(config.URL)
+	base, err := parseBaseURL(config.URL)
 	if err != nil {
 		return err
 	}
-	tlsConfig, err := trust(config, base.Hostname())
+	tlsConfig, err := newTLSConfig(config, base.Hostname())
 	if err != nil {
-		return fmt.Errorf("trust registry %s: %w", base.Host, err)
+		return fmt.Errorf("configure TLS for registry %s: %w", base.Host, err)
 	}
-	old := c.to.Swap(&destination{base: base, token: config.Token, http: &http.Client{
+	old := c.conn.Swap(&connection{base: base, token: config.Token, http: &http.Client{
 		Transport: IdleTimeout(newTransport(tlsConfig, nil), c.idle),
-		// A token goes to the server it was given for, and nowhere that one points to.
+		// Do not follow redirects, which could leak the token to another server.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}})
 	if old != nil {
@@ -121,11 +121,11 @@ func (c *Client) Update(config Config) error {
 
 // Close drops idle connections.
 func (c *Client) Close() {
-	c.to.Load().http.CloseIdleConnections()
-	(&http.Client{Transport: c.outside.transport}).CloseIdleConnections()
+	c.conn.Load().http.CloseIdleConnections()
+	(&http.Client{Transport: c.external.transport}).CloseIdleConnections()
 }
 
-func parseBase(text string) (*url.URL, error) {
+func parseBaseURL(text string) (*url.URL, error) {
 	base, err := url.Parse(text)
 	if err != nil || base.Scheme != "https" || base.Host == "" || base.User != nil || strings.Trim(base.Path, "/") != "" {
 		return nil, fmt.Errorf("registry address %q is not https://host:port", text)
@@ -133,14 +133,14 @@ func parseBase(text string) (*url.URL, error) {
 	return &url.URL{Scheme: base.Scheme, Host: base.Host}, nil
 }
 
-func trust(config Config, host string) (*tls.Config, error) {
+func newTLSConfig(config Config, host string) (*tls.Config, error) {
 	if config.Fingerprint != "" {
 		pinned := pki.ClientConfig(strings.Fields(config.Fingerprint)...)
 		check := pinned.VerifyConnection
 		pinned.VerifyConnection = func(state tls.ConnectionState) error {
-			state.ServerName = host // which TLS leaves empty for an IP address
+			state.ServerName = host // crypto/tls leaves this empty for an IP address
 			if err := check(state); err != nil {
-				return permanent{err}
+				return permanentError{err}
 			}
 			return nil
 		}
@@ -159,30 +159,30 @@ func newTransport(tlsConfig *tls.Config, proxy func(*http.Request) (*url.URL, er
 		DialContext:           (&net.Dialer{Timeout: 10 * time.Second}).DialContext,
 		TLSClientConfig:       tlsConfig,
 		TLSHandshakeTimeout:   10 * time.Second,
-		ResponseHeaderTimeout: 2 * time.Minute, // a large blob is hashed before it is answered
+		ResponseHeaderTimeout: 2 * time.Minute, // the registry hashes a large blob before it responds
 		MaxIdleConnsPerHost:   8,
 		IdleConnTimeout:       30 * time.Second,
 		DisableCompression:    true,
 	}
 }
 
-// StatusError is an answer of the registry other than what was asked for.
+// StatusError is a registry response with an unexpected HTTP status.
 type StatusError struct {
 	Method, Path string
 	Status       int
-	Message      string        // the registry's own words, shortened
-	after        time.Duration // when it asked to come again
+	Message      string        // the registry's error message, truncated
+	retryAfter   time.Duration // from the Retry-After header
 }
 
 func (e *StatusError) Error() string {
-	text := fmt.Sprintf("%s %s: registry answered %d %s", e.Method, e.Path, e.Status, http.StatusText(e.Status))
+	text := fmt.Sprintf("%s %s: registry returned %d %s", e.Method, e.Path, e.Status, http.StatusText(e.Status))
 	if e.Message != "" {
 		text += ": " + e.Message
 	}
 	return text
 }
 
-// NotFound says whether err is the registry's answer that it has no such thing.
+// NotFound reports whether err is a 404 response from a registry.
 func NotFound(err error) bool {
 	var status *StatusError
 	return errors.As(err, &status) && status.Status == http.StatusNotFound
@@ -196,17 +196,17 @@ type request struct {
 	want         []int
 }
 
-// do sends a request until it is answered as wanted. The caller closes the body.
-func (c *Client) do(ctx context.Context, r request) (*http.Response, error) {
+// sendWithRetry sends a request and retries transient failures. The caller must close the response body.
+func (c *Client) sendWithRetry(ctx context.Context, r request) (*http.Response, error) {
 	var response *http.Response
 	err := c.retry(ctx, func() (err error) {
-		response, err = c.once(ctx, r) //nolint:bodyclose // the caller does
+		response, err = c.sendOnce(ctx, r) //nolint:bodyclose // the caller closes it
 		return err
 	})
 	return response, err
 }
 
-func (c *Client) once(ctx context.Context, r request) (*http.Response, error) {
+func (c *Client) sendOnce(ctx context.Context, r request) (*http.Response, error) {
 	var body io.ReadCloser
 	if r.body != nil {
 		var err error
@@ -214,8 +214,8 @@ func (c *Client) once(ctx context.Context, r request) (*http.Response, error) {
 			return nil, err
 		}
 	}
-	to := c.to.Load()
-	target, err := to.base.Parse(r.path)
+	conn := c.conn.Load()
+	target, err := conn.base.Parse(r.path)
 	if err != nil {
 		return nil, fmt.Errorf("%s %s: %w", r.method, r.path, err)
 	}
@@ -231,54 +231,53 @@ func (c *Client) once(ctx context.Context, r request) (*http.Response, error) {
 	for key, value := range r.header {
 		req.Header.Set(key, value)
 	}
-	if to.token != "" {
-		req.Header.Set("Authorization", "Bearer "+to.token)
+	if conn.token != "" {
+		req.Header.Set("Authorization", "Bearer "+conn.token)
 	}
-	response, err := to.http.Do(req)
+	response, err := conn.http.Do(req)
 	if err != nil {
-		return nil, fmt.Errorf("reach registry %s: %w", to.base.Host, err)
+		return nil, fmt.Errorf("reach registry %s: %w", conn.base.Host, err)
 	}
 	if slices.Contains(r.want, response.StatusCode) {
 		return response, nil
 	}
-	return nil, statusError(response)
+	return nil, readStatusError(response)
 }
 
-// statusError reads and closes the answer.
-func statusError(response *http.Response) *StatusError {
+// readStatusError converts a response to an error and closes its body.
+func readStatusError(response *http.Response) *StatusError {
 	defer response.Body.Close()
 	text, _ := io.ReadAll(io.LimitReader(response.Body, 8<<10))
 	e := &StatusError{
 		Method: response.Request.Method, Path: response.Request.URL.Path, Status: response.StatusCode,
-		Message: errorMessage(text), after: retryAfter(response.Header.Get("Retry-After"), time.Now()),
+		Message: parseErrorMessage(text), retryAfter: parseRetryAfter(response.Header.Get("Retry-After"), time.Now()),
 	}
-	if insufficientScope(response) {
-		e.Status, e.Message = http.StatusForbidden, "the token is good and does not reach this"
+	if isInsufficientScope(response) {
+		e.Status, e.Message = http.StatusForbidden, "the token is valid but lacks permission for this request"
 	}
 	return e
 }
 
-// insufficientScope tells a good token that does not reach from one that is refused. The
-// distribution project's registries answer 401 to both and say which in the challenge; RFC 6750
-// has 403 for the first.
-func insufficientScope(response *http.Response) bool {
+// isInsufficientScope reports whether a 401 response is for a valid token that lacks permission. RFC 6750
+// specifies 403 for this case, but Distribution reports it only in the challenge.
+func isInsufficientScope(response *http.Response) bool {
 	return response.StatusCode == http.StatusUnauthorized &&
 		strings.Contains(response.Header.Get("WWW-Authenticate"), `error="insufficient_scope"`)
 }
 
-// errorMessage gives the text of an OCI error answer, or nothing.
-func errorMessage(text []byte) string {
-	var answer struct {
+// parseErrorMessage returns the first message of an OCI error response, or "".
+func parseErrorMessage(text []byte) string {
+	var body struct {
 		Errors []struct {
 			Code    string          `json:"code"`
 			Message string          `json:"message"`
 			Detail  json.RawMessage `json:"detail"`
 		} `json:"errors"`
 	}
-	if json.Unmarshal(text, &answer) != nil || len(answer.Errors) == 0 {
+	if json.Unmarshal(text, &body) != nil || len(body.Errors) == 0 {
 		return ""
 	}
-	first := answer.Errors[0]
+	first := body.Errors[0]
 	message := first.Code + ": " + first.Message
 	if len(first.Detail) > 0 && string(first.Detail) != "null" {
 		message += " " + string(first.Detail)
@@ -286,9 +285,8 @@ func errorMessage(text []byte) string {
 	return message[:min(len(message), 500)]
 }
 
-// retryAfter reads the header in both of its forms, seconds or a date, and gives at most
-// [maxRetryAfter].
-func retryAfter(header string, now time.Time) time.Duration {
+// parseRetryAfter parses a Retry-After header, as seconds or a date, and caps it at [maxRetryAfter].
+func parseRetryAfter(header string, now time.Time) time.Duration {
 	if seconds, err := strconv.Atoi(header); err == nil && seconds >= 0 {
 		return time.Duration(min(seconds, int(maxRetryAfter/time.Second))) * time.Second
 	}
@@ -298,29 +296,29 @@ func retryAfter(header string, now time.Time) time.Duration {
 	return 0
 }
 
-// retry calls f until it succeeds, fails for good, or the attempts or the context end. The
-// error of the last attempt is the one returned, joined with the context's when that ended.
+// retry calls f with exponential backoff until it succeeds, fails permanently, runs out of attempts or ctx is
+// done. It returns the last error, joined with the context's if a wait was interrupted.
 func (c *Client) retry(ctx context.Context, f func() error) error {
 	delay := c.delay
 	for attempt := 1; ; attempt++ {
 		err := f()
-		if err == nil || !transient(err) || ctx.Err() != nil || attempt >= c.attempts {
+		if err == nil || !isTransient(err) || ctx.Err() != nil || attempt >= c.attempts {
 			return err
 		}
 		wait := delay/2 + rand.N(delay/2)
 		var status *StatusError
-		if errors.As(err, &status) && status.after > wait {
-			wait = status.after
+		if errors.As(err, &status) && status.retryAfter > wait {
+			wait = status.retryAfter
 		}
 		c.log.Debug("registry request failed, trying again", "attempt", attempt, "wait", wait, "error", err)
-		if cut := sleep(ctx, wait); cut != nil {
-			return fmt.Errorf("%w (%w)", err, cut)
+		if ctxErr := sleep(ctx, wait); ctxErr != nil {
+			return fmt.Errorf("%w (%w)", err, ctxErr)
 		}
-		delay = min(2*delay, lastDelay)
+		delay = min(2*delay, maxDelay)
 	}
 }
 
-// sleep waits, or gives why the context ended.
+// sleep waits for the given time, or returns the context's cause if ctx is done first.
 func sleep(ctx context.Context, wait time.Duration) error {
 	timer := time.NewTimer(wait)
 	defer timer.Stop()
@@ -332,19 +330,19 @@ func sleep(ctx context.Context, wait time.Duration) error {
 	}
 }
 
-// permanent marks an error that trying again cannot mend.
-type permanent struct{ error }
+// permanentError marks an error that must not be retried.
+type permanentError struct{ error }
 
-func (p permanent) Unwrap() error { return p.error }
+func (p permanentError) Unwrap() error { return p.error }
 
-func transient(err error) bool {
+func isTransient(err error) bool {
 	var status *StatusError
 	if errors.As(err, &status) {
 		return status.Status == http.StatusTooManyRequests ||
 			status.Status >= 500 && status.Status != http.StatusNotImplemented
 	}
 	var certificate *tls.CertificateVerificationError
-	var marked permanent
+	var marked permanentError
 	return !errors.As(err, &marked) && !errors.As(err, &certificate) &&
 		!errors.Is(err, context.Canceled) && !errors.Is(err, context.DeadlineExceeded)
 }

@@ -21,12 +21,12 @@ import (
 )
 
 const (
-	grace = 2 * time.Hour
-	long  = 100 * time.Hour
+	grace     = 2 * time.Hour
+	pastGrace = 100 * time.Hour
 )
 
-// stored lists the blobs of a store, as hex.
-func stored(t *testing.T, dir string) []string {
+// listStoredBlobs returns the hex digests of the blobs in a storage directory.
+func listStoredBlobs(t *testing.T, dir string) []string {
 	t.Helper()
 	found := must(filepath.Glob(filepath.Join(dir, "docker/registry/v2/blobs/sha256/*/*/data")))
 	for i, path := range found {
@@ -35,8 +35,8 @@ func stored(t *testing.T, dir string) []string {
 	return found
 }
 
-// collect waits for the end of a collection.
-func collect(t *testing.T, client *registry.Client, grace time.Duration, dry bool) (registry.Collected, error) {
+// runGC runs a garbage collection and waits for it to finish.
+func runGC(t *testing.T, client *registry.Client, grace time.Duration, dry bool) (registry.Collected, error) {
 	t.Helper()
 	for run := int64(0); ; {
 		collection, err := client.Collect(t.Context(), grace, dry, run)
@@ -55,7 +55,7 @@ func deleteAll(t *testing.T, client *registry.Client) {
 		t.Fatal(err)
 	}
 	for _, content := range contents {
-		for range 2 { // the second time it is deleted already
+		for range 2 { // deletion must be idempotent
 			if err := client.DeleteManifest(t.Context(), content.Repository, content.Digest); err != nil {
 				t.Fatal(err)
 			}
@@ -63,16 +63,16 @@ func deleteAll(t *testing.T, client *registry.Client) {
 	}
 }
 
-func TestContentsListWhatIsPublishedWithWhatItNames(t *testing.T) {
+func TestContentsListsManifestsAndReferences(t *testing.T) {
 	t.Parallel()
 	registrytest.Each(t, func(t *testing.T, store *registrytest.Registry) {
 		client := store.Client(t)
 		if contents, dangling, err := client.Contents(t.Context()); err != nil || len(contents)+len(dangling) > 0 {
-			t.Fatalf("an empty registry holds %v %v, %v", contents, dangling, err)
+			t.Fatalf("Contents of an empty registry = %v, %v, %v, want nothing", contents, dangling, err)
 		}
-		b := newBuilt(t)
+		b := newBuiltModule(t)
 		digest := must(b.publish(t.Context(), client))
-		index := indexOf("linux/amd64", "linux/arm64")
+		index := randomIndex("linux/amd64", "linux/arm64")
 		image, err := client.PushLayout(t.Context(), writeLayout(t, func(p layout.Path) error { return p.AppendIndex(index) }), "docker.io/library/postgres:15")
 		if err != nil {
 			t.Fatal(err)
@@ -86,23 +86,23 @@ func TestContentsListWhatIsPublishedWithWhatItNames(t *testing.T) {
 			found[content.Repository+"@"+content.Digest] = content
 		}
 		if len(found) != 6 { // the index has an attestation beside its platforms
-			t.Errorf("found %d: %v", len(found), found)
+			t.Errorf("got %d manifests, want 6: %v", len(found), found)
 		}
 		module := found["modules/web@"+digest]
 		if module.ArtifactType != schema.MediaTypeManifest || len(module.Blobs) != 3 || !slices.Equal(module.Tags, []string{registry.ContentTag(digest), registry.NewestTag}) {
-			t.Errorf("the module is %+v", module)
+			t.Errorf("module = %+v, want 3 blobs and the content and newest tags", module)
 		}
 		if server := found["modules/web/server@"+b.manifest.Artifacts["server"].Digest]; len(server.Blobs) != 3 {
-			t.Errorf("its image is %+v", server)
+			t.Errorf("image = %+v, want 3 blobs", server)
 		}
 		carried := found["carried/docker.io/library/postgres@"+image.Digest]
 		if len(carried.Children) != 3 || !slices.Contains(carried.Tags, "15") || len(carried.Tags) != 2 {
-			t.Errorf("what was carried in is %+v", carried)
+			t.Errorf("mapped image = %+v, want 3 children and 2 tags including 15", carried)
 		}
 	})
 }
 
-func TestListingAndCollectingTakeAScopeOfTheirOwn(t *testing.T) {
+func TestListAndCollectRequireRegistryScope(t *testing.T) {
 	t.Parallel()
 	store := registrytest.Start(t)
 	for _, token := range []string{
@@ -113,10 +113,10 @@ func TestListingAndCollectingTakeAScopeOfTheirOwn(t *testing.T) {
 		config.Token, config.Attempts = token, 1
 		client := registrytest.Client(t, config)
 		if _, err := client.Repositories(t.Context()); statusOf(err) != http.StatusForbidden {
-			t.Errorf("repositories listed: %v", err)
+			t.Errorf("Repositories error = %v, want 403", err)
 		}
-		if _, err := collect(t, client, grace, true); statusOf(err) != http.StatusForbidden {
-			t.Errorf("garbage collected: %v", err)
+		if _, err := runGC(t, client, grace, true); statusOf(err) != http.StatusForbidden {
+			t.Errorf("Collect error = %v, want 403", err)
 		}
 	}
 	config := store.Config()
@@ -125,59 +125,58 @@ func TestListingAndCollectingTakeAScopeOfTheirOwn(t *testing.T) {
 	if _, err := client.Repositories(t.Context()); err != nil {
 		t.Error(err)
 	}
-	if _, err := collect(t, client, grace, false); err != nil {
+	if _, err := runGC(t, client, grace, false); err != nil {
 		t.Error(err)
 	}
-	if _, err := collect(t, client, registry.MinGrace-1, false); statusOf(err) != http.StatusBadRequest {
-		t.Errorf("collected what a publication may be about to name: %v", err)
+	if _, err := runGC(t, client, registry.MinGrace-1, false); statusOf(err) != http.StatusBadRequest {
+		t.Errorf("Collect below MinGrace: error = %v, want 400", err)
 	}
 }
 
-func TestS1_094_WhatWasDeletedIsPublishedAgain(t *testing.T) {
+func TestRepublishAfterDelete(t *testing.T) {
 	t.Parallel()
 	registrytest.Each(t, func(t *testing.T, store *registrytest.Registry) {
 		client := store.Client(t)
-		b := newBuilt(t)
+		b := newBuiltModule(t)
 		before := must(b.publish(t.Context(), client))
 		publish := func(client *registry.Client) {
 			t.Helper()
 			if digest := must(b.publish(t.Context(), client)); digest != before {
-				t.Errorf("published as %s, before %s", digest, before)
+				t.Errorf("digest = %s, want %s", digest, before)
 			}
-			if modules := checkWhole(t, store); modules != 1 {
-				t.Errorf("%d modules", modules)
+			if modules := checkIntegrity(t, store); modules != 1 {
+				t.Errorf("got %d modules, want 1", modules)
 			}
 		}
-		// While its bytes still lie there.
+		// Republish while the blobs are still on disk.
 		deleteAll(t, client)
 		if err := client.Resolve(t.Context(), "modules/web", before); !registry.NotFound(err) {
-			t.Fatalf("it is deleted and %v", err)
+			t.Fatalf("Resolve after delete: error = %v, want not found", err)
 		}
 		publish(client)
-		// After they are gone.
+		// Republish after the blobs have been collected.
 		deleteAll(t, client)
 		if store.Process == nil {
-			store.Age(t, long)
-			freed, err := collect(t, client, grace, false)
+			store.Age(t, pastGrace)
+			freed, err := runGC(t, client, grace, false)
 			if err != nil || freed.Blobs == 0 || freed.Bytes == 0 {
-				t.Fatalf("freed %+v, %v", freed, err)
+				t.Fatalf("Collect = %+v, %v, want some blobs freed", freed, err)
 			}
 		} else {
-			if _, err := collect(t, client, grace, false); !errors.Is(err, registry.ErrUnsupported) {
-				t.Fatalf("it collects: %v", err)
+			if _, err := runGC(t, client, grace, false); !errors.Is(err, registry.ErrUnsupported) {
+				t.Fatalf("Collect error = %v, want ErrUnsupported", err)
 			}
 			store = collectDistribution(t, store)
 			client = store.Client(t)
 		}
-		if left := stored(t, store.Dir); len(left) > 0 {
-			t.Errorf("left: %q", left)
+		if left := listStoredBlobs(t, store.Dir); len(left) > 0 {
+			t.Errorf("remaining blobs = %q, want none", left)
 		}
 		publish(client)
 	})
 }
 
-// collectDistribution does what an operator does: stops the registry, has it collect, and
-// starts it again.
+// collectDistribution stops a Distribution registry, runs its offline garbage collector and restarts it.
 func collectDistribution(t *testing.T, store *registrytest.Registry) *registrytest.Registry {
 	t.Helper()
 	store.Process.Kill()
@@ -186,58 +185,58 @@ func collectDistribution(t *testing.T, store *registrytest.Registry) *registryte
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if said, err := exec.CommandContext(t.Context(), "docker-registry", "garbage-collect", file).CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, said)
+	if output, err := exec.CommandContext(t.Context(), "docker-registry", "garbage-collect", file).CombinedOutput(); err != nil {
+		t.Fatalf("garbage-collect: %v\n%s", err, output)
 	}
 	return registrytest.StartDistributionAt(t, store.Dir)
 }
 
-func TestCollectingLeavesWhatIsNamedOrYoung(t *testing.T) {
+func TestCollectKeepsReferencedAndRecentBlobs(t *testing.T) {
 	t.Parallel()
 	store := registrytest.Start(t)
 	client := store.Client(t)
-	b := newBuilt(t)
+	b := newBuiltModule(t)
 	must(b.publish(t.Context(), client))
 	for _, text := range []string{"abandoned", "about to be named"} {
 		if err := pushText(t, client, "modules/web", text); err != nil {
 			t.Fatal(err)
 		}
 	}
-	whole := len(stored(t, store.Dir))
-	// Publishing leaves an empty descriptor's bytes, which only a module without layers names.
-	if freed, err := collect(t, client, grace, false); err != nil || freed != (registry.Collected{Young: 3}) {
-		t.Errorf("freed %+v of what is young, %v", freed, err)
+	total := len(listStoredBlobs(t, store.Dir))
+	// The third unreferenced blob is the empty descriptor. It is always pushed, but only modules without
+	// layers use it.
+	if freed, err := runGC(t, client, grace, false); err != nil || freed != (registry.Collected{Young: 3}) {
+		t.Errorf("Collect = %+v, %v, want 3 young blobs and none freed", freed, err)
 	}
-	store.Age(t, long)
-	if there, err := client.HasBlob(t.Context(), "modules/web", digestOf("about to be named")); err != nil || !there {
-		t.Fatal(there, err)
+	store.Age(t, pastGrace)
+	if exists, err := client.HasBlob(t.Context(), "modules/web", digestOf("about to be named")); err != nil || !exists {
+		t.Fatalf("HasBlob = %t, %v, want true", exists, err)
 	}
 	want := registry.Collected{Blobs: 2, Bytes: int64(len("{}") + len("abandoned")), Young: 1}
-	if freed, err := collect(t, client, grace, true); err != nil || freed != want || len(stored(t, store.Dir)) != whole {
-		t.Errorf("would free %+v, %v", freed, err)
+	if freed, err := runGC(t, client, grace, true); err != nil || freed != want || len(listStoredBlobs(t, store.Dir)) != total {
+		t.Errorf("dry run = %+v, %v, want %+v and no blobs removed", freed, err, want)
 	}
-	if freed, err := collect(t, client, grace, false); err != nil || freed != want || len(stored(t, store.Dir)) != whole-2 {
-		t.Errorf("freed %+v, %v", freed, err)
+	if freed, err := runGC(t, client, grace, false); err != nil || freed != want || len(listStoredBlobs(t, store.Dir)) != total-2 {
+		t.Errorf("Collect = %+v, %v, want %+v and 2 blobs removed", freed, err, want)
 	}
-	if checkWhole(t, store) != 1 {
-		t.Error("the module is gone")
+	if checkIntegrity(t, store) != 1 {
+		t.Error("the published module was collected")
 	}
-	if again := must(collect(t, client, grace, false)); again != (registry.Collected{Young: 1}) {
-		t.Errorf("freed %+v a second time", again)
+	if again := must(runGC(t, client, grace, false)); again != (registry.Collected{Young: 1}) {
+		t.Errorf("second Collect = %+v, want 1 young blob and none freed", again)
 	}
 }
 
-// A manifest without a tag of its own is listed by the index that names it, and collecting
-// leaves it: it goes by being deleted.
-func TestAManifestWithoutATagIsNotCollected(t *testing.T) {
+// An untagged manifest is listed through its index, and is retained until it is deleted explicitly.
+func TestCollectKeepsUntaggedManifests(t *testing.T) {
 	t.Parallel()
 	store := registrytest.Start(t)
 	client := store.Client(t)
-	index := indexOf("linux/amd64", "linux/arm64")
+	index := randomIndex("linux/amd64", "linux/arm64")
 	image := must(client.PushImageLayout(t.Context(), "modules/web/server", writeLayout(t, func(p layout.Path) error { return p.AppendIndex(index) })))
 	contents, _, err := client.Contents(t.Context())
 	if err != nil || len(contents) != 4 {
-		t.Fatal(contents, err)
+		t.Fatalf("Contents = %v, %v, want 4 manifests", contents, err)
 	}
 	for _, content := range contents {
 		if content.Digest == image.Digest {
@@ -248,63 +247,63 @@ func TestAManifestWithoutATagIsNotCollected(t *testing.T) {
 		}
 	}
 	if contents, _, err = client.Contents(t.Context()); err != nil || len(contents) != 4 {
-		t.Errorf("without tags of the children: %v, %v", contents, err)
+		t.Errorf("Contents after untagging the children = %v, %v, want 4 manifests", contents, err)
 	}
-	store.Age(t, long)
-	if freed := must(collect(t, client, grace, false)); freed != (registry.Collected{}) {
-		t.Errorf("freed %+v of an index that has a tag", freed)
+	store.Age(t, pastGrace)
+	if freed := must(runGC(t, client, grace, false)); freed != (registry.Collected{}) {
+		t.Errorf("Collect = %+v, want nothing freed", freed)
 	}
-	checkWhole(t, store)
+	checkIntegrity(t, store)
 	deleteAll(t, client)
-	store.Age(t, long) // who may push has read them
-	if freed := must(collect(t, client, grace, false)); freed.Blobs == 0 || len(stored(t, store.Dir)) != 0 {
-		t.Errorf("freed %+v, left %q", freed, stored(t, store.Dir))
+	store.Age(t, pastGrace) // reading with a push token has refreshed the timestamps
+	if freed := must(runGC(t, client, grace, false)); freed.Blobs == 0 || len(listStoredBlobs(t, store.Dir)) != 0 {
+		t.Errorf("Collect = %+v, remaining = %q, want everything freed", freed, listStoredBlobs(t, store.Dir))
 	}
 }
 
-func TestNothingIsCollectedWhileAManifestCannotBeRead(t *testing.T) {
+func TestCollectAbortsOnUnreadableManifest(t *testing.T) {
 	t.Parallel()
 	store := registrytest.Start(t)
 	client := store.Client(t)
-	digest := must(newBuilt(t).publish(t.Context(), client))
+	digest := must(newBuiltModule(t).publish(t.Context(), client))
 	if err := pushText(t, client, "modules/web", "abandoned"); err != nil {
 		t.Fatal(err)
 	}
 	if err := os.WriteFile(filepath.Join(store.Blob(digest), "data"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	store.Age(t, long)
-	before := stored(t, store.Dir)
-	if _, err := collect(t, client, grace, false); err == nil || !strings.Contains(err.Error(), digest) {
-		t.Errorf("collected: %v", err)
+	store.Age(t, pastGrace)
+	before := listStoredBlobs(t, store.Dir)
+	if _, err := runGC(t, client, grace, false); err == nil || !strings.Contains(err.Error(), digest) {
+		t.Errorf("error = %v, want it to contain the manifest's digest", err)
 	}
-	if !slices.Equal(before, stored(t, store.Dir)) {
-		t.Error("something was removed")
+	if !slices.Equal(before, listStoredBlobs(t, store.Dir)) {
+		t.Error("the failed collection removed blobs")
 	}
 }
 
-// Whatever a collection had removed when its process was killed, what is kept is whole, the
-// next one finishes, and what went is published again.
-func TestACollectionBrokenOffAtAnyRemovalLeavesWhatIsNamedWhole(t *testing.T) {
+// After a collection is interrupted at any deletion, retained content is intact, the next collection finishes
+// the job, and deleted content can be republished.
+func TestCollectSurvivesInterruption(t *testing.T) {
 	t.Parallel()
 	original := t.TempDir()
-	kept, gone := newBuilt(t), newBuilt(t)
-	gone.manifest.Description = "another"
-	gone.layers[0] = layer("site", "another site")
-	artifact := gone.manifest.Artifacts["site"]
-	artifact.Digest, artifact.Size = gone.layers[0].Digest, gone.layers[0].Size
-	gone.manifest.Artifacts["site"] = artifact
+	retained, deleted := newBuiltModule(t), newBuiltModule(t)
+	deleted.manifest.Description = "another"
+	deleted.layers[0] = newLayer("site", "another site")
+	artifact := deleted.manifest.Artifacts["site"]
+	artifact.Digest, artifact.Size = deleted.layers[0].Digest, deleted.layers[0].Size
+	deleted.manifest.Artifacts["site"] = artifact
 	t.Run("fill", func(t *testing.T) {
 		store := registrytest.StartAt(t, original)
 		client := store.Client(t)
-		must(kept.publish(t.Context(), client))
-		old := must(gone.publish(t.Context(), client))
-		for repository, digest := range map[string]string{"modules/web": old, "modules/web/server": gone.manifest.Artifacts["server"].Digest} {
+		must(retained.publish(t.Context(), client))
+		old := must(deleted.publish(t.Context(), client))
+		for repository, digest := range map[string]string{"modules/web": old, "modules/web/server": deleted.manifest.Artifacts["server"].Digest} {
 			if err := client.DeleteManifest(t.Context(), repository, digest); err != nil {
 				t.Fatal(err)
 			}
 		}
-		store.Age(t, long)
+		store.Age(t, pastGrace)
 	})
 	killed := errors.New("killed")
 	for n := 1; ; n++ {
@@ -314,64 +313,64 @@ func TestACollectionBrokenOffAtAnyRemovalLeavesWhatIsNamedWhole(t *testing.T) {
 		}
 		removals := 0
 		_, err := server.Collect(t.Context(), dir, grace, func(string) error {
-			if removals++; removals >= n { // and nothing after it
+			if removals++; removals >= n { // later deletions fail too
 				return killed
 			}
 			return nil
 		})
-		if err != nil && !strings.Contains(err.Error(), killed.Error()) { // the library wraps nothing
+		if err != nil && !strings.Contains(err.Error(), killed.Error()) { // Distribution does not wrap errors
 			t.Fatal(err)
 		}
 		store := registrytest.StartAt(t, dir)
-		if modules := checkWhole(t, store); modules != 1 {
-			t.Fatalf("removal %d: %d modules", n, modules)
+		if modules := checkIntegrity(t, store); modules != 1 {
+			t.Fatalf("interrupted at deletion %d: got %d modules, want 1", n, modules)
 		}
 		client := store.Client(t)
-		must(collect(t, client, grace, false))
+		must(runGC(t, client, grace, false))
 		if left := must(server.Collect(t.Context(), dir, grace, func(path string) error {
 			return errors.New("left over: " + path)
 		})); left != (registry.Collected{}) {
 			t.Errorf("removal %d: the next collection left %+v", n, left)
 		}
-		must(gone.publish(t.Context(), client))
-		if modules := checkWhole(t, store); modules != 2 {
-			t.Fatalf("removal %d: %d modules", n, modules)
+		must(deleted.publish(t.Context(), client))
+		if modules := checkIntegrity(t, store); modules != 2 {
+			t.Fatalf("interrupted at deletion %d: got %d modules after republishing, want 2", n, modules)
 		}
 		if removals < n {
 			if n < 10 {
-				t.Errorf("%d removals only", removals)
+				t.Errorf("got %d deletions, want at least 9", removals)
 			}
 			return
 		}
 	}
 }
 
-// A publication that finds old bytes, which nothing names, while they are being collected.
-func TestPublishingWhileCollectingLosesNothing(t *testing.T) {
+// Publishing reuses old unreferenced blobs while a collection is trying to delete them.
+func TestPublishDuringCollect(t *testing.T) {
 	t.Parallel()
 	store := registrytest.Start(t)
 	client := store.Client(t)
-	b := newBuilt(t)
+	b := newBuiltModule(t)
 	digest := must(b.publish(t.Context(), client))
 	for range 15 {
 		deleteAll(t, client)
-		store.Age(t, long)
+		store.Age(t, pastGrace)
 		var collecting sync.WaitGroup
 		for range 2 {
 			collecting.Go(func() {
 				for range 3 {
-					if _, err := collect(t, client, grace, false); err != nil {
+					if _, err := runGC(t, client, grace, false); err != nil {
 						t.Error(err)
 					}
 				}
 			})
 		}
 		if again := must(b.publish(t.Context(), client)); again != digest {
-			t.Errorf("published as %s", again)
+			t.Errorf("digest = %s, want %s", again, digest)
 		}
 		collecting.Wait()
-		if modules := checkWhole(t, store); modules != 1 {
-			t.Fatalf("%d modules", modules)
+		if modules := checkIntegrity(t, store); modules != 1 {
+			t.Fatalf("got %d modules, want 1", modules)
 		}
 	}
 }

@@ -16,35 +16,33 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// Blob is what a manifest names by digest, and its own document: bytes that are stored once,
-// whoever names them.
+// Blob identifies a layer, config or manifest. It is stored once, however many manifests reference it.
 type Blob struct {
 	Digest string `json:"digest"`
 	Size   int64  `json:"size"`
 }
 
-// Content is a manifest or an index that a repository holds, with what it names.
+// Content describes a manifest or index in a repository, and its references.
 type Content struct {
 	Repository   string
 	Digest       string
-	Size         int64    // of the document
+	Size         int64    // size of the manifest or index itself
 	Tags         []string // sorted
 	MediaType    string
 	ArtifactType string
-	Children     []string // digests of manifests in the same repository; those of an index
-	Subject      string   // digest of what it is attached to, or lists the referrers of; "" of what stands by itself
+	Children     []string // for an index, the digests of its manifests in the same repository
+	Subject      string   // for an attachment or referrers index, the subject's digest
 	Blobs        []Blob   // config and layers
-	// Earlier are the lists of referrers that one took the place of. No tag names them any more,
-	// so no listing has them.
+	// Earlier holds the digests of the previous versions of a referrers index. They are untagged, so the
+	// registry does not list them.
 	Earlier []string
 }
 
-// ReferrersTag is the tag under which a registry without a referrers API is told what is
-// attached to a digest (distribution-spec 1.1, "Referrers Tag Schema"). No release of the
-// distribution project's registry has the API.
+// ReferrersTag returns the tag of a digest's referrers index (distribution-spec 1.1, "Referrers Tag Schema").
+// Mesh uses this fallback because no release of Distribution has the referrers API.
 func ReferrersTag(digest string) string { return strings.Replace(digest, ":", "-", 1) }
 
-// subjectOfTag is the digest whose referrers a tag lists, or "".
+// subjectOfTag returns the subject digest of a referrers tag, or "" for any other tag.
 func subjectOfTag(tag string) string {
 	if digest := strings.Replace(tag, "-", ":", 1); IsDigest(digest) {
 		return digest
@@ -58,9 +56,9 @@ type Tag struct {
 	Name       string
 }
 
-// Contents lists every manifest and index of the registry that has a tag, by repository and
-// digest, and the tags whose manifest is gone; where prefixes of repositories are given, only
-// of those. It takes a token with [ActionList], and with [ActionPull] in all it lists.
+// Contents lists every tagged manifest and index, sorted by repository and digest, and all dangling tags. If
+// prefixes are given, it lists only repositories that start with one of them. The token needs [ActionList],
+// and [ActionPull] on each listed repository.
 func (c *Client) Contents(ctx context.Context, prefixes ...string) ([]Content, []Tag, error) {
 	repositories, err := c.Repositories(ctx)
 	if err != nil {
@@ -71,16 +69,16 @@ func (c *Client) Contents(ctx context.Context, prefixes ...string) ([]Content, [
 			return !slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
 		})
 	}
-	type reading struct {
+	type listing struct {
 		contents []Content
 		dangling []Tag
 	}
-	read := make([]reading, len(repositories))
+	listings := make([]listing, len(repositories))
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(contentsReaders)
 	for i, repository := range repositories {
 		group.Go(func() (err error) {
-			read[i].contents, read[i].dangling, err = c.ContentsOf(ctx, repository)
+			listings[i].contents, listings[i].dangling, err = c.ContentsOf(ctx, repository)
 			return err
 		})
 	}
@@ -89,7 +87,7 @@ func (c *Client) Contents(ctx context.Context, prefixes ...string) ([]Content, [
 	}
 	var contents []Content
 	var dangling []Tag
-	for _, r := range read {
+	for _, r := range listings {
 		contents, dangling = append(contents, r.contents...), append(dangling, r.dangling...)
 	}
 	return contents, dangling, nil
@@ -98,7 +96,7 @@ func (c *Client) Contents(ctx context.Context, prefixes ...string) ([]Content, [
 // contentsReaders is how many repositories are read at once.
 const contentsReaders = 4
 
-// ContentsOf is [Client.Contents] of one repository.
+// ContentsOf is like [Client.Contents] for a single repository.
 func (c *Client) ContentsOf(ctx context.Context, repository string) ([]Content, []Tag, error) {
 	tags, err := c.Tags(ctx, repository)
 	if err != nil {
@@ -111,7 +109,7 @@ func (c *Client) ContentsOf(ctx context.Context, repository string) ([]Content, 
 			found[named].Tags = append(found[named].Tags, tag)
 			continue
 		}
-		d, err := c.document(ctx, repository, tag)
+		d, err := c.getDocument(ctx, repository, tag)
 		if NotFound(err) {
 			dangling = append(dangling, Tag{Repository: repository, Name: tag})
 			continue
@@ -123,25 +121,25 @@ func (c *Client) ContentsOf(ctx context.Context, repository string) ([]Content, 
 			content.Tags = append(content.Tags, tag)
 			continue
 		}
-		content, err := contentOf(repository, d)
+		content, err := parseContent(repository, d)
 		if err != nil {
 			return nil, nil, fmt.Errorf("read %s:%s: %w", repository, tag, err)
 		}
 		content.Tags = []string{tag}
 		found[content.Digest] = &content
 	}
-	return c.withUntagged(ctx, repository, found, dangling)
+	return c.addUntaggedChildren(ctx, repository, found, dangling)
 }
 
-// Content reads one manifest or index by its digest. It has no tags then.
+// Content reads one manifest or index by digest. It leaves Tags empty.
 func (c *Client) Content(ctx context.Context, repository, digest string) (Content, error) {
-	if err := checkName(repository, digest); err != nil {
+	if err := checkRepoAndDigest(repository, digest); err != nil {
 		return Content{}, err
 	}
-	d, err := c.document(ctx, repository, digest)
+	d, err := c.getDocument(ctx, repository, digest)
 	var content Content
 	if err == nil {
-		content, err = contentOf(repository, d)
+		content, err = parseContent(repository, d)
 	}
 	if err != nil {
 		return content, fmt.Errorf("read %s@%s: %w", repository, digest, err)
@@ -149,28 +147,30 @@ func (c *Client) Content(ctx context.Context, repository, digest string) (Conten
 	return content, nil
 }
 
-// withUntagged adds the manifests that have no tag of their own and that an index names: no
-// listing has them.
-func (c *Client) withUntagged(ctx context.Context, repository string, found map[string]*Content, dangling []Tag) ([]Content, []Tag, error) {
-	var open []string
+// addUntaggedChildren adds the manifests that an index references but the tag list omits, and returns all
+// contents sorted by digest.
+func (c *Client) addUntaggedChildren(
+	ctx context.Context, repository string, found map[string]*Content, dangling []Tag,
+) ([]Content, []Tag, error) {
+	var pending []string
 	for _, content := range found {
-		open = append(open, content.Children...)
+		pending = append(pending, content.Children...)
 	}
-	for len(open) > 0 {
-		digest := open[len(open)-1]
-		open = open[:len(open)-1]
+	for len(pending) > 0 {
+		digest := pending[len(pending)-1]
+		pending = pending[:len(pending)-1]
 		if found[digest] != nil {
 			continue
 		}
 		content, err := c.Content(ctx, repository, digest)
 		if NotFound(err) {
-			continue // an index may name platforms that were not mirrored
+			continue // an index may list platforms that were not mirrored
 		}
 		if err != nil {
 			return nil, nil, err
 		}
 		found[digest] = &content
-		open = append(open, content.Children...)
+		pending = append(pending, content.Children...)
 	}
 	contents := make([]Content, 0, len(found))
 	for _, content := range found {
@@ -186,8 +186,8 @@ func (c *Client) withUntagged(ctx context.Context, repository string, found map[
 	return contents, dangling, nil
 }
 
-// digestOfTag is the digest a content tag says it names, or "". It is believed once a manifest
-// of that digest was read.
+// digestOfTag returns the digest encoded in a content tag, or "" for any other tag. Trust it only after
+// reading a manifest with that digest.
 func digestOfTag(tag string) string {
 	if digest := "sha256:" + strings.TrimPrefix(tag, "m-"); ContentTag(digest) == tag && IsDigest(digest) {
 		return digest
@@ -195,13 +195,13 @@ func digestOfTag(tag string) string {
 	return ""
 }
 
-// references is what a manifest or an index of any kind names.
+// references holds the descriptors in any kind of manifest or index.
 type references struct {
 	MediaType    string          `json:"mediaType"`
 	ArtifactType string          `json:"artifactType"`
 	Config       *ociDescriptor  `json:"config"`
 	Layers       []ociDescriptor `json:"layers"`
-	Blobs        []ociDescriptor `json:"blobs"` // of an artifact manifest of OCI 1.1's drafts
+	Blobs        []ociDescriptor `json:"blobs"` // used by artifact manifests in drafts of OCI 1.1
 	Manifests    []ociDescriptor `json:"manifests"`
 	Subject      *ociDescriptor  `json:"subject"`
 }
@@ -212,17 +212,17 @@ func parseReferences(data []byte) (references, error) {
 	return r, err
 }
 
-// Named are the digests that a manifest or an index names; none of one that cannot be read.
+// Named returns the digests that a manifest or index references, or nil if it cannot be parsed.
 func Named(manifest []byte) []string {
 	r, err := parseReferences(manifest)
 	if err != nil {
 		return nil
 	}
-	return r.all()
+	return r.allDigests()
 }
 
-// blobs are the descriptors of what is stored as a blob.
-func (r references) blobs() []ociDescriptor {
+// blobDescriptors returns the referenced layers, blobs and config.
+func (r references) blobDescriptors() []ociDescriptor {
 	all := slices.Concat(r.Layers, r.Blobs)
 	if r.Config != nil {
 		all = append(all, *r.Config)
@@ -230,20 +230,20 @@ func (r references) blobs() []ociDescriptor {
 	return all
 }
 
-// all are the digests of everything a manifest names.
-func (r references) all() []string {
-	named := append(r.blobs(), r.Manifests...)
+// allDigests returns the digests of all referenced blobs and manifests, including the subject.
+func (r references) allDigests() []string {
+	descriptors := append(r.blobDescriptors(), r.Manifests...)
 	if r.Subject != nil {
-		named = append(named, *r.Subject)
+		descriptors = append(descriptors, *r.Subject)
 	}
-	digests := make([]string, 0, len(named))
-	for _, one := range named {
-		digests = append(digests, one.Digest)
+	digests := make([]string, 0, len(descriptors))
+	for _, d := range descriptors {
+		digests = append(digests, d.Digest)
 	}
 	return digests
 }
 
-func contentOf(repository string, d document) (Content, error) {
+func parseContent(repository string, d document) (Content, error) {
 	r, err := parseReferences(d.data)
 	if err != nil {
 		return Content{}, err
@@ -251,7 +251,7 @@ func contentOf(repository string, d document) (Content, error) {
 	content := Content{
 		Repository: repository, Digest: d.digest(), Size: int64(len(d.data)), MediaType: d.mediaType, ArtifactType: r.ArtifactType,
 	}
-	for _, blob := range r.blobs() {
+	for _, blob := range r.blobDescriptors() {
 		content.Blobs = append(content.Blobs, Blob{Digest: blob.Digest, Size: blob.Size})
 	}
 	for _, child := range r.Manifests {
@@ -260,15 +260,15 @@ func contentOf(repository string, d document) (Content, error) {
 	if r.Subject != nil {
 		content.Subject = r.Subject.Digest
 	}
-	content.Earlier, err = earlierLists(d)
+	content.Earlier, err = supersededIndexDigests(d)
 	return content, err
 }
 
-// Repositories lists the names of all repositories, sorted, empty ones included. It takes a
-// token with [ActionList].
+// Repositories returns the sorted names of all repositories, including empty ones. The token needs
+// [ActionList].
 func (c *Client) Repositories(ctx context.Context) ([]string, error) {
 	var names []string
-	err := c.pages(ctx, "/v2/_catalog?n=500", func(text []byte) error {
+	err := c.forEachPage(ctx, "/v2/_catalog?n=500", func(text []byte) error {
 		var page struct {
 			Repositories []string `json:"repositories"`
 		}
@@ -277,7 +277,7 @@ func (c *Client) Repositories(ctx context.Context) ([]string, error) {
 		}
 		for _, name := range page.Repositories {
 			if !IsRepository(name) {
-				return fmt.Errorf("%q is not a repository's name", name)
+				return fmt.Errorf("invalid repository name %q", name)
 			}
 		}
 		names = append(names, page.Repositories...)
@@ -290,13 +290,13 @@ func (c *Client) Repositories(ctx context.Context) ([]string, error) {
 	return slices.Compact(names), nil
 }
 
-// Tags lists the tags of a repository, sorted; of one that does not exist there are none.
+// Tags returns the sorted tags of a repository, or none if the repository does not exist.
 func (c *Client) Tags(ctx context.Context, repository string) ([]string, error) {
 	if !IsRepository(repository) {
-		return nil, fmt.Errorf("list tags: repository %q is not a name", repository)
+		return nil, fmt.Errorf("list tags: invalid repository name %q", repository)
 	}
 	var tags []string
-	err := c.pages(ctx, "/v2/"+repository+"/tags/list", func(text []byte) error {
+	err := c.forEachPage(ctx, "/v2/"+repository+"/tags/list", func(text []byte) error {
 		var page struct {
 			Tags []string `json:"tags"`
 		}
@@ -311,17 +311,17 @@ func (c *Client) Tags(ctx context.Context, repository string) ([]string, error) 
 	return slices.Compact(tags), nil
 }
 
-// maxPage bounds one answer of a listing, in bytes.
-const maxPage = 64 << 20
+// maxPageBytes limits the size of one page of a listing.
+const maxPageBytes = 64 << 20
 
-// pages reads a listing that may come in several answers (RFC 5988 links).
-func (c *Client) pages(ctx context.Context, path string, each func(text []byte) error) error {
+// forEachPage calls each for every page of a listing, following Link headers (RFC 5988).
+func (c *Client) forEachPage(ctx context.Context, path string, each func(text []byte) error) error {
 	for path != "" {
-		response, err := c.do(ctx, request{method: http.MethodGet, path: path, want: []int{http.StatusOK}})
+		response, err := c.sendWithRetry(ctx, request{method: http.MethodGet, path: path, want: []int{http.StatusOK}})
 		if err != nil {
 			return err
 		}
-		text, err := io.ReadAll(io.LimitReader(response.Body, maxPage))
+		text, err := io.ReadAll(io.LimitReader(response.Body, maxPageBytes))
 		_ = response.Body.Close()
 		if err != nil {
 			return err
@@ -329,7 +329,7 @@ func (c *Client) pages(ctx context.Context, path string, each func(text []byte) 
 		if err := each(text); err != nil {
 			return err
 		}
-		next, err := c.nextPage(response.Header.Get("Link"), path)
+		next, err := c.nextPagePath(response.Header.Get("Link"), path)
 		if err != nil {
 			return err
 		}
@@ -338,32 +338,31 @@ func (c *Client) pages(ctx context.Context, path string, each func(text []byte) 
 	return nil
 }
 
-// nextPage reads the link to what comes after; "" is the end. A link that leads elsewhere, or
-// to where we are, is refused.
-func (c *Client) nextPage(link, path string) (string, error) {
+// nextPagePath returns the path of the next page, or "" after the last. It rejects a link to another host or
+// to the current page.
+func (c *Client) nextPagePath(link, path string) (string, error) {
 	target, relation, ok := strings.Cut(link, ">")
 	if !ok || !strings.Contains(relation, `rel="next"`) {
 		return "", nil
 	}
-	base := c.to.Load().base
+	base := c.conn.Load().base
 	next, err := base.Parse(strings.TrimPrefix(strings.TrimSpace(target), "<"))
 	if err != nil || next.Host != base.Host || next.RequestURI() == path {
-		return "", fmt.Errorf("the registry continues a listing at %q", link)
+		return "", fmt.Errorf("registry returned an invalid pagination link %q", link)
 	}
 	return (&url.URL{Path: next.Path, RawQuery: next.RawQuery}).String(), nil
 }
 
-// DeleteManifest takes a manifest or an index, with every tag that names it, out of a
-// repository. One that is not there is deleted already. What only it named stays on the disk
-// until garbage is collected.
+// DeleteManifest deletes a manifest or index and its tags. It succeeds if the manifest does not exist. Its
+// blobs stay on disk until they are garbage collected.
 func (c *Client) DeleteManifest(ctx context.Context, repository, digest string) error {
-	if err := checkName(repository, digest); err != nil {
+	if err := checkRepoAndDigest(repository, digest); err != nil {
 		return fmt.Errorf("delete manifest: %w", err)
 	}
-	there, err := c.remove(ctx, repository, digest)
-	if err == nil && !there {
-		// A registry that ended while it deleted may have left the tag.
-		if _, err = c.remove(ctx, repository, ContentTag(digest)); errors.Is(err, ErrUnsupported) {
+	existed, err := c.deleteReference(ctx, repository, digest)
+	if err == nil && !existed {
+		// A registry that crashed during an earlier deletion may have left the tag.
+		if _, err = c.deleteReference(ctx, repository, ContentTag(digest)); errors.Is(err, ErrUnsupported) {
 			err = nil
 		}
 	}
@@ -373,20 +372,20 @@ func (c *Client) DeleteManifest(ctx context.Context, repository, digest string) 
 	return nil
 }
 
-// DeleteTag takes a tag off what it names. Distribution 2.8 does not: [ErrUnsupported].
+// DeleteTag deletes a tag. With Distribution 2.8 it returns [ErrUnsupported].
 func (c *Client) DeleteTag(ctx context.Context, tag Tag) error {
-	if _, err := c.remove(ctx, tag.Repository, tag.Name); err != nil {
+	if _, err := c.deleteReference(ctx, tag.Repository, tag.Name); err != nil {
 		return fmt.Errorf("delete %s:%s: %w", tag.Repository, tag.Name, err)
 	}
 	return nil
 }
 
-// ErrUnsupported is in the chain of an error about something this registry cannot do.
-var ErrUnsupported = errors.New("this registry cannot do that")
+// ErrUnsupported is wrapped by errors about operations that the registry does not support.
+var ErrUnsupported = errors.New("operation not supported by this registry")
 
-// remove says whether there was something to remove.
-func (c *Client) remove(ctx context.Context, repository, reference string) (bool, error) {
-	response, err := c.do(ctx, request{
+// deleteReference deletes a tag or digest and reports whether it existed.
+func (c *Client) deleteReference(ctx context.Context, repository, reference string) (bool, error) {
+	response, err := c.sendWithRetry(ctx, request{
 		method: http.MethodDelete, path: "/v2/" + repository + "/manifests/" + reference, want: []int{http.StatusAccepted},
 	})
 	var status *StatusError
@@ -401,35 +400,36 @@ func (c *Client) remove(ctx context.Context, repository, reference string) (bool
 	return true, response.Body.Close()
 }
 
-// Collect has the embedded registry free what no manifest names and what nobody who may push
-// has spoken of for as long as grace, at least [MinGrace]; dry only counts. It takes a token
-// with [ActionCollect]. A collection that takes long is answered as running after some seconds:
-// ask again, with its id as run, which is 0 the first time. Any other registry has to be told on
-// its own machine: [ErrUnsupported].
+// Collect runs garbage collection in the embedded registry. It removes unreferenced blobs that no client with
+// push permission has used within grace, which must be at least [MinGrace]. If dry is set it only counts
+// them. The token needs [ActionCollect].
+//
+// Pass 0 as run to start a collection. If the result is still Running, call Collect again with its ID. Other
+// registries return [ErrUnsupported] and must be collected with their own tools.
 func (c *Client) Collect(ctx context.Context, grace time.Duration, dry bool, run int64) (Collection, error) {
 	query := url.Values{"grace": {grace.String()}, "run": {strconv.FormatInt(run, 10)}}
 	if dry {
 		query.Set("dry", "1")
 	}
-	answer, err := c.collect(ctx, query)
+	result, err := c.requestCollection(ctx, query)
 	switch {
 	case NotFound(err):
 		err = ErrUnsupported
-	case err == nil && answer.Error != "":
-		err = errors.New("the registry says: " + answer.Error)
+	case err == nil && result.Error != "":
+		err = errors.New("registry error: " + result.Error)
 	}
 	if err != nil {
-		return answer, fmt.Errorf("collect garbage: %w", err)
+		return result, fmt.Errorf("collect garbage: %w", err)
 	}
-	return answer, nil
+	return result, nil
 }
 
-func (c *Client) collect(ctx context.Context, query url.Values) (answer Collection, err error) {
-	response, err := c.do(ctx, request{method: http.MethodPost, path: CollectPath + "?" + query.Encode(), want: []int{http.StatusOK}})
+func (c *Client) requestCollection(ctx context.Context, query url.Values) (result Collection, err error) {
+	response, err := c.sendWithRetry(ctx, request{method: http.MethodPost, path: CollectPath + "?" + query.Encode(), want: []int{http.StatusOK}})
 	if err != nil {
-		return answer, err
+		return result, err
 	}
 	defer response.Body.Close()
-	err = json.NewDecoder(io.LimitReader(response.Body, maxPage)).Decode(&answer)
-	return answer, err
+	err = json.NewDecoder(io.LimitReader(response.Body, maxPageBytes)).Decode(&result)
+	return result, err
 }

@@ -18,21 +18,21 @@ import (
 // the layer (from 1) and what compare reports for its two tars, or a field of the config. It
 // returns "" for equal images.
 func LayoutDifference(first, second string, compare func(first, second io.Reader) (string, error)) (string, error) {
-	a, errA := layoutSource{first}.root()
-	b, errB := layoutSource{second}.root()
+	a, errA := layoutSource{first}.rootDigest()
+	b, errB := layoutSource{second}.rootDigest()
 	if err := errors.Join(errA, errB); err != nil {
 		return "", err
 	}
 	return imageDifference(first, second, [2]string{a, b}, compare)
 }
 
-// imageOrIndex has the fields of both kinds of document.
+// imageOrIndex can hold either an image manifest or an index.
 type imageOrIndex struct {
 	Config            v1.Descriptor
 	Layers, Manifests []v1.Descriptor
 }
 
-func (d *imageOrIndex) read(name string) error {
+func (d *imageOrIndex) readFile(name string) error {
 	data, err := os.ReadFile(name)
 	if err != nil {
 		return err
@@ -42,13 +42,13 @@ func (d *imageOrIndex) read(name string) error {
 
 func imageDifference(first, second string, digests [2]string, compare func(first, second io.Reader) (string, error)) (string, error) {
 	var a, b imageOrIndex
-	if err := errors.Join(a.read(blobPath(first, digests[0])), b.read(blobPath(second, digests[1]))); err != nil || digests[0] == digests[1] {
+	if err := errors.Join(a.readFile(blobPath(first, digests[0])), b.readFile(blobPath(second, digests[1]))); err != nil || digests[0] == digests[1] {
 		return "", err
 	}
 	for i := range min(len(a.Manifests), len(b.Manifests)) {
 		if one, other := a.Manifests[i], b.Manifests[i]; one.Digest != other.Digest {
-			what, err := imageDifference(first, second, [2]string{one.Digest.String(), other.Digest.String()}, compare)
-			return fmt.Sprintf("%s: %s", one.Platform, what), err
+			diff, err := imageDifference(first, second, [2]string{one.Digest.String(), other.Digest.String()}, compare)
+			return fmt.Sprintf("%s: %s", one.Platform, diff), err
 		}
 	}
 	for i := range min(len(a.Layers), len(b.Layers)) {
@@ -56,14 +56,14 @@ func imageDifference(first, second string, digests [2]string, compare func(first
 		if one == other {
 			continue
 		}
-		what, err := layerDifference(blobPath(first, one), blobPath(second, other), compare)
+		diff, err := layerDifference(blobPath(first, one), blobPath(second, other), compare)
 		if errors.Is(err, os.ErrNotExist) { // layouts may omit base layers
-			what, err = "the base images differ", nil
+			diff, err = "the base images differ", nil
 		}
 		if err != nil {
 			return "", fmt.Errorf("compare layer %d: %w", i+1, err)
 		}
-		return fmt.Sprintf("layer %d: %s", i+1, what), nil
+		return fmt.Sprintf("layer %d: %s", i+1, diff), nil
 	}
 	if len(a.Layers) != len(b.Layers) {
 		return fmt.Sprintf("the first has %d layers, the second %d", len(a.Layers), len(b.Layers)), nil
@@ -82,11 +82,11 @@ func layerDifference(first, second string, compare func(first, second io.Reader)
 		return "", err
 	}
 	defer b.Close()
-	what, err := compare(a, b)
-	if what == "" && err == nil {
-		what = "holds the same files, written differently"
+	diff, err := compare(a, b)
+	if diff == "" && err == nil {
+		diff = "holds the same files, written differently"
 	}
-	return what, err
+	return diff, err
 }
 
 // openLayer opens a layer file and decompresses it if necessary.

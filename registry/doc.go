@@ -1,36 +1,39 @@
-// Package registry is the mesh's one home for what is built: images, bundles and archives in
-// an ordinary OCI registry, reached by every builder, host and controller through this package.
+// Package registry is the client for a mesh's OCI registry, which stores all build output: images,
+// bundles, archives and module manifests. Builders, hosts and controllers all use it.
 //
-// # Layout
+// # Repositories
 //
-//	modules/<module>             published manifests, and the blobs of archives and bundles
-//	modules/<module>/<artifact>  images: built, mirrored from upstream, or made from a bundle
-//	modules/builder/toolchain-*  toolchain images, each as it was when a builder first wanted it
-//	modules/builder/upstream-images  outside images that builds used, so that each is pulled once
-//	carried/<host>/<path>        mapped images, from the installer or an import; they take precedence
+//	modules/<module>                 module manifests, and the blobs of archives and bundles
+//	modules/<module>/<artifact>      images that were built, mirrored or created from a bundle
+//	modules/builder/toolchain-*      toolchain images, pinned when a builder first used them
+//	modules/builder/upstream-images  cache of the external images that builds have used
+//	carried/<host>/<path>            mapped images
 //
-// Everything is named by digest. What is pushed as a manifest also gets the tag m-<hex>, a
-// function of its content, because garbage collectors remove what no tag names.
+// A mapped (or carried) image was loaded by the installer or imported by an operator. It takes
+// precedence over the external image of the same name.
 //
-// # Publication
+// Content is addressed by digest. Every manifest also gets the content tag m-<hex>, because
+// garbage collectors remove untagged manifests. In this package, "document" means an OCI manifest
+// or index.
 //
-// [Client.PublishManifest] pushes blobs, checks that every image the manifest names resolves,
-// pushes the manifest and reads it back. The push of the manifest is the commit point: broken
-// off anywhere before it, nothing resolves that a reader could take for a module; broken off
-// after it, doing it again finds everything there. Nothing is ever changed in place.
+// # Publishing
 //
-// # Parts
+// [Client.PublishManifest] pushes the blobs, checks that every referenced image exists, and then
+// pushes the manifest and reads it back. Pushing the manifest is the commit point: until then,
+// readers cannot see the module. Publishing is idempotent, and content is never modified in place.
 //
-// [Client] speaks to the registry of package server, which a mesh has that runs no other yet, or
-// to any other distribution of the same interface. [Proxy] lets an engine on the same machine pull without
-// being told about certificates or tokens.
+// # Access
 //
-// A token says what its bearer may do in which repositories ([Claims]); it is signed by the
-// mesh and lives until the signing key is rotated, so that a node pulls with every controller
-// down. Failures that pass by themselves (no connection, 429, 5xx) are retried until the
-// context ends or the attempts are used up; everything else ends the call at once. A transfer
-// that moves nothing for a while ends by an idle timeout, however long one that moves may take.
+// [Client] works with the embedded registry in package server and with other OCI registries.
+// [Proxy] lets a local container engine pull without any certificates or tokens of its own.
 //
-// Every test of a [Client] runs on the embedded registry and on the distribution project's 2.8
-// (registrytest.Each).
+// A token grants actions on repositories; see [Claims]. The mesh signs it, and it stays valid until
+// the signing key is rotated, so nodes can pull while all controllers are down.
+//
+// Transient failures (connection errors, 429 and 5xx) are retried until the context is done or the
+// retry limit is reached. Other errors are returned immediately. Transfers have an idle timeout but
+// no limit on their total duration.
+//
+// Tests of [Client] run against both the embedded registry and Distribution 2.8; see
+// registrytest.Each.
 package registry

@@ -2,5 +2,5 @@ package registry
 
 import "time"
 
-// RetryAfter is how long a client waits that is told to.
-func RetryAfter(header string) time.Duration { return retryAfter(header, time.Now()) }
+// RetryAfter exposes parseRetryAfter to external tests.
+func RetryAfter(header string) time.Duration { return parseRetryAfter(header, time.Now()) }

@@ -15,8 +15,8 @@ import (
 	"github.com/mesh-control/mesh/registry/registrytest"
 )
 
-// fill leaves no byte of a file system free.
-func fill(t *testing.T, dir string) {
+// fillDisk uses up all free space in dir's file system.
+func fillDisk(t *testing.T, dir string) {
 	t.Helper()
 	f, err := os.Create(filepath.Join(dir, "filler"))
 	if err != nil {
@@ -34,74 +34,74 @@ func fill(t *testing.T, dir string) {
 	}
 }
 
-// The disk of the registry is full from one request of a publication on, for each in turn:
-// nothing resolves that names something missing or cut short, and doing it again works once
-// there is room.
-func TestS1_094_AFullDiskLeavesNothingThatNamesSomethingMissing(t *testing.T) {
+// The registry's disk fills up at each request of a publication in turn. No manifest may reference missing or
+// truncated content, and a retry must succeed once there is space.
+func TestPublishOnFullDiskLeavesNoDanglingReferences(t *testing.T) {
 	t.Parallel()
 	for kind, start := range map[string]func(t testing.TB, dir string) *registrytest.Registry{
 		"embedded":         func(t testing.TB, dir string) *registrytest.Registry { return registrytest.StartAt(t, dir) },
 		"distribution-2.8": registrytest.StartDistributionAt,
 	} {
-		for what, prepare := range publications {
-			if kind != "embedded" && what != "archive" {
+		for name, prepare := range publications {
+			if kind != "embedded" && name != "archive" {
 				continue
 			}
-			t.Run(kind+"/"+what, func(t *testing.T) {
+			t.Run(kind+"/"+name, func(t *testing.T) {
 				t.Parallel()
 				dir := testenv.SmallDisk(t)
 				p, store := prepare(t), start(t, dir)
 				failed := 0
-				for failing := range p.requests(t, store) {
+				for failing := range p.recordRequests(t, store) {
 					store.Empty(t)
-					if fullFrom(t, store, p, failing+1) {
+					if publishOnFullDisk(t, store, p, failing+1) {
 						failed++
 					}
 					if t.Failed() {
-						t.Fatalf("full from request %d on", failing+1)
+						t.Fatalf("failed with the disk full from request %d", failing+1)
 					}
 				}
 				if failed == 0 {
-					t.Error("no publication failed: this test shows nothing")
+					t.Error("test is ineffective: no publication failed")
 				}
 			})
 		}
 	}
 }
 
-// fullFrom says whether the publication failed.
-func fullFrom(t *testing.T, store *registrytest.Registry, p publication, failing int) bool {
+// publishOnFullDisk fills the disk at the given request, checks recovery, and reports whether the first
+// attempt failed.
+func publishOnFullDisk(t *testing.T, store *registrytest.Registry, p publication, failing int) bool {
 	front := registrytest.NewFront(t, store)
 	defer front.Close()
 	front.Spoil = func(n int, w http.ResponseWriter, r *http.Request, pass http.Handler) {
 		if n == failing {
-			fill(t, store.Dir)
+			fillDisk(t, store.Dir)
 		}
 		pass.ServeHTTP(w, r)
 	}
-	_, err := p.run(t.Context(), p.fragile(t, front, store, 1))
-	if err != nil && !strings.Contains(err.Error(), "registry answered 5") {
-		t.Errorf("a full disk is told as %v", err)
+	_, err := p.publish(t.Context(), p.newFaultClient(t, front, store, 1))
+	if err != nil && !strings.Contains(err.Error(), "registry returned 5") {
+		t.Errorf("error = %v, want a 5xx status", err)
 	}
-	if store.Process == nil { // 2.8 answers 500 to what it has cut short, which is no module
-		checkWhole(t, store)
+	if store.Process == nil { // Distribution 2.8 returns 500 for truncated content, so it cannot be checked
+		checkIntegrity(t, store)
 	}
-	if gone := os.Remove(filepath.Join(store.Dir, "filler")); gone != nil {
-		t.Error(gone)
+	if removeErr := os.Remove(filepath.Join(store.Dir, "filler")); removeErr != nil {
+		t.Error(removeErr)
 	}
-	again := p.again(t, store)
-	if again != nil && store.Process != nil && strings.Contains(again.Error(), "remove the folder blobs/sha256/") {
-		removeEmpty(t, store.Dir) // as the error says
-		again = p.again(t, store)
+	retryErr := p.republish(t, store)
+	if retryErr != nil && store.Process != nil && strings.Contains(retryErr.Error(), "remove the folder blobs/sha256/") {
+		removeEmptyBlobs(t, store.Dir) // follow the error's advice
+		retryErr = p.republish(t, store)
 	}
-	if again != nil {
-		t.Errorf("doing it again: %v", again)
+	if retryErr != nil {
+		t.Errorf("republish: %v", retryErr)
 	}
 	return err != nil
 }
 
-// removeEmpty takes blobs without a byte out of a store.
-func removeEmpty(t *testing.T, dir string) {
+// removeEmptyBlobs deletes zero-length blobs from a storage directory.
+func removeEmptyBlobs(t *testing.T, dir string) {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(dir, "docker/registry/v2/blobs/sha256/*/*/data"))
 	if err != nil {
@@ -116,20 +116,20 @@ func removeEmpty(t *testing.T, dir string) {
 	}
 }
 
-// The disk of the registry that is copied to is full from one request on, for each in turn:
-// what resolves there is whole, and copied again once there is room, it has everything.
-func TestACopyToAFullDiskGoesOnOnceThereIsRoom(t *testing.T) {
+// The destination's disk fills up at different requests. Every visible manifest must be complete, and a retry
+// must finish the copy once there is space.
+func TestReplicateResumesAfterFullDisk(t *testing.T) {
 	t.Parallel()
 	from := registrytest.Start(t)
-	filled(t, from)
-	want := tagged(t, from)
+	populateRegistry(t, from)
+	want := listTags(t, from)
 	to := registrytest.StartAt(t, testenv.SmallDisk(t))
 	for failing := 1; ; failing += 3 {
 		to.Empty(t)
 		front := registrytest.NewFront(t, to)
 		front.Spoil = func(n int, w http.ResponseWriter, r *http.Request, pass http.Handler) {
 			if n == failing {
-				fill(t, to.Dir)
+				fillDisk(t, to.Dir)
 			}
 			pass.ServeHTTP(w, r)
 		}
@@ -138,22 +138,22 @@ func TestACopyToAFullDiskGoesOnOnceThereIsRoom(t *testing.T) {
 		_, err := from.Client(t).Replicate(t.Context(), registrytest.Client(t, config), registry.ReplicationOptions{})
 		if err == nil {
 			if failing == 1 {
-				t.Fatal("a full registry was copied to")
+				t.Fatal("Replicate to a full disk succeeded")
 			}
-			return // all that needs room was there before
+			return // all writes finished before the disk filled up
 		}
-		if !strings.Contains(err.Error(), "registry answered 5") {
-			t.Errorf("full at request %d is told as %v", failing, err)
+		if !strings.Contains(err.Error(), "registry returned 5") {
+			t.Errorf("disk full at request %d: error = %v, want a 5xx status", failing, err)
 		}
-		walk(t, to, 0)
+		checkReferences(t, to, 0)
 		if err := os.Remove(filepath.Join(to.Dir, "filler")); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := from.Client(t).Replicate(t.Context(), to.Client(t), registry.ReplicationOptions{}); err != nil {
-			t.Fatalf("full at request %d, and then: %v", failing, err)
+			t.Fatalf("disk full at request %d: retry failed: %v", failing, err)
 		}
-		if got := tagged(t, to); !slices.Equal(got, want) {
-			t.Fatalf("full at request %d: the copy holds\n%s", failing, strings.Join(got, "\n"))
+		if got := listTags(t, to); !slices.Equal(got, want) {
+			t.Fatalf("disk full at request %d: destination differs from the source:\n%s", failing, strings.Join(got, "\n"))
 		}
 	}
 }

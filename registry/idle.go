@@ -9,15 +9,14 @@ import (
 	"time"
 )
 
-// DefaultIdle is how long a transfer may move nothing before it is given up.
+// DefaultIdle is the default idle timeout of a transfer.
 const DefaultIdle = time.Minute
 
-// ErrStalled ends a transfer that moved no byte for the idle time.
+// ErrStalled means that a transfer made no progress within the idle timeout.
 var ErrStalled = errors.New("transfer stalled")
 
-// IdleTimeout gives a transport that ends a transfer which moves no byte, up or down, for the
-// idle time. However long a large blob takes, it may take; a peer that has gone quiet does not
-// hold anybody until a deadline. The wait for the answer's first line is next's own to bound.
+// IdleTimeout returns a transport that cancels an upload or download that makes no progress for idle. It does
+// not limit the total duration. The wait for response headers must be limited by next.
 func IdleTimeout(next http.RoundTripper, idle time.Duration) http.RoundTripper {
 	return &idleTransport{next: next, idle: idle}
 }
@@ -27,7 +26,7 @@ type idleTransport struct {
 	idle time.Duration
 }
 
-// CloseIdleConnections is for [http.Client.CloseIdleConnections].
+// CloseIdleConnections forwards calls from [http.Client.CloseIdleConnections].
 func (t *idleTransport) CloseIdleConnections() {
 	if closer, ok := t.next.(interface{ CloseIdleConnections() }); ok {
 		closer.CloseIdleConnections()
@@ -37,7 +36,7 @@ func (t *idleTransport) CloseIdleConnections() {
 func (t *idleTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	ctx, cancel := context.WithCancelCause(r.Context())
 	watch := &idleWatch{ctx: ctx, cancel: cancel, idle: t.idle}
-	watch.timer = time.AfterFunc(t.idle, func() { cancel(fmt.Errorf("%w: nothing moved for %s", ErrStalled, t.idle)) })
+	watch.timer = time.AfterFunc(t.idle, func() { cancel(fmt.Errorf("%w: no data transferred for %s", ErrStalled, t.idle)) })
 	watch.timer.Stop()
 	sent := r.WithContext(ctx)
 	if r.Body != nil && r.Body != http.NoBody {
@@ -45,15 +44,15 @@ func (t *idleTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	response, err := t.next.RoundTrip(sent)
 	if err != nil {
-		err = watch.cause(err)
-		watch.end()
+		err = watch.replaceStallError(err)
+		watch.stop()
 		return nil, err
 	}
 	response.Body = &idleDownload{idleWatch: watch, body: response.Body}
 	return response, nil
 }
 
-// idleWatch is the clock of one exchange.
+// idleWatch is the idle timer of one request.
 type idleWatch struct {
 	ctx    context.Context
 	cancel context.CancelCauseFunc
@@ -61,28 +60,29 @@ type idleWatch struct {
 	idle   time.Duration
 }
 
-func (w *idleWatch) end() {
+func (w *idleWatch) stop() {
 	w.timer.Stop()
 	w.cancel(nil)
 }
 
-// cause tells the stall apart from an end that the caller wanted, which looks the same below.
-func (w *idleWatch) cause(err error) error {
+// replaceStallError returns the stall error if the timer fired, and err otherwise. The underlying transport
+// reports a stall as an ordinary cancellation.
+func (w *idleWatch) replaceStallError(err error) error {
 	if stalled := context.Cause(w.ctx); errors.Is(stalled, ErrStalled) {
 		return stalled
 	}
 	return err
 }
 
-// idleUpload runs the clock from one piece the connection has taken to the next, until the
-// last: what the server does with the whole is its own time.
+// idleUpload times the gaps between the transport's reads of a request body. The timer stops at EOF, so the
+// server's processing time does not count.
 type idleUpload struct {
 	*idleWatch
 	body io.ReadCloser
 }
 
 func (u *idleUpload) Read(p []byte) (int, error) {
-	u.timer.Stop() // the source's time is not the connection's
+	u.timer.Stop() // a slow source is not a stalled connection
 	n, err := u.body.Read(p)
 	if err == nil {
 		u.timer.Reset(u.idle)
@@ -95,7 +95,7 @@ func (u *idleUpload) Close() error {
 	return u.body.Close()
 }
 
-// idleDownload runs the clock while bytes are waited for, not while they are used.
+// idleDownload runs the idle timer only while a Read is blocked.
 type idleDownload struct {
 	*idleWatch
 	body io.ReadCloser
@@ -106,13 +106,13 @@ func (d *idleDownload) Read(p []byte) (int, error) {
 	n, err := d.body.Read(p)
 	d.timer.Stop()
 	if err != nil && !errors.Is(err, io.EOF) {
-		err = d.cause(err)
+		err = d.replaceStallError(err)
 	}
 	return n, err
 }
 
 func (d *idleDownload) Close() error {
 	err := d.body.Close()
-	d.end()
+	d.stop()
 	return err
 }

@@ -20,26 +20,26 @@ const (
 	mediaTypeIndex = string(types.OCIImageIndex)
 )
 
-// documentTypes is what a client accepts when it asks for a manifest or an index.
+// documentTypes is the Accept header for manifest requests.
 var documentTypes = strings.Join([]string{
 	mediaTypeImage, mediaTypeIndex, string(types.DockerManifestSchema2), string(types.DockerManifestList),
 }, ", ")
 
-// Image is what a repository holds after an image was pushed or mirrored.
+// Image describes a pushed or mirrored image.
 type Image struct {
-	Digest    string   // of the manifest or index
-	Size      int64    // its bytes
-	MediaType string   // its own
+	Digest    string // digest of the manifest or index
+	Size      int64  // size of the manifest or index, excluding layers
+	MediaType string
 	Platforms []string // "os/arch", sorted
 }
 
-// ContentTag is the tag that keeps a digest from garbage collectors.
+// ContentTag returns the tag that protects a digest from garbage collection.
 func ContentTag(digest string) string { return "m-" + strings.TrimPrefix(digest, "sha256:") }
 
-// document reads a manifest or index and checks it against its digest, the one asked for or,
-// for a tag, the one the registry says.
-func (c *Client) document(ctx context.Context, repository, reference string) (document, error) {
-	response, err := c.do(ctx, request{
+// getDocument reads a manifest or index and verifies it against the requested digest or, for a tag, the
+// digest that the registry reports.
+func (c *Client) getDocument(ctx context.Context, repository, reference string) (document, error) {
+	response, err := c.sendWithRetry(ctx, request{
 		method: http.MethodGet, path: "/v2/" + repository + "/manifests/" + reference,
 		header: map[string]string{"Accept": documentTypes}, want: []int{http.StatusOK},
 	})
@@ -52,7 +52,7 @@ func (c *Client) document(ctx context.Context, repository, reference string) (do
 		return document{}, err
 	}
 	if len(data) > MaxDocument {
-		return document{}, fmt.Errorf("%s@%s: larger than %d bytes", repository, reference, MaxDocument)
+		return document{}, fmt.Errorf("%s@%s: manifest is larger than %d bytes", repository, reference, MaxDocument)
 	}
 	found := document{mediaType: response.Header.Get("Content-Type"), data: data}
 	want := reference
@@ -65,21 +65,21 @@ func (c *Client) document(ctx context.Context, repository, reference string) (do
 	return found, nil
 }
 
-// Resolve succeeds when a repository holds the manifest or index of a digest. [NotFound] tells
-// its absence from other failures.
+// Resolve checks that a repository has the manifest or index with the given digest. Use [NotFound] to
+// distinguish absence from other errors.
 func (c *Client) Resolve(ctx context.Context, repository, digest string) error {
-	if err := checkName(repository, digest); err != nil {
+	if err := checkRepoAndDigest(repository, digest); err != nil {
 		return fmt.Errorf("resolve: %w", err)
 	}
-	if err := c.head(ctx, repository, digest); err != nil {
+	if err := c.headDocument(ctx, repository, digest); err != nil {
 		return fmt.Errorf("resolve %s@%s: %w", repository, digest, err)
 	}
 	return nil
 }
 
-// head asks for a manifest or index by digest or tag, without its bytes.
-func (c *Client) head(ctx context.Context, repository, reference string) error {
-	response, err := c.do(ctx, request{
+// headDocument checks that a manifest or index exists, by digest or tag.
+func (c *Client) headDocument(ctx context.Context, repository, reference string) error {
+	response, err := c.sendWithRetry(ctx, request{
 		method: http.MethodHead, path: "/v2/" + repository + "/manifests/" + reference,
 		header: map[string]string{"Accept": documentTypes}, want: []int{http.StatusOK},
 	})
@@ -89,9 +89,9 @@ func (c *Client) head(ctx context.Context, repository, reference string) error {
 	return response.Body.Close()
 }
 
-// put pushes a document under a tag and reads it back by digest.
-func (c *Client) put(ctx context.Context, repository, tag string, d document) error {
-	response, err := c.do(ctx, request{
+// putDocument pushes a manifest or index under a tag and verifies it by reading it back.
+func (c *Client) putDocument(ctx context.Context, repository, tag string, d document) error {
+	response, err := c.sendWithRetry(ctx, request{
 		method: http.MethodPut, path: "/v2/" + repository + "/manifests/" + tag,
 		header: map[string]string{"Content-Type": d.mediaType}, size: int64(len(d.data)),
 		body: func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(d.data)), nil },
@@ -101,49 +101,49 @@ func (c *Client) put(ctx context.Context, repository, tag string, d document) er
 		return fmt.Errorf("push manifest %s:%s: %w", repository, tag, err)
 	}
 	_ = response.Body.Close()
-	back, err := c.document(ctx, repository, d.digest())
+	stored, err := c.getDocument(ctx, repository, d.digest())
 	if err != nil {
-		return fmt.Errorf("read back %s@%s: %w", repository, d.digest(), orDamaged(err, d.digest()))
+		return fmt.Errorf("read back %s@%s: %w", repository, d.digest(), withDamagedBlobHint(err, d.digest()))
 	}
-	if !bytes.Equal(back.data, d.data) {
+	if !bytes.Equal(stored.data, d.data) {
 		return fmt.Errorf("read back %s@%s: %w", repository, d.digest(), ErrDigest)
 	}
 	return nil
 }
 
-// PushImage pushes an image that a library made, and reads it back.
+// PushImage pushes a go-containerregistry image and verifies its manifest by reading it back.
 func (c *Client) PushImage(ctx context.Context, repository string, image v1.Image) (Image, error) {
-	return c.copyImage(ctx, imageSource{image}, "", target{repository: repository})
+	return c.copyImage(ctx, imageSource{image}, "", copyTarget{repository: repository})
 }
 
 // PushImageLayout pushes the one image or index of an OCI layout on disk.
 func (c *Client) PushImageLayout(ctx context.Context, repository, dir string) (Image, error) {
-	return c.pushLayout(ctx, dir, target{repository: repository})
+	return c.pushLayout(ctx, dir, copyTarget{repository: repository})
 }
 
-func (c *Client) pushLayout(ctx context.Context, dir string, to target) (Image, error) {
+func (c *Client) pushLayout(ctx context.Context, dir string, to copyTarget) (Image, error) {
 	from := layoutSource{dir}
-	root, err := from.root()
+	root, err := from.rootDigest()
 	if err != nil {
 		return Image{}, fmt.Errorf("read layout %s: %w", dir, err)
 	}
 	return c.copyImage(ctx, from, root, to)
 }
 
-// target is where a copy goes.
-type target struct {
+// copyTarget specifies the destination of an image copy.
+type copyTarget struct {
 	repository string
-	platforms  []string // those to keep; empty is all
+	platforms  []string // platforms to copy; empty means all
 	mountFrom  string   // a repository of the same registry that has the blobs
-	tag        string   // beside the content tag
+	tag        string   // optional tag to set in addition to the content tag
 }
 
-// copyImage copies what reference names, children first, so that whatever resolves is whole.
-func (c *Client) copyImage(ctx context.Context, from source, reference string, to target) (Image, error) {
+// copyImage copies an image or index. It copies children first, so that every visible manifest is complete.
+func (c *Client) copyImage(ctx context.Context, from source, reference string, to copyTarget) (Image, error) {
 	if !IsRepository(to.repository) {
-		return Image{}, fmt.Errorf("repository %q is not a name", to.repository)
+		return Image{}, fmt.Errorf("invalid repository name %q", to.repository)
 	}
-	root, err := from.document(ctx, reference)
+	root, err := from.getDocument(ctx, reference)
 	if err != nil {
 		return Image{}, err
 	}
@@ -151,7 +151,7 @@ func (c *Client) copyImage(ctx context.Context, from source, reference string, t
 		return Image{}, fmt.Errorf("%w: wanted %s, got %s", ErrDigest, reference, root.digest())
 	}
 	if len(to.platforms) > 0 && types.MediaType(root.mediaType).IsIndex() {
-		if root, err = keepPlatforms(root, to.platforms); err != nil {
+		if root, err = filterPlatforms(root, to.platforms); err != nil {
 			return Image{}, err
 		}
 	}
@@ -167,14 +167,14 @@ func (c *Client) copyImage(ctx context.Context, from source, reference string, t
 		}
 	}
 	if to.tag != "" {
-		if err := c.put(ctx, to.repository, to.tag, root); err != nil {
+		if err := c.putDocument(ctx, to.repository, to.tag, root); err != nil {
 			return Image{}, err
 		}
 	}
 	return Image{Digest: root.digest(), Size: int64(len(root.data)), MediaType: root.mediaType, Platforms: platforms}, nil
 }
 
-func (c *Client) copyDocument(ctx context.Context, from source, d document, to target) ([]string, error) {
+func (c *Client) copyDocument(ctx context.Context, from source, d document, to copyTarget) ([]string, error) {
 	kind := types.MediaType(d.mediaType)
 	var platforms []string
 	var err error
@@ -184,43 +184,43 @@ func (c *Client) copyDocument(ctx context.Context, from source, d document, to t
 	case kind == types.OCIManifestSchema1 || kind == types.DockerManifestSchema2:
 		platforms, err = c.copyBlobs(ctx, from, d, to)
 	default:
-		return nil, fmt.Errorf("%s has media type %q, which is not an image or index of today", d.digest(), d.mediaType)
+		return nil, fmt.Errorf("%s has media type %q, which is not a supported image or index type", d.digest(), d.mediaType)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return platforms, c.put(ctx, to.repository, ContentTag(d.digest()), d)
+	return platforms, c.putDocument(ctx, to.repository, ContentTag(d.digest()), d)
 }
 
-func (c *Client) copyChildren(ctx context.Context, from source, d document, to target) ([]string, error) {
+func (c *Client) copyChildren(ctx context.Context, from source, d document, to copyTarget) ([]string, error) {
 	index, err := v1.ParseIndexManifest(bytes.NewReader(d.data))
 	if err != nil {
 		return nil, fmt.Errorf("read index %s: %w", d.digest(), err)
 	}
 	var platforms []string
 	for _, child := range index.Manifests {
-		found, err := from.document(ctx, child.Digest.String())
+		found, err := from.getDocument(ctx, child.Digest.String())
 		if err != nil {
 			return nil, fmt.Errorf("read %s of index %s: %w", child.Digest, d.digest(), err)
 		}
 		if found.digest() != child.Digest.String() {
 			return nil, fmt.Errorf("read %s of index %s: %w", child.Digest, d.digest(), ErrDigest)
 		}
-		below, err := c.copyDocument(ctx, from, found, to)
+		childPlatforms, err := c.copyDocument(ctx, from, found, to)
 		if err != nil {
 			return nil, err
 		}
 		switch {
 		case child.Platform == nil:
-			platforms = append(platforms, below...)
-		case child.Platform.OS != "unknown": // attestations hang on the index as "unknown/unknown"
+			platforms = append(platforms, childPlatforms...)
+		case child.Platform.OS != "unknown": // attestations are listed with the platform "unknown/unknown"
 			platforms = append(platforms, child.Platform.OS+"/"+child.Platform.Architecture)
 		}
 	}
 	return platforms, nil
 }
 
-func (c *Client) copyBlobs(ctx context.Context, from source, d document, to target) ([]string, error) {
+func (c *Client) copyBlobs(ctx context.Context, from source, d document, to copyTarget) ([]string, error) {
 	manifest, err := v1.ParseManifest(bytes.NewReader(d.data))
 	if err != nil {
 		return nil, fmt.Errorf("read manifest %s: %w", d.digest(), err)
@@ -228,29 +228,29 @@ func (c *Client) copyBlobs(ctx context.Context, from source, d document, to targ
 	for _, layer := range append(manifest.Layers, manifest.Config) {
 		digest := layer.Digest.String()
 		if len(layer.URLs) > 0 || !layer.MediaType.IsDistributable() {
-			return nil, fmt.Errorf("layer %s of %s lies outside the registry (%s) and cannot be mirrored", digest, d.digest(), layer.MediaType)
+			return nil, fmt.Errorf("layer %s of %s is stored outside the registry (%s) and cannot be mirrored", digest, d.digest(), layer.MediaType)
 		}
 		if to.mountFrom != "" {
 			if done, err := c.MountBlob(ctx, to.repository, digest, to.mountFrom); err == nil && done {
 				continue
 			}
 		}
-		open := func() (io.ReadCloser, error) { return from.blob(ctx, digest, layer.Size) }
+		open := func() (io.ReadCloser, error) { return from.openBlob(ctx, digest, layer.Size) }
 		if err := c.PushBlob(ctx, to.repository, digest, layer.Size, open); err != nil {
 			return nil, err
 		}
 	}
-	return c.platformOf(ctx, from, manifest)
+	return c.readImagePlatform(ctx, from, manifest)
 }
 
-// platformOf reads the platform an image says it is for. Artifacts that are not images have none.
-func (c *Client) platformOf(ctx context.Context, from source, manifest *v1.Manifest) ([]string, error) {
+// readImagePlatform returns the platform in an image's config, or nil for an artifact that is not an image.
+func (c *Client) readImagePlatform(ctx context.Context, from source, manifest *v1.Manifest) ([]string, error) {
 	if !manifest.Config.MediaType.IsConfig() || manifest.Config.Size > MaxDocument {
 		return nil, nil
 	}
 	var data []byte
 	err := c.retry(ctx, func() error {
-		body, err := from.blob(ctx, manifest.Config.Digest.String(), manifest.Config.Size)
+		body, err := from.openBlob(ctx, manifest.Config.Digest.String(), manifest.Config.Size)
 		if err != nil {
 			return err
 		}
@@ -266,19 +266,19 @@ func (c *Client) platformOf(ctx context.Context, from source, manifest *v1.Manif
 		Architecture string `json:"architecture"`
 	}
 	if json.Unmarshal(data, &config) != nil || config.OS == "" || config.Architecture == "" {
-		return nil, nil //nolint:nilerr // an artifact that is no image has no platform
+		return nil, nil //nolint:nilerr // only images have a platform
 	}
 	return []string{config.OS + "/" + config.Architecture}, nil
 }
 
-// keepPlatforms makes the index that has only the wanted platforms. Its digest is its own;
-// the one it came from is recorded beside it.
-func keepPlatforms(d document, wanted []string) (document, error) {
+// filterPlatforms returns an index that lists only the wanted platforms. This changes the digest, so callers
+// record the original separately.
+func filterPlatforms(d document, wanted []string) (document, error) {
 	index, err := v1.ParseIndexManifest(bytes.NewReader(d.data))
 	if err != nil {
 		return document{}, fmt.Errorf("read index %s: %w", d.digest(), err)
 	}
-	var kept []v1.Descriptor
+	var selected []v1.Descriptor
 	var have []string
 	for _, child := range index.Manifests {
 		if child.Platform == nil {
@@ -287,7 +287,7 @@ func keepPlatforms(d document, wanted []string) (document, error) {
 		platform := child.Platform.OS + "/" + child.Platform.Architecture
 		have = append(have, platform)
 		if slices.Contains(wanted, platform) {
-			kept = append(kept, child)
+			selected = append(selected, child)
 		}
 	}
 	for _, platform := range wanted {
@@ -295,13 +295,13 @@ func keepPlatforms(d document, wanted []string) (document, error) {
 			return document{}, fmt.Errorf("image has no platform %s, only %s", platform, strings.Join(have, ", "))
 		}
 	}
-	if len(kept) == len(index.Manifests) {
+	if len(selected) == len(index.Manifests) {
 		return d, nil
 	}
-	index.Manifests = kept
+	index.Manifests = selected
 	data, err := json.Marshal(index)
 	if err != nil {
-		return document{}, errors.Join(errors.New("write index"), err)
+		return document{}, errors.Join(errors.New("encode index"), err)
 	}
 	return document{mediaType: d.mediaType, data: data}, nil
 }

@@ -14,14 +14,13 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// imageLayer is a layer that lies in a layout under its digest.
+// imageLayer is a layer stored in an OCI layout.
 type imageLayer struct {
 	ociDescriptor
 	diffID string // digest of the uncompressed tar
 }
 
-// imageConfig is an image's config without what differs from one making of it to the next:
-// no time, no history, no author.
+// imageConfig is a reproducible image config: it has a fixed creation time and no history or author.
 type imageConfig struct {
 	Created      string    `json:"created"`
 	Architecture string    `json:"architecture"`
@@ -43,14 +42,14 @@ type imageManifest struct {
 	Layers        []ociDescriptor `json:"layers"`
 }
 
-// epoch stands where a format demands a time.
+// epoch is the fixed timestamp that keeps images reproducible.
 const epoch = "1970-01-01T00:00:00Z"
 
-func blobPath(dir, digest string) string { return layoutSource{dir}.path(digest) }
+func blobPath(dir, digest string) string { return layoutSource{dir}.blobPath(digest) }
 
 // readLayout reads the manifest of a layout's one image.
 func readLayout(dir string) (*v1.Manifest, error) {
-	root, err := layoutSource{dir}.root()
+	root, err := layoutSource{dir}.rootDigest()
 	if err != nil {
 		return nil, fmt.Errorf("layout %s: %w", dir, err)
 	}
@@ -61,15 +60,15 @@ func readLayout(dir string) (*v1.Manifest, error) {
 	return v1.ParseManifest(bytes.NewReader(text))
 }
 
-// CheckLayout says what a layout's one image lacks on disk, by the sizes that its manifest gives: whether it
-// came whole from elsewhere, without reading all of it.
+// CheckLayout checks that the blobs of a layout's image exist and have the sizes in its manifest. It detects
+// an incomplete copy without reading the blobs.
 func CheckLayout(dir string) error {
 	manifest, err := readLayout(dir)
 	if err != nil {
 		return fmt.Errorf("image in %s: %w", dir, err)
 	}
 	if manifest.Config.Size == 0 {
-		return nil // an index, of which any image may be missing
+		return nil // an index, whose images need not all be present
 	}
 	for _, blob := range append(manifest.Layers, manifest.Config) {
 		info, err := os.Stat(blobPath(dir, blob.Digest.String()))
@@ -83,11 +82,11 @@ func CheckLayout(dir string) error {
 	return nil
 }
 
-func makeLayout(dir string) error {
+func createLayoutDir(dir string) error {
 	return os.MkdirAll(filepath.Join(dir, "blobs", "sha256"), 0o755)
 }
 
-// finishLayout writes config, manifest and index of an image whose layers lie in the layout.
+// finishLayout writes the config, manifest and index of an image whose layers are already in the layout.
 func finishLayout(dir string, base v1.ConfigFile, config v1.Config, layers []imageLayer) (Image, error) {
 	c := imageConfig{
 		Created: epoch, Architecture: base.Architecture, OS: base.OS, Variant: base.Variant, Config: config,
@@ -132,7 +131,7 @@ func writeBlob(dir, mediaType string, document any) (ociDescriptor, error) {
 	return d, os.WriteFile(blobPath(dir, d.Digest), data, 0o644)
 }
 
-// ociLayerType gives the media type a layer has in an OCI manifest.
+// ociLayerType converts a layer's media type to its OCI equivalent.
 func ociLayerType(t types.MediaType) (string, error) {
 	switch t {
 	case types.OCILayer, types.OCIUncompressedLayer, types.OCILayerZStd:
@@ -142,7 +141,7 @@ func ociLayerType(t types.MediaType) (string, error) {
 	case types.DockerUncompressedLayer:
 		return schema.MediaTypeTar, nil
 	}
-	return "", fmt.Errorf("layer of media type %q cannot be built on", t)
+	return "", fmt.Errorf("unsupported base layer media type %q", t)
 }
 
 // splitPlatform splits "os/arch".

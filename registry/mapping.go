@@ -9,7 +9,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Mapping is a name that resolves to an image in the mesh's registry instead of an outside one.
+// Mapping is a name that resolves to an image in the mesh's registry instead of an external one.
 type Mapping struct {
 	Name   string // such as docker.io/library/postgres:15
 	Digest string
@@ -25,7 +25,7 @@ func ParseMappingName(name string) (Reference, error) {
 		return r, err
 	case r.Host == schema.RegistryName:
 		return r, fmt.Errorf("image name %q: %s is reserved for images that modules build; use %s", name, schema.RegistryName, LocalHost)
-	case r.Digest != "" || internalTag(r.Tag):
+	case r.Digest != "" || isInternalTag(r.Tag):
 		return r, fmt.Errorf("image name %q: use a tag, not a digest", name)
 	case !IsRepository(r.CarriedRepository()):
 		return r, fmt.Errorf("image name %q is not a valid repository name", name)
@@ -33,7 +33,7 @@ func ParseMappingName(name string) (Reference, error) {
 	return r, nil
 }
 
-func internalTag(tag string) bool { return digestOfTag(tag) != "" || subjectOfTag(tag) != "" }
+func isInternalTag(tag string) bool { return digestOfTag(tag) != "" || subjectOfTag(tag) != "" }
 
 // encodedPort matches a host's port as [Reference.CarriedRepository] writes it.
 var encodedPort = regexp.MustCompile(`^([^/]+)_(\d+)/`)
@@ -48,7 +48,7 @@ func (c *Client) Mappings(ctx context.Context) ([]Mapping, error) {
 	for _, content := range contents {
 		name := encodedPort.ReplaceAllString(strings.TrimPrefix(content.Repository, carriedPrefix), "$1:$2/")
 		for _, tag := range content.Tags {
-			if !internalTag(tag) {
+			if !isInternalTag(tag) {
 				mappings = append(mappings, Mapping{Name: name + ":" + tag, Digest: content.Digest})
 			}
 		}
@@ -56,19 +56,19 @@ func (c *Client) Mappings(ctx context.Context) ([]Mapping, error) {
 	return mappings, nil
 }
 
-// IsCarried reports whether a name is mapped. It asks no outside registry.
+// IsCarried reports whether a name is mapped. It does not contact external registries.
 func (c *Client) IsCarried(ctx context.Context, name string) (bool, error) {
 	r, err := parseOrLatest(name)
 	if err != nil {
 		return false, err
 	}
-	if err = c.head(ctx, r.CarriedRepository(), r.identifier()); NotFound(err) {
+	if err = c.headDocument(ctx, r.CarriedRepository(), r.identifier()); NotFound(err) {
 		return false, nil
 	}
 	return err == nil, err
 }
 
-// Alias maps the name to to the image that from is mapped to. It returns false if from is not mapped.
+// Alias adds a second name, to, for the mapped image from. It returns false if from is not mapped.
 func (c *Client) Alias(ctx context.Context, from, to string) (bool, error) {
 	existing, err := parseOrLatest(from)
 	if err != nil {
@@ -82,7 +82,8 @@ func (c *Client) Alias(ctx context.Context, from, to string) (bool, error) {
 		return false, err
 	}
 	image := meshSource{client: c, repository: existing.CarriedRepository()}
-	_, err = c.copyImage(ctx, image, existing.identifier(), target{repository: alias.CarriedRepository(), tag: alias.Tag, mountFrom: image.repository})
+	target := copyTarget{repository: alias.CarriedRepository(), tag: alias.Tag, mountFrom: image.repository}
+	_, err = c.copyImage(ctx, image, existing.identifier(), target)
 	if err != nil {
 		return false, fmt.Errorf("map %s to %s: %w", to, from, err)
 	}
@@ -96,16 +97,16 @@ func (c *Client) Map(ctx context.Context, name Reference, documents [][]byte) (M
 	var err error
 	for _, data := range documents {
 		if root, err = parseDocument(data); err == nil {
-			err = c.put(ctx, name.CarriedRepository(), ContentTag(root.digest()), root)
+			err = c.putDocument(ctx, name.CarriedRepository(), ContentTag(root.digest()), root)
 		}
 		if err != nil {
-			return Mapping{}, fmt.Errorf("map %s: %w", name.tagged(), err)
+			return Mapping{}, fmt.Errorf("map %s: %w", name.taggedName(), err)
 		}
 	}
-	return Mapping{Name: name.tagged(), Digest: root.digest()}, c.put(ctx, name.CarriedRepository(), name.Tag, root)
+	return Mapping{Name: name.taggedName(), Digest: root.digest()}, c.putDocument(ctx, name.CarriedRepository(), name.Tag, root)
 }
 
 // Unmap removes a mapping and reports whether it existed. The image stays until retention removes it.
 func (c *Client) Unmap(ctx context.Context, name Reference) (bool, error) {
-	return c.remove(ctx, name.CarriedRepository(), name.Tag)
+	return c.deleteReference(ctx, name.CarriedRepository(), name.Tag)
 }

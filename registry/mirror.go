@@ -14,17 +14,17 @@ import (
 // genesis assembles from the machine's packages. It is never looked up on the network.
 const LocalHost = "local.mesh"
 
-// Reference is an image as a module.json or a Dockerfile writes it: one outside the mesh or, under
-// [schema.RegistryName], one that the mesh built.
+// Reference is a parsed image reference from a module.json or Dockerfile. If Host is [schema.RegistryName],
+// the mesh built the image.
 type Reference struct {
-	Host   string // docker.io when the text names none
-	Path   string // library/postgres when the text says postgres
+	Host   string // defaults to docker.io
+	Path   string // normalised, so postgres becomes library/postgres
 	Tag    string
-	Digest string // wins over Tag when both are written
+	Digest string // takes precedence over Tag
 }
 
-// ParseReference reads a reference. One with neither tag nor digest is refused: what it means
-// changes by itself. Of an image that the mesh built it is the newest.
+// ParseReference parses an image reference. It requires a tag or digest, because an implicit latest changes
+// without notice. Images that the mesh built are an exception and default to [NewestTag].
 func ParseReference(text string) (Reference, error) {
 	parsed, err := name.ParseReference(text)
 	if err != nil {
@@ -42,7 +42,7 @@ func ParseReference(text string) (Reference, error) {
 	if last := rest[strings.LastIndex(rest, "/")+1:]; strings.Contains(last, ":") {
 		_, r.Tag, _ = strings.Cut(last, ":")
 	}
-	if _, _, own := r.Own(); own && r.identifier() == "" {
+	if _, _, meshBuilt := r.Own(); meshBuilt && r.identifier() == "" {
 		r.Tag = NewestTag
 	}
 	if r.Tag == "" && r.Digest == "" {
@@ -54,12 +54,12 @@ func ParseReference(text string) (Reference, error) {
 	return r, nil
 }
 
-// CarriedRepository is where the mesh's registry keeps what was carried in for the reference.
+// CarriedRepository returns the repository that holds the mapped images for this name.
 func (r Reference) CarriedRepository() string {
 	return "carried/" + strings.ReplaceAll(strings.ToLower(r.Host), ":", "_") + "/" + r.Path
 }
 
-// identifier is what to ask a registry for.
+// identifier returns the digest if there is one, and otherwise the tag.
 func (r Reference) identifier() string {
 	if r.Digest != "" {
 		return r.Digest
@@ -67,35 +67,34 @@ func (r Reference) identifier() string {
 	return r.Tag
 }
 
-// Mirrored is an image that now lies in the mesh's registry.
+// Mirrored describes an image copied into the mesh's registry.
 type Mirrored struct {
 	Image
 	Upstream string // digest the reference had at its source; differs from Image.Digest when platforms were dropped
-	Carried  bool   // found among what was carried in
+	Carried  bool   // the source was already in the mesh's registry, such as a mapped image
 }
 
-// Mirror copies the image that an upstream reference names now into a repository of the mesh.
-// Without platforms it copies those of [UpstreamOptions], or all. A mapped image takes
-// precedence over the outside registry.
+// Mirror resolves an upstream reference and copies the image into a repository of the mesh. Without platforms
+// it copies those of [UpstreamOptions], or all. A mapped image takes precedence over the external registry.
 func (c *Client) Mirror(ctx context.Context, reference string, platforms []string, repository string) (Mirrored, error) {
 	r, err := ParseReference(reference)
 	if err != nil {
-		return Mirrored{}, permanent{err}
+		return Mirrored{}, permanentError{err}
 	}
-	from, root, err := c.find(ctx, r)
+	from, root, err := c.findImage(ctx, r)
 	if err != nil {
 		return Mirrored{}, fmt.Errorf("mirror %s: %w", reference, err)
 	}
-	to := target{repository: repository, platforms: defaultPlatforms(ctx, root, platforms)}
-	own, carried := from.(meshSource)
+	to := copyTarget{repository: repository, platforms: defaultPlatforms(ctx, root, platforms)}
+	local, carried := from.(meshSource)
 	if carried {
-		to.mountFrom = own.repository
-	} else if _, err := c.keep(ctx, from, root, to.platforms); err == nil {
+		to.mountFrom = local.repository
+	} else if _, err := c.cacheUpstream(ctx, from, root, to.platforms); err == nil {
 		to.mountFrom = UpstreamRepository
-	} else if !denied(err) { // a token for one repository copies directly
+	} else if !isForbidden(err) { // if the token cannot write to the cache, copy directly
 		return Mirrored{}, fmt.Errorf("mirror %s: %w", reference, err)
 	}
-	// From here on by digest: a tag that moves meanwhile changes nothing.
+	// Copy by digest, in case the tag moves.
 	image, err := c.copyImage(ctx, from, root.digest(), to)
 	if err != nil {
 		return Mirrored{}, fmt.Errorf("mirror %s: %w", reference, err)
@@ -103,18 +102,18 @@ func (c *Client) Mirror(ctx context.Context, reference string, platforms []strin
 	return Mirrored{Image: image, Upstream: root.digest(), Carried: carried}, nil
 }
 
-// ResolveUpstream gives the digest a reference has now, carried or outside, and copies nothing.
+// ResolveUpstream returns the current digest of a mapped or external image without copying it.
 func (c *Client) ResolveUpstream(ctx context.Context, reference string) (string, error) {
 	r, err := ParseReference(reference)
 	if err != nil {
-		return "", permanent{err}
+		return "", permanentError{err}
 	}
-	from, root, err := c.findLocal(ctx, r)
+	from, root, err := c.findLocalImage(ctx, r)
 	digest := root.digest()
 	if err == nil && from == nil {
 		from, digest, err = c.locateUpstream(ctx, r)
 		if err == nil && r.Digest != "" {
-			_, err = from.document(ctx, digest) // verify that it exists
+			_, err = from.getDocument(ctx, digest) // verify that it exists
 		}
 	}
 	if err != nil {
@@ -123,33 +122,34 @@ func (c *Client) ResolveUpstream(ctx context.Context, reference string) (string,
 	return digest, nil
 }
 
-// find returns the source that has a reference, and the manifest or index that it names there.
-func (c *Client) find(ctx context.Context, r Reference) (source, document, error) {
-	if from, root, err := c.findLocal(ctx, r); err != nil || from != nil {
+// findImage resolves a reference to its source and its manifest or index.
+func (c *Client) findImage(ctx context.Context, r Reference) (source, document, error) {
+	if from, root, err := c.findLocalImage(ctx, r); err != nil || from != nil {
 		return from, root, err
 	}
 	from, digest, err := c.locateUpstream(ctx, r)
 	if err != nil {
 		return nil, document{}, err
 	}
-	root, err := from.document(ctx, digest)
+	root, err := from.getDocument(ctx, digest)
 	return from, root, err
 }
 
-// findLocal looks among the mesh's own and mapped images. The source is nil for an outside image.
-func (c *Client) findLocal(ctx context.Context, r Reference) (source, document, error) {
+// findLocalImage looks up a mesh-built or mapped image. It returns a nil source for an external image.
+func (c *Client) findLocalImage(ctx context.Context, r Reference) (source, document, error) {
 	if r.Host == schema.RegistryName {
-		return c.findOwn(ctx, r)
+		return c.findMeshImage(ctx, r)
 	}
 	mapped := meshSource{client: c, repository: r.CarriedRepository()}
-	root, err := mapped.document(ctx, r.identifier())
+	root, err := mapped.getDocument(ctx, r.identifier())
 	switch {
 	case err == nil:
 		if r.Host != LocalHost && r.Digest == "" {
-			sessionOf(ctx).notef("%s is mapped to the local image %s; to use the public image, run: mesh registry unmap %s", r.tagged(), root.digest(), r.tagged())
+			sessionOf(ctx).notef("%s is mapped to the local image %s; to use the public image, run: mesh registry unmap %s",
+				r.taggedName(), root.digest(), r.taggedName())
 		}
 		return mapped, root, nil
-	case !NotFound(err) && !denied(err):
+	case !NotFound(err) && !isForbidden(err):
 		return nil, document{}, err
 	case r.Host == LocalHost:
 		return nil, document{}, fmt.Errorf("this mesh has no such image (see mesh registry mappings and mesh registry import): %w", err)
@@ -157,22 +157,22 @@ func (c *Client) findLocal(ctx context.Context, r Reference) (source, document, 
 	return nil, document{}, nil
 }
 
-// tagged returns the full name with its tag.
-func (r Reference) tagged() string { return r.Host + "/" + r.Path + ":" + r.Tag }
+// taggedName returns the full name with its tag.
+func (r Reference) taggedName() string { return r.Host + "/" + r.Path + ":" + r.Tag }
 
-// PushLayout carries an OCI layout on disk in: the registry then has it wherever a module.json
-// says reference, as "docker.io/library/postgres:15".
+// PushLayout imports an OCI layout as a mapped image. Modules that specify reference, such as
+// "docker.io/library/postgres:15", then use that image.
 func (c *Client) PushLayout(ctx context.Context, dir, reference string) (Image, error) {
 	r, err := ParseReference(reference)
 	if err != nil {
 		return Image{}, err
 	}
-	image, err := c.pushLayout(ctx, dir, target{repository: r.CarriedRepository(), tag: r.Tag})
+	image, err := c.pushLayout(ctx, dir, copyTarget{repository: r.CarriedRepository(), tag: r.Tag})
 	if err != nil {
-		return Image{}, fmt.Errorf("carry %s: %w", reference, err)
+		return Image{}, fmt.Errorf("import image %s: %w", reference, err)
 	}
 	if r.Digest != "" && image.Digest != r.Digest {
-		return Image{}, fmt.Errorf("carry %s: %w: the layout holds %s", reference, ErrDigest, image.Digest)
+		return Image{}, fmt.Errorf("import image %s: %w: the layout contains %s", reference, ErrDigest, image.Digest)
 	}
 	return image, nil
 }

@@ -22,35 +22,35 @@ import (
 	"github.com/mesh-control/mesh/registry/registrytest"
 )
 
-// world is what lies outside the mesh: another registry, which can be cut off and counts.
-type world struct {
+// externalRegistry is an upstream registry that counts requests and can be taken offline.
+type externalRegistry struct {
 	*registrytest.Registry
 	transport *http.Transport
 	token     string
-	cut       atomic.Bool
+	offline   atomic.Bool
 	requests  atomic.Int64
 }
 
-func newWorld(t *testing.T) *world {
+func newExternalRegistry(t *testing.T) *externalRegistry {
 	t.Helper()
-	w := &world{Registry: registrytest.Start(t)}
+	w := &externalRegistry{Registry: registrytest.Start(t)}
 	w.transport, w.token = w.Transport(), w.Token("*", "pull")
 	t.Cleanup(w.transport.CloseIdleConnections)
 	return w
 }
 
-func (w *world) RoundTrip(r *http.Request) (*http.Response, error) {
+func (w *externalRegistry) RoundTrip(r *http.Request) (*http.Response, error) {
 	w.requests.Add(1)
-	if w.cut.Load() {
-		return nil, errors.New("the outside is cut off")
+	if w.offline.Load() {
+		return nil, errors.New("the external registry is offline")
 	}
 	r = r.Clone(r.Context())
 	r.Header.Set("Authorization", "Bearer "+w.token)
 	return w.transport.RoundTrip(r)
 }
 
-// client of a mesh that has this outside.
-func (w *world) client(t *testing.T, mesh *registrytest.Registry) *registry.Client {
+// newMeshClient returns a client for mesh that sends its external requests to w.
+func (w *externalRegistry) newMeshClient(t *testing.T, mesh *registrytest.Registry) *registry.Client {
 	t.Helper()
 	config := mesh.Config()
 	config.Outside, config.Attempts = w, 2
@@ -64,20 +64,20 @@ func must[T any](value T, err error) T {
 	return value
 }
 
-func imageFor(os, architecture string) v1.Image {
+func randomImage(os, architecture string) v1.Image {
 	image := must(random.Image(2<<10, 2))
 	config := must(image.ConfigFile()).DeepCopy()
 	config.OS, config.Architecture = os, architecture
 	return must(mutate.ConfigFile(image, config))
 }
 
-// indexOf makes an index with a manifest for each platform and an attestation.
-func indexOf(platforms ...string) v1.ImageIndex {
+// randomIndex returns an index with a manifest for each platform and an attestation.
+func randomIndex(platforms ...string) v1.ImageIndex {
 	index := v1.ImageIndex(empty.Index)
 	for _, platform := range append(platforms, "unknown/unknown") {
 		os, architecture, _ := strings.Cut(platform, "/")
 		index = mutate.AppendManifests(index, mutate.IndexAddendum{
-			Add:        imageFor(os, architecture),
+			Add:        randomImage(os, architecture),
 			Descriptor: v1.Descriptor{Platform: &v1.Platform{OS: os, Architecture: architecture}},
 		})
 	}
@@ -93,39 +93,39 @@ func writeLayout(t *testing.T, add func(layout.Path) error) string {
 	return dir
 }
 
-func (w *world) pushIndex(t *testing.T, repository, tag string, index v1.ImageIndex) {
+func (w *externalRegistry) pushIndex(t *testing.T, repository, tag string, index v1.ImageIndex) {
 	t.Helper()
 	dir := writeLayout(t, func(p layout.Path) error { return p.AppendIndex(index) })
 	image, err := w.Client(t).PushImageLayout(t.Context(), repository, dir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	w.tag(t, repository, image.Digest, tag)
+	w.setTag(t, repository, image.Digest, tag)
 }
 
-// tag moves a tag over plain HTTP.
-func (w *world) tag(t *testing.T, repository, digest, tag string) {
+// setTag sets a tag with raw HTTP requests.
+func (w *externalRegistry) setTag(t *testing.T, repository, digest, tag string) {
 	t.Helper()
-	client, token := plain(t, w.Registry), w.Token("*", "pull", "push")
-	found := get(t, client, "GET", w.URL+"/v2/"+repository+"/manifests/"+digest, token, "Accept", documentTypes)
+	client, token := newHTTPClient(t, w.Registry), w.Token("*", "pull", "push")
+	found := sendRequest(t, client, "GET", w.URL+"/v2/"+repository+"/manifests/"+digest, token, "Accept", documentTypes)
 	request := must(http.NewRequestWithContext(t.Context(), http.MethodPut, w.URL+"/v2/"+repository+"/manifests/"+tag, bytes.NewReader(must(io.ReadAll(found.Body)))))
 	request.Header.Set("Authorization", "Bearer "+token)
 	request.Header.Set("Content-Type", found.Header.Get("Content-Type"))
 	response := must(client.Do(request))
 	_ = response.Body.Close()
 	if response.StatusCode != http.StatusCreated {
-		t.Fatalf("tag: %s", response.Status)
+		t.Fatalf("set tag: status = %s, want 201", response.Status)
 	}
 }
 
-func TestS1_100_AMirroredImageIsPullableWithTheOutsideCut(t *testing.T) {
+func TestMirroredImageIsPullableOffline(t *testing.T) {
 	t.Parallel()
 	registrytest.Each(t, func(t *testing.T, store *registrytest.Registry) {
-		outside, mesh := newWorld(t), store
-		index := indexOf("linux/amd64", "linux/arm64")
-		outside.pushIndex(t, "library/postgres", "16", index)
-		client := outside.client(t, mesh)
-		reference := outside.Address + "/library/postgres:16"
+		upstream, mesh := newExternalRegistry(t), store
+		index := randomIndex("linux/amd64", "linux/arm64")
+		upstream.pushIndex(t, "library/postgres", "16", index)
+		client := upstream.newMeshClient(t, mesh)
+		reference := upstream.Address + "/library/postgres:16"
 		got, err := client.Mirror(t.Context(), reference, nil, "modules/db/server")
 		if err != nil {
 			t.Fatal(err)
@@ -134,32 +134,33 @@ func TestS1_100_AMirroredImageIsPullableWithTheOutsideCut(t *testing.T) {
 		if got.Digest != digest || got.Upstream != digest || got.Carried || !slices.Equal(got.Platforms, []string{"linux/amd64", "linux/arm64"}) {
 			t.Errorf("mirrored %+v, want digest %s", got, digest)
 		}
-		outside.cut.Store(true)
+		upstream.offline.Store(true)
 		pullAll(t, mesh, "modules/db/server", digest, must(index.RawManifest()), 3)
 		if _, err := client.Mirror(t.Context(), reference, nil, "modules/db/again"); err == nil {
-			t.Error("mirrored from an outside that is cut off: this test shows nothing")
+			t.Error("test is ineffective: Mirror succeeded with the upstream offline")
 		}
 	})
 }
 
-// documentTypes is what a client has to name: 2.8 shows an index only to those who do.
+// documentTypes is the Accept header for manifests. Distribution 2.8 serves an index only if its type is
+// listed.
 const documentTypes = "application/vnd.oci.image.index.v1+json, application/vnd.oci.image.manifest.v1+json, application/vnd.docker.distribution.manifest.v2+json"
 
-// pullAll reads an index and all below it over plain HTTP, and compares every byte.
+// pullAll downloads an index, its manifests and their blobs with raw HTTP requests, and verifies each digest.
 func pullAll(t *testing.T, mesh *registrytest.Registry, repository, digest string, want []byte, children int) {
 	t.Helper()
-	client, token := plain(t, mesh), mesh.Token(repository, "pull")
+	client, token := newHTTPClient(t, mesh), mesh.Token(repository, "pull")
 	read := func(kind, digest string) []byte {
-		response := get(t, client, "GET", mesh.URL+"/v2/"+repository+"/"+kind+"/"+digest, token, "Accept", documentTypes)
+		response := sendRequest(t, client, "GET", mesh.URL+"/v2/"+repository+"/"+kind+"/"+digest, token, "Accept", documentTypes)
 		data := must(io.ReadAll(response.Body))
 		if hash, _, err := v1.SHA256(bytes.NewReader(data)); err != nil || response.StatusCode != http.StatusOK || hash.String() != digest {
-			t.Fatalf("%s %s: %s", kind, digest, response.Status)
+			t.Fatalf("GET %s/%s: status = %s, want 200 and a matching digest", kind, digest, response.Status)
 		}
 		return data
 	}
 	data := read("manifests", digest)
 	if want != nil && !bytes.Equal(data, want) {
-		t.Error("the index is not the same byte for byte")
+		t.Error("the mirrored index differs from the original")
 	}
 	index := must(v1.ParseIndexManifest(bytes.NewReader(data)))
 	if len(index.Manifests) != children {
@@ -173,68 +174,69 @@ func pullAll(t *testing.T, mesh *registrytest.Registry, repository, digest strin
 	}
 }
 
-func TestMirrorKeepsTheDeclaredPlatformsAndSaysWhichThereAre(t *testing.T) {
+func TestMirrorFiltersPlatforms(t *testing.T) {
 	t.Parallel()
 	registrytest.Each(t, func(t *testing.T, store *registrytest.Registry) {
-		outside, mesh := newWorld(t), store
-		index := indexOf("linux/amd64", "linux/arm64", "linux/s390x")
-		outside.pushIndex(t, "library/postgres", "16", index)
-		client, reference := outside.client(t, mesh), outside.Address+"/library/postgres:16"
+		upstream, mesh := newExternalRegistry(t), store
+		index := randomIndex("linux/amd64", "linux/arm64", "linux/s390x")
+		upstream.pushIndex(t, "library/postgres", "16", index)
+		client, reference := upstream.newMeshClient(t, mesh), upstream.Address+"/library/postgres:16"
 		got, err := client.Mirror(t.Context(), reference, []string{"linux/arm64"}, "modules/db/server")
 		if err != nil {
 			t.Fatal(err)
 		}
 		if !slices.Equal(got.Platforms, []string{"linux/arm64"}) || got.Digest == got.Upstream || got.Upstream != must(index.Digest()).String() {
-			t.Errorf("mirrored %+v", got)
+			t.Errorf("Mirror = %+v, want a filtered index with only linux/arm64", got)
 		}
 		pullAll(t, mesh, "modules/db/server", got.Digest, nil, 1)
-		if _, err := client.Mirror(t.Context(), reference, []string{"linux/mips"}, "modules/db/server"); err == nil || !strings.Contains(err.Error(), "no platform linux/mips, only linux/amd64, linux/arm64, linux/s390x") {
-			t.Errorf("a platform it does not have: %v", err)
+		_, err = client.Mirror(t.Context(), reference, []string{"linux/mips"}, "modules/db/server")
+		if err == nil || !strings.Contains(err.Error(), "no platform linux/mips, only linux/amd64, linux/arm64, linux/s390x") {
+			t.Errorf("error = %v, want it to list the available platforms", err)
 		}
 	})
 }
 
-func TestAMovedTagChangesNothingThatWasMirrored(t *testing.T) {
+func TestMovedTagDoesNotAffectMirroredImage(t *testing.T) {
 	t.Parallel()
 	registrytest.Each(t, func(t *testing.T, store *registrytest.Registry) {
-		outside, mesh := newWorld(t), store
-		first, second := indexOf("linux/amd64"), indexOf("linux/amd64")
-		outside.pushIndex(t, "library/postgres", "16", first)
-		client, reference := outside.client(t, mesh), outside.Address+"/library/postgres:16"
+		upstream, mesh := newExternalRegistry(t), store
+		first, second := randomIndex("linux/amd64"), randomIndex("linux/amd64")
+		upstream.pushIndex(t, "library/postgres", "16", first)
+		client, reference := upstream.newMeshClient(t, mesh), upstream.Address+"/library/postgres:16"
 		got, err := client.Mirror(t.Context(), reference, nil, "modules/db/server")
 		if err != nil {
 			t.Fatal(err)
 		}
-		outside.pushIndex(t, "library/postgres", "16", second)
+		upstream.pushIndex(t, "library/postgres", "16", second)
 		if now, err := client.ResolveUpstream(t.Context(), reference); err != nil || now != must(second.Digest()).String() {
-			t.Errorf("the reference means %s now, error %v", now, err)
+			t.Errorf("ResolveUpstream = %s, %v, want the second image", now, err)
 		}
 		if err := client.Resolve(t.Context(), "modules/db/server", got.Digest); err != nil {
 			t.Error(err)
 		}
 		if err := client.Resolve(t.Context(), "modules/db/server", must(second.Digest()).String()); !registry.NotFound(err) {
-			t.Errorf("what the tag means now arrived by itself: %v", err)
+			t.Errorf("Resolve(second image) error = %v, want not found", err)
 		}
-		pinned := outside.Address + "/library/postgres@" + got.Digest
+		pinned := upstream.Address + "/library/postgres@" + got.Digest
 		if again, err := client.Mirror(t.Context(), pinned, nil, "modules/db/pinned"); err != nil || again.Digest != got.Digest {
-			t.Errorf("by digest: %+v, %v", again, err)
+			t.Errorf("Mirror by digest = %+v, %v, want the first image", again, err)
 		}
 	})
 }
 
-func TestCarriedImagesAreFoundBeforeTheOutsideIsAsked(t *testing.T) {
+func TestMappedImageTakesPrecedenceOverUpstream(t *testing.T) {
 	t.Parallel()
 	registrytest.Each(t, func(t *testing.T, store *registrytest.Registry) {
-		outside, mesh := newWorld(t), store
-		client := outside.client(t, mesh)
-		image := imageFor("linux", "amd64")
+		upstream, mesh := newExternalRegistry(t), store
+		client := upstream.newMeshClient(t, mesh)
+		image := randomImage("linux", "amd64")
 		dir := writeLayout(t, func(p layout.Path) error { return p.AppendImage(image) })
 		carried, err := client.PushLayout(t.Context(), dir, "docker.io/library/postgres:15")
 		if err != nil {
 			t.Fatal(err)
 		}
 		if carried.Digest != must(image.Digest()).String() || !slices.Equal(carried.Platforms, []string{"linux/amd64"}) {
-			t.Errorf("carried %+v", carried)
+			t.Errorf("PushLayout = %+v, want the image's digest and linux/amd64", carried)
 		}
 		for _, spelling := range []string{"docker.io/library/postgres:15", "postgres:15", "docker.io/library/postgres@" + carried.Digest} {
 			got, err := client.Mirror(t.Context(), spelling, []string{"linux/amd64"}, "modules/db/server")
@@ -242,34 +244,34 @@ func TestCarriedImagesAreFoundBeforeTheOutsideIsAsked(t *testing.T) {
 				t.Fatal(err)
 			}
 			if got.Digest != carried.Digest || !got.Carried {
-				t.Errorf("%s: mirrored %+v", spelling, got)
+				t.Errorf("Mirror(%s) = %+v, want the mapped image", spelling, got)
 			}
 		}
-		if n := outside.requests.Load(); n != 0 {
-			t.Errorf("the outside was asked %d times", n)
+		if n := upstream.requests.Load(); n != 0 {
+			t.Errorf("got %d upstream requests, want 0", n)
 		}
 		if err := client.Resolve(t.Context(), "modules/db/server", carried.Digest); err != nil {
 			t.Error(err)
 		}
 		if _, err := client.PushLayout(t.Context(), dir, "docker.io/library/postgres@sha256:"+strings.Repeat("0", 64)); !errors.Is(err, registry.ErrDigest) {
-			t.Errorf("carried under another digest: %v", err)
+			t.Errorf("PushLayout with a wrong digest: error = %v, want ErrDigest", err)
 		}
 	})
 }
 
-func TestABusyOutsideIsAskedAgain(t *testing.T) {
+func TestRateLimitedUpstreamIsRetried(t *testing.T) {
 	t.Parallel()
-	outside, mesh := newWorld(t), registrytest.Start(t)
-	outside.pushIndex(t, "library/postgres", "16", indexOf("linux/amd64"))
-	f := registrytest.NewFront(t, outside.Registry)
+	upstream, mesh := newExternalRegistry(t), registrytest.Start(t)
+	upstream.pushIndex(t, "library/postgres", "16", randomIndex("linux/amd64"))
+	f := registrytest.NewFront(t, upstream.Registry)
 	var refused atomic.Int64
 	f.Spoil = func(n int, w http.ResponseWriter, r *http.Request, pass http.Handler) {
-		if n == 1 || n == 3 { // the first greeting, then the manifest
+		if n == 1 || n == 3 { // the initial ping, then the manifest request
 			refused.Add(1)
 			w.WriteHeader(http.StatusTooManyRequests)
 			return
 		}
-		r.Header.Set("Authorization", "Bearer "+outside.token)
+		r.Header.Set("Authorization", "Bearer "+upstream.token)
 		pass.ServeHTTP(w, r)
 	}
 	config := mesh.Config()
@@ -280,7 +282,7 @@ func TestABusyOutsideIsAskedAgain(t *testing.T) {
 		t.Fatal(err)
 	}
 	if refused.Load() == 0 {
-		t.Error("nothing was refused: this test shows nothing")
+		t.Error("test is ineffective: no request was rate-limited")
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	f.Spoil = func(_ int, w http.ResponseWriter, _ *http.Request, _ http.Handler) {
@@ -289,28 +291,27 @@ func TestABusyOutsideIsAskedAgain(t *testing.T) {
 		w.WriteHeader(http.StatusTooManyRequests)
 	}
 	if _, err := client.ResolveUpstream(ctx, reference); statusOf(err) != http.StatusTooManyRequests && !errors.Is(err, context.Canceled) {
-		t.Errorf("asked to come again in an hour, and the context ended: %v", err)
+		t.Errorf("cancelled during Retry-After: error = %v, want 429 or context.Canceled", err)
 	}
 }
 
-// An outside registry says when to come again, and is not asked before.
-func TestAnOutsideThatNamesATimeIsAskedThen(t *testing.T) {
+func TestUpstreamRetryAfterIsHonoured(t *testing.T) {
 	t.Parallel()
-	outside, mesh := newWorld(t), registrytest.Start(t)
-	outside.pushIndex(t, "library/postgres", "16", indexOf("linux/amd64"))
-	f := registrytest.NewFront(t, outside.Registry)
-	var refused, again atomic.Int64 // nanoseconds since the epoch
+	upstream, mesh := newExternalRegistry(t), registrytest.Start(t)
+	upstream.pushIndex(t, "library/postgres", "16", randomIndex("linux/amd64"))
+	f := registrytest.NewFront(t, upstream.Registry)
+	var refusedAt, retriedAt atomic.Int64 // nanoseconds since the epoch
 	f.Spoil = func(_ int, w http.ResponseWriter, r *http.Request, pass http.Handler) {
 		now := time.Now().UnixNano()
-		if strings.Contains(r.URL.Path, "/manifests/") && refused.CompareAndSwap(0, now) {
+		if strings.Contains(r.URL.Path, "/manifests/") && refusedAt.CompareAndSwap(0, now) {
 			w.Header().Set("Retry-After", "1")
 			w.WriteHeader(http.StatusTooManyRequests)
 			return
 		}
-		if refused.Load() > 0 {
-			again.CompareAndSwap(0, now)
+		if refusedAt.Load() > 0 {
+			retriedAt.CompareAndSwap(0, now)
 		}
-		r.Header.Set("Authorization", "Bearer "+outside.token)
+		r.Header.Set("Authorization", "Bearer "+upstream.token)
 		pass.ServeHTTP(w, r)
 	}
 	config := mesh.Config()
@@ -319,12 +320,12 @@ func TestAnOutsideThatNamesATimeIsAskedThen(t *testing.T) {
 	if _, err := registrytest.Client(t, config).ResolveUpstream(t.Context(), reference); err != nil {
 		t.Fatal(err)
 	}
-	if waited := time.Duration(again.Load() - refused.Load()); waited < time.Second {
-		t.Errorf("asked again after %s, it had named a second", waited)
+	if waited := time.Duration(retriedAt.Load() - refusedAt.Load()); waited < time.Second {
+		t.Errorf("retried after %s, want at least 1s", waited)
 	}
 }
 
-func TestReferencesNeedATagOrADigest(t *testing.T) {
+func TestParseReferenceRequiresTagOrDigest(t *testing.T) {
 	t.Parallel()
 	digest := "sha256:" + strings.Repeat("a", 64)
 	for text, want := range map[string]registry.Reference{
@@ -335,15 +336,15 @@ func TestReferencesNeedATagOrADigest(t *testing.T) {
 		"localhost:5000/postgres:1@" + digest: {Host: "localhost:5000", Path: "postgres", Tag: "1", Digest: digest},
 	} {
 		if got, err := registry.ParseReference(text); err != nil || got != want {
-			t.Errorf("%s: %+v, %v", text, got, err)
+			t.Errorf("ParseReference(%q) = %+v, %v, want %+v", text, got, err, want)
 		}
 	}
 	for _, text := range []string{"postgres", "localhost:5000/postgres", "", "https://docker.io/a:b", "a@sha512:" + strings.Repeat("a", 128), "A:b", "a:b c"} {
 		if got, err := registry.ParseReference(text); err == nil {
-			t.Errorf("%q was read as %+v", text, got)
+			t.Errorf("ParseReference(%q) = %+v, want an error", text, got)
 		}
 	}
 	if got := must(registry.ParseReference("localhost:5000/a/b:c")).CarriedRepository(); got != "carried/localhost_5000/a/b" {
-		t.Error(got)
+		t.Errorf("CarriedRepository = %s, want carried/localhost_5000/a/b", got)
 	}
 }

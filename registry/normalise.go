@@ -29,45 +29,42 @@ type savedImage struct {
 	Layers   []string
 }
 
-// BuilderLabel is on images while an engine builds them, with the builder's name. Normalised
-// ones do not have it.
+// BuilderLabel marks an image with the builder's name while an engine builds it. Normalisation removes it.
 const BuilderLabel = "mesh.builder"
 
-// Normalise turns an image saved by an engine into an OCI layout in dir that does not depend
-// on when and where it was built: entries of layers sorted, without times and names of
-// owners; config without history, times and what engines add. Layers named in keep, by the
-// digest of their uncompressed tar, are someone else's and stay as they are. Nothing is held
-// in memory but headers.
+// Normalise converts an image saved by an engine into a reproducible OCI layout in dir. It sorts layer
+// entries and removes timestamps, owner names, history and engine-specific config. Layers whose uncompressed
+// digest is in keep are copied unchanged. Only tar headers are held in memory.
 //
-// Deprecated: the builder takes images from BuildKit. Normalise does not accept the compressed
-// layers that an engine with the containerd image store saves.
+// Deprecated: the builder takes images from BuildKit. Normalise does not accept the compressed layers that an
+// engine with the containerd image store saves.
 func Normalise(saved, dir string, keep []string) (Image, error) {
 	f, err := os.Open(saved)
 	if err != nil {
 		return Image{}, err
 	}
 	defer f.Close()
-	image, err := normalise(f, dir, keep)
+	image, err := normaliseImage(f, dir, keep)
 	if err != nil {
 		return Image{}, fmt.Errorf("normalise image: %w", err)
 	}
 	return image, nil
 }
 
-func normalise(f *os.File, dir string, keep []string) (Image, error) {
-	if err := makeLayout(dir); err != nil {
+func normaliseImage(f *os.File, dir string, keep []string) (Image, error) {
+	if err := createLayoutDir(dir); err != nil {
 		return Image{}, err
 	}
-	members, err := readMembers(f)
+	members, err := indexTar(f)
 	if err != nil {
 		return Image{}, err
 	}
 	var images []savedImage
-	if err := members.decode("manifest.json", &images); err != nil {
+	if err := members.decodeJSON("manifest.json", &images); err != nil {
 		return Image{}, err
 	}
 	if len(images) != 1 {
-		return Image{}, fmt.Errorf("manifest.json names %d images", len(images))
+		return Image{}, fmt.Errorf("manifest.json lists %d images, expected 1", len(images))
 	}
 	raw, err := members.open(images[0].Config)
 	if err != nil {
@@ -78,28 +75,28 @@ func normalise(f *os.File, dir string, keep []string) (Image, error) {
 		return Image{}, fmt.Errorf("read image config: %w", err)
 	}
 	if len(config.RootFS.DiffIDs) != len(images[0].Layers) {
-		return Image{}, fmt.Errorf("config names %d layers and manifest.json %d", len(config.RootFS.DiffIDs), len(images[0].Layers))
+		return Image{}, fmt.Errorf("image config lists %d layers, but manifest.json lists %d", len(config.RootFS.DiffIDs), len(images[0].Layers))
 	}
 	var layers []imageLayer
-	made := stepsOf(config)
+	cleaner := newPodmanCleaner(config)
 	for i, name := range images[0].Layers {
 		section, err := members.open(name)
 		if err != nil {
 			return Image{}, err
 		}
-		kept := slices.Contains(keep, config.RootFS.DiffIDs[i].String())
+		verbatim := slices.Contains(keep, config.RootFS.DiffIDs[i].String())
 		var entries []layerEntry
-		if !kept || made.run != nil {
-			if entries, err = layerEntries(section); err != nil {
+		if !verbatim || cleaner.isRunLayer != nil {
+			if entries, err = readLayerEntries(section); err != nil {
 				return Image{}, fmt.Errorf("layer %d: %w", i, err)
 			}
-			entries = made.clean(i, entries)
+			entries = cleaner.cleanLayer(i, entries)
 		}
 		write := func(w io.Writer) error { return writeEntries(w, section, entries) }
-		if kept {
+		if verbatim {
 			write = func(w io.Writer) error { return copySection(w, section) }
 		} else if len(entries) == 0 {
-			continue // an instruction that changed no file; whether it makes a layer is the engine's taste
+			continue // engines differ on whether a step that changes no file creates a layer
 		}
 		layer, err := storeLayer(dir, write)
 		if err != nil {
@@ -110,17 +107,17 @@ func normalise(f *os.File, dir string, keep []string) (Image, error) {
 	return finishLayout(dir, *config, cleanConfig(config.Config), layers)
 }
 
-// members are the files of a tar, by name.
-type members struct {
+// tarIndex provides random access to the files of a tar archive.
+type tarIndex struct {
 	file  *os.File
-	at    map[string]span
+	spans map[string]span
 	links map[string]string
 }
 
 type span struct{ offset, size int64 }
 
-func readMembers(f *os.File) (*members, error) {
-	m := &members{file: f, at: map[string]span{}, links: map[string]string{}}
+func indexTar(f *os.File) (*tarIndex, error) {
+	m := &tarIndex{file: f, spans: map[string]span{}, links: map[string]string{}}
 	tr := tar.NewReader(f)
 	for {
 		h, err := tr.Next()
@@ -137,7 +134,7 @@ func readMembers(f *os.File) (*members, error) {
 		name := path.Clean(h.Name)
 		switch h.Typeflag {
 		case tar.TypeReg:
-			m.at[name] = span{offset, h.Size}
+			m.spans[name] = span{offset, h.Size}
 		case tar.TypeSymlink: // engines save equal layers once
 			m.links[name] = path.Join(path.Dir(name), h.Linkname)
 		case tar.TypeLink:
@@ -146,18 +143,18 @@ func readMembers(f *os.File) (*members, error) {
 	}
 }
 
-func (m *members) open(name string) (*io.SectionReader, error) {
+func (m *tarIndex) open(name string) (*io.SectionReader, error) {
 	if target, ok := m.links[name]; ok {
 		name = target
 	}
-	s, ok := m.at[name]
+	s, ok := m.spans[name]
 	if !ok {
 		return nil, fmt.Errorf("saved image has no %q", name)
 	}
 	return io.NewSectionReader(m.file, s.offset, s.size), nil
 }
 
-func (m *members) decode(name string, into any) error {
+func (m *tarIndex) decodeJSON(name string, into any) error {
 	r, err := m.open(name)
 	if err != nil {
 		return err
@@ -168,7 +165,7 @@ func (m *members) decode(name string, into any) error {
 	return nil
 }
 
-// storeLayer puts the layer that write gives into the layout.
+// storeLayer stores the output of write as a layer in the layout.
 func storeLayer(dir string, write func(io.Writer) error) (imageLayer, error) {
 	temp, err := os.CreateTemp(dir, "layer-")
 	if err != nil {
@@ -177,7 +174,7 @@ func storeLayer(dir string, write func(io.Writer) error) (imageLayer, error) {
 	defer os.Remove(temp.Name())
 	defer temp.Close()
 	hash := sha256.New()
-	counted := &counter{w: io.MultiWriter(temp, hash)}
+	counted := &countingWriter{w: io.MultiWriter(temp, hash)}
 	if err := write(counted); err != nil {
 		return imageLayer{}, err
 	}
@@ -195,28 +192,28 @@ func copySection(w io.Writer, section *io.SectionReader) error {
 	return err
 }
 
-type counter struct {
+type countingWriter struct {
 	w io.Writer
 	n int64
 }
 
-func (c *counter) Write(p []byte) (int, error) {
+func (c *countingWriter) Write(p []byte) (int, error) {
 	n, err := c.w.Write(p)
 	c.n += int64(n)
 	return n, err
 }
 
-// layerEntry is a header and where its bytes lie.
+// layerEntry is a tar header and the position of its content in the layer.
 type layerEntry struct {
-	header *tar.Header
-	at     span
+	header  *tar.Header
+	content span
 }
 
-// copyBuffer is what the files of a layer pass through. They share one, since most are small.
-const copyBuffer = 128 << 10
+// copyBufferSize is the size of the buffer that all files of a layer share, since most are small.
+const copyBufferSize = 128 << 10
 
-// writeEntries writes a layer's entries by one rule: sorted by name, hard links after what
-// they may link to, time zero, owners by number.
+// writeEntries writes a layer's entries sorted by name. Hard links come last, so that they follow their
+// targets.
 func writeEntries(w io.Writer, layer *io.SectionReader, entries []layerEntry) error {
 	slices.SortStableFunc(entries, func(a, b layerEntry) int {
 		return cmp.Or(
@@ -224,12 +221,12 @@ func writeEntries(w io.Writer, layer *io.SectionReader, entries []layerEntry) er
 			strings.Compare(a.header.Name, b.header.Name),
 		)
 	})
-	tw, buffer := tar.NewWriter(w), make([]byte, copyBuffer)
+	tw, buffer := tar.NewWriter(w), make([]byte, copyBufferSize)
 	for _, e := range entries {
 		if err := tw.WriteHeader(e.header); err != nil {
 			return fmt.Errorf("%s: %w", e.header.Name, err)
 		}
-		if _, err := io.CopyBuffer(tw, io.NewSectionReader(layer, e.at.offset, e.at.size), buffer); err != nil {
+		if _, err := io.CopyBuffer(tw, io.NewSectionReader(layer, e.content.offset, e.content.size), buffer); err != nil {
 			return fmt.Errorf("%s: %w", e.header.Name, err)
 		}
 	}
@@ -243,10 +240,10 @@ func linkRank(h *tar.Header) int {
 	return 0
 }
 
-func layerEntries(layer *io.SectionReader) ([]layerEntry, error) {
+func readLayerEntries(layer *io.SectionReader) ([]layerEntry, error) {
 	var start [4]byte
 	if n, _ := layer.ReadAt(start[:], 0); n == 4 && (bytes.HasPrefix(start[:], []byte{0x1f, 0x8b}) || bytes.Equal(start[:], []byte{0x28, 0xb5, 0x2f, 0xfd})) {
-		return nil, fmt.Errorf("engine saved it compressed")
+		return nil, fmt.Errorf("the engine saved a compressed layer, which is not supported")
 	}
 	var entries []layerEntry
 	tr := tar.NewReader(layer)
@@ -274,7 +271,8 @@ func layerEntries(layer *io.SectionReader) ([]layerEntry, error) {
 	}
 }
 
-// cleanHeader keeps what a file is and drops when and by whom it came to be.
+// cleanHeader returns a copy of h without timestamps and owner names. It returns false for the root
+// directory.
 func cleanHeader(h *tar.Header) (*tar.Header, bool) {
 	name := path.Clean(strings.TrimPrefix(filepath.ToSlash(h.Name), "/"))
 	if name == "." {
@@ -291,7 +289,7 @@ func cleanHeader(h *tar.Header) (*tar.Header, bool) {
 		clean.Size = h.Size
 	}
 	for key, value := range h.PAXRecords {
-		if strings.HasPrefix(key, "SCHILY.xattr.") { // capabilities of a program live there
+		if strings.HasPrefix(key, "SCHILY.xattr.") { // extended attributes include file capabilities
 			if clean.PAXRecords == nil {
 				clean.PAXRecords = map[string]string{}
 			}

@@ -17,25 +17,24 @@ import (
 	"github.com/mesh-control/mesh/registry"
 )
 
-// normalise normalises the saved image at the first argument into a layout at the second.
-func normalise(args ...string) error {
+// normaliseInChild normalises the saved image args[0] into the layout directory args[1].
+func normaliseInChild(args ...string) error {
 	image, err := registry.Normalise(args[0], args[1], nil)
 	fmt.Println(image.Digest)
 	return err
 }
 
-// A layer passes through in pieces, whatever its size.
-func TestLargeLayerIsNormalisedInLittleMemory(t *testing.T) {
+func TestNormaliseStreamsLargeLayer(t *testing.T) {
 	t.Parallel()
 	saved := saveImage(t, 1000, 192<<20)
 	cost := testenv.Measure(t, testenv.Child(t, "normalise", saved, t.TempDir()))
 	if cost.MiB() > 96 {
-		t.Errorf("a layer of 192 MiB took %.0f MiB of memory; at most 96 are right", cost.MiB())
+		t.Errorf("a 192 MiB layer used %.0f MiB of memory, want at most 96", cost.MiB())
 	}
 }
 
-// BenchmarkNormalise2GBLayer compares normalising an image with reading it once, which is the
-// least that can be done with it.
+// BenchmarkNormalise2GBLayer compares Normalise with sha256sum, which reads the image once and is a lower
+// bound.
 func BenchmarkNormalise2GBLayer(b *testing.B) {
 	saved := saveImage(b, 10_000, 2<<30)
 	var ours, sums testenv.Costs
@@ -50,8 +49,8 @@ func BenchmarkNormalise2GBLayer(b *testing.B) {
 	ours.Report(b, "sha256sum", sums)
 }
 
-// saveImage writes an image as an engine saves it, with one layer: so many small files, and one
-// of size bytes.
+// saveImage writes a `docker save` archive with one layer, which has the given number of small files and one
+// file of size bytes.
 func saveImage(t testing.TB, files int, size int64) string {
 	t.Helper()
 	saved := filepath.Join(t.TempDir(), "saved.tar")
@@ -63,7 +62,7 @@ func saveImage(t testing.TB, files int, size int64) string {
 	image := tar.NewWriter(stream)
 	config := fmt.Sprintf(`{"os":"linux","architecture":"amd64","rootfs":{"type":"layers","diff_ids":["sha256:%s"]}}`, strings.Repeat("0", 64))
 	index, err := json.Marshal([]map[string]any{{"Config": "config.json", "Layers": []string{"layer.tar"}}})
-	const block = 512 // a header, and what every file's bytes are filled up to
+	const block = 512 // tar header size and padding unit
 	err = errors.Join(err,
 		writeMember(image, "config.json", int64(len(config)), strings.NewReader(config)),
 		writeMember(image, "manifest.json", int64(len(index)), strings.NewReader(string(index))),

@@ -9,33 +9,33 @@ import (
 	"slices"
 )
 
-// Piece is one thing of those that a published module consists of: a manifest, an index or a blob.
+// Piece is one manifest, index or blob of a published module.
 type Piece struct {
 	Repository string   `json:"repository"`
 	Digest     string   `json:"digest"`
 	Size       int64    `json:"size"`
-	MediaType  string   `json:"mediaType,omitempty"` // of a manifest or an index
-	Tags       []string `json:"tags,omitempty"`      // likewise
-	From       string   `json:"from,omitempty"`      // of a blob: the repository of an earlier piece that has it, and its bytes
+	MediaType  string   `json:"mediaType,omitempty"` // empty for a blob
+	Tags       []string `json:"tags,omitempty"`      // empty for a blob
+	From       string   `json:"from,omitempty"`      // for a repeated blob, the repository to mount it from
 }
 
-// Pack gives every piece of a published module, with images and attachments, in an order in which
-// [Client.Unpack] puts them into another registry: what is named goes before what names it. The
-// content of a piece that another one has already is nil.
+// Pack calls each for every piece of a published module, including its images and attachments. A piece
+// precedes any piece that references it, so they can be passed to [Client.Unpack] in order. The reader is nil
+// for a blob that an earlier piece already contained.
 func (c *Client) Pack(ctx context.Context, module, digest string, each func(Piece, io.Reader) error) error {
 	return c.NewPacker(each).Module(ctx, module, digest)
 }
 
 // NewPacker returns a packer that passes pieces to each, as [Client.Pack] does.
 func (c *Client) NewPacker(each func(Piece, io.Reader) error) *Packer {
-	return &Packer{from: c, each: each, places: map[string]string{}, done: map[string]bool{}}
+	return &Packer{from: c, each: each, blobRepos: map[string]string{}, done: map[string]bool{}}
 }
 
 // Mapping packs a mapped image with its name.
 func (p *Packer) Mapping(ctx context.Context, name string) error {
 	r, err := ParseReference(name)
 	if err == nil {
-		err = p.document(ctx, r.CarriedRepository(), r.Tag)
+		err = p.packDocument(ctx, r.CarriedRepository(), r.Tag)
 	}
 	if err != nil {
 		return fmt.Errorf("pack image %s: %w", name, err)
@@ -50,12 +50,12 @@ func (p *Packer) Module(ctx context.Context, module, digest string) error {
 		return err
 	}
 	for _, name := range slices.Sorted(maps.Keys(manifest.Artifacts)) {
-		if image := imageOf(manifest.Artifacts[name]); image != "" && err == nil {
-			err = p.document(ctx, ImageRepository(module, name), image)
+		if image := imageDigest(manifest.Artifacts[name]); image != "" && err == nil {
+			err = p.packDocument(ctx, ImageRepository(module, name), image)
 		}
 	}
 	if err == nil {
-		err = p.document(ctx, ManifestRepository(module), digest)
+		err = p.packDocument(ctx, ManifestRepository(module), digest)
 	}
 	if err != nil {
 		return fmt.Errorf("pack module %s: %w", module, err)
@@ -65,15 +65,15 @@ func (p *Packer) Module(ctx context.Context, module, digest string) error {
 
 // Packer packs several modules and images, reading the blobs that they share once.
 type Packer struct {
-	from   *Client
-	each   func(Piece, io.Reader) error
-	places map[string]string // blob to a repository that was given it
-	done   map[string]bool
+	from      *Client
+	each      func(Piece, io.Reader) error
+	blobRepos map[string]string // blob digest -> repository it was first packed for
+	done      map[string]bool
 }
 
-// document gives a manifest or an index by its digest, after what is attached to it.
-func (p *Packer) document(ctx context.Context, repository, reference string) error {
-	d, err := p.from.document(ctx, repository, reference)
+// packDocument packs a manifest or index after its children, blobs and attachments.
+func (p *Packer) packDocument(ctx context.Context, repository, reference string) error {
+	d, err := p.from.getDocument(ctx, repository, reference)
 	if err != nil {
 		return err
 	}
@@ -81,46 +81,47 @@ func (p *Packer) document(ctx context.Context, repository, reference string) err
 		return nil
 	}
 	p.done[repository+"@"+reference] = true
-	content, err := contentOf(repository, d)
+	content, err := parseContent(repository, d)
 	if err != nil {
 		return err
 	}
 	for _, child := range content.Children {
-		if err := p.document(ctx, repository, child); err != nil {
+		if err := p.packDocument(ctx, repository, child); err != nil {
 			return err
 		}
 	}
 	for _, blob := range content.Blobs {
-		if err := p.blob(ctx, repository, blob); err != nil {
+		if err := p.packBlob(ctx, repository, blob); err != nil {
 			return err
 		}
 	}
 	tags := []string{ContentTag(d.digest())}
 	if !IsDigest(reference) {
 		tags = append(tags, reference)
-	} else if err := p.attached(ctx, repository, reference); err != nil {
+	} else if err := p.packAttachments(ctx, repository, reference); err != nil {
 		return err
 	}
-	return p.each(Piece{Repository: repository, Digest: d.digest(), Size: int64(len(d.data)), MediaType: d.mediaType, Tags: tags}, bytes.NewReader(d.data))
+	piece := Piece{Repository: repository, Digest: d.digest(), Size: int64(len(d.data)), MediaType: d.mediaType, Tags: tags}
+	return p.each(piece, bytes.NewReader(d.data))
 }
 
-// attached gives what is attached to a digest, and the list of it.
-func (p *Packer) attached(ctx context.Context, repository, digest string) error {
-	list, err := p.from.referrers(ctx, repository, digest)
+// packAttachments packs a digest's attachments and its referrers index.
+func (p *Packer) packAttachments(ctx context.Context, repository, digest string) error {
+	list, err := p.from.readReferrers(ctx, repository, digest)
 	if err != nil || len(list.Manifests) == 0 {
 		return err
 	}
-	return p.document(ctx, repository, ReferrersTag(digest))
+	return p.packDocument(ctx, repository, ReferrersTag(digest))
 }
 
-func (p *Packer) blob(ctx context.Context, repository string, blob Blob) error {
-	place := p.places[blob.Digest]
-	piece := Piece{Repository: repository, Digest: blob.Digest, Size: blob.Size, From: place}
-	switch place {
+func (p *Packer) packBlob(ctx context.Context, repository string, blob Blob) error {
+	mountFrom := p.blobRepos[blob.Digest]
+	piece := Piece{Repository: repository, Digest: blob.Digest, Size: blob.Size, From: mountFrom}
+	switch mountFrom {
 	case repository:
 		return nil
 	case "":
-		p.places[blob.Digest] = repository
+		p.blobRepos[blob.Digest] = repository
 	default:
 		return p.each(piece, nil)
 	}
@@ -133,8 +134,8 @@ func (p *Packer) blob(ctx context.Context, repository string, blob Blob) error {
 	return p.each(piece, body)
 }
 
-// Unpack puts a piece into this registry. open is called once for every attempt; nobody calls it
-// for what is there already.
+// Unpack pushes a piece to the registry. open is called once per attempt, and not at all for a blob that
+// already exists.
 func (c *Client) Unpack(ctx context.Context, piece Piece, open func() (io.ReadCloser, error)) error {
 	if piece.MediaType == "" {
 		if piece.From == "" {
@@ -142,7 +143,7 @@ func (c *Client) Unpack(ctx context.Context, piece Piece, open func() (io.ReadCl
 		}
 		done, err := c.MountBlob(ctx, piece.Repository, piece.Digest, piece.From)
 		if err == nil && !done {
-			err = fmt.Errorf("the registry does not give %s the blob %s of %s", piece.Repository, piece.Digest, piece.From)
+			err = fmt.Errorf("repository %s: registry declined to mount blob %s from %s", piece.Repository, piece.Digest, piece.From)
 		}
 		return err
 	}
@@ -159,7 +160,7 @@ func (c *Client) Unpack(ctx context.Context, piece Piece, open func() (io.ReadCl
 		return fmt.Errorf("%w: wanted %s, got %s", ErrDigest, piece.Digest, d.digest())
 	}
 	for _, tag := range piece.Tags {
-		if err := c.put(ctx, piece.Repository, tag, d); err != nil {
+		if err := c.putDocument(ctx, piece.Repository, tag, d); err != nil {
 			return err
 		}
 	}

@@ -8,46 +8,45 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/types"
 )
 
-// Pin gives the digest that a reference has for the whole mesh, for one platform. Whoever asks
-// first decides it: what the reference means then, carried or outside, is copied into the
-// repository, and everybody after that gets the same from there. A tag that moves outside
-// changes nothing; another reference is another pin.
+// Pin resolves a reference for one platform, consistently across the mesh. The first call copies the mapped
+// or external image into repository, and later calls return that copy even if the upstream tag has moved.
+// Each reference is pinned separately.
 func (c *Client) Pin(ctx context.Context, reference, platform, repository string) (Image, error) {
 	sum := sha256.Sum256([]byte(platform + " " + reference))
 	tag := fmt.Sprintf("pin-%x", sum[:16])
-	found, err := c.document(ctx, repository, tag)
+	found, err := c.getDocument(ctx, repository, tag)
 	if err == nil {
 		return Image{Digest: found.digest(), Size: int64(len(found.data)), MediaType: found.mediaType, Platforms: []string{platform}}, nil
 	}
 	if !NotFound(err) {
-		return Image{}, fmt.Errorf("look for the pin of %s: %w", reference, err)
+		return Image{}, fmt.Errorf("look up pinned image %s: %w", reference, err)
 	}
-	made, err := c.pin(ctx, reference, platform, target{repository: repository, tag: tag})
+	image, err := c.createPin(ctx, reference, platform, copyTarget{repository: repository, tag: tag})
 	if err != nil {
 		return Image{}, fmt.Errorf("pin %s: %w", reference, err)
 	}
-	return made, nil
+	return image, nil
 }
 
-func (c *Client) pin(ctx context.Context, reference, platform string, to target) (Image, error) {
+func (c *Client) createPin(ctx context.Context, reference, platform string, to copyTarget) (Image, error) {
 	r, err := ParseReference(reference)
 	if err != nil {
-		return Image{}, permanent{err}
+		return Image{}, permanentError{err}
 	}
-	from, root, err := c.find(ctx, r)
+	from, root, err := c.findImage(ctx, r)
 	if err != nil {
 		return Image{}, err
 	}
-	if own, carried := from.(meshSource); carried {
-		to.mountFrom = own.repository
+	if local, carried := from.(meshSource); carried {
+		to.mountFrom = local.repository
 	}
-	// Not the index with one platform left, whose digest nobody outside would know.
+	// Pin the platform's manifest, whose digest also exists upstream, instead of a filtered index.
 	if types.MediaType(root.mediaType).IsIndex() {
 		wanted, err := splitPlatform(platform)
 		if err != nil {
 			return Image{}, err
 		}
-		if root, err = variant(ctx, from, root, wanted); err != nil {
+		if root, err = readPlatformManifest(ctx, from, root, wanted); err != nil {
 			return Image{}, err
 		}
 	}

@@ -14,10 +14,9 @@ import (
 	"time"
 )
 
-// Proxy lets the engine on this machine pull from the mesh's registry as 127.0.0.1:<port>:
-// engines trust loopback over plain HTTP, so neither certificates nor tokens have to be given
-// to them, and the registry can move without any image reference changing. It passes reading
-// on and nothing else. Bytes stream through; none are kept.
+// Proxy lets the local container engine pull from the mesh's registry through 127.0.0.1:<port>. Engines
+// accept plain HTTP on loopback, so they need no certificates or tokens, and image references stay valid if
+// the registry moves. The proxy is read-only and does not cache.
 type Proxy struct {
 	listener net.Listener
 	http     *http.Server
@@ -25,15 +24,14 @@ type Proxy struct {
 	log      *slog.Logger
 }
 
-// NewProxy listens on a loopback address. It answers 503 until [Proxy.Update] has told it
-// where the registry is.
+// NewProxy listens on a loopback address. The proxy responds with 503 until [Proxy.Update] is called.
 func NewProxy(listen string, log *slog.Logger) (*Proxy, error) {
 	host, _, err := net.SplitHostPort(listen)
 	if err != nil {
 		return nil, fmt.Errorf("start registry proxy: %w", err)
 	}
 	if ip := net.ParseIP(host); ip == nil || !ip.IsLoopback() {
-		return nil, fmt.Errorf("start registry proxy: %s is not a loopback address, and others would pull with this node's token", host)
+		return nil, fmt.Errorf("start registry proxy: %s is not a loopback address; other machines could pull with this node's token", host)
 	}
 	listener, err := net.Listen("tcp", listen)
 	if err != nil {
@@ -50,28 +48,28 @@ func NewProxy(listen string, log *slog.Logger) (*Proxy, error) {
 	return p, nil
 }
 
-// Address is where the proxy listens, host:port. An image registry.mesh/x@sha256:… is pulled
-// as <Address>/x@sha256:….
+// Address returns the proxy's host:port. The image registry.mesh/x@sha256:… is pulled as
+// <Address>/x@sha256:….
 func (p *Proxy) Address() string { return p.listener.Addr().String() }
 
-// Update makes the proxy use another registry or token from the next request on.
+// Update sets the registry and token for subsequent requests.
 func (p *Proxy) Update(config Config) error {
-	base, err := parseBase(config.URL)
+	base, err := parseBaseURL(config.URL)
 	if err != nil {
 		return err
 	}
-	tlsConfig, err := trust(config, base.Hostname())
+	tlsConfig, err := newTLSConfig(config, base.Hostname())
 	if err != nil {
-		return fmt.Errorf("trust registry %s: %w", base.Host, err)
+		return fmt.Errorf("configure TLS for registry %s: %w", base.Host, err)
 	}
-	old := p.target.Swap(p.forward(base, newTransport(tlsConfig, nil), config.Token))
+	old := p.target.Swap(p.newReverseProxy(base, newTransport(tlsConfig, nil), config.Token))
 	if old != nil {
 		old.Transport.(*http.Transport).CloseIdleConnections()
 	}
 	return nil
 }
 
-func (p *Proxy) forward(base *url.URL, transport *http.Transport, token string) *httputil.ReverseProxy {
+func (p *Proxy) newReverseProxy(base *url.URL, transport *http.Transport, token string) *httputil.ReverseProxy {
 	return &httputil.ReverseProxy{
 		Transport: transport,
 		Rewrite: func(r *httputil.ProxyRequest) {
@@ -81,16 +79,16 @@ func (p *Proxy) forward(base *url.URL, transport *http.Transport, token string) 
 			r.Out.Header.Set("Authorization", "Bearer "+token)
 		},
 		ModifyResponse: func(response *http.Response) error {
-			if insufficientScope(response) {
+			if isInsufficientScope(response) {
 				response.StatusCode, response.Status = http.StatusForbidden, "403 Forbidden"
 			}
-			// An engine that sees a challenge goes looking for a token server.
+			// A challenge would make the engine look for a token server.
 			response.Header.Del("Www-Authenticate")
 			response.Header.Del("Set-Cookie")
 			return nil
 		},
 		ErrorHandler: func(w http.ResponseWriter, r *http.Request, err error) {
-			p.log.Warn("registry not reached", "registry", base.Host, "path", r.URL.Path, "error", err)
+			p.log.Warn("failed to reach registry", "registry", base.Host, "path", r.URL.Path, "error", err)
 			Refuse(w, http.StatusBadGateway, "UNAVAILABLE", "the mesh's registry at "+base.Host+" could not be reached")
 		},
 		ErrorLog: slog.NewLogLogger(p.log.Handler(), slog.LevelDebug),
@@ -99,23 +97,23 @@ func (p *Proxy) forward(base *url.URL, transport *http.Transport, token string) 
 
 func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch {
-	case !loopbackHost(r.Host): // a page in a browser, sent here by a name of its own
-		Refuse(w, http.StatusForbidden, "DENIED", "this proxy answers to its loopback address only")
+	case !isLoopbackHost(r.Host): // blocks DNS rebinding from a browser
+		Refuse(w, http.StatusForbidden, "DENIED", "the Host header must be a loopback address")
 	case r.Method != http.MethodGet && r.Method != http.MethodHead:
-		Refuse(w, http.StatusMethodNotAllowed, "UNSUPPORTED", "this proxy passes reading on and nothing else")
+		Refuse(w, http.StatusMethodNotAllowed, "UNSUPPORTED", "this proxy is read-only")
 	case !strings.HasPrefix(r.URL.Path, "/v2/"):
-		Refuse(w, http.StatusNotFound, "NAME_UNKNOWN", "not a path of a registry")
+		Refuse(w, http.StatusNotFound, "NAME_UNKNOWN", "not a registry API path")
 	default:
 		target := p.target.Load()
 		if target == nil {
-			Refuse(w, http.StatusServiceUnavailable, "UNAVAILABLE", "this node has not been told of a registry yet")
+			Refuse(w, http.StatusServiceUnavailable, "UNAVAILABLE", "no registry is configured on this node yet")
 			return
 		}
 		target.ServeHTTP(w, r)
 	}
 }
 
-func loopbackHost(host string) bool {
+func isLoopbackHost(host string) bool {
 	if name, _, err := net.SplitHostPort(host); err == nil {
 		host = name
 	}
@@ -123,7 +121,7 @@ func loopbackHost(host string) bool {
 	return host == "localhost" || ip != nil && ip.IsLoopback()
 }
 
-// Serve answers until ctx ends.
+// Serve handles requests until ctx is cancelled.
 func (p *Proxy) Serve(ctx context.Context) error {
 	failed := make(chan error, 1)
 	go func() { failed <- p.http.Serve(p.listener) }()
@@ -133,16 +131,16 @@ func (p *Proxy) Serve(ctx context.Context) error {
 		timeout, cancel := context.WithTimeout(context.WithoutCancel(ctx), Drain)
 		defer cancel()
 		err = p.http.Shutdown(timeout)
-		<-failed //nolint:errcheck // Serve ends because of Shutdown, which has the error
+		<-failed //nolint:errcheck // always http.ErrServerClosed after Shutdown
 	case err = <-failed:
 	}
 	return errors.Join(err, p.Close())
 }
 
-// Close ends the proxy at once.
+// Close stops the proxy immediately.
 func (p *Proxy) Close() error {
 	err := p.http.Close()
-	_ = p.listener.Close() // closed already when it was served
+	_ = p.listener.Close() // already closed if Serve was called
 	if target := p.target.Load(); target != nil {
 		target.Transport.(*http.Transport).CloseIdleConnections()
 	}

@@ -17,61 +17,60 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// A fault is how a registry fails on one request.
+// fault is a way for a registry request to fail.
 type fault struct {
-	name  string
-	acted bool // the registry did what it was asked and the answer was lost
-	// To a registry these look like others do, or like nothing at all: one kind of it is enough.
-	embedded  bool
-	needsBody bool
-	fail      func(w http.ResponseWriter, r *http.Request, pass http.Handler)
+	name         string
+	responseLost bool // the registry handled the request, but the client got no response
+	// embeddedOnly marks faults whose effect does not depend on the registry implementation.
+	embeddedOnly bool
+	needsBody    bool
+	fail         func(w http.ResponseWriter, r *http.Request, pass http.Handler)
 }
 
 var faults = []fault{
 	{name: "500", fail: func(w http.ResponseWriter, _ *http.Request, _ http.Handler) {
 		w.WriteHeader(http.StatusInternalServerError)
 	}},
-	{name: "500 after half of it", embedded: true, needsBody: true, fail: func(w http.ResponseWriter, r *http.Request, _ http.Handler) {
+	{name: "500 after half the body", embeddedOnly: true, needsBody: true, fail: func(w http.ResponseWriter, r *http.Request, _ http.Handler) {
 		_, _ = io.CopyN(io.Discard, r.Body, r.ContentLength/2)
 		w.WriteHeader(http.StatusInternalServerError)
 	}},
-	{name: "429", embedded: true, fail: func(w http.ResponseWriter, _ *http.Request, _ http.Handler) {
+	{name: "429", embeddedOnly: true, fail: func(w http.ResponseWriter, _ *http.Request, _ http.Handler) {
 		w.Header().Set("Retry-After", "0")
 		w.WriteHeader(http.StatusTooManyRequests)
 	}},
-	{name: "reset", embedded: true, fail: func(http.ResponseWriter, *http.Request, http.Handler) { panic(http.ErrAbortHandler) }},
-	{name: "reset after it acted", acted: true, fail: func(_ http.ResponseWriter, r *http.Request, pass http.Handler) {
-		pass.ServeHTTP(&deaf{header: http.Header{}}, r)
+	{name: "reset", embeddedOnly: true, fail: func(http.ResponseWriter, *http.Request, http.Handler) { panic(http.ErrAbortHandler) }},
+	{name: "reset after handling", responseLost: true, fail: func(_ http.ResponseWriter, r *http.Request, pass http.Handler) {
+		pass.ServeHTTP(&discardWriter{header: http.Header{}}, r)
 		panic(http.ErrAbortHandler)
 	}},
 }
 
-// deaf is a client that went away.
-type deaf struct{ header http.Header }
+// discardWriter drops a response, as if the client had disconnected.
+type discardWriter struct{ header http.Header }
 
-func (d *deaf) Header() http.Header         { return d.header }
-func (d *deaf) Write(p []byte) (int, error) { return len(p), nil }
-func (d *deaf) WriteHeader(int)             {}
+func (d *discardWriter) Header() http.Header         { return d.header }
+func (d *discardWriter) Write(p []byte) (int, error) { return len(p), nil }
+func (d *discardWriter) WriteHeader(int)             {}
 
-// eachFault runs a test for every kind of registry and publication, for the faults named, and
-// for every request the publication makes: they are counted, on an undisturbed one.
-// Only `make soak` tries all combinations; otherwise a seeded fifth of them runs.
-func eachFault(t *testing.T, faults []fault, test func(t *testing.T, store *registrytest.Registry, p publication, f fault, failing int)) {
+// forEachFault runs test for each combination of registry, publication, fault and failing request. It counts
+// the requests in a run without faults. Only `make soak` tries all combinations; otherwise a seeded fifth of
+// them runs.
+func forEachFault(t *testing.T, faults []fault, test func(t *testing.T, store *registrytest.Registry, p publication, f fault, failing int)) {
 	registrytest.Each(t, func(t *testing.T, store *registrytest.Registry) {
-		for what, prepare := range publications {
-			// To 2.8 a bundle is an archive and an image, a mirror several images, and what is signed
-			// several small ones: it is the client that differs, and the embedded registry hears of
-			// all of them.
-			if testing.Short() && what != "archive" || store.Process != nil && (what == "bundle" || what == "mirror" || what == "signed") {
+		for name, prepare := range publications {
+			// Bundles, mirrors and signed modules differ from archives and images only on the client side, so
+			// they are tested only against the embedded registry.
+			if testing.Short() && name != "archive" || store.Process != nil && (name == "bundle" || name == "mirror" || name == "signed") {
 				continue
 			}
-			t.Run(what, func(t *testing.T) {
+			t.Run(name, func(t *testing.T) {
 				p := prepare(t)
-				methods := p.requests(t, store)
+				methods := p.recordRequests(t, store)
 				stride := testenv.Scale(5, 1)
 				combination := testenv.Rand(t).IntN(stride)
 				for _, f := range faults {
-					if store.Process != nil && f.embedded {
+					if store.Process != nil && f.embeddedOnly {
 						continue
 					}
 					for i, method := range methods {
@@ -84,7 +83,7 @@ func eachFault(t *testing.T, faults []fault, test func(t *testing.T, store *regi
 						store.Empty(t)
 						test(t, store, p, f, i+1)
 						if t.Failed() {
-							t.Fatalf("with %s at request %d of %d, a %s", f.name, i+1, len(methods), method)
+							t.Fatalf("failed with fault %s at request %d of %d (%s)", f.name, i+1, len(methods), method)
 						}
 					}
 				}
@@ -93,16 +92,16 @@ func eachFault(t *testing.T, faults []fault, test func(t *testing.T, store *regi
 	})
 }
 
-// fragile gives a client that reaches the registry through the front, and forgets quickly.
-func (p publication) fragile(t *testing.T, f *registrytest.Front, store *registrytest.Registry, attempts int) *registry.Client {
+// newFaultClient returns a client that connects through f and retries with a minimal delay.
+func (p publication) newFaultClient(t *testing.T, f *registrytest.Front, store *registrytest.Registry, attempts int) *registry.Client {
 	t.Helper()
 	config := f.Reach()
-	config.Attempts, config.Delay, config.Outside = attempts, time.Millisecond, p.outside
+	config.Attempts, config.Delay, config.Outside = attempts, time.Millisecond, p.upstream
 	return registrytest.Client(t, config)
 }
 
-// requests gives the methods of the requests that an undisturbed publication makes, in order.
-func (p publication) requests(t *testing.T, store *registrytest.Registry) (methods []string) {
+// recordRequests publishes without faults and returns the HTTP method of each request.
+func (p publication) recordRequests(t *testing.T, store *registrytest.Registry) (methods []string) {
 	t.Helper()
 	store.Empty(t)
 	f := registrytest.NewFront(t, store)
@@ -113,48 +112,47 @@ func (p publication) requests(t *testing.T, store *registrytest.Registry) (metho
 		mu.Unlock()
 		pass.ServeHTTP(w, r)
 	}
-	if _, err := p.run(t.Context(), p.fragile(t, f, store, 1)); err != nil {
+	if _, err := p.publish(t.Context(), p.newFaultClient(t, f, store, 1)); err != nil {
 		t.Fatal(err)
 	}
 	if len(methods) < 8 {
-		t.Fatalf("the publication made the requests %v only: this test shows nothing", methods)
+		t.Fatalf("test is ineffective: requests = %v, want at least 8", methods)
 	}
 	return methods
 }
 
-// The registry fails at one request and works before and after it: the publication gets over it
-// by itself.
-func TestSoakPublishingRecoversFromAFaultAtAnyRequest(t *testing.T) {
+// If any single request fails, the client's retries complete the publication.
+func TestSoakPublishRecoversFromSingleFault(t *testing.T) {
 	t.Parallel()
-	eachFault(t, faults, func(t *testing.T, store *registrytest.Registry, p publication, f fault, failing int) {
+	forEachFault(t, faults, func(t *testing.T, store *registrytest.Registry, p publication, f fault, failing int) {
 		front := registrytest.NewFront(t, store)
 		defer front.Close()
-		var lost atomic.Bool // a session that was opened and never heard of
+		var lost atomic.Bool // an upload session was created, but the client never got its URL
 		front.Spoil = func(n int, w http.ResponseWriter, r *http.Request, pass http.Handler) {
 			if n != failing {
 				pass.ServeHTTP(w, r)
 				return
 			}
-			lost.Store(f.acted && r.Method == http.MethodPost)
+			lost.Store(f.responseLost && r.Method == http.MethodPost)
 			f.fail(w, r, pass)
 		}
-		if _, err := p.run(t.Context(), p.fragile(t, front, store, 3)); err != nil {
+		if _, err := p.publish(t.Context(), p.newFaultClient(t, front, store, 3)); err != nil {
 			t.Error(err)
 		}
 		if modules := checkPublished(t, store, p); modules != 1 {
-			t.Errorf("%d modules resolve", modules)
+			t.Errorf("got %d modules, want 1", modules)
 		}
-		if open := uploads(t, store); open > 0 && !lost.Load() {
-			t.Errorf("%d upload sessions are left", open)
+		if open := countUploads(t, store); open > 0 && !lost.Load() {
+			t.Errorf("got %d leftover upload sessions, want 0", open)
 		}
 	})
 }
 
-// The registry fails at one request and at all that follow: the publication fails, nothing
-// resolves that names something missing, and doing it again works.
-func TestS1_094_SoakARegistryFailingFromAnyRequestOnLeavesNothingThatNamesSomethingMissing(t *testing.T) {
+// If the registry goes down at any request, the publication fails, no manifest references missing content,
+// and a later retry succeeds.
+func TestSoakPublishOutageLeavesNoDanglingReferences(t *testing.T) {
 	t.Parallel()
-	eachFault(t, []fault{faults[0], faults[len(faults)-1]}, func(t *testing.T, store *registrytest.Registry, p publication, f fault, failing int) {
+	forEachFault(t, []fault{faults[0], faults[len(faults)-1]}, func(t *testing.T, store *registrytest.Registry, p publication, f fault, failing int) {
 		front := registrytest.NewFront(t, store)
 		defer front.Close()
 		front.Spoil = func(n int, w http.ResponseWriter, r *http.Request, pass http.Handler) {
@@ -162,42 +160,42 @@ func TestS1_094_SoakARegistryFailingFromAnyRequestOnLeavesNothingThatNamesSometh
 				pass.ServeHTTP(w, r)
 				return
 			}
-			if n > failing && f.acted {
+			if n > failing && f.responseLost {
 				panic(http.ErrAbortHandler)
 			}
 			f.fail(w, r, pass)
 		}
-		if _, err := p.run(t.Context(), p.fragile(t, front, store, 1)); err == nil {
+		if _, err := p.publish(t.Context(), p.newFaultClient(t, front, store, 1)); err == nil {
 			t.Error("the publication did not fail")
 		}
 		checkPublished(t, store, p)
-		if err := p.again(t, store); err != nil {
-			t.Errorf("doing it again: %v", err)
+		if err := p.republish(t, store); err != nil {
+			t.Errorf("republish: %v", err)
 		}
 	})
 }
 
-// again publishes on a registry that works, after something went wrong.
-func (p publication) again(t *testing.T, store *registrytest.Registry) error {
+// republish retries a failed publication without faults and verifies the result.
+func (p publication) republish(t *testing.T, store *registrytest.Registry) error {
 	t.Helper()
 	config := store.Config()
-	config.Outside, config.Attempts = p.outside, 2
+	config.Outside, config.Attempts = p.upstream, 2
 	client := registrytest.Client(t, config)
 	defer client.Close()
-	digest, err := p.run(t.Context(), client)
+	digest, err := p.publish(t.Context(), client)
 	if err != nil {
 		return err
 	}
 	if _, err := client.Manifest(t.Context(), "web", digest); err != nil {
-		t.Errorf("after doing it again: %v", err)
+		t.Errorf("read manifest after republishing: %v", err)
 	}
 	if modules := checkPublished(t, store, p); modules != 1 {
-		t.Errorf("after doing it again %d modules resolve", modules)
+		t.Errorf("got %d modules after republishing, want 1", modules)
 	}
 	return nil
 }
 
-func TestARetryAfterIsHeardUpToABound(t *testing.T) {
+func TestRetryAfterIsCapped(t *testing.T) {
 	t.Parallel()
 	for header, want := range map[string]time.Duration{"1": time.Second, "3600": time.Minute, "999999999999": time.Minute} {
 		if got := registry.RetryAfter(header); got != want {
@@ -206,8 +204,8 @@ func TestARetryAfterIsHeardUpToABound(t *testing.T) {
 	}
 }
 
-// stalled lets the first bytes through and then nothing, until the test ends.
-func stalled(t *testing.T) func(int, http.ResponseWriter, *http.Request, http.Handler) {
+// newStallingHandler returns a handler that sends at most a few bytes and then blocks until the test ends.
+func newStallingHandler(t *testing.T) func(int, http.ResponseWriter, *http.Request, http.Handler) {
 	end := make(chan struct{})
 	t.Cleanup(func() { close(end) })
 	return func(_ int, w http.ResponseWriter, r *http.Request, _ http.Handler) {
@@ -220,11 +218,11 @@ func stalled(t *testing.T) func(int, http.ResponseWriter, *http.Request, http.Ha
 	}
 }
 
-func TestATransferThatMovesNothingIsGivenUp(t *testing.T) {
+func TestStalledTransferTimesOut(t *testing.T) {
 	t.Parallel()
 	store := registrytest.Start(t)
 	f := registrytest.NewFront(t, store)
-	stall := stalled(t)
+	stall := newStallingHandler(t)
 	f.Spoil = stall
 	config := f.Reach()
 	config.Attempts, config.Idle = 1, 50*time.Millisecond
@@ -235,10 +233,10 @@ func TestATransferThatMovesNothingIsGivenUp(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := io.ReadAll(body); !errors.Is(err, registry.ErrStalled) {
-		t.Errorf("download: %v", err)
+		t.Errorf("download error = %v, want ErrStalled", err)
 	}
 	_ = body.Close()
-	// An upload whose other end takes nothing: more than fits between the two.
+	// Upload more than the socket buffers hold to a server that does not read.
 	f.Spoil = func(n int, w http.ResponseWriter, r *http.Request, pass http.Handler) {
 		if r.Method == http.MethodPut {
 			stall(n, w, r, pass)
@@ -249,10 +247,10 @@ func TestATransferThatMovesNothingIsGivenUp(t *testing.T) {
 	const size = 64 << 20
 	open := func() (io.ReadCloser, error) { return io.NopCloser(io.LimitReader(zeros{}, size)), nil }
 	if err := client.PushBlob(t.Context(), "modules/web", digest, size, open); !errors.Is(err, registry.ErrStalled) {
-		t.Errorf("upload: %v", err)
+		t.Errorf("upload error = %v, want ErrStalled", err)
 	}
-	if open := uploads(t, store); open != 0 {
-		t.Errorf("%d upload sessions are left", open)
+	if open := countUploads(t, store); open != 0 {
+		t.Errorf("got %d leftover upload sessions, want 0", open)
 	}
 }
 
@@ -262,8 +260,8 @@ type zeros struct{}
 
 func (zeros) Read(p []byte) (int, error) { clear(p); return len(p), nil }
 
-// A slow transfer is not a stalled one, and a total deadline would not know the difference.
-func TestASlowTransferGoesOn(t *testing.T) {
+// A transfer may take longer than the idle timeout as long as it makes progress.
+func TestSlowTransferDoesNotTimeOut(t *testing.T) {
 	t.Parallel()
 	store := registrytest.Start(t)
 	f := registrytest.NewFront(t, store)
@@ -277,7 +275,7 @@ func TestASlowTransferGoesOn(t *testing.T) {
 		for _, piece := range []byte(text) {
 			_, _ = w.Write([]byte{piece})
 			_ = http.NewResponseController(w).Flush()
-			time.Sleep(idle / 20) // what is tested is time
+			time.Sleep(idle / 20) // simulate a slow link
 		}
 	}
 	config := f.Reach()
@@ -292,12 +290,11 @@ func TestASlowTransferGoesOn(t *testing.T) {
 	}
 }
 
-// A build that is cancelled while it pushes gives the session back all the same. (2.8 has no
-// request for it once some bytes have arrived.)
-func TestACancelledUploadLeavesNoSession(t *testing.T) {
+// This uses only the embedded registry: Distribution 2.8 cannot cancel a session once data has arrived.
+func TestCancelledUploadLeavesNoSession(t *testing.T) {
 	t.Parallel()
 	store := registrytest.Start(t)
-	for range 10 { // at different moments of the registry's
+	for range 10 { // repeat to vary the timing
 		ctx, cancel := context.WithCancel(t.Context())
 		var pieces int
 		read := func(p []byte) (int, error) {
@@ -313,20 +310,20 @@ func TestACancelledUploadLeavesNoSession(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if open := uploads(t, store); open != 0 {
-		t.Errorf("%d upload sessions are left", open)
+	if open := countUploads(t, store); open != 0 {
+		t.Errorf("got %d leftover upload sessions, want 0", open)
 	}
 }
 
-// A process that is killed while it pushes can give nothing back.
-func TestAnUploadThatBreaksOffLeavesNoSession(t *testing.T) {
+// A killed client cannot cancel its upload, so the server must clean up.
+func TestInterruptedUploadLeavesNoSession(t *testing.T) {
 	t.Parallel()
 	store := registrytest.Start(t)
 	const sent = 1 << 20
 	f := registrytest.NewFront(t, store)
 	f.Spoil = func(_ int, w http.ResponseWriter, r *http.Request, pass http.Handler) {
 		switch r.Method {
-		case http.MethodPut: // the other end is gone after a part of it
+		case http.MethodPut: // the client disconnects in the middle of the body
 			r.Body = io.NopCloser(io.MultiReader(io.LimitReader(r.Body, sent), readerFunc(func([]byte) (int, error) { return 0, errors.New("killed") })))
 		case http.MethodDelete:
 			http.Error(w, "killed", http.StatusServiceUnavailable)
@@ -338,9 +335,9 @@ func TestAnUploadThatBreaksOffLeavesNoSession(t *testing.T) {
 	config.Attempts = 1
 	open := func() (io.ReadCloser, error) { return io.NopCloser(io.LimitReader(zeros{}, 2*sent)), nil }
 	if err := registrytest.Client(t, config).PushBlob(t.Context(), "modules/web", digestOf("never"), 2*sent, open); err == nil {
-		t.Fatal("pushed")
+		t.Fatal("PushBlob succeeded, want an error")
 	}
-	testenv.Eventually(t, testenv.Timeout, "the upload session is removed", func() bool { return uploads(t, store) == 0 })
+	testenv.Eventually(t, testenv.Timeout, "the upload session is removed", func() bool { return countUploads(t, store) == 0 })
 }
 
 type readerFunc func([]byte) (int, error)

@@ -14,16 +14,15 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// publication is one way in which something comes into a registry, with the manifest that
-// names it last.
+// publication is a test scenario that pushes one kind of artifact and then its module's manifest.
 type publication struct {
-	built   built
-	artwork func(context.Context, *registry.Client) error // what goes before the manifest
-	outside http.RoundTripper                             // where it is mirrored from
-	signed  bool                                          // with two attachments
+	built      builtModule
+	pushImages func(context.Context, *registry.Client) error // runs before the manifest is published
+	upstream   http.RoundTripper                             // source of mirrored images
+	signed     bool                                          // adds two attachments
 }
 
-// attachments stand for what a builder says of a module.
+// attachments simulates the SBOM and provenance that a builder attaches.
 var attachments = []registry.Attachment{
 	{ArtifactType: "application/vnd.example.list+json", Files: []registry.AttachedFile{{Name: "site", MediaType: "application/json", Data: []byte(`["a"]`)}}},
 	{
@@ -32,8 +31,8 @@ var attachments = []registry.Attachment{
 	},
 }
 
-// attach attaches them with a client.
-func attach(client *registry.Client) func(context.Context, registry.Subject) error {
+// attachAll returns a PublishManifest callback that pushes the test attachments.
+func attachAll(client *registry.Client) func(context.Context, registry.Subject) error {
 	return func(ctx context.Context, to registry.Subject) error {
 		for _, a := range attachments {
 			if _, err := client.Attach(ctx, to, a); err != nil {
@@ -44,46 +43,48 @@ func attach(client *registry.Client) func(context.Context, registry.Subject) err
 	}
 }
 
-func (p publication) run(ctx context.Context, client *registry.Client) (string, error) {
-	if p.artwork != nil {
-		if err := p.artwork(ctx, client); err != nil {
+func (p publication) publish(ctx context.Context, client *registry.Client) (string, error) {
+	if p.pushImages != nil {
+		if err := p.pushImages(ctx, client); err != nil {
 			return "", err
 		}
 	}
 	if !p.signed {
 		return client.PublishManifest(ctx, p.built.manifest, p.built.layers, nil)
 	}
-	return client.PublishManifest(ctx, p.built.manifest, p.built.layers, attach(client))
+	return client.PublishManifest(ctx, p.built.manifest, p.built.layers, attachAll(client))
 }
 
-// only leaves one artifact in the manifest.
-func (b built) only(name string) built {
+// withOnlyArtifact returns a copy of b with only the named artifact.
+func (b builtModule) withOnlyArtifact(name string) builtModule {
 	b.manifest.Artifacts = map[string]schema.Built{name: b.manifest.Artifacts[name]}
 	b.layers = slices.DeleteFunc(slices.Clone(b.layers), func(l registry.Layer) bool { return l.Artifact != name })
 	return b
 }
 
-// publications are all kinds of artifact, each published in its way.
+// publications has a scenario for each kind of artifact.
 var publications = map[string]func(t *testing.T) publication{
-	"archive": func(t *testing.T) publication { return publication{built: newBuilt(t).only("site")} },
-	"signed":  func(t *testing.T) publication { return publication{built: newBuilt(t).only("site"), signed: true} },
-	"bundle":  bundlePublication,
+	"archive": func(t *testing.T) publication { return publication{built: newBuiltModule(t).withOnlyArtifact("site")} },
+	"signed": func(t *testing.T) publication {
+		return publication{built: newBuiltModule(t).withOnlyArtifact("site"), signed: true}
+	},
+	"bundle": bundlePublication,
 	"image": func(t *testing.T) publication {
-		b := newBuilt(t)
+		b := newBuiltModule(t)
 		dir := writeLayout(t, func(p layout.Path) error { return p.AppendImage(b.image) })
-		return publication{built: b.only("server"), artwork: func(ctx context.Context, client *registry.Client) error {
+		return publication{built: b.withOnlyArtifact("server"), pushImages: func(ctx context.Context, client *registry.Client) error {
 			_, err := client.PushImageLayout(ctx, "modules/web/server", dir)
 			return err
 		}}
 	},
 	"mirror": func(t *testing.T) publication {
-		outside := newWorld(t)
-		return mirrorPublication(t, outside, outside.Address)
+		upstream := newExternalRegistry(t)
+		return mirrorPublication(t, upstream, upstream.Address)
 	},
 }
 
 func bundlePublication(t *testing.T) publication {
-	b := newBuilt(t).only("program")
+	b := newBuiltModule(t).withOnlyArtifact("program")
 	dir, blob := t.TempDir(), filepath.Join(t.TempDir(), "program.tar")
 	if err := os.WriteFile(blob, []byte("the program's tar"), 0o600); err != nil {
 		t.Fatal(err)
@@ -94,24 +95,23 @@ func bundlePublication(t *testing.T) publication {
 	}))
 	artifact.Image = image.Digest
 	b.manifest.Artifacts["program"] = artifact
-	return publication{built: b, artwork: func(ctx context.Context, client *registry.Client) error {
+	return publication{built: b, pushImages: func(ctx context.Context, client *registry.Client) error {
 		_, err := client.PushImageLayout(ctx, "modules/web/program", dir)
 		return err
 	}}
 }
 
-// mirrorPublication borrows an index, of a platform and an attestation, from outside, which
-// answers at address.
-func mirrorPublication(t *testing.T, outside *world, address string) publication {
-	index := indexOf("linux/amd64")
-	outside.pushIndex(t, "library/postgres", "16", index)
-	b := newBuilt(t).only("server")
+// mirrorPublication mirrors an index with one platform and an attestation from the registry at address.
+func mirrorPublication(t *testing.T, upstream *externalRegistry, address string) publication {
+	index := randomIndex("linux/amd64")
+	upstream.pushIndex(t, "library/postgres", "16", index)
+	b := newBuiltModule(t).withOnlyArtifact("server")
 	b.manifest.Artifacts["server"] = schema.Built{
 		Kind: schema.KindUpstream, Digest: must(index.Digest()).String(), Size: must(index.Size()), MediaType: string(must(index.MediaType())),
 		Platforms: []string{"linux/amd64"},
 		Upstream:  &schema.BuiltUpstream{Reference: address + "/library/postgres:16", Digest: must(index.Digest()).String()},
 	}
-	return publication{built: b, outside: outside, artwork: func(ctx context.Context, client *registry.Client) error {
+	return publication{built: b, upstream: upstream, pushImages: func(ctx context.Context, client *registry.Client) error {
 		_, err := client.Mirror(ctx, address+"/library/postgres:16", nil, "modules/web/server")
 		return err
 	}}

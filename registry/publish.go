@@ -14,17 +14,17 @@ import (
 
 // Layer is the blob of an archive or bundle.
 type Layer struct {
-	Artifact  string // its name in the manifest
+	Artifact  string // the artifact's name in the manifest
 	Digest    string
 	Size      int64
 	MediaType string
-	Open      func() (io.ReadCloser, error) // the same bytes each time
+	Open      func() (io.ReadCloser, error) // must return the same bytes each time
 }
 
-// ManifestRepository is where a module's manifests and blobs lie.
+// ManifestRepository returns the repository for a module's manifests and blobs.
 func ManifestRepository(module string) string { return "modules/" + module }
 
-// ImageRepository is where the images of one artifact of a module lie.
+// ImageRepository returns the repository for the images of a module's artifact.
 func ImageRepository(module, artifact string) string { return "modules/" + module + "/" + artifact }
 
 // ociManifest is an OCI image manifest (image-spec 1.1) used as an artifact.
@@ -42,11 +42,11 @@ type ociDescriptor struct {
 	MediaType    string            `json:"mediaType"`
 	Digest       string            `json:"digest"`
 	Size         int64             `json:"size"`
-	ArtifactType string            `json:"artifactType,omitempty"` // in an index
+	ArtifactType string            `json:"artifactType,omitempty"` // set only in index entries
 	Annotations  map[string]string `json:"annotations,omitempty"`
 }
 
-// The layer of an artifact that has none (image-spec, "Guidance for an Empty Descriptor").
+// The placeholder layer of an artifact without layers (image-spec, "Guidance for an Empty Descriptor").
 const (
 	emptyType = "application/vnd.oci.empty.v1+json"
 	emptyBody = "{}"
@@ -54,13 +54,15 @@ const (
 
 var emptyDescriptor = ociDescriptor{MediaType: emptyType, Digest: schema.Digest([]byte(emptyBody)), Size: int64(len(emptyBody))}
 
-// PublishManifest publishes a built module and gives its digest. Blobs go first; then every
-// image the manifest names must resolve; the manifest goes last and is read back, then
-// it is the module's newest. The digest is a function of manifest and layers alone.
+// PublishManifest publishes a built module and returns its digest, which depends only on manifest and layers.
+// It pushes the blobs, checks that the referenced images exist, pushes and verifies the manifest, and finally
+// tags it as the module's newest.
 //
-// Attach, which may be nil, is called just before the manifest is pushed, and its error is the
-// publication's: a manifest that resolves has what was attached to it.
-func (c *Client) PublishManifest(ctx context.Context, manifest schema.Manifest, layers []Layer, attach func(context.Context, Subject) error) (string, error) {
+// If attach is not nil, it is called just before the manifest is pushed, and an error aborts the publication.
+// A published manifest therefore always has its attachments.
+func (c *Client) PublishManifest(
+	ctx context.Context, manifest schema.Manifest, layers []Layer, attach func(context.Context, Subject) error,
+) (string, error) {
 	digest, err := c.publish(ctx, manifest, layers, attach)
 	if err != nil {
 		return "", fmt.Errorf("publish module %s: %w", manifest.Module, err)
@@ -71,7 +73,7 @@ func (c *Client) PublishManifest(ctx context.Context, manifest schema.Manifest, 
 func (c *Client) publish(ctx context.Context, manifest schema.Manifest, layers []Layer, attach func(context.Context, Subject) error) (string, error) {
 	repository := ManifestRepository(manifest.Module)
 	if !IsRepository(repository) || manifest.Module == "" {
-		return "", permanent{fmt.Errorf("%q is not a module name", manifest.Module)}
+		return "", permanentError{fmt.Errorf("invalid module name %q", manifest.Module)}
 	}
 	config, err := schema.Canonical(manifest)
 	if err != nil {
@@ -85,15 +87,15 @@ func (c *Client) publish(ctx context.Context, manifest schema.Manifest, layers [
 			return "", fmt.Errorf("artifact %s: %w", layer.Artifact, err)
 		}
 	}
-	if err := c.resolveImages(ctx, manifest); err != nil {
+	if err := c.checkImagesExist(ctx, manifest); err != nil {
 		return "", err
 	}
-	d, err := artifact(config, layers)
+	d, err := buildOCIManifest(config, layers)
 	if err != nil {
 		return "", err
 	}
 	for _, text := range [][]byte{config, []byte(emptyBody)} {
-		if err := c.pushText(ctx, repository, text); err != nil {
+		if err := c.pushBytes(ctx, repository, text); err != nil {
 			return "", err
 		}
 	}
@@ -103,15 +105,14 @@ func (c *Client) publish(ctx context.Context, manifest schema.Manifest, layers [
 		}
 	}
 	for _, tag := range []string{ContentTag(d.digest()), NewestTag} {
-		if err := c.put(ctx, repository, tag, d); err != nil {
+		if err := c.putDocument(ctx, repository, tag, d); err != nil {
 			return "", err
 		}
 	}
 	return d.digest(), nil
 }
 
-// checkLayers holds the manifest against the blobs that came with it: none may be missing,
-// none may be more.
+// checkLayers checks that layers matches the manifest's archives and bundles exactly.
 func checkLayers(manifest schema.Manifest, layers []Layer) error {
 	want := map[string]string{}
 	for name, built := range manifest.Artifacts {
@@ -121,19 +122,19 @@ func checkLayers(manifest schema.Manifest, layers []Layer) error {
 	}
 	for _, layer := range layers {
 		if want[layer.Artifact] != layer.Digest {
-			return permanent{fmt.Errorf("layer %q has digest %s and the manifest says %q", layer.Artifact, layer.Digest, want[layer.Artifact])}
+			return permanentError{fmt.Errorf("layer %q has digest %s, but the manifest specifies %q", layer.Artifact, layer.Digest, want[layer.Artifact])}
 		}
 		delete(want, layer.Artifact)
 	}
 	for _, name := range slices.Sorted(maps.Keys(want)) {
-		return permanent{fmt.Errorf("artifact %q has no layer", name)}
+		return permanentError{fmt.Errorf("artifact %q has no layer", name)}
 	}
 	return nil
 }
 
-func (c *Client) resolveImages(ctx context.Context, manifest schema.Manifest) error {
+func (c *Client) checkImagesExist(ctx context.Context, manifest schema.Manifest) error {
 	for _, name := range slices.Sorted(maps.Keys(manifest.Artifacts)) {
-		image := imageOf(manifest.Artifacts[name])
+		image := imageDigest(manifest.Artifacts[name])
 		if image == "" {
 			continue
 		}
@@ -144,16 +145,16 @@ func (c *Client) resolveImages(ctx context.Context, manifest schema.Manifest) er
 	return nil
 }
 
-// imageOf is the digest of the image that an artifact is or was made into, "" of one without.
-func imageOf(built schema.Built) string {
+// imageDigest returns the digest of an artifact's image, or "" if it has none.
+func imageDigest(built schema.Built) string {
 	if built.Kind == schema.KindImage || built.Kind == schema.KindUpstream {
 		return built.Digest
 	}
 	return built.Image
 }
 
-// artifact makes the OCI manifest that a module's manifest is the config of.
-func artifact(config []byte, layers []Layer) (document, error) {
+// buildOCIManifest returns the OCI manifest that has a module manifest as its config.
+func buildOCIManifest(config []byte, layers []Layer) (document, error) {
 	m := ociManifest{
 		SchemaVersion: 2, MediaType: mediaTypeImage, ArtifactType: schema.MediaTypeManifest,
 		Config: ociDescriptor{MediaType: schema.MediaTypeConfig, Digest: schema.Digest(config), Size: int64(len(config))},
@@ -162,7 +163,7 @@ func artifact(config []byte, layers []Layer) (document, error) {
 	for _, layer := range sorted {
 		m.Layers = append(m.Layers, ociDescriptor{
 			MediaType: layer.MediaType, Digest: layer.Digest, Size: layer.Size,
-			Annotations: map[string]string{fileTitle: layer.Artifact},
+			Annotations: map[string]string{titleAnnotation: layer.Artifact},
 		})
 	}
 	if len(m.Layers) == 0 {
@@ -172,7 +173,7 @@ func artifact(config []byte, layers []Layer) (document, error) {
 	return document{mediaType: mediaTypeImage, data: data}, err
 }
 
-// Manifest reads a published manifest by its digest. Every byte is checked on the way.
+// Manifest reads and verifies the published manifest with the given digest.
 func (c *Client) Manifest(ctx context.Context, module, digest string) (schema.Manifest, error) {
 	manifest, err := c.readManifest(ctx, module, digest)
 	if err != nil {
@@ -183,10 +184,10 @@ func (c *Client) Manifest(ctx context.Context, module, digest string) (schema.Ma
 
 func (c *Client) readManifest(ctx context.Context, module, digest string) (*schema.Manifest, error) {
 	repository := ManifestRepository(module)
-	if err := checkName(repository, digest); err != nil {
+	if err := checkRepoAndDigest(repository, digest); err != nil {
 		return nil, err
 	}
-	d, err := c.document(ctx, repository, digest)
+	d, err := c.getDocument(ctx, repository, digest)
 	if err != nil {
 		return nil, err
 	}
@@ -195,7 +196,7 @@ func (c *Client) readManifest(ctx context.Context, module, digest string) (*sche
 		return nil, err
 	}
 	if m.ArtifactType != schema.MediaTypeManifest || m.Config.MediaType != schema.MediaTypeConfig || m.Config.Size > MaxDocument {
-		return nil, fmt.Errorf("it is a %q with a config of type %q, not a module's manifest", m.ArtifactType, m.Config.MediaType)
+		return nil, fmt.Errorf("not a module manifest: artifact type %q, config type %q", m.ArtifactType, m.Config.MediaType)
 	}
 	body, _, err := c.Blob(ctx, repository, m.Config.Digest)
 	if err != nil {
@@ -211,7 +212,7 @@ func (c *Client) readManifest(ctx context.Context, module, digest string) (*sche
 		return nil, err
 	}
 	if manifest.Module != module {
-		return nil, fmt.Errorf("it is that of module %q", manifest.Module)
+		return nil, fmt.Errorf("manifest belongs to module %q", manifest.Module)
 	}
 	return manifest, nil
 }

@@ -21,14 +21,14 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// built is a module with an archive, a bundle and an image, as a builder has it staged.
-type built struct {
+// builtModule is an unpublished module with an archive, a bundle and an image.
+type builtModule struct {
 	manifest schema.Manifest
 	layers   []registry.Layer
 	image    v1.Image
 }
 
-func newBuilt(t *testing.T) built {
+func newBuiltModule(t *testing.T) builtModule {
 	t.Helper()
 	image, err := random.Image(1<<10, 2)
 	if err != nil {
@@ -42,7 +42,7 @@ func newBuilt(t *testing.T) built {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b := built{image: image, layers: []registry.Layer{layer("site", "the site's tar"), layer("program", "the program's tar")}}
+	b := builtModule{image: image, layers: []registry.Layer{newLayer("site", "the site's tar"), newLayer("program", "the program's tar")}}
 	b.manifest = schema.Manifest{
 		Schema: schema.Version, Module: "web", Recipe: schema.Digest([]byte("recipe")),
 		Source: schema.Source{
@@ -58,26 +58,26 @@ func newBuilt(t *testing.T) built {
 	return b
 }
 
-func layer(artifact, text string) registry.Layer {
+func newLayer(artifact, text string) registry.Layer {
 	return registry.Layer{
 		Artifact: artifact, Digest: schema.Digest([]byte(text)), Size: int64(len(text)), MediaType: schema.MediaTypeTar,
 		Open: func() (io.ReadCloser, error) { return io.NopCloser(strings.NewReader(text)), nil },
 	}
 }
 
-// publish is what a builder does: images, then everything else.
-func (b built) publish(ctx context.Context, client *registry.Client) (string, error) {
+// publish pushes the image and then the manifest, as a builder does.
+func (b builtModule) publish(ctx context.Context, client *registry.Client) (string, error) {
 	if _, err := client.PushImage(ctx, registry.ImageRepository("web", "server"), b.image); err != nil {
 		return "", err
 	}
 	return client.PublishManifest(ctx, b.manifest, b.layers, nil)
 }
 
-func TestManifestIsPublishedAndReadBack(t *testing.T) {
+func TestPublishManifestRoundTrip(t *testing.T) {
 	t.Parallel()
 	registrytest.Each(t, func(t *testing.T, store *registrytest.Registry) {
 		client := store.Client(t)
-		b := newBuilt(t)
+		b := newBuiltModule(t)
 		digest, err := b.publish(t.Context(), client)
 		if err != nil {
 			t.Fatal(err)
@@ -93,57 +93,57 @@ func TestManifestIsPublishedAndReadBack(t *testing.T) {
 		want, _ := schema.Canonical(b.manifest)
 		have, _ := schema.Canonical(got)
 		if !bytes.Equal(want, have) {
-			t.Errorf("manifest changed on the way\nwant %s\nhave %s", want, have)
+			t.Errorf("manifest does not round-trip\nwant %s\ngot  %s", want, have)
 		}
 		if _, err := client.Manifest(t.Context(), "db", digest); !registry.NotFound(err) {
-			t.Errorf("another module has it: %v", err)
+			t.Errorf("Manifest under another module: error = %v, want not found", err)
 		}
 	})
 }
 
-func TestPublicationIsRefusedWhenTheManifestNamesWhatIsNotThere(t *testing.T) {
+func TestPublishRejectsMissingArtifacts(t *testing.T) {
 	t.Parallel()
 	registrytest.Each(t, func(t *testing.T, store *registrytest.Registry) {
 		client := store.Client(t)
-		b := newBuilt(t)
+		b := newBuiltModule(t)
 		if _, err := client.PublishManifest(t.Context(), b.manifest, b.layers, nil); !registry.NotFound(err) {
-			t.Errorf("without its image: %v", err)
+			t.Errorf("missing image: error = %v, want not found", err)
 		}
 		if _, err := client.PushImage(t.Context(), "modules/web/server", b.image); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := client.PublishManifest(t.Context(), b.manifest, b.layers[:1], nil); err == nil || !strings.Contains(err.Error(), `artifact "program" has no layer`) {
-			t.Errorf("without a layer: %v", err)
+			t.Errorf("missing layer: error = %v, want it to mention the artifact", err)
 		}
-		wrong := append([]registry.Layer{layer("site", "something else")}, b.layers[1:]...)
+		wrong := append([]registry.Layer{newLayer("site", "something else")}, b.layers[1:]...)
 		if _, err := client.PublishManifest(t.Context(), b.manifest, wrong, nil); err == nil || !strings.Contains(err.Error(), `layer "site"`) {
-			t.Errorf("with another layer: %v", err)
+			t.Errorf("wrong layer: error = %v, want it to mention the layer", err)
 		}
-		if n := checkWhole(t, store); n != 0 {
-			t.Errorf("%d modules resolve", n)
+		if n := checkIntegrity(t, store); n != 0 {
+			t.Errorf("got %d modules, want 0", n)
 		}
 	})
 }
 
-func TestS1_136_ImagesAndArchivesAreFetchedByDigestFromOneRegistry(t *testing.T) {
+func TestImagesAndArchivesAreFetchedByDigest(t *testing.T) {
 	t.Parallel()
 	registrytest.Each(t, func(t *testing.T, store *registrytest.Registry) {
-		b := newBuilt(t)
+		b := newBuiltModule(t)
 		if _, err := b.publish(t.Context(), store.Client(t)); err != nil {
 			t.Fatal(err)
 		}
-		client, token := plain(t, store), store.Token("modules/*", registry.ActionPull)
+		client, token := newHTTPClient(t, store), store.Token("modules/*", registry.ActionPull)
 		for path, digest := range map[string]string{
 			"/v2/modules/web/blobs/":            b.manifest.Artifacts["site"].Digest,
 			"/v2/modules/web/server/manifests/": b.manifest.Artifacts["server"].Digest,
 		} {
-			response := get(t, client, "GET", store.URL+path+digest, token, "Accept", documentTypes)
+			response := sendRequest(t, client, "GET", store.URL+path+digest, token, "Accept", documentTypes)
 			data, err := io.ReadAll(response.Body)
 			if err != nil || response.StatusCode != http.StatusOK {
 				t.Fatalf("%s%s: %s, %v", path, digest, response.Status, err)
 			}
 			if sum := sha256.Sum256(data); "sha256:"+hex.EncodeToString(sum[:]) != digest {
-				t.Errorf("%s%s: other bytes", path, digest)
+				t.Errorf("%s%s: content does not match the digest", path, digest)
 			}
 		}
 	})
@@ -161,10 +161,10 @@ func TestWrongDigestsAreRefused(t *testing.T) {
 		}
 		var status *registry.StatusError
 		if err := push("wrong"); !errors.As(err, &status) || status.Status != http.StatusBadRequest {
-			t.Errorf("other bytes were pushed: %v", err)
+			t.Errorf("push of wrong content: error = %v, want 400", err)
 		}
-		if there, err := client.HasBlob(t.Context(), "modules/web", right); there || err != nil {
-			t.Errorf("there: %v, %v", there, err)
+		if exists, err := client.HasBlob(t.Context(), "modules/web", right); exists || err != nil {
+			t.Errorf("HasBlob = %v, %v, want false", exists, err)
 		}
 		if err := push("right"); err != nil {
 			t.Fatal(err)
@@ -177,12 +177,12 @@ func TestWrongDigestsAreRefused(t *testing.T) {
 		}
 		defer body.Close()
 		if _, err := io.ReadAll(body); !errors.Is(err, registry.ErrDigest) {
-			t.Errorf("other bytes were read: %v", err)
+			t.Errorf("read of wrong content: error = %v, want ErrDigest", err)
 		}
 	})
 }
 
-func TestFailuresThatPassAreRetriedAndOthersAreNot(t *testing.T) {
+func TestClientRetriesOnlyTransientFailures(t *testing.T) {
 	t.Parallel()
 	store := registrytest.Start(t)
 	for status, tries := range map[int]int64{429: 3, 500: 3, 503: 3, 403: 1, 400: 1} {
@@ -199,13 +199,13 @@ func TestFailuresThatPassAreRetriedAndOthersAreNot(t *testing.T) {
 			}
 			_, err := registrytest.Client(t, f.Reach()).HasBlob(t.Context(), "modules/web", schema.Digest(nil))
 			if (err == nil) != (tries == 3) || f.Requests.Load() != tries {
-				t.Errorf("%d requests, error %v", f.Requests.Load(), err)
+				t.Errorf("got %d requests, want %d (error: %v)", f.Requests.Load(), tries, err)
 			}
 		})
 	}
 }
 
-func TestTheContextEndsAHungRequest(t *testing.T) {
+func TestCancelInterruptsHungRequest(t *testing.T) {
 	t.Parallel()
 	store := registrytest.Start(t)
 	f := registrytest.NewFront(t, store)
@@ -220,26 +220,26 @@ func TestTheContextEndsAHungRequest(t *testing.T) {
 		cancel()
 	}()
 	if err := registrytest.Client(t, f.Reach()).Resolve(ctx, "modules/web", schema.Digest(nil)); !errors.Is(err, context.Canceled) {
-		t.Error(err)
+		t.Errorf("error = %v, want context.Canceled", err)
 	}
 }
 
-func TestAnotherServersCertificateIsRefused(t *testing.T) {
+func TestClientRejectsUntrustedCertificate(t *testing.T) {
 	t.Parallel()
 	store, other := registrytest.Start(t), registrytest.Start(t)
-	elsewhere := testenv.StartRelay(t, "127.0.0.2:0", store.Address) // which its certificate does not name
-	for name, spoil := range map[string]func(*registry.Config){
+	elsewhere := testenv.StartRelay(t, "127.0.0.2:0", store.Address) // an address that the certificate does not cover
+	for name, misconfigure := range map[string]func(*registry.Config){
 		"fingerprint": func(c *registry.Config) { c.Fingerprint = other.Fingerprint },
 		"CA":          func(c *registry.Config) { c.Fingerprint, c.CA = "", other.CA },
 		"address":     func(c *registry.Config) { c.URL = "https://" + elsewhere.Address },
 	} {
 		config := store.Config()
-		spoil(&config)
+		misconfigure(&config)
 		if err := registrytest.Client(t, config).Resolve(t.Context(), "modules/web", schema.Digest(nil)); err == nil || registry.NotFound(err) {
-			t.Errorf("%s of another: %v", name, err)
+			t.Errorf("wrong %s: error = %v, want a TLS failure", name, err)
 		}
 	}
 	if _, err := registry.NewClient(registry.Config{URL: store.URL}); err == nil {
-		t.Error("a client that trusts nobody in particular was made")
+		t.Error("NewClient without a CA or fingerprint succeeded")
 	}
 }

@@ -11,11 +11,11 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testenv.Children(map[string]func(args ...string) error{"normalise": normalise, "mirror": mirror})
+	testenv.Children(map[string]func(args ...string) error{"normalise": normaliseInChild, "mirror": mirrorInChild})
 	testenv.Run(m, registrytest.Leaks())
 }
 
-func TestBlobsGoInAndComeOutByDigest(t *testing.T) {
+func TestBlobRoundTrip(t *testing.T) {
 	t.Parallel()
 	registrytest.Each(t, func(t *testing.T, store *registrytest.Registry) {
 		client := store.Client(t)
@@ -32,7 +32,7 @@ func TestBlobsGoInAndComeOutByDigest(t *testing.T) {
 			}
 		}
 		if opened != 1 {
-			t.Errorf("a blob that was there was pushed again: opened %d times", opened)
+			t.Errorf("blob was uploaded %d times, want 1", opened)
 		}
 		body, size, err := client.Blob(t.Context(), "modules/db", digest)
 		if err != nil {
@@ -41,7 +41,7 @@ func TestBlobsGoInAndComeOutByDigest(t *testing.T) {
 		defer body.Close()
 		got, err := io.ReadAll(body)
 		if err != nil || string(got) != "hello" || size != 5 {
-			t.Fatalf("got %q, size %d, error %v", got, size, err)
+			t.Fatalf("Blob = %q, size %d, error %v, want hello, size 5", got, size, err)
 		}
 	})
 }

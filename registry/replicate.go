@@ -13,33 +13,32 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// Replication is how far a registry has been brought to another.
+// Replication is the progress or result of [Client.Replicate].
 type Replication struct {
-	Done, Total int      // manifests and indexes
-	Bytes       int64    // of blobs that the other did not have
-	Missing     []string // what this registry names and has lost itself, as "repository@digest: reason"
+	Done, Total int      // counts of manifests and indexes
+	Bytes       int64    // size of the blobs uploaded
+	Missing     []string // content missing from the source, as "repository@digest: reason"
 }
 
-// ReplicationOptions of [Client.Replicate].
+// ReplicationOptions configures [Client.Replicate].
 type ReplicationOptions struct {
-	Repositories []string // those alone; nil is all, for which this client's token needs [ActionList]
-	// KeepTags leaves a tag of the other's as it is when it names something else there: the other
-	// is the newer one. Lists of attachments are joined in any case.
+	Repositories []string // repositories to copy; nil means all, which requires [ActionList] on the source
+	// KeepTags preserves tags that point to other content in the destination. Set it if the destination is
+	// newer. Referrers indexes are always merged.
 	KeepTags bool
 	Progress func(Replication) // called from one goroutine at a time; may be nil
 }
 
-// replicators is how many repositories are brought over at once.
-const replicators = 4
+// replicationWorkers is the number of repositories copied concurrently.
+const replicationWorkers = 4
 
-// Replicate brings everything this registry names to another: manifests and indexes with their
-// blobs, attachments and tags, under the same repositories, by digest. What is there already is
-// not sent again, so that broken off and begun again it goes on, and a second time it sends what
-// is new and what the other has lost since. A manifest goes after everything it names and is read
-// back, so that whatever resolves there is whole, a module with its images. Nothing is deleted there.
+// Replicate copies all manifests, indexes, blobs, attachments and tags to the same repositories of another
+// registry. It skips content that the destination has, so calling it again resumes an interrupted copy and
+// restores lost content. Each manifest is pushed after everything it references, including a module's images,
+// and is read back. Nothing is deleted.
 //
-// What this registry has lost itself stops nothing: it is listed. This client's token needs
-// [ActionPull], the other's [ActionPull] and [ActionPush].
+// Content missing from the source is listed in the result and is not an error. The source token needs
+// [ActionPull]; the destination token needs [ActionPull] and [ActionPush].
 func (c *Client) Replicate(ctx context.Context, to *Client, options ReplicationOptions) (Replication, error) {
 	repositories := options.Repositories
 	if repositories == nil {
@@ -48,30 +47,30 @@ func (c *Client) Replicate(ctx context.Context, to *Client, options ReplicationO
 			return Replication{}, err
 		}
 	}
-	r := &replication{from: c, to: to, options: options, places: map[string]string{}}
+	r := &replicator{from: c, to: to, options: options, blobRepos: map[string]string{}}
 	contents := make([][]Content, len(repositories))
-	err := eachOf(ctx, repositories, func(ctx context.Context, i int) error {
+	err := forEachRepository(ctx, repositories, func(ctx context.Context, i int) error {
 		var dangling []Tag
 		var err error
 		contents[i], dangling, err = c.ContentsOf(ctx, repositories[i])
-		r.note(func(did *Replication) {
-			did.Total += len(contents[i])
+		r.updateProgress(func(progress *Replication) {
+			progress.Total += len(contents[i])
 			for _, tag := range dangling {
-				did.Missing = append(did.Missing, fmt.Sprintf("%s:%s: its manifest is gone", tag.Repository, tag.Name))
+				progress.Missing = append(progress.Missing, fmt.Sprintf("%s:%s: manifest is missing", tag.Repository, tag.Name))
 			}
 		})
 		return err
 	})
 	if err != nil {
-		return r.did, fmt.Errorf("list what there is to copy: %w", err)
+		return r.progress, fmt.Errorf("list source contents: %w", err)
 	}
-	// The manifests of modules name images in other repositories, so they go last.
+	// Copy module manifests last, because they reference images in other repositories.
 	for _, modules := range []bool{false, true} {
-		if err = eachOf(ctx, repositories, func(ctx context.Context, i int) error {
-			if moduleRepository(repositories[i]) != modules {
+		if err = forEachRepository(ctx, repositories, func(ctx context.Context, i int) error {
+			if isModuleRepository(repositories[i]) != modules {
 				return nil
 			}
-			if err := r.repository(ctx, repositories[i], contents[i]); err != nil {
+			if err := r.copyRepository(ctx, repositories[i], contents[i]); err != nil {
 				return fmt.Errorf("copy %s: %w", repositories[i], err)
 			}
 			return nil
@@ -79,60 +78,60 @@ func (c *Client) Replicate(ctx context.Context, to *Client, options ReplicationO
 			break
 		}
 	}
-	slices.Sort(r.did.Missing)
-	return r.did, err
+	slices.Sort(r.progress.Missing)
+	return r.progress, err
 }
 
-// moduleRepository says whether a repository holds the manifests of a module.
-func moduleRepository(repository string) bool {
+// isModuleRepository reports whether a repository holds module manifests.
+func isModuleRepository(repository string) bool {
 	module, found := strings.CutPrefix(repository, ManifestRepository(""))
 	return found && !strings.Contains(module, "/")
 }
 
-// eachOf works on several repositories at once, until one fails.
-func eachOf(ctx context.Context, repositories []string, work func(ctx context.Context, i int) error) error {
+// forEachRepository calls work concurrently for each repository, and cancels the rest on the first error.
+func forEachRepository(ctx context.Context, repositories []string, work func(ctx context.Context, i int) error) error {
 	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(replicators)
+	group.SetLimit(replicationWorkers)
 	for i := range repositories {
 		group.Go(func() error { return work(ctx, i) })
 	}
 	return group.Wait()
 }
 
-// replication is one run of [Client.Replicate].
-type replication struct {
+// replicator holds the state of one [Client.Replicate] call.
+type replicator struct {
 	from, to *Client
 	options  ReplicationOptions
 
-	mu     sync.Mutex
-	did    Replication
-	places map[string]string // blob to a repository there that has it
+	mu        sync.Mutex
+	progress  Replication
+	blobRepos map[string]string // blob digest -> a destination repository that has it
 }
 
-func (r *replication) note(change func(*Replication)) {
+func (r *replicator) updateProgress(change func(*Replication)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	change(&r.did)
+	change(&r.progress)
 	if r.options.Progress != nil {
-		r.options.Progress(r.did)
+		r.options.Progress(r.progress)
 	}
 }
 
-// lostError says what the registry that is copied names and does not have any more.
+// lostError reports referenced content that is missing or damaged in the source registry.
 type lostError struct{ error }
 
-// repository copies what one repository holds, children before the indexes that name them. An
-// index of which a child is lost is lost as well.
-func (r *replication) repository(ctx context.Context, repository string, contents []Content) error {
+// copyRepository copies a repository's contents, children before their indexes. An index with a lost child
+// also counts as lost.
+func (r *replicator) copyRepository(ctx context.Context, repository string, contents []Content) error {
 	tags, err := r.to.Tags(ctx, repository)
 	if err != nil {
 		return err
 	}
-	held := map[string]Content{}
+	byDigest := map[string]Content{}
 	for _, content := range contents {
-		held[content.Digest] = content
+		byDigest[content.Digest] = content
 	}
-	seen := map[string]error{} // by digest; what was lost of it
+	seen := map[string]error{} // result of each visit, by digest
 	var visit func(content Content) error
 	visit = func(content Content) error {
 		if lost, done := seen[content.Digest]; done {
@@ -140,16 +139,16 @@ func (r *replication) repository(ctx context.Context, repository string, content
 		}
 		var err error
 		for _, child := range content.Children {
-			if below, ok := held[child]; err != nil {
+			if childContent, ok := byDigest[child]; err != nil {
 				break
 			} else if ok {
-				err = visit(below)
+				err = visit(childContent)
 			} else {
-				err = r.lost(ctx, content, fmt.Errorf("its manifest %s is gone", child))
+				err = r.lostUnlessDeleted(ctx, content, fmt.Errorf("manifest %s is missing", child))
 			}
 		}
 		if err == nil {
-			err = r.content(ctx, content, tags)
+			err = r.copyContent(ctx, content, tags)
 		}
 		seen[content.Digest] = err
 		return err
@@ -160,26 +159,26 @@ func (r *replication) repository(ctx context.Context, repository string, content
 		if err != nil && !errors.As(err, &lost) {
 			return err
 		}
-		r.note(func(did *Replication) {
-			did.Done++
+		r.updateProgress(func(progress *Replication) {
+			progress.Done++
 			if err != nil {
-				did.Missing = append(did.Missing, fmt.Sprintf("%s@%s: %s", repository, content.Digest, lost))
+				progress.Missing = append(progress.Missing, fmt.Sprintf("%s@%s: %s", repository, content.Digest, lost))
 			}
 		})
 	}
 	return nil
 }
 
-// content copies one manifest or index under those of its tags that do not name it there yet.
-// Its blobs are looked for in any case: the other may have lost one, and what names it resolves.
-func (r *replication) content(ctx context.Context, content Content, there []string) error {
-	tags, err := r.missingTags(ctx, content, there)
+// copyContent copies a manifest or index under the tags that the destination lacks. It always checks the
+// blobs, because the destination may have lost one and still have the manifest.
+func (r *replicator) copyContent(ctx context.Context, content Content, destTags []string) error {
+	tags, err := r.missingTags(ctx, content, destTags)
 	if err != nil {
 		return err
 	}
 	var d document
 	if len(tags) > 0 {
-		d, err = r.from.document(ctx, content.Repository, content.Digest)
+		d, err = r.from.getDocument(ctx, content.Repository, content.Digest)
 		if NotFound(err) {
 			return nil // deleted since it was listed
 		}
@@ -189,22 +188,23 @@ func (r *replication) content(ctx context.Context, content Content, there []stri
 	}
 	for _, blob := range content.Blobs {
 		var lost lostError
-		if err := r.blob(ctx, content.Repository, blob); errors.As(err, &lost) {
-			return r.lost(ctx, content, lost)
+		if err := r.copyBlob(ctx, content.Repository, blob); errors.As(err, &lost) {
+			return r.lostUnlessDeleted(ctx, content, lost)
 		} else if err != nil {
 			return err
 		}
 	}
 	for _, tag := range tags {
-		if err := r.to.put(ctx, content.Repository, tag, d); err != nil {
+		if err := r.to.putDocument(ctx, content.Repository, tag, d); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// lost says that something is lost, unless what names it was deleted since it was listed.
-func (r *replication) lost(ctx context.Context, content Content, why error) error {
+// lostUnlessDeleted returns a lostError, or nil if content has been deleted from the source since it was
+// listed.
+func (r *replicator) lostUnlessDeleted(ctx context.Context, content Content, cause error) error {
 	err := r.from.Resolve(ctx, content.Repository, content.Digest)
 	if NotFound(err) {
 		return nil
@@ -212,25 +212,25 @@ func (r *replication) lost(ctx context.Context, content Content, why error) erro
 	if err != nil {
 		return err
 	}
-	return lostError{why}
+	return lostError{cause}
 }
 
-// missingTags are those a content still needs there. Its content tag is always among its tags:
-// it keeps the copy from garbage collectors. That a tag is listed does not say that it names
-// anything: a registry whose disk was full, or that died, has begun one and not ended it.
-func (r *replication) missingTags(ctx context.Context, content Content, there []string) ([]string, error) {
+// missingTags returns the tags to push for content. The content tag is always considered, because it protects
+// the copy from garbage collection. Listed tags are checked too, since a crash or full disk can leave one
+// partially written.
+func (r *replicator) missingTags(ctx context.Context, content Content, destTags []string) ([]string, error) {
 	var missing []string
-	own := ContentTag(content.Digest)
-	if err := r.to.head(ctx, content.Repository, own); namesNothing(err) {
-		missing = append(missing, own)
+	contentTag := ContentTag(content.Digest)
+	if err := r.to.headDocument(ctx, content.Repository, contentTag); isMissingOrBrokenTag(err) {
+		missing = append(missing, contentTag)
 	} else if err != nil {
-		return nil, fmt.Errorf("look for %s:%s: %w", content.Repository, own, err)
+		return nil, fmt.Errorf("check tag %s:%s: %w", content.Repository, contentTag, err)
 	}
 	for _, tag := range content.Tags {
-		if tag == own {
+		if tag == contentTag {
 			continue
 		}
-		needed, err := r.needs(ctx, content, tag, there)
+		needed, err := r.shouldPushTag(ctx, content, tag, destTags)
 		if err != nil {
 			return nil, err
 		}
@@ -241,55 +241,56 @@ func (r *replication) missingTags(ctx context.Context, content Content, there []
 	return missing, nil
 }
 
-// namesNothing says of an error that a tag is to be put again. An empty link, as a full disk leaves one, is answered
-// like a fault of the registry itself, which putting the tag then brings to light.
-func namesNothing(err error) bool {
+// isMissingOrBrokenTag reports whether err means that a tag must be pushed again. A full disk can leave an
+// empty tag link, which yields a 500. If the 500 has another cause, the push reports it.
+func isMissingOrBrokenTag(err error) bool {
 	var status *StatusError
 	return NotFound(err) || errors.As(err, &status) && status.Status == http.StatusInternalServerError
 }
 
-// needs says whether a tag that can change has to be set there.
-func (r *replication) needs(ctx context.Context, content Content, tag string, there []string) (bool, error) {
-	if _, found := slices.BinarySearch(there, tag); !found {
+// shouldPushTag reports whether a mutable tag must be set in the destination. If the tag is a referrers index
+// that differs, it merges the index instead.
+func (r *replicator) shouldPushTag(ctx context.Context, content Content, tag string, destTags []string) (bool, error) {
+	if _, found := slices.BinarySearch(destTags, tag); !found {
 		return true, nil
 	}
-	now, err := r.to.document(ctx, content.Repository, tag)
+	current, err := r.to.getDocument(ctx, content.Repository, tag)
 	switch {
-	case namesNothing(err):
+	case isMissingOrBrokenTag(err):
 		return true, nil
-	case err != nil || now.digest() == content.Digest:
+	case err != nil || current.digest() == content.Digest:
 		return false, err
 	}
 	if subject := strings.Replace(tag, "-", ":", 1); IsDigest(subject) {
-		return false, r.join(ctx, content.Repository, subject)
+		return false, r.mergeReferrers(ctx, content.Repository, subject)
 	}
 	return !r.options.KeepTags, nil
 }
 
-// join adds what is attached to a digest here to the list of what is attached to it there.
-func (r *replication) join(ctx context.Context, repository, subject string) error {
-	index, err := r.from.referrers(ctx, repository, subject)
+// mergeReferrers adds a subject's referrers in the source to its referrers index in the destination.
+func (r *replicator) mergeReferrers(ctx context.Context, repository, subject string) error {
+	index, err := r.from.readReferrers(ctx, repository, subject)
 	if err != nil {
 		return err
 	}
 	for _, entry := range index.Manifests {
-		if err := r.to.list(ctx, Subject{Repository: repository, Digest: subject}, entry); err != nil {
+		if err := r.to.addReferrer(ctx, Subject{Repository: repository, Digest: subject}, entry); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// blob copies a blob; one that another repository there has is not sent again.
-func (r *replication) blob(ctx context.Context, repository string, blob Blob) error {
+// copyBlob copies a blob, or mounts it if another destination repository already has it.
+func (r *replicator) copyBlob(ctx context.Context, repository string, blob Blob) error {
 	r.mu.Lock()
-	place := r.places[blob.Digest]
+	mountFrom := r.blobRepos[blob.Digest]
 	r.mu.Unlock()
-	if place == repository {
+	if mountFrom == repository {
 		return nil
 	}
-	if place != "" {
-		if done, err := r.to.MountBlob(ctx, repository, blob.Digest, place); err == nil && done {
+	if mountFrom != "" {
+		if done, err := r.to.MountBlob(ctx, repository, blob.Digest, mountFrom); err == nil && done {
 			return nil
 		}
 	}
@@ -297,27 +298,27 @@ func (r *replication) blob(ctx context.Context, repository string, blob Blob) er
 	err := r.to.PushBlob(ctx, repository, blob.Digest, blob.Size, func() (io.ReadCloser, error) {
 		body, size, err := r.from.Blob(ctx, repository, blob.Digest)
 		if NotFound(err) {
-			return nil, permanent{lostError{fmt.Errorf("its blob %s is gone", blob.Digest)}}
+			return nil, permanentError{lostError{fmt.Errorf("blob %s is missing", blob.Digest)}}
 		}
 		sent = size
 		return body, err
 	})
 	if errors.Is(err, ErrDigest) {
-		return lostError{fmt.Errorf("its blob %s is damaged: %w", blob.Digest, err)}
+		return lostError{fmt.Errorf("blob %s is damaged: %w", blob.Digest, err)}
 	}
 	if err != nil {
 		return err
 	}
 	if sent > 0 {
-		if there, err := r.to.holds(ctx, repository, blob); err != nil {
+		if exists, err := r.to.blobExists(ctx, repository, blob); err != nil {
 			return err
-		} else if !there {
-			return fmt.Errorf("push blob %s to %s: the registry took it, and does not have it", blob.Digest, repository)
+		} else if !exists {
+			return fmt.Errorf("push blob %s to %s: the registry accepted the upload but does not have the blob", blob.Digest, repository)
 		}
 	}
-	r.note(func(did *Replication) {
-		did.Bytes += sent
-		r.places[blob.Digest] = repository
+	r.updateProgress(func(progress *Replication) {
+		progress.Bytes += sent
+		r.blobRepos[blob.Digest] = repository
 	})
 	return nil
 }

@@ -15,32 +15,32 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/types"
 )
 
-// Saved is an image that was written for a container engine.
+// Saved describes an image written by [Client.SaveImage].
 type Saved struct {
-	Digest  string   // of the image or index that the reference meant
+	Digest  string   // digest of the image or index that the reference resolved to
 	DiffIDs []string // digests of the uncompressed layers
-	OnBuild []string // instructions it adds to what is built on it
+	OnBuild []string // the image's ONBUILD instructions
 }
 
-// SaveImage writes an image, carried or outside, as a tar that `docker load` reads, named tag.
-// Layers pass through files in dir.
+// SaveImage writes a mapped or external image to w as a tar for `docker load`, with the given tag. It buffers
+// layers in temporary files in dir.
 func (c *Client) SaveImage(ctx context.Context, reference, platform, tag, dir string, w io.Writer) (Saved, error) {
 	p, err := splitPlatform(platform)
 	if err != nil {
 		return Saved{}, err
 	}
-	image, err := c.baseImage(ctx, reference, p)
+	image, err := c.resolveBaseImage(ctx, reference, p)
 	if err != nil {
 		return Saved{}, fmt.Errorf("save %s: %w", reference, err)
 	}
-	diffIDs, err := image.save(ctx, tag, dir, w)
+	diffIDs, err := image.writeDockerArchive(ctx, tag, dir, w)
 	if err != nil {
 		return Saved{}, fmt.Errorf("save %s: %w", reference, err)
 	}
 	return Saved{Digest: image.digest, DiffIDs: diffIDs, OnBuild: image.config.Config.OnBuild}, nil
 }
 
-func (b *base) save(ctx context.Context, tag, dir string, w io.Writer) ([]string, error) {
+func (b *baseImage) writeDockerArchive(ctx context.Context, tag, dir string, w io.Writer) ([]string, error) {
 	tw := tar.NewWriter(w)
 	put := func(name string, size int64, r io.Reader) error {
 		if err := tw.WriteHeader(&tar.Header{Typeflag: tar.TypeReg, Name: name, Mode: 0o644, Size: size}); err != nil {
@@ -51,9 +51,9 @@ func (b *base) save(ctx context.Context, tag, dir string, w io.Writer) ([]string
 	}
 	var names, diffIDs []string
 	for i, l := range b.manifest.Layers {
-		// A layer is complete and checked before the engine sees any of it.
+		// Download and verify each layer before the engine sees any of it.
 		name := fmt.Sprintf("layer-%d.tar", i)
-		body, err := b.source.blob(ctx, l.Digest.String(), l.Size)
+		body, err := b.source.openBlob(ctx, l.Digest.String(), l.Size)
 		if err != nil {
 			return nil, err
 		}
@@ -61,13 +61,13 @@ func (b *base) save(ctx context.Context, tag, dir string, w io.Writer) ([]string
 		if err := writeFile(file, body); err != nil {
 			return nil, fmt.Errorf("read layer %s: %w", l.Digest, err)
 		}
-		if err := putFile(file, name, l.Size, put); err != nil {
+		if err := moveFileToArchive(file, name, l.Size, put); err != nil {
 			return nil, err
 		}
 		names = append(names, name)
 		diffIDs = append(diffIDs, b.config.RootFS.DiffIDs[i].String())
 	}
-	config, err := b.configFor(tag)
+	config, err := b.configForEngine(tag)
 	if err != nil {
 		return nil, err
 	}
@@ -84,31 +84,30 @@ func (b *base) save(ctx context.Context, tag, dir string, w io.Writer) ([]string
 	return diffIDs, tw.Close()
 }
 
-// configFor is the image's config for an engine that shall know it as tag. An engine has equal images
-// once, and loses that one when it is removed for one builder while it is loaded for another: so the
-// tag stands in it. And it has a history that tells of every layer: Podman builds on no other, and the
-// images we make have none.
-func (b *base) configFor(tag string) ([]byte, error) {
+// configForEngine returns the image config with two changes. It embeds tag, because engines deduplicate
+// identical images, so one builder could remove the image while another loads it. It also adds a history
+// entry per layer if needed, which Podman requires and Mesh's images lack.
+func (b *baseImage) configForEngine(tag string) ([]byte, error) {
 	var config map[string]any
-	decoder := json.NewDecoder(bytes.NewReader(b.raw))
+	decoder := json.NewDecoder(bytes.NewReader(b.rawConfig))
 	decoder.UseNumber()
 	if err := decoder.Decode(&config); err != nil {
 		return nil, fmt.Errorf("read image config: %w", err)
 	}
-	config["comment"] = tag // which nothing that is built on the image inherits
-	told := 0
+	config["comment"] = tag // derived images do not inherit the comment
+	historyLayers := 0
 	for _, h := range b.config.History {
 		if !h.EmptyLayer {
-			told++
+			historyLayers++
 		}
 	}
-	if told != len(b.manifest.Layers) {
+	if historyLayers != len(b.manifest.Layers) {
 		config["history"] = make([]v1.History, len(b.manifest.Layers))
 	}
 	return json.Marshal(config)
 }
 
-func putFile(file, name string, size int64, put func(string, int64, io.Reader) error) error {
+func moveFileToArchive(file, name string, size int64, put func(string, int64, io.Reader) error) error {
 	f, err := os.Open(file)
 	if err != nil {
 		return err
@@ -118,13 +117,13 @@ func putFile(file, name string, size int64, put func(string, int64, io.Reader) e
 	return put(name, size, f)
 }
 
-// Inspect says what [Client.Mirror] would leave in the mesh's registry, and copies nothing.
+// Inspect returns the result that [Client.Mirror] would return, without copying anything.
 func (c *Client) Inspect(ctx context.Context, reference string, platforms []string) (Mirrored, error) {
 	r, err := ParseReference(reference)
 	if err != nil {
-		return Mirrored{}, permanent{err}
+		return Mirrored{}, permanentError{err}
 	}
-	from, root, err := c.find(ctx, r)
+	from, root, err := c.findImage(ctx, r)
 	if err != nil {
 		return Mirrored{}, fmt.Errorf("resolve %s: %w", reference, err)
 	}
@@ -132,25 +131,25 @@ func (c *Client) Inspect(ctx context.Context, reference string, platforms []stri
 	_, carried := from.(meshSource)
 	found := Mirrored{Upstream: root.digest(), Carried: carried}
 	if types.MediaType(root.mediaType).IsIndex() && len(platforms) > 0 {
-		if root, err = keepPlatforms(root, platforms); err != nil {
+		if root, err = filterPlatforms(root, platforms); err != nil {
 			return Mirrored{}, fmt.Errorf("resolve %s: %w", reference, err)
 		}
 	}
 	found.Image = Image{Digest: root.digest(), Size: int64(len(root.data)), MediaType: root.mediaType}
-	if found.Platforms, err = c.platforms(ctx, from, root); err != nil {
+	if found.Platforms, err = c.listPlatforms(ctx, from, root); err != nil {
 		return Mirrored{}, fmt.Errorf("resolve %s: %w", reference, err)
 	}
 	return found, nil
 }
 
-// platforms lists those of an image or index, sorted.
-func (c *Client) platforms(ctx context.Context, from source, d document) ([]string, error) {
+// listPlatforms returns the sorted platforms of an image or index.
+func (c *Client) listPlatforms(ctx context.Context, from source, d document) ([]string, error) {
 	if !types.MediaType(d.mediaType).IsIndex() {
 		manifest, err := v1.ParseManifest(bytes.NewReader(d.data))
 		if err != nil {
 			return nil, err
 		}
-		return c.platformOf(ctx, from, manifest)
+		return c.readImagePlatform(ctx, from, manifest)
 	}
 	index, err := v1.ParseIndexManifest(bytes.NewReader(d.data))
 	if err != nil {
@@ -160,11 +159,11 @@ func (c *Client) platforms(ctx context.Context, from source, d document) ([]stri
 	for _, child := range index.Manifests {
 		switch {
 		case child.Platform == nil:
-			below, err := from.document(ctx, child.Digest.String())
+			childDocument, err := from.getDocument(ctx, child.Digest.String())
 			if err != nil {
 				return nil, err
 			}
-			found, err := c.platforms(ctx, from, below)
+			found, err := c.listPlatforms(ctx, from, childDocument)
 			if err != nil {
 				return nil, err
 			}

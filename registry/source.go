@@ -15,7 +15,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// document is a manifest or an index, as the bytes its digest is of.
+// document is a raw OCI manifest or index.
 type document struct {
 	mediaType string
 	data      []byte
@@ -23,15 +23,15 @@ type document struct {
 
 func (d document) digest() string { return schema.Digest(d.data) }
 
-// source is where an image is read from while it is copied.
+// source provides the manifests and blobs of an image being copied.
 type source interface {
-	// document reads a manifest or index by tag or digest.
-	document(ctx context.Context, reference string) (document, error)
-	// blob opens a blob.
-	blob(ctx context.Context, digest string, size int64) (io.ReadCloser, error)
+	// getDocument reads a manifest or index by tag or digest.
+	getDocument(ctx context.Context, reference string) (document, error)
+	// openBlob opens a blob by digest.
+	openBlob(ctx context.Context, digest string, size int64) (io.ReadCloser, error)
 }
 
-// MaxDocument is the size of manifest that every registry accepts.
+// MaxDocument is the largest manifest size that every registry accepts.
 const MaxDocument = 4 << 20
 
 // meshSource reads from a repository of the mesh's own registry.
@@ -40,11 +40,11 @@ type meshSource struct {
 	repository string
 }
 
-func (s meshSource) document(ctx context.Context, reference string) (document, error) {
-	return s.client.document(ctx, s.repository, reference)
+func (s meshSource) getDocument(ctx context.Context, reference string) (document, error) {
+	return s.client.getDocument(ctx, s.repository, reference)
 }
 
-func (s meshSource) blob(ctx context.Context, digest string, _ int64) (io.ReadCloser, error) {
+func (s meshSource) openBlob(ctx context.Context, digest string, _ int64) (io.ReadCloser, error) {
 	body, _, err := s.client.Blob(ctx, s.repository, digest)
 	return body, err
 }
@@ -52,8 +52,8 @@ func (s meshSource) blob(ctx context.Context, digest string, _ int64) (io.ReadCl
 // layoutSource reads from an OCI image layout on disk.
 type layoutSource struct{ dir string }
 
-// root gives the digest of the one image or index the layout holds.
-func (s layoutSource) root() (string, error) {
+// rootDigest returns the digest of the layout's only image or index.
+func (s layoutSource) rootDigest() (string, error) {
 	text, err := os.ReadFile(filepath.Join(s.dir, "index.json"))
 	if err != nil {
 		return "", err
@@ -63,22 +63,22 @@ func (s layoutSource) root() (string, error) {
 		return "", fmt.Errorf("index.json: %w", err)
 	}
 	if len(index.Manifests) != 1 {
-		return "", fmt.Errorf("index.json names %d images and must name one", len(index.Manifests))
+		return "", fmt.Errorf("index.json lists %d images, expected 1", len(index.Manifests))
 	}
 	return index.Manifests[0].Digest.String(), nil
 }
 
-func (s layoutSource) path(digest string) string {
+func (s layoutSource) blobPath(digest string) string {
 	return filepath.Join(s.dir, "blobs", "sha256", strings.TrimPrefix(digest, "sha256:"))
 }
 
-func (s layoutSource) document(_ context.Context, reference string) (document, error) {
+func (s layoutSource) getDocument(_ context.Context, reference string) (document, error) {
 	if !IsDigest(reference) {
-		return document{}, permanent{fmt.Errorf("%q is not a digest", reference)}
+		return document{}, permanentError{fmt.Errorf("%q is not a digest", reference)}
 	}
-	data, err := os.ReadFile(s.path(reference))
+	data, err := os.ReadFile(s.blobPath(reference))
 	if err != nil {
-		return document{}, permanent{err}
+		return document{}, permanentError{err}
 	}
 	return parseDocument(data)
 }
@@ -90,7 +90,7 @@ func parseDocument(data []byte) (document, error) {
 		Manifests json.RawMessage `json:"manifests"`
 	}
 	if err := json.Unmarshal(data, &head); err != nil {
-		return document{}, permanent{err}
+		return document{}, permanentError{err}
 	}
 	if head.MediaType == "" { // optional in OCI documents
 		head.MediaType = mediaTypeImage
@@ -101,41 +101,41 @@ func parseDocument(data []byte) (document, error) {
 	return document{mediaType: head.MediaType, data: data}, nil
 }
 
-func (s layoutSource) blob(_ context.Context, digest string, size int64) (io.ReadCloser, error) {
-	file, err := os.Open(s.path(digest))
+func (s layoutSource) openBlob(_ context.Context, digest string, size int64) (io.ReadCloser, error) {
+	file, err := os.Open(s.blobPath(digest))
 	if err != nil {
-		return nil, permanent{err}
+		return nil, permanentError{err}
 	}
-	return verify(file, digest, size), nil
+	return newVerifyingReader(file, digest, size), nil
 }
 
-// imageSource reads from an image in memory or on disk that a library made.
+// imageSource reads from a go-containerregistry image.
 type imageSource struct{ image v1.Image }
 
-func (s imageSource) document(context.Context, string) (document, error) {
+func (s imageSource) getDocument(context.Context, string) (document, error) {
 	data, err := s.image.RawManifest()
 	if err != nil {
-		return document{}, permanent{err}
+		return document{}, permanentError{err}
 	}
 	mediaType, err := s.image.MediaType()
 	return document{mediaType: string(mediaType), data: data}, err
 }
 
-func (s imageSource) blob(_ context.Context, digest string, _ int64) (io.ReadCloser, error) {
+func (s imageSource) openBlob(_ context.Context, digest string, _ int64) (io.ReadCloser, error) {
 	config, err := s.image.RawConfigFile()
 	if err != nil {
-		return nil, permanent{err}
+		return nil, permanentError{err}
 	}
 	if schema.Digest(config) == digest {
 		return io.NopCloser(bytes.NewReader(config)), nil
 	}
 	hash, err := v1.NewHash(digest)
 	if err != nil {
-		return nil, permanent{err}
+		return nil, permanentError{err}
 	}
 	layer, err := s.image.LayerByDigest(hash)
 	if err != nil {
-		return nil, permanent{err}
+		return nil, permanentError{err}
 	}
 	return layer.Compressed()
 }

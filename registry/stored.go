@@ -26,20 +26,20 @@ type StoredBlob struct {
 
 // ReadImage reads an image's manifest and config. From an index it selects the given platform.
 func (c *Client) ReadImage(ctx context.Context, repository, digest, platform string) (StoredImage, error) {
-	manifest, err := c.document(ctx, repository, digest)
+	manifest, err := c.getDocument(ctx, repository, digest)
 	if err == nil && types.MediaType(manifest.mediaType).IsIndex() {
 		if digest, err = selectPlatform(manifest, platform); err == nil {
-			manifest, err = c.document(ctx, repository, digest)
+			manifest, err = c.getDocument(ctx, repository, digest)
 		}
 	}
 	if err != nil {
 		return StoredImage{}, err
 	}
-	found, err := c.baseOf(ctx, meshSource{client: c, repository: repository}, manifest, v1.Platform{})
+	found, err := c.loadBaseImage(ctx, meshSource{client: c, repository: repository}, manifest, v1.Platform{})
 	if err != nil {
 		return StoredImage{}, err
 	}
-	image := StoredImage{Manifest: manifest.data, Config: found.raw}
+	image := StoredImage{Manifest: manifest.data, Config: found.rawConfig}
 	for _, layer := range found.manifest.Layers {
 		image.Layers = append(image.Layers, StoredBlob{Repository: repository, Digest: layer.Digest.String(), Size: layer.Size})
 	}

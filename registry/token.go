@@ -22,26 +22,25 @@ const (
 
 // Actions a token can allow in the registry as a whole, with [WholeRegistry] as the repository.
 const (
-	ActionList    = "list"    // the names of all repositories
-	ActionCollect = "collect" // free what nothing names
+	ActionList    = "list"    // list all repositories
+	ActionCollect = "collect" // run garbage collection
 )
 
-// WholeRegistry stands where the pattern of repositories would. No repository has this name.
+// WholeRegistry is the repository pattern for registry-wide actions. It is not a valid repository name.
 const WholeRegistry = "_registry"
 
-// ErrToken is what every refusal of a token wraps.
+// ErrToken is wrapped by every token verification error.
 var ErrToken = errors.New("token refused")
 
-// Claims is what a token says of its bearer.
+// Claims holds a token's subject, permissions and validity period.
 type Claims struct {
-	Subject  string   // who it was made for, as "host/n1"; for logs
-	Access   []Access // nothing else is allowed
+	Subject  string   // identifies the bearer in logs, such as "host/n1"
+	Access   []Access // anything not listed is denied
 	IssuedAt time.Time
-	Expires  time.Time // zero is never
+	Expires  time.Time // zero means no expiry
 }
 
-// Access allows actions in the repositories that a pattern names. In a pattern a component
-// "*" stands for exactly one component; as the last one it stands for one or more.
+// Access allows actions on the repositories that match a pattern; see [MatchRepository].
 type Access struct {
 	Repository string   `json:"repository"`
 	Actions    []string `json:"actions"`
@@ -59,10 +58,10 @@ type tokenClaims struct {
 	Expires  int64    `json:"exp,omitempty"`
 }
 
-// maxToken bounds what is parsed before a signature has been checked.
-const maxToken = 16 << 10
+// maxTokenBytes limits the input parsed before the signature is verified.
+const maxTokenBytes = 16 << 10
 
-// SignToken makes a JWT (RFC 7519) signed with EdDSA (RFC 8037).
+// SignToken returns a JWT (RFC 7519) signed with EdDSA (RFC 8037).
 func SignToken(key ed25519.PrivateKey, claims Claims) string {
 	body := tokenClaims{Subject: claims.Subject, Access: claims.Access, IssuedAt: claims.IssuedAt.Unix()}
 	if !claims.Expires.IsZero() {
@@ -75,20 +74,20 @@ func SignToken(key ed25519.PrivateKey, claims Claims) string {
 func encodeSegment(v any) string {
 	text, err := json.Marshal(v)
 	if err != nil {
-		panic(err) // strings and numbers only
+		panic(err) // v contains only strings and numbers
 	}
 	return base64.RawURLEncoding.EncodeToString(text)
 }
 
-// VerifyToken checks a token made by [SignToken] and gives what it says. The algorithm is
-// never taken from the token: a header that says anything but EdDSA is refused.
+// VerifyToken verifies a token from [SignToken] and returns its claims. It always uses EdDSA, and rejects a
+// header that specifies another algorithm.
 func VerifyToken(public ed25519.PublicKey, token string, now time.Time) (Claims, error) {
-	if len(token) > maxToken {
-		return Claims{}, fmt.Errorf("%w: longer than %d bytes", ErrToken, maxToken)
+	if len(token) > maxTokenBytes {
+		return Claims{}, fmt.Errorf("%w: longer than %d bytes", ErrToken, maxTokenBytes)
 	}
 	parts := strings.Split(token, ".")
 	if len(parts) != 3 {
-		return Claims{}, fmt.Errorf("%w: not three parts", ErrToken)
+		return Claims{}, fmt.Errorf("%w: a JWT must have three segments", ErrToken)
 	}
 	signature, err := base64.RawURLEncoding.Strict().DecodeString(parts[2])
 	if err != nil {
@@ -99,7 +98,7 @@ func VerifyToken(public ed25519.PublicKey, token string, now time.Time) (Claims,
 	}
 	var header tokenHeader
 	if err := decodeSegment(parts[0], &header); err != nil || header.Algorithm != "EdDSA" || header.Type != "JWT" {
-		return Claims{}, fmt.Errorf("%w: header is not that of an EdDSA JWT", ErrToken)
+		return Claims{}, fmt.Errorf("%w: header does not specify an EdDSA JWT", ErrToken)
 	}
 	var body tokenClaims
 	if err := decodeSegment(parts[1], &body); err != nil {
@@ -131,15 +130,15 @@ func decodeSegment(segment string, into any) error {
 	return nil
 }
 
-// Allows says whether the claims hold an action in a repository.
+// Allows reports whether the claims permit an action on a repository.
 func (c Claims) Allows(repository, action string) bool {
 	return slices.ContainsFunc(c.Access, func(a Access) bool {
 		return slices.Contains(a.Actions, action) && MatchRepository(a.Repository, repository)
 	})
 }
 
-// MatchRepository says whether a repository is one of a pattern's, whose parts are literal or *;
-// a last * stands for all that follows.
+// MatchRepository reports whether a repository name matches a pattern. A "*" component matches exactly one
+// path component, or one or more if it is the last.
 func MatchRepository(pattern, repository string) bool {
 	want, have := strings.Split(pattern, "/"), strings.Split(repository, "/")
 	for i, component := range want {

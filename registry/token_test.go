@@ -31,25 +31,25 @@ func statusOf(err error) int {
 	return 0
 }
 
-func TestTokensAllowWhatTheySayAndNothingElse(t *testing.T) {
+func TestTokenPermissions(t *testing.T) {
 	t.Parallel()
 	registrytest.Each(t, func(t *testing.T, store *registrytest.Registry) {
 		if err := pushText(t, store.Client(t), "modules/db", "hidden"); err != nil {
 			t.Fatal(err)
 		}
-		with := func(pattern string, actions ...string) *registry.Client {
+		clientWith := func(pattern string, actions ...string) *registry.Client {
 			config := store.Config()
 			config.Token = store.Token(pattern, actions...)
 			return registrytest.Client(t, config)
 		}
 		hidden := schema.Digest([]byte("hidden"))
-		push, pull, both := with("modules/*", "push"), with("modules/*", "pull"), with("modules/web", "push", "pull")
+		push, pull, both := clientWith("modules/*", "push"), clientWith("modules/*", "pull"), clientWith("modules/web", "push", "pull")
 
-		if store.Process != nil { // 2.8 wants pull for a push
+		if store.Process != nil { // Distribution 2.8 also requires pull permission to push
 			if err := pushText(t, push, "modules/web", "text"); statusOf(err) != http.StatusForbidden {
-				t.Errorf("push-only token: %v", err)
+				t.Errorf("push-only token: error = %v, want 403", err)
 			}
-			push = with("modules/db", "push")
+			push = clientWith("modules/db", "push")
 			if err := pushText(t, both, "modules/web", "text"); err != nil {
 				t.Errorf("token could not push: %v", err)
 			}
@@ -73,15 +73,14 @@ func TestTokensAllowWhatTheySayAndNothingElse(t *testing.T) {
 		if _, err := both.MountBlob(t.Context(), "modules/web", hidden, "modules/db"); statusOf(err) != http.StatusForbidden {
 			t.Errorf("token of one module mounted from another: %v", err)
 		}
-		if there, err := store.Client(t).HasBlob(t.Context(), "modules/web", hidden); there || err != nil {
-			t.Errorf("the other module's blob arrived: %v, %v", there, err)
+		if exists, err := store.Client(t).HasBlob(t.Context(), "modules/web", hidden); exists || err != nil {
+			t.Errorf("HasBlob after the denied mount = %v, %v, want false", exists, err)
 		}
 	})
 }
 
-// A token that reaches elsewhere is a matter of scopes, one that is refused a matter of keys:
-// whoever reads the error looks in different places.
-func TestAGoodTokenThatDoesNotReachIsNotToldAsAWrongOne(t *testing.T) {
+// Insufficient scope (403) and an invalid token (401) have different remedies, so the errors must differ.
+func TestInsufficientScopeDiffersFromInvalidToken(t *testing.T) {
 	t.Parallel()
 	registrytest.Each(t, func(t *testing.T, store *registrytest.Registry) {
 		digest := schema.Digest([]byte("text"))
@@ -89,23 +88,23 @@ func TestAGoodTokenThatDoesNotReachIsNotToldAsAWrongOne(t *testing.T) {
 		config.Token = store.Token("modules/db", registry.ActionPull)
 		_, err := registrytest.Client(t, config).HasBlob(t.Context(), "modules/web", digest)
 		if statusOf(err) != http.StatusForbidden {
-			t.Errorf("a good token that does not reach: %v", err)
+			t.Errorf("insufficient scope: error = %v, want 403", err)
 		}
-		config.Token = registrytest.Start(t).Token("*", registry.ActionPull) // of another mesh
+		config.Token = registrytest.Start(t).Token("*", registry.ActionPull) // signed by another mesh
 		_, err = registrytest.Client(t, config).HasBlob(t.Context(), "modules/web", digest)
 		if statusOf(err) != http.StatusUnauthorized {
-			t.Errorf("a wrong token: %v", err)
+			t.Errorf("invalid token: error = %v, want 401", err)
 		}
 	})
 }
 
-func TestTheGuardCannotBeTalkedAround(t *testing.T) {
+func TestAuthRejectsPathAndFormBypasses(t *testing.T) {
 	t.Parallel()
 	store := registrytest.Start(t)
 	if err := pushText(t, store.Client(t), "modules/db", "hidden"); err != nil {
 		t.Fatal(err)
 	}
-	client, hidden := plain(t, store), schema.Digest([]byte("hidden"))
+	client, hidden := newHTTPClient(t, store), schema.Digest([]byte("hidden"))
 	client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	token := store.Token("modules/web", "pull", "push", "delete")
 	for _, path := range []string{
@@ -117,7 +116,7 @@ func TestTheGuardCannotBeTalkedAround(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		request.URL.Opaque = "//" + store.Address + path // sent as it stands
+		request.URL.Opaque = "//" + store.Address + path // send the path without normalising it
 		request.Header.Set("Authorization", "Bearer "+token)
 		response, err := client.Do(request)
 		if err != nil {
@@ -125,10 +124,10 @@ func TestTheGuardCannotBeTalkedAround(t *testing.T) {
 		}
 		_ = response.Body.Close()
 		if response.StatusCode < 400 {
-			t.Errorf("%s: %s", path, response.Status)
+			t.Errorf("GET %s = %s, want an error", path, response.Status)
 		}
 	}
-	// The handler behind reads a form's fields like the query's.
+	// Distribution treats form fields like query parameters.
 	form := strings.NewReader("from=modules/db&mount=" + hidden)
 	request, err := http.NewRequestWithContext(t.Context(), http.MethodPost, store.URL+"/v2/modules/web/blobs/uploads/", form)
 	if err != nil {
@@ -141,12 +140,12 @@ func TestTheGuardCannotBeTalkedAround(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = response.Body.Close()
-	if there, _ := store.Client(t).HasBlob(t.Context(), "modules/web", hidden); there || response.StatusCode != http.StatusForbidden {
-		t.Errorf("mount by form: %s, there %v", response.Status, there)
+	if exists, _ := store.Client(t).HasBlob(t.Context(), "modules/web", hidden); exists || response.StatusCode != http.StatusForbidden {
+		t.Errorf("mount by form: status = %s, mounted = %v, want 403 and false", response.Status, exists)
 	}
 }
 
-func TestForgedAndSpentTokensAreRefused(t *testing.T) {
+func TestVerifyTokenRejectsForgedAndExpired(t *testing.T) {
 	t.Parallel()
 	public, private, err := ed25519.GenerateKey(nil)
 	if err != nil {
@@ -164,7 +163,7 @@ func TestForgedAndSpentTokensAreRefused(t *testing.T) {
 		text := segment(header) + "." + segment(body)
 		return text + "." + segment(string(ed25519.Sign(private, []byte(text))))
 	}
-	_, stranger, _ := ed25519.GenerateKey(nil)
+	_, otherKey, _ := ed25519.GenerateKey(nil)
 	claims.Expires = now.Add(-time.Second)
 	header, body := `{"alg":"EdDSA","typ":"JWT"}`, `{"sub":"x","access":[],"iat":1}`
 	for name, token := range map[string]string{
@@ -176,7 +175,7 @@ func TestForgedAndSpentTokensAreRefused(t *testing.T) {
 		"critical header":  signed(`{"alg":"EdDSA","typ":"JWT","crit":["x"]}`, body),
 		"unknown claim":    signed(header, `{"sub":"x","access":[],"iat":1,"nbf":2}`),
 		"two bodies":       signed(header, body+body),
-		"another's":        registry.SignToken(stranger, claims),
+		"wrong key":        registry.SignToken(otherKey, claims),
 		"other claims":     parts[0] + "." + segment(`{"sub":"x","access":[{"repository":"*","actions":["push"]}],"iat":1}`) + "." + parts[2],
 		"four parts":       good + ".x",
 		"padded signature": good + "=",
@@ -184,12 +183,12 @@ func TestForgedAndSpentTokensAreRefused(t *testing.T) {
 		"huge":             strings.Repeat("a", 1<<20),
 	} {
 		if got, err := registry.VerifyToken(public, token, now); !errors.Is(err, registry.ErrToken) {
-			t.Errorf("%s: got %v, error %v", name, got, err)
+			t.Errorf("%s: VerifyToken = %v, %v, want ErrToken", name, got, err)
 		}
 	}
 }
 
-func TestPatternsOfRepositories(t *testing.T) {
+func TestRepositoryPatterns(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		pattern, repository string
@@ -209,28 +208,29 @@ func TestPatternsOfRepositories(t *testing.T) {
 	} {
 		claims := registry.Claims{Access: []registry.Access{{Repository: c.pattern, Actions: []string{"pull"}}}}
 		if got := claims.Allows(c.repository, "pull"); got != c.want {
-			t.Errorf("%q allows %q: %v", c.pattern, c.repository, got)
+			t.Errorf("pattern %q: Allows(%q) = %v, want %v", c.pattern, c.repository, got, c.want)
 		}
 		if claims.Allows(c.repository, "push") {
-			t.Errorf("%q allows more than it says", c.pattern)
+			t.Errorf("pull permission on %q also allows push", c.pattern)
 		}
 	}
 }
 
-func TestS1_146_TheRegistryAnswersAtItsBase(t *testing.T) {
+func TestBaseEndpointRequiresToken(t *testing.T) {
 	t.Parallel()
 	registrytest.Each(t, func(t *testing.T, store *registrytest.Registry) {
-		client := plain(t, store)
-		if got := get(t, client, "GET", store.URL+"/v2/", ""); got.StatusCode != http.StatusUnauthorized || !strings.HasPrefix(got.Header.Get("WWW-Authenticate"), "Bearer ") {
-			t.Errorf("without a token: %s, challenge %q", got.Status, got.Header.Get("WWW-Authenticate"))
+		client := newHTTPClient(t, store)
+		if got := sendRequest(t, client, "GET", store.URL+"/v2/", ""); got.StatusCode != http.StatusUnauthorized ||
+			!strings.HasPrefix(got.Header.Get("WWW-Authenticate"), "Bearer ") {
+			t.Errorf("without a token: status = %s, challenge = %q, want 401 with a Bearer challenge", got.Status, got.Header.Get("WWW-Authenticate"))
 		}
-		if got := get(t, client, "GET", store.URL+"/v2/", store.Token("modules/x", "pull")); got.StatusCode != http.StatusOK {
-			t.Errorf("with a token: %s", got.Status)
+		if got := sendRequest(t, client, "GET", store.URL+"/v2/", store.Token("modules/x", "pull")); got.StatusCode != http.StatusOK {
+			t.Errorf("with a token: status = %s, want 200", got.Status)
 		}
 	})
 }
 
-func TestAStoreThatCannotBeOpenedIsAnError(t *testing.T) {
+func TestServerRejectsIncompleteConfig(t *testing.T) {
 	t.Parallel()
 	public, _, _ := ed25519.GenerateKey(nil)
 	for name, config := range map[string]server.Config{
@@ -240,7 +240,7 @@ func TestAStoreThatCannotBeOpenedIsAnError(t *testing.T) {
 	} {
 		if server, err := server.New(config); err == nil {
 			_ = server.Close()
-			t.Errorf("%s: started", name)
+			t.Errorf("%s: New succeeded, want an error", name)
 		}
 	}
 }

@@ -49,24 +49,24 @@ func (s *upstreamSession) notef(format string, args ...any) {
 	}
 }
 
-// upstreamSource reads an outside image, taking every part that it can from [UpstreamRepository].
+// upstreamSource reads an external image, taking every part that it can from [UpstreamRepository].
 type upstreamSource struct {
 	client    *Client
 	session   *upstreamSession
 	endpoints []endpoint
 }
 
-// locateUpstream returns the source and the digest of an outside image without pulling it.
+// locateUpstream returns the source and the digest of an external image without pulling it.
 func (c *Client) locateUpstream(ctx context.Context, r Reference) (upstreamSource, string, error) {
 	session := sessionOf(ctx)
-	endpoints, err := c.outside.endpoints(r, session.Access)
+	endpoints, err := c.external.endpoints(r, session.Access)
 	from, digest := upstreamSource{client: c, session: session, endpoints: endpoints}, r.Digest
 	if err != nil || digest != "" {
 		return from, digest, err
 	}
 	err = c.retry(ctx, func() error {
 		return from.tryEndpoints(func(e endpoint) (err error) {
-			digest, err = e.resolve(ctx, r.Tag)
+			digest, err = e.resolveTag(ctx, r.Tag)
 			return err
 		})
 	})
@@ -86,15 +86,15 @@ func (s upstreamSource) tryEndpoints(f func(endpoint) error) error {
 	return f(s.endpoints[last])
 }
 
-func (s upstreamSource) document(ctx context.Context, digest string) (document, error) {
+func (s upstreamSource) getDocument(ctx context.Context, digest string) (document, error) {
 	if known, ok := s.session.documents.Load(digest); ok {
 		return known.(document), nil
 	}
-	found, err := s.client.keptDocument(ctx, digest)
+	found, err := s.client.readCachedDocument(ctx, digest)
 	if err != nil {
 		err = s.client.retry(ctx, func() error {
 			return s.tryEndpoints(func(e endpoint) (err error) {
-				found, err = e.document(ctx, digest)
+				found, err = e.getDocument(ctx, digest)
 				return err
 			})
 		})
@@ -109,13 +109,13 @@ func (s upstreamSource) document(ctx context.Context, digest string) (document, 
 	return found, nil
 }
 
-func (s upstreamSource) blob(ctx context.Context, digest string, size int64) (io.ReadCloser, error) {
+func (s upstreamSource) openBlob(ctx context.Context, digest string, size int64) (io.ReadCloser, error) {
 	body, _, err := s.client.Blob(ctx, UpstreamRepository, digest)
 	if err == nil {
 		return body, nil
 	}
 	err = s.tryEndpoints(func(e endpoint) (err error) {
-		body, err = e.blob(ctx, digest, size)
+		body, err = e.openBlob(ctx, digest, size)
 		return err
 	})
 	return body, err

@@ -18,10 +18,10 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// hub serves every outside host from one test registry and counts the requests.
+// hub serves every external host from one test registry and counts the requests.
 type hub struct {
-	*world
-	digest string                  // of library/postgres:16
+	*externalRegistry
+	digest string                  // digest of library/postgres:16
 	refuse func(*http.Request) int // a status to return instead, or 0
 
 	mu     sync.Mutex
@@ -30,8 +30,11 @@ type hub struct {
 
 func newHub(t *testing.T, mesh *registrytest.Registry) (*hub, *registry.Client) {
 	t.Helper()
-	index := indexOf("linux/amd64", "linux/arm64", "windows/amd64")
-	h := &hub{world: newWorld(t), digest: must(index.Digest()).String(), counts: map[string]int{}, refuse: func(*http.Request) int { return 0 }}
+	index := randomIndex("linux/amd64", "linux/arm64", "windows/amd64")
+	h := &hub{
+		externalRegistry: newExternalRegistry(t), digest: must(index.Digest()).String(),
+		counts: map[string]int{}, refuse: func(*http.Request) int { return 0 },
+	}
 	h.pushIndex(t, "library/postgres", "16", index)
 	config := mesh.Config()
 	config.Outside, config.Attempts = h, 1
@@ -49,11 +52,11 @@ func (h *hub) RoundTrip(r *http.Request) (*http.Response, error) {
 	h.mu.Unlock()
 	r = r.Clone(r.Context())
 	r.URL.Scheme, r.URL.Host, r.URL.Path = "https", h.Address, strings.Replace(r.URL.Path, "/v2/prefix/", "/v2/", 1)
-	return h.world.RoundTrip(r)
+	return h.externalRegistry.RoundTrip(r)
 }
 
-// expect checks the requests since its last call.
-func (h *hub) expect(t *testing.T, host string, heads, manifests, blobs int) {
+// expectRequests checks the requests since its last call.
+func (h *hub) expectRequests(t *testing.T, host string, heads, manifests, blobs int) {
 	t.Helper()
 	want := map[string]int{host + " HEAD manifests": heads, host + " GET manifests": manifests, host + " GET blobs": blobs}
 	maps.DeleteFunc(want, func(_ string, n int) bool { return n == 0 })
@@ -67,7 +70,7 @@ const hubImage = "hub.test/library/postgres:16"
 
 var onlyAMD64 = []string{"linux/amd64"}
 
-func TestOutsideImageIsPulledOnceForTheNodesPlatforms(t *testing.T) {
+func TestUpstreamImageIsPulledOnceForNodePlatforms(t *testing.T) {
 	t.Parallel()
 	registrytest.Each(t, func(t *testing.T, mesh *registrytest.Registry) {
 		h, client := newHub(t, mesh)
@@ -75,7 +78,7 @@ func TestOutsideImageIsPulledOnceForTheNodesPlatforms(t *testing.T) {
 			return registry.WithUpstream(t.Context(), registry.UpstreamOptions{Platforms: []string{"linux/amd64", "linux/riscv64"}})
 		}
 		must(client.ResolveUpstream(build(), hubImage))
-		h.expect(t, "hub.test", 1, 0, 0)
+		h.expectRequests(t, "hub.test", 1, 0, 0)
 
 		ctx := build()
 		inspected := must(client.Inspect(ctx, hubImage, nil))
@@ -83,25 +86,25 @@ func TestOutsideImageIsPulledOnceForTheNodesPlatforms(t *testing.T) {
 		if first.Digest != inspected.Digest || !slices.Equal(first.Platforms, onlyAMD64) {
 			t.Errorf("mirrored %+v, inspected %+v, want one image for %v", first, inspected, onlyAMD64)
 		}
-		h.expect(t, "hub.test", 1, 2, 3)
+		h.expectRequests(t, "hub.test", 1, 2, 3)
 
 		if again := must(client.Mirror(build(), hubImage, nil, "modules/db/again")); again.Digest != first.Digest {
 			t.Errorf("second digest = %s, want %s", again.Digest, first.Digest)
 		}
-		h.expect(t, "hub.test", 1, 0, 0)
+		h.expectRequests(t, "hub.test", 1, 0, 0)
 
 		base := must(client.KeepBase(build(), hubImage, []string{"linux/arm64/v8"}))
-		h.expect(t, "hub.test", 1, 1, 3)
+		h.expectRequests(t, "hub.test", 1, 1, 3)
 		pullAll(t, mesh, base.Repository, base.Digest, nil, 1)
 
-		h.cut.Store(true)
+		h.offline.Store(true)
 		if pinned := must(client.KeepBase(build(), hubImage+"@"+h.digest, []string{"linux/arm64"})); pinned != base || base.Upstream != h.digest {
 			t.Errorf("base by digest = %+v, by tag = %+v, want both of %s", pinned, base, h.digest)
 		}
 	})
 }
 
-func TestKeptBaseMovesWithTheRegistry(t *testing.T) {
+func TestReplicateCopiesCachedBaseImages(t *testing.T) {
 	t.Parallel()
 	_, client := newHub(t, registrytest.Start(t))
 	base := must(client.KeepBase(t.Context(), hubImage, onlyAMD64))
@@ -110,7 +113,7 @@ func TestKeptBaseMovesWithTheRegistry(t *testing.T) {
 		t.Errorf("missing = %v, want none", copied.Missing)
 	}
 	must(other.KeepBase(t.Context(), hubImage+"@"+base.Upstream, onlyAMD64))
-	h.expect(t, "hub.test", 0, 0, 0)
+	h.expectRequests(t, "hub.test", 0, 0, 0)
 }
 
 func TestTagResolvesWhereHEADIsRefused(t *testing.T) {
@@ -159,16 +162,16 @@ func TestMirrorIsTriedBeforeItsRegistry(t *testing.T) {
 		Access: schema.BuildAccess{Mirrors: map[string]string{"hub.test": "mirror.test/prefix"}}, Note: func(line string) { log += line },
 	})
 	must(client.KeepBase(ctx, hubImage, onlyAMD64))
-	h.expect(t, "mirror.test", 1, 2, 3)
+	h.expectRequests(t, "mirror.test", 1, 2, 3)
 	h.refuse = func(r *http.Request) int { return map[string]int{"mirror.test": http.StatusBadGateway}[r.URL.Host] }
 	must(client.ResolveUpstream(ctx, hubImage))
-	h.expect(t, "hub.test", 1, 0, 0)
+	h.expectRequests(t, "hub.test", 1, 0, 0)
 	if want := "mirror mirror.test failed"; !strings.Contains(log, want) {
 		t.Errorf("log = %q, want %q", log, want)
 	}
 }
 
-func TestLocalImageAnswersForAPublicNameOnlyWhileMapped(t *testing.T) {
+func TestLocalImageOverridesPublicNameWhileMapped(t *testing.T) {
 	t.Parallel()
 	h, client := newHub(t, registrytest.Start(t))
 	const local = registry.LocalHost + "/postgres:16"
@@ -177,14 +180,14 @@ func TestLocalImageAnswersForAPublicNameOnlyWhileMapped(t *testing.T) {
 	if _, err := client.ResolveUpstream(ctx, local); !registry.NotFound(err) || must(client.Alias(ctx, local, hubImage)) {
 		t.Errorf("missing local image: error = %v, want not found and no alias", err)
 	}
-	image := must(client.PushLayout(ctx, writeLayout(t, func(p layout.Path) error { return p.AppendImage(imageFor("linux", "amd64")) }), local))
+	image := must(client.PushLayout(ctx, writeLayout(t, func(p layout.Path) error { return p.AppendImage(randomImage("linux", "amd64")) }), local))
 	must(client.Alias(ctx, local, hubImage))
 	for _, name := range []string{local, hubImage, hubImage} {
 		if base := must(client.KeepBase(ctx, name, onlyAMD64)); base.Digest != image.Digest || !base.Mapped {
 			t.Errorf("%s = %+v, want mapped to %s", name, base, image.Digest)
 		}
 	}
-	h.expect(t, "hub.test", 0, 0, 0)
+	h.expectRequests(t, "hub.test", 0, 0, 0)
 	if len(log) != 1 || !strings.Contains(log[0], "mesh registry unmap "+hubImage) {
 		t.Errorf("log = %q, want one line about the public name", log)
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/mesh-control/mesh/registry"
 )
 
-// PushImage pushes an image with one layer, whose digest is a function of the text.
+// PushImage pushes a single-layer image whose digest depends only on text.
 func PushImage(ctx context.Context, client *registry.Client, repository, text string) (registry.Image, error) {
 	image, err := mutate.AppendLayers(mutate.MediaType(empty.Image, types.OCIManifestSchema1), static.NewLayer([]byte(text), types.OCIUncompressedLayer))
 	if err != nil {
@@ -22,7 +22,7 @@ func PushImage(ctx context.Context, client *registry.Client, repository, text st
 	return client.PushImage(ctx, repository, image)
 }
 
-// Pull reads a manifest or index with everything it names, to the last byte.
+// Pull downloads and verifies a manifest or index and everything it references.
 func Pull(ctx context.Context, client *registry.Client, repository, digest string) error {
 	content, err := client.Content(ctx, repository, digest)
 	if err != nil {

@@ -16,43 +16,44 @@ import (
 	"github.com/mesh-control/mesh/registry"
 )
 
-// Front stands before a registry and spoils requests, counted from 1.
+// Front is a reverse proxy that injects faults into requests to a registry.
 type Front struct {
 	*httptest.Server
 	Requests atomic.Int64
-	// Spoil answers a request, or has pass do it. Set it before the first one.
+	// Spoil handles the nth request, counting from 1, or forwards it with pass. Set it before the first
+	// request.
 	Spoil func(n int, w http.ResponseWriter, r *http.Request, pass http.Handler)
 
-	behind *Registry
+	backend *Registry
 }
 
-// NewFront starts one that spoils nothing yet. It ends with the test.
-func NewFront(t testing.TB, behind *Registry) *Front {
+// NewFront starts a proxy that initially forwards every request. It stops when the test ends.
+func NewFront(t testing.TB, backend *Registry) *Front {
 	t.Helper()
-	target, err := url.Parse(behind.URL)
-	check(t, err)
-	transport := behind.Transport()
+	target, err := url.Parse(backend.URL)
+	requireNoError(t, err)
+	transport := backend.Transport()
 	t.Cleanup(transport.CloseIdleConnections)
 	pass := &httputil.ReverseProxy{Transport: transport, Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(target) }}
-	f := &Front{behind: behind, Spoil: func(_ int, w http.ResponseWriter, r *http.Request, pass http.Handler) { pass.ServeHTTP(w, r) }}
+	f := &Front{backend: backend, Spoil: func(_ int, w http.ResponseWriter, r *http.Request, pass http.Handler) { pass.ServeHTTP(w, r) }}
 	f.Server = httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		f.Spoil(int(f.Requests.Add(1)), w, r, pass)
 	}))
 	f.Config.ErrorLog = log.New(io.Discard, "", 0)
 	f.StartTLS()
-	t.Cleanup(f.Close) // closing twice does nothing
+	t.Cleanup(f.Close) // safe even if the test has closed it
 	return f
 }
 
-// Reach is how to reach the registry through the front, with everything allowed.
+// Reach returns a client configuration that connects through the proxy with full permissions.
 func (f *Front) Reach() registry.Config {
-	config := f.behind.Config()
+	config := f.backend.Config()
 	config.URL = f.URL
 	config.Fingerprint = pki.Fingerprint(f.Certificate())
 	return config
 }
 
-// Transport trusts the registry's CA and knows nothing of tokens.
+// Transport returns a transport that trusts the registry's CA and sends no token.
 func (r *Registry) Transport() *http.Transport {
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM([]byte(r.CA))

@@ -10,33 +10,32 @@ import (
 	"testing"
 )
 
-// StartProgram runs the embedded registry as the program it is in production, mesh-registry,
-// until the test ends. It also gives the id of its process.
+// StartProgram runs the mesh-registry executable until the test ends, and also returns its process ID.
 func StartProgram(t testing.TB, program string) (store *Registry, pid int) {
 	t.Helper()
-	own, dir := newIdentity(t, "127.0.0.1"), t.TempDir()
-	public, err := x509.MarshalPKIXPublicKey(own.public)
-	check(t, err)
+	id, dir := newIdentity(t, "127.0.0.1"), t.TempDir()
+	public, err := x509.MarshalPKIXPublicKey(id.public)
+	requireNoError(t, err)
 	cmd := exec.Command(program, "--dir", dir, "--listen", "127.0.0.1:0",
-		"--certificate", file(t, "certificate.pem", own.certificate), "--key", file(t, "key.pem", own.key),
-		"--token-key", file(t, "token.pem", pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: public})))
+		"--certificate", writeTempFile(t, "certificate.pem", id.certificate), "--key", writeTempFile(t, "key.pem", id.key),
+		"--token-key", writeTempFile(t, "token.pem", pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: public})))
 	stderr, err := cmd.StderrPipe()
-	check(t, err)
-	check(t, cmd.Start())
+	requireNoError(t, err)
+	requireNoError(t, cmd.Start())
 	lines, ended := bufio.NewReader(stderr), make(chan struct{})
 	first, err := lines.ReadBytes('\n')
 	go func() {
 		defer close(ended)
 		_, _ = io.Copy(io.Discard, lines)
-		_ = cmd.Wait() // killed
+		_ = cmd.Wait() // fails because the cleanup kills the process
 	}()
 	t.Cleanup(func() {
 		_ = cmd.Process.Kill()
 		<-ended
 	})
-	var said struct{ Addresses []string }
-	if err != nil || json.Unmarshal(first, &said) != nil || len(said.Addresses) == 0 {
-		t.Fatalf("%s said %q", program, first)
+	var startup struct{ Addresses []string }
+	if err != nil || json.Unmarshal(first, &startup) != nil || len(startup.Addresses) == 0 {
+		t.Fatalf("%s logged %q, want its listen addresses", program, first)
 	}
-	return own.registry(dir, said.Addresses), cmd.Process.Pid
+	return id.newRegistry(dir, startup.Addresses), cmd.Process.Pid
 }

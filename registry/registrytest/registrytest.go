@@ -1,6 +1,5 @@
-// Package registrytest runs real registries for tests, with TLS and tokens, in a directory that
-// ends with the test: the mesh's embedded one ([Start]), the same as in production, and the
-// distribution project's 2.8 ([StartDistribution]). [Each] runs a test on both.
+// Package registrytest runs real registries for tests, with TLS, tokens and temporary storage. [Start] runs
+// Mesh's embedded registry, [StartDistribution] runs Distribution 2.8, and [Each] runs a test against both.
 package registrytest
 
 import (
@@ -23,8 +22,8 @@ import (
 	"github.com/mesh-control/mesh/registry/server"
 )
 
-// Leaks names the goroutine that the library behind the registry starts and cannot be told to
-// end, one for each server. It is for goleak in the TestMain of whoever starts one.
+// Leaks returns a goleak option that ignores a goroutine which the Distribution library starts for each
+// server and cannot stop. Use it in the TestMain of packages that start a registry.
 func Leaks() goleak.Option {
 	return goleak.IgnoreAnyFunction("github.com/docker/go-events.(*Broadcaster).run")
 }
@@ -33,27 +32,26 @@ func Leaks() goleak.Option {
 type Registry struct {
 	URL         string             // https://127.0.0.1:port
 	Address     string             // 127.0.0.1:port
-	Addresses   []string           // all it listens on, in the order they were given
+	Addresses   []string           // all listen addresses, in the order given
 	CA          string             // PEM
-	Fingerprint string             // of the CA
-	Key         ed25519.PrivateKey // signs the tokens of an embedded one
-	Dir         string             // of the store
-	// Process is the program, of a registry that is one.
+	Fingerprint string             // the CA's fingerprint
+	Key         ed25519.PrivateKey // token signing key; embedded registry only
+	Dir         string             // storage directory
+	// Process is the docker-registry process. It is nil for the embedded registry.
 	Process *testenv.DockerRegistry
 
 	token func(pattern string, actions []string) string
 }
 
-// Start runs a registry until the test ends. It listens on loopback and on every further
-// address given, as "172.17.0.1:0".
+// Start runs the embedded registry until the test ends. It listens on loopback and on any additional
+// addresses, such as "172.17.0.1:0".
 func Start(t testing.TB, listen ...string) *Registry {
 	t.Helper()
-	return StartAt(t, memory(t), listen...)
+	return StartAt(t, tmpfsDir(t), listen...)
 }
 
-// memory is a directory that waits for no disk, where the machine has one: a registry syncs
-// every blob it is given.
-func memory(t testing.TB) string {
+// tmpfsDir returns a temporary directory, in memory if possible, because a registry fsyncs every blob.
+func tmpfsDir(t testing.TB) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("/dev/shm", "mesh-registry-")
 	if err != nil {
@@ -63,34 +61,34 @@ func memory(t testing.TB) string {
 	return dir
 }
 
-// StartAt is Start on a store of the caller's.
+// StartAt is like Start but stores its data in dir.
 func StartAt(t testing.TB, dir string, listen ...string) *Registry {
 	t.Helper()
 	hosts := []string{"127.0.0.1", "localhost", "172.17.0.1"}
 	for _, address := range listen {
 		host, _, err := net.SplitHostPort(address)
-		check(t, err)
+		requireNoError(t, err)
 		hosts = append(hosts, host)
 	}
-	own := newIdentity(t, hosts...)
+	id := newIdentity(t, hosts...)
 	server, err := server.New(server.Config{
-		Dir: dir, Certificate: own.certificate, Key: own.key, Public: own.public,
+		Dir: dir, Certificate: id.certificate, Key: id.key, Public: id.public,
 		Listen: append([]string{"127.0.0.1:0"}, listen...), Log: slog.New(slog.DiscardHandler),
 	})
-	check(t, err)
+	requireNoError(t, err)
 	ctx, stop := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
 	go func() { ended <- server.Serve(ctx) }()
 	t.Cleanup(func() {
 		stop()
 		if err := <-ended; err != nil {
-			t.Errorf("registry ended: %v", err)
+			t.Errorf("serve registry: %v", err)
 		}
 	})
-	return own.registry(dir, server.Addresses())
+	return id.newRegistry(dir, server.Addresses())
 }
 
-// identity is what a registry shows to be trusted, and what it trusts.
+// identity holds a test registry's TLS certificate and token key pair.
 type identity struct {
 	ca               string // PEM
 	fingerprint      string
@@ -102,18 +100,18 @@ type identity struct {
 func newIdentity(t testing.TB, hosts ...string) identity {
 	t.Helper()
 	ca, err := pki.NewCA("registry test")
-	check(t, err)
+	requireNoError(t, err)
 	caPEM, _, err := ca.PEM()
-	check(t, err)
+	requireNoError(t, err)
 	certificate, key, err := ca.Issue("registry", hosts)
-	check(t, err)
+	requireNoError(t, err)
 	public, private, err := ed25519.GenerateKey(nil)
-	check(t, err)
+	requireNoError(t, err)
 	return identity{string(caPEM), pki.Fingerprint(ca.Cert), certificate, key, public, private}
 }
 
-// registry is the one that listens with this identity.
-func (i identity) registry(dir string, addresses []string) *Registry {
+// newRegistry describes a running registry that uses this identity.
+func (i identity) newRegistry(dir string, addresses []string) *Registry {
 	return &Registry{
 		URL: "https://" + addresses[0], Address: addresses[0], Addresses: addresses, CA: i.ca,
 		Fingerprint: i.fingerprint, Key: i.private, Dir: dir,
@@ -125,33 +123,33 @@ func (i identity) registry(dir string, addresses []string) *Registry {
 	}
 }
 
-// Token allows actions in the repositories of a pattern.
+// Token returns a token that allows actions on the repositories matching pattern.
 func (r *Registry) Token(pattern string, actions ...string) string { return r.token(pattern, actions) }
 
-// Empty takes everything out of the store. Registries on a file system keep no memory of it.
+// Empty deletes all stored content. This takes effect immediately, because the registries do not cache.
 func (r *Registry) Empty(t testing.TB) {
 	t.Helper()
-	check(t, os.RemoveAll(filepath.Join(r.Dir, "docker")))
+	requireNoError(t, os.RemoveAll(filepath.Join(r.Dir, "docker")))
 }
 
-// Blob is the folder of the store that holds a blob, in the file data.
+// Blob returns a blob's storage directory. Its content is in the file named "data".
 func (r *Registry) Blob(digest string) string {
 	hex := strings.TrimPrefix(digest, "sha256:")
 	return filepath.Join(r.Dir, "docker/registry/v2/blobs/sha256", hex[:2], hex)
 }
 
-// Lose takes a blob out of the store, of which whatever names it knows nothing.
+// Lose deletes a blob from storage and leaves the references to it dangling.
 func (r *Registry) Lose(t testing.TB, digest string) {
 	t.Helper()
 	if err := os.RemoveAll(r.Blob(digest)); err != nil {
-		t.Error(err) // also where a server of the test calls
+		t.Error(err) // not Fatal: HTTP handlers also call Lose
 	}
 }
 
-// Age makes everything in the store older by d, as if nothing had happened for so long.
+// Age moves the modification time of every stored file back by d.
 func (r *Registry) Age(t testing.TB, d time.Duration) {
 	t.Helper()
-	check(t, filepath.WalkDir(r.Dir, func(path string, entry fs.DirEntry, err error) error {
+	requireNoError(t, filepath.WalkDir(r.Dir, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil || entry.IsDir() {
 			return err
 		}
@@ -164,12 +162,12 @@ func (r *Registry) Age(t testing.TB, d time.Duration) {
 	}))
 }
 
-func matches(pattern, name string) bool {
+func matchesPattern(pattern, name string) bool {
 	claims := registry.Claims{Access: []registry.Access{{Repository: pattern, Actions: []string{registry.ActionPull}}}}
 	return claims.Allows(name, registry.ActionPull)
 }
 
-// Config is how to reach the registry with everything allowed.
+// Config returns a client configuration with full permissions.
 func (r *Registry) Config() registry.Config {
 	return registry.Config{
 		URL: r.URL, Fingerprint: r.Fingerprint,
@@ -177,22 +175,22 @@ func (r *Registry) Config() registry.Config {
 	}
 }
 
-// Client has everything allowed. It is closed when the test ends.
+// Client returns a client with full permissions. It is closed when the test ends.
 func (r *Registry) Client(t testing.TB) *registry.Client {
 	t.Helper()
 	return Client(t, r.Config())
 }
 
-// Client makes a client that is closed when the test ends.
+// Client creates a client that is closed when the test ends.
 func Client(t testing.TB, config registry.Config) *registry.Client {
 	t.Helper()
 	client, err := registry.NewClient(config)
-	check(t, err)
+	requireNoError(t, err)
 	t.Cleanup(client.Close)
 	return client
 }
 
-func check(t testing.TB, err error) {
+func requireNoError(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)

@@ -9,46 +9,46 @@ import (
 	"github.com/mesh-control/mesh/internal/pki"
 )
 
-// certificate is what a server shows: as it is now, or the last that was whole.
-type certificate struct {
+// certReloader serves the most recent valid TLS certificate.
+type certReloader struct {
 	renew func() (certificate, key []byte, err error)
 	log   *slog.Logger
 
-	mu    sync.Mutex
-	read  []byte // what pair was made from
-	shown *pki.ServerCertificate
+	mu      sync.Mutex
+	pemData []byte // the certificate and key that current was parsed from
+	current *pki.ServerCertificate
 }
 
-func newCertificate(config Config) (*certificate, error) {
-	c := &certificate{renew: config.Renew, log: config.Log}
-	return c, c.show(config.Certificate, config.Key)
+func newCertReloader(config Config) (*certReloader, error) {
+	c := &certReloader{renew: config.Renew, log: config.Log}
+	return c, c.loadKeyPair(config.Certificate, config.Key)
 }
 
-func (c *certificate) show(certificate, key []byte) error {
-	read := append(bytes.Clone(certificate), key...)
-	if c.shown != nil && bytes.Equal(read, c.read) {
+func (c *certReloader) loadKeyPair(certificate, key []byte) error {
+	pemData := append(bytes.Clone(certificate), key...)
+	if c.current != nil && bytes.Equal(pemData, c.pemData) {
 		return nil
 	}
-	shown, err := pki.NewServerCertificate(certificate, key)
+	current, err := pki.NewServerCertificate(certificate, key)
 	if err == nil {
-		c.read, c.shown = read, shown
+		c.pemData, c.current = pemData, current
 	}
 	return err
 }
 
-// get gives the certificate for a connection. Between the replacement of the one file and of the
-// other the two do not belong together.
-func (c *certificate) get(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+// getCertificate reloads the certificate for each handshake. It keeps the previous one on error, because the
+// certificate and key files do not match while they are being replaced.
+func (c *certReloader) getCertificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.renew != nil {
 		certificate, key, err := c.renew()
 		if err == nil {
-			err = c.show(certificate, key)
+			err = c.loadKeyPair(certificate, key)
 		}
 		if err != nil {
-			c.log.Warn("the certificate cannot be renewed, the one before serves", "error", err)
+			c.log.Warn("failed to reload certificate; using the previous one", "error", err)
 		}
 	}
-	return c.shown.Get(hello)
+	return c.current.Get(hello)
 }

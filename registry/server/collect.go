@@ -15,24 +15,23 @@ import (
 	"github.com/mesh-control/mesh/registry"
 )
 
-// collectAnswer is how long a request waits for a collection to end before it is told that it
-// still runs.
-const collectAnswer = 20 * time.Second
+// collectWait is how long a request waits for a collection before reporting it as still running.
+const collectWait = 20 * time.Second
 
-// Collect collects the garbage of a store that no server holds. It tells removes of each removal
-// before it makes it; an error ends the collection there.
-func Collect(ctx context.Context, dir string, grace time.Duration, removes func(path string) error) (registry.Collected, error) {
+// Collect garbage-collects a store that no server is using. It calls beforeDelete before each deletion and
+// stops if that returns an error.
+func Collect(ctx context.Context, dir string, grace time.Duration, beforeDelete func(path string) error) (registry.Collected, error) {
 	files := filesystem.New(filesystem.DriverParameters{RootDirectory: dir, MaxThreads: storeThreads})
-	return newHeldStore(dir, observed{files, removes}).collect(ctx, time.Now().Add(-grace), false)
+	return newBlobStore(dir, deleteHookDriver{files, beforeDelete}).collectGarbage(ctx, time.Now().Add(-grace), false)
 }
 
-type observed struct {
+type deleteHookDriver struct {
 	driver.StorageDriver
-	removes func(path string) error
+	beforeDelete func(path string) error
 }
 
-func (o observed) Delete(ctx context.Context, path string) error {
-	if err := o.removes(path); err != nil {
+func (o deleteHookDriver) Delete(ctx context.Context, path string) error {
+	if err := o.beforeDelete(path); err != nil {
 		return err
 	}
 	return o.StorageDriver.Delete(ctx, path)
@@ -40,30 +39,30 @@ func (o observed) Delete(ctx context.Context, path string) error {
 
 // collector runs one collection at a time.
 type collector struct {
-	store *heldStore
+	store *blobStore
 	log   *slog.Logger
 
-	mu      sync.Mutex // of the next two
+	mu      sync.Mutex // guards last and lastID
 	last    *collectRun
-	ids     int64
+	lastID  int64
 	ctx     context.Context
 	stop    context.CancelFunc
 	running sync.WaitGroup
 }
 
 type collectRun struct {
-	id    int64
-	ended chan struct{} // closed when the rest holds
-	did   registry.Collected
-	err   error
+	id     int64
+	done   chan struct{} // closed once result and err are set
+	result registry.Collected
+	err    error
 }
 
-func newCollector(store *heldStore, log *slog.Logger) *collector {
+func newCollector(store *blobStore, log *slog.Logger) *collector {
 	ctx, stop := context.WithCancel(context.Background())
 	return &collector{store: store, log: log, ctx: ctx, stop: stop}
 }
 
-// close ends a collection under way; the next one goes on where it was.
+// close cancels a running collection and waits for it. The next collection removes the remaining garbage.
 func (c *collector) close() {
 	c.mu.Lock()
 	c.stop()
@@ -71,8 +70,8 @@ func (c *collector) close() {
 	c.running.Wait()
 }
 
-// ServeHTTP begins a collection, or waits for the one that runs. The query says grace, a
-// duration; dry=1 removes nothing; run is the id of a run whose answer is waited for.
+// ServeHTTP starts a collection or waits for the running one. The query parameters are grace (a duration),
+// dry=1 for a dry run, and run, the ID of a collection to wait for.
 func (c *collector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
 	grace, err := time.ParseDuration(query.Get("grace"))
@@ -80,31 +79,32 @@ func (c *collector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		registry.Refuse(w, http.StatusBadRequest, "UNSUPPORTED", "grace must be a duration of at least "+registry.MinGrace.String())
 		return
 	}
-	run := c.begin(query.Get("run"), grace, query.Get("dry") == "1")
-	answer := registry.Collection{ID: run.id, Running: true}
-	timer := time.NewTimer(collectAnswer)
+	run := c.startOrJoinRun(query.Get("run"), grace, query.Get("dry") == "1")
+	response := registry.Collection{ID: run.id, Running: true}
+	timer := time.NewTimer(collectWait)
 	defer timer.Stop()
 	select {
-	case <-run.ended:
-		answer.Running, answer.Collected = false, run.did
+	case <-run.done:
+		response.Running, response.Collected = false, run.result
 		if run.err != nil {
-			answer.Error = run.err.Error()
+			response.Error = run.err.Error()
 		}
 	case <-timer.C:
 	case <-r.Context().Done():
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(answer)
+	_ = json.NewEncoder(w).Encode(response)
 }
 
-// begin gives the run of an id, the one that is under way, or a new one.
-func (c *collector) begin(id string, grace time.Duration, dry bool) *collectRun {
+// startOrJoinRun returns the last run if it is in progress or has the given ID. Otherwise it starts a new
+// one.
+func (c *collector) startOrJoinRun(id string, grace time.Duration, dry bool) *collectRun {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.last != nil {
 		select {
-		case <-c.last.ended:
+		case <-c.last.done:
 			if id == fmt.Sprint(c.last.id) {
 				return c.last
 			}
@@ -112,17 +112,17 @@ func (c *collector) begin(id string, grace time.Duration, dry bool) *collectRun 
 			return c.last
 		}
 	}
-	c.ids++
-	run := &collectRun{id: c.ids, ended: make(chan struct{})}
+	c.lastID++
+	run := &collectRun{id: c.lastID, done: make(chan struct{})}
 	c.last = run
 	c.running.Go(func() {
-		defer close(run.ended)
+		defer close(run.done)
 		started := time.Now()
-		run.did, run.err = c.store.collect(c.ctx, started.Add(-grace), dry)
+		run.result, run.err = c.store.collectGarbage(c.ctx, started.Add(-grace), dry)
 		if run.err != nil {
-			c.log.Error("garbage not collected", "error", run.err)
+			c.log.Error("garbage collection failed", "error", run.err)
 		} else if !dry {
-			c.log.Info("garbage collected", "blobs", run.did.Blobs, "bytes", run.did.Bytes, "took", time.Since(started))
+			c.log.Info("garbage collected", "blobs", run.result.Blobs, "bytes", run.result.Bytes, "took", time.Since(started))
 		}
 	})
 	return run

@@ -1,4 +1,3 @@
-// Package server is the registry itself, for a mesh that runs no other yet: the distribution project's
-// library on disk, behind TLS and the mesh's scoped tokens, with a collector of garbage that works
-// while the registry is used.
+// Package server implements Mesh's embedded OCI registry. It wraps the Distribution library and its file
+// system storage with TLS, scoped tokens and online garbage collection.
 package server

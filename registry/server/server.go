@@ -21,20 +21,20 @@ import (
 	"github.com/mesh-control/mesh/registry"
 )
 
-// Config is what a [Server] needs.
+// Config configures a [Server].
 type Config struct {
-	Dir         string // where blobs lie; made when missing
+	Dir         string // storage directory; created if missing
 	Certificate []byte // PEM, leaf first
 	Key         []byte // PEM
-	// Renew reads certificate and key again, before each connection; nil serves those above for
-	// good. A host replaces their files and restarts nothing for it.
+	// Renew, if not nil, reloads the certificate and key for each connection, so that a host can replace
+	// their files without restarting the server.
 	Renew  func() (certificate, key []byte, err error)
-	Public ed25519.PublicKey // of the key that signs tokens
-	Listen []string          // addresses, as "127.0.0.1:5000"; port 0 picks one
+	Public ed25519.PublicKey // verifies token signatures
+	Listen []string          // addresses such as "127.0.0.1:5000"; port 0 picks a free port
 	Log    *slog.Logger
 }
 
-// Server is an OCI registry on disk, behind TLS and tokens.
+// Server is an OCI registry with file system storage, TLS and token authentication.
 type Server struct {
 	app       *handlers.App
 	collector *collector
@@ -42,13 +42,13 @@ type Server struct {
 	listeners []net.Listener
 }
 
-// storeThreads bounds what a collection does to the disk at once.
+// storeThreads limits the concurrent file system operations of a garbage collection.
 const storeThreads = 25
 
-// New opens the store and the listeners. The server answers once [Server.Serve] runs.
+// New opens the store and the listeners. Call [Server.Serve] to handle requests.
 func New(config Config) (*Server, error) {
 	if len(config.Public) != ed25519.PublicKeySize {
-		return nil, errors.New("start registry: the public key of tokens is missing")
+		return nil, errors.New("start registry: the public key for verifying tokens is missing")
 	}
 	if len(config.Listen) == 0 {
 		return nil, errors.New("start registry: no address to listen on")
@@ -56,7 +56,7 @@ func New(config Config) (*Server, error) {
 	if config.Log == nil {
 		config.Log = slog.New(slog.DiscardHandler)
 	}
-	certificate, err := newCertificate(config)
+	certificate, err := newCertReloader(config)
 	if err != nil {
 		return nil, fmt.Errorf("start registry: certificate: %w", err)
 	}
@@ -68,17 +68,18 @@ func New(config Config) (*Server, error) {
 	if err != nil {
 		return nil, fmt.Errorf("start registry: %w", err)
 	}
-	store := newHeldStore(config.Dir, filesystem.New(filesystem.DriverParameters{RootDirectory: config.Dir, MaxThreads: storeThreads}))
+	store := newBlobStore(config.Dir, filesystem.New(filesystem.DriverParameters{RootDirectory: config.Dir, MaxThreads: storeThreads}))
 	collector := newCollector(store, config.Log)
-	guarded := &guard{public: config.Public, next: &uploads{store: config.Dir, next: app, log: config.Log}, store: store, collector: collector, log: config.Log}
+	uploads := &uploadCleaner{store: config.Dir, next: app, log: config.Log}
+	guarded := &authHandler{public: config.Public, next: uploads, store: store, collector: collector, log: config.Log}
 	server := &Server{app: app, collector: collector, http: &http.Server{
-		Handler:           unstalled(recoverer(guarded, config.Log)),
+		Handler:           withIdleTimeout(recoverPanics(guarded, config.Log)),
 		ReadHeaderTimeout: 30 * time.Second,
 		IdleTimeout:       2 * time.Minute,
 		ErrorLog:          slog.NewLogLogger(config.Log.Handler(), slog.LevelDebug),
 	}}
-	// HTTP/1.1 only: one connection per transfer is faster for large blobs than streams of one.
-	tlsConfig := &tls.Config{GetCertificate: certificate.get, MinVersion: tls.VersionTLS12, NextProtos: []string{"http/1.1"}}
+	// Use HTTP/1.1 only: large blobs transfer faster on separate connections than on HTTP/2 streams.
+	tlsConfig := &tls.Config{GetCertificate: certificate.getCertificate, MinVersion: tls.VersionTLS12, NextProtos: []string{"http/1.1"}}
 	for _, address := range config.Listen {
 		listener, err := net.Listen("tcp", address)
 		if err != nil {
@@ -89,7 +90,7 @@ func New(config Config) (*Server, error) {
 	return server, nil
 }
 
-// newApp makes the library's application, which panics where others return an error.
+// newApp creates the Distribution handler. It converts the library's panics to errors.
 func newApp(dir string) (app *handlers.App, err error) {
 	defer func() {
 		if problem := recover(); problem != nil {
@@ -107,12 +108,12 @@ func newApp(dir string) (app *handlers.App, err error) {
 		},
 		Catalog: configuration.Catalog{MaxEntries: 1000},
 	}
-	// Uploads address themselves relative to whatever name the client used.
+	// Relative upload URLs work with any host name that the client uses.
 	config.HTTP.RelativeURLs = true
 	return handlers.NewApp(context.Background(), config), nil
 }
 
-// Addresses are those the server listens on, with their ports, in the order of the configuration.
+// Addresses returns the bound addresses, in the order of Config.Listen.
 func (s *Server) Addresses() []string {
 	var addresses []string
 	for _, listener := range s.listeners {
@@ -121,7 +122,7 @@ func (s *Server) Addresses() []string {
 	return addresses
 }
 
-// Serve answers until ctx ends, then lets requests under way finish and closes the server.
+// Serve handles requests until ctx is cancelled, then drains in-flight requests and closes the server.
 func (s *Server) Serve(ctx context.Context) error {
 	failed := make(chan error, len(s.listeners))
 	for _, listener := range s.listeners {
@@ -138,18 +139,18 @@ func (s *Server) Serve(ctx context.Context) error {
 	return errors.Join(err, s.Close())
 }
 
-// Close ends the server at once. It is for a server that never served; [Server.Serve] closes its own.
+// Close stops the server immediately. It is needed only if [Server.Serve] was never called.
 func (s *Server) Close() error {
 	err := s.http.Close()
 	for _, listener := range s.listeners {
-		_ = listener.Close() // those the HTTP server took are closed already
+		_ = listener.Close() // already closed if Serve was called
 	}
 	s.collector.close()
 	return errors.Join(err, s.app.Shutdown())
 }
 
-// recoverer turns a panic in the library into an answer that a client retries.
-func recoverer(next http.Handler, log *slog.Logger) http.Handler {
+// recoverPanics converts a handler panic to a 500 response, which clients retry.
+func recoverPanics(next http.Handler, log *slog.Logger) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		defer func() {
 			problem := recover()
@@ -160,14 +161,14 @@ func recoverer(next http.Handler, log *slog.Logger) http.Handler {
 				panic(problem)
 			}
 			log.Error("registry panicked", "method", r.Method, "path", r.URL.Path, "error", problem)
-			registry.Refuse(w, http.StatusInternalServerError, "UNKNOWN", "the registry failed on this request")
+			registry.Refuse(w, http.StatusInternalServerError, "UNKNOWN", "internal registry error")
 		}()
 		next.ServeHTTP(w, r)
 	})
 }
 
-// forwardLog sends what the library logs to log, warnings and worse. The library has one
-// logger for the process, so the server started last has it.
+// forwardLog sends Distribution's warnings and errors to log. The library's logger is global, so the most
+// recently started server receives them all.
 func forwardLog(log *slog.Logger) {
 	library := logrus.StandardLogger()
 	library.SetOutput(io.Discard)
@@ -181,7 +182,7 @@ type logHook struct{ log *slog.Logger }
 func (logHook) Levels() []logrus.Level { return logrus.AllLevels }
 
 func (h logHook) Fire(entry *logrus.Entry) error {
-	// The library reports every refused request as an error; to the mesh it is the client's.
+	// Distribution logs every rejected request as an error. Demote those client errors to debug.
 	level := slog.LevelDebug
 	if entry.Data["err.code"] == nil && entry.Level <= logrus.ErrorLevel {
 		level = slog.LevelError

@@ -16,37 +16,36 @@ import (
 	"github.com/mesh-control/mesh/registry"
 )
 
-// blobsRoot is where the library stores blobs, below the directory of a store.
+// blobsRoot is Distribution's blob directory, relative to the storage root.
 const blobsRoot = "/docker/registry/v2/blobs/"
 
-// collect removes what no manifest names and nobody has spoken of since before. The library
-// marks and sweeps as for a registry that stands still; what makes it safe in one that serves
-// is that its removals go through [sweep].
-func (s *heldStore) collect(ctx context.Context, before time.Time, dry bool) (registry.Collected, error) {
-	swept := &sweep{StorageDriver: s.driver, held: s, before: before, dry: dry}
-	namespace, err := storage.NewRegistry(ctx, swept)
+// collectGarbage removes unreferenced blobs that were last used before the given time. Distribution's mark
+// and sweep assumes an idle registry; routing its deletions through [sweepDriver] makes it safe while
+// serving.
+func (s *blobStore) collectGarbage(ctx context.Context, before time.Time, dry bool) (registry.Collected, error) {
+	sweeper := &sweepDriver{StorageDriver: s.driver, store: s, before: before, dry: dry}
+	namespace, err := storage.NewRegistry(ctx, sweeper)
 	if err != nil {
 		return registry.Collected{}, err
 	}
-	// Manifests without a tag stay, and keep what they name: everything published has one.
-	err = storage.MarkAndSweep(ctx, swept, namespace, storage.GCOpts{Quiet: true})
-	return swept.did, err
+	// Untagged manifests and their blobs are retained. Everything that Mesh publishes is tagged.
+	err = storage.MarkAndSweep(ctx, sweeper, namespace, storage.GCOpts{Quiet: true})
+	return sweeper.result, err
 }
 
-// sweep is the store as a collection sees it.
-type sweep struct {
+// sweepDriver wraps the storage driver during garbage collection to filter and count deletions.
+type sweepDriver struct {
 	driver.StorageDriver
-	held   *heldStore
+	store  *blobStore
 	before time.Time
 	dry    bool
-	did    registry.Collected
+	result registry.Collected
 }
 
-// Walk finds nothing where a directory does not exist. One that vanishes on the way is an
-// error, and not of the kind that the library takes for the end of a listing: what it had not
-// marked yet would be removed.
-func (s *sweep) Walk(ctx context.Context, from string, fn driver.WalkFn, options ...func(*driver.WalkOptions)) error {
-	if _, err := s.Stat(ctx, from); isMissing(err) {
+// Walk treats a missing root as empty. If a directory vanishes during the walk, it wraps the error.
+// Distribution would otherwise treat the listing as complete and delete blobs that it has not marked yet.
+func (s *sweepDriver) Walk(ctx context.Context, from string, fn driver.WalkFn, options ...func(*driver.WalkOptions)) error {
+	if _, err := s.Stat(ctx, from); isPathNotFound(err) {
 		return nil
 	}
 	err := s.StorageDriver.Walk(ctx, from, func(info driver.FileInfo) error {
@@ -55,47 +54,46 @@ func (s *sweep) Walk(ctx context.Context, from string, fn driver.WalkFn, options
 		}
 		return fn(info)
 	}, options...)
-	if isMissing(err) {
+	if isPathNotFound(err) {
 		return fmt.Errorf("list %s: %w", from, err)
 	}
 	return err
 }
 
-func isMissing(err error) bool {
+func isPathNotFound(err error) bool {
 	var missing driver.PathNotFoundError
 	return errors.As(err, &missing)
 }
 
-// Delete removes a blob, or the link that makes one part of a repository, unless it is young
-// or spoken of.
-func (s *sweep) Delete(ctx context.Context, target string) error {
+// Delete removes a blob or a repository's link to it, unless the blob is in use or within its grace period.
+func (s *sweepDriver) Delete(ctx context.Context, target string) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
 	target = strings.TrimSuffix(target, "/link") // the directory holds nothing else
 	digest := "sha256:" + path.Base(target)
 	if !registry.IsDigest(digest) {
-		return nil // nothing of ours
+		return nil // Mesh stores only sha256 blobs
 	}
-	s.held.mu.Lock()
-	defer s.held.mu.Unlock()
-	info, err := os.Stat(s.held.data(digest))
+	s.store.mu.Lock()
+	defer s.store.mu.Unlock()
+	info, err := os.Stat(s.store.blobPath(digest))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	kept := s.held.inUse[digest] > 0 || err == nil && !info.ModTime().Before(s.before)
+	protected := s.store.inUse[digest] > 0 || err == nil && !info.ModTime().Before(s.before)
 	if strings.HasPrefix(target, blobsRoot) && err == nil {
-		if kept {
-			s.did.Young++
+		if protected {
+			s.result.Young++
 		} else {
-			s.did.Blobs++
-			s.did.Bytes += info.Size()
+			s.result.Blobs++
+			s.result.Bytes += info.Size()
 		}
 	}
-	if kept || s.dry {
+	if protected || s.dry {
 		return nil
 	}
-	if err := s.StorageDriver.Delete(ctx, target); err != nil && !isMissing(err) {
+	if err := s.StorageDriver.Delete(ctx, target); err != nil && !isPathNotFound(err) {
 		return err
 	}
 	return nil

@@ -9,38 +9,37 @@ import (
 	"regexp"
 )
 
-// uploads removes what the library leaves of an upload that was given up: it writes the state
-// of a hash after it has removed the upload's directory, and its purging finds only uploads
-// that still say when they began. An upload is given up, too, by who hangs up while sending the end
-// of it, as a process does that is killed: clients begin anew after that.
-type uploads struct {
-	store string // the library's root directory
+// uploadCleaner removes the remains of cancelled uploads. Distribution writes hash state after deleting an
+// upload's directory, and never purges it because the start time is gone. A disconnect during the final PUT,
+// as when a client is killed, also counts as a cancellation, because clients then start a new upload.
+type uploadCleaner struct {
+	store string // Distribution's storage root
 	next  http.Handler
 	log   *slog.Logger
 }
 
 var uploadPath = regexp.MustCompile(`^/v2/(.+)/blobs/uploads/([0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12})$`)
 
-// ServeHTTP stands behind the guard, which has checked that the path names a repository.
-func (u *uploads) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+// ServeHTTP must run behind authHandler, which validates the repository name in the path.
+func (u *uploadCleaner) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	match := uploadPath.FindStringSubmatch(r.URL.Path)
 	if match == nil || r.Method != http.MethodDelete && r.Method != http.MethodPut {
 		u.next.ServeHTTP(w, r)
 		return
 	}
-	seen, sent := &statusWriter{ResponseWriter: w}, &sentBody{ReadCloser: r.Body}
-	r.Body = sent
-	u.next.ServeHTTP(seen, r)
-	if !sent.broken && (r.Method != http.MethodDelete || seen.status != http.StatusNoContent) {
+	response, body := &statusWriter{ResponseWriter: w}, &trackedBody{ReadCloser: r.Body}
+	r.Body = body
+	u.next.ServeHTTP(response, r)
+	if !body.broken && (r.Method != http.MethodDelete || response.status != http.StatusNoContent) {
 		return
 	}
-	left := filepath.Join(u.store, "docker/registry/v2/repositories", filepath.FromSlash(match[1]), "_uploads", match[2])
-	if err := os.RemoveAll(left); err != nil {
-		u.log.Warn("an upload that was given up cannot be removed", "directory", left, "error", err)
+	dir := filepath.Join(u.store, "docker/registry/v2/repositories", filepath.FromSlash(match[1]), "_uploads", match[2])
+	if err := os.RemoveAll(dir); err != nil {
+		u.log.Warn("failed to remove cancelled upload", "directory", dir, "error", err)
 	}
 }
 
-// statusWriter remembers the status that was answered.
+// statusWriter records the response status.
 type statusWriter struct {
 	http.ResponseWriter
 	status int
@@ -51,14 +50,14 @@ func (w *statusWriter) WriteHeader(status int) {
 	w.ResponseWriter.WriteHeader(status)
 }
 
-// sentBody remembers whether what was sent broke off.
-type sentBody struct {
+// trackedBody records whether reading the request body failed.
+type trackedBody struct {
 	io.ReadCloser
 	broken bool
 }
 
-func (b *sentBody) Read(p []byte) (int, error) {
+func (b *trackedBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
-	b.broken = b.broken || err != nil && err != io.EOF //nolint:errorlint // the end is never wrapped
+	b.broken = b.broken || err != nil && err != io.EOF //nolint:errorlint // io.EOF is never wrapped
 	return n, err
 }

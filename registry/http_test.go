@@ -7,15 +7,15 @@ import (
 	"github.com/mesh-control/mesh/registry/registrytest"
 )
 
-// plain is an HTTP client that knows the registry's CA and nothing of this package.
-func plain(t *testing.T, r *registrytest.Registry) *http.Client {
+// newHTTPClient returns a plain HTTP client that trusts the registry's CA.
+func newHTTPClient(t *testing.T, r *registrytest.Registry) *http.Client {
 	t.Helper()
 	transport := r.Transport()
 	t.Cleanup(transport.CloseIdleConnections)
 	return &http.Client{Transport: transport}
 }
 
-func get(t *testing.T, client *http.Client, method, url, token string, header ...string) *http.Response {
+func sendRequest(t *testing.T, client *http.Client, method, url, token string, header ...string) *http.Response {
 	t.Helper()
 	request, err := http.NewRequestWithContext(t.Context(), method, url, nil)
 	if err != nil {

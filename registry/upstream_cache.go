@@ -15,19 +15,19 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// UpstreamRepository holds the outside images that builds have used. It is below modules/
-// because builders' tokens can push only there.
+// UpstreamRepository caches the external images that builds have used. It is below modules/ because builders'
+// tokens can push only there.
 const UpstreamRepository = "modules/builder/upstream-images"
 
-// mediaTypeUpstreamIndex is the type of the artifact that holds an outside index as a blob.
+// mediaTypeUpstreamIndex is the type of the artifact that stores an external index as a blob.
 const mediaTypeUpstreamIndex = "application/vnd.mesh.upstream-index.v1+json"
 
 // Base is a base image in the mesh's registry.
 type Base struct {
-	Upstream   string // the reference's digest at its source; retention keeps the image while a manifest names this
-	Repository string // of the mesh's registry
+	Upstream   string // digest at the source; the image is retained while a manifest references it
+	Repository string // repository in the mesh's registry
 	Digest     string // to pull from Repository; differs from Upstream when platforms were left out
-	Mapped     bool   // an imported image answered for the name
+	Mapped     bool   // the name resolved to a mapped image
 }
 
 // KeepBase resolves the reference of a FROM instruction and makes sure that the mesh's registry
@@ -35,19 +35,19 @@ type Base struct {
 func (c *Client) KeepBase(ctx context.Context, reference string, platforms []string) (Base, error) {
 	r, err := parseOrLatest(reference)
 	if err != nil {
-		return Base{}, permanent{err}
+		return Base{}, permanentError{err}
 	}
-	from, root, err := c.find(ctx, r)
+	from, root, err := c.findImage(ctx, r)
 	if err != nil {
 		return Base{}, fmt.Errorf("resolve %s: %w", reference, err)
 	}
-	if own, ok := from.(meshSource); ok {
-		return Base{Upstream: root.digest(), Repository: own.repository, Digest: root.digest(), Mapped: r.Host != schema.RegistryName}, nil
+	if local, ok := from.(meshSource); ok {
+		return Base{Upstream: root.digest(), Repository: local.repository, Digest: root.digest(), Mapped: r.Host != schema.RegistryName}, nil
 	}
 	if supported := supportedPlatforms(root, platforms); len(supported) > 0 {
 		platforms = supported
 	}
-	digest, err := c.keep(ctx, from, root, defaultPlatforms(ctx, root, platforms))
+	digest, err := c.cacheUpstream(ctx, from, root, defaultPlatforms(ctx, root, platforms))
 	if err != nil {
 		return Base{}, fmt.Errorf("copy %s: %w", reference, err)
 	}
@@ -91,32 +91,32 @@ func supportedPlatforms(root document, wanted []string) []string {
 	return supported
 }
 
-// keep copies an outside image into [UpstreamRepository] and returns the digest to pull.
+// cacheUpstream copies an external image into [UpstreamRepository] and returns the digest to pull.
 //
-// A registry refuses an index whose images it lacks. So when platforms are left out, the
-// original index is stored as a blob beside the reduced one. Both have the original as their
-// subject, which makes retention keep them for as long as a manifest names its digest.
-func (c *Client) keep(ctx context.Context, from source, root document, platforms []string) (_ string, err error) {
-	kept := root
+// A registry rejects an index whose images it lacks. So when platforms are left out, the original index is
+// stored as a blob beside the reduced one. Both have the original as their subject, so they are retained for
+// as long as a manifest references its digest.
+func (c *Client) cacheUpstream(ctx context.Context, from source, root document, platforms []string) (_ string, err error) {
+	cached := root
 	if len(platforms) > 0 && types.MediaType(root.mediaType).IsIndex() {
-		if kept, err = keepPlatforms(root, platforms); err != nil {
+		if cached, err = filterPlatforms(root, platforms); err != nil {
 			return "", err
 		}
 	}
-	if kept.digest() != root.digest() {
-		if kept, err = withSubject(kept, root); err != nil {
+	if cached.digest() != root.digest() {
+		if cached, err = withSubject(cached, root); err != nil {
 			return "", err
 		}
-		if err := c.keepIndex(ctx, root); err != nil {
+		if err := c.storeIndexAsBlob(ctx, root); err != nil {
 			return "", err
 		}
 	}
-	if lacks, err := c.Lacks(ctx, UpstreamRepository, kept.digest()); err != nil || len(lacks) == 0 {
-		return kept.digest(), err
+	if missing, err := c.Lacks(ctx, UpstreamRepository, cached.digest()); err != nil || len(missing) == 0 {
+		return cached.digest(), err
 	}
 	sessionOf(ctx).notef("copying image %s into the mesh's registry", root.digest())
-	_, err = c.copyDocument(ctx, from, kept, target{repository: UpstreamRepository})
-	return kept.digest(), err
+	_, err = c.copyDocument(ctx, from, cached, copyTarget{repository: UpstreamRepository})
+	return cached.digest(), err
 }
 
 func (d document) descriptor() ociDescriptor {
@@ -134,8 +134,8 @@ func withSubject(index, subject document) (document, error) {
 	return document{mediaType: mediaTypeIndex, data: data}, err
 }
 
-// keepIndex stores an index as a blob, with a manifest that protects it from garbage collection.
-func (c *Client) keepIndex(ctx context.Context, index document) error {
+// storeIndexAsBlob stores an index as a blob, with a manifest that protects it from garbage collection.
+func (c *Client) storeIndexAsBlob(ctx context.Context, index document) error {
 	config := document{mediaType: emptyType, data: []byte("{}")}
 	layer := document{mediaType: mediaTypeUpstreamIndex, data: index.data}
 	for _, blob := range []document{config, layer} {
@@ -152,15 +152,15 @@ func (c *Client) keepIndex(ctx context.Context, index document) error {
 		return err
 	}
 	holder := document{mediaType: mediaTypeImage, data: data}
-	if err := c.head(ctx, UpstreamRepository, holder.digest()); !NotFound(err) {
+	if err := c.headDocument(ctx, UpstreamRepository, holder.digest()); !NotFound(err) {
 		return err
 	}
-	return c.put(ctx, UpstreamRepository, ContentTag(holder.digest()), holder)
+	return c.putDocument(ctx, UpstreamRepository, ContentTag(holder.digest()), holder)
 }
 
-// keptDocument reads a manifest or index that [Client.keep] stored.
-func (c *Client) keptDocument(ctx context.Context, digest string) (document, error) {
-	found, err := c.document(ctx, UpstreamRepository, digest)
+// readCachedDocument reads a manifest or index that [Client.cacheUpstream] stored.
+func (c *Client) readCachedDocument(ctx context.Context, digest string) (document, error) {
+	found, err := c.getDocument(ctx, UpstreamRepository, digest)
 	if !NotFound(err) {
 		return found, err
 	}

@@ -7,15 +7,15 @@ import (
 	"time"
 )
 
-// Drain is how long a server that ends waits for requests under way.
+// Drain is how long a server waits for in-flight requests during shutdown.
 const Drain = 10 * time.Second
 
-var repositoryForm = regexp.MustCompile(`^[a-z0-9]+(?:(?:\.|_|__|-+)[a-z0-9]+)*(?:/[a-z0-9]+(?:(?:\.|_|__|-+)[a-z0-9]+)*)*$`)
+var repositoryPattern = regexp.MustCompile(`^[a-z0-9]+(?:(?:\.|_|__|-+)[a-z0-9]+)*(?:/[a-z0-9]+(?:(?:\.|_|__|-+)[a-z0-9]+)*)*$`)
 
-// IsRepository says whether a registry would take a repository of this name.
-func IsRepository(name string) bool { return repositoryForm.MatchString(name) }
+// IsRepository reports whether name is a valid OCI repository name.
+func IsRepository(name string) bool { return repositoryPattern.MatchString(name) }
 
-// Refuse answers a request as registries do that refuse one.
+// Refuse writes an error response in the OCI distribution format.
 func Refuse(w http.ResponseWriter, status int, code, message string) {
 	type entry struct {
 		Code    string `json:"code"`

@@ -12,38 +12,38 @@ import (
 	"github.com/mesh-control/mesh/registry"
 )
 
-// guard stands before the registry's handler and lets a request through only if its token
-// allows it. What it cannot place is refused: the handler behind it checks nothing.
-type guard struct {
+// authHandler forwards a request only if its token permits it. It rejects unrecognised requests, because the
+// wrapped handler does no authorisation.
+type authHandler struct {
 	public    ed25519.PublicKey
 	next      http.Handler
-	store     *heldStore
+	store     *blobStore
 	collector *collector
 	log       *slog.Logger
 }
 
-var endpoint = regexp.MustCompile(`^/v2/(.+)/(?:manifests/[^/]+|blobs/sha256:[0-9a-f]{64}|blobs/uploads/[^/]*|tags/list)$`)
+var endpointPattern = regexp.MustCompile(`^/v2/(.+)/(?:manifests/[^/]+|blobs/sha256:[0-9a-f]{64}|blobs/uploads/[^/]*|tags/list)$`)
 
 // routeOf returns the second last component of an endpoint's path: manifests, blobs, uploads or
 // tags. It alone decides the route, so a repository's name may contain the same words.
 func routeOf(r *http.Request) string { return path.Base(path.Dir(r.URL.Path)) }
 
-func (g *guard) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (g *authHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Docker-Distribution-API-Version", "registry/2.0")
 	claims, err := g.authenticate(r)
 	if err != nil {
 		g.log.Debug("request refused", "method", r.Method, "path", r.URL.Path, "error", err)
 		w.Header().Set("WWW-Authenticate", `Bearer realm="https://`+r.Host+`/v2/",service="mesh"`)
-		registry.Refuse(w, http.StatusUnauthorized, "UNAUTHORIZED", "a bearer token of this mesh is required")
+		registry.Refuse(w, http.StatusUnauthorized, "UNAUTHORIZED", "a bearer token issued by this mesh is required")
 		return
 	}
 	if r.URL.Path == "/v2/" && (r.Method == http.MethodGet || r.Method == http.MethodHead) {
 		g.next.ServeHTTP(w, r)
 		return
 	}
-	if action := wholeAction(r); action != "" {
+	if action := registryWideAction(r); action != "" {
 		if !claims.Allows(registry.WholeRegistry, action) {
-			g.deny(w, r, claims, "this registry")
+			g.denyRequest(w, r, claims, "this registry")
 			return
 		}
 		if action == registry.ActionCollect {
@@ -53,31 +53,31 @@ func (g *guard) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		g.next.ServeHTTP(w, r)
 		return
 	}
-	repository, ok := repositoryOf(r)
+	repository, ok := requestRepository(r)
 	if !ok {
-		registry.Refuse(w, http.StatusNotFound, "NAME_INVALID", "not a path of this registry")
+		registry.Refuse(w, http.StatusNotFound, "NAME_INVALID", "not a registry API path")
 		return
 	}
-	if !g.allowed(claims, repository, r) {
-		g.deny(w, r, claims, repository)
+	if !g.isAllowed(claims, repository, r) {
+		g.denyRequest(w, r, claims, repository)
 		return
 	}
 	if claims.Allows(repository, registry.ActionPush) {
-		if err := g.store.serve(w, r, g.next); err != nil {
-			g.log.Warn("request not served", "method", r.Method, "path", r.URL.Path, "error", err)
+		if err := g.store.serveWithBlobsPinned(w, r, g.next); err != nil {
+			g.log.Warn("failed to serve request", "method", r.Method, "path", r.URL.Path, "error", err)
 		}
 		return
 	}
 	g.next.ServeHTTP(w, r)
 }
 
-func (g *guard) deny(w http.ResponseWriter, r *http.Request, claims registry.Claims, place string) {
+func (g *authHandler) denyRequest(w http.ResponseWriter, r *http.Request, claims registry.Claims, scope string) {
 	g.log.Warn("request denied", "subject", claims.Subject, "method", r.Method, "path", r.URL.Path)
-	registry.Refuse(w, http.StatusForbidden, "DENIED", "the token of "+claims.Subject+" does not allow "+r.Method+" in "+place)
+	registry.Refuse(w, http.StatusForbidden, "DENIED", "the token of "+claims.Subject+" does not allow "+r.Method+" in "+scope)
 }
 
-// wholeAction is what a request does with the registry as a whole; "" of one about a repository.
-func wholeAction(r *http.Request) string {
+// registryWideAction returns the registry-wide action that a request requires, or "" if there is none.
+func registryWideAction(r *http.Request) string {
 	switch {
 	case r.URL.RawPath != "":
 	case r.URL.Path == "/v2/_catalog" && r.Method == http.MethodGet:
@@ -88,7 +88,7 @@ func wholeAction(r *http.Request) string {
 	return ""
 }
 
-func (g *guard) authenticate(r *http.Request) (registry.Claims, error) {
+func (g *authHandler) authenticate(r *http.Request) (registry.Claims, error) {
 	token, ok := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
 	if !ok || len(r.Header.Values("Authorization")) != 1 {
 		return registry.Claims{}, registry.ErrToken
@@ -96,27 +96,27 @@ func (g *guard) authenticate(r *http.Request) (registry.Claims, error) {
 	return registry.VerifyToken(g.public, token, time.Now())
 }
 
-// repositoryOf gives the repository a request is about, read exactly as the handler behind
-// reads it: escaped paths are refused rather than interpreted.
-func repositoryOf(r *http.Request) (string, bool) {
-	match := endpoint.FindStringSubmatch(r.URL.Path)
+// requestRepository returns the repository in a request's path. It rejects escaped paths, which the wrapped
+// handler might interpret differently.
+func requestRepository(r *http.Request) (string, bool) {
+	match := endpointPattern.FindStringSubmatch(r.URL.Path)
 	if match == nil || r.URL.RawPath != "" || len(match[1]) > 255 || !registry.IsRepository(match[1]) {
 		return "", false
 	}
 	return match[1], true
 }
 
-func (g *guard) allowed(claims registry.Claims, repository string, r *http.Request) bool {
+func (g *authHandler) isAllowed(claims registry.Claims, repository string, r *http.Request) bool {
 	switch r.Method {
 	case http.MethodGet, http.MethodHead:
 		return claims.Allows(repository, registry.ActionPull)
 	case http.MethodDelete:
-		if routeOf(r) == "uploads" { // giving up an upload of one's own
+		if routeOf(r) == "uploads" { // cancelling an upload is part of pushing
 			return claims.Allows(repository, registry.ActionPush)
 		}
 		return claims.Allows(repository, registry.ActionDelete)
 	case http.MethodPost, http.MethodPut, http.MethodPatch:
-		// The handler reads "from" out of a form body too, which would go round the check below.
+		// The handler also reads "from" from a form body, which would bypass the check below.
 		if kind := r.Header.Get("Content-Type"); strings.Contains(strings.ToLower(kind), "form") {
 			return false
 		}

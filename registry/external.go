@@ -19,14 +19,14 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// outside reaches registries other than the mesh's. It uses only the logins in
-// [UpstreamOptions], never the credentials of the machine it runs on.
-type outside struct {
+// externalClient accesses registries other than the mesh's. It uses only the logins in [UpstreamOptions],
+// never the credentials of the machine it runs on.
+type externalClient struct {
 	transport http.RoundTripper
 	insecure  []string
 }
 
-// ParseHost returns a registry's host in the spelling that logins and mirrors are stored under.
+// ParseHost returns the canonical form of a registry host, which is the key for logins and mirrors.
 func ParseHost(text string) (string, error) {
 	host := strings.ToLower(text)
 	if _, err := name.NewRegistry(host, name.StrictValidation); err != nil || !strings.ContainsAny(host, ".:") && host != "localhost" {
@@ -38,7 +38,7 @@ func ParseHost(text string) (string, error) {
 	return host, nil
 }
 
-// endpoint is one repository of an outside registry. Its methods make one attempt.
+// endpoint is one repository of an external registry. Its methods do not retry.
 type endpoint struct {
 	host       string
 	repository name.Repository
@@ -47,17 +47,17 @@ type endpoint struct {
 }
 
 // endpoints returns where to look for a reference: its registry's mirror, if any, then the registry.
-func (o outside) endpoints(r Reference, access schema.BuildAccess) ([]endpoint, error) {
-	origin, err := o.endpoint(r.Host, r.Path, access)
+func (o externalClient) endpoints(r Reference, access schema.BuildAccess) ([]endpoint, error) {
+	origin, err := o.newEndpoint(r.Host, r.Path, access)
 	if err != nil || access.Mirrors[origin.host] == "" {
 		return []endpoint{origin}, err
 	}
 	host, prefix, _ := strings.Cut(access.Mirrors[origin.host], "/")
-	mirror, err := o.endpoint(host, path.Join(prefix, r.Path), access)
+	mirror, err := o.newEndpoint(host, path.Join(prefix, r.Path), access)
 	return []endpoint{mirror, origin}, err
 }
 
-func (o outside) endpoint(host, repository string, access schema.BuildAccess) (endpoint, error) {
+func (o externalClient) newEndpoint(host, repository string, access schema.BuildAccess) (endpoint, error) {
 	host, err := ParseHost(host)
 	if err != nil {
 		return endpoint{}, err
@@ -77,7 +77,7 @@ func (o outside) endpoint(host, repository string, access schema.BuildAccess) (e
 	return e, err
 }
 
-func (e endpoint) options(ctx context.Context) []remote.Option {
+func (e endpoint) remoteOptions(ctx context.Context) []remote.Option {
 	return []remote.Option{
 		remote.WithContext(ctx), remote.WithAuth(e.auth), remote.WithTransport(e.transport),
 		// The caller retries, honouring Retry-After.
@@ -85,59 +85,60 @@ func (e endpoint) options(ctx context.Context) []remote.Option {
 	}
 }
 
-// resolve returns a tag's digest. It uses HEAD, which Docker Hub does not count as a pull, and
+// resolveTag returns a tag's digest. It uses HEAD, which Docker Hub does not count as a pull, and
 // falls back to GET for a registry that refuses HEAD or omits the digest header.
-func (e endpoint) resolve(ctx context.Context, tag string) (string, error) {
-	descriptor, err := remote.Head(e.repository.Tag(tag), e.options(ctx)...)
+func (e endpoint) resolveTag(ctx context.Context, tag string) (string, error) {
+	descriptor, err := remote.Head(e.repository.Tag(tag), e.remoteOptions(ctx)...)
 	if err == nil {
 		return descriptor.Digest.String(), nil
 	}
-	err = e.explain(err)
+	err = e.convertError(err)
 	var status *StatusError
 	var network net.Error
 	if errors.As(err, &network) || errors.As(err, &status) && status.Status != http.StatusMethodNotAllowed {
 		return "", err
 	}
-	found, err := e.document(ctx, tag)
+	found, err := e.getDocument(ctx, tag)
 	return found.digest(), err
 }
 
-func (e endpoint) document(ctx context.Context, reference string) (document, error) {
+func (e endpoint) getDocument(ctx context.Context, reference string) (document, error) {
 	var target name.Reference = e.repository.Tag(reference)
 	if IsDigest(reference) {
 		target = e.repository.Digest(reference)
 	}
-	descriptor, err := remote.Get(target, e.options(ctx)...)
+	descriptor, err := remote.Get(target, e.remoteOptions(ctx)...)
 	if err != nil {
-		return document{}, e.explain(err)
+		return document{}, e.convertError(err)
 	}
 	return document{mediaType: string(descriptor.MediaType), data: descriptor.Manifest}, nil
 }
 
-func (e endpoint) blob(ctx context.Context, digest string, size int64) (io.ReadCloser, error) {
-	layer, err := remote.Layer(e.repository.Digest(digest), e.options(ctx)...)
+func (e endpoint) openBlob(ctx context.Context, digest string, size int64) (io.ReadCloser, error) {
+	layer, err := remote.Layer(e.repository.Digest(digest), e.remoteOptions(ctx)...)
 	if err != nil {
-		return nil, e.explain(err)
+		return nil, e.convertError(err)
 	}
 	body, err := layer.Compressed()
 	if err != nil {
-		return nil, e.explain(err)
+		return nil, e.convertError(err)
 	}
-	return verify(body, digest, size), nil
+	return newVerifyingReader(body, digest, size), nil
 }
 
-// explain converts the library's error to a [StatusError], and adds the remedy to a refusal.
-func (e endpoint) explain(err error) error {
-	var answer *transport.Error
-	if !errors.As(err, &answer) {
+// convertError converts a go-containerregistry error to a [StatusError], and adds a login hint to a 401 or
+// 403.
+func (e endpoint) convertError(err error) error {
+	var remoteErr *transport.Error
+	if !errors.As(err, &remoteErr) {
 		return err
 	}
-	status := &StatusError{Status: answer.StatusCode, Method: http.MethodGet, Path: e.host}
-	if answer.Request != nil {
-		status.Method, status.Path = answer.Request.Method, answer.Request.URL.Host+answer.Request.URL.Path
+	status := &StatusError{Status: remoteErr.StatusCode, Method: http.MethodGet, Path: e.host}
+	if remoteErr.Request != nil {
+		status.Method, status.Path = remoteErr.Request.Method, remoteErr.Request.URL.Host+remoteErr.Request.URL.Path
 	}
-	if len(answer.Errors) > 0 {
-		status.Message = answer.Errors[0].String()
+	if len(remoteErr.Errors) > 0 {
+		status.Message = remoteErr.Errors[0].String()
 		status.Message = status.Message[:min(len(status.Message), 500)]
 	}
 	switch {
@@ -157,17 +158,18 @@ func (t keepRetryAfter) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err != nil || response.Header.Get("Retry-After") == "" || response.StatusCode < http.StatusBadRequest {
 		return response, err
 	}
-	return nil, statusError(response)
+	return nil, readStatusError(response)
 }
 
-// requireTLS keeps a login off the wire: the library falls back to plain HTTP for private addresses.
+// requireTLS refuses to send credentials over plain HTTP, which go-containerregistry falls back to for
+// private addresses.
 type requireTLS struct{ next http.RoundTripper }
 
 func (t requireTLS) RoundTrip(r *http.Request) (*http.Response, error) {
 	host := r.URL.Hostname()
 	loopback := host == "localhost" || net.ParseIP(host).IsLoopback()
 	if r.URL.Scheme != "https" && !loopback && r.Header.Get("Authorization") != "" {
-		return nil, permanent{fmt.Errorf("refusing to send a login to %s without TLS", r.URL.Host)}
+		return nil, permanentError{fmt.Errorf("refusing to send a login to %s without TLS", r.URL.Host)}
 	}
 	return t.next.RoundTrip(r)
 }

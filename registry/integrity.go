@@ -1,0 +1,58 @@
+package registry
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/mesh-control/mesh/schema"
+)
+
+// Lacks returns the missing parts of a manifest or index, each as "repository@digest". It checks the
+// manifest, everything it references and, for a module manifest, the module's images. Blobs are checked by
+// size, not read.
+func (c *Client) Lacks(ctx context.Context, repository, digest string) ([]string, error) {
+	content, err := c.Content(ctx, repository, digest)
+	if NotFound(err) {
+		return []string{repository + "@" + digest}, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	var missing []string
+	for _, blob := range content.Blobs {
+		exists, err := c.blobExists(ctx, repository, blob)
+		if err != nil {
+			return nil, fmt.Errorf("check blobs of %s@%s: %w", repository, digest, err)
+		}
+		if !exists {
+			missing = append(missing, repository+"@"+blob.Digest)
+		}
+	}
+	checkChild := func(repository, digest string) error {
+		more, err := c.Lacks(ctx, repository, digest)
+		missing = append(missing, more...)
+		return err
+	}
+	for _, child := range content.Children {
+		if err := checkChild(repository, child); err != nil {
+			return nil, err
+		}
+	}
+	if content.ArtifactType == schema.MediaTypeManifest && len(missing) == 0 {
+		manifest, err := c.Manifest(ctx, strings.TrimPrefix(repository, ManifestRepository("")), digest)
+		if err != nil {
+			return nil, err
+		}
+		for _, name := range slices.Sorted(maps.Keys(manifest.Artifacts)) {
+			if image := imageDigest(manifest.Artifacts[name]); image != "" {
+				if err := checkChild(ImageRepository(manifest.Module, name), image); err != nil {
+					return nil, err
+				}
+			}
+		}
+	}
+	return missing, nil
+}

@@ -1,0 +1,121 @@
+package server
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/distribution/distribution/v3/registry/storage/driver"
+
+	"github.com/mesh-control/mesh/registry"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// blobStore protects blobs that are about to be referenced from garbage collection. When a client with push
+// permission reads, uploads or references a blob, the blob's modification time is updated, which restarts its
+// grace period. The blob is also pinned until the request completes.
+type blobStore struct {
+	dir    string
+	driver driver.StorageDriver // rooted at dir
+
+	mu    sync.Mutex
+	inUse map[string]int // number of in-flight requests, by digest
+}
+
+func newBlobStore(dir string, driver driver.StorageDriver) *blobStore {
+	return &blobStore{dir: dir, driver: driver, inUse: map[string]int{}}
+}
+
+// pinBlobs protects digests from deletion until done is called.
+func (s *blobStore) pinBlobs(digests []string) (done func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, digest := range digests {
+		s.inUse[digest]++
+	}
+	return func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		for _, digest := range digests {
+			if s.inUse[digest]--; s.inUse[digest] == 0 {
+				delete(s.inUse, digest)
+			}
+		}
+	}
+}
+
+var digestPathPattern = regexp.MustCompile(`/(?:blobs|manifests)/(sha256:[0-9a-f]{64})$`)
+
+// serveWithBlobsPinned serves a request from a client with push permission, protecting the blobs that it
+// references.
+func (s *blobStore) serveWithBlobsPinned(w http.ResponseWriter, r *http.Request, next http.Handler) error {
+	digests, err := requestDigests(w, r)
+	if err != nil {
+		return err
+	}
+	defer s.pinBlobs(digests)()
+	if r.Method != http.MethodDelete {
+		if err := s.touchBlobs(digests); err != nil {
+			registry.Refuse(w, http.StatusInternalServerError, "UNKNOWN", "cannot write to registry storage")
+			return fmt.Errorf("update blob modification time: %w", err)
+		}
+	}
+	next.ServeHTTP(w, r)
+	return nil
+}
+
+// requestDigests returns the digests in a request's path, query and manifest body. If the body cannot be
+// read, it also writes the error response.
+func requestDigests(w http.ResponseWriter, r *http.Request) ([]string, error) {
+	var digests []string
+	if match := digestPathPattern.FindStringSubmatch(r.URL.Path); match != nil {
+		digests = append(digests, match[1])
+	}
+	query := r.URL.Query()
+	digests = append(append(digests, query["digest"]...), query["mount"]...)
+	if r.Method != http.MethodPut || routeOf(r) != "manifests" {
+		return digests, nil
+	}
+	body, err := io.ReadAll(io.LimitReader(r.Body, registry.MaxDocument+1))
+	if err != nil {
+		registry.Refuse(w, http.StatusBadRequest, "MANIFEST_INVALID", "incomplete manifest body")
+		return nil, fmt.Errorf("read manifest: %w", err)
+	}
+	if len(body) > registry.MaxDocument {
+		err := fmt.Errorf("the manifest is larger than %d bytes", registry.MaxDocument)
+		registry.Refuse(w, http.StatusRequestEntityTooLarge, "MANIFEST_INVALID", err.Error())
+		return nil, err
+	}
+	r.Body = io.NopCloser(bytes.NewReader(body))
+	digests = append(digests, schema.Digest(body))
+	return append(digests, registry.Named(body)...), nil
+}
+
+// touchBlobs sets the modification time of existing blobs to now.
+func (s *blobStore) touchBlobs(digests []string) error {
+	now := time.Now()
+	for _, digest := range digests {
+		if !registry.IsDigest(digest) {
+			continue
+		}
+		if err := os.Chtimes(s.blobPath(digest), now, now); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	return nil
+}
+
+// blobPath returns the path of a blob's data file.
+func (s *blobStore) blobPath(digest string) string {
+	hex := strings.TrimPrefix(digest, "sha256:")
+	return filepath.Join(s.dir, filepath.FromSlash(blobsRoot), "sha256", hex[:2], hex, "data")
+}
