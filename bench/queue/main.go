@@ -1,9 +1,7 @@
-// Program queue measures the mesh's work queue and River, the job queue for Go and PostgreSQL,
-// in turn on one server: how many keys or jobs a second they take from enqueued to done, how soon
-// an idle worker begins with one, and how large their table is afterwards.
+// Command queue benchmarks Mesh's work queue against River, a job queue for Go and PostgreSQL, on the same
+// server. It measures throughput, the wake-up latency of an idle worker, and the final table size.
 //
-// Both have as many connections and run as many at once, and every commit is on disk before it is
-// answered.
+// Both queues use the same number of connections, the same concurrency and synchronous commits.
 package main
 
 import (
@@ -18,138 +16,140 @@ import (
 	"time"
 )
 
-// What both are given.
+// Parameters shared by both queues.
 const (
-	connections = 10     // of a process to the database, besides the one that listens
-	concurrent  = 1000   // runs at once
+	connections = 10     // pool size per process, excluding the LISTEN connection
+	concurrent  = 1000   // maximum concurrent runs
 	batch       = 1000   // keys or jobs enqueued in one transaction
-	ahead       = 20_000 // how many may wait while others run
-	nodes       = 50_000 // different keys, all of which are the backlog
-	wakes       = 500    // how often an idle worker is woken
+	maxPending  = 20_000 // maximum backlog in the steady-state benchmark
+	nodes       = 50_000 // number of distinct keys, and the size of the backlog to drain
+	wakes       = 500    // number of wake-up latency samples
 )
 
-// subject is a queue that is measured.
-type subject interface {
+// benchQueue is a queue under test.
+type benchQueue interface {
 	// Enqueue commits n new keys or jobs.
 	Enqueue(ctx context.Context, n int) error
-	// Work runs them until stop is called. Each run does nothing, or writes a row in a transaction.
+	// Work processes jobs until stop is called. If writes is set, each run inserts a row in a transaction.
 	Work(ctx context.Context, writes bool) (stop func(), err error)
-	// Left says whether anything is queued or running, by the database's word.
+	// Left reports whether the database has any queued or running jobs.
 	Left(ctx context.Context) (bool, error)
-	// Size is of the table with its indexes, after a vacuum.
+	// Size returns the size of the table and its indexes after a vacuum.
 	Size(ctx context.Context) (bytes int64, err error)
 	Close()
 }
 
-// runs are counted by both in the same way.
-type runs struct {
-	count atomic.Int64
-	begun chan time.Time // while somebody listens
+// runCounter counts runs in the same way for both queues.
+type runCounter struct {
+	count   atomic.Int64
+	started chan time.Time // start times; dropped unless a receiver is waiting
 }
 
-func (r *runs) ran() {
+func (r *runCounter) recordRun() {
 	r.count.Add(1)
 	select {
-	case r.begun <- time.Now():
+	case r.started <- time.Now():
 	default:
 	}
 }
 
-// result is what one subject reached.
+// result holds the measurements of one queue.
 type result struct {
-	drained, written, together float64 // a second
-	p50, p99                   time.Duration
-	size                       int64
+	drained, written, steady float64 // runs per second
+	p50, p99                 time.Duration
+	size                     int64
 }
 
 func main() {
-	total := flag.Int("runs", 1_000_000, "how many are enqueued while they run")
+	total := flag.Int("runs", 1_000_000, "number of jobs in the steady-state benchmark")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
-	if err := compare(ctx, *total); err != nil {
+	if err := compareQueues(ctx, *total); err != nil {
 		fmt.Fprintln(os.Stderr, "queue:", err)
 		os.Exit(1)
 	}
 }
 
-func compare(ctx context.Context, total int) error {
+func compareQueues(ctx context.Context, total int) error {
 	server, err := startServer(ctx)
 	if err != nil {
 		return err
 	}
 	defer server.stop()
-	ours, err := measure(ctx, server, "mesh", openMesh, total)
+	ours, err := measureQueue(ctx, server, "mesh", openMesh, total)
 	if err != nil {
 		return err
 	}
-	theirs, err := measure(ctx, server, "river", openRiver, total)
+	theirs, err := measureQueue(ctx, server, "river", openRiver, total)
 	if err != nil {
 		return err
 	}
-	report(ours, theirs, total)
+	printResults(ours, theirs, total)
 	return nil
 }
 
-func measure(ctx context.Context, server *server, name string, open func(context.Context, string, *runs) (subject, error), total int) (r result, err error) {
+func measureQueue(
+	ctx context.Context, server *server, name string, open func(context.Context, string, *runCounter) (benchQueue, error), total int,
+) (r result, err error) {
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf("measure %s: %w", name, err)
 		}
 	}()
-	url, err := server.database(ctx, name)
+	url, err := server.createDatabase(ctx, name)
 	if err != nil {
 		return r, err
 	}
-	counted := &runs{begun: make(chan time.Time)}
-	s, err := open(ctx, url, counted)
+	counter := &runCounter{started: make(chan time.Time)}
+	s, err := open(ctx, url, counter)
 	if err != nil {
 		return r, err
 	}
 	defer s.Close()
-	if r.drained, err = drain(ctx, s, counted, false); err != nil {
+	if r.drained, err = measureDrainRate(ctx, s, counter, false); err != nil {
 		return r, err
 	}
-	if r.written, err = drain(ctx, s, counted, true); err != nil {
+	if r.written, err = measureDrainRate(ctx, s, counter, true); err != nil {
 		return r, err
 	}
-	if r.p50, r.p99, err = wake(ctx, s, counted); err != nil {
+	if r.p50, r.p99, err = measureWakeLatency(ctx, s, counter); err != nil {
 		return r, err
 	}
-	if r.together, err = together(ctx, s, counted, total); err != nil {
+	if r.steady, err = measureSteadyRate(ctx, s, counter, total); err != nil {
 		return r, err
 	}
 	r.size, err = s.Size(ctx)
 	return r, err
 }
 
-// drain is the rate at which a backlog goes.
-func drain(ctx context.Context, s subject, counted *runs, writes bool) (float64, error) {
+// measureDrainRate returns the runs per second while draining a backlog.
+func measureDrainRate(ctx context.Context, s benchQueue, counter *runCounter, writes bool) (float64, error) {
 	for range nodes / batch {
 		if err := s.Enqueue(ctx, batch); err != nil {
 			return 0, err
 		}
 	}
-	began, before := time.Now(), counted.count.Load()
+	start, before := time.Now(), counter.count.Load()
 	stop, err := s.Work(ctx, writes)
 	if err != nil {
 		return 0, err
 	}
 	defer stop()
-	err = finished(ctx, s, counted, before+nodes)
-	return nodes / time.Since(began).Seconds(), err
+	err = waitUntilDrained(ctx, s, counter, before+nodes)
+	return nodes / time.Since(start).Seconds(), err
 }
 
-// together is the rate while as much is enqueued as is run.
-func together(ctx context.Context, s subject, counted *runs, n int) (float64, error) {
+// measureSteadyRate returns the runs per second while jobs are enqueued concurrently.
+func measureSteadyRate(ctx context.Context, s benchQueue, counter *runCounter, n int) (float64, error) {
 	stop, err := s.Work(ctx, false)
 	if err != nil {
 		return 0, err
 	}
 	defer stop()
-	began, before := time.Now(), counted.count.Load()
+	start, before := time.Now(), counter.count.Load()
 	for enqueued := 0; enqueued < n; {
-		if int64(enqueued)-(counted.count.Load()-before) >= ahead {
+		if int64(enqueued)-(counter.count.Load()-before) >= maxPending {
 			time.Sleep(time.Millisecond)
 			continue
 		}
@@ -158,15 +158,15 @@ func together(ctx context.Context, s subject, counted *runs, n int) (float64, er
 		}
 		enqueued += batch
 	}
-	err = finished(ctx, s, counted, before+int64(n))
-	return float64(n) / time.Since(began).Seconds(), err
+	err = waitUntilDrained(ctx, s, counter, before+int64(n))
+	return float64(n) / time.Since(start).Seconds(), err
 }
 
-// finished waits until everything was run and the database knows it. The database is asked at the
-// end only, which costs neither of the two anything before.
-func finished(ctx context.Context, s subject, counted *runs, count int64) error {
+// waitUntilDrained waits until count runs have started and the database has no pending jobs. It queries the
+// database only at the end, so as not to disturb the measurement.
+func waitUntilDrained(ctx context.Context, s benchQueue, counter *runCounter, count int64) error {
 	for {
-		if counted.count.Load() >= count {
+		if counter.count.Load() >= count {
 			if left, err := s.Left(ctx); err != nil || !left {
 				return err
 			}
@@ -179,27 +179,26 @@ func finished(ctx context.Context, s subject, counted *runs, count int64) error 
 	}
 }
 
-// wake is how long it takes from asking for one key or job to the beginning of its run, while there
-// is nothing else to do.
-func wake(ctx context.Context, s subject, counted *runs) (p50, p99 time.Duration, err error) {
+// measureWakeLatency measures the time from enqueueing a job on an idle queue to the start of its run.
+func measureWakeLatency(ctx context.Context, s benchQueue, counter *runCounter) (p50, p99 time.Duration, err error) {
 	stop, err := s.Work(ctx, false)
 	if err != nil {
 		return 0, 0, err
 	}
 	defer stop()
-	time.Sleep(2 * time.Second) // the first look round is over
+	time.Sleep(2 * time.Second) // let the initial poll finish
 	var took []time.Duration
 	for range wakes {
-		asked, begun := time.Now(), make(chan time.Time, 1)
-		go func() { begun <- <-counted.begun }()
+		enqueuedAt, started := time.Now(), make(chan time.Time, 1)
+		go func() { started <- <-counter.started }()
 		if err := s.Enqueue(ctx, 1); err != nil {
 			return 0, 0, err
 		}
 		select {
-		case at := <-begun:
-			took = append(took, at.Sub(asked))
+		case at := <-started:
+			took = append(took, at.Sub(enqueuedAt))
 		case <-time.After(time.Minute):
-			return 0, 0, errors.New("no worker has woken for a minute")
+			return 0, 0, errors.New("no worker started the job within a minute")
 		}
 		time.Sleep(30 * time.Millisecond)
 	}
@@ -207,16 +206,16 @@ func wake(ctx context.Context, s subject, counted *runs) (p50, p99 time.Duration
 	return took[len(took)/2], took[len(took)*99/100], nil
 }
 
-func report(ours, theirs result, total int) {
+func printResults(ours, theirs result, total int) {
 	fmt.Printf("%-50s %9s %9s %9s\n", "", "mesh", "River", "of-River")
-	row := func(what string, digits int, ours, theirs float64) {
-		fmt.Printf("%-50s %9.*f %9.*f %9.2f\n", what, digits, ours, digits, theirs, ours/theirs)
+	row := func(label string, digits int, ours, theirs float64) {
+		fmt.Printf("%-50s %9.*f %9.*f %9.2f\n", label, digits, ours, digits, theirs, ours/theirs)
 	}
 	ms := func(d time.Duration) float64 { return d.Seconds() * 1000 }
-	row(fmt.Sprintf("runs a second, of a backlog of %d", nodes), 0, ours.drained, theirs.drained)
-	row("the same, each writing a row in a transaction", 0, ours.written, theirs.written)
-	row(fmt.Sprintf("runs a second, %d enqueued meanwhile", total), 0, ours.together, theirs.together)
-	row("ms until an idle worker begins, median", 1, ms(ours.p50), ms(theirs.p50))
-	row("ms until an idle worker begins, 99 of 100", 1, ms(ours.p99), ms(theirs.p99))
-	row("MB of the table with its indexes afterwards", 1, float64(ours.size)/1e6, float64(theirs.size)/1e6)
+	row(fmt.Sprintf("runs/s, draining a backlog of %d", nodes), 0, ours.drained, theirs.drained)
+	row("runs/s, each writing a row in a transaction", 0, ours.written, theirs.written)
+	row(fmt.Sprintf("runs/s, %d enqueued concurrently", total), 0, ours.steady, theirs.steady)
+	row("idle wake-up latency, p50 (ms)", 1, ms(ours.p50), ms(theirs.p50))
+	row("idle wake-up latency, p99 (ms)", 1, ms(ours.p99), ms(theirs.p99))
+	row("final table size with indexes (MB)", 1, float64(ours.size)/1e6, float64(theirs.size)/1e6)
 }

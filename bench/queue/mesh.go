@@ -10,18 +10,18 @@ import (
 	"github.com/mesh-control/mesh/reconcile/work"
 )
 
-// mesh is the mesh's queue. Keys are enqueued by one process and run by another, each with its
-// own queue and connections; here both live in this one.
-type mesh struct {
+// meshQueue adapts Mesh's work queue. The sender and the worker each have their own queue and pool, as they
+// would in separate processes.
+type meshQueue struct {
 	sender, worker *store.Pool
 	queue          *work.Queue
 	stop           func()
-	counted        *runs
+	counter        *runCounter
 	next           int
 }
 
-func openMesh(ctx context.Context, url string, counted *runs) (subject, error) {
-	m := &mesh{queue: work.NewQueue("sender"), counted: counted}
+func openMesh(ctx context.Context, url string, counter *runCounter) (benchQueue, error) {
+	m := &meshQueue{queue: work.NewQueue("sender"), counter: counter}
 	var err error
 	if m.sender, err = openStore(ctx, url); err != nil {
 		return nil, err
@@ -32,8 +32,8 @@ func openMesh(ctx context.Context, url string, counted *runs) (subject, error) {
 	if err := store.Migrate(ctx, m.sender, "mesh", work.Migrations()); err != nil {
 		return nil, err
 	}
-	// It has no reconciler: it only tells others what was enqueued.
-	m.stop = serve(ctx, work.Config{Store: m.sender, Queue: m.queue, ID: "sender"})
+	// The sender's runner has no reconcilers; it only notifies workers of new keys.
+	m.stop = startRunner(ctx, work.Config{Store: m.sender, Queue: m.queue, ID: "sender"})
 	return m, nil
 }
 
@@ -41,7 +41,7 @@ func openStore(ctx context.Context, url string) (*store.Pool, error) {
 	return store.Open(ctx, url+"&pool_max_conns="+strconv.Itoa(connections))
 }
 
-func serve(ctx context.Context, config work.Config) (stop func()) {
+func startRunner(ctx context.Context, config work.Config) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
 	go func() {
@@ -54,7 +54,7 @@ func serve(ctx context.Context, config work.Config) (stop func()) {
 	}
 }
 
-func (m *mesh) Enqueue(ctx context.Context, n int) error {
+func (m *meshQueue) Enqueue(ctx context.Context, n int) error {
 	keys := make([]string, n)
 	for i := range keys {
 		m.next = (m.next + 1) % nodes
@@ -65,27 +65,29 @@ func (m *mesh) Enqueue(ctx context.Context, n int) error {
 	})
 }
 
-func (m *mesh) Work(ctx context.Context, writes bool) (func(), error) {
-	return serve(ctx, work.Config{
+func (m *meshQueue) Work(ctx context.Context, writes bool) (func(), error) {
+	return startRunner(ctx, work.Config{
 		Store: m.worker, Queue: work.NewQueue("worker"), ID: "worker", Concurrency: concurrent,
 		Reconcilers: []work.Reconciler{{Name: "bench", ShardBy: work.ShardNode, Run: func(ctx context.Context, run *work.Run, key string) (string, error) {
-			m.counted.ran()
+			m.counter.recordRun()
 			if !writes {
 				return work.Done, nil
 			}
-			return work.Done, run.Tx(ctx, func(tx pgx.Tx) error { return effect(ctx, tx) })
+			return work.Done, run.Tx(ctx, func(tx pgx.Tx) error { return insertRow(ctx, tx) })
 		}}},
 	}), nil
 }
 
-func (m *mesh) Left(ctx context.Context) (left bool, err error) {
+func (m *meshQueue) Left(ctx context.Context) (left bool, err error) {
 	err = m.sender.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.work)`).Scan(&left)
 	return left, err
 }
 
-func (m *mesh) Size(ctx context.Context) (int64, error) { return size(ctx, m.sender, "mesh.work") }
+func (m *meshQueue) Size(ctx context.Context) (int64, error) {
+	return tableSize(ctx, m.sender, "mesh.work")
+}
 
-func (m *mesh) Close() {
+func (m *meshQueue) Close() {
 	m.stop()
 	m.sender.Close()
 	m.worker.Close()

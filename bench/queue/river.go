@@ -12,19 +12,19 @@ import (
 	"github.com/mesh-control/mesh/internal/store"
 )
 
-// rivers is River with one client that only inserts and one that works.
-type rivers struct {
+// riverQueue adapts River, with one insert-only client and one worker client.
+type riverQueue struct {
 	sender, worker *store.Pool
 	inserts        *river.Client[pgx.Tx]
-	counted        *runs
+	counter        *runCounter
 }
 
 type job struct{}
 
 func (job) Kind() string { return "bench" }
 
-func openRiver(ctx context.Context, url string, counted *runs) (subject, error) {
-	r := &rivers{counted: counted}
+func openRiver(ctx context.Context, url string, counter *runCounter) (benchQueue, error) {
+	r := &riverQueue{counter: counter}
 	var err error
 	if r.sender, err = openStore(ctx, url); err != nil {
 		return nil, err
@@ -43,7 +43,7 @@ func openRiver(ctx context.Context, url string, counted *runs) (subject, error) 
 	return r, err
 }
 
-func (r *rivers) Enqueue(ctx context.Context, n int) error {
+func (r *riverQueue) Enqueue(ctx context.Context, n int) error {
 	jobs := make([]river.InsertManyParams, n)
 	for i := range jobs {
 		jobs[i].Args = job{}
@@ -52,15 +52,15 @@ func (r *rivers) Enqueue(ctx context.Context, n int) error {
 	return err
 }
 
-func (r *rivers) Work(ctx context.Context, writes bool) (func(), error) {
+func (r *riverQueue) Work(ctx context.Context, writes bool) (func(), error) {
 	workers := river.NewWorkers()
 	river.AddWorker(workers, river.WorkFunc(func(ctx context.Context, j *river.Job[job]) error {
-		r.counted.ran()
+		r.counter.recordRun()
 		if !writes {
 			return nil
 		}
 		return r.worker.Tx(ctx, func(tx pgx.Tx) error {
-			if err := effect(ctx, tx); err != nil {
+			if err := insertRow(ctx, tx); err != nil {
 				return err
 			}
 			_, err := river.JobCompleteTx[*riverpgxv5.Driver](ctx, tx, j)
@@ -70,7 +70,7 @@ func (r *rivers) Work(ctx context.Context, writes bool) (func(), error) {
 	client, err := river.NewClient(riverpgxv5.New(r.worker.Pool), &river.Config{
 		Queues:  map[string]river.QueueConfig{river.QueueDefault: {MaxWorkers: concurrent}},
 		Workers: workers,
-		// As in its own benchmark: the defaults look for jobs ten times a second.
+		// These match River's own benchmark. The defaults fetch at most ten times a second.
 		FetchCooldown:     2 * time.Millisecond,
 		FetchPollInterval: 20 * time.Millisecond,
 	})
@@ -80,14 +80,16 @@ func (r *rivers) Work(ctx context.Context, writes bool) (func(), error) {
 	return func() { _ = client.Stop(context.WithoutCancel(ctx)) }, client.Start(ctx)
 }
 
-func (r *rivers) Left(ctx context.Context) (left bool, err error) {
+func (r *riverQueue) Left(ctx context.Context) (left bool, err error) {
 	err = r.sender.QueryRow(ctx, `SELECT EXISTS (SELECT FROM river_job WHERE state IN ('available', 'running'))`).Scan(&left)
 	return left, err
 }
 
-func (r *rivers) Size(ctx context.Context) (int64, error) { return size(ctx, r.sender, "river_job") }
+func (r *riverQueue) Size(ctx context.Context) (int64, error) {
+	return tableSize(ctx, r.sender, "river_job")
+}
 
-func (r *rivers) Close() {
+func (r *riverQueue) Close() {
 	r.sender.Close()
 	r.worker.Close()
 }

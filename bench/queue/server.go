@@ -16,7 +16,7 @@ import (
 	"github.com/mesh-control/mesh/internal/store"
 )
 
-// server is a PostgreSQL of this run, as a mesh sets it up: a commit is on disk before it is answered.
+// server is a temporary PostgreSQL server, configured as in a mesh with synchronous commits.
 type server struct {
 	dir    string
 	recipe foundation.Postgres
@@ -38,7 +38,7 @@ func startServer(ctx context.Context) (*server, error) {
 
 func (s *server) start(ctx context.Context) error {
 	if os.Geteuid() == 0 {
-		s.recipe.User = "postgres" // the server refuses to run as root, and passes through dir
+		s.recipe.User = "postgres" // PostgreSQL refuses to run as root; this user must be able to traverse dir
 	}
 	free, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -63,25 +63,25 @@ func (s *server) start(ctx context.Context) error {
 	return s.recipe.WaitReady(ctx)
 }
 
-func (s *server) database(ctx context.Context, name string) (string, error) {
-	conn, err := pgx.Connect(ctx, s.url("postgres"))
+func (s *server) createDatabase(ctx context.Context, name string) (string, error) {
+	conn, err := pgx.Connect(ctx, s.databaseURL("postgres"))
 	if err != nil {
 		return "", err
 	}
 	defer conn.Close(ctx)
 	if _, err := conn.Exec(ctx, "CREATE DATABASE "+name); err != nil {
-		return "", fmt.Errorf("make database %s: %w", name, err)
+		return "", fmt.Errorf("create database %s: %w", name, err)
 	}
-	own, err := pgx.Connect(ctx, s.url(name))
+	dbConn, err := pgx.Connect(ctx, s.databaseURL(name))
 	if err != nil {
 		return "", err
 	}
-	defer own.Close(ctx)
-	_, err = own.Exec(ctx, `CREATE TABLE effects (id bigserial PRIMARY KEY)`)
-	return s.url(name), err
+	defer dbConn.Close(ctx)
+	_, err = dbConn.Exec(ctx, `CREATE TABLE effects (id bigserial PRIMARY KEY)`)
+	return s.databaseURL(name), err
 }
 
-func (s *server) url(database string) string {
+func (s *server) databaseURL(database string) string {
 	return s.recipe.URL(foundation.DefaultDatabaseUser, s.recipe.Password, database)
 }
 
@@ -93,14 +93,14 @@ func (s *server) stop() {
 	_ = os.RemoveAll(s.dir)
 }
 
-// effect is the row that a run writes where runs write.
-func effect(ctx context.Context, tx pgx.Tx) error {
+// insertRow is the work done by each run in the write benchmark.
+func insertRow(ctx context.Context, tx pgx.Tx) error {
 	_, err := tx.Exec(ctx, `INSERT INTO effects DEFAULT VALUES`)
 	return err
 }
 
-// size is of a table with its indexes, after a vacuum.
-func size(ctx context.Context, pool *store.Pool, table string) (bytes int64, err error) {
+// tableSize vacuums a table and returns its size, including indexes.
+func tableSize(ctx context.Context, pool *store.Pool, table string) (bytes int64, err error) {
 	if _, err := pool.Exec(ctx, `VACUUM `+table); err != nil {
 		return 0, err
 	}
