@@ -17,33 +17,33 @@ import (
 	"github.com/mesh-control/mesh/internal/giturl"
 )
 
-// Config of a [Client]; zero fields take the defaults named.
+// Config configures a [Client]. Zero fields use their defaults.
 type Config struct {
-	// Dir holds packs as they come, and those too large for memory. It is the client's own: [New] empties it of what
-	// a process that died left behind.
+	// Dir holds incoming packs and packs too large for memory. [New] removes any that a crashed process left
+	// there.
 	Dir string
-	// Keep leaves what is there: the directory was made for this client, or has others.
+	// Keep disables that cleanup. Set it if Dir is new or shared with other clients.
 	Keep bool
-	// MemoryBytes is how much of unpacked objects is held in memory by one fetch; a larger
-	// commit stays on disk. Default 64 MiB.
+	// MemoryBytes limits the unpacked objects that one fetch holds in memory. A larger commit stays on disk.
+	// The default is 64 MiB.
 	MemoryBytes int64
-	// MaxBytes is the largest pack accepted at all. Default 4 GiB.
+	// MaxBytes is the maximum pack size. The default is 4 GiB.
 	MaxBytes int64
-	// Idle ends a fetch to which nothing comes for so long. Default 2 min.
+	// Idle is how long a fetch may receive no data before it fails. The default is 2 minutes.
 	Idle time.Duration
-	// Received is told of the bytes of packs as they come; nil is nobody.
+	// Received, if not nil, is called with the size of each chunk of pack data.
 	Received func(bytes int)
 }
 
-// Client asks and fetches. It holds no state of any repository and may be shared.
+// Client resolves refs and fetches commits. It keeps no per-repository state and is safe for concurrent use.
 type Client struct {
 	config Config
 	http   *http.Client
 }
 
-const packDirectory = "fetch-"
+const packDirPrefix = "fetch-"
 
-// New makes a client and removes what an earlier process left in its directory.
+// New creates a client and removes packs that an earlier process left in its directory.
 func New(config Config) (*Client, error) {
 	if config.MemoryBytes == 0 {
 		config.MemoryBytes = 64 << 20
@@ -58,8 +58,8 @@ func New(config Config) (*Client, error) {
 		config.Received = func(int) {}
 	}
 	if !config.Keep {
-		if err := sweep(config.Dir); err != nil {
-			return nil, fmt.Errorf("sweep fetch directory: %w", err)
+		if err := removeStalePacks(config.Dir); err != nil {
+			return nil, fmt.Errorf("clean fetch directory: %w", err)
 		}
 	}
 	return &Client{
@@ -76,13 +76,13 @@ func New(config Config) (*Client, error) {
 	}, nil
 }
 
-// sweep removes packs that a process left which died.
-func sweep(dir string) error {
-	left, err := filepath.Glob(filepath.Join(dir, packDirectory+"*"))
+// removeStalePacks removes the packs left by a crashed process.
+func removeStalePacks(dir string) error {
+	stale, err := filepath.Glob(filepath.Join(dir, packDirPrefix+"*"))
 	if err != nil {
 		return err
 	}
-	for _, pack := range left {
+	for _, pack := range stale {
 		if err := os.RemoveAll(pack); err != nil {
 			return err
 		}
@@ -90,25 +90,25 @@ func sweep(dir string) error {
 	return nil
 }
 
-// Close ends idle connections.
+// Close closes idle connections.
 func (c *Client) Close() { c.http.CloseIdleConnections() }
 
-// Head is where a ref stands: its full name and the commit, 40 hex digits. A commit that was
-// asked for by its digits and is the tip of nothing has no name until it is fetched.
+// Head is a resolved ref: its full name and 40-digit commit hash. For a commit that was requested by hash and
+// that no ref points to, Ref is empty until the commit is fetched.
 type Head struct {
 	Ref    string
 	Commit string
 }
 
-// LsRemote asks the repository at address where ref stands. Ref "" is the remote's HEAD; a
-// name without "refs/" is a branch or, failing that, a tag; 40 hex digits are a commit.
+// LsRemote resolves ref in the repository at address. An empty ref means HEAD, and 40 hex digits mean a
+// commit. A name without "refs/" is tried as a branch and then as a tag.
 func (c *Client) LsRemote(ctx context.Context, address, ref string, credential *Credential) (Head, error) {
 	head, err := c.lsRemote(ctx, address, ref, credential)
 	return head, Classify(ctx, address, credential, err)
 }
 
 func (c *Client) lsRemote(ctx context.Context, address, ref string, credential *Credential) (Head, error) {
-	u, err := parse(address)
+	u, err := parseURL(address)
 	if err != nil {
 		return Head{}, err
 	}
@@ -118,10 +118,10 @@ func (c *Client) lsRemote(ctx context.Context, address, ref string, credential *
 			return Head{}, err
 		}
 		defer repository.Close()
-		found, err := localRef(repository, address, ref)
+		found, err := resolveLocalRef(repository, address, ref)
 		return found.Head, err
 	}
-	session, err := c.open(ctx, u, credential)
+	session, err := c.openSession(ctx, u, credential)
 	if err != nil {
 		return Head{}, err
 	}
@@ -130,33 +130,33 @@ func (c *Client) lsRemote(ctx context.Context, address, ref string, credential *
 	if err != nil {
 		return Head{}, err
 	}
-	found, err := resolve(advertised, address, ref)
+	found, err := resolveRef(advertised, address, ref)
 	return found.Head, err
 }
 
-func parse(address string) (giturl.URL, error) {
+func parseURL(address string) (giturl.URL, error) {
 	u, err := giturl.Parse(address)
-	var refused *giturl.Error
-	if errors.As(err, &refused) {
-		return u, &Error{Reason: Invalid, Message: printable(refused.Address + ": " + refused.Problem), Remedy: refused.Remedy}
+	var urlErr *giturl.Error
+	if errors.As(err, &urlErr) {
+		return u, &Error{Reason: Invalid, Message: sanitizeMessage(urlErr.Address + ": " + urlErr.Problem), Remedy: urlErr.Remedy}
 	}
 	return u, err
 }
 
-// session is one conversation with a server: it tells its refs, then at most one pack.
+// session is one upload-pack exchange: the server advertises its refs and then sends at most one pack.
 type session interface {
 	AdvertisedReferencesContext(ctx context.Context) (*packp.AdvRefs, error)
 	UploadPack(ctx context.Context, request *packp.UploadPackRequest) (*packp.UploadPackResponse, error)
 	Close() error
 }
 
-func (c *Client) open(ctx context.Context, u giturl.URL, credential *Credential) (session, error) {
+func (c *Client) openSession(ctx context.Context, u giturl.URL, credential *Credential) (session, error) {
 	if u.Scheme == giturl.SSH {
 		return dialSSH(ctx, u, credential)
 	}
 	endpoint, err := transport.NewEndpoint(u.String())
 	if err != nil {
-		return nil, Failure(Invalid, "%s is not a repository's address", u)
+		return nil, Failure(Invalid, "%s is not a valid repository URL", u)
 	}
 	return githttp.NewClient(c.http).NewUploadPackSession(endpoint, basicAuth(credential))
 }

@@ -24,12 +24,12 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testenv.Children(map[string]func(args ...string) error{"fetch": fetch, "fetch-until-deadline": fetchUntilDeadline})
+	testenv.Children(map[string]func(args ...string) error{"fetch": fetchInChild, "fetch-until-deadline": fetchUntilDeadline})
 	testenv.Run(m)
 }
 
-// fetch fetches from the first argument into the second, with as much memory for objects as the third says.
-func fetch(args ...string) error {
+// fetchInChild fetches the URL args[0] into the directory args[1], with args[2] as the memory limit.
+func fetchInChild(args ...string) error {
 	memory, err := strconv.ParseInt(args[2], 10, 64)
 	if err != nil {
 		return err
@@ -45,7 +45,7 @@ func fetch(args ...string) error {
 	return got.Close()
 }
 
-func client(t *testing.T, config git.Config) *git.Client {
+func newClient(t *testing.T, config git.Config) *git.Client {
 	t.Helper()
 	if config.Dir == "" {
 		config.Dir = t.TempDir()
@@ -58,8 +58,8 @@ func client(t *testing.T, config git.Config) *git.Client {
 	return c
 }
 
-// incompressible writes a file of n bytes that no compression shrinks.
-func incompressible(t *testing.T, repo *testenv.Repo, path string, n int) {
+// writeRandomFile writes n incompressible bytes to a file.
+func writeRandomFile(t *testing.T, repo *testenv.Repo, path string, n int) {
 	t.Helper()
 	content := make([]byte, n)
 	if _, err := rand.Read(content); err != nil {
@@ -68,7 +68,7 @@ func incompressible(t *testing.T, repo *testenv.Repo, path string, n int) {
 	repo.Write(path, string(content))
 }
 
-func TestRefsAreFoundByWhateverNameTheyAreGiven(t *testing.T) {
+func TestRefResolution(t *testing.T) {
 	t.Parallel()
 	repo := testenv.Git(t)
 	repo.Write("module.json", "{}")
@@ -79,13 +79,13 @@ func TestRefsAreFoundByWhateverNameTheyAreGiven(t *testing.T) {
 	repo.Write("file", "x")
 	second := repo.Commit("second")
 	repo.Run("update-ref", "refs/heads/v1", second)
-	c := client(t, git.Config{})
+	c := newClient(t, git.Config{})
 	for _, address := range []string{repo.URL(), repo.Bare, "file://" + repo.Bare} {
 		for ref, want := range map[string]git.Head{
 			"":                {Ref: "refs/heads/main", Commit: second},
 			"main":            {Ref: "refs/heads/main", Commit: second},
 			"refs/heads/main": {Ref: "refs/heads/main", Commit: second},
-			"v1":              {Ref: "refs/heads/v1", Commit: second}, // a branch before a tag
+			"v1":              {Ref: "refs/heads/v1", Commit: second}, // a branch takes precedence over a tag
 			"refs/tags/v1":    {Ref: "refs/tags/v1", Commit: first},   // the commit, not the tag
 			"light":           {Ref: "refs/tags/light", Commit: first},
 		} {
@@ -99,71 +99,71 @@ func TestRefsAreFoundByWhateverNameTheyAreGiven(t *testing.T) {
 				continue
 			}
 			if commit.Head != want || commit.CommittedAt.IsZero() {
-				t.Errorf("%s %q: fetched %+v", address, ref, commit.Head)
+				t.Errorf("%s %q: Fetch = %+v, want %+v with a commit time", address, ref, commit.Head, want)
 			}
 			_ = commit.Close()
 		}
 		for _, ref := range []string{"none", "refs/heads/none"} {
 			if _, err := c.LsRemote(t.Context(), address, ref, nil); git.ReasonOf(err) != git.RefNotFound {
-				t.Errorf("%s %q: %v", address, ref, err)
+				t.Errorf("%s %q: error = %v, want RefNotFound", address, ref, err)
 			}
 		}
 	}
 }
 
-func TestLargeFetchGoesToDiskAndIsRemoved(t *testing.T) {
+func TestLargeFetchUsesDiskAndCleansUp(t *testing.T) {
 	t.Parallel()
 	repo := testenv.Git(t)
-	incompressible(t, repo, "large", 3<<20)
+	writeRandomFile(t, repo, "large", 3<<20)
 	repo.Commit("first")
 	dir := t.TempDir()
 	stale := filepath.Join(dir, "fetch-left-behind")
 	if err := os.MkdirAll(stale, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	c := client(t, git.Config{Dir: dir, MemoryBytes: 1 << 20})
+	c := newClient(t, git.Config{Dir: dir, MemoryBytes: 1 << 20})
 	if _, err := os.Stat(stale); !errors.Is(err, os.ErrNotExist) {
-		t.Error("what an earlier process left is still there")
+		t.Error("New did not remove the stale pack directory")
 	}
 	commit, err := c.Fetch(t.Context(), repo.URL(), "", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if held, _ := filepath.Glob(filepath.Join(dir, "fetch-*")); len(held) != 1 {
-		t.Errorf("on disk: %v", held)
+	if dirs, _ := filepath.Glob(filepath.Join(dir, "fetch-*")); len(dirs) != 1 {
+		t.Errorf("fetch directories = %v, want one", dirs)
 	}
 	if blob, err := object.GetBlob(commit.Objects, plumbing.NewHash(repo.Run("rev-parse", "HEAD:large"))); err != nil || blob.Size != 3<<20 {
-		t.Errorf("%+v, %v", blob, err)
+		t.Errorf("blob = %+v, %v, want 3 MiB", blob, err)
 	}
 	if err := commit.Close(); err != nil {
 		t.Error(err)
 	}
 	if left, _ := filepath.Glob(filepath.Join(dir, "*")); len(left) > 0 {
-		t.Errorf("left: %v", left)
+		t.Errorf("leftover files = %v, want none", left)
 	}
 }
 
-func TestTooLargeIsRefusedAndLeavesNothing(t *testing.T) {
+func TestOversizedFetchFailsAndCleansUp(t *testing.T) {
 	t.Parallel()
 	repo := testenv.Git(t)
-	incompressible(t, repo, "large", 2<<20)
+	writeRandomFile(t, repo, "large", 2<<20)
 	repo.Commit("first")
 	bomb := testenv.Git(t)
 	bomb.Write("large", strings.Repeat("x", 32<<20))
 	bomb.Commit("first")
 	dir := t.TempDir()
-	c := client(t, git.Config{Dir: dir, MemoryBytes: 256 << 10, MaxBytes: 1 << 20})
+	c := newClient(t, git.Config{Dir: dir, MemoryBytes: 256 << 10, MaxBytes: 1 << 20})
 	for _, url := range []string{repo.URL(), bomb.URL()} {
 		if _, err := c.Fetch(t.Context(), url, "", nil); git.ReasonOf(err) != git.TooLarge {
-			t.Errorf("%v", err)
+			t.Errorf("error = %v, want TooLarge", err)
 		}
 	}
 	if left, _ := filepath.Glob(filepath.Join(dir, "*")); len(left) > 0 {
-		t.Errorf("left: %v", left)
+		t.Errorf("leftover files = %v, want none", left)
 	}
 }
 
-func TestCredentialIsSentAndNeverShown(t *testing.T) {
+func TestCredentialIsSentAndRedacted(t *testing.T) {
 	t.Parallel()
 	const secret = "canary-5f0c/&+secret"
 	var sent string
@@ -172,30 +172,30 @@ func TestCredentialIsSentAndNeverShown(t *testing.T) {
 		http.Error(w, "go away with "+sent+" \x1b[31m"+strings.Repeat("long ", 1000), http.StatusForbidden)
 	}))
 	t.Cleanup(server.Close)
-	c := client(t, git.Config{})
+	c := newClient(t, git.Config{})
 	_, err := c.LsRemote(t.Context(), server.URL+"/x.git", "", &git.Credential{Password: secret})
 	if sent != secret || git.ReasonOf(err) != git.AuthenticationFailed {
-		t.Fatalf("sent %q, got %v", sent, err)
+		t.Fatalf("password = %q, error = %v, want the secret and AuthenticationFailed", sent, err)
 	}
 	if text := err.Error(); strings.Contains(text, "canary") || strings.Contains(text, "\x1b") || len(text) > 500 {
-		t.Errorf("the error is %d bytes: %q", len(text), text)
+		t.Errorf("error has %d bytes: %q, want it redacted, printable and at most 500 bytes", len(text), text)
 	}
 }
 
-func TestARefusalWithoutAWordIsAWholeSentence(t *testing.T) {
+func TestEmptyErrorBodyLeavesNoTrailingColon(t *testing.T) {
 	t.Parallel()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusUnauthorized) }))
 	t.Cleanup(server.Close)
-	_, err := client(t, git.Config{}).LsRemote(t.Context(), server.URL+"/x.git", "", nil)
+	_, err := newClient(t, git.Config{}).LsRemote(t.Context(), server.URL+"/x.git", "", nil)
 	var refused *git.Error
 	if !errors.As(err, &refused) || !strings.HasSuffix(refused.Message, "authentication required") {
-		t.Errorf("refused with %v", err)
+		t.Errorf("error = %v, want it to end in \"authentication required\"", err)
 	}
 }
 
-func TestDisallowedAddressesAreNotTried(t *testing.T) {
+func TestInvalidAddressesAreRejected(t *testing.T) {
 	t.Parallel()
-	c := client(t, git.Config{})
+	c := newClient(t, git.Config{})
 	for _, address := range []string{
 		"ext::sh -c true", "ftp://example.org/x", "https://user:canary@example.org/x", "https://canary@example.org/x",
 		"relative", "", "https://", "https:///x", "file://host/x", "-x",
@@ -203,22 +203,22 @@ func TestDisallowedAddressesAreNotTried(t *testing.T) {
 	} {
 		_, err := c.LsRemote(t.Context(), address, "", nil)
 		if git.ReasonOf(err) != git.Invalid || strings.Contains(err.Error(), "canary") {
-			t.Errorf("%q: %v", address, err)
+			t.Errorf("%q: error = %v, want Invalid without the credential", address, err)
 		}
 	}
 }
 
-func TestAServerThatIsNotThereIsNamedOnce(t *testing.T) {
+func TestConnectionErrorContainsURLOnce(t *testing.T) {
 	t.Parallel()
 	const address = "http://127.0.0.1:1/x.git"
-	_, err := client(t, git.Config{}).LsRemote(t.Context(), address, "", nil)
+	_, err := newClient(t, git.Config{}).LsRemote(t.Context(), address, "", nil)
 	if want := "Unreachable: " + address + ": dial tcp 127.0.0.1:1: connect: connection refused"; err == nil || err.Error() != want {
-		t.Errorf("it says %v\nand should %s", err, want)
+		t.Errorf("error = %v\nwant %s", err, want)
 	}
 }
 
-// A server that accepts and says nothing holds neither its caller nor a connection.
-func TestSilentServerEndsWithTheDeadline(t *testing.T) {
+// A server that accepts a connection and never responds must not block the caller past its deadline.
+func TestLsRemoteTimesOutOnSilentServer(t *testing.T) {
 	t.Parallel()
 	silent, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -241,62 +241,63 @@ func TestSilentServerEndsWithTheDeadline(t *testing.T) {
 			_ = conn.Close()
 		}
 	})
-	c, key := client(t, git.Config{}), testenv.GitSSH(t, t.TempDir()).Credential()
+	c, key := newClient(t, git.Config{}), testenv.GitSSH(t, t.TempDir()).Credential()
 	for _, address := range []string{"http://%s/x.git", "ssh://%s/x.git"} {
 		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 		_, err := c.LsRemote(ctx, fmt.Sprintf(address, silent.Addr()), "", key)
 		cancel()
-		if git.ReasonOf(err) != git.Unreachable || !strings.Contains(err.Error(), "no answer in time") {
+		if git.ReasonOf(err) != git.Unreachable || !strings.Contains(err.Error(), ": timed out") {
 			t.Errorf("%s: err = %v, want a timeout", address, err)
 		}
 	}
 }
 
-// flow passes a server's answer on up to a number of bytes, and then nothing until the client goes.
-type flow struct {
+// stallingWriter writes a limited number of bytes and then blocks until the client disconnects.
+type stallingWriter struct {
 	http.ResponseWriter
-	left int
-	gone <-chan struct{}
+	remaining    int
+	disconnected <-chan struct{}
 }
 
-func (f *flow) Write(p []byte) (int, error) {
-	n := min(len(p), f.left)
-	f.left -= n
+func (f *stallingWriter) Write(p []byte) (int, error) {
+	n := min(len(p), f.remaining)
+	f.remaining -= n
 	if _, err := f.ResponseWriter.Write(p[:n]); err != nil || n == len(p) {
 		return n, err
 	}
 	_ = http.NewResponseController(f.ResponseWriter).Flush()
-	<-f.gone
+	<-f.disconnected
 	return n, io.ErrClosedPipe
 }
 
-// A server that goes quiet in the middle of a pack is given up long before any deadline.
-func TestAFetchToWhichNothingComesIsGivenUp(t *testing.T) {
+// A fetch fails if the server stalls in the middle of a pack, even without a deadline.
+func TestFetchIdleTimeout(t *testing.T) {
 	t.Parallel()
 	repo := testenv.Git(t)
-	incompressible(t, repo, "large", 1<<20)
+	writeRandomFile(t, repo, "large", 1<<20)
 	repo.Commit("first")
 	url := repo.URLBehind(func(w http.ResponseWriter, r *http.Request) http.ResponseWriter {
 		if r.Method == http.MethodPost {
-			return &flow{w, 1 << 19, r.Context().Done()}
+			return &stallingWriter{w, 1 << 19, r.Context().Done()}
 		}
 		return w
 	})
 	dir := t.TempDir()
-	_, err := client(t, git.Config{Dir: dir, Idle: 200 * time.Millisecond}).Fetch(t.Context(), url, "main", nil)
-	if git.ReasonOf(err) != git.Unreachable || !strings.Contains(err.Error(), "nothing came for 200ms") {
-		t.Errorf("%v", err)
+	_, err := newClient(t, git.Config{Dir: dir, Idle: 200 * time.Millisecond}).Fetch(t.Context(), url, "main", nil)
+	if git.ReasonOf(err) != git.Unreachable || !strings.Contains(err.Error(), "no data received for 200ms") {
+		t.Errorf("error = %v, want an idle timeout", err)
 	}
 	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
-		t.Errorf("left: %v, %v", left, err)
+		t.Errorf("leftover files = %v, %v, want none", left, err)
 	}
 }
 
-// A path is read on another machine, or in a container, than the one where it was typed.
-func TestAPathThatIsNotThereSaysWhereItIsLookedFor(t *testing.T) {
+// The user may have entered a path that exists on their own machine but not where the catalogue runs.
+func TestMissingDirectoryErrorSuggestsRemoteURL(t *testing.T) {
 	t.Parallel()
 	_, err := git.Directory(filepath.Join(t.TempDir(), "shop"))
-	if git.ReasonOf(err) != git.Unreachable || !strings.Contains(err.Error(), "where it is read") || !strings.Contains(err.Error(), "http or ssh address") {
-		t.Errorf("told %v", err)
+	if git.ReasonOf(err) != git.Unreachable || !strings.Contains(err.Error(), "that reads the repository") ||
+		!strings.Contains(err.Error(), "http or ssh address") {
+		t.Errorf("error = %v, want Unreachable with a hint to use a remote address", err)
 	}
 }

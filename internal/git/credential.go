@@ -16,16 +16,16 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Credential is what reading a private repository takes. A nil one is none.
+// Credential grants read access to a private repository. A nil *Credential means anonymous access.
 type Credential = schema.RepositoryCredential
 
-// defaultUser is who one is on a forge when nobody says otherwise.
+// defaultUser is used if neither the credential nor the URL specifies a user.
 const defaultUser = "git"
 
-var errHostKey = errors.New("the server's host key is not one of those pinned")
+var errHostKey = errors.New("the server's host key does not match any pinned key")
 
-// CheckCredential says what is wrong with a credential before it is ever used: a private key
-// that cannot be read, a host key that is none, a key without host keys.
+// CheckCredential validates an SSH credential without connecting. It rejects an unusable private key and
+// missing or malformed host keys.
 func CheckCredential(c *Credential) error {
 	if c == nil || c.PrivateKey == "" {
 		return nil
@@ -34,7 +34,7 @@ func CheckCredential(c *Credential) error {
 	return err
 }
 
-// basicAuth is how HTTP is told the credential; nil when there is none.
+// basicAuth returns the HTTP authentication for c, or nil if c is not a password credential.
 func basicAuth(c *Credential) transport.AuthMethod {
 	if c == nil || c.Password == "" || c.PrivateKey != "" {
 		return nil
@@ -45,7 +45,7 @@ func basicAuth(c *Credential) transport.AuthMethod {
 // handshakeTimeout bounds connecting to an ssh server, key exchange and login included.
 const handshakeTimeout = 20 * time.Second
 
-// sshConfig is how an ssh server is met as user; the credential's own user goes first.
+// sshConfig returns the SSH client configuration for c. The credential's user, if set, overrides user.
 func sshConfig(user string, c *Credential) (*ssh.ClientConfig, error) {
 	if c == nil || c.PrivateKey == "" {
 		return nil, Failure(AuthenticationFailed, "an ssh address needs a private key and the server's host keys")
@@ -64,7 +64,7 @@ func sshConfig(user string, c *Credential) (*ssh.ClientConfig, error) {
 	user = cmp.Or(c.User, user, defaultUser)
 	return &ssh.ClientConfig{
 		User: user, Auth: []ssh.AuthMethod{ssh.PublicKeys(signer)},
-		HostKeyCallback: pinned.check, HostKeyAlgorithms: pinned.algorithms(),
+		HostKeyCallback: pinned.verifyHostKey, HostKeyAlgorithms: pinned.algorithms(),
 	}, nil
 }
 
@@ -73,17 +73,17 @@ func parseKey(c *Credential) (ssh.Signer, error) {
 	var locked *ssh.PassphraseMissingError
 	if errors.As(err, &locked) {
 		if c.Password == "" {
-			return nil, Failure(AuthenticationFailed, "the private key is locked by a passphrase that was not given")
+			return nil, Failure(AuthenticationFailed, "the private key is encrypted and no passphrase was given")
 		}
 		signer, err = ssh.ParsePrivateKeyWithPassphrase([]byte(c.PrivateKey), []byte(c.Password))
 	}
 	if err != nil {
-		return nil, Failure(AuthenticationFailed, "the private key cannot be used: it is no OpenSSH key, or its passphrase is another")
+		return nil, Failure(AuthenticationFailed, "cannot parse private key: not an OpenSSH key, or wrong passphrase")
 	}
 	return signer, nil
 }
 
-// hostKeys are the server keys a connection may meet; every other ends it.
+// hostKeys is a set of pinned server keys. Any other key fails the handshake.
 type hostKeys []ssh.PublicKey
 
 func parseHostKeys(lines []string) (hostKeys, error) {
@@ -91,18 +91,18 @@ func parseHostKeys(lines []string) (hostKeys, error) {
 	for _, line := range lines {
 		key, _, _, _, err := ssh.ParseAuthorizedKey([]byte(line))
 		if err != nil {
-			// A line of known_hosts has the host in front.
+			// A known_hosts line starts with the host name.
 			_, _, key, _, _, err = ssh.ParseKnownHosts([]byte(line))
 		}
 		if err != nil {
-			return nil, Failure(HostKeyUnknown, "a pinned host key cannot be read: give lines such as \"ssh-ed25519 AAAA…\"")
+			return nil, Failure(HostKeyUnknown, "cannot parse pinned host key: expected a line such as \"ssh-ed25519 AAAA…\"")
 		}
 		keys = append(keys, key)
 	}
 	return keys, nil
 }
 
-func (k hostKeys) check(_ string, _ net.Addr, key ssh.PublicKey) error {
+func (k hostKeys) verifyHostKey(_ string, _ net.Addr, key ssh.PublicKey) error {
 	for _, pinned := range k {
 		if bytes.Equal(pinned.Marshal(), key.Marshal()) {
 			return nil
@@ -111,8 +111,8 @@ func (k hostKeys) check(_ string, _ net.Addr, key ssh.PublicKey) error {
 	return errHostKey
 }
 
-// algorithms makes the server show a key of a kind that is pinned: one with several would
-// otherwise show what it likes best, and be refused for it.
+// algorithms returns the algorithms of the pinned keys. Without this restriction, a server with several keys
+// could present an unpinned one and be rejected.
 func (k hostKeys) algorithms() []string {
 	var names []string
 	for _, key := range k {
@@ -125,7 +125,7 @@ func (k hostKeys) algorithms() []string {
 	return names
 }
 
-// redact cuts a credential out of a text, in the forms it may take there.
+// redact masks the credential's secrets in text.
 func redact(c *Credential, text string) string {
 	if c == nil {
 		return text
@@ -136,7 +136,8 @@ func redact(c *Credential, text string) string {
 	return text
 }
 
-// Secrets are the texts by which a credential would be given away.
+// Secrets returns the strings to redact for a credential: its password and private key, both plain and
+// URL-escaped.
 func Secrets(c *Credential) []string {
 	var secrets []string
 	for _, secret := range []string{c.Password, c.PrivateKey} {

@@ -1,22 +1,20 @@
-// Package git is how the mesh speaks git: it asks a remote where a ref stands and fetches that
-// one commit. The catalogue and the builder both do it through a [Client].
+// Package git is the git client of the catalogue and the builder. A [Client] resolves a ref on a
+// remote and fetches that one commit.
 //
-// Nothing is ever checked out, and no git program is started. A pack is unpacked into memory as
-// it comes; one whose objects are more than [Config.MemoryBytes] is indexed on disk instead, in
-// a directory that [Commit.Close] removes; above [Config.MaxBytes] it is refused. A repository on this machine is
-// read where it lies. The machine's git and ssh configuration, hooks, filters, credential
-// helpers, known hosts and agents have no part in any of it.
+// It never checks out files or runs the git executable. A pack is unpacked into memory as it
+// arrives. If its objects exceed [Config.MemoryBytes] it is indexed on disk instead, in a directory
+// that [Commit.Close] removes. Packs larger than [Config.MaxBytes] are rejected. Local repositories
+// are read in place. The machine's git and ssh configuration, hooks, filters, credential helpers,
+// known hosts and agents are all ignored.
 //
-// HTTP, HTTPS and files go through go-git. SSH is spoken by a session of our own over
-// golang.org/x/crypto/ssh, because go-git's connects without a context (a server that accepts
-// and says nothing would hold a connection for ever) and reads ~/.ssh/config. A server's key
-// must be one of those pinned with the credential; there is no trust on first use.
+// HTTP, HTTPS and local repositories use go-git. SSH uses golang.org/x/crypto/ssh directly, because
+// go-git reads ~/.ssh/config and connects without a context, so a silent server would block it
+// forever. The server's host key must be pinned in the credential; there is no trust on first use.
 //
-// A ref is a branch, a tag (its commit is meant, not the tag object) or a commit's 40 digits.
-// A commit that is the tip of nothing cannot be asked for on every server, and has no name to
-// record, so all branches and tags are fetched in full and the first that holds it names it.
+// A ref is a branch, a tag (resolved to its commit) or a 40-digit commit hash. A commit that no ref
+// points to has no name to record, and not every server allows fetching it directly. In that case
+// all branches and tags are fetched in full, and the first that contains the commit names it.
 //
-// Every failure is an [*Error] whose [Reason] says what a person has to look at. Text a remote
-// sent may stand in it, so messages are cut short, made printable and free of the credentials
-// that were sent.
+// Every failure is an [*Error] classified by a [Reason]. Messages may quote the remote, so they are
+// truncated and stripped of unprintable characters and credentials.
 package git

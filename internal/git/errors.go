@@ -22,44 +22,44 @@ type Reason string
 
 // The reasons a repository cannot be read.
 const (
-	Unreachable          Reason = "Unreachable"          // no answer, or not one of git's
-	AuthenticationFailed Reason = "AuthenticationFailed" // asked for credentials, or refused those given
-	RepositoryNotFound   Reason = "RepositoryNotFound"   // the server answers and knows no such repository
-	RefNotFound          Reason = "RefNotFound"          // the repository has commits, not this ref
+	Unreachable          Reason = "Unreachable"          // no response, or not a git response
+	AuthenticationFailed Reason = "AuthenticationFailed" // credentials are missing or were rejected
+	RepositoryNotFound   Reason = "RepositoryNotFound"   // the server has no such repository
+	RefNotFound          Reason = "RefNotFound"          // the repository has commits but not this ref
 	EmptyRepository      Reason = "EmptyRepository"      // nothing was ever pushed
-	HostKeyUnknown       Reason = "HostKeyUnknown"       // ssh: the server's key is not one of those pinned
-	TooLarge             Reason = "TooLarge"             // above a cap of this package
-	Invalid              Reason = "Invalid"              // an address this package does not accept
+	HostKeyUnknown       Reason = "HostKeyUnknown"       // the SSH server's key is not pinned
+	TooLarge             Reason = "TooLarge"             // a size limit was exceeded
+	Invalid              Reason = "Invalid"              // the URL is malformed or unsupported
 	Unreadable           Reason = "Unreadable"           // objects missing or damaged
-	DiskShort            Reason = "DiskShort"            // no room on this machine for what comes
-	WorkingDirectory     Reason = "WorkingDirectory"     // what comes cannot be kept on this machine
+	DiskShort            Reason = "DiskShort"            // the local disk is full
+	WorkingDirectory     Reason = "WorkingDirectory"     // the local fetch directory is not writable
 )
 
-// remedies are what to do, where the reason alone says it.
+// remedies holds the default advice for each reason.
 var remedies = map[Reason]string{
-	Unreachable:          "see that the repository's address can be reached from here",
-	AuthenticationFailed: "give the repository a credential, or renew the one it has",
-	RepositoryNotFound:   "see that the address is right; some servers say this of a private repository without a credential",
-	RefNotFound:          "see git ls-remote for the names there are",
-	EmptyRepository:      "push a commit to it",
+	Unreachable:          "check that the repository's address is reachable from this machine",
+	AuthenticationFailed: "set or renew the repository's credential",
+	RepositoryNotFound:   "check the address; some servers also report this for a private repository without a credential",
+	RefNotFound:          "run git ls-remote to list the available refs",
+	EmptyRepository:      "push a commit to the repository",
 	HostKeyUnknown:       "pin the server's key with the repository's credential; ssh-keyscan shows it",
 	TooLarge:             "raise the limit or split the repository",
-	Unreadable:           "run git fsck on its server",
-	DiskShort:            "make room there",
-	WorkingDirectory:     "see that the directory can be written to",
+	Unreadable:           "run git fsck on the server",
+	DiskShort:            "free some disk space",
+	WorkingDirectory:     "check that the directory is writable",
 }
 
 // Error is a classified failure. Message holds no credential and is at most 400 bytes.
 type Error struct {
 	Reason  Reason
 	Message string
-	Remedy  string // "" when there is none to name
+	Remedy  string // suggested fix; may be empty
 }
 
 // Error implements error.
 func (e *Error) Error() string { return string(e.Reason) + ": " + e.Message }
 
-// ReasonOf is the reason of err, or "" when err is nil or not of this package.
+// ReasonOf returns the reason of the [*Error] in err's chain, or "" if there is none.
 func ReasonOf(err error) Reason {
 	var e *Error
 	if errors.As(err, &e) {
@@ -68,16 +68,15 @@ func ReasonOf(err error) Reason {
 	return ""
 }
 
-const messageBytes = 400
+const maxMessageBytes = 400
 
-// Failure makes an error of a reason, with the remedy that goes with it.
+// Failure returns an error with a sanitised message and the reason's default remedy.
 func Failure(reason Reason, format string, args ...any) *Error {
-	return &Error{Reason: reason, Message: printable(giturl.Redact(fmt.Sprintf(format, args...))), Remedy: remedies[reason]}
+	return &Error{Reason: reason, Message: sanitizeMessage(giturl.Redact(fmt.Sprintf(format, args...))), Remedy: remedies[reason]}
 }
 
-// Classify turns any failure of reaching or reading address into an [*Error], without what
-// of the credential may stand in it. Cancellation of ctx itself is handed back as it is: it is
-// the asker's doing, not the repository's.
+// Classify converts an error from accessing address into an [*Error] and redacts the credential. Cancellation
+// of ctx is returned as is, because it is not the repository's fault.
 func Classify(ctx context.Context, address string, credential *Credential, err error) error {
 	if err == nil {
 		return nil
@@ -89,26 +88,26 @@ func Classify(ctx context.Context, address string, credential *Credential, err e
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return ctx.Err()
 	}
-	said := err
+	cause := err
 	if request := (*url.Error)(nil); errors.As(err, &request) {
-		said = request.Err // without the address of the request: it is named anyway
+		cause = request.Err // drop the request URL; the message already has the address
 	}
-	// A server that refuses without a word leaves a colon with nothing after it.
-	message := strings.TrimRight(redact(credential, said.Error()), ": ")
+	// An error response with an empty body leaves a trailing colon.
+	message := strings.TrimRight(redact(credential, cause.Error()), ": ")
 	switch {
-	case tellsLongNames(message):
-		return hasLongNames(address)
-	case errors.Is(err, context.DeadlineExceeded), ctx.Err() != nil: // a connection that is ended with ctx says only that it ended
-		return Failure(Unreachable, "%s: no answer in time", address)
+	case isSHA256Message(message):
+		return unsupportedSHA256Error(address)
+	case errors.Is(err, context.DeadlineExceeded), ctx.Err() != nil: // a connection closed by ctx reports only that it was closed
+		return Failure(Unreachable, "%s: timed out", address)
 	case errors.Is(err, transport.ErrEmptyRemoteRepository):
 		return Failure(EmptyRepository, "%s has no commit yet", address)
-	case errors.Is(err, transport.ErrRepositoryNotFound), errors.Is(err, errServerNotFound):
-		return Failure(RepositoryNotFound, "%s: the server knows no such repository", address)
+	case errors.Is(err, transport.ErrRepositoryNotFound), errors.Is(err, errRepositoryNotFound):
+		return Failure(RepositoryNotFound, "%s: repository not found on the server", address)
 	case errors.Is(err, errHostKey), strings.Contains(message, errHostKey.Error()), strings.Contains(message, "no common algorithm for host key"):
 		return Failure(HostKeyUnknown, "%s: %s", address, errHostKey)
-	case isAuthentication(err):
+	case isAuthError(err):
 		return Failure(AuthenticationFailed, "%s: %s", address, message)
-	case errors.Is(err, plumbing.ErrObjectNotFound), errors.Is(err, errPack), errors.Is(err, packfile.ErrInvalidDelta):
+	case errors.Is(err, plumbing.ErrObjectNotFound), errors.Is(err, errDamagedPack), errors.Is(err, packfile.ErrInvalidDelta):
 		return Failure(Unreadable, "%s: %s", address, message)
 	case errors.Is(err, fs.ErrPermission):
 		return Failure(Unreachable, "%s: %s", address, message)
@@ -116,7 +115,7 @@ func Classify(ctx context.Context, address string, credential *Credential, err e
 	return Failure(Unreachable, "%s: %s", address, message)
 }
 
-func isAuthentication(err error) bool {
+func isAuthError(err error) bool {
 	var passphrase *ssh.PassphraseMissingError
 	return errors.Is(err, transport.ErrAuthenticationRequired) ||
 		errors.Is(err, transport.ErrAuthorizationFailed) ||
@@ -125,8 +124,8 @@ func isAuthentication(err error) bool {
 		strings.Contains(err.Error(), "unable to authenticate")
 }
 
-// printable is text of a remote, or of a person, as one line that is safe to show.
-func printable(s string) string {
+// sanitizeMessage turns untrusted text into one printable line of limited length.
+func sanitizeMessage(s string) string {
 	s = strings.Map(func(r rune) rune {
 		if r == unicode.ReplacementChar || !unicode.IsPrint(r) {
 			return ' '
@@ -134,8 +133,8 @@ func printable(s string) string {
 		return r
 	}, s)
 	s = strings.Join(strings.Fields(s), " ")
-	if len(s) > messageBytes {
-		s = strings.ToValidUTF8(s[:messageBytes], "") + "…"
+	if len(s) > maxMessageBytes {
+		s = strings.ToValidUTF8(s[:maxMessageBytes], "") + "…"
 	}
 	return s
 }

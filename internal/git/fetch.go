@@ -22,78 +22,80 @@ import (
 type Commit struct {
 	Head
 	CommittedAt time.Time
-	Tree        plumbing.Hash // of its root
+	Tree        plumbing.Hash // the root tree
 	Objects     storer.EncodedObjectStorer
 	close       func() error
 }
 
-// Close frees what the commit holds, in memory and on disk.
+// Close releases the commit's memory and temporary files.
 func (c *Commit) Close() error { return c.close() }
 
-// attempts is how often a ref is resolved anew because it moved before it was fetched.
-const attempts = 3
+// maxFetchAttempts limits retries when a ref moves between being resolved and being fetched.
+const maxFetchAttempts = 3
 
-// Fetch reads the commit at which ref stands now. It may be newer than an earlier
-// [Client.LsRemote] said; [Commit.Head] is what was got. Close the commit.
+// Fetch fetches the commit that ref currently points to, which may be newer than the result of an earlier
+// [Client.LsRemote]; see [Commit.Head]. The caller must close the commit.
 func (c *Client) Fetch(ctx context.Context, address, ref string, credential *Credential) (*Commit, error) {
 	var got *Commit
 	var err error
-	for range attempts {
-		if got, err = c.fetch(ctx, address, ref, credential, false); !isRefused(err) || ctx.Err() != nil {
+	for range maxFetchAttempts {
+		if got, err = c.fetch(ctx, address, ref, credential, false); !isWantRejected(err) || ctx.Err() != nil {
 			break
 		}
 	}
-	if isRefused(err) {
+	if isWantRejected(err) {
 		err = Failure(RefNotFound, "%s: %s moves faster than it can be fetched", address, ref)
 	}
 	return got, Classify(ctx, address, credential, err)
 }
 
-// FetchCommit reads a commit by its 40 digits and does not ask what it is called:
-// [Head.Ref] is "" when it is the tip of nothing. Close the commit.
+// FetchCommit fetches a commit by hash without searching for a ref that contains it, so [Head.Ref] may be
+// empty. The caller must close the commit.
 func (c *Client) FetchCommit(ctx context.Context, address, commit string, credential *Credential) (*Commit, error) {
 	got, err := c.fetch(ctx, address, commit, credential, true)
-	if isRefused(err) {
+	if isWantRejected(err) {
 		got, err = c.fetch(ctx, address, commit, credential, false)
 	}
 	return got, Classify(ctx, address, credential, err)
 }
 
-// isRefused says whether a server does not give a commit by its digits: it is no ref's tip,
-// or no longer that of one it had advertised a moment before.
-func isRefused(err error) bool { return err != nil && strings.Contains(err.Error(), "not our ref") }
+// isWantRejected reports whether the server refused a wanted hash because it is not, or is no longer, the tip
+// of a ref.
+func isWantRejected(err error) bool {
+	return err != nil && strings.Contains(err.Error(), "not our ref")
+}
 
-// fetch reads one commit. One that has no name is found in the full history of every branch
-// and tag, or, when its name does not matter, asked for by its digits.
-func (c *Client) fetch(ctx context.Context, address, ref string, credential *Credential, nameless bool) (*Commit, error) {
-	u, err := parse(address)
+// fetch fetches one commit. If no ref points to it, fetch searches the full history of every branch and tag,
+// or requests it directly if byHash is set.
+func (c *Client) fetch(ctx context.Context, address, ref string, credential *Credential, byHash bool) (*Commit, error) {
+	u, err := parseURL(address)
 	if err != nil {
 		return nil, err
 	}
 	if dir, ok := u.Local(); ok {
 		return fetchLocal(dir, address, ref)
 	}
-	talk, patience := c.newPatience(ctx, address)
-	defer patience.stop()
-	got, err := c.converse(talk, patience, wish{u, ref, credential, nameless})
-	var lost *Error
-	if err != nil && errors.As(context.Cause(talk), &lost) {
-		err = lost
+	fetchCtx, timer := c.startIdleTimer(ctx, address)
+	defer timer.stop()
+	got, err := c.fetchRemote(fetchCtx, timer, fetchRequest{u, ref, credential, byHash})
+	var timeout *Error
+	if err != nil && errors.As(context.Cause(fetchCtx), &timeout) {
+		err = timeout
 	}
 	return got, err
 }
 
-// wish is what a server is asked for.
-type wish struct {
+// fetchRequest holds the parameters of a remote fetch.
+type fetchRequest struct {
 	url        giturl.URL
 	ref        string
 	credential *Credential
-	nameless   bool
+	byHash     bool
 }
 
-func (c *Client) converse(ctx context.Context, patience *patience, w wish) (*Commit, error) {
-	address := w.url.String()
-	session, err := c.open(ctx, w.url, w.credential)
+func (c *Client) fetchRemote(ctx context.Context, timer *idleTimer, req fetchRequest) (*Commit, error) {
+	address := req.url.String()
+	session, err := c.openSession(ctx, req.url, req.credential)
 	if err != nil {
 		return nil, err
 	}
@@ -102,48 +104,49 @@ func (c *Client) converse(ctx context.Context, patience *patience, w wish) (*Com
 	if err != nil {
 		return nil, err
 	}
-	wanted, err := resolve(advertised, address, w.ref)
+	wanted, err := resolveRef(advertised, address, req.ref)
 	if err != nil {
 		return nil, err
 	}
-	if w.nameless && wanted.ask.IsZero() {
-		wanted.ask = plumbing.NewHash(wanted.Commit)
+	if req.byHash && wanted.want.IsZero() {
+		wanted.want = plumbing.NewHash(wanted.Commit)
 	}
-	request, err := ask(advertised, wanted)
+	request, err := newUploadPackRequest(advertised, wanted)
 	if err != nil {
 		return nil, err
 	}
-	patience.again()
+	timer.reset()
 	response, err := session.UploadPack(ctx, request)
 	if err != nil {
 		return nil, err
 	}
-	pack := readAhead(demultiplex(request.Capabilities, patience.reader(response)))
+	pack := newPrefetchReader(demuxSideband(request.Capabilities, timer.wrapReader(response)))
 	defer pack.Close()
-	defer session.Close() // or a server that has more to say, or nothing, would be waited for
+	defer session.Close() // before pack.Close, which would otherwise wait for the server
 	defer response.Close()
-	objects, remove, err := c.receive(ctx, address, pack)
+	objects, remove, err := c.receivePack(ctx, address, pack)
 	if err != nil {
-		return nil, c.explainKeeping(address, err)
+		return nil, c.classifyDiskError(address, err)
 	}
-	if w.nameless {
-		return open(address, wanted, nil, objects, remove)
+	if req.byHash {
+		return openCommit(address, wanted, nil, objects, remove)
 	}
-	return open(address, wanted, tips(advertised), objects, remove)
+	return openCommit(address, wanted, advertisedTips(advertised), objects, remove)
 }
 
-// ask is the request for what is wanted: that commit alone, or everything there is.
-func ask(advertised *packp.AdvRefs, wanted found) (*packp.UploadPackRequest, error) {
+// newUploadPackRequest requests only the wanted commit or, if it cannot be requested directly, all branches
+// and tags.
+func newUploadPackRequest(advertised *packp.AdvRefs, wanted resolvedRef) (*packp.UploadPackRequest, error) {
 	request := packp.NewUploadPackRequestFromCapabilities(advertised.Capabilities)
-	if wanted.ask.IsZero() {
+	if wanted.want.IsZero() {
 		for name, tip := range advertised.References {
-			if isTip(name) && !slices.Contains(request.Wants, tip) {
+			if isBranchOrTag(name) && !slices.Contains(request.Wants, tip) {
 				request.Wants = append(request.Wants, tip)
 			}
 		}
 		return request, nil
 	}
-	request.Wants = []plumbing.Hash{wanted.ask}
+	request.Wants = []plumbing.Hash{wanted.want}
 	if !advertised.Capabilities.Supports(capability.Shallow) {
 		return request, nil
 	}
@@ -151,14 +154,17 @@ func ask(advertised *packp.AdvRefs, wanted found) (*packp.UploadPackRequest, err
 	return request, request.Capabilities.Set(capability.Shallow)
 }
 
-// open finds the commit among the objects received, and a name for one that had none.
-func open(address string, wanted found, tips map[string]plumbing.Hash, objects storer.EncodedObjectStorer, remove func() error) (*Commit, error) {
+// openCommit looks up the wanted commit in objects. If it has no ref name, it gets that of a tip that
+// contains it.
+func openCommit(
+	address string, wanted resolvedRef, tips map[string]plumbing.Hash, objects storer.EncodedObjectStorer, remove func() error,
+) (*Commit, error) {
 	commit, err := object.GetCommit(objects, plumbing.NewHash(wanted.Commit))
 	switch {
 	case err == nil && wanted.Ref == "" && tips != nil:
-		wanted.Ref, err = holding(address, objects, tips, commit)
+		wanted.Ref, err = findContainingRef(address, objects, tips, commit)
 	case err != nil && wanted.Ref == "":
-		err = nowhere(address, wanted.Commit)
+		err = unreachableCommitError(address, wanted.Commit)
 	case errors.Is(err, plumbing.ErrObjectNotFound) && objects.HasEncodedObject(plumbing.NewHash(wanted.Commit)) == nil:
 		err = Failure(RefNotFound, "%s: %s does not name a commit", address, wanted.Ref)
 	case err != nil:
@@ -170,13 +176,14 @@ func open(address string, wanted found, tips map[string]plumbing.Hash, objects s
 	return &Commit{Head: wanted.Head, CommittedAt: commit.Committer.When, Tree: commit.TreeHash, Objects: objects, close: remove}, nil
 }
 
-// holding names the branch or tag that has a commit in its history, the best of [preferred].
-func holding(address string, objects storer.EncodedObjectStorer, tips map[string]plumbing.Hash, commit *object.Commit) (string, error) {
+// findContainingRef returns the first branch or tag, in [compareRefNames] order, whose history contains
+// commit.
+func findContainingRef(address string, objects storer.EncodedObjectStorer, tips map[string]plumbing.Hash, commit *object.Commit) (string, error) {
 	names := make([]string, 0, len(tips))
 	for name := range tips {
 		names = append(names, name)
 	}
-	slices.SortFunc(names, preferred)
+	slices.SortFunc(names, compareRefNames)
 	for _, name := range names {
 		tip, err := object.GetCommit(objects, tips[name])
 		if err != nil {
@@ -186,30 +193,29 @@ func holding(address string, objects storer.EncodedObjectStorer, tips map[string
 			return name, nil
 		}
 	}
-	return "", nowhere(address, commit.Hash.String())
+	return "", unreachableCommitError(address, commit.Hash.String())
 }
 
-func nowhere(address, commit string) error {
-	return Failure(RefNotFound, "%s: commit %s is in no branch and no tag", address, commit)
+func unreachableCommitError(address, commit string) error {
+	return Failure(RefNotFound, "%s: commit %s is not in any branch or tag", address, commit)
 }
 
-// isTip says whether a name is that of a branch or a tag.
-func isTip(name string) bool {
+func isBranchOrTag(name string) bool {
 	return strings.HasPrefix(name, "refs/heads/") || strings.HasPrefix(name, "refs/tags/")
 }
 
-// tips are the commits of all branches and tags.
-func tips(advertised *packp.AdvRefs) map[string]plumbing.Hash {
+// advertisedTips returns the commit of every branch and tag, by ref name.
+func advertisedTips(advertised *packp.AdvRefs) map[string]plumbing.Hash {
 	commits := map[string]plumbing.Hash{}
 	for name, tip := range advertised.References {
-		if isTip(name) {
-			commits[name] = plumbing.NewHash(at(advertised, name, tip).Commit)
+		if isBranchOrTag(name) {
+			commits[name] = plumbing.NewHash(peelAdvertisedRef(advertised, name, tip).Commit)
 		}
 	}
 	return commits
 }
 
-func demultiplex(capabilities *capability.List, response io.Reader) io.Reader {
+func demuxSideband(capabilities *capability.List, response io.Reader) io.Reader {
 	switch {
 	case capabilities.Supports(capability.Sideband64k):
 		return sideband.NewDemuxer(sideband.Sideband64k, response)

@@ -7,26 +7,26 @@ import (
 	formats "github.com/go-git/go-git/v5/plumbing/format/config"
 )
 
-// longNames is what is said of a repository of git's newer format, by this package and by whoever
-// serves one with its help.
-const longNames = "its objects are named by SHA-256, and only SHA-1 can be read"
+// sha256Message is the error text for a SHA-256 repository. Package gitserve sends it to clients, possibly of
+// another release, which match on it. Do not change it.
+const sha256Message = "its objects are named by SHA-256, and only SHA-1 can be read"
 
-// tellsLongNames says whether an error is of a server that advertised such a repository.
-func tellsLongNames(message string) bool {
-	return strings.Contains(message, "object-format="+string(formats.SHA256)) || strings.Contains(message, longNames)
+// isSHA256Message reports whether an error message indicates that the remote is a SHA-256 repository.
+func isSHA256Message(message string) bool {
+	return strings.Contains(message, "object-format="+string(formats.SHA256)) || strings.Contains(message, sha256Message)
 }
 
-func hasLongNames(address string) *Error {
-	e := Failure(Unreadable, "%s: %s", address, longNames)
-	e.Remedy = "push it to a repository made with git init --object-format=sha1"
+func unsupportedSHA256Error(address string) *Error {
+	e := Failure(Unreadable, "%s: %s", address, sha256Message)
+	e.Remedy = "push it to a repository created with git init --object-format=sha1"
 	return e
 }
 
-// CheckFormat refuses a repository on this machine whose objects cannot be read.
+// CheckFormat returns an error if a local repository uses the unsupported SHA-256 object format.
 func CheckFormat(address string, repository config.ConfigStorer) error {
 	c, err := repository.Config()
-	if err == nil && c.Raw.Section("extensions").Option("objectformat") == string(formats.SHA256) { // which the library does not read
-		return hasLongNames(address)
+	if err == nil && c.Raw.Section("extensions").Option("objectformat") == string(formats.SHA256) { // go-git does not parse this option
+		return unsupportedSHA256Error(address)
 	}
 	return nil
 }

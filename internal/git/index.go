@@ -17,62 +17,68 @@ import (
 	"github.com/go-git/go-git/v5/plumbing/format/packfile"
 )
 
-// maxDelta is the largest object that a delta may make or stand on, since both are held in
-// memory. Git's own default is not to make deltas of files above 512 MiB.
+// maxDelta limits the size of a delta's base and result, which are both held in memory. By default, git does
+// not delta-compress files above 512 MiB.
 const maxDelta = 128 << 20
 
-// maxWaiting bounds the objects that are held because more than one delta stands on them.
-const maxWaiting = 4 * maxDelta
+// maxBaseBytes limits the total size of the bases held in memory for deltas that have not been applied yet.
+const maxBaseBytes = 4 * maxDelta
 
-// inflation bounds what a pack may unpack to, as a multiple of the largest pack accepted. It is
-// unpacked to be hashed, and not kept.
-const inflation = 16
+// maxInflation limits a pack's uncompressed size, as a multiple of Config.MaxBytes. The uncompressed data is
+// only hashed, not stored.
+const maxInflation = 16
 
-// filesPerMemory bounds what is kept in files of their own, as a multiple of the memory for objects.
-// A pack that has more is left as it is: a few megabytes of it may stand for all of a disk.
-const filesPerMemory = 16
+// spillFactor limits the total size of blobs spilled to files, as a multiple of Config.MemoryBytes. A pack
+// that exceeds it stays packed, because a few megabytes could expand to fill the disk.
+const spillFactor = 16
 
-// unpacker finds what the objects of a pack are, in two steps: every object that is whole is
-// hashed as it streams by; then deltas are applied, from each whole object outwards. Objects go
-// into memory, large files into files of their own; or all stay in the pack, which is a file then and
-// gets an index.
+// unpacker resolves the objects of a pack in two passes. The first hashes each non-delta object as it streams
+// in, and the second applies the deltas, starting from those objects. It either stores the objects in memory,
+// spilling large blobs to files, or leaves them in a pack file and builds an index.
 type unpacker struct {
-	ctx     context.Context //nolint:containedctx // lives for one pack
-	address string
-	pack    *pack
-	memory  *objects // nil leaves the objects where they are
-	left    int64    // bytes that may still be unpacked, without those held in memory
-	held    int64    // bytes of objects that deltas wait for, see derive
-	index   idxfile.Writer
-	all     []*packed                   // by offset
-	aside   chan unnamed                // see nameAside; nil names each object at once
-	waiting map[plumbing.Hash][]*packed // deltas by the object they stand on
+	ctx       context.Context //nolint:containedctx // lives for one pack
+	address   string
+	pack      *packReader
+	memory    *objectStore // nil when only building an index
+	remaining int64        // bytes that may still be unpacked, excluding objects stored in memory
+	baseBytes int64        // size of the bases held for pending deltas; see resolveDeltas
+	index     idxfile.Writer
+	all       []*packedObject                   // sorted by offset
+	hashQueue chan hashJob                      // see startHasher; nil means that objects are hashed synchronously
+	refDeltas map[plumbing.Hash][]*packedObject // unresolved deltas, by the hash of their base
 }
 
-// packed is one object of the pack.
-type packed struct {
+// packedObject is one object of the pack.
+type packedObject struct {
 	entry
-	hash    plumbing.Hash // zero until it is known
-	content []byte        // as the pack has it; nil when it is left there
-	file    string        // has the content instead
-	derived []*packed     // deltas that stand on it
+	hash    plumbing.Hash   // zero until computed
+	content []byte          // decompressed object or delta; nil if not in memory
+	file    string          // path of the content, if spilled to a file
+	deltas  []*packedObject // deltas that use this object as their base
 }
 
-// unpack takes the objects of a pack as it comes. At most so many bytes become files; of more it says
-// errFull.
-func unpack(ctx context.Context, address string, most int64, source io.Reader, memory *objects) error {
-	u := &unpacker{ctx: ctx, address: address, pack: readPack(source), memory: memory, left: most, waiting: map[plumbing.Hash][]*packed{}}
-	_, err := u.run()
+// unpackToStore reads a streamed pack into memory. It returns errStoreFull if the objects do not fit, or if
+// more than maxBytes would be spilled to files.
+func unpackToStore(ctx context.Context, address string, maxBytes int64, source io.Reader, memory *objectStore) error {
+	u := &unpacker{
+		ctx: ctx, address: address, pack: newPackReader(source), memory: memory,
+		remaining: maxBytes, refDeltas: map[plumbing.Hash][]*packedObject{},
+	}
+	_, err := u.resolveObjects()
 	return err
 }
 
-// index makes the object directory of a repository of a pack in dir.
-func index(ctx context.Context, address string, most int64, file *os.File, dir string) error {
-	u := &unpacker{ctx: ctx, address: address, pack: readPack(&interruptible{file, ctx}), left: most, waiting: map[plumbing.Hash][]*packed{}}
+// indexPack moves a pack file into dir/objects/pack and writes its index, so that dir can be opened as a
+// repository.
+func indexPack(ctx context.Context, address string, maxBytes int64, file *os.File, dir string) error {
+	u := &unpacker{
+		ctx: ctx, address: address, pack: newPackReader(&contextFile{file, ctx}),
+		remaining: maxBytes, refDeltas: map[plumbing.Hash][]*packedObject{},
+	}
 	if err := u.pack.seek(0); err != nil {
 		return err
 	}
-	sum, err := u.run()
+	sum, err := u.resolveObjects()
 	if err != nil {
 		return err
 	}
@@ -99,35 +105,35 @@ func index(ctx context.Context, address string, most int64, file *os.File, dir s
 	return errors.Join(err, out.Close())
 }
 
-// interruptible is a file that is read until ctx ends, however much a few bytes of it unpack to.
-type interruptible struct {
+// contextFile is a file whose reads fail once ctx is done, so that unpacking a huge object can be cancelled.
+type contextFile struct {
 	*os.File
 	ctx context.Context //nolint:containedctx // lives for one pack
 }
 
-func (i *interruptible) Read(b []byte) (int, error) {
+func (i *contextFile) Read(b []byte) (int, error) {
 	if err := i.ctx.Err(); err != nil {
 		return 0, err
 	}
 	return i.File.Read(b)
 }
 
-func (u *unpacker) run() (sum plumbing.Hash, err error) {
-	count, err := u.pack.begin()
+func (u *unpacker) resolveObjects() (sum plumbing.Hash, err error) {
+	count, err := u.pack.readHeader()
 	if err != nil {
 		return sum, err
 	}
-	finish := u.nameAside()
+	finish := u.startHasher()
 	defer func() { err = cmp.Or(err, finish()) }()
 	for range count {
-		if err := u.scan(); err != nil {
+		if err := u.scanObject(); err != nil {
 			return sum, err
 		}
 	}
-	if sum, err = u.pack.end(); err != nil {
+	if sum, err = u.pack.readChecksum(); err != nil {
 		return sum, err
 	}
-	if len(u.waiting) > 0 { // what they wait for is known by its name alone
+	if len(u.refDeltas) > 0 { // ref deltas identify their base by hash, so hashing must finish first
 		if err := finish(); err != nil {
 			return sum, err
 		}
@@ -136,90 +142,90 @@ func (u *unpacker) run() (sum plumbing.Hash, err error) {
 		if object.kind.IsDelta() {
 			continue
 		}
-		if err := u.derive(object); err != nil {
+		if err := u.resolveDeltas(object); err != nil {
 			return sum, err
 		}
 	}
-	if len(u.waiting) > 0 {
-		return sum, fmt.Errorf("%d deltas stand on objects the pack does not have: %w", len(u.waiting), plumbing.ErrObjectNotFound)
+	if len(u.refDeltas) > 0 {
+		return sum, fmt.Errorf("%d delta bases are missing from the pack: %w", len(u.refDeltas), plumbing.ErrObjectNotFound)
 	}
 	return sum, nil
 }
 
-// unnamed is an object that has yet to get its name.
-type unnamed struct {
-	object *packed
-	made   *whole
+// hashJob is an object waiting to be hashed.
+type hashJob struct {
+	object   *packedObject
+	resolved *resolvedObject
 }
 
-// nameAside has objects named while the next are unpacked: that is a quarter of the work. The function
-// it returns waits until all have their names; after that each is named at once.
-func (u *unpacker) nameAside() (finish func() error) {
+// startHasher starts hashing objects in the background, which offloads about a quarter of the work. finish
+// waits for the queued objects; later objects are hashed synchronously.
+func (u *unpacker) startHasher() (finish func() error) {
 	if u.memory == nil {
 		return func() error { return nil }
 	}
-	u.aside = make(chan unnamed, 64)
-	named := make(chan error)
+	u.hashQueue = make(chan hashJob, 64)
+	done := make(chan error)
 	go func() {
-		var problem error
-		for one := range u.aside {
-			if problem == nil {
-				problem = u.record(one)
+		var firstErr error
+		for job := range u.hashQueue {
+			if firstErr == nil {
+				firstErr = u.hashAndStore(job)
 			}
 		}
-		named <- problem
+		done <- firstErr
 	}()
 	return sync.OnceValue(func() error {
-		close(u.aside)
-		defer func() { u.aside = nil }()
-		return <-named
+		close(u.hashQueue)
+		defer func() { u.hashQueue = nil }()
+		return <-done
 	})
 }
 
-// scan reads one object of the first step.
-func (u *unpacker) scan() error {
+// scanObject reads the next object during the first pass.
+func (u *unpacker) scanObject() error {
 	if err := u.ctx.Err(); err != nil {
 		return err
 	}
-	next, err := u.pack.next()
+	next, err := u.pack.nextEntry()
 	if err != nil {
 		return err
 	}
-	object := &packed{entry: next}
+	object := &packedObject{entry: next}
 	switch next.kind {
 	case plumbing.OFSDeltaObject:
-		at, ok := slices.BinarySearchFunc(u.all, next.behind, func(p *packed, offset int64) int { return cmp.Compare(p.offset, offset) })
+		at, ok := slices.BinarySearchFunc(u.all, next.baseOffset, func(p *packedObject, offset int64) int { return cmp.Compare(p.offset, offset) })
 		if !ok {
 			return plumbing.ErrObjectNotFound
 		}
-		u.all[at].derived = append(u.all[at].derived, object)
+		u.all[at].deltas = append(u.all[at].deltas, object)
 	case plumbing.REFDeltaObject:
-		u.waiting[next.on] = append(u.waiting[next.on], object)
+		u.refDeltas[next.baseHash] = append(u.refDeltas[next.baseHash], object)
 	}
 	u.all = append(u.all, object)
 	if u.memory == nil {
-		return u.pass(object)
+		return u.indexObject(object)
 	}
-	if err := u.take(next.kind, next.size); err != nil {
+	if err := u.reserveBytes(next.kind, next.size); err != nil {
 		return err
 	}
-	if u.inFile(next.kind, next.size) {
-		return u.file(object, next.kind, next.size, func(w io.Writer) error { return u.pack.copy(w, next.size) })
+	if u.shouldSpill(next.kind, next.size) {
+		return u.spillToFile(object, next.kind, next.size, func(w io.Writer) error { return u.pack.copyObject(w, next.size) })
 	}
-	if object.content, err = u.pack.read(next.size); err != nil || next.kind.IsDelta() {
+	if object.content, err = u.pack.readObject(next.size); err != nil || next.kind.IsDelta() {
 		return err
 	}
-	return u.name(object, &whole{kind: next.kind, size: next.size, content: object.content})
+	return u.enqueueHash(object, &resolvedObject{kind: next.kind, size: next.size, content: object.content})
 }
 
-// inFile says whether an object goes into a file of its own, and not into memory.
-func (u *unpacker) inFile(kind plumbing.ObjectType, size int64) bool {
-	return u.memory != nil && kind == plumbing.BlobObject && size >= large
+// shouldSpill reports whether an object is stored in a file instead of in memory.
+func (u *unpacker) shouldSpill(kind plumbing.ObjectType, size int64) bool {
+	return u.memory != nil && kind == plumbing.BlobObject && size >= spillThreshold
 }
 
-// file has an object written into a file of its own.
-func (u *unpacker) file(object *packed, kind plumbing.ObjectType, size int64, write func(io.Writer) error) error {
-	file, err := u.memory.file(object.offset)
+// spillToFile writes an object to its own file and queues it for hashing.
+func (u *unpacker) spillToFile(object *packedObject, kind plumbing.ObjectType, size int64, write func(io.Writer) error) error {
+	file, err := u.memory.createSpillFile(object.offset)
 	if err != nil {
 		return err
 	}
@@ -227,22 +233,22 @@ func (u *unpacker) file(object *packed, kind plumbing.ObjectType, size int64, wr
 		return err
 	}
 	object.file = file.Name()
-	return u.name(object, &whole{kind: kind, size: size, file: object.file})
+	return u.enqueueHash(object, &resolvedObject{kind: kind, size: size, file: object.file})
 }
 
-// pass goes by an object that is left where it is.
-func (u *unpacker) pass(object *packed) error {
+// indexObject hashes and indexes an object without storing it. Deltas are skipped until the second pass.
+func (u *unpacker) indexObject(object *packedObject) error {
 	if object.kind.IsDelta() {
 		if object.size > maxDelta {
-			return u.tooLargeChange(object.size)
+			return u.deltaTooLargeError(object.size)
 		}
-		return u.pack.copy(io.Discard, object.size)
+		return u.pack.copyObject(io.Discard, object.size)
 	}
-	if err := u.take(object.kind, object.size); err != nil {
+	if err := u.reserveBytes(object.kind, object.size); err != nil {
 		return err
 	}
 	hasher := plumbing.NewHasher(object.kind, object.size)
-	if err := u.pack.copy(hasher, object.size); err != nil {
+	if err := u.pack.copyObject(hasher, object.size); err != nil {
 		return err
 	}
 	object.hash = hasher.Sum()
@@ -250,172 +256,173 @@ func (u *unpacker) pass(object *packed) error {
 	return nil
 }
 
-// take counts the bytes of an object before it is unpacked.
-func (u *unpacker) take(kind plumbing.ObjectType, size int64) error {
-	if u.memory != nil && !u.inFile(kind, size) {
-		return u.memory.take(size)
+// reserveBytes charges an object's size against the limits before it is unpacked.
+func (u *unpacker) reserveBytes(kind plumbing.ObjectType, size int64) error {
+	if u.memory != nil && !u.shouldSpill(kind, size) {
+		return u.memory.reserveMemory(size)
 	}
 	if u.memory != nil {
-		if err := u.memory.take(0); err != nil { // the object without its content
+		if err := u.memory.reserveMemory(0); err != nil { // a spilled object still has overhead in memory
 			return err
 		}
 	}
-	if u.left -= size; size >= 0 && u.left >= 0 {
+	if u.remaining -= size; size >= 0 && u.remaining >= 0 {
 		return nil
 	}
 	if u.memory != nil {
-		return errFull
+		return errStoreFull
 	}
-	return Failure(TooLarge, "%s: its files unpack to more than is accepted", u.address)
+	return Failure(TooLarge, "%s: unpacked files exceed the size limit", u.address)
 }
 
-func (u *unpacker) tooLargeChange(size int64) error {
-	return Failure(TooLarge, "%s: a file is stored as a change of another, and one of them or the change has %d bytes; at most %d are accepted so", u.address, size, maxDelta)
+func (u *unpacker) deltaTooLargeError(size int64) error {
+	return Failure(TooLarge, "%s: a delta, its base or its result is %d bytes; the limit for delta-compressed files is %d", u.address, size, maxDelta)
 }
 
-// name finds the hash of an object and records it, now or soon.
-func (u *unpacker) name(object *packed, made *whole) error {
-	one := unnamed{object, made}
-	if u.aside == nil {
-		return u.record(one)
+// enqueueHash hashes and stores an object, in the background if the hasher is running.
+func (u *unpacker) enqueueHash(object *packedObject, resolved *resolvedObject) error {
+	job := hashJob{object, resolved}
+	if u.hashQueue == nil {
+		return u.hashAndStore(job)
 	}
-	u.aside <- one
+	u.hashQueue <- job
 	return nil
 }
 
-func (u *unpacker) record(one unnamed) error {
-	content, err := one.made.Reader()
+func (u *unpacker) hashAndStore(job hashJob) error {
+	content, err := job.resolved.Reader()
 	if err != nil {
 		return err
 	}
 	defer content.Close()
-	hasher := plumbing.NewHasher(one.made.kind, one.made.size)
+	hasher := plumbing.NewHasher(job.resolved.kind, job.resolved.size)
 	if _, err := io.Copy(hasher, content); err != nil {
 		return err
 	}
-	one.made.hash = hasher.Sum()
-	one.object.hash = one.made.hash
+	job.resolved.hash = hasher.Sum()
+	job.object.hash = job.resolved.hash
 	if u.memory == nil {
-		u.index.Add(one.object.hash, uint64(one.object.offset), 0)
+		u.index.Add(job.object.hash, uint64(job.object.offset), 0)
 		return nil
 	}
-	_, err = u.memory.SetEncodedObject(one.made)
+	_, err = u.memory.SetEncodedObject(job.resolved)
 	return err
 }
 
-// derivation is a delta to apply to what it stands on.
-type derivation struct {
-	delta *packed
+// pendingDelta is a delta together with the content of its base.
+type pendingDelta struct {
+	delta *packedObject
 	kind  plumbing.ObjectType
 	base  []byte
-	last  bool // of those that stand on base
+	last  bool // no further delta needs base
 }
 
-// derive makes every object that stands on a whole one, however indirectly. Of a chain, only
-// the object being made and what it stands on are held, and at a fork what the others wait for.
-func (u *unpacker) derive(whole *packed) error {
-	whole.derived = append(whole.derived, u.claim(whole)...)
-	if len(whole.derived) == 0 {
+// resolveDeltas applies every delta that depends directly or indirectly on root. It holds in memory only the
+// current result, its base, and the bases that other pending deltas still need.
+func (u *unpacker) resolveDeltas(root *packedObject) error {
+	root.deltas = append(root.deltas, u.takeRefDeltas(root)...)
+	if len(root.deltas) == 0 {
 		return nil
 	}
-	content, err := u.read(whole)
+	content, err := u.readContent(root)
 	if err != nil {
 		return err
 	}
-	var left []derivation
-	push := func(on *packed, base []byte) error {
-		if len(on.derived) == 0 {
+	var stack []pendingDelta
+	push := func(parent *packedObject, base []byte) error {
+		if len(parent.deltas) == 0 {
 			return nil
 		}
-		if u.held += int64(len(base)); u.held > maxWaiting {
-			return Failure(TooLarge, "%s: files that are stored as changes of each other take more memory than is accepted", u.address)
+		if u.baseBytes += int64(len(base)); u.baseBytes > maxBaseBytes {
+			return Failure(TooLarge, "%s: resolving deltas exceeds the memory limit", u.address)
 		}
-		// Those on which nothing stands are made first, so that the fewest wait.
-		slices.SortStableFunc(on.derived, func(a, b *packed) int { return cmp.Compare(len(b.derived), len(a.derived)) })
-		for i, delta := range on.derived {
-			left = append(left, derivation{delta, whole.kind, base, i == 0})
+		// Apply deltas without dependents first, so that bases are released early.
+		slices.SortStableFunc(parent.deltas, func(a, b *packedObject) int { return cmp.Compare(len(b.deltas), len(a.deltas)) })
+		for i, delta := range parent.deltas {
+			stack = append(stack, pendingDelta{delta, root.kind, base, i == 0})
 		}
 		return nil
 	}
-	if err := push(whole, content); err != nil {
+	if err := push(root, content); err != nil {
 		return err
 	}
-	for len(left) > 0 {
-		next := left[len(left)-1]
-		left[len(left)-1] = derivation{} // or its base would be held on
-		left = left[:len(left)-1]
+	for len(stack) > 0 {
+		next := stack[len(stack)-1]
+		stack[len(stack)-1] = pendingDelta{} // let the base be garbage collected
+		stack = stack[:len(stack)-1]
 		if next.last {
-			u.held -= int64(len(next.base))
+			u.baseBytes -= int64(len(next.base))
 		}
-		made, err := u.apply(next)
+		resolved, err := u.applyDelta(next)
 		if err != nil {
 			return err
 		}
-		if err := u.keep(next.delta, made); err != nil {
+		if err := u.storeResolved(next.delta, resolved); err != nil {
 			return err
 		}
-		next.delta.derived = append(next.delta.derived, u.claim(next.delta)...)
-		if err := push(next.delta, made.content); err != nil {
+		next.delta.deltas = append(next.delta.deltas, u.takeRefDeltas(next.delta)...)
+		if err := push(next.delta, resolved.content); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// keep takes an object that was made in memory.
-func (u *unpacker) keep(object *packed, made *whole) error {
-	if !u.inFile(made.kind, made.size) {
-		return u.name(object, made)
+// storeResolved stores the result of a delta, spilling it to a file if it is large.
+func (u *unpacker) storeResolved(object *packedObject, resolved *resolvedObject) error {
+	if !u.shouldSpill(resolved.kind, resolved.size) {
+		return u.enqueueHash(object, resolved)
 	}
-	return u.file(object, made.kind, made.size, func(w io.Writer) error {
-		_, err := w.Write(made.content)
+	return u.spillToFile(object, resolved.kind, resolved.size, func(w io.Writer) error {
+		_, err := w.Write(resolved.content)
 		return err
 	})
 }
 
-// claim gives the deltas that waited for an object. While none waits it may have no name yet.
-func (u *unpacker) claim(object *packed) []*packed {
-	if len(u.waiting) == 0 {
+// takeRefDeltas removes and returns the ref deltas whose base is object. If there are no ref deltas it does
+// not read object.hash, which the hasher may still be writing.
+func (u *unpacker) takeRefDeltas(object *packedObject) []*packedObject {
+	if len(u.refDeltas) == 0 {
 		return nil
 	}
-	claimed := u.waiting[object.hash]
-	delete(u.waiting, object.hash)
+	claimed := u.refDeltas[object.hash]
+	delete(u.refDeltas, object.hash)
 	return claimed
 }
 
-// apply makes the object of a delta.
-func (u *unpacker) apply(d derivation) (*whole, error) {
+// applyDelta returns the object that a delta produces.
+func (u *unpacker) applyDelta(d pendingDelta) (*resolvedObject, error) {
 	if err := u.ctx.Err(); err != nil {
 		return nil, err
 	}
-	delta, err := u.read(d.delta)
+	delta, err := u.readContent(d.delta)
 	if err != nil {
 		return nil, err
 	}
-	d.delta.content = nil // what it makes is held from here on
-	// A delta begins with the sizes of both objects.
+	d.delta.content = nil // only the result is needed from here on
+	// A delta starts with the sizes of its base and its result.
 	base, n := binary.Uvarint(delta)
 	size, m := binary.Uvarint(delta[max(n, 0):])
 	if n <= 0 || m <= 0 || base != uint64(len(d.base)) {
 		return nil, packfile.ErrInvalidDelta
 	}
 	if size > maxDelta {
-		return nil, u.tooLargeChange(int64(size))
+		return nil, u.deltaTooLargeError(int64(size))
 	}
-	if err := u.take(d.kind, int64(size)); err != nil {
+	if err := u.reserveBytes(d.kind, int64(size)); err != nil {
 		return nil, err
 	}
-	content, err := patch(d.base, delta[n+m:], int(size))
-	return &whole{kind: d.kind, size: int64(size), content: content}, err
+	content, err := patchDelta(d.base, delta[n+m:], int(size))
+	return &resolvedObject{kind: d.kind, size: int64(size), content: content}, err
 }
 
-// read gives the content of an object as the pack has it, which for a delta is the delta.
-func (u *unpacker) read(object *packed) ([]byte, error) {
+// readContent returns the decompressed data of a pack entry. For a delta, that is the delta itself.
+func (u *unpacker) readContent(object *packedObject) ([]byte, error) {
 	if object.content != nil {
 		return object.content, nil
 	}
 	if object.size > maxDelta {
-		return nil, u.tooLargeChange(object.size)
+		return nil, u.deltaTooLargeError(object.size)
 	}
 	if object.file != "" {
 		return os.ReadFile(object.file)
@@ -423,8 +430,8 @@ func (u *unpacker) read(object *packed) ([]byte, error) {
 	if err := u.pack.seek(object.offset); err != nil {
 		return nil, err
 	}
-	if _, err := u.pack.next(); err != nil {
+	if _, err := u.pack.nextEntry(); err != nil {
 		return nil, err
 	}
-	return u.pack.read(object.size)
+	return u.pack.readObject(object.size)
 }

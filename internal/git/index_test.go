@@ -13,8 +13,8 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
-// What lies on disk is what lies in memory, deltas of deltas and an empty file included.
-func TestObjectsOnDiskAreThoseInMemory(t *testing.T) {
+// Both storage modes yield the same files, including delta chains and an empty file.
+func TestDiskAndMemoryStorageMatch(t *testing.T) {
 	t.Parallel()
 	repo := testenv.Git(t)
 	text := strings.Repeat("a line that stays\n", 2000)
@@ -29,12 +29,12 @@ func TestObjectsOnDiskAreThoseInMemory(t *testing.T) {
 	deep := repo.Run("rev-parse", "HEAD~10")
 	packs, err := filepath.Glob(filepath.Join(repo.Bare, "objects/pack/*.idx"))
 	if err != nil || len(packs) != 1 {
-		t.Fatalf("packs %v, %v", packs, err)
+		t.Fatalf("packs = %v, %v, want one", packs, err)
 	}
 	if out := repo.Run("verify-pack", "--verbose", packs[0]); !strings.Contains(out, "chain length = 3") {
 		t.Fatalf("the pack has no chains of deltas:\n%s", out)
 	}
-	small, large := client(t, git.Config{MemoryBytes: 1}), client(t, git.Config{})
+	small, large := newClient(t, git.Config{MemoryBytes: 1}), newClient(t, git.Config{})
 	for _, ref := range []string{"main", deep} { // a shallow fetch, and one of the whole history
 		onDisk, err := small.Fetch(t.Context(), repo.URL(), ref, nil)
 		if err != nil {
@@ -44,8 +44,8 @@ func TestObjectsOnDiskAreThoseInMemory(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if disk, memory := content(t, onDisk), content(t, inMemory); disk != memory || len(disk) < 5*len(text) {
-			t.Errorf("%s: %d bytes on disk, %d in memory", ref, len(disk), len(memory))
+		if disk, memory := dumpFiles(t, onDisk), dumpFiles(t, inMemory); disk != memory || len(disk) < 5*len(text) {
+			t.Errorf("%s: %d bytes on disk, %d in memory, want identical and complete content", ref, len(disk), len(memory))
 		}
 		for _, c := range []*git.Commit{onDisk, inMemory} {
 			if err := c.Close(); err != nil {
@@ -55,8 +55,8 @@ func TestObjectsOnDiskAreThoseInMemory(t *testing.T) {
 	}
 }
 
-// content is every file of a commit, with its name.
-func content(t *testing.T, c *git.Commit) string {
+// dumpFiles returns the names, hashes and contents of all files in a commit.
+func dumpFiles(t *testing.T, c *git.Commit) string {
 	t.Helper()
 	var b strings.Builder
 	tree, err := object.GetTree(c.Objects, c.Tree)
@@ -67,7 +67,7 @@ func content(t *testing.T, c *git.Commit) string {
 		data, err := f.Contents()
 		fmt.Fprintf(&b, "%s %s\n%s", f.Name, f.Hash, data)
 		if plumbing.ComputeHash(plumbing.BlobObject, []byte(data)) != f.Hash {
-			t.Errorf("%s is not what its hash says", f.Name)
+			t.Errorf("%s does not match its hash", f.Name)
 		}
 		return err
 	})

@@ -6,7 +6,7 @@ import (
 	"github.com/go-git/go-git/v5/plumbing/object"
 )
 
-// List gives the names in a directory of the commit, "" being its root, sorted as git sorts them.
+// List returns the entry names of a directory in git's order. An empty dir means the root.
 func (c *Commit) List(dir string) ([]string, error) {
 	tree, err := object.GetTree(c.Objects, c.Tree)
 	if err == nil && dir != "" {

@@ -15,10 +15,10 @@ import (
 	"github.com/go-git/go-git/v5/storage/filesystem/dotgit"
 )
 
-// Directory is where the HEAD of the repository at dir lies: dir itself when it is bare, its
-// .git otherwise, and what that names when it is a file, as in a linked work tree.
+// Directory returns the git directory of the repository at dir: dir itself if it is bare, otherwise dir/.git
+// or, in a linked work tree, the directory that the .git file points to.
 func Directory(dir string) (string, error) {
-	for _, candidate := range []string{dir, filepath.Join(dir, ".git"), linked(dir)} {
+	for _, candidate := range []string{dir, filepath.Join(dir, ".git"), linkedGitDirectory(dir)} {
 		if candidate == "" {
 			continue
 		}
@@ -30,32 +30,34 @@ func Directory(dir string) (string, error) {
 		}
 	}
 	if _, err := os.Stat(dir); errors.Is(err, os.ErrNotExist) {
-		return "", Failure(Unreachable, "%s: there is no such directory where it is read; a path is one of that machine, and of the container that reads it. Give an http or ssh address", dir)
+		return "", Failure(Unreachable, "%s: no such directory on the machine or in the container that reads the repository; "+
+			"use an http or ssh address", dir)
 	} else if err != nil {
 		return "", Failure(Unreachable, "%s: %v", dir, errors.Unwrap(err))
 	}
 	return "", Failure(RepositoryNotFound, "%s is not a git repository", dir)
 }
 
-// CommonDirectory is where the objects and branches of a git directory lie: another one when
-// it is that of a linked work tree.
+// CommonDirectory returns the directory that holds a repository's objects and branches. It differs from
+// gitDirectory only in a linked work tree.
 func CommonDirectory(gitDirectory string) string {
-	return pointed(gitDirectory, filepath.Join(gitDirectory, "commondir"), "", gitDirectory)
+	return readPathFile(gitDirectory, filepath.Join(gitDirectory, "commondir"), "", gitDirectory)
 }
 
-func linked(dir string) string {
-	return pointed(dir, filepath.Join(dir, ".git"), "gitdir:", "")
+func linkedGitDirectory(dir string) string {
+	return readPathFile(dir, filepath.Join(dir, ".git"), "gitdir:", "")
 }
 
-// pointed is the directory that a file names, relative to dir; none when there is no such file.
-func pointed(dir, file, prefix, none string) string {
+// readPathFile returns the path that follows prefix in file, resolved against dir. It returns fallback if the
+// file is unreadable or lacks the prefix.
+func readPathFile(dir, file, prefix, fallback string) string {
 	data, err := os.ReadFile(file)
 	if err != nil {
-		return none
+		return fallback
 	}
 	target, ok := strings.CutPrefix(strings.TrimSpace(string(data)), prefix)
 	if !ok {
-		return none
+		return fallback
 	}
 	if target = strings.TrimSpace(target); !filepath.IsAbs(target) {
 		target = filepath.Join(dir, target)
@@ -63,8 +65,8 @@ func pointed(dir, file, prefix, none string) string {
 	return target
 }
 
-// openLocal opens the objects and refs of the repository at dir. A storage is opened afresh
-// for each read: the list of packs is read once, and a repack would make it stale.
+// openLocal opens the repository at dir. Callers open it again for each read, because the storage caches its
+// list of packs, which a repack makes stale.
 func openLocal(dir string) (*filesystem.Storage, error) {
 	gitDirectory, err := Directory(dir)
 	if err != nil {
@@ -91,7 +93,7 @@ func fetchLocal(dir, address, ref string) (*Commit, error) {
 	if err != nil {
 		return nil, err
 	}
-	wanted, err := localRef(repository, address, ref)
+	wanted, err := resolveLocalRef(repository, address, ref)
 	if err != nil {
 		return nil, errors.Join(err, repository.Close())
 	}
@@ -99,33 +101,33 @@ func fetchLocal(dir, address, ref string) (*Commit, error) {
 	if err != nil {
 		return nil, errors.Join(err, repository.Close())
 	}
-	return open(address, wanted, tips, repository, repository.Close)
+	return openCommit(address, wanted, tips, repository, repository.Close)
 }
 
-// localRef finds where ref stands in a repository on this machine, by the rules of [resolve].
-func localRef(repository *filesystem.Storage, address, ref string) (found, error) {
-	if hash.MatchString(ref) {
-		return localCommit(repository, address, ref)
+// resolveLocalRef resolves ref in a local repository, using the same rules as [resolveRef].
+func resolveLocalRef(repository *filesystem.Storage, address, ref string) (resolvedRef, error) {
+	if commitHashPattern.MatchString(ref) {
+		return resolveLocalCommit(repository, address, ref)
 	}
-	name, err := localName(repository, address, ref)
+	name, err := expandLocalRefName(repository, address, ref)
 	if err != nil {
-		return found{}, err
+		return resolvedRef{}, err
 	}
 	reference, err := storer.ResolveReference(repository, name)
 	if errors.Is(err, plumbing.ErrReferenceNotFound) {
-		return found{}, missing(repository, address, ref)
+		return resolvedRef{}, missingRefError(repository, address, ref)
 	}
 	if err != nil {
-		return found{}, Failure(Unreadable, "%s: read ref %s: %v", address, name, err)
+		return resolvedRef{}, Failure(Unreadable, "%s: read ref %s: %v", address, name, err)
 	}
 	if name == plumbing.HEAD {
-		return localCommit(repository, address, reference.Hash().String())
+		return resolveLocalCommit(repository, address, reference.Hash().String())
 	}
-	return found{Head: Head{Ref: name.String(), Commit: peel(repository, reference.Hash()).String()}, ask: reference.Hash()}, nil
+	return resolvedRef{Head: Head{Ref: name.String(), Commit: peelTags(repository, reference.Hash()).String()}, want: reference.Hash()}, nil
 }
 
-// peel follows annotated tags to what they name in the end.
-func peel(repository storer.EncodedObjectStorer, at plumbing.Hash) plumbing.Hash {
+// peelTags follows annotated tags to their final target.
+func peelTags(repository storer.EncodedObjectStorer, at plumbing.Hash) plumbing.Hash {
 	for {
 		tag, err := object.GetTag(repository, at)
 		if err != nil {
@@ -135,33 +137,34 @@ func peel(repository storer.EncodedObjectStorer, at plumbing.Hash) plumbing.Hash
 	}
 }
 
-// localCommit names the ref that stands at a commit, or leaves that to [holding].
-func localCommit(repository *filesystem.Storage, address, commit string) (found, error) {
+// resolveLocalCommit finds the preferred ref that points to commit. If there is none, it leaves Ref empty for
+// [findContainingRef] to fill in.
+func resolveLocalCommit(repository *filesystem.Storage, address, commit string) (resolvedRef, error) {
 	tips, err := localTips(repository, address)
 	if err != nil {
-		return found{}, err
+		return resolvedRef{}, err
 	}
-	best := found{Head: Head{Commit: commit}}
+	best := resolvedRef{Head: Head{Commit: commit}}
 	for name, tip := range tips {
-		if tip.String() == commit && (best.Ref == "" || preferred(name, best.Ref) < 0) {
-			best = found{Head: Head{Ref: name, Commit: commit}, ask: tip}
+		if tip.String() == commit && (best.Ref == "" || compareRefNames(name, best.Ref) < 0) {
+			best = resolvedRef{Head: Head{Ref: name, Commit: commit}, want: tip}
 		}
 	}
 	if repository.HasEncodedObject(plumbing.NewHash(commit)) != nil {
-		return found{}, nowhere(address, commit)
+		return resolvedRef{}, unreachableCommitError(address, commit)
 	}
 	return best, nil
 }
 
-// localName is the full name ref stands for; "" is the branch HEAD names.
-func localName(repository *filesystem.Storage, address, ref string) (plumbing.ReferenceName, error) {
+// expandLocalRefName returns the full name of ref. An empty ref means the branch that HEAD points to.
+func expandLocalRefName(repository *filesystem.Storage, address, ref string) (plumbing.ReferenceName, error) {
 	if ref != "" && ref != plumbing.HEAD.String() {
-		for _, name := range candidates(ref) {
+		for _, name := range candidateRefNames(ref) {
 			if _, err := repository.Reference(plumbing.ReferenceName(name)); err == nil {
 				return plumbing.ReferenceName(name), nil
 			}
 		}
-		return "", missing(repository, address, ref)
+		return "", missingRefError(repository, address, ref)
 	}
 	head, err := repository.Reference(plumbing.HEAD)
 	if err != nil {
@@ -173,8 +176,8 @@ func localName(repository *filesystem.Storage, address, ref string) (plumbing.Re
 	return plumbing.HEAD, nil
 }
 
-// missing tells a repository nothing was ever pushed to from one without this ref.
-func missing(repository *filesystem.Storage, address, ref string) error {
+// missingRefError returns EmptyRepository if the repository has no refs, and RefNotFound otherwise.
+func missingRefError(repository *filesystem.Storage, address, ref string) error {
 	refs, err := localRefs(repository, address)
 	switch {
 	case err != nil:
@@ -182,25 +185,25 @@ func missing(repository *filesystem.Storage, address, ref string) error {
 	case len(refs) == 0:
 		return Failure(EmptyRepository, "%s has no commit yet", address)
 	case ref == "":
-		return Failure(RefNotFound, "%s: its HEAD names a branch that does not exist; name the branch to follow", address)
+		return Failure(RefNotFound, "%s: HEAD points to a branch that does not exist; specify the branch to follow", address)
 	}
 	return Failure(RefNotFound, "%s has no branch or tag %q", address, ref)
 }
 
-// localTips are the commits of all branches and tags.
+// localTips returns the commit of every branch and tag, by ref name.
 func localTips(repository *filesystem.Storage, address string) (map[string]plumbing.Hash, error) {
 	refs, err := localRefs(repository, address)
 	for name, tip := range refs {
-		if !isTip(name) {
+		if !isBranchOrTag(name) {
 			delete(refs, name)
 			continue
 		}
-		refs[name] = peel(repository, tip)
+		refs[name] = peelTags(repository, tip)
 	}
 	return refs, err
 }
 
-// localRefs are all refs below refs/ that have a hash of their own.
+// localRefs returns all non-symbolic refs below refs/.
 func localRefs(repository *filesystem.Storage, address string) (map[string]plumbing.Hash, error) {
 	all, err := repository.IterReferences()
 	if err != nil {

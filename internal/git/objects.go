@@ -12,60 +12,59 @@ import (
 	"github.com/go-git/go-git/v5/storage/memory"
 )
 
-var errFull = errors.New("the objects do not fit into the memory given to them")
+var errStoreFull = errors.New("pack objects exceed the memory limit")
 
-// objects are the objects of a pack. A large file is kept in one of the directory; everything else
-// is in memory, up to a number of bytes. A few bytes of a hostile pack can stand for gigabytes, so the
-// size an object claims counts before it is read.
-type objects struct {
+// objectStore holds unpacked objects in a limited amount of memory, and large blobs in files. A malicious
+// pack can expand a few bytes to gigabytes, so an object's declared size is reserved before it is read.
+type objectStore struct {
 	*memory.Storage
-	left int64  // bytes of memory
-	dir  string // of large files, made for the first
+	remaining int64  // unused bytes of the memory limit
+	dir       string // holds large blobs; created on first use
 }
 
-// large is from how many bytes on a file is not held in memory. Few files are, and they are half of
-// many a repository.
-const large = 256 << 10
+// spillThreshold is the size at which a blob is stored in a file. Such blobs are rare, but often make up half
+// of a repository's size.
+const spillThreshold = 256 << 10
 
-func newObjects(bytes int64, dir string) *objects {
-	return &objects{Storage: memory.NewStorage(), left: bytes, dir: dir}
+func newObjectStore(bytes int64, dir string) *objectStore {
+	return &objectStore{Storage: memory.NewStorage(), remaining: bytes, dir: dir}
 }
 
-// overhead is what an object costs beside its content: its entries in the maps of the storage.
-const overhead = 256
+// objectOverhead estimates the memory used by an object's map entries.
+const objectOverhead = 256
 
-func (o *objects) take(size int64) error {
-	if o.left -= size + overhead; o.left < 0 || size < 0 {
-		return errFull
+func (o *objectStore) reserveMemory(size int64) error {
+	if o.remaining -= size + objectOverhead; o.remaining < 0 || size < 0 {
+		return errStoreFull
 	}
 	return nil
 }
 
-// file makes the file for the content of an object.
-func (o *objects) file(name int64) (*os.File, error) {
+// createSpillFile creates the file for the object at a pack offset.
+func (o *objectStore) createSpillFile(offset int64) (*os.File, error) {
 	if err := os.MkdirAll(o.dir, 0o700); err != nil {
 		return nil, err
 	}
-	return os.Create(filepath.Join(o.dir, strconv.FormatInt(name, 10)))
+	return os.Create(filepath.Join(o.dir, strconv.FormatInt(offset, 10)))
 }
 
-// whole is an object that is complete, and never changed.
-type whole struct {
+// resolvedObject is an immutable, non-delta git object.
+type resolvedObject struct {
 	kind    plumbing.ObjectType
 	hash    plumbing.Hash
 	size    int64
 	content []byte
-	file    string // has the content, when memory does not
+	file    string // path of the content, if it is not in memory
 }
 
-func (o *whole) Hash() plumbing.Hash             { return o.hash }
-func (o *whole) Type() plumbing.ObjectType       { return o.kind }
-func (o *whole) SetType(plumbing.ObjectType)     {}
-func (o *whole) Size() int64                     { return o.size }
-func (o *whole) SetSize(int64)                   {}
-func (o *whole) Writer() (io.WriteCloser, error) { return nil, errors.ErrUnsupported }
+func (o *resolvedObject) Hash() plumbing.Hash             { return o.hash }
+func (o *resolvedObject) Type() plumbing.ObjectType       { return o.kind }
+func (o *resolvedObject) SetType(plumbing.ObjectType)     {}
+func (o *resolvedObject) Size() int64                     { return o.size }
+func (o *resolvedObject) SetSize(int64)                   {}
+func (o *resolvedObject) Writer() (io.WriteCloser, error) { return nil, errors.ErrUnsupported }
 
-func (o *whole) Reader() (io.ReadCloser, error) {
+func (o *resolvedObject) Reader() (io.ReadCloser, error) {
 	if o.file != "" {
 		return os.Open(o.file)
 	}

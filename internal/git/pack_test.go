@@ -16,27 +16,27 @@ import (
 	"github.com/go-git/go-git/v5/plumbing/format/packfile"
 )
 
-// FuzzPack reads packs that nobody's git has made, in memory and on disk. What they say is
-// refused or right, and takes no more memory than was given.
+// FuzzPack reads arbitrary packs in memory and on disk. Every stored object must match its hash, and the
+// memory limit must hold.
 func FuzzPack(f *testing.F) {
-	for _, pack := range seeds(f) {
+	for _, pack := range seedPacks(f) {
 		f.Add(pack)
 		f.Add(pack[:len(pack)/2])
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
 		const memory = 1 << 20
-		held := newObjects(memory, t.TempDir())
-		inMemory := unpack(t.Context(), "x", memory, bytes.NewReader(data), held)
+		store := newObjectStore(memory, t.TempDir())
+		memoryErr := unpackToStore(t.Context(), "x", memory, bytes.NewReader(data), store)
 		size := int64(0)
-		for hash, object := range held.Objects {
-			content := read(t, object)
+		for hash, object := range store.Objects {
+			content := readObjectContent(t, object)
 			if plumbing.ComputeHash(object.Type(), content) != hash {
-				t.Errorf("%s is not what its hash says", hash)
+				t.Errorf("%s does not match its hash", hash)
 			}
 			size += int64(len(content))
 		}
 		if size > memory {
-			t.Errorf("%d bytes are held of a pack of %d", size, len(data))
+			t.Errorf("stored %d bytes from a pack of %d, exceeding the memory limit", size, len(data))
 		}
 		dir := t.TempDir()
 		file, err := os.Create(filepath.Join(dir, "pack"))
@@ -47,13 +47,13 @@ func FuzzPack(f *testing.F) {
 		if _, err := file.Write(data); err != nil {
 			t.Fatal(err)
 		}
-		if err := index(t.Context(), "x", memory, file, dir); err != nil && inMemory == nil {
-			t.Errorf("the pack is read in memory, and on disk %v", err)
+		if err := indexPack(t.Context(), "x", memory, file, dir); err != nil && memoryErr == nil {
+			t.Errorf("indexPack rejected a pack that unpackToStore accepted: %v", err)
 		}
 	})
 }
 
-func read(t *testing.T, object plumbing.EncodedObject) []byte {
+func readObjectContent(t *testing.T, object plumbing.EncodedObject) []byte {
 	t.Helper()
 	reader, err := object.Reader()
 	if err != nil {
@@ -62,48 +62,47 @@ func read(t *testing.T, object plumbing.EncodedObject) []byte {
 	defer reader.Close()
 	content, err := io.ReadAll(reader)
 	if err != nil || int64(len(content)) != object.Size() {
-		t.Errorf("%s has %d bytes, not %d (%v)", object.Hash(), len(content), object.Size(), err)
+		t.Errorf("%s has %d bytes, want %d (error: %v)", object.Hash(), len(content), object.Size(), err)
 	}
 	return content
 }
 
-// A disk that is full is no fault of the pack.
-func TestWhatCannotBeWrittenIsNoDamage(t *testing.T) {
+func TestWriteErrorIsNotReportedAsDamagedPack(t *testing.T) {
 	t.Parallel()
-	p := readPack(bytes.NewReader(seeds(t)[0]))
-	if _, err := p.begin(); err != nil {
+	p := newPackReader(bytes.NewReader(seedPacks(t)[0]))
+	if _, err := p.readHeader(); err != nil {
 		t.Fatal(err)
 	}
-	next, err := p.next()
+	next, err := p.nextEntry()
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := p.copy(full{}, next.size); !errors.Is(err, syscall.ENOSPC) || errors.Is(err, errPack) {
-		t.Errorf("a full disk is %v", err)
+	if err := p.copyObject(fullDiskWriter{}, next.size); !errors.Is(err, syscall.ENOSPC) || errors.Is(err, errDamagedPack) {
+		t.Errorf("error = %v, want ENOSPC and not errDamagedPack", err)
 	}
 }
 
-type full struct{}
+type fullDiskWriter struct{}
 
-func (full) Write([]byte) (int, error) { return 0, syscall.ENOSPC }
+func (fullDiskWriter) Write([]byte) (int, error) { return 0, syscall.ENOSPC }
 
-// FuzzPatch has go-git's own make the same of every delta.
+// FuzzPatch compares patchDelta with go-git's implementation.
 func FuzzPatch(f *testing.F) {
 	base := []byte(strings.Repeat("a line that stays\n", 20))
 	f.Add([]byte{0x91, 18, 36, 3, 'n', 'e', 'w'}, uint16(39))
 	f.Add([]byte{0x90, 36, 0xb0, 4, 1}, uint16(296))
 	f.Fuzz(func(t *testing.T, commands []byte, size uint16) {
 		delta := binary.AppendUvarint(binary.AppendUvarint(nil, uint64(len(base))), uint64(size))
-		want, refused := packfile.PatchDelta(base, append(delta, commands...))
-		made, err := patch(base, commands, int(size))
-		if (err == nil) != (refused == nil) || !bytes.Equal(made, want) {
-			t.Errorf("%x makes %q, %v, and not %q, %v", commands, made, err, want, refused)
+		want, wantErr := packfile.PatchDelta(base, append(delta, commands...))
+		got, err := patchDelta(base, commands, int(size))
+		if (err == nil) != (wantErr == nil) || !bytes.Equal(got, want) {
+			t.Errorf("patchDelta(%x) = %q, %v, want %q, %v", commands, got, err, want, wantErr)
 		}
 	})
 }
 
-// seeds are packs of git's own: whole objects, deltas by offset, and deltas by hash.
-func seeds(t testing.TB) (packs [][]byte) {
+// seedPacks returns packs created by git: without deltas, with offset deltas and with ref deltas.
+func seedPacks(t testing.TB) (packs [][]byte) {
 	dir := t.TempDir()
 	git := func(input string, args ...string) []byte {
 		cmd := exec.Command("git", args...)

@@ -2,10 +2,10 @@ package git
 
 import "github.com/go-git/go-git/v5/plumbing/format/packfile"
 
-// patch makes the object of size bytes that the commands of a delta describe, of pieces of base and of
-// the delta's own. Unlike go-git's it takes the memory of the object and no more.
-func patch(base, commands []byte, size int) ([]byte, error) {
-	made := make([]byte, 0, size)
+// patchDelta applies a delta's copy and insert commands to base and returns the result, which must be size
+// bytes long. Unlike go-git's version, it allocates only the result.
+func patchDelta(base, commands []byte, size int) ([]byte, error) {
+	result := make([]byte, 0, size)
 	for len(commands) > 0 {
 		command := commands[0]
 		commands = commands[1:]
@@ -13,7 +13,7 @@ func patch(base, commands []byte, size int) ([]byte, error) {
 		if command&0x80 == 0 {
 			commands = commands[min(length, len(commands)):]
 		} else {
-			// Four bytes of an offset and three of a length follow, but for those that are 0.
+			// Four offset bytes and three length bytes follow; zero bytes are omitted.
 			var numbers [7]int
 			for i := range numbers {
 				if command>>i&1 == 0 {
@@ -30,13 +30,13 @@ func patch(base, commands []byte, size int) ([]byte, error) {
 			}
 			piece = base[min(offset, len(base)):]
 		}
-		if length == 0 || length > len(piece) || length > size-len(made) {
+		if length == 0 || length > len(piece) || length > size-len(result) {
 			return nil, packfile.ErrInvalidDelta
 		}
-		made = append(made, piece[:length]...)
+		result = append(result, piece[:length]...)
 	}
-	if len(made) != size {
+	if len(result) != size {
 		return nil, packfile.ErrInvalidDelta
 	}
-	return made, nil
+	return result, nil
 }

@@ -11,9 +11,9 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
-// A repository that was renamed is read where it went; a credential goes to the server it was
-// given for, and to no other that this one points to.
-func TestZooRedirectsAreFollowedWithoutTheCredentialOfAnother(t *testing.T) {
+// Redirects are followed, as for a renamed repository, but the credential is sent only to the original
+// server.
+func TestRedirectDoesNotLeakCredential(t *testing.T) {
 	t.Parallel()
 	const password = "canary-word"
 	repo := testenv.Git(t)
@@ -26,7 +26,7 @@ func TestZooRedirectsAreFollowedWithoutTheCredentialOfAnother(t *testing.T) {
 		}
 		return w
 	})
-	var renamed, away string
+	var renamed, crossHost string
 	forge := repo.URLBehind(func(w http.ResponseWriter, r *http.Request) http.ResponseWriter {
 		if _, given, _ := r.BasicAuth(); given != password {
 			http.Error(w, "who are you", http.StatusUnauthorized)
@@ -37,7 +37,7 @@ func TestZooRedirectsAreFollowedWithoutTheCredentialOfAnother(t *testing.T) {
 		switch name {
 		case path.Base(renamed):
 			target = "/repo.git/" + rest
-		case path.Base(away):
+		case path.Base(crossHost):
 			target = elsewhere + "/" + rest
 		default:
 			return w
@@ -48,13 +48,13 @@ func TestZooRedirectsAreFollowedWithoutTheCredentialOfAnother(t *testing.T) {
 		http.Redirect(w, r, target, http.StatusMovedPermanently)
 		return nil
 	})
-	renamed, away = strings.Replace(forge, "repo.git", "old.git", 1), strings.Replace(forge, "repo.git", "away.git", 1)
-	c := client(t, git.Config{})
+	renamed, crossHost = strings.Replace(forge, "repo.git", "old.git", 1), strings.Replace(forge, "repo.git", "away.git", 1)
+	c := newClient(t, git.Config{})
 	credential := &git.Credential{Password: password}
-	for _, url := range []string{renamed, away} {
+	for _, url := range []string{renamed, crossHost} {
 		got, err := c.Fetch(t.Context(), url, "", credential)
 		if err != nil || got.Commit != commit {
-			t.Errorf("%s: %+v, %v", url, got, err)
+			t.Errorf("Fetch(%s) = %+v, %v, want the first commit", url, got, err)
 			continue
 		}
 		if err := got.Close(); err != nil {
@@ -62,6 +62,6 @@ func TestZooRedirectsAreFollowedWithoutTheCredentialOfAnother(t *testing.T) {
 		}
 	}
 	if leaked.Load() {
-		t.Error("the credential went to a server it was not given for")
+		t.Error("the credential was sent to another server")
 	}
 }

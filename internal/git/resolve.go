@@ -11,68 +11,67 @@ import (
 	"github.com/go-git/go-git/v5/plumbing/transport"
 )
 
-// found is a ref that was resolved. ask is the hash a server gives it by: an annotated tag's
-// own, since a server need not give the commit behind it. A zero ask is a commit that is the
-// tip of nothing.
-type found struct {
+// resolvedRef is a Head and the hash to request from the server. For an annotated tag, want is the tag
+// object, because a server may refuse its commit. want is zero if no ref points to the commit.
+type resolvedRef struct {
 	Head
-	ask plumbing.Hash
+	want plumbing.Hash
 }
 
-var hash = regexp.MustCompile(`^[0-9a-f]{40}$`)
+var commitHashPattern = regexp.MustCompile(`^[0-9a-f]{40}$`)
 
-// candidates are the full names ref may stand for, in the order they are tried.
-func candidates(ref string) []string {
+// candidateRefNames returns the full names that ref may abbreviate, in order of precedence.
+func candidateRefNames(ref string) []string {
 	if strings.HasPrefix(ref, "refs/") {
 		return []string{ref}
 	}
 	return []string{"refs/heads/" + ref, "refs/tags/" + ref, "refs/" + ref}
 }
 
-func resolve(advertised *packp.AdvRefs, address, ref string) (found, error) {
+func resolveRef(advertised *packp.AdvRefs, address, ref string) (resolvedRef, error) {
 	if len(advertised.References) == 0 && advertised.Head == nil {
-		return found{}, transport.ErrEmptyRemoteRepository
+		return resolvedRef{}, transport.ErrEmptyRemoteRepository
 	}
 	switch {
 	case ref == "", ref == "HEAD":
 		return resolveHead(advertised, address)
-	case hash.MatchString(ref):
+	case commitHashPattern.MatchString(ref):
 		return resolveCommit(advertised, ref), nil
 	}
-	for _, name := range candidates(ref) {
+	for _, name := range candidateRefNames(ref) {
 		if tip, ok := advertised.References[name]; ok {
-			return at(advertised, name, tip), nil
+			return peelAdvertisedRef(advertised, name, tip), nil
 		}
 	}
-	return found{}, Failure(RefNotFound, "%s has no branch or tag %q", address, ref)
+	return resolvedRef{}, Failure(RefNotFound, "%s has no branch or tag %q", address, ref)
 }
 
-// at is a ref at what was advertised for it, a tag at its commit.
-func at(advertised *packp.AdvRefs, name string, tip plumbing.Hash) found {
+// peelAdvertisedRef resolves an advertised ref, following a tag to its commit.
+func peelAdvertisedRef(advertised *packp.AdvRefs, name string, tip plumbing.Hash) resolvedRef {
 	commit := tip
 	if peeled, ok := advertised.Peeled[name]; ok {
 		commit = peeled
 	}
-	return found{Head: Head{Ref: name, Commit: commit.String()}, ask: tip}
+	return resolvedRef{Head: Head{Ref: name, Commit: commit.String()}, want: tip}
 }
 
-// resolveCommit finds the ref that stands at a commit, the best of [preferred].
-func resolveCommit(advertised *packp.AdvRefs, commit string) found {
+// resolveCommit finds the first ref, in [compareRefNames] order, that points to commit.
+func resolveCommit(advertised *packp.AdvRefs, commit string) resolvedRef {
 	names := make([]string, 0, len(advertised.References))
 	for name, tip := range advertised.References {
-		if at(advertised, name, tip).Commit == commit {
+		if peelAdvertisedRef(advertised, name, tip).Commit == commit {
 			names = append(names, name)
 		}
 	}
 	if len(names) == 0 {
-		return found{Head: Head{Commit: commit}}
+		return resolvedRef{Head: Head{Commit: commit}}
 	}
-	name := slices.MinFunc(names, preferred)
-	return at(advertised, name, advertised.References[name])
+	name := slices.MinFunc(names, compareRefNames)
+	return peelAdvertisedRef(advertised, name, advertised.References[name])
 }
 
-// preferred orders the names a commit may go by: main, other branches, then all else.
-func preferred(a, b string) int {
+// compareRefNames orders refs by preference: main, master, other branches, tags, and then the rest.
+func compareRefNames(a, b string) int {
 	rank := func(name string) string {
 		switch {
 		case name == "refs/heads/main":
@@ -89,17 +88,17 @@ func preferred(a, b string) int {
 	return strings.Compare(rank(a), rank(b))
 }
 
-// resolveHead follows the remote's HEAD to the branch it names. A server that does not say
-// the name has it found by the commit, as has a HEAD that names no branch.
-func resolveHead(advertised *packp.AdvRefs, address string) (found, error) {
+// resolveHead resolves the remote's HEAD to a branch. If HEAD is detached or the server does not advertise
+// its target, the ref is looked up by commit.
+func resolveHead(advertised *packp.AdvRefs, address string) (resolvedRef, error) {
 	for _, symref := range advertised.Capabilities.Get(capability.SymRef) {
 		name, target, _ := strings.Cut(symref, ":")
 		if tip, ok := advertised.References[target]; name == "HEAD" && ok {
-			return at(advertised, target, tip), nil
+			return peelAdvertisedRef(advertised, target, tip), nil
 		}
 	}
 	if advertised.Head == nil {
-		return found{}, Failure(RefNotFound, "%s: its HEAD names a branch that does not exist; name the branch to follow", address)
+		return resolvedRef{}, Failure(RefNotFound, "%s: HEAD points to a branch that does not exist; specify the branch to follow", address)
 	}
 	return resolveCommit(advertised, advertised.Head.String()), nil
 }

@@ -20,16 +20,16 @@ import (
 	"github.com/mesh-control/mesh/internal/giturl"
 )
 
-var errServerNotFound = errors.New("the server knows no such repository")
+var errRepositoryNotFound = errors.New("repository not found on the server")
 
-// sshSession is git-upload-pack run by an ssh server. The connection ends with the context it
-// was opened under, whatever it waits for.
+// sshSession runs git-upload-pack over SSH. Cancelling the dial context closes the connection and interrupts
+// any blocked call.
 type sshSession struct {
 	conn    *ssh.Client
-	running *ssh.Session
+	command *ssh.Session
 	stdin   io.WriteCloser
 	stdout  *bufio.Reader
-	stderr  *saying
+	stderr  *stderrBuffer
 	stop    func() bool
 }
 
@@ -61,82 +61,85 @@ func startSSH(raw net.Conn, address string, config *ssh.ClientConfig, path strin
 	if err != nil {
 		return nil, err
 	}
-	s := &sshSession{conn: ssh.NewClient(conn, channels, requests), stderr: &saying{}}
-	running, err := s.conn.NewSession()
+	s := &sshSession{conn: ssh.NewClient(conn, channels, requests), stderr: &stderrBuffer{}}
+	command, err := s.conn.NewSession()
 	if err != nil {
 		return nil, err
 	}
-	s.running = running
-	running.Stderr = s.stderr
-	if s.stdin, err = running.StdinPipe(); err != nil {
+	s.command = command
+	command.Stderr = s.stderr
+	if s.stdin, err = command.StdinPipe(); err != nil {
 		return nil, err
 	}
-	stdout, err := running.StdoutPipe()
+	stdout, err := command.StdoutPipe()
 	if err != nil {
 		return nil, err
 	}
 	s.stdout = bufio.NewReaderSize(stdout, 64<<10)
-	if err := running.Start("git-upload-pack " + quote(path)); err != nil {
+	if err := command.Start("git-upload-pack " + shellQuote(path)); err != nil {
 		return nil, err
 	}
 	return s, raw.SetDeadline(time.Time{})
 }
 
-// quote makes one word of a path for the server's shell.
-func quote(path string) string { return "'" + strings.ReplaceAll(path, "'", `'\''`) + "'" }
+// shellQuote quotes path as a single argument for the server's shell.
+func shellQuote(path string) string { return "'" + strings.ReplaceAll(path, "'", `'\''`) + "'" }
 
 // AdvertisedReferencesContext implements [session].
 func (s *sshSession) AdvertisedReferencesContext(context.Context) (*packp.AdvRefs, error) {
 	refs := packp.NewAdvRefs()
 	err := refs.Decode(s.stdout)
-	var said *pktline.ErrorLine
+	var errLine *pktline.ErrorLine
 	switch {
 	case err == nil && refs.IsEmpty(), errors.Is(err, packp.ErrEmptyAdvRefs):
 		return nil, transport.ErrEmptyRemoteRepository
-	case errors.As(err, &said):
-		return nil, explainSaid(said.Text, err)
+	case errors.As(err, &errLine):
+		return nil, parseServerError(errLine.Text, err)
 	case err != nil:
-		return nil, s.explain(err)
+		return nil, s.errorFromStderr(err)
 	}
 	transport.FilterUnsupportedCapabilities(refs.Capabilities)
 	return refs, nil
 }
 
-// lastWords is how long a server that ended may take to say why.
-const lastWords = 5 * time.Second
+// exitTimeout is how long to wait for a failed remote command to write its error and exit.
+const exitTimeout = 5 * time.Second
 
-// explain makes an error of what the server said. That comes by a way of its own, so that the
-// end of the answer may be seen before it.
-func (s *sshSession) explain(err error) error {
-	_ = s.stdin.Close() // a server that waits for us would not end
+// errorFromStderr waits for the remote command to exit and converts its stderr to an error. Stderr is a
+// separate stream and may arrive after stdout has ended.
+func (s *sshSession) errorFromStderr(err error) error {
+	_ = s.stdin.Close() // the command may be waiting for input
 	ended := make(chan struct{})
 	go func() {
-		_ = s.running.Wait() // its error says no more than that the program failed
+		_ = s.command.Wait() // the exit status adds no information
 		close(ended)
 	}()
 	select {
 	case <-ended:
-	case <-time.After(lastWords):
+	case <-time.After(exitTimeout):
 	}
-	return explainSaid(s.stderr.text(), err)
+	return parseServerError(s.stderr.sanitizedText(), err)
 }
 
-// hungUp is what a server says of us when we end the conversation.
-const hungUp = "fatal: the remote end hung up unexpectedly"
+// hangUpMessage is printed by the server when the client closes stdin.
+const hangUpMessage = "fatal: the remote end hung up unexpectedly"
 
-// explainSaid makes an error of what a server said before it ended.
-func explainSaid(text string, err error) error {
-	text = strings.TrimSpace(strings.ReplaceAll(text, hungUp, ""))
+// parseServerError converts a server's error text to an error. It returns err if there is no text.
+func parseServerError(text string, err error) error {
+	text = strings.TrimSpace(strings.ReplaceAll(text, hangUpMessage, ""))
 	lower := strings.ToLower(text)
-	for _, phrase := range []string{"does not appear to be a git repository", "repository not found", "does not exist", "no such", "could not be found", "cannot find repository"} {
+	for _, phrase := range []string{
+		"does not appear to be a git repository", "repository not found", "does not exist",
+		"no such", "could not be found", "cannot find repository",
+	} {
 		if strings.Contains(lower, phrase) {
-			return fmt.Errorf("%w: %s", errServerNotFound, text)
+			return fmt.Errorf("%w: %s", errRepositoryNotFound, text)
 		}
 	}
 	if text == "" {
 		return err
 	}
-	return fmt.Errorf("the server says: %s", text)
+	return fmt.Errorf("server error: %s", text)
 }
 
 // UploadPack implements [session].
@@ -152,16 +155,16 @@ func (s *sshSession) UploadPack(_ context.Context, request *packp.UploadPackRequ
 		return nil, err
 	}
 	if _, err := s.stdin.Write(out.Bytes()); err != nil {
-		return nil, s.explain(err)
+		return nil, s.errorFromStderr(err)
 	}
 	response := packp.NewUploadPackResponse(request)
 	if err := response.Decode(io.NopCloser(s.stdout)); err != nil {
-		return nil, s.explain(err)
+		return nil, s.errorFromStderr(err)
 	}
 	return response, nil
 }
 
-// Close ends the connection.
+// Close closes the connection.
 func (s *sshSession) Close() error {
 	s.stop()
 	return s.conn.Close()

@@ -9,7 +9,7 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
-func TestSSHReadsWithItsKeyAndPinnedHostKeyAlone(t *testing.T) {
+func TestSSHAuthenticationAndHostKeyPinning(t *testing.T) {
 	t.Parallel()
 	repo := testenv.Git(t)
 	repo.Write("file", "x")
@@ -18,11 +18,11 @@ func TestSSHReadsWithItsKeyAndPinnedHostKeyAlone(t *testing.T) {
 	repo.Write("file", "y")
 	second := repo.Commit("second")
 	server := testenv.GitSSH(t, filepath.Dir(repo.Bare))
-	c := client(t, git.Config{})
+	c := newClient(t, git.Config{})
 	url := server.URL("repo.git")
 	for ref, want := range map[string]git.Head{
 		"":     {Ref: "refs/heads/main", Commit: second},
-		"v1":   {Ref: "refs/tags/v1", Commit: first}, // a server over ssh gives the tag only
+		"v1":   {Ref: "refs/tags/v1", Commit: first}, // over SSH, the tag object must be requested
 		first:  {Ref: "refs/tags/v1", Commit: first},
 		second: {Ref: "refs/heads/main", Commit: second},
 	} {
@@ -34,7 +34,7 @@ func TestSSHReadsWithItsKeyAndPinnedHostKeyAlone(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	ask := func(url string, change func(*git.Credential)) error {
+	lsRemote := func(url string, change func(*git.Credential)) error {
 		credential := server.Credential()
 		change(credential)
 		_, err := c.LsRemote(t.Context(), url, "", credential)
@@ -55,13 +55,13 @@ func TestSSHReadsWithItsKeyAndPinnedHostKeyAlone(t *testing.T) {
 		"other private key":   {url, git.AuthenticationFailed, func(c *git.Credential) { c.PrivateKey = other.Credential().PrivateKey }},
 		"no private key":      {url, git.AuthenticationFailed, func(c *git.Credential) { c.PrivateKey = "" }},
 		"unreadable key":      {url, git.AuthenticationFailed, func(c *git.Credential) { c.PrivateKey = "x" }},
-		"other user":          {url, git.AuthenticationFailed, func(c *git.Credential) { c.User = "somebody" }},
+		"other user":          {url, git.AuthenticationFailed, func(c *git.Credential) { c.User = "unknown" }},
 		"no such repository":  {server.URL("none.git"), git.RepositoryNotFound, func(*git.Credential) {}},
 		"quotes in the path":  {server.URL("it's.git"), git.RepositoryNotFound, func(*git.Credential) {}},
-		"nobody at the port":  {"ssh://git@127.0.0.1:1/x", git.Unreachable, func(*git.Credential) {}},
+		"closed port":         {"ssh://git@127.0.0.1:1/x", git.Unreachable, func(*git.Credential) {}},
 		"not an ssh server":   {"ssh://git@" + strings.TrimPrefix(strings.Split(repo.URL(), "/repo")[0], "http://") + "/x", git.Unreachable, func(*git.Credential) {}},
 	} {
-		if err := ask(x.url, x.change); git.ReasonOf(err) != x.want {
+		if err := lsRemote(x.url, x.change); git.ReasonOf(err) != x.want {
 			t.Errorf("%s: %v, want %q", name, err, x.want)
 		}
 	}

@@ -1,15 +1,15 @@
-// Package giturl reads a repository's address and knows which addresses are one repository.
+// Package giturl parses, normalises and compares git repository URLs.
 //
-// The spellings accepted, everywhere in the mesh and nowhere else decided:
+// It defines the forms accepted throughout Mesh:
 //
-//	https://host[:port]/path       http too
+//	https://host[:port]/path       or http
 //	ssh://[user@]host[:port]/path
-//	user@host:path                 ssh as scp writes it; path is below the user's home
-//	file:///path, /path            a repository on this machine
+//	user@host:path                 scp-style ssh; path is relative to the user's home
+//	file:///path, /path            a local repository
 //
-// Two are one repository when their [URL.Key] is equal: case of the host, the scheme's own
-// port, ".git", a slash at the end, and ssh instead of https do not tell repositories apart.
+// Two URLs identify the same repository if their [URL.Key] is equal. The key ignores the host's
+// case, a default port, a ".git" suffix, a trailing slash, and whether ssh or https is used.
 //
-// An address never carries a credential: it is shown, stored and sent in the clear. One with
-// a password or an HTTP user is refused, and no refusal repeats it; see [Redact].
+// URLs are displayed, stored and sent in plain text, so they must not contain credentials. A URL
+// with a password or an HTTP user is rejected, and the error omits the credential; see [Redact].
 package giturl

@@ -7,8 +7,8 @@ import (
 
 var userinfo = regexp.MustCompile(`([a-zA-Z][a-zA-Z0-9+.-]*)://([^/\s"']*)@`)
 
-// Redact cuts user names and passwords out of every URL in a text, since a token may stand
-// as either. The user of an ssh URL is none and stays.
+// Redact removes user names and passwords from every URL in text, because either may be a token. The user of
+// an ssh URL is not secret and is preserved.
 func Redact(text string) string {
 	return userinfo.ReplaceAllStringFunc(text, func(match string) string {
 		parts := userinfo.FindStringSubmatch(match)
@@ -20,9 +20,9 @@ func Redact(text string) string {
 	})
 }
 
-// shown is an address that was refused, as far as it may be repeated: whatever stands before
-// an "@" may be a secret when the whole makes no sense.
-func shown(address string) string {
+// redactInvalidURL makes a rejected address safe to display. It drops everything between the scheme and the
+// last "@", because any of it may be a secret in a malformed URL.
+func redactInvalidURL(address string) string {
 	address = strings.Join(strings.Fields(strings.ToValidUTF8(address, " ")), " ")
 	scheme, rest, ok := strings.Cut(address, "://")
 	if !ok {

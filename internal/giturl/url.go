@@ -9,7 +9,7 @@ import (
 	"unicode"
 )
 
-// The schemes.
+// Supported URL schemes.
 const (
 	HTTP  = "http"
 	HTTPS = "https"
@@ -17,19 +17,19 @@ const (
 	File  = "file"
 )
 
-// URL is an address taken apart.
+// URL is a parsed repository address.
 type URL struct {
 	Scheme string
-	User   string // of ssh, "" when none is named
-	Host   string // lower case; "" of a file
-	Port   string // "" when it is the scheme's own
-	// Path is what the server is asked for: it begins with "/", save that of user@host:path.
+	User   string // SSH user; may be empty
+	Host   string // lower case; empty for a local repository
+	Port   string // empty for the scheme's default port
+	// Path is the repository's path on the server. It starts with "/", except in the user@host:path form.
 	Path string
 }
 
-// Error is an address that is refused. It holds no credential of it.
+// Error describes an invalid address. It never contains the address's credentials.
 type Error struct {
-	Address string // as it may be shown
+	Address string // redacted for display
 	Problem string
 	Remedy  string
 }
@@ -38,25 +38,25 @@ type Error struct {
 func (e *Error) Error() string { return fmt.Sprintf("%s: %s; %s", e.Address, e.Problem, e.Remedy) }
 
 const (
-	maxBytes = 2048
-	spelling = "write https://host/path, ssh://user@host/path, user@host:path, or file:///path"
-	apart    = "give the credential apart from the address"
+	maxBytes         = 2048
+	syntaxRemedy     = "use https://host/path, ssh://user@host/path, user@host:path, or file:///path"
+	credentialRemedy = "set the credential separately from the address"
 )
 
 var (
-	scpLike = regexp.MustCompile(`^([A-Za-z0-9._-]+)@([A-Za-z0-9.-]+):(.+)$`)
-	ports   = map[string]string{HTTP: "80", HTTPS: "443", SSH: "22"}
+	scpLike      = regexp.MustCompile(`^([A-Za-z0-9._-]+)@([A-Za-z0-9.-]+):(.+)$`)
+	defaultPorts = map[string]string{HTTP: "80", HTTPS: "443", SSH: "22"}
 )
 
-// Parse takes an address apart. Whatever it refuses is an [*Error].
+// Parse parses a repository address. Errors are of type [*Error].
 func Parse(address string) (URL, error) {
 	refuse := func(problem, remedy string) (URL, error) {
-		return URL{}, &Error{Address: shown(address), Problem: problem, Remedy: remedy}
+		return URL{}, &Error{Address: redactInvalidURL(address), Problem: problem, Remedy: remedy}
 	}
 	if address == "" || len(address) > maxBytes || strings.ContainsFunc(address, func(r rune) bool {
 		return r == unicode.ReplacementChar || !unicode.IsPrint(r)
 	}) {
-		return refuse("not a repository's address", spelling)
+		return refuse("not a valid repository address", syntaxRemedy)
 	}
 	if strings.HasPrefix(address, "/") {
 		return URL{Scheme: File, Path: path.Clean(address)}, nil
@@ -65,57 +65,57 @@ func Parse(address string) (URL, error) {
 		return URL{Scheme: SSH, User: m[1], Host: strings.ToLower(m[2]), Path: m[3]}, nil
 	}
 	if !strings.Contains(address, "://") {
-		return refuse("neither a URL nor an absolute path", spelling)
+		return refuse("neither a URL nor an absolute path", syntaxRemedy)
 	}
 	u, err := url.Parse(address)
 	if err != nil {
-		return refuse("not a URL", spelling)
+		return refuse("not a URL", syntaxRemedy)
 	}
 	if _, has := u.User.Password(); has {
-		return refuse("the address carries a password", apart)
+		return refuse("the address contains a password", credentialRemedy)
 	}
 	x := URL{Scheme: u.Scheme, User: u.User.Username(), Host: strings.ToLower(u.Hostname()), Port: u.Port(), Path: u.Path}
 	switch {
 	case u.Scheme == File && (u.Host == "" || u.Host == "localhost") && strings.HasPrefix(u.Path, "/"):
 		return URL{Scheme: File, Path: path.Clean(u.Path)}, nil
-	case ports[u.Scheme] == "":
-		return refuse("the mesh does not speak this scheme", spelling)
+	case defaultPorts[u.Scheme] == "":
+		return refuse("unsupported URL scheme", syntaxRemedy)
 	case u.User != nil && u.Scheme != SSH:
-		return refuse("the address carries a user or token", apart)
+		return refuse("the address contains a user or token", credentialRemedy)
 	case u.Host == "" || strings.Trim(u.Path, "/") == "":
-		return refuse("an address needs a host and a path", spelling)
+		return refuse("an address needs a host and a path", syntaxRemedy)
 	case u.RawQuery != "" || u.Fragment != "":
-		return refuse("an address has no query and no fragment", spelling)
+		return refuse("an address must not have a query or fragment", syntaxRemedy)
 	}
-	if x.Port == ports[x.Scheme] {
+	if x.Port == defaultPorts[x.Scheme] {
 		x.Port = ""
 	}
 	return x, nil
 }
 
-// String is the one normal spelling of the address; Parse gives the same URL from it.
+// String returns the canonical form of the URL. Parsing it yields the same URL.
 func (u URL) String() string {
 	if u.Scheme == SSH && !strings.HasPrefix(u.Path, "/") {
 		return u.User + "@" + u.Host + ":" + u.Path
 	}
-	out := url.URL{Scheme: u.Scheme, Host: u.authority(), Path: u.Path}
+	out := url.URL{Scheme: u.Scheme, Host: u.hostPort(), Path: u.Path}
 	if u.User != "" {
 		out.User = url.User(u.User)
 	}
 	return out.String()
 }
 
-// Key is equal for all addresses of one repository: host, a port that is not the scheme's
-// own, and path without ".git". Case counts in the path; forges that ignore it there can be
-// compared with strings.EqualFold. The key of a file is its URL.
+// Key returns a string shared by all addresses of a repository: the host, any non-default port, and the path
+// without ".git". The path is case-sensitive; use strings.EqualFold for forges that ignore case. The key of a
+// local repository is its URL.
 func (u URL) Key() string {
 	if u.Scheme == File {
 		return u.String()
 	}
-	return u.authority() + "/" + strings.TrimSuffix(strings.Trim(path.Clean(u.Path), "/"), ".git")
+	return u.hostPort() + "/" + strings.TrimSuffix(strings.Trim(path.Clean(u.Path), "/"), ".git")
 }
 
-func (u URL) authority() string {
+func (u URL) hostPort() string {
 	host := u.Host
 	if strings.Contains(host, ":") {
 		host = "[" + host + "]"
@@ -126,10 +126,10 @@ func (u URL) authority() string {
 	return host
 }
 
-// Local is the directory of a repository on this machine.
+// Local returns the repository's directory and reports whether the repository is local.
 func (u URL) Local() (directory string, ok bool) { return u.Path, u.Scheme == File }
 
-// Local is the directory an address names, if it names one on this machine.
+// Local parses address and returns its directory if it is a local repository.
 func Local(address string) (directory string, ok bool) {
 	u, err := Parse(address)
 	if err != nil {
@@ -138,8 +138,7 @@ func Local(address string) (directory string, ok bool) {
 	return u.Local()
 }
 
-// Resolve reads an address that may be written relative to this one, "./" or "../" first, as
-// .gitmodules has it.
+// Resolve parses address. If it starts with "./" or "../" it is relative to u, as in .gitmodules.
 func (u URL) Resolve(address string) (URL, error) {
 	if !strings.HasPrefix(address, "./") && !strings.HasPrefix(address, "../") {
 		return Parse(address)
@@ -147,13 +146,12 @@ func (u URL) Resolve(address string) (URL, error) {
 	joined := u
 	joined.Path = path.Join(u.Path, address)
 	if joined.Path == ".." || strings.HasPrefix(joined.Path, "../") || strings.Trim(joined.Path, "/.") == "" {
-		return URL{}, &Error{Address: shown(address), Problem: "leads out of " + u.String(), Remedy: "write the whole address"}
+		return URL{}, &Error{Address: redactInvalidURL(address), Problem: "relative path escapes " + u.String(), Remedy: "use an absolute address"}
 	}
 	return joined, nil
 }
 
-// SameServer says whether two addresses are asked of one server in one way, so that what is
-// told to one may be told to the other.
+// SameServer reports whether two URLs have the same scheme, host and port, and so may share a credential.
 func (u URL) SameServer(other URL) bool {
 	return u.Scheme == other.Scheme && u.Host == other.Host && u.Port == other.Port
 }

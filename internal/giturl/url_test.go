@@ -8,7 +8,7 @@ import (
 	"github.com/mesh-control/mesh/internal/giturl"
 )
 
-func TestSpellingsOfOneRepositoryHaveOneKey(t *testing.T) {
+func TestEquivalentURLsShareKey(t *testing.T) {
 	t.Parallel()
 	for key, spellings := range map[string][]string{
 		"example.org/team/app": {
@@ -32,7 +32,7 @@ func TestSpellingsOfOneRepositoryHaveOneKey(t *testing.T) {
 				t.Errorf("%s has key %s, want %s", spelling, got, key)
 			}
 			if again, err := giturl.Parse(u.String()); err != nil || again != u {
-				t.Errorf("%s became %s, which is read as %+v, %v", spelling, u, again, err)
+				t.Errorf("%s does not round-trip: Parse(%s) = %+v, %v", spelling, u, again, err)
 			}
 		}
 	}
@@ -49,26 +49,26 @@ func TestDifferentRepositoriesHaveDifferentKeys(t *testing.T) {
 			t.Fatal(err)
 		}
 		if other, ok := seen[u.Key()]; ok {
-			t.Errorf("%s and %s are one", other, address)
+			t.Errorf("%s and %s have the same key", other, address)
 		}
 		seen[u.Key()] = address
 	}
 }
 
-func TestRefusedAddressesAreToldWithoutTheirSecrets(t *testing.T) {
+func TestParseErrorsOmitSecrets(t *testing.T) {
 	t.Parallel()
 	for address, want := range map[string]string{
-		"":                                       "not a repository's address",
-		"x\x00y":                                 "not a repository's address",
-		"a\nb":                                   "not a repository's address",
+		"":                                       "not a valid repository address",
+		"x\x00y":                                 "not a valid repository address",
+		"a\nb":                                   "not a valid repository address",
 		"relative/path":                          "neither a URL nor an absolute path",
 		"./repo":                                 "neither a URL nor an absolute path",
-		"file://host/x":                          "does not speak this scheme",
+		"file://host/x":                          "unsupported URL scheme",
 		"ext::sh -c id":                          "neither a URL nor an absolute path",
-		"git://example.org/x":                    "does not speak this scheme",
-		"ftp://example.org/x":                    "does not speak this scheme",
+		"git://example.org/x":                    "unsupported URL scheme",
+		"ftp://example.org/x":                    "unsupported URL scheme",
 		"https://example.org":                    "needs a host and a path",
-		"https://example.org/x?y":                "no query",
+		"https://example.org/x?y":                "must not have a query",
 		"https://canarySECRET@example.org/x":     "user or token",
 		"https://u:canarySECRET@example.org/x":   "password",
 		"ssh://u:canarySECRET@example.org/x":     "password",
@@ -82,12 +82,12 @@ func TestRefusedAddressesAreToldWithoutTheirSecrets(t *testing.T) {
 			t.Errorf("%q: %v, want %q", address, err, want)
 		}
 		if err != nil && (strings.Contains(err.Error(), "SECRET") || strings.Contains(err.Error(), "canary")) {
-			t.Errorf("%q is told with its secret: %v", address, err)
+			t.Errorf("error for %q leaks the secret: %v", address, err)
 		}
 	}
 }
 
-func TestRedactCutsCredentialsAndKeepsTheRest(t *testing.T) {
+func TestRedactRemovesOnlyCredentials(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{
 		`Get "https://u:p@ss@host/x": refused, see http://token@other/y`: `Get "https://host/x": refused, see http://other/y`,
@@ -96,12 +96,12 @@ func TestRedactCutsCredentialsAndKeepsTheRest(t *testing.T) {
 		"git@host:x":                                                     "git@host:x",
 	} {
 		if got := giturl.Redact(text); got != want {
-			t.Errorf("%q became %q, want %q", text, got, want)
+			t.Errorf("Redact(%q) = %q, want %q", text, got, want)
 		}
 	}
 }
 
-func TestRelativeAddressesAreReadFromTheParents(t *testing.T) {
+func TestResolveRelativeURL(t *testing.T) {
 	t.Parallel()
 	for _, x := range []struct{ parent, address, want string }{
 		{"https://example.org/team/app.git", "../lib.git", "https://example.org/team/lib.git"},

@@ -15,28 +15,28 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
-// stands checks where a ref is and that the commit there can be had, over every way.
-type stands struct {
+// refChecker resolves and fetches refs over every transport.
+type refChecker struct {
 	*testing.T
 	client  *git.Client
 	remotes []testenv.Remote
 }
 
-func zoo(t *testing.T, repo *testenv.Repo) stands {
-	return stands{t, client(t, git.Config{}), repo.Remotes()}
+func newRefChecker(t *testing.T, repo *testenv.Repo) refChecker {
+	return refChecker{t, newClient(t, git.Config{}), repo.Remotes()}
 }
 
-func (s stands) at(when, ref, name, commit string) {
+func (s refChecker) expectRef(step, ref, name, commit string) {
 	s.Helper()
 	want := git.Head{Ref: name, Commit: commit}
 	for _, r := range s.remotes {
 		head, err := s.client.LsRemote(s.Context(), r.URL, ref, r.Credential)
 		if err != nil || head.Commit != commit || head.Ref != "" && head.Ref != name {
-			s.Errorf("%s, %s: ref %q is %+v, %v; want %+v", when, r.Name, ref, head, err, want)
+			s.Errorf("%s, %s: ref %q is %+v, %v; want %+v", step, r.Name, ref, head, err, want)
 		}
 		got, err := s.client.Fetch(s.Context(), r.URL, ref, r.Credential)
 		if err != nil || got.Head != want {
-			s.Errorf("%s, %s: fetching %q gave %+v, %v; want %+v", when, r.Name, ref, got, err, want)
+			s.Errorf("%s, %s: Fetch(%q) = %+v, %v; want %+v", step, r.Name, ref, got, err, want)
 			continue
 		}
 		if err := got.Close(); err != nil {
@@ -45,60 +45,60 @@ func (s stands) at(when, ref, name, commit string) {
 	}
 }
 
-func (s stands) not(when, ref string, reason git.Reason) {
+func (s refChecker) expectFailure(step, ref string, reason git.Reason) {
 	s.Helper()
 	for _, r := range s.remotes {
 		_, err := s.client.Fetch(s.Context(), r.URL, ref, r.Credential)
 		if git.ReasonOf(err) != reason {
-			s.Errorf("%s, %s: ref %q: %v, want %s", when, r.Name, ref, err, reason)
+			s.Errorf("%s, %s: ref %q: %v, want %s", step, r.Name, ref, err, reason)
 		}
 	}
 }
 
-func TestZooForcePushAndTheOldTipCollected(t *testing.T) {
+func TestFetchAfterForcePushAndGC(t *testing.T) {
 	t.Parallel()
 	repo := testenv.Git(t)
 	repo.Write("file", "old")
 	old := repo.Commit("old")
-	s := zoo(t, repo)
-	s.at("before", "main", "refs/heads/main", old)
+	s := newRefChecker(t, repo)
+	s.expectRef("before", "main", "refs/heads/main", old)
 	repo.Write("file", "new")
 	repo.Run("commit", "--quiet", "--all", "--amend", "--message", "new")
 	changed := repo.Run("rev-parse", "HEAD")
 	repo.Run("reflog", "expire", "--expire=now", "--all")
 	repo.Run("gc", "--quiet", "--prune=now")
-	s.at("after", "main", "refs/heads/main", changed)
-	s.not("collected", old, git.RefNotFound)
+	s.expectRef("after", "main", "refs/heads/main", changed)
+	s.expectFailure("collected", old, git.RefNotFound)
 }
 
-func TestZooBranchesComeAndGo(t *testing.T) {
+func TestFetchAfterBranchChanges(t *testing.T) {
 	t.Parallel()
 	repo := testenv.Git(t)
-	s := zoo(t, repo)
-	s.not("nothing pushed", "", git.EmptyRepository)
-	s.not("nothing pushed", "main", git.EmptyRepository)
+	s := newRefChecker(t, repo)
+	s.expectFailure("nothing pushed", "", git.EmptyRepository)
+	s.expectFailure("nothing pushed", "main", git.EmptyRepository)
 	repo.Write("file", "1")
 	first := repo.Commit("first")
-	s.at("first push", "", "refs/heads/main", first)
+	s.expectRef("first push", "", "refs/heads/main", first)
 	repo.Run("branch", "side")
 	repo.Write("file", "2")
 	second := repo.Commit("second")
-	s.at("two branches", "side", "refs/heads/side", first)
+	s.expectRef("two branches", "side", "refs/heads/side", first)
 	repo.Run("branch", "-D", "side")
-	s.not("deleted", "side", git.RefNotFound)
+	s.expectFailure("deleted", "side", git.RefNotFound)
 	repo.Run("branch", "side")
-	s.at("recreated", "side", "refs/heads/side", second)
+	s.expectRef("recreated", "side", "refs/heads/side", second)
 	repo.Run("branch", "-m", "main", "trunk")
-	s.at("default branch renamed", "", "refs/heads/trunk", second)
-	s.not("default branch renamed", "main", git.RefNotFound)
+	s.expectRef("default branch renamed", "", "refs/heads/trunk", second)
+	s.expectFailure("default branch renamed", "main", git.RefNotFound)
 	repo.Run("symbolic-ref", "HEAD", "refs/heads/gone")
-	s.not("HEAD dangles", "", git.RefNotFound)
-	s.at("HEAD dangles", "trunk", "refs/heads/trunk", second)
+	s.expectFailure("HEAD dangles", "", git.RefNotFound)
+	s.expectRef("HEAD dangles", "trunk", "refs/heads/trunk", second)
 	repo.Run("update-ref", "--no-deref", "HEAD", first)
-	s.at("HEAD detached", "", "refs/heads/side", first)
+	s.expectRef("HEAD detached", "", "refs/heads/side", first)
 }
 
-func TestZooTagsMoveAndCommitsArePinned(t *testing.T) {
+func TestFetchTagsAndCommitHashes(t *testing.T) {
 	t.Parallel()
 	repo := testenv.Git(t)
 	repo.Write("file", "1")
@@ -116,26 +116,25 @@ func TestZooTagsMoveAndCommitsArePinned(t *testing.T) {
 	repo.Commit("at a tag")
 	repo.Run("tag", "apart")
 	repo.Run("checkout", "--quiet", "main")
-	s := zoo(t, repo)
+	s := newRefChecker(t, repo)
 	for _, tag := range []string{"light", "noted", "nested"} {
-		s.at("before", tag, "refs/tags/"+tag, first)
+		s.expectRef("before", tag, "refs/tags/"+tag, first)
 	}
-	s.not("a tree's", "tree", git.RefNotFound)
-	s.at("a tip", second, "refs/heads/main", second)
-	s.at("below a tag", below, "refs/tags/apart", below)
-	s.not("nowhere", strings.Repeat("1", 40), git.RefNotFound)
+	s.expectFailure("tag of a tree", "tree", git.RefNotFound)
+	s.expectRef("a tip", second, "refs/heads/main", second)
+	s.expectRef("ancestor of a tag", below, "refs/tags/apart", below)
+	s.expectFailure("unknown commit", strings.Repeat("1", 40), git.RefNotFound)
 	repo.Run("tag", "--delete", "light", "noted", "nested")
-	s.at("the tip of nothing", first, "refs/heads/main", first)
+	s.expectRef("commit without a ref", first, "refs/heads/main", first)
 	repo.Run("tag", "light")
 	repo.Run("tag", "--annotate", "--message", "x", "noted")
 	for _, tag := range []string{"light", "noted"} {
-		s.at("moved", tag, "refs/tags/"+tag, second)
+		s.expectRef("moved", tag, "refs/tags/"+tag, second)
 	}
 }
 
-// A ref that is forced away between the question and the fetch is asked for again, and what
-// is got is what is there then.
-func TestZooRefMovesBetweenQuestionAndFetch(t *testing.T) {
+// If a force push happens between the ref advertisement and the pack request, Fetch resolves the ref again.
+func TestFetchRetriesWhenRefMoves(t *testing.T) {
 	t.Parallel()
 	repo := testenv.Git(t)
 	repo.Write("file", "1")
@@ -150,22 +149,22 @@ func TestZooRefMovesBetweenQuestionAndFetch(t *testing.T) {
 		}
 		return w
 	})
-	c := client(t, git.Config{})
+	c := newClient(t, git.Config{})
 	got, err := c.Fetch(t.Context(), url, "main", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if got.Commit == old || got.Commit != repo.Run("rev-parse", "main") {
-		t.Errorf("got %s, the old one is %s", got.Commit, old)
+		t.Errorf("commit = %s, want the one that replaced %s", got.Commit, old)
 	}
 	moves.Store(100)
 	if _, err := c.Fetch(t.Context(), url, "main", nil); git.ReasonOf(err) != git.RefNotFound || !strings.Contains(err.Error(), "moves faster") {
-		t.Errorf("a ref that never stands still: %v", err)
+		t.Errorf("constantly moving ref: error = %v, want RefNotFound", err)
 	}
 }
 
-// Git's newer format is not read, and told as what it is over every way.
-func TestZooRepositoryOfLongNamesIsToldAsOne(t *testing.T) {
+// Every transport must report the unsupported object format as the cause.
+func TestSHA256RepositoryIsRejected(t *testing.T) {
 	t.Parallel()
 	repo := testenv.Git(t)
 	if err := os.RemoveAll(repo.Bare); err != nil {
@@ -174,16 +173,16 @@ func TestZooRepositoryOfLongNamesIsToldAsOne(t *testing.T) {
 	repo.Run("init", "--quiet", "--bare", "--initial-branch=main", "--object-format=sha256", repo.Bare)
 	repo.Write("file", "x")
 	repo.Commit("first")
-	s := zoo(t, repo)
+	s := newRefChecker(t, repo)
 	served := httptest.NewServer(&gitserve.Handler{Root: filepath.Dir(repo.Bare)})
 	t.Cleanup(served.Close)
-	s.remotes = append(s.remotes, testenv.Remote{Name: "our own server", URL: served.URL + "/repo.git"})
+	s.remotes = append(s.remotes, testenv.Remote{Name: "gitserve", URL: served.URL + "/repo.git"})
 	for _, r := range s.remotes {
-		_, asked := s.client.LsRemote(t.Context(), r.URL, "main", r.Credential)
-		_, fetched := s.client.Fetch(t.Context(), r.URL, "", r.Credential)
-		for _, err := range []error{asked, fetched} {
+		_, lsErr := s.client.LsRemote(t.Context(), r.URL, "main", r.Credential)
+		_, fetchErr := s.client.Fetch(t.Context(), r.URL, "", r.Credential)
+		for _, err := range []error{lsErr, fetchErr} {
 			if git.ReasonOf(err) != git.Unreadable || !strings.Contains(err.Error(), "SHA-256") {
-				t.Errorf("%s: %v", r.Name, err)
+				t.Errorf("%s: error = %v, want Unreadable mentioning SHA-256", r.Name, err)
 			}
 		}
 	}

@@ -24,14 +24,14 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
-// forged is a pack that git would not make.
-type forged struct {
+// packBuilder builds packs that git itself would not produce.
+type packBuilder struct {
 	objects bytes.Buffer
 	count   uint32
 }
 
-// add adds an object of size bytes and gives its offset. That of a delta stands on the object at on.
-func (f *forged) add(t *testing.T, kind plumbing.ObjectType, on int, size int64, content io.Reader) (offset int) {
+// addObject appends an object and returns its offset. baseOffset is used only for deltas.
+func (f *packBuilder) addObject(t *testing.T, kind plumbing.ObjectType, baseOffset int, size int64, content io.Reader) (offset int) {
 	t.Helper()
 	var packed bytes.Buffer
 	w := zlib.NewWriter(&packed)
@@ -41,10 +41,10 @@ func (f *forged) add(t *testing.T, kind plumbing.ObjectType, on int, size int64,
 	if err := w.Close(); err != nil {
 		t.Fatal(err)
 	}
-	return f.addPacked(kind, on, size, packed.Bytes())
+	return f.addCompressed(kind, baseOffset, size, packed.Bytes())
 }
 
-func (f *forged) addPacked(kind plumbing.ObjectType, on int, size int64, packed []byte) (offset int) {
+func (f *packBuilder) addCompressed(kind plumbing.ObjectType, baseOffset int, size int64, packed []byte) (offset int) {
 	f.count++
 	offset = f.objects.Len()
 	head, rest := byte(kind)<<4|byte(size&15), size>>4
@@ -54,7 +54,7 @@ func (f *forged) addPacked(kind plumbing.ObjectType, on int, size int64, packed 
 	}
 	f.objects.WriteByte(head)
 	if kind == plumbing.OFSDeltaObject {
-		distance := offset - on
+		distance := offset - baseOffset
 		written := []byte{byte(distance & 0x7f)}
 		for distance >>= 7; distance > 0; distance >>= 7 {
 			distance--
@@ -66,8 +66,9 @@ func (f *forged) addPacked(kind plumbing.ObjectType, on int, size int64, packed 
 	return offset
 }
 
-// bomb is a file of so many MiB of zeros, packed: a thousandth of that. Its checksum is not right.
-func bomb(t *testing.T, size int) []byte {
+// compressedZeros returns a zlib stream of size MiB of zeros, compressed about 1000:1. Its checksum is
+// invalid.
+func compressedZeros(t *testing.T, size int) []byte {
 	t.Helper()
 	var packed bytes.Buffer
 	w := zlib.NewWriter(&packed)
@@ -81,43 +82,44 @@ func bomb(t *testing.T, size int) []byte {
 		}
 		ends[i] = packed.Len()
 	}
-	again := bytes.Repeat(packed.Bytes()[ends[0]:ends[1]], size-1)
+	repeated := bytes.Repeat(packed.Bytes()[ends[0]:ends[1]], size-1)
 	if err := w.Close(); err != nil {
 		t.Fatal(err)
 	}
-	return slices.Concat(packed.Bytes()[:ends[0]], again, packed.Bytes()[ends[1]:])
+	return slices.Concat(packed.Bytes()[:ends[0]], repeated, packed.Bytes()[ends[1]:])
 }
 
-// pack is the whole, without a checksum that is right.
-func (f *forged) pack() []byte {
+// encodePack returns the complete pack, with an invalid checksum.
+func (f *packBuilder) encodePack() []byte {
 	start := binary.BigEndian.AppendUint32([]byte("PACK\x00\x00\x00\x02"), f.count)
 	return append(append(start, f.objects.Bytes()...), bytes.Repeat([]byte{1}, 20)...)
 }
 
-// commit adds a commit of one file, and gives its hash.
-func (f *forged) commit(t *testing.T, blob plumbing.Hash) string {
+// addCommit appends a commit with one file and returns its hash.
+func (f *packBuilder) addCommit(t *testing.T, blob plumbing.Hash) string {
 	t.Helper()
 	tree := "100644 file\x00" + string(blob[:])
 	text := fmt.Sprintf("tree %s\nauthor A <a@example.org> 1700000000 +0000\ncommitter A <a@example.org> 1700000000 +0000\n\nx\n",
 		plumbing.ComputeHash(plumbing.TreeObject, []byte(tree)))
-	f.add(t, plumbing.TreeObject, 0, int64(len(tree)), strings.NewReader(tree))
-	f.add(t, plumbing.CommitObject, 0, int64(len(text)), strings.NewReader(text))
+	f.addObject(t, plumbing.TreeObject, 0, int64(len(tree)), strings.NewReader(tree))
+	f.addObject(t, plumbing.CommitObject, 0, int64(len(text)), strings.NewReader(text))
 	return plumbing.ComputeHash(plumbing.CommitObject, []byte(text)).String()
 }
 
-// appended is the delta that adds text to an object of so many bytes.
-func appended(base int, text string) []byte {
-	delta := binary.AppendUvarint(binary.AppendUvarint(nil, uint64(base)), uint64(base+len(text)))
-	for at := 0; at < base; {
-		n := min(base-at, 1<<24-1)
+// newAppendDelta returns a delta that appends text to an object of baseSize bytes.
+func newAppendDelta(baseSize int, text string) []byte {
+	delta := binary.AppendUvarint(binary.AppendUvarint(nil, uint64(baseSize)), uint64(baseSize+len(text)))
+	for at := 0; at < baseSize; {
+		n := min(baseSize-at, 1<<24-1)
 		delta = append(delta, 0xff, byte(at), byte(at>>8), byte(at>>16), byte(at>>24), byte(n), byte(n>>8), byte(n>>16))
 		at += n
 	}
 	return append(append(delta, byte(len(text))), text...)
 }
 
-// gives serves a repository whose branch main is at a commit, and whose pack is what answer writes.
-func gives(t *testing.T, commit string, answer func(w io.Writer, r *http.Request)) string {
+// serveFakeRemote serves a repository whose main branch is at commit, and returns its URL. It calls writePack
+// for each fetch.
+func serveFakeRemote(t *testing.T, commit string, writePack func(w io.Writer, r *http.Request)) string {
 	t.Helper()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodGet {
@@ -128,22 +130,22 @@ func gives(t *testing.T, commit string, answer func(w io.Writer, r *http.Request
 		}
 		w.Header().Set("Content-Type", "application/x-git-upload-pack-result")
 		_, _ = io.WriteString(w, "0008NAK\n")
-		answer(w, r)
+		writePack(w, r)
 	}))
 	t.Cleanup(server.Close)
 	return server.URL + "/x.git"
 }
 
-func givesBytes(t *testing.T, commit string, pack []byte) string {
+func servePack(t *testing.T, commit string, pack []byte) string {
 	t.Helper()
-	return gives(t, commit, func(w io.Writer, _ *http.Request) { _, _ = w.Write(pack) })
+	return serveFakeRemote(t, commit, func(w io.Writer, _ *http.Request) { _, _ = w.Write(pack) })
 }
 
-// gitsOwn is a commit, and a pack of git's own that has it, with large files and deltas on them.
-func gitsOwn(t *testing.T) (commit string, pack []byte) {
+// buildRealPack returns a commit and a pack that git created for it, with large files and deltas.
+func buildRealPack(t *testing.T) (commit string, pack []byte) {
 	t.Helper()
 	repo := testenv.Git(t)
-	incompressible(t, repo, "large", 400<<10)
+	writeRandomFile(t, repo, "large", 400<<10)
 	repo.Commit("first")
 	large, err := os.ReadFile(filepath.Join(repo.Dir, "large"))
 	if err != nil {
@@ -157,7 +159,7 @@ func gitsOwn(t *testing.T) (commit string, pack []byte) {
 	repo.Run("repack", "-a", "-d", "--quiet")
 	packs, err := filepath.Glob(filepath.Join(repo.Bare, "objects/pack/*.pack"))
 	if err != nil || len(packs) != 1 {
-		t.Fatalf("packs %v, %v", packs, err)
+		t.Fatalf("packs = %v, %v, want one", packs, err)
 	}
 	if pack, err = os.ReadFile(packs[0]); err != nil {
 		t.Fatal(err)
@@ -165,8 +167,8 @@ func gitsOwn(t *testing.T) (commit string, pack []byte) {
 	return commit, pack
 }
 
-// places are offsets all over a pack, its beginning and its end among them.
-func places(pack []byte) (offsets []int) {
+// sampleOffsets returns offsets spread over a pack, including its first and last 40 bytes.
+func sampleOffsets(pack []byte) (offsets []int) {
 	for at := range 40 {
 		offsets = append(offsets, at, len(pack)-1-at)
 	}
@@ -176,21 +178,21 @@ func places(pack []byte) (offsets []int) {
 	return offsets
 }
 
-// Wherever a pack is damaged, what is read of it is what was committed, or is not there.
-func TestADamagedPackGivesNothingThatIsWrong(t *testing.T) {
+// Wherever a pack is corrupted, each file is either correct or missing.
+func TestCorruptPackNeverYieldsWrongContent(t *testing.T) {
 	t.Parallel()
-	commit, pack := gitsOwn(t)
+	commit, pack := buildRealPack(t)
 	dir := t.TempDir()
 	for name, memory := range map[string]int64{"memory": 0, "disk": 1} {
-		c, refused, lacking := client(t, git.Config{Dir: dir, Keep: true, MemoryBytes: memory}), 0, 0
-		for _, at := range places(pack) {
+		c, refused, lacking := newClient(t, git.Config{Dir: dir, Keep: true, MemoryBytes: memory}), 0, 0
+		for _, at := range sampleOffsets(pack) {
 			damaged := bytes.Clone(pack)
 			damaged[at] ^= 0x10
-			got, err := c.Fetch(t.Context(), givesBytes(t, commit, damaged), "main", nil)
+			got, err := c.Fetch(t.Context(), servePack(t, commit, damaged), "main", nil)
 			if err != nil {
 				refused++
-				if reason := git.ReasonOf(err); reason != git.Unreadable && !strings.Contains(err.Error(), "breaks off") {
-					t.Errorf("%s, damaged at %d of %d: %v", name, at, len(pack), err)
+				if reason := git.ReasonOf(err); reason != git.Unreadable && !strings.Contains(err.Error(), "is truncated") {
+					t.Errorf("%s, corrupt at %d of %d: error = %v, want Unreadable or a truncated pack", name, at, len(pack), err)
 				}
 				continue
 			}
@@ -198,7 +200,7 @@ func TestADamagedPackGivesNothingThatIsWrong(t *testing.T) {
 				err = tree.Files().ForEach(func(f *object.File) error {
 					data, err := f.Contents()
 					if err == nil && plumbing.ComputeHash(plumbing.BlobObject, []byte(data)) != f.Hash {
-						t.Errorf("%s, damaged at %d of %d: %s is not what was committed", name, at, len(pack), f.Name)
+						t.Errorf("%s, corrupt at %d of %d: %s does not match its hash", name, at, len(pack), f.Name)
 					}
 					return err
 				})
@@ -211,50 +213,50 @@ func TestADamagedPackGivesNothingThatIsWrong(t *testing.T) {
 			}
 		}
 		if refused == 0 || lacking == 0 {
-			t.Errorf("%s: %d packs were refused, %d lacked a file", name, refused, lacking)
+			t.Errorf("%s: %d packs were rejected and %d lacked a file, want some of each", name, refused, lacking)
 		}
 	}
-	empty(t, dir)
+	assertEmptyDir(t, dir)
 }
 
-func empty(t *testing.T, dir string) {
+func assertEmptyDir(t *testing.T, dir string) {
 	t.Helper()
 	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
-		t.Errorf("left: %v, %v", left, err)
+		t.Errorf("leftover files = %v, %v, want none", left, err)
 	}
 }
 
-// A pack that breaks off is no damaged one: asking again helps.
-func TestAPackThatBreaksOffIsToldAsOne(t *testing.T) {
+// A truncated pack is not reported as corrupt, because a retry may succeed.
+func TestTruncatedPackIsUnreachable(t *testing.T) {
 	t.Parallel()
-	commit, pack := gitsOwn(t)
+	commit, pack := buildRealPack(t)
 	dir := t.TempDir()
 	for name, memory := range map[string]int64{"memory": 0, "disk": 1} {
-		c := client(t, git.Config{Dir: dir, Keep: true, MemoryBytes: memory})
-		for _, at := range places(pack) {
-			_, err := c.Fetch(t.Context(), givesBytes(t, commit, pack[:at]), "main", nil)
-			if git.ReasonOf(err) != git.Unreachable || !strings.Contains(err.Error(), fmt.Sprintf("breaks off after %d bytes", at)) {
-				t.Errorf("%s, broken off at %d of %d: %v", name, at, len(pack), err)
+		c := newClient(t, git.Config{Dir: dir, Keep: true, MemoryBytes: memory})
+		for _, at := range sampleOffsets(pack) {
+			_, err := c.Fetch(t.Context(), servePack(t, commit, pack[:at]), "main", nil)
+			if git.ReasonOf(err) != git.Unreachable || !strings.Contains(err.Error(), fmt.Sprintf("truncated after %d bytes", at)) {
+				t.Errorf("%s, truncated at %d of %d: error = %v, want Unreachable with the byte count", name, at, len(pack), err)
 			}
 		}
 	}
-	empty(t, dir)
+	assertEmptyDir(t, dir)
 }
 
-// A disk that is full is told as one, whatever of a fetch fills it.
-func TestAFullDiskIsToldAsOne(t *testing.T) {
+// The reason is DiskShort whichever write fills the disk.
+func TestFetchReportsFullDisk(t *testing.T) {
 	t.Parallel()
 	dir := testenv.SmallDisk(t)
-	commit, pack := gitsOwn(t)
+	commit, pack := buildRealPack(t)
 	failed := 0
 	for name, memory := range map[string]int64{"memory": 0, "disk": 1} {
-		c := client(t, git.Config{Dir: dir, Keep: true, MemoryBytes: memory})
+		c := newClient(t, git.Config{Dir: dir, Keep: true, MemoryBytes: memory})
 		for free := 0; free < 2<<20; free += 60 << 10 {
 			filler := filepath.Join(dir, "filler")
 			if err := os.WriteFile(filler, make([]byte, 2<<20-free), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			got, err := c.Fetch(t.Context(), givesBytes(t, commit, pack), "main", nil)
+			got, err := c.Fetch(t.Context(), servePack(t, commit, pack), "main", nil)
 			if err == nil {
 				err = got.Close()
 			} else if failed++; git.ReasonOf(err) == git.DiskShort {
@@ -269,88 +271,88 @@ func TestAFullDiskIsToldAsOne(t *testing.T) {
 		}
 	}
 	if failed == 0 {
-		t.Error("no fetch failed: this test shows nothing")
+		t.Error("test is ineffective: no fetch failed")
 	}
-	empty(t, dir)
+	assertEmptyDir(t, dir)
 }
 
-// However deltas stand on each other, few of the files they make are held at once.
-func TestLargeFilesThatStandOnEachOtherAreMadeInLittleMemory(t *testing.T) {
+// Only a few delta results are held in memory at once, even if the delta chain branches.
+func TestDeltaChainsUseBoundedMemory(t *testing.T) {
 	t.Parallel()
-	const size, depth, most = 16 << 20, 40, 256 << 20
-	var f forged
-	on := f.add(t, plumbing.BlobObject, 0, size, io.LimitReader(zeros{}, size))
+	const size, depth, limit = 16 << 20, 40, 256 << 20
+	var f packBuilder
+	baseOffset := f.addObject(t, plumbing.BlobObject, 0, size, io.LimitReader(zeros{}, size))
 	length := size
 	for range depth {
-		// The last is made first, and the other waits until all that stands on that is made.
+		// Each level has a leaf and a delta that continues the chain. Following the chain first would keep
+		// every base in memory.
 		for _, text := range []string{"this", "that"} {
-			delta := appended(length, text)
-			next := f.add(t, plumbing.OFSDeltaObject, on, int64(len(delta)), bytes.NewReader(delta))
+			delta := newAppendDelta(length, text)
+			next := f.addObject(t, plumbing.OFSDeltaObject, baseOffset, int64(len(delta)), bytes.NewReader(delta))
 			if text == "that" {
-				on = next
+				baseOffset = next
 			}
 		}
 		length += len("that")
 	}
-	commit := f.commit(t, plumbing.ZeroHash)
-	url := givesBytes(t, commit, f.pack())
+	commit := f.addCommit(t, plumbing.ZeroHash)
+	url := servePack(t, commit, f.encodePack())
 	for _, memory := range []string{"1", "1000000"} {
 		cost := testenv.Measure(t, testenv.Child(t, "fetch", url, t.TempDir(), memory))
 		t.Logf("%.0f MiB in %s", cost.MiB(), cost.Time)
-		if cost.Memory > most {
-			t.Errorf("with %s bytes of memory for objects, %d files of %d MiB took %.0f MiB; at most %d are right", memory, 2*depth, size>>20, cost.MiB(), most>>20)
+		if cost.Memory > limit {
+			t.Errorf("MemoryBytes %s: %d files of %d MiB used %.0f MiB, want at most %d", memory, 2*depth, size>>20, cost.MiB(), limit>>20)
 		}
 	}
 }
 
-// A few bytes that stand for many are unpacked to be looked at, and not onto the disk.
-func TestWhatAFewBytesUnpackToDoesNotFillTheDisk(t *testing.T) {
+// A highly compressed object is hashed without being expanded on disk.
+func TestCompressionBombDoesNotFillDisk(t *testing.T) {
 	t.Parallel()
 	const size = 256 // MiB
-	var f forged
-	f.addPacked(plumbing.BlobObject, 0, size<<20, bomb(t, size))
+	var f packBuilder
+	f.addCompressed(plumbing.BlobObject, 0, size<<20, compressedZeros(t, size))
 	hasher := plumbing.NewHasher(plumbing.BlobObject, size<<20)
 	if _, err := io.CopyN(hasher, zeros{}, size<<20); err != nil {
 		t.Fatal(err)
 	}
-	url, dir := givesBytes(t, f.commit(t, hasher.Sum()), f.pack()), t.TempDir()
-	got, err := client(t, git.Config{Dir: dir, MemoryBytes: 1 << 20}).Fetch(t.Context(), url, "main", nil)
+	url, dir := servePack(t, f.addCommit(t, hasher.Sum()), f.encodePack()), t.TempDir()
+	got, err := newClient(t, git.Config{Dir: dir, MemoryBytes: 1 << 20}).Fetch(t.Context(), url, "main", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if found, err := got.Objects.EncodedObjectSize(hasher.Sum()); err != nil || found != size<<20 {
-		t.Errorf("the file has %d bytes, %v", found, err)
+		t.Errorf("object size = %d, %v, want 256 MiB", found, err)
 	}
-	kept := int64(0)
+	diskBytes := int64(0)
 	err = filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
 		info, err := d.Info()
-		kept += info.Size()
+		diskBytes += info.Size()
 		return err
 	})
-	if most := int64(1 << 20); err != nil || kept > most {
-		t.Errorf("%d bytes are on the disk, %v; at most %d are right", kept, err, most)
+	if limit := int64(1 << 20); err != nil || diskBytes > limit {
+		t.Errorf("disk usage = %d bytes, %v, want at most %d", diskBytes, err, limit)
 	}
 	if err := got.Close(); err != nil {
 		t.Error(err)
 	}
-	empty(t, dir)
+	assertEmptyDir(t, dir)
 }
 
-// However much one object unpacks to, a fetch ends with its context.
-func TestAFetchEndsInTheMiddleOfAnObject(t *testing.T) {
+func TestDeadlineInterruptsLargeObject(t *testing.T) {
 	t.Parallel()
 	const size = 32 << 10 // MiB
-	var f forged
-	f.addPacked(plumbing.BlobObject, 0, size<<20, bomb(t, size))
-	url, dir := givesBytes(t, f.commit(t, plumbing.ZeroHash), f.pack()), t.TempDir()
+	var f packBuilder
+	f.addCompressed(plumbing.BlobObject, 0, size<<20, compressedZeros(t, size))
+	url, dir := servePack(t, f.addCommit(t, plumbing.ZeroHash), f.encodePack()), t.TempDir()
 	// Inflating the whole object takes about a minute. CPU time does not depend on the machine's load.
 	if cost := testenv.Measure(t, testenv.Child(t, "fetch-until-deadline", url, dir)); cost.Processor > 5*time.Second {
 		t.Errorf("CPU time = %s with a deadline of 1s, want at most 5s", cost.Processor)
 	}
-	empty(t, dir)
+	assertEmptyDir(t, dir)
 }
 
 // fetchUntilDeadline fetches the URL args[0] into the directory args[1], and fails unless that times out.
@@ -362,7 +364,7 @@ func fetchUntilDeadline(args ...string) error {
 	defer c.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
-	if _, err := c.Fetch(ctx, args[0], "main", nil); !strings.Contains(fmt.Sprint(err), "no answer in time") {
+	if _, err := c.Fetch(ctx, args[0], "main", nil); !strings.Contains(fmt.Sprint(err), ": timed out") {
 		return fmt.Errorf("err = %w, want a timeout", err)
 	}
 	return nil
@@ -375,20 +377,20 @@ func (zeros) Read(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// What a server has still to say is not waited for once it is of no use.
-func TestAFetchThatFailsWaitsForNoServer(t *testing.T) {
+// A failed fetch returns without waiting for the rest of the response.
+func TestFailedFetchDoesNotWaitForServer(t *testing.T) {
 	t.Parallel()
 	repo := testenv.Git(t)
-	incompressible(t, repo, "large", 8<<20)
+	writeRandomFile(t, repo, "large", 8<<20)
 	repo.Commit("first")
 	server := testenv.GitSSH(t, filepath.Dir(repo.Bare))
 	relay := testenv.StartRelay(t, "127.0.0.1:0", server.Address)
 	url := strings.Replace(server.URL(filepath.Base(repo.Bare)), server.Address, relay.Address, 1)
-	c := client(t, git.Config{MaxBytes: 1, Received: func(int) { relay.Deafen() }})
+	c := newClient(t, git.Config{MaxBytes: 1, Received: func(int) { relay.Deafen() }})
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
 	_, err := c.Fetch(ctx, url, "main", server.Credential())
 	if ctx.Err() != nil || git.ReasonOf(err) != git.TooLarge {
-		t.Errorf("%v, %v", err, ctx.Err())
+		t.Errorf("error = %v, context error = %v, want TooLarge before the deadline", err, ctx.Err())
 	}
 }

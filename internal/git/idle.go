@@ -1,0 +1,50 @@
+package git
+
+import (
+	"context"
+	"io"
+	"time"
+)
+
+// defaultIdle is the default idle timeout. It allows the server time to prepare a pack.
+const defaultIdle = 2 * time.Minute
+
+// idleTimer cancels a fetch that receives no data for too long. Unlike a deadline, it detects a stalled
+// server early without limiting the duration of a large transfer.
+type idleTimer struct {
+	timeout time.Duration
+	timer   *time.Timer
+	cancel  context.CancelCauseFunc
+}
+
+// startIdleTimer returns a context that is cancelled when the timer expires, with the error to report as its
+// cause.
+func (c *Client) startIdleTimer(ctx context.Context, address string) (context.Context, *idleTimer) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	t := &idleTimer{timeout: c.config.Idle, cancel: cancel}
+	t.timer = time.AfterFunc(t.timeout, func() { cancel(Failure(Unreachable, "%s: timed out: no data received for %s", address, t.timeout)) })
+	return ctx, t
+}
+
+// reset restarts the timeout.
+func (t *idleTimer) reset() { t.timer.Reset(t.timeout) }
+
+// stop stops the timer and cancels its context.
+func (t *idleTimer) stop() {
+	t.timer.Stop()
+	t.cancel(nil)
+}
+
+// wrapReader returns a reader that runs the timer only while a Read is blocked.
+func (t *idleTimer) wrapReader(r io.Reader) io.Reader { return idleReader{t, r} }
+
+type idleReader struct {
+	*idleTimer
+	source io.Reader
+}
+
+func (w idleReader) Read(b []byte) (int, error) {
+	w.reset()
+	defer w.timer.Stop()
+	return w.source.Read(b)
+}
