@@ -164,12 +164,12 @@ func (p *planner) peerCount(n *Node) int {
 
 // totalScore returns the weighted sum of scores. It adds them in ID order, because floating-point sums depend
 // on the order.
-func (p *planner) totalScore(n *Node) (totalScore float64) {
+func (p *planner) totalScore(n *Node) (total float64) {
 	fullness := p.fullness(n)
 	for _, s := range p.scorers {
-		totalScore += s.weight * s.score(n, fullness)
+		total += s.weight * s.score(n, fullness)
 	}
-	return totalScore
+	return total
 }
 
 // fullness returns the node's utilisation, from 0 to 1, at the request's start time if it were placed there.
