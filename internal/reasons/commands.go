@@ -1,21 +1,21 @@
 package reasons
 
-// Commands are why a host did not do what it was asked.
+// Commands lists the reasons why a command sent to a host failed.
 var Commands = Group{
-	"Why a host did not do what it was asked",
-	"The answers of `mesh logs` and its like with `-o json`: `commands[].reason`.",
+	"Why a host command failed",
+	"`mesh logs`, `mesh restart` and similar commands with `-o json`: `commands[].reason`.",
 	[]Reason{
-		{"Failed", "it was tried, and did not work; the message says what did not", "what the message says"},
-		{"NotRunning", "there is no such container or service on the node now", "mesh node show NODE"},
-		{"Refused", "the node's host is configured to refuse this kind of command", "the node's owner may take it out of \"refuse\" in the host's config.json"},
-		{"Expired", "no host began it before whoever asked had stopped waiting, or the node's clock is wrong", "ask again; mesh node ls shows which hosts are heard"},
-		{"TimedOut", "a host began it, and it took longer than its kind may", "have it do less, and ask again"},
-		{"Interrupted", "the host was ended while it did it; whether it was done is not known", "look at what it was to change, then ask again"},
-		{"UnknownKind", "the host is older than the controller and does not know what was asked", "bring the node's mesh-host to the controller's release"},
-		{"Malformed", "the host does not understand what it was asked", "bring the node's mesh-host to the controller's release"},
-		{"WrongSignature", "it is not signed by the key whose declarations the node obeys", "find out who sent it: the host's log has its id; join the machine again where the mesh was raised anew"},
-		{"OtherNode", "it was signed for another node", "find out who sent it: the host's log has its id"},
-		{"OtherRole", "agents of another role do it, and a node's host does not", "ask for it where the message says"},
-		{"OldEpoch", "it is of a control plane that another has taken the place of", "end the controller that was replaced"},
+		{"Failed", "the command ran and failed", "see the error message"},
+		{"NotRunning", "the container or service is not running on the node", "mesh node show NODE"},
+		{"Refused", "the node's host is configured to refuse this kind of command", "ask the node's owner to remove the command from \"refuse\" in the host's config.json"},
+		{"Expired", "the command expired before a host started it, or the node's clock is wrong", "retry; mesh node ls shows each node's last heartbeat"},
+		{"TimedOut", "the command started but exceeded its time limit", "retry with less work"},
+		{"Interrupted", "the host stopped while running the command; the result is unknown", "check whether the command took effect, then retry"},
+		{"UnknownKind", "the host is older than the controller and does not support the command", "upgrade the node's mesh-host to the controller's release"},
+		{"Malformed", "the host cannot parse the command", "upgrade the node's mesh-host to the controller's release"},
+		{"WrongSignature", "the command is not signed by the key that the node trusts", "trace the sender by the command ID in the host's log; if the mesh was reinstalled, rejoin the machine"},
+		{"OtherNode", "the command was signed for another node", "trace the sender by the command ID in the host's log"},
+		{"OtherRole", "the command is for agents with a different role, not for a node's host", "send it to the agent named in the message"},
+		{"OldEpoch", "the command came from a control plane that has been replaced", "stop the old controller"},
 	},
 }

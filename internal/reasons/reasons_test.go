@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-var update = flag.Bool("update", false, "write docs/reference/reasons.md anew")
+var update = flag.Bool("update", false, "regenerate docs/reference/reasons.md")
 
 const page = "../../docs/reference/reasons.md"
 
@@ -26,11 +26,11 @@ func TestReasonsPage(t *testing.T) {
 		t.Fatal(err)
 	}
 	if string(text) != Page() {
-		t.Error("docs/reference/reasons.md is not what the list says; run make generate")
+		t.Error("docs/reference/reasons.md is out of date; run make generate")
 	}
 }
 
-// Each group's codes are the constants of these declarations, known by one of their names.
+// declared locates the const blocks that define each group's codes, by file and the name of one constant.
 var declared = []struct {
 	group Group
 	in    []struct{ file, name string }
@@ -49,44 +49,44 @@ var declared = []struct {
 	{Why, []struct{ file, name string }{{"reconcile/api/explain.go", "NotAssigned"}}},
 }
 
-// A build passes on why git could not read the repository, where it has no word of its own.
-var ofGit = []string{"AuthenticationFailed", "HostKeyUnknown", "RepositoryNotFound", "RefNotFound", "EmptyRepository"}
+// gitReasons are the codes from package git that a build reports unchanged.
+var gitReasons = []string{"AuthenticationFailed", "HostKeyUnknown", "RepositoryNotFound", "RefNotFound", "EmptyRepository"}
 
-func TestEveryConstantIsListedAndNothingElse(t *testing.T) {
+func TestGroupsMatchDeclaredConstants(t *testing.T) {
 	for _, d := range declared {
 		var want []string
 		for _, in := range d.in {
-			want = append(want, constants(t, "../../"+in.file, in.name)...)
+			want = append(want, constBlockValues(t, "../../"+in.file, in.name)...)
 		}
 		if d.group.Title == Builds.Title {
-			want = append(want, ofGit...)
+			want = append(want, gitReasons...)
 		}
 		slices.Sort(want)
 		var got []string
 		for _, r := range d.group.Of {
 			got = append(got, r.Code)
 			if r.Means == "" || r.Helps == "" {
-				t.Errorf("%s: %s says nothing", d.group.Title, r.Code)
+				t.Errorf("%s: %s lacks a meaning or a remedy", d.group.Title, r.Code)
 			}
 		}
 		slices.Sort(got)
 		if want = slices.Compact(want); !slices.Equal(got, want) {
-			t.Errorf("%s: listed are\n%q\nand the constants are\n%q", d.group.Title, got, want)
+			t.Errorf("%s: codes =\n%q\nwant the declared constants\n%q", d.group.Title, got, want)
 		}
 	}
 }
 
-func TestSourcesAreInStatesThatThereAre(t *testing.T) {
-	states := constants(t, "../../catalogue/behind.go", "StateInvalid")
+func TestSourceReasonsAreCatalogueStates(t *testing.T) {
+	states := constBlockValues(t, "../../catalogue/behind.go", "StateInvalid")
 	for _, r := range Sources.Of {
 		if !slices.Contains(states, r.Code) {
-			t.Errorf("%s is no state of a source; there are %q", r.Code, states)
+			t.Errorf("unknown source state %s, want one of %q", r.Code, states)
 		}
 	}
 }
 
-// constants gives the texts of the declaration that has a constant of this name.
-func constants(t *testing.T, file, name string) []string {
+// constBlockValues returns the string values of the const block that declares name.
+func constBlockValues(t *testing.T, file, name string) []string {
 	t.Helper()
 	parsed, err := parser.ParseFile(token.NewFileSet(), file, nil, parser.SkipObjectResolution)
 	if err != nil {
@@ -102,7 +102,7 @@ func constants(t *testing.T, file, name string) []string {
 		for _, spec := range block.Specs {
 			constant := spec.(*ast.ValueSpec)
 			found = found || constant.Names[0].Name == name
-			if text, ok := constant.Values[0].(*ast.BasicLit); ok { // else it is another's
+			if text, ok := constant.Values[0].(*ast.BasicLit); ok { // skip aliases of other constants
 				value, err := strconv.Unquote(text.Value)
 				if err != nil {
 					t.Fatal(err)

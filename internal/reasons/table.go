@@ -1,173 +1,175 @@
 package reasons
 
-// Repositories are why a repository is not read.
+// Repositories lists the reasons why the catalogue cannot read a repository.
 var Repositories = Group{
-	"Why a repository is not read",
+	"Why a repository cannot be read",
 	"`mesh repo ls -o json`: `repositories[].state`; `mesh behind -o json`: `unread[].state`; `mesh doctor -o json`: `findings[].check`, as `repository.CODE`.",
 	[]Reason{
-		{"Unreachable", "its server does not answer, or not as git does", "see that the catalogue's machine reaches it; it is asked again by itself"},
-		{"AuthenticationFailed", "its server wants a credential, or refuses the one it is given", "give what it is read with: mesh repo credential URL --token-file FILE, or --ssh-key FILE --known-hosts FILE"},
-		{"RepositoryNotFound", "its server answers and knows no such repository, or hides it", "check the address, and whether the credential may see it: mesh repo credential URL"},
-		{"RefNotFound", "it has commits, and not the branch, tag or commit that is followed", "name a branch, tag or commit it has: mesh repo add URL --ref REF"},
-		{"EmptyRepository", "nothing was ever pushed to it", "push a first commit; it is seen by itself"},
-		{"HostKeyUnknown", "its ssh server shows another key than those pinned", "check the server's host key with its owner, then mesh repo credential URL --ssh-key FILE --known-hosts FILE"},
-		{"TooLarge", "it is larger than the catalogue takes", "raise the catalogue's --max-bytes, or split the repository"},
-		{"Invalid", "its address is none that the mesh reads", "mesh repo rm URL, and add it under an address the mesh reads"},
-		{"Unreadable", "objects of it are missing or damaged", "run git fsck on its server; it is read again by itself"},
-		{"DiskShort", "the disk of the catalogue's machine has no room for what its server sends", "make room there; it is read again by itself"},
-		{"WorkingDirectory", "the catalogue cannot write to its directory", "look at the disk of the catalogue's machine, and at the rights of its --dir"},
-		{"suspended", "somebody said to leave it alone", "mesh repo resume URL"},
+		{"Unreachable", "the server is unreachable or is not a git server", "check that the catalogue's machine can reach the server; the catalogue retries automatically"},
+		{"AuthenticationFailed", "the server requires a credential or rejected the current one", "set a credential: mesh repo credential URL --token-file FILE, or --ssh-key FILE --known-hosts FILE"},
+		{"RepositoryNotFound", "the repository does not exist, or the server hides it", "check the address and the credential's permissions: mesh repo credential URL"},
+		{"RefNotFound", "the tracked branch, tag or commit does not exist", "choose an existing branch, tag or commit: mesh repo add URL --ref REF"},
+		{"EmptyRepository", "the repository has no commits", "push a first commit; the catalogue detects it automatically"},
+		{"HostKeyUnknown", "the SSH server's host key does not match the pinned keys", "check the server's host key with its owner, then mesh repo credential URL --ssh-key FILE --known-hosts FILE"},
+		{"TooLarge", "the repository exceeds the catalogue's size limit", "raise the catalogue's --max-bytes, or split the repository"},
+		{"Invalid", "the repository URL is invalid or unsupported", "mesh repo rm URL, then add the repository with a supported address"},
+		{"Unreadable", "git objects are missing or corrupt", "run git fsck on the server; the catalogue retries automatically"},
+		{"DiskShort", "the catalogue's machine has too little disk space for the fetch", "free disk space on the catalogue's machine; the catalogue retries automatically"},
+		{"WorkingDirectory", "the catalogue cannot write to its directory", "check the catalogue's disk and the permissions of its --dir"},
+		{"suspended", "an operator suspended the repository", "mesh repo resume URL"},
 	},
 }
 
-// Sources are why a module cannot be built as it stands in its repository.
+// Sources lists the reasons why a module's current source cannot be built.
 var Sources = Group{
-	"Why a module cannot be built as it stands",
+	"Why a module's source cannot be built",
 	"`mesh behind -o json`: `broken[].state`; `mesh why -o json`: `facts[].reason` of the fact `seen`; `mesh doctor -o json`: `findings[].check`, as `module.CODE`.",
 	[]Reason{
-		{"invalid", "its module.json is refused; the message has file, line and column", "correct it and commit; mesh module check says the same before"},
-		{"conflict", "two places say that they are this module; the first stands", "give one of them another name, and commit"},
-		{"removed", "its module.json is gone, or its repository is no longer watched; what runs keeps running", "mesh unassign MODULE --node NODE, or commit its folder again"},
+		{"invalid", "module.json is invalid; the message gives the file, line and column", "correct it and commit; mesh module check finds the same errors locally"},
+		{"conflict", "two modules have the same name; the first one is used", "rename one of the modules and commit"},
+		{"removed", "module.json was deleted or its repository is no longer watched; deployed instances keep running", "mesh unassign MODULE --node NODE, or commit its folder again"},
 	},
 }
 
-// Behind is why a module's manifest does not answer its source.
+// Behind lists the reasons why a module's manifest is out of date.
 var Behind = Group{
 	"Why a module is behind",
 	"`mesh behind -o json`: `modules[].reasons[].code`; `mesh why -o json`: `facts[].reason` of the fact `behind`.",
 	[]Reason{
-		{"NeverBuilt", "no manifest was ever built of it", "mesh build --behind"},
-		{"SourceChanged", "the files at its path are others than those its manifest was built from", "mesh build --behind"},
-		{"RecipeChanged", "builders follow other rules, or compile with another version, than when it was built", "mesh build --behind"},
-		{"UpstreamMoved", "a tag that it borrows, or the image of another module that it is made on, means another image now", "mesh build --behind"},
-		{"ArtifactsLost", "the mesh was restored from a backup, which does not have what modules are built into", "mesh build --behind"},
-		{"LastBuildFailed", "its last build was of this very source, and failed; building what is behind leaves it out", "mesh builds show ID, then commit a correction, or mesh build MODULE"},
-		{"Suspended", "somebody said to leave it or its repository alone", "mesh module resume MODULE, or mesh repo resume URL"},
+		{"NeverBuilt", "the module has never been built", "mesh build --behind"},
+		{"SourceChanged", "the module's files changed since its manifest was built", "mesh build --behind"},
+		{"RecipeChanged", "the build rules or compiler version changed since the last build", "mesh build --behind"},
+		{"UpstreamMoved", "an upstream tag, or a base image from another module, now points to a different image", "mesh build --behind"},
+		{"ArtifactsLost", "the mesh was restored from a backup that did not include the module's artifacts", "mesh build --behind"},
+		{"LastBuildFailed", "the current source failed to build, so mesh build --behind skips it", "mesh builds show ID, then commit a correction, or mesh build MODULE"},
+		{"Suspended", "an operator suspended the module or its repository", "mesh module resume MODULE, or mesh repo resume URL"},
 	},
 }
 
-// Builds are why a build gave nothing.
+// Builds lists the reasons why a build failed.
 var Builds = Group{
 	"Why a build failed",
-	"`mesh builds -o json`: `builds[].error.reason`, and what helps in this case `builds[].error.remedy`; `mesh why -o json`: `facts[].reason` of the fact `built`; " +
+	"`mesh builds -o json`: `builds[].error.reason`, with a specific remedy in `builds[].error.remedy`; " +
+		"`mesh why -o json`: `facts[].reason` of the fact `built`; " +
 		"`mesh module check -o json`: `modules[].problems[].code`.",
 	[]Reason{
-		{"LocalRepositoryRefused", "the repository is a directory of the builder's machine", "give its URL, or start mesh-builder by hand to build a directory"},
-		{"AddressRefused", "the repository's address is none that the mesh reads", "mesh build URL, with https:// or ssh://"},
-		{"RepositoryUnreachable", "the repository's server does not answer the builder", "see that the builder's machine reaches it, then mesh build MODULE"},
-		{"AuthenticationFailed", "the repository wants a credential, or refuses the one it is given", "mesh repo credential URL"},
-		{"HostKeyUnknown", "the repository's ssh server shows another key than those pinned", "mesh repo credential URL --ssh-key FILE --known-hosts FILE"},
-		{"RepositoryNotFound", "the repository's server knows no such repository, or hides it", "check the address, and mesh repo credential URL"},
-		{"RefNotFound", "the repository has not the branch, tag or commit that was to be built", "mesh repo add URL --ref REF"},
-		{"EmptyRepository", "the repository has no commit", "push one"},
-		{"RepositoryUnreadable", "objects of the repository are missing or damaged", "run git fsck on its server"},
-		{"RepositoryTooLarge", "the repository, or a file read whole, is larger than the builder takes", "split the repository"},
+		{"LocalRepositoryRefused", "the repository is a local path on the builder's machine", "use the repository's URL, or run mesh-builder build to build a directory"},
+		{"AddressRefused", "the repository URL is invalid or unsupported", "mesh build URL, with https:// or ssh://"},
+		{"RepositoryUnreachable", "the builder cannot reach the git server", "check that the builder's machine can reach the server, then mesh build MODULE"},
+		{"AuthenticationFailed", "the git server requires a credential or rejected the current one", "mesh repo credential URL"},
+		{"HostKeyUnknown", "the SSH server's host key does not match the pinned keys", "mesh repo credential URL --ssh-key FILE --known-hosts FILE"},
+		{"RepositoryNotFound", "the repository does not exist, or the server hides it", "check the URL and mesh repo credential URL"},
+		{"RefNotFound", "the requested branch, tag or commit does not exist", "mesh repo add URL --ref REF"},
+		{"EmptyRepository", "the repository has no commits", "push a commit"},
+		{"RepositoryUnreadable", "git objects are missing or corrupt", "run git fsck on its server"},
+		{"RepositoryTooLarge", "the repository, or a file that must be read into memory, exceeds the builder's size limit", "split the repository"},
 		{"PathNotFound", "the commit has no such directory", "mesh build URL PATH, with the path of a module"},
-		{"SubmoduleRefused", "a submodule's files cannot be had", "correct .gitmodules, or commit the files themselves"},
-		{"LFSPointer", "a file is a pointer into LFS storage", "commit the file itself"},
+		{"SubmoduleRefused", "a submodule cannot be fetched", "correct .gitmodules, or commit the files themselves"},
+		{"LFSPointer", "a file is a Git LFS pointer", "commit the file itself"},
 		{"ModuleFileNotFound", "there is no module.json at the path", "mesh build URL PATH, with the path of a module"},
-		{"InvalidModule", "module.json is refused, or speaks of what is not there", "mesh module check, before the next commit"},
-		{"OtherModule", "the module at the path has another name than the one asked for", "mesh status"},
-		{"PathOutsideModule", "a path leads out of the module", "move what the module needs beneath its path"},
-		{"LanguageUnclear", "a bundle's files say none of the languages, or several", `set "language" in module.json`},
-		{"InvalidDockerfile", "the Dockerfile, or its .dockerignore, is not one", "mesh module check, before the next commit"},
-		{"ArchiveRefused", "hosts would refuse to unpack a file: its name, or where it links to", "rename or remove it"},
-		{"DependenciesNotLocked", "a dependency is pinned by nothing", "commit the lock file that the message names"},
-		{"SourceUnusable", "a bundle's own description of itself cannot be used", "mesh module check, before the next commit"},
-		{"CompileFailed", "the compiler, or what fetches dependencies, failed", "mesh builds logs ID"},
-		{"RunsCodeOfModule", "compiling runs code of the module, which this builder does only in containers", "start the builder with --toolchain container"},
+		{"InvalidModule", "module.json is invalid or references something that does not exist", "mesh module check, before the next commit"},
+		{"OtherModule", "the module at the path does not have the requested name", "mesh status"},
+		{"PathOutsideModule", "a path points outside the module", "move the files into the module's directory"},
+		{"LanguageUnclear", "a bundle's files match no supported language, or several", `set "language" in module.json`},
+		{"InvalidDockerfile", "the Dockerfile or its .dockerignore is invalid", "mesh module check, before the next commit"},
+		{"ArchiveRefused", "a file has a name or link target that hosts refuse to unpack", "rename or remove the file"},
+		{"DependenciesNotLocked", "a dependency's version is not locked", "commit the lock file that the message names"},
+		{"SourceUnusable", "a bundle's project file, such as go.mod or package.json, cannot be used", "mesh module check, before the next commit"},
+		{"CompileFailed", "compiling or fetching dependencies failed", "mesh builds logs ID"},
+		{"RunsCodeOfModule", "compiling would run the module's own code, which this builder allows only in containers", "start the builder with --toolchain container"},
 		{"ImageBuildFailed", "a step of the Dockerfile failed", "mesh builds logs ID"},
 		{"BuildKitUnavailable", "the builder cannot reach buildkitd, or it stopped during the build", "mesh logs builder/buildkit, then build again"},
 		{"BuildNetworkOff", "the build needs a network, and the builder's is turned off", "mesh assign builder --node NODE --set network=on, then push"},
 		{"BuilderOutdated", "no connected builder supports a field or option that the build uses", "mesh build builder, then push its node"},
 		{"BuildSecretMissing", "the artifact names a build secret that its repository does not have", "mesh repo secret set URL NAME"},
 		{"BuildOutOfMemory", "a step exceeded the builder's memory limit", "raise the builder's memory setting"},
-		{"BaseNotPublished", "an image that another module builds is built upon or compiled in, and is not published yet", "mesh build that module, then mesh build MODULE"},
-		{"MadeFromOwnOutput", "an image that is built upon or compiled in is itself made from the module", "make the module an image, by a Dockerfile on a public one"},
-		{"UpstreamUnavailable", "an image that is borrowed or built upon cannot be had", "see that the reference exists and its registry answers, then mesh build MODULE"},
-		{"ArtifactTooLarge", "an artifact is larger than the builder makes", "make it smaller, or several of it"},
-		{"PublishFailed", "the mesh's registry did not take it", "mesh doctor; then mesh build MODULE"},
-		{"DeadlineExceeded", "it took longer than it was given", "have its artifacts do less"},
-		{"DiskShort", "it left too little room on a disk of the builder's machine", "make room there, then mesh build MODULE"},
-		{"WorkingDirectory", "the builder cannot use its working directory", "look at the disk of the builder's machine"},
-		{"NoToolchain", "the builder has no toolchain for a bundle's language", "start a builder that has it"},
+		{"BaseNotPublished", "a base or toolchain image from another module is not published yet", "mesh build that module, then mesh build MODULE"},
+		{"MadeFromOwnOutput", "a base or toolchain image is itself built from this module", "build the module from a Dockerfile with a public base image"},
+		{"UpstreamUnavailable", "an upstream or base image cannot be pulled", "check that the image exists and its registry is reachable, then mesh build MODULE"},
+		{"ArtifactTooLarge", "an artifact exceeds the builder's size limit", "shrink or split the artifact"},
+		{"PublishFailed", "the upload to the mesh's registry failed", "mesh doctor; then mesh build MODULE"},
+		{"DeadlineExceeded", "the build timed out", "reduce the work needed to build the artifacts"},
+		{"DiskShort", "free disk space on the builder's machine fell below the minimum", "free disk space on the builder's machine, then mesh build MODULE"},
+		{"WorkingDirectory", "the builder cannot use its working directory", "check the disk of the builder's machine"},
+		{"NoToolchain", "the builder has no toolchain for a bundle's language", "start a builder that has the toolchain"},
 		{"NoContainerEngine", "the build needs a container engine, and the builder has none", "start a builder on a machine that has one"},
 		{"EngineDoesNotConfine", "a builder without BuildKit refused to use an engine that does not confine builds", "upgrade the builder"},
 		{"CredentialUnusable", "the repository's credential is not sealed to this builder", "mesh builder issue --node NODE, mesh push NODE, then mesh build MODULE"},
-		{"MalformedJob", "the builder does not understand what it was asked", "bring builder and controller to one release"},
-		{"OtherRecipe", "the builder follows other rules than the controller wants", "bring builder and controller to one release"},
-		{"TooManyAttempts", "it was begun several times and never ended", "mesh builds logs ID, then mesh build MODULE"},
-		{"BuildersLost", "every builder that took it was lost before it answered", "look at the builders' logs, then mesh build MODULE"},
-		{"AnswersRefused", "it was built several times, and the controller believed no builder's answer", "bring builder and controller to one release"},
-		{"Cancelled", "somebody cancelled it", "mesh build MODULE"},
-		{"Superseded", "a later build of the same module was asked for, and stands in its place", "mesh builds --module MODULE"},
-		{"InternalError", "a fault of the builder's", "mesh builds logs ID, and tell us"},
+		{"MalformedJob", "the builder cannot parse the job", "upgrade the builder and controller to the same release"},
+		{"OtherRecipe", "the builder and controller use different versions of the build rules", "upgrade the builder and controller to the same release"},
+		{"TooManyAttempts", "the build started several times without finishing", "mesh builds logs ID, then mesh build MODULE"},
+		{"BuildersLost", "every builder that started the build disconnected before reporting a result", "check the builders' logs, then mesh build MODULE"},
+		{"AnswersRefused", "the controller rejected the result of every attempt", "upgrade the builder and controller to the same release"},
+		{"Cancelled", "an operator cancelled the build", "mesh build MODULE"},
+		{"Superseded", "a newer build of the same module replaced this one", "mesh builds --module MODULE"},
+		{"InternalError", "the builder had an internal error", "mesh builds logs ID, and report the bug"},
 	},
 }
 
-// HeldBack is why a module that is assigned does not go out.
+// HeldBack lists the reasons why an assigned module cannot be pushed.
 var HeldBack = Group{
 	"Why a module is held back from a node",
-	"`mesh plan -o json`: `nodes[].blocked[].reason`, and what helps in this case `remedy` beside it; `mesh why -o json`: `facts[].reason` of the fact `declared`. " +
-		"What the node was last told of the module stays there meanwhile.",
+	"`mesh plan -o json`: `nodes[].blocked[].reason`, with a specific remedy in `remedy`; " +
+		"`mesh why -o json`: `facts[].reason` of the fact `declared`. " +
+		"Meanwhile the node keeps the version of the module that was last pushed.",
 	[]Reason{
-		{"NotBuilt", "nothing was built of it yet", "mesh why MODULE"},
-		{"SecretNotGiven", "a secret has to be given by a person, and was not", "mesh secret give MODULE NAME --node NODE"},
-		{"SecretNotMade", "a secret or credential is made by the controller, and not yet", "wait a moment; if it stays, mesh doctor"},
+		{"NotBuilt", "the module has not been built yet", "mesh why MODULE"},
+		{"SecretNotGiven", "a user-supplied secret has not been set", "mesh secret give MODULE NAME --node NODE"},
+		{"SecretNotMade", "the controller has not yet generated a secret or credential", "wait a moment; if the problem persists, run mesh doctor"},
 		{"SecretNotUsable", "a secret is sealed to a key that the node no longer has", "mesh secret give MODULE NAME --node NODE"},
-		{"Unresolved", "nothing provides what it requires", "build and assign a module that does; mesh graph MODULE"},
-		{"Ambiguous", "several modules provide what it requires", "mesh assign MODULE --node NODE --bind PROVISION=MODULE@NODE"},
-		{"CapabilityMissing", "the node does not report what it needs", "mesh node show NODE"},
-		{"ClaimHeld", "another module of the node holds what it claims, or a port it publishes", "mesh unassign that one, or publish another port"},
-		{"PathConflict", "another resource of the node owns a path of it", "give one of them another path, and commit"},
+		{"Unresolved", "a requirement has no provider", "build and assign a provider; mesh graph MODULE"},
+		{"Ambiguous", "a requirement has several providers", "mesh assign MODULE --node NODE --bind PROVISION=MODULE@NODE"},
+		{"CapabilityMissing", "the node does not report a required capability", "mesh node show NODE"},
+		{"ClaimHeld", "another module on the node holds the same claim or published port", "mesh unassign the other module, or publish another port"},
+		{"PathConflict", "another resource on the node uses the same path", "change one of the paths and commit"},
 		{"SettingMissing", "a setting has neither a value nor a default", "mesh assign MODULE --node NODE --set NAME=VALUE"},
-		{"SettingInvalid", "a setting's value is not of its type or range", "mesh assign MODULE --node NODE --set NAME=VALUE"},
-		{"UnknownReference", "a ${…} in a resource names nothing", "correct module.json, and commit"},
-		{"PlatformMissing", "it was not built for the node's platform", "build it on a machine like the node"},
-		{"ArtifactKeyword", "its manifest is of a release that did not resolve artifacts", "mesh build MODULE"},
+		{"SettingInvalid", "a setting's value has the wrong type or is out of range", "mesh assign MODULE --node NODE --set NAME=VALUE"},
+		{"UnknownReference", "a resource contains an undefined ${…} reference", "correct module.json, and commit"},
+		{"PlatformMissing", "the module was not built for the node's platform", "build it on a machine with the node's platform"},
+		{"ArtifactKeyword", "the manifest was built by an older release that did not resolve artifacts", "mesh build MODULE"},
 		{"SchemaTooNew", "the node's host does not support the manifest's schema or one of its fields", "mesh assign host --node NODE, then push"},
-		{"DependencyCycle", "its resources wait for each other", `correct "after" in module.json, and commit`},
+		{"DependencyCycle", "the module's resources have a dependency cycle", `correct "after" in module.json, and commit`},
 	},
 }
 
-// Nodes are why a node is behind.
+// Nodes lists the reasons why a node is behind.
 var Nodes = Group{
 	"Why a node is behind",
 	"`mesh behind -o json`: `nodes[].reasons[].code`; `mesh node ls -o json`: `nodes[].reasons[].code`; `mesh why -o json`: `facts[].reason` of the facts `pushed` and `applied`.",
 	[]Reason{
-		{"NeverPushed", "nothing was ever pushed to it", "mesh push NODE"},
-		{"DeclarationChanged", "what it should be is not what it was last told", "mesh plan NODE, then mesh push NODE"},
-		{"NotApplied", "what it was last told is not applied: not yet, or it failed", "mesh node show NODE"},
-		{"Silent", "its host has not reported for a while", "see that mesh-host runs there and reaches the broker"},
-		{"NeverHeard", "its host has never reported", "see that mesh-host runs there and reaches the broker"},
-		{"Cloned", "two machines say they are this node, as after a copy of a disk; neither is told anything new", "mesh node invite NODE --rejoin, and its line on the machine to keep: that cuts the other off"},
-		{"ClockSkew", "its clock is more than 30 seconds off the mesh's; it is not behind for that", "set the machine's clock, such as with `timedatectl set-ntp true`"},
-		{"Suspended", "somebody said that pushes are to leave it alone", "mesh node resume NODE"},
-		{"Cordoned", "somebody said that it is to get no new module; it is not behind for that", "mesh node uncordon NODE"},
-		{"PlainNetwork", "it cannot lay a tunnel, so its private network is the plain one; it is not behind for that", "have mesh-host run as root there, with WireGuard in the kernel or /dev/net/tun"},
+		{"NeverPushed", "nothing has been pushed to the node", "mesh push NODE"},
+		{"DeclarationChanged", "the node's desired state changed since the last push", "mesh plan NODE, then mesh push NODE"},
+		{"NotApplied", "the last pushed declaration is still pending or failed to apply", "mesh node show NODE"},
+		{"Silent", "the host has stopped sending heartbeats", "check that mesh-host is running on the node and can reach the broker"},
+		{"NeverHeard", "the host has never reported", "check that mesh-host is running on the node and can reach the broker"},
+		{"Cloned", "two machines report as this node, for example after a disk was cloned; neither receives pushes", "mesh node invite NODE --rejoin, then run the printed command on the machine to keep; this disconnects the other"},
+		{"ClockSkew", "the node's clock is off by more than 30 seconds; this alone does not make it behind", "set the machine's clock, such as with `timedatectl set-ntp true`"},
+		{"Suspended", "an operator suspended pushes to the node", "mesh node resume NODE"},
+		{"Cordoned", "an operator blocked new assignments to the node; this alone does not make it behind", "mesh node uncordon NODE"},
+		{"PlainNetwork", "the node cannot create a tunnel, so private traffic uses the plain network; this alone does not make it behind", "run mesh-host as root, with kernel WireGuard or /dev/net/tun available"},
 	},
 }
 
-// State is why a mesh.json cannot be applied.
+// State lists the reasons why a mesh.json cannot be applied.
 var State = Group{
 	"Why a mesh.json cannot be applied",
 	"`mesh apply --dry-run -o json`: `missing[].reason`.",
 	[]Reason{
-		{"NodeNotJoined", "it names a node that has not joined", "mesh node invite NODE"},
-		{"ModuleUnknown", "it names a module that no watched repository has, and nothing was built of", "mesh repo add URL"},
-		{"ManifestUnknown", "it pins a module to a manifest that was never built here, or is not kept any more", "mesh builds --module MODULE"},
+		{"NodeNotJoined", "the document references a node that has not joined", "mesh node invite NODE"},
+		{"ModuleUnknown", "the document references a module that is in no watched repository and was never built", "mesh repo add URL"},
+		{"ManifestUnknown", "the document pins a manifest that was never built here or has been deleted", "mesh builds --module MODULE"},
 	},
 }
 
-// Why are reasons that only the chain of facts has.
+// Why lists the reasons that only mesh why reports.
 var Why = Group{
-	"What else mesh why says",
+	"Other reasons reported by mesh why",
 	"`mesh why -o json`: `facts[].reason`.",
 	[]Reason{
-		{"NotAssigned", "the module is on no node, or not on the one asked about", "mesh assign MODULE --node NODE"},
-		{"NoBuilder", "a build waits, and no builder takes work", "mesh doctor"},
-		{"Failing", "what runs does not stay up, or is not healthy", "mesh node show NODE"},
-		{"CatalogueSilent", "the catalogue has looked at repositories, and has not for long", "mesh doctor"},
-		{"CatalogueAbsent", "no catalogue has ever looked", "mesh doctor"},
+		{"NotAssigned", "the module is not assigned to any node, or not to the requested one", "mesh assign MODULE --node NODE"},
+		{"NoBuilder", "a build is queued, but no builder is connected", "mesh doctor"},
+		{"Failing", "a container or service keeps exiting or is unhealthy", "mesh node show NODE"},
+		{"CatalogueSilent", "the catalogue has stopped polling repositories", "mesh doctor"},
+		{"CatalogueAbsent", "no catalogue has ever polled the repositories", "mesh doctor"},
 	},
 }
