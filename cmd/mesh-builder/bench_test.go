@@ -35,8 +35,8 @@ func BenchmarkImageRebuild(b *testing.B) {
 		repo.Write("src/changed.txt", strconv.Itoa(changes))
 		repo.Commit("change one line")
 		dir := b.TempDir()
-		return timed(b, program, build...), timed(b, "git", "clone", "--depth=1", repo.URL(), dir) +
-			timed(b, buildctl, "--addr", baseline, "build", "--frontend", "dockerfile.v0", "--local", "context="+dir, "--local", "dockerfile="+dir,
+		return timeCommand(b, program, build...), timeCommand(b, "git", "clone", "--depth=1", repo.URL(), dir) +
+			timeCommand(b, buildctl, "--addr", baseline, "build", "--frontend", "dockerfile.v0", "--local", "context="+dir, "--local", "dockerfile="+dir,
 				"--opt", "force-network-mode=none", "--output", "type=image,push=true,registry.insecure=true,name="+theirs+"/modules/m/i")
 	}
 	rebuild() // fills the caches
@@ -70,7 +70,7 @@ func buildArguments(b *testing.B, repo *testenv.Repo, store *registrytest.Regist
 	config := store.Config()
 	return []string{
 		"build", repo.URL(), "--work", b.TempDir(), "--buildkit", testenv.StartBuildKit(b, testenv.BuildKitOptions{}).Address, "--toolchain", "container",
-		"--store-credential", credential(b, schema.Credential{URL: config.URL, Fingerprint: config.Fingerprint, Password: config.Token}),
+		"--store-credential", writeCredential(b, schema.Credential{URL: config.URL, Fingerprint: config.Fingerprint, Password: config.Token}),
 	}
 }
 
@@ -88,7 +88,7 @@ func plainRegistry(b *testing.B) string {
 	return server.Listener.Addr().String()
 }
 
-func timed(b *testing.B, name string, args ...string) time.Duration {
+func timeCommand(b *testing.B, name string, args ...string) time.Duration {
 	b.Helper()
 	started := time.Now()
 	if out, err := exec.Command(name, args...).CombinedOutput(); err != nil {

@@ -30,13 +30,13 @@ const (
 	exitUsage  = 2
 )
 
-// errFailed says that a build's own output has told what went wrong.
+// errFailed reports a failed build whose error was already printed.
 var errFailed = errors.New("build failed")
 
-// run is the program. OnPhase is nil but in tests.
+// run executes the command line and returns the exit code. Only tests set onPhase.
 func run(ctx context.Context, args []string, stdout, stderr io.Writer, onPhase func(schema.Phase)) int {
 	o := &options{onPhase: onPhase}
-	cmd := command(o)
+	cmd := rootCommand(o)
 	cmd.SetArgs(args)
 	cmd.SetOut(stdout)
 	cmd.SetErr(stderr)
@@ -57,19 +57,20 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer, onPhase f
 
 type usageError struct{ error }
 
-func command(o *options) *cobra.Command {
+func rootCommand(o *options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:           "mesh-builder",
-		Short:         "Take builds from the mesh and publish what they give",
+		Short:         "Run builds from the mesh's queue and publish their artifacts",
+		Example:       "  mesh-builder --work /var/lib/mesh-builder --broker-credential broker.json --store-credential registry.json",
 		Args:          cobra.NoArgs,
 		SilenceUsage:  true,
 		SilenceErrors: true,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return work(cmd.Context(), o, cmd.ErrOrStderr())
+			return runWorker(cmd.Context(), o, cmd.ErrOrStderr())
 		},
 	}
 	cmd.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return &usageError{err} })
-	o.flags(cmd.PersistentFlags())
+	o.addFlags(cmd.PersistentFlags())
 	cmd.Flags().StringVar(&o.metrics, "listen-metrics", "", "address for /metrics, /healthz and /readyz, host:port")
 	cmd.Flags().StringVar(&o.brokerCredential, "broker-credential", "", "file with the broker's URL and fingerprint")
 	cmd.AddCommand(buildCommand(o))
@@ -81,9 +82,11 @@ func buildCommand(o *options) *cobra.Command {
 	var asJSON, verify, noCache bool
 	cmd := &cobra.Command{
 		Use:   "build DIR|URL [PATH]",
-		Short: "Build one module of a local repository, or of a URL, by hand",
-		Long: "Builds what is committed in the git repository at DIR, at PATH within it, and publishes it\n" +
-			"when --store-credential names the mesh's registry. Exit codes: 0 built, 1 failed, 2 wrong use.",
+		Short: "Build one module from a local or remote repository, without the queue",
+		Long: "Build the module at PATH in a git repository, using only committed files. The result is\n" +
+			"published if --store-credential is set.\n\n" +
+			"Exit codes: 0 built, 1 failed, 2 usage error.",
+		Example: "  mesh-builder build . services/shop --verify",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if err := cobra.RangeArgs(1, 2)(cmd, args); err != nil {
 				return &usageError{err}
@@ -100,25 +103,26 @@ func buildCommand(o *options) *cobra.Command {
 			if len(args) > 1 {
 				job.Path = args[1]
 			}
-			return byHand(cmd.Context(), o, job, asJSON, cmd.OutOrStdout(), cmd.ErrOrStderr())
+			return runManualBuild(cmd.Context(), o, job, asJSON, cmd.OutOrStdout(), cmd.ErrOrStderr())
 		},
 	}
-	cmd.Flags().BoolVar(&verify, "verify", false, "make every artifact twice, and say where two of one differ")
+	cmd.Flags().BoolVar(&verify, "verify", false, "build every artifact twice and report any differences")
 	cmd.Flags().BoolVar(&noCache, "no-cache", false, "run every step again, with empty cache mounts")
 	cmd.Flags().StringVar(&ref, "ref", "", "branch, tag or commit; default is the one checked out")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print the result as JSON")
 	return cmd
 }
 
-// work serves the queue until the context ends.
-func work(ctx context.Context, o *options, stderr io.Writer) error {
+// runWorker runs builds from the queue until ctx is cancelled.
+func runWorker(ctx context.Context, o *options, stderr io.Writer) error {
 	log := slog.New(slog.NewJSONHandler(stderr, nil))
 	broker, err := readCredential(o.brokerCredential, "--broker-credential")
 	if err != nil {
 		return err
 	}
-	config := bus.Config{URL: broker.URL, Fingerprints: strings.Fields(broker.Fingerprint), Name: bus.WithFeatures("builder "+o.name, bus.FeatureApplications), Log: log}
-	// `mesh builder issue` replaces the file, and the account's password with it.
+	config := bus.Config{URL: broker.URL, Fingerprints: strings.Fields(broker.Fingerprint),
+		Name: bus.WithFeatures("builder "+o.name, bus.FeatureApplications), Log: log}
+	// Re-read the file, because `mesh builder issue` replaces it when it changes the account's password.
 	config.Renewed = func() (string, []string, error) {
 		broker, err := readCredential(o.brokerCredential, "--broker-credential")
 		return broker.URL, strings.Fields(broker.Fingerprint), err
@@ -130,7 +134,7 @@ func work(ctx context.Context, o *options, stderr io.Writer) error {
 		return &usageError{errors.New("--store-credential is required")}
 	}
 	defer o.close()
-	b, err := o.builder(ctx, log)
+	b, err := o.newBuilder(ctx, log)
 	if err != nil {
 		return err
 	}
@@ -140,7 +144,7 @@ func work(ctx context.Context, o *options, stderr io.Writer) error {
 	defer b.Close()
 	if b.Engine != nil {
 		if err := toolchain.Forget(ctx, b.Engine, b.Toolchains); err != nil {
-			log.Warn("toolchains that are not named any more are not all removed from the engine", "error", err)
+			log.Warn("failed to remove unused toolchains from the container engine", "error", err)
 		}
 	}
 	conn := bus.Dial(ctx, config)
@@ -150,38 +154,38 @@ func work(ctx context.Context, o *options, stderr io.Writer) error {
 	if o.metrics != "" {
 		metrics := listen.NewMetrics()
 		worker.Measure(metrics)
-		health := listen.Health(metrics, func() (string, error) { return ready(conn.State(), b.AboutImages()) })
+		health := listen.Health(metrics, func() (string, error) { return checkReadiness(conn.State(), b.AboutImages()) })
 		if err := listen.Listen(ctx, group, log, "metrics", o.metrics, health); err != nil {
 			return err
 		}
 	}
-	log.Info("builder takes builds", "name", o.name)
+	log.Info("builder started", "name", o.name)
 	group.Go(func() error { return worker.Run(ctx) })
 	return group.Wait()
 }
 
-// ready says whether the broker gives this builder builds. That its process runs proves nothing
-// of its credential.
-func ready(broker bus.State, images string) (string, error) {
+// checkReadiness returns an error unless the builder is consuming from the broker. A running process alone
+// does not show that its credential works.
+func checkReadiness(broker bus.State, images string) (string, error) {
 	switch {
 	case broker.LastError != "":
 		return "", fmt.Errorf("no connection to the broker: %s", broker.LastError)
 	case broker.Blocked != "":
-		return "", fmt.Errorf("the broker takes no results: %s", broker.Blocked)
+		return "", fmt.Errorf("the broker is blocking publishers: %s", broker.Blocked)
 	case !broker.Publishing || !broker.Consuming || broker.Waiting > 0:
-		return "", errors.New("the broker gives no builds yet")
+		return "", errors.New("not yet consuming builds from the broker")
 	}
 	if images != "" {
-		return "takes builds; " + images, nil
+		return "accepting builds; " + images, nil
 	}
-	return "takes builds", nil
+	return "accepting builds", nil
 }
 
-// byHand makes one build and prints it as it goes.
-func byHand(ctx context.Context, o *options, job schema.Job, asJSON bool, stdout, stderr io.Writer) error {
-	o.byHand = true
+// runManualBuild runs one build from the command line and streams its log.
+func runManualBuild(ctx context.Context, o *options, job schema.Job, asJSON bool, stdout, stderr io.Writer) error {
+	o.manual = true
 	defer o.close()
-	b, err := o.builder(ctx, slog.New(slog.NewTextHandler(stderr, &slog.HandlerOptions{Level: slog.LevelWarn})))
+	b, err := o.newBuilder(ctx, slog.New(slog.NewTextHandler(stderr, &slog.HandlerOptions{Level: slog.LevelWarn})))
 	if err != nil {
 		return err
 	}
@@ -191,7 +195,7 @@ func byHand(ctx context.Context, o *options, job schema.Job, asJSON bool, stdout
 	defer b.Close()
 	result := b.Build(ctx, job, func(p schema.Progress) {
 		if p.Line != "" {
-			fmt.Fprintf(stderr, "%-8s %s\n", p.Phase, prefixed(p.Artifact, p.Line))
+			fmt.Fprintf(stderr, "%-8s %s\n", p.Phase, prefixWithArtifact(p.Artifact, p.Line))
 		}
 	})
 	if asJSON {
@@ -209,7 +213,7 @@ func byHand(ctx context.Context, o *options, job schema.Job, asJSON bool, stdout
 	return nil
 }
 
-func prefixed(artifact, line string) string {
+func prefixWithArtifact(artifact, line string) string {
 	if artifact == "" {
 		return line
 	}
@@ -229,7 +233,7 @@ func printResult(w io.Writer, r schema.Result) {
 		built := r.Manifest.Artifacts[name]
 		fmt.Fprintf(w, "  %-16s %-9s %s\n", name, built.Kind, built.Digest)
 		if twice, ok := r.Reproducible[name]; ok && twice.Same {
-			fmt.Fprintf(w, "  %-16s %-9s the same when made twice\n", "", "")
+			fmt.Fprintf(w, "  %-16s %-9s identical when built twice\n", "", "")
 		} else if ok {
 			fmt.Fprintf(w, "  %-16s %-9s not reproducible: %s\n", "", "", twice.Difference)
 		}

@@ -30,17 +30,17 @@ func TestKilledBuilderLeavesNoStepRunning(t *testing.T) {
 	t.Parallel()
 	seconds := "600." + strconv.Itoa(os.Getpid()) // identifies the process
 	repo := busyboxRepo(t, "RUN exec /busybox sleep "+seconds)
-	p := start(t, "run", "022", nil, "build", repo.URL(), "--work", t.TempDir(), "--buildkit", testenv.BuildKit(t))
-	eventually(t, p, "the step to start", func() bool { return running(t, seconds) })
+	p := startBuilder(t, "run", "022", nil, "build", repo.URL(), "--work", t.TempDir(), "--buildkit", testenv.BuildKit(t))
+	eventually(t, p, "the step to start", func() bool { return isSleepRunning(t, seconds) })
 	p.kill()
-	eventually(t, p, "the step to end", func() bool { return !running(t, seconds) })
+	eventually(t, p, "the step to end", func() bool { return !isSleepRunning(t, seconds) })
 }
 
 func TestNetworkFlags(t *testing.T) {
 	t.Parallel()
 	for value, want := range map[string]string{"on": "network on", "off": "network off", "": "network off"} {
 		o := &options{work: t.TempDir(), toolchain: "container", buildKit: "unix:///unused.sock", network: value}
-		b, err := o.builder(t.Context(), nil)
+		b, err := o.newBuilder(t.Context(), nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -57,15 +57,15 @@ func TestNetworkFlags(t *testing.T) {
 	}
 }
 
-// running says whether a process of the machine has the word as its last argument.
-func running(t *testing.T, word string) bool {
+// isSleepRunning reports whether a sleep process with the given argument exists.
+func isSleepRunning(t *testing.T, seconds string) bool {
 	t.Helper()
 	found, err := filepath.Glob("/proc/[0-9]*/cmdline")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, name := range found {
-		if line, err := os.ReadFile(name); err == nil && strings.HasSuffix(string(line), "sleep\x00"+word+"\x00") {
+		if line, err := os.ReadFile(name); err == nil && strings.HasSuffix(string(line), "sleep\x00"+seconds+"\x00") {
 			return true
 		}
 	}

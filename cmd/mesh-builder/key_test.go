@@ -8,8 +8,8 @@ import (
 	"github.com/mesh-control/mesh/internal/pki"
 )
 
-// The file is replaced while the builder runs, as it is when the builder is issued again.
-func TestKeyThatWasIssuedAgainIsUsedWithoutARestart(t *testing.T) {
+// mesh builder issue replaces the key file while the builder is running.
+func TestReissuedKeyIsUsedWithoutRestart(t *testing.T) {
 	t.Parallel()
 	const url = "https://forge.example/a.git"
 	o := &options{key: filepath.Join(t.TempDir(), "key")}
@@ -26,10 +26,10 @@ func TestKeyThatWasIssuedAgainIsUsedWithoutARestart(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got, err := o.openCredential(url, sealed); err != nil || string(got) != value {
-			t.Errorf("%s opens to %q, %v", value, got, err)
+			t.Errorf("openCredential with the %s key = %q, %v, want the sealed value", value, got, err)
 		}
 		if got, err := o.openCredential(url+"/other", sealed); err == nil {
-			t.Errorf("it opens for another repository: %q", got)
+			t.Errorf("openCredential for another repository = %q, want an error", got)
 		}
 	}
 }

@@ -1,5 +1,5 @@
-// Command mesh-builder builds modules. Started without a verb it takes builds from the
-// broker, one at a time; `mesh-builder build DIR [PATH]` builds a local repository by hand.
+// Command mesh-builder builds modules. Without a subcommand it runs builds from the broker's queue, one at a
+// time. `mesh-builder build DIR [PATH]` runs a single manual build of a local repository.
 package main
 
 import (
@@ -10,13 +10,13 @@ import (
 	"syscall"
 )
 
-// garbage is how much of it there may be, in percent of what is held. A builder holds the bytes of
-// files, in which the collector has nothing to follow: it may come by three times as often as usual.
-const garbage = 33
+// gcPercent is the default GOGC. The heap is mostly file contents without pointers, so collecting three times
+// as often as usual is cheap.
+const gcPercent = 33
 
 func main() {
 	if os.Getenv("GOGC") == "" {
-		debug.SetGCPercent(garbage)
+		debug.SetGCPercent(gcPercent)
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()

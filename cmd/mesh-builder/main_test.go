@@ -22,12 +22,12 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// A test binary started with this variable is the program itself. Its value is the phase at
-// which it says so on standard output and waits to be killed, or "run".
-const asProgram = "MESH_BUILDER_TEST_STOP_AT"
+// stopAtEnv makes the test binary run as mesh-builder. Its value is "run", or a phase at which the builder
+// prints a line and waits to be killed.
+const stopAtEnv = "MESH_BUILDER_TEST_STOP_AT"
 
 func TestMain(m *testing.M) {
-	if stop := os.Getenv(asProgram); stop != "" {
+	if stop := os.Getenv(stopAtEnv); stop != "" {
 		ctx, cancel := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 		defer cancel()
 		os.Exit(run(ctx, os.Args[1:], os.Stdout, os.Stderr, stopAt(schema.Phase(stop))))
@@ -39,27 +39,27 @@ func stopAt(phase schema.Phase) func(schema.Phase) {
 	return func(p schema.Phase) {
 		if p == phase {
 			fmt.Println("reached", p)
-			select {} // SIGKILL is all that ends this
+			select {} // block until SIGKILL
 		}
 	}
 }
 
-// program is the real builder as a process of its own.
-type program struct {
+// builderProcess is a real builder running as a subprocess.
+type builderProcess struct {
 	t    *testing.T
 	cmd  *exec.Cmd
 	once sync.Once
 	log  *testenv.Buffer
-	// reached is closed when the program stands at the phase it stops at.
+	// reached is closed when the builder reaches its stop phase.
 	reached chan struct{}
 }
 
-// start runs the program with a umask and environment of its own; stop is a phase or "run".
-func start(t *testing.T, stop, umask string, env []string, args ...string) *program {
+// startBuilder starts a builder with the given umask and environment. stop is a phase or "run".
+func startBuilder(t *testing.T, stop, umask string, env []string, args ...string) *builderProcess {
 	t.Helper()
-	p := &program{t: t, log: &testenv.Buffer{}, reached: make(chan struct{})}
+	p := &builderProcess{t: t, log: &testenv.Buffer{}, reached: make(chan struct{})}
 	p.cmd = exec.Command("/bin/sh", append([]string{"-c", "umask " + umask + `; exec "$0" "$@"`, os.Args[0]}, args...)...)
-	p.cmd.Env = append([]string{asProgram + "=" + stop, "PATH=" + os.Getenv("PATH"), "HOME=" + t.TempDir()}, env...)
+	p.cmd.Env = append([]string{stopAtEnv + "=" + stop, "PATH=" + os.Getenv("PATH"), "HOME=" + t.TempDir()}, env...)
 	p.cmd.Stderr = p.log
 	out, err := p.cmd.StdoutPipe()
 	if err != nil {
@@ -69,7 +69,7 @@ func start(t *testing.T, stop, umask string, env []string, args ...string) *prog
 		t.Fatal(err)
 	}
 	lines := make(chan struct{})
-	t.Cleanup(func() { <-lines }) // which end with the program
+	t.Cleanup(func() { <-lines }) // the reader finishes when the process exits
 	t.Cleanup(p.stop)
 	go func() {
 		defer close(lines)
@@ -82,39 +82,38 @@ func start(t *testing.T, stop, umask string, env []string, args ...string) *prog
 	return p
 }
 
-// kill is kill -9, and waits for the end.
-func (p *program) kill() {
+// kill sends SIGKILL and waits for the process to exit.
+func (p *builderProcess) kill() {
 	p.once.Do(func() {
 		_ = p.cmd.Process.Kill()
 		_ = p.cmd.Wait()
 	})
 }
 
-// stop ends the program as whoever runs it does, and waits for the end: what it is making in its
-// engine goes with it.
-func (p *program) stop() {
+// stop sends SIGTERM, which lets the builder remove its containers, and waits for it to exit.
+func (p *builderProcess) stop() {
 	p.once.Do(func() {
-		late := time.AfterFunc(20*time.Second, func() { _ = p.cmd.Process.Kill() })
-		defer late.Stop()
+		killTimer := time.AfterFunc(20*time.Second, func() { _ = p.cmd.Process.Kill() })
+		defer killTimer.Stop()
 		_ = p.cmd.Process.Signal(syscall.SIGTERM)
 		_ = p.cmd.Wait()
 	})
 }
 
-// lab is the surroundings of builders: broker, registry, and a repository of one module.
+// lab provides a builder's dependencies: a broker, a registry and a repository.
 type lab struct {
 	*buildertest.Mesh
 	registry *registrytest.Registry
 	repo     *testenv.Repo
-	store    string // credential file
-	key      string // file
+	store    string // path of the registry credential
+	key      string // path of the builder's private key
 }
 
 func newLab(t *testing.T) *lab {
 	t.Helper()
 	l := &lab{Mesh: buildertest.New(t), registry: registrytest.Start(t), repo: testenv.Git(t)}
 	config := l.registry.Config()
-	l.store = credential(t, schema.Credential{URL: config.URL, Fingerprint: config.Fingerprint, Password: config.Token})
+	l.store = writeCredential(t, schema.Credential{URL: config.URL, Fingerprint: config.Fingerprint, Password: config.Token})
 	l.key = filepath.Join(t.TempDir(), "key")
 	private, _, err := pki.NewSealingKey()
 	if err == nil {
@@ -126,7 +125,7 @@ func newLab(t *testing.T) *lab {
 	return l
 }
 
-func credential(t testing.TB, c schema.Credential) string {
+func writeCredential(t testing.TB, c schema.Credential) string {
 	t.Helper()
 	data, err := json.Marshal(c)
 	if err != nil {
@@ -139,11 +138,11 @@ func credential(t testing.TB, c schema.Credential) string {
 	return file
 }
 
-// worker starts a builder on the queue.
-func (l *lab) worker(t *testing.T, name, work, stop string) *program {
+// startWorker starts a builder on the queue.
+func (l *lab) startWorker(t *testing.T, name, work, stop string) *builderProcess {
 	t.Helper()
-	broker := credential(t, schema.Credential{URL: l.BuilderURL(name), Fingerprint: l.Fingerprint})
-	return start(t, stop, "022", nil,
+	broker := writeCredential(t, schema.Credential{URL: l.BuilderURL(name), Fingerprint: l.Fingerprint})
+	return startBuilder(t, stop, "022", nil,
 		"--broker-credential", broker, "--store-credential", l.store, "--key", l.key, "--work", work, "--name", name)
 }
 
@@ -153,7 +152,7 @@ func (l *lab) writeModule(name string) {
 	l.repo.Write(name+"/site/index.html", "<p>"+name+"</p>\n")
 }
 
-func TestS1_042_BuilderKilledInAnyPhaseLeavesTheWorkToAnother(t *testing.T) {
+func TestBuildIsRetriedAfterKillInEachPhase(t *testing.T) {
 	l := newLab(t)
 	for _, phase := range schema.Phases {
 		l.writeModule("killed-in-" + string(phase))
@@ -162,7 +161,7 @@ func TestS1_042_BuilderKilledInAnyPhaseLeavesTheWorkToAnother(t *testing.T) {
 	client := l.registry.Client(t)
 	for _, phase := range schema.Phases {
 		name, work := "killed-in-"+string(phase), t.TempDir()
-		first := l.worker(t, "first", work, string(phase))
+		first := l.startWorker(t, "first", work, string(phase))
 		l.Order(schema.Job{ID: name, Repository: l.repo.URL(), Path: name})
 		select {
 		case <-first.reached:
@@ -172,16 +171,17 @@ func TestS1_042_BuilderKilledInAnyPhaseLeavesTheWorkToAnother(t *testing.T) {
 		first.kill()
 		left, err := os.ReadDir(filepath.Join(work, "builds"))
 		if err != nil || len(left) != 1 && phase != schema.PhaseAnnounce {
-			t.Errorf("killed in %s: %v, %v", phase, left, err)
+			t.Errorf("killed in %s: build directories = %v, %v, want one", phase, left, err)
 		}
-		if phase != schema.PhaseAnnounce && published(t, l.registry, name) {
-			t.Errorf("killed in %s, and a manifest is there", phase)
+		if phase != schema.PhaseAnnounce && hasManifest(t, l.registry, name) {
+			t.Errorf("killed in %s: a manifest was published, want none", phase)
 		}
 
-		second := l.worker(t, "second", work, "run") // the same directory: it sweeps what is left
+		second := l.startWorker(t, "second", work, "run") // reuses the directory, so it must clean up after the first
 		result := l.Next()
 		if result.ID != name || result.Builder != "second" || result.Outcome != schema.OutcomeBuilt {
-			t.Fatalf("killed in %s: %s by %s: %s %+v\n%s", phase, result.ID, result.Builder, result.Outcome, result.Error, second.log)
+			t.Fatalf("killed in %s: got result %s from %s: %s %+v, want a successful build by the second builder\n%s",
+				phase, result.ID, result.Builder, result.Outcome, result.Error, second.log)
 		}
 		manifest, err := client.Manifest(t.Context(), name, result.Digest)
 		if err != nil {
@@ -189,24 +189,24 @@ func TestS1_042_BuilderKilledInAnyPhaseLeavesTheWorkToAnother(t *testing.T) {
 		}
 		for artifact, built := range manifest.Artifacts {
 			if ok, err := client.HasBlob(t.Context(), "modules/"+name, built.Digest); err != nil || !ok {
-				t.Errorf("killed in %s: %s of the manifest does not resolve: %v", phase, artifact, err)
+				t.Errorf("killed in %s: artifact %s is missing from the registry: %v", phase, artifact, err)
 			}
 		}
 		l.Settled()
 		if left, err := os.ReadDir(filepath.Join(work, "builds")); err != nil || len(left) > 0 {
-			t.Errorf("killed in %s: left over %v, %v", phase, left, err)
+			t.Errorf("killed in %s: build directories after the retry = %v, %v, want none", phase, left, err)
 		}
 		second.kill()
 	}
 	select {
 	case more := <-l.Results:
-		t.Errorf("a second result of %s", more.ID)
+		t.Errorf("duplicate result for %s", more.ID)
 	default:
 	}
 }
 
-// published says whether a module has any manifest, by looking into the registry's store.
-func published(t *testing.T, r *registrytest.Registry, module string) bool {
+// hasManifest reports whether the registry's storage contains a manifest of the module.
+func hasManifest(t *testing.T, r *registrytest.Registry, module string) bool {
 	t.Helper()
 	found, err := filepath.Glob(filepath.Join(r.Dir, "docker/registry/v2/repositories/modules", module, "_manifests/tags/*"))
 	if err != nil {

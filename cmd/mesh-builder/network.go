@@ -14,7 +14,7 @@ import (
 func (o *options) stepNetwork() (builder.Network, error) {
 	network := builder.Network{Proxy: o.httpProxy, NoProxy: o.noProxy, CABundle: o.caBundle, GoPrivate: o.goPrivate, Mirrors: map[string]string{}}
 	for _, language := range compile.Languages() {
-		network.Mirrors[language] = o.proxy(language)
+		network.Mirrors[language] = o.packageRegistry(language)
 	}
 	switch o.network {
 	case "on", "true":

@@ -48,42 +48,44 @@ type options struct {
 	limits           engine.Limits
 	minFree          int64
 
-	byHand  bool
+	manual  bool
 	onPhase func(schema.Phase)
 	closers []func()
 }
 
-func (o *options) flags(f *pflag.FlagSet) {
+func (o *options) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&o.storeCredential, "store-credential", "", "file with the registry's URL, certificate and token")
-	f.StringVar(&o.work, "work", "", "directory of this builder alone (default for a build by hand: one in the user's cache directory)")
-	f.StringVar(&o.engine, "engine", "", "container engine for toolchain containers, as unix:///run/docker.sock")
-	f.StringVar(&o.name, "name", "", "name in results (default: the machine's)")
-	f.StringVar(&o.toolchain, "toolchain", "host", "host: the machine's own; container: images named by --toolchain-image")
-	f.StringToStringVar(&o.toolchainImages, "toolchain-image", nil, "language=reference of a toolchain image; languages are "+strings.Join(compile.Languages(), ", "))
+	f.StringVar(&o.work, "work", "", "working directory, not shared with other builders (default for manual builds: in the user's cache directory)")
+	f.StringVar(&o.engine, "engine", "", "container engine for toolchain containers, such as unix:///run/docker.sock")
+	f.StringVar(&o.name, "name", "", "builder name reported in results (default: the hostname)")
+	f.StringVar(&o.toolchain, "toolchain", "host", "where compilers run: host (installed on this machine) or container (see --toolchain-image)")
+	f.StringToStringVar(&o.toolchainImages, "toolchain-image", nil,
+		"language=reference of a toolchain image; languages are "+strings.Join(compile.Languages(), ", "))
 	f.StringVar(&o.caBundle, "ca-bundle", "", "file of certificates trusted for git, module proxies, outside registries and build steps")
 	f.StringVar(&o.key, "key", "", "file with this builder's private key: repository credentials are sealed to it, and provenance is signed with it")
 	f.StringVar(&o.goProxy, "go-proxy", "", "GOPROXY while dependencies are fetched")
-	f.StringToStringVar(&o.registries, "package-registry", nil, "language=where its packages are fetched from, as node=https://…; go has --go-proxy")
-	f.StringSliceVar(&o.insecure, "outside-insecure", nil, "outside registries spoken to without TLS, as 127.0.0.1:5001")
+	f.StringToStringVar(&o.registries, "package-registry", nil, "package registry as language=URL, such as node=https://…; for Go, use --go-proxy")
+	f.StringSliceVar(&o.insecure, "outside-insecure", nil, "outside registries to access without TLS, such as 127.0.0.1:5001")
 	f.StringSlice("trust", nil, "deprecated and ignored: BuildKit confines the builds of all repositories")
-	f.StringVar(&o.buildKit, "buildkit", os.Getenv("BUILDKIT_HOST"), "address of buildkitd, as unix:///run/buildkit/buildkitd.sock; without one, images are refused")
+	f.StringVar(&o.buildKit, "buildkit", os.Getenv("BUILDKIT_HOST"),
+		"address of buildkitd, such as unix:///run/buildkit/buildkitd.sock; required to build images")
 	f.StringVar(&o.network, "network", "off", "network access for build steps: on or off")
 	f.StringVar(&o.httpProxy, "http-proxy", "", "URL of a proxy for HTTP and HTTPS, used by the builder and by build steps")
 	f.StringVar(&o.noProxy, "no-proxy", "", "comma-separated hosts that bypass the proxy")
 	f.StringVar(&o.goPrivate, "go-private", "", "GOPRIVATE while dependencies are fetched")
-	f.Int64Var(&o.limits.Memory, "memory", 0, "bytes of memory an image build or a compiler in a container may use; 0 is three quarters of the machine's, -1 no limit")
-	f.Float64Var(&o.limits.CPUs, "cpus", 0, "processors they may use; 0 is no limit")
-	f.Int64Var(&o.limits.Processes, "processes", 4096, "processes a toolchain container may have; 0 is no limit")
-	f.Int64Var(&o.minFree, "min-free", builder.DefaultMinFree, "bytes that stay free on the disks a build writes to")
+	f.Int64Var(&o.limits.Memory, "memory", 0, "memory limit in bytes for image builds and toolchain containers; 0 is three quarters of RAM, -1 no limit")
+	f.Float64Var(&o.limits.CPUs, "cpus", 0, "CPU limit for image builds and toolchain containers; 0 is no limit")
+	f.Int64Var(&o.limits.Processes, "processes", 4096, "process limit for a toolchain container; 0 is no limit")
+	f.Int64Var(&o.minFree, "min-free", builder.DefaultMinFree, "minimum free bytes on the disks that a build writes to")
 }
 
-// builder wires the parts in the order the data flows.
-func (o *options) builder(ctx context.Context, log *slog.Logger) (*builder.Builder, error) {
-	if err := o.defaults(); err != nil {
+// newBuilder creates a Builder and its clients from the options.
+func (o *options) newBuilder(ctx context.Context, log *slog.Logger) (*builder.Builder, error) {
+	if err := o.applyDefaults(); err != nil {
 		return nil, err
 	}
 	b := &builder.Builder{
-		Name: o.name, Work: o.work, AllowLocal: o.byHand, BuildKit: o.buildKit, Limits: o.limits, MinFree: o.minFree, OnPhase: o.onPhase, Log: log,
+		Name: o.name, Work: o.work, AllowLocal: o.manual, BuildKit: o.buildKit, Limits: o.limits, MinFree: o.minFree, OnPhase: o.onPhase, Log: log,
 	}
 	var err error
 	if b.Network, err = o.stepNetwork(); err != nil {
@@ -93,7 +95,7 @@ func (o *options) builder(ctx context.Context, log *slog.Logger) (*builder.Build
 		return nil, err
 	}
 	if o.storeCredential != "" {
-		config, err := o.registry(log)
+		config, err := o.loadRegistryConfig(log)
 		if err != nil {
 			return nil, err
 		}
@@ -101,10 +103,10 @@ func (o *options) builder(ctx context.Context, log *slog.Logger) (*builder.Build
 			return nil, fmt.Errorf("%s: %w", o.storeCredential, err)
 		}
 		o.closers = append(o.closers, b.Registry.Close)
-		b.Renew = o.renew(b.Registry, config, log)
+		b.Renew = o.registryConfigReloader(b.Registry, config, log)
 	}
 	if o.engine != "" {
-		e, err := engine.Open(o.engine, o.owner())
+		e, err := engine.Open(o.engine, o.engineOwner())
 		if err != nil {
 			return nil, err
 		}
@@ -117,12 +119,12 @@ func (o *options) builder(ctx context.Context, log *slog.Logger) (*builder.Build
 		}
 		b.Open, b.OpenAccess, b.SigningKey = o.openCredential, o.openAccess, o.signingKey
 	}
-	b.Toolchains, err = o.toolchains(ctx, b, log)
+	b.Toolchains, err = o.findToolchains(ctx, b, log)
 	return b, err
 }
 
-// openCredential opens a repository's credential with the key in the file as it is now: a
-// builder that is issued again gets another.
+// openCredential decrypts a repository credential. It reads the key file on each call, because mesh builder
+// issue replaces the key.
 func (o *options) openCredential(url string, sealed schema.Sealed) ([]byte, error) {
 	private, err := os.ReadFile(o.key)
 	if err != nil {
@@ -131,7 +133,7 @@ func (o *options) openCredential(url string, sealed schema.Sealed) ([]byte, erro
 	return pki.OpenRepository(private, pki.RepositoryCredential, url, sealed)
 }
 
-// openAccess opens a job's registry logins and build secrets.
+// openAccess decrypts a job's registry logins and build secrets.
 func (o *options) openAccess(url string, sealed schema.Sealed) ([]byte, error) {
 	private, err := os.ReadFile(o.key)
 	if err != nil {
@@ -140,7 +142,7 @@ func (o *options) openAccess(url string, sealed schema.Sealed) ([]byte, error) {
 	return pki.OpenRepository(private, pki.BuildAccess, url, sealed)
 }
 
-// signingKey is derived from the key in the file as it is now.
+// signingKey derives the provenance signing key from the current key file.
 func (o *options) signingKey() (ed25519.PrivateKey, error) {
 	private, err := os.ReadFile(o.key)
 	if err != nil {
@@ -158,7 +160,7 @@ func (o *options) close() {
 // nodeBuildKit is the socket of the daemon that the builder module runs.
 const nodeBuildKit = "/var/lib/mesh/buildkit/daemon/run/buildkitd.sock"
 
-func (o *options) defaults() error {
+func (o *options) applyDefaults() error {
 	if o.name == "" {
 		host, err := os.Hostname()
 		if err != nil {
@@ -166,15 +168,15 @@ func (o *options) defaults() error {
 		}
 		o.name = strings.ToLower(host)
 	}
-	if o.work == "" && o.byHand {
-		if err := o.takeWork(); err != nil {
+	if o.work == "" && o.manual {
+		if err := o.acquireWorkDir(); err != nil {
 			return err
 		}
 	}
-	if _, err := os.Stat(nodeBuildKit); err == nil && o.byHand && o.buildKit == "" {
+	if _, err := os.Stat(nodeBuildKit); err == nil && o.manual && o.buildKit == "" {
 		o.buildKit = "unix://" + nodeBuildKit
 	}
-	o.limits.Memory = o.memory()
+	o.limits.Memory = o.memoryLimit()
 	if o.work == "" {
 		return &usageError{errors.New("--work is required")}
 	}
@@ -188,9 +190,9 @@ func (o *options) defaults() error {
 	return nil
 }
 
-// takeWork takes the first directory of the user's that no other build by hand has. The next one
-// there sweeps what a build left that was killed.
-func (o *options) takeWork() error {
+// acquireWorkDir locks the first working directory in the user's cache that no other manual build is using.
+// Directories are reused, so the next build cleans up after one that was killed.
+func (o *options) acquireWorkDir() error {
 	root, err := os.UserCacheDir()
 	if err != nil {
 		return &usageError{fmt.Errorf("--work is required: %w", err)}
@@ -200,7 +202,7 @@ func (o *options) takeWork() error {
 		if err := os.MkdirAll(dir, 0o700); err != nil {
 			return err
 		}
-		taken, err := lock.Exclusive(filepath.Join(dir, "taken"))
+		dirLock, err := lock.Exclusive(filepath.Join(dir, "taken"))
 		if errors.Is(err, lock.ErrHeld) {
 			continue
 		}
@@ -208,16 +210,16 @@ func (o *options) takeWork() error {
 			return err
 		}
 		o.work = dir
-		o.closers = append(o.closers, func() { _ = taken.Close() })
+		o.closers = append(o.closers, func() { _ = dirLock.Close() })
 		return nil
 	}
 }
 
-// owner is the name of what a builder makes in its engine, and sweeps there. A build by hand shares
-// its machine's name with others, and none of them may sweep what another is at: they differ by
-// their working directories. No builder's name has a dot.
-func (o *options) owner() string {
-	if !o.byHand {
+// engineOwner returns the owner name under which this builder creates and cleans up objects in the container
+// engine. Manual builds share the hostname and must not remove each other's objects, so they append a hash of
+// their working directory. The dot prevents a clash with a builder name.
+func (o *options) engineOwner() string {
+	if !o.manual {
 		return o.name
 	}
 	work, err := filepath.Abs(o.work)
@@ -228,8 +230,9 @@ func (o *options) owner() string {
 	return o.name + ".hand-" + hex.EncodeToString(sum[:6])
 }
 
-// memory is the limit of a machine's memory: a build that takes all of it takes it from others.
-func (o *options) memory() int64 {
+// memoryLimit returns a build's memory limit, or 0 for none. The default leaves a quarter of RAM for other
+// workloads.
+func (o *options) memoryLimit() int64 {
 	var machine syscall.Sysinfo_t
 	if o.limits.Memory != 0 || syscall.Sysinfo(&machine) != nil {
 		return max(o.limits.Memory, 0)
@@ -237,29 +240,30 @@ func (o *options) memory() int64 {
 	return int64(machine.Totalram) * int64(machine.Unit) / 4 * 3
 }
 
-func (o *options) registry(log *slog.Logger) (registry.Config, error) {
+func (o *options) loadRegistryConfig(log *slog.Logger) (registry.Config, error) {
 	c, err := readCredential(o.storeCredential, "--store-credential")
 	return registry.Config{URL: c.URL, CA: c.CA, Fingerprint: c.Fingerprint, Token: c.Password, Log: log, Insecure: o.insecure}, err
 }
 
-// renew follows a registry that the mesh has moved: the host replaces the credential's file and
-// starts nothing anew for it.
-func (o *options) renew(client *registry.Client, used registry.Config, log *slog.Logger) func() {
+// registryConfigReloader returns a function that updates client from the credential file. When the registry
+// moves, the host replaces that file without restarting the builder.
+func (o *options) registryConfigReloader(client *registry.Client, current registry.Config, log *slog.Logger) func() {
 	return func() {
-		now, err := o.registry(log)
-		if err == nil && (now.URL != used.URL || now.CA != used.CA || now.Fingerprint != used.Fingerprint || now.Token != used.Token) {
-			if err = client.Update(now); err == nil {
-				used = now
-				log.Info("the registry is another one now", "registry", now.URL)
+		loaded, err := o.loadRegistryConfig(log)
+		if err == nil && (loaded.URL != current.URL || loaded.CA != current.CA ||
+			loaded.Fingerprint != current.Fingerprint || loaded.Token != current.Token) {
+			if err = client.Update(loaded); err == nil {
+				current = loaded
+				log.Info("registry configuration changed", "registry", loaded.URL)
 			}
 		}
 		if err != nil {
-			log.Warn("the registry's credential cannot be read, the one before serves", "error", err)
+			log.Warn("failed to reload the registry credential; using the previous one", "error", err)
 		}
 	}
 }
 
-// readCredential reads a credential file. No error repeats what is in it.
+// readCredential reads a credential file. Its errors never quote the file's content.
 func readCredential(file, flag string) (schema.Credential, error) {
 	var c schema.Credential
 	if file == "" {
@@ -270,7 +274,7 @@ func readCredential(file, flag string) (schema.Credential, error) {
 		return c, err
 	}
 	if json.Unmarshal(data, &c) != nil || c.URL == "" {
-		return c, fmt.Errorf("%s: is not a credential with a url", file)
+		return c, fmt.Errorf("%s: invalid credential file: expected JSON with a url field", file)
 	}
 	return c, nil
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// golden are the digests of the artifacts below, on every machine and in every release. What a
-// compiler makes is golden for its version, and the version stands in the manifest.
+// golden holds the expected artifact digests, which must not vary between machines or releases. Compiled
+// artifacts are keyed by the toolchain version in the manifest.
 var golden = map[string]string{
 	"site":          "sha256:03484a05666fa6c527f20febe16aab2291600cbebe8509c8468097cf04f31f96",
 	"tiny":          "sha256:5d678f265dc9dce69c4900aaeef0a11dd58aabf5a6d3a3775bd8c50e5791706f",
@@ -26,44 +26,45 @@ var golden = map[string]string{
 
 // Two builders that share nothing build one commit: each has its own name, daemon, registry,
 // umask, time zone and locale, and the second builds later than the first.
-func TestS1_091_TwoBuildersGiveEqualDigestsForAllFourKinds(t *testing.T) {
+func TestIndependentBuildersProduceEqualDigests(t *testing.T) {
 	first, second := newLab(t), newLab(t)
 	writeAllKinds(first)
 	commit := first.repo.Commit("all kinds")
 	daemons := []string{testenv.BuildKit(t), testenv.StartBuildKit(t, testenv.BuildKitOptions{}).Address}
 
 	var results []schema.Result
-	for i, one := range []struct {
+	for i, tt := range []struct {
 		lab        *lab
 		name, mask string
-		cache      string // of compiled packages; "" begins without any
+		cache      string // Go build cache; empty for a cold build
 		env        []string
 	}{
 		{first, "alpha", "022", warmCache(t), []string{"TZ=UTC", "LANG=C"}},
-		{second, "omega", "077", "", []string{"TZ=Pacific/Kiritimati", "LANG=tr_TR.UTF-8", "LC_ALL=tr_TR.UTF-8", "USER=somebody", "GOMAXPROCS=1", "GOFLAGS=-trimpath=false"}},
+		{second, "omega", "077", "", []string{"TZ=Pacific/Kiritimati", "LANG=tr_TR.UTF-8",
+			"LC_ALL=tr_TR.UTF-8", "USER=somebody", "GOMAXPROCS=1", "GOFLAGS=-trimpath=false"}},
 	} {
-		carryTiny(t, one.lab.registry.Client(t))
-		broker := credential(t, schema.Credential{URL: first.BuilderURL(one.name), Fingerprint: first.Fingerprint})
-		p := start(t, "run", one.mask, one.env, "--broker-credential", broker, "--store-credential", one.lab.store,
-			"--work", workDir(t, one.cache), "--name", one.name, "--buildkit", daemons[i],
+		importTinyImage(t, tt.lab.registry.Client(t))
+		broker := writeCredential(t, schema.Credential{URL: first.BuilderURL(tt.name), Fingerprint: first.Fingerprint})
+		p := startBuilder(t, "run", tt.mask, tt.env, "--broker-credential", broker, "--store-credential", tt.lab.store,
+			"--work", workDir(t, tt.cache), "--name", tt.name, "--buildkit", daemons[i],
 			"--trust", "*") // deprecated, and still accepted
-		first.Order(schema.Job{ID: "by-" + one.name, Repository: first.repo.URL(), Path: "modules/all"})
+		first.Order(schema.Job{ID: "by-" + tt.name, Repository: first.repo.URL(), Path: "modules/all"})
 		var result schema.Result
-		select { // the two labs read results of one broker: whichever was given it
+		select { // both labs consume the same result queue, so either may receive it
 		case result = <-first.Results:
 		case result = <-second.Results:
 		case <-timeout():
 			t.Fatalf("no result\n%s", p.log)
 		}
-		if result.Outcome != schema.OutcomeBuilt || result.Builder != one.name || result.Commit != commit {
-			t.Fatalf("%s: %s %+v\n%s", one.name, result.Outcome, result.Error, result.Log)
+		if result.Outcome != schema.OutcomeBuilt || result.Builder != tt.name || result.Commit != commit {
+			t.Fatalf("%s: outcome = %s %+v, want a successful build of the commit by this builder\n%s", tt.name, result.Outcome, result.Error, result.Log)
 		}
 		p.stop()
 		results = append(results, result)
 	}
 	a, b := results[0], results[1]
 	if len(a.Manifest.Artifacts) != 4 {
-		t.Fatalf("%d artifacts", len(a.Manifest.Artifacts))
+		t.Fatalf("got %d artifacts, want 4", len(a.Manifest.Artifacts))
 	}
 	for name, built := range a.Manifest.Artifacts {
 		other := b.Manifest.Artifacts[name]
@@ -74,21 +75,21 @@ func TestS1_091_TwoBuildersGiveEqualDigestsForAllFourKinds(t *testing.T) {
 			}
 		}
 		if ok && built.Digest != want && runtime.GOARCH == "amd64" {
-			t.Errorf("%s is %s, golden is %s", name, built.Digest, want)
+			t.Errorf("%s: digest = %s, want %s", name, built.Digest, want)
 		}
 		if built.Digest != other.Digest || built.Image != other.Image || built.Size != other.Size {
-			t.Errorf("%s: %+v and %+v", name, built, other)
+			t.Errorf("%s differs between builders: %+v and %+v", name, built, other)
 		}
 	}
 	if a.Digest != b.Digest {
-		t.Errorf("manifests %s and %s", a.Digest, b.Digest)
+		t.Errorf("manifest digests differ: %s and %s", a.Digest, b.Digest)
 	}
-	if !maps.Equal(storeOf(t, first), storeOf(t, second)) {
+	if !maps.Equal(listBlobs(t, first), listBlobs(t, second)) {
 		t.Error("the two registries hold different blobs")
 	}
 }
 
-// warmCache is kept between runs, so that the standard library is compiled once less.
+// warmCache returns a cache directory that persists between runs, to avoid recompiling the standard library.
 func warmCache(t *testing.T) string {
 	t.Helper()
 	dir := filepath.Join(os.TempDir(), "mesh-builder-test-go")
@@ -98,7 +99,7 @@ func warmCache(t *testing.T) string {
 	return dir
 }
 
-// workDir makes a builder's directory, with a cache of compiled packages when one is given.
+// workDir creates a builder's working directory and links the Go build cache into it, if one is given.
 func workDir(t *testing.T, cache string) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -114,12 +115,12 @@ func workDir(t *testing.T, cache string) string {
 	return dir
 }
 
-// storeOf lists the blobs of a registry.
-func storeOf(t *testing.T, l *lab) map[string]bool {
+// listBlobs lists the blobs of a registry.
+func listBlobs(t *testing.T, l *lab) map[string]bool {
 	t.Helper()
 	found, err := filepath.Glob(filepath.Join(l.registry.Dir, "docker/registry/v2/blobs/sha256/*/*"))
 	if err != nil || len(found) == 0 {
-		t.Fatalf("%d blobs, %v", len(found), err)
+		t.Fatalf("found %d blobs, %v, want at least one", len(found), err)
 	}
 	blobs := map[string]bool{}
 	for _, f := range found {
@@ -153,8 +154,8 @@ func writeAllKinds(l *lab) {
 	l.repo.Write("modules/all/image/sub/file", "text\n")
 }
 
-// carryTiny carries a small image in as docker.io/library/tiny:1.0.
-func carryTiny(t *testing.T, client *registry.Client) {
+// importTinyImage imports a small image as docker.io/library/tiny:1.0.
+func importTinyImage(t *testing.T, client *registry.Client) {
 	t.Helper()
 	dir := t.TempDir()
 	var tar bytes.Buffer
@@ -176,7 +177,7 @@ func carryTiny(t *testing.T, client *registry.Client) {
 	}
 }
 
-func TestS1_066_StartedByHandItBuildsALocalDirectory(t *testing.T) {
+func TestManualBuildOfLocalDirectory(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	for name, text := range map[string]string{
@@ -202,24 +203,24 @@ func TestS1_066_StartedByHandItBuildsALocalDirectory(t *testing.T) {
 		var out, log bytes.Buffer
 		code := run(t.Context(), []string{"build", dir, path, "--toolchain", "container"}, &out, &log, nil)
 		if code != want {
-			t.Errorf("%s: exit %d\n%s%s", path, code, &out, &log)
+			t.Errorf("%s: exit code = %d, want %d\n%s%s", path, code, want, &out, &log)
 		}
 		if text := map[int]string{exitOK: "built m from commit", exitFailed: "ModuleFileNotFound"}[want]; !bytes.Contains(out.Bytes(), []byte(text)) {
-			t.Errorf("%s: %s", path, &out)
+			t.Errorf("%s: output = %q, want %q", path, &out, text)
 		}
 	}
 }
 
-func TestWrongUse(t *testing.T) {
+func TestUsageErrors(t *testing.T) {
 	t.Parallel()
-	store := credential(t, schema.Credential{URL: "https://127.0.0.1:1", Fingerprint: "sha256:00"})
+	store := writeCredential(t, schema.Credential{URL: "https://127.0.0.1:1", Fingerprint: "sha256:00"})
 	for _, args := range [][]string{
 		{"--colour"}, {}, {"build"}, {"build", "a", "b", "c"},
 		{"build", ".", "--toolchain", "none", "--store-credential", store},
 	} {
 		var out, log bytes.Buffer
 		if code := run(t.Context(), args, &out, &log, nil); code != exitUsage || log.Len() == 0 {
-			t.Errorf("%q: exit %d, %s", args, code, &log)
+			t.Errorf("%q: exit code = %d, stderr = %q, want a usage error", args, code, &log)
 		}
 	}
 }

@@ -15,26 +15,27 @@ import (
 	"github.com/mesh-control/mesh/builder/toolchain"
 )
 
-// toolchains gives this builder's, by language. One that is not there is missing from the map,
-// and bundles of its language will say so.
-func (o *options) toolchains(ctx context.Context, b *builder.Builder, log *slog.Logger) (map[string]toolchain.Toolchain, error) {
+// findToolchains returns the available toolchains by language. A missing toolchain is not an error until a
+// bundle needs it.
+func (o *options) findToolchains(ctx context.Context, b *builder.Builder, log *slog.Logger) (map[string]toolchain.Toolchain, error) {
 	found := map[string]toolchain.Toolchain{}
 	owner := o.name
-	if o.byHand { // all of them share images and caches, and none with the builder of the node
+	if o.manual { // manual builds share images and caches with each other, but not with the node's builder
 		owner += ".hand"
 	}
 	switch o.toolchain {
 	case "host":
 		for _, language := range compile.Languages() {
 			program, err := toolchain.Find(ctx, language)
-			if err != nil { // the others serve all the same
+			if err != nil { // the other languages remain usable
 				if !errors.Is(err, toolchain.ErrNotInstalled) {
 					log.Warn("toolchain cannot be used", "language", language, "error", err)
 				}
 				continue
 			}
 			found[language] = toolchain.Host{
-				Language: language, Program: program, Caches: o.caches(language), Proxy: o.proxy(language), Private: o.goPrivate, CABundle: o.caBundle, Trusted: o.byHand,
+				Language: language, Program: program, Caches: o.cacheDirs(language), Proxy: o.packageRegistry(language),
+				Private: o.goPrivate, CABundle: o.caBundle, Trusted: o.manual,
 			}
 		}
 		return found, nil
@@ -44,14 +45,15 @@ func (o *options) toolchains(ctx context.Context, b *builder.Builder, log *slog.
 				continue
 			}
 			if !slices.Contains(compile.Languages(), language) {
-				return nil, &usageError{fmt.Errorf("--toolchain-image: no language %q; there are %s", language, strings.Join(compile.Languages(), ", "))}
+				return nil, &usageError{fmt.Errorf("--toolchain-image: unknown language %q; use one of: %s",
+					language, strings.Join(compile.Languages(), ", "))}
 			}
 			if b.Engine == nil || b.Registry == nil {
 				return nil, &usageError{errors.New("--toolchain container needs --engine and --store-credential")}
 			}
 			found[language] = &toolchain.Container{
 				Language: language, Engine: b.Engine, Registry: b.Registry, Owner: owner, Image: image, Work: filepath.Join(o.work, builder.Builds),
-				Proxy: o.proxy(language), Private: o.goPrivate, CABundle: o.caBundle, Limits: o.limits, Log: log,
+				Proxy: o.packageRegistry(language), Private: o.goPrivate, CABundle: o.caBundle, Limits: o.limits, Log: log,
 			}
 		}
 		return found, nil
@@ -59,18 +61,18 @@ func (o *options) toolchains(ctx context.Context, b *builder.Builder, log *slog.
 	return nil, &usageError{fmt.Errorf("--toolchain %q is neither host nor container", o.toolchain)}
 }
 
-func (o *options) proxy(language string) string {
+func (o *options) packageRegistry(language string) string {
 	if language == compile.Go && o.goProxy != "" {
 		return o.goProxy
 	}
 	return o.registries[language]
 }
 
-// caches of a language lie in the working directory; those of builds by hand, which share them and
-// not their working directories, in the user's cache.
-func (o *options) caches(language string) map[string]string {
+// cacheDirs returns a language's cache directories by name. They are in the working directory, except for
+// manual builds, which share them in the user's cache directory.
+func (o *options) cacheDirs(language string) map[string]string {
 	root := filepath.Join(o.work, builder.Caches)
-	if o.byHand {
+	if o.manual {
 		if dir, err := os.UserCacheDir(); err == nil {
 			root = filepath.Join(dir, "mesh-builder")
 		}

@@ -18,19 +18,19 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// front stands before the broker with a certificate of its own, which can be changed.
-type front struct {
+// brokerProxy is a TLS proxy for the broker, with a replaceable certificate.
+type brokerProxy struct {
 	address string
 	broker  string
 
-	mu     sync.Mutex
-	config *tls.Config
-	open   []net.Conn
-	met    int // connections whose handshake the client ended well
+	mu       sync.Mutex
+	config   *tls.Config
+	open     []net.Conn
+	accepted int // connections on which the client accepted the certificate
 }
 
-// newFront gives a front before the broker of an AMQP URL.
-func newFront(t *testing.T, broker string) *front {
+// newBrokerProxy starts a proxy for the broker at an AMQP URL.
+func newBrokerProxy(t *testing.T, broker string) *brokerProxy {
 	t.Helper()
 	u, err := url.Parse(broker)
 	if err != nil {
@@ -40,23 +40,22 @@ func newFront(t *testing.T, broker string) *front {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := &front{address: listener.Addr().String(), broker: u.Host}
-	t.Cleanup(func() { _ = listener.Close(); f.cut() })
+	f := &brokerProxy{address: listener.Addr().String(), broker: u.Host}
+	t.Cleanup(func() { _ = listener.Close(); f.closeConnections() })
 	go func() {
 		for {
 			conn, err := listener.Accept()
 			if err != nil {
 				return
 			}
-			go f.carry(conn)
+			go f.forward(conn)
 		}
 	}()
 	return f
 }
 
-// certify gives the front another certificate and breaks every connection. The certificate's
-// fingerprint is returned.
-func (f *front) certify(t *testing.T) string {
+// rotateCertificate installs a new certificate, closes all connections and returns the new fingerprint.
+func (f *brokerProxy) rotateCertificate(t *testing.T) string {
 	t.Helper()
 	ca, err := pki.NewCA("front")
 	if err != nil {
@@ -75,13 +74,13 @@ func (f *front) certify(t *testing.T) string {
 		t.Fatal(err)
 	}
 	f.mu.Lock()
-	f.config, f.met = config, 0
+	f.config, f.accepted = config, 0
 	f.mu.Unlock()
-	f.cut()
+	f.closeConnections()
 	return pin
 }
 
-func (f *front) cut() {
+func (f *brokerProxy) closeConnections() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, c := range f.open {
@@ -90,22 +89,22 @@ func (f *front) cut() {
 	f.open = nil
 }
 
-func (f *front) carry(conn net.Conn) {
+func (f *brokerProxy) forward(conn net.Conn) {
 	f.mu.Lock()
 	client := tls.Server(conn, f.config)
 	f.open = append(f.open, client)
 	f.mu.Unlock()
 	defer client.Close()
-	// A client of TLS 1.3 that refuses the certificate says so after the server's handshake:
-	// what counts is that it speaks.
+	// A TLS 1.3 client may reject the certificate after the server's handshake, so count only clients that
+	// send data.
 	first := make([]byte, 8)
 	if _, err := io.ReadFull(client, first); err != nil {
 		return
 	}
 	f.mu.Lock()
-	f.met++
+	f.accepted++
 	f.mu.Unlock()
-	//nolint:gosec // the broker of this test; the builder is what is being tested
+	//nolint:gosec // only the builder's certificate check is under test
 	broker, err := tls.Dial("tcp", f.broker, &tls.Config{InsecureSkipVerify: true})
 	if err != nil {
 		return
@@ -121,14 +120,14 @@ func (f *front) carry(conn net.Conn) {
 	_, _ = io.Copy(client, broker)
 }
 
-func (f *front) spoken() int {
+func (f *brokerProxy) acceptedCount() int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.met
+	return f.accepted
 }
 
-// through gives the credential of a builder that reaches the broker through the front.
-func (l *lab) through(t *testing.T, f *front, pin string) schema.Credential {
+// proxiedCredential returns a builder credential that connects through the proxy.
+func (l *lab) proxiedCredential(t *testing.T, f *brokerProxy, pin string) schema.Credential {
 	t.Helper()
 	u, err := url.Parse(l.BuilderURL("one"))
 	if err != nil {
@@ -138,29 +137,29 @@ func (l *lab) through(t *testing.T, f *front, pin string) schema.Credential {
 	return schema.Credential{URL: u.String(), Fingerprint: pin}
 }
 
-// renew replaces a credential's file under the program that reads it.
-func renew(t *testing.T, file string, c schema.Credential) {
+// replaceCredential atomically replaces a credential file.
+func replaceCredential(t *testing.T, file string, c schema.Credential) {
 	t.Helper()
-	if err := os.Rename(credential(t, c), file); err != nil {
+	if err := os.Rename(writeCredential(t, c), file); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// eventually waits for what a program is to do.
-func eventually(t *testing.T, p *program, what string, done func() bool) {
+// eventually waits for done, and prints the builder's log on timeout.
+func eventually(t *testing.T, p *builderProcess, name string, done func() bool) {
 	t.Helper()
-	testenv.Eventually(t, buildertest.Patience, what, done, p.log.String)
+	testenv.Eventually(t, buildertest.Patience, name, done, p.log.String)
 }
 
-// ends orders a build and waits until it ends and its job is off the queue: whoever breaks the
-// connection before that has it built again.
-func (l *lab) ends(t *testing.T, id string, p *program) {
+// mustBuild requests a build and waits until it succeeds and is acknowledged. Dropping the connection any
+// earlier would redeliver the job.
+func (l *lab) mustBuild(t *testing.T, id string, p *builderProcess) {
 	t.Helper()
 	l.Order(schema.Job{ID: id, Repository: l.repo.URL(), Path: "m"})
 	select {
 	case result := <-l.Results:
 		if result.ID != id || result.Outcome != schema.OutcomeBuilt {
-			t.Fatalf("%s %s: %+v\n%s", result.ID, result.Outcome, result.Error, p.log)
+			t.Fatalf("result = %s %s: %+v, want the requested build to succeed\n%s", result.ID, result.Outcome, result.Error, p.log)
 		}
 		l.Settled()
 	case <-timeout():
@@ -168,47 +167,47 @@ func (l *lab) ends(t *testing.T, id string, p *program) {
 	}
 }
 
-// The builder runs as in a container that has no CA bundle, behind a certificate of which no
-// trust store knows.
-func TestS1_062_TheMeshsOwnCertificateIsAcceptedThoughNoTrustStoreKnowsIt(t *testing.T) {
+// The builder has no CA bundle, as in a minimal container.
+func TestPinnedCertificateNeedsNoTrustStore(t *testing.T) {
 	l := newLab(t)
 	l.writeModule("m")
 	l.repo.Commit("a module")
 	none := []string{"SSL_CERT_FILE=/nonexistent", "SSL_CERT_DIR=/nonexistent"}
-	p := start(t, "run", "022", none, "--broker-credential", credential(t, schema.Credential{URL: l.BuilderURL("one"), Fingerprint: l.Fingerprint}),
+	p := startBuilder(t, "run", "022", none, "--broker-credential",
+		writeCredential(t, schema.Credential{URL: l.BuilderURL("one"), Fingerprint: l.Fingerprint}),
 		"--store-credential", l.store, "--work", t.TempDir(), "--name", "one")
-	l.ends(t, "without-a-bundle", p)
+	l.mustBuild(t, "without-a-bundle", p)
 }
 
-func TestS1_063_NothingIsLearnedOfABrokerThatShowsAnotherCertificate(t *testing.T) {
+func TestBuilderRejectsBrokerWithWrongCertificate(t *testing.T) {
 	l := newLab(t)
 	l.writeModule("m")
 	l.repo.Commit("a module")
-	f := newFront(t, l.BuilderURL("one"))
-	pin := f.certify(t)
-	file := credential(t, l.through(t, f, pin))
-	p := start(t, "run", "022", nil, "--broker-credential", file, "--store-credential", l.store, "--work", t.TempDir(), "--name", "one")
-	l.ends(t, "issued", p)
+	f := newBrokerProxy(t, l.BuilderURL("one"))
+	pin := f.rotateCertificate(t)
+	file := writeCredential(t, l.proxiedCredential(t, f, pin))
+	p := startBuilder(t, "run", "022", nil, "--broker-credential", file, "--store-credential", l.store, "--work", t.TempDir(), "--name", "one")
+	l.mustBuild(t, "issued", p)
 
-	another := f.certify(t)
-	eventually(t, p, "each of its two connections says what is wrong", func() bool {
+	another := f.rotateCertificate(t)
+	eventually(t, p, "both connections log the fingerprint mismatch", func() bool {
 		return strings.Count(p.log.String(), "does not match the fingerprint") >= 2
 	})
-	if n := f.spoken(); n > 0 {
-		t.Errorf("the builder spoke %d times to a broker it cannot know", n)
+	if n := f.acceptedCount(); n > 0 {
+		t.Errorf("the builder sent data on %d connections to an untrusted broker, want 0", n)
 	}
 
-	renew(t, file, l.through(t, f, another))
-	l.ends(t, "issued-again", p)
+	replaceCredential(t, file, l.proxiedCredential(t, f, another))
+	l.mustBuild(t, "issued-again", p)
 }
 
-// listens is the address of one of a program's servers.
-func (p *program) listens(t *testing.T, what string) string {
+// listenAddress waits for the builder to log the address of the named server.
+func (p *builderProcess) listenAddress(t *testing.T, name string) string {
 	t.Helper()
 	var line struct{ What, Address string }
-	eventually(t, p, "it listens for "+what, func() bool {
+	eventually(t, p, "the builder listens for "+name, func() bool {
 		for text := range strings.Lines(p.log.String()) {
-			if json.Unmarshal([]byte(text), &line) == nil && line.What == what {
+			if json.Unmarshal([]byte(text), &line) == nil && line.What == name {
 				return true
 			}
 		}
@@ -217,10 +216,10 @@ func (p *program) listens(t *testing.T, what string) string {
 	return line.Address
 }
 
-// readiness is what a program answers at /readyz.
-func readiness(t *testing.T, p *program) (status int, text string) {
+// readiness returns the builder's response to /readyz.
+func readiness(t *testing.T, p *builderProcess) (status int, text string) {
 	t.Helper()
-	response, err := http.Get("http://" + p.listens(t, "metrics") + "/readyz")
+	response, err := http.Get("http://" + p.listenAddress(t, "metrics") + "/readyz")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -232,8 +231,7 @@ func readiness(t *testing.T, p *program) (status int, text string) {
 	return response.StatusCode, string(body)
 }
 
-// The process runs all along, and with a credential that opens nothing it is not ready.
-func TestS1_059_ABuilderWithAWrongPasswordIsNotReady(t *testing.T) {
+func TestBuilderWithWrongPasswordIsNotReady(t *testing.T) {
 	l := newLab(t)
 	l.writeModule("m")
 	l.repo.Commit("a module")
@@ -244,20 +242,20 @@ func TestS1_059_ABuilderWithAWrongPasswordIsNotReady(t *testing.T) {
 	}
 	const wrong = "the-password-of-another"
 	u.User = url.UserPassword(u.User.Username(), wrong)
-	file := credential(t, schema.Credential{URL: u.String(), Fingerprint: l.Fingerprint})
-	p := start(t, "run", "022", nil, "--broker-credential", file, "--store-credential", l.store,
+	file := writeCredential(t, schema.Credential{URL: u.String(), Fingerprint: l.Fingerprint})
+	p := startBuilder(t, "run", "022", nil, "--broker-credential", file, "--store-credential", l.store,
 		"--work", t.TempDir(), "--name", "one", "--listen-metrics", "127.0.0.1:0")
-	eventually(t, p, "the refusal is said", func() bool {
+	eventually(t, p, "/readyz reports the rejected password", func() bool {
 		status, text := readiness(t, p)
 		return status == http.StatusServiceUnavailable && strings.Contains(text, "password not allowed")
 	})
 	if strings.Contains(p.log.String(), wrong) {
-		t.Error("the log holds the password")
+		t.Error("the log contains the password")
 	}
 
-	renew(t, file, schema.Credential{URL: issued, Fingerprint: l.Fingerprint})
-	l.ends(t, "issued", p)
-	if status, text := readiness(t, p); status != http.StatusOK || text != "ok: takes builds\n" {
-		t.Errorf("with the issued credential: %d %s", status, text)
+	replaceCredential(t, file, schema.Credential{URL: issued, Fingerprint: l.Fingerprint})
+	l.mustBuild(t, "issued", p)
+	if status, text := readiness(t, p); status != http.StatusOK || text != "ok: accepting builds\n" {
+		t.Errorf("/readyz with a valid credential = %d %q, want 200 and accepting builds", status, text)
 	}
 }

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// install copies a program atomically and then waits, because a host restarts a container that exits.
-func install(ctx context.Context, from, to string) error {
+// installAndWait copies a program atomically and then waits, because a host restarts a container that exits.
+func installAndWait(ctx context.Context, from, to string) error {
 	if err := copyProgram(from, to+".part"); err != nil {
 		return err
 	}

@@ -34,11 +34,11 @@ func dispatch(args []string) error {
 	defer stop()
 	switch {
 	case len(args) == 3 && args[0] == "install":
-		return install(ctx, args[1], args[2])
+		return installAndWait(ctx, args[1], args[2])
 	case len(args) > 1 && args[0] == "run":
 		return run(ctx, parseOptions(args[1:]))
 	case len(args) > 1 && args[0] == "check":
-		if o := parseOptions(args[1:]); o.managed() {
+		if o := parseOptions(args[1:]); o.usesManagedDaemon() {
 			return buildkitd.Check(ctx, o.dir)
 		}
 		return nil
@@ -47,12 +47,12 @@ func dispatch(args []string) error {
 }
 
 func run(ctx context.Context, o options) error {
-	if !o.managed() {
+	if !o.usesManagedDaemon() {
 		fmt.Fprintf(os.Stderr, "not starting buildkitd: the builder uses the daemon at %s\n", o.external)
 		<-ctx.Done()
 		return nil
 	}
-	daemon, err := o.daemon()
+	daemon, err := o.newDaemon()
 	if err != nil {
 		return err
 	}

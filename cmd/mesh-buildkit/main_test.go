@@ -106,7 +106,7 @@ func TestKilledDaemonLeavesNothingAndRestarts(t *testing.T) {
 func TestInvalidSettingIsNamed(t *testing.T) {
 	t.Parallel()
 	for setting, value := range map[string]string{"cache-size": "lots", "network-allow": "10.0.0.0/33", "network-deny": "host:port"} {
-		_, err := parseOptions([]string{"--dir=d", "--buildkitd=b", "--" + setting, value}).daemon()
+		_, err := parseOptions([]string{"--dir=d", "--buildkitd=b", "--" + setting, value}).newDaemon()
 		if err == nil || !strings.Contains(err.Error(), setting) || !strings.Contains(err.Error(), value) {
 			t.Errorf("%s=%s: error = %v, want it to name both", setting, value, err)
 		}

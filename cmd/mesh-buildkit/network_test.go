@@ -130,7 +130,8 @@ func serveDNS(t *testing.T, name string, address netip.Addr) string {
 			}
 			m.Response, m.RecursionAvailable = true, true
 			if q := m.Questions[0]; q.Type == dnsmessage.TypeA && q.Name.String() == name {
-				m.Answers = []dnsmessage.Resource{{Header: dnsmessage.ResourceHeader{Name: q.Name, Class: q.Class}, Body: &dnsmessage.AResource{A: address.As4()}}}
+				m.Answers = []dnsmessage.Resource{{Header: dnsmessage.ResourceHeader{Name: q.Name, Class: q.Class},
+					Body: &dnsmessage.AResource{A: address.As4()}}}
 			}
 			response, _ := m.Pack()
 			socket.WriteTo(response, client)

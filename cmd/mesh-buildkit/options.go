@@ -50,9 +50,9 @@ func parseOptions(args []string) options {
 	return o
 }
 
-func (o options) managed() bool { return o.external == managedAddress }
+func (o options) usesManagedDaemon() bool { return o.external == managedAddress }
 
-func (o options) daemon() (buildkitd.Daemon, error) {
+func (o options) newDaemon() (buildkitd.Daemon, error) {
 	if o.dir == "" || o.program == "" {
 		return buildkitd.Daemon{}, errUsage
 	}
@@ -60,14 +60,14 @@ func (o options) daemon() (buildkitd.Daemon, error) {
 	if err != nil || size < units.MiB {
 		return buildkitd.Daemon{}, fmt.Errorf("cache-size %q is invalid: use a size of at least 1MB, such as 10GB", o.cacheSize)
 	}
-	policy, err := o.policy()
+	policy, err := o.networkPolicy()
 	return buildkitd.Daemon{
 		Program: o.program, Dir: o.dir, CacheSize: size, Processes: o.processes,
 		Relay: &relay.Relay{Policy: policy, ResolvConf: o.resolvConf, Log: slog.New(slog.NewTextHandler(os.Stderr, nil))},
 	}, err
 }
 
-func (o options) policy() (relay.Policy, error) {
+func (o options) networkPolicy() (relay.Policy, error) {
 	allow, err := relay.ParseRules(o.allow)
 	if err != nil {
 		return relay.Policy{}, fmt.Errorf("network-allow: %w", err)
@@ -95,7 +95,7 @@ func (o options) meshMachines() ([]relay.Rule, error) {
 	}
 	hosts := strings.Fields(string(nodes))
 	for _, file := range o.credentials {
-		host, err := serverOf(file)
+		host, err := credentialHost(file)
 		if err != nil {
 			return nil, err
 		}
@@ -104,8 +104,8 @@ func (o options) meshMachines() ([]relay.Rule, error) {
 	return relay.ParseRules(strings.Join(hosts, ","))
 }
 
-// serverOf returns the host of a credential file's URL. Its errors never quote the file.
-func serverOf(file string) (string, error) {
+// credentialHost returns the host of a credential file's URL. Its errors never quote the file.
+func credentialHost(file string) (string, error) {
 	text, err := os.ReadFile(file)
 	if err != nil {
 		return "", err

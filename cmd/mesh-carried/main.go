@@ -1,5 +1,5 @@
-// Command mesh-carried writes the images a mesh is carried with as OCI layouts, with an index of
-// them, and prints for each the reference it stands for and where it lies.
+// Command mesh-carried writes the images that ship with the installer as OCI layouts, together with an index.
+// It prints each image's reference and directory.
 package main
 
 import (
@@ -18,7 +18,7 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 	if len(os.Args) < 2 {
-		fmt.Fprintln(os.Stderr, "usage: mesh-carried DIR [LANGUAGE…]: the toolchains of these languages, else of all")
+		fmt.Fprintln(os.Stderr, "usage: mesh-carried DIR [LANGUAGE…]: write the installer's images to DIR, with toolchains for these languages (default all)")
 		fmt.Fprintln(os.Stderr, "       mesh-carried --buildkit: compile buildkitd if it is not cached, and print its directory")
 		os.Exit(2)
 	}
@@ -31,7 +31,7 @@ func main() {
 		fmt.Println(filepath.Dir(program))
 		return
 	}
-	images, err := all(ctx, os.Args[1], os.Args[2:])
+	images, err := assembleImages(ctx, os.Args[1], os.Args[2:])
 	if err == nil {
 		err = carried.WriteIndex(os.Args[1], images)
 	}
@@ -44,8 +44,9 @@ func main() {
 	}
 }
 
-// all finds the registry's program where make build puts it, beside this one.
-func all(ctx context.Context, cache string, languages []string) ([]carried.Image, error) {
+// assembleImages writes the images to cache. It expects mesh-registry next to this executable, where make
+// build puts it.
+func assembleImages(ctx context.Context, cache string, languages []string) ([]carried.Image, error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, err

@@ -16,22 +16,21 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
-// The catalogue that is measured: every repository has one module, and one has all the others.
+// The benchmark's size. Each repository has one module, except for a large one that has all the rest.
 const (
 	benchRepositories = 1000
 	benchModules      = 10_000
 	benchPoll         = 20 * time.Second
 )
 
-// BenchmarkThousandRepositories runs the real program on 1,000 repositories with 10,000
-// modules: it reads them all, looks at them once more with nothing new, and then reads one
-// commit after another that each change one module of the repository that has 9,001.
+// BenchmarkThousandRepositories runs the real binary on 1,000 repositories with 10,000 modules. It measures
+// the initial scan, an idle poll, and commits that each change one of the large repository's 9,001 modules.
 func BenchmarkThousandRepositories(b *testing.B) {
-	large, urls := manyRepositories(b)
+	large, urls := createRepositories(b)
 	database := testenv.Database(b)
 	program := exec.Command(testenv.Program(b, "."), "--database-credential", credentialFile(b, database),
 		"--poll", benchPoll.String(), "--dir", b.TempDir(), "--listen-metrics", "127.0.0.1:0")
-	c := &measured{B: b, program: start(b, program, 1), found: map[string]float64{}}
+	c := &catalogueBench{B: b, program: startCommand(b, program, 1), metrics: map[string]float64{}}
 	eventually(b, "leading", func() bool {
 		_, text := get(b, c.program.addresses["metrics"]+"/readyz")
 		return strings.Contains(text, "leading")
@@ -42,74 +41,74 @@ func BenchmarkThousandRepositories(b *testing.B) {
 	}
 	defer c.conn.Close(b.Context())
 
-	began := time.Now()
+	started := time.Now()
 	c.exec(`SELECT catalogue.request_add_repository(url, '', '') FROM unnest($1::text[]) url`, urls)
-	c.until("all read", 10*time.Minute, `SELECT count(*) = $1 FROM catalogue.sources WHERE state = 'ok'`, benchModules)
-	c.found["s-first-read"] = time.Since(began).Seconds()
-	c.found["cpu-s-first-read"] = c.processor().Seconds()
-	c.found["MiB-first-read"] = c.memory()
+	c.waitForSQL("all read", 10*time.Minute, `SELECT count(*) = $1 FROM catalogue.sources WHERE state = 'ok'`, benchModules)
+	c.metrics["s-first-read"] = time.Since(started).Seconds()
+	c.metrics["cpu-s-first-read"] = c.cpuTime().Seconds()
+	c.metrics["MiB-first-read"] = c.memoryMiB()
 
-	c.idle()
-	c.commits(large, urls[0])
-	c.found["MiB"] = c.memory()
-	for unit, n := range c.found {
+	c.measureIdlePoll()
+	c.measureCommits(large, urls[0])
+	c.metrics["MiB"] = c.memoryMiB()
+	for unit, n := range c.metrics {
 		b.ReportMetric(n, unit)
 	}
 	b.ReportMetric(0, "ns/op")
 }
 
-// measured is the program, and what is asked of it and of its database.
-type measured struct {
+// catalogueBench measures a catalogue process and its database.
+type catalogueBench struct {
 	*testing.B
 	program *program
 	conn    *pgx.Conn
-	found   map[string]float64 // by unit; b.Loop forgets what was reported before it
+	metrics map[string]float64 // by unit; reported last because b.Loop discards earlier metrics
 }
 
-// idle measures one interval in which nothing is new.
-func (c *measured) idle() {
-	asked, spent, wrote := c.counter("mesh_git_ls_remote_total"), c.processor(), c.writes()
+// measureIdlePoll measures one interval in which nothing is new.
+func (c *catalogueBench) measureIdlePoll() {
+	polls, spent, wrote := c.counter("mesh_git_ls_remote_total"), c.cpuTime(), c.writeTransactions()
 	time.Sleep(benchPoll)
-	c.found["ls-remotes/tick"] = c.counter("mesh_git_ls_remote_total") - asked
-	c.found["cpu-ms/tick"] = (c.processor() - spent).Seconds() * 1000
-	c.found["writes/tick"] = c.writes() - wrote
+	c.metrics["ls-remotes/tick"] = c.counter("mesh_git_ls_remote_total") - polls
+	c.metrics["cpu-ms/tick"] = (c.cpuTime() - spent).Seconds() * 1000
+	c.metrics["writes/tick"] = c.writeTransactions() - wrote
 }
 
-// commits measures commits that each change one module of many, from the request to look to
-// the record of what is new, against git's own clone of each.
-func (c *measured) commits(large *testenv.Repo, url string) {
+// measureCommits measures the time from a refresh request until a one-module change is recorded, relative to
+// git clone.
+func (c *catalogueBench) measureCommits(large *testenv.Repo, url string) {
 	fetched, parsed := c.counter("mesh_git_fetch_total"), c.counter("mesh_catalogue_parsed_total")
-	spent, took, git := c.processor(), time.Duration(0), time.Duration(0)
+	spent, took, git := c.cpuTime(), time.Duration(0), time.Duration(0)
 	for c.Loop() {
 		large.Import(func(stream *bufio.Writer) {
 			writeCommit(stream, "main", "refs/heads/main^0")
 			writeFile(stream, "modules/m17/main.go", time.Now().String())
 		})
 		hash := large.Run("rev-parse", "main")
-		began := time.Now()
+		started := time.Now()
 		c.exec(`SELECT catalogue.request_refresh_repository($1)`, url)
-		c.until("recorded", time.Minute, `SELECT commit = $2 FROM catalogue.repositories WHERE url = $1`, url, hash)
-		took += time.Since(began)
+		c.waitForSQL("recorded", time.Minute, `SELECT commit = $2 FROM catalogue.repositories WHERE url = $1`, url, hash)
+		took += time.Since(started)
 		git += testenv.Measure(c, exec.Command("git", "clone", "--quiet", "--bare", "--depth=1", url, filepath.Join(c.TempDir(), "clone"))).Time
 	}
 	commits := float64(c.N)
-	c.found["ms/commit"] = took.Seconds() * 1000 / commits
-	c.found["of-git/commit"] = took.Seconds() / git.Seconds()
-	c.found["cpu-ms/commit"] = (c.processor() - spent).Seconds() * 1000 / commits
-	c.found["fetches/commit"] = (c.counter("mesh_git_fetch_total") - fetched) / commits
-	c.found["parses/commit"] = (c.counter("mesh_catalogue_parsed_total") - parsed) / commits
+	c.metrics["ms/commit"] = took.Seconds() * 1000 / commits
+	c.metrics["of-git/commit"] = took.Seconds() / git.Seconds()
+	c.metrics["cpu-ms/commit"] = (c.cpuTime() - spent).Seconds() * 1000 / commits
+	c.metrics["fetches/commit"] = (c.counter("mesh_git_fetch_total") - fetched) / commits
+	c.metrics["parses/commit"] = (c.counter("mesh_catalogue_parsed_total") - parsed) / commits
 }
 
-func (c *measured) processor() time.Duration {
+func (c *catalogueBench) cpuTime() time.Duration {
 	return testenv.Spent(c, c.program.cmd.Process.Pid).Processor
 }
 
-func (c *measured) memory() float64 {
+func (c *catalogueBench) memoryMiB() float64 {
 	return testenv.Spent(c, c.program.cmd.Process.Pid).MiB()
 }
 
-// counter is the sum of a counter of the program over its labels.
-func (c *measured) counter(name string) float64 {
+// counter returns a Prometheus counter, summed over its labels.
+func (c *catalogueBench) counter(name string) float64 {
 	_, text := get(c, c.program.addresses["metrics"]+"/metrics")
 	sum := 0.0
 	for line := range strings.Lines(text) {
@@ -121,39 +120,39 @@ func (c *measured) counter(name string) float64 {
 	return sum
 }
 
-// writes is how many transactions have written anything since the server began: no other gets
-// a number. The server is this test's own.
-func (c *measured) writes() (n float64) {
+// writeTransactions returns the server's transaction ID counter, which only writes advance. The server is not
+// shared with other tests.
+func (c *catalogueBench) writeTransactions() (n float64) {
 	if err := c.conn.QueryRow(c.Context(), `SELECT pg_snapshot_xmax(pg_current_snapshot())::text::float`).Scan(&n); err != nil {
 		c.Fatal(err)
 	}
 	return n
 }
 
-func (c *measured) exec(sql string, args ...any) {
+func (c *catalogueBench) exec(sql string, args ...any) {
 	if _, err := c.conn.Exec(c.Context(), sql, args...); err != nil {
 		c.Fatalf("%s: %v", sql, err)
 	}
 }
 
-func (c *measured) until(what string, patience time.Duration, sql string, args ...any) {
-	for deadline := time.Now().Add(patience); ; time.Sleep(5 * time.Millisecond) {
-		var holds bool
-		if err := c.conn.QueryRow(c.Context(), sql, args...).Scan(&holds); err != nil {
+func (c *catalogueBench) waitForSQL(description string, timeout time.Duration, sql string, args ...any) {
+	for deadline := time.Now().Add(timeout); ; time.Sleep(5 * time.Millisecond) {
+		var done bool
+		if err := c.conn.QueryRow(c.Context(), sql, args...).Scan(&done); err != nil {
 			c.Fatalf("%s: %v", sql, err)
 		}
-		if holds {
+		if done {
 			return
 		}
 		if time.Now().After(deadline) {
-			c.Fatalf("not %s in %s", what, patience)
+			c.Fatalf("timed out waiting for %q after %s", description, timeout)
 		}
 	}
 }
 
-// manyRepositories makes the repositories, one of them large, and gives their URLs, the large
-// one's first. The small ones share a store of objects, as the forks of a forge do.
-func manyRepositories(b *testing.B) (large *testenv.Repo, urls []string) {
+// createRepositories returns the large repository and all URLs, the large one's first. The small repositories
+// share an object store, like forks on a git server.
+func createRepositories(b *testing.B) (large *testenv.Repo, urls []string) {
 	large, store := testenv.Git(b), testenv.Git(b)
 	large.Import(func(stream *bufio.Writer) {
 		writeCommit(stream, "main", "")
@@ -186,7 +185,7 @@ func manyRepositories(b *testing.B) (large *testenv.Repo, urls []string) {
 	return large, urls
 }
 
-// writeCommit begins a commit of git's fast-import on a branch; from is its parent, if any.
+// writeCommit starts a commit in a git fast-import stream. from is its parent, if any.
 func writeCommit(stream *bufio.Writer, branch, from string) {
 	fmt.Fprintf(stream, "commit refs/heads/%s\ncommitter Author <author@example.org> 1700000000 +0000\ndata 1\nx\n", branch)
 	if from != "" {
@@ -194,7 +193,7 @@ func writeCommit(stream *bufio.Writer, branch, from string) {
 	}
 }
 
-// writeModule writes a module such as people have: a program, and the database it requires.
+// writeModule writes a typical module: a program that requires a database.
 func writeModule(stream *bufio.Writer, folder, name string) {
 	writeFile(stream, folder+"module.json", fmt.Sprintf(`{
   "name": "%[1]s",

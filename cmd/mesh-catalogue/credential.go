@@ -16,9 +16,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// databaseURL reads the file at path: a credential's JSON, or a bare postgres:// URL. What it
-// says of a file it cannot use holds nothing of the file's content.
-func databaseURL(path string) (string, error) {
+// readDatabaseURL reads a file that contains a JSON credential or a postgres:// URL. Its errors never quote
+// the file's content.
+func readDatabaseURL(path string) (string, error) {
 	data, err := os.ReadFile(path)
 	if err != nil {
 		return "", fmt.Errorf("read database credential: %w", err)
@@ -31,7 +31,7 @@ func databaseURL(path string) (string, error) {
 	decoder := json.NewDecoder(bytes.NewReader(data))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(&credential); err != nil {
-		return "", fmt.Errorf("read database credential %s: neither a postgres:// URL nor a credential's JSON", path)
+		return "", fmt.Errorf("read database credential %s: neither a postgres:// URL nor a JSON credential", path)
 	}
 	address, err := credentialURL(credential)
 	if err != nil {
@@ -45,7 +45,7 @@ func credentialURL(c schema.Credential) (string, error) {
 		return c.URL, nil
 	}
 	if c.Host == "" || c.User == "" {
-		return "", errors.New("it has neither a url nor a host and a user")
+		return "", errors.New("credential needs either a url, or a host and a user")
 	}
 	if c.Port == 0 {
 		c.Port = 5432
@@ -60,7 +60,7 @@ func credentialURL(c schema.Credential) (string, error) {
 		Path:   "/" + c.Database,
 	}
 	if c.CA != "" {
-		file, err := keepCA(c.CA)
+		file, err := writeCAFile(c.CA)
 		if err != nil {
 			return "", err
 		}
@@ -69,15 +69,15 @@ func credentialURL(c schema.Credential) (string, error) {
 	return u.String(), nil
 }
 
-// keepCA writes the authority where the driver, which takes only files, reads it. The name
-// follows from the content, so that starting again adds no second one.
-func keepCA(pem string) (string, error) {
+// writeCAFile writes the CA certificate to a temporary file, because the driver accepts only paths. The name
+// is a hash of the content, so restarts reuse the file.
+func writeCAFile(pem string) (string, error) {
 	file := filepath.Join(os.TempDir(), fmt.Sprintf("mesh-catalogue-ca-%x.pem", sha256.Sum256([]byte(pem))))
 	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
-		return "", fmt.Errorf("keep the database's authority: %w", err)
+		return "", fmt.Errorf("write the database CA certificate: %w", err)
 	}
 	if err := os.WriteFile(file, []byte(pem), 0o600); err != nil {
-		return "", fmt.Errorf("keep the database's authority: %w", err)
+		return "", fmt.Errorf("write the database CA certificate: %w", err)
 	}
 	return file, nil
 }

@@ -18,16 +18,16 @@ import (
 	"github.com/mesh-control/mesh/internal/listen"
 )
 
-// health knows of the service once its database is open.
+// health gives HTTP handlers access to the service, which is nil until the database is open.
 type health struct {
 	service atomic.Pointer[catalogue.Service]
 }
 
-// ready says whether the database answers the service.
-func (h *health) ready() (string, error) {
+// checkReadiness returns the leader election state, or an error if the database is unreachable.
+func (h *health) checkReadiness() (string, error) {
 	switch service := h.service.Load(); {
 	case service == nil || !service.Connected():
-		return "", errors.New("the database does not answer")
+		return "", errors.New("the database is unreachable")
 	case service.Leading():
 		return "leading", nil
 	default:
@@ -35,30 +35,31 @@ func (h *health) ready() (string, error) {
 	}
 }
 
-func served(root string, log *slog.Logger) http.Handler {
+func newGitHandler(root string, log *slog.Logger) http.Handler {
 	return &gitserve.Handler{Root: root, Log: log}
 }
 
-// hooksConnections bounds what may be connected to the webhooks' address, which strangers reach.
-const hooksConnections = 256
+// maxWebhookConnections limits concurrent connections to the webhook listener, which untrusted clients can
+// reach.
+const maxWebhookConnections = 256
 
-// listenHooks takes notices, which are answered with 503 until the database is open.
+// listenHooks serves incoming webhooks. It responds with 503 until the database is open.
 func listenHooks(ctx context.Context, group *errgroup.Group, log *slog.Logger, address string, health *health) error {
 	listener, err := net.Listen("tcp", address)
 	if err != nil {
-		return fmt.Errorf("listen for hooks: %w", err)
+		return fmt.Errorf("listen for webhooks: %w", err)
 	}
 	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		service := health.service.Load()
 		if service == nil {
 			w.Header().Set("Retry-After", "5")
-			http.Error(w, "the catalogue has not opened its database yet; send it again", http.StatusServiceUnavailable)
+			http.Error(w, "the catalogue has not opened its database yet; retry later", http.StatusServiceUnavailable)
 			return
 		}
 		service.Hooks().ServeHTTP(w, r)
 	})
 	server := listen.NewServer(log, handler)
 	server.WriteTimeout, server.MaxHeaderBytes = 30*time.Second, 16<<10
-	listen.Serve(ctx, group, log, "hooks", netutil.LimitListener(listener, hooksConnections), server)
+	listen.Serve(ctx, group, log, "hooks", netutil.LimitListener(listener, maxWebhookConnections), server)
 	return nil
 }

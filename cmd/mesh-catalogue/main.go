@@ -1,5 +1,5 @@
-// Command mesh-catalogue watches repositories and records what stands in them. With --serve
-// it also serves the repositories of a directory to builders, read-only.
+// Command mesh-catalogue watches git repositories and records the modules they contain. With --serve it also
+// serves a directory of repositories to builders, read-only.
 package main
 
 import (
@@ -26,7 +26,7 @@ import (
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	if err := command().ExecuteContext(ctx); err != nil {
+	if err := rootCommand().ExecuteContext(ctx); err != nil {
 		fmt.Fprintln(os.Stderr, "mesh-catalogue:", err)
 		os.Exit(1)
 	}
@@ -41,44 +41,46 @@ type options struct {
 	maximum                                   int64
 }
 
-func command() *cobra.Command {
+func rootCommand() *cobra.Command {
 	var o options
 	cmd := &cobra.Command{
 		Use:           "mesh-catalogue",
-		Short:         "Watches the mesh's repositories and records the modules in them",
+		Short:         "Watch the mesh's repositories and record the modules in them",
+		Example:       "  mesh-catalogue --database-credential database.json --dir /var/lib/mesh-catalogue --poll 30s",
 		Args:          cobra.NoArgs,
 		SilenceUsage:  true,
 		SilenceErrors: true,
 		RunE:          func(cmd *cobra.Command, _ []string) error { return run(cmd.Context(), o) },
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&o.credential, "database-credential", "", "file with the credential of the database: a credential's JSON, or a postgres:// URL")
-	flags.DurationVar(&o.poll, "poll", time.Minute, "time between two looks at a repository, 1s or more")
+	flags.StringVar(&o.credential, "database-credential", "", "file with the database credential, as JSON or a postgres:// URL")
+	flags.DurationVar(&o.poll, "poll", time.Minute, "repository polling interval, at least 1s")
 	flags.StringVar(&o.metrics, "listen-metrics", "", "address for /metrics, /healthz and /readyz, host:port")
-	flags.StringVar(&o.directory, "dir", filepath.Join(os.TempDir(), "mesh-catalogue"), "directory for this catalogue's key, which is made there, and for what is too large for memory")
+	flags.StringVar(&o.directory, "dir", filepath.Join(os.TempDir(), "mesh-catalogue"),
+		"directory for the catalogue's generated key and for fetches too large for memory")
 	flags.Int64Var(&o.memory, "memory-bytes", 32<<20, "largest fetch held in memory")
 	flags.Int64Var(&o.maximum, "max-bytes", 4<<30, "largest fetch accepted")
 	flags.StringArrayVar(&o.serve, "serve", nil, "address on which repositories are served to builders over HTTP, host:port; may be repeated")
 	flags.StringVar(&o.serveRoot, "serve-root", "", "directory whose repositories are served")
-	flags.StringVar(&o.hooks, "listen-hooks", "", "address on which the webhooks of forges are taken, host:port")
-	flags.StringVar(&o.hooksURL, "hooks-url", "", "URL under which forges reach --listen-hooks, as mesh repo hook shows it; its path is "+catalogue.HooksPath)
+	flags.StringVar(&o.hooks, "listen-hooks", "", "address for incoming webhooks, host:port")
+	flags.StringVar(&o.hooksURL, "hooks-url", "", "public URL of --listen-hooks, shown by mesh repo hook; the default path is "+catalogue.HooksPath)
 	_ = cmd.MarkFlagRequired("database-credential")
 	cmd.MarkFlagsRequiredTogether("serve", "serve-root")
 	return cmd
 }
 
-// run opens the database, brings its schema up to date, and watches until ctx ends. The
-// servers answer from the first moment, so that a database that is down can be seen.
+// run opens and migrates the database, then watches repositories until ctx is cancelled. The HTTP servers
+// start first, so that they can report a database outage.
 func run(ctx context.Context, o options) error {
 	if o.poll < time.Second {
-		return fmt.Errorf("--poll %s: at least 1s", o.poll)
+		return fmt.Errorf("--poll %s: must be at least 1s", o.poll)
 	}
-	hooksURL, err := publicHooks(o)
+	hooksURL, err := publicHooksURL(o)
 	if err != nil {
 		return err
 	}
 	log := slog.New(slog.NewJSONHandler(os.Stderr, nil))
-	database, err := databaseURL(o.credential)
+	database, err := readDatabaseURL(o.credential)
 	if err != nil {
 		return err
 	}
@@ -86,12 +88,12 @@ func run(ctx context.Context, o options) error {
 	signalled := ctx
 	group, ctx := errgroup.WithContext(ctx)
 	if o.metrics != "" {
-		if err := listen.Listen(ctx, group, log, "metrics", o.metrics, listen.Health(metrics, health.ready)); err != nil {
+		if err := listen.Listen(ctx, group, log, "metrics", o.metrics, listen.Health(metrics, health.checkReadiness)); err != nil {
 			return err
 		}
 	}
 	for _, address := range o.serve {
-		if err := listen.Listen(ctx, group, log, "repositories", address, served(o.serveRoot, log)); err != nil {
+		if err := listen.Listen(ctx, group, log, "repositories", address, newGitHandler(o.serveRoot, log)); err != nil {
 			return err
 		}
 	}
@@ -105,7 +107,7 @@ func run(ctx context.Context, o options) error {
 		return err
 	}
 	group.Go(func() error {
-		pool, err := open(ctx, database, log)
+		pool, err := openDatabase(ctx, database, log)
 		if err != nil {
 			return err
 		}
@@ -126,11 +128,12 @@ func run(ctx context.Context, o options) error {
 	return nil
 }
 
-// publicHooks is what is published of where forges send to.
-func publicHooks(o options) (string, error) {
+// publicHooksURL returns the webhook URL to advertise. It is only a path if --hooks-url is not set, and empty
+// if webhooks are disabled.
+func publicHooksURL(o options) (string, error) {
 	if o.hooks == "" || o.hooksURL == "" {
 		if o.hooksURL != "" {
-			return "", errors.New("--hooks-url without --listen-hooks: nothing would take what is sent there")
+			return "", errors.New("--hooks-url requires --listen-hooks")
 		}
 		if o.hooks != "" {
 			return catalogue.HooksPath, nil
@@ -139,7 +142,7 @@ func publicHooks(o options) (string, error) {
 	}
 	u, err := url.Parse(o.hooksURL)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.User != nil {
-		return "", errors.New("--hooks-url: not an http or https URL without a user")
+		return "", errors.New("--hooks-url must be an http or https URL without user information")
 	}
 	if u.Path == "" || u.Path == "/" {
 		u.Path = catalogue.HooksPath
@@ -147,9 +150,8 @@ func publicHooks(o options) (string, error) {
 	return u.String(), nil
 }
 
-// open waits for the database and migrates it; a server that goes away meanwhile is waited
-// for again.
-func open(ctx context.Context, database string, log *slog.Logger) (*store.Pool, error) {
+// openDatabase waits for the database and migrates it. It retries if the connection is lost during migration.
+func openDatabase(ctx context.Context, database string, log *slog.Logger) (*store.Pool, error) {
 	for {
 		pool, err := store.WaitOpen(ctx, database)
 		if err != nil {
@@ -163,7 +165,7 @@ func open(ctx context.Context, database string, log *slog.Logger) (*store.Pool, 
 		if !store.Unreachable(err) || ctx.Err() != nil {
 			return nil, err
 		}
-		log.Warn("migrate; trying again", "error", err)
+		log.Warn("database migration failed; retrying", "error", err)
 		select {
 		case <-ctx.Done():
 			return nil, ctx.Err()

@@ -25,7 +25,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// asProgram makes the test binary the program itself.
+// asProgram is the environment variable that makes the test binary run as mesh-catalogue.
 const asProgram = "MESH_CATALOGUE_TEST_PROGRAM"
 
 func TestMain(m *testing.M) {
@@ -36,23 +36,23 @@ func TestMain(m *testing.M) {
 	testenv.Run(m)
 }
 
-// program is the real program under way. Its log names the addresses it listens on.
+// program is a running catalogue process, with the listen addresses from its log.
 type program struct {
 	cmd       *exec.Cmd
 	addresses map[string]string
-	ended     chan error
+	exited    chan error
 }
 
 func startProgram(t *testing.T, listeners int, args ...string) *program {
 	t.Helper()
 	cmd := exec.Command(os.Args[0], args...)
 	cmd.Env = append(os.Environ(), asProgram+"=1")
-	return start(t, cmd, listeners)
+	return startCommand(t, cmd, listeners)
 }
 
-func start(t testing.TB, cmd *exec.Cmd, listeners int) *program {
+func startCommand(t testing.TB, cmd *exec.Cmd, listeners int) *program {
 	t.Helper()
-	p := &program{cmd: cmd, addresses: map[string]string{}, ended: make(chan error, 1)}
+	p := &program{cmd: cmd, addresses: map[string]string{}, exited: make(chan error, 1)}
 	stderr, err := p.cmd.StderrPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -73,14 +73,14 @@ func start(t testing.TB, cmd *exec.Cmd, listeners int) *program {
 	}
 	go func() {
 		_, _ = io.Copy(io.Discard, stderr)
-		p.ended <- p.cmd.Wait()
+		p.exited <- p.cmd.Wait()
 	}()
 	return p
 }
 
-func eventually(t testing.TB, what string, holds func() bool) {
+func eventually(t testing.TB, description string, done func() bool) {
 	t.Helper()
-	testenv.Eventually(t, testenv.Timeout, what, holds)
+	testenv.Eventually(t, testenv.Timeout, description, done)
 }
 
 func get(t testing.TB, address string) (int, string) {
@@ -95,7 +95,7 @@ func get(t testing.TB, address string) (int, string) {
 	return response.StatusCode, string(text)
 }
 
-// credentialFile writes the database's credential in the shape every credential file has.
+// credentialFile writes a database URL as a JSON credential and returns the path.
 func credentialFile(t testing.TB, database string) string {
 	t.Helper()
 	u, err := url.Parse(database)
@@ -126,7 +126,7 @@ func TestProgramWatchesServesAndStops(t *testing.T) {
 	p := startProgram(t, 2, "--database-credential", credentialFile(t, database), "--poll", "1s", "--dir", t.TempDir(),
 		"--listen-metrics", "127.0.0.1:0", "--serve", "127.0.0.1:0", "--serve-root", filepath.Dir(repo.Bare))
 	if status, text := get(t, p.addresses["metrics"]+"/healthz"); status != http.StatusOK {
-		t.Errorf("health: %d %s", status, text)
+		t.Errorf("/healthz = %d %s, want 200", status, text)
 	}
 	eventually(t, "leading", func() bool {
 		status, text := get(t, p.addresses["metrics"]+"/readyz")
@@ -137,7 +137,7 @@ func TestProgramWatchesServesAndStops(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close(t.Context())
-	// The program reads what it serves, as a builder would.
+	// The catalogue fetches from its own git server, as a builder would.
 	address := fmt.Sprintf("http://%s/%s", p.addresses["repositories"], filepath.Base(repo.Bare))
 	if _, err := conn.Exec(t.Context(), `SELECT catalogue.request_add_repository($1, '', $2)`, address, repo.Bare); err != nil {
 		t.Fatal(err)
@@ -145,7 +145,8 @@ func TestProgramWatchesServesAndStops(t *testing.T) {
 	recorded := func(hash string) func() bool {
 		return func() bool {
 			var n int
-			err := conn.QueryRow(t.Context(), `SELECT count(*) FROM catalogue.sources WHERE module = 'one' AND state = 'ok' AND commit = $1`, hash).Scan(&n)
+			err := conn.QueryRow(t.Context(), `SELECT count(*) FROM catalogue.sources WHERE module = 'one' AND state = 'ok' AND commit = $1`,
+				hash).Scan(&n)
 			return err == nil && n == 1
 		}
 	}
@@ -153,22 +154,22 @@ func TestProgramWatchesServesAndStops(t *testing.T) {
 	repo.Write("file", "x")
 	eventually(t, "recorded again", recorded(repo.Commit("second")))
 	if _, text := get(t, p.addresses["metrics"]+"/metrics"); !strings.Contains(text, `mesh_git_fetch_total{outcome="ok"} 2`) {
-		t.Errorf("metrics: %s", text)
+		t.Errorf("metrics do not show 2 successful fetches:\n%s", text)
 	}
 	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
 	select {
-	case err := <-p.ended:
+	case err := <-p.exited:
 		if err != nil {
-			t.Errorf("ended with %v", err)
+			t.Errorf("exit after SIGTERM = %v, want success", err)
 		}
 	case <-time.After(20 * time.Second):
-		t.Error("did not end when told to")
+		t.Error("the process did not exit after SIGTERM")
 	}
 }
 
-func TestProgramSaysWhatItCannotUse(t *testing.T) {
+func TestProgramRejectsInvalidFlags(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "credential")
 	if err := os.WriteFile(file, []byte(`{"passwort": "canary"}`), 0o600); err != nil {
@@ -187,12 +188,12 @@ func TestProgramSaysWhatItCannotUse(t *testing.T) {
 		cmd.Env = append(os.Environ(), asProgram+"=1")
 		out, err := cmd.CombinedOutput()
 		if err == nil || !strings.Contains(string(out), want) || strings.Contains(string(out), "canary") {
-			t.Errorf("%v: %v, %s", args, err, out)
+			t.Errorf("%v: got %v, %q, want a failure with %q and without the password", args, err, out, want)
 		}
 	}
 }
 
-// The program says that it is not ready while the database is down, and waits for it.
+// The catalogue keeps running but is not ready while the database is down.
 func TestProgramWaitsForItsDatabase(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "credential")
@@ -200,21 +201,22 @@ func TestProgramWaitsForItsDatabase(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := startProgram(t, 2, "--database-credential", file, "--dir", t.TempDir(), "--listen-metrics", "127.0.0.1:0", "--listen-hooks", "127.0.0.1:0")
-	response, err := http.DefaultClient.Do(noticetest.Generic("https://forge.example/x", notice.NewSecret()).Request(t.Context(), "http://"+p.addresses["hooks"]+catalogue.HooksPath))
+	response, err := http.DefaultClient.Do(noticetest.Generic("https://forge.example/x",
+		notice.NewSecret()).Request(t.Context(), "http://"+p.addresses["hooks"]+catalogue.HooksPath))
 	if err != nil {
 		t.Fatal(err)
 	}
 	_ = response.Body.Close()
 	if response.StatusCode != http.StatusServiceUnavailable || response.Header.Get("Retry-After") == "" {
-		t.Errorf("a notice without a database: %s", response.Status)
+		t.Errorf("webhook without a database = %s, want 503 with Retry-After", response.Status)
 	}
 	if status, _ := get(t, p.addresses["metrics"]+"/readyz"); status != http.StatusServiceUnavailable {
-		t.Errorf("ready without a database: %d", status)
+		t.Errorf("/readyz without a database = %d, want 503", status)
 	}
 	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
-	if err := <-p.ended; err != nil {
-		t.Errorf("ended with %v", err)
+	if err := <-p.exited; err != nil {
+		t.Errorf("exit after SIGTERM = %v, want success", err)
 	}
 }

@@ -1,5 +1,5 @@
-// Command mesh-controller is the mesh's control plane: it answers operators over HTTPS,
-// composes and pushes declarations, asks for builds, and keeps what came of them.
+// Command mesh-controller is the mesh's control plane. It serves the HTTPS API, composes and pushes
+// declarations, requests builds and stores their results.
 package main
 
 import "github.com/mesh-control/mesh/controller"

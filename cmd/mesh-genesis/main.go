@@ -1,4 +1,4 @@
-// Command mesh-genesis takes a bare machine to a running mesh, and takes it away again.
+// Command mesh-genesis installs, upgrades, restores and uninstalls a mesh on its first machine.
 package main
 
 import (
@@ -18,30 +18,34 @@ import (
 )
 
 func main() {
-	syscall.Umask(0o022) // accounts of their own reach what is made here, also from the shell in which a key was just kept
+	syscall.Umask(0o022) // service accounts must be able to read the installed files, even if the shell's umask is strict
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	context.AfterFunc(ctx, stop) // the second one ends what did not heed the first
-	if err := command().ExecuteContext(ctx); err != nil {
+	context.AfterFunc(ctx, stop) // let a second signal kill the process
+	if err := rootCommand().ExecuteContext(ctx); err != nil {
 		fmt.Fprintln(os.Stderr, "mesh-genesis:", err)
 		os.Exit(1)
 	}
 }
 
-func command() *cobra.Command {
+func rootCommand() *cobra.Command {
 	root := &cobra.Command{
-		Use: "mesh-genesis", Short: "From a bare machine to a mesh, and back", SilenceUsage: true, SilenceErrors: true,
+		Use:           "mesh-genesis",
+		Short:         "Install and maintain a mesh on its first machine",
+		SilenceUsage:  true,
+		SilenceErrors: true,
 	}
-	root.AddCommand(preflightCommand(), installCommand(), upgradeCommand(), statusCommand(), verifyCommand(), renewCommand(), uninstallCommand(), restoreCommand(), sourceCommand())
+	root.AddCommand(preflightCommand(), installCommand(), upgradeCommand(), statusCommand(), verifyCommand(), renewCommand(),
+		uninstallCommand(), restoreCommand(), sourceCommand())
 	for _, cmd := range root.Commands() {
-		cmd.Args = complete
+		cmd.Args = checkRequiredFlags
 	}
 	return root
 }
 
-// complete says which flag is missing, and how the command is used. One that is given and empty, as by a
-// variable that is not set, is missing: an empty directory would be the one that somebody stands in.
-func complete(cmd *cobra.Command, args []string) error {
+// checkRequiredFlags rejects missing required flags and positional arguments. An empty value, as from an
+// unset shell variable, counts as missing: an empty --dir would mean the current directory.
+func checkRequiredFlags(cmd *cobra.Command, args []string) error {
 	missing := ""
 	cmd.Flags().VisitAll(func(flag *pflag.Flag) {
 		if _, required := flag.Annotations[cobra.BashCompOneRequiredFlag]; required && flag.Value.String() == "" && missing == "" {
@@ -57,7 +61,10 @@ func complete(cmd *cobra.Command, args []string) error {
 func installCommand() *cobra.Command {
 	in := &genesis.Installer{Out: os.Stdout, Marks: true}
 	cmd := &cobra.Command{
-		Use: "install --dir DIR", Short: "Raise a mesh; safe to run again after any end", Args: cobra.NoArgs,
+		Use:     "install --dir DIR",
+		Short:   "Install a mesh on this machine, or resume an interrupted installation",
+		Example: "  mesh-genesis install --dir /srv/mesh --address 10.0.0.5",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := in.Install(cmd.Context()); err != nil {
 				return err
@@ -66,18 +73,19 @@ func installCommand() *cobra.Command {
 			return nil
 		},
 	}
-	installerFlags(cmd, in)
-	foundationFlag(cmd, in)
+	addInstallerFlags(cmd, in)
+	addFoundationFlag(cmd, in)
 	return cmd
 }
 
-func foundationFlag(cmd *cobra.Command, in *genesis.Installer) {
-	cmd.Flags().StringVar(&in.Foundation, "foundation", "", "what PostgreSQL, broker and registry run as: "+genesis.FoundationProcesses+" of this machine's packages, or "+
-		genesis.FoundationContainers+" (default "+genesis.FoundationContainers+" where their images were carried, else "+genesis.FoundationProcesses+")")
+func addFoundationFlag(cmd *cobra.Command, in *genesis.Installer) {
+	cmd.Flags().StringVar(&in.Foundation, "foundation", "",
+		"how to run PostgreSQL, the broker and the registry: "+genesis.FoundationProcesses+" from this machine's packages, or "+
+			genesis.FoundationContainers+" (default "+genesis.FoundationContainers+" if the installer includes their images, else "+genesis.FoundationProcesses+")")
 }
 
-// directoryFlag has a command ask for the directory of an installation that is there.
-func directoryFlag(cmd *cobra.Command, dir *string) {
+// addDirFlag adds the required --dir flag, which selects an existing installation.
+func addDirFlag(cmd *cobra.Command, dir *string) {
 	cmd.Flags().StringVar(dir, "dir", "", "directory of the installation")
 	_ = cmd.MarkFlagRequired("dir")
 }
@@ -85,7 +93,10 @@ func directoryFlag(cmd *cobra.Command, dir *string) {
 func preflightCommand() *cobra.Command {
 	in := &genesis.Installer{Out: os.Stdout}
 	cmd := &cobra.Command{
-		Use: "preflight --dir DIR", Short: "Say whether install can succeed here, and change nothing", Args: cobra.NoArgs,
+		Use:     "preflight --dir DIR",
+		Short:   "Check that this machine meets the installation requirements, without changing it",
+		Example: "  mesh-genesis preflight --dir /srv/mesh --address 10.0.0.5",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			checks, err := in.Preflight(cmd.Context())
 			if err != nil {
@@ -104,38 +115,43 @@ func preflightCommand() *cobra.Command {
 			return nil
 		},
 	}
-	installerFlags(cmd, in)
-	foundationFlag(cmd, in)
+	addInstallerFlags(cmd, in)
+	addFoundationFlag(cmd, in)
 	return cmd
 }
 
 func statusCommand() *cobra.Command {
 	var dir string
 	cmd := &cobra.Command{
-		Use: "status --dir DIR", Short: "How far an installation is, what runs, where things are, and what comes next", Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error { return genesis.Status(cmd.Context(), dir, os.Stdout) },
+		Use:     "status --dir DIR",
+		Short:   "Show an installation's progress, services, paths and next step",
+		Example: "  mesh-genesis status --dir /srv/mesh",
+		Args:    cobra.NoArgs,
+		RunE:    func(cmd *cobra.Command, _ []string) error { return genesis.Status(cmd.Context(), dir, os.Stdout) },
 	}
-	directoryFlag(cmd, &dir)
+	addDirFlag(cmd, &dir)
 	return cmd
 }
 
-func installerFlags(cmd *cobra.Command, in *genesis.Installer) {
+func addInstallerFlags(cmd *cobra.Command, in *genesis.Installer) {
 	flags := cmd.Flags()
-	flags.StringVar(&in.Dir, "dir", "", "directory of everything the installation makes")
+	flags.StringVar(&in.Dir, "dir", "", "directory to install into")
 	flags.StringVar(&in.Mesh, "mesh", "", "the mesh's name (default mesh)")
 	flags.StringVar(&in.Node, "node", "", "this machine's name in the mesh (default n1)")
 	flags.StringVar(&in.Address, "address", "", "IP address of this machine for containers and other machines (default the engine's bridge)")
 	flags.StringVar(&in.Engine, "engine", "", "the container engine's socket (default unix:///var/run/docker.sock)")
-	flags.BoolVar(&in.Offline, "offline", false, "let images assembled from local packages answer for their public names, such as busybox:1.35 (implied by a carried directory)")
-	programs, _, _ := beside()
-	flags.StringVar(&in.Programs, "programs", programs, "directory of the mesh's programs (default where this one is)")
+	flags.BoolVar(&in.Offline, "offline", false,
+		"map public image names such as busybox:1.35 to images assembled from local packages (implied by a carried directory)")
+	programs, _, _ := defaultReleasePaths()
+	flags.StringVar(&in.Programs, "programs", programs, "directory of the Mesh binaries (default this executable's directory)")
 	flags.Lookup("programs").DefValue = "" // it depends on where this program is, so the manual must not show it
-	releaseFlags(cmd, in)
+	addReleaseFlags(cmd, in)
 	_ = cmd.MarkFlagRequired("dir")
 }
 
-// beside is where things are when this program was carried: all in its own directory.
-func beside() (programs, carried, source string) {
+// defaultReleasePaths locates the binaries, images and source relative to this executable, as make carried
+// lays them out.
+func defaultReleasePaths() (programs, carried, source string) {
 	source = "."
 	self, err := os.Executable()
 	if err != nil {
@@ -156,10 +172,13 @@ func isDirectory(name string) bool {
 func verifyCommand() *cobra.Command {
 	var dir string
 	cmd := &cobra.Command{
-		Use: "verify --dir DIR", Short: "Prove that what runs is what the mesh's own registry holds", Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error { return genesis.Verify(cmd.Context(), dir, os.Stdout) },
+		Use:     "verify --dir DIR",
+		Short:   "Verify that the running control plane matches the mesh's registry",
+		Example: "  mesh-genesis verify --dir /srv/mesh",
+		Args:    cobra.NoArgs,
+		RunE:    func(cmd *cobra.Command, _ []string) error { return genesis.Verify(cmd.Context(), dir, os.Stdout) },
 	}
-	directoryFlag(cmd, &dir)
+	addDirFlag(cmd, &dir)
 	return cmd
 }
 
@@ -167,7 +186,10 @@ func renewCommand() *cobra.Command {
 	var dir string
 	var keep bool
 	cmd := &cobra.Command{
-		Use: "renew --dir DIR", Short: "Renew the certificates of registry, PostgreSQL and broker that are due", Args: cobra.NoArgs,
+		Use:     "renew --dir DIR",
+		Short:   "Renew expiring certificates of the registry, PostgreSQL and the broker",
+		Example: "  mesh-genesis renew --dir /srv/mesh",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if keep {
 				genesis.KeepRenewing(cmd.Context(), dir, os.Stdout)
@@ -176,8 +198,8 @@ func renewCommand() *cobra.Command {
 			return genesis.Renew(cmd.Context(), dir, time.Now(), os.Stdout)
 		},
 	}
-	directoryFlag(cmd, &dir)
-	cmd.Flags().BoolVar(&keep, "keep", false, "go on, and renew each when it is due")
+	addDirFlag(cmd, &dir)
+	cmd.Flags().BoolVar(&keep, "keep", false, "keep running and renew each certificate when it is due")
 	return cmd
 }
 
@@ -185,20 +207,23 @@ func uninstallCommand() *cobra.Command {
 	var dir string
 	var yes, keep bool
 	cmd := &cobra.Command{
-		Use: "uninstall --dir DIR --yes | --keep-data", Short: "End everything an installation made, and remove it with its data", Args: cobra.NoArgs,
+		Use:     "uninstall --dir DIR --yes | --keep-data",
+		Short:   "Stop and remove an installation",
+		Example: "  mesh-genesis uninstall --dir /srv/mesh --keep-data\n  mesh-genesis uninstall --dir /srv/mesh --yes",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if keep {
 				return genesis.UninstallKeepingData(cmd.Context(), dir, os.Stdout)
 			}
 			if !yes {
-				return errors.New("uninstall removes the mesh with its data; say so with --yes, or keep that with --keep-data")
+				return errors.New("uninstall deletes the mesh and its data; confirm with --yes, or use --keep-data")
 			}
 			return genesis.Uninstall(cmd.Context(), dir, os.Stdout)
 		},
 	}
-	directoryFlag(cmd, &dir)
-	cmd.Flags().BoolVar(&yes, "yes", false, "yes, with its data")
-	cmd.Flags().BoolVar(&keep, "keep-data", false, "leave the data, and the keys to it, for another installation into the same directory")
+	addDirFlag(cmd, &dir)
+	cmd.Flags().BoolVar(&yes, "yes", false, "confirm that all data is to be deleted")
+	cmd.Flags().BoolVar(&keep, "keep-data", false, "keep the data and its keys for a later installation in the same directory")
 	return cmd
 }
 
@@ -206,9 +231,13 @@ func sourceCommand() *cobra.Command {
 	var checkout, out string
 	var without []string
 	cmd := &cobra.Command{
-		Use: "source --out BARE", Short: "Assemble the repository the mesh's own modules are built from", Args: cobra.NoArgs,
+		Use:     "source --out BARE",
+		Short:   "Assemble the git repository that Mesh's own modules are built from",
+		Example: "  mesh-genesis source --source . --out /srv/git/mesh.git",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			// The source names images, which a mesh that watches this repository may not have yet.
+			// Import images first: the new source may reference some that the mesh watching this repository
+			// lacks.
 			if dir, ok := genesis.InstallationOf(out); ok {
 				if err := (&genesis.Installer{Dir: dir, Out: os.Stderr}).ImportImages(cmd.Context()); err != nil {
 					return err
@@ -222,8 +251,8 @@ func sourceCommand() *cobra.Command {
 			return nil
 		},
 	}
-	cmd.Flags().StringVar(&checkout, "source", ".", "checkout of the mesh")
-	cmd.Flags().StringVar(&out, "out", "", "bare repository to commit to; made if missing")
+	cmd.Flags().StringVar(&checkout, "source", ".", "path of the Mesh source checkout")
+	cmd.Flags().StringVar(&out, "out", "", "bare repository to commit to; created if missing")
 	cmd.Flags().StringSliceVar(&without, "without", nil, "modules to leave out, separated by commas")
 	_ = cmd.MarkFlagRequired("out")
 	return cmd

@@ -6,4 +6,4 @@ import (
 	"github.com/mesh-control/mesh/internal/manual"
 )
 
-func TestManual(t *testing.T) { manual.Check(t, command(), "../../docs/reference/mesh-genesis.md") }
+func TestManual(t *testing.T) { manual.Check(t, rootCommand(), "../../docs/reference/mesh-genesis.md") }

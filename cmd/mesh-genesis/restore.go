@@ -13,12 +13,14 @@ func restoreCommand() *cobra.Command {
 	r := &genesis.Restorer{Installer: genesis.Installer{Out: os.Stdout, Marks: true}}
 	var key string
 	cmd := &cobra.Command{
-		Use: "restore --dir DIR --file BACKUP --key-file KEY", Short: "Raise a mesh again from a backup, on a bare machine", Args: cobra.NoArgs,
-		Long: `Raise a mesh again from a backup, on a bare machine.
-
-The whole file is read first: with a wrong key, or a file that is damaged or was cut off, nothing is
-touched. After any end it is run again with the same file, and goes on. The mesh and its first node
-have the names they had; docs/operations/backup.md says what is not in a backup.`,
+		Use:   "restore --dir DIR --file BACKUP --key-file KEY",
+		Short: "Restore a mesh from a backup onto a fresh machine",
+		Long: "Restore a mesh from a backup onto a fresh machine.\n\n" +
+			"The backup is verified first: nothing changes if the key is wrong or the file is damaged or\n" +
+			"truncated. To resume an interrupted restore, run the command again with the same file. The mesh\n" +
+			"and its first node keep their names. See docs/operations/backup.md for what a backup excludes.",
+		Example: "  mesh-genesis restore --dir /srv/mesh --file mesh.backup --key-file recovery.key",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var err error
 			if r.Key, err = archive.ReadKeyFile(key, cmd.InOrStdin()); err != nil {
@@ -27,12 +29,12 @@ have the names they had; docs/operations/backup.md says what is not in a backup.
 			return r.Restore(cmd.Context())
 		},
 	}
-	installerFlags(cmd, &r.Installer)
-	for _, name := range []string{"mesh", "node"} { // they are the backup's
+	addInstallerFlags(cmd, &r.Installer)
+	for _, name := range []string{"mesh", "node"} { // these names come from the backup
 		_ = cmd.Flags().MarkHidden(name)
 	}
 	cmd.Flags().Lookup("address").Usage = "IP address of this machine for containers and other machines (default the one in the backup, if this machine has it)"
-	cmd.Flags().StringVar(&r.File, "file", "", "the backup, as mesh backup wrote it")
+	cmd.Flags().StringVar(&r.File, "file", "", "backup file written by mesh backup")
 	cmd.Flags().StringVar(&key, "key-file", "", "file with the recovery key, - for standard input")
 	_ = cmd.MarkFlagRequired("file")
 	_ = cmd.MarkFlagRequired("key-file")

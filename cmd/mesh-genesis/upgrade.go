@@ -12,7 +12,8 @@ import (
 func upgradeCommand() *cobra.Command {
 	in := &genesis.Installer{Out: os.Stdout, Marks: true}
 	cmd := &cobra.Command{
-		Use: "upgrade --dir DIR", Short: "Import this release's images and source into a running mesh, ready to build and push",
+		Use:     "upgrade --dir DIR",
+		Short:   "Import this release's images and source into a running mesh, ready to build and push",
 		Example: "  mesh-genesis upgrade --dir /srv/mesh",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := in.Upgrade(cmd.Context()); err != nil {
@@ -22,17 +23,19 @@ func upgradeCommand() *cobra.Command {
 			return nil
 		},
 	}
-	directoryFlag(cmd, &in.Dir)
-	releaseFlags(cmd, in)
+	addDirFlag(cmd, &in.Dir)
+	addReleaseFlags(cmd, in)
 	return cmd
 }
 
-// releaseFlags adds the flags that locate a release's source and images.
-func releaseFlags(cmd *cobra.Command, in *genesis.Installer) {
+// addReleaseFlags adds the flags that locate a release's source and images.
+func addReleaseFlags(cmd *cobra.Command, in *genesis.Installer) {
 	flags := cmd.Flags()
-	_, carried, source := beside()
-	flags.StringVar(&in.Source, "source", source, "source of Mesh's own modules: a checkout, or a repository's directory or URL (default the carried source, else the current directory)")
-	flags.StringVar(&in.Carried, "carried", carried, "directory written by make carried, or a cache of images assembled here (default beside this program, else in --dir)")
+	_, carried, source := defaultReleasePaths()
+	flags.StringVar(&in.Source, "source", source,
+		"source of Mesh's own modules: a checkout, or a repository's directory or URL (default the carried source, else the current directory)")
+	flags.StringVar(&in.Carried, "carried", carried,
+		"directory written by make carried, or a cache of images assembled here (default beside this program, else in --dir)")
 	flags.StringSliceVar(&in.Toolchains, "toolchains", nil, "also assemble toolchain images from this machine's packages: node, python, rust")
 	// The defaults depend on where this program is, so the manual must not show them.
 	flags.Lookup("source").DefValue, flags.Lookup("carried").DefValue = "", ""

@@ -24,49 +24,80 @@ import (
 // options are the flags of every command.
 type options struct {
 	root, name, config, file         string
-	token                            string // the file that it stands in
+	tokenFile                        string
 	address, engine                  string
 	detach, services, images, asJSON bool
 }
 
-func command() *cobra.Command {
+func rootCommand() *cobra.Command {
 	o := &options{}
 	root := &cobra.Command{
-		Use:          "mesh-host",
-		Short:        "Make this machine what the mesh declares for it",
-		Version:      version,
-		SilenceUsage: true, SilenceErrors: true,
+		Use:           "mesh-host",
+		Short:         "Apply the mesh's declarations to this machine",
+		Version:       version,
+		SilenceUsage:  true,
+		SilenceErrors: true,
 	}
 	flags := root.PersistentFlags()
-	flags.StringVar(&o.root, "root", "", "keep the whole node beneath this directory (default: the machine itself, state in /var/lib/mesh/host)")
+	flags.StringVar(&o.root, "root", "", "directory to use as the node's filesystem root (default: /, with state in /var/lib/mesh/host)")
 	flags.StringVar(&o.name, "name", "", "the node's name")
 	flags.StringVar(&o.config, "config", "", "configuration file (default: config.json in the state directory)")
-	run := &cobra.Command{Use: "run", Short: "Follow the mesh until stopped; what was made runs on", RunE: o.run}
-	run.Flags().BoolVar(&o.detach, "detach", false, "return once the host answers, and leave it running; as root, where systemd is PID 1, also after a reboot")
-	status := &cobra.Command{Use: "status", Short: "What this node is, resource by resource", RunE: o.status}
+	run := &cobra.Command{
+		Use:     "run",
+		Short:   "Run the host, which receives and applies this node's declarations",
+		Example: "  mesh-host run --detach",
+		RunE:    o.runHost,
+	}
+	run.Flags().BoolVar(&o.detach, "detach", false, "run in the background; as root under systemd, also start at boot")
+	status := &cobra.Command{
+		Use:     "status",
+		Short:   "Show the state of each resource on this node",
+		Example: "  mesh-host status --json",
+		RunE:    o.printStatus,
+	}
 	status.Flags().BoolVar(&o.asJSON, "json", false, "print the report as JSON")
-	plan := &cobra.Command{Use: "plan", Short: "What would be done to this machine", RunE: o.plan}
+	plan := &cobra.Command{
+		Use:     "plan",
+		Short:   "Show the changes that applying a declaration would make",
+		Example: "  mesh-host plan --file declaration.json",
+		RunE:    o.printPlan,
+	}
 	plan.Flags().StringVar(&o.file, "file", "", "a signed declaration (default: the last one accepted)")
-	apply := &cobra.Command{Use: "apply", Short: "Apply a signed declaration from a file, without the broker", RunE: o.apply}
+	apply := &cobra.Command{
+		Use:     "apply",
+		Short:   "Apply a signed declaration from a file, without the broker",
+		Example: "  mesh-host apply --file declaration.json",
+		RunE:    o.applyDeclaration,
+	}
 	apply.Flags().StringVar(&o.file, "file", "", "a signed declaration (default: the last one accepted)")
-	stop := &cobra.Command{Use: "stop", Short: "Stop the host; what it made runs on", RunE: o.stop}
-	stop.Flags().BoolVar(&o.services, "services", false, "end the containers and services it made as well")
-	stop.Flags().BoolVar(&o.images, "images", false, "with --services: remove the images it fetched for them, too")
+	stop := &cobra.Command{
+		Use:     "stop",
+		Short:   "Stop the host; its containers and services keep running by default",
+		Example: "  mesh-host stop\n  mesh-host stop --services --images",
+		RunE:    o.runStop,
+	}
+	stop.Flags().BoolVar(&o.services, "services", false, "also stop the containers and services that the host created")
+	stop.Flags().BoolVar(&o.images, "images", false, "with --services, also remove the images that the host pulled")
 	root.AddCommand(
-		&cobra.Command{Use: "init", Short: "Make this node's own keys, and print the public halves", RunE: o.init},
+		&cobra.Command{
+			Use:     "init",
+			Short:   "Generate this node's key pairs and print the public keys",
+			Example: "  mesh-host init --name n2",
+			RunE:    o.initIdentity,
+		},
 		run, status, plan, apply, stop,
-		&cobra.Command{Use: "guard", Short: "See that the host that follows this one works", Hidden: true, RunE: o.guard},
+		&cobra.Command{Use: "guard", Short: "Supervise a host upgrade and roll it back if it fails", Hidden: true, RunE: o.runUpgradeGuard},
 	)
 	for _, sub := range root.Commands() {
 		sub.Args = cobra.NoArgs
 	}
 	root.AddCommand(o.joinCommand())
-	root.PersistentPreRunE = func(*cobra.Command, []string) error { return o.absolute() }
+	root.PersistentPreRunE = func(*cobra.Command, []string) error { return o.makePathsAbsolute() }
 	return root
 }
 
-// absolute makes paths hold wherever a detached host stands.
-func (o *options) absolute() (err error) {
+// makePathsAbsolute resolves the path flags, because a detached host has a different working directory.
+func (o *options) makePathsAbsolute() (err error) {
 	for _, name := range []*string{&o.root, &o.config, &o.file} {
 		if *name == "" {
 			continue
@@ -82,20 +113,20 @@ func (o *options) layout() host.Layout { return host.NewLayout(o.root) }
 
 func (o *options) configFile() string { return cmp.Or(o.config, o.layout().ConfigFile()) }
 
-func (o *options) load() (host.Config, error) {
+func (o *options) loadConfig() (host.Config, error) {
 	name := o.configFile()
 	config, err := host.LoadConfig(name)
 	if err != nil {
 		return config, err
 	}
 	if o.name != "" && o.name != config.Node {
-		return config, fmt.Errorf("--name is %q and %s is the configuration of node %q", o.name, name, config.Node)
+		return config, fmt.Errorf("--name is %q, but %s is the configuration of node %q", o.name, name, config.Node)
 	}
 	config.Version = version
 	return config, nil
 }
 
-func (o *options) init(cmd *cobra.Command, _ []string) error {
+func (o *options) initIdentity(cmd *cobra.Command, _ []string) error {
 	if o.name == "" {
 		return errors.New("init needs --name, the node's name")
 	}
@@ -112,8 +143,8 @@ func printJSON(w io.Writer, v any) error {
 	return encoder.Encode(v)
 }
 
-func (o *options) open() (*host.Host, error) {
-	config, err := o.load()
+func (o *options) openHost() (*host.Host, error) {
+	config, err := o.loadConfig()
 	if err != nil {
 		return nil, err
 	}
@@ -121,27 +152,27 @@ func (o *options) open() (*host.Host, error) {
 	return host.Open(config, o.layout(), log)
 }
 
-func (o *options) run(cmd *cobra.Command, _ []string) error {
+func (o *options) runHost(cmd *cobra.Command, _ []string) error {
 	if o.detach {
-		return o.detached(cmd)
+		return o.startDetached(cmd)
 	}
 	err := o.serveNode(cmd.Context())
 	if errors.Is(err, host.ErrSucceeded) {
-		return o.handOver()
+		return o.startUpgradeGuard()
 	}
 	return err
 }
 
-// serveNode runs the program that was elected for this node until it is stopped, or another is to follow.
+// serveNode runs the host binary selected for this node until it is stopped or replaced by an upgrade.
 func (o *options) serveNode(ctx context.Context) error {
-	config, err := o.load()
+	config, err := o.loadConfig()
 	if err != nil {
 		return err
 	}
 	log := slog.New(slog.NewTextHandler(os.Stderr, nil))
 	config.Succession = true
 	if config.Program, err = succession.Elect(o.layout().State); err != nil {
-		log.Error("another program was to run", "error", err)
+		log.Error("failed to switch to the selected host binary", "error", err)
 	}
 	config.Version = cmp.Or(config.Program.Version, config.Version)
 	h, err := host.Open(config, o.layout(), log)
@@ -149,15 +180,15 @@ func (o *options) serveNode(ctx context.Context) error {
 		return err
 	}
 	defer h.Close()
-	forget, err := h.RecordProcess()
+	removeRecord, err := h.RecordProcess()
 	if err != nil {
 		return err
 	}
-	defer forget()
+	defer removeRecord()
 	return h.Run(ctx)
 }
 
-func (o *options) status(cmd *cobra.Command, _ []string) error {
+func (o *options) printStatus(cmd *cobra.Command, _ []string) error {
 	var report schema.Report
 	err := host.Ask(cmd.Context(), o.layout(), http.MethodGet, "/status", nil, &report)
 	if errors.Is(err, host.ErrNotRunning) {
@@ -199,7 +230,7 @@ func (o *options) status(cmd *cobra.Command, _ []string) error {
 }
 
 func (o *options) offlineStatus(ctx context.Context) (schema.Report, error) {
-	h, err := o.open()
+	h, err := o.openHost()
 	if err != nil {
 		return schema.Report{}, err
 	}
@@ -207,8 +238,8 @@ func (o *options) offlineStatus(ctx context.Context) (schema.Report, error) {
 	return h.Look(ctx), nil
 }
 
-func (o *options) plan(cmd *cobra.Command, _ []string) error {
-	steps, err := o.steps(cmd.Context())
+func (o *options) printPlan(cmd *cobra.Command, _ []string) error {
+	steps, err := o.planSteps(cmd.Context())
 	if err != nil {
 		return err
 	}
@@ -221,7 +252,7 @@ func (o *options) plan(cmd *cobra.Command, _ []string) error {
 	return nil
 }
 
-func (o *options) steps(ctx context.Context) (steps []host.Step, err error) {
+func (o *options) planSteps(ctx context.Context) (planSteps []host.Step, err error) {
 	method, body := http.MethodGet, []byte(nil)
 	if o.file != "" {
 		method = http.MethodPost
@@ -229,11 +260,11 @@ func (o *options) steps(ctx context.Context) (steps []host.Step, err error) {
 			return nil, err
 		}
 	}
-	err = host.Ask(ctx, o.layout(), method, "/plan", bytes.NewReader(body), &steps)
+	err = host.Ask(ctx, o.layout(), method, "/plan", bytes.NewReader(body), &planSteps)
 	if !errors.Is(err, host.ErrNotRunning) {
-		return steps, err
+		return planSteps, err
 	}
-	h, err := o.open()
+	h, err := o.openHost()
 	if err != nil {
 		return nil, err
 	}
@@ -244,7 +275,7 @@ func (o *options) steps(ctx context.Context) (steps []host.Step, err error) {
 	return h.PlanFor(ctx, o.file, body)
 }
 
-func (o *options) apply(cmd *cobra.Command, _ []string) error {
+func (o *options) applyDeclaration(cmd *cobra.Command, _ []string) error {
 	var data []byte
 	if o.file != "" {
 		var err error
@@ -254,13 +285,13 @@ func (o *options) apply(cmd *cobra.Command, _ []string) error {
 		var generation int64
 		err = host.Ask(cmd.Context(), o.layout(), http.MethodPost, "/apply", bytes.NewReader(data), &generation)
 		if err == nil {
-			return o.follow(cmd, generation)
+			return o.awaitGeneration(cmd, generation)
 		}
 		if !errors.Is(err, host.ErrNotRunning) {
 			return err
 		}
 	}
-	h, err := o.open()
+	h, err := o.openHost()
 	if err != nil {
 		return err
 	}
@@ -279,10 +310,10 @@ func (o *options) apply(cmd *cobra.Command, _ []string) error {
 	if err != nil {
 		return err
 	}
-	return ended(cmd.OutOrStdout(), outcome, cause)
+	return reportOutcome(cmd.OutOrStdout(), outcome, cause)
 }
 
-func ended(w io.Writer, outcome, cause string) error {
+func reportOutcome(w io.Writer, outcome, cause string) error {
 	if outcome != host.OutcomeApplied {
 		return fmt.Errorf("%s: %s", outcome, cause)
 	}
@@ -290,18 +321,18 @@ func ended(w io.Writer, outcome, cause string) error {
 	return err
 }
 
-// follow waits for the running host to have made up its mind about a generation.
-func (o *options) follow(cmd *cobra.Command, generation int64) error {
+// awaitGeneration waits for the running host to report the outcome of a generation.
+func (o *options) awaitGeneration(cmd *cobra.Command, generation int64) error {
 	for {
 		var r schema.Report
 		if err := host.Ask(cmd.Context(), o.layout(), http.MethodGet, "/status", nil, &r); err != nil {
 			return err
 		}
 		if r.Seen > generation {
-			return fmt.Errorf("generation %d was overtaken by %d", generation, r.Seen)
+			return fmt.Errorf("generation %d was superseded by %d", generation, r.Seen)
 		}
 		if r.Outcome != "" {
-			return ended(cmd.OutOrStdout(), r.Outcome, r.Cause)
+			return reportOutcome(cmd.OutOrStdout(), r.Outcome, r.Cause)
 		}
 		select {
 		case <-cmd.Context().Done():
@@ -311,11 +342,11 @@ func (o *options) follow(cmd *cobra.Command, generation int64) error {
 	}
 }
 
-func (o *options) stop(cmd *cobra.Command, _ []string) error {
+func (o *options) runStop(cmd *cobra.Command, _ []string) error {
 	if o.images && !o.services {
-		return errors.New("--images goes with --services: what runs needs its image")
+		return errors.New("--images requires --services: running containers need their images")
 	}
-	pid, err := o.halt(cmd.Context())
+	pid, err := o.stopHostProcess(cmd.Context())
 	if err != nil {
 		return err
 	}
@@ -327,7 +358,7 @@ func (o *options) stop(cmd *cobra.Command, _ []string) error {
 	if !o.services {
 		return nil
 	}
-	h, err := o.open()
+	h, err := o.openHost()
 	if err != nil {
 		return err
 	}
@@ -335,7 +366,7 @@ func (o *options) stop(cmd *cobra.Command, _ []string) error {
 	if err := h.Dismantle(cmd.Context()); err != nil {
 		return err
 	}
-	fmt.Fprintln(cmd.OutOrStdout(), "containers and services ended")
+	fmt.Fprintln(cmd.OutOrStdout(), "containers and services stopped")
 	if !o.images {
 		return nil
 	}

@@ -15,20 +15,20 @@ import (
 	"github.com/mesh-control/mesh/reconcile/host"
 )
 
-// detached has the host run on when this command ends, and waits until it answers. Where another host
-// answers, that one is left to run.
-func (o *options) detached(cmd *cobra.Command) error {
-	if _, err := o.load(); err != nil {
+// startDetached starts the host in the background and waits until it responds. A host that is already running
+// is left alone.
+func (o *options) startDetached(cmd *cobra.Command) error {
+	if _, err := o.loadConfig(); err != nil {
 		return err
 	}
-	if o.served() {
-		return o.serve(cmd)
+	if o.shouldUseSystemd() {
+		return o.startWithSystemd(cmd)
 	}
-	return o.spawn(cmd)
+	return o.spawnHost(cmd)
 }
 
-// spawn starts this program again in a session of its own, writing to a log in the state directory.
-func (o *options) spawn(cmd *cobra.Command) error {
+// spawnHost runs this executable in a new session, logging to the state directory.
+func (o *options) spawnHost(cmd *cobra.Command) error {
 	self, err := os.Executable()
 	if err != nil {
 		return err
@@ -42,10 +42,10 @@ func (o *options) spawn(cmd *cobra.Command) error {
 		return err
 	}
 	defer log.Close()
-	if err := keepToItself(); err != nil {
+	if err := markFilesCloseOnExec(); err != nil {
 		return err
 	}
-	child := o.apart(self, "run", log)
+	child := o.detachedCommand(self, "run", log)
 	if err := child.Start(); err != nil {
 		return fmt.Errorf("start host: %w", err)
 	}
@@ -55,32 +55,32 @@ func (o *options) spawn(cmd *cobra.Command) error {
 	go func() { died <- child.Wait(); cancel() }()
 	if err := host.WaitRunning(ctx, layout); err != nil {
 		select {
-		case why := <-died:
-			return fmt.Errorf("the host ended at once (%w); its last words are in %s", why, layout.LogFile())
+		case exitErr := <-died:
+			return fmt.Errorf("the host exited during startup (%w); see %s", exitErr, layout.LogFile())
 		default:
-			return fmt.Errorf("the host does not answer; see %s: %w", layout.LogFile(), err)
+			return fmt.Errorf("the host is not responding; see %s: %w", layout.LogFile(), err)
 		}
 	}
 	pid := cmp.Or(host.Running(layout), child.Process.Pid)
 	if pid != child.Process.Pid {
-		// It would wait for the other to let go, and take over when nobody expects it.
+		// Another host is running. Our child would wait for its lock and take over unexpectedly later.
 		_ = child.Process.Kill()
 	}
 	fmt.Fprintf(cmd.OutOrStdout(), "host %d runs, log %s\n", pid, layout.LogFile())
 	return nil
 }
 
-// apart is a command of a program of the host, for the same node, in a session of its own.
-func (o *options) apart(program, command string, log *os.File) *exec.Cmd {
+// detachedCommand prepares a mesh-host subcommand for the same node, to run in a new session.
+func (o *options) detachedCommand(program, command string, log *os.File) *exec.Cmd {
 	child := exec.Command(program, command, "--root", o.root, "--config", o.config, "--name", o.name)
 	child.Stdout, child.Stderr, child.Dir = log, log, "/"
 	child.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	return child
 }
 
-// keepToItself keeps from the host what the caller has open, which it would hold for as long as it
-// runs: a lock around the command that started it, or the pipe of a remote session.
-func keepToItself() error {
+// markFilesCloseOnExec stops the host from inheriting the caller's file descriptors, such as a lock or an SSH
+// session's pipe, which it would hold open for as long as it runs.
+func markFilesCloseOnExec() error {
 	open, err := os.ReadDir("/proc/self/fd")
 	if err != nil {
 		return err

@@ -22,21 +22,27 @@ import (
 
 func (o *options) joinCommand() *cobra.Command {
 	command := &cobra.Command{
-		Use: "join [--token-file FILE | TOKEN]", Short: "Make this machine the node that mesh node invite made the token for", Args: cobra.MaximumNArgs(1), RunE: o.join,
-		Long: "Make this machine the node that mesh node invite made the token for, and start its host.\n" +
-			"Run again, whatever ended it, it goes on from there.\n\n" +
-			"The token comes from --token-file, else from the variable " + tokenVariable + ". As an argument it is\n" +
-			"taken too, and can be read by every account of the machine for as long as this runs.",
+		Use:   "join [--token-file FILE | TOKEN]",
+		Short: "Join this machine to a mesh with a token from mesh node invite",
+		Long: "Join this machine to a mesh with a token from mesh node invite, and start its host.\n" +
+			"To resume an interrupted join, run the command again.\n\n" +
+			"The token is read from --token-file, or else from $" + tokenVariable + ". It can also be passed as an\n" +
+			"argument, but every user of the machine can then see it while the command runs.",
+		Example: "  mesh-host join --token-file token.txt --address 10.0.0.6",
+		Args:    cobra.MaximumNArgs(1),
+		RunE:    o.joinMesh,
 	}
-	command.Flags().StringVar(&o.token, "token-file", "", "file with the token; - reads a line of standard input")
-	command.Flags().StringVar(&o.address, "address", "", "IP address at which other machines reach this one (default: the one it reaches the controller from)")
-	command.Flags().StringVar(&o.engine, "engine", "", "the container engine's socket, as unix:///run/docker.sock, or none (default: Docker's or Podman's where there is one)")
+	command.Flags().StringVar(&o.tokenFile, "token-file", "", "file with the token; - reads a line of standard input")
+	command.Flags().StringVar(&o.address, "address", "",
+		"IP address at which other machines reach this one (default: the address used to reach the controller)")
+	command.Flags().StringVar(&o.engine, "engine", "",
+		"container engine socket, such as unix:///run/docker.sock, or none (default: detect Docker or Podman)")
 	return command
 }
 
-func (o *options) join(cmd *cobra.Command, args []string) error {
+func (o *options) joinMesh(cmd *cobra.Command, args []string) error {
 	out := cmd.OutOrStdout()
-	text, err := o.joinToken(cmd.InOrStdin(), args)
+	text, err := o.readJoinToken(cmd.InOrStdin(), args)
 	if err != nil {
 		return err
 	}
@@ -47,69 +53,69 @@ func (o *options) join(cmd *cobra.Command, args []string) error {
 	fmt.Fprintf(out, "joining mesh %s at %s as node %s\n", token.Mesh, token.URL, token.Node)
 	joined, err := join.Join(cmd.Context(), token, join.Machine{Layout: o.layout(), Config: o.configFile(), Address: o.address, Engine: o.engine})
 	if errors.Is(err, fs.ErrPermission) {
-		return fmt.Errorf("%w; run it as root, or keep the node beneath a directory of your own with --root", err)
+		return fmt.Errorf("%w; run it as root, or set --root to a directory that you own", err)
 	}
 	if err != nil {
 		return err
 	}
 	defer joined.Close()
-	fmt.Fprintf(out, "%s knows this machine as node %s at %s\n", token.Mesh, token.Node, joined.Config.Address)
-	if err := o.start(cmd, joined); err != nil {
+	fmt.Fprintf(out, "%s registered this machine as node %s at %s\n", token.Mesh, token.Node, joined.Config.Address)
+	if err := o.startJoinedHost(cmd, joined); err != nil {
 		return err
 	}
-	fmt.Fprintln(out, "the controller hears its reports; mesh assign MODULE --node "+token.Node+" gives it something to run")
+	fmt.Fprintln(out, "the controller is receiving this node's reports; use mesh assign MODULE --node "+token.Node+" to assign a module")
 	return nil
 }
 
-// tokenVariable is the variable of the environment that may hold the token.
+// tokenVariable is the environment variable that can hold the join token.
 const tokenVariable = "MESH_JOIN_TOKEN"
 
-// joinToken is the token as it was given, from the one place that was named.
-func (o *options) joinToken(stdin io.Reader, args []string) (text string, err error) {
+// readJoinToken returns the token from the argument, --token-file or the environment.
+func (o *options) readJoinToken(stdin io.Reader, args []string) (text string, err error) {
 	switch {
-	case len(args) > 0 && o.token != "":
+	case len(args) > 0 && o.tokenFile != "":
 		return "", errors.New("join: the token is given twice, as an argument and by --token-file")
 	case len(args) > 0:
 		return args[0], nil
-	case o.token == "-":
-		// One line: whoever pastes it into a terminal ends it so.
+	case o.tokenFile == "-":
+		// Read only one line, so that a user who pastes the token need not send EOF.
 		if text, err = bufio.NewReader(stdin).ReadString('\n'); errors.Is(err, io.EOF) {
 			err = nil
 		}
-	case o.token != "":
+	case o.tokenFile != "":
 		var data []byte
-		data, err = os.ReadFile(o.token)
+		data, err = os.ReadFile(o.tokenFile)
 		text = string(data)
 	default:
 		text = os.Getenv(tokenVariable)
-		err = os.Unsetenv(tokenVariable) // the host that is started has no use for it
+		err = os.Unsetenv(tokenVariable) // do not pass the token on to the host process
 	}
 	if err != nil {
 		return "", fmt.Errorf("join: read the token: %w", err)
 	}
 	if strings.TrimSpace(text) == "" {
-		return "", errors.New("join: there is no token; paste the whole line that mesh node invite printed, or name its file with --token-file")
+		return "", errors.New("join: there is no token; paste the whole line that mesh node invite printed, or use --token-file")
 	}
 	return text, nil
 }
 
-// takeOver is how long a service manager may take to start the host that was ended again.
-const takeOver = 5 * time.Second
+// serviceRestartTimeout is how long to wait for a service manager to restart the stopped host.
+const serviceRestartTimeout = 5 * time.Second
 
-// start has the host run with the configuration it now has, and waits until the controller has
-// heard of it. One that runs with it already is left alone.
-func (o *options) start(cmd *cobra.Command, joined *join.Joined) error {
+// startJoinedHost restarts the host with its new configuration and waits until the controller receives a
+// report. A host that already runs with that configuration is left alone.
+func (o *options) startJoinedHost(cmd *cobra.Command, joined *join.Joined) error {
 	var report schema.Report
 	running := host.Ask(cmd.Context(), o.layout(), http.MethodGet, "/status", nil, &report) == nil
 	if running && !joined.Changed && !joined.Heard.IsZero() {
 		return nil
 	}
-	if _, err := o.halt(cmd.Context()); err != nil {
+	if _, err := o.stopHostProcess(cmd.Context()); err != nil {
 		return err
 	}
-	if err := o.detached(cmd); err != nil {
-		// A service manager may have been faster, and its host is as good as ours.
-		waiting, cancel := context.WithTimeout(cmd.Context(), takeOver)
+	if err := o.startDetached(cmd); err != nil {
+		// A service manager may have restarted the host first, which also counts as success.
+		waiting, cancel := context.WithTimeout(cmd.Context(), serviceRestartTimeout)
 		defer cancel()
 		if host.WaitRunning(waiting, o.layout()) != nil {
 			return err

@@ -18,22 +18,21 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
-// listener stands where a token says that the controller is, with a certificate. Whoever
-// connects and speaks is counted, and hung up on.
-type listener struct {
+// fakeController is a TLS listener that counts the connections that send data, and closes them.
+type fakeController struct {
 	net.Listener
-	ended chan struct{}
-	spoke int
+	done     chan struct{}
+	requests int
 }
 
-func newListener(t *testing.T, certificate tls.Certificate) *listener {
+func newFakeController(t *testing.T, certificate tls.Certificate) *fakeController {
 	t.Helper()
 	inner, err := net.Listen("tcp", "127.0.0.1:0")
 	check(t, err)
-	l := &listener{Listener: inner, ended: make(chan struct{})}
+	l := &fakeController{Listener: inner, done: make(chan struct{})}
 	config := &tls.Config{Certificates: []tls.Certificate{certificate}, MinVersion: tls.VersionTLS12}
 	go func() {
-		defer close(l.ended)
+		defer close(l.done)
 		for {
 			conn, err := inner.Accept()
 			if err != nil {
@@ -41,7 +40,7 @@ func newListener(t *testing.T, certificate tls.Certificate) *listener {
 			}
 			_ = conn.SetDeadline(time.Now().Add(10 * time.Second))
 			if n, _ := tls.Server(conn, config).Read(make([]byte, 1)); n > 0 {
-				l.spoke++
+				l.requests++
 			}
 			_ = conn.Close()
 		}
@@ -49,18 +48,17 @@ func newListener(t *testing.T, certificate tls.Certificate) *listener {
 	return l
 }
 
-// join lets a machine join by a token for this address, and says what it printed and how often
-// it sent anything once a connection was up.
-func (l *listener) join(t *testing.T, root, pin string) (out string, spoke int, err error) {
+// join runs mesh-host join against the listener. It returns the output and the number of requests received.
+func (l *fakeController) join(t *testing.T, root, pin string) (out string, requests int, err error) {
 	t.Helper()
 	token := api.JoinToken{Mesh: "lab", URL: "https://" + l.Addr().String(), Fingerprint: pin, Node: "n2", Nonce: "canary", Expires: time.Now()}
 	out, err = meshHost(t, "join", token.String(), "--root", root, "--engine", "none")
 	_ = l.Close()
-	<-l.ended
-	return out, l.spoke, err
+	<-l.done
+	return out, l.requests, err
 }
 
-func issued(t *testing.T, ca *pki.CA, name string) tls.Certificate {
+func issueCertificate(t *testing.T, ca *pki.CA, name string) tls.Certificate {
 	t.Helper()
 	certificate, key, err := ca.Issue(name, []string{name})
 	check(t, err)
@@ -69,8 +67,9 @@ func issued(t *testing.T, ca *pki.CA, name string) tls.Certificate {
 	return pair
 }
 
-// early is a certificate that is not valid yet, as any is on a machine whose clock is behind.
-func early(t *testing.T) (tls.Certificate, string) {
+// futureCertificate returns a certificate that is not yet valid, to simulate a slow clock, and its
+// fingerprint.
+func futureCertificate(t *testing.T) (tls.Certificate, string) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	check(t, err)
@@ -85,78 +84,81 @@ func early(t *testing.T) (tls.Certificate, string) {
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, pki.Fingerprint(certificate)
 }
 
-func TestS1_064_AJoinerThatIsShownAnotherCertificateSendsNothingAndSaysSo(t *testing.T) {
+func TestJoinSendsNothingToUntrustedServer(t *testing.T) {
 	t.Parallel()
 	mesh, err := pki.NewCA("lab")
 	check(t, err)
-	other, err := pki.NewCA("lab") // by the same name
+	other, err := pki.NewCA("lab") // same name, different key
 	check(t, err)
-	late, latePin := early(t)
+	late, latePin := futureCertificate(t)
 	for _, c := range []struct {
-		what        string
+		name        string
 		certificate tls.Certificate
 		pin         string
-		says        []string
+		wantErr     []string
 	}{
-		{"another authority's", issued(t, other, pki.ControllerName), pki.Fingerprint(mesh.Cert), []string{"is not the controller that the token speaks of, and was sent nothing", "hint: "}},
-		{"another server's of the mesh", issued(t, mesh, "broker.mesh"), pki.Fingerprint(mesh.Cert), []string{"was sent nothing", "not controller.mesh"}},
-		{"one of another time", late, latePin, []string{"was sent nothing", "by this machine's clock it is"}},
+		{"different CA", issueCertificate(t, other, pki.ControllerName), pki.Fingerprint(mesh.Cert),
+			[]string{"is not the controller that issued the token; no data was sent", "hint: "}},
+		{"different server name", issueCertificate(t, mesh, "broker.mesh"), pki.Fingerprint(mesh.Cert),
+			[]string{"no data was sent", "not controller.mesh"}},
+		{"not yet valid", late, latePin, []string{"no data was sent", "this machine's clock reads"}},
 	} {
-		t.Run(c.what, func(t *testing.T) {
+		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			root := t.TempDir()
-			out, spoke, err := newListener(t, c.certificate).join(t, root, c.pin)
+			out, requests, err := newFakeController(t, c.certificate).join(t, root, c.pin)
 			if err == nil {
 				t.Error("join succeeded, want a refusal")
 			}
-			for _, word := range c.says {
+			for _, word := range c.wantErr {
 				if !strings.Contains(out, word) {
-					t.Errorf("it does not say %q: %s", word, out)
+					t.Errorf("output does not contain %q: %s", word, out)
 				}
 			}
-			if spoke > 0 {
-				t.Error("it was sent something")
+			if requests > 0 {
+				t.Error("join sent data to an untrusted server")
 			}
-			if made, err := os.ReadDir(root); err != nil || len(made) > 0 {
-				t.Errorf("it left %v behind, %v", made, err)
+			if files, err := os.ReadDir(root); err != nil || len(files) > 0 {
+				t.Errorf("files created = %v, %v, want none", files, err)
 			}
 		})
 	}
-	// The controller itself is spoken to: the count counts.
-	if out, spoke, err := newListener(t, issued(t, mesh, pki.ControllerName)).join(t, t.TempDir(), pki.Fingerprint(mesh.Cert)); err == nil || spoke == 0 {
-		t.Errorf("the controller heard %d times; %v: %s", spoke, err, out)
+	// Control case: with the right certificate, the listener does count a request.
+	if out, requests, err := newFakeController(t, issueCertificate(t, mesh, pki.ControllerName)).join(t,
+		t.TempDir(), pki.Fingerprint(mesh.Cert)); err == nil || requests == 0 {
+		t.Errorf("got %d requests and error %v, want at least one request and an error: %s", requests, err, out)
 	}
 }
 
-func TestTheTokenIsReadFromWhereItIsGiven(t *testing.T) {
+func TestJoinTokenSources(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "token")
 	check(t, os.WriteFile(file, []byte("of-a-file\n"), 0o600))
 	for _, c := range []struct {
-		what, flag, argument, variable, input string
-		want, says                            string
+		name, flag, argument, variable, input string
+		want, wantErr                         string
 	}{
-		{what: "standard input", flag: "-", input: "of-input\nand more", variable: "of-the-environment", want: "of-input"},
-		{what: "input without an end of line", flag: "-", input: "of-input", want: "of-input"},
-		{what: "a file", flag: file, variable: "of-the-environment", want: "of-a-file"},
-		{what: "the environment", variable: "of-the-environment", want: "of-the-environment"},
-		{what: "an argument", argument: "of-an-argument", variable: "of-the-environment", want: "of-an-argument"},
-		{what: "two places", flag: "-", argument: "of-an-argument", says: "given twice"},
-		{what: "no place", says: "paste the whole line that mesh node invite printed"},
-		{what: "nothing on standard input", flag: "-", says: "there is no token"},
-		{what: "a file that is not there", flag: file + "x", says: "tokenx: no such file"},
+		{name: "standard input", flag: "-", input: "of-input\nand more", variable: "of-the-environment", want: "of-input"},
+		{name: "input without an end of line", flag: "-", input: "of-input", want: "of-input"},
+		{name: "a file", flag: file, variable: "of-the-environment", want: "of-a-file"},
+		{name: "the environment", variable: "of-the-environment", want: "of-the-environment"},
+		{name: "an argument", argument: "of-an-argument", variable: "of-the-environment", want: "of-an-argument"},
+		{name: "two places", flag: "-", argument: "of-an-argument", wantErr: "given twice"},
+		{name: "no place", wantErr: "paste the whole line that mesh node invite printed"},
+		{name: "nothing on standard input", flag: "-", wantErr: "there is no token"},
+		{name: "a file that is not there", flag: file + "x", wantErr: "tokenx: no such file"},
 	} {
 		t.Setenv(tokenVariable, c.variable)
 		var args []string
 		if c.argument != "" {
 			args = []string{c.argument}
 		}
-		got, err := (&options{token: c.flag}).joinToken(strings.NewReader(c.input), args)
-		if strings.TrimSpace(got) != c.want || (err == nil) != (c.says == "") || err != nil && !strings.Contains(err.Error(), c.says) {
-			t.Errorf("%s: %q, %v", c.what, got, err)
+		got, err := (&options{tokenFile: c.flag}).readJoinToken(strings.NewReader(c.input), args)
+		if strings.TrimSpace(got) != c.want || (err == nil) != (c.wantErr == "") || err != nil && !strings.Contains(err.Error(), c.wantErr) {
+			t.Errorf("%s: token = %q, %v, want %q and error %q", c.name, got, err, c.want, c.wantErr)
 		}
 	}
 	t.Setenv(tokenVariable, "of-the-environment")
-	if _, err := (&options{}).joinToken(nil, nil); err != nil || os.Getenv(tokenVariable) != "" {
-		t.Errorf("the host that is started would have it too; %v", err)
+	if _, err := (&options{}).readJoinToken(nil, nil); err != nil || os.Getenv(tokenVariable) != "" {
+		t.Errorf("the token was not removed from the environment (error: %v)", err)
 	}
 }

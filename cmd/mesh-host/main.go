@@ -1,4 +1,4 @@
-// Command mesh-host makes one machine be what the mesh declares for it.
+// Command mesh-host is the agent on each node. It applies the node's declaration and reports its state.
 package main
 
 import (
@@ -16,10 +16,10 @@ import (
 var version = "dev"
 
 func main() {
-	syscall.Umask(0o022) // what is declared is for accounts of its own, whatever the shell keeps to itself
+	syscall.Umask(0o022) // service accounts must be able to read the declared files, even if the shell's umask is strict
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	context.AfterFunc(ctx, stop) // the second one ends what did not heed the first
-	err := command().ExecuteContext(ctx)
+	context.AfterFunc(ctx, stop) // let a second signal kill the process
+	err := rootCommand().ExecuteContext(ctx)
 	stop()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "mesh-host: "+err.Error())

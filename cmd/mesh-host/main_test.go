@@ -21,24 +21,24 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// The test program is mesh-host as well, and the service that the test declares.
+// These environment variables make the test binary run as mesh-host, or as the declared test service.
 const (
-	programWord = "as-mesh-host"
-	serviceWord = "as-service"
+	asHostEnv    = "as-mesh-host"
+	asServiceEnv = "as-service"
 )
 
 func TestMain(m *testing.M) {
-	if address := os.Getenv(serviceWord); address != "" {
+	if address := os.Getenv(asServiceEnv); address != "" {
 		listen(address)
 	}
-	if len(os.Args) > 1 && os.Getenv(programWord) != "" {
+	if len(os.Args) > 1 && os.Getenv(asHostEnv) != "" {
 		main()
 		return
 	}
 	os.Exit(testenv.Wrap(m).Run())
 }
 
-// listen accepts and hangs up until it is killed.
+// listen accepts and closes connections until the process is killed.
 func listen(address string) {
 	l, err := net.Listen("tcp", address)
 	if err != nil {
@@ -59,16 +59,16 @@ func check(t testing.TB, err error) {
 	}
 }
 
-// meshHost runs the program, from a shell that keeps everything to itself, and gives what it printed.
+// meshHost runs mesh-host with a strict umask and returns its output.
 func meshHost(t testing.TB, args ...string) (string, error) {
 	t.Helper()
-	// A shell hands on no variable of such a name.
-	cmd := exec.Command("sh", append([]string{"-c", `umask 077; exec env ` + programWord + `=1 "$0" "$@"`, os.Args[0]}, args...)...)
+	// Use env, because the shell drops variables whose names contain dashes.
+	cmd := exec.Command("sh", append([]string{"-c", `umask 077; exec env ` + asHostEnv + `=1 "$0" "$@"`, os.Args[0]}, args...)...)
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }
 
-func must(t testing.TB, args ...string) string {
+func mustRunHost(t testing.TB, args ...string) string {
 	t.Helper()
 	out, err := meshHost(t, args...)
 	if err != nil {
@@ -77,12 +77,12 @@ func must(t testing.TB, args ...string) string {
 	return out
 }
 
-func TestLifeOfANode(t *testing.T) {
+func TestHostLifecycle(t *testing.T) {
 	root := t.TempDir()
 	var public host.PublicIdentity
-	check(t, json.Unmarshal([]byte(must(t, "init", "--root", root, "--name", "n1")), &public))
+	check(t, json.Unmarshal([]byte(mustRunHost(t, "init", "--root", root, "--name", "n1")), &public))
 	if public.Node != "n1" || len(public.Identity) != ed25519.PublicKeySize || public.Fingerprint != pki.KeyFingerprint(public.Sealing) {
-		t.Errorf("init prints %+v", public)
+		t.Errorf("init output = %+v, want n1's public keys and fingerprint", public)
 	}
 	key, private, err := ed25519.GenerateKey(nil)
 	check(t, err)
@@ -90,58 +90,59 @@ func TestLifeOfANode(t *testing.T) {
 	check(t, host.SaveConfig(layout.ConfigFile(), host.Config{Mesh: "test", Node: "n1", DeclarationKey: key}))
 
 	port := testenv.FreePort(t)
-	d := declaration(port)
+	d := testDeclaration(port)
 	check(t, pki.SignDeclaration(private, &d))
 	file := filepath.Join(root, "declaration.json")
 	data, err := json.Marshal(d)
 	check(t, err)
 	check(t, os.WriteFile(file, data, 0o600))
 
-	if out := must(t, "plan", "--root", root, "--file", file); !strings.Contains(out, "create file m/f") {
-		t.Errorf("plan prints %q", out)
+	if out := mustRunHost(t, "plan", "--root", root, "--file", file); !strings.Contains(out, "create file m/f") {
+		t.Errorf("plan output = %q, want the file to be created", out)
 	}
 	if _, err := os.Stat(filepath.Join(root, "etc")); err == nil {
 		t.Error("a plan changed something")
 	}
-	if out := must(t, "apply", "--root", root, "--file", file); !strings.Contains(out, "applied") {
-		t.Errorf("apply prints %q", out)
+	if out := mustRunHost(t, "apply", "--root", root, "--file", file); !strings.Contains(out, "applied") {
+		t.Errorf("apply output = %q, want applied", out)
 	}
 	if info, err := os.Stat(filepath.Join(root, "etc")); err != nil || info.Mode().Perm() != 0o755 {
-		t.Errorf("others do not reach what is declared: %v, %v", info, err)
+		t.Errorf("stat etc = %v, %v, want mode 0755", info, err)
 	}
-	answers := func() bool {
+	serviceResponds := func() bool {
 		conn, err := net.Dial("tcp", fmt.Sprintf("127.0.0.1:%d", port))
 		if err == nil {
 			conn.Close()
 		}
 		return err == nil
 	}
-	if !answers() {
-		t.Error("the service ended with apply")
+	if !serviceResponds() {
+		t.Error("the service stopped when apply exited")
 	}
 
-	must(t, "run", "--root", root, "--detach")
+	mustRunHost(t, "run", "--root", root, "--detach")
 	t.Cleanup(func() { _, _ = meshHost(t, "stop", "--root", root, "--services") })
 	if out, err := meshHost(t, "run", "--root", root); err == nil || !strings.Contains(out, "already running") {
-		t.Errorf("a second host: %v %s", err, out)
+		t.Errorf("second host = %v %s, want an already running error", err, out)
 	}
-	if out := must(t, "status", "--root", root); !strings.Contains(out, "generation 1 applied") || !strings.Contains(out, "running    service    m/s") {
-		t.Errorf("status prints %q", out)
+	if out := mustRunHost(t, "status", "--root", root); !strings.Contains(out, "generation 1 applied") ||
+		!strings.Contains(out, "running    service    m/s") {
+		t.Errorf("status output = %q, want generation 1 applied and the service running", out)
 	}
-	if out := must(t, "plan", "--root", root); !strings.Contains(out, "nothing to do") {
-		t.Errorf("plan prints %q", out)
+	if out := mustRunHost(t, "plan", "--root", root); !strings.Contains(out, "nothing to do") {
+		t.Errorf("plan output = %q, want nothing to do", out)
 	}
 	d.Generation, d.Resources[0].Content = 2, &[]string{"two"}[0]
 	check(t, pki.SignDeclaration(private, &d))
 	data, err = json.Marshal(d)
 	check(t, err)
 	check(t, os.WriteFile(file, data, 0o600))
-	must(t, "apply", "--root", root, "--file", file)
+	mustRunHost(t, "apply", "--root", root, "--file", file)
 	if got, _ := os.ReadFile(filepath.Join(root, "etc/mesh/m/f")); string(got) != "two" {
-		t.Errorf("the file holds %q", got)
+		t.Errorf("file content = %q, want two", got)
 	}
 
-	// Killed, and nothing it started ends.
+	// Services survive a SIGKILL of the host.
 	var runner struct{ Pid int }
 	text, err := os.ReadFile(filepath.Join(layout.State, "host.pid"))
 	check(t, err)
@@ -153,59 +154,59 @@ func TestLifeOfANode(t *testing.T) {
 			break
 		}
 	}
-	if !answers() {
-		t.Error("the service ended with the host")
+	if !serviceResponds() {
+		t.Error("the service stopped when the host was killed")
 	}
-	must(t, "run", "--root", root, "--detach")
-	if out := must(t, "status", "--root", root); !strings.Contains(out, "generation 2 applied") {
-		t.Errorf("status prints %q", out)
+	mustRunHost(t, "run", "--root", root, "--detach")
+	if out := mustRunHost(t, "status", "--root", root); !strings.Contains(out, "generation 2 applied") {
+		t.Errorf("status output = %q, want generation 2 applied", out)
 	}
-	must(t, "stop", "--root", root)
-	if !answers() {
-		t.Error("the service ended with a stop of the host")
+	mustRunHost(t, "stop", "--root", root)
+	if !serviceResponds() {
+		t.Error("the service stopped when the host was stopped")
 	}
-	if out, err := meshHost(t, "stop", "--root", root, "--images"); err == nil || !strings.Contains(out, "goes with --services") {
-		t.Errorf("images of what runs: %v %s", err, out)
+	if out, err := meshHost(t, "stop", "--root", root, "--images"); err == nil || !strings.Contains(out, "requires --services") {
+		t.Errorf("stop --images = %v %s, want an error about --services", err, out)
 	}
-	if out := must(t, "stop", "--root", root, "--services", "--images"); !strings.Contains(out, "ended") {
-		t.Errorf("stop prints %q", out)
+	if out := mustRunHost(t, "stop", "--root", root, "--services", "--images"); !strings.Contains(out, "services stopped") {
+		t.Errorf("stop output = %q, want services stopped", out)
 	}
-	if answers() {
-		t.Error("the service runs on")
+	if serviceResponds() {
+		t.Error("the service is still running after stop --services")
 	}
 }
 
-// A lock around the command that starts a host, say, is let go when the command ends.
-func TestADetachedHostHoldsNothingThatItsCallerHasOpen(t *testing.T) {
+// For example, a lock held around the command must be released when the command exits.
+func TestDetachedHostInheritsNoFiles(t *testing.T) {
 	t.Parallel()
 	root := t.TempDir()
 	key, _, err := ed25519.GenerateKey(nil)
 	check(t, err)
 	check(t, host.SaveConfig(host.NewLayout(root).ConfigFile(), host.Config{Mesh: "test", Node: "n1", DeclarationKey: key}))
-	held, open, err := os.Pipe()
+	pipeReader, pipeWriter, err := os.Pipe()
 	check(t, err)
-	defer held.Close()
+	defer pipeReader.Close()
 	start := exec.Command(os.Args[0], "run", "--root", root, "--detach")
-	start.Env, start.ExtraFiles = append(os.Environ(), programWord+"=1"), []*os.File{open}
+	start.Env, start.ExtraFiles = append(os.Environ(), asHostEnv+"=1"), []*os.File{pipeWriter}
 	out, err := start.CombinedOutput()
 	if err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	t.Cleanup(func() { must(t, "stop", "--root", root) })
-	check(t, open.Close())
-	check(t, held.SetReadDeadline(time.Now().Add(10*time.Second)))
-	if _, err := held.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
-		t.Errorf("the host holds it open: %v", err)
+	t.Cleanup(func() { mustRunHost(t, "stop", "--root", root) })
+	check(t, pipeWriter.Close())
+	check(t, pipeReader.SetReadDeadline(time.Now().Add(10*time.Second)))
+	if _, err := pipeReader.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
+		t.Errorf("read from the inherited pipe = %v, want EOF", err)
 	}
-	// Where one runs, another does not lie in wait for its end.
+	// A second start must not leave another host waiting to take over.
 	first := host.Running(host.NewLayout(root))
-	if again := must(t, "run", "--root", root, "--detach"); first == 0 || !strings.Contains(again, fmt.Sprintf("host %d runs", first)) {
-		t.Errorf("host %d runs, and a second start says %s", first, again)
+	if again := mustRunHost(t, "run", "--root", root, "--detach"); first == 0 || !strings.Contains(again, fmt.Sprintf("host %d runs", first)) {
+		t.Errorf("second start does not report running host %d: %s", first, again)
 	}
 }
 
-// declaration of a file and of a service, which is this program.
-func declaration(port int) schema.Declaration {
+// testDeclaration declares a file and a service that runs this test binary.
+func testDeclaration(port int) schema.Declaration {
 	one := "one"
 	return schema.Declaration{
 		Schema: schema.Version, Node: "n1", Epoch: 1, Generation: 1, Modules: map[string]string{},
@@ -213,7 +214,7 @@ func declaration(port int) schema.Declaration {
 			{ID: "m/f", Type: schema.TypeFile, Path: "/etc/mesh/m/f", Content: &one},
 			{
 				ID: "m/s", Type: schema.TypeService, Exec: os.Args[0],
-				Env:    map[string]string{serviceWord: fmt.Sprintf("127.0.0.1:%d", port)},
+				Env:    map[string]string{asServiceEnv: fmt.Sprintf("127.0.0.1:%d", port)},
 				Health: &schema.Health{TCP: fmt.Sprintf("127.0.0.1:%d", port)},
 			},
 		},

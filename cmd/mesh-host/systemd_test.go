@@ -21,7 +21,7 @@ import (
 
 const systemdProgram = "/usr/lib/systemd/systemd"
 
-// systemdScript gives systemd control groups of its own, below the container's, and becomes it.
+// systemdScript mounts a private cgroup hierarchy below the container's, then execs systemd.
 const systemdScript = `set -e
 umount -l /sys/fs/cgroup
 if grep -qv ^0: /proc/self/cgroup; then
@@ -33,8 +33,7 @@ else
 fi
 exec ` + systemdProgram
 
-// machine is a container in which this machine's systemd is PID 1. It has this machine's /usr, which it
-// cannot write, and all else of its own.
+// machine is a container that runs the test machine's systemd as PID 1, with /usr mounted read-only.
 type machine struct {
 	testing.TB
 	name, state string
@@ -44,33 +43,33 @@ func newMachine(t *testing.T) *machine {
 	t.Helper()
 	_, missing := os.Stat(systemdProgram)
 	if _, err := exec.LookPath("docker"); err != nil || missing != nil || os.Geteuid() != 0 {
-		t.Skip("a machine with systemd takes root, the docker command and " + systemdProgram)
+		t.Skip("requires root, the docker command and " + systemdProgram)
 	}
 	t.Setenv("DOCKER_HOST", testenv.Engine(t))
 	m := &machine{TB: t, name: "mesh-test-systemd-" + strconv.Itoa(os.Getpid()), state: t.TempDir()}
 	load := exec.Command("docker", "import", "-", m.name)
-	load.Stdin = bytes.NewReader(bareSystem(t))
-	m.must(load)
+	load.Stdin = bytes.NewReader(minimalRootFS(t))
+	m.mustExec(load)
 	t.Cleanup(func() {
 		if t.Failed() {
-			said, _ := m.command("journalctl --no-pager -n 40").CombinedOutput()
-			t.Logf("its journal:\n%s", said)
+			output, _ := m.command("journalctl --no-pager -n 40").CombinedOutput()
+			t.Logf("journal:\n%s", output)
 		}
-		m.must(exec.Command("docker", "rm", "--force", m.name))
-		m.must(exec.Command("docker", "rmi", m.name))
+		m.mustExec(exec.Command("docker", "rm", "--force", m.name))
+		m.mustExec(exec.Command("docker", "rmi", m.name))
 	})
-	m.must(exec.Command("docker", "run", "--detach", "--name", m.name, "--network", "none", "--env", "container=docker",
+	m.mustExec(exec.Command("docker", "run", "--detach", "--name", m.name, "--network", "none", "--env", "container=docker",
 		"--cgroupns", "private", "--cap-add", "SYS_ADMIN", "--security-opt", "seccomp=unconfined", "--security-opt", "apparmor=unconfined",
 		"--tmpfs", "/run", "--tmpfs", "/tmp", "--volume", "/usr:/usr:ro", "--stop-signal", "SIGRTMIN+3",
 		"--volume", testenv.Program(t, ".")+":/opt/mesh-host:ro", "--volume", m.state+":/var/lib/mesh/host",
 		m.name, "/bin/sh", "-c", systemdScript))
-	m.until("systemctl is-system-running", "running")
+	m.waitForOutput("systemctl is-system-running", "running")
 	return m
 }
 
-// bareSystem is a root without programs. It has a machine id: without one, systemd would enable
-// whatever of this machine's /usr can be enabled.
-func bareSystem(t *testing.T) []byte {
+// minimalRootFS returns a root filesystem tar without binaries. It includes a machine ID, or systemd would
+// assume a first boot and enable every unit in /usr.
+func minimalRootFS(t *testing.T) []byte {
 	t.Helper()
 	var out bytes.Buffer
 	w := tar.NewWriter(&out)
@@ -94,7 +93,7 @@ func bareSystem(t *testing.T) []byte {
 	return out.Bytes()
 }
 
-func (m *machine) must(command *exec.Cmd) string {
+func (m *machine) mustExec(command *exec.Cmd) string {
 	m.Helper()
 	out, err := command.CombinedOutput()
 	if err != nil {
@@ -103,37 +102,37 @@ func (m *machine) must(command *exec.Cmd) string {
 	return string(out)
 }
 
-// command is one that runs on the machine.
+// command prepares a shell command to run in the container.
 func (m *machine) command(line string) *exec.Cmd {
 	return exec.Command("docker", "exec", m.name, "/bin/sh", "-c", line)
 }
 
-// run gives what a command printed, which has to succeed.
+// run runs a shell command in the container and returns its output. It fails the test on error.
 func (m *machine) run(line string) string {
 	m.Helper()
-	return m.must(m.command(line))
+	return m.mustExec(m.command(line))
 }
 
-// until repeats a command until it says what it should.
-func (m *machine) until(line, says string) {
+// waitForOutput repeats a command until its output contains want.
+func (m *machine) waitForOutput(line, want string) {
 	m.Helper()
 	deadline := time.Now().Add(time.Minute)
 	for {
 		out, _ := m.command(line).CombinedOutput()
-		if strings.Contains(string(out), says) {
+		if strings.Contains(string(out), want) {
 			return
 		}
 		if time.Now().After(deadline) {
-			m.Fatalf("%s does not say %q: %s", line, says, out)
+			m.Fatalf("%s: timed out waiting for %q in: %s", line, want, out)
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
 }
 
-// service is the pid of a service while it runs, as the host says.
-func (m *machine) service(id string) (pid int) {
+// servicePID waits for a service to run and returns the PID that the host recorded.
+func (m *machine) servicePID(id string) (pid int) {
 	m.Helper()
-	m.until("/opt/mesh-host status", "running    service    "+id)
+	m.waitForOutput("/opt/mesh-host status", "running    service    "+id)
 	var record struct{ Pid int }
 	text, err := os.ReadFile(filepath.Join(m.state, "services", strings.ReplaceAll(id, "/", ".")+".json"))
 	check(m, err)
@@ -141,13 +140,13 @@ func (m *machine) service(id string) (pid int) {
 	return record.Pid
 }
 
-func TestSystemdRunsTheHostAndSeesItsServices(t *testing.T) {
+func TestHostUnderSystemd(t *testing.T) {
 	m := newMachine(t)
 	public, private, err := ed25519.GenerateKey(nil)
 	check(t, err)
 	check(t, host.SaveConfig(filepath.Join(m.state, "config.json"), host.Config{Mesh: "test", Node: "n1", DeclarationKey: public}))
-	d := declaration(0)
-	// It would not end when asked by another signal.
+	d := testDeclaration(0)
+	// The service ignores SIGTERM, so it exits cleanly only if its stop signal is used.
 	d.Resources = []schema.Resource{{
 		ID: "m/s", Type: schema.TypeService, Exec: "/bin/sh", StopSignal: "SIGINT",
 		Args: []string{"-c", `trap "" TERM; trap "echo asked; exit" INT; echo begun; while :; do sleep 1; done`},
@@ -155,45 +154,45 @@ func TestSystemdRunsTheHostAndSeesItsServices(t *testing.T) {
 	check(t, pki.SignDeclaration(private, &d))
 	text, err := json.Marshal(d)
 	check(t, err)
-	check(t, os.WriteFile(filepath.Join(m.state, "told.json"), text, 0o600))
+	check(t, os.WriteFile(filepath.Join(m.state, "input.json"), text, 0o600))
 
-	if said := m.run("/opt/mesh-host run --detach"); !strings.Contains(said, "also after a reboot") {
-		t.Errorf("it says %s", said)
+	if output := m.run("/opt/mesh-host run --detach"); !strings.Contains(output, "also after a reboot") {
+		t.Errorf("run --detach output = %q, want it to mention starting after a reboot", output)
 	}
 	m.run("systemd-analyze verify /etc/systemd/system/mesh-host.service")
-	m.run("/opt/mesh-host apply --file /var/lib/mesh/host/told.json")
-	first := m.service("m/s")
+	m.run("/opt/mesh-host apply --file /var/lib/mesh/host/input.json")
+	first := m.servicePID("m/s")
 	scope := "mesh-m.s-" + strconv.Itoa(first) + ".scope"
-	if said := m.run("systemctl status --no-pager " + scope); !strings.Contains(said, "/mesh.slice/"+scope) || !strings.Contains(said, "trap") {
-		t.Errorf("systemd says of the service: %s", said)
+	if output := m.run("systemctl status --no-pager " + scope); !strings.Contains(output, "/mesh.slice/"+scope) || !strings.Contains(output, "trap") {
+		t.Errorf("systemctl status = %s, want the service's process in mesh.slice", output)
 	}
-	if said := m.run("systemctl show --property Before " + scope); !strings.Contains(said, "mesh-host.service") {
-		t.Errorf("at a shutdown the host may start the service again: %s", said)
+	if output := m.run("systemctl show --property Before " + scope); !strings.Contains(output, "mesh-host.service") {
+		t.Errorf("scope ordering = %s, want Before=mesh-host.service so that the host cannot restart it during shutdown", output)
 	}
 
 	for _, end := range []string{"systemctl restart mesh-host", "systemctl kill --kill-whom main --signal KILL mesh-host"} {
 		const pid = "$(systemctl show --value --property MainPID mesh-host)"
 		m.run("echo " + pid + " >/tmp/before; " + end)
-		m.until("test "+pid+" -gt $(cat /tmp/before) && echo another", "another")
-		if now := m.service("m/s"); now != first {
-			t.Errorf("after %s the service is %d, and was %d", end, now, first)
+		m.waitForOutput("test "+pid+" -gt $(cat /tmp/before) && echo another", "another")
+		if now := m.servicePID("m/s"); now != first {
+			t.Errorf("service PID after %s = %d, want %d", end, now, first)
 		}
 	}
 
-	m.must(exec.Command("docker", "restart", "--time", "30", m.name))
-	m.until("systemctl is-active mesh-host", "active")
-	m.service("m/s")
+	m.mustExec(exec.Command("docker", "restart", "--time", "30", m.name))
+	m.waitForOutput("systemctl is-active mesh-host", "active")
+	m.servicePID("m/s")
 	log, err := os.ReadFile(filepath.Join(m.state, "logs/m.s.log"))
 	check(t, err)
 	if string(log) != "begun\nasked\nbegun\n" {
-		t.Errorf("over a reboot the service says %q", log)
+		t.Errorf("service log = %q, want one clean stop and restart across the reboot", log)
 	}
 
-	if said := m.run("/opt/mesh-host stop"); !strings.Contains(said, "stopped") {
-		t.Errorf("it says %s", said)
+	if output := m.run("/opt/mesh-host stop"); !strings.Contains(output, "stopped") {
+		t.Errorf("stop output = %q, want stopped", output)
 	}
-	if said, err := m.command("systemctl cat mesh-host").CombinedOutput(); err == nil {
-		t.Errorf("the unit is still there: %s", said)
+	if output, err := m.command("systemctl cat mesh-host").CombinedOutput(); err == nil {
+		t.Errorf("the unit is still there: %s", output)
 	}
 	m.run("/opt/mesh-host stop --services")
 }

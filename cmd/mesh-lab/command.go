@@ -17,60 +17,82 @@ import (
 	"github.com/mesh-control/mesh/internal/lab"
 )
 
-// nameVariable names the lab where no flag does.
+// nameVariable is the environment variable that sets the default for --name.
 const nameVariable = "MESH_LAB"
 
-func command() *cobra.Command {
+func rootCommand() *cobra.Command {
 	var name string
-	root := &cobra.Command{Use: "mesh-lab", Short: "Several machines on this one, to try things out and to break them", SilenceUsage: true, SilenceErrors: true}
-	root.PersistentFlags().StringVar(&name, "name", cmp.Or(os.Getenv(nameVariable), "lab"), "which lab; several may be up side by side (default from "+nameVariable+")")
-	on := func(use, short string, args cobra.PositionalArgs, do func(ctx context.Context, m *lab.Machine, rest []string) error) *cobra.Command {
-		return &cobra.Command{Use: use, Short: short, Args: args, RunE: func(cmd *cobra.Command, args []string) error {
-			l, err := lab.Open(name)
-			if err != nil {
-				return err
-			}
-			l.Out = cmd.OutOrStdout()
-			m, err := l.Machine(args[0])
-			if err != nil {
-				return err
-			}
-			return do(cmd.Context(), m, args[1:])
-		}}
+	root := &cobra.Command{
+		Use:           "mesh-lab",
+		Short:         "Simulate several machines on this one, for experiments and fault injection",
+		SilenceUsage:  true,
+		SilenceErrors: true,
+	}
+	root.PersistentFlags().StringVar(&name, "name", cmp.Or(os.Getenv(nameVariable), "lab"),
+		"name of the lab; several can run at once (default from "+nameVariable+")")
+	type action = func(ctx context.Context, m *lab.Machine, rest []string) error
+	machineCommand := func(use, short, example string, args cobra.PositionalArgs, do action) *cobra.Command {
+		return &cobra.Command{
+			Use:     use,
+			Short:   short,
+			Example: "  mesh-lab " + example,
+			Args:    args,
+			RunE: func(cmd *cobra.Command, args []string) error {
+				l, err := lab.Open(name)
+				if err != nil {
+					return err
+				}
+				l.Out = cmd.OutOrStdout()
+				m, err := l.Machine(args[0])
+				if err != nil {
+					return err
+				}
+				return do(cmd.Context(), m, args[1:])
+			},
+		}
 	}
 	one, program := cobra.ExactArgs(1), cobra.RangeArgs(1, 2)
-	signal := func(name string) func(context.Context, *lab.Machine, []string) error {
+	signal := func(name string) action {
 		return func(ctx context.Context, m *lab.Machine, rest []string) error {
 			return m.Signal(ctx, name, strings.Join(rest, ""))
 		}
 	}
-	run := on("run MACHINE [COMMAND…]", "Run a command on a machine, or a shell", cobra.MinimumNArgs(1), runOn)
-	clock := on("clock MACHINE OFFSET", "Have a machine's clock be off, as +2h or -90s; 0 puts it right", cobra.ExactArgs(2), setClock)
+	run := machineCommand("run MACHINE [COMMAND…]", "Run a command or a shell on a machine", "run m2 docker ps -a", cobra.MinimumNArgs(1), runOnMachine)
+	clock := machineCommand("clock MACHINE OFFSET", "Set a machine's clock offset; 0 resets it", "clock m2 -90s", cobra.ExactArgs(2), setClock)
 	for _, cmd := range []*cobra.Command{run, clock} {
-		cmd.Flags().SetInterspersed(false) // what begins with - after the machine is no flag of ours
+		cmd.Flags().SetInterspersed(false) // arguments after MACHINE are not parsed as flags
 	}
 	root.AddCommand(
 		upCommand(&name), downCommand(&name), meshCommand(&name), statusCommand(&name), run,
-		outsideOr(&name, on("cut MACHINE|outside", "Pull a machine's cable; or every machine's way out of the lab", one,
+		withOutsideTarget(&name, machineCommand("cut MACHINE|outside", "Disconnect a machine, or the whole lab from outside networks", "cut m2", one,
 			func(ctx context.Context, m *lab.Machine, _ []string) error { return m.Cut(ctx) }), (*lab.Lab).CutOutside),
-		outsideOr(&name, on("heal MACHINE|outside", "Put the cable back", one,
+		withOutsideTarget(&name, machineCommand("heal MACHINE|outside", "Restore a network connection that was cut", "heal m2", one,
 			func(ctx context.Context, m *lab.Machine, _ []string) error { return m.Heal(ctx) }), (*lab.Lab).HealOutside),
-		on("kill MACHINE [PROGRAM]", "End a program at once; or the whole machine, as its power switch does", program, kill),
-		on("start MACHINE", "Start a machine that was killed", one,
+		machineCommand("kill MACHINE [PROGRAM]", "Kill a program, or power off the whole machine", "kill m2 dockerd", program, killProgramOrMachine),
+		machineCommand("start MACHINE", "Start a machine that was killed", "start m2", one,
 			func(ctx context.Context, m *lab.Machine, _ []string) error { return m.Start(ctx) }),
-		on("freeze MACHINE [PROGRAM]", "Have a program stand still, or everything on the machine", program, signal("STOP")),
-		on("thaw MACHINE [PROGRAM]", "Have it go on", program, signal("CONT")),
+		machineCommand("freeze MACHINE [PROGRAM]", "Pause a program or a whole machine with SIGSTOP", "freeze m2 dockerd", program, signal("STOP")),
+		machineCommand("thaw MACHINE [PROGRAM]", "Resume a frozen program or machine", "thaw m2", program, signal("CONT")),
 		clock,
-		&cobra.Command{Use: "serve-git DIR ADDRESS", Hidden: true, Args: cobra.ExactArgs(2), RunE: func(cmd *cobra.Command, args []string) error {
-			return lab.ServeGit(cmd.Context(), args[0], args[1])
-		}},
+		&cobra.Command{
+			Use:    "serve-git DIR ADDRESS",
+			Args:   cobra.ExactArgs(2),
+			Hidden: true,
+			RunE: func(cmd *cobra.Command, args []string) error {
+				return lab.ServeGit(cmd.Context(), args[0], args[1])
+			},
+		},
 	)
 	return root
 }
 
 func upCommand(name *string) *cobra.Command {
 	c := lab.Config{}
-	cmd := &cobra.Command{Use: "up [MACHINES]", Short: "Raise a lab, or what is missing of it", Args: cobra.MaximumNArgs(1),
+	cmd := &cobra.Command{
+		Use:     "up [MACHINES]",
+		Short:   "Create a lab, or add its missing machines",
+		Example: "  mesh-lab up 3",
+		Args:    cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			c.Name, c.Out, c.Machines = *name, cmd.OutOrStdout(), 1
 			if len(args) > 0 {
@@ -80,49 +102,67 @@ func upCommand(name *string) *cobra.Command {
 			}
 			_, err = lab.Up(cmd.Context(), c)
 			return err
-		}}
-	cmd.Flags().StringVar(&c.Checkout, "checkout", ".", "checkout of the mesh, whose programs the machines get")
-	cmd.Flags().StringVar(&c.Programs, "programs", "", "directory of programs to take instead; their clocks cannot be moved")
+		},
+	}
+	cmd.Flags().StringVar(&c.Checkout, "checkout", ".", "Mesh source checkout to build the machines' binaries from")
+	cmd.Flags().StringVar(&c.Programs, "programs", "", "directory of prebuilt binaries to use instead; mesh-lab clock does not affect them")
 	return cmd
 }
 
 func downCommand(name *string) *cobra.Command {
-	return &cobra.Command{Use: "down", Short: "End a lab and remove everything of it", Args: cobra.NoArgs, RunE: func(cmd *cobra.Command, _ []string) error {
-		l, err := lab.Named(*name)
-		if err != nil {
-			return err
-		}
-		return l.Down(cmd.Context())
-	}}
+	return &cobra.Command{
+		Use:     "down",
+		Short:   "Stop a lab and delete all its data",
+		Example: "  mesh-lab down",
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			l, err := lab.Named(*name)
+			if err != nil {
+				return err
+			}
+			return l.Down(cmd.Context())
+		},
+	}
 }
 
 func meshCommand(name *string) *cobra.Command {
-	return &cobra.Command{Use: "mesh [-- FLAG…]", Short: "Raise a mesh on m1, with flags for mesh-genesis install, and have every other machine join", RunE: func(cmd *cobra.Command, flags []string) error {
-		l, err := lab.Open(*name)
-		if err != nil {
-			return err
-		}
-		l.Out = cmd.OutOrStdout()
-		return l.RaiseMesh(cmd.Context(), flags...)
-	}}
+	return &cobra.Command{
+		Use:     "mesh [-- FLAG…]",
+		Short:   "Install a mesh on m1 and join the other machines; flags after -- go to mesh-genesis install",
+		Example: "  mesh-lab mesh\n  mesh-lab mesh -- --offline",
+		RunE: func(cmd *cobra.Command, flags []string) error {
+			l, err := lab.Open(*name)
+			if err != nil {
+				return err
+			}
+			l.Out = cmd.OutOrStdout()
+			return l.RaiseMesh(cmd.Context(), flags...)
+		},
+	}
 }
 
 func statusCommand(name *string) *cobra.Command {
-	return &cobra.Command{Use: "status", Short: "How every machine is", Args: cobra.NoArgs, RunE: func(cmd *cobra.Command, _ []string) error {
-		l, err := lab.Open(*name)
-		if err != nil {
-			return err
-		}
-		out := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 0, 2, ' ', 0)
-		fmt.Fprintln(out, "MACHINE\tADDRESS\tSTATE")
-		for _, m := range l.Machines() {
-			fmt.Fprintf(out, "%s\t%s\t%s\n", m.Name, m.Address, describe(m.Status(cmd.Context())))
-		}
-		return out.Flush()
-	}}
+	return &cobra.Command{
+		Use:     "status",
+		Short:   "Show the state of each machine",
+		Example: "  mesh-lab status",
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			l, err := lab.Open(*name)
+			if err != nil {
+				return err
+			}
+			out := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 0, 2, ' ', 0)
+			fmt.Fprintln(out, "MACHINE\tADDRESS\tSTATE")
+			for _, m := range l.Machines() {
+				fmt.Fprintf(out, "%s\t%s\t%s\n", m.Name, m.Address, describeStatus(m.Status(cmd.Context())))
+			}
+			return out.Flush()
+		},
+	}
 }
 
-func describe(s lab.Status) string {
+func describeStatus(s lab.Status) string {
 	if !s.Running {
 		return "off"
 	}
@@ -139,8 +179,8 @@ func describe(s lab.Status) string {
 	return strings.Join(words, ", ")
 }
 
-// outsideOr has a command for machines take the word outside, too.
-func outsideOr(name *string, cmd *cobra.Command, outside func(*lab.Lab, context.Context) error) *cobra.Command {
+// withOutsideTarget extends a machine command to accept "outside" instead of a machine name.
+func withOutsideTarget(name *string, cmd *cobra.Command, outside func(*lab.Lab, context.Context) error) *cobra.Command {
 	machine := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if args[0] != "outside" {
@@ -155,26 +195,26 @@ func outsideOr(name *string, cmd *cobra.Command, outside func(*lab.Lab, context.
 	return cmd
 }
 
-func runOn(ctx context.Context, m *lab.Machine, words []string) error {
+func runOnMachine(ctx context.Context, m *lab.Machine, words []string) error {
 	if len(words) == 0 {
 		words = []string{"bash"}
 	}
 	cmd := m.Command(ctx, words[0], words[1:]...)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
-	cmd.SysProcAttr, cmd.Cancel = nil, func() error { return nil } // the terminal tells it what it tells this
+	cmd.SysProcAttr, cmd.Cancel = nil, func() error { return nil } // share our process group, so the child gets the terminal's signals directly
 	err := cmd.Run()
 	if exit := (*exec.ExitError)(nil); errors.As(err, &exit) {
-		return exited(max(exit.ExitCode(), 1))
+		return exitCodeError(max(exit.ExitCode(), 1))
 	}
 	return err
 }
 
-// exited is the exit code of a command on a machine, which has said itself what was wrong.
-type exited int
+// exitCodeError is the exit code of a command on a machine. The command has already printed its own error.
+type exitCodeError int
 
-func (e exited) Error() string { return "exit code " + strconv.Itoa(int(e)) }
+func (e exitCodeError) Error() string { return "exit code " + strconv.Itoa(int(e)) }
 
-func kill(ctx context.Context, m *lab.Machine, program []string) error {
+func killProgramOrMachine(ctx context.Context, m *lab.Machine, program []string) error {
 	if len(program) == 0 {
 		return m.Kill()
 	}
@@ -184,7 +224,7 @@ func kill(ctx context.Context, m *lab.Machine, program []string) error {
 func setClock(_ context.Context, m *lab.Machine, rest []string) error {
 	offset, err := time.ParseDuration(rest[0])
 	if err != nil {
-		return errors.New("an offset is written as +2h, -90s or 0")
+		return errors.New("invalid clock offset: use a duration such as +2h, -90s or 0")
 	}
 	return m.SetClock(offset)
 }

@@ -1,4 +1,4 @@
-// Command mesh-lab makes several machines of one, and breaks them.
+// Command mesh-lab simulates several machines on one and injects faults into them.
 package main
 
 import (
@@ -11,12 +11,12 @@ import (
 )
 
 func main() {
-	syscall.Umask(0o022) // a machine's servers have accounts of their own
+	syscall.Umask(0o022) // servers on lab machines run as other users and must be able to read the files
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	context.AfterFunc(ctx, stop) // the second one ends what did not heed the first
-	err := command().ExecuteContext(ctx)
+	context.AfterFunc(ctx, stop) // let a second signal kill the process
+	err := rootCommand().ExecuteContext(ctx)
 	stop()
-	if exit := (exited)(0); errors.As(err, &exit) {
+	if exit := (exitCodeError)(0); errors.As(err, &exit) {
 		os.Exit(int(exit))
 	}
 	if err != nil {

@@ -1,5 +1,5 @@
-// Command mesh-registry is the embedded registry as a program of its own, supervised by the
-// host, for a mesh on one machine that runs no registry as a container.
+// Command mesh-registry runs the embedded OCI registry as a standalone process, supervised by the host. It is
+// for single-machine meshes that do not run a registry container.
 package main
 
 import (
@@ -21,7 +21,7 @@ import (
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	if err := command().ExecuteContext(ctx); err != nil {
+	if err := rootCommand().ExecuteContext(ctx); err != nil {
 		fmt.Fprintln(os.Stderr, "mesh-registry:", err)
 		os.Exit(1)
 	}
@@ -33,18 +33,19 @@ type options struct {
 	verbose                       bool
 }
 
-func command() *cobra.Command {
+func rootCommand() *cobra.Command {
 	var o options
 	cmd := &cobra.Command{
 		Use:           "mesh-registry",
-		Short:         "The mesh's registry on one machine: OCI over TLS, on disk, with scoped tokens",
+		Short:         "Serve an OCI registry from local disk, with TLS and scoped tokens",
+		Example:       "  mesh-registry --dir /srv/registry --listen :5000 --certificate tls.crt --key tls.key --token-key token.pub",
 		Args:          cobra.NoArgs,
 		SilenceUsage:  true,
 		SilenceErrors: true,
 		RunE:          func(cmd *cobra.Command, _ []string) error { return run(cmd.Context(), o) },
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&o.dir, "dir", "", "directory of the store")
+	flags.StringVar(&o.dir, "dir", "", "directory for the registry's data")
 	flags.StringVar(&o.certificate, "certificate", "", "file with the server's certificate, PEM")
 	flags.StringVar(&o.key, "key", "", "file with the certificate's key, PEM")
 	flags.StringVar(&o.public, "token-key", "", "file with the public key that tokens are checked with, PEM (PKIX, Ed25519)")
@@ -62,16 +63,16 @@ func run(ctx context.Context, o options) error {
 		level = slog.LevelDebug
 	}
 	log := slog.New(slog.NewJSONHandler(os.Stderr, &slog.HandlerOptions{Level: level}))
-	certificate, key, err := o.pair()
+	certificate, key, err := o.readKeyPair()
 	if err != nil {
 		return err
 	}
-	public, err := readPublic(o.public)
+	public, err := readPublicKey(o.public)
 	if err != nil {
 		return err
 	}
 	server, err := server.New(server.Config{
-		Dir: o.dir, Certificate: certificate, Key: key, Renew: o.pair, Public: public, Listen: o.listen, Log: log,
+		Dir: o.dir, Certificate: certificate, Key: key, Renew: o.readKeyPair, Public: public, Listen: o.listen, Log: log,
 	})
 	if err != nil {
 		return err
@@ -80,7 +81,7 @@ func run(ctx context.Context, o options) error {
 	return server.Serve(ctx)
 }
 
-func (o options) pair() (certificate, key []byte, err error) {
+func (o options) readKeyPair() (certificate, key []byte, err error) {
 	if certificate, err = os.ReadFile(o.certificate); err != nil {
 		return nil, nil, err
 	}
@@ -88,7 +89,7 @@ func (o options) pair() (certificate, key []byte, err error) {
 	return certificate, key, err
 }
 
-func readPublic(file string) (ed25519.PublicKey, error) {
+func readPublicKey(file string) (ed25519.PublicKey, error) {
 	text, err := os.ReadFile(file)
 	if err != nil {
 		return nil, err

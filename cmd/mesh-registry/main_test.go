@@ -17,7 +17,7 @@ import (
 	"github.com/mesh-control/mesh/internal/pki"
 )
 
-// The test binary is the program when this is set.
+// asProgram is the environment variable that makes the test binary run as mesh-registry.
 const asProgram = "MESH_REGISTRY_AS_PROGRAM"
 
 func TestMain(m *testing.M) {
@@ -28,7 +28,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-func TestTheProgramServesUntilItIsToldToEnd(t *testing.T) {
+func TestRegistryServesUntilSIGTERM(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	ca, err := pki.NewCA("test")
@@ -67,15 +67,15 @@ func TestTheProgramServesUntilItIsToldToEnd(t *testing.T) {
 		t.Fatal(err)
 	}
 	lines := bufio.NewScanner(stderr)
-	var said struct{ Addresses []string }
-	if !lines.Scan() || json.Unmarshal(lines.Bytes(), &said) != nil || len(said.Addresses) != 2 {
-		t.Fatalf("it said %q", lines.Text())
+	var logEntry struct{ Addresses []string }
+	if !lines.Scan() || json.Unmarshal(lines.Bytes(), &logEntry) != nil || len(logEntry.Addresses) != 2 {
+		t.Fatalf("first log line = %q, want two addresses", lines.Text())
 	}
 	roots := x509.NewCertPool()
 	roots.AddCert(ca.Cert)
 	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}
 	defer transport.CloseIdleConnections()
-	for _, address := range said.Addresses {
+	for _, address := range logEntry.Addresses {
 		request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "https://"+address+"/v2/", nil)
 		if err != nil {
 			t.Fatal(err)
@@ -86,7 +86,7 @@ func TestTheProgramServesUntilItIsToldToEnd(t *testing.T) {
 		}
 		_ = response.Body.Close()
 		if response.StatusCode != http.StatusUnauthorized {
-			t.Errorf("%s: %s", address, response.Status)
+			t.Errorf("%s: status = %s, want 401", address, response.Status)
 		}
 	}
 	transport.CloseIdleConnections()
@@ -97,6 +97,6 @@ func TestTheProgramServesUntilItIsToldToEnd(t *testing.T) {
 		t.Log(lines.Text())
 	}
 	if err := program.Wait(); err != nil {
-		t.Errorf("told to end: %v", err)
+		t.Errorf("exit after SIGTERM = %v, want success", err)
 	}
 }

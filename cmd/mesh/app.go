@@ -33,32 +33,32 @@ type app struct {
 	output      string
 	timeout     time.Duration
 	yes         bool
-	running     string // the command being run, for error messages
+	commandName string // the command being run, for error messages
 }
 
-func (a *app) command() *cobra.Command {
+func (a *app) rootCommand() *cobra.Command {
 	root := &cobra.Command{
 		Use:           "mesh",
-		Short:         "See, build and push what a mesh of machines runs",
-		Long:          "See, build and push what a mesh of machines runs.\n\n" + exitHelp,
+		Short:         "Inspect, build and deploy the modules that run on a mesh of machines",
+		Long:          "Inspect, build and deploy the modules that run on a mesh of machines.\n\n" + exitHelp,
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		Version:       version,
 	}
 	flags := root.PersistentFlags()
 	flags.StringVar(&a.contextPath, "context", "", "context file (default $MESH_CONTEXT, then ~/.config/mesh/context.json)")
-	flags.StringVarP(&a.output, "output", "o", "table", "table or json (graph: text, dot, mermaid or json)")
-	flags.DurationVar(&a.timeout, "timeout", 15*time.Minute, "how long to wait at most")
-	flags.BoolVarP(&a.yes, "yes", "y", false, "do what is shown without asking")
-	root.SetFlagErrorFunc(a.wrongFlag)
+	flags.StringVarP(&a.output, "output", "o", "table", "output format: table or json (graph: text, dot, mermaid or json)")
+	flags.DurationVar(&a.timeout, "timeout", 15*time.Minute, "maximum time to wait")
+	flags.BoolVarP(&a.yes, "yes", "y", false, "skip confirmation prompts")
+	root.SetFlagErrorFunc(a.flagError)
 	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
-		a.name(cmd)
-		return a.checkOutput(cmd)
+		a.setCommandName(cmd)
+		return a.checkOutputFormat(cmd)
 	}
 	root.AddGroup(
-		&cobra.Group{ID: "look", Title: "Look:"}, &cobra.Group{ID: "change", Title: "Change:"},
+		&cobra.Group{ID: "look", Title: "Inspect:"}, &cobra.Group{ID: "change", Title: "Change:"},
 		&cobra.Group{ID: "machines", Title: "Machines:"}, &cobra.Group{ID: "modules", Title: "Modules:"},
-		&cobra.Group{ID: "people", Title: "People:"})
+		&cobra.Group{ID: "people", Title: "Access control:"})
 	add := func(group string, commands ...*cobra.Command) {
 		for _, command := range commands {
 			command.GroupID = group
@@ -66,72 +66,75 @@ func (a *app) command() *cobra.Command {
 		}
 	}
 	add("look", a.statusCommand(), a.behindCommand(), a.planCommand(), a.whyCommand(), a.traceCommand(),
-		a.buildsCommand(), a.graphCommand(), a.doctorCommand(), a.logsCommand(), a.eventsCommand(), a.auditCommand(), a.exportCommand(), a.capacityCommand())
+		a.buildsCommand(), a.graphCommand(), a.doctorCommand(), a.logsCommand(), a.eventsCommand(),
+		a.auditCommand(), a.exportCommand(), a.capacityCommand())
 	add("change", a.buildCommand(), a.assignCommand(), a.unassignCommand(), a.placeCommand(), a.reservationCommand(), a.pushCommand(), a.rollbackCommand(),
-		a.promoteCommand(), a.applyCommand(), a.restartCommand(), a.execCommand(), a.volumeCommand(), a.secretCommand(), a.builderCommand(), a.registryCommand(), a.backupCommand(),
+		a.promoteCommand(), a.applyCommand(), a.restartCommand(), a.execCommand(), a.volumeCommand(),
+		a.secretCommand(), a.builderCommand(), a.registryCommand(), a.backupCommand(),
 		a.rolloutCommand(), a.batchCommand(), a.webhookCommand(), a.callCommand())
 	add("people", a.operatorCommand(), a.roleCommand(), a.tenantCommand(), a.quotaCommand())
 	add("machines", a.nodeCommand(), a.poolCommand())
 	add("modules", a.moduleCommand(), a.repoCommand(), a.schemaCommand())
 	root.AddCommand(a.versionCommand())
 	root.InitDefaultCompletionCmd()
-	a.wrongUse(root)
+	a.wrapArgValidators(root)
 	return root
 }
 
-// name notes which command complains.
-func (a *app) name(cmd *cobra.Command) {
-	a.running = strings.TrimSpace(strings.TrimPrefix(cmd.CommandPath(), "mesh"))
+// setCommandName records the command name that prefixes error messages.
+func (a *app) setCommandName(cmd *cobra.Command) {
+	a.commandName = strings.TrimSpace(strings.TrimPrefix(cmd.CommandPath(), "mesh"))
 }
 
-// wrongFlag complains of a flag. Flags are read before anything else, and those of a misspelt
-// command are unknown to the one above it: then the command is what is wrong.
-func (a *app) wrongFlag(cmd *cobra.Command, err error) error {
-	a.name(cmd)
+// flagError converts a flag parsing error to a usage error. Cobra parses flags first, so the flags of a
+// misspelt subcommand are reported as unknown by its parent. In that case flagError reports the unknown
+// subcommand instead.
+func (a *app) flagError(cmd *cobra.Command, err error) error {
+	a.setCommandName(cmd)
 	if words := cmd.Flags().Args(); cmd.HasSubCommands() && len(words) > 0 {
-		return noCommand(cmd, words[0])
+		return unknownCommandError(cmd, words[0])
 	}
 	message := err.Error()
-	if wrong := (*pflag.InvalidValueError)(nil); errors.As(err, &wrong) {
-		if words := expected[wrong.GetFlag().Value.Type()]; words != "" {
-			message = fmt.Sprintf("--%s %s: expected %s", wrong.GetFlag().Name, wrong.GetValue(), words)
+	if invalid := (*pflag.InvalidValueError)(nil); errors.As(err, &invalid) {
+		if words := flagTypeDescriptions[invalid.GetFlag().Value.Type()]; words != "" {
+			message = fmt.Sprintf("--%s %s: expected %s", invalid.GetFlag().Name, invalid.GetValue(), words)
 		}
 	}
-	return &outcome{code: exitUsage, message: message, hints: []string{cmd.CommandPath() + " --help lists its flags"}}
+	return &exitError{code: exitUsage, message: message, hints: []string{cmd.CommandPath() + " --help lists its flags"}}
 }
 
-// expected is what a flag of a type takes, in words.
-var expected = map[string]string{
+// flagTypeDescriptions describes the valid values of each pflag type, for error messages.
+var flagTypeDescriptions = map[string]string{
 	"int": "a whole number", "int64": "a whole number", "uint": "a whole number", "float64": "a number",
-	"duration": "a duration, as 30s or 2h", "bool": "true or false",
+	"duration": "a duration, such as 30s or 2h", "bool": "true or false",
 }
 
-// outputs annotates a command that prints in other formats than a table or JSON: their names,
-// the usual one first.
-const outputs = "outputs"
+// outputFormatsAnnotation marks a command whose output formats are not just table and JSON. Its value lists
+// the formats, separated by spaces, with the default first.
+const outputFormatsAnnotation = "outputs"
 
-func (a *app) checkOutput(cmd *cobra.Command) error {
+func (a *app) checkOutputFormat(cmd *cobra.Command) error {
 	formats := []string{"table", "json"}
-	if own := cmd.Annotations[outputs]; own != "" {
-		formats = strings.Fields(own)
+	if custom := cmd.Annotations[outputFormatsAnnotation]; custom != "" {
+		formats = strings.Fields(custom)
 		if !cmd.Flags().Changed("output") {
 			a.output = formats[0]
 		}
 	}
 	if !slices.Contains(formats, a.output) {
-		return usage("-o %s is not known here; use %s", a.output, strings.Join(formats, ", "))
+		return usageError("unsupported output format %s; use one of: %s", a.output, strings.Join(formats, ", "))
 	}
 	return nil
 }
 
-// wrongUse makes cobra's own complaints about arguments exit 2 like our own. A command with
-// subcommands takes nothing else.
-func (a *app) wrongUse(command *cobra.Command) {
+// wrapArgValidators makes cobra's argument errors exit with exitUsage throughout the command tree. A command
+// that has subcommands accepts no other arguments.
+func (a *app) wrapArgValidators(command *cobra.Command) {
 	if command.HasSubCommands() {
 		command.Args = func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 {
-				a.name(cmd)
-				return noCommand(cmd, args[0])
+				a.setCommandName(cmd)
+				return unknownCommandError(cmd, args[0])
 			}
 			return nil
 		}
@@ -141,44 +144,44 @@ func (a *app) wrongUse(command *cobra.Command) {
 	} else if check := command.Args; check != nil {
 		command.Args = func(cmd *cobra.Command, args []string) error {
 			if err := check(cmd, args); err != nil {
-				a.name(cmd)
-				return &outcome{code: exitUsage, message: wrongArguments(err.Error(), args), hints: []string{"usage: " + cmd.UseLine()}}
+				a.setCommandName(cmd)
+				return &exitError{code: exitUsage, message: rewordArgError(err.Error(), args), hints: []string{"usage: " + cmd.UseLine()}}
 			}
 			return nil
 		}
 	}
 	for _, child := range command.Commands() {
-		a.wrongUse(child)
+		a.wrapArgValidators(child)
 	}
 }
 
-// counted is how cobra says that there are too few arguments, or too many.
-var counted = regexp.MustCompile(`^(?:accepts|requires) .*?(\d+).* arg\(s\), .*received \d+$`)
+// argCountPattern matches cobra's errors for too few or too many arguments.
+var argCountPattern = regexp.MustCompile(`^(?:accepts|requires) .*?(\d+).* arg\(s\), .*received \d+$`)
 
-// wrongArguments says what cobra says of arguments as a person would.
-func wrongArguments(message string, args []string) string {
-	if len(args) > 0 && strings.HasPrefix(message, "unknown command") { // of one that has no commands
-		return fmt.Sprintf("%q is too much: it takes no argument", args[0])
+// rewordArgError replaces cobra's argument errors with more readable ones.
+func rewordArgError(message string, args []string) string {
+	if len(args) > 0 && strings.HasPrefix(message, "unknown command") { // from cobra.NoArgs
+		return fmt.Sprintf("unexpected argument %q: this command takes no arguments", args[0])
 	}
-	if least := counted.FindStringSubmatch(message); least == nil {
+	if least := argCountPattern.FindStringSubmatch(message); least == nil {
 		return message
 	} else if n, _ := strconv.Atoi(least[1]); len(args) < n {
-		return "something is missing"
+		return "missing argument"
 	}
-	return fmt.Sprintf("%q is too much", args[len(args)-1])
+	return fmt.Sprintf("unexpected argument %q", args[len(args)-1])
 }
 
-// noCommand says that a command has no such subcommand, and which one is spelled like it.
-func noCommand(cmd *cobra.Command, name string) error {
+// unknownCommandError reports an unknown subcommand and suggests similar names.
+func unknownCommandError(cmd *cobra.Command, name string) error {
 	cmd.SuggestionsMinimumDistance = 2
-	hint := cmd.CommandPath() + " --help lists what there is"
-	if like := cmd.SuggestionsFor(name); len(like) > 0 {
-		hint = "did you mean " + cmd.CommandPath() + " " + strings.Join(like, ", or "+cmd.CommandPath()+" ") + "?"
+	hint := cmd.CommandPath() + " --help lists the available commands"
+	if similar := cmd.SuggestionsFor(name); len(similar) > 0 {
+		hint = "did you mean " + cmd.CommandPath() + " " + strings.Join(similar, ", or "+cmd.CommandPath()+" ") + "?"
 	}
-	return &outcome{code: exitUsage, message: fmt.Sprintf("no command %q", name), hints: []string{hint}}
+	return &exitError{code: exitUsage, message: fmt.Sprintf("unknown command %q", name), hints: []string{hint}}
 }
 
-// contextFile is the path of the context file: the one given, or where it usually is.
+// contextFile returns the path of the context file: given if set, then $MESH_CONTEXT, then the default path.
 func (a *app) contextFile(given string) string {
 	if given == "" {
 		given = a.getenv("MESH_CONTEXT")
@@ -188,33 +191,33 @@ func (a *app) contextFile(given string) string {
 	}
 	config, err := os.UserConfigDir()
 	if err != nil {
-		config = "." // without a home it is not there either
+		config = "." // no home directory; the caller will report the missing file
 	}
 	return filepath.Join(config, "mesh", "context.json")
 }
 
-// client opens the context file. Every command that needs the controller begins with it.
-func (a *app) client(ctx context.Context) (*apiclient.Client, error) {
+// newClient returns a client for the controller named in the context file.
+func (a *app) newClient(ctx context.Context) (*apiclient.Client, error) {
 	path := a.contextFile(a.contextPath)
-	file, err := await(ctx, a, path, func() (apiclient.ContextFile, error) { return apiclient.ReadContext(path) })
+	file, err := awaitRead(ctx, a, path, func() (apiclient.ContextFile, error) { return apiclient.ReadContext(path) })
 	if errors.Is(err, os.ErrNotExist) {
-		return nil, &outcome{code: exitFailed, message: "no context file at " + path,
-			hints: []string{"mesh-genesis install writes one, and mesh operator add one for somebody else; name it with --context or MESH_CONTEXT"}}
+		return nil, &exitError{code: exitFailed, message: "no context file at " + path,
+			hints: []string{"set --context or MESH_CONTEXT to a file written by mesh-genesis install or mesh operator add"}}
 	}
 	if err != nil {
 		return nil, err
 	}
 	client := apiclient.New(file).WithProxy(a.getenv)
-	client.Patience = patience
-	client.Waiting = func(why error) {
-		fmt.Fprintf(a.stderr, "%s; waiting up to %s for it, as while it is replaced\n", firstLine(why.Error()), patience)
+	client.Patience = reconnectTimeout
+	client.Waiting = func(cause error) {
+		fmt.Fprintf(a.stderr, "%s; retrying for up to %s in case the controller is restarting\n", firstLine(cause.Error()), reconnectTimeout)
 	}
 	return client, nil
 }
 
-// ask opens the client, bounds ctx by --timeout, and calls fn.
-func (a *app) ask(cmd *cobra.Command, fn func(ctx context.Context, client *apiclient.Client) error) error {
-	client, err := a.client(cmd.Context())
+// withClient calls fn with a controller client and a context limited by --timeout.
+func (a *app) withClient(cmd *cobra.Command, fn func(ctx context.Context, client *apiclient.Client) error) error {
+	client, err := a.newClient(cmd.Context())
 	if err != nil {
 		return err
 	}
@@ -224,31 +227,32 @@ func (a *app) ask(cmd *cobra.Command, fn func(ctx context.Context, client *apicl
 	return fn(ctx, client)
 }
 
-// answered calls a method and shows what it answers, as JSON or through table.
-func answered[In, Out any](a *app, cmd *cobra.Command, call api.Call[In, Out], in In, table func(Out)) error {
-	return a.ask(cmd, func(ctx context.Context, client *apiclient.Client) error {
+// callAndPrint calls an API method and prints the response, as JSON or by calling table.
+func callAndPrint[In, Out any](a *app, cmd *cobra.Command, call api.Call[In, Out], in In, table func(Out)) error {
+	return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
 		out, err := call.Do(ctx, client, in)
 		if err != nil {
 			return err
 		}
-		return a.show(out, func() { table(out) })
+		return a.printResult(out, func() { table(out) })
 	})
 }
 
-// patience is how long a controller may be away: a push that replaces the controller itself takes it
-// away for a moment, and for longer where the new one does not start and the old one is put back.
-const patience = 2 * time.Minute
+// reconnectTimeout limits how long an unreachable controller is retried. A push that upgrades the controller
+// causes a short outage, or a longer one if the new version fails and is rolled back.
+const reconnectTimeout = 2 * time.Minute
 
-// patiently repeats a question that changes nothing for as long as nobody answers it.
-func (a *app) patiently(ctx context.Context, question func() error) error {
+// retryWhileUnavailable retries an idempotent request while the controller is unavailable, for up to
+// reconnectTimeout.
+func (a *app) retryWhileUnavailable(ctx context.Context, request func() error) error {
 	for started := time.Now(); ; {
-		err := question()
-		gone := errors.Is(err, apiclient.ErrUnreachable)
+		err := request()
+		unavailable := errors.Is(err, apiclient.ErrUnreachable)
 		var problem *api.Error
 		if errors.As(err, &problem) {
-			gone = problem.Code == api.CodeUnavailable
+			unavailable = problem.Code == api.CodeUnavailable
 		}
-		if !gone || time.Since(started) > patience {
+		if !unavailable || time.Since(started) > reconnectTimeout {
 			return err
 		}
 		select {
@@ -259,34 +263,34 @@ func (a *app) patiently(ctx context.Context, question func() error) error {
 	}
 }
 
-// count is a number of things, in words.
-func count(n int, thing string) string {
+// pluralize formats a count with its noun, such as "1 node" or "2 nodes".
+func pluralize(n int, noun string) string {
 	if n == 1 {
-		return "1 " + thing
+		return "1 " + noun
 	}
-	return fmt.Sprintf("%d %ss", n, thing)
+	return fmt.Sprintf("%d %ss", n, noun)
 }
 
-// show prints an answer as JSON when asked to, else through table.
-func (a *app) show(answer any, table func()) error {
+// printResult prints result as JSON if -o json is set, and calls printText otherwise.
+func (a *app) printResult(result any, printText func()) error {
 	if a.output == "json" {
 		encoder := json.NewEncoder(a.stdout)
 		encoder.SetIndent("", "  ")
-		return encoder.Encode(answer)
+		return encoder.Encode(result)
 	}
-	table()
+	printText()
 	return nil
 }
 
-// did says that something was done, where the controller has nothing more to say.
-func (a *app) did(format string, args ...any) error {
+// printDone prints a success message for an operation whose response has no content.
+func (a *app) printDone(format string, args ...any) error {
 	text := fmt.Sprintf(format, args...)
-	return a.show(map[string]string{"done": text}, func() { fmt.Fprintln(a.stdout, text) })
+	return a.printResult(map[string]string{"done": text}, func() { fmt.Fprintln(a.stdout, text) })
 }
 
-// await gives what a read gives that may never end, as of a terminal or a pipe. It waits until it is
-// interrupted, and no longer than --timeout; read goes on then, and may write to nothing of others.
-func await[T any](ctx context.Context, a *app, what string, read func() (T, error)) (T, error) {
+// awaitRead runs a read that may block forever, such as from a terminal or pipe, until it finishes, ctx is
+// cancelled or --timeout expires. An abandoned read keeps running, so it must not write to shared state.
+func awaitRead[T any](ctx context.Context, a *app, description string, read func() (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, a.timeout)
 	defer cancel()
 	var value T
@@ -302,41 +306,44 @@ func await[T any](ctx context.Context, a *app, what string, read func() (T, erro
 	case <-ctx.Done():
 		var none T
 		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-			return none, &outcome{code: exitTimeout, message: "timed out waiting for " + what + "; nothing was changed"}
+			return none, &exitError{code: exitTimeout, message: "timed out waiting for " + description + "; nothing was changed"}
 		}
 		return none, ctx.Err()
 	}
 }
 
-// offer shows what is about to be done, unless a program reads the output, and asks.
-func (a *app) offer(ctx context.Context, plan func(), question string) error {
+// confirmPlan prints the plan, unless the output is JSON, and asks for confirmation.
+func (a *app) confirmPlan(ctx context.Context, printPlan func(), question string) error {
 	if a.output != "json" {
-		plan()
+		printPlan()
 	}
 	return a.confirm(ctx, question)
 }
 
-// interactive says whether there is a terminal to ask on.
-func (a *app) interactive() bool {
+// isInteractive reports whether standard input is a terminal.
+func (a *app) isInteractive() bool {
 	file, ok := a.stdin.(*os.File)
 	return ok && term.IsTerminal(int(file.Fd()))
 }
 
-// confirm asks on a terminal; without one it refuses unless -y was given.
+// confirm prompts the user for yes or no, unless -y is set. It fails if there is no terminal.
 func (a *app) confirm(ctx context.Context, question string) error {
 	if a.yes {
 		return nil
 	}
-	if !a.interactive() {
-		return &outcome{code: exitUsage, message: "there is no terminal to ask on", hints: []string{"-y does what is shown without asking"}, declined: true}
+	if !a.isInteractive() {
+		return &exitError{
+			code: exitUsage, message: "cannot ask for confirmation: no terminal",
+			hints: []string{"pass -y to skip the confirmation"}, declined: true,
+		}
 	}
 	fmt.Fprintf(a.stderr, "%s [y/N] ", question)
-	answer, err := await(ctx, a, "an answer", func() (string, error) { return bufio.NewReader(a.stdin).ReadString('\n') })
+	answer, err := awaitRead(ctx, a, "an answer", func() (string, error) { return bufio.NewReader(a.stdin).ReadString('\n') })
 	if err != nil && !errors.Is(err, io.EOF) {
 		return err
 	}
 	if strings.ToLower(strings.TrimSpace(answer)) != "y" {
-		return &outcome{code: exitFailed, message: "nothing was changed", declined: true}
+		return &exitError{code: exitFailed, message: "nothing was changed", declined: true}
 	}
 	return nil
 }

@@ -18,26 +18,30 @@ func (a *app) assignCommand() *cobra.Command {
 	in := api.AssignIn{}
 	var nodes, settings, bindings []string
 	command := &cobra.Command{
-		Use: "assign MODULE --node NODE… [--set NAME=VALUE] [--bind PROVISION=MODULE@NODE] [--at DIGEST | --latest]", Short: "Put a module on a node; a push makes it so",
-		Long: "Put a module on a node, or on several; a push makes it so. Said again of a module that is there, it\nchanges the settings and bindings that are named, and leaves the others as they are.\n\n" +
-			"A node gets the newest manifest of a module, unless --at pins it to another that was built.",
+		Use:   "assign MODULE --node NODE… [--set NAME=VALUE] [--bind PROVISION=MODULE@NODE] [--at DIGEST | --latest]",
+		Short: "Assign a module to nodes, effective at the next push",
+		Long: "Assign a module to one or more nodes, effective at the next push. If the module is already\n" +
+			"assigned, only the settings and bindings that you specify change.\n\n" +
+			"Nodes get the module's newest manifest, unless --at pins them to a specific one.",
+		Example: "  mesh assign shop --node n1 --node n2\n" +
+			"  mesh assign shop --node n1 --set port=8080 --bind postgresql=postgres@n2",
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			in.Module = args[0]
 			var err error
-			if in.Settings, err = pairs("--set", settings); err != nil {
+			if in.Settings, err = parsePairs("--set", settings); err != nil {
 				return err
 			}
-			if in.Bindings, err = pairs("--bind", bindings); err != nil {
+			if in.Bindings, err = parsePairs("--bind", bindings); err != nil {
 				return err
 			}
-			return a.ask(cmd, func(ctx context.Context, client *apiclient.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
 				for _, in.Node = range nodes {
 					out, err := api.AssignmentAdd.Do(ctx, client, in)
 					if err != nil {
 						return err
 					}
-					if err := a.show(out, func() { a.printAssigned(in, out) }); err != nil {
+					if err := a.printResult(out, func() { a.printAssigned(in, out) }); err != nil {
 						return err
 					}
 				}
@@ -45,13 +49,13 @@ func (a *app) assignCommand() *cobra.Command {
 			})
 		},
 	}
-	nodesFlag(command, &nodes)
-	command.Flags().StringArrayVar(&settings, "set", nil, "a setting, NAME=VALUE")
-	command.Flags().StringArrayVar(&bindings, "bind", nil, "which provider to use, PROVISION=MODULE@NODE")
-	command.Flags().StringVar(&in.At, "at", "", "pin it to this manifest, by digest or the beginning of one (mesh builds --module MODULE)")
-	command.Flags().BoolVar(&in.Latest, "latest", false, "give it the newest manifest again")
-	command.Flags().BoolVar(&in.Cordoned, "cordoned", false, "also to a node that is cordoned")
-	command.Flags().StringArrayVar(&in.Unset, "unset", nil, "a setting or provision to leave to its default again")
+	addRequiredNodesFlag(command, &nodes)
+	command.Flags().StringArrayVar(&settings, "set", nil, "set a module setting, as NAME=VALUE; may be repeated")
+	command.Flags().StringArrayVar(&bindings, "bind", nil, "choose the provider of a dependency, as PROVISION=MODULE@NODE")
+	command.Flags().StringVar(&in.At, "at", "", "pin to the manifest with this digest or digest prefix (see mesh builds --module MODULE)")
+	command.Flags().BoolVar(&in.Latest, "latest", false, "remove the pin and use the newest manifest")
+	command.Flags().BoolVar(&in.Cordoned, "cordoned", false, "allow assigning to a cordoned node")
+	command.Flags().StringArrayVar(&in.Unset, "unset", nil, "reset this setting or binding to its default")
 	return command
 }
 
@@ -63,26 +67,26 @@ func (a *app) printAssigned(in api.AssignIn, out api.AssignOut) {
 		}
 	}
 	if at := out.Assignment.At; at != "" {
-		fmt.Fprintf(a.stdout, "  pinned to %s; --latest ends that\n", short(at))
+		fmt.Fprintf(a.stdout, "  pinned to %s; --latest removes the pin\n", shortID(at))
 	}
 	for _, note := range out.Notes {
 		fmt.Fprintln(a.stdout, "  "+strings.ReplaceAll(note, "\n", "\n  "))
 	}
 }
 
-// nodeFlag takes the one node that a command is about.
-func nodeFlag(command *cobra.Command, node *string) {
-	oneNodeFlag(command, node, "the node (required)")
-	needNode(command, func() bool { return *node != "" })
+// addRequiredNodeFlag adds a --node flag that must be given exactly once.
+func addRequiredNodeFlag(command *cobra.Command, node *string) {
+	addSingleNodeFlag(command, node, "name of the node (required)")
+	requireNodeFlag(command, func() bool { return *node != "" })
 }
 
-// nodesFlag takes one node or several.
-func nodesFlag(command *cobra.Command, nodes *[]string) {
-	command.Flags().StringArrayVar(nodes, "node", nil, "the node (required); may be repeated")
-	needNode(command, func() bool { return len(*nodes) > 0 && !slices.Contains(*nodes, "") })
+// addRequiredNodesFlag adds a --node flag that must be given at least once.
+func addRequiredNodesFlag(command *cobra.Command, nodes *[]string) {
+	command.Flags().StringArrayVar(nodes, "node", nil, "name of the node (required); may be repeated")
+	requireNodeFlag(command, func() bool { return len(*nodes) > 0 && !slices.Contains(*nodes, "") })
 }
 
-func needNode(command *cobra.Command, given func() bool) {
+func requireNodeFlag(command *cobra.Command, given func() bool) {
 	check := command.Args
 	command.Args = func(cmd *cobra.Command, args []string) error {
 		if !given() {
@@ -92,25 +96,25 @@ func needNode(command *cobra.Command, given func() bool) {
 	}
 }
 
-// oneNodeFlag refuses a second node, which would silently take the place of the first.
-func oneNodeFlag(command *cobra.Command, node *string, help string) {
-	command.Flags().Var((*oneNode)(node), "node", help)
+// addSingleNodeFlag adds a --node flag that rejects a second value instead of overwriting the first.
+func addSingleNodeFlag(command *cobra.Command, node *string, help string) {
+	command.Flags().Var((*singleNodeValue)(node), "node", help)
 }
 
-type oneNode string
+type singleNodeValue string
 
-func (n *oneNode) String() string { return string(*n) }
-func (n *oneNode) Type() string   { return "string" }
+func (n *singleNodeValue) String() string { return string(*n) }
+func (n *singleNodeValue) Type() string   { return "string" }
 
-func (n *oneNode) Set(name string) error {
+func (n *singleNodeValue) Set(name string) error {
 	if *n != "" {
-		return errors.New("it takes one node")
+		return errors.New("this command accepts only one node")
 	}
-	*n = oneNode(name)
+	*n = singleNodeValue(name)
 	return nil
 }
 
-func pairs(flag string, texts []string) (map[string]string, error) {
+func parsePairs(flag string, texts []string) (map[string]string, error) {
 	if len(texts) == 0 {
 		return nil, nil
 	}
@@ -118,7 +122,7 @@ func pairs(flag string, texts []string) (map[string]string, error) {
 	for _, text := range texts {
 		key, value, ok := strings.Cut(text, "=")
 		if !ok || key == "" {
-			return nil, usage("%s %s: expected NAME=VALUE", flag, text)
+			return nil, usageError("%s %s: expected NAME=VALUE", flag, text)
 		}
 		values[key] = value
 	}
@@ -129,11 +133,14 @@ func (a *app) unassignCommand() *cobra.Command {
 	in := api.UnassignIn{}
 	var nodes []string
 	command := &cobra.Command{
-		Use: "unassign MODULE --node NODE…", Short: "Take a module off a node; a push makes it so", Args: cobra.ExactArgs(1),
+		Use:     "unassign MODULE --node NODE…",
+		Short:   "Remove a module from nodes, effective at the next push",
+		Example: "  mesh unassign shop --node n1",
+		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			in.Module = args[0]
-			return a.ask(cmd, func(ctx context.Context, client *apiclient.Client) error {
-				if err := a.confirm(ctx, fmt.Sprintf("take %s off %s at the next push?", in.Module, strings.Join(nodes, ", "))); err != nil {
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
+				if err := a.confirm(ctx, fmt.Sprintf("remove %s from %s at the next push?", in.Module, strings.Join(nodes, ", "))); err != nil {
 					return err
 				}
 				for _, in.Node = range nodes {
@@ -145,7 +152,7 @@ func (a *app) unassignCommand() *cobra.Command {
 			})
 		},
 	}
-	nodesFlag(command, &nodes)
+	addRequiredNodesFlag(command, &nodes)
 	return command
 }
 
@@ -154,9 +161,9 @@ func (a *app) unassign(ctx context.Context, client *apiclient.Client, in api.Una
 	if err != nil {
 		return err
 	}
-	return a.show(out, func() {
+	return a.printResult(out, func() {
 		for _, dropped := range out.Dropped {
-			fmt.Fprintf(a.stdout, "%s goes as well: it was brought along, and nothing needs it any more\n", dropped)
+			fmt.Fprintf(a.stdout, "%s is also unassigned: it was added as a dependency and is no longer needed\n", dropped)
 		}
 		fmt.Fprintf(a.stdout, "%s is no longer assigned to %s; mesh plan shows what a push would remove\n", in.Module, in.Node)
 	})

@@ -12,13 +12,13 @@ import (
 	"time"
 )
 
-// silentPipe makes a pipe that nobody writes to, for as long as the test runs.
+// silentPipe creates a FIFO that has no writer until the test ends.
 func silentPipe(t *testing.T, path string) string {
 	t.Helper()
 	if err := syscall.Mkfifo(path, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { // whoever waits for it still is let go
+	t.Cleanup(func() { // unblock any remaining readers
 		writer, err := os.OpenFile(path, os.O_RDWR, 0)
 		if err = errors.Join(err, os.Remove(path)); err != nil {
 			t.Error(err)
@@ -28,7 +28,7 @@ func silentPipe(t *testing.T, path string) string {
 	return path
 }
 
-func TestAFileThatNeverEndsIsNotWaitedForForEver(t *testing.T) {
+func TestBlockedFileReadsTimeOut(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	pipe := silentPipe(t, filepath.Join(dir, "pipe"))
@@ -44,7 +44,7 @@ func TestAFileThatNeverEndsIsNotWaitedForForEver(t *testing.T) {
 	interrupt()
 	o := &operator{t: t, context: filepath.Join(dir, "none")}
 	for _, c := range []struct {
-		command, says string
+		command, want string
 		code          int
 	}{
 		{"module import " + pipe + " --name web", "not a regular file", exitFailed},
@@ -57,29 +57,29 @@ func TestAFileThatNeverEndsIsNotWaitedForForEver(t *testing.T) {
 		{"status --context " + pipe, "timed out waiting for " + pipe, exitTimeout},
 	} {
 		words := strings.Fields(c.command)
-		o.run(append(words, "--timeout", "100ms")...).exits(c.code).warns(c.says)
+		o.run(append(words, "--timeout", "100ms")...).wantExit(c.code).wantStderr(c.want)
 		if c.code == exitTimeout {
-			o.runWith(interrupted, "", nil, words...).exits(exitInterrupted)
+			o.runWith(interrupted, "", nil, words...).wantExit(exitInterrupted)
 		}
 	}
 }
 
-func TestAQuestionCanBeInterrupted(t *testing.T) {
+func TestConfirmCanBeInterrupted(t *testing.T) {
 	t.Parallel()
 	terminal, err := os.OpenFile("/dev/ptmx", os.O_RDWR|syscall.O_NOCTTY, 0)
 	if err != nil {
-		t.Skip("this machine makes no terminals: ", err)
+		t.Skip("pseudo-terminals are unavailable: ", err)
 	}
 	defer terminal.Close()
-	defer func() { _, _ = terminal.WriteString("n\n") }() // its echo lets the reader go
+	defer func() { _, _ = terminal.WriteString("n\n") }() // the echo unblocks the reader
 	ctx, interrupt := context.WithCancel(t.Context())
-	asked, question := io.Pipe()
+	promptReader, promptWriter := io.Pipe()
 	go func() {
-		_, _ = asked.Read(make([]byte, 100))
+		_, _ = promptReader.Read(make([]byte, 100))
 		interrupt()
 	}()
-	a := &app{stdin: terminal, stderr: question, timeout: time.Minute}
+	a := &app{stdin: terminal, stderr: promptWriter, timeout: time.Minute}
 	if err := a.confirm(ctx, "push this?"); !errors.Is(err, context.Canceled) {
-		t.Errorf("an interrupted question: %v", err)
+		t.Errorf("confirm = %v, want context.Canceled", err)
 	}
 }

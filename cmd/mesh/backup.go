@@ -22,18 +22,20 @@ func (a *app) backupCommand() *cobra.Command {
 	var to string
 	var images bool
 	command := &cobra.Command{
-		Use: "backup -o FILE [--images]", Short: "Write everything the mesh needs to be raised again into one file", Args: cobra.NoArgs,
-		Long: `Write everything the mesh needs to be raised again into one file: its database, its keys, the first
-machine's identity, and what the control plane is built into. The file is encrypted to the recovery
-key, which mesh backup key makes. mesh-genesis restore makes a mesh of the two.
-
-Other modules are rebuilt after a restore, and may get other digests. --images adds the deployed,
-pinned and mapped images instead. The data of modules is not in the file.`,
+		Use:   "backup -o FILE [--images]",
+		Short: "Back up the control plane to an encrypted file",
+		Long: "Back up the database, the keys, the first machine's identity and the control plane's artifacts\n" +
+			"to one file. The file is encrypted to the recovery key, which mesh backup key generates.\n" +
+			"mesh-genesis restore needs both the file and the key.\n\n" +
+			"Other modules are rebuilt after a restore, and their digests may change. To avoid that, use\n" +
+			"--images to include the deployed, pinned and mapped images. Module data is not backed up.",
+		Example: "  mesh backup -o mesh.backup\n  mesh backup -o mesh.backup --images",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if to == "" {
-				return usage("say where to: -o FILE, or -o - for standard output")
+				return usageError("no output file: specify -o FILE, or -o - for standard output")
 			}
-			return a.ask(cmd, func(ctx context.Context, client *apiclient.Client) error { return a.backUp(ctx, client, to, images) })
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error { return a.backUp(ctx, client, to, images) })
 		},
 	}
 	command.Flags().StringVarP(&to, "output", "o", "", "the file to write; - is standard output")
@@ -43,46 +45,47 @@ pinned and mapped images instead. The data of modules is not in the file.`,
 }
 
 func (a *app) backUp(ctx context.Context, client *apiclient.Client, to string, images bool) error {
-	known, err := api.BackupShow.Do(ctx, client, api.None{})
+	backups, err := api.BackupShow.Do(ctx, client, api.None{})
 	if err != nil {
 		return err
 	}
 	started := time.Now()
 	var written int64
 	if to == "-" {
-		if file, ok := raw(a.stdout).(*os.File); ok && term.IsTerminal(int(file.Fd())) {
-			return usage("a backup is nothing to be shown on a terminal; -o FILE writes it to a file")
+		if file, ok := unsanitizedWriter(a.stdout).(*os.File); ok && term.IsTerminal(int(file.Fd())) {
+			return usageError("cannot write a backup to a terminal; use -o FILE")
 		}
 		written, err = a.fetchBackup(ctx, client, a.stdout, images)
 	} else {
-		written, err = a.backUpTo(ctx, client, to, images)
+		written, err = a.backUpToFile(ctx, client, to, images)
 	}
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(a.stderr, "wrote %s in %s: the database, the keys, and %s\n", size(written), time.Since(started).Round(100*time.Millisecond), strings.Join(known.Held, ", "))
+	fmt.Fprintf(a.stderr, "wrote %s in %s: the database, the keys, and %s\n",
+		formatBytes(written), time.Since(started).Round(100*time.Millisecond), strings.Join(backups.Held, ", "))
 	if images {
-		fmt.Fprintln(a.stderr, "it includes the deployed, pinned and mapped images")
-	} else if len(known.Rebuilt) > 0 {
-		fmt.Fprintf(a.stderr, "a restored mesh builds again: %s\n", strings.Join(known.Rebuilt, ", "))
+		fmt.Fprintln(a.stderr, "the backup includes the deployed, pinned and mapped images")
+	} else if len(backups.Rebuilt) > 0 {
+		fmt.Fprintf(a.stderr, "these modules must be rebuilt after a restore: %s\n", strings.Join(backups.Rebuilt, ", "))
 	}
 	return nil
 }
 
-// backUpTo writes beside the file, and gives that its name once it is whole and on the disk.
-func (a *app) backUpTo(ctx context.Context, client *apiclient.Client, to string, images bool) (int64, error) {
+// backUpToFile writes the backup atomically: to a temporary file, which it then syncs and renames.
+func (a *app) backUpToFile(ctx context.Context, client *apiclient.Client, to string, images bool) (int64, error) {
 	if info, err := os.Stat(to); err == nil {
 		if !info.Mode().IsRegular() {
-			return 0, usage("%s is no file that a backup could take the place of; -o - is standard output", to)
+			return 0, usageError("%s is not a regular file; use -o - for standard output", to)
 		}
-		if !a.yes && !a.interactive() {
-			return 0, &outcome{code: exitUsage, message: to + " is there already", hints: []string{"-y writes the new backup in its place"}}
+		if !a.yes && !a.isInteractive() {
+			return 0, &exitError{code: exitUsage, message: to + " already exists", hints: []string{"pass -y to overwrite it"}}
 		}
-		if err := a.confirm(ctx, to+" is there already; write the new backup in its place?"); err != nil {
+		if err := a.confirm(ctx, to+" already exists; overwrite it?"); err != nil {
 			return 0, err
 		}
 	}
-	file, err := os.CreateTemp(filepath.Dir(to), "."+filepath.Base(to)+".*") // of mode 0600
+	file, err := os.CreateTemp(filepath.Dir(to), "."+filepath.Base(to)+".*") // created with mode 0600
 	if err != nil {
 		return 0, err
 	}
@@ -103,49 +106,54 @@ func (a *app) fetchBackup(ctx context.Context, client *apiclient.Client, to io.W
 	if images {
 		call = api.BackupWriteImages
 	}
-	answer, err := api.Fetch(ctx, client, call)
+	body, err := api.Fetch(ctx, client, call)
 	if err != nil {
 		return 0, err
 	}
-	defer answer.Close()
-	told := &telling{Reader: answer, tell: func(n int64) { fmt.Fprintf(a.stderr, "  %s  %s so far\n", time.Now().Format(time.TimeOnly), size(n)) }, last: time.Now()}
-	written, err := io.Copy(to, told)
+	defer body.Close()
+	reader := &progressReader{Reader: body, last: time.Now(), report: func(n int64) {
+		fmt.Fprintf(a.stderr, "  %s  %s so far\n", time.Now().Format(time.TimeOnly), formatBytes(n))
+	}}
+	written, err := io.Copy(to, reader)
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		return 0, &outcome{code: exitTimeout, message: fmt.Sprintf("timed out after %s; no backup was kept", size(written)), hints: []string{"--timeout gives it longer"}}
+		return 0, &exitError{
+			code: exitTimeout, message: fmt.Sprintf("timed out after %s; the backup was not saved", formatBytes(written)),
+			hints: []string{"increase --timeout"},
+		}
 	}
 	if ctx.Err() != nil {
 		return 0, ctx.Err()
 	}
-	if told.failed != nil {
-		return 0, &outcome{
-			code: exitFailed, message: fmt.Sprintf("the controller broke the backup off after %s, and it is not kept: %v", size(written), told.failed),
-			hints: []string{"mesh logs controller says why, if it was not the network"},
+	if reader.readErr != nil {
+		return 0, &exitError{
+			code: exitFailed, message: fmt.Sprintf("download interrupted after %s; the backup was not saved: %v", formatBytes(written), reader.readErr),
+			hints: []string{"check the network and mesh logs controller"},
 		}
 	}
 	return written, err
 }
 
-// tellEvery is the pause between two words about how far something is.
-const tellEvery = 5 * time.Second
+// progressInterval is the minimum time between progress messages.
+const progressInterval = 5 * time.Second
 
-// telling says how much was read.
-type telling struct {
+// progressReader periodically reports the number of bytes read.
+type progressReader struct {
 	io.Reader
-	tell   func(int64)
-	n      int64
-	last   time.Time
-	failed error
+	report  func(int64)
+	n       int64
+	last    time.Time
+	readErr error
 }
 
-func (t *telling) Read(p []byte) (int, error) {
+func (t *progressReader) Read(p []byte) (int, error) {
 	n, err := t.Reader.Read(p)
 	t.n += int64(n)
-	if time.Since(t.last) > tellEvery {
-		t.tell(t.n)
+	if time.Since(t.last) > progressInterval {
+		t.report(t.n)
 		t.last = time.Now()
 	}
 	if err != nil && !errors.Is(err, io.EOF) {
-		t.failed = err
+		t.readErr = err
 	}
 	return n, err
 }
@@ -153,21 +161,27 @@ func (t *telling) Read(p []byte) (int, error) {
 func (a *app) backupKeyCommand() *cobra.Command {
 	var replace bool
 	command := &cobra.Command{
-		Use: "key", Short: "Make the recovery key, and print it this once", Args: cobra.NoArgs,
-		Long: `Make the recovery key, and print it this once: the mesh keeps only the half that backups are
-encrypted with. Keep it where neither the mesh nor its backups are; without it no backup opens.`,
+		Use:   "key",
+		Short: "Generate and print the recovery key for backups",
+		Long: "Generate the recovery key and print it. It is shown only once: the mesh stores just the public\n" +
+			"key, which encrypts backups. Store it separately from the mesh and its backups. Backups cannot\n" +
+			"be decrypted without it.",
+		Example: "  mesh backup key > recovery.key",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.ask(cmd, func(ctx context.Context, client *apiclient.Client) error { return a.makeKey(ctx, client, replace) })
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
+				return a.generateRecoveryKey(ctx, client, replace)
+			})
 		},
 	}
-	command.Flags().BoolVar(&replace, "replace", false, "make another; backups written before open with the first alone")
+	command.Flags().BoolVar(&replace, "replace", false, "replace the current key; existing backups still require the old one")
 	return command
 }
 
-// makeKey prints the key before the mesh is told of it: a backup that nobody can open is worse than
-// a key that opens none.
-func (a *app) makeKey(ctx context.Context, client *apiclient.Client, replace bool) error {
-	known, err := api.BackupShow.Do(ctx, client, api.None{})
+// generateRecoveryKey prints the key before registering it with the controller, so that a failure cannot
+// leave backups encrypted to a key that the user never received.
+func (a *app) generateRecoveryKey(ctx context.Context, client *apiclient.Client, replace bool) error {
+	backups, err := api.BackupShow.Do(ctx, client, api.None{})
 	if err != nil {
 		return err
 	}
@@ -175,31 +189,34 @@ func (a *app) makeKey(ctx context.Context, client *apiclient.Client, replace boo
 	if err != nil {
 		return err
 	}
-	if known.Key == nil || replace {
-		if _, err := io.WriteString(a.stdout, key.Text(known.Mesh, time.Now())); err != nil {
-			return fmt.Errorf("print the key, which is therefore not used: %w", err)
+	if backups.Key == nil || replace {
+		if _, err := io.WriteString(a.stdout, key.Text(backups.Mesh, time.Now())); err != nil {
+			return fmt.Errorf("print the recovery key (the key was not registered): %w", err)
 		}
 	}
 	if _, err := api.BackupKey.Do(ctx, client, api.RecoveryKeyIn{Recipient: key.Recipient(), Replace: replace}); err != nil {
-		if known.Key == nil || replace {
-			fmt.Fprintln(a.stderr, "the key printed is not used, since the mesh did not take it")
+		if backups.Key == nil || replace {
+			fmt.Fprintln(a.stderr, "the printed key is not in use: the controller did not accept it")
 		}
 		return err
 	}
-	fmt.Fprintln(a.stderr, "this is shown once: keep it where neither the mesh nor its backups are")
+	fmt.Fprintln(a.stderr, "the key is shown only once: store it separately from the mesh and its backups")
 	return nil
 }
 
 func (a *app) backupVerifyCommand() *cobra.Command {
 	var keyFile string
 	command := &cobra.Command{
-		Use: "verify FILE --key-file KEY", Short: "See that a backup is whole and opens; asks no mesh", Args: cobra.ExactArgs(1),
+		Use:     "verify FILE --key-file KEY",
+		Short:   "Check offline that a backup is intact and can be decrypted",
+		Example: "  mesh backup verify mesh.backup --key-file recovery.key",
+		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			key, err := a.readKey(cmd.Context(), keyFile)
+			key, err := a.readRecoveryKey(cmd.Context(), keyFile)
 			if err != nil {
 				return err
 			}
-			summary, err := await(cmd.Context(), a, args[0], func() (archive.Summary, error) {
+			summary, err := awaitRead(cmd.Context(), a, args[0], func() (archive.Summary, error) {
 				file, err := os.Open(args[0])
 				if err != nil {
 					return archive.Summary{}, err
@@ -214,8 +231,9 @@ func (a *app) backupVerifyCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.show(summary, func() {
-				fmt.Fprintf(a.stdout, "whole: mesh %s as it was %s, %s\n", summary.Mesh, summary.Made.UTC().Format(time.RFC3339), count(len(summary.Nodes), "node"))
+			return a.printResult(summary, func() {
+				fmt.Fprintf(a.stdout, "intact: backup of mesh %s from %s, %s\n",
+					summary.Mesh, summary.Made.UTC().Format(time.RFC3339), pluralize(len(summary.Nodes), "node"))
 			})
 		},
 	}
@@ -231,20 +249,23 @@ func (a *app) backupVerifyCommand() *cobra.Command {
 	return command
 }
 
-func (a *app) readKey(ctx context.Context, name string) (archive.Key, error) {
-	return await(ctx, a, "the recovery key", func() (archive.Key, error) { return archive.ReadKeyFile(name, a.stdin) })
+func (a *app) readRecoveryKey(ctx context.Context, name string) (archive.Key, error) {
+	return awaitRead(ctx, a, "the recovery key", func() (archive.Key, error) { return archive.ReadKeyFile(name, a.stdin) })
 }
 
 func (a *app) backupListCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "ls", Short: "The backups that were written", Args: cobra.NoArgs,
+		Use:     "ls",
+		Short:   "List past backups",
+		Example: "  mesh backup ls",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return answered(a, cmd, api.BackupShow, api.None{}, func(out api.Backups) {
+			return callAndPrint(a, cmd, api.BackupShow, api.None{}, func(out api.Backups) {
 				rows := make([][]string, 0, len(out.Backups))
 				for _, b := range out.Backups {
-					rows = append(rows, []string{b.ID, b.Written.UTC().Format(time.RFC3339), b.By, size(b.Bytes)})
+					rows = append(rows, []string{b.ID, b.Written.UTC().Format(time.RFC3339), b.By, formatBytes(b.Bytes)})
 				}
-				table(a.stdout, "no backup was written yet", []string{"BACKUP", "WRITTEN", "BY", "SIZE"}, rows)
+				printTable(a.stdout, "no backups", []string{"BACKUP", "WRITTEN", "BY", "SIZE"}, rows)
 			})
 		},
 	}

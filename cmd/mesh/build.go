@@ -21,44 +21,49 @@ func (a *app) buildCommand() *cobra.Command {
 	var logs bool
 	command := &cobra.Command{
 		Use:   "build --behind | build MODULE… | build URL [PATH] [--ref REF]",
-		Short: "Have a builder build what is behind, modules by name, or one repository and path",
-		Long: "Have a builder build what is behind, modules by name, or one repository and path.\n" +
-			"Building delivers nothing: a node keeps what it has until a push.\n\n" + exitHelp,
+		Short: "Build modules and publish them to the registry",
+		Long: "Build all modules that are behind (out of date), the named modules, or the module at a path in a\n" +
+			"repository. Building does not deploy: nodes change only when you push.\n\n" + exitHelp,
+		Example: "  mesh build --behind\n" +
+			"  mesh build shop --logs\n" +
+			"  mesh build https://git.example.org/shop.git services/api --ref main",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := buildInput(&in, args); err != nil {
+			if err := parseBuildArgs(&in, args); err != nil {
 				return err
 			}
-			return a.ask(cmd, func(ctx context.Context, client *apiclient.Client) error { return a.build(ctx, client, in, logs) })
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
+				return a.buildAndWait(ctx, client, in, logs)
+			})
 		},
 	}
 	command.Flags().BoolVar(&in.Behind, "behind", false, "build every module that is behind")
-	command.Flags().BoolVar(&in.Retry, "retry", false, "with --behind: also what failed before with this very source")
+	command.Flags().BoolVar(&in.Retry, "retry", false, "with --behind, also retry modules whose current source failed to build")
 	command.Flags().StringVar(&in.Ref, "ref", "", "branch, tag or full ref to build (default the one tracked, or the remote's HEAD)")
-	command.Flags().BoolVar(&in.Verify, "verify", false, "make every artifact twice, and say where two of one differ")
+	command.Flags().BoolVar(&in.Verify, "verify", false, "build every artifact twice and report any differences")
 	command.Flags().BoolVar(&in.NoCache, "no-cache", false, "build even if the source is unchanged, without layer and mount caches")
-	command.Flags().BoolVar(&logs, "logs", false, "print what the builder says, not only its phases")
+	command.Flags().BoolVar(&logs, "logs", false, "print the build log as well as the phases")
 	return command
 }
 
-func buildInput(in *api.BuildRequestIn, args []string) error {
-	// A repository's address has something in it that no module's name has.
+func parseBuildArgs(in *api.BuildRequestIn, args []string) error {
+	// A repository URL always contains one of these characters, and a module name never does.
 	named := len(args) > 0 && !strings.ContainsAny(args[0], ":/.")
 	switch {
 	case in.Behind && len(args) > 0:
-		return usage("--behind and a repository are different requests: one asks what needs building, the other names it")
+		return usageError("--behind cannot be combined with a repository or module names")
 	case in.Behind && in.Ref != "":
-		return usage("--behind builds each module from its own recorded ref; --ref goes with a repository")
+		return usageError("--behind builds each module from its own recorded ref; --ref requires a repository URL")
 	case !in.Behind && len(args) == 0:
-		return usage("say what to build: --behind, modules by name, or a repository URL and a path in it")
+		return usageError("specify what to build: --behind, module names, or a repository URL and path")
 	case in.Retry && !in.Behind:
-		return usage("--retry goes with --behind; what is named is always built")
+		return usageError("--retry requires --behind; named modules are always built")
 	case named && in.Ref != "":
-		return usage("a module is built from its own recorded ref; --ref goes with a repository")
+		return usageError("a module is built from its own recorded ref; --ref requires a repository URL")
 	case named:
 		in.Modules = args
 		return nil
 	case len(args) > 2:
-		return usage("a repository has one path at a time: mesh build URL [PATH]")
+		return usageError("too many arguments: use mesh build URL [PATH]")
 	}
 	if len(args) > 0 {
 		in.Repository = args[0]
@@ -69,55 +74,56 @@ func buildInput(in *api.BuildRequestIn, args []string) error {
 	return nil
 }
 
-func (a *app) build(ctx context.Context, client *apiclient.Client, in api.BuildRequestIn, logs bool) error {
+func (a *app) buildAndWait(ctx context.Context, client *apiclient.Client, in api.BuildRequestIn, logs bool) error {
 	requested, err := api.BuildRequest.Do(ctx, client, in)
 	if err != nil {
 		return err
 	}
-	if len(requested.Builds) == 0 && a.lookBeforeBuilding(ctx, client) {
+	if len(requested.Builds) == 0 && a.refreshBeforeBuild(ctx, client) {
 		if requested, err = api.BuildRequest.Do(ctx, client, in); err != nil {
 			return err
 		}
 	}
 	if len(requested.Builds) == 0 {
-		return a.nothingToBuild(ctx, client)
+		return a.explainNothingToBuild(ctx, client)
 	}
 	if requested.Consumers == 0 {
-		fmt.Fprintln(a.stderr, "no builder is taking work; the builds wait in the queue")
+		fmt.Fprintln(a.stderr, "no builder is connected; the builds are waiting in the queue")
 	}
 	ids := make([]string, len(requested.Builds))
 	for i, build := range requested.Builds {
 		ids[i] = build.ID
 		if build.Joined {
-			fmt.Fprintf(a.stderr, "%s was asked for already and has not ended; this waits for it\n", buildName(build))
+			fmt.Fprintf(a.stderr, "%s is already queued or building; waiting for that build\n", buildName(build))
 		}
 	}
 	last, err := a.watchBuilds(ctx, client, ids, func(name string, progress schema.Progress) {
 		switch {
 		case progress.Line == "":
-			a.phase(name, progress)
+			a.printPhase(name, progress)
 		case logs:
 			fmt.Fprintf(a.stderr, "  %s  %-12s %s\n", progress.At.Local().Format(time.TimeOnly), name, progress.Line)
 		}
 	})
 	if errors.Is(err, context.DeadlineExceeded) {
-		message := "timed out; the builds go on"
+		message := "timed out; the builds continue in the background"
 		if last.Consumers == 0 {
-			message = "no builder is taking work; the builds stay in the queue"
+			message = "no builder is connected; the builds stay in the queue"
 		}
-		return &outcome{code: exitTimeout, message: message, hints: []string{"mesh builds shows how far they are"}}
+		return &exitError{code: exitTimeout, message: message, hints: []string{"mesh builds shows their progress"}}
 	}
 	if err != nil {
 		return err
 	}
 	if a.output == "json" {
-		err = a.show(last, nil)
+		err = a.printResult(last, nil)
 	}
-	return errors.Join(err, said(buildExit(last.Builds)))
+	return errors.Join(err, silentExit(buildExitCode(last.Builds)))
 }
 
-// nothingToBuild says why: nothing is behind, or what is failed with the source it has now.
-func (a *app) nothingToBuild(ctx context.Context, client *apiclient.Client) error {
+// explainNothingToBuild reports why no build started: either no module is behind, or the current source of
+// each has already failed to build.
+func (a *app) explainNothingToBuild(ctx context.Context, client *apiclient.Client) error {
 	behind, err := api.ModuleBehind.Do(ctx, client, api.None{})
 	if err != nil {
 		return err
@@ -127,19 +133,19 @@ func (a *app) nothingToBuild(ctx context.Context, client *apiclient.Client) erro
 		names = append(names, m.Module)
 	}
 	if len(names) == 0 {
-		defer a.printBroken(behind.Broken)
-		return a.show(api.BuildWatchOut{}, func() { fmt.Fprintln(a.stdout, "nothing is behind") })
+		defer a.printBrokenModules(behind.Broken)
+		return a.printResult(api.BuildWatchOut{}, func() { fmt.Fprintln(a.stdout, "nothing is behind") })
 	}
-	return &outcome{
-		code: exitPartly, message: "nothing new to build; these failed with the very source they have: " + strings.Join(names, ", "),
-		hints: []string{"correct them and commit; mesh why NAME says what failed", "mesh build --behind --retry builds them once more"},
+	return &exitError{
+		code: exitPartly, message: "nothing new to build; the current source of these modules already failed: " + strings.Join(names, ", "),
+		hints: []string{"commit a fix; mesh why NAME shows the error", "mesh build --behind --retry builds them again"},
 	}
 }
 
-func buildExit(builds []api.Build) int {
+func buildExitCode(builds []api.Build) int {
 	failed := 0
 	for _, build := range builds {
-		if !succeeded(build.State) {
+		if !buildSucceeded(build.State) {
 			failed++
 		}
 	}
@@ -153,80 +159,80 @@ func buildExit(builds []api.Build) int {
 	}
 }
 
-func succeeded(state string) bool {
+func buildSucceeded(state string) bool {
 	return state == string(schema.OutcomeBuilt) || state == string(schema.OutcomeUnchanged)
 }
 
-func ended(build api.Build) bool { return !build.Ended.IsZero() }
+func buildFinished(build api.Build) bool { return !build.Ended.IsZero() }
 
-// quietFor is how long nothing is said of a build before it is said that it goes on.
-const quietFor = 20 * time.Second
+// stillRunningInterval is how long builds may be silent before a "still running" line is printed.
+const stillRunningInterval = 20 * time.Second
 
-// watchBuilds hands on what builders say and prints a line for each build that ends, until
-// all have.
-func (a *app) watchBuilds(ctx context.Context, client *apiclient.Client, ids []string, said func(name string, progress schema.Progress)) (api.BuildWatchOut, error) {
+// watchBuilds passes progress events to onProgress and prints each build's result, until all have finished.
+func (a *app) watchBuilds(ctx context.Context, client *apiclient.Client, ids []string, onProgress func(name string, progress schema.Progress)) (api.BuildWatchOut, error) {
 	printed := map[string]bool{}
-	heard := time.Now()
-	hear := func(name string, progress schema.Progress) {
-		if progress.Line == "" { // the others are not always shown
-			heard = time.Now()
+	lastOutput := time.Now()
+	trackProgress := func(name string, progress schema.Progress) {
+		if progress.Line == "" { // only phase changes count, because log lines may be hidden
+			lastOutput = time.Now()
 		}
-		said(name, progress)
+		onProgress(name, progress)
 	}
-	return a.followBuilds(ctx, client, ids, hear, func(build api.Build) {
+	return a.followBuilds(ctx, client, ids, trackProgress, func(build api.Build) {
 		switch {
-		case ended(build) && !printed[build.ID]:
+		case buildFinished(build) && !printed[build.ID]:
 			printed[build.ID] = true
-			a.printBuilt(build)
-		case !ended(build) && !build.Started.IsZero() && time.Since(heard) > quietFor:
-			heard = time.Now()
-			fmt.Fprintf(a.stderr, "  %s  %-12s goes on, for %s so far\n", heard.Format(time.TimeOnly), buildName(build), time.Since(build.Started).Round(time.Second))
+			a.printBuildResult(build)
+		case !buildFinished(build) && !build.Started.IsZero() && time.Since(lastOutput) > stillRunningInterval:
+			lastOutput = time.Now()
+			fmt.Fprintf(a.stderr, "  %s  %-12s still running after %s\n",
+				lastOutput.Format(time.TimeOnly), buildName(build), time.Since(build.Started).Round(time.Second))
 		}
 	})
 }
 
-// followBuilds asks for news until every build has ended: what builders say goes to said, and
-// each build as it stands to now.
+// followBuilds polls until every build has finished. After each poll it calls onProgress for each new event
+// and onState for each build.
 func (a *app) followBuilds(ctx context.Context, client *apiclient.Client, ids []string,
-	said func(name string, progress schema.Progress), now func(api.Build),
+	onProgress func(name string, progress schema.Progress), onState func(api.Build),
 ) (api.BuildWatchOut, error) {
 	names := map[string]string{}
 	var last api.BuildWatchOut
 	for {
-		var news api.BuildWatchOut
-		err := a.patiently(ctx, func() (err error) {
-			news, err = api.BuildWatch.Do(ctx, client, api.BuildWatchIn{IDs: ids, Cursor: last.Cursor})
+		var update api.BuildWatchOut
+		err := a.retryWhileUnavailable(ctx, func() (err error) {
+			update, err = api.BuildWatch.Do(ctx, client, api.BuildWatchIn{IDs: ids, Cursor: last.Cursor})
 			return err
 		})
 		if err != nil {
 			return last, err
 		}
-		last = news
-		for _, build := range news.Builds {
+		last = update
+		for _, build := range update.Builds {
 			names[build.ID] = buildName(build)
 		}
-		for _, progress := range news.Progress {
-			said(names[progress.ID], progress)
+		for _, progress := range update.Progress {
+			onProgress(names[progress.ID], progress)
 		}
-		open := 0
-		for _, build := range news.Builds {
-			if !ended(build) {
-				open++
+		unfinished := 0
+		for _, build := range update.Builds {
+			if !buildFinished(build) {
+				unfinished++
 			}
-			now(build)
+			onState(build)
 		}
-		if open == 0 {
+		if unfinished == 0 {
 			return last, nil
 		}
 	}
 }
 
-func (a *app) phase(name string, progress schema.Progress) {
-	what := string(progress.Phase)
+func (a *app) printPhase(name string, progress schema.Progress) {
+	label := string(progress.Phase)
 	if progress.Artifact != "" {
-		what += " " + progress.Artifact
+		label += " " + progress.Artifact
 	}
-	fmt.Fprintf(a.stderr, "  %s  %-12s %s\n", progress.At.Local().Format(time.TimeOnly), name, what)
+	fmt.Fprintf(a.stderr, "  %s  %-12s %s\n", progress.At.Local().Format(time.TimeOnly), name, label)
 }
 
 func buildName(build api.Build) string {
@@ -240,20 +246,20 @@ func buildName(build api.Build) string {
 	}
 }
 
-func (a *app) printBuilt(build api.Build) {
+func (a *app) printBuildResult(build api.Build) {
 	if a.output == "json" {
 		return
 	}
-	line := fmt.Sprintf("%-9s %-14s %s in %s", build.State, buildName(build), orDash(shortHashes(build.Digest)), took(build.Started, build.Ended))
+	line := fmt.Sprintf("%-9s %-14s %s in %s", build.State, buildName(build), orDash(shortHashes(build.Digest)), formatElapsed(build.Started, build.Ended))
 	if build.Error != nil {
 		line = fmt.Sprintf("%-9s %-14s %s: %s", build.State, buildName(build), build.Error.Reason, firstLine(build.Error.Message))
 	}
 	fmt.Fprintln(a.stdout, line)
 	if build.Moved {
-		fmt.Fprintf(a.stdout, "          %-14s of commit %s, newer than %s, which was noticed\n", "", short(build.Commit), short(build.Noticed))
+		fmt.Fprintf(a.stdout, "          %-14s from commit %s, newer than the last polled commit %s\n", "", shortID(build.Commit), shortID(build.Noticed))
 	}
 	for _, artifact := range slices.Sorted(maps.Keys(build.Reproducible)) {
-		fmt.Fprintf(a.stdout, "          %-14s %s\n", artifact, reproduced(build.Reproducible[artifact]))
+		fmt.Fprintf(a.stdout, "          %-14s %s\n", artifact, describeReproducibility(build.Reproducible[artifact]))
 	}
 	if build.Error == nil {
 		return
@@ -262,17 +268,17 @@ func (a *app) printBuilt(build api.Build) {
 		fmt.Fprintln(a.stderr, "hint: "+build.Error.Remedy)
 	}
 	if last := len(build.Phases) - 1; last >= 0 && build.Phases[last].Phase == schema.PhaseBuild {
-		fmt.Fprintln(a.stderr, "hint: mesh builds logs "+short(build.ID)) // what a compiler said
+		fmt.Fprintln(a.stderr, "hint: mesh builds logs "+shortID(build.ID)) // the log has the compiler output
 	}
 }
 
-// reproduced says what making an artifact twice showed.
-func reproduced(r schema.Reproduction) string {
+// describeReproducibility summarizes the result of building an artifact twice.
+func describeReproducibility(r schema.Reproduction) string {
 	if r.Same {
 		return "the same both times"
 	}
 	if difference, networked := strings.CutPrefix(r.Difference, schema.DifferenceNetwork); networked {
-		return "differs, as builds with network access can: " + difference
+		return "differs, possibly because the build has network access: " + difference
 	}
 	return "differs: " + r.Difference
 }

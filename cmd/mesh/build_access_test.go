@@ -38,10 +38,11 @@ func (m *mesh) builderSecret(n *reconciletest.Machine, name string) []byte {
 // function requests a build and returns its job and access.
 func (m *mesh) currentBuilder(node string) func(api.BuildRequestIn) (schema.Job, schema.BuildAccess) {
 	t, n := m.t, m.Join(node)
-	m.run("builder", "issue", "--node", node).exits(exitDone)
+	m.run("builder", "issue", "--node", node).wantExit(exitDone)
 	var account schema.Credential
 	json.Unmarshal(m.builderSecret(n, "broker"), &account)
-	conn := bus.Dial(t.Context(), bus.Config{URL: account.URL, Fingerprints: []string{m.Broker.Fingerprint}, Name: bus.WithFeatures(node, bus.FeatureApplications)})
+	conn := bus.Dial(t.Context(), bus.Config{URL: account.URL, Fingerprints: []string{m.Broker.Fingerprint},
+		Name: bus.WithFeatures(node, bus.FeatureApplications)})
 	bodies := make(chan []byte, 8)
 	var consuming sync.WaitGroup
 	consuming.Go(func() {
@@ -70,26 +71,27 @@ func (m *mesh) currentBuilder(node string) func(api.BuildRequestIn) (schema.Job,
 func TestLoginsAndBuildSecretsReachABuilderAddedLater(t *testing.T) {
 	m := newMesh(t)
 	m.Source("web", "1")
-	m.Hold(built("web", "1", nil))
+	m.Hold(builtResult("web", "1", nil))
 	give := func(args ...string) result { return m.runWith(t.Context(), "canary\n", nil, args...) }
-	give("registry", "login", "Index.Docker.io", "--user", "ci").exits(exitDone).says("for docker.io")
-	give("registry", "login", "https://ci:canary@hub.test", "--user", "ci").warns("HOST:PORT")
-	give("repo", "secret", "set", repository, "npmrc").exits(exitDone)
-	give("repo", "secret", "set", repository, "revoked").exits(exitDone)
-	give("repo", "secret", "set", repository, "../name").warns("letters, digits")
-	give("repo", "secret", "set", repository+"x", "npmrc").warns("watches no repository")
-	m.run("repo", "secret", "rm", repository, "revoked").exits(exitDone)
-	m.run("repo", "secret", "ls", repository).says("npmrc", "anna")
-	m.run("registry", "mirror", "docker.io", "https://mirror.test").warns("without a scheme")
-	m.run("registry", "mirror", "docker.io", "mirror.test/hub").exits(exitDone)
-	m.run("registry", "hosts").says("docker.io", "ci", "mirror.test/hub")
+	give("registry", "login", "Index.Docker.io", "--user", "ci").wantExit(exitDone).wantStdout("for docker.io")
+	give("registry", "login", "https://ci:canary@hub.test", "--user", "ci").wantStderr("HOST:PORT")
+	give("repo", "secret", "set", repository, "npmrc").wantExit(exitDone)
+	give("repo", "secret", "set", repository, "revoked").wantExit(exitDone)
+	give("repo", "secret", "set", repository, "../name").wantStderr("letters, digits")
+	give("repo", "secret", "set", repository+"x", "npmrc").wantStderr("is not watched")
+	m.run("repo", "secret", "rm", repository, "revoked").wantExit(exitDone)
+	m.run("repo", "secret", "ls", repository).wantStdout("npmrc", "anna")
+	m.run("registry", "mirror", "docker.io", "https://mirror.test").wantStderr("without a scheme")
+	m.run("registry", "mirror", "docker.io", "mirror.test/hub").wantExit(exitDone)
+	m.run("registry", "hosts").wantStdout("docker.io", "ci", "mirror.test/hub")
 
 	request := m.currentBuilder("n1")
 	want := schema.BuildAccess{
 		Registries: map[string]schema.RegistryLogin{"docker.io": {User: "ci", Password: "canary"}},
 		Mirrors:    map[string]string{"docker.io": "mirror.test/hub"}, Secrets: map[string][]byte{"npmrc": []byte("canary\n")},
 	}
-	if job, got := request(api.BuildRequestIn{Modules: []string{"web"}, NoCache: true}); !reflect.DeepEqual(got, want) || !job.NoCache || job.Current != nil {
+	if job, got := request(api.BuildRequestIn{Modules: []string{"web"}, NoCache: true}); !reflect.DeepEqual(got, want) ||
+		!job.NoCache || job.Current != nil {
 		t.Errorf("job = %+v with %+v, want an uncached build with %+v", job, got, want)
 	}
 	want.Secrets = nil
@@ -104,12 +106,12 @@ WHERE CASE WHEN schemaname = 'mesh' THEN query_to_xml(format('SELECT t::text FRO
 		t.Errorf("tables with a secret value = %v, %v, want none", leaks, err)
 	}
 
-	m.run("registry", "logout", "docker.io").exits(exitDone)
-	m.run("registry", "mirror", "docker.io", "--remove").exits(exitDone)
-	m.run("repo", "rm", repository, "-y").exits(exitDone)
+	m.run("registry", "logout", "docker.io").wantExit(exitDone)
+	m.run("registry", "mirror", "docker.io", "--remove").wantExit(exitDone)
+	m.run("repo", "rm", repository, "-y").wantExit(exitDone)
 	reconciletest.Do(m.Mesh, api.RepositoryAdd, api.RepositoryAddIn{URL: repository})
-	m.Hold(built("builder", "1", nil))
-	m.run("assign", "builder", "--node", "n1").exits(exitDone)
+	m.Hold(builtResult("builder", "1", nil))
+	m.run("assign", "builder", "--node", "n1").wantExit(exitDone)
 	m.Join("n2")
 	want = schema.BuildAccess{Nodes: []string{m.Node("n2").Address}}
 	if _, got := request(api.BuildRequestIn{Repository: repository}); !reflect.DeepEqual(got, want) {
@@ -122,18 +124,18 @@ func TestOutdatedBuilderHoldsBackOnlyBuildsThatNeedNewFields(t *testing.T) {
 	m.Source("plain", "1")
 	m.Source("web", "1")
 	m.Pool.Exec(t.Context(), `UPDATE catalogue.sources SET document = '{"name": "web", "inputs": ["libs"]}' WHERE module = 'web'`)
-	m.run("registry", "mirror", "docker.io", "mirror.test").exits(exitDone)
+	m.run("registry", "mirror", "docker.io", "mirror.test").wantExit(exitDone)
 	m.Join("n1")
-	m.run("builder", "issue", "--node", "n1").exits(exitDone)
+	m.run("builder", "issue", "--node", "n1").wantExit(exitDone)
 	m.Builder("n1", func(w reconciletest.Work) *schema.Result {
 		if w.Module != "plain" || w.Access != nil || w.NoCache {
 			t.Errorf("the outdated builder received %+v", w.Job)
 		}
-		return new(built(w.Module, "1", nil))
+		return new(builtResult(w.Module, "1", nil))
 	})
-	m.run("build", "--behind").exits(exitPartly).says("built", "too old for inputs").warns("mesh build builder && mesh push n1")
-	m.run("build", "--behind").exits(exitFailed).says("BuilderOutdated") // tried again without --retry
-	m.run("build", "plain", "--no-cache").exits(exitFailed).says("too old for --no-cache")
+	m.run("build", "--behind").wantExit(exitPartly).wantStdout("built", "too old for inputs").wantStderr("mesh build builder && mesh push n1")
+	m.run("build", "--behind").wantExit(exitFailed).wantStdout("BuilderOutdated") // tried again without --retry
+	m.run("build", "plain", "--no-cache").wantExit(exitFailed).wantStdout("too old for --no-cache")
 }
 
 func TestUpstreamCheckUsesTheLogin(t *testing.T) {
@@ -150,9 +152,9 @@ func TestUpstreamCheckUsesTheLogin(t *testing.T) {
 	host, store := strings.TrimPrefix(outside.URL, "http://"), registrytest.Start(t)
 	m := newMesh(t, func(c *reconcile.Config) { c.RegistryKey, c.UpstreamInterval = store.Key, time.Second })
 	m.Uses(inventory.Registry{URL: store.URL, CA: store.CA, Fingerprint: store.Fingerprint})
-	m.runWith(t.Context(), "token", nil, "registry", "login", host, "--user", "ci").exits(exitDone)
+	m.runWith(t.Context(), "token", nil, "registry", "login", host, "--user", "ci").wantExit(exitDone)
 	m.Source("web", "1")
-	m.Hold(built("web", "1", func(manifest *schema.Manifest) {
+	m.Hold(builtResult("web", "1", func(manifest *schema.Manifest) {
 		server := manifest.Artifacts["server"]
 		server.Kind, server.Upstream = schema.KindUpstream, &schema.BuiltUpstream{Reference: host + "/private:1", Digest: server.Digest}
 		manifest.Artifacts["server"] = server
@@ -163,10 +165,10 @@ func TestUpstreamCheckUsesTheLogin(t *testing.T) {
 func TestVerifyReportsANetworkedDifferenceAndSucceeds(t *testing.T) {
 	m := newMesh(t)
 	m.Source("web", "1")
-	m.builder("n1", func(module string) schema.Result {
-		result := built(module, "1", nil)
+	m.startFakeBuilder("n1", func(module string) schema.Result {
+		result := builtResult(module, "1", nil)
 		result.Reproducible = map[string]schema.Reproduction{"server": {Difference: schema.DifferenceNetwork + "layer 2"}}
 		return result
 	})
-	m.run("build", "web", "--verify").exits(exitDone).says("as builds with network access can: layer 2")
+	m.run("build", "web", "--verify").wantExit(exitDone).wantStdout("possibly because the build has network access: layer 2")
 }

@@ -9,21 +9,27 @@ import (
 )
 
 func (a *app) builderCommand() *cobra.Command {
-	command := &cobra.Command{Use: "builder", Short: "The nodes that build"}
+	command := &cobra.Command{Use: "builder", Short: "Manage builders"}
 	in := api.NodeRef{}
 	issue := &cobra.Command{
-		Use: "issue --node NODE", Short: "Make a builder's broker account and seal its credential to the node", Args: cobra.NoArgs,
+		Use:     "issue --node NODE",
+		Short:   "Create a builder's broker account and seal its credential to the node",
+		Example: "  mesh builder issue --node n2",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return answered(a, cmd, api.BuilderIssue, in, func(out api.BuilderIssueOut) {
-				fmt.Fprintf(a.stdout, "account %s is made and its credential sealed to %s; nothing secret is shown\n", out.Account, out.Node)
+			return callAndPrint(a, cmd, api.BuilderIssue, in, func(out api.BuilderIssueOut) {
+				fmt.Fprintf(a.stdout, "created account %s and sealed its credential to %s\n", out.Account, out.Node)
 			})
 		},
 	}
-	nodeFlag(issue, &in.Node)
+	addRequiredNodeFlag(issue, &in.Node)
 	list := &cobra.Command{
-		Use: "ls", Short: "Every builder and whether it takes work", Args: cobra.NoArgs,
+		Use:     "ls",
+		Short:   "List builders and their connection state",
+		Example: "  mesh builder ls",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return answered(a, cmd, api.BuilderList, api.None{}, func(out api.BuilderListOut) { a.printBuilders(out.Builders) })
+			return callAndPrint(a, cmd, api.BuilderList, api.None{}, func(out api.BuilderListOut) { a.printBuilders(out.Builders) })
 		},
 	}
 	command.AddCommand(issue, list)

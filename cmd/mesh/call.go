@@ -17,33 +17,36 @@ import (
 
 func (a *app) callCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "call GROUP/METHOD [NAME=TEXT… | JSON]", Short: "Call a method of the controller: docs/reference/methods.md lists them", Args: cobra.MinimumNArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error { return a.call(cmd, args[0], args[1:]) },
+		Use:     "call GROUP/METHOD [NAME=TEXT… | JSON]",
+		Short:   "Call a controller API method (see docs/reference/methods.md)",
+		Example: "  mesh call nodes/show node=n1",
+		Args:    cobra.MinimumNArgs(1),
+		RunE:    func(cmd *cobra.Command, args []string) error { return a.callMethod(cmd, args[0], args[1:]) },
 	}
 }
 
-// call calls a method by its route, and prints what it answers as JSON.
-func (a *app) call(cmd *cobra.Command, route string, args []string) error {
-	body, err := bodyOf(args)
+// callMethod calls the API method at route and prints its JSON response.
+func (a *app) callMethod(cmd *cobra.Command, route string, args []string) error {
+	body, err := requestBodyFromArgs(args)
 	if err != nil {
 		return err
 	}
-	return a.ask(cmd, func(ctx context.Context, client *apiclient.Client) error {
-		answer, err := client.Post(ctx, "/api/mesh/"+route, body)
+	return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
+		response, err := client.Post(ctx, "/api/mesh/"+route, body)
 		if err != nil {
 			return err
 		}
 		var out bytes.Buffer
-		if json.Indent(&out, bytes.TrimSpace(answer), "", "  ") != nil {
-			out.Write(answer)
+		if json.Indent(&out, bytes.TrimSpace(response), "", "  ") != nil {
+			out.Write(response)
 		}
 		fmt.Fprintln(a.stdout, out.String())
 		return nil
 	})
 }
 
-// bodyOf is a method's input, given whole or field by field.
-func bodyOf(args []string) ([]byte, error) {
+// requestBodyFromArgs builds a request body from either one JSON object or NAME=TEXT pairs.
+func requestBodyFromArgs(args []string) ([]byte, error) {
 	if len(args) == 1 && strings.HasPrefix(args[0], "{") {
 		return []byte(args[0]), nil
 	}
@@ -51,21 +54,21 @@ func bodyOf(args []string) ([]byte, error) {
 	for _, arg := range args {
 		name, text, ok := strings.Cut(arg, "=")
 		if !ok {
-			return nil, usage("%q is neither NAME=TEXT nor an object in JSON", arg)
+			return nil, usageError("invalid argument %q: expected NAME=TEXT or a JSON object", arg)
 		}
 		fields[name] = text
 	}
 	return json.Marshal(fields)
 }
 
-// extensionWait bounds how long the help, or a word that is no command of ours, waits for a controller.
-const extensionWait = 2 * time.Second
+// extensionLookupTimeout limits how long help and unknown commands wait for the controller.
+const extensionLookupTimeout = 2 * time.Second
 
-// addExtensions adds the commands that the controller's extensions have, where the arguments name none of
-// ours. Nothing is said of a controller that does not answer.
-func (a *app) addExtensions(ctx context.Context, root *cobra.Command, args []string) {
+// addExtensionCommands adds the commands of the controller's extensions, unless args select a built-in
+// command. It silently does nothing if the controller is unreachable.
+func (a *app) addExtensionCommands(ctx context.Context, root *cobra.Command, args []string) {
 	if len(args) > 0 && strings.HasPrefix(args[0], cobra.ShellCompRequestCmd) {
-		return // a key that is pressed waits for no controller
+		return // tab completion must not wait for the network
 	}
 	if found, _, err := root.Find(args); err == nil && found != root && found.Name() != "help" {
 		return
@@ -81,15 +84,15 @@ func (a *app) addExtensions(ctx context.Context, root *cobra.Command, args []str
 	}
 	client := apiclient.New(file).WithProxy(a.getenv)
 	defer client.Close()
-	ctx, cancel := context.WithTimeout(ctx, extensionWait)
+	ctx, cancel := context.WithTimeout(ctx, extensionLookupTimeout)
 	defer cancel()
-	theirs, err := api.SystemCommands.Do(ctx, client, api.None{})
+	extensions, err := api.SystemCommands.Do(ctx, client, api.None{})
 	if err != nil {
 		return
 	}
-	for _, c := range theirs.Commands {
+	for _, c := range extensions.Commands {
 		if found, _, err := root.Find([]string{c.Name}); err == nil && found != root {
-			continue // ours stands
+			continue // built-in commands take precedence
 		}
 		group := c.Group
 		if group == "" {
@@ -99,8 +102,10 @@ func (a *app) addExtensions(ctx context.Context, root *cobra.Command, args []str
 			root.AddGroup(&cobra.Group{ID: group, Title: group + ":"})
 		}
 		root.AddCommand(&cobra.Command{
-			Use: c.Name + " [NAME=TEXT… | JSON]", Short: c.Summary, GroupID: group,
-			RunE: func(cmd *cobra.Command, args []string) error { return a.call(cmd, c.Method, args) },
+			Use:     c.Name + " [NAME=TEXT… | JSON]",
+			Short:   c.Summary,
+			GroupID: group,
+			RunE:    func(cmd *cobra.Command, args []string) error { return a.callMethod(cmd, c.Method, args) },
 		})
 	}
 }

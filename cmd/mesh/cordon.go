@@ -16,42 +16,51 @@ import (
 func (a *app) cordonCommand() *cobra.Command {
 	var in api.NodeCordonIn
 	command := &cobra.Command{
-		Use: "cordon NODE [--reason TEXT]", Short: "Have a node get no new module; what it has goes on, and is pushed to", Args: cobra.ExactArgs(1),
+		Use:     "cordon NODE [--reason TEXT]",
+		Short:   "Block new assignments to a node; its modules keep running and receiving pushes",
+		Example: "  mesh node cordon n2 --reason \"disk replacement\"",
+		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			in.Node = args[0]
-			return a.ask(cmd, func(ctx context.Context, client *apiclient.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
 				if _, err := api.NodeCordon.Do(ctx, client, in); err != nil {
 					return err
 				}
-				return a.did("%s is cordoned: it gets no new module until mesh node uncordon %s", in.Node, in.Node)
+				return a.printDone("%s is cordoned: new assignments are blocked until mesh node uncordon %s", in.Node, in.Node)
 			})
 		},
 	}
-	command.Flags().StringVar(&in.Reason, "reason", "", "why, for whoever wonders")
+	command.Flags().StringVar(&in.Reason, "reason", "", "reason to show to other operators")
 	return command
 }
 
 func (a *app) uncordonCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "uncordon NODE", Short: "Have a node get new modules again, and what was drained from it", Args: cobra.ExactArgs(1),
-		Long: "Have a node get new modules again. What a drain has taken off it is assigned to it as it was, with\n" +
-			"its settings, bindings and given secrets; the plan of that is shown, and pushed.\n\n" + exitHelp,
+		Use:   "uncordon NODE",
+		Short: "Allow new assignments to a node and restore its drained modules",
+		Long: "Allow new assignments to a node. Modules that a drain removed are reassigned with their\n" +
+			"settings, bindings and user-supplied secrets. The resulting plan is shown and then pushed.\n\n" + exitHelp,
+		Example: "  mesh node uncordon n2",
+		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.ask(cmd, func(ctx context.Context, client *apiclient.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
 				out, err := api.NodeUncordon.Do(ctx, client, api.NodeRef{Node: args[0]})
 				if err != nil {
 					return err
 				}
 				if len(out.Back) == 0 {
-					return a.did("%s gets new modules again; mesh push --behind starts any replicas that were waiting for it", args[0])
+					return a.printDone("%s is uncordoned; mesh push --behind starts any replicas that were waiting for it", args[0])
 				}
-				fmt.Fprintf(a.stderr, "%s gets new modules again, and has back: %s\n", args[0], strings.Join(out.Back, ", "))
+				fmt.Fprintf(a.stderr, "%s is uncordoned; restored modules: %s\n", args[0], strings.Join(out.Back, ", "))
 				for _, note := range out.Notes {
 					fmt.Fprintln(a.stderr, "note: "+note)
 				}
-				err = a.push(ctx, client, api.PlanIn{Nodes: args}, waving{})
-				if declined := (*outcome)(nil); errors.As(err, &declined) && declined.declined {
-					return &outcome{code: declined.code, message: "what " + args[0] + " has back is not pushed yet", hints: []string{"mesh push " + args[0] + " does that"}}
+				err = a.planAndPush(ctx, client, api.PlanIn{Nodes: args}, waveOptions{})
+				if declined := (*exitError)(nil); errors.As(err, &declined) && declined.declined {
+					return &exitError{
+						code: declined.code, message: "the restored modules of " + args[0] + " are not pushed yet",
+						hints: []string{"run mesh push " + args[0]},
+					}
 				}
 				return err
 			})
@@ -62,20 +71,23 @@ func (a *app) uncordonCommand() *cobra.Command {
 func (a *app) drainCommand() *cobra.Command {
 	var in api.NodeDrainIn
 	command := &cobra.Command{
-		Use: "drain NODE [--reason TEXT]", Short: "Cordon a node and take everything off it that can be", Args: cobra.ExactArgs(1),
-		Long: "Cordon a node and take everything off it that can be, as before work on its machine. The plan is\n" +
-			"shown first. What was placed goes to the nodes named in it, if any will do. What somebody has assigned\n" +
-			"only there does not run until mesh node uncordon puts it back. Data stays on the machine, and given\n" +
-			"secrets with the mesh.\n\n" +
-			"Modules that the mesh or another node needs stay, and so do placed stateful modules unless you pass\n" +
-			"--relocate-stateful. The exit code is then 4.\n\n" + exitHelp,
+		Use:   "drain NODE [--reason TEXT]",
+		Short: "Cordon a node and remove its modules for maintenance",
+		Long: "Cordon a node and remove its modules for maintenance. The plan is shown first. Modules scheduled\n" +
+			"by mesh place move to other nodes if they fit. A module manually assigned to only this node\n" +
+			"stops until mesh node uncordon restores it. Data stays on the machine, and the mesh retains\n" +
+			"user-supplied secrets.\n\n" +
+			"Modules that the mesh or another node needs stay, and so do placed stateful modules unless you\n" +
+			"pass --relocate-stateful. The exit code is then 4.\n\n" + exitHelp,
+		Example: "  mesh node drain n2 --reason \"kernel upgrade\"",
+		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			in.Node = args[0]
-			return a.ask(cmd, func(ctx context.Context, client *apiclient.Client) error { return a.drain(ctx, client, in) })
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error { return a.drainNode(ctx, client, in) })
 		},
 	}
-	command.Flags().StringVar(&in.Reason, "reason", "", "why, for whoever wonders")
-	relocateFlag(command, &in.RelocateStateful)
+	command.Flags().StringVar(&in.Reason, "reason", "", "reason to show to other operators")
+	addRelocateFlag(command, &in.RelocateStateful)
 	return command
 }
 
@@ -87,7 +99,7 @@ func planDrain(ctx context.Context, client *apiclient.Client, in api.NodeDrainIn
 	return api.NodeDrainPlan.Do(ctx, client, api.NodeRef{Node: in.Node}) // older controllers have only this method
 }
 
-func (a *app) drain(ctx context.Context, client *apiclient.Client, in api.NodeDrainIn) error {
+func (a *app) drainNode(ctx context.Context, client *apiclient.Client, in api.NodeDrainIn) error {
 	plan, err := planDrain(ctx, client, in)
 	if err != nil {
 		return err
@@ -96,13 +108,13 @@ func (a *app) drain(ctx context.Context, client *apiclient.Client, in api.NodeDr
 	if err != nil {
 		return err
 	}
-	if before, err = a.leaveOut(before, nil, false); err != nil {
+	if before, err = a.excludeUnpushableNodes(before, nil, false); err != nil {
 		return err
 	}
-	err = a.offer(ctx, func() {
+	err = a.confirmPlan(ctx, func() {
 		a.printDrain(plan)
 		if slices.ContainsFunc(before.Nodes, func(n api.NodePlan) bool { return n.Behind }) {
-			fmt.Fprintln(a.stdout, "\nthe same push brings what is behind as well:")
+			fmt.Fprintln(a.stdout, "\nthe push also includes these pending changes:")
 			a.printPlan(before)
 		}
 	}, "drain "+in.Node+"?")
@@ -117,19 +129,19 @@ func (a *app) drain(ctx context.Context, client *apiclient.Client, in api.NodeDr
 	if err != nil {
 		return err
 	}
-	// A replica that moves cannot log in before its provider has the grant.
-	slices.SortStableFunc(after.Nodes, func(x, y api.NodePlan) int { return newGrants(y) - newGrants(x) })
+	// Push providers first: a moved replica cannot log in until its provider has created its grant.
+	slices.SortStableFunc(after.Nodes, func(x, y api.NodePlan) int { return countNewGrants(y) - countNewGrants(x) })
 	if err := a.pushWaves(ctx, client, after, 1); err != nil {
 		return err
 	}
 	if stay := len(plan.Modules) - len(in.Modules); stay > 0 {
-		a.complain(fmt.Sprintf("%s of %s could not be taken off", count(stay, "module"), in.Node))
-		return said(exitPartly)
+		a.printError(fmt.Sprintf("%s could not be removed from %s", pluralize(stay, "module"), in.Node))
+		return silentExit(exitPartly)
 	}
 	return nil
 }
 
-func newGrants(plan api.NodePlan) (n int) {
+func countNewGrants(plan api.NodePlan) (n int) {
 	for _, change := range plan.Changes {
 		if change.Action == "create" && strings.Contains(change.Resource, "/grant.") {
 			n++
@@ -138,7 +150,7 @@ func newGrants(plan api.NodePlan) (n int) {
 	return n
 }
 
-// printDrain says for each module what happens to it, and what nobody does meanwhile.
+// printDrain prints what the drain does to each module, and warns about modules that will run nowhere.
 func (a *app) printDrain(plan api.DrainPlan) {
 	rows := make([][]string, 0, len(plan.Modules))
 	for _, m := range plan.Modules {
@@ -146,7 +158,7 @@ func (a *app) printDrain(plan api.DrainPlan) {
 			rows = append(rows, []string{m.Module, "stays", m.Stays})
 			continue
 		}
-		then, notes := "ends", []string{}
+		action, notes := "stops", []string{}
 		switch {
 		case len(m.Elsewhere) > 0:
 			notes = append(notes, "runs on "+strings.Join(m.Elsewhere, ", ")+" as well")
@@ -154,19 +166,19 @@ func (a *app) printDrain(plan api.DrainPlan) {
 			notes = append(notes, "warning: it runs nowhere else")
 		}
 		if m.To != "" {
-			then = "goes to " + m.To
+			action = "moves to " + m.To
 		}
 		if m.Waits != "" {
-			then = "waits"
+			action = "waits"
 			notes = append(notes, m.Waits)
 		}
 		if len(m.Data) > 0 {
 			notes = append(notes, "its data stays on the machine: "+strings.Join(m.Data, ", "))
 		}
 		if len(m.Secrets) > 0 {
-			notes = append(notes, "the mesh keeps its given secrets: "+strings.Join(m.Secrets, ", "))
+			notes = append(notes, "its user-supplied secrets are retained: "+strings.Join(m.Secrets, ", "))
 		}
-		rows = append(rows, []string{m.Module, then, strings.Join(notes, "\n")})
+		rows = append(rows, []string{m.Module, action, strings.Join(notes, "\n")})
 	}
-	table(a.stdout, "nothing is assigned to "+plan.Node, []string{"MODULE", "THEN", "NOTE"}, rows)
+	printTable(a.stdout, "nothing is assigned to "+plan.Node, []string{"MODULE", "THEN", "NOTE"}, rows)
 }

@@ -9,8 +9,7 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
-// Every command that a page has people type is there, with its flags.
-func TestPagesNameCommandsThatAreThere(t *testing.T) {
+func TestDocsUseExistingCommandsAndFlags(t *testing.T) {
 	t.Parallel()
 	checked := 0
 	err := filepath.WalkDir("../../docs", func(path string, entry fs.DirEntry, err error) error {
@@ -29,10 +28,10 @@ func TestPagesNameCommandsThatAreThere(t *testing.T) {
 			typed, _, _ = strings.Cut(typed, " #")
 			typed, _, _ = strings.Cut(typed, " | ")
 			checked++
-			root := (&app{}).command()
+			root := (&app{}).rootCommand()
 			command, rest, err := root.Find(strings.Fields(typed)[1:])
 			if err == nil && command.HasSubCommands() && len(rest) > 0 && !strings.HasPrefix(rest[0], "-") {
-				err = noCommand(command, rest[0])
+				err = unknownCommandError(command, rest[0])
 			}
 			if err == nil {
 				err = command.ParseFlags(rest)
@@ -44,6 +43,6 @@ func TestPagesNameCommandsThatAreThere(t *testing.T) {
 		return nil
 	})
 	if err != nil || checked < 50 {
-		t.Errorf("%d commands looked at, %v", checked, err)
+		t.Errorf("checked %d commands, %v, want at least 50", checked, err)
 	}
 }

@@ -18,9 +18,12 @@ func (a *app) eventsCommand() *cobra.Command {
 	in := api.EventListIn{Limit: 50}
 	var follow bool
 	cmd := &cobra.Command{
-		Use: "events [-f] [--type node.*]", Short: "What happened in the mesh, and with -f what happens", Args: cobra.NoArgs,
+		Use:     "events [-f] [--type node.*]",
+		Short:   "List recent events, or stream new ones",
+		Example: "  mesh events -f --type 'node.*'",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			client, err := a.client(cmd.Context())
+			client, err := a.newClient(cmd.Context())
 			if err != nil {
 				return err
 			}
@@ -28,17 +31,17 @@ func (a *app) eventsCommand() *cobra.Command {
 			return a.printEvents(cmd.Context(), client, in, follow)
 		},
 	}
-	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "go on until interrupted")
-	cmd.Flags().StringSliceVar(&in.Types, "type", nil, "only of these types; node.* is all that begin with node.")
-	cmd.Flags().IntVar(&in.Limit, "limit", in.Limit, "how many of the newest to begin with, 500 at most")
+	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "stream new events until interrupted")
+	cmd.Flags().StringSliceVar(&in.Types, "type", nil, "show only these event types; a trailing * matches a prefix, as in node.*")
+	cmd.Flags().IntVar(&in.Limit, "limit", in.Limit, "number of recent events to show, at most 500")
 	return cmd
 }
 
-// printEvents prints a line for each event, and goes on from the last one where it was asked to.
+// printEvents prints one line per event. If follow is set, it keeps polling for new events.
 func (a *app) printEvents(ctx context.Context, client *apiclient.Client, in api.EventListIn, follow bool) error {
 	for {
 		var out api.EventListOut
-		err := a.patiently(ctx, func() (err error) {
+		err := a.retryWhileUnavailable(ctx, func() (err error) {
 			out, err = api.EventList.Do(ctx, client, in)
 			return err
 		})
@@ -47,16 +50,17 @@ func (a *app) printEvents(ctx context.Context, client *apiclient.Client, in api.
 		}
 		if a.output == "json" {
 			if !follow {
-				return a.show(out, nil)
+				return a.printResult(out, nil)
 			}
 			for _, event := range out.Events {
-				if err := a.show(event, nil); err != nil {
+				if err := a.printResult(event, nil); err != nil {
 					return err
 				}
 			}
 		} else {
 			for _, event := range out.Events {
-				fmt.Fprintf(a.stdout, "%s  %-16s %-16s %s\n", event.At.Local().Format(time.DateTime), event.Type, event.Subject, brief(event.Data))
+				fmt.Fprintf(a.stdout, "%s  %-16s %-16s %s\n",
+					event.At.Local().Format(time.DateTime), event.Type, event.Subject, formatEventData(event.Data))
 			}
 		}
 		if !follow {
@@ -69,7 +73,7 @@ func (a *app) printEvents(ctx context.Context, client *apiclient.Client, in api.
 	}
 }
 
-func brief(data []byte) string {
+func formatEventData(data []byte) string {
 	if text := string(data); text != "null" && text != "{}" {
 		return text
 	}
@@ -77,46 +81,60 @@ func brief(data []byte) string {
 }
 
 func (a *app) webhookCommand() *cobra.Command {
-	root := &cobra.Command{Use: "webhook", Short: "Addresses that events are posted to"}
+	root := &cobra.Command{Use: "webhook", Short: "Manage outgoing webhooks for events"}
 	list := &cobra.Command{
-		Use: "ls", Short: "Webhooks, and what they have not taken", Args: cobra.NoArgs,
+		Use:     "ls",
+		Short:   "List webhooks with their pending and expired deliveries",
+		Example: "  mesh webhook ls",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return answered(a, cmd, api.WebhookList, api.None{}, func(out api.WebhookListOut) {
+			return callAndPrint(a, cmd, api.WebhookList, api.None{}, func(out api.WebhookListOut) {
 				rows := [][]string{}
 				for _, w := range out.Webhooks {
-					rows = append(rows, []string{w.ID, w.URL, orAll(w.Types), strconv.Itoa(w.Waiting), strconv.Itoa(w.Dead), orDash(w.Problem)})
+					rows = append(rows, []string{w.ID, w.URL, formatEventTypes(w.Types), strconv.Itoa(w.Waiting), strconv.Itoa(w.Dead), orDash(w.Problem)})
 				}
-				table(a.stdout, "no webhooks", []string{"WEBHOOK", "ADDRESS", "TYPES", "WAITING", "GIVEN UP", "PROBLEM"}, rows)
+				printTable(a.stdout, "no webhooks", []string{"WEBHOOK", "ADDRESS", "TYPES", "WAITING", "GIVEN UP", "PROBLEM"}, rows)
 			})
 		},
 	}
 	in := api.WebhookAddIn{}
 	add := &cobra.Command{
-		Use: "add URL [--type node.*]", Short: "Post events to an address, signed with a secret that is shown once", Args: cobra.ExactArgs(1),
-		Long: "Post events to an address. Each is signed as Standard Webhooks says; libraries that check it are at\nstandardwebhooks.com. docs/events.md has the rest.",
+		Use:   "add URL [--type node.*]",
+		Short: "Add a webhook that posts signed events to a URL",
+		Long: "Add a webhook that posts events to a URL. The signing secret is shown only once. Signatures\n" +
+			"follow Standard Webhooks; see standardwebhooks.com for verification libraries and docs/events.md\n" +
+			"for details.",
+		Example: "  mesh webhook add https://chat.example.org/hooks/mesh --type 'node.*'",
+		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			in.URL = args[0]
-			return answered(a, cmd, api.WebhookAdd, in, func(out api.WebhookAddOut) {
+			return callAndPrint(a, cmd, api.WebhookAdd, in, func(out api.WebhookAddOut) {
 				fmt.Fprintf(a.stdout, "webhook  %s\nsecret   %s\n", out.Webhook.ID, out.Secret)
-				fmt.Fprintln(a.stderr, "the secret is shown only now; the receiver checks signatures with it")
+				fmt.Fprintln(a.stderr, "the secret is shown only once; the receiver needs it to verify signatures")
 			})
 		},
 	}
-	add.Flags().StringSliceVar(&in.Types, "type", nil, "only of these types; node.* is all that begin with node.")
+	add.Flags().StringSliceVar(&in.Types, "type", nil, "send only these event types; a trailing * matches a prefix, as in node.*")
 	remove := &cobra.Command{
-		Use: "rm WEBHOOK", Short: "Post nothing there any more", Args: cobra.ExactArgs(1),
+		Use:     "rm WEBHOOK",
+		Short:   "Remove a webhook",
+		Example: "  mesh webhook rm k3v9x2ab",
+		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.changed(cmd, "", func(ctx context.Context, client *apiclient.Client) error {
+			return a.confirmAndChange(cmd, "", func(ctx context.Context, client *apiclient.Client) error {
 				_, err := api.WebhookRemove.Do(ctx, client, api.WebhookRef{ID: args[0]})
 				return err
 			}, "webhook %s is removed", args[0])
 		},
 	}
 	replay := &cobra.Command{
-		Use: "replay WEBHOOK", Short: "Post now what it has not taken, also what was given up", Args: cobra.ExactArgs(1),
+		Use:     "replay WEBHOOK",
+		Short:   "Retry a webhook's pending and expired deliveries",
+		Example: "  mesh webhook replay k3v9x2ab",
+		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return answered(a, cmd, api.WebhookReplay, api.WebhookReplayIn{ID: args[0]}, func(out api.WebhookReplayOut) {
-				fmt.Fprintf(a.stdout, "%s tried now\n", are(out.Events, "event"))
+			return callAndPrint(a, cmd, api.WebhookReplay, api.WebhookReplayIn{ID: args[0]}, func(out api.WebhookReplayOut) {
+				fmt.Fprintf(a.stdout, "retrying %s\n", pluralize(out.Events, "event"))
 			})
 		},
 	}
@@ -124,14 +142,7 @@ func (a *app) webhookCommand() *cobra.Command {
 	return root
 }
 
-func are(n int, thing string) string {
-	if n == 1 {
-		return "1 " + thing + " is"
-	}
-	return count(n, thing) + " are"
-}
-
-func orAll(types []string) string {
+func formatEventTypes(types []string) string {
 	if len(types) == 0 {
 		return "all"
 	}
@@ -139,55 +150,65 @@ func orAll(types []string) string {
 }
 
 func (a *app) auditCommand() *cobra.Command {
-	root := &cobra.Command{Use: "audit", Short: "Who changed what, and whether the record of it is as it was written"}
+	root := &cobra.Command{Use: "audit", Short: "Read and verify the audit log"}
 	in := api.AuditListIn{}
 	list := &cobra.Command{
-		Use: "ls [--by OPERATOR] [--limit N] [--before NUMBER]", Short: "What was done, newest first", Args: cobra.NoArgs,
+		Use:     "ls [--by OPERATOR] [--limit N] [--before NUMBER]",
+		Short:   "List audit records, newest first",
+		Example: "  mesh audit ls --by alice --limit 20",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return answered(a, cmd, api.AuditList, in, func(out api.AuditListOut) {
+			return callAndPrint(a, cmd, api.AuditList, in, func(out api.AuditListOut) {
 				rows := [][]string{}
 				for _, r := range out.Records {
-					rows = append(rows, []string{strconv.FormatInt(r.Number, 10), r.At.Local().Format(time.DateTime), orDash(r.Caller), r.Method, orDash(strings.Join(r.Resources, " ")), r.Outcome})
+					rows = append(rows, []string{
+						strconv.FormatInt(r.Number, 10), r.At.Local().Format(time.DateTime), orDash(r.Caller),
+						r.Method, orDash(strings.Join(r.Resources, " ")), r.Outcome,
+					})
 				}
-				table(a.stdout, "nothing was done", []string{"NUMBER", "AT", "BY", "METHOD", "ON", "OUTCOME"}, rows)
+				printTable(a.stdout, "no audit records", []string{"NUMBER", "AT", "BY", "METHOD", "ON", "OUTCOME"}, rows)
 			})
 		},
 	}
-	list.Flags().StringVar(&in.Caller, "by", "", "only what this operator did")
-	list.Flags().IntVar(&in.Limit, "limit", 50, "how many, 500 at most")
-	list.Flags().Int64Var(&in.Before, "before", 0, "only records before this number")
+	list.Flags().StringVar(&in.Caller, "by", "", "list only this operator's records")
+	list.Flags().IntVar(&in.Limit, "limit", 50, "number of records to list, at most 500")
+	list.Flags().Int64Var(&in.Before, "before", 0, "list only records before this record number")
 	root.AddCommand(list, &cobra.Command{
-		Use: "verify", Short: "Check every record, the chain over them and its seals", Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error { return a.ask(cmd, a.verifyAudit) },
+		Use:     "verify",
+		Short:   "Verify the audit log's records, hash chain and checkpoints",
+		Example: "  mesh audit verify",
+		Args:    cobra.NoArgs,
+		RunE:    func(cmd *cobra.Command, _ []string) error { return a.withClient(cmd, a.verifyAudit) },
 	})
 	return root
 }
 
-// verifyAudit goes through the whole log, a part at a time.
+// verifyAudit verifies the whole audit log, one page at a time.
 func (a *app) verifyAudit(ctx context.Context, client *apiclient.Client) error {
-	whole := api.AuditVerifyOut{Problems: []api.AuditProblem{}}
+	total := api.AuditVerifyOut{Problems: []api.AuditProblem{}}
 	for in := (api.AuditVerifyIn{}); ; {
 		out, err := api.AuditVerify.Do(ctx, client, in)
 		if err != nil {
 			return err
 		}
-		whole.Records, whole.Chained, whole.Checkpoints = whole.Records+out.Records, whole.Chained+out.Chained, whole.Checkpoints+out.Checkpoints
-		whole.Problems = append(whole.Problems, out.Problems...)
+		total.Records, total.Chained, total.Checkpoints = total.Records+out.Records, total.Chained+out.Chained, total.Checkpoints+out.Checkpoints
+		total.Problems = append(total.Problems, out.Problems...)
 		if in.After = out.Next; out.Next == 0 {
 			break
 		}
-		if whole.Records%50_000 == 0 {
-			fmt.Fprintf(a.stderr, "%d records so far\n", whole.Records)
+		if total.Records%50_000 == 0 {
+			fmt.Fprintf(a.stderr, "%d records so far\n", total.Records)
 		}
 	}
-	err := a.show(whole, func() {
-		for _, problem := range whole.Problems {
+	err := a.printResult(total, func() {
+		for _, problem := range total.Problems {
 			fmt.Fprintf(a.stdout, "record %d %s\n", problem.Record, problem.Message)
 		}
-		fmt.Fprintf(a.stdout, "%s, %d of them in the chain, %s: %s\n", count(whole.Records, "record"), whole.Chained, count(whole.Checkpoints, "seal"), count(len(whole.Problems), "problem"))
+		fmt.Fprintf(a.stdout, "%s, %d of them in the chain, %s: %s\n",
+			pluralize(total.Records, "record"), total.Chained, pluralize(total.Checkpoints, "checkpoint"), pluralize(len(total.Problems), "problem"))
 	})
-	if len(whole.Problems) > 0 {
-		err = errors.Join(err, said(exitFailed))
+	if len(total.Problems) > 0 {
+		err = errors.Join(err, silentExit(exitFailed))
 	}
 	return err
 }

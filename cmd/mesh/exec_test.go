@@ -13,39 +13,39 @@ import (
 )
 
 func TestExecRunsOneCommandInAContainer(t *testing.T) {
-	c := newCommanded(t)
-	c.runs("1", "exec sleep 1000")
-	got := c.runWith(t.Context(), "given\n", nil, "exec", "app", "--", "/app", "copy", "42").exits(42).warns("copied\n")
+	c := newHostFixture(t)
+	c.deployApp("1", "exec sleep 1000")
+	got := c.runWith(t.Context(), "given\n", nil, "exec", "app", "--", "/app", "copy", "42").wantExit(42).wantStderr("copied\n")
 	if got.stdout != "started [copy 42]\ngiven\n" {
-		t.Errorf("it prints %q", got.stdout)
+		t.Errorf("stdout = %q, want the start line and the forwarded input", got.stdout)
 	}
-	c.run("exec", "app/daemon", "--", "/bin/sh").exits(exitFailed).warns("app/daemon is a service", "log in to n2")
-	c.run("exec", "app", "/app").exits(exitUsage).warns("after -- the command")
-	c.run("exec", "app", "--", "/none").exits(126).says("/none").warns("no shell either")
+	c.run("exec", "app/daemon", "--", "/bin/sh").wantExit(exitFailed).wantStderr("app/daemon is a service", "log in to n2")
+	c.run("exec", "app", "/app").wantExit(exitUsage).wantStderr("followed by -- and the command")
+	c.run("exec", "app", "--", "/none").wantExit(126).wantStdout("/none").wantStderr("has no shell")
 
-	// It is ended in time, and with it what it started.
-	c.run("exec", "app/web", "--timeout", "2s", "--", "/app", "sleep", "forever").exits(exitTimeout).warns("it was ended after 1s")
+	// A timeout stops the command and its children, but not the container.
+	c.run("exec", "app/web", "--timeout", "2s", "--", "/app", "sleep", "forever").wantExit(exitTimeout).wantStderr("command timed out after 1s")
 	web, err := c.engine.Inspect(t.Context(), engine.Name("n2", "app/web"))
 	if err != nil || !web.Running() {
-		t.Errorf("the container is %+v, %v", web, err)
+		t.Errorf("container = %+v, %v, want it running", web, err)
 	}
 
 	events := c.execEvents()
 	if len(events) != 3 || !strings.Contains(events[0], `"by":"anna"`) || !strings.Contains(events[0], `"program":"/app"`) {
-		t.Errorf("the events are %q", events)
+		t.Errorf("events = %q, want 3 with the operator and program", events)
 	}
 	if all := strings.Join(events, ""); strings.Contains(all, "given") || strings.Contains(all, "42") {
-		t.Error("an event has more of the command than its program")
+		t.Error("an event contains the command's input or arguments")
 	}
 
-	// Who owns the machine can have its host refuse it.
-	file := c.configure(func(config *host.Config) { config.Refuse = []string{"resource.exec"} })
-	c.run("exec", "app", "--", "/app", "copy", "0").exits(exitFailed).warns("n2 refuses resource.exec", file)
-	c.run("logs", "app/web").exits(exitDone).says("started")
+	// The machine's owner can disable exec in the host's configuration.
+	file := c.reconfigureHost(func(config *host.Config) { config.Refuse = []string{"resource.exec"} })
+	c.run("exec", "app", "--", "/app", "copy", "0").wantExit(exitFailed).wantStderr("n2 refuses resource.exec", file)
+	c.run("logs", "app/web").wantExit(exitDone).wantStdout("started")
 }
 
-// execEvents are the events of commands that were run, oldest first.
-func (c *commanded) execEvents() []string {
+// execEvents returns the resource.exec events, oldest first.
+func (c *hostFixture) execEvents() []string {
 	c.t.Helper()
 	var all []string
 	c.Transact(func(tx pgx.Tx) error {

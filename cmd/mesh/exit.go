@@ -23,65 +23,66 @@ const (
 	exitInterrupted = 130
 )
 
-const exitHelp = `Exit codes: 0 done, 1 failed, 2 wrong use, 3 behind or would change (--exit-code),
-4 partly failed, 5 blocked, 6 timed out and still going, 7 unreachable, 130 interrupted.`
+const exitHelp = `Exit codes: 0 done, 1 failed, 2 usage error, 3 behind or would change (--exit-code),
+4 partly failed, 5 blocked, 6 timed out but still running, 7 unreachable, 130 interrupted.`
 
-// outcome is an error that carries its exit code. With no message it was said already.
-type outcome struct {
+// exitError is an error with an exit code. An empty message means that the error was already printed.
+type exitError struct {
 	code    int
 	message string
 	hints   []string
-	// declined says that nobody agreed to what was shown.
+	// declined is set if the user did not confirm the operation.
 	declined bool
 }
 
-func (o *outcome) Error() string { return o.message }
+func (e *exitError) Error() string { return e.message }
 
-func usage(format string, args ...any) error {
-	return &outcome{code: exitUsage, message: fmt.Sprintf(format, args...)}
+func usageError(format string, args ...any) error {
+	return &exitError{code: exitUsage, message: fmt.Sprintf(format, args...)}
 }
 
-func said(code int) error {
+// silentExit returns an error that sets the exit code without printing anything, or nil for exitDone.
+func silentExit(code int) error {
 	if code == exitDone {
 		return nil
 	}
-	return &outcome{code: code}
+	return &exitError{code: code}
 }
 
-// exit prints an error the one way there is, and gives the code.
-func (a *app) exit(ctx context.Context, err error) int {
+// reportError prints err, if any, and returns the process exit code.
+func (a *app) reportError(ctx context.Context, err error) int {
 	if err == nil {
 		return exitDone
 	}
-	var result *outcome
+	var result *exitError
 	if errors.As(err, &result) {
 		if result.message != "" {
-			a.complain(result.message, result.hints...)
+			a.printError(result.message, result.hints...)
 		}
 		return result.code
 	}
 	if ctx.Err() != nil {
-		a.complain("interrupted")
+		a.printError("interrupted")
 		return exitInterrupted
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
-		a.complain("timed out; what was started goes on", "mesh status shows how far it is")
+		a.printError("timed out; the operation continues in the background", "mesh status shows its progress")
 		return exitTimeout
 	}
 	if errors.Is(err, apiclient.ErrUnreachable) {
-		a.complain(err.Error(), "is the controller running? mesh-host status on its node says so")
+		a.printError(err.Error(), "is the controller running? check with mesh-host status on its node")
 		return exitUnreachable
 	}
 	var problem *api.Error
 	if errors.As(err, &problem) {
-		a.complain(problem.Message, problem.Remedy)
-		return problemCode(problem.Code)
+		a.printError(problem.Message, problem.Remedy)
+		return exitCodeForAPIError(problem.Code)
 	}
-	a.complain(err.Error())
+	a.printError(err.Error())
 	return exitFailed
 }
 
-func problemCode(code string) int {
+func exitCodeForAPIError(code string) int {
 	switch code {
 	case api.CodeInvalidInput:
 		return exitUsage
@@ -94,11 +95,11 @@ func problemCode(code string) int {
 	}
 }
 
-// complain writes the error and at most two hints.
-func (a *app) complain(message string, hints ...string) {
+// printError writes the error and at most two hints.
+func (a *app) printError(message string, hints ...string) {
 	name := "mesh: "
-	if a.running != "" {
-		name = "mesh: " + a.running + ": "
+	if a.commandName != "" {
+		name = "mesh: " + a.commandName + ": "
 	}
 	fmt.Fprintln(a.stderr, name+strings.TrimSpace(message))
 	shown := 0

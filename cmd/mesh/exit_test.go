@@ -10,35 +10,34 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
-func TestExitCodesAreThoseOfTheHelp(t *testing.T) {
+func TestHelpListsAllExitCodes(t *testing.T) {
 	for code, meaning := range map[int]string{
-		exitDone: "done", exitFailed: "failed", exitUsage: "wrong use", exitBehind: "behind or would change", exitPartly: "partly failed",
-		exitBlocked: "blocked", exitTimeout: "timed out and still going", exitUnreachable: "unreachable", exitInterrupted: "interrupted",
+		exitDone: "done", exitFailed: "failed", exitUsage: "usage error", exitBehind: "behind or would change", exitPartly: "partly failed",
+		exitBlocked: "blocked", exitTimeout: "timed out but still running", exitUnreachable: "unreachable", exitInterrupted: "interrupted",
 	} {
 		if line := fmt.Sprintf(" %d %s", code, meaning); !strings.Contains(strings.ReplaceAll(exitHelp, "\n", " "), line) {
-			t.Errorf("the help does not say%s", line)
+			t.Errorf("help does not contain %q", line)
 		}
 	}
 }
 
-// played is a controller that answers as it is told to: what a real one does too seldom, or
-// too late, for a test.
-func played(t *testing.T, answers map[string]func(call int) (status int, document any)) *operator {
+// stubController serves scripted responses, for cases that are rare or slow with a real controller.
+func stubController(t *testing.T, responses map[string]func(call int) (status int, document any)) *operator {
 	t.Helper()
-	calls := map[string]int{} // one client asks one question at a time
-	return operatorOf(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		answer, ok := answers[r.URL.Path]
-		if !ok && r.URL.Path == api.RolloutList.Path() { // what a push asks besides
-			answer, ok = func(int) (int, any) { return http.StatusOK, api.RolloutListOut{} }, true
+	calls := map[string]int{} // no lock needed: the client sends one request at a time
+	return newOperator(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		respond, ok := responses[r.URL.Path]
+		if !ok && r.URL.Path == api.RolloutList.Path() { // every push lists rollouts
+			respond, ok = func(int) (int, any) { return http.StatusOK, api.RolloutListOut{} }, true
 		}
 		if !ok {
-			t.Errorf("%s was asked", r.URL.Path)
-			answer = func(int) (int, any) { return http.StatusNotFound, nil }
+			t.Errorf("unexpected request to %s", r.URL.Path)
+			respond = func(int) (int, any) { return http.StatusNotFound, nil }
 		}
 		calls[r.URL.Path]++
-		status, document := answer(calls[r.URL.Path])
+		status, document := respond(calls[r.URL.Path])
 		if status == 0 {
-			panic(http.ErrAbortHandler) // the connection ends without an answer
+			panic(http.ErrAbortHandler) // drop the connection without a response
 		}
 		w.WriteHeader(status)
 		if err := json.NewEncoder(w).Encode(document); err != nil {
@@ -47,30 +46,30 @@ func played(t *testing.T, answers map[string]func(call int) (status int, documen
 	}))
 }
 
-func TestRefusalsHaveTheirExitCode(t *testing.T) {
+func TestAPIErrorExitCodes(t *testing.T) {
 	for code, want := range map[string]int{
 		api.CodeInvalidInput: exitUsage, api.CodeBlocked: exitBlocked, api.CodeUnavailable: exitUnreachable,
 		api.CodeNotFound: exitFailed, api.CodeConflict: exitFailed, api.CodeInternal: exitFailed,
 	} {
-		m := played(t, map[string]func(int) (int, any){
+		m := stubController(t, map[string]func(int) (int, any){
 			api.AssignmentAdd.Path(): func(int) (int, any) {
 				return http.StatusConflict, api.Error{Code: code, Message: "it cannot be", Remedy: "try another"}
 			},
 		})
-		r := m.run("assign", "web", "--node", "n1").exits(want)
+		r := m.run("assign", "web", "--node", "n1").wantExit(want)
 		if r.stdout != "" || r.stderr != "mesh: assign: it cannot be\nhint: try another\n" {
-			t.Errorf("%s:\n%s\n%s", code, r.stdout, r.stderr)
+			t.Errorf("%s: stdout = %q, stderr = %q, want only the error and its hint", code, r.stdout, r.stderr)
 		}
 	}
 }
 
-// A push may replace the controller itself: it is away for a moment, and that is no failure.
-func TestPushWaitsForAControllerThatIsAwayForAMoment(t *testing.T) {
+// A push that upgrades the controller causes a short outage, which must not fail the command.
+func TestPushSurvivesControllerRestart(t *testing.T) {
 	pushed := api.NodePush{Node: "n1", Generation: 3, State: "pushed"}
 	waiting, applied := pushed, pushed
-	waiting.State, waiting.Message = "waiting", "sent, and not seen by its host yet"
+	waiting.State, waiting.Message = "waiting", "sent, but not yet received by the host"
 	applied.State = "applied"
-	m := played(t, map[string]func(int) (int, any){
+	m := stubController(t, map[string]func(int) (int, any){
 		api.DeliveryPlan.Path(): func(int) (int, any) {
 			return http.StatusOK, api.PlanOut{Nodes: []api.NodePlan{{Node: "n1", Hash: digest("plan")}}}
 		},
@@ -88,15 +87,15 @@ func TestPushWaitsForAControllerThatIsAwayForAMoment(t *testing.T) {
 			}
 		},
 	})
-	r := m.run("push", "n1", "-y").exits(exitDone).says("n1    3           applied")
-	if want := "  n1: generation 3 pushed\n  n1: sent, and not seen by its host yet\n"; r.stderr != want {
+	r := m.run("push", "n1", "-y").wantExit(exitDone).wantStdout("n1    3           applied")
+	if want := "  n1: generation 3 pushed\n  n1: sent, but not yet received by the host\n"; r.stderr != want {
 		t.Errorf("stderr:\n%s\nwant:\n%s", r.stderr, want)
 	}
 }
 
-func TestPushWithSomethingHeldBackExits4(t *testing.T) {
+func TestPushWithHeldBackModuleExits4(t *testing.T) {
 	held := []api.Blocked{{Module: "web", Message: "its secret key is not given", Remedy: "mesh secret give web key --node n1"}}
-	m := played(t, map[string]func(int) (int, any){
+	m := stubController(t, map[string]func(int) (int, any){
 		api.DeliveryPlan.Path(): func(int) (int, any) {
 			return http.StatusOK, api.PlanOut{Nodes: []api.NodePlan{{Node: "n1", Hash: digest("plan"), Blocked: held}, {Node: "n2", Hash: digest("plan")}}}
 		},
@@ -109,7 +108,7 @@ func TestPushWithSomethingHeldBackExits4(t *testing.T) {
 			return http.StatusOK, api.DeliveryWatchOut{Nodes: []api.NodePush{{Node: "n1", Generation: 3, State: "applied"}}, Done: true}
 		},
 	})
-	m.run("push", "n1", "n2", "-y").exits(exitPartly).
-		says("! web is held back: its secret key is not given", "n1    3           applied", "n2    0           conflict  it changed").
-		warns("hint: mesh secret give web key --node n1")
+	m.run("push", "n1", "n2", "-y").wantExit(exitPartly).
+		wantStdout("! web is held back: its secret key is not given", "n1    3           applied", "n2    0           conflict  it changed").
+		wantStderr("hint: mesh secret give web key --node n1")
 }

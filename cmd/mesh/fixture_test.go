@@ -34,31 +34,30 @@ var (
 	hex40  = reconciletest.Hex40
 )
 
-// operator is somebody at the command line, with a context file.
+// operator runs CLI commands with its own context file.
 type operator struct {
 	t       *testing.T
 	file    apiclient.ContextFile
-	context string // path of file
+	context string // path of the context file
 }
 
-// operatorOf serves a controller's methods over HTTPS on loopback, as mesh-controller does,
-// and writes the context file with which the command line finds it.
-func operatorOf(t *testing.T, handler http.Handler) *operator {
+// newOperator serves handler over HTTPS on loopback and returns an operator whose context file points to it.
+func newOperator(t *testing.T, handler http.Handler) *operator {
 	t.Helper()
-	return newFront(t, "127.0.0.1").serve(handler)
+	return newControllerEndpoint(t, "127.0.0.1").serve(handler)
 }
 
-// front is where a controller will answer: its address and its certificate.
-type front struct {
+// controllerEndpoint is the listener and certificate of a test controller.
+type controllerEndpoint struct {
 	t                *testing.T
 	listener         net.Listener
 	authority        *pki.CA
 	certificate, key []byte
 }
 
-func newFront(t *testing.T, host string) *front {
+func newControllerEndpoint(t *testing.T, host string) *controllerEndpoint {
 	t.Helper()
-	f := &front{t: t}
+	f := &controllerEndpoint{t: t}
 	var err error
 	if f.authority, err = pki.NewCA("lab"); err != nil {
 		t.Fatal(err)
@@ -72,7 +71,7 @@ func newFront(t *testing.T, host string) *front {
 	return f
 }
 
-func (f *front) serve(handler http.Handler) *operator {
+func (f *controllerEndpoint) serve(handler http.Handler) *operator {
 	f.t.Helper()
 	server := httptest.NewUnstartedServer(handler)
 	_ = server.Listener.Close()
@@ -86,12 +85,12 @@ func (f *front) serve(handler http.Handler) *operator {
 	o := &operator{t: f.t, context: filepath.Join(f.t.TempDir(), "context.json"), file: apiclient.ContextFile{
 		Mesh: "lab", URL: server.URL, Fingerprint: pki.Fingerprint(f.authority.Cert), Token: rand.Text(),
 	}}
-	o.save(o.file)
+	o.saveContext(o.file)
 	return o
 }
 
-// save writes the context file.
-func (o *operator) save(file apiclient.ContextFile) {
+// saveContext writes the context file.
+func (o *operator) saveContext(file apiclient.ContextFile) {
 	o.t.Helper()
 	text, err := json.Marshal(file)
 	if err == nil {
@@ -102,7 +101,7 @@ func (o *operator) save(file apiclient.ContextFile) {
 	}
 }
 
-// mesh is a controller on real servers with an operator who may do everything.
+// mesh is a controller with a real database and broker, and an operator with all permissions.
 type mesh struct {
 	*reconciletest.Mesh
 	*operator
@@ -112,12 +111,12 @@ func newMesh(t *testing.T, changes ...func(*reconcile.Config)) *mesh {
 	t.Helper()
 	m := reconciletest.New(t, changes...)
 	reconciletest.Until(t, "the controller is ready", m.Host.Ready)
-	o := operatorOf(t, m.Handler())
+	o := newOperator(t, m.Handler())
 	m.Transact(func(tx pgx.Tx) error { return extension.PutOperator(t.Context(), tx, "anna", o.file.Token) })
 	return &mesh{m, o}
 }
 
-// result is what a command said and how it ended.
+// result is a command's output and exit code.
 type result struct {
 	t              *testing.T
 	command        string
@@ -131,15 +130,15 @@ func (o *operator) run(args ...string) result {
 	return o.runWith(o.t.Context(), "", nil, args...)
 }
 
-// runWith runs a command with an input, and shows what it writes to stderr to heard as well.
-func (o *operator) runWith(ctx context.Context, stdin string, heard io.Writer, args ...string) result {
+// runWith runs a command with the given input. If stderrCopy is not nil, it also receives standard error.
+func (o *operator) runWith(ctx context.Context, stdin string, stderrCopy io.Writer, args ...string) result {
 	o.t.Helper()
 	var stdout, stderr bytes.Buffer
-	complaints := io.Writer(&stderr)
-	if heard != nil {
-		complaints = io.MultiWriter(&stderr, heard)
+	stderrWriter := io.Writer(&stderr)
+	if stderrCopy != nil {
+		stderrWriter = io.MultiWriter(&stderr, stderrCopy)
 	}
-	code := run(ctx, args, strings.NewReader(stdin), &stdout, complaints, o.getenv)
+	code := run(ctx, args, strings.NewReader(stdin), &stdout, stderrWriter, o.getenv)
 	return result{t: o.t, command: "mesh " + strings.Join(args, " "), code: code, stdout: stdout.String(), stderr: stderr.String()}
 }
 
@@ -157,8 +156,8 @@ func (o *operator) getenv(name string) string {
 	return ""
 }
 
-// exits checks the exit code.
-func (r result) exits(want int) result {
+// wantExit checks the exit code.
+func (r result) wantExit(want int) result {
 	r.t.Helper()
 	if r.code != want {
 		r.t.Fatalf("%s: exit code %d, want %d\n%s\n%s", r.command, r.code, want, r.stdout, r.stderr)
@@ -166,30 +165,30 @@ func (r result) exits(want int) result {
 	return r
 }
 
-// says checks what stands in the output.
-func (r result) says(words ...string) result {
+// wantStdout checks that standard output contains each string.
+func (r result) wantStdout(words ...string) result {
 	r.t.Helper()
-	return r.contains("stdout", r.stdout, words)
+	return r.wantContains("stdout", r.stdout, words)
 }
 
-// warns checks what stands in the complaints.
-func (r result) warns(words ...string) result {
+// wantStderr checks that standard error contains each string.
+func (r result) wantStderr(words ...string) result {
 	r.t.Helper()
-	return r.contains("stderr", r.stderr, words)
+	return r.wantContains("stderr", r.stderr, words)
 }
 
-func (r result) contains(stream, text string, words []string) result {
+func (r result) wantContains(stream, text string, words []string) result {
 	r.t.Helper()
 	for _, word := range words {
 		if !strings.Contains(text, word) {
-			r.t.Errorf("%s: %s does not say %q:\n%s", r.command, stream, word, text)
+			r.t.Errorf("%s: %s does not contain %q:\n%s", r.command, stream, word, text)
 		}
 	}
 	return r
 }
 
-// has says whether the output has a line with all these words.
-func (r result) has(words ...string) bool {
+// hasLine reports whether one line of standard output contains all the words.
+func (r result) hasLine(words ...string) bool {
 	for line := range strings.Lines(r.stdout) {
 		if !slices.ContainsFunc(words, func(word string) bool { return !strings.Contains(line, word) }) {
 			return true
@@ -198,19 +197,19 @@ func (r result) has(words ...string) bool {
 	return false
 }
 
-// lines counts the output's lines that begin so.
-func (r result) lines(start string) int {
+// countLines counts the lines of standard output that start with prefix.
+func (r result) countLines(prefix string) int {
 	count := 0
 	for line := range strings.Lines(r.stdout) {
-		if strings.HasPrefix(line, start) {
+		if strings.HasPrefix(line, prefix) {
 			count++
 		}
 	}
 	return count
 }
 
-// answer reads the whole output as one JSON value.
-func answer[T any](r result) T {
+// decodeOutput decodes standard output as one JSON value.
+func decodeOutput[T any](r result) T {
 	r.t.Helper()
 	var value T
 	if err := json.Unmarshal([]byte(r.stdout), &value); err != nil {
@@ -219,9 +218,9 @@ func answer[T any](r result) T {
 	return value
 }
 
-// listen has a node's host report what apply makes of each declaration: "" is applied, else
-// the cause of its failure.
-func listen(n *reconciletest.Machine, apply func(schema.Declaration) string) {
+// startFakeHost reports an outcome for each declaration that the node receives. apply returns the cause of a
+// failure, or "" for success.
+func startFakeHost(n *reconciletest.Machine, apply func(schema.Declaration) string) {
 	var applied int64
 	n.Listen(func(d schema.Declaration) {
 		n.Report(func(r *schema.Report) {
@@ -235,10 +234,10 @@ func listen(n *reconciletest.Machine, apply func(schema.Declaration) string) {
 	})
 }
 
-func works(schema.Declaration) string { return "" }
+func applySucceeds(schema.Declaration) string { return "" }
 
-// built is the result of building a module of one container.
-func built(module, version string, change func(*schema.Manifest)) schema.Result {
+// builtResult returns a successful build of a module with one container.
+func builtResult(module, version string, change func(*schema.Manifest)) schema.Result {
 	return reconciletest.Result(reconciletest.Manifest(module, version, func(m *schema.Manifest) {
 		reconciletest.Current(m)
 		if change != nil {
@@ -247,16 +246,16 @@ func built(module, version string, change func(*schema.Manifest)) schema.Result 
 	}))
 }
 
-// broken is the result of building a module that could not be.
-func broken(module, version, message string) schema.Result {
-	r := built(module, version, nil)
+// failedResult returns a failed build.
+func failedResult(module, version, message string) schema.Result {
+	r := builtResult(module, version, nil)
 	r.Outcome, r.Digest, r.Manifest = schema.OutcomeFailed, "", nil
 	r.Error = &schema.BuildError{Reason: "ToolchainFailed", Message: message, Remedy: "correct it and commit"}
 	return r
 }
 
-// builder plays a builder, which answers each job with what build makes of its module.
-func (m *mesh) builder(node string, build func(module string) schema.Result) {
+// startFakeBuilder completes each job with the result that build returns for its module.
+func (m *mesh) startFakeBuilder(node string, build func(module string) schema.Result) {
 	m.t.Helper()
 	m.Builder(node, func(work reconciletest.Work) *schema.Result {
 		work.Say(schema.PhaseClone, "")

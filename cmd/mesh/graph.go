@@ -12,18 +12,21 @@ import (
 func (a *app) graphCommand() *cobra.Command {
 	var in api.GraphIn
 	command := &cobra.Command{
-		Use: "graph [MODULE]", Short: "What modules require, and who provides it", Args: cobra.MaximumNArgs(1),
-		Long: "What modules require and who provides it: of the whole mesh, of what a module brings\n" +
-			"along, or with --dependents of what depends on it.",
-		Annotations: map[string]string{outputs: "text dot mermaid json"},
+		Use:   "graph [MODULE]",
+		Short: "Show the module dependency graph",
+		Long: "Show each module's requirements and their providers. With MODULE, show only its dependencies, or\n" +
+			"with --dependents the modules that depend on it.",
+		Example:     "  mesh graph shop\n  mesh graph postgres --dependents -o mermaid",
+		Args:        cobra.MaximumNArgs(1),
+		Annotations: map[string]string{outputFormatsAnnotation: "text dot mermaid json"},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 1 {
 				in.Module = args[0]
 			}
 			if in.Dependents && in.Module == "" {
-				return usage("--dependents of which module? mesh graph MODULE --dependents")
+				return usageError("--dependents requires a module: mesh graph MODULE --dependents")
 			}
-			return answered(a, cmd, api.ModuleGraph, in, func(graph api.GraphOut) {
+			return callAndPrint(a, cmd, api.ModuleGraph, in, func(graph api.GraphOut) {
 				switch a.output {
 				case "dot":
 					a.printDot(graph)
@@ -35,7 +38,7 @@ func (a *app) graphCommand() *cobra.Command {
 			})
 		},
 	}
-	command.Flags().BoolVar(&in.Dependents, "dependents", false, "what depends on the module, instead of what it brings along")
+	command.Flags().BoolVar(&in.Dependents, "dependents", false, "show the module's dependents instead of its dependencies")
 	return command
 }
 
@@ -44,36 +47,36 @@ func (a *app) printGraph(graph api.GraphOut) {
 		fmt.Fprintln(a.stdout, "no modules")
 	}
 	for _, module := range graph.Modules {
-		fmt.Fprintf(a.stdout, "%s (%s)%s\n", module.Module, module.State, listed(" on ", module.Nodes))
+		fmt.Fprintf(a.stdout, "%s (%s)%s\n", module.Module, module.State, joinWithPrefix(" on ", module.Nodes))
 		if len(module.Provides) > 0 {
 			fmt.Fprintf(a.stdout, "  provides %s\n", strings.Join(module.Provides, ", "))
 		}
 		for _, edge := range graph.Edges {
 			if edge.Module == module.Module {
-				fmt.Fprintf(a.stdout, "  requires %s: %s\n", edge.Provision, provided(edge))
+				fmt.Fprintf(a.stdout, "  requires %s: %s\n", edge.Provision, describeProviders(edge))
 			}
 		}
 	}
 	for _, cycle := range graph.Cycles {
-		fmt.Fprintf(a.stdout, "in a circle: %s\n", strings.Join(append(cycle, cycle[0]), " -> "))
+		fmt.Fprintf(a.stdout, "dependency cycle: %s\n", strings.Join(append(cycle, cycle[0]), " -> "))
 	}
 }
 
-func listed(before string, names []string) string {
+func joinWithPrefix(prefix string, names []string) string {
 	if len(names) == 0 {
 		return ""
 	}
-	return before + strings.Join(names, ", ")
+	return prefix + strings.Join(names, ", ")
 }
 
-// provided says in words who satisfies a requirement.
-func provided(edge api.GraphEdge) string {
+// describeProviders describes the modules that satisfy a requirement.
+func describeProviders(edge api.GraphEdge) string {
 	text := strings.Join(edge.Providers, ", ")
 	switch edge.State {
 	case api.EdgeUnresolved:
-		text = "nobody provides it"
+		text = "no provider"
 	case api.EdgeAmbiguous:
-		text = "one of " + text + "; an assignment binds one with --bind " + edge.Provision + "=MODULE"
+		text = "one of " + text + "; choose with mesh assign --bind " + edge.Provision + "=MODULE"
 	}
 	if edge.Optional {
 		text += " (optional)"
@@ -81,15 +84,14 @@ func provided(edge api.GraphEdge) string {
 	return text
 }
 
-// Names of modules and provisions are letters, digits and dashes (schema.Module), so that
-// quotes are all the escaping that DOT and Mermaid need.
+// Module and provision names contain only letters, digits and dashes (see schema.Module), so they need no
+// escaping in DOT or Mermaid beyond quotes.
 
-// printDot writes the graph for Graphviz. A requirement nobody provides points to a node of
-// its own.
+// printDot prints the graph for Graphviz. An unresolved requirement points to a placeholder node.
 func (a *app) printDot(graph api.GraphOut) {
 	fmt.Fprintln(a.stdout, "digraph mesh {\n  rankdir=LR;\n  node [shape=box];")
 	for _, module := range graph.Modules {
-		fmt.Fprintf(a.stdout, "  %q [label=\"%s\\n%s%s\"];\n", module.Module, module.Module, module.State, listed(" on ", module.Nodes))
+		fmt.Fprintf(a.stdout, "  %q [label=\"%s\\n%s%s\"];\n", module.Module, module.Module, module.State, joinWithPrefix(" on ", module.Nodes))
 	}
 	for _, edge := range graph.Edges {
 		style := "solid"
@@ -98,7 +100,7 @@ func (a *app) printDot(graph api.GraphOut) {
 		}
 		providers := edge.Providers
 		if edge.State == api.EdgeUnresolved {
-			fmt.Fprintf(a.stdout, "  \"?%s\" [label=\"nobody provides\\n%s\", color=red];\n", edge.Provision, edge.Provision)
+			fmt.Fprintf(a.stdout, "  \"?%s\" [label=\"no provider for\\n%s\", color=red];\n", edge.Provision, edge.Provision)
 			providers = []string{"?" + edge.Provision}
 		}
 		for _, provider := range providers {
@@ -108,11 +110,11 @@ func (a *app) printDot(graph api.GraphOut) {
 	fmt.Fprintln(a.stdout, "}")
 }
 
-// printMermaid writes the graph as a flowchart, as forges draw it in Markdown.
+// printMermaid prints the graph as a Mermaid flowchart, which git hosting services render in Markdown.
 func (a *app) printMermaid(graph api.GraphOut) {
 	fmt.Fprintln(a.stdout, "flowchart LR")
 	for _, module := range graph.Modules {
-		fmt.Fprintf(a.stdout, "  m-%s[\"%s<br/>%s%s\"]\n", module.Module, module.Module, module.State, listed(" on ", module.Nodes))
+		fmt.Fprintf(a.stdout, "  m-%s[\"%s<br/>%s%s\"]\n", module.Module, module.Module, module.State, joinWithPrefix(" on ", module.Nodes))
 	}
 	for _, edge := range graph.Edges {
 		arrow := "-->"
@@ -120,7 +122,7 @@ func (a *app) printMermaid(graph api.GraphOut) {
 			arrow = "-.->"
 		}
 		if edge.State == api.EdgeUnresolved {
-			fmt.Fprintf(a.stdout, "  m-%s %s|%s| p-%s{{\"nobody provides %s\"}}\n", edge.Module, arrow, edge.Provision, edge.Provision, edge.Provision)
+			fmt.Fprintf(a.stdout, "  m-%s %s|%s| p-%s{{\"no provider for %s\"}}\n", edge.Module, arrow, edge.Provision, edge.Provision, edge.Provision)
 		}
 		for _, provider := range edge.Providers {
 			fmt.Fprintf(a.stdout, "  m-%s %s|%s| m-%s\n", edge.Module, arrow, edge.Provision, provider)

@@ -15,8 +15,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// imported is the JSON output of module import.
-type imported struct {
+// importOutput is the JSON output of module import.
+type importOutput struct {
 	File   string             `json:"file,omitempty"` // the module.json, if it was written
 	Module *schema.Module     `json:"module"`
 	Notes  []composefile.Note `json:"notes"`
@@ -33,12 +33,14 @@ type importOptions struct {
 func (a *app) moduleImportCommand() *cobra.Command {
 	var options importOptions
 	command := &cobra.Command{
-		Use: "import COMPOSE-FILE…", Short: "Convert a Compose project into a module.json", Args: cobra.MinimumNArgs(1),
+		Use:   "import COMPOSE-FILE…",
+		Short: "Convert a Compose project into a module.json",
 		Long: "Convert a Compose project into one module, with a container for each service. Each key is\n" +
 			"imported with Compose's meaning or named in a warning. The import fails if it would lose a\n" +
 			"service or persistent data. Several files are merged in order. module.json is written beside\n" +
 			"the first, or in the nearest parent directory that contains all the files that it needs.",
 		Example: "  mesh module import compose.yaml\n  mesh module import compose.yaml compose.prod.yaml --name shop --profile workers",
+		Args:    cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			options.files = args
 			return a.importCompose(cmd.Context(), options)
@@ -46,7 +48,7 @@ func (a *app) moduleImportCommand() *cobra.Command {
 	}
 	flags := command.Flags()
 	flags.StringVar(&options.name, "name", "", "the module's name (default the directory's)")
-	flags.BoolVar(&options.printOnly, "print", false, "print the module.json, and write nothing")
+	flags.BoolVar(&options.printOnly, "print", false, "print the module.json instead of writing it")
 	flags.StringSliceVar(&options.profiles, "profile", nil, "also import the services of this profile; '*' selects all")
 	flags.BoolVar(&options.noOverride, "no-override", false, "do not merge compose.override.yaml")
 	return command
@@ -59,7 +61,7 @@ func (a *app) importCompose(ctx context.Context, options importOptions) error {
 	if err != nil {
 		return err
 	}
-	result, err := await(ctx, a, "the files that "+first+" names", func() (*composefile.Result, error) {
+	result, err := awaitRead(ctx, a, "the files that "+first+" names", func() (*composefile.Result, error) {
 		return composefile.Import(ctx, composefile.Options{Name: name, Files: options.files, Profiles: options.profiles, NoOverride: options.noOverride})
 	})
 	if err != nil {
@@ -72,25 +74,25 @@ func (a *app) importCompose(ctx context.Context, options importOptions) error {
 	if _, err := schema.ParseModule(moduleFile, text); err != nil {
 		return fmt.Errorf("%s does not convert to a valid module:\n%w", first, err)
 	}
-	answer := imported{Module: result.Module, Notes: result.Notes}
+	output := importOutput{Module: result.Module, Notes: result.Notes}
 	if !options.printOnly {
-		answer.File = filepath.Join(result.Dir, moduleFile)
+		output.File = filepath.Join(result.Dir, moduleFile)
 		if err := writeImported(result, text); err != nil {
 			return err
 		}
 	}
-	return a.show(answer, func() { a.printImported(answer, text) })
+	return a.printResult(output, func() { a.printImported(output, text) })
 }
 
 // writeImported writes module.json and the inline Dockerfiles, or none of them.
 func writeImported(result *composefile.Result, text []byte) error {
 	written := []string{filepath.Join(result.Dir, moduleFile)}
-	if err := writeNew(written[0], text); err != nil {
+	if err := writeNewFile(written[0], text); err != nil {
 		return err
 	}
 	for name, content := range result.Files {
 		name = filepath.Join(result.Dir, name)
-		if err := writeNew(name, []byte(content)); err != nil {
+		if err := writeNewFile(name, []byte(content)); err != nil {
 			for _, undone := range written {
 				err = errors.Join(err, os.Remove(undone))
 			}
@@ -111,14 +113,14 @@ func moduleText(module *schema.Module) ([]byte, error) {
 	return text.Bytes(), err
 }
 
-func (a *app) printImported(answer imported, text []byte) {
-	if answer.File == "" {
+func (a *app) printImported(output importOutput, text []byte) {
+	if output.File == "" {
 		_, _ = a.stdout.Write(text)
 	} else {
 		fmt.Fprintf(a.stdout, "%s is written: module %s, %s; review it, then commit it\n",
-			answer.File, answer.Module.Name, count(len(answer.Module.Resources), "resource"))
+			output.File, output.Module.Name, pluralize(len(output.Module.Resources), "resource"))
 	}
-	for _, note := range answer.Notes {
+	for _, note := range output.Notes {
 		fmt.Fprintf(a.stderr, "%s: %s\n", note.Where, note.Message)
 	}
 }

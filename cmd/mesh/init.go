@@ -21,10 +21,12 @@ import (
 func (a *app) moduleInitCommand() *cobra.Command {
 	var name string
 	command := &cobra.Command{
-		Use: "init [DIR]", Short: "Write a module.json for the project in a directory", Args: cobra.MaximumNArgs(1),
+		Use:   "init [DIR]",
+		Short: "Write a module.json for the project in a directory",
 		Long: "Write a module.json from a Compose file, a Dockerfile, or a Go, Node, Python or Rust project.\n" +
 			"Other languages need a Dockerfile. A directory without a program gets a module that delivers files.",
 		Example: "  mesh module init\n  mesh module init services/shop --name shop",
+		Args:    cobra.MaximumNArgs(1),
 		RunE: func(command *cobra.Command, args []string) error {
 			dir := "."
 			if len(args) == 1 {
@@ -58,7 +60,7 @@ func (a *app) initProject(ctx context.Context, dir, name string) error {
 	case errors.Is(err, scaffold.ErrNoProject):
 		return a.initFiles(dir, name)
 	case errors.As(err, &unsupported):
-		return &outcome{code: exitFailed, message: err.Error(), hints: []string{"add a Dockerfile, then run mesh module init again"}}
+		return &exitError{code: exitFailed, message: err.Error(), hints: []string{"add a Dockerfile, then run mesh module init again"}}
 	case err != nil:
 		return err
 	}
@@ -82,7 +84,7 @@ func (a *app) writeDraft(dir string, draft *scaffold.Draft) error {
 		fmt.Fprintln(a.stderr, "note: "+note)
 	}
 	if checked := checkModule(path); checked.Error != "" {
-		return &outcome{
+		return &exitError{
 			code: exitFailed, message: path + " is written, but does not build yet:\n" + checked.Error,
 			hints: []string{strings.TrimPrefix(checked.hints[0]+"; then run mesh module check "+dir, "; then ")},
 		}
@@ -91,7 +93,7 @@ func (a *app) writeDraft(dir string, draft *scaffold.Draft) error {
 	for _, port := range draft.Module.Resources[0].Ports {
 		ports += fmt.Sprintf(", port %d", port.Container)
 	}
-	return a.did("%s is written: a container runs what %s builds%s; review it, then commit it", path, draft.From, ports)
+	return a.printDone("%s is written: a container runs what %s builds%s; review it, then commit it", path, draft.From, ports)
 }
 
 func writeModule(dir string, module *schema.Module) (path string, err error) {
@@ -100,7 +102,7 @@ func writeModule(dir string, module *schema.Module) (path string, err error) {
 		return "", err
 	}
 	path = filepath.Join(dir, moduleFile)
-	return path, writeNew(path, text)
+	return path, writeNewFile(path, text)
 }
 
 // initFiles writes a module that delivers the directory "files".
@@ -124,5 +126,5 @@ func (a *app) initFiles(dir, name string) error {
 	if err != nil {
 		return err
 	}
-	return a.did("%s is written: no program was found, so it delivers the directory files/; to run a program, add a Dockerfile", path)
+	return a.printDone("%s is written: no program was found, so it delivers the directory files/; to run a program, add a Dockerfile", path)
 }

@@ -26,34 +26,34 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// joinable is a mesh whose controller, broker and registry answer at one address that other
-// machines reach.
-type joinable struct {
+// joinableMesh is a mesh whose controller, broker and registry listen on an address that other machines can
+// reach.
+type joinableMesh struct {
 	*mesh
 	store   *registrytest.Registry
-	program string // mesh-host
-	// answered, where set, runs instead of sending the answer to a machine that joins.
-	answered atomic.Pointer[func()]
+	program string // path of the mesh-host binary
+	// onJoinResponse, if set, runs instead of sending the response to a join request.
+	onJoinResponse atomic.Pointer[func()]
 }
 
-func newJoinable(t *testing.T, host string) *joinable {
+func newJoinable(t *testing.T, host string) *joinableMesh {
 	t.Helper()
-	j := &joinable{store: registrytest.Start(t, net.JoinHostPort(host, "0")), program: testenv.Program(t, "../mesh-host")}
-	front := newFront(t, host)
+	j := &joinableMesh{store: registrytest.Start(t, net.JoinHostPort(host, "0")), program: testenv.Program(t, "../mesh-host")}
+	endpoint := newControllerEndpoint(t, host)
 	m := reconciletest.New(t, func(c *reconcile.Config) {
-		c.Certificate, c.Key, c.Address = front.certificate, front.key, front.listener.Addr().String()
-		c.BrokerAddress = testenv.StartRelay(t, net.JoinHostPort(host, "0"), c.Broker.URL[strings.LastIndex(c.Broker.URL, "@")+1:len(c.Broker.URL)-1]).Address
+		c.Certificate, c.Key, c.Address = endpoint.certificate, endpoint.key, endpoint.listener.Addr().String()
+		c.BrokerAddress = testenv.StartRelay(t, net.JoinHostPort(host, "0"),
+			c.Broker.URL[strings.LastIndex(c.Broker.URL, "@")+1:len(c.Broker.URL)-1]).Address
 		c.RegistryKey = j.store.Key
 	})
 	m.Uses(inventory.Registry{URL: "https://" + j.store.Addresses[1], CA: j.store.CA, Fingerprint: j.store.Fingerprint})
-	j.mesh = &mesh{m, front.serve(j.losing(m.Handler()))}
+	j.mesh = &mesh{m, endpoint.serve(j.dropJoinResponses(m.Handler()))}
 	m.Transact(func(tx pgx.Tx) error { return extension.PutOperator(t.Context(), tx, "anna", j.file.Token) })
 	return j
 }
 
-// site makes the mesh hold a module that is one archive with one file and a secret of its own,
-// and gives it to a node.
-func (j *joinable) site(node, text string) {
+// assignSite publishes a module with a one-file archive and a generated secret, and assigns it to node.
+func (j *joinableMesh) assignSite(node, text string) {
 	j.t.Helper()
 	var packed bytes.Buffer
 	err := archive.Pack(&packed, []archive.Entry{archive.Text("index.html", text)})
@@ -67,50 +67,51 @@ func (j *joinable) site(node, text string) {
 	if err != nil {
 		j.t.Fatal(err)
 	}
-	j.Hold(built("site", text, func(m *schema.Manifest) {
-		m.Artifacts = map[string]schema.Built{"files": {Kind: schema.KindArchive, Digest: digest, Size: int64(packed.Len()), MediaType: schema.MediaTypeTar}}
+	j.Hold(builtResult("site", text, func(m *schema.Manifest) {
+		m.Artifacts = map[string]schema.Built{"files": {Kind: schema.KindArchive, Digest: digest,
+			Size: int64(packed.Len()), MediaType: schema.MediaTypeTar}}
 		m.OwnSecrets = map[string]schema.OwnSecret{"key": {Path: "/etc/mesh/site/key"}}
 		m.Resources = []schema.Resource{{
 			ID: "files", Type: schema.TypeArchive, Path: "/srv/site", Digest: digest,
 			Source: "https://" + schema.RegistryName + "/v2/modules/site/blobs/" + digest,
 		}}
 	}))
-	j.run("assign", "site", "--node", node).exits(exitDone)
+	j.run("assign", "site", "--node", node).wantExit(exitDone)
 }
 
-// line gives the line that is to be pasted.
-func (j *joinable) line(args ...string) string {
+// inviteLine returns the shell command that mesh node invite prints.
+func (j *joinableMesh) inviteLine(args ...string) string {
 	j.t.Helper()
-	line := j.run(append([]string{"node", "invite"}, args...)...).exits(exitDone).stdout
+	line := j.run(append([]string{"node", "invite"}, args...)...).wantExit(exitDone).stdout
 	if strings.Count(line, "\n") != 1 {
-		j.t.Fatalf("not one line to paste: %q", line)
+		j.t.Fatalf("invite output = %q, want one line", line)
 	}
 	return strings.TrimSpace(line)
 }
 
-// invite gives the words with which mesh-host joins by the token of such a line.
-func (j *joinable) invite(args ...string) []string {
+// invite creates a join token and returns the mesh-host arguments that use it.
+func (j *joinableMesh) invite(args ...string) []string {
 	j.t.Helper()
-	return []string{"join", strings.Fields(j.line(args...))[1]}
+	return []string{"join", strings.Fields(j.inviteLine(args...))[1]}
 }
 
-// newcomer is a machine with the real mesh-host, beneath a directory of its own.
-type newcomer struct {
-	j    *joinable
-	root string
-	in   []string // what a command is run through, to be on that machine
+// hostMachine runs the real mesh-host with a temporary root directory.
+type hostMachine struct {
+	j             *joinableMesh
+	root          string
+	commandPrefix []string // runs a command in the machine's network namespace
 
-	engine string // that it joins with; "" is none
+	engine string // container engine to join with; empty for none
 }
 
-func (j *joinable) newcomer(in ...string) *newcomer {
-	n := &newcomer{j: j, root: j.t.TempDir(), in: in}
+func (j *joinableMesh) newHostMachine(commandPrefix ...string) *hostMachine {
+	n := &hostMachine{j: j, root: j.t.TempDir(), commandPrefix: commandPrefix}
 	j.t.Cleanup(func() { n.run("stop") })
 	return n
 }
 
-func (n *newcomer) command(args ...string) *exec.Cmd {
-	words := append(append(append([]string{}, n.in...), n.j.program), args...)
+func (n *hostMachine) command(args ...string) *exec.Cmd {
+	words := append(append(append([]string{}, n.commandPrefix...), n.j.program), args...)
 	words = append(words, "--root", n.root)
 	if args[0] == "join" {
 		words = append(words, "--engine", cmp.Or(n.engine, "none"))
@@ -118,21 +119,21 @@ func (n *newcomer) command(args ...string) *exec.Cmd {
 	return exec.Command(words[0], words[1:]...)
 }
 
-func (n *newcomer) run(args ...string) result {
+func (n *hostMachine) run(args ...string) result {
 	n.j.t.Helper()
-	return n.wait("mesh-host "+args[0], n.command(args...))
+	return n.runCommand("mesh-host "+args[0], n.command(args...))
 }
 
-// paste has a shell run a line, as on a machine where mesh-host is installed.
-func (n *newcomer) paste(line string) result {
+// runShellLine runs line in a shell that has mesh-host on its PATH.
+func (n *hostMachine) runShellLine(line string) result {
 	n.j.t.Helper()
-	words := append(slices.Clone(n.in), "sh", "-c", line+` --root "$0" --engine none`, n.root)
+	words := append(slices.Clone(n.commandPrefix), "sh", "-c", line+` --root "$0" --engine none`, n.root)
 	cmd := exec.Command(words[0], words[1:]...)
 	cmd.Env = append(os.Environ(), "PATH="+filepath.Dir(n.j.program)+":"+os.Getenv("PATH"))
-	return n.wait(line, cmd)
+	return n.runCommand(line, cmd)
 }
 
-func (n *newcomer) wait(name string, cmd *exec.Cmd) result {
+func (n *hostMachine) runCommand(name string, cmd *exec.Cmd) result {
 	n.j.t.Helper()
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
@@ -142,9 +143,9 @@ func (n *newcomer) wait(name string, cmd *exec.Cmd) result {
 	return result{t: n.j.t, command: name, code: cmd.ProcessState.ExitCode(), stdout: stdout.String(), stderr: stderr.String()}
 }
 
-// killed starts a command and kills it once it has printed so many lines; done when it ended
-// before that.
-func (n *newcomer) killed(lines int, args ...string) (done bool) {
+// killAfterLines starts a command and kills it after that many lines of output. It reports whether the
+// command finished first.
+func (n *hostMachine) killAfterLines(lines int, args ...string) (done bool) {
 	n.j.t.Helper()
 	cmd := n.command(args...)
 	out, err := cmd.StdoutPipe()
@@ -154,9 +155,9 @@ func (n *newcomer) killed(lines int, args ...string) (done bool) {
 	if err != nil {
 		n.j.t.Fatal(err)
 	}
-	said := bufio.NewScanner(out)
+	scanner := bufio.NewScanner(out)
 	for range lines {
-		if !said.Scan() {
+		if !scanner.Scan() {
 			done = true
 			break
 		}
@@ -166,7 +167,7 @@ func (n *newcomer) killed(lines int, args ...string) (done bool) {
 	return done
 }
 
-func (n *newcomer) file(name string) string {
+func (n *hostMachine) readFile(name string) string {
 	n.j.t.Helper()
 	text, err := os.ReadFile(filepath.Join(n.root, name))
 	if err != nil {
@@ -175,9 +176,9 @@ func (n *newcomer) file(name string) string {
 	return string(text)
 }
 
-// elsewhere is another machine: the address at which this one is reached from there, its own, and
-// what a command is run through to be there. Where the test may not make one, it is this one.
-func elsewhere(t *testing.T) (host, own string, in []string) {
+// remoteNetwork creates a network namespace for a second machine. It returns this machine's address, the
+// second machine's, and the command prefix that enters the namespace. Without root it falls back to loopback.
+func remoteNetwork(t *testing.T) (host, remote string, commandPrefix []string) {
 	t.Helper()
 	if os.Getuid() != 0 {
 		t.Log("not root: the machine that joins shares this one's network")

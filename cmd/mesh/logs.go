@@ -17,8 +17,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/command"
 )
 
-// followWait is how many seconds a host waits for a new line before it answers that there is none.
-const followWait = 5
+// followWaitSeconds is how long a host waits for new log lines before it returns an empty result.
+const followWaitSeconds = 5
 
 func (a *app) logsCommand() *cobra.Command {
 	var node string
@@ -26,67 +26,71 @@ func (a *app) logsCommand() *cobra.Command {
 	var since time.Duration
 	var follow bool
 	cmd := &cobra.Command{
-		Use: "logs MODULE[/RESOURCE]", Short: "What a module's containers and services wrote", Args: cobra.ExactArgs(1),
-		Long: "What a module's containers and services wrote, on every node that runs it. With several of them,\neach line begins with its node and resource.\n\n" + exitHelp,
+		Use:   "logs MODULE[/RESOURCE]",
+		Short: "Print the logs of a module's containers and services",
+		Long: "Print the logs of a module's containers and services from every node that runs it. If there are\n" +
+			"several sources, each line is prefixed with its node and resource.\n\n" + exitHelp,
+		Example: "  mesh logs shop --since 10m\n  mesh logs shop/server --node n1 -f",
+		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if tail < 0 || since < 0 {
-				return usage("--tail and --since count backwards already; leave the minus out")
+				return usageError("--tail and --since must not be negative")
 			}
 			if follow && !cmd.Flags().Changed("timeout") {
 				a.timeout = 365 * 24 * time.Hour // until interrupted
 			}
-			return a.ask(cmd, func(ctx context.Context, client *apiclient.Client) error {
-				in := api.ResourceLogsIn{Target: a.target(args[0], node), Tail: tail}
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
+				in := api.ResourceLogsIn{Target: a.parseTarget(args[0], node), Tail: tail}
 				if since > 0 {
 					in.Since = time.Now().Add(-since).UTC()
 				}
-				return a.logs(ctx, client, in, follow)
+				return a.printLogs(ctx, client, in, follow)
 			})
 		},
 	}
-	oneNodeFlag(cmd, &node, "on this node only")
-	cmd.Flags().IntVar(&tail, "tail", 100, "the last lines of each; 0 for as many as a host answers at once")
-	cmd.Flags().DurationVar(&since, "since", 0, "nothing older than this, as 10m")
-	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "go on with what is written from now on, until interrupted")
+	addSingleNodeFlag(cmd, &node, "show only logs from this node")
+	cmd.Flags().IntVar(&tail, "tail", 100, "number of recent lines per resource; 0 for as many as fit in one response")
+	cmd.Flags().DurationVar(&since, "since", 0, "show only lines newer than this duration, such as 10m")
+	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "stream new lines until interrupted")
 	return cmd
 }
 
-// logPrinter prints the logs of several resources as one.
+// logPrinter merges the logs of several resources into one stream.
 type logPrinter struct {
 	*app
 	mu     sync.Mutex
-	prefix bool // with where a line is from
+	prefix bool // prefix each line with its node and resource
 	failed int
 }
 
-// logs prints each node's answer as it comes: a host that is away keeps nobody else's from being read.
-func (a *app) logs(ctx context.Context, client *apiclient.Client, in api.ResourceLogsIn, follow bool) error {
-	asked, err := api.ResourceLogs.Do(ctx, client, in)
+// printLogs prints each node's logs as they arrive, so an unreachable host does not delay the others.
+func (a *app) printLogs(ctx context.Context, client *apiclient.Client, in api.ResourceLogsIn, follow bool) error {
+	submitted, err := api.ResourceLogs.Do(ctx, client, in)
 	if err != nil {
 		return err
 	}
 	if a.output == "json" && !follow {
 		out := api.CommandsOut{Commands: []api.Command{}}
-		err := a.awaitCommands(ctx, client, asked, func(c api.Command) { out.Commands = append(out.Commands, c) })
-		return errors.Join(a.show(out, nil), err)
+		err := a.awaitCommands(ctx, client, submitted, func(c api.Command) { out.Commands = append(out.Commands, c) })
+		return errors.Join(a.printResult(out, nil), err)
 	}
-	printer := &logPrinter{app: a, prefix: len(asked.Commands) > 1}
+	printer := &logPrinter{app: a, prefix: len(submitted.Commands) > 1}
 	following, ctx := errgroup.WithContext(ctx)
 	following.Go(func() error {
-		return a.awaitCommands(ctx, client, asked, func(c api.Command) {
+		return a.awaitCommands(ctx, client, submitted, func(c api.Command) {
 			var log command.LogsOut
-			if err := readResult(c, &log); err != nil {
+			if err := decodeCommandResult(c, &log); err != nil {
 				c.State, c.Message = command.StateFailed, err.Error()
 			}
-			if !printer.prefix { // it is the only one, and nothing else prints yet
+			if !printer.prefix { // only one node, so no other goroutine is printing yet
 				printer.prefix = len(log.Resources) > 1
 			}
-			cursors := printer.print(c, log)
+			cursors := printer.printNodeLogs(c, log)
 			if follow && c.State == command.StateSucceeded {
 				following.Go(func() error {
 					in := in
 					in.Node = c.Node
-					return printer.follow(ctx, client, in, cursors)
+					return printer.followNode(ctx, client, in, cursors)
 				})
 			}
 		})
@@ -97,29 +101,29 @@ func (a *app) logs(ctx context.Context, client *apiclient.Client, in api.Resourc
 	switch printer.failed {
 	case 0:
 		return nil
-	case len(asked.Commands):
-		return said(exitFailed)
+	case len(submitted.Commands):
+		return silentExit(exitFailed)
 	}
-	return said(exitPartly)
+	return silentExit(exitPartly)
 }
 
-// follow reads on from where the last answer ended, one node at a time.
-func (p *logPrinter) follow(ctx context.Context, client *apiclient.Client, in api.ResourceLogsIn, cursors command.Cursors) error {
-	in.Wait = followWait
+// followNode streams one node's logs, starting at cursors.
+func (p *logPrinter) followNode(ctx context.Context, client *apiclient.Client, in api.ResourceLogsIn, cursors command.Cursors) error {
+	in.Wait = followWaitSeconds
 	for {
 		in.Cursors = map[string]map[string]string{in.Node: cursors}
-		var asked api.CommandsOut
-		err := p.patiently(ctx, func() (err error) {
-			asked, err = api.ResourceLogs.Do(ctx, client, in)
+		var submitted api.CommandsOut
+		err := p.retryWhileUnavailable(ctx, func() (err error) {
+			submitted, err = api.ResourceLogs.Do(ctx, client, in)
 			return err
 		})
 		if err != nil {
 			return err
 		}
-		err = p.awaitCommands(ctx, client, asked, func(c api.Command) {
+		err = p.awaitCommands(ctx, client, submitted, func(c api.Command) {
 			var out command.LogsOut
 			if len(c.Result) > 0 && json.Unmarshal(c.Result, &out) == nil {
-				cursors = p.print(c, out)
+				cursors = p.printNodeLogs(c, out)
 			}
 		})
 		if err != nil {
@@ -128,23 +132,23 @@ func (p *logPrinter) follow(ctx context.Context, client *apiclient.Client, in ap
 	}
 }
 
-// print writes one node's answer, and gives where to read on.
-func (p *logPrinter) print(c api.Command, out command.LogsOut) command.Cursors {
+// printNodeLogs prints one node's response and returns the cursors to resume from.
+func (p *logPrinter) printNodeLogs(c api.Command, out command.LogsOut) command.Cursors {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err := commandError(c); err != nil {
 		p.failed++
-		p.complain(err.Error())
+		p.printError(err.Error())
 	}
 	cursors := command.Cursors{}
 	for _, log := range out.Resources {
 		cursors[log.Resource] = log.Cursor
 		where := c.Node + " " + log.Resource
 		if log.Note != "" {
-			p.complain(where + ": " + log.Note)
+			p.printError(where + ": " + log.Note)
 		}
 		if log.Cut {
-			p.complain(where + ": there is more before this than an answer carries")
+			p.printError(where + ": earlier lines were omitted because of the response size limit")
 		}
 		for line := range strings.Lines(log.Text) {
 			if p.prefix {

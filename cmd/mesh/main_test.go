@@ -13,13 +13,13 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testscript.Main(tidy{testenv.Wrap(m)}, map[string]func(){"mesh": main})
+	testscript.Main(leakChecker{testenv.Wrap(m)}, map[string]func(){"mesh": main})
 }
 
-// tidy looks for goroutines left running, as testenv.Run does where testscript is not in charge.
-type tidy struct{ inner testscript.TestingM }
+// leakChecker checks for leaked goroutines like testenv.Run, which cannot be combined with testscript.Main.
+type leakChecker struct{ inner testscript.TestingM }
 
-func (t tidy) Run() int {
+func (t leakChecker) Run() int {
 	code := t.inner.Run()
 	if code == 0 {
 		if err := goleak.Find(registrytest.Leaks()); err != nil {

@@ -6,4 +6,4 @@ import (
 	"github.com/mesh-control/mesh/internal/manual"
 )
 
-func TestManual(t *testing.T) { manual.Check(t, (&app{}).command(), "../../docs/reference/cli.md") }
+func TestManual(t *testing.T) { manual.Check(t, (&app{}).rootCommand(), "../../docs/reference/cli.md") }

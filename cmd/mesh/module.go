@@ -20,9 +20,10 @@ import (
 const moduleFile = "module.json"
 
 func (a *app) moduleCommand() *cobra.Command {
-	command := &cobra.Command{Use: "module", Short: "Write and check a module.json, offline; leave a module alone for a while"}
+	command := &cobra.Command{Use: "module", Short: "Create, check and suspend modules"}
 	check := &cobra.Command{
-		Use: "check [DIR|FILE…]", Short: "Check a module offline, as the catalogue and the builder would",
+		Use:   "check [DIR|FILE…]",
+		Short: "Check a module offline, as the catalogue and the builder would",
 		Long: "Check module.json and the files that it names: paths, Dockerfiles and lock files. Files that\n" +
 			"git ignores count as missing. Warnings do not change the exit code. Problems that need a\n" +
 			"compiler or a registry to be found appear only in a build.",
@@ -33,12 +34,12 @@ func (a *app) moduleCommand() *cobra.Command {
 	return command
 }
 
-// moduleChecked is the verdict on one module.json, as JSON. Error is the first of what is wrong.
-type moduleChecked struct {
+// moduleCheckResult is the JSON result of checking one module.json. Error repeats the first problem.
+type moduleCheckResult struct {
 	File     string       `json:"file"`
 	Module   string       `json:"module,omitempty"`
 	Error    string       `json:"error,omitempty"`
-	Problems []api.Reason `json:"problems,omitempty"` // codes as of builds
+	Problems []api.Reason `json:"problems,omitempty"` // same reason codes as failed builds
 	Warnings []string     `json:"warnings,omitempty"`
 	hints    []string
 }
@@ -48,27 +49,27 @@ func (a *app) checkModules(args []string) error {
 		args = []string{defaultModuleDir()}
 	}
 	bad := 0
-	checked := make([]moduleChecked, 0, len(args))
+	checked := make([]moduleCheckResult, 0, len(args))
 	for _, path := range args {
-		one := checkModule(path)
-		checked = append(checked, one)
-		if one.Error != "" {
+		result := checkModule(path)
+		checked = append(checked, result)
+		if result.Error != "" {
 			bad++
 		}
-		for _, warning := range one.Warnings {
-			fmt.Fprintf(a.stderr, "%s: warning: %s\n", one.File, warning)
+		for _, warning := range result.Warnings {
+			fmt.Fprintf(a.stderr, "%s: warning: %s\n", result.File, warning)
 		}
-		for i, problem := range one.Problems {
+		for i, problem := range result.Problems {
 			fmt.Fprintln(a.stderr, problem.Message)
-			if one.hints[i] != "" {
-				fmt.Fprintln(a.stderr, "hint: "+one.hints[i])
+			if result.hints[i] != "" {
+				fmt.Fprintln(a.stderr, "hint: "+result.hints[i])
 			}
 		}
 	}
-	err := a.show(map[string]any{"modules": checked}, func() {
-		for _, one := range checked {
-			if one.Error == "" {
-				fmt.Fprintf(a.stdout, "%s: module %s is fine\n", one.File, one.Module)
+	err := a.printResult(map[string]any{"modules": checked}, func() {
+		for _, result := range checked {
+			if result.Error == "" {
+				fmt.Fprintf(a.stdout, "%s: module %s is valid\n", result.File, result.Module)
 			}
 		}
 	})
@@ -76,7 +77,7 @@ func (a *app) checkModules(args []string) error {
 		return err
 	}
 	if bad > 0 {
-		return said(exitFailed)
+		return silentExit(exitFailed)
 	}
 	return nil
 }
@@ -99,13 +100,13 @@ func defaultModuleDir() string {
 	return "."
 }
 
-// checkModule gives the catalogue's verdict on a module.json, or on that of a directory, and
-// the builder's on the files it speaks of.
-func checkModule(path string) moduleChecked {
+// checkModule validates a module.json as the catalogue would, and the files it references as the builder
+// would. path is the file or its directory.
+func checkModule(path string) moduleCheckResult {
 	if info, err := os.Stat(path); err == nil && info.IsDir() {
 		path = filepath.Join(path, moduleFile)
 	}
-	checked := moduleChecked{File: path}
+	checked := moduleCheckResult{File: path}
 	problem := func(reason, message, hint string) {
 		checked.Problems = append(checked.Problems, api.Reason{Code: reason, Message: message})
 		checked.hints = append(checked.hints, hint)
@@ -113,7 +114,7 @@ func checkModule(path string) moduleChecked {
 	}
 	text, err := plan.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) && filepath.Base(path) == moduleFile {
-		problem(plan.ReasonNoModule, path+" does not exist", "mesh module init writes a first one")
+		problem(plan.ReasonNoModule, path+" does not exist", "mesh module init creates one")
 		return checked
 	}
 	if errors.As(err, new(*input.TooLargeError)) {
@@ -142,7 +143,7 @@ func checkModule(path string) moduleChecked {
 	return checked
 }
 
-// moduleName is the name given, or the directory's, if a module can have it.
+// moduleName validates and returns the given name, which defaults to the directory's name.
 func moduleName(dir, given string) (string, error) {
 	name := given
 	if name == "" {
@@ -153,17 +154,21 @@ func moduleName(dir, given string) (string, error) {
 		name = filepath.Base(absolute)
 	}
 	if _, err := schema.ParseModule(moduleFile, fmt.Appendf(nil, `{"name": %q}`, name)); err != nil {
-		return "", &outcome{code: exitUsage, message: fmt.Sprintf("%q cannot be a module's name: lower case letters, digits and dashes, a letter first", name),
-			hints: []string{"give one with --name NAME"}}
+		return "", &exitError{code: exitUsage,
+			message: fmt.Sprintf("invalid module name %q: use lowercase letters, digits and dashes, starting with a letter", name),
+			hints:   []string{"choose a name with --name NAME"}}
 	}
 	return name, nil
 }
 
-// writeNew writes a module.json where there is none.
-func writeNew(path string, text []byte) error {
+// writeNewFile creates a file, and fails if it already exists.
+func writeNewFile(path string, text []byte) error {
 	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
 	if errors.Is(err, os.ErrExist) {
-		return &outcome{code: exitFailed, message: path + " is there already; nothing was written", hints: []string{"mesh module check " + filepath.Dir(path)}}
+		return &exitError{
+			code: exitFailed, message: path + " already exists; nothing was written",
+			hints: []string{"mesh module check " + filepath.Dir(path)},
+		}
 	}
 	if err != nil {
 		return fmt.Errorf("write %s: %w", path, err)
@@ -177,11 +182,14 @@ func writeNew(path string, text []byte) error {
 
 func (a *app) schemaCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "schema " + documents(), Short: "The JSON Schema of a document, for editors", Args: cobra.ExactArgs(1),
+		Use:     "schema " + schemaDocumentNames(),
+		Short:   "Print the JSON Schema of a document type, for use in editors",
+		Example: "  mesh schema module > module.schema.json",
+		Args:    cobra.ExactArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {
 			text, err := schema.JSONSchema(args[0])
 			if err != nil {
-				return usage("%v", err)
+				return usageError("%v", err)
 			}
 			_, err = a.stdout.Write(text)
 			return err
@@ -189,6 +197,6 @@ func (a *app) schemaCommand() *cobra.Command {
 	}
 }
 
-func documents() string {
+func schemaDocumentNames() string {
 	return strings.Join([]string{"module", "manifest", "declaration", "job", "result", "report", "mesh"}, "|")
 }

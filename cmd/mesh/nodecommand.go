@@ -19,24 +19,27 @@ func (a *app) nodePruneCommand() *cobra.Command {
 	var all bool
 	var reason string
 	cmd := &cobra.Command{
-		Use: "prune NODE | prune --all --reason TEXT", Short: "Remove images and archives that only earlier declarations needed", Args: cobra.MaximumNArgs(1),
-		Long: "Remove images and archives that only earlier declarations needed, from one node or from all. On all of them it\n" +
-			"waits until another operator has approved it (mesh batch), where there is one.",
+		Use:   "prune NODE | prune --all --reason TEXT",
+		Short: "Remove unused images and archives from nodes",
+		Long: "Remove images and archives that only earlier declarations needed. If the mesh has other\n" +
+			"operators, --all waits for approval from one of them (see mesh batch).",
+		Example: "  mesh node prune n1\n  mesh node prune --all --reason \"disks are filling up\"",
+		Args:    cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch {
 			case all == (len(args) == 1):
-				return usage("say which node, or --all")
+				return usageError("specify either a node or --all")
 			case all && reason == "":
-				return usage("--all needs a --reason, which whoever approves it is shown")
+				return usageError("--all requires --reason, which is shown to the approver")
 			case all:
-				return a.ask(cmd, func(ctx context.Context, client *apiclient.Client) error { return a.pruneAll(ctx, client, reason) })
+				return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error { return a.pruneAll(ctx, client, reason) })
 			}
-			return a.ask(cmd, func(ctx context.Context, client *apiclient.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
 				var out command.PruneOut
-				if err := a.commandNode(ctx, client, api.NodePrune, args[0], &out); err != nil {
+				if err := a.runNodeCommand(ctx, client, api.NodePrune, args[0], &out); err != nil {
 					return err
 				}
-				return a.show(out, func() {
+				return a.printResult(out, func() {
 					for _, name := range slices.Concat(out.Images, out.Versions, out.Networks) {
 						fmt.Fprintln(a.stdout, "removed "+name)
 					}
@@ -44,17 +47,18 @@ func (a *app) nodePruneCommand() *cobra.Command {
 						fmt.Fprintf(a.stdout, "nothing to remove on %s\n", args[0])
 						return
 					}
-					fmt.Fprintf(a.stdout, "%s and %s of archives removed, about %.1f MB\n", count(len(out.Images), "image"), count(len(out.Versions), "version"), float64(out.Freed)/1e6)
+					fmt.Fprintf(a.stdout, "%s and %s of archives removed, about %.1f MB\n",
+						pluralize(len(out.Images), "image"), pluralize(len(out.Versions), "version"), float64(out.Freed)/1e6)
 				})
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&all, "all", false, "on every node")
-	cmd.Flags().StringVar(&reason, "reason", "", "with --all: why")
+	cmd.Flags().BoolVar(&all, "all", false, "prune every node")
+	cmd.Flags().StringVar(&reason, "reason", "", "reason to show to the approver (required with --all)")
 	return cmd
 }
 
-// pruneAll asks every host, in one batch.
+// pruneAll requests a prune on every node, as one batch.
 func (a *app) pruneAll(ctx context.Context, client *apiclient.Client, reason string) error {
 	list, err := api.NodeList.Do(ctx, client, api.None{})
 	if err != nil {
@@ -64,32 +68,35 @@ func (a *app) pruneAll(ctx context.Context, client *apiclient.Client, reason str
 	for _, node := range list.Nodes {
 		in.Nodes = append(in.Nodes, node.Name)
 	}
-	if err := a.confirm(ctx, "prune "+count(len(in.Nodes), "node")+"?"); err != nil {
+	if err := a.confirm(ctx, "prune "+pluralize(len(in.Nodes), "node")+"?"); err != nil {
 		return err
 	}
 	out, err := api.NodePruneMany.Do(ctx, client, in)
 	if err != nil {
 		return err
 	}
-	return a.show(out, func() {
+	return a.printResult(out, func() {
 		if out.Held {
-			fmt.Fprintf(a.stdout, "it waits for %s: mesh batch approve %s\n", count(out.Required, "other operator"), out.BatchID)
+			fmt.Fprintf(a.stdout, "waiting for approval from %s: mesh batch approve %s\n", pluralize(out.Required, "other operator"), out.BatchID)
 			return
 		}
-		fmt.Fprintf(a.stdout, "%s asked\n", are(out.Size, "node"))
+		fmt.Fprintf(a.stdout, "requested a prune on %s\n", pluralize(out.Size, "node"))
 	})
 }
 
 func (a *app) nodeDriftCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "drift", Short: "Nodes that are not as they were told, as of the last look round all of them", Args: cobra.NoArgs,
+		Use:     "drift",
+		Short:   "List the nodes that differed from their declaration at the last check",
+		Example: "  mesh node drift",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return answered(a, cmd, api.FleetDrift, api.None{}, func(out api.FleetDriftOut) {
+			return callAndPrint(a, cmd, api.FleetDrift, api.None{}, func(out api.FleetDriftOut) {
 				rows := [][]string{}
 				for _, d := range out.Nodes {
-					rows = append(rows, []string{d.Node, ago(d.Since), d.What})
+					rows = append(rows, []string{d.Node, timeAgo(d.Since), d.What})
 				}
-				table(a.stdout, "every node is as it was told", []string{"NODE", "SINCE", "WHAT"}, rows)
+				printTable(a.stdout, "every node matches its declaration", []string{"NODE", "SINCE", "WHAT"}, rows)
 			})
 		},
 	}
@@ -97,15 +104,20 @@ func (a *app) nodeDriftCommand() *cobra.Command {
 
 func (a *app) nodeUpgradeCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "upgrade NODE", Short: "Have a host start anew with the program that a package has put on its machine", Args: cobra.ExactArgs(1),
-		Long: "Have a host start anew with the program that a package has put on its machine meanwhile. Containers and services\nnotice nothing. A node that has the module host is upgraded by a push instead.",
+		Use:   "upgrade NODE",
+		Short: "Restart a node's mesh-host after its package was upgraded",
+		Long: "Restart a node's mesh-host to run the binary that a package upgrade installed. Containers and\n" +
+			"services keep running. If the host module is assigned to the node, upgrade it with a push\n" +
+			"instead.",
+		Example: "  mesh node upgrade n2",
+		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.ask(cmd, func(ctx context.Context, client *apiclient.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
 				var out command.UpgradeOut
-				if err := a.commandNode(ctx, client, api.NodeUpgrade, args[0], &out); err != nil {
+				if err := a.runNodeCommand(ctx, client, api.NodeUpgrade, args[0], &out); err != nil {
 					return err
 				}
-				return a.show(out, func() { fmt.Fprintf(a.stdout, "%s runs %s, and ran %s before\n", args[0], out.After, out.Before) })
+				return a.printResult(out, func() { fmt.Fprintf(a.stdout, "%s now runs %s (previously %s)\n", args[0], out.After, out.Before) })
 			})
 		},
 	}
@@ -114,40 +126,43 @@ func (a *app) nodeUpgradeCommand() *cobra.Command {
 func (a *app) nodeCollectCommand() *cobra.Command {
 	var file string
 	cmd := &cobra.Command{
-		Use: "collect NODE -o FILE", Short: "Write what helps to find out what is wrong with a node, without secrets", Args: cobra.ExactArgs(1),
+		Use:     "collect NODE -o FILE",
+		Short:   "Save a node's diagnostics to an archive, excluding secrets",
+		Example: "  mesh node collect n2 -o n2.tar.gz",
+		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if file == "" {
-				return usage("say where to: -o FILE, a tar.gz")
+				return usageError("no output file: specify -o FILE for the tar.gz archive")
 			}
-			return a.ask(cmd, func(ctx context.Context, client *apiclient.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
 				var out command.CollectOut
-				if err := a.commandNode(ctx, client, api.NodeCollect, args[0], &out); err != nil {
+				if err := a.runNodeCommand(ctx, client, api.NodeCollect, args[0], &out); err != nil {
 					return err
 				}
 				if err := os.WriteFile(file, out.Bundle, 0o600); err != nil {
 					return err
 				}
-				fmt.Fprintf(a.stdout, "%s holds %d KiB of %s\n", file, len(out.Bundle)>>10, args[0])
+				fmt.Fprintf(a.stdout, "wrote %s: %d KiB of diagnostics from %s\n", file, len(out.Bundle)>>10, args[0])
 				return nil
 			})
 		},
 	}
-	cmd.Flags().StringVarP(&file, "output", "o", "", "the file to write, a tar.gz")
+	cmd.Flags().StringVarP(&file, "output", "o", "", "path of the tar.gz archive to write")
 	return cmd
 }
 
-// commandNode has a node's host do something, and reads its answer.
-func (a *app) commandNode(ctx context.Context, client *apiclient.Client, call api.Call[api.NodeCommandIn, api.CommandsOut], node string, into any) error {
-	asked, err := call.Do(ctx, client, api.NodeCommandIn{Node: node, Within: int(a.timeout / time.Second)})
+// runNodeCommand sends a command to a node's host, waits for it and decodes the result.
+func (a *app) runNodeCommand(ctx context.Context, client *apiclient.Client, call api.Call[api.NodeCommandIn, api.CommandsOut], node string, into any) error {
+	submitted, err := call.Do(ctx, client, api.NodeCommandIn{Node: node, Within: int(a.timeout / time.Second)})
 	if err != nil {
 		return err
 	}
-	var ended api.Command
-	if err := a.awaitCommands(ctx, client, asked, func(c api.Command) { ended = c }); err != nil {
+	var finished api.Command
+	if err := a.awaitCommands(ctx, client, submitted, func(c api.Command) { finished = c }); err != nil {
 		return err
 	}
-	if err := commandError(ended); err != nil {
+	if err := commandError(finished); err != nil {
 		return err
 	}
-	return json.Unmarshal(ended.Result, into)
+	return json.Unmarshal(finished.Result, into)
 }

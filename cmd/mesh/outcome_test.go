@@ -13,9 +13,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// site returns a module that serves an archive, with a setting in its environment.
-func site(version string) schema.Result {
-	return built("site", version, func(m *schema.Manifest) {
+// siteModule returns a module that serves an archive, with a setting in its environment.
+func siteModule(version string) schema.Result {
+	return builtResult("site", version, func(m *schema.Manifest) {
 		digest := reconciletest.Digest(version)
 		m.Settings = map[string]schema.Setting{"v": {Type: "string", Default: []byte(`"1"`)}}
 		m.Resources = []schema.Resource{
@@ -45,34 +45,34 @@ func failingSite(t *testing.T, fail func(r *schema.Report, now schema.Declaratio
 			}
 		})
 	})
-	m.Hold(site("1"), built("web", "1", nil))
+	m.Hold(siteModule("1"), builtResult("web", "1", nil))
 	m.Source("site", "1")
-	m.run("assign", "site", "--node", "n1").exits(exitDone)
-	m.run("assign", "web", "--node", "n1").exits(exitDone)
-	m.run("push", "n1", "-y").exits(exitDone)
+	m.run("assign", "site", "--node", "n1").wantExit(exitDone)
+	m.run("assign", "web", "--node", "n1").wantExit(exitDone)
+	m.run("push", "n1", "-y").wantExit(exitDone)
 	return m
 }
 
 func TestRolledBackReleaseInWhyStatusAndPlan(t *testing.T) {
-	good := site("1").Digest
+	good := siteModule("1").Digest
 	m := failingSite(t, func(r *schema.Report, d schema.Declaration) {
 		r.Outcome, r.Resources[1].Message = api.NodeRolledBack, "put back: unhealthy"
 		r.Inventory = map[string]json.RawMessage{schema.InventoryReleases: fmt.Appendf(nil, `{"site":%q,"web":%q}`, good, d.Modules["web"])}
 	})
-	m.run("assign", "site", "--node", "n1", "--set", "v=2").exits(exitDone)
-	m.run("push", "n1", "-y").exits(exitPartly).says("interrupts: site/run", "rolled-back")
-	m.run("why", "site", "n1").says("with its previous configuration", "unhealthy")
-	m.run("status").says("the last push failed on n1; mesh why site n1")
-	m.run("plan").says("1 change", "env: V changed", "interrupts: site/run", "retries the release of site")
-	m.run("assign", "site", "--node", "n1", "--set", "v=1").exits(exitDone)
-	m.run("plan").says("0 changes")
+	m.run("assign", "site", "--node", "n1", "--set", "v=2").wantExit(exitDone)
+	m.run("push", "n1", "-y").wantExit(exitPartly).wantStdout("interrupts: site/run", "rolled-back")
+	m.run("why", "site", "n1").wantStdout("with its previous configuration", "unhealthy")
+	m.run("status").wantStdout("the last push failed on n1; mesh why site n1")
+	m.run("plan").wantStdout("1 change", "env: V changed", "interrupts: site/run", "retries the release of site")
+	m.run("assign", "site", "--node", "n1", "--set", "v=1").wantExit(exitDone)
+	m.run("plan").wantStdout("0 changes")
 
-	web := built("web", "2", nil)
-	m.Hold(site("2"), web)
-	m.run("push", "n1", "-y").exits(exitPartly)
-	m.run("why", "site", "n1").says("n1 runs sha256:" + short(good))
-	m.run("why", "web", "n1").says("n1 runs sha256:" + short(web.Digest))
-	m.run("plan").says("2 changes", "site/files changed", "interrupts: site/run\n")
+	web := builtResult("web", "2", nil)
+	m.Hold(siteModule("2"), web)
+	m.run("push", "n1", "-y").wantExit(exitPartly)
+	m.run("why", "site", "n1").wantStdout("n1 runs sha256:" + shortID(good))
+	m.run("why", "web", "n1").wantStdout("n1 runs sha256:" + shortID(web.Digest))
+	m.run("plan").wantStdout("2 changes", "site/files changed", "interrupts: site/run\n")
 
 	stale := reconciletest.Do(m.Mesh, api.DeliveryPush, api.PushIn{Plans: map[string]string{"n1": good}}).Nodes[0]
 	if stale.State != api.PushConflict || stale.Generation != 0 {
@@ -88,12 +88,12 @@ func TestWhyNamesAnArchiveThatAnOldHostLeftInPlace(t *testing.T) {
 	m := failingSite(t, func(r *schema.Report, _ schema.Declaration) {
 		r.Outcome, r.Resources[1].Phase, r.Resources[1].Message = api.NodeFailed, "failing", "unhealthy"
 	})
-	web := built("web", "2", nil)
-	m.Hold(site("2"), web)
-	m.run("push", "n1", "-y").exits(exitPartly)
-	m.run("why", "site", "n1").says("n1 runs part of sha256:" + short(site("2").Digest) + " (site/files)")
-	m.run("why", "web", "n1").says("n1 runs sha256:" + short(web.Digest))
-	m.run("plan").says("± retry", "site/run")
+	web := builtResult("web", "2", nil)
+	m.Hold(siteModule("2"), web)
+	m.run("push", "n1", "-y").wantExit(exitPartly)
+	m.run("why", "site", "n1").wantStdout("n1 runs part of sha256:" + shortID(siteModule("2").Digest) + " (site/files)")
+	m.run("why", "web", "n1").wantStdout("n1 runs sha256:" + shortID(web.Digest))
+	m.run("plan").wantStdout("± retry", "site/run")
 }
 
 func TestStatusIsOKOnlyForModulesKnownToRun(t *testing.T) {
@@ -121,7 +121,7 @@ func TestExecNeverExitsZeroWithLostOutput(t *testing.T) {
 			a := &app{stdout: io.Discard, stderr: io.Discard}
 			a.output = output
 			err := a.printExec(api.Command{State: command.StateSucceeded, Result: []byte(result)})
-			if got := (*outcome)(nil); !errors.As(err, &got) || got.code != want {
+			if got := (*exitError)(nil); !errors.As(err, &got) || got.code != want {
 				t.Errorf("%s as %s: error = %v, want exit code %d", result, output, err, want)
 			}
 		}

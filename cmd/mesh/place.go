@@ -18,8 +18,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/placement"
 )
 
-// wanted takes what a reservation needs from flags.
-type wanted struct {
+// requirementFlags holds the flags that specify a reservation's requirements.
+type requirementFlags struct {
 	api.Wanted
 	where, devices   []string
 	cpu              float64
@@ -27,41 +27,41 @@ type wanted struct {
 	from, to, linked string
 }
 
-// flagged says whether any of the flags was given.
-func (w *wanted) flagged(command *cobra.Command) bool {
+// anySet reports whether the user set any requirement flag.
+func (w *requirementFlags) anySet(command *cobra.Command) bool {
 	given := false
-	command.Flags().Visit(func(f *pflag.Flag) { given = given || f.Annotations[needed] != nil })
+	command.Flags().Visit(func(f *pflag.Flag) { given = given || f.Annotations[requirementAnnotation] != nil })
 	return given
 }
 
-// needed annotates the flags that say what a reservation needs.
-const needed = "needed"
+// requirementAnnotation marks the flags that belong to requirementFlags.
+const requirementAnnotation = "needed"
 
-func (w *wanted) flags(command *cobra.Command, replicas bool) {
+func (w *requirementFlags) addTo(command *cobra.Command, replicas bool) {
 	f := pflag.NewFlagSet("", pflag.ContinueOnError)
-	f.StringVar(&w.Project, "project", "", "for this project of the tenant's, which plugins may look at")
-	f.StringArrayVar(&w.where, "where", nil, "only on nodes with this label, LABEL=VALUE; may be repeated")
-	f.StringSliceVar(&w.Exclude, "exclude", nil, "not on these nodes")
-	f.Float64Var(&w.cpu, "cpu", 0, "so many cores")
-	f.StringVar(&w.memory, "memory", "", "so much memory, as 512M or 2G")
-	f.StringVar(&w.disk, "disk", "", "so much disk, as 20G")
-	f.StringArrayVar(&w.devices, "device", nil, "devices, CLASS=COUNT or CLASS=COUNT,ATTRIBUTE=VALUE…, as gpu=2,model=a100; may be repeated")
-	f.StringVar(&w.linked, "linked", "", "devices that are all linked by this, as nvlink")
-	f.IntVar(&w.Priority, "priority", 0, "the higher goes first, and has spot reservations give way")
-	f.BoolVar(&w.Spot, "spot", false, "give way to a higher priority that fits nowhere else")
-	f.StringVar(&w.from, "from", "", "from this time on, as 2h from now or 2027-01-31T08:00:00Z")
-	f.StringVar(&w.to, "to", "", "until this time, in the same way; a push takes the module off then")
+	f.StringVar(&w.Project, "project", "", "project within the tenant, for use by plugins")
+	f.StringArrayVar(&w.where, "where", nil, "use only nodes with this label, as LABEL=VALUE; may be repeated")
+	f.StringSliceVar(&w.Exclude, "exclude", nil, "nodes to exclude")
+	f.Float64Var(&w.cpu, "cpu", 0, "number of CPU cores to reserve")
+	f.StringVar(&w.memory, "memory", "", "memory to reserve, such as 512M or 2G")
+	f.StringVar(&w.disk, "disk", "", "disk space to reserve, such as 20G")
+	f.StringArrayVar(&w.devices, "device", nil, "devices to reserve, as CLASS=COUNT[,ATTRIBUTE=VALUE…], such as gpu=2,model=a100; may be repeated")
+	f.StringVar(&w.linked, "linked", "", "require this interconnect between all devices, such as nvlink")
+	f.IntVar(&w.Priority, "priority", 0, "scheduling priority; higher values are placed first and can preempt spot reservations")
+	f.BoolVar(&w.Spot, "spot", false, "allow preemption by a higher-priority reservation that fits nowhere else")
+	f.StringVar(&w.from, "from", "", "start time, as a duration from now (2h) or a timestamp (2027-01-31T08:00:00Z)")
+	f.StringVar(&w.to, "to", "", "end time, in the format of --from; the next push after it removes the module")
 	if replicas {
-		f.StringVar(&w.Apart, "spread", "", "over nodes that differ in this label, as zone, as evenly as they allow")
+		f.StringVar(&w.Apart, "spread", "", "spread replicas evenly across the values of this node label, such as zone")
 	}
-	f.VisitAll(func(flag *pflag.Flag) { flag.Annotations = map[string][]string{needed: {}} })
+	f.VisitAll(func(flag *pflag.Flag) { flag.Annotations = map[string][]string{requirementAnnotation: {}} })
 	command.Flags().AddFlagSet(f)
 }
 
-// read makes of the flags what the controller is asked.
-func (w *wanted) read() (api.Wanted, error) {
+// parse converts the flag values to the requirements of an API request.
+func (w *requirementFlags) parse() (api.Wanted, error) {
 	var err error
-	if w.Where, err = pairs("--where", w.where); err != nil {
+	if w.Where, err = parsePairs("--where", w.where); err != nil {
 		return w.Wanted, err
 	}
 	w.Resources.CPU = int64(w.cpu * 1000)
@@ -73,22 +73,22 @@ func (w *wanted) read() (api.Wanted, error) {
 			continue
 		}
 		if *amount.into, err = units.RAMInBytes(amount.text); err != nil {
-			return w.Wanted, usage("%s %s: expected an amount, as 512M or 2G", flag, amount.text)
+			return w.Wanted, usageError("%s %s: expected a size, such as 512M or 2G", flag, amount.text)
 		}
 		if *amount.into > 0 && *amount.into < units.MiB {
-			return w.Wanted, usage("%s %s: that is less than a megabyte; did you mean %sM?", flag, amount.text, amount.text)
+			return w.Wanted, usageError("%s %s: size is less than a megabyte; did you mean %sM?", flag, amount.text, amount.text)
 		}
 	}
 	for flag, at := range map[string]struct {
 		text string
 		into *time.Time
 	}{"--from": {w.from, &w.From}, "--to": {w.to, &w.To}} {
-		if *at.into, err = moment(at.text); err != nil {
-			return w.Wanted, usage("%s %s: expected a time from now, as 2h, or one as 2027-01-31T08:00:00Z", flag, at.text)
+		if *at.into, err = parseTimeOrOffset(at.text); err != nil {
+			return w.Wanted, usageError("%s %s: expected a duration from now (2h) or a timestamp (2027-01-31T08:00:00Z)", flag, at.text)
 		}
 	}
 	if w.linked != "" && len(w.devices) == 0 {
-		return w.Wanted, usage("--linked %s: it is of devices; --device CLASS=COUNT says which", w.linked)
+		return w.Wanted, usageError("--linked %s requires --device CLASS=COUNT", w.linked)
 	}
 	w.Devices = nil
 	for _, text := range w.devices {
@@ -96,10 +96,10 @@ func (w *wanted) read() (api.Wanted, error) {
 		count, attributes, _ := strings.Cut(rest, ",")
 		d := placement.DeviceRequest{Class: class}
 		if d.Count, err = strconv.Atoi(count); err != nil || class == "" {
-			return w.Wanted, usage("--device %s: expected CLASS=COUNT, as gpu=2", text)
+			return w.Wanted, usageError("--device %s: expected CLASS=COUNT, such as gpu=2", text)
 		}
 		if attributes != "" {
-			if d.Selector, err = pairs("--device", strings.Split(attributes, ",")); err != nil {
+			if d.Selector, err = parsePairs("--device", strings.Split(attributes, ",")); err != nil {
 				return w.Wanted, err
 			}
 		}
@@ -111,8 +111,8 @@ func (w *wanted) read() (api.Wanted, error) {
 	return w.Wanted, nil
 }
 
-// moment is a time, or so long from now; "" is none.
-func moment(text string) (time.Time, error) {
+// parseTimeOrOffset parses an RFC 3339 time or a duration from now. It returns the zero time for "".
+func parseTimeOrOffset(text string) (time.Time, error) {
 	if text == "" {
 		return time.Time{}, nil
 	}
@@ -124,24 +124,28 @@ func moment(text string) (time.Time, error) {
 
 func (a *app) placeCommand() *cobra.Command {
 	in := api.PlaceIn{}
-	var w wanted
+	var w requirementFlags
 	var settings, bindings []string
 	var explain bool
 	var replicas int
 	command := &cobra.Command{
-		Use: "place MODULE [--replicas N] [--where LABEL=VALUE] [--spread LABEL]", Short: "Have the mesh choose nodes for a module; a push makes it so",
-		Long: "Have the mesh choose the nodes that run a module, and go on choosing when nodes leave. A module is on a\n" +
-			"node once at most. mesh push --behind sends it out.\n\n" +
-			"Said again, it changes how many there are, their settings, or what they need. Replicas that still fit stay\n" +
-			"where they are. What they need is said as a whole: with one flag of it, the others count as not given.\n\n" +
-			"--explain says how every node does for one more replica or, with other needs, for the first that is there. It\n" +
-			"changes nothing.",
+		Use:   "place MODULE [--replicas N] [--where LABEL=VALUE] [--spread LABEL]",
+		Short: "Schedule a module's replicas on suitable nodes, effective at the next push",
+		Long: "Schedule a module's replicas on suitable nodes, and reschedule them when nodes leave. A node\n" +
+			"runs at most one replica of a module. Deploy the result with mesh push --behind.\n\n" +
+			"Run the command again to change the replica count, settings or requirements. Replicas that still\n" +
+			"fit are not moved. Requirement flags such as --cpu and --where are replaced as a set: specifying\n" +
+			"one resets the others.\n\n" +
+			"--explain changes nothing. It scores each node for one more replica or, if you specify different\n" +
+			"requirements, for the first existing replica.",
+		Example: "  mesh place shop --replicas 3 --where stage=prod --spread zone\n" +
+			"  mesh place shop --cpu 2 --memory 4G --explain",
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			in.Module = args[0]
 			var err error
-			if w.flagged(cmd) {
-				wanted, err := w.read()
+			if w.anySet(cmd) {
+				wanted, err := w.parse()
 				if err != nil {
 					return err
 				}
@@ -150,78 +154,72 @@ func (a *app) placeCommand() *cobra.Command {
 			if cmd.Flags().Changed("replicas") {
 				in.Replicas = &replicas
 			}
-			if in.Settings, err = pairs("--set", settings); err != nil {
+			if in.Settings, err = parsePairs("--set", settings); err != nil {
 				return err
 			}
-			if in.Bindings, err = pairs("--bind", bindings); err != nil {
+			if in.Bindings, err = parsePairs("--bind", bindings); err != nil {
 				return err
 			}
 			if explain {
-				return answered(a, cmd, api.PlacementExplain, in, func(out api.ExplainOut) { a.printExplained(in.Module, out) })
+				return callAndPrint(a, cmd, api.PlacementExplain, in, func(out api.ExplainOut) { a.printPlacementScores(in.Module, out) })
 			}
-			return answered(a, cmd, api.PlacementPut, in, func(out api.PlaceOut) { a.printPlaced(in, out) })
+			return callAndPrint(a, cmd, api.PlacementPut, in, func(out api.PlaceOut) { a.printPlaced(in, out) })
 		},
 	}
-	w.flags(command, true)
-	relocateFlag(command, &in.RelocateStateful)
-	command.Flags().IntVar(&replicas, "replicas", 0, "on so many nodes: one at first, and as many as there are where it is not given; 0 takes it off all")
-	command.Flags().StringVar(&in.Tenant, "tenant", "", "for this tenant, whose they stay")
-	command.Flags().StringVar(&in.Pool, "pool", "", "in this pool, which has replicas of its own; mesh pool ls lists them")
-	command.Flags().StringArrayVar(&settings, "set", nil, "a setting, NAME=VALUE")
-	command.Flags().StringArrayVar(&bindings, "bind", nil, "which provider to use, PROVISION=MODULE@NODE")
-	command.Flags().StringArrayVar(&in.Unset, "unset", nil, "a setting or provision to leave to its default again")
-	command.Flags().StringVar(&in.At, "at", "", "pin it to this manifest, by digest or the beginning of one (mesh builds --module MODULE)")
-	command.Flags().BoolVar(&in.Latest, "latest", false, "give it the newest manifest again")
-	command.Flags().BoolVar(&explain, "explain", false, "say how every node does, and change nothing")
+	w.addTo(command, true)
+	addRelocateFlag(command, &in.RelocateStateful)
+	command.Flags().IntVar(&replicas, "replicas", 0, "number of replicas; 0 removes all (default the current number, initially 1)")
+	command.Flags().StringVar(&in.Tenant, "tenant", "", "tenant that owns the replicas; cannot be changed later")
+	command.Flags().StringVar(&in.Pool, "pool", "", "pool to place in; each pool has its own replicas (see mesh pool ls)")
+	command.Flags().StringArrayVar(&settings, "set", nil, "set a module setting, as NAME=VALUE; may be repeated")
+	command.Flags().StringArrayVar(&bindings, "bind", nil, "choose the provider of a dependency, as PROVISION=MODULE@NODE")
+	command.Flags().StringArrayVar(&in.Unset, "unset", nil, "reset this setting or binding to its default")
+	command.Flags().StringVar(&in.At, "at", "", "pin to the manifest with this digest or digest prefix (see mesh builds --module MODULE)")
+	command.Flags().BoolVar(&in.Latest, "latest", false, "remove the pin and use the newest manifest")
+	command.Flags().BoolVar(&explain, "explain", false, "show each node's fit and score without changing anything")
 	return command
 }
 
 func (a *app) printPlaced(in api.PlaceIn, out api.PlaceOut) {
-	var on []string
+	var nodes []string
 	var waiting []api.Reservation
-	then := "mesh push --behind sends it there"
+	nextStep := "mesh push --behind deploys it"
 	for _, r := range out.Reservations {
 		if r.State == api.ReservationBooked {
-			then = "a push sends it there from " + r.Wanted.From.Local().Format(time.DateTime) + " on"
+			nextStep = "a push deploys it after " + r.Wanted.From.Local().Format(time.DateTime)
 		}
 		for _, allocation := range r.Allocations {
-			on = append(on, allocation.Node)
+			nodes = append(nodes, allocation.Node)
 		}
 		if len(r.Allocations) == 0 {
 			waiting = append(waiting, r)
 		}
 	}
-	slices.Sort(on)
+	slices.Sort(nodes)
 	switch {
-	case len(out.Reservations) == 0 && len(out.ByHand) > 0: // said below
+	case len(out.Reservations) == 0 && len(out.ByHand) > 0: // reported below
 	case len(out.Reservations) == 0:
-		fmt.Fprintf(a.stdout, "%s is placed nowhere any more; mesh push --behind takes it off\n", in.Module)
-	case len(on) > 0:
-		fmt.Fprintf(a.stdout, "%s has its place on %s; %s\n", in.Module, strings.Join(on, ", "), then)
+		fmt.Fprintf(a.stdout, "%s has no replicas left; mesh push --behind removes it from its nodes\n", in.Module)
+	case len(nodes) > 0:
+		fmt.Fprintf(a.stdout, "%s is placed on %s; %s\n", in.Module, strings.Join(nodes, ", "), nextStep)
 	}
 	if len(waiting) > 0 {
-		fmt.Fprintf(a.stdout, "%d of %d %s: %s\n", len(waiting), len(out.Reservations), waits(len(waiting)), cmp.Or(waiting[0].Reason, "a scheduler places it"))
+		fmt.Fprintf(a.stdout, "%d of %d pending: %s\n", len(waiting), len(out.Reservations), cmp.Or(waiting[0].Reason, "waiting for the scheduler"))
 		where := in.Module
 		if in.Pool != "" {
 			where += " --pool " + in.Pool
 		}
-		fmt.Fprintf(a.stdout, "  placed as soon as it fits; mesh place %s --explain says how each node does\n", where)
+		fmt.Fprintf(a.stdout, "  pending replicas are placed as soon as they fit; mesh place %s --explain shows the result for each node\n", where)
 	}
 	if len(out.ByHand) > 0 {
-		fmt.Fprintf(a.stdout, "%s stays on %s, where somebody assigned it and it counts for itself; mesh unassign %s --node %s ends that\n",
+		fmt.Fprintf(a.stdout, "%s stays on %s as a manual assignment, which is not counted as a replica; mesh unassign %s --node %s removes it\n",
 			in.Module, strings.Join(out.ByHand, ", "), in.Module, out.ByHand[0])
 	}
 }
 
-func waits(n int) string {
-	if n == 1 {
-		return "waits"
-	}
-	return "wait"
-}
-
-// printExplained has the nodes that fit first, and in words how the numbers come about.
-func (a *app) printExplained(module string, out api.ExplainOut) {
+// printPlacementScores prints each node's fit and scores, eligible nodes first, and the formula for the
+// total.
+func (a *app) printPlacementScores(module string, out api.ExplainOut) {
 	fits := 0
 	scorers := []string{}
 	for _, n := range out.Nodes {
@@ -235,11 +233,12 @@ func (a *app) printExplained(module string, out api.ExplainOut) {
 		fmt.Fprintln(a.stdout, out.Message)
 		return
 	case fits == 0:
-		fmt.Fprintf(a.stdout, "%s fits on none of %s:\n\n", module, count(len(out.Nodes), "node"))
+		fmt.Fprintf(a.stdout, "%s fits on none of %s:\n\n", module, pluralize(len(out.Nodes), "node"))
 	case fits == 1:
-		fmt.Fprintf(a.stdout, "%s fits on 1 of %s:\n\n", module, count(len(out.Nodes), "node"))
+		fmt.Fprintf(a.stdout, "%s fits on 1 of %s:\n\n", module, pluralize(len(out.Nodes), "node"))
 	default:
-		fmt.Fprintf(a.stdout, "%s fits on %d of %s; it goes to one of the best %d:\n\n", module, fits, count(len(out.Nodes), "node"), min(fits, out.TopN))
+		fmt.Fprintf(a.stdout, "%s fits on %d of %s; the scheduler picks one of the best %d:\n\n",
+			module, fits, pluralize(len(out.Nodes), "node"), min(fits, out.TopN))
 	}
 	heading := []string{"NODE", "FITS"}
 	if fits > 0 {
@@ -257,7 +256,7 @@ func (a *app) printExplained(module string, out api.ExplainOut) {
 			note += " " + d.Name
 		}
 		if n.Peers > 0 {
-			note = fmt.Sprintf(" after others: %d beside it already%s", n.Peers, note)
+			note = fmt.Sprintf(" ranked lower: its spread group already has %d%s", n.Peers, note)
 		}
 		if n.Filter != "" {
 			row[1], note = "no", placement.Rejected{Filter: n.Filter, Reason: n.Reason}.Words()
@@ -266,14 +265,14 @@ func (a *app) printExplained(module string, out api.ExplainOut) {
 			}
 		}
 		if fits > 0 {
-			row = append(row, number(n.Total, n.Filter == ""))
+			row = append(row, formatScore(n.Total, n.Filter == ""))
 			for _, id := range scorers {
-				row = append(row, number(n.Scores[id], n.Filter == ""))
+				row = append(row, formatScore(n.Scores[id], n.Filter == ""))
 			}
 		}
 		rows = append(rows, append(row, strings.TrimSpace(note)))
 	}
-	table(a.stdout, "there are no nodes", heading, rows)
+	printTable(a.stdout, "there are no nodes", heading, rows)
 	if fits == 0 {
 		return
 	}
@@ -284,8 +283,8 @@ func (a *app) printExplained(module string, out api.ExplainOut) {
 	fmt.Fprintf(a.stdout, "\nTOTAL is %s.\n", strings.Join(weights, " + "))
 }
 
-func number(n float64, is bool) string {
-	if !is {
+func formatScore(n float64, fits bool) string {
+	if !fits {
 		return "-"
 	}
 	return strconv.FormatFloat(n, 'f', 2, 64)

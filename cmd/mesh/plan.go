@@ -16,18 +16,20 @@ import (
 func (a *app) planCommand() *cobra.Command {
 	var exitCode bool
 	command := &cobra.Command{
-		Use: "plan [NODE…]", Short: "What a push would change (default: on every node that is behind)",
+		Use:     "plan [NODE…]",
+		Short:   "Show what a push would change, by default on every node that is behind",
+		Example: "  mesh plan\n  mesh plan n1 --exit-code",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.ask(cmd, func(ctx context.Context, client *apiclient.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
 				plan, err := api.DeliveryPlan.Do(ctx, client, api.PlanIn{Nodes: args, Behind: len(args) == 0})
 				if err != nil {
 					return err
 				}
-				if err := a.show(plan, func() { a.printPlan(plan) }); err != nil {
+				if err := a.printResult(plan, func() { a.printPlan(plan) }); err != nil {
 					return err
 				}
 				if exitCode && wouldChange(plan, len(args) > 0) {
-					return said(exitBehind)
+					return silentExit(exitBehind)
 				}
 				return nil
 			})
@@ -37,8 +39,8 @@ func (a *app) planCommand() *cobra.Command {
 	return command
 }
 
-// wouldChange says whether a plan has something in it. One of nodes that were named shows
-// those as well that are what they should be.
+// wouldChange reports whether a plan has pending work. A plan for named nodes also lists those that are up to
+// date, so being listed is not enough.
 func wouldChange(plan api.PlanOut, named bool) bool {
 	for _, node := range plan.Nodes {
 		if !named && node.Suspended == "" || named && len(node.Changes)+len(node.Blocked) > 0 {
@@ -48,7 +50,7 @@ func wouldChange(plan api.PlanOut, named bool) bool {
 	return false
 }
 
-var marks = map[string]string{"create": "+", "update": "~", "recreate": "±", "restart": "±", "retry": "±", "remove": "-"}
+var actionSymbols = map[string]string{"create": "+", "update": "~", "recreate": "±", "restart": "±", "retry": "±", "remove": "-"}
 
 func (a *app) printPlan(plan api.PlanOut) {
 	if len(plan.Nodes) == 0 {
@@ -58,7 +60,8 @@ func (a *app) printPlan(plan api.PlanOut) {
 	for _, node := range plan.Nodes {
 		fmt.Fprintln(a.stdout, planTitle(node))
 		for _, change := range node.Changes {
-			line := fmt.Sprintf("  %s %-9s %-9s %s  %s", marks[change.Action], change.Action, change.Type, change.Resource, shortHashes(change.Detail))
+			line := fmt.Sprintf("  %s %-9s %-9s %s  %s", actionSymbols[change.Action], change.Action,
+				change.Type, change.Resource, shortHashes(change.Detail))
 			fmt.Fprintln(a.stdout, strings.TrimRight(line, " "))
 		}
 		for _, module := range slices.Sorted(maps.Keys(node.Pins)) {
@@ -68,8 +71,8 @@ func (a *app) printPlan(plan api.PlanOut) {
 	}
 }
 
-// printSizes says how much a push changes, to somebody who has said yes to it already.
-func (a *app) printSizes(plan api.PlanOut) {
+// printPlanSummary prints only the number of changes per node and their consequences, for use with -y.
+func (a *app) printPlanSummary(plan api.PlanOut) {
 	for _, node := range plan.Nodes {
 		fmt.Fprintln(a.stdout, planTitle(node))
 		a.printConsequences(node)
@@ -97,7 +100,7 @@ func (a *app) printConsequences(node api.NodePlan) {
 }
 
 func planTitle(node api.NodePlan) string {
-	title := fmt.Sprintf("%s (%s): %s", node.Node, short(node.Hash), count(len(node.Changes), "change"))
+	title := fmt.Sprintf("%s (%s): %s", node.Node, shortID(node.Hash), pluralize(len(node.Changes), "change"))
 	if node.Suspended != "" {
 		title += "; " + node.Suspended
 	}

@@ -16,104 +16,109 @@ import (
 
 func (a *app) pushCommand() *cobra.Command {
 	var behind bool
-	var how waving
+	var waves waveOptions
 	command := &cobra.Command{
 		Use:   "push --behind [--wave 10%] | push NODE…",
-		Short: "Send nodes the declaration that follows from their assignments",
-		Long: "Send nodes the declaration that follows from their assignments. The plan is shown first,\nand exactly that plan is pushed.\n" +
-			"With --wave it goes out to so many nodes at a time, in the order of their names, and stops at\n" +
-			"the first wave that not every node has applied.\n\n" + exitHelp,
+		Short: "Deploy pending changes to nodes",
+		Long: "Send each node its declaration: the desired state computed from its assignments. The plan is\n" +
+			"shown first, and exactly that plan is pushed.\n\n" +
+			"With --wave, nodes are updated in groups, ordered by name. The push stops if any node in a wave\n" +
+			"does not apply its declaration.\n\n" + exitHelp,
+		Example: "  mesh push n1\n  mesh push --behind --wave 10% --detach --soak 5m",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch {
 			case behind && len(args) > 0:
-				return usage("--behind and nodes by name are different requests; give one")
+				return usageError("--behind cannot be combined with node names")
 			case !behind && len(args) == 0:
-				return usage("say where to push: --behind, or nodes by name")
+				return usageError("specify the nodes to push to, or --behind")
 			}
-			if _, err := how.check(1); err != nil {
+			if _, err := waves.resolveWaveSize(1); err != nil {
 				return err
 			}
-			return a.ask(cmd, func(ctx context.Context, client *apiclient.Client) error {
-				return a.push(ctx, client, api.PlanIn{Nodes: args, Behind: behind}, how)
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
+				return a.planAndPush(ctx, client, api.PlanIn{Nodes: args, Behind: behind}, waves)
 			})
 		},
 	}
 	command.Flags().BoolVar(&behind, "behind", false, "push to every node that is behind")
-	command.Flags().StringVar(&how.size, "wave", "", "so many nodes at a time, as a number or a share of them (default all at once)")
-	command.Flags().BoolVar(&how.detach, "detach", false, "have the controller carry out the waves: mesh rollout ls shows how far it is")
-	command.Flags().DurationVar(&how.soak, "soak", 0, "with --detach, how long a wave has to work before the next")
+	command.Flags().StringVar(&waves.size, "wave", "", "number or percentage of nodes per wave (default all at once)")
+	command.Flags().BoolVar(&waves.detach, "detach", false, "run the waves in the background on the controller (see mesh rollout ls)")
+	command.Flags().DurationVar(&waves.soak, "soak", 0, "with --detach, how long a wave must stay healthy before the next starts")
 	return command
 }
 
-func (a *app) push(ctx context.Context, client *apiclient.Client, in api.PlanIn, how waving) error {
+func (a *app) planAndPush(ctx context.Context, client *apiclient.Client, in api.PlanIn, waves waveOptions) error {
 	plan, err := api.DeliveryPlan.Do(ctx, client, in)
 	if err != nil {
 		return err
 	}
 	nothing := api.PushOut{Nodes: []api.NodePush{}}
 	if len(plan.Nodes) == 0 {
-		return a.show(nothing, func() { fmt.Fprintln(a.stdout, "nothing is behind") })
+		return a.printResult(nothing, func() { fmt.Fprintln(a.stdout, "nothing is behind") })
 	}
-	if plan, err = a.leaveOut(plan, a.underWay(ctx, client), in.Behind); err != nil {
+	if plan, err = a.excludeUnpushableNodes(plan, a.pendingRolloutsByNode(ctx, client), in.Behind); err != nil {
 		return err
 	}
 	if len(plan.Nodes) == 0 {
-		return a.show(nothing, func() { fmt.Fprintln(a.stdout, "nothing else is behind") })
+		return a.printResult(nothing, func() { fmt.Fprintln(a.stdout, "nothing else is behind") })
 	}
 	if in.Behind {
-		behind, held := pushable(plan)
+		behind, held := splitHeldBackNodes(plan)
 		if len(behind.Nodes) == 0 {
-			return errors.Join(a.show(held, func() { a.printSizes(held) }), said(exitBlocked))
+			return errors.Join(a.printResult(held, func() { a.printPlanSummary(held) }), silentExit(exitBlocked))
 		}
 		for _, node := range held.Nodes {
 			for _, b := range node.Blocked {
-				a.complain(b.Module+" is held back from "+node.Node+": "+b.Message, cmp.Or(b.Remedy, "mesh plan "+node.Node))
+				a.printError(b.Module+" is held back from "+node.Node+": "+b.Message, cmp.Or(b.Remedy, "mesh plan "+node.Node))
 			}
 		}
 		plan = behind
 	}
-	size, err := how.check(len(plan.Nodes))
+	size, err := waves.resolveWaveSize(len(plan.Nodes))
 	if err != nil {
 		return err
 	}
-	shown := a.printPlan
+	printPlan := a.printPlan
 	if a.yes {
-		shown = a.printSizes
+		printPlan = a.printPlanSummary
 	}
-	if err := a.offer(ctx, func() { shown(plan) }, "push this?"); err != nil {
+	if err := a.confirmPlan(ctx, func() { printPlan(plan) }, "push this?"); err != nil {
 		return err
 	}
-	if how.detach {
-		return a.startRollout(ctx, client, plan, how)
+	if waves.detach {
+		return a.startRollout(ctx, client, plan, waves)
 	}
 	return a.pushWaves(ctx, client, plan, size)
 }
 
-// leaveOut takes nodes that are suspended, or that a rollout is on its way to, out of a plan of what is behind,
-// and says so. By name they are refused.
-func (a *app) leaveOut(plan api.PlanOut, rollouts map[string]string, behind bool) (api.PlanOut, error) {
+// excludeUnpushableNodes removes nodes that are suspended or pending in a rollout from a --behind plan, and
+// reports each one. If the user named such a node explicitly, it returns an error instead.
+func (a *app) excludeUnpushableNodes(plan api.PlanOut, rollouts map[string]string, behind bool) (api.PlanOut, error) {
 	var rest api.PlanOut
 	for _, node := range plan.Nodes {
 		rollout := rollouts[node.Node]
 		switch {
 		case rollout != "" && behind:
-			fmt.Fprintf(a.stderr, "%s is left out: rollout %s is on its way to it\n", node.Node, rollout)
+			fmt.Fprintf(a.stderr, "%s is skipped: it is part of unfinished rollout %s\n", node.Node, rollout)
 		case rollout != "":
-			return rest, &outcome{code: exitBlocked, message: "rollout " + rollout + " is on its way to " + node.Node, hints: []string{"mesh rollout cancel " + rollout + ", or wait for it"}}
+			return rest, &exitError{
+				code: exitBlocked, message: node.Node + " is part of unfinished rollout " + rollout,
+				hints: []string{"mesh rollout cancel " + rollout + ", or wait for it"},
+			}
 		case node.Suspended == "":
 			rest.Nodes = append(rest.Nodes, node)
 		case behind:
-			fmt.Fprintf(a.stderr, "%s is left out: %s\n", node.Node, node.Suspended)
+			fmt.Fprintf(a.stderr, "%s is skipped: %s\n", node.Node, node.Suspended)
 		default:
-			return rest, &outcome{code: exitBlocked, message: node.Node + " is " + node.Suspended, hints: []string{"mesh node resume " + node.Node}}
+			return rest, &exitError{code: exitBlocked, message: node.Node + " is " + node.Suspended, hints: []string{"mesh node resume " + node.Node}}
 		}
 	}
 	return rest, nil
 }
 
-// pushable takes apart the nodes that a push would tell something, and those where all that is
-// left to do is held back: telling them again what they have done would change nothing.
-func pushable(plan api.PlanOut) (behind, held api.PlanOut) {
+// splitHeldBackNodes separates the nodes that a push would change from those whose remaining changes are all
+// held back.
+func splitHeldBackNodes(plan api.PlanOut) (behind, held api.PlanOut) {
 	for _, node := range plan.Nodes {
 		if node.Behind {
 			behind.Nodes = append(behind.Nodes, node)
@@ -124,7 +129,7 @@ func pushable(plan api.PlanOut) (behind, held api.PlanOut) {
 	return behind, held
 }
 
-// watchPush waits for every pushed node to settle, and says what changes on the way.
+// watchPush waits until every pushed node has a final state, and prints progress.
 func (a *app) watchPush(ctx context.Context, client *apiclient.Client, nodes []api.NodePush) ([]api.NodePush, error) {
 	states := map[string]api.NodePush{}
 	generations := map[string]int64{}
@@ -132,11 +137,11 @@ func (a *app) watchPush(ctx context.Context, client *apiclient.Client, nodes []a
 		states[node.Node] = node
 		if node.State == api.NodePushed {
 			generations[node.Node] = node.Generation
-			what := "pushed"
+			status := "pushed"
 			if node.Again {
-				what = "stands; there is nothing new to push"
+				status = "is current; there is nothing new to push"
 			}
-			fmt.Fprintf(a.stderr, "  %s: generation %d %s\n", node.Node, node.Generation, what)
+			fmt.Fprintf(a.stderr, "  %s: generation %d %s\n", node.Node, node.Generation, status)
 		}
 	}
 	collect := func() []api.NodePush {
@@ -148,7 +153,7 @@ func (a *app) watchPush(ctx context.Context, client *apiclient.Client, nodes []a
 	}
 	for len(generations) > 0 {
 		var watched api.DeliveryWatchOut
-		err := a.patiently(ctx, func() (err error) {
+		err := a.retryWhileUnavailable(ctx, func() (err error) {
 			watched, err = api.DeliveryWatch.Do(ctx, client, api.DeliveryWatchIn{Generations: generations})
 			return err
 		})
@@ -169,8 +174,8 @@ func (a *app) watchPush(ctx context.Context, client *apiclient.Client, nodes []a
 	return collect(), nil
 }
 
-// unsettled names the nodes of which it is not known yet what becomes of the push.
-func unsettled(nodes []api.NodePush) string {
+// pendingPushNodes lists the nodes that have not yet reported the result of the push.
+func pendingPushNodes(nodes []api.NodePush) string {
 	var names []string
 	for _, node := range nodes {
 		if node.State == api.NodePushed || node.State == api.PushWaiting {
@@ -185,13 +190,13 @@ func (a *app) printPushed(nodes []api.NodePush) {
 	for _, n := range nodes {
 		rows = append(rows, []string{n.Node, strconv.FormatInt(n.Generation, 10), n.State, orDash(firstLine(n.Message))})
 	}
-	table(a.stdout, "nothing was pushed", []string{"NODE", "GENERATION", "STATE", "NOTE"}, rows)
+	printTable(a.stdout, "nothing was pushed", []string{"NODE", "GENERATION", "STATE", "NOTE"}, rows)
 	for _, n := range nodes {
 		a.printBlocked(n.Blocked)
 	}
 }
 
-func pushExit(nodes []api.NodePush, plan api.PlanOut) int {
+func pushExitCode(nodes []api.NodePush, plan api.PlanOut) int {
 	for _, node := range nodes {
 		if node.State != api.NodeApplied {
 			return exitPartly
@@ -205,15 +210,16 @@ func pushExit(nodes []api.NodePush, plan api.PlanOut) int {
 	return exitDone
 }
 
-// concludePush says what became of a push, and gives the exit code.
-func (a *app) concludePush(states []api.NodePush, plan api.PlanOut, err error) error {
+// reportPushResult prints the result of a push and returns an error that carries the exit code.
+func (a *app) reportPushResult(states []api.NodePush, plan api.PlanOut, err error) error {
 	if errors.Is(err, context.DeadlineExceeded) && len(states) > 0 {
-		a.complain("timed out waiting for "+unsettled(states)+"; a host that is away takes what was pushed when it is back", "mesh node ls shows which hosts have")
+		a.printError("timed out waiting for "+pendingPushNodes(states)+"; an unreachable host applies the push when it reconnects",
+			"mesh node ls shows each node's progress")
 	} else if err != nil {
 		return err
 	}
-	if err := a.show(api.PushOut{Nodes: states}, func() { a.printPushed(states) }); err != nil {
+	if err := a.printResult(api.PushOut{Nodes: states}, func() { a.printPushed(states) }); err != nil {
 		return err
 	}
-	return said(pushExit(states, plan))
+	return silentExit(pushExitCode(states, plan))
 }

@@ -7,79 +7,79 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func TestPushToAHostThatIsDownSaysSoAndExits4(t *testing.T) {
+func TestPushToUnreachableHostExits4(t *testing.T) {
 	m := newMesh(t)
 	m.Join("n1")
-	m.Hold(built("web", "1", nil))
-	m.run("assign", "web", "--node", "n1").exits(exitDone)
-	m.run("plan", "n1").exits(exitDone) // waits for the composition, so that the push need not
-	m.run("push", "--behind", "-y", "--timeout", "3s").exits(exitPartly).
-		says("n1    1           pushed").
-		warns("n1: generation 1 pushed", "mesh: push: timed out waiting for n1; ", "hint: mesh node ls")
+	m.Hold(builtResult("web", "1", nil))
+	m.run("assign", "web", "--node", "n1").wantExit(exitDone)
+	m.run("plan", "n1").wantExit(exitDone) // waits for the composition, so that the push need not
+	m.run("push", "--behind", "-y", "--timeout", "3s").wantExit(exitPartly).
+		wantStdout("n1    1           pushed").
+		wantStderr("n1: generation 1 pushed", "mesh: push: timed out waiting for n1; ", "hint: mesh node ls")
 	if state := m.Node("n1"); state.Pushed != 1 || state.Applied != 0 {
-		t.Errorf("node %+v", state)
+		t.Errorf("node = %+v, want generation 1 pushed but not applied", state)
 	}
 }
 
-func TestPushSaysWhatBecameOfIt(t *testing.T) {
+func TestPushReportsEachNodeResult(t *testing.T) {
 	m := newMesh(t)
 	one, two := m.Join("n1"), m.Join("n2")
-	m.Hold(built("web", "1", nil))
-	m.run("push", "n1", "n2", "-y", "--timeout", "0s").exits(exitTimeout)
-	m.run("assign", "web", "--node", "n1").exits(exitDone).says("web is assigned to n1")
-	m.run("assign", "web", "--node", "n2").exits(exitDone)
+	m.Hold(builtResult("web", "1", nil))
+	m.run("push", "n1", "n2", "-y", "--timeout", "0s").wantExit(exitTimeout)
+	m.run("assign", "web", "--node", "n1").wantExit(exitDone).wantStdout("web is assigned to n1")
+	m.run("assign", "web", "--node", "n2").wantExit(exitDone)
 
-	// Nothing is pushed unasked.
-	m.run("push", "--behind").exits(exitUsage).says("+ create", "container", "web/run").
-		warns("there is no terminal to ask on", "hint: -y does what is shown without asking")
+	// Nothing is pushed without confirmation.
+	m.run("push", "--behind").wantExit(exitUsage).wantStdout("+ create", "container", "web/run").
+		wantStderr("cannot ask for confirmation", "hint: pass -y to skip the confirmation")
 	if state := m.Node("n1"); state.Pushed != 0 {
-		t.Fatalf("generation %d was pushed", state.Pushed)
+		t.Fatalf("generation %d was pushed without confirmation", state.Pushed)
 	}
 
-	listen(one, works)
-	listen(two, func(d schema.Declaration) string {
+	startFakeHost(one, applySucceeds)
+	startFakeHost(two, func(d schema.Declaration) string {
 		if d.Generation == 1 {
 			return "web/run: exit 1"
 		}
 		return ""
 	})
-	m.run("push", "--behind", "-y").exits(exitPartly).says("n1    1           applied  -", "n2    1           failed   web/run: exit 1")
-	out := answer[api.PushOut](m.run("push", "--behind", "-y", "-o", "json").exits(exitDone)).Nodes
+	m.run("push", "--behind", "-y").wantExit(exitPartly).wantStdout("n1    1           applied  -", "n2    1           failed   web/run: exit 1")
+	out := decodeOutput[api.PushOut](m.run("push", "--behind", "-y", "-o", "json").wantExit(exitDone)).Nodes
 	if len(out) != 1 || out[0].Node != "n2" || out[0].State != "applied" || out[0].Generation != 2 {
-		t.Errorf("what failed is not pushed again alone: %+v", out)
+		t.Errorf("second push = %+v, want only n2, applied at generation 2", out)
 	}
-	m.run("push", "--behind", "-y").exits(exitDone).says("nothing is behind")
-	m.run("push", "n9", "-y").exits(exitFailed).warns("there is no node n9", "hint: mesh node ls")
+	m.run("push", "--behind", "-y").wantExit(exitDone).wantStdout("nothing is behind")
+	m.run("push", "n9", "-y").wantExit(exitFailed).wantStderr("node n9 not found", "hint: mesh node ls")
 }
 
 func TestBehindAndPlanExitCodes(t *testing.T) {
 	m := newMesh(t)
 	n := m.Join("n1")
-	listen(n, works)
-	m.Hold(built("web", "1", nil))
+	startFakeHost(n, applySucceeds)
+	m.Hold(builtResult("web", "1", nil))
 	m.Source("web", "1")
-	m.run("assign", "web", "--node", "n1").exits(exitDone)
-	m.run("push", "--behind", "-y").exits(exitDone)
+	m.run("assign", "web", "--node", "n1").wantExit(exitDone)
+	m.run("push", "--behind", "-y").wantExit(exitDone)
 
-	m.run("behind", "--exit-code").exits(exitDone).says("nothing is behind")
-	m.run("plan", "--exit-code").exits(exitDone).says("nothing would change")
-	m.run("plan", "n1", "--exit-code").exits(exitDone).says("n1 (", "0 changes")
+	m.run("behind", "--exit-code").wantExit(exitDone).wantStdout("nothing is behind")
+	m.run("plan", "--exit-code").wantExit(exitDone).wantStdout("nothing would change")
+	m.run("plan", "n1", "--exit-code").wantExit(exitDone).wantStdout("n1 (", "0 changes")
 
 	m.Source("web", "2")
-	m.run("behind", "--exit-code").exits(exitBehind).says("web", hex40("web2")[:12], hex40("web1")[:12], "no node is behind")
-	m.run("behind").exits(exitDone)
-	m.run("why", "web").exits(exitDone).says("behind", "next: mesh build --behind")
+	m.run("behind", "--exit-code").wantExit(exitBehind).wantStdout("web", hex40("web2")[:12], hex40("web1")[:12], "no node is behind")
+	m.run("behind").wantExit(exitDone)
+	m.run("why", "web").wantExit(exitDone).wantStdout("behind", "next: mesh build --behind")
 
-	m.Hold(built("web", "2", nil))
-	m.run("plan", "--exit-code").exits(exitBehind).says("± recreate", "web/run")
-	m.run("plan", "n1", "--exit-code").exits(exitBehind)
-	m.run("plan").exits(exitDone)
-	m.run("behind", "--exit-code").exits(exitBehind).says("no module is behind", "n1    web ", " -> ")
-	behind := answer[api.BehindOut](m.run("behind", "--exit-code", "-o", "json").exits(exitBehind))
+	m.Hold(builtResult("web", "2", nil))
+	m.run("plan", "--exit-code").wantExit(exitBehind).wantStdout("± recreate", "web/run")
+	m.run("plan", "n1", "--exit-code").wantExit(exitBehind)
+	m.run("plan").wantExit(exitDone)
+	m.run("behind", "--exit-code").wantExit(exitBehind).wantStdout("no module is behind", "n1    web ", " -> ")
+	behind := decodeOutput[api.BehindOut](m.run("behind", "--exit-code", "-o", "json").wantExit(exitBehind))
 	if len(behind.Modules) != 0 || len(behind.Nodes) != 1 {
-		t.Errorf("behind %+v", behind)
+		t.Errorf("behind = %+v, want one node and no modules", behind)
 	}
-	m.run("why", "web", "n1").exits(exitDone).says("next: mesh push n1")
-	m.run("push", "--behind", "-y").exits(exitDone)
-	m.run("behind", "--exit-code").exits(exitDone)
+	m.run("why", "web", "n1").wantExit(exitDone).wantStdout("next: mesh push n1")
+	m.run("push", "--behind", "-y").wantExit(exitDone)
+	m.run("behind", "--exit-code").wantExit(exitDone)
 }

@@ -12,31 +12,34 @@ import (
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
 
-// lookPatience is how long a command waits for the catalogue to look at a repository. Most answer within
-// a second; for one that does not, nobody shall wait who wants something else.
-const lookPatience = 10 * time.Second
+// refreshTimeout limits the wait for the catalogue to poll repositories. Most respond within a second, and a
+// slow one must not hold up the command.
+const refreshTimeout = 10 * time.Second
 
 func (a *app) repoRefreshCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "refresh [URL…]", Short: "Look at repositories now (default all), and say what they are at",
+		Use:     "refresh [URL…]",
+		Short:   "Poll repositories for new commits now (default all)",
+		Example: "  mesh repo refresh\n  mesh repo refresh https://git.example.org/shop.git",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.ask(cmd, func(ctx context.Context, client *apiclient.Client) error {
-				before, err := watched(ctx, client, args)
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
+				before, err := selectRepositories(ctx, client, args)
 				if err != nil {
 					return err
 				}
-				now, err := a.look(ctx, client, before)
+				refreshed, err := a.refreshRepositories(ctx, client, before)
 				if err != nil {
 					return err
 				}
-				return a.show(api.RepositoryListOut{Repositories: now}, func() { a.printRepositories(now) })
+				return a.printResult(api.RepositoryListOut{Repositories: refreshed}, func() { a.printRepositories(refreshed) })
 			})
 		},
 	}
 }
 
-// watched gives the repositories of these addresses, or every one that is not suspended.
-func watched(ctx context.Context, client *apiclient.Client, urls []string) ([]api.Repository, error) {
+// selectRepositories returns the repositories with the given URLs or, if urls is empty, all that are not
+// suspended.
+func selectRepositories(ctx context.Context, client *apiclient.Client, urls []string) ([]api.Repository, error) {
 	if len(urls) == 0 {
 		all, err := api.RepositoryList.Do(ctx, client, api.None{})
 		return slices.DeleteFunc(all.Repositories, func(r api.Repository) bool { return r.State == api.RepositorySuspended }), err
@@ -52,63 +55,63 @@ func watched(ctx context.Context, client *apiclient.Client, urls []string) ([]ap
 	return named, nil
 }
 
-// look has the catalogue look at repositories, and gives them as they are then.
-func (a *app) look(ctx context.Context, client *apiclient.Client, before []api.Repository) ([]api.Repository, error) {
+// refreshRepositories asks the catalogue to poll the repositories and returns their new state.
+func (a *app) refreshRepositories(ctx context.Context, client *apiclient.Client, before []api.Repository) ([]api.Repository, error) {
 	for _, r := range before {
 		if _, err := api.RepositoryRefresh.Do(ctx, client, api.RepositoryRef{URL: r.URL}); err != nil {
 			return before, err
 		}
 	}
-	return a.awaitLook(ctx, client, before)
+	return a.awaitRefresh(ctx, client, before)
 }
 
-// awaitLook waits until the catalogue has looked at each repository since it was as in before: for
-// [lookPatience], and not at all where no catalogue runs or a repository is suspended.
-func (a *app) awaitLook(ctx context.Context, client *apiclient.Client, before []api.Repository) ([]api.Repository, error) {
+// awaitRefresh waits up to [refreshTimeout] for the catalogue to poll each repository in before again. It
+// does not wait for suspended repositories, or if no catalogue is running.
+func (a *app) awaitRefresh(ctx context.Context, client *apiclient.Client, before []api.Repository) ([]api.Repository, error) {
 	behind, err := api.ModuleBehind.Do(ctx, client, api.None{})
 	if err != nil {
 		return before, err
 	}
-	a.warnOfCatalogue(behind.Catalogue)
-	for deadline := time.Now().Add(lookPatience); ; {
+	a.warnIfCatalogueDown(behind.Catalogue)
+	for deadline := time.Now().Add(refreshTimeout); ; {
 		all, err := api.RepositoryList.Do(ctx, client, api.None{})
 		if err != nil {
 			return before, err
 		}
-		now := make([]api.Repository, 0, len(before))
+		refreshed := make([]api.Repository, 0, len(before))
 		waiting := false
 		for _, old := range before {
 			if i := slices.IndexFunc(all.Repositories, func(r api.Repository) bool { return r.URL == old.URL }); i >= 0 {
 				r := all.Repositories[i]
-				now = append(now, r)
+				refreshed = append(refreshed, r)
 				waiting = waiting || r.State != api.RepositorySuspended && r.LastChecked.Equal(old.LastChecked)
 			}
 		}
 		if !waiting || behind.Catalogue.State != api.CatalogueOK || time.Now().After(deadline) {
-			return now, nil
+			return refreshed, nil
 		}
 		select {
 		case <-ctx.Done():
-			return now, ctx.Err()
+			return refreshed, ctx.Err()
 		case <-time.After(100 * time.Millisecond):
 		}
 	}
 }
 
-// lookBeforeBuilding has the catalogue look at every repository, since a commit of this minute may not have
-// been seen yet. It says whether it did: who may not ask for a look is told what the last one found.
-func (a *app) lookBeforeBuilding(ctx context.Context, client *apiclient.Client) bool {
-	all, err := watched(ctx, client, nil)
+// refreshBeforeBuild polls all repositories to pick up very recent commits, and reports whether it succeeded.
+// Errors are ignored, so an operator without permission to refresh gets the result of the last poll.
+func (a *app) refreshBeforeBuild(ctx context.Context, client *apiclient.Client) bool {
+	all, err := selectRepositories(ctx, client, nil)
 	if err != nil || len(all) == 0 {
 		return false
 	}
-	_, err = a.look(ctx, client, all)
+	_, err = a.refreshRepositories(ctx, client, all)
 	return err == nil
 }
 
-// sayWhenLooked tells a person, who may have committed just now, that this is known a little later.
-func (a *app) sayWhenLooked() {
-	if a.interactive() && a.output != "json" {
-		fmt.Fprintln(a.stderr, "hint: new commits are looked for about once a minute; mesh repo refresh looks now")
+// printPollHint reminds an interactive user that a recent commit may not have been detected yet.
+func (a *app) printPollHint() {
+	if a.isInteractive() && a.output != "json" {
+		fmt.Fprintln(a.stderr, "hint: repositories are polled about once a minute; mesh repo refresh polls them now")
 	}
 }

@@ -7,31 +7,32 @@ import (
 	"github.com/mesh-control/mesh/catalogue"
 )
 
-// A commit is looked for when somebody asks for what is behind to be built, and not an hour later.
-func TestABuildOfWhatIsBehindSeesACommitOfThisMinute(t *testing.T) {
+// build --behind must find a new commit without waiting for the hourly poll.
+func TestBuildBehindRefreshesRepositories(t *testing.T) {
 	const token = "canary-token-of-the-hour"
-	p := newPrivate(t)
+	p := newPipelineFixture(t)
 	f := newForge(t, p.repo, token)
-	p.catalogueWith(t.TempDir(), func(c *catalogue.Config) { c.Poll = time.Hour })
-	p.builder("n1")
+	p.startCatalogueWith(t.TempDir(), func(c *catalogue.Config) { c.Poll = time.Hour })
+	p.startBuilder("n1")
 
-	p.command("repo", "add", f.url).exits(exitDone).says("could not be read yet").warns("AuthenticationFailed", "mesh repo credential "+f.url)
-	p.command("repo", "credential", f.url, "--token-file", file(t, token+"\n")).exits(exitDone)
-	p.state(f.url, "ok")
-	p.command("repo", "add", f.url).exits(exitDone).says("is watched: 1 module at commit ")
-	p.command("build", "--behind").exits(exitDone).says("built ")
-	p.command("build", "--behind").exits(exitDone).says("nothing is behind")
+	p.runRecorded("repo", "add", f.url).wantExit(exitDone).wantStdout("could not be read yet").
+		wantStderr("AuthenticationFailed", "mesh repo credential "+f.url)
+	p.runRecorded("repo", "credential", f.url, "--token-file", writeTempFile(t, token+"\n")).wantExit(exitDone)
+	p.waitForState(f.url, "ok")
+	p.runRecorded("repo", "add", f.url).wantExit(exitDone).wantStdout("is watched: 1 module at commit ")
+	p.runRecorded("build", "--behind").wantExit(exitDone).wantStdout("built ")
+	p.runRecorded("build", "--behind").wantExit(exitDone).wantStdout("nothing is behind")
 
 	p.commit("second")
-	p.command("build", "--behind").exits(exitDone).says("built ")
+	p.runRecorded("build", "--behind").wantExit(exitDone).wantStdout("built ")
 	p.commit("third")
-	p.command("behind").exits(exitDone).says("nothing is behind")
-	p.command("repo", "refresh").exits(exitDone).says(f.url, "ok")
-	before := p.state(f.url, "ok").LastChecked
-	p.command("repo", "refresh", f.url).exits(exitDone)
-	if !p.state(f.url, "ok").LastChecked.After(before) {
-		t.Error("a look that finds nothing new is not written down, and whoever asked for it waits in vain")
+	p.runRecorded("behind").wantExit(exitDone).wantStdout("nothing is behind")
+	p.runRecorded("repo", "refresh").wantExit(exitDone).wantStdout(f.url, "ok")
+	before := p.waitForState(f.url, "ok").LastChecked
+	p.runRecorded("repo", "refresh", f.url).wantExit(exitDone)
+	if !p.waitForState(f.url, "ok").LastChecked.After(before) {
+		t.Error("LastChecked did not advance after a refresh without changes")
 	}
-	p.command("behind").exits(exitDone).says("source changed")
-	p.command("repo", "refresh", f.url, f.url+"x").exits(exitFailed).warns("no repository " + f.url + "x is watched")
+	p.runRecorded("behind").wantExit(exitDone).wantStdout("source changed")
+	p.runRecorded("repo", "refresh", f.url, f.url+"x").wantExit(exitFailed).wantStderr("repository " + f.url + "x is not watched")
 }

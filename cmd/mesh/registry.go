@@ -24,59 +24,65 @@ func (a *app) registryCommand() *cobra.Command {
 func (a *app) registryIssueCommand() *cobra.Command {
 	in := api.NodeRef{}
 	command := &cobra.Command{
-		Use: "issue --node NODE", Short: "Make the registry module's certificate and keys and seal them to the node", Args: cobra.NoArgs,
+		Use:     "issue --node NODE",
+		Short:   "Create the registry module's certificate and keys and seal them to the node",
+		Example: "  mesh registry issue --node n2",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return answered(a, cmd, api.RegistryIssue, in, func(out api.Registry) {
-				fmt.Fprintf(a.stdout, "%s is issued and will answer at %s; nothing secret is shown\n", out.Name, out.URL)
+			return callAndPrint(a, cmd, api.RegistryIssue, in, func(out api.Registry) {
+				fmt.Fprintf(a.stdout, "issued credentials for %s, which will listen at %s\n", out.Name, out.URL)
 			})
 		},
 	}
-	nodeFlag(command, &in.Node)
+	addRequiredNodeFlag(command, &in.Node)
 	return command
 }
 
 func (a *app) registryListCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "ls", Short: "Every registry, who fetches from it, and what was copied to it", Args: cobra.NoArgs,
+		Use:     "ls",
+		Short:   "List the mesh's registries, the nodes that pull from them and their copy status",
+		Example: "  mesh registry ls",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return answered(a, cmd, api.RegistryList, api.None{}, func(out api.RegistryListOut) {
+			return callAndPrint(a, cmd, api.RegistryList, api.None{}, func(out api.RegistryListOut) {
 				rows := make([][]string, 0, len(out.Registries))
 				for _, r := range out.Registries {
 					use := "-"
 					if r.InUse {
 						use = "in use"
 					}
-					rows = append(rows, []string{r.Name, r.URL, use, orDash(strings.Join(r.Told, ", ")), copyLine(r)})
+					rows = append(rows, []string{r.Name, r.URL, use, orDash(strings.Join(r.Told, ", ")), describeCopyStatus(r)})
 				}
-				table(a.stdout, "no registry", []string{"REGISTRY", "ADDRESS", "USE", "NODES FETCHING", "COPY"}, rows)
+				printTable(a.stdout, "no registry", []string{"REGISTRY", "ADDRESS", "USE", "NODES FETCHING", "COPY"}, rows)
 			})
 		},
 	}
 }
 
-// copyLine is the copy to a registry in a few words. One that is used after the one before was
-// lost has nothing copied to it: it is its own source.
-func copyLine(r api.Registry) string {
+// describeCopyStatus summarizes the copy to a registry. After move --lost nothing is copied, and the registry
+// is recorded as its own source.
+func describeCopyStatus(r api.Registry) string {
 	c := r.Copy
 	switch {
 	case c == nil:
 		return "-"
 	case c.From == r.Name && c.State == api.CopyDone:
-		return "used as it was, " + ago(c.Completed)
+		return "adopted without copying, " + timeAgo(c.Completed)
 	case c.From == r.Name && c.Total == 0:
-		return "sees what it has"
+		return "listing its contents"
 	case c.State == api.CopyDone:
-		return fmt.Sprintf("all of %s, %s", c.From, ago(c.Completed))
+		return fmt.Sprintf("all of %s, %s", c.From, timeAgo(c.Completed))
 	case c.State == api.CopyWaiting:
-		return "waits: " + firstLine(c.Message)
+		return "waiting: " + firstLine(c.Message)
 	case c.Total == 0:
-		return "sees what " + c.From + " has"
+		return "listing the contents of " + c.From
 	}
-	return fmt.Sprintf("%d of %d manifests of %s, %s sent", c.Done, c.Total, c.From, size(c.Bytes))
+	return fmt.Sprintf("%d of %d manifests of %s, %s sent", c.Done, c.Total, c.From, formatBytes(c.Bytes))
 }
 
-// size is a number of bytes as people read it.
-func size(bytes int64) string {
+// formatBytes formats a size in decimal units.
+func formatBytes(bytes int64) string {
 	const unit = 1000
 	value, name := float64(bytes), "B"
 	for _, next := range []string{"kB", "MB", "GB", "TB"} {
@@ -88,32 +94,38 @@ func size(bytes int64) string {
 	return fmt.Sprintf("%.3g %s", value, name)
 }
 
-const toHelp = "The other registry is named by its node; foundation is the one that the mesh was raised on."
+const targetRegistryHelp = "Identify the target registry by its node, or as foundation for the one that mesh-genesis installed."
 
 func (a *app) registryCopyCommand() *cobra.Command {
 	in := api.RegistryCopyIn{}
 	command := &cobra.Command{
-		Use: "copy --to NODE", Short: "Bring everything to another registry, as a backup", Args: cobra.NoArgs,
-		Long: "Bring everything that the registry in use holds to another one, and go on using the first.\n" +
-			"What is there already is not sent again.\n\n" + toHelp,
+		Use:   "copy --to NODE",
+		Short: "Copy the active registry's contents to another registry, as a backup",
+		Long: "Copy the active registry's contents to another registry without switching to it. Content that\n" +
+			"the target already has is skipped.\n\n" + targetRegistryHelp,
+		Example: "  mesh registry copy --to n2",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.ask(cmd, func(ctx context.Context, client *apiclient.Client) error { return a.copyRegistry(ctx, client, in) })
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error { return a.copyRegistry(ctx, client, in) })
 		},
 	}
-	toFlag(command, &in.To)
+	addTargetRegistryFlag(command, &in.To)
 	return command
 }
 
 func (a *app) registryMoveCommand() *cobra.Command {
 	in := api.RegistryCopyIn{Use: true}
 	command := &cobra.Command{
-		Use: "move --to NODE [--lost]", Short: "Bring everything to another registry, and use that one", Args: cobra.NoArgs,
-		Long: "Bring everything that the registry in use holds to another one, and use that from then on.\n" +
-			"Nodes take it with their next push; until then the first has to stay.\n\n" + toHelp,
+		Use:   "move --to NODE [--lost]",
+		Short: "Copy the active registry's contents to another registry and switch to it",
+		Long: "Copy the active registry's contents to another registry and switch to it. Nodes switch at their\n" +
+			"next push, so keep the old registry running until then.\n\n" + targetRegistryHelp,
+		Example: "  mesh registry move --to n2",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.ask(cmd, func(ctx context.Context, client *apiclient.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
 				if in.Lost {
-					if err := a.confirm(ctx, "use the registry of "+in.To+" as it is, without what only the lost one had?"); err != nil {
+					if err := a.confirm(ctx, "switch to the registry on "+in.To+", abandoning content that only the lost registry had?"); err != nil {
 						return err
 					}
 				}
@@ -121,13 +133,13 @@ func (a *app) registryMoveCommand() *cobra.Command {
 			})
 		},
 	}
-	toFlag(command, &in.To)
-	command.Flags().BoolVar(&in.Lost, "lost", false, "the registry in use is gone: copy nothing, use the other as it is")
+	addTargetRegistryFlag(command, &in.To)
+	command.Flags().BoolVar(&in.Lost, "lost", false, "switch without copying, because the active registry is lost")
 	return command
 }
 
-func toFlag(command *cobra.Command, to *string) {
-	command.Flags().StringVar(to, "to", "", "the other registry's node (required)")
+func addTargetRegistryFlag(command *cobra.Command, to *string) {
+	command.Flags().StringVar(to, "to", "", "node of the target registry (required)")
 	command.Args = func(cmd *cobra.Command, args []string) error {
 		if *to == "" {
 			return errors.New("--to is missing")
@@ -137,68 +149,71 @@ func toFlag(command *cobra.Command, to *string) {
 }
 
 func (a *app) copyRegistry(ctx context.Context, client *apiclient.Client, in api.RegistryCopyIn) error {
-	asked, err := api.RegistryCopyStart.Do(ctx, client, in)
+	target, err := api.RegistryCopyStart.Do(ctx, client, in)
 	if err != nil {
 		return err
 	}
-	ended, err := a.watchCopy(ctx, client, asked)
+	finished, err := a.watchCopy(ctx, client, target)
 	if errors.Is(err, context.DeadlineExceeded) {
-		return &outcome{code: exitTimeout, message: "the copy to " + asked.Name + " goes on", hints: []string{"mesh registry ls shows how far it is"}}
+		return &exitError{
+			code: exitTimeout, message: "timed out; the copy to " + target.Name + " continues in the background",
+			hints: []string{"mesh registry ls shows its progress"},
+		}
 	}
 	if err != nil {
 		return err
 	}
-	err = a.show(ended, func() {
+	err = a.printResult(finished, func() {
 		if in.Use {
-			fmt.Fprintf(a.stdout, "the mesh uses %s; mesh push --behind tells every node\n", ended.Name)
+			fmt.Fprintf(a.stdout, "the mesh uses %s; mesh push --behind updates every node\n", finished.Name)
 		} else {
-			fmt.Fprintf(a.stdout, "%s has everything that %s has\n", ended.Name, ended.Copy.From)
+			fmt.Fprintf(a.stdout, "%s has everything that %s has\n", finished.Name, finished.Copy.From)
 		}
 	})
-	if err != nil || len(ended.Copy.Missing) == 0 {
+	if err != nil || len(finished.Copy.Missing) == 0 {
 		return err
 	}
-	for _, missing := range ended.Copy.Missing {
+	for _, missing := range finished.Copy.Missing {
 		fmt.Fprintln(a.stderr, "  missing: "+missing)
 	}
-	return &outcome{
-		code: exitPartly, message: count(len(ended.Copy.Missing), "thing") + " could not be had any more",
-		hints: []string{"mesh build MODULE makes one anew"},
+	return &exitError{
+		code: exitPartly, message: pluralize(len(finished.Copy.Missing), "item") + " missing from the registry",
+		hints: []string{"mesh build MODULE rebuilds a module's artifacts"},
 	}
 }
 
-// watchCopy waits until a copy has ended, and says how far it is.
-func (a *app) watchCopy(ctx context.Context, client *apiclient.Client, asked api.Registry) (api.Registry, error) {
-	said := ""
+// watchCopy prints a copy's progress until it finishes.
+func (a *app) watchCopy(ctx context.Context, client *apiclient.Client, target api.Registry) (api.Registry, error) {
+	lastLine := ""
 	for {
 		var out api.RegistryListOut
-		err := a.patiently(ctx, func() (err error) {
+		err := a.retryWhileUnavailable(ctx, func() (err error) {
 			out, err = api.RegistryList.Do(ctx, client, api.None{})
 			return err
 		})
 		if err != nil {
-			return asked, err
+			return target, err
 		}
 		found := false
 		for _, r := range out.Registries {
-			if r.Name != asked.Name || r.Copy == nil {
+			if r.Name != target.Name || r.Copy == nil {
 				continue
 			}
 			found = true
 			if r.Copy.State == api.CopyDone {
 				return r, nil
 			}
-			if line := copyLine(r); line != said {
-				said = line
+			if line := describeCopyStatus(r); line != lastLine {
+				lastLine = line
 				fmt.Fprintf(a.stderr, "  %s: %s\n", r.Name, line)
 			}
 		}
 		if !found {
-			return asked, fmt.Errorf("%s was taken away meanwhile", asked.Name)
+			return target, fmt.Errorf("%s was removed during the copy", target.Name)
 		}
 		select {
 		case <-ctx.Done():
-			return asked, ctx.Err()
+			return target, ctx.Err()
 		case <-time.After(time.Second):
 		}
 	}

@@ -15,18 +15,20 @@ import (
 
 func (a *app) registryImportCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "import PATH NAME", Short: "Import a local image under a name that FROM and upstream can use", Args: cobra.ExactArgs(2),
+		Use:   "import PATH NAME",
+		Short: "Import a local image under a name that FROM and upstream can use",
 		Long: `Import a local image under a name that FROM and upstream can use. PATH is an OCI layout, as a
 directory or a tar, or the output of docker save. The image replaces an earlier one of that name,
 and takes precedence over a public one. Built modules get it with mesh build --no-cache MODULE.`,
 		Example: "  docker save node:22 -o node.tar\n  mesh registry import node.tar node:22",
+		Args:    cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			image, err := await(cmd.Context(), a, args[0], func() (*imagefile.Image, error) { return imagefile.Open(args[0]) })
+			image, err := awaitRead(cmd.Context(), a, args[0], func() (*imagefile.Image, error) { return imagefile.Open(args[0]) })
 			if err != nil {
 				return err
 			}
 			defer image.Close()
-			return a.ask(cmd, func(ctx context.Context, client *apiclient.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
 				return a.importImage(ctx, client, image, args[1])
 			})
 		},
@@ -35,7 +37,7 @@ and takes precedence over a public one. Built modules get it with mesh build --n
 
 func (a *app) importImage(ctx context.Context, client *apiclient.Client, image *imagefile.Image, name string) error {
 	for i, blob := range image.Blobs {
-		fmt.Fprintf(a.stderr, "  uploading blob %d of %d, %s\n", i+1, len(image.Blobs), size(blob.Content.Size()))
+		fmt.Fprintf(a.stderr, "  uploading blob %d of %d, %s\n", i+1, len(image.Blobs), formatBytes(blob.Content.Size()))
 		if err := a.uploadBlob(ctx, client, name, blob); err != nil {
 			return err
 		}
@@ -44,11 +46,11 @@ func (a *app) importImage(ctx context.Context, client *apiclient.Client, image *
 	if err != nil {
 		return err
 	}
-	return a.show(mapping, func() { fmt.Fprintf(a.stdout, "%s is mapped to %s\n", mapping.Name, mapping.Digest) })
+	return a.printResult(mapping, func() { fmt.Fprintf(a.stdout, "%s is mapped to %s\n", mapping.Name, mapping.Digest) })
 }
 
 func (a *app) uploadBlob(ctx context.Context, client *apiclient.Client, name string, blob imagefile.Blob) error {
-	content := &telling{Reader: blob.Content, last: time.Now(), tell: func(n int64) { fmt.Fprintf(a.stderr, "    %s so far\n", size(n)) }}
+	content := &progressReader{Reader: blob.Content, last: time.Now(), report: func(n int64) { fmt.Fprintf(a.stderr, "    %s so far\n", formatBytes(n)) }}
 	left := blob.Content.Size()
 	buffer := make([]byte, min(left, api.ImageChunkSize))
 	for in := (api.ImageChunkIn{Name: name, Digest: blob.Digest}); !in.Last; left -= int64(len(in.Data)) {
@@ -67,14 +69,17 @@ func (a *app) uploadBlob(ctx context.Context, client *apiclient.Client, name str
 
 func (a *app) registryMappingsCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "mappings", Short: "List the image names that resolve to local images", Args: cobra.NoArgs,
+		Use:     "mappings",
+		Short:   "List the image names that resolve to local images",
+		Example: "  mesh registry mappings",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return answered(a, cmd, api.ImageMappings, api.None{}, func(out api.ImageMappingsOut) {
+			return callAndPrint(a, cmd, api.ImageMappings, api.None{}, func(out api.ImageMappingsOut) {
 				var rows [][]string
 				for _, mapping := range out.Mappings {
 					rows = append(rows, []string{mapping.Name, shortHashes(mapping.Digest)})
 				}
-				table(a.stdout, "no mappings", []string{"NAME", "DIGEST"}, rows)
+				printTable(a.stdout, "no mappings", []string{"NAME", "DIGEST"}, rows)
 			})
 		},
 	}
@@ -82,18 +87,21 @@ func (a *app) registryMappingsCommand() *cobra.Command {
 
 func (a *app) registryUnmapCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "unmap NAME", Short: "Remove a mapping, so that later builds use the public image", Args: cobra.ExactArgs(1),
+		Use:     "unmap NAME",
+		Short:   "Remove a mapping, so that later builds use the public image",
 		Example: "  mesh registry unmap golang:1.26",
+		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.ask(cmd, func(ctx context.Context, client *apiclient.Client) error {
-				fmt.Fprintf(a.stderr, "later builds will use the public %s, or fail if there is none; a database image must be compatible with the existing data\n", args[0])
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
+				fmt.Fprintf(a.stderr, "later builds will use the public %s, or fail if there is none; a database image must be compatible with the existing data\n",
+					args[0])
 				if err := a.confirm(ctx, "remove the mapping?"); err != nil {
 					return err
 				}
 				if _, err := api.ImageUnmap.Do(ctx, client, api.ImageRef{Name: args[0]}); err != nil {
 					return err
 				}
-				return a.did("%s is no longer mapped", args[0])
+				return a.printDone("%s is no longer mapped", args[0])
 			})
 		},
 	}

@@ -39,20 +39,20 @@ func TestRegistryImportListAndUnmap(t *testing.T) {
 
 	client := store.Client(t)
 	for reference, path := range map[string]string{"local.mesh/base": saved, "127.0.0.1:1/base:1": string(dir)} {
-		mapping := answer[api.ImageMapping](m.run("registry", "import", path, reference, "-o", "json").exits(exitDone))
+		mapping := decodeOutput[api.ImageMapping](m.run("registry", "import", path, reference, "-o", "json").wantExit(exitDone))
 		base, err := client.KeepBase(t.Context(), reference, nil)
 		if err != nil || base.Digest != mapping.Digest {
 			t.Fatalf("FROM %s = %+v, %v, want %s", reference, base, err, mapping.Digest)
 		}
 		check(registrytest.Pull(t.Context(), client, base.Repository, base.Digest))
 	}
-	m.run("registry", "import", string(dir), "127.0.0.1:1/base:1").exits(exitDone).says("is mapped to")
-	m.run("registry", "import", string(dir), "registry.mesh/modules/a/b:1").warns("reserved")
-	m.run("registry", "mappings").exits(exitDone).says("local.mesh/base:latest", "127.0.0.1:1/base:1")
-	m.run("registry", "unmap", "local.mesh/base").exits(exitUsage)
-	m.run("registry", "unmap", "local.mesh/base", "-y").exits(exitDone)
-	m.run("registry", "unmap", "local.mesh/base", "-y").exits(exitFailed).warns("is not mapped")
+	m.run("registry", "import", string(dir), "127.0.0.1:1/base:1").wantExit(exitDone).wantStdout("is mapped to")
+	m.run("registry", "import", string(dir), "registry.mesh/modules/a/b:1").wantStderr("reserved")
+	m.run("registry", "mappings").wantExit(exitDone).wantStdout("local.mesh/base:latest", "127.0.0.1:1/base:1")
+	m.run("registry", "unmap", "local.mesh/base").wantExit(exitUsage)
+	m.run("registry", "unmap", "local.mesh/base", "-y").wantExit(exitDone)
+	m.run("registry", "unmap", "local.mesh/base", "-y").wantExit(exitFailed).wantStderr("is not mapped")
 
 	check(os.Truncate(saved, 1<<20))
-	m.run("registry", "import", saved, "local.mesh/cut:1").exits(exitFailed).warns(saved, "not a complete tar file")
+	m.run("registry", "import", saved, "local.mesh/cut:1").wantExit(exitFailed).wantStderr(saved, "not a complete tar file")
 }

@@ -16,20 +16,22 @@ import (
 func (a *app) registryLoginCommand() *cobra.Command {
 	var user, file string
 	command := &cobra.Command{
-		Use: "login HOST --user USER [--password-file FILE]", Short: "Store a login for private base and upstream images", Args: cobra.ExactArgs(1),
+		Use:   "login HOST --user USER [--password-file FILE]",
+		Short: "Store a login for private base and upstream images",
 		Long: `Store a login for private base and upstream images. The password or token is read from the
 terminal, standard input or a file. Builds of every repository can pull with it.`,
 		Example: "  mesh registry login ghcr.io --user ci < token.txt",
+		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if user == "" {
-				return usage("--user is missing")
+				return usageError("--user is missing")
 			}
 			password, err := a.readPassword(cmd.Context(), file)
 			if err != nil {
 				return err
 			}
 			in := api.RegistryLoginIn{Host: args[0], User: user, Password: strings.TrimRight(string(password), "\r\n")}
-			return answered(a, cmd, api.RegistryLogin, in, func(out api.RegistryHostRef) {
+			return callAndPrint(a, cmd, api.RegistryLogin, in, func(out api.RegistryHostRef) {
 				fmt.Fprintf(a.stdout, "stored the login for %s; it is first tried when an image is needed\n", out.Host)
 			})
 		},
@@ -39,10 +41,10 @@ terminal, standard input or a file. Builds of every repository can pull with it.
 	return command
 }
 
-// readPassword is secretValue, except that it prompts without echo on a terminal.
+// readPassword is like readSecretValue, but prompts without echo on a terminal.
 func (a *app) readPassword(ctx context.Context, file string) ([]byte, error) {
-	if file != "" || !a.interactive() {
-		return a.secretValue(ctx, file)
+	if file != "" || !a.isInteractive() {
+		return a.readSecretValue(ctx, file)
 	}
 	fd := int(a.stdin.(*os.File).Fd())
 	state, err := term.GetState(fd)
@@ -52,14 +54,17 @@ func (a *app) readPassword(ctx context.Context, file string) ([]byte, error) {
 	defer func() { _ = term.Restore(fd, state) }() // also after an interrupt
 	fmt.Fprint(a.stderr, "password: ")
 	defer fmt.Fprintln(a.stderr)
-	return await(ctx, a, "the password", func() ([]byte, error) { return term.ReadPassword(fd) })
+	return awaitRead(ctx, a, "the password", func() ([]byte, error) { return term.ReadPassword(fd) })
 }
 
 func (a *app) registryLogoutCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "logout HOST", Short: "Remove a registry's login", Args: cobra.ExactArgs(1),
+		Use:     "logout HOST",
+		Short:   "Remove a registry's login",
+		Example: "  mesh registry logout ghcr.io",
+		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return answered(a, cmd, api.RegistryLogout, api.RegistryHostRef{Host: args[0]}, func(out api.RegistryHostRef) {
+			return callAndPrint(a, cmd, api.RegistryLogout, api.RegistryHostRef{Host: args[0]}, func(out api.RegistryHostRef) {
 				fmt.Fprintf(a.stdout, "removed the login for %s\n", out.Host)
 			})
 		},
@@ -69,25 +74,27 @@ func (a *app) registryLogoutCommand() *cobra.Command {
 func (a *app) registryMirrorCommand() *cobra.Command {
 	var remove bool
 	command := &cobra.Command{
-		Use: "mirror HOST MIRROR | mirror HOST --remove", Short: "Try a mirror before an outside registry", Args: cobra.RangeArgs(1, 2),
+		Use:     "mirror HOST MIRROR | mirror HOST --remove",
+		Short:   "Set or remove a mirror that is tried before an outside registry",
 		Example: "  mesh registry mirror docker.io harbor.example.org/hub",
+		Args:    cobra.RangeArgs(1, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			in := api.RegistryMirrorIn{Host: args[0]}
 			if len(args) == 2 {
 				in.Mirror = args[1]
 			}
 			if remove == (in.Mirror != "") {
-				return usage("give either a mirror or --remove")
+				return usageError("specify either a mirror or --remove")
 			}
-			return a.ask(cmd, func(ctx context.Context, client *apiclient.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
 				out, err := api.RegistryMirror.Do(ctx, client, in)
 				if err != nil {
 					return err
 				}
 				if remove {
-					return a.did("removed the mirror of %s", out.Host)
+					return a.printDone("removed the mirror of %s", out.Host)
 				}
-				return a.did("%s is tried before %s", in.Mirror, out.Host)
+				return a.printDone("%s is tried before %s", in.Mirror, out.Host)
 			})
 		},
 	}
@@ -97,14 +104,17 @@ func (a *app) registryMirrorCommand() *cobra.Command {
 
 func (a *app) registryHostsCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "hosts", Short: "List the outside registries that have a login or a mirror", Args: cobra.NoArgs,
+		Use:     "hosts",
+		Short:   "List the outside registries that have a login or a mirror",
+		Example: "  mesh registry hosts",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return answered(a, cmd, api.RegistryHosts, api.None{}, func(out api.RegistryHostsOut) {
+			return callAndPrint(a, cmd, api.RegistryHosts, api.None{}, func(out api.RegistryHostsOut) {
 				var rows [][]string
 				for _, h := range out.Hosts {
 					rows = append(rows, []string{h.Host, orDash(h.User), orDash(h.Mirror)})
 				}
-				table(a.stdout, "no logins or mirrors", []string{"HOST", "USER", "MIRROR"}, rows)
+				printTable(a.stdout, "no logins or mirrors", []string{"HOST", "USER", "MIRROR"}, rows)
 			})
 		},
 	}

@@ -12,25 +12,31 @@ import (
 func (a *app) repoSecretCommand() *cobra.Command {
 	command := &cobra.Command{Use: "secret", Short: "Manage the secrets that a repository's builds can use"}
 	remove := &cobra.Command{
-		Use: "rm URL NAME", Short: "Revoke a build secret", Args: cobra.ExactArgs(2),
+		Use:     "rm URL NAME",
+		Short:   "Revoke a build secret",
+		Example: "  mesh repo secret rm https://git.example.org/shop.git npmrc",
+		Args:    cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.ask(cmd, func(ctx context.Context, client *apiclient.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
 				if _, err := api.BuildSecretRemove.Do(ctx, client, api.BuildSecretRef{URL: args[0], Name: args[1]}); err != nil {
 					return err
 				}
-				return a.did("removed build secret %s of %s", args[1], args[0])
+				return a.printDone("removed build secret %s of %s", args[1], args[0])
 			})
 		},
 	}
 	list := &cobra.Command{
-		Use: "ls URL", Short: "List a repository's build secrets, without their values", Args: cobra.ExactArgs(1),
+		Use:     "ls URL",
+		Short:   "List a repository's build secrets, without their values",
+		Example: "  mesh repo secret ls https://git.example.org/shop.git",
+		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return answered(a, cmd, api.BuildSecretList, api.RepositoryRef{URL: args[0]}, func(out api.BuildSecretsOut) {
+			return callAndPrint(a, cmd, api.BuildSecretList, api.RepositoryRef{URL: args[0]}, func(out api.BuildSecretsOut) {
 				var rows [][]string
 				for _, secret := range out.Secrets {
-					rows = append(rows, []string{secret.Name, ago(secret.Set), secret.SetBy})
+					rows = append(rows, []string{secret.Name, timeAgo(secret.Set), secret.SetBy})
 				}
-				table(a.stdout, "no build secrets", []string{"SECRET", "SET", "BY"}, rows)
+				printTable(a.stdout, "no build secrets", []string{"SECRET", "SET", "BY"}, rows)
 			})
 		},
 	}
@@ -41,18 +47,20 @@ func (a *app) repoSecretCommand() *cobra.Command {
 func (a *app) repoSecretSetCommand() *cobra.Command {
 	var file string
 	command := &cobra.Command{
-		Use: "set URL NAME [--file FILE]", Short: "Grant a build secret; the value comes from standard input or a file", Args: cobra.ExactArgs(2),
+		Use:     "set URL NAME [--file FILE]",
+		Short:   "Grant a build secret; the value comes from standard input or a file",
 		Example: "  mesh repo secret set https://git.example.org/shop.git npmrc --file ~/.npmrc",
+		Args:    cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			value, err := a.secretValue(cmd.Context(), file)
+			value, err := a.readSecretValue(cmd.Context(), file)
 			if err != nil {
 				return err
 			}
-			return a.ask(cmd, func(ctx context.Context, client *apiclient.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
 				if _, err := api.BuildSecretSet.Do(ctx, client, api.BuildSecretIn{URL: args[0], Name: args[1], Value: value}); err != nil {
 					return err
 				}
-				return a.did("builds of %s can use secret %s", args[0], args[1])
+				return a.printDone("builds of %s can use secret %s", args[0], args[1])
 			})
 		},
 	}

@@ -11,15 +11,15 @@ func TestRepoAddAsksBeforeSwitchingTheRef(t *testing.T) {
 	m.Pool.Exec(t.Context(), `DELETE FROM catalogue.instances`) // so that repo add waits for no catalogue
 	watches := func(want string) {
 		t.Helper()
-		if got := answer[api.RepositoryListOut](m.run("repo", "ls", "-o", "json")).Repositories[0].Ref; got != want {
+		if got := decodeOutput[api.RepositoryListOut](m.run("repo", "ls", "-o", "json")).Repositories[0].Ref; got != want {
 			t.Errorf("ref = %q, want %q", got, want)
 		}
 	}
-	m.run("repo", "add", repository, "--ref", "main").exits(exitDone)
-	m.run("repo", "add", repository, "--ref", "main").exits(exitDone)
-	m.run("repo", "add", repository, "--ref", "staging").exits(exitUsage).warns("from main to staging", "-y")
-	m.run("repo", "add", repository).exits(exitUsage).warns("from main to the remote's HEAD")
+	m.run("repo", "add", repository, "--ref", "main").wantExit(exitDone)
+	m.run("repo", "add", repository, "--ref", "main").wantExit(exitDone)
+	m.run("repo", "add", repository, "--ref", "staging").wantExit(exitUsage).wantStderr("from main to staging", "-y")
+	m.run("repo", "add", repository).wantExit(exitUsage).wantStderr("from main to the remote's HEAD")
 	watches("main")
-	m.run("repo", "add", repository, "--ref", "staging", "-y").exits(exitDone).warns("from main to staging")
+	m.run("repo", "add", repository, "--ref", "staging", "-y").wantExit(exitDone).wantStderr("from main to staging")
 	watches("staging")
 }

@@ -18,63 +18,75 @@ import (
 )
 
 func (a *app) reservationCommand() *cobra.Command {
-	root := &cobra.Command{Use: "reservation", Short: "Places that are kept on nodes"}
-	var w wanted
+	root := &cobra.Command{Use: "reservation", Short: "Manage capacity reservations"}
+	var w requirementFlags
 	var in api.ReservationIn
 	create := &cobra.Command{
-		Use: "create [MODULE] [--cpu CORES] [--memory SIZE] [--device CLASS=COUNT] [--gang N] [--from TIME] [--to TIME]", Short: "Keep a place, now or for later",
-		Long: "Keep a place, now or for later. A module named runs there for as long as it is kept; without one the\n" +
-			"place is only kept free of others. What does not fit waits.", Args: cobra.MaximumNArgs(1),
+		Use:   "create [MODULE] [--cpu CORES] [--memory SIZE] [--device CLASS=COUNT] [--gang N] [--from TIME] [--to TIME]",
+		Short: "Reserve capacity, now or for a future period",
+		Long: "Reserve capacity, now or for a future period. With MODULE, the module runs on the reserved nodes\n" +
+			"until the reservation ends. Otherwise the capacity is only set aside. A reservation that does\n" +
+			"not fit stays pending.",
+		Example: "  mesh reservation create --cpu 2 --memory 4G --from 2h --to 10h\n" +
+			"  mesh reservation create trainer --device gpu=2 --gang 4 --same rack",
+		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			in.Module = strings.Join(args, "")
-			if in.Wanted, err = w.read(); err != nil {
+			if in.Wanted, err = w.parse(); err != nil {
 				return err
 			}
-			return answered(a, cmd, api.ReservationCreate, in, func(r api.Reservation) {
+			return callAndPrint(a, cmd, api.ReservationCreate, in, func(r api.Reservation) {
 				a.printReservation(r)
 				if r.State == api.ReservationBound {
-					fmt.Fprintf(a.stdout, "  mesh push --behind sends %s there\n", r.Module)
+					fmt.Fprintf(a.stdout, "  mesh push --behind deploys %s\n", r.Module)
 				}
 			})
 		},
 	}
-	w.flags(create, false)
-	create.Flags().StringVar(&w.Tenant, "tenant", "", "for this tenant")
-	create.Flags().StringVar(&w.Pool, "pool", "", "in this pool; mesh pool ls lists them")
-	create.Flags().IntVar(&w.Gang, "gang", 0, "on so many nodes together, or on none")
-	create.Flags().StringVar(&w.Topology, "same", "", "the nodes of a gang have this label in common, as rack")
-	create.Flags().BoolVar(&w.WholeNode, "whole-node", false, "nodes that nobody else has anything on")
+	w.addTo(create, false)
+	create.Flags().StringVar(&w.Tenant, "tenant", "", "tenant that owns the reservation")
+	create.Flags().StringVar(&w.Pool, "pool", "", "pool to reserve in (see mesh pool ls)")
+	create.Flags().IntVar(&w.Gang, "gang", 0, "number of nodes to reserve together, all or none")
+	create.Flags().StringVar(&w.Topology, "same", "", "with --gang, label whose value all nodes must share, such as rack")
+	create.Flags().BoolVar(&w.WholeNode, "whole-node", false, "reserve entire nodes exclusively")
 
-	var which api.ReservationListIn
+	var filter api.ReservationListIn
 	list := &cobra.Command{
-		Use: "ls [--module MODULE] [--node NODE] [--pool POOL] [--tenant TENANT] [--state STATE] [--ended]", Short: "Reservations, the oldest first", Args: cobra.NoArgs,
+		Use:     "ls [--module MODULE] [--node NODE] [--pool POOL] [--tenant TENANT] [--state STATE] [--ended]",
+		Short:   "List reservations, oldest first",
+		Example: "  mesh reservation ls --state pending",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return answered(a, cmd, api.ReservationList, which, func(out api.ReservationListOut) { a.printReservations(out.Reservations) })
+			return callAndPrint(a, cmd, api.ReservationList, filter, func(out api.ReservationListOut) { a.printReservations(out.Reservations) })
 		},
 	}
-	for flag, into := range map[string]*string{"module": &which.Module, "node": &which.Node, "pool": &which.Pool, "tenant": &which.Tenant, "state": &which.State} {
-		list.Flags().StringVar(into, flag, "", "only those of this "+flag)
+	for flag, into := range map[string]*string{"module": &filter.Module, "node": &filter.Node, "pool": &filter.Pool, "tenant": &filter.Tenant, "state": &filter.State} {
+		list.Flags().StringVar(into, flag, "", "list only reservations with this "+flag)
 	}
-	list.Flags().BoolVar(&which.Ended, "ended", false, "also those that ended within the last month")
+	list.Flags().BoolVar(&filter.Ended, "ended", false, "include reservations that ended within the last month")
 
-	turn := func(verb, short string, call api.Call[api.ReservationRef, api.Reservation]) *cobra.Command {
+	subcommand := func(verb, short string, call api.Call[api.ReservationRef, api.Reservation]) *cobra.Command {
 		var ref api.ReservationRef
 		command := &cobra.Command{
-			Use: verb + " RESERVATION [--pool POOL]", Short: short, Args: cobra.ExactArgs(1),
+			Use:     verb + " RESERVATION [--pool POOL]",
+			Short:   short,
+			Example: "  mesh reservation " + verb + " k3v9x2ab",
+			Args:    cobra.ExactArgs(1),
 			RunE: func(cmd *cobra.Command, args []string) error {
 				ref.ID = args[0]
-				return answered(a, cmd, call, ref, a.printReservation)
+				return callAndPrint(a, cmd, call, ref, a.printReservation)
 			},
 		}
-		command.Flags().StringVar(&ref.Pool, "pool", "", "the pool it is in, for who may act in that one only")
+		command.Flags().StringVar(&ref.Pool, "pool", "", "the reservation's pool; required if your permissions are limited to that pool")
 		return command
 	}
-	root.AddCommand(create, list, turn("show", "A reservation, and why it waits", api.ReservationShow), turn("release", "Give a place back, with the module that is there", api.ReservationRelease))
+	root.AddCommand(create, list,
+		subcommand("show", "Show a reservation and, if it is pending, the reason", api.ReservationShow),
+		subcommand("release", "Release a reservation and unassign its module", api.ReservationRelease))
 	return root
 }
 
-// where is on which nodes a reservation is.
-func where(r api.Reservation) string {
+func formatReservedNodes(r api.Reservation) string {
 	var nodes []string
 	for _, allocation := range r.Allocations {
 		nodes = append(nodes, allocation.Node)
@@ -85,14 +97,13 @@ func where(r api.Reservation) string {
 func (a *app) printReservations(all []api.Reservation) {
 	rows := [][]string{}
 	for _, r := range all {
-		rows = append(rows, []string{r.ID, orDash(r.Module), r.State, where(r), wants(r.Wanted), ago(r.Created), r.Reason})
+		rows = append(rows, []string{r.ID, orDash(r.Module), r.State, formatReservedNodes(r), formatRequirements(r.Wanted), timeAgo(r.Created), r.Reason})
 	}
-	table(a.stdout, "nothing is reserved", []string{"RESERVATION", "MODULE", "STATE", "ON", "WANTS", "MADE", "NOTE"}, rows)
+	printTable(a.stdout, "nothing is reserved", []string{"RESERVATION", "MODULE", "STATE", "ON", "WANTS", "MADE", "NOTE"}, rows)
 }
 
-// wants is what a reservation asks for, in a few words.
-func wants(w api.Wanted) string {
-	words := amounts(w.Resources)
+func formatRequirements(w api.Wanted) string {
+	words := formatAmounts(w.Resources)
 	for _, d := range w.Devices {
 		words = append(words, fmt.Sprintf("%d %s", d.Count, d.Class))
 	}
@@ -100,19 +111,19 @@ func wants(w api.Wanted) string {
 		words = append(words, "the whole node")
 	}
 	if w.Gang > 0 {
-		words = append(words, "on "+count(w.Gang, "node"))
+		words = append(words, "on "+pluralize(w.Gang, "node"))
 	}
 	if len(w.Where) > 0 {
-		words = append(words, "where "+labelled(w.Where))
+		words = append(words, "where "+formatLabels(w.Where))
 	}
-	if when := times(w); when != "" {
+	if when := formatPeriod(w); when != "" {
 		words = append(words, when)
 	}
 	return orDash(strings.Join(words, ", "))
 }
 
-// times are when a reservation begins, if that was said, and ends, if it does.
-func times(w api.Wanted) string {
+// formatPeriod formats a reservation's start and end times, omitting those that are not set.
+func formatPeriod(w api.Wanted) string {
 	var words []string
 	if !w.From.IsZero() {
 		words = append(words, "from "+w.From.Local().Format(time.DateTime))
@@ -123,26 +134,26 @@ func times(w api.Wanted) string {
 	return strings.Join(words, " ")
 }
 
-func amounts(has placement.Amounts) (words []string) {
-	if has.CPU == 1000 {
+func formatAmounts(amounts placement.Amounts) (words []string) {
+	if amounts.CPU == 1000 {
 		words = append(words, "1 core")
-	} else if has.CPU > 0 {
-		words = append(words, cores(has.CPU)+" cores")
+	} else if amounts.CPU > 0 {
+		words = append(words, formatCores(amounts.CPU)+" cores")
 	}
-	if has.Memory > 0 {
-		words = append(words, inUnits(has.Memory)+" memory")
+	if amounts.Memory > 0 {
+		words = append(words, formatBinaryBytes(amounts.Memory)+" memory")
 	}
-	if has.Disk > 0 {
-		words = append(words, inUnits(has.Disk)+" disk")
+	if amounts.Disk > 0 {
+		words = append(words, formatBinaryBytes(amounts.Disk)+" disk")
 	}
 	return words
 }
 
-// inUnits is an amount as it is asked for: in powers of 1024.
-func inUnits(bytes int64) string { return units.BytesSize(float64(bytes)) }
+// formatBinaryBytes formats a size in powers of 1024, the units that --memory and --disk accept.
+func formatBinaryBytes(bytes int64) string { return units.BytesSize(float64(bytes)) }
 
-func cores(thousandths int64) string {
-	return strconv.FormatFloat(float64(thousandths)/1000, 'g', 4, 64)
+func formatCores(millicores int64) string {
+	return strconv.FormatFloat(float64(millicores)/1000, 'g', 4, 64)
 }
 
 func (a *app) printReservation(r api.Reservation) {
@@ -151,57 +162,69 @@ func (a *app) printReservation(r api.Reservation) {
 		fmt.Fprintln(a.stdout, "  "+r.Reason)
 	}
 	for _, allocation := range r.Allocations {
-		words := amounts(allocation.Resources)
+		words := formatAmounts(allocation.Resources)
 		for _, d := range allocation.Devices {
 			words = append(words, d.Name)
 		}
 		fmt.Fprintf(a.stdout, "  on %s: %s\n", allocation.Node, orDash(strings.Join(words, ", ")))
 	}
 	if r.Module != "" && r.State == api.ReservationEnded {
-		fmt.Fprintf(a.stdout, "  mesh push --behind takes %s off\n", r.Module)
+		fmt.Fprintf(a.stdout, "  mesh push --behind removes %s\n", r.Module)
 	}
-	if when := times(r.Wanted); when != "" {
+	if when := formatPeriod(r.Wanted); when != "" {
 		fmt.Fprintln(a.stdout, "  "+when)
 	}
 }
 
 func (a *app) poolCommand() *cobra.Command {
-	root := &cobra.Command{Use: "pool", Short: "Sets of nodes that places are kept in"}
+	root := &cobra.Command{Use: "pool", Short: "Manage node pools for scheduling and reservations"}
 	list := func(pools ...api.Pool) {
 		rows := [][]string{}
 		for _, p := range pools {
-			of := []string{labelled(p.Where)}
+			selectors := []string{formatLabels(p.Where)}
 			if p.Class != "" {
-				of = append(of, "with "+strings.TrimSpace(p.Sharing+" "+p.Class))
+				selectors = append(selectors, "with "+strings.TrimSpace(p.Sharing+" "+p.Class))
 			}
 			state := "open"
 			if !p.Archived.IsZero() {
-				state = "archived " + ago(p.Archived)
+				state = "archived " + timeAgo(p.Archived)
 			}
-			rows = append(rows, []string{p.Name, state, cmp.Or(p.Tenant, "everybody's"), cmp.Or(strings.TrimSpace(strings.Join(of, " ")), "every node"), strconv.Itoa(len(p.Nodes))})
+			rows = append(rows, []string{
+				p.Name, state, cmp.Or(p.Tenant, "shared"), cmp.Or(strings.TrimSpace(strings.Join(selectors, " ")), "every node"),
+				strconv.Itoa(len(p.Nodes)),
+			})
 		}
-		table(a.stdout, "there is no pool", []string{"POOL", "STATE", "WHOSE", "OF", "NODES"}, rows)
+		printTable(a.stdout, "no pools", []string{"POOL", "STATE", "WHOSE", "OF", "NODES"}, rows)
 	}
-	all := &cobra.Command{Use: "ls", Short: "Pools, with how many nodes they have", Args: cobra.NoArgs, RunE: func(cmd *cobra.Command, _ []string) error {
-		return answered(a, cmd, api.PoolList, api.None{}, func(out api.PoolListOut) { list(out.Pools...) })
-	}}
+	all := &cobra.Command{
+		Use:     "ls",
+		Short:   "List pools and their node counts",
+		Example: "  mesh pool ls",
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return callAndPrint(a, cmd, api.PoolList, api.None{}, func(out api.PoolListOut) { list(out.Pools...) })
+		},
+	}
 	var in api.Pool
 	var labels, prewarm, policy []string
 	put := &cobra.Command{
-		Use: "put POOL [--where LABEL=VALUE] [--class CLASS] [--tenant TENANT] [--prewarm MODULE]", Short: "Make a pool, or make it what is given", Args: cobra.ExactArgs(1),
+		Use:     "put POOL [--where LABEL=VALUE] [--class CLASS] [--tenant TENANT] [--prewarm MODULE]",
+		Short:   "Create or replace a pool",
+		Example: "  mesh pool put training --where zone=eu --class gpu --prewarm trainer",
+		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			in.Name = args[0]
-			if in.Where, err = pairs("--where", labels); err != nil {
+			if in.Where, err = parsePairs("--where", labels); err != nil {
 				return err
 			}
-			values, err := pairs("--policy", policy)
+			values, err := parsePairs("--policy", policy)
 			if err != nil {
 				return err
 			}
 			in.Policy = map[string]json.RawMessage{}
 			for _, key := range slices.Sorted(maps.Keys(values)) {
 				if !json.Valid([]byte(values[key])) {
-					return usage("--policy %s: %s is not JSON", key, values[key])
+					return usageError("--policy %s: %s is not JSON", key, values[key])
 				}
 				in.Policy[key] = json.RawMessage(values[key])
 			}
@@ -210,18 +233,24 @@ func (a *app) poolCommand() *cobra.Command {
 					return err
 				}
 			}
-			return answered(a, cmd, api.PoolPut, in, func(out api.Pool) { list(out) })
+			return callAndPrint(a, cmd, api.PoolPut, in, func(out api.Pool) { list(out) })
 		},
 	}
-	put.Flags().StringArrayVar(&labels, "where", nil, "of the nodes with this label, LABEL=VALUE; may be repeated")
-	put.Flags().StringVar(&in.Class, "class", "", "of the nodes with a device of this class, as gpu")
-	put.Flags().StringVar(&in.Sharing, "sharing", "", "of the devices of the class, only those shared so")
-	put.Flags().StringVar(&in.Tenant, "tenant", "", "only this tenant reserves there")
-	put.Flags().StringSliceVar(&prewarm, "prewarm", nil, "modules, or images by reference, that its nodes fetch before anybody needs them")
-	put.Flags().StringArrayVar(&policy, "policy", nil, "what an extension reads, KEY=JSON")
-	archive := &cobra.Command{Use: "archive POOL", Short: "Have a pool take no new reservation; pool put opens it again", Args: cobra.ExactArgs(1), RunE: func(cmd *cobra.Command, args []string) error {
-		return answered(a, cmd, api.PoolArchive, api.PoolRef{Name: args[0]}, func(out api.Pool) { list(out) })
-	}}
+	put.Flags().StringArrayVar(&labels, "where", nil, "select nodes with this label, as LABEL=VALUE; may be repeated")
+	put.Flags().StringVar(&in.Class, "class", "", "select nodes with a device of this class, such as gpu")
+	put.Flags().StringVar(&in.Sharing, "sharing", "", "with --class, select only devices with this sharing mode")
+	put.Flags().StringVar(&in.Tenant, "tenant", "", "restrict the pool to this tenant")
+	put.Flags().StringSliceVar(&prewarm, "prewarm", nil, "modules or image references that the pool's nodes pull in advance")
+	put.Flags().StringArrayVar(&policy, "policy", nil, "policy value for an extension, as KEY=JSON")
+	archive := &cobra.Command{
+		Use:     "archive POOL",
+		Short:   "Close a pool to new reservations; mesh pool put reopens it",
+		Example: "  mesh pool archive training",
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return callAndPrint(a, cmd, api.PoolArchive, api.PoolRef{Name: args[0]}, func(out api.Pool) { list(out) })
+		},
+	}
 	root.AddCommand(all, put, archive)
 	return root
 }
@@ -229,56 +258,67 @@ func (a *app) poolCommand() *cobra.Command {
 func (a *app) capacityCommand() *cobra.Command {
 	var in api.CapacityIn
 	root := &cobra.Command{
-		Use: "capacity [--pool POOL]", Short: "What is free on each node, and who has its devices, ports and roles",
-		Long: "What is free on each node, and who has its devices, ports and roles. Who has its cores and memory is in\nmesh reservation ls --node NODE, and what was assigned by hand in mesh node show NODE.", Args: cobra.NoArgs,
+		Use:   "capacity [--pool POOL]",
+		Short: "Show each node's free capacity and its claimed devices, ports and roles",
+		Long: "Show each node's free capacity and the holders of its devices, ports and roles. For CPU and\n" +
+			"memory reservations, use mesh reservation ls --node NODE. For manual assignments, use mesh node\n" +
+			"show NODE.",
+		Example: "  mesh capacity --pool training",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return answered(a, cmd, api.CapacityShow, in, a.printCapacity)
+			return callAndPrint(a, cmd, api.CapacityShow, in, a.printCapacity)
 		},
 	}
-	root.Flags().StringVar(&in.Pool, "pool", "", "only the nodes of this pool")
-	var which api.CapacityIn
+	root.Flags().StringVar(&in.Pool, "pool", "", "show only the nodes of this pool")
+	var filter api.CapacityIn
 	moves := &cobra.Command{
-		Use: "moves [--pool POOL]", Short: "What would do better on another node; nothing is moved", Args: cobra.NoArgs,
+		Use:     "moves [--pool POOL]",
+		Short:   "Suggest better nodes for placed modules, without moving them",
+		Example: "  mesh capacity moves",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return answered(a, cmd, api.PlacementRebalance, which, func(out api.RebalanceOut) {
+			return callAndPrint(a, cmd, api.PlacementRebalance, filter, func(out api.RebalanceOut) {
 				rows := [][]string{}
 				for _, m := range out.Moves {
 					rows = append(rows, []string{m.Module, m.From, m.To, fmt.Sprintf("+%.2f", m.Gain), m.Reservation})
 				}
-				table(a.stdout, "everything is where it does best", []string{"MODULE", "ON", "BETTER ON", "SCORE", "RESERVATION"}, rows)
+				printTable(a.stdout, "no moves to suggest", []string{"MODULE", "ON", "BETTER ON", "SCORE", "RESERVATION"}, rows)
 			})
 		},
 	}
-	moves.Flags().StringVar(&which.Pool, "pool", "", "only what is in this pool")
+	moves.Flags().StringVar(&filter.Pool, "pool", "", "consider only this pool")
 	var since string
-	var of api.UsageIn
+	var usageIn api.UsageIn
 	usage := &cobra.Command{
-		Use: "usage [--tenant TENANT] [--since TIME]", Short: "What a tenant had reserved, hour by hour added up", Args: cobra.NoArgs,
+		Use:     "usage [--tenant TENANT] [--since TIME]",
+		Short:   "Show a tenant's total reserved resource hours",
+		Example: "  mesh capacity usage --tenant acme --since 168h",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
-			if back, wrong := time.ParseDuration(since); wrong == nil {
-				since = (-back).String()
+			if age, parseErr := time.ParseDuration(since); parseErr == nil {
+				since = (-age).String()
 			}
-			if of.From, err = moment(since); err != nil {
-				return usage("--since %s: expected a time back, as 24h, or one as 2027-01-31T08:00:00Z", since)
+			if usageIn.From, err = parseTimeOrOffset(since); err != nil {
+				return usageError("--since %s: expected a duration (24h) or a timestamp (2027-01-31T08:00:00Z)", since)
 			}
-			return answered(a, cmd, api.CapacityUsage, of, func(out api.UsageOut) {
+			return callAndPrint(a, cmd, api.CapacityUsage, usageIn, func(out api.UsageOut) {
 				rows := [][]string{}
-				for _, what := range slices.Sorted(maps.Keys(out.Used)) {
-					rows = append(rows, []string{what, used(what, out.Used[what])})
+				for _, resource := range slices.Sorted(maps.Keys(out.Used)) {
+					rows = append(rows, []string{resource, formatResourceHours(resource, out.Used[resource])})
 				}
-				table(a.stdout, "nothing was reserved", []string{"WHAT", "HOURS"}, rows)
+				printTable(a.stdout, "nothing was reserved", []string{"WHAT", "HOURS"}, rows)
 			})
 		},
 	}
-	usage.Flags().StringVar(&of.Tenant, "tenant", "", "whose; without one the mesh's own")
-	usage.Flags().StringVar(&since, "since", "24h", "from this time on")
+	usage.Flags().StringVar(&usageIn.Tenant, "tenant", "", "tenant to report on (default the mesh itself)")
+	usage.Flags().StringVar(&since, "since", "24h", "start of the period, as a duration before now or a timestamp")
 	root.AddCommand(moves, usage)
 	return root
 }
 
-// used is an amount times hours as people read it.
-func used(what string, hours float64) string {
-	switch what {
+// formatResourceHours formats accumulated usage in a unit that suits the resource.
+func formatResourceHours(resource string, hours float64) string {
+	switch resource {
 	case "cpu":
 		return fmt.Sprintf("%.1f core hours", hours/1000)
 	case "memory", "disk":
@@ -298,10 +338,10 @@ func (a *app) printCapacity(out api.CapacityOut) {
 	for _, n := range out.Nodes {
 		devices, held := map[string][2]int{}, []string{}
 		for _, d := range n.Devices {
-			of := devices[d.Class]
-			of[1]++
+			freeAndTotal := devices[d.Class]
+			freeAndTotal[1]++
 			if d.By == "" {
-				of[0]++
+				freeAndTotal[0]++
 			} else {
 				line := d.Name + " by " + d.By
 				if !d.Until.IsZero() {
@@ -309,7 +349,7 @@ func (a *app) printCapacity(out api.CapacityOut) {
 				}
 				held = append(held, line)
 			}
-			devices[d.Class] = of
+			devices[d.Class] = freeAndTotal
 		}
 		var counts []string
 		for _, class := range slices.Sorted(maps.Keys(devices)) {
@@ -326,48 +366,61 @@ func (a *app) printCapacity(out api.CapacityOut) {
 			held = append(held, "the whole node by "+n.By)
 		}
 		rows = append(rows, []string{
-			name, free(n.Total.CPU, n.Used.CPU, cores), free(n.Total.Memory, n.Used.Memory, inUnits), free(n.Total.Disk, n.Used.Disk, inUnits),
+			name, free(n.Total.CPU, n.Used.CPU, formatCores), free(n.Total.Memory, n.Used.Memory, formatBinaryBytes),
+			free(n.Total.Disk, n.Used.Disk, formatBinaryBytes),
 			orDash(strings.Join(counts, "\n")), orDash(strings.Join(held, "\n")),
 		})
 	}
-	table(a.stdout, "there are no nodes", []string{"NODE", "CORES FREE", "MEMORY FREE", "DISK FREE", "DEVICES FREE", "HELD"}, rows)
+	printTable(a.stdout, "there are no nodes", []string{"NODE", "CORES FREE", "MEMORY FREE", "DISK FREE", "DEVICES FREE", "HELD"}, rows)
 }
 
 func (a *app) quotaCommand() *cobra.Command {
-	root := &cobra.Command{Use: "quota", Short: "How much tenants may reserve at a time"}
+	root := &cobra.Command{Use: "quota", Short: "Manage limits on how much each tenant can reserve"}
 	list := func(quotas ...api.Quota) {
 		rows := [][]string{}
 		for _, q := range quotas {
-			for _, what := range slices.Sorted(maps.Keys(q.Limits)) {
-				rows = append(rows, []string{cmp.Or(q.Tenant, "the mesh itself"), what, strconv.FormatInt(q.Used[what], 10), strconv.FormatInt(q.Limits[what], 10)})
+			for _, resource := range slices.Sorted(maps.Keys(q.Limits)) {
+				rows = append(rows, []string{
+					cmp.Or(q.Tenant, "the mesh itself"), resource, strconv.FormatInt(q.Used[resource], 10), strconv.FormatInt(q.Limits[resource], 10),
+				})
 			}
 		}
-		table(a.stdout, "nobody has a quota", []string{"TENANT", "WHAT", "RESERVED", "AT MOST"}, rows)
+		printTable(a.stdout, "no quotas", []string{"TENANT", "WHAT", "RESERVED", "AT MOST"}, rows)
 	}
-	all := &cobra.Command{Use: "ls", Short: "Quotas, with what is reserved of them", Args: cobra.NoArgs, RunE: func(cmd *cobra.Command, _ []string) error {
-		return answered(a, cmd, api.QuotaList, api.None{}, func(out api.QuotaListOut) { list(out.Quotas...) })
-	}}
+	all := &cobra.Command{
+		Use:     "ls",
+		Short:   "List quotas and their current usage",
+		Example: "  mesh quota ls",
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return callAndPrint(a, cmd, api.QuotaList, api.None{}, func(out api.QuotaListOut) { list(out.Quotas...) })
+		},
+	}
 	set := &cobra.Command{
-		Use: "set TENANT [WHAT=AMOUNT…]", Short: "Give a tenant its limits, in place of those it had; none ends its quota",
-		Long: "Give a tenant its limits, in place of those it had; none ends its quota. WHAT is cpu, in thousandths of a\ncore, memory or disk, as 64G, a class of devices, as gpu, nodes, those reserved as a whole, or reservations.",
-		Args: cobra.MinimumNArgs(1),
+		Use:   "set TENANT [RESOURCE=AMOUNT…]",
+		Short: "Set or remove a tenant's quota",
+		Long: "Replace all limits of a tenant. Without limits, remove its quota.\n\n" +
+			"RESOURCE is cpu (in thousandths of a core), memory or disk (a size such as 64G), a device class\n" +
+			"such as gpu, nodes (reserved with --whole-node), or reservations.",
+		Example: "  mesh quota set acme cpu=16000 memory=64G gpu=4",
+		Args:    cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			texts, err := pairs("limit", args[1:])
+			texts, err := parsePairs("limit", args[1:])
 			if err != nil {
 				return err
 			}
 			in := api.Quota{Tenant: args[0], Limits: map[string]int64{}}
-			for what, text := range texts {
-				if what == "memory" || what == "disk" {
-					in.Limits[what], err = units.RAMInBytes(text)
+			for resource, text := range texts {
+				if resource == "memory" || resource == "disk" {
+					in.Limits[resource], err = units.RAMInBytes(text)
 				} else {
-					in.Limits[what], err = strconv.ParseInt(text, 10, 64)
+					in.Limits[resource], err = strconv.ParseInt(text, 10, 64)
 				}
 				if err != nil {
-					return usage("%s=%s: expected a number, or of memory and disk an amount, as 64G", what, text)
+					return usageError("%s=%s: expected a number, or a size such as 64G for memory and disk", resource, text)
 				}
 			}
-			return answered(a, cmd, api.QuotaSet, in, func(out api.Quota) { list(out) })
+			return callAndPrint(a, cmd, api.QuotaSet, in, func(out api.Quota) { list(out) })
 		},
 	}
 	root.AddCommand(all, set)

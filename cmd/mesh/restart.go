@@ -15,11 +15,15 @@ import (
 func (a *app) restartCommand() *cobra.Command {
 	var node string
 	cmd := &cobra.Command{
-		Use: "restart MODULE[/RESOURCE]", Short: "Restart a module's containers and services where they run", Args: cobra.ExactArgs(1),
-		Long: "Restart a module's containers and services, one node after another, and on each one after another.\nEach has to work before the next is touched.\n\n" + exitHelp,
+		Use:   "restart MODULE[/RESOURCE]",
+		Short: "Restart a module's containers and services",
+		Long: "Restart a module's containers and services one at a time, node by node. Each must be healthy\n" +
+			"before the next is restarted.\n\n" + exitHelp,
+		Example: "  mesh restart shop\n  mesh restart shop/server --node n1",
+		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.ask(cmd, func(ctx context.Context, client *apiclient.Client) error {
-				target := a.target(args[0], node)
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
+				target := a.parseTarget(args[0], node)
 				found, err := api.ResourceRunning.Do(ctx, client, target)
 				if err != nil {
 					return err
@@ -32,30 +36,30 @@ func (a *app) restartCommand() *cobra.Command {
 				if err := a.confirm(ctx, "restart this?"); err != nil {
 					return err
 				}
-				return a.restart(ctx, client, target, found.Nodes)
+				return a.restartOnNodes(ctx, client, target, found.Nodes)
 			})
 		},
 	}
-	oneNodeFlag(cmd, &node, "on this node only")
+	addSingleNodeFlag(cmd, &node, "restart only on this node")
 	return cmd
 }
 
-// restart goes from node to node, and no further than the first where something fails.
-func (a *app) restart(ctx context.Context, client *apiclient.Client, target api.Target, nodes []api.NodeResources) error {
+// restartOnNodes restarts the target on each node in turn, and stops at the first failure.
+func (a *app) restartOnNodes(ctx context.Context, client *apiclient.Client, target api.Target, nodes []api.NodeResources) error {
 	all := api.CommandsOut{Commands: []api.Command{}}
 	code := exitDone
 	for i, n := range nodes {
 		target.Node = n.Node
-		asked, err := api.ResourceRestart.Do(ctx, client, target)
+		submitted, err := api.ResourceRestart.Do(ctx, client, target)
 		if err != nil {
 			return err
 		}
-		err = a.awaitCommands(ctx, client, asked, func(c api.Command) {
+		err = a.awaitCommands(ctx, client, submitted, func(c api.Command) {
 			all.Commands = append(all.Commands, c)
 			if problem := commandError(c); problem != nil {
 				code = exitFailed
 				if len(c.Result) == 0 {
-					a.complain(problem.Error())
+					a.printError(problem.Error())
 				}
 			}
 			a.printRestarted(c)
@@ -69,17 +73,17 @@ func (a *app) restart(ctx context.Context, client *apiclient.Client, target api.
 		if i > 0 {
 			code = exitPartly
 		}
-		for _, left := range nodes[i+1:] {
-			a.complain(left.Node + " was left as it is")
+		for _, skipped := range nodes[i+1:] {
+			a.printError(skipped.Node + " was skipped")
 		}
 		break
 	}
 	if a.output == "json" {
-		if err := a.show(all, nil); err != nil {
+		if err := a.printResult(all, nil); err != nil {
 			return err
 		}
 	}
-	return said(code)
+	return silentExit(code)
 }
 
 func (a *app) printRestarted(c api.Command) {
@@ -87,13 +91,13 @@ func (a *app) printRestarted(c api.Command) {
 	if a.output == "json" || len(c.Result) == 0 || json.Unmarshal(c.Result, &out) != nil {
 		return
 	}
-	for _, one := range out.Resources {
-		line := fmt.Sprintf("%s  %s  %s", c.Node, one.Resource, one.State)
-		if one.Millis > 0 {
-			line += fmt.Sprintf(" after %.1fs", float64(one.Millis)/1000)
+	for _, resource := range out.Resources {
+		line := fmt.Sprintf("%s  %s  %s", c.Node, resource.Resource, resource.State)
+		if resource.Millis > 0 {
+			line += fmt.Sprintf(" after %.1fs", float64(resource.Millis)/1000)
 		}
-		if one.Message != "" {
-			line += ": " + one.Message
+		if resource.Message != "" {
+			line += ": " + resource.Message
 		}
 		fmt.Fprintln(a.stdout, line)
 	}

@@ -7,33 +7,33 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func TestRestartGoesInOrderAndStopsAtWhatDoesNotWork(t *testing.T) {
-	c := newCommanded(t)
-	// The service has something to come up with once; the container comes after it.
+func TestRestartStopsAtFirstFailure(t *testing.T) {
+	c := newHostFixture(t)
+	// The service can start only once, and the container is ordered after it.
 	once := t.TempDir()
-	c.runs("1", "[ -e "+once+" ] && rmdir "+once+" && exec sleep 1000; echo broken by hand; exit 3", func(m *schema.Manifest) {
+	c.deployApp("1", "[ -e "+once+" ] && rmdir "+once+" && exec sleep 1000; echo broken by hand; exit 3", func(m *schema.Manifest) {
 		m.Resources[0].After = []string{"daemon"}
 	})
 	name := engine.Name("n2", "app/web")
-	started := func() engine.Container {
+	inspect := func() engine.Container {
 		found, err := c.engine.Inspect(t.Context(), name)
 		if err != nil {
 			t.Fatal(err)
 		}
 		return found
 	}
-	before := started()
-	c.run("restart", "app/web").exits(exitUsage).warns("restart container app/web on n2", "-y")
-	if started().Started != before.Started {
-		t.Fatal("it restarted without a yes")
+	before := inspect()
+	c.run("restart", "app/web").wantExit(exitUsage).wantStderr("restart container app/web on n2", "-y")
+	if inspect().Started != before.Started {
+		t.Fatal("the container restarted without confirmation")
 	}
-	c.run("restart", "app/web", "-y").exits(exitDone).says("n2  app/web  running after")
-	again := started()
-	if again.ID != before.ID || !again.Started.After(before.Started) {
-		t.Errorf("the container was %+v and is %+v", before, again)
+	c.run("restart", "app/web", "-y").wantExit(exitDone).wantStdout("n2  app/web  running after")
+	restarted := inspect()
+	if restarted.ID != before.ID || !restarted.Started.After(before.Started) {
+		t.Errorf("container before = %+v, after = %+v, want the same ID and a later start", before, restarted)
 	}
-	c.run("restart", "app", "-y").exits(exitFailed).says("n2  app/daemon  failed after", "broken by hand", "n2  app/web  untouched\n")
-	if now := started(); now.Started != again.Started {
-		t.Error("what comes after the one that fails was restarted")
+	c.run("restart", "app", "-y").wantExit(exitFailed).wantStdout("n2  app/daemon  failed after", "broken by hand", "n2  app/web  untouched\n")
+	if now := inspect(); now.Started != restarted.Started {
+		t.Error("the container was restarted after the service failed")
 	}
 }

@@ -15,30 +15,33 @@ import (
 func (a *app) rollbackCommand() *cobra.Command {
 	var in api.RollbackIn
 	command := &cobra.Command{
-		Use: "rollback NODE [--to GENERATION]", Short: "Put a node back to what an earlier generation made of it", Args: cobra.ExactArgs(1),
-		Long: "Put a node back to what an earlier generation made of it: the modules of then with their manifests,\n" +
-			"settings and bindings, and the secrets of now. The plan is shown first, and exactly that plan is\n" +
-			"pushed, as a new generation. A manifest that was rolled back stays away until a newer one is built.\n\n" + exitHelp,
+		Use:   "rollback NODE [--to GENERATION]",
+		Short: "Roll a node back to an earlier generation",
+		Long: "Restore the modules, manifests, settings and bindings of a node's earlier generation. Secrets\n" +
+			"keep their current values. The plan is shown first, and exactly that plan is pushed as a new\n" +
+			"generation. A rolled-back module stays on the earlier manifest until a newer one is built.\n\n" + exitHelp,
+		Example: "  mesh rollback n1\n  mesh rollback n1 --to 12",
+		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			in.Node = args[0]
 			if cmd.Flags().Changed("to") && in.To < 1 {
-				return usage("--to %d: generations begin with 1", in.To)
+				return usageError("--to %d: generations start at 1", in.To)
 			}
-			return a.ask(cmd, func(ctx context.Context, client *apiclient.Client) error { return a.rollback(ctx, client, in) })
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error { return a.rollBackNode(ctx, client, in) })
 		},
 	}
-	command.Flags().Int64Var(&in.To, "to", 0, "the generation (default the last one applied that wanted something else; mesh node history NODE)")
+	command.Flags().Int64Var(&in.To, "to", 0, "generation to restore (default the last applied one that differs; see mesh node history)")
 	return command
 }
 
-func (a *app) rollback(ctx context.Context, client *apiclient.Client, in api.RollbackIn) error {
+func (a *app) rollBackNode(ctx context.Context, client *apiclient.Client, in api.RollbackIn) error {
 	back, err := api.DeliveryRollbackPlan.Do(ctx, client, in)
 	if err != nil {
 		return err
 	}
 	plan := api.PlanOut{Nodes: []api.NodePlan{back.Plan}}
-	err = a.offer(ctx, func() {
-		fmt.Fprintf(a.stdout, "back to generation %d, which %s pushed %s\n", back.To, back.PushedBy, ago(back.PushedAt))
+	err = a.confirmPlan(ctx, func() {
+		fmt.Fprintf(a.stdout, "back to generation %d, which %s pushed %s\n", back.To, back.PushedBy, timeAgo(back.PushedAt))
 		a.printPlan(plan)
 	}, "roll back "+in.Node+"?")
 	if err != nil {
@@ -50,21 +53,24 @@ func (a *app) rollback(ctx context.Context, client *apiclient.Client, in api.Rol
 		return err
 	}
 	states, err := a.watchPush(ctx, client, pushed.Nodes)
-	return a.concludePush(states, plan, err)
+	return a.reportPushResult(states, plan, err)
 }
 
 func (a *app) historyCommand() *cobra.Command {
 	var in api.NodeHistoryIn
 	command := &cobra.Command{
-		Use: "history NODE", Short: "What a node was told: when, by whom, what changed and what became of it", Args: cobra.ExactArgs(1),
+		Use:     "history NODE",
+		Short:   "List the pushes to a node with their author, changes and result",
+		Example: "  mesh node history n1 --limit 5",
+		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if in.Node = args[0]; in.Limit < 1 {
-				return usage("--limit %d: at least 1", in.Limit)
+				return usageError("--limit %d: must be at least 1", in.Limit)
 			}
-			return answered(a, cmd, api.NodeHistory, in, func(out api.NodeHistoryOut) { a.printHistory(out.Generations) })
+			return callAndPrint(a, cmd, api.NodeHistory, in, func(out api.NodeHistoryOut) { a.printHistory(out.Generations) })
 		},
 	}
-	command.Flags().IntVar(&in.Limit, "limit", 20, "at most so many, the newest")
+	command.Flags().IntVar(&in.Limit, "limit", 20, "number of recent generations to list")
 	return command
 }
 
@@ -82,7 +88,9 @@ func (a *app) printHistory(generations []api.Generation) {
 		if g.RolledBackTo > 0 {
 			note = strings.TrimPrefix(note+"; back to generation "+strconv.FormatInt(g.RolledBackTo, 10), "; ")
 		}
-		rows = append(rows, []string{strconv.FormatInt(g.Generation, 10), ago(g.PushedAt), g.PushedBy, g.State, strings.Join(changes, "\n"), orDash(note)})
+		rows = append(rows, []string{
+			strconv.FormatInt(g.Generation, 10), timeAgo(g.PushedAt), g.PushedBy, g.State, strings.Join(changes, "\n"), orDash(note),
+		})
 	}
-	table(a.stdout, "nothing was ever pushed to it", []string{"GENERATION", "PUSHED", "BY", "STATE", "CHANGED", "NOTE"}, rows)
+	printTable(a.stdout, "nothing has been pushed to this node", []string{"GENERATION", "PUSHED", "BY", "STATE", "CHANGED", "NOTE"}, rows)
 }

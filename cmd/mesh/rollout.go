@@ -13,43 +13,52 @@ import (
 )
 
 func (a *app) rolloutCommand() *cobra.Command {
-	root := &cobra.Command{Use: "rollout", Short: "Pushes in waves that the controller carries out: mesh push --detach begins one"}
+	root := &cobra.Command{Use: "rollout", Short: "Manage the background rollouts started by mesh push --detach"}
 	list := &cobra.Command{
-		Use: "ls", Short: "Rollouts, newest first", Args: cobra.NoArgs,
+		Use:     "ls",
+		Short:   "List rollouts, newest first",
+		Example: "  mesh rollout ls",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return answered(a, cmd, api.RolloutList, api.None{}, func(out api.RolloutListOut) {
+			return callAndPrint(a, cmd, api.RolloutList, api.None{}, func(out api.RolloutListOut) {
 				rows := [][]string{}
 				for _, r := range out.Rollouts {
-					rows = append(rows, []string{r.ID, r.State, progress(r), r.By, ago(r.Created), orDash(note(r))})
+					rows = append(rows, []string{r.ID, r.State, rolloutProgress(r), r.By, timeAgo(r.Created), orDash(rolloutNote(r))})
 				}
-				table(a.stdout, "no rollouts", []string{"ROLLOUT", "STATE", "APPLIED", "BY", "BEGAN", "NOTE"}, rows)
+				printTable(a.stdout, "no rollouts", []string{"ROLLOUT", "STATE", "APPLIED", "BY", "BEGAN", "NOTE"}, rows)
 			})
 		},
 	}
 	resume := &cobra.Command{
-		Use: "resume ROLLOUT", Short: "Go on with a paused one, with what the rest of its nodes should be now", Args: cobra.ExactArgs(1),
+		Use:     "resume ROLLOUT",
+		Short:   "Resume a paused rollout with a fresh plan for its remaining nodes",
+		Example: "  mesh rollout resume k3v9x2ab",
+		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.ask(cmd, func(ctx context.Context, client *apiclient.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
 				return a.resumeRollout(ctx, client, args[0])
 			})
 		},
 	}
 	root.AddCommand(list, resume,
-		a.rolloutTurnCommand("pause", "Let no further wave go out", api.RolloutPause),
-		a.rolloutTurnCommand("cancel", "End one; what was pushed stays", api.RolloutCancel))
+		a.rolloutActionCommand("pause", "Pause a rollout before its next wave", api.RolloutPause),
+		a.rolloutActionCommand("cancel", "Cancel a rollout without undoing its completed pushes", api.RolloutCancel))
 	return root
 }
 
-func (a *app) rolloutTurnCommand(verb, short string, call api.Call[api.RolloutRef, api.Rollout]) *cobra.Command {
+func (a *app) rolloutActionCommand(verb, short string, call api.Call[api.RolloutRef, api.Rollout]) *cobra.Command {
 	return &cobra.Command{
-		Use: verb + " ROLLOUT", Short: short, Args: cobra.ExactArgs(1),
+		Use:     verb + " ROLLOUT",
+		Short:   short,
+		Example: "  mesh rollout " + verb + " k3v9x2ab",
+		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return answered(a, cmd, call, api.RolloutRef{ID: args[0]}, a.printRollout)
+			return callAndPrint(a, cmd, call, api.RolloutRef{ID: args[0]}, a.printRollout)
 		},
 	}
 }
 
-func progress(r api.Rollout) string {
+func rolloutProgress(r api.Rollout) string {
 	applied := 0
 	for _, node := range r.Nodes {
 		if node.State == api.NodeApplied {
@@ -59,29 +68,30 @@ func progress(r api.Rollout) string {
 	return fmt.Sprintf("%d of %d", applied, len(r.Nodes))
 }
 
-// note says why a rollout is paused, or what one that runs waits for.
-func note(r api.Rollout) string {
+// rolloutNote explains why a rollout is paused or what it is waiting for.
+func rolloutNote(r api.Rollout) string {
 	if r.Message != "" || r.State != api.RolloutRunning {
 		return r.Message
 	}
-	var waits []string
+	var pending []string
 	for _, node := range r.Nodes {
 		if node.State == api.NodePushed {
-			waits = append(waits, node.Node)
+			pending = append(pending, node.Node)
 		}
 	}
-	if waits == nil {
-		return "a wave works, for a while, before the next"
+	if pending == nil {
+		return "waiting for the soak period to end"
 	}
-	return "waits for " + strings.Join(waits, ", ")
+	return "waiting for " + strings.Join(pending, ", ")
 }
 
-// underWay are the nodes that a rollout is still to push, by name, with its id.
-func (a *app) underWay(ctx context.Context, client *apiclient.Client) map[string]string {
+// pendingRolloutsByNode maps each node that a running or paused rollout has yet to update to that rollout's
+// ID.
+func (a *app) pendingRolloutsByNode(ctx context.Context, client *apiclient.Client) map[string]string {
 	nodes := map[string]string{}
 	all, err := api.RolloutList.Do(ctx, client, api.None{})
 	if err != nil {
-		return nodes // who may not see rollouts is not told of them
+		return nodes // the operator may lack permission to list rollouts
 	}
 	for _, r := range all.Rollouts {
 		for _, node := range r.Nodes {
@@ -98,20 +108,20 @@ func (a *app) printRollout(r api.Rollout) {
 	for _, node := range r.Nodes {
 		waves = max(waves, node.Wave)
 	}
-	fmt.Fprintf(a.stdout, "rollout %s is %s: %s nodes in %s\n", r.ID, r.State, progress(r), count(waves, "wave"))
+	fmt.Fprintf(a.stdout, "rollout %s is %s: %s nodes in %s\n", r.ID, r.State, rolloutProgress(r), pluralize(waves, "wave"))
 	if r.State == api.RolloutRunning {
-		fmt.Fprintln(a.stderr, "the controller goes on by itself; mesh rollout ls, or mesh events -f, shows how far it is")
+		fmt.Fprintln(a.stderr, "the rollout continues in the background; follow it with mesh rollout ls or mesh events -f")
 	}
 }
 
-// startRollout hands the plan that was shown to the controller.
-func (a *app) startRollout(ctx context.Context, client *apiclient.Client, plan api.PlanOut, how waving) error {
-	in := api.RolloutStartIn{Plans: plansOf(plan.Nodes), Wave: how.size, Soak: int(how.soak / time.Second)}
+// startRollout asks the controller to roll out the confirmed plan.
+func (a *app) startRollout(ctx context.Context, client *apiclient.Client, plan api.PlanOut, waves waveOptions) error {
+	in := api.RolloutStartIn{Plans: planHashesByNode(plan.Nodes), Wave: waves.size, Soak: int(waves.soak / time.Second)}
 	started, err := api.RolloutStart.Do(ctx, client, in)
 	if err != nil {
 		return err
 	}
-	return a.show(started, func() { a.printRollout(started) })
+	return a.printResult(started, func() { a.printRollout(started) })
 }
 
 func (a *app) resumeRollout(ctx context.Context, client *apiclient.Client, id string) error {
@@ -134,19 +144,19 @@ func (a *app) resumeRollout(ctx context.Context, client *apiclient.Client, id st
 		if err != nil {
 			return err
 		}
-		if err := a.offer(ctx, func() { a.printPlan(plan) }, "go on with this?"); err != nil {
+		if err := a.confirmPlan(ctx, func() { a.printPlan(plan) }, "resume with this plan?"); err != nil {
 			return err
 		}
-		in.Plans = plansOf(plan.Nodes)
+		in.Plans = planHashesByNode(plan.Nodes)
 	}
 	resumed, err := api.RolloutResume.Do(ctx, client, in)
 	if err != nil {
 		return err
 	}
-	return a.show(resumed, func() { a.printRollout(resumed) })
+	return a.printResult(resumed, func() { a.printRollout(resumed) })
 }
 
-func plansOf(nodes []api.NodePlan) map[string]string {
+func planHashesByNode(nodes []api.NodePlan) map[string]string {
 	plans := map[string]string{}
 	for _, node := range nodes {
 		plans[node.Node] = node.Hash

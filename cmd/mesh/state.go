@@ -17,12 +17,14 @@ import (
 func (a *app) exportCommand() *cobra.Command {
 	var file string
 	command := &cobra.Command{
-		Use: "export [-o FILE]", Short: "What people decided about the mesh, as one document for git", Args: cobra.NoArgs,
-		Long: "What people decided about the mesh, as one document for git: repositories, labels of nodes,\n" +
-			"assignments, placements, suspended modules. What follows from those is not in it, and nothing secret is.\n" +
-			"mesh apply makes a mesh what it says.",
+		Use:   "export [-o FILE]",
+		Short: "Export the mesh's configuration as a mesh.json document",
+		Long: "Export repositories, node labels, assignments, placements and suspended modules as one document,\n" +
+			"suitable for git. It contains no derived state and no secrets. Apply it with mesh apply.",
+		Example: "  mesh export -o mesh.json",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.ask(cmd, func(ctx context.Context, client *apiclient.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
 				out, err := api.StateExport.Do(ctx, client, api.None{})
 				if err != nil {
 					return err
@@ -31,7 +33,7 @@ func (a *app) exportCommand() *cobra.Command {
 					_, err = a.stdout.Write(out.Document)
 					return err
 				}
-				if err := os.WriteFile(file, out.Document, 0o644); err != nil { //nolint:gosec // it goes into git, and holds no secret
+				if err := os.WriteFile(file, out.Document, 0o644); err != nil { //nolint:gosec // the file is meant for git and contains no secrets
 					return fmt.Errorf("write %s: %w", file, err)
 				}
 				return nil
@@ -46,15 +48,18 @@ func (a *app) applyCommand() *cobra.Command {
 	var file string
 	var prune, dryRun, exitCode, behind, relocate bool
 	command := &cobra.Command{
-		Use: "apply -f FILE | --behind [--dry-run] [--prune]", Short: "Make the mesh what a document of mesh export says; a push makes it so on its nodes", Args: cobra.NoArgs,
-		Long: "Make the mesh what a document of mesh export says; a push makes it so on its nodes. What would\n" +
-			"change is shown first, and exactly that is done, all of it or nothing.\n\n" +
-			"What the mesh has and the document has not stays, unless --prune is given: -y alone removes\n" +
-			"nothing. A list that the document does not have at all is left as it is.\n\n" + exitHelp,
+		Use:   "apply -f FILE | --behind [--dry-run] [--prune]",
+		Short: "Apply a mesh.json document; nodes change at the next push",
+		Long: "Update the mesh's configuration to match a document in the format of mesh export. The changes\n" +
+			"are shown first and then applied atomically. Nodes change at the next push.\n\n" +
+			"Entries missing from the document are removed only with --prune; -y alone removes nothing. If\n" +
+			"the document omits a whole list, that list is left unchanged.\n\n" + exitHelp,
+		Example: "  mesh apply -f mesh.json --dry-run\n  mesh apply --behind --prune",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			in := api.StateIn{File: file, Behind: behind, Prune: prune, RelocateStateful: relocate}
 			if (file == "") != behind {
-				return usage("say what to apply: -f FILE, -f - for standard input, or --behind")
+				return usageError("specify what to apply: -f FILE, -f - for standard input, or --behind")
 			}
 			if !behind {
 				var err error
@@ -62,7 +67,7 @@ func (a *app) applyCommand() *cobra.Command {
 					return err
 				}
 			}
-			return a.ask(cmd, func(ctx context.Context, client *apiclient.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
 				plan, err := api.StatePlan.Do(ctx, client, in)
 				if err != nil {
 					return err
@@ -70,32 +75,32 @@ func (a *app) applyCommand() *cobra.Command {
 				if !dryRun {
 					return a.applyState(ctx, client, in, plan)
 				}
-				if err := a.show(plan, func() { a.printState(plan, prune) }); err != nil {
+				if err := a.printResult(plan, func() { a.printState(plan, prune) }); err != nil {
 					return err
 				}
-				if err := a.missing(plan); err != nil {
+				if err := a.reportMissingReferences(plan); err != nil {
 					return err
 				}
 				if exitCode && len(plan.Changes) > 0 {
-					return said(exitBehind)
+					return silentExit(exitBehind)
 				}
 				return nil
 			})
 		},
 	}
-	relocateFlag(command, &relocate)
+	addRelocateFlag(command, &relocate)
 	flags := command.Flags()
-	flags.StringVarP(&file, "file", "f", "", "the document; - is standard input")
+	flags.StringVarP(&file, "file", "f", "", "document to apply; - is standard input")
 	flags.BoolVar(&behind, "behind", false, "apply the mesh.json of the repository named with mesh repo state")
-	flags.BoolVar(&prune, "prune", false, "remove as well what the document does not have")
-	flags.BoolVar(&dryRun, "dry-run", false, "show what would change, and change nothing")
+	flags.BoolVar(&prune, "prune", false, "also remove entries that are not in the document")
+	flags.BoolVar(&dryRun, "dry-run", false, "show the changes without applying them")
 	flags.BoolVar(&exitCode, "exit-code", false, "with --dry-run, exit 3 when the mesh differs from the document")
 	return command
 }
 
-// readDocument reads a mesh.json and refuses one that is none, before any controller is asked.
+// readDocument reads a mesh.json and validates it locally, before the controller is contacted.
 func (a *app) readDocument(ctx context.Context, file string) ([]byte, error) {
-	text, err := await(ctx, a, file, func() ([]byte, error) {
+	text, err := awaitRead(ctx, a, file, func() ([]byte, error) {
 		if file == "-" {
 			return input.Read(a.stdin, "standard input", schema.MaxDocumentBytes)
 		}
@@ -107,24 +112,24 @@ func (a *app) readDocument(ctx context.Context, file string) ([]byte, error) {
 	return text, err
 }
 
-// applyState asks, and applies the plan that was shown.
+// applyState prints the plan, asks for confirmation and applies exactly that plan.
 func (a *app) applyState(ctx context.Context, client *apiclient.Client, in api.StateIn, plan api.StateOut) error {
 	if a.output != "json" {
 		a.printState(plan, in.Prune)
 	}
-	if err := a.missing(plan); err != nil {
+	if err := a.reportMissingReferences(plan); err != nil {
 		return err
 	}
-	added, changed, removed := countState(plan)
+	added, changed, removed := countStateChanges(plan)
 	if !in.Prune {
 		removed = 0
 	}
 	if added+changed+removed == 0 {
-		return a.show(plan, func() {})
+		return a.printResult(plan, func() {})
 	}
 	question := "apply this?"
 	if removed > 0 {
-		question = fmt.Sprintf("apply this, with %s?", count(removed, "removal"))
+		question = fmt.Sprintf("apply this, with %s?", pluralize(removed, "removal"))
 	}
 	if err := a.confirm(ctx, question); err != nil {
 		return err
@@ -133,12 +138,12 @@ func (a *app) applyState(ctx context.Context, client *apiclient.Client, in api.S
 	if err != nil {
 		return err
 	}
-	return a.show(done, func() {
+	return a.printResult(done, func() {
 		fmt.Fprintf(a.stdout, "applied: %d added, %d changed, %d removed; mesh plan shows what a push would change\n", added, changed, removed)
 	})
 }
 
-func countState(plan api.StateOut) (added, changed, removed int) {
+func countStateChanges(plan api.StateOut) (added, changed, removed int) {
 	for _, c := range plan.Changes {
 		switch c.Action {
 		case api.StateAdd:
@@ -156,7 +161,7 @@ var stateMarks = map[string]string{api.StateAdd: "+", api.StateUpdate: "~", api.
 
 func (a *app) printState(plan api.StateOut, prune bool) {
 	if len(plan.Changes) == 0 {
-		fmt.Fprintln(a.stdout, "the mesh is what the document says")
+		fmt.Fprintln(a.stdout, "the mesh matches the document")
 		return
 	}
 	for _, c := range plan.Changes {
@@ -165,67 +170,70 @@ func (a *app) printState(plan api.StateOut, prune bool) {
 	for _, note := range plan.Notes {
 		fmt.Fprintln(a.stdout, "    "+note)
 	}
-	added, changed, removed := countState(plan)
+	added, changed, removed := countStateChanges(plan)
 	left := ""
 	if removed > 0 && !prune {
-		left = ", which stays without --prune"
+		left = " (only with --prune)"
 	}
 	fmt.Fprintf(a.stdout, "%d to add, %d to change, %d to remove%s\n", added, changed, removed, left)
 }
 
-// differs says whether the mesh is not what its repository's mesh.json says.
-func differs(w *api.StateWatched) bool { return w != nil && w.Differences > 0 }
+// hasStateDifferences reports whether the mesh differs from the watched mesh.json.
+func hasStateDifferences(w *api.StateWatched) bool { return w != nil && w.Differences > 0 }
 
-// printWatched says how the mesh differs from the mesh.json of the repository named for it.
-func (a *app) printWatched(w *api.StateWatched) {
+// printWatchedState prints how the mesh differs from the mesh.json selected with mesh repo state.
+func (a *app) printWatchedState(w *api.StateWatched) {
 	if w == nil {
 		return
 	}
-	of := "mesh.json of " + w.Repository
+	document := "mesh.json of " + w.Repository
 	switch {
 	case w.Error != "":
-		fmt.Fprintf(a.stderr, "%s cannot be applied: %s\n", of, firstLine(w.Error))
+		fmt.Fprintf(a.stderr, "%s cannot be applied: %s\n", document, firstLine(w.Error))
 	case w.Differences > 0:
-		fmt.Fprintf(a.stdout, "%s at %s: %s; mesh apply --behind shows and applies them\n", of, short(w.Commit), count(w.Differences, "difference"))
+		fmt.Fprintf(a.stdout, "%s at %s: %s; mesh apply --behind shows and applies them\n",
+			document, shortID(w.Commit), pluralize(w.Differences, "difference"))
 	default:
-		fmt.Fprintf(a.stdout, "%s at %s: the mesh is what it says\n", of, short(w.Commit))
+		fmt.Fprintf(a.stdout, "%s at %s: no differences\n", document, shortID(w.Commit))
 	}
 	for _, url := range w.Unused {
-		fmt.Fprintf(a.stderr, "mesh.json of %s is not used: that of %s is\n", url, w.Repository)
+		fmt.Fprintf(a.stderr, "mesh.json of %s is ignored: the mesh uses the one in %s\n", url, w.Repository)
 	}
 }
 
-// repoStateCommand names the repository that decides.
 func (a *app) repoStateCommand() *cobra.Command {
 	var off bool
 	command := &cobra.Command{
-		Use: "state URL [--off]", Short: "Let the mesh.json of this repository say what the mesh should be", Args: cobra.ExactArgs(1),
-		Long: "Let the mesh.json at the root of this repository say what the mesh should be. Whoever may write\n" +
-			"there proposes what runs where: mesh behind tells how the mesh differs from it, and\n" +
-			"mesh apply --behind applies it. One repository at a time can be named; no other's counts.",
+		Use:   "state URL [--off]",
+		Short: "Use a repository's mesh.json as the desired state",
+		Long: "Use the mesh.json at the root of a repository as the desired state. Anyone with write access to\n" +
+			"it can then propose changes: mesh behind reports the differences, and mesh apply --behind\n" +
+			"applies them. Only one repository can be selected at a time.",
+		Example: "  mesh repo state https://git.example.org/infra.git",
+		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.ask(cmd, func(ctx context.Context, client *apiclient.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
 				if _, err := api.RepositoryState.Do(ctx, client, api.RepositoryStateIn{URL: args[0], Decides: !off}); err != nil {
 					return err
 				}
 				if off {
-					return a.did("the mesh.json of %s counts no longer; nothing was changed", args[0])
+					return a.printDone("the mesh.json of %s is no longer used; the configuration is unchanged", args[0])
 				}
-				return a.did("the mesh.json of %s says what the mesh should be; mesh behind shows how it differs", args[0])
+				return a.printDone("the mesh.json of %s is now the desired state; mesh behind shows the differences", args[0])
 			})
 		},
 	}
-	command.Flags().BoolVar(&off, "off", false, "its mesh.json counts no longer")
+	command.Flags().BoolVar(&off, "off", false, "stop using this repository's mesh.json")
 	return command
 }
 
-// missing says what a document names and the mesh does not have.
-func (a *app) missing(plan api.StateOut) error {
+// reportMissingReferences prints the document's unresolved references, and returns an error if there are any.
+func (a *app) reportMissingReferences(plan api.StateOut) error {
 	if len(plan.Missing) == 0 {
 		return nil
 	}
 	for _, m := range plan.Missing {
 		fmt.Fprintf(a.stderr, "%s: %s\n", m.Message, m.Remedy)
 	}
-	return &outcome{code: exitBlocked, message: "the document names what the mesh does not have; nothing was changed"}
+	return &exitError{code: exitBlocked, message: "the document references unknown nodes, modules or manifests; nothing was changed"}
 }

@@ -5,26 +5,26 @@ import "testing"
 func TestSuspendAndResume(t *testing.T) {
 	m := newMesh(t)
 	m.Source("web", "1")
-	m.run("repo", "suspend", repository).exits(exitDone).says("is suspended")
-	m.run("repo", "ls").exits(exitDone).says(repository, "suspended")
-	m.run("status").exits(exitDone).says("web", "suspended")
-	m.run("behind").exits(exitDone).says("its repository is suspended").warns(repository + " is suspended, last read")
-	m.run("doctor").says("repository.suspended", "mesh repo resume "+repository)
-	m.run("repo", "resume", repository).exits(exitDone).says("is looked at again")
-	m.run("module", "suspend", "web").exits(exitDone)
-	m.run("behind").exits(exitDone).says("suspended by anna")
-	m.run("module", "resume", "web").exits(exitDone)
-	m.run("module", "resume", "web").exits(exitFailed).warns("is not suspended")
+	m.run("repo", "suspend", repository).wantExit(exitDone).wantStdout("is suspended")
+	m.run("repo", "ls").wantExit(exitDone).wantStdout(repository, "suspended")
+	m.run("status").wantExit(exitDone).wantStdout("web", "suspended")
+	m.run("behind").wantExit(exitDone).wantStdout("its repository is suspended").wantStderr(repository + " is suspended, last read")
+	m.run("doctor").wantStdout("repository.suspended", "mesh repo resume "+repository)
+	m.run("repo", "resume", repository).wantExit(exitDone).wantStdout("resumed polling")
+	m.run("module", "suspend", "web").wantExit(exitDone)
+	m.run("behind").wantExit(exitDone).wantStdout("suspended by anna")
+	m.run("module", "resume", "web").wantExit(exitDone)
+	m.run("module", "resume", "web").wantExit(exitFailed).wantStderr("is not suspended")
 }
 
-func TestNothingIsBehindIsNotSaidWhileNobodyLooks(t *testing.T) {
+func TestBehindWarnsWhenCatalogueIsSilent(t *testing.T) {
 	m := newMesh(t)
-	m.run("behind", "--exit-code").exits(exitDone).says("nothing is behind")
+	m.run("behind", "--exit-code").wantExit(exitDone).wantStdout("nothing is behind")
 	if _, err := m.Pool.Exec(t.Context(), `UPDATE catalogue.instances SET poll = '1 minute', led_at = now() - interval '1 hour'`); err != nil {
 		t.Fatal(err)
 	}
-	m.run("behind").exits(exitDone).says("nothing is known to be behind").warns("catalogue silent: ", "has said nothing for 1h")
-	m.run("behind", "--exit-code").exits(exitBlocked)
-	m.run("status").exits(exitDone).warns("catalogue silent: ")
-	m.run("doctor").exits(exitFailed).says("catalogue.silent")
+	m.run("behind").wantExit(exitDone).wantStdout("nothing is known to be behind").wantStderr("catalogue silent: ", "has sent no heartbeat for 1h")
+	m.run("behind", "--exit-code").wantExit(exitBlocked)
+	m.run("status").wantExit(exitDone).wantStderr("catalogue silent: ")
+	m.run("doctor").wantExit(exitFailed).wantStdout("catalogue.silent")
 }

@@ -12,33 +12,40 @@ import (
 )
 
 func (a *app) tenantCommand() *cobra.Command {
-	root := &cobra.Command{Use: "tenant", Short: "Suspended and deleted tenants; any other needs no mention"}
+	root := &cobra.Command{Use: "tenant", Short: "Suspend, resume and delete tenants; they do not need to be created"}
 	list := &cobra.Command{
-		Use: "ls", Short: "Tenants that are suspended or deleted", Args: cobra.NoArgs,
+		Use:     "ls",
+		Short:   "List suspended and deleted tenants",
+		Example: "  mesh tenant ls",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return answered(a, cmd, api.TenantList, api.None{}, func(out api.TenantListOut) {
+			return callAndPrint(a, cmd, api.TenantList, api.None{}, func(out api.TenantListOut) {
 				rows := [][]string{}
 				for _, t := range out.Tenants {
 					note := t.Reason
 					switch {
 					case t.State == api.TenantDeleted && t.TornDown.IsZero():
-						note = "what it has is being given up"
+						note = "releasing its resources"
 					case t.State == api.TenantDeleted:
-						note = "nothing of it is left"
+						note = "all resources released"
 					}
-					rows = append(rows, []string{t.Name, t.State, t.By, ago(t.Since), orDash(note)})
+					rows = append(rows, []string{t.Name, t.State, t.By, timeAgo(t.Since), orDash(note)})
 				}
-				table(a.stdout, "no tenant is suspended or deleted", []string{"TENANT", "STATE", "BY", "SINCE", "NOTE"}, rows)
+				printTable(a.stdout, "no tenant is suspended or deleted", []string{"TENANT", "STATE", "BY", "SINCE", "NOTE"}, rows)
 			})
 		},
 	}
 	remove := &cobra.Command{
-		Use: "delete TENANT", Short: "Give up everything that extensions hold for a tenant, for good", Args: cobra.ExactArgs(1),
+		Use:     "delete TENANT",
+		Short:   "Delete a tenant and all its resources permanently",
+		Example: "  mesh tenant delete acme",
+		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.changed(cmd, "delete everything of "+args[0]+", for good?", func(ctx context.Context, client *apiclient.Client) error {
-				_, err := api.TenantDelete.Do(ctx, client, api.TenantRef{Name: args[0]})
-				return err
-			}, "%s is deleted; mesh tenant ls says when nothing of it is left", args[0])
+			return a.confirmAndChange(cmd, "permanently delete tenant "+args[0]+" and all its resources?",
+				func(ctx context.Context, client *apiclient.Client) error {
+					_, err := api.TenantDelete.Do(ctx, client, api.TenantRef{Name: args[0]})
+					return err
+				}, "%s is deleted; mesh tenant ls shows when its resources are released", args[0])
 		},
 	}
 	root.AddCommand(list, a.tenantSuspendCommand(true), a.tenantSuspendCommand(false), remove)
@@ -48,26 +55,33 @@ func (a *app) tenantCommand() *cobra.Command {
 func (a *app) tenantSuspendCommand(suspended bool) *cobra.Command {
 	in := api.TenantSuspendIn{Suspended: suspended}
 	cmd := &cobra.Command{
-		Use: "suspend TENANT [--reason TEXT]", Short: "Have roles on a tenant not count", Args: cobra.ExactArgs(1),
+		Use:     "suspend TENANT [--reason TEXT]",
+		Short:   "Suspend a tenant, disabling all roles scoped to it",
+		Example: "  mesh tenant suspend acme --reason \"contract ended\"",
+		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			in.Name = args[0]
-			return answered(a, cmd, api.TenantSuspend, in, func(out api.Tenant) { fmt.Fprintf(a.stdout, "%s is %s\n", out.Name, out.State) })
+			return callAndPrint(a, cmd, api.TenantSuspend, in, func(out api.Tenant) { fmt.Fprintf(a.stdout, "%s is %s\n", out.Name, out.State) })
 		},
 	}
 	if !suspended {
-		cmd.Use, cmd.Short = "resume TENANT", "Have roles on a suspended tenant count again"
+		cmd.Use, cmd.Short = "resume TENANT", "Resume a tenant, enabling the roles scoped to it again"
+		cmd.Example = "  mesh tenant resume acme"
 		return cmd
 	}
-	cmd.Flags().StringVar(&in.Reason, "reason", "", "why")
+	cmd.Flags().StringVar(&in.Reason, "reason", "", "reason to show to other operators")
 	return cmd
 }
 
 func (a *app) batchCommand() *cobra.Command {
-	root := &cobra.Command{Use: "batch", Short: "What is asked of many machines at once, and waits for another operator"}
+	root := &cobra.Command{Use: "batch", Short: "Manage multi-node operations that need another operator's approval"}
 	list := &cobra.Command{
-		Use: "ls", Short: "Batches, newest first", Args: cobra.NoArgs,
+		Use:     "ls",
+		Short:   "List batches, newest first",
+		Example: "  mesh batch ls",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return answered(a, cmd, api.BatchList, api.None{}, func(out api.BatchListOut) {
+			return callAndPrint(a, cmd, api.BatchList, api.None{}, func(out api.BatchListOut) {
 				rows := [][]string{}
 				for _, b := range out.Batches {
 					kinds, nodes := map[string]bool{}, []string{}
@@ -75,26 +89,33 @@ func (a *app) batchCommand() *cobra.Command {
 						kinds[leaf.Kind] = true
 						nodes = append(nodes, leaf.Subject)
 					}
-					what := ""
+					kindList := ""
 					for kind := range kinds {
-						what += kind + " "
+						kindList += kind + " "
 					}
-					rows = append(rows, []string{b.ID, b.State, fmt.Sprintf("%d of %d", len(b.Approvals), b.Required), b.By, what + "on " + strings.Join(nodes, ","), b.Reason})
+					rows = append(rows, []string{
+						b.ID, b.State, fmt.Sprintf("%d of %d", len(b.Approvals), b.Required), b.By, kindList + "on " + strings.Join(nodes, ","), b.Reason,
+					})
 				}
-				table(a.stdout, "no batches", []string{"BATCH", "STATE", "APPROVED", "BY", "WHAT", "WHY"}, rows)
+				printTable(a.stdout, "no batches", []string{"BATCH", "STATE", "APPROVED", "BY", "WHAT", "WHY"}, rows)
 			})
 		},
 	}
-	turn := func(verb, short string, call api.Call[api.BatchRef, api.Batch]) *cobra.Command {
+	subcommand := func(verb, short string, call api.Call[api.BatchRef, api.Batch]) *cobra.Command {
 		return &cobra.Command{
-			Use: verb + " BATCH", Short: short, Args: cobra.ExactArgs(1),
+			Use:     verb + " BATCH",
+			Short:   short,
+			Example: "  mesh batch " + verb + " k3v9x2ab",
+			Args:    cobra.ExactArgs(1),
 			RunE: func(cmd *cobra.Command, args []string) error {
-				return answered(a, cmd, call, api.BatchRef{ID: args[0]}, func(b api.Batch) {
+				return callAndPrint(a, cmd, call, api.BatchRef{ID: args[0]}, func(b api.Batch) {
 					fmt.Fprintf(a.stdout, "batch %s is %s, approved by %d of %d\n", b.ID, b.State, len(b.Approvals), b.Required)
 				})
 			},
 		}
 	}
-	root.AddCommand(list, turn("approve", "Let a batch that somebody else asked for go out", api.BatchApprove), turn("cancel", "End a batch that waits", api.BatchCancel))
+	root.AddCommand(list,
+		subcommand("approve", "Approve a batch that another operator requested", api.BatchApprove),
+		subcommand("cancel", "Cancel a batch that is waiting for approval", api.BatchCancel))
 	return root
 }

@@ -8,37 +8,38 @@ import (
 	"golang.org/x/term"
 )
 
-// terminal is a stream that a person sees. What hosts, repositories and containers say is shown on it,
-// and must neither move its cursor, name its window nor turn its text round. Colours stay.
-type terminal struct{ io.Writer }
+// sanitizingWriter replaces control characters, so that untrusted text from hosts, repositories and
+// containers cannot move the terminal's cursor, set its title or reverse the text direction. Colours are
+// preserved.
+type sanitizingWriter struct{ io.Writer }
 
-// moving is what a terminal obeys instead of showing it, with colours and ends of lines, which stay.
-var moving = regexp.MustCompile(`\x1b\[[0-9;]*m|\r\n|[\x00-\x08\x0b-\x1f\x7f\x{80}-\x{9f}\x{202a}-\x{202e}\x{2066}-\x{2069}]`)
+// controlSequences matches control characters. It also matches colour codes and CRLF, which Write preserves.
+var controlSequences = regexp.MustCompile(`\x1b\[[0-9;]*m|\r\n|[\x00-\x08\x0b-\x1f\x7f\x{80}-\x{9f}\x{202a}-\x{202e}\x{2066}-\x{2069}]`)
 
-func (t terminal) Write(text []byte) (int, error) {
-	shown := moving.ReplaceAllFunc(text, func(match []byte) []byte {
+func (t sanitizingWriter) Write(text []byte) (int, error) {
+	sanitized := controlSequences.ReplaceAllFunc(text, func(match []byte) []byte {
 		if last := match[len(match)-1]; len(match) > 1 && (last == 'm' || last == '\n') {
 			return match
 		}
 		return []byte("\uFFFD")
 	})
-	if _, err := t.Writer.Write(shown); err != nil {
+	if _, err := t.Writer.Write(sanitized); err != nil {
 		return 0, err
 	}
 	return len(text), nil
 }
 
-// seen is a stream as people and programs see it: a program gets every byte.
-func seen(stream io.Writer) io.Writer {
+// sanitizeIfTerminal wraps a terminal in a sanitizingWriter. Pipes and files are returned unchanged.
+func sanitizeIfTerminal(stream io.Writer) io.Writer {
 	if file, ok := stream.(*os.File); ok && term.IsTerminal(int(file.Fd())) {
-		return terminal{file}
+		return sanitizingWriter{file}
 	}
 	return stream
 }
 
-// raw is the stream for what somebody ran a program for.
-func raw(stream io.Writer) io.Writer {
-	if t, ok := stream.(terminal); ok {
+// unsanitizedWriter undoes sanitizeIfTerminal, for output that must be passed through, as in mesh exec.
+func unsanitizedWriter(stream io.Writer) io.Writer {
+	if t, ok := stream.(sanitizingWriter); ok {
 		return t.Writer
 	}
 	return stream

@@ -10,57 +10,58 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// openTerminal makes a terminal, and gives what a program writes to and what a person sees.
-func openTerminal(t *testing.T) (program, person *os.File) {
+// openTerminal opens a pseudo-terminal. Output written to tty can be read from screen.
+func openTerminal(t *testing.T) (tty, screen *os.File) {
 	t.Helper()
-	person, err := os.OpenFile("/dev/ptmx", os.O_RDWR|syscall.O_NOCTTY, 0)
+	screen, err := os.OpenFile("/dev/ptmx", os.O_RDWR|syscall.O_NOCTTY, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { person.Close() })
-	if err := unix.IoctlSetPointerInt(int(person.Fd()), unix.TIOCSPTLCK, 0); err != nil {
+	t.Cleanup(func() { screen.Close() })
+	if err := unix.IoctlSetPointerInt(int(screen.Fd()), unix.TIOCSPTLCK, 0); err != nil {
 		t.Fatal(err)
 	}
-	number, err := unix.IoctlGetInt(int(person.Fd()), unix.TIOCGPTN)
+	number, err := unix.IoctlGetInt(int(screen.Fd()), unix.TIOCGPTN)
 	if err != nil {
 		t.Fatal(err)
 	}
-	program, err = os.OpenFile("/dev/pts/"+strconv.Itoa(number), os.O_RDWR|syscall.O_NOCTTY, 0)
+	tty, err = os.OpenFile("/dev/pts/"+strconv.Itoa(number), os.O_RDWR|syscall.O_NOCTTY, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { program.Close() })
-	return program, person
+	t.Cleanup(func() { tty.Close() })
+	return tty, screen
 }
 
-// A host, a commit or a container may say anything. On a terminal it is text, and nothing else.
-func TestWhatOthersSayDoesNotCommandATerminal(t *testing.T) {
+// Untrusted text must not be able to control the user's terminal.
+func TestTerminalOutputIsSanitized(t *testing.T) {
 	t.Parallel()
-	program, person := openTerminal(t)
+	tty, screen := openTerminal(t)
 	const hostile = "\x1b]0;title\x07\x1b[2Aup\rover\x1b[31mred\x1b[0m \u009b1mc1 \u202eback"
-	code := run(t.Context(), []string{"status", "-o", hostile}, nil, program, program, func(string) string { return "" })
+	code := run(t.Context(), []string{"status", "-o", hostile}, nil, tty, tty, func(string) string { return "" })
 	if code != exitUsage {
-		t.Errorf("exit code %d", code)
+		t.Errorf("exit code = %d, want %d", code, exitUsage)
 	}
 	text := make([]byte, 4096)
-	n, err := person.Read(text)
+	n, err := screen.Read(text)
 	if err != nil {
 		t.Fatal(err)
 	}
 	shown := string(text[:n])
-	if strings.ContainsAny(strings.ReplaceAll(shown, "\r\n", "\n"), "\x07\r\u009b\u202e") || strings.Contains(shown, "\x1b]") || strings.Contains(shown, "\x1b[2A") {
-		t.Errorf("the terminal is told %q", shown)
+	if strings.ContainsAny(strings.ReplaceAll(shown, "\r\n", "\n"), "\x07\r\u009b\u202e") ||
+		strings.Contains(shown, "\x1b]") || strings.Contains(shown, "\x1b[2A") {
+		t.Errorf("terminal output = %q, want no control sequences", shown)
 	}
 }
 
-func TestOnATerminalColoursStay(t *testing.T) {
+func TestSanitizingWriterKeepsColours(t *testing.T) {
 	t.Parallel()
 	var out strings.Builder
 	text := "\x1b[1;31mred\x1b[0m\r\n\tindented ü\n\x1b[2J"
-	if n, err := (terminal{&out}).Write([]byte(text)); n != len(text) || err != nil {
-		t.Errorf("%d bytes of %d are written, %v", n, len(text), err)
+	if n, err := (sanitizingWriter{&out}).Write([]byte(text)); n != len(text) || err != nil {
+		t.Errorf("Write = %d, %v, want %d", n, err, len(text))
 	}
 	if want := "\x1b[1;31mred\x1b[0m\r\n\tindented ü\n\uFFFD[2J"; out.String() != want {
-		t.Errorf("shown %q, want %q", out.String(), want)
+		t.Errorf("output = %q, want %q", out.String(), want)
 	}
 }

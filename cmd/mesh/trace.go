@@ -14,15 +14,18 @@ import (
 func (a *app) traceCommand() *cobra.Command {
 	var in api.TraceIn
 	command := &cobra.Command{
-		Use: "trace COMMIT|DIGEST|BUILD|MODULE|NODE", Short: "Did it go out? From commit to build to manifest to the machines", Args: cobra.ExactArgs(1),
-		Long: "Follow a commit, a manifest's digest, a build, a module or all modules of a node\n" +
-			"from commit to build to manifest to declaration to what runs. A commit, digest or\n" +
-			"build can be cut to its first four digits.\n\n" +
-			"The line \"signed\" says what a builder signed of the build, checked against its key, the\n" +
-			"manifest's digest and what the mesh recorded: verified; or missing, unreachable, altered,\n" +
-			"unknown-key, withdrawn or contradicts, each with the reason.",
+		Use:   "trace COMMIT|DIGEST|BUILD|MODULE|NODE",
+		Short: "Trace a change from its commit to the nodes that run it",
+		Long: "Trace a commit, manifest digest, build, module or node through each stage: commit, build,\n" +
+			"manifest, declaration and running state. Commits, digests and build IDs can be abbreviated to\n" +
+			"four characters.\n\n" +
+			"The \"signed\" line shows the build's provenance, checked against the builder's key, the manifest\n" +
+			"digest and the mesh's records. The result is either verified, or one of missing, unreachable,\n" +
+			"altered, unknown-key, withdrawn and contradicts, with a reason.",
+		Example: "  mesh trace c95e3d3f\n  mesh trace shop --sbom",
+		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.ask(cmd, func(ctx context.Context, client *apiclient.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
 				in.Subject = args[0]
 				trace, err := api.ModuleTrace.Do(ctx, client, in)
 				switch {
@@ -31,11 +34,11 @@ func (a *app) traceCommand() *cobra.Command {
 				case in.SBOM:
 					return a.showSBOMs(trace)
 				}
-				return a.show(trace, func() { a.printTrace(trace) })
+				return a.printResult(trace, func() { a.printTrace(trace) })
 			})
 		},
 	}
-	command.Flags().BoolVar(&in.SBOM, "sbom", false, "print what its bundles were made of, one CycloneDX document each, as their builder signed for them")
+	command.Flags().BoolVar(&in.SBOM, "sbom", false, "print the signed CycloneDX software bill of materials of each bundle")
 	return command
 }
 
@@ -48,11 +51,11 @@ func (a *app) showSBOMs(trace api.TraceOut) error {
 				states = append(states, chain.Module+": provenance "+chain.Check.State)
 			}
 		}
-		return &outcome{
-			code: exitFailed, message: "no signed list of what bundles of " + trace.Subject + " were made of", hints: append(states, "mesh trace "+trace.Subject),
+		return &exitError{
+			code: exitFailed, message: "no signed SBOM for the bundles of " + trace.Subject, hints: append(states, "mesh trace "+trace.Subject),
 		}
 	}
-	return a.show(trace, func() {
+	return a.printResult(trace, func() {
 		for _, list := range trace.SBOMs {
 			if list.Signed != api.ProvenanceVerified {
 				fmt.Fprintf(a.stderr, "mesh: trace: the provenance of %s is not verified: %s\n", list.Module, list.Signed)
@@ -81,30 +84,30 @@ func (a *app) printChain(chain api.TraceChain) {
 	if chain.Module != "" {
 		line("module", "%s", chain.Module)
 	}
-	line("source", "%s", place(chain.Repository, chain.Path))
+	line("source", "%s", formatSource(chain.Repository, chain.Path))
 	if chain.Commit != "" {
 		seen := ""
 		if !chain.Seen.IsZero() {
-			seen = "  seen " + ago(chain.Seen)
+			seen = "  seen " + timeAgo(chain.Seen)
 		}
-		line("commit", "%s%s", short(chain.Commit), seen)
+		line("commit", "%s%s", shortID(chain.Commit), seen)
 	}
 	for _, build := range chain.Builds {
-		text := fmt.Sprintf("%s  %s", short(build.ID), build.State)
+		text := fmt.Sprintf("%s  %s", shortID(build.ID), build.State)
 		if !build.Ended.IsZero() {
-			text += fmt.Sprintf("  %s by %s, took %s", ago(build.Ended), orDash(build.Builder), took(build.Started, build.Ended))
+			text += fmt.Sprintf("  %s by %s, took %s", timeAgo(build.Ended), orDash(build.Builder), formatElapsed(build.Started, build.Ended))
 		}
 		line("build", "%s", text)
 	}
 	if chain.Digest != "" {
 		current := ""
 		if !chain.Current {
-			current = "  the mesh holds another by now"
+			current = "  no longer the current manifest"
 		}
-		line("manifest", "%s%s", short(chain.Digest), current)
+		line("manifest", "%s%s", shortID(chain.Digest), current)
 	}
 	if chain.Check != nil {
-		line("signed", "%s", signed(*chain.Check))
+		line("signed", "%s", describeProvenance(*chain.Check))
 	}
 	if len(chain.Nodes) > 0 {
 		rows := make([][]string, 0, len(chain.Nodes))
@@ -112,7 +115,7 @@ func (a *app) printChain(chain api.TraceChain) {
 			rows = append(rows, traceRow(node))
 		}
 		fmt.Fprintln(a.stdout)
-		table(a.stdout, "", []string{"NODE", "STATE", "GENERATION", "PUSHED", "BY", "APPLIED", "RUNS", "NOTE"}, rows)
+		printTable(a.stdout, "", []string{"NODE", "STATE", "GENERATION", "PUSHED", "BY", "APPLIED", "RUNS", "NOTE"}, rows)
 		fmt.Fprintln(a.stdout)
 	}
 	line("answer", "%s", chain.Answer)
@@ -121,13 +124,13 @@ func (a *app) printChain(chain api.TraceChain) {
 	}
 }
 
-// signed says who built what when, or why nobody can be believed to have said so.
-func signed(check api.ProvenanceCheck) string {
+// describeProvenance summarizes verified provenance, or explains why verification failed.
+func describeProvenance(check api.ProvenanceCheck) string {
 	if check.State != api.ProvenanceVerified {
 		return "NOT VERIFIED, " + check.State + ": " + firstLine(check.Message)
 	}
-	text := fmt.Sprintf("%s: builder %s made it of commit %s in build %s, %s, took %s",
-		check.State, check.Builder, short(check.Commit), short(check.Build), ago(check.Finished), took(check.Started, check.Finished))
+	text := fmt.Sprintf("%s: builder %s built it from commit %s in build %s, %s, took %s",
+		check.State, check.Builder, shortID(check.Commit), shortID(check.Build), timeAgo(check.Finished), formatElapsed(check.Started, check.Finished))
 	if check.Message != "" {
 		text += "; " + check.Message
 	}
@@ -137,10 +140,10 @@ func signed(check api.ProvenanceCheck) string {
 func traceRow(node api.TraceNode) []string {
 	generation, pushed, applied := "-", "-", "-"
 	if node.Generation > 0 {
-		generation, pushed = strconv.FormatInt(node.Generation, 10), ago(node.PushedAt)
+		generation, pushed = strconv.FormatInt(node.Generation, 10), timeAgo(node.PushedAt)
 	}
 	if !node.AppliedAt.IsZero() {
-		applied = ago(node.AppliedAt)
+		applied = timeAgo(node.AppliedAt)
 	}
-	return []string{node.Node, node.State, generation, pushed, orDash(node.PushedBy), applied, short(node.Running), orDash(firstLine(node.Note))}
+	return []string{node.Node, node.State, generation, pushed, orDash(node.PushedBy), applied, shortID(node.Running), orDash(firstLine(node.Note))}
 }

@@ -10,73 +10,80 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func TestTraceSaysWhetherACommitWentOut(t *testing.T) {
+func TestTraceFollowsCommitToNode(t *testing.T) {
 	m := newMesh(t)
-	listen(m.Join("n1"), works)
+	startFakeHost(m.Join("n1"), applySucceeds)
 	m.Source("web", "1")
 	m.Builder("n1", func(work reconciletest.Work) *schema.Result {
-		r := built("web", "1", nil)
+		r := builtResult("web", "1", nil)
 		return &r
 	})
 	commit := hex40("web1")
-	m.run("trace", commit).exits(exitDone).says("module    web\n", "commit    "+commit[:12], "answer    it is seen and not built\n", "next      mesh build --behind\n")
-	m.run("build", repository, "modules/web").exits(exitDone)
-	m.run("assign", "web", "--node", "n1").exits(exitDone)
-	m.run("trace", commit[:6]).exits(exitDone).says("built", "n1    declared", "answer    it is built and not pushed to n1\n", "next      mesh push n1\n")
-	m.run("push", "n1", "-y").exits(exitDone)
-	m.run("trace", commit).exits(exitDone).says("n1    running", "answer    it runs on n1\n")
-	m.run("trace", "n1").exits(exitDone).says("module    web\n")
-	m.run("trace", "absent").exits(exitFailed).warns("mesh: trace: ", "absent", "hint: mesh status")
-	if out := answer[api.TraceOut](m.run("trace", "web", "-o", "json")); out.Kind != "module" || len(out.Chains) != 1 || out.Chains[0].Nodes[0].State != "running" {
-		t.Errorf("trace -o json: %+v", out)
+	m.run("trace", commit).wantExit(exitDone).
+		wantStdout("module    web\n", "commit    "+commit[:12], "answer    it has not been built yet\n", "next      mesh build --behind\n")
+	m.run("build", repository, "modules/web").wantExit(exitDone)
+	m.run("assign", "web", "--node", "n1").wantExit(exitDone)
+	m.run("trace", commit[:6]).wantExit(exitDone).
+		wantStdout("built", "n1    declared", "answer    it is built and not pushed to n1\n", "next      mesh push n1\n")
+	m.run("push", "n1", "-y").wantExit(exitDone)
+	m.run("trace", commit).wantExit(exitDone).wantStdout("n1    running", "answer    it runs on n1\n")
+	m.run("trace", "n1").wantExit(exitDone).wantStdout("module    web\n")
+	m.run("trace", "absent").wantExit(exitFailed).wantStderr("mesh: trace: ", "absent", "hint: mesh status")
+	if out := decodeOutput[api.TraceOut](m.run("trace", "web", "-o", "json")); out.Kind != "module" ||
+		len(out.Chains) != 1 || out.Chains[0].Nodes[0].State != "running" {
+		t.Errorf("trace = %+v, want one module chain with a running node", out)
 	}
 }
 
 func TestGraphInEachFormat(t *testing.T) {
 	m := newMesh(t)
-	m.run("graph").exits(exitDone).says("no modules")
+	m.run("graph").wantExit(exitDone).wantStdout("no modules")
 	m.Hold(
-		built("web", "1", func(m *schema.Manifest) {
+		builtResult("web", "1", func(m *schema.Manifest) {
 			m.Requires = []schema.Requirement{{Name: "postgresql"}, {Name: "cache"}, {Name: "search", Optional: true}}
 		}),
-		built("pg", "1", func(m *schema.Manifest) {
+		builtResult("pg", "1", func(m *schema.Manifest) {
 			m.Provides = []schema.Provision{{Name: "postgresql", Scope: "mesh", Port: 5432}}
 			m.Requires = []schema.Requirement{{Name: "cache"}}
 		}),
-		built("redis", "1", func(m *schema.Manifest) {
+		builtResult("redis", "1", func(m *schema.Manifest) {
 			m.Provides = []schema.Provision{{Name: "cache", Scope: "mesh", Port: 6379}}
 			m.Requires = []schema.Requirement{{Name: "postgresql"}}
 		}),
-		built("valkey", "1", func(m *schema.Manifest) { m.Provides = []schema.Provision{{Name: "cache", Scope: "mesh", Port: 6380}} }),
+		builtResult("valkey", "1", func(m *schema.Manifest) { m.Provides = []schema.Provision{{Name: "cache", Scope: "mesh", Port: 6380}} }),
 	)
-	m.run("graph").exits(exitDone).says(
-		"web (ok)\n", "  requires postgresql: pg\n", "  requires search: nobody provides it (optional)\n",
-		"  requires cache: one of redis, valkey; an assignment binds one with --bind cache=MODULE\n", "  provides cache\n")
-	m.run("graph", "-o", "dot").exits(exitDone).says("digraph mesh {\n", `  "web" -> "pg" [label="postgresql", style=solid];`, `  "web" -> "?search"`, `style=dashed`)
-	m.run("graph", "-o", "mermaid").exits(exitDone).says("flowchart LR\n", "  m-web -->|postgresql| m-pg\n", `  m-web -.->|search| p-search{{"nobody provides search"}}`)
-	if out := answer[api.GraphOut](m.run("graph", "valkey", "--dependents", "-o", "json")); len(out.Modules) != 4 {
-		t.Errorf("on valkey depend %+v", out.Modules)
+	m.run("graph").wantExit(exitDone).wantStdout(
+		"web (ok)\n", "  requires postgresql: pg\n", "  requires search: no provider (optional)\n",
+		"  requires cache: one of redis, valkey; choose with mesh assign --bind cache=MODULE\n", "  provides cache\n")
+	m.run("graph", "-o", "dot").wantExit(exitDone).
+		wantStdout("digraph mesh {\n", `  "web" -> "pg" [label="postgresql", style=solid];`, `  "web" -> "?search"`, `style=dashed`)
+	m.run("graph", "-o", "mermaid").wantExit(exitDone).
+		wantStdout("flowchart LR\n", "  m-web -->|postgresql| m-pg\n", `  m-web -.->|search| p-search{{"no provider for search"}}`)
+	if out := decodeOutput[api.GraphOut](m.run("graph", "valkey", "--dependents", "-o", "json")); len(out.Modules) != 4 {
+		t.Errorf("dependents of valkey = %+v, want 4 modules", out.Modules)
 	}
-	m.run("graph", "-o", "table").exits(exitUsage).warns("mesh: graph: -o table is not known here; use text, dot, mermaid, json")
-	m.run("status", "-o", "dot").exits(exitUsage).warns("use table, json")
-	m.run("graph", "--dependents").exits(exitUsage)
-	m.run("graph", "absent").exits(exitFailed).warns("there is no module absent")
+	m.run("graph", "-o", "table").wantExit(exitUsage).wantStderr("mesh: graph: unsupported output format table; use one of: text, dot, mermaid, json")
+	m.run("status", "-o", "dot").wantExit(exitUsage).wantStderr("use one of: table, json")
+	m.run("graph", "--dependents").wantExit(exitUsage)
+	m.run("graph", "absent").wantExit(exitFailed).wantStderr("there is no module absent")
 }
 
-// What the check says is printed, whatever it is.
-func TestTraceSaysWhetherTheBuildIsSigned(t *testing.T) {
+func TestTraceShowsProvenance(t *testing.T) {
 	m := newMesh(t)
-	m.Hold(built("web", "1", nil))
-	m.run("trace", "web").exits(exitDone).says("signed    NOT VERIFIED, missing: no build of this manifest recorded any\n")
-	if out := answer[api.TraceOut](m.run("trace", "web", "-o", "json")); out.Chains[0].Check.State != api.ProvenanceMissing {
-		t.Errorf("check: %+v", out.Chains[0].Check)
+	m.Hold(builtResult("web", "1", nil))
+	m.run("trace", "web").wantExit(exitDone).wantStdout("signed    NOT VERIFIED, missing: no build of this manifest recorded provenance\n")
+	if out := decodeOutput[api.TraceOut](m.run("trace", "web", "-o", "json")); out.Chains[0].Check.State != api.ProvenanceMissing {
+		t.Errorf("provenance = %+v, want missing", out.Chains[0].Check)
 	}
-	m.run("trace", "web", "--sbom").exits(exitFailed).warns("no signed list", "web: provenance missing")
+	m.run("trace", "web", "--sbom").wantExit(exitFailed).wantStderr("no signed SBOM", "web: provenance missing")
 	at := time.Now()
 	verified := api.ProvenanceCheck{
-		State: api.ProvenanceVerified, Builder: "n1", Commit: hex40("web1"), Build: "b-1", Started: at.Add(-2 * time.Second), Finished: at, Message: "its key was withdrawn later",
+		State: api.ProvenanceVerified, Builder: "n1", Commit: hex40("web1"), Build: "b-1",
+		Started: at.Add(-2 * time.Second), Finished: at, Message: "its key was withdrawn later",
 	}
-	if got := signed(verified); !strings.HasPrefix(got, "verified: builder n1 made it of commit "+hex40("web1")[:12]+" in build b-1") || !strings.HasSuffix(got, "took 2s; its key was withdrawn later") {
-		t.Errorf("verified reads %q", got)
+	if got := describeProvenance(verified); !strings.HasPrefix(got,
+		"verified: builder n1 built it from commit "+hex40("web1")[:12]+" in build b-1") ||
+		!strings.HasSuffix(got, "took 2s; its key was withdrawn later") {
+		t.Errorf("describeProvenance = %q, want the builder, commit, build, duration and message", got)
 	}
 }

@@ -19,35 +19,35 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// served is a mesh with a real host, node n2, whose program is a file of its own. It runs the service
-// app/daemon, which does not heed being asked to end.
-type served struct {
-	*joinable
-	machine *newcomer
+// upgradeFixture is a mesh whose node n2 runs a real host from a replaceable binary. Its service app/daemon
+// ignores SIGTERM.
+type upgradeFixture struct {
+	*joinableMesh
+	machine *hostMachine
 }
 
-func newServed(t *testing.T) served {
+func newUpgradeFixture(t *testing.T) upgradeFixture {
 	t.Helper()
-	s := served{joinable: newJoinable(t, "127.0.0.1")}
+	s := upgradeFixture{joinableMesh: newJoinable(t, "127.0.0.1")}
 	program := filepath.Join(t.TempDir(), "mesh-host")
 	if err := os.Link(s.program, program); err != nil {
 		t.Fatal(err)
 	}
-	s.program, s.machine = program, s.newcomer()
-	t.Cleanup(func() { s.machine.run("stop", "--services").exits(0) })
-	s.machine.run(s.invite("n2")...).exits(0)
-	s.Hold(built("app", "1", func(m *schema.Manifest) {
+	s.program, s.machine = program, s.newHostMachine()
+	t.Cleanup(func() { s.machine.run("stop", "--services").wantExit(0) })
+	s.machine.run(s.invite("n2")...).wantExit(0)
+	s.Hold(builtResult("app", "1", func(m *schema.Manifest) {
 		m.Resources = []schema.Resource{{
 			ID: "daemon", Type: schema.TypeService, Exec: "/bin/sh", Args: []string{"-c", `trap "" TERM; while :; do sleep 1; done`}, StopTimeout: 5,
 		}}
 	}))
-	s.run("assign", "app", "--node", "n2").exits(exitDone)
-	s.run("push", "--behind", "-y").exits(exitDone).says("applied")
+	s.run("assign", "app", "--node", "n2").wantExit(exitDone)
+	s.run("push", "--behind", "-y").wantExit(exitDone).wantStdout("applied")
 	return s
 }
 
-// ask enqueues a command, as an extension does.
-func (s served) ask(kind command.Kind, payload any) (id string) {
+// enqueueCommand enqueues a command, as an extension does.
+func (s upgradeFixture) enqueueCommand(kind command.Kind, payload any) (id string) {
 	s.t.Helper()
 	s.Transact(func(tx pgx.Tx) (err error) {
 		id, err = s.Host.Context().Commands.Enqueue(s.t.Context(), tx, extension.Command{
@@ -58,8 +58,8 @@ func (s served) ask(kind command.Kind, payload any) (id string) {
 	return id
 }
 
-// await waits until a command is in a state.
-func (s served) await(id, state string) (a command.Answer) {
+// waitForState waits until a command is in a state.
+func (s upgradeFixture) waitForState(id, state string) (a command.Answer) {
 	s.t.Helper()
 	reconciletest.Until(s.t, "command "+id+" is "+state, func() bool {
 		var result []byte
@@ -71,53 +71,53 @@ func (s served) await(id, state string) (a command.Answer) {
 	return a
 }
 
-// pid is what a record of the host's says runs.
-func (s served) pid(record string) int {
+// recordedPID returns the PID in one of the host's state files.
+func (s upgradeFixture) recordedPID(record string) int {
 	s.t.Helper()
 	var r struct{ Pid int }
-	if err := json.Unmarshal([]byte(s.machine.file(record)), &r); err != nil || r.Pid == 0 {
+	if err := json.Unmarshal([]byte(s.machine.readFile(record)), &r); err != nil || r.Pid == 0 {
 		s.t.Fatalf("%s has no pid: %v", record, err)
 	}
 	return r.Pid
 }
 
-const daemon = "state/services/app.daemon.json"
+const daemonRecord = "state/services/app.daemon.json"
 
-func TestS2_173_AfterAKillOfTheHostOnlyWhatIsRetrySafeIsDoneAgain(t *testing.T) {
-	s := newServed(t)
-	again := s.ask(command.Logs, command.LogsIn{Resources: []string{"app/daemon"}, Wait: 8}) // there is nothing to read
-	once := s.ask(command.Restart, command.RestartIn{Resources: []string{"app/daemon"}})
-	s.await(again, command.StateAccepted)
-	s.await(once, command.StateAccepted)
-	if err := syscall.Kill(s.pid("state/host.pid"), syscall.SIGKILL); err != nil {
+func TestKilledHostRetriesOnlySafeCommands(t *testing.T) {
+	s := newUpgradeFixture(t)
+	retryable := s.enqueueCommand(command.Logs, command.LogsIn{Resources: []string{"app/daemon"}, Wait: 8}) // blocks, because the log is empty
+	notRetryable := s.enqueueCommand(command.Restart, command.RestartIn{Resources: []string{"app/daemon"}})
+	s.waitForState(retryable, command.StateAccepted)
+	s.waitForState(notRetryable, command.StateAccepted)
+	if err := syscall.Kill(s.recordedPID("state/host.pid"), syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	s.machine.run("run", "--detach").exits(0)
-	if a := s.await(once, command.StateFailed); a.Reason != command.Interrupted {
-		t.Errorf("what may not be done again is answered %+v", a)
+	s.machine.run("run", "--detach").wantExit(0)
+	if a := s.waitForState(notRetryable, command.StateFailed); a.Reason != command.Interrupted {
+		t.Errorf("restart result = %+v, want reason Interrupted", a)
 	}
-	s.await(again, command.StateSucceeded)
+	s.waitForState(retryable, command.StateSucceeded)
 }
 
-func TestS2_174_AnUpgradeIsCompleteOnceTheNewHostIsThere(t *testing.T) {
-	s := newServed(t)
-	first, service := s.pid("state/host.pid"), s.pid(daemon)
+func TestHostUpgradeKeepsServicesRunning(t *testing.T) {
+	s := newUpgradeFixture(t)
+	first, service := s.recordedPID("state/host.pid"), s.recordedPID(daemonRecord)
 	install := func(program string) {
 		t.Helper()
-		if err := os.Rename(program, s.program); err != nil { // as a package does
+		if err := os.Rename(program, s.program); err != nil { // as a package manager does
 			t.Fatal(err)
 		}
 	}
 	next := filepath.Join(filepath.Dir(s.program), "next")
-	if err := os.WriteFile(next, []byte("#!/bin/sh\necho of another machine; exit 3\n"), 0o755); err != nil { //nolint:gosec // a program
+	if err := os.WriteFile(next, []byte("#!/bin/sh\necho of another machine; exit 3\n"), 0o755); err != nil { //nolint:gosec // must be executable
 		t.Fatal(err)
 	}
 	install(next)
-	if a := s.await(s.ask(command.Upgrade, command.NodeIn{}), command.StateFailed); !strings.Contains(a.Message, "of another machine") {
-		t.Errorf("a program that does not run is answered %+v", a)
+	if a := s.waitForState(s.enqueueCommand(command.Upgrade, command.NodeIn{}), command.StateFailed); !strings.Contains(a.Message, "of another machine") {
+		t.Errorf("upgrade result = %+v, want the broken binary's output", a)
 	}
-	if now := s.pid("state/host.pid"); now != first {
-		t.Fatalf("host %d ended for a program that does not run", first)
+	if now := s.recordedPID("state/host.pid"); now != first {
+		t.Fatalf("host %d exited although the new binary is broken", first)
 	}
 
 	build := exec.Command("go", "build", "-trimpath", "-buildvcs=false", "-ldflags=-s -w -X main.version=next", "-o", next, "../mesh-host")
@@ -126,15 +126,15 @@ func TestS2_174_AnUpgradeIsCompleteOnceTheNewHostIsThere(t *testing.T) {
 		t.Fatalf("%v: %s", err, out)
 	}
 	install(next)
-	a := s.await(s.ask(command.Upgrade, command.NodeIn{}), command.StateSucceeded)
+	a := s.waitForState(s.enqueueCommand(command.Upgrade, command.NodeIn{}), command.StateSucceeded)
 	var out command.UpgradeOut
 	if err := json.Unmarshal(a.Result, &out); err != nil || out != (command.UpgradeOut{Before: "dev", After: "next"}) {
-		t.Errorf("it is answered %s, %v", a.Result, err)
+		t.Errorf("upgrade result = %s, %v, want dev to next", a.Result, err)
 	}
 	if now := host.Running(host.NewLayout(s.machine.root)); now == 0 || now == first {
-		t.Errorf("host %d ran, and %d does", first, now)
+		t.Errorf("host PID before = %d, after = %d, want a new process", first, now)
 	}
-	if now := s.pid(daemon); now != service || syscall.Kill(service, 0) != nil {
-		t.Errorf("service %d is %d now", service, now)
+	if now := s.recordedPID(daemonRecord); now != service || syscall.Kill(service, 0) != nil {
+		t.Errorf("service PID before = %d, after = %d, want the same running process", service, now)
 	}
 }

@@ -20,16 +20,18 @@ func (a *app) volumeCommand() *cobra.Command {
 func (a *app) volumeListCommand() *cobra.Command {
 	var in api.VolumeListIn
 	command := &cobra.Command{
-		Use: "ls [MODULE]", Short: "List volumes, including those of unassigned modules", Args: cobra.MaximumNArgs(1),
+		Use:     "ls [MODULE]",
+		Short:   "List volumes, including those of unassigned modules",
 		Example: "  mesh volume ls shop --node n1",
+		Args:    cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 {
 				in.Module = args[0]
 			}
-			return answered(a, cmd, api.VolumeList, in, a.printVolumes)
+			return callAndPrint(a, cmd, api.VolumeList, in, a.printVolumes)
 		},
 	}
-	oneNodeFlag(command, &in.Node, "list only the volumes on this node")
+	addSingleNodeFlag(command, &in.Node, "list only the volumes on this node")
 	return command
 }
 
@@ -40,9 +42,9 @@ func (a *app) printVolumes(out api.VolumeListOut) {
 		if v.InUse {
 			state = "in use"
 		}
-		rows = append(rows, []string{v.Module + "/" + v.Name, v.Node, state, ago(v.Reported), orDash(v.Target), orDash(v.Path)})
+		rows = append(rows, []string{v.Module + "/" + v.Name, v.Node, state, timeAgo(v.Reported), orDash(v.Target), orDash(v.Path)})
 	}
-	table(a.stdout, "no volumes", []string{"VOLUME", "NODE", "STATE", "REPORTED", "IMAGE VOLUME", "PATH"}, rows)
+	printTable(a.stdout, "no volumes", []string{"VOLUME", "NODE", "STATE", "REPORTED", "IMAGE VOLUME", "PATH"}, rows)
 	if len(out.Unknown) > 0 {
 		fmt.Fprintf(a.stderr, "note: no volume report from %s: the host is too old or has no container engine\n", strings.Join(out.Unknown, ", "))
 	}
@@ -51,19 +53,21 @@ func (a *app) printVolumes(out api.VolumeListOut) {
 func (a *app) volumeRemoveCommand() *cobra.Command {
 	var node string
 	command := &cobra.Command{
-		Use: "rm MODULE/NAME [--node NODE]", Short: "Permanently delete an unused volume and its data", Args: cobra.ExactArgs(1),
+		Use:     "rm MODULE/NAME [--node NODE]",
+		Short:   "Delete an unused volume and its data permanently",
 		Example: "  mesh volume rm shop/uploads --node n1",
+		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			target := a.target(args[0], node)
+			target := a.parseTarget(args[0], node)
 			if target.Module == "" || target.Resource == "" {
-				return usage("%q is not MODULE/NAME; mesh volume ls lists the volumes", args[0])
+				return usageError("%q is not MODULE/NAME; mesh volume ls lists the volumes", args[0])
 			}
-			return a.ask(cmd, func(ctx context.Context, client *apiclient.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
 				return a.removeVolume(ctx, client, api.VolumeRemoveIn{Module: target.Module, Name: target.Resource, Node: node, Within: target.Within})
 			})
 		},
 	}
-	oneNodeFlag(command, &node, "the volume's node; required if several nodes have one of that name")
+	addSingleNodeFlag(command, &node, "the volume's node; required if several nodes have one of that name")
 	return command
 }
 
@@ -77,18 +81,18 @@ func (a *app) removeVolume(ctx context.Context, client *apiclient.Client, in api
 	if err := a.confirm(ctx, "permanently delete "+volume+"?"); err != nil {
 		return err
 	}
-	asked, err := api.VolumeRemove.Do(ctx, client, in)
+	submitted, err := api.VolumeRemove.Do(ctx, client, in)
 	if err != nil {
 		return err
 	}
 	var failure error
-	if err := a.awaitCommands(ctx, client, asked, func(c api.Command) { failure = commandError(c) }); err != nil {
+	if err := a.awaitCommands(ctx, client, submitted, func(c api.Command) { failure = commandError(c) }); err != nil {
 		return err
 	}
 	if failure != nil {
 		return failure
 	}
-	return a.did("deleted %s", volume)
+	return a.printDone("deleted %s", volume)
 }
 
 // volumeNode returns the only node that has the volume.
@@ -105,14 +109,14 @@ func volumeNode(ctx context.Context, client *apiclient.Client, module, name stri
 	}
 	switch len(nodes) {
 	case 0:
-		return "", &outcome{code: exitFailed, message: "there is no volume " + module + "/" + name, hints: []string{"mesh volume ls"}}
+		return "", &exitError{code: exitFailed, message: "there is no volume " + module + "/" + name, hints: []string{"mesh volume ls"}}
 	case 1:
 		return nodes[0], nil
 	}
-	return "", usage("volume %s/%s exists on %s; choose one with --node", module, name, strings.Join(nodes, ", "))
+	return "", usageError("volume %s/%s exists on %s; choose one with --node", module, name, strings.Join(nodes, ", "))
 }
 
-// relocateFlag adds the flag without which no command moves a stateful module.
-func relocateFlag(command *cobra.Command, value *bool) {
+// addRelocateFlag adds --relocate-stateful, which is required to move a stateful module.
+func addRelocateFlag(command *cobra.Command, value *bool) {
 	command.Flags().BoolVar(value, "relocate-stateful", false, "let stateful modules start on another node WITHOUT their data")
 }

@@ -15,69 +15,69 @@ func TestWaveSize(t *testing.T) {
 		text        string
 		nodes, want int
 	}{{"", 7, 7}, {"", 0, 1}, {"3", 7, 3}, {"10%", 7, 1}, {"10%", 21, 3}, {"100%", 7, 7}, {"0", 7, 0}, {"101%", 7, 0}, {"many", 7, 0}, {"%", 7, 0}} {
-		if got, err := (waving{size: c.text}).check(c.nodes); got != c.want || (err != nil) != (c.want == 0) {
-			t.Errorf("--wave %s of %d nodes: %d, %v", c.text, c.nodes, got, err)
+		if got, err := (waveOptions{size: c.text}).resolveWaveSize(c.nodes); got != c.want || (err != nil) != (c.want == 0) {
+			t.Errorf("--wave %s of %d nodes = %d, %v, want %d", c.text, c.nodes, got, err, c.want)
 		}
 	}
 }
 
-func TestAWaveThatFailsIsTheLastOne(t *testing.T) {
+func TestPushStopsAfterFailedWave(t *testing.T) {
 	m := newMesh(t)
 	var broken atomic.Bool
 	broken.Store(true)
-	m.Hold(built("web", "1", nil))
+	m.Hold(builtResult("web", "1", nil))
 	for _, name := range []string{"n1", "n2", "n3", "n4"} {
-		listen(m.Join(name), func(d schema.Declaration) string {
+		startFakeHost(m.Join(name), func(d schema.Declaration) string {
 			if d.Node == "n2" && broken.Load() {
 				return "web/run: exit 1"
 			}
 			return ""
 		})
-		m.run("assign", "web", "--node", name).exits(exitDone)
+		m.run("assign", "web", "--node", name).wantExit(exitDone)
 	}
-	m.run("push", "--behind", "--wave", "none", "-y").exits(exitUsage)
-	failed := m.run("push", "--behind", "--wave", "25%", "-y").exits(exitPartly).
-		says("n1    1           applied", "n2    1           failed", "n3    0           not-pushed", "n4    0           not-pushed").
-		warns("wave 1 of 4: n1\n", "wave 2 of 4: n2\n", "stopped after wave 2; not pushed: n3, n4", "hint: once it is put right")
+	m.run("push", "--behind", "--wave", "none", "-y").wantExit(exitUsage)
+	failed := m.run("push", "--behind", "--wave", "25%", "-y").wantExit(exitPartly).
+		wantStdout("n1    1           applied", "n2    1           failed", "n3    0           not-pushed", "n4    0           not-pushed").
+		wantStderr("wave 1 of 4: n1\n", "wave 2 of 4: n2\n", "stopped after wave 2; not pushed: n3, n4", "hint: fix the problem")
 	if strings.Contains(failed.stderr, "wave 3") || m.Node("n3").Pushed != 0 {
-		t.Errorf("the third wave went out:\n%s", failed.stderr)
+		t.Errorf("the third wave was pushed:\n%s", failed.stderr)
 	}
 	broken.Store(false)
-	out := answer[api.PushOut](m.run("push", "--behind", "--wave", "2", "-y", "-o", "json").exits(exitDone)).Nodes
+	out := decodeOutput[api.PushOut](m.run("push", "--behind", "--wave", "2", "-y", "-o", "json").wantExit(exitDone)).Nodes
 	if len(out) != 3 || out[0].Node != "n2" || out[2].State != "applied" {
-		t.Errorf("went on with %+v", out)
+		t.Errorf("second push = %+v, want n2 to n4 applied", out)
 	}
 }
 
-func TestASuspendedNodeIsLeftAloneAndSaidToBe(t *testing.T) {
+func TestPushSkipsSuspendedNode(t *testing.T) {
 	m := newMesh(t)
-	m.Hold(built("web", "1", nil))
+	m.Hold(builtResult("web", "1", nil))
 	for _, name := range []string{"n1", "n2"} {
-		listen(m.Join(name), works)
-		m.run("assign", "web", "--node", name).exits(exitDone)
+		startFakeHost(m.Join(name), applySucceeds)
+		m.run("assign", "web", "--node", name).wantExit(exitDone)
 	}
-	m.run("node", "suspend", "n2", "--reason", "its disk is being changed").exits(exitDone)
+	m.run("node", "suspend", "n2", "--reason", "its disk is being changed").wantExit(exitDone)
 	const why = "suspended by anna on "
-	m.run("push", "--behind", "-y").exits(exitDone).says("n1    1           applied").warns("n2 is left out: " + why)
-	m.run("push", "--behind", "-y").exits(exitDone).says("nothing else is behind").warns("n2 is left out: " + why)
-	m.run("push", "n2", "-y").exits(exitBlocked).warns("n2 is "+why, ": its disk is being changed", "hint: mesh node resume n2")
-	m.run("rollback", "n2", "-y").exits(exitBlocked).warns("n2 is "+why, "hint: mesh node resume n2")
-	m.run("behind").exits(exitDone).says("n2", why)
-	m.run("plan").exits(exitDone).says("n2 (", why)
-	m.run("plan", "--exit-code").exits(exitDone)
-	m.run("status").exits(exitDone).says("suspended", why)
-	m.run("doctor").exits(exitDone).says("delivery.suspended", "fix: mesh node resume n2")
-	m.run("why", "web", "n2").exits(exitDone).says(why, "next: mesh node resume n2, then mesh push n2")
-	// One that was suspended after its plan was shown is left alone too.
+	m.run("push", "--behind", "-y").wantExit(exitDone).wantStdout("n1    1           applied").wantStderr("n2 is skipped: " + why)
+	m.run("push", "--behind", "-y").wantExit(exitDone).wantStdout("nothing else is behind").wantStderr("n2 is skipped: " + why)
+	m.run("push", "n2", "-y").wantExit(exitBlocked).wantStderr("n2 is "+why, ": its disk is being changed", "hint: mesh node resume n2")
+	m.run("rollback", "n2", "-y").wantExit(exitBlocked).wantStderr("n2 is "+why, "hint: mesh node resume n2")
+	m.run("behind").wantExit(exitDone).wantStdout("n2", why)
+	m.run("plan").wantExit(exitDone).wantStdout("n2 (", why)
+	m.run("plan", "--exit-code").wantExit(exitDone)
+	m.run("status").wantExit(exitDone).wantStdout("suspended", why)
+	m.run("doctor").wantExit(exitDone).wantStdout("delivery.suspended", "fix: mesh node resume n2")
+	m.run("why", "web", "n2").wantExit(exitDone).wantStdout(why, "next: mesh node resume n2, then mesh push n2")
+	// The controller also skips a node that was suspended after planning.
 	plan, err := api.DeliveryPlan.Do(t.Context(), m.Mesh, api.PlanIn{Nodes: []string{"n2"}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	pushed, err := api.DeliveryPush.Do(t.Context(), m.Mesh, api.PushIn{Plans: map[string]string{"n2": plan.Nodes[0].Hash}})
 	if err != nil || pushed.Nodes[0].State != "suspended" || pushed.Nodes[0].Generation != 0 {
-		t.Errorf("pushed %+v, %v", pushed, err)
+		t.Errorf("push = %+v, %v, want state suspended and no generation", pushed, err)
 	}
-	m.run("node", "resume", "n2").exits(exitDone)
-	m.run("node", "resume", "n2").exits(exitFailed).warns("is not suspended")
-	m.run("push", "--behind", "-y").exits(exitDone).says("n2    1           applied")
+	m.run("node", "resume", "n2").wantExit(exitDone)
+	m.run("node", "resume", "n2").wantExit(exitFailed).wantStderr("is not suspended")
+	m.run("push", "--behind", "-y").wantExit(exitDone).wantStdout("n2    1           applied")
 }

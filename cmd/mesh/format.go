@@ -12,25 +12,25 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
-// table aligns rows under a heading; an empty one prints what is missing instead.
-func table(w io.Writer, none string, heading []string, rows [][]string) {
+// printTable prints aligned rows under a heading, or emptyMessage if there are no rows.
+func printTable(w io.Writer, emptyMessage string, heading []string, rows [][]string) {
 	if len(rows) == 0 {
-		fmt.Fprintln(w, none)
+		fmt.Fprintln(w, emptyMessage)
 		return
 	}
 	tw := tabwriter.NewWriter(w, 0, 4, 2, ' ', 0)
 	fmt.Fprintln(tw, strings.Join(heading, "\t"))
 	for _, row := range rows {
-		for _, line := range lines(row) {
+		for _, line := range splitRowLines(row) {
 			fmt.Fprintln(tw, strings.Join(line, "\t"))
 		}
 	}
 	tw.Flush()
 }
 
-// lines is a row as it is printed: a cell of several lines goes on beneath itself. A tab in one
-// would begin another column.
-func lines(row []string) [][]string {
+// splitRowLines splits a row with multi-line cells into one row per line. It replaces tabs, which would start
+// a new column.
+func splitRowLines(row []string) [][]string {
 	var out [][]string
 	for column, cell := range row {
 		for i, line := range strings.Split(strings.TrimSpace(cell), "\n") {
@@ -43,8 +43,8 @@ func lines(row []string) [][]string {
 	return out
 }
 
-// short is a digest or commit as people read it.
-func short(digest string) string {
+// shortID abbreviates a digest, commit or build ID for display.
+func shortID(digest string) string {
 	return orDash(api.Short(digest))
 }
 
@@ -55,7 +55,7 @@ func orDash(text string) string {
 	return text
 }
 
-func ago(at time.Time) string {
+func timeAgo(at time.Time) string {
 	if at.IsZero() {
 		return "never"
 	}
@@ -74,22 +74,22 @@ func ago(at time.Time) string {
 	}
 }
 
-// since is how long something has been so, where that is known.
-func since(at time.Time) string {
+// timeAgoOrDash is like timeAgo, but returns "-" for the zero time.
+func timeAgoOrDash(at time.Time) string {
 	if at.IsZero() {
 		return "-"
 	}
-	return ago(at)
+	return timeAgo(at)
 }
 
-func took(from, to time.Time) string {
+func formatElapsed(from, to time.Time) string {
 	if from.IsZero() || to.IsZero() {
 		return "-"
 	}
 	return to.Sub(from).Round(100 * time.Millisecond).String()
 }
 
-func because(all []api.Reason) string {
+func joinReasons(all []api.Reason) string {
 	texts := make([]string, len(all))
 	for i, reason := range all {
 		texts[i] = shortHashes(reason.Message)
@@ -97,21 +97,21 @@ func because(all []api.Reason) string {
 	return orDash(strings.Join(texts, "; "))
 }
 
-// firstLine makes what was said fit a cell, or the end of a line.
+// firstLine returns the first line of text, with hashes abbreviated.
 func firstLine(text string) string {
 	line, _, _ := strings.Cut(text, "\n")
 	return shortHashes(line)
 }
 
-// place is a module's repository and path as people write them.
-func place(repository, path string) string {
+// formatSource formats a repository and path as mesh build accepts them.
+func formatSource(repository, path string) string {
 	if path == "" {
 		return repository
 	}
 	return repository + " " + path
 }
 
-var hashes = regexp.MustCompile(`\b([0-9a-f]{12})(?:[0-9a-f]{20}|[0-9a-f]{28}|[0-9a-f]{52})\b`)
+var hashPattern = regexp.MustCompile(`\b([0-9a-f]{12})(?:[0-9a-f]{20}|[0-9a-f]{28}|[0-9a-f]{52})\b`)
 
-// shortHashes makes a line with builds, commits and digests fit; -o json has them whole.
-func shortHashes(text string) string { return hashes.ReplaceAllString(text, "$1") }
+// shortHashes abbreviates the build IDs, commits and digests in text. JSON output keeps them in full.
+func shortHashes(text string) string { return hashPattern.ReplaceAllString(text, "$1") }

@@ -16,37 +16,36 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// commanded is a mesh with a real host on a real engine, node n2, which runs module app: the
-// container app/web and the service app/daemon.
-type commanded struct {
-	*joinable
-	machine *newcomer
+// hostFixture is a mesh whose node n2 has a real host and container engine. deployApp gives it the container
+// app/web and the service app/daemon.
+type hostFixture struct {
+	*joinableMesh
+	machine *hostMachine
 	engine  *engine.Engine
-	image   string // declared reference
+	image   string // image reference of app/web
 }
 
-func newCommanded(t *testing.T, join ...string) *commanded {
+func newHostFixture(t *testing.T, join ...string) *hostFixture {
 	t.Helper()
-	c := &commanded{joinable: newJoinable(t, "127.0.0.1")}
+	c := &hostFixture{joinableMesh: newJoinable(t, "127.0.0.1")}
 	address := testenv.Engine(t)
-	c.machine = c.newcomer()
+	c.machine = c.newHostMachine()
 	c.machine.engine = address
 	var err error
 	if c.engine, err = engine.Open(address); err != nil {
 		t.Fatal(err)
 	}
-	c.image = c.pushApp("one")
+	c.image = c.pushAppImage("one")
 	t.Cleanup(func() {
-		c.machine.run("stop", "--services", "--images").exits(0)
+		c.machine.run("stop", "--services", "--images").wantExit(0)
 		_ = c.engine.Close()
 	})
-	c.machine.run(append(c.invite("n2"), join...)...).exits(0)
+	c.machine.run(append(c.invite("n2"), join...)...).wantExit(0)
 	return c
 }
 
-// pushApp puts the program that tests of the host run into the mesh's registry, as an image that
-// differs from others by a word.
-func (c *commanded) pushApp(word string) string {
+// pushAppImage publishes the host package's test program as an image. Different words give different digests.
+func (c *hostFixture) pushAppImage(word string) string {
 	c.t.Helper()
 	program, err := os.ReadFile(testenv.Program(c.t, "../../reconcile/host/testdata/app"))
 	if err != nil {
@@ -77,10 +76,10 @@ func (c *commanded) pushApp(word string) string {
 	return schema.RegistryName + "/" + repository + "@" + image.Digest
 }
 
-// runs has node n2 run a version of module app whose service is a shell's script.
-func (c *commanded) runs(version, script string, change ...func(*schema.Manifest)) {
+// deployApp deploys a version of module app to n2. Its service runs the shell script.
+func (c *hostFixture) deployApp(version, script string, change ...func(*schema.Manifest)) {
 	c.t.Helper()
-	c.Hold(built("app", version, func(m *schema.Manifest) {
+	c.Hold(builtResult("app", version, func(m *schema.Manifest) {
 		m.Resources = []schema.Resource{
 			{ID: "web", Type: schema.TypeContainer, Image: c.image, Command: []string{"serve", "127.0.0.1:0", "/none"}, Networks: []string{"host"}},
 			{ID: "daemon", Type: schema.TypeService, Exec: "/bin/sh", Args: []string{"-c", script}},
@@ -89,12 +88,12 @@ func (c *commanded) runs(version, script string, change ...func(*schema.Manifest
 			each(m)
 		}
 	}))
-	c.run("assign", "app", "--node", "n2").exits(exitDone)
-	c.run("push", "--behind", "-y").exits(exitDone).says("applied")
+	c.run("assign", "app", "--node", "n2").wantExit(exitDone)
+	c.run("push", "--behind", "-y").wantExit(exitDone).wantStdout("applied")
 }
 
-// configure changes the host's configuration, starts it anew, and names the file.
-func (c *commanded) configure(change func(*host.Config)) string {
+// reconfigureHost edits the host's configuration, restarts the host and returns the file's path.
+func (c *hostFixture) reconfigureHost(change func(*host.Config)) string {
 	c.t.Helper()
 	file := filepath.Join(c.machine.root, "state/config.json")
 	config, err := host.LoadConfig(file)
@@ -105,13 +104,13 @@ func (c *commanded) configure(change func(*host.Config)) string {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	c.machine.run("stop").exits(0)
-	c.machine.run("run", "--detach").exits(0)
+	c.machine.run("stop").wantExit(0)
+	c.machine.run("run", "--detach").wantExit(0)
 	return file
 }
 
-// background runs a command until stop, which gives its result.
-func (c *commanded) background(out *testenv.Buffer, args ...string) (stop func() result) {
+// runInBackground starts a command. stop interrupts it and returns its result.
+func (c *hostFixture) runInBackground(out *testenv.Buffer, args ...string) (stop func() result) {
 	ctx, cancel := context.WithCancel(c.t.Context())
 	done := make(chan result, 1)
 	go func() { done <- c.runInto(ctx, out, args...) }()
@@ -121,7 +120,7 @@ func (c *commanded) background(out *testenv.Buffer, args ...string) (stop func()
 		case r := <-done:
 			return r
 		case <-time.After(time.Minute):
-			c.t.Fatalf("mesh %v does not end", args)
+			c.t.Fatalf("mesh %v did not exit after the interrupt", args)
 			return result{}
 		}
 	}

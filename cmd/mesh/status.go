@@ -18,40 +18,43 @@ import (
 
 func (a *app) statusCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "status", Short: "The mesh at a glance", Args: cobra.NoArgs,
+		Use:     "status",
+		Short:   "Show the state of all nodes, modules, repositories and builders",
+		Example: "  mesh status",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return answered(a, cmd, api.SystemStatus, api.None{}, a.printStatus)
+			return callAndPrint(a, cmd, api.SystemStatus, api.None{}, a.printStatus)
 		},
 	}
 }
 
 func (a *app) printStatus(status api.Status) {
 	fmt.Fprintf(a.stdout, "mesh %s, version %s, %d in the build queue\n\n", status.Mesh, shortHashes(status.Version), status.Queue)
-	a.warnOfCatalogue(status.Catalogue)
+	a.warnIfCatalogueDown(status.Catalogue)
 	a.printNodes(status.Nodes, false)
 	fmt.Fprintln(a.stdout)
 	rows := make([][]string, 0, len(status.Modules))
 	for _, m := range status.Modules {
 		state, note := moduleState(m, status.Nodes)
-		rows = append(rows, []string{m.Module, state, short(m.Digest), short(m.BuiltFrom), orDash(strings.Join(m.Nodes, ",")), note})
+		rows = append(rows, []string{m.Module, state, shortID(m.Digest), shortID(m.BuiltFrom), orDash(strings.Join(m.Nodes, ",")), note})
 	}
-	table(a.stdout, "no modules", []string{"MODULE", "STATE", "MANIFEST", "COMMIT", "NODES", "NOTE"}, rows)
+	printTable(a.stdout, "no modules", []string{"MODULE", "STATE", "MANIFEST", "COMMIT", "NODES", "NOTE"}, rows)
 	fmt.Fprintln(a.stdout)
 	a.printRepositories(status.Repositories)
-	a.printWatched(status.State)
-	a.printNotices("\nnotices of no watched repository:", status.Notices)
+	a.printWatchedState(status.State)
+	a.printWebhookCounts("\nwebhooks that match no watched repository:", status.Notices)
 	fmt.Fprintln(a.stdout)
 	a.printBuilders(status.Builders)
 }
 
-// moduleState is the one word for a module, and why. One that is built from its newest source is
-// ok only if all its nodes report that they run it.
+// moduleState returns a module's overall state and an explanatory note. An up-to-date module is ok only if
+// all its nodes report that they run it.
 func moduleState(m api.ModuleStatus, nodes []api.Node) (state, note string) {
 	switch {
 	case m.Error != "":
 		return m.State, firstLine(m.Error)
 	case len(m.Reasons) > 0:
-		return m.State, because(m.Reasons)
+		return m.State, joinReasons(m.Reasons)
 	case m.State != "ok":
 		return m.State, orDash(m.Suspended)
 	}
@@ -61,7 +64,7 @@ func moduleState(m api.ModuleStatus, nodes []api.Node) (state, note string) {
 			switch {
 			case on.Module != m.Module:
 			case on.State == api.NodeModuleFailing:
-				return on.State, "does not work on " + node.Name + "; mesh node show " + node.Name
+				return on.State, "failing on " + node.Name + "; mesh node show " + node.Name
 			case api.ApplyFailed(on.Outcome), on.Running != on.Told && api.ApplyFailed(node.State):
 				return cmp.Or(on.Outcome, node.State), "the last push failed on " + node.Name + "; mesh why " + m.Module + " " + node.Name
 			case on.State == api.NodeModuleBlocked:
@@ -81,26 +84,26 @@ func moduleState(m api.ModuleStatus, nodes []api.Node) (state, note string) {
 	return state, note
 }
 
-// printNodes also says, when asked to, which host runs on each.
-func (a *app) printNodes(nodes []api.Node, hosts bool) {
+// printNodes prints a table of nodes.
+func (a *app) printNodes(nodes []api.Node, showHostVersion bool) {
 	columns := []string{"NODE", "ADDRESS", "STATE", "APPLIED", "PUSHED", "MODULES", "HEARD", "NOTE"}
-	if hosts {
+	if showHostVersion {
 		columns = slices.Insert(columns, len(columns)-1, "HOST")
 	}
 	rows := make([][]string, 0, len(nodes))
 	for _, n := range nodes {
 		note := n.Cause
 		if note == "" || n.Clones != nil {
-			note = because(n.Reasons)
+			note = joinReasons(n.Reasons)
 		}
 		row := []string{n.Name, n.Address, n.State, strconv.FormatInt(n.Applied, 10), strconv.FormatInt(n.Pushed, 10),
-			strconv.Itoa(len(n.Modules)), ago(n.LastReport), firstLine(note)}
-		if hosts {
+			strconv.Itoa(len(n.Modules)), timeAgo(n.LastReport), firstLine(note)}
+		if showHostVersion {
 			row = slices.Insert(row, len(row)-1, orDash(shortHashes(n.Host)))
 		}
 		rows = append(rows, row)
 	}
-	table(a.stdout, "no nodes", columns, rows)
+	printTable(a.stdout, "no nodes", columns, rows)
 }
 
 func (a *app) printRepositories(repositories []api.Repository) {
@@ -110,14 +113,14 @@ func (a *app) printRepositories(repositories []api.Repository) {
 		if ref == "" {
 			ref = "HEAD"
 		}
-		rows = append(rows, []string{r.URL, ref, r.State, short(r.Commit), strconv.Itoa(r.Modules), ago(r.LastSuccess), saidOf(r)})
+		rows = append(rows, []string{r.URL, ref, r.State, shortID(r.Commit), strconv.Itoa(r.Modules), timeAgo(r.LastSuccess), repositoryMessage(r)})
 	}
-	table(a.stdout, "no repositories; add one with mesh repo add URL",
+	printTable(a.stdout, "no repositories; add one with mesh repo add URL",
 		[]string{"REPOSITORY", "REF", "STATE", "COMMIT", "MODULES", "READ", "NOTE"}, rows)
 }
 
-// saidOf is the message of a repository beside its address, which begins most of them.
-func saidOf(r api.Repository) string {
+// repositoryMessage returns the first line of a repository's status message, without the URL prefix.
+func repositoryMessage(r api.Repository) string {
 	return orDash(strings.TrimPrefix(firstLine(r.Message), r.URL+": "))
 }
 
@@ -128,58 +131,61 @@ func (a *app) printBuilders(builders []api.Builder) {
 		if b.Connected {
 			state = "taking work"
 		}
-		rows = append(rows, []string{b.Node, b.Account, state, ago(b.LastBuild)})
+		rows = append(rows, []string{b.Node, b.Account, state, timeAgo(b.LastBuild)})
 	}
-	table(a.stdout, "no builders; make one with mesh builder issue --node NODE and mesh assign builder --node NODE",
+	printTable(a.stdout, "no builders; add one with mesh builder issue --node NODE and mesh assign builder --node NODE",
 		[]string{"BUILDER ON", "ACCOUNT", "STATE", "LAST BUILD"}, rows)
 }
 
 func (a *app) behindCommand() *cobra.Command {
 	var exitCode bool
 	command := &cobra.Command{
-		Use: "behind", Short: "Which modules and nodes are behind, and why", Args: cobra.NoArgs,
+		Use:     "behind",
+		Short:   "List the modules that need a build and the nodes that need a push",
+		Example: "  mesh behind\n  mesh behind --exit-code -o json",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.ask(cmd, func(ctx context.Context, client *apiclient.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
 				behind, err := api.ModuleBehind.Do(ctx, client, api.None{})
 				if err != nil {
 					return err
 				}
-				if err := a.show(behind, func() { a.printBehind(behind) }); err != nil {
+				if err := a.printResult(behind, func() { a.printBehind(behind) }); err != nil {
 					return err
 				}
 				if len(behind.Modules) == 0 && behind.Catalogue.State == api.CatalogueOK {
-					a.sayWhenLooked()
+					a.printPollHint()
 				}
 				switch {
-				case exitCode && (len(behind.Modules)+len(behind.Nodes) > 0 || differs(behind.State)):
-					return said(exitBehind)
+				case exitCode && (len(behind.Modules)+len(behind.Nodes) > 0 || hasStateDifferences(behind.State)):
+					return silentExit(exitBehind)
 				case exitCode && behind.Catalogue.State != api.CatalogueOK:
-					return said(exitBlocked)
+					return silentExit(exitBlocked)
 				}
 				return nil
 			})
 		},
 	}
-	command.Flags().BoolVar(&exitCode, "exit-code", false, "exit 3 when anything is behind, 5 when nobody looks at the repositories")
+	command.Flags().BoolVar(&exitCode, "exit-code", false, "exit 3 if anything is behind, or 5 if the catalogue is not polling repositories")
 	return command
 }
 
 func (a *app) printBehind(behind api.BehindOut) {
-	defer a.printBroken(behind.Broken)
-	defer a.printWatched(behind.State)
-	a.warnOfCatalogue(behind.Catalogue)
+	defer a.printBrokenModules(behind.Broken)
+	defer a.printWatchedState(behind.State)
+	a.warnIfCatalogueDown(behind.Catalogue)
 	for _, r := range behind.Unread {
-		read := "last read " + ago(r.LastSuccess)
+		read := "last read " + timeAgo(r.LastSuccess)
 		if r.LastSuccess.IsZero() {
 			read = "never read"
 		}
-		fmt.Fprintf(a.stderr, "%s is %s, %s: %s\n", r.URL, r.State, read, saidOf(r))
+		fmt.Fprintf(a.stderr, "%s is %s, %s: %s\n", r.URL, r.State, read, repositoryMessage(r))
 	}
 	if len(behind.Modules)+len(behind.Nodes) == 0 {
 		switch {
 		case behind.Catalogue.State != api.CatalogueOK:
 			fmt.Fprintln(a.stdout, "nothing is known to be behind")
-		case differs(behind.State):
+		case hasStateDifferences(behind.State):
 			fmt.Fprintln(a.stdout, "no module and no node is behind")
 		default:
 			fmt.Fprintln(a.stdout, "nothing is behind")
@@ -188,26 +194,26 @@ func (a *app) printBehind(behind api.BehindOut) {
 	}
 	rows := make([][]string, 0, len(behind.Modules))
 	for _, m := range behind.Modules {
-		rows = append(rows, []string{m.Module, short(m.Commit), short(m.BuiltFrom), because(m.Reasons)})
+		rows = append(rows, []string{m.Module, shortID(m.Commit), shortID(m.BuiltFrom), joinReasons(m.Reasons)})
 	}
-	table(a.stdout, "no module is behind", []string{"MODULE", "SOURCE", "BUILT FROM", "WHY"}, rows)
+	printTable(a.stdout, "no module is behind", []string{"MODULE", "SOURCE", "BUILT FROM", "WHY"}, rows)
 	fmt.Fprintln(a.stdout)
 	rows = make([][]string, 0, len(behind.Nodes))
 	for _, n := range behind.Nodes {
-		rows = append(rows, []string{n.Node, because(n.Reasons)})
+		rows = append(rows, []string{n.Node, joinReasons(n.Reasons)})
 	}
-	table(a.stdout, "no node is behind", []string{"NODE", "WHY"}, rows)
+	printTable(a.stdout, "no node is behind", []string{"NODE", "WHY"}, rows)
 }
 
-// warnOfCatalogue says that nobody looks at the repositories, where that is so.
-func (a *app) warnOfCatalogue(c api.Catalogue) {
+// warnIfCatalogueDown prints a warning if the catalogue is not polling repositories.
+func (a *app) warnIfCatalogueDown(c api.Catalogue) {
 	if c.State != api.CatalogueOK {
 		fmt.Fprintf(a.stderr, "catalogue %s: %s\n", c.State, c.Message)
 	}
 }
 
-// printBroken names what cannot be behind, because its source cannot be built as it stands.
-func (a *app) printBroken(broken []api.ModuleStatus) {
+// printBrokenModules lists the modules whose source cannot be built. They do not count as behind.
+func (a *app) printBrokenModules(broken []api.ModuleStatus) {
 	for _, m := range broken {
 		fmt.Fprintf(a.stderr, "%s is %s: %s\n", m.Module, m.State, firstLine(m.Error))
 	}
@@ -215,22 +221,25 @@ func (a *app) printBroken(broken []api.ModuleStatus) {
 
 func (a *app) whyCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "why MODULE [NODE]", Short: "The facts that make a module what it is, and what comes next", Args: cobra.RangeArgs(1, 2),
+		Use:     "why MODULE [NODE]",
+		Short:   "Explain a module's current state and suggest the next step",
+		Example: "  mesh why shop n1",
+		Args:    cobra.RangeArgs(1, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			in := api.WhyIn{Module: args[0]}
 			if len(args) == 2 {
 				in.Node = args[1]
 			}
-			return answered(a, cmd, api.ModuleWhy, in, func(why api.WhyOut) {
+			return callAndPrint(a, cmd, api.ModuleWhy, in, func(why api.WhyOut) {
 				rows := make([][]string, 0, len(why.Facts))
 				for _, fact := range why.Facts {
 					mark := ""
 					if !fact.OK {
 						mark = "!"
 					}
-					rows = append(rows, []string{fact.Fact, mark, since(fact.At), shortHashes(fact.Message)})
+					rows = append(rows, []string{fact.Fact, mark, timeAgoOrDash(fact.At), shortHashes(fact.Message)})
 				}
-				table(a.stdout, "nothing is known", []string{"FACT", "", "WHEN", "WHAT"}, rows)
+				printTable(a.stdout, "nothing is known", []string{"FACT", "", "WHEN", "WHAT"}, rows)
 				if why.Next != "" {
 					fmt.Fprintln(a.stdout, "\nnext: "+why.Next)
 				}
@@ -241,16 +250,19 @@ func (a *app) whyCommand() *cobra.Command {
 
 func (a *app) doctorCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "doctor", Short: "What every part of the control plane finds wrong with itself", Args: cobra.NoArgs,
+		Use:     "doctor",
+		Short:   "Check the control plane for problems and suggest fixes",
+		Example: "  mesh doctor",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.ask(cmd, func(ctx context.Context, client *apiclient.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
 				check, err := api.SystemSelfCheck.Do(ctx, client, api.None{})
 				if err != nil {
 					return err
 				}
-				err = a.show(check, func() { a.printFindings(check.Findings) })
+				err = a.printResult(check, func() { a.printFindings(check.Findings) })
 				if err == nil && !check.OK {
-					return said(exitFailed)
+					return silentExit(exitFailed)
 				}
 				return err
 			})
@@ -258,13 +270,12 @@ func (a *app) doctorCommand() *cobra.Command {
 	}
 }
 
-// printFindings gives each finding lines of its own: in a table, what to do would stand far to the
-// right of a screen.
+// printFindings prints each finding on several lines, because a table would push the fix off the screen.
 func (a *app) printFindings(findings []api.Finding) {
 	if len(findings) == 0 {
 		fmt.Fprintln(a.stdout, "nothing is wrong")
 	}
-	for _, f := range worstFirst(findings) {
+	for _, f := range sortBySeverity(findings) {
 		fmt.Fprintf(a.stdout, "%-8s %s\n         %s\n", f.Severity, f.Check, strings.ReplaceAll(shortHashes(f.Message), "\n", "\n         "))
 		if f.Fix != "" {
 			fmt.Fprintf(a.stdout, "         fix: %s\n", f.Fix)
@@ -272,41 +283,44 @@ func (a *app) printFindings(findings []api.Finding) {
 	}
 }
 
-func worstFirst(findings []api.Finding) []api.Finding {
+func sortBySeverity(findings []api.Finding) []api.Finding {
 	order := []string{"error", "warning", "info"}
 	return slices.SortedStableFunc(slices.Values(findings), func(a, b api.Finding) int {
 		return slices.Index(order, a.Severity) - slices.Index(order, b.Severity)
 	})
 }
 
-// versionWait bounds how long `mesh version` waits for a controller.
-const versionWait = 5 * time.Second
+// versionTimeout bounds how long `mesh version` waits for a controller.
+const versionTimeout = 5 * time.Second
 
-// versions is what version prints as JSON.
-type versions struct {
+// versionOutput is the JSON output of the version command.
+type versionOutput struct {
 	Program    string           `json:"program"`
-	Controller *api.VersionInfo `json:"controller,omitempty"` // where one is known and answers
+	Controller *api.VersionInfo `json:"controller,omitempty"` // nil if no controller is configured or reachable
 }
 
 func (a *app) versionCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "version", Short: "The version of this program, and of the controller if one is known", Args: cobra.NoArgs,
+		Use:     "version",
+		Short:   "Print the client and controller versions",
+		Example: "  mesh version",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			answer := versions{Program: version}
+			output := versionOutput{Program: version}
 			var err error
-			if client, noContext := a.client(cmd.Context()); noContext == nil { // else there is no controller to ask
+			if client, clientErr := a.newClient(cmd.Context()); clientErr == nil { // without a context file, print only the client version
 				defer client.Close()
-				ctx, cancel := context.WithTimeout(cmd.Context(), min(a.timeout, versionWait))
+				ctx, cancel := context.WithTimeout(cmd.Context(), min(a.timeout, versionTimeout))
 				defer cancel()
 				var info api.VersionInfo
 				if info, err = api.SystemVersion.Do(ctx, client, api.None{}); err == nil {
-					answer.Controller = &info
+					output.Controller = &info
 				}
 			}
-			return errors.Join(a.show(answer, func() {
-				fmt.Fprintln(a.stdout, "mesh "+answer.Program)
-				if answer.Controller != nil {
-					fmt.Fprintf(a.stdout, "controller %s of mesh %s\n", shortHashes(answer.Controller.Version), answer.Controller.Mesh)
+			return errors.Join(a.printResult(output, func() {
+				fmt.Fprintln(a.stdout, "mesh "+output.Program)
+				if output.Controller != nil {
+					fmt.Fprintf(a.stdout, "controller %s of mesh %s\n", shortHashes(output.Controller.Version), output.Controller.Mesh)
 				}
 			}), err)
 		},

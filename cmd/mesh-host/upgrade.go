@@ -14,15 +14,16 @@ import (
 	"github.com/mesh-control/mesh/reconcile/host/systemd"
 )
 
-// reportWithin is how long a new program of the host may take until the broker has its report.
-const reportWithin = 90 * time.Second
+// firstReportTimeout is how long an upgraded host has to deliver its first report to the broker.
+const firstReportTimeout = 90 * time.Second
 
 func openLog(layout host.Layout) (*os.File, error) {
 	return os.OpenFile(layout.LogFile(), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 }
 
-// handOver leaves this program watching over the one that follows, once this host has let go of the node.
-func (o *options) handOver() error {
+// startUpgradeGuard starts the current binary as the supervisor of its replacement. The host must already be
+// closed.
+func (o *options) startUpgradeGuard() error {
 	self, err := os.Executable()
 	if err != nil {
 		return err
@@ -32,14 +33,15 @@ func (o *options) handOver() error {
 		return err
 	}
 	defer log.Close()
-	if err := o.apart(self, "guard", log).Start(); err != nil {
-		return fmt.Errorf("guard the host that follows: %w", err)
+	if err := o.detachedCommand(self, "guard", log).Start(); err != nil {
+		return fmt.Errorf("start the upgrade guard process: %w", err)
 	}
 	return nil
 }
 
-// guard sees that a host runs on the node until the one on trial has reported in, or the one before it is back.
-func (o *options) guard(cmd *cobra.Command, _ []string) error {
+// runUpgradeGuard keeps a host running until the new version has reported or the previous version is
+// restored.
+func (o *options) runUpgradeGuard(cmd *cobra.Command, _ []string) error {
 	self, err := os.Executable()
 	if err != nil {
 		return err
@@ -47,7 +49,7 @@ func (o *options) guard(cmd *cobra.Command, _ []string) error {
 	layout := o.layout()
 	installed := cmp.Or(succession.Read(layout.State).Installed, self)
 	watch := succession.Watch{
-		State: layout.State, Within: reportWithin, Log: slog.New(slog.NewTextHandler(os.Stderr, nil)),
+		State: layout.State, Within: firstReportTimeout, Log: slog.New(slog.NewTextHandler(os.Stderr, nil)),
 		Served: systemd.Runs() && os.Getenv("INVOCATION_ID") != "",
 		Runs:   func() bool { return host.Running(layout) != 0 },
 		Start: func() error {
@@ -56,7 +58,7 @@ func (o *options) guard(cmd *cobra.Command, _ []string) error {
 				return err
 			}
 			defer log.Close()
-			child := o.apart(installed, "run", log)
+			child := o.detachedCommand(installed, "run", log)
 			if err := child.Start(); err != nil {
 				return err
 			}

@@ -1,0 +1,101 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
+	"github.com/mesh-control/mesh/reconcile/command"
+)
+
+// parseTarget parses MODULE[/RESOURCE].
+func (a *app) parseTarget(name, node string) api.Target {
+	module, resource, _ := strings.Cut(name, "/")
+	return api.Target{Module: module, Resource: resource, Node: node, Within: int(a.timeout / time.Second)}
+}
+
+// awaitCommands waits for hosts to finish the commands and calls onDone for each. It reports unreachable
+// hosts immediately. If ctx is done, it cancels the commands that have not started.
+func (a *app) awaitCommands(ctx context.Context, client *apiclient.Client, submitted api.CommandsOut, onDone func(api.Command)) error {
+	var ids []string
+	for _, c := range submitted.Commands {
+		ids = append(ids, c.ID)
+	}
+	printedNotes, done := map[string]bool{}, map[string]bool{}
+	for out := submitted; ; {
+		for _, c := range out.Commands {
+			if c.Ended && !done[c.ID] {
+				done[c.ID] = true
+				onDone(c)
+			}
+			if c.Note != "" && !printedNotes[c.ID+c.Note] {
+				printedNotes[c.ID+c.Note] = true
+				a.printError("waiting for "+c.Node+": "+c.Note, "mesh node ls shows its last heartbeat")
+			}
+		}
+		if len(done) == len(ids) {
+			return nil
+		}
+		err := a.retryWhileUnavailable(ctx, func() (err error) {
+			out, err = api.CommandWatch.Do(ctx, client, api.CommandWatchIn{IDs: ids, Known: out.Known})
+			return err
+		})
+		if err == nil && len(out.Commands) < len(ids) {
+			err = errors.New("the controller no longer has a record of the command")
+		}
+		if ctx.Err() != nil {
+			cancelCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
+			defer cancel()
+			_, _ = api.CommandCancel.Do(cancelCtx, client, api.CommandRef{IDs: ids}) // best effort: commands also expire
+		}
+		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+			return &exitError{
+				code: exitTimeout, message: "timed out waiting for " + pendingCommandNodes(submitted.Commands, done),
+				hints: []string{"mesh node ls shows each node's last heartbeat"},
+			}
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+func pendingCommandNodes(commands []api.Command, done map[string]bool) string {
+	var nodes []string
+	for _, c := range commands {
+		if !done[c.ID] {
+			nodes = append(nodes, c.Node)
+		}
+	}
+	return strings.Join(slices.Compact(nodes), ", ")
+}
+
+// decodeCommandResult decodes the host's result, if there is one.
+func decodeCommandResult(c api.Command, into any) error {
+	if len(c.Result) == 0 {
+		return nil
+	}
+	if err := json.Unmarshal(c.Result, into); err != nil {
+		return fmt.Errorf("decode the command result from %s: %w", c.Node, err)
+	}
+	return nil
+}
+
+// commandError returns the command's failure, or nil if it succeeded.
+func commandError(c api.Command) error {
+	if c.State == command.StateSucceeded {
+		return nil
+	}
+	failed := &exitError{code: exitFailed, message: c.Node + ": " + cmp.Or(c.Message, c.State)}
+	if c.Reason == command.TimedOut || c.Reason == command.Expired {
+		failed.code = exitTimeout
+	}
+	return failed
+}

@@ -1,0 +1,211 @@
+package main
+
+import (
+	"context"
+	"crypto/ed25519"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/crypto/ssh"
+	"golang.org/x/crypto/ssh/knownhosts"
+
+	"github.com/mesh-control/mesh/internal/giturl"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// credentialFiles holds the paths of a credential's parts. Secrets are never passed as arguments, which are
+// visible to other users and saved in shell history.
+type credentialFiles struct {
+	user                       string
+	token                      string // "-" is standard input
+	key, passphrase, knownHost string
+}
+
+func (a *app) repoCredentialCommand() *cobra.Command {
+	var files credentialFiles
+	var remove bool
+	command := &cobra.Command{
+		Use:   "credential URL [--token-file FILE | --ssh-key FILE --known-hosts FILE | --remove]",
+		Short: "Set, show or remove the credential for a private repository",
+		Long: "Set, show or remove the credential for a private repository. Without flags, show the kind of\n" +
+			"credential and the builders that can use it. The value is never shown: it is sealed (encrypted)\n" +
+			"so that only the catalogue and the builders can read it.",
+		Example: "  mesh repo credential https://git.example.org/shop.git --token-file token.txt\n" +
+			"  mesh repo credential ssh://git@git.example.org/shop.git --ssh-key deploy_key --known-hosts known_hosts",
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			switch url := args[0]; {
+			case remove && files != credentialFiles{}, files.token != "" && files.key != "", (files.key == "") != (files.knownHost == ""):
+				return usageError("specify only one of --token-file, --ssh-key with --known-hosts, or --remove")
+			case remove:
+				return a.removeCredential(cmd, url)
+			case files == credentialFiles{}:
+				return a.showCredential(cmd, url)
+			default:
+				return a.setCredential(cmd, url, files)
+			}
+		},
+	}
+	flags := command.Flags()
+	flags.StringVar(&files.token, "token-file", "", "file with the token or password for an HTTP(S) URL; - reads standard input")
+	flags.StringVar(&files.user, "user", "", "user name for the token or key (default the user in the URL, else git)")
+	flags.StringVar(&files.key, "ssh-key", "", "file with an OpenSSH private key")
+	flags.StringVar(&files.passphrase, "passphrase-file", "", "file with the passphrase of the private key")
+	flags.StringVar(&files.knownHost, "known-hosts", "", "known_hosts file with the SSH server's keys; other keys are rejected")
+	flags.BoolVar(&remove, "remove", false, "remove the credential from the catalogue and all builders")
+	return command
+}
+
+func (a *app) setCredential(cmd *cobra.Command, url string, files credentialFiles) error {
+	credential, err := a.readCredential(cmd.Context(), url, files)
+	if err != nil {
+		return err
+	}
+	return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
+		out, err := api.RepositoryCredential.Do(ctx, client, api.RepositoryCredentialIn{URL: url, Credential: credential})
+		if err != nil {
+			return err
+		}
+		if strings.HasPrefix(url, "http://") {
+			fmt.Fprintf(a.stderr, "warning: %s uses plain HTTP, so the token is sent unencrypted\n", url)
+		}
+		return a.printResult(out, func() {
+			fmt.Fprintf(a.stdout, "%s of %s is sealed to the catalogue; mesh repo show %s shows whether the server accepts it\n", out.Kind, url, url)
+		})
+	})
+}
+
+func (a *app) readCredential(ctx context.Context, url string, files credentialFiles) (schema.RepositoryCredential, error) {
+	c := schema.RepositoryCredential{User: files.user}
+	if files.key == "" && files.token == "" {
+		return c, usageError("no token or key: specify --token-file FILE, or --ssh-key FILE --known-hosts FILE")
+	}
+	var err error
+	if files.key == "" {
+		c.Password, err = a.readSecretLine(ctx, files.token)
+		return c, err
+	}
+	key, err := a.readSecretFile(ctx, files.key)
+	if err != nil {
+		return c, err
+	}
+	c.PrivateKey = string(key)
+	if files.passphrase != "" {
+		if c.Password, err = a.readSecretLine(ctx, files.passphrase); err != nil {
+			return c, err
+		}
+	}
+	c.HostKeys, err = awaitRead(ctx, a, files.knownHost, func() ([]string, error) { return pinnedHostKeys(files.knownHost, url) })
+	return c, err
+}
+
+// readSecretFile reads a secret from a file; "-" is standard input.
+func (a *app) readSecretFile(ctx context.Context, file string) ([]byte, error) {
+	if file == "-" {
+		file = ""
+	}
+	return a.readSecretValue(ctx, file)
+}
+
+// readSecretLine reads a secret and trims trailing newlines.
+func (a *app) readSecretLine(ctx context.Context, file string) (string, error) {
+	value, err := a.readSecretFile(ctx, file)
+	return strings.TrimRight(string(value), "\r\n"), err
+}
+
+// pinnedHostKeys returns the keys that a known_hosts file lists for the server at url, in authorized_keys
+// format. Package knownhosts matches hashed names, patterns and ports.
+func pinnedHostKeys(file, url string) ([]string, error) {
+	u, err := giturl.Parse(url)
+	if err != nil {
+		return nil, usageError("%v", err)
+	}
+	known, err := knownhosts.New(file)
+	if err != nil {
+		return nil, fmt.Errorf("read %s: %w", file, err)
+	}
+	port := u.Port
+	if port == "" {
+		port = "22"
+	}
+	// knownhosts has no lookup function, but rejecting a random key yields an error that lists the known
+	// keys.
+	randomKey, _, err := ed25519.GenerateKey(rand.Reader)
+	if err != nil {
+		return nil, err
+	}
+	key, err := ssh.NewPublicKey(randomKey)
+	if err != nil {
+		return nil, err
+	}
+	var refused *knownhosts.KeyError
+	err = known(net.JoinHostPort(u.Host, port), &net.TCPAddr{IP: net.IPv4zero}, key)
+	if !errors.As(err, &refused) || len(refused.Want) == 0 {
+		return nil, &exitError{code: exitUsage, message: fmt.Sprintf("%s contains no host key for %s", file, net.JoinHostPort(u.Host, port)),
+			hints: []string{"ssh-keyscan -p " + port + " " + u.Host + " prints the server's keys; verify them with its administrator"}}
+	}
+	var lines []string
+	for _, want := range refused.Want {
+		lines = append(lines, strings.TrimSpace(string(ssh.MarshalAuthorizedKey(want.Key))))
+	}
+	return lines, nil
+}
+
+func (a *app) removeCredential(cmd *cobra.Command, url string) error {
+	return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
+		if err := a.confirm(ctx, "remove the credential of "+url+"?"); err != nil {
+			return err
+		}
+		if _, err := api.RepositoryCredentialRemove.Do(ctx, client, api.RepositoryRef{URL: url}); err != nil {
+			return err
+		}
+		return a.printDone("removed the credential of %s", url)
+	})
+}
+
+func (a *app) showCredential(cmd *cobra.Command, url string) error {
+	return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
+		repository, err := findRepository(ctx, client, url)
+		if err != nil {
+			return err
+		}
+		builders, err := api.BuilderList.Do(ctx, client, api.None{})
+		if err != nil {
+			return err
+		}
+		return a.printResult(map[string]any{"url": url, "credential": repository.Credential}, func() {
+			c := repository.Credential
+			if c == nil {
+				fmt.Fprintf(a.stdout, "%s has no credential\n", url)
+				return
+			}
+			fmt.Fprintf(a.stdout, "%s of %s, set %s, sealed to the catalogue and to builders %s\n",
+				c.Kind, url, timeAgo(c.Given), orDash(strings.Join(c.Builders, ", ")))
+			for _, b := range builders.Builders {
+				if b.Key == "" {
+					fmt.Fprintf(a.stderr, "the builder on %s has no key to decrypt the credential: run mesh builder issue --node %s\n", b.Node, b.Node)
+				}
+			}
+		})
+	})
+}
+
+func findRepository(ctx context.Context, client *apiclient.Client, url string) (api.Repository, error) {
+	list, err := api.RepositoryList.Do(ctx, client, api.None{})
+	if err != nil {
+		return api.Repository{}, err
+	}
+	for _, repository := range list.Repositories {
+		if repository.URL == url {
+			return repository, nil
+		}
+	}
+	return api.Repository{}, &api.Error{Code: api.CodeNotFound, Message: "repository " + url + " is not watched",
+		Remedy: "mesh repo ls lists the watched repositories"}
+}
