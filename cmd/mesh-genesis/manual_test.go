@@ -7,3 +7,5 @@ import (
 )
 
 func TestManual(t *testing.T) { manual.Check(t, rootCommand(), "../../docs/reference/mesh-genesis.md") }
+
+func TestHelp(t *testing.T) { manual.CheckHelp(t, rootCommand) }

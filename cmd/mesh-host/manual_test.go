@@ -7,3 +7,5 @@ import (
 )
 
 func TestManual(t *testing.T) { manual.Check(t, rootCommand(), "../../docs/reference/mesh-host.md") }
+
+func TestHelp(t *testing.T) { manual.CheckHelp(t, rootCommand) }

@@ -7,3 +7,5 @@ import (
 )
 
 func TestManual(t *testing.T) { manual.Check(t, (&app{}).rootCommand(), "../../docs/reference/cli.md") }
+
+func TestHelp(t *testing.T) { manual.CheckHelp(t, (&app{}).rootCommand) }

@@ -49,6 +49,8 @@ func Check(t *testing.T, root *cobra.Command, page string) {
 	}
 }
 
+var exampleIndent = regexp.MustCompile(`(?m)^ {2}`)
+
 // Page renders the command tree as Markdown, with one section per command.
 func Page(root *cobra.Command) string {
 	var b bytes.Buffer
@@ -61,6 +63,9 @@ func Page(root *cobra.Command) string {
 		if flags := command.NonInheritedFlags(); flags.HasAvailableFlags() {
 			fmt.Fprintf(&b, "\n```\n%s```\n", trimTrailingSpace(flags.FlagUsages()))
 		}
+		if command.Example != "" {
+			fmt.Fprintf(&b, "\nExample:\n\n```sh\n%s\n```\n", exampleIndent.ReplaceAllString(command.Example, ""))
+		}
 	})
 	return b.String()
 }
@@ -68,17 +73,27 @@ func Page(root *cobra.Command) string {
 // visitRunnable visits the documented, runnable commands below command, in help order.
 func visitRunnable(command *cobra.Command, visit func(*cobra.Command)) {
 	for _, child := range command.Commands() {
-		if child.Hidden || child.Name() == "help" || child.Name() == "completion" {
+		if !isDocumented(child) {
 			continue
 		}
-		// A parent command without flags of its own only lists its subcommands.
-		if !child.HasSubCommands() || child.LocalNonPersistentFlags().HasAvailableFlags() {
+		if isRunnable(child) {
 			child.InitDefaultHelpFlag()
 			_ = child.Flags().MarkHidden("help")
 			visit(child)
 		}
 		visitRunnable(child, visit)
 	}
+}
+
+// isDocumented reports whether a command is neither hidden nor one of cobra's built-in commands.
+func isDocumented(command *cobra.Command) bool {
+	return !command.Hidden && command.Name() != "help" && command.Name() != "completion"
+}
+
+// isRunnable reports whether a command does more than list its subcommands. A parent command counts only if it
+// has its own flags: cobra's Runnable is also true for parents that just print their help.
+func isRunnable(command *cobra.Command) bool {
+	return !command.HasSubCommands() || command.LocalNonPersistentFlags().HasAvailableFlags()
 }
 
 // commandDescription returns a command's help text. Exit codes are included only for the root command.
