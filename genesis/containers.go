@@ -18,15 +18,15 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// containers is the foundation whose servers are modules from their first moment: the host is told
-// registry, postgres and broker as any node is told a module, composed from what the init builder
-// published. When the mesh's first declaration says the same of them, nothing of them changes.
-type containers struct{ *Installer }
+// containerFoundation runs the registry, PostgreSQL and the broker as ordinary modules, composed from the
+// results of the init build. The controller's first declaration describes them identically, so the hand-over
+// does not restart them.
+type containerFoundation struct{ *Installer }
 
-// groundModules are the modules that the three are.
-var groundModules = []string{"registry", "postgres", "broker"}
+// foundationModules are the modules that make up a container foundation.
+var foundationModules = []string{"registry", "postgres", "broker"}
 
-// The ports that the modules claim.
+// Fixed ports claimed by the foundation modules.
 const (
 	registryPort         = 5000
 	postgresPort         = 5432
@@ -34,35 +34,35 @@ const (
 	brokerManagementPort = 15671
 )
 
-func (in containers) store() string {
+func (in containerFoundation) registryURL() string {
 	return fmt.Sprintf("https://%s:%d", in.Address, registryPort)
 }
 
-func (in containers) admin() bus.Admin {
-	fingerprint, _ := in.fingerprint(brokerServer) // which was made with the keys
+func (in containerFoundation) brokerAdmin() bus.Admin {
+	fingerprint, _ := in.fingerprint(brokerServer) // the keys phase already created the certificate
 	return bus.Admin{
 		URL:  fmt.Sprintf("https://%s:%d", in.Address, brokerManagementPort),
 		User: "admin", Password: in.keys.brokerAdmin, Fingerprints: []string{fingerprint},
 	}
 }
 
-// assignments are those of the three, as the mesh will have them.
-func (in containers) assignments() []api.Assignment {
+// assignments returns the assignments of the foundation modules to this node.
+func (in containerFoundation) assignments() []api.Assignment {
 	var all []api.Assignment
-	for _, module := range groundModules {
+	for _, module := range foundationModules {
 		all = append(all, api.Assignment{Module: module, Node: in.Node})
 	}
 	return all
 }
 
-// given are the secrets that the three and the installer have to agree on.
-func (in containers) given() ([]reconcile.GivenSecret, error) {
+// foundationSecrets returns the secrets that the installer supplies to the foundation modules.
+func (in containerFoundation) foundationSecrets() ([]reconcile.GivenSecret, error) {
 	l := in.layout()
-	registryCertificate, registryKey, err := in.keys.certificate(l, registryServer, in.hosts()...)
+	registryCertificate, registryKey, err := in.keys.ensureCertificate(l, registryServer, in.listenIPs()...)
 	if err != nil {
 		return nil, err
 	}
-	brokerCertificate, brokerKey, err := in.keys.certificate(l, brokerServer, in.hosts()...)
+	brokerCertificate, brokerKey, err := in.keys.ensureCertificate(l, brokerServer, in.listenIPs()...)
 	if err != nil {
 		return nil, err
 	}
@@ -78,25 +78,25 @@ func (in containers) given() ([]reconcile.GivenSecret, error) {
 	}, err
 }
 
-// declaration composes the three with nothing but what the installer knows, by the same rules as
-// any node's declaration. They are fetched from the installer's own registry.
-func (in containers) declaration(_ context.Context, report schema.Report) (schema.Declaration, error) {
+// declaration composes the foundation modules without a database, by the same rules as any other declaration.
+// The host pulls their images from the bootstrap registry.
+func (in containerFoundation) declaration(_ context.Context, report schema.Report) (schema.Declaration, error) {
 	identity, err := host.LoadIdentity(in.hostLayout())
 	if err != nil {
 		return schema.Declaration{}, err
 	}
-	to := identity.Public(in.Node)
+	recipient := identity.Public(in.Node)
 	seal := func(module, name string, value []byte) (schema.Sealed, error) {
-		return pki.Seal(to.Sealing, pki.SealInfo(in.Mesh, in.Node, to.Fingerprint, module, name, "0"), value)
+		return pki.Seal(recipient.Sealing, pki.SealInfo(in.Mesh, in.Node, recipient.Fingerprint, module, name, "0"), value)
 	}
 	input := compose.Input{Node: in.Node, Mesh: compose.Mesh{
 		Nodes: []compose.Node{{
 			Name: in.Node, Address: in.Address, Platform: report.Agent.Platform, Schema: report.Agent.Schema,
-			Capabilities: report.Capabilities, Fingerprint: to.Fingerprint,
+			Capabilities: report.Capabilities, Fingerprint: recipient.Fingerprint,
 		}},
 		Manifests: map[string]compose.Manifest{},
 	}}
-	for _, module := range groundModules {
+	for _, module := range foundationModules {
 		result, err := in.readResult(module)
 		if err != nil {
 			return schema.Declaration{}, err
@@ -104,11 +104,11 @@ func (in containers) declaration(_ context.Context, report schema.Report) (schem
 		input.Mesh.Manifests[module] = compose.Manifest{Digest: result.Digest, Document: *result.Manifest}
 		input.Mesh.Assignments = append(input.Mesh.Assignments, compose.Assignment{Module: module, Node: in.Node})
 	}
-	given, err := in.given()
+	secrets, err := in.foundationSecrets()
 	if err != nil {
 		return schema.Declaration{}, err
 	}
-	for _, secret := range given {
+	for _, secret := range secrets {
 		sealed, err := seal(secret.Module, "secret."+secret.Name, secret.Value)
 		if err != nil {
 			return schema.Declaration{}, err
@@ -119,7 +119,7 @@ func (in containers) declaration(_ context.Context, report schema.Report) (schem
 	if err != nil {
 		return schema.Declaration{}, err
 	}
-	record, err := in.registryRecord(in.seedURL())
+	record, err := in.registryRecord(in.bootstrapRegistryURL())
 	if err != nil {
 		return schema.Declaration{}, err
 	}
@@ -128,58 +128,58 @@ func (in containers) declaration(_ context.Context, report schema.Report) (schem
 	if err != nil {
 		return schema.Declaration{}, err
 	}
-	return out.Declaration, heldBack(out.Blocked)
+	return out.Declaration, blockedError(out.Blocked)
 }
 
-// heldBack is the error that a declaration lacks modules, nil where none is.
-func heldBack(blocked []api.Blocked) error {
-	var held []error
+// blockedError returns an error that lists the blocked modules, or nil if there are none.
+func blockedError(blocked []api.Blocked) error {
+	var errs []error
 	for _, b := range blocked {
-		held = append(held, fmt.Errorf("module %s: %s", b.Module, b.Message))
+		errs = append(errs, fmt.Errorf("module %s: %s", b.Module, b.Message))
 	}
-	return errors.Join(held...)
+	return errors.Join(errs...)
 }
 
-func (in containers) registryRecord(url string) (inventory.Registry, error) {
+func (in containerFoundation) registryRecord(url string) (inventory.Registry, error) {
 	fingerprint, err := in.fingerprint(registryServer)
 	if err != nil {
 		return inventory.Registry{}, err
 	}
-	ca, err := in.keys.registryAuthority(in.layout())
+	ca, err := in.keys.registryCA(in.layout())
 	return inventory.Registry{Node: in.Node, URL: url, CA: string(ca), Fingerprint: fingerprint}, err
 }
 
-func (in containers) ready(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, readyWait)
+func (in containerFoundation) waitReady(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
 	pool, err := store.WaitOpen(ctx, in.databaseURL("postgres", in.keys.superuser, "postgres"))
 	if err != nil {
-		return fmt.Errorf("PostgreSQL: %w", err)
+		return fmt.Errorf("wait for PostgreSQL: %w", err)
 	}
 	pool.Close()
-	if _, err := until(ctx, func() ([]string, error) { return in.admin().Alarms(ctx) }); err != nil {
-		return fmt.Errorf("broker: %w", err)
+	if _, err := retry(ctx, func() ([]string, error) { return in.brokerAdmin().Alarms(ctx) }); err != nil {
+		return fmt.Errorf("wait for broker: %w", err)
 	}
-	if exists(in.adopted()) {
-		return nil // the mesh may have moved its registry since
+	if exists(in.handOverFile()) {
+		return nil // the registry may have moved since the hand-over
 	}
 	if err := in.waitRegistry(ctx); err != nil {
-		return fmt.Errorf("registry: %w", err)
+		return fmt.Errorf("wait for registry: %w", err)
 	}
 	return nil
 }
 
-func (in containers) known(context.Context) (known, error) {
-	given, err := in.given()
+func (in containerFoundation) databaseRecords(context.Context) (foundationRecords, error) {
+	secrets, err := in.foundationSecrets()
 	if err != nil {
-		return known{}, err
+		return foundationRecords{}, err
 	}
-	registry, err := in.registryRecord(in.store())
-	return known{registry: registry, assignments: in.assignments(), given: given}, err
+	registry, err := in.registryRecord(in.registryURL())
+	return foundationRecords{registry: registry, assignments: in.assignments(), secrets: secrets}, err
 }
 
-// databaseURL names a database of the foundation as user. The modules' PostgreSQL speaks TLS only
-// where it is told to.
+// databaseURL returns a connection URL for the foundation's PostgreSQL. TLS is optional with a container
+// foundation, because the postgres module enables it only when configured to.
 func (in *Installer) databaseURL(user, password, database string) string {
 	mode := "require"
 	if in.Foundation == FoundationContainers {

@@ -12,14 +12,15 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// The database and its roles: each writes its own schema, and nothing of the other's.
+// Names of the database and its roles. Each role can write only its own schema.
 const (
 	databaseName   = "mesh"
 	controllerRole = "mesh_controller"
 	catalogueRole  = "mesh_catalogue"
 )
 
-// prepareDatabase makes the database and the roles; their schemas are made by those who own them.
+// prepareDatabase creates the database and its roles. The controller and the catalogue create their own
+// schemas.
 func (in *Installer) prepareDatabase(ctx context.Context) (string, error) {
 	pool, err := store.WaitOpen(ctx, in.databaseURL("postgres", in.keys.superuser, "postgres"))
 	if err != nil {
@@ -27,8 +28,8 @@ func (in *Installer) prepareDatabase(ctx context.Context) (string, error) {
 	}
 	defer pool.Close()
 	for role, password := range map[string]string{controllerRole: in.keys.controllerRole, catalogueRole: in.keys.catalogueRole} {
-		if err := makeRole(ctx, pool, role, password); err != nil {
-			return "", fmt.Errorf("role %s: %w", role, err)
+		if err := ensureRole(ctx, pool, role, password); err != nil {
+			return "", fmt.Errorf("create role %s: %w", role, err)
 		}
 	}
 	var one int
@@ -37,22 +38,21 @@ func (in *Installer) prepareDatabase(ctx context.Context) (string, error) {
 		_, err = pool.Exec(ctx, `CREATE DATABASE `+databaseName)
 	}
 	if err != nil {
-		return "", fmt.Errorf("database %s: %w", databaseName, err)
+		return "", fmt.Errorf("create database %s: %w", databaseName, err)
 	}
 	grants := `REVOKE ALL ON DATABASE mesh FROM PUBLIC;
 GRANT CONNECT, CREATE, TEMPORARY ON DATABASE mesh TO mesh_controller, mesh_catalogue;`
 	if _, err := pool.Exec(ctx, grants); err != nil {
-		return "", fmt.Errorf("grants on %s: %w", databaseName, err)
+		return "", fmt.Errorf("grant privileges on database %s: %w", databaseName, err)
 	}
-	return "database mesh, a role each for controller and catalogue", nil
+	return "database mesh, with roles for the controller and the catalogue", nil
 }
 
-// makeRole sets the password again when the role is there: the file of it is the truth.
-// Passwords are URL-safe base64, so they need no escape in the statement, which takes no
-// parameters.
-func makeRole(ctx context.Context, pool *store.Pool, role, password string) error {
+// ensureRole creates the role, or resets its password to the one in the key file. CREATE ROLE accepts no
+// parameters, so the password is inlined; it is URL-safe base64 and needs no escaping.
+func ensureRole(ctx context.Context, pool *store.Pool, role, password string) error {
 	if strings.ContainsAny(password, `'\`) {
-		return errors.New("the password has characters it cannot have")
+		return errors.New("password must not contain a quote or a backslash")
 	}
 	var one int
 	err := pool.QueryRow(ctx, `SELECT 1 FROM pg_roles WHERE rolname = $1`, role).Scan(&one)
@@ -62,12 +62,12 @@ func makeRole(ctx context.Context, pool *store.Pool, role, password string) erro
 	} else if err != nil {
 		return err
 	}
-	// The server logs statements that fail, and this one has the password.
+	// PostgreSQL logs failed statements. Turn that off, because this one contains the password.
 	_, err = pool.Exec(ctx, fmt.Sprintf(`SET LOCAL log_min_error_statement = panic; %s ROLE %s LOGIN NOSUPERUSER NOCREATEROLE NOCREATEDB PASSWORD '%s'`, verb, role, password))
 	return err
 }
 
-// databaseCredential is what a program needs to reach the database as role.
+// databaseCredential returns the credential for connecting to the database as role.
 func (in *Installer) databaseCredential(role, password string) schema.Credential {
 	return schema.Credential{
 		URL:  in.databaseURL(role, password, databaseName),

@@ -13,12 +13,12 @@ import (
 	"time"
 )
 
-// initialSettings returns a module's settings in a new mesh. Unlike [Installer.settings], a restore does not
-// apply them again, because the operator may have changed them.
+// initialSettings returns a module's settings in a new mesh. Unlike [Installer.machineSettings], a restore
+// does not apply them again, because the operator may have changed them.
 func (in *Installer) initialSettings(ctx context.Context, module string) map[string]string {
 	settings := map[string]string{
 		"http-proxy": machineProxy(),
-		"no-proxy":   firstVariable("NO_PROXY", "no_proxy"),
+		"no-proxy":   firstEnv("NO_PROXY", "no_proxy"),
 		"ca-bundle":  caBundle(),
 	}
 	if module == builderModule {
@@ -29,19 +29,19 @@ func (in *Installer) initialSettings(ctx context.Context, module string) map[str
 		}
 	}
 	for _, name := range []string{"http-proxy", "npm-registry", "python-index"} {
-		settings[name] = in.adoptURL(module, name, settings[name])
+		settings[name] = in.urlForSetting(module, name, settings[name])
 	}
 	maps.DeleteFunc(settings, func(_, value string) bool { return value == "" })
-	maps.Copy(settings, in.settings()[module])
+	maps.Copy(settings, in.machineSettings()[module])
 	return settings
 }
 
 // urlCredentials matches user information in a URL or a GOPROXY list. A user name alone is often a token.
 var urlCredentials = regexp.MustCompile(`(^|://|[,|])[^/]*@`)
 
-// adoptURL returns the machine's URL for a setting. If it contains credentials, adoptURL prints how
+// urlForSetting returns the machine's URL for a setting. If it contains credentials, urlForSetting prints how
 // to set it and returns "", because settings are not secret.
-func (in *Installer) adoptURL(module, setting, url string) string {
+func (in *Installer) urlForSetting(module, setting, url string) string {
 	if !urlCredentials.MatchString(url) {
 		return url
 	}
@@ -53,7 +53,7 @@ func (in *Installer) adoptURL(module, setting, url string) string {
 
 // machineProxy returns this machine's proxy as a URL. The variables may omit the scheme; the builder may not.
 func machineProxy() string {
-	proxy := firstVariable("HTTPS_PROXY", "https_proxy", "HTTP_PROXY", "http_proxy")
+	proxy := firstEnv("HTTPS_PROXY", "https_proxy", "HTTP_PROXY", "http_proxy")
 	if proxy != "" && !strings.Contains(proxy, "://") {
 		return "http://" + proxy
 	}
@@ -86,7 +86,7 @@ func checkCABundle() []Check {
 
 // packageMirrors returns the builder's settings for the mirrors that this machine's package managers use.
 func packageMirrors(ctx context.Context) map[string]string {
-	npm := cmp.Or(firstVariable("npm_config_registry", "NPM_CONFIG_REGISTRY"), toolSetting(ctx, "npm", "config", "get", "registry"))
+	npm := cmp.Or(firstEnv("npm_config_registry", "NPM_CONFIG_REGISTRY"), toolSetting(ctx, "npm", "config", "get", "registry"))
 	if strings.TrimSuffix(npm, "/") == "https://registry.npmjs.org" {
 		npm = ""
 	}
@@ -121,7 +121,7 @@ func toolSetting(ctx context.Context, tool string, args ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-func firstVariable(names ...string) string {
+func firstEnv(names ...string) string {
 	for _, name := range names {
 		if value := os.Getenv(name); value != "" {
 			return value

@@ -1,30 +1,29 @@
-// Package genesis takes a bare machine to a running mesh that has built its own controller,
-// catalogue and builder, and takes it away again.
+// Package genesis installs, restores and uninstalls a mesh. It takes a bare machine to a running
+// mesh that has built its own controller, catalogue and builder.
 //
-// An installation is a list of named phases ([Installer.Install]), each check-then-do and
-// written into a journal with its time: an installer that was killed anywhere is run again,
-// finds done what is done and ends the same.
+// [Installer.Install] runs a list of idempotent phases and records each in a journal. An installer
+// that is killed at any point can be run again, and produces the same result.
 //
-//	preflight   what can fail later, first
-//	keys        authority, declaration key, registry key, operator's credential
-//	registry    the installer's own, which everything is published into before there is a server
-//	carry       images that no registry need be asked for go into it
-//	source      the repository the mesh's own modules are built from
-//	init build  the ordinary builder, run without a broker, builds controller, catalogue, builder
-//	foundation  registry, PostgreSQL and broker, which the host supervises from here on
-//	database    roles and the database, with the rights of each
-//	hand-over   the database takes over node, operator, manifests and assignments; the host
-//	            gets the first declaration, and the controller the mesh built answers
-//	watch       the catalogue watches the source it was built from
-//	builder     an account is issued, the builder assigned and pushed
-//	proof       every component's digest resolves as a manifest in the mesh's own registry
+//	preflight   check the machine for problems that would fail a later phase
+//	keys        create the CA, the signing keys and the operator's credential
+//	registry    start a temporary bootstrap registry
+//	carry       import base and toolchain images, so that no upstream registry is needed
+//	source      create the repository that Mesh's own modules are built from
+//	init build  build those modules with an in-process builder, without a broker
+//	foundation  start the registry, PostgreSQL and the broker under the host's supervision
+//	database    create the database and its roles
+//	hand-over   store the node, operator, manifests and assignments in the database,
+//	            apply the first declaration and wait for the controller
+//	watch       wait for the catalogue to read the source repository
+//	builder     issue a builder account, then assign and push the builder
+//	proof       verify that every component's image is in the mesh's own registry
 //
-// A foundation of containers is made of modules like any other, from the mesh's own registry. In one
-// of processes everything lies under one directory and listens on unprivileged ports; registry,
-// PostgreSQL and broker have no image to pin there, and the proof says so.
+// The foundation is the registry, PostgreSQL and the broker. A container foundation runs them as
+// ordinary modules. A process foundation runs them from the machine's packages, under one directory
+// and on unprivileged ports; they then have no images to verify, and the proof phase reports that.
 //
-// A restore ([Restorer.Restore]) is the same list, with a backup in the place of keys, init build and
-// an empty database.
+// [Restorer.Restore] runs the same phases, but loads the keys, the built modules and the database
+// from a backup.
 //
 // See docs/design/installer.md.
 package genesis

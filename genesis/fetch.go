@@ -12,7 +12,7 @@ import (
 	"github.com/mesh-control/mesh/internal/git"
 )
 
-// sourceTools are the programs that bringing the source takes on this machine.
+// sourceTools returns the programs needed to import in.Source.
 func (in *Installer) sourceTools() []string {
 	switch {
 	case strings.Contains(in.Source, "://"):
@@ -23,9 +23,8 @@ func (in *Installer) sourceTools() []string {
 	return nil
 }
 
-// fetchSource brings the source that the mesh is built from into a repository of the mesh's own,
-// which its catalogue will watch. It comes from a checkout, a bare repository that was carried, or
-// an address outside.
+// fetchSource imports Mesh's source into the local repository that the catalogue will watch. The source is a
+// checkout, a bare repository or a remote URL.
 func (in *Installer) fetchSource(ctx context.Context) (string, error) {
 	from := in.Source
 	if strings.Contains(from, "://") {
@@ -35,35 +34,36 @@ func (in *Installer) fetchSource(ctx context.Context) (string, error) {
 		}
 		from = clone
 	}
-	commit, err := in.takeSource(ctx, from)
+	commit, err := in.importSource(ctx, from)
 	if err != nil {
 		return "", err
 	}
 	return fmt.Sprintf("commit %.12s in %s", commit, in.sourceURL()), nil
 }
 
-// sourceThere looks whether there is a source where one is said to be. An address outside is asked later.
-func (in *Installer) sourceThere() Check {
+// checkSource checks that in.Source is a Mesh checkout or a repository. A remote URL is not contacted here.
+func (in *Installer) checkSource() Check {
 	if strings.Contains(in.Source, "://") {
-		return fine("%s", in.Source)
+		return okCheck("%s", in.Source)
 	}
-	at, err := filepath.Abs(in.Source)
-	if exists(filepath.Join(at, "go.mod")) {
-		if exists(filepath.Join(at, "modules")) {
-			return fine("%s", at)
+	dir, err := filepath.Abs(in.Source)
+	if exists(filepath.Join(dir, "go.mod")) {
+		if exists(filepath.Join(dir, "modules")) {
+			return okCheck("%s", dir)
 		}
 	} else if err == nil {
-		if _, err = git.Directory(at); err == nil {
-			return fine("%s", at)
+		if _, err = git.Directory(dir); err == nil {
+			return okCheck("%s", dir)
 		}
 	}
 	return Check{
-		Level: Fail, Message: at + " is neither a checkout of the mesh nor a repository of its source", Fix: "stand in a checkout, or name one with --source",
+		Level: Fail, Message: dir + " is neither a Mesh checkout nor a Git repository",
+		Fix: "run this from a Mesh checkout, or pass --source",
 	}
 }
 
-// takeSource assembles a checkout, and takes what was assembled as it is.
-func (in *Installer) takeSource(ctx context.Context, from string) (commit string, err error) {
+// importSource assembles the source from a checkout, or copies an already assembled repository.
+func (in *Installer) importSource(ctx context.Context, from string) (commit string, err error) {
 	if exists(filepath.Join(from, "go.mod")) {
 		var without []string
 		if in.Foundation == FoundationProcesses {
@@ -73,13 +73,13 @@ func (in *Installer) takeSource(ctx context.Context, from string) (commit string
 	}
 	bare, err := git.Directory(from)
 	if err != nil {
-		return "", fmt.Errorf("--source %s is neither a checkout of the mesh nor a repository: %w", from, err)
+		return "", fmt.Errorf("--source %s is neither a Mesh checkout nor a Git repository: %w", from, err)
 	}
 	return in.copySource(ctx, bare)
 }
 
-// copySource copies a repository's objects, and then has main stand where it does there. Neither
-// disturbs whoever reads the copy meanwhile.
+// copySource copies a repository's objects and then updates main. This order keeps the copy valid for
+// concurrent readers.
 func (in *Installer) copySource(ctx context.Context, bare string) (string, error) {
 	reader, err := git.New(git.Config{Dir: in.layout().path("genesis", "fetch")})
 	if err != nil {
@@ -91,7 +91,7 @@ func (in *Installer) copySource(ctx context.Context, bare string) (string, error
 		return "", err
 	}
 	to := in.sourceDir()
-	if err := copyMissing(filepath.Join(bare, "objects"), filepath.Join(to, "objects")); err != nil {
+	if err := copyChangedFiles(filepath.Join(bare, "objects"), filepath.Join(to, "objects")); err != nil {
 		return "", fmt.Errorf("copy %s: %w", bare, err)
 	}
 	if err := os.MkdirAll(filepath.Join(to, "refs", "heads"), 0o755); err != nil {
@@ -109,11 +109,11 @@ func (in *Installer) copySource(ctx context.Context, bare string) (string, error
 	return head.Commit, writeFile(filepath.Join(to, "refs", "heads", "main"), []byte(head.Commit+"\n"), 0o644)
 }
 
-// copyMissing copies the files that are not there, each whole or not at all. One that is there with another
-// content came from something that was damaged, as by a copy that was broken off: it is replaced.
-func copyMissing(from, to string) error {
-	return eachFile(from, to, func(path, target string, _ fs.DirEntry) error {
-		if same, err := sameFiles(path, target); same || err != nil {
+// copyChangedFiles atomically copies each file that is missing or different in to. Comparing contents repairs
+// files that came from a damaged or incomplete source.
+func copyChangedFiles(from, to string) error {
+	return mirrorTree(from, to, func(path, target string, _ fs.DirEntry) error {
+		if same, err := sameContent(path, target); same || err != nil {
 			return err
 		}
 		part := target + ".part"
@@ -124,8 +124,8 @@ func copyMissing(from, to string) error {
 	})
 }
 
-// sameFiles compares what two files hold; the second may be missing.
-func sameFiles(path, other string) (bool, error) {
+// sameContent reports whether two files have the same content. The second may be missing.
+func sameContent(path, other string) (bool, error) {
 	if !exists(other) {
 		return false, nil
 	}
@@ -133,18 +133,18 @@ func sameFiles(path, other string) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	has, err := os.ReadFile(other)
-	return bytes.Equal(text, has), err
+	otherText, err := os.ReadFile(other)
+	return bytes.Equal(text, otherText), err
 }
 
-// cloneSource has dir be a clone of what stands at an address now.
+// cloneSource replaces dir with a fresh clone of address.
 func cloneSource(ctx context.Context, address, dir string) error {
 	if err := os.RemoveAll(dir); err != nil {
 		return err
 	}
 	if _, err := runGit(ctx, "", "clone", "--quiet", "--", address, dir); err != nil {
-		return fmt.Errorf("fetch the mesh's source: %w", err)
+		return fmt.Errorf("clone Mesh source: %w", err)
 	}
-	_, err := runGit(ctx, dir, "checkout", "--quiet", "-B", "main") // whatever its own is called
+	_, err := runGit(ctx, dir, "checkout", "--quiet", "-B", "main") // the remote's default branch may have another name
 	return err
 }

@@ -10,8 +10,7 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
-// The source that was assembled is taken as it is, from a directory that was carried and from an address.
-func TestS1_158_TheSourceComesFromADirectoryThatWasCarriedOrAnAddressOutside(t *testing.T) {
+func TestFetchSourceFromBareRepositoryOrURL(t *testing.T) {
 	t.Parallel()
 	repository := testenv.Git(t)
 	repository.Write("modules/one/module.json", `{"name": "one"}`)
@@ -22,23 +21,23 @@ func TestS1_158_TheSourceComesFromADirectoryThatWasCarriedOrAnAddressOutside(t *
 		repository.Write("from", from)
 		commit := repository.Commit("From " + from)
 		in.Source = from
-		if said, err := in.fetchSource(t.Context()); err != nil {
-			t.Fatalf("%s: %v, %s", from, err, said)
+		if note, err := in.fetchSource(t.Context()); err != nil {
+			t.Fatalf("fetchSource(%s): %v, %s", from, err, note)
 		}
 		if modules, err := in.sourceModules(t.Context()); err != nil || !slices.Equal(modules, []string{"one", "two"}) {
-			t.Errorf("%s: modules %v, %v", from, modules, err)
+			t.Errorf("%s: modules = %v, %v; want [one two]", from, modules, err)
 		}
-		if at, err := runGit(t.Context(), in.sourceDir(), "rev-parse", "main"); err != nil || at != commit {
-			t.Errorf("%s: it stands at %s, %v, and not at %s", from, at, err, commit)
+		if head, err := runGit(t.Context(), in.sourceDir(), "rev-parse", "main"); err != nil || head != commit {
+			t.Errorf("%s: head = %s, %v; want %s", from, head, err, commit)
 		}
 	}
 	in.Source = filepath.Join(in.Dir, "none")
 	if _, err := in.fetchSource(t.Context()); err == nil {
-		t.Error("a directory that is not there was taken")
+		t.Error("fetchSource accepted a missing directory")
 	}
 }
 
-func TestASourceThatArrivedDamagedIsReplacedByAWholeOne(t *testing.T) {
+func TestFetchSourceRepairsDamagedObjects(t *testing.T) {
 	t.Parallel()
 	repository := testenv.Git(t)
 	repository.Write("modules/one/module.json", `{"name": "one"}`)
@@ -49,7 +48,7 @@ func TestASourceThatArrivedDamagedIsReplacedByAWholeOne(t *testing.T) {
 	}
 	objects, err := filepath.Glob(filepath.Join(in.sourceDir(), "objects", "*", "*"))
 	if err != nil || len(objects) == 0 {
-		t.Fatalf("%v, %v", objects, err)
+		t.Fatalf("objects = %v, %v; want at least one", objects, err)
 	}
 	for _, object := range objects {
 		if err := errors.Join(os.Remove(object), os.WriteFile(object, nil, 0o444)); err != nil {
@@ -60,6 +59,6 @@ func TestASourceThatArrivedDamagedIsReplacedByAWholeOne(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := runGit(t.Context(), in.sourceDir(), "fsck", "--strict"); err != nil {
-		t.Errorf("it stays damaged: %v", err)
+		t.Errorf("repository is still damaged: %v", err)
 	}
 }

@@ -24,36 +24,36 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// answerWait bounds how long the controller that the mesh built may take to answer.
-const answerWait = 2 * time.Minute
+// controllerTimeout limits each wait for the controller.
+const controllerTimeout = 2 * time.Minute
 
-// adopted is the file that says the hand-over is done: from then on the mesh builds and
-// pushes itself, and the installer keeps its hands off.
-func (in *Installer) adopted() string { return in.layout().path("genesis", "adopted.json") }
+// handOverFile returns the path of the file that marks the hand-over as complete. Once it exists, the mesh
+// builds and pushes its own modules and the installer no longer does.
+func (in *Installer) handOverFile() string { return in.layout().path("genesis", "adopted.json") }
 
-// handOver records the mesh's beginning in its database, gives the host the first
-// declaration, and waits for the controller in it to answer.
+// handOver stores the initial state in the database, applies the first declaration, and waits for the
+// controller to respond.
 func (in *Installer) handOver(ctx context.Context) (string, error) {
-	if !exists(in.adopted()) {
-		if err := in.adopt(ctx); err != nil {
+	if !exists(in.handOverFile()) {
+		if err := in.bootstrapControlPlane(ctx); err != nil {
 			return "", err
 		}
 	}
-	if err := in.keepInstallation(ctx); err != nil {
+	if err := in.storeInstallation(ctx); err != nil {
 		return "", err
 	}
-	client := in.client()
+	client := in.apiClient()
 	defer client.Close()
-	ctx, cancel := context.WithTimeout(ctx, answerWait)
+	ctx, cancel := context.WithTimeout(ctx, controllerTimeout)
 	defer cancel()
-	info, err := until(ctx, func() (api.VersionInfo, error) { return api.SystemVersion.Do(ctx, client, api.None{}) })
+	info, err := retry(ctx, func() (api.VersionInfo, error) { return api.SystemVersion.Do(ctx, client, api.None{}) })
 	if err != nil {
-		return "", in.explained(fmt.Errorf("the controller does not answer at %s: %w", in.controllerURL(), err))
+		return "", in.withHostProblems(fmt.Errorf("controller at %s is not responding: %w", in.controllerURL(), err))
 	}
-	return fmt.Sprintf("the controller of mesh %s answers at %s", info.Mesh, in.controllerURL()), nil
+	return fmt.Sprintf("controller of mesh %s is running at %s", info.Mesh, in.controllerURL()), nil
 }
 
-func (in *Installer) adopt(ctx context.Context) error {
+func (in *Installer) bootstrapControlPlane(ctx context.Context) error {
 	database := in.databaseCredential(catalogueRole, in.keys.catalogueRole)
 	pool, err := store.WaitOpen(ctx, database.URL)
 	if err != nil {
@@ -76,18 +76,18 @@ func (in *Installer) adopt(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return in.begins(ctx, out)
+	return in.applyFirstDeclaration(ctx, out)
 }
 
-// begins has the host do what the mesh declares first, which is the hand-over.
-func (in *Installer) begins(ctx context.Context, first reconcile.AdoptOutput) error {
-	if err := heldBack(first.Blocked); err != nil {
+// applyFirstDeclaration applies the controller's first declaration and marks the hand-over as complete.
+func (in *Installer) applyFirstDeclaration(ctx context.Context, first reconcile.AdoptOutput) error {
+	if err := blockedError(first.Blocked); err != nil {
 		return err
 	}
-	if err := in.apply(ctx, "first.json", first.Declaration); err != nil {
+	if err := in.applyDeclaration(ctx, "first.json", first.Declaration); err != nil {
 		return err
 	}
-	return writeJSON(in.adopted(), map[string]any{"generation": first.Declaration.Generation, "hash": first.Declaration.Hash})
+	return writeJSON(in.handOverFile(), map[string]any{"generation": first.Declaration.Generation, "hash": first.Declaration.Hash})
 }
 
 func (in *Installer) adoptInput(ctx context.Context) (reconcile.AdoptInput, error) {
@@ -127,22 +127,22 @@ func (in *Installer) adoptInput(ctx context.Context) (reconcile.AdoptInput, erro
 		{Module: "controller", Node: in.Node, Settings: in.initialSettings(ctx, "controller")},
 		{Module: "catalogue", Node: in.Node, Settings: catalogueSettings},
 	}
-	if input.Given, err = in.given(input.Config); err != nil {
+	if input.Given, err = in.controlPlaneSecrets(input.Config); err != nil {
 		return input, err
 	}
-	ground, err := in.ground().known(ctx)
+	records, err := in.foundationBackend().databaseRecords(ctx)
 	if err != nil {
 		return input, err
 	}
-	input.Foundation, input.Registry = ground.resources, &ground.registry
-	input.Assignments = append(input.Assignments, ground.assignments...)
-	input.Given = append(input.Given, ground.given...)
+	input.Foundation, input.Registry = records.resources, &records.registry
+	input.Assignments = append(input.Assignments, records.assignments...)
+	input.Given = append(input.Given, records.secrets...)
 	return input, nil
 }
 
-// settings are those of the control plane's modules that follow from where things are on this
-// machine, by module.
-func (in *Installer) settings() map[string]map[string]string {
+// machineSettings returns, by module, the control plane settings that depend on this machine's addresses and
+// paths.
+func (in *Installer) machineSettings() map[string]map[string]string {
 	return map[string]map[string]string{
 		"controller": {"mesh": in.Mesh, "port": strconv.Itoa(in.ports.Controller), "broker-address": in.brokerAddress()},
 		"catalogue":  {"serve-port": strconv.Itoa(in.ports.Git), "metrics-port": strconv.Itoa(in.ports.Metrics)},
@@ -157,36 +157,36 @@ func (in *Installer) brokerAddress() string {
 	return net.JoinHostPort(in.Address, strconv.Itoa(in.ports.Broker))
 }
 
-// controllerConfig is the controller's configuration as the installer itself uses it.
+// controllerConfig returns the configuration for running controller code inside the installer.
 func (in *Installer) controllerConfig() (reconcile.Config, error) {
 	brokerPin, err := in.fingerprint(brokerServer)
 	if err != nil {
 		return reconcile.Config{}, err
 	}
-	certificate, key, err := in.keys.certificate(in.layout(), "controller", append(in.hosts(), pki.ControllerName)...)
+	certificate, key, err := in.keys.ensureCertificate(in.layout(), "controller", append(in.listenIPs(), pki.ControllerName)...)
 	if err != nil {
 		return reconcile.Config{}, err
 	}
-	// With the authority's key after its own, the controller renews its certificate by itself.
+	// Append the CA's key, so that the controller can renew its own certificate.
 	if key, err = in.keys.ca.Keys(key); err != nil {
 		return reconcile.Config{}, err
 	}
 	return reconcile.Config{
 		Mesh: in.Mesh, Database: in.databaseCredential(controllerRole, in.keys.controllerRole).URL,
 		Broker: bus.Config{URL: in.brokerURL(controllerAccount, in.keys.controllerAccount), Fingerprints: []string{brokerPin}, Name: "genesis"},
-		Admin:  in.ground().admin(), BrokerAddress: in.brokerAddress(),
+		Admin:  in.foundationBackend().brokerAdmin(), BrokerAddress: in.brokerAddress(),
 		Certificate: certificate, Key: key, DeclarationKey: in.keys.declaration, RegistryKey: in.keys.registry,
 	}, nil
 }
 
-// given are the secrets of controller and catalogue, which come from the installer because
-// database, broker and authority were told about them.
-func (in *Installer) given(config reconcile.Config) ([]reconcile.GivenSecret, error) {
-	declarationKey, err := os.ReadFile(in.layout().keys("signing-declaration.pem"))
+// controlPlaneSecrets returns the secrets of the controller and the catalogue. The installer supplies them
+// because they must match the database roles, broker accounts and CA that it created.
+func (in *Installer) controlPlaneSecrets(config reconcile.Config) ([]reconcile.GivenSecret, error) {
+	declarationKey, err := os.ReadFile(in.layout().keyFile("signing-declaration.pem"))
 	if err != nil {
 		return nil, err
 	}
-	registryKey, err := os.ReadFile(in.layout().keys("signing-registry.pem"))
+	registryKey, err := os.ReadFile(in.layout().keyFile("signing-registry.pem"))
 	if err != nil {
 		return nil, err
 	}
@@ -209,34 +209,34 @@ func (in *Installer) given(config reconcile.Config) ([]reconcile.GivenSecret, er
 	return secrets, errors.Join(problems...)
 }
 
-func (in *Installer) client() *apiclient.Client {
+func (in *Installer) apiClient() *apiclient.Client {
 	return apiclient.New(apiclient.ContextFile{
 		Mesh: in.Mesh, URL: in.controllerURL(), Fingerprint: pki.Fingerprint(in.keys.ca.Cert), Token: in.keys.token,
 	})
 }
 
-// until asks again, five times a second, while there is no answer or not the one waited for.
-func until[T any](ctx context.Context, ask func() (T, error)) (T, error) {
+// retry calls attempt every 200 ms until it succeeds or ctx is done, and returns the last result.
+func retry[T any](ctx context.Context, attempt func() (T, error)) (T, error) {
 	for {
-		answer, err := ask()
+		result, err := attempt()
 		if err == nil {
-			return answer, nil
+			return result, nil
 		}
 		select {
 		case <-ctx.Done():
-			return answer, err
+			return result, err
 		case <-time.After(200 * time.Millisecond):
 		}
 	}
 }
 
-// watchSource waits until the catalogue has read the source the mesh was built from.
-func (in *Installer) watchSource(ctx context.Context) (string, error) {
-	client := in.client()
+// awaitCatalogue waits until the catalogue has read Mesh's source repository.
+func (in *Installer) awaitCatalogue(ctx context.Context) (string, error) {
+	client := in.apiClient()
 	defer client.Close()
-	ctx, cancel := context.WithTimeout(ctx, answerWait)
+	ctx, cancel := context.WithTimeout(ctx, controllerTimeout)
 	defer cancel()
-	repository, err := until(ctx, func() (api.Repository, error) {
+	repository, err := retry(ctx, func() (api.Repository, error) {
 		list, err := api.RepositoryList.Do(ctx, client, api.None{})
 		if err != nil {
 			return api.Repository{}, err
@@ -245,12 +245,12 @@ func (in *Installer) watchSource(ctx context.Context) (string, error) {
 			if repository.URL != in.sourceURL() {
 				continue
 			}
-			if repository.State == "ok" || repository.State == "suspended" { // by somebody, in a mesh that is restored
+			if repository.State == "ok" || repository.State == "suspended" { // a restored mesh may have it suspended
 				return repository, nil
 			}
-			return repository, fmt.Errorf("the catalogue reads %s: %s %s", repository.URL, repository.State, repository.Message)
+			return repository, fmt.Errorf("catalogue has not read repository %s: state %s: %s", repository.URL, repository.State, repository.Message)
 		}
-		return api.Repository{}, fmt.Errorf("the catalogue does not know %s", in.sourceURL())
+		return api.Repository{}, fmt.Errorf("repository %s is not in the catalogue", in.sourceURL())
 	})
 	if err != nil {
 		return "", err
@@ -260,15 +260,15 @@ func (in *Installer) watchSource(ctx context.Context) (string, error) {
 
 const builderModule = "builder"
 
-// assignBuilder issues a builder's account for this node, assigns the module and pushes, once: a push takes
-// along whatever else was changed, and that is for an operator to say.
+// assignBuilder issues a builder account for this node, assigns the module and pushes. It does so only once,
+// because a later push would also deploy pending changes that the operator has not pushed.
 func (in *Installer) assignBuilder(ctx context.Context) (string, error) {
-	client := in.client()
+	client := in.apiClient()
 	defer client.Close()
-	if done, err := in.wasDone("builder"); err != nil {
+	if done, err := in.phaseSucceeded("builder"); err != nil {
 		return "", err
 	} else if done {
-		return in.keepsBuilder(ctx, client)
+		return in.awaitBuilderIfAssigned(ctx, client)
 	}
 	builders, err := api.BuilderList.Do(ctx, client, api.None{})
 	if err != nil {
@@ -287,53 +287,53 @@ func (in *Installer) assignBuilder(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if err := in.push(ctx, client); err != nil {
+	if err := in.pushNode(ctx, client); err != nil {
 		return "", err
 	}
-	ctx, cancel := context.WithTimeout(ctx, answerWait)
+	ctx, cancel := context.WithTimeout(ctx, controllerTimeout)
 	defer cancel()
-	return in.takesWork(ctx, client)
+	return in.awaitBuilderConnected(ctx, client)
 }
 
-// keepsBuilder waits for the builder that was assigned once, unless somebody has taken it away since.
-func (in *Installer) keepsBuilder(ctx context.Context, client *apiclient.Client) (string, error) {
-	known, err := api.AssignmentList.Do(ctx, client, api.None{})
+// awaitBuilderIfAssigned waits for this node's builder to connect, unless it has been unassigned.
+func (in *Installer) awaitBuilderIfAssigned(ctx context.Context, client *apiclient.Client) (string, error) {
+	list, err := api.AssignmentList.Do(ctx, client, api.None{})
 	if err != nil {
 		return "", err
 	}
-	if !slices.ContainsFunc(known.Assignments, func(a api.Assignment) bool { return a.Module == builderModule && a.Node == in.Node }) {
-		return "none is on " + in.Node + " any more", nil
+	if !slices.ContainsFunc(list.Assignments, func(a api.Assignment) bool { return a.Module == builderModule && a.Node == in.Node }) {
+		return "skipped: the builder is no longer assigned to " + in.Node, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, answerWait)
+	ctx, cancel := context.WithTimeout(ctx, controllerTimeout)
 	defer cancel()
-	return in.takesWork(ctx, client)
+	return in.awaitBuilderConnected(ctx, client)
 }
 
-// takesWork waits until the builder of this node is connected.
-func (in *Installer) takesWork(ctx context.Context, client *apiclient.Client) (string, error) {
-	return until(ctx, func() (string, error) {
+// awaitBuilderConnected waits until this node's builder is connected.
+func (in *Installer) awaitBuilderConnected(ctx context.Context, client *apiclient.Client) (string, error) {
+	return retry(ctx, func() (string, error) {
 		builders, err := api.BuilderList.Do(ctx, client, api.None{})
 		if err != nil {
 			return "", err
 		}
 		for _, b := range builders.Builders {
 			if b.Node == in.Node && b.Connected {
-				return "account " + b.Account + " is issued, and takes work", nil
+				return "connected as " + b.Account, nil
 			}
 		}
-		return "", errors.New("the builder takes no work")
+		return "", errors.New("the builder is not connected")
 	})
 }
 
-// push sends this node what it is behind with, and waits until it is applied.
-func (in *Installer) push(ctx context.Context, client *apiclient.Client) error {
+// pushNode pushes this node's pending changes and waits until they are applied.
+func (in *Installer) pushNode(ctx context.Context, client *apiclient.Client) error {
 	plan, err := api.DeliveryPlan.Do(ctx, client, api.PlanIn{Nodes: []string{in.Node}})
 	if err != nil || len(plan.Nodes) == 0 {
 		return err
 	}
 	hashes := map[string]string{}
 	for _, node := range plan.Nodes {
-		if err := heldBack(node.Blocked); err != nil {
+		if err := blockedError(node.Blocked); err != nil {
 			return err
 		}
 		hashes[node.Node] = node.Hash
@@ -346,7 +346,7 @@ func (in *Installer) push(ctx context.Context, client *apiclient.Client) error {
 	for _, node := range pushed.Nodes {
 		generations[node.Node] = node.Generation
 	}
-	ctx, cancel := context.WithTimeout(ctx, answerWait)
+	ctx, cancel := context.WithTimeout(ctx, controllerTimeout)
 	defer cancel()
 	for {
 		waiting := false
@@ -363,7 +363,7 @@ func (in *Installer) push(ctx context.Context, client *apiclient.Client) error {
 				continue
 			}
 			if node.State != "applied" {
-				return fmt.Errorf("node %s: %s: %s", node.Node, node.State, node.Message)
+				return fmt.Errorf("push to node %s: %s: %s", node.Node, node.State, node.Message)
 			}
 		}
 		if !waiting {

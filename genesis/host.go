@@ -16,34 +16,34 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// The declaration that holds the foundation alone. Its epoch is before the controller's
-// first, so that whatever the controller declares comes after it.
+// Epoch and generation of the foundation-only declaration. The epoch precedes the controller's first, so
+// every declaration from the controller supersedes it.
 const (
 	foundationEpoch      = 0
 	foundationGeneration = 1
 )
 
-func (in *Installer) hostLayout() host.Layout { return host.NewLayout(in.layout().node()) }
+func (in *Installer) hostLayout() host.Layout { return host.NewLayout(in.layout().nodeRoot()) }
 
-// startHost configures this machine's host and starts it where it does not run. told says whether
-// it was ever told anything.
-func (in *Installer) startHost(ctx context.Context) (told bool, err error) {
+// startHost configures this machine's host and starts it if needed. It reports whether the host has already
+// received a declaration.
+func (in *Installer) startHost(ctx context.Context) (hasDeclaration bool, err error) {
 	layout := in.hostLayout()
 	if _, err := host.LoadIdentity(layout); err != nil {
-		return false, fmt.Errorf("node identity: %w", err)
+		return false, fmt.Errorf("load node identity: %w", err)
 	}
 	if err := in.configureHost(); err != nil {
 		return false, fmt.Errorf("configure host: %w", err)
 	}
 	report, err := hostReport(ctx, layout)
 	if errors.Is(err, host.ErrNotRunning) {
-		if err := in.mesh(ctx, "mesh-host", "run", "--root", in.layout().node(), "--detach"); err != nil {
+		if err := in.runProgram(ctx, "mesh-host", "run", "--root", in.layout().nodeRoot(), "--detach"); err != nil {
 			return false, err
 		}
 		report, err = hostReport(ctx, layout)
 	}
 	if err != nil {
-		return false, fmt.Errorf("host: %w", err)
+		return false, fmt.Errorf("get host status: %w", err)
 	}
 	return report.Seen >= foundationGeneration, nil
 }
@@ -54,13 +54,13 @@ func hostReport(ctx context.Context, layout host.Layout) (schema.Report, error) 
 	return report, err
 }
 
-// explained adds to an error what the host says is not well on this machine.
-func (in *Installer) explained(err error) error {
+// withHostProblems appends the resource problems that the host reports to err.
+func (in *Installer) withHostProblems(err error) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
-	report, askErr := hostReport(ctx, in.hostLayout())
-	if askErr != nil {
-		return fmt.Errorf("%w; and the host does not answer: %w", err, askErr)
+	report, statusErr := hostReport(ctx, in.hostLayout())
+	if statusErr != nil {
+		return fmt.Errorf("%w; the host is not responding either: %w", err, statusErr)
 	}
 	problems := []error{err}
 	for _, resource := range report.Resources {
@@ -83,8 +83,8 @@ func (in *Installer) configureHost() error {
 	})
 }
 
-// tellFoundation has the host do what a declaration of the foundation alone says.
-func (in *Installer) tellFoundation(ctx context.Context, declaration schema.Declaration) (err error) {
+// applyFoundation numbers, signs and applies the foundation-only declaration.
+func (in *Installer) applyFoundation(ctx context.Context, declaration schema.Declaration) (err error) {
 	declaration.Epoch, declaration.Generation = foundationEpoch, foundationGeneration
 	if declaration.Hash, err = schema.HashDeclaration(declaration); err != nil {
 		return err
@@ -92,21 +92,21 @@ func (in *Installer) tellFoundation(ctx context.Context, declaration schema.Decl
 	if err := pki.SignDeclaration(in.keys.declaration, &declaration); err != nil {
 		return err
 	}
-	return in.apply(ctx, "foundation.json", declaration)
+	return in.applyDeclaration(ctx, "foundation.json", declaration)
 }
 
-// apply has the host do what a signed declaration says, which is kept under a name.
-func (in *Installer) apply(ctx context.Context, name string, declaration schema.Declaration) error {
+// applyDeclaration writes a signed declaration to the named file and has the host apply it.
+func (in *Installer) applyDeclaration(ctx context.Context, name string, declaration schema.Declaration) error {
 	file := in.layout().path("genesis", name)
 	if err := writeJSON(file, declaration); err != nil {
 		return err
 	}
-	return in.mesh(ctx, "mesh-host", "apply", "--root", in.layout().node(), "--file", file)
+	return in.runProgram(ctx, "mesh-host", "apply", "--root", in.layout().nodeRoot(), "--file", file)
 }
 
-// mesh runs one of the mesh's programs as installed, and quotes what it says when it fails.
-func (in *Installer) mesh(ctx context.Context, program string, args ...string) error {
-	command := exec.CommandContext(ctx, in.layout().program(program), args...)
+// runProgram runs an installed Mesh program. On failure, the error includes the end of its output.
+func (in *Installer) runProgram(ctx context.Context, program string, args ...string) error {
+	command := exec.CommandContext(ctx, in.layout().programFile(program), args...)
 	command.WaitDelay = 5 * time.Second
 	command.Env = in.environment
 	out, err := os.CreateTemp("", "mesh-genesis-")
@@ -115,19 +115,19 @@ func (in *Installer) mesh(ctx context.Context, program string, args ...string) e
 	}
 	defer os.Remove(out.Name())
 	defer out.Close()
-	// A file and not a pipe: what the program leaves running would hold a pipe open.
+	// Use a file, because a detached child process would keep a pipe open.
 	command.Stdout, command.Stderr = out, out
 	if err := command.Run(); err != nil {
 		text, _ := os.ReadFile(out.Name())
-		return fmt.Errorf("%s %s: %w: %s", program, args[0], err, lastLines(text))
+		return fmt.Errorf("%s %s: %w: %s", program, args[0], err, outputTail(text))
 	}
 	return nil
 }
 
-func lastLines(text []byte) string {
-	const most = 2000
-	if len(text) > most {
-		text = text[len(text)-most:]
+func outputTail(text []byte) string {
+	const maxBytes = 2000
+	if len(text) > maxBytes {
+		text = text[len(text)-maxBytes:]
 	}
 	return string(text)
 }

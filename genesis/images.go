@@ -17,7 +17,7 @@ const imageRecordFile = "genesis/images.json"
 
 // imageRecord holds the choices that an upgrade or a restore must not change.
 type imageRecord struct {
-	// PublicNames is set if locally assembled images also answer for their public names.
+	// PublicNames is set if locally assembled images are also mapped to their public names.
 	PublicNames bool `json:"publicNames"`
 	// Servers maps names such as [carried.InstalledPostgres] to the image that the mesh was installed with.
 	Servers map[string]string `json:"servers"`
@@ -34,7 +34,7 @@ func (in *Installer) recordImages(images []carried.Image, offline bool) (imageRe
 	file := in.layout().path(imageRecordFile)
 	record := imageRecord{Servers: map[string]string{}}
 	switch err := files.ReadJSON(file, &record); {
-	case errors.Is(err, fs.ErrNotExist) && in.bound():
+	case errors.Is(err, fs.ErrNotExist) && in.portsAreFinal():
 		record = imageRecord{PublicNames: true, Servers: maps.Clone(legacyServers)}
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
 		return record, err
@@ -50,9 +50,9 @@ func (in *Installer) recordImages(images []carried.Image, offline bool) (imageRe
 
 // importImages pushes the images under Mesh's own names, and under their public names for an offline mesh.
 // In a running mesh, the public names and the servers' names keep their meaning.
-func (in *Installer) importImages(ctx context.Context, client *registry.Client, images []carried.Image, brought bool) error {
-	running := exists(in.adopted())
-	record, err := in.recordImages(images, in.Offline || brought && !running)
+func (in *Installer) importImages(ctx context.Context, client *registry.Client, images []carried.Image, fromBundle bool) error {
+	running := exists(in.handOverFile())
+	record, err := in.recordImages(images, in.Offline || fromBundle && !running)
 	if err != nil {
 		return err
 	}
@@ -70,12 +70,12 @@ func (in *Installer) importImages(ctx context.Context, client *registry.Client, 
 			in.toolchains[language] = image.LocalName()
 		}
 	}
-	return in.nameServers(ctx, client, record, images)
+	return in.aliasServerImages(ctx, client, record, images)
 }
 
-// nameServers points the names that Mesh's own modules use at the recorded images. It leaves a name unset
-// rather than give it to another version.
-func (in *Installer) nameServers(ctx context.Context, client *registry.Client, record imageRecord, images []carried.Image) error {
+// aliasServerImages points the image names that Mesh's own modules use at the recorded images. It leaves a
+// name unset rather than point it at another version.
+func (in *Installer) aliasServerImages(ctx context.Context, client *registry.Client, record imageRecord, images []carried.Image) error {
 	for name, recorded := range record.Servers {
 		named, err := aliasOnce(ctx, client, recorded, name)
 		if err != nil {
@@ -106,8 +106,8 @@ func (in *Installer) assembleImages(ctx context.Context) ([]carried.Image, error
 		return nil, err
 	}
 	makers = append(makers, carried.Busybox, carried.BuildKit(in.Out))
-	if !exists(in.adopted()) { // a running mesh keeps its servers
-		makers = append(makers, carried.Postgres, carried.Registry(in.layout().program("mesh-registry")))
+	if !exists(in.handOverFile()) { // a running mesh keeps its servers
+		makers = append(makers, carried.Postgres, carried.Registry(in.layout().programFile("mesh-registry")))
 		if in.Foundation == FoundationContainers {
 			makers = append(makers, carried.Broker)
 		}

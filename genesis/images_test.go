@@ -50,8 +50,8 @@ func (f *imageFixture) newImage(reference string) (carried.Image, string) {
 	return carried.Image{Reference: reference, Dir: string(dir)}, digest.String()
 }
 
-// carry imports a new image and returns its digest.
-func (f *imageFixture) carry(reference string) string {
+// importImage imports a new image and returns its digest.
+func (f *imageFixture) importImage(reference string) string {
 	f.Helper()
 	image, digest := f.newImage(reference)
 	f.must(f.in.importImages(f.Context(), f.client, []carried.Image{image}, false))
@@ -59,11 +59,11 @@ func (f *imageFixture) carry(reference string) string {
 }
 
 func (f *imageFixture) markRunning() {
-	f.must(errors.Join(writeFile(f.in.adopted(), nil, 0o600), writeFile(f.in.hostLayout().ConfigFile(), nil, 0o600)))
+	f.must(errors.Join(writeFile(f.in.handOverFile(), nil, 0o600), writeFile(f.in.hostLayout().ConfigFile(), nil, 0o600)))
 }
 
-// want checks what a name resolves to; "" means that it is not mapped.
-func (f *imageFixture) want(name, digest string) {
+// wantMapping checks the digest that name resolves to; "" means that it is not mapped.
+func (f *imageFixture) wantMapping(name, digest string) {
 	f.Helper()
 	got := ""
 	mapped, err := f.client.IsCarried(f.Context(), name)
@@ -78,15 +78,15 @@ func (f *imageFixture) want(name, digest string) {
 func TestPublicNamesAreMappedOnlyOffline(t *testing.T) {
 	t.Parallel()
 	online := newImageFixture(t)
-	digest := online.carry(postgres17)
-	online.want("local.mesh/postgres:17", digest)
-	online.want(carried.InstalledPostgres, digest)
-	online.want(postgres17, "")
+	digest := online.importImage(postgres17)
+	online.wantMapping("local.mesh/postgres:17", digest)
+	online.wantMapping(carried.InstalledPostgres, digest)
+	online.wantMapping(postgres17, "")
 
 	offline := newImageFixture(t)
 	offline.in.Offline = true
-	offline.want(postgres17, offline.carry(postgres17))
-	offline.want(carried.PostgresReference, "")
+	offline.wantMapping(postgres17, offline.importImage(postgres17))
+	offline.wantMapping(carried.PostgresReference, "")
 }
 
 func TestUpgradeKeepsMappingsAndTheServersImage(t *testing.T) {
@@ -97,26 +97,26 @@ func TestUpgradeKeepsMappingsAndTheServersImage(t *testing.T) {
 	f.must(err)
 	f.markRunning()
 	for _, reference := range []string{postgres17, carried.PostgresReference} {
-		f.carry(reference)
-		f.want(carried.PostgresReference, before)
-		f.want(carried.InstalledPostgres, before)
-		f.want(postgres17, "")
+		f.importImage(reference)
+		f.wantMapping(carried.PostgresReference, before)
+		f.wantMapping(carried.InstalledPostgres, before)
+		f.wantMapping(postgres17, "")
 	}
 }
 
 func TestRestoreDoesNotChangeTheServersMajorVersion(t *testing.T) {
 	t.Parallel()
 	original, restored := newImageFixture(t), newImageFixture(t)
-	original.carry(carried.PostgresReference)
+	original.importImage(carried.PostgresReference)
 	record, err := os.ReadFile(original.in.layout().path(imageRecordFile))
 	restored.must(errors.Join(err, writeFile(restored.in.layout().path(imageRecordFile), record, 0o600)))
 
-	restored.carry(postgres17)
-	restored.want(carried.InstalledPostgres, "")
+	restored.importImage(postgres17)
+	restored.wantMapping(carried.InstalledPostgres, "")
 	if out := restored.out.String(); !strings.Contains(out, "mesh registry import") {
 		t.Errorf("output = %q, want a warning with the remedy", out)
 	}
-	restored.want(carried.InstalledPostgres, restored.carry(carried.PostgresReference))
+	restored.wantMapping(carried.InstalledPostgres, restored.importImage(carried.PostgresReference))
 }
 
 func TestNewBuilderGetsTheMachinesSettingsAndToolchains(t *testing.T) {
@@ -132,7 +132,7 @@ func TestNewBuilderGetsTheMachinesSettingsAndToolchains(t *testing.T) {
 		if got[name] != want {
 			t.Errorf("%s = %q, want %q", name, got[name], want)
 		}
-		if _, reset := in.settings()[builderModule][name]; reset {
+		if _, reset := in.machineSettings()[builderModule][name]; reset {
 			t.Errorf("a restore would overwrite %s", name)
 		}
 	}
@@ -156,7 +156,7 @@ func TestURLsWithCredentialsAreNotAdopted(t *testing.T) {
 	var out strings.Builder
 	in := &Installer{Node: "n1", Out: &out}
 	got := in.initialSettings(t.Context(), builderModule)
-	got["go-proxy"] = in.adoptURL(builderModule, "go-proxy", "https://a.test/go,https://user:hidden@b.test")
+	got["go-proxy"] = in.urlForSetting(builderModule, "go-proxy", "https://a.test/go,https://user:hidden@b.test")
 	for _, name := range []string{"http-proxy", "python-index", "go-proxy"} {
 		if got[name] != "" || !strings.Contains(out.String(), "mesh assign builder --node n1 --set "+name+"=URL") {
 			t.Errorf("%s = %q, output = %q; want no value and the command", name, got[name], out.String())

@@ -28,24 +28,23 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// resultFile keeps an init build's result until it is handed over.
+// resultFile returns the path where a module's init build result is stored until the hand-over.
 func (in *Installer) resultFile(module string) string {
 	return in.layout().path("genesis", "results", module+".json")
 }
 
-// initBuild builds every module of the assembled source with the ordinary builder, run here
-// without a broker, and publishes them. Builds of this very source that are on record are
-// not made again.
+// initBuild builds and publishes Mesh's own modules with an in-process builder, without a broker. It skips
+// modules that were already built from the same source.
 func (in *Installer) initBuild(ctx context.Context) (string, error) {
-	if exists(in.adopted()) {
-		return "the mesh builds itself", nil
+	if exists(in.handOverFile()) {
+		return "skipped: the mesh now builds its own modules", nil
 	}
 	client, err := in.registryClient()
 	if err != nil {
 		return "", err
 	}
 	defer client.Close()
-	compiler, err := in.compiler(ctx, client)
+	compiler, err := in.goToolchain(ctx, client)
 	if err != nil {
 		return "", err
 	}
@@ -59,7 +58,7 @@ func (in *Installer) initBuild(ctx context.Context) (string, error) {
 		return "", err
 	}
 	var mu sync.Mutex
-	made, all := 0, len(modules)
+	built, total := 0, len(modules)
 	build := func(ctx context.Context, module string) error {
 		started := time.Now()
 		result, err := in.buildModule(ctx, client, compiler, module)
@@ -68,37 +67,37 @@ func (in *Installer) initBuild(ctx context.Context) (string, error) {
 		}
 		mu.Lock()
 		defer mu.Unlock()
-		made++
+		built++
 		fmt.Fprintf(in.Out, "      %-11s %7.1fs  %.19s\n", module, time.Since(started).Seconds(), result.Digest)
 		return nil
 	}
-	// The largest goes first and alone: it compiles most of what the others are made of, which
-	// they take from the compiler's cache.
+	// Build the largest module first, on its own. It fills the compiler cache with most of the packages that
+	// the others need.
 	if largest := slices.Index(modules, builderModule); largest >= 0 {
 		if err := build(ctx, builderModule); err != nil {
 			return "", err
 		}
 		modules = slices.Delete(modules, largest, largest+1)
 	}
-	group, building := errgroup.WithContext(ctx)
+	group, groupCtx := errgroup.WithContext(ctx)
 	group.SetLimit(runtime.GOMAXPROCS(0))
 	for _, module := range modules {
-		group.Go(func() error { return build(building, module) })
+		group.Go(func() error { return build(groupCtx, module) })
 	}
 	if err := group.Wait(); err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("%d of %d modules built, the others as they were", made, all), nil
+	return fmt.Sprintf("%d of %d modules built, the rest unchanged", built, total), nil
 }
 
-// buildModule builds one module, unless its result is on record, and records that it arrived.
+// buildModule builds a module unless its stored result is current, and records it in the journal.
 func (in *Installer) buildModule(ctx context.Context, client *registry.Client, compiler toolchain.Toolchain, module string) (schema.Result, error) {
-	before, err := in.readResult(module)
+	previous, err := in.readResult(module)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return schema.Result{}, err
 	}
 	b := &builder.Builder{
-		Name: "genesis", Work: filepath.Join(in.layout().temporary(), "build", module), Registry: client, AllowLocal: true,
+		Name: "genesis", Work: filepath.Join(in.layout().tempDir(), "build", module), Registry: client, AllowLocal: true,
 		CloneFrom:  map[string]string{in.sourceURL(): in.sourceDir()},
 		Toolchains: map[string]toolchain.Toolchain{compile.Go: compiler},
 		SigningKey: func() (ed25519.PrivateKey, error) { return in.keys.initBuilder, nil },
@@ -108,51 +107,51 @@ func (in *Installer) buildModule(ctx context.Context, client *registry.Client, c
 	}
 	defer b.Close()
 	job := schema.Job{
-		Schema: schema.Version, ID: buildID(), Repository: in.sourceURL(), Path: "modules/" + module, Ref: "refs/heads/main", Module: module,
+		Schema: schema.Version, ID: newBuildID(), Repository: in.sourceURL(), Path: "modules/" + module, Ref: "refs/heads/main", Module: module,
 	}
-	if before != nil {
-		job.Current = &schema.CurrentManifest{Digest: before.Digest, Tree: before.Tree, Recipe: before.Manifest.Recipe}
+	if previous != nil {
+		job.Current = &schema.CurrentManifest{Digest: previous.Digest, Tree: previous.Tree, Recipe: previous.Manifest.Recipe}
 	}
 	result := b.Build(ctx, job, nil)
 	if result.Error != nil {
-		return result, fmt.Errorf("module %s: %s: %s\n%s", module, result.Error.Reason, result.Error.Message, lastLines([]byte(result.Log)))
+		return result, fmt.Errorf("build module %s: %s: %s\n%s", module, result.Error.Reason, result.Error.Message, outputTail([]byte(result.Log)))
 	}
 	if result.Outcome == schema.OutcomeUnchanged {
-		return result, in.recordArrival("init build", module, before.Digest) // killed before it was
+		return result, in.journalModule("init build", module, previous.Digest) // an earlier run may have been killed before recording it
 	}
 	if err := writeJSON(in.resultFile(module), result); err != nil {
 		return result, err
 	}
-	return result, in.recordArrival("init build", module, result.Digest)
+	return result, in.journalModule("init build", module, result.Digest)
 }
 
-// buildID is 128 random bits, as every build's.
-func buildID() string {
+// newBuildID returns 128 random bits in hex, the format of all build IDs.
+func newBuildID() string {
 	random := make([]byte, 16)
 	_, _ = rand.Read(random) // never fails
 	return hex.EncodeToString(random)
 }
 
-// compiler is the Go of this machine, or, where there is none, that of the image that was carried.
-// Both give the same bytes.
-func (in *Installer) compiler(ctx context.Context, client *registry.Client) (toolchain.Toolchain, error) {
-	own, err := operatorsGo(ctx)
+// goToolchain returns this machine's Go, or the carried Go image if Go is not installed. Both produce
+// identical output.
+func (in *Installer) goToolchain(ctx context.Context, client *registry.Client) (toolchain.Toolchain, error) {
+	hostGo, err := localGoToolchain(ctx)
 	if !errors.Is(err, toolchain.ErrNotInstalled) {
-		return own, err
+		return hostGo, err
 	}
 	e, err := engine.Open(in.Engine, in.Node)
 	if err != nil {
 		return nil, err
 	}
-	// The caches are called after the node, as its builder's are, which finds them filled.
+	// Name the caches after the node, so that its builder starts with them warm.
 	return &toolchain.Container{
 		Language: compile.Go, Engine: e, Registry: client, Owner: in.Node, Image: in.toolchains[compile.Go],
-		Work: in.layout().temporary(), Proxy: in.goProxy(in.machineGoProxy), CABundle: certificates(),
+		Work: in.layout().tempDir(), Proxy: in.goProxy(in.machineGoProxy), CABundle: systemCABundle(),
 	}, nil
 }
 
-// certificates is the bundle of those that this machine trusts; "" where it has none.
-func certificates() string {
+// systemCABundle returns the path of this machine's CA bundle, or "" if it has none.
+func systemCABundle() string {
 	const debian = "/etc/ssl/certs/ca-certificates.crt"
 	if file := os.Getenv("SSL_CERT_FILE"); file != "" || !exists(debian) {
 		return file
@@ -160,9 +159,9 @@ func certificates() string {
 	return debian
 }
 
-// operatorsGo is the Go of whoever installs, with the caches and the module proxy it has
-// there: what was fetched and compiled to build this program is not made again.
-func operatorsGo(ctx context.Context) (toolchain.Host, error) {
+// localGoToolchain returns the current user's Go with its caches and module proxy, to reuse the packages that
+// were downloaded and compiled for this program.
+func localGoToolchain(ctx context.Context) (toolchain.Host, error) {
 	program, err := toolchain.Find(ctx, compile.Go)
 	if err != nil {
 		return toolchain.Host{}, err
@@ -173,7 +172,7 @@ func operatorsGo(ctx context.Context) (toolchain.Host, error) {
 	}
 	values := strings.Split(strings.TrimSpace(string(out)), "\n")
 	if len(values) != 3 {
-		return toolchain.Host{}, fmt.Errorf("%s env says %q of its caches and proxy", program, out)
+		return toolchain.Host{}, fmt.Errorf("unexpected output from %s env: %q", program, out)
 	}
 	return toolchain.Host{
 		Language: compile.Go, Program: program, Caches: map[string]string{"build": values[0], "mod": values[1]}, Proxy: values[2],
@@ -181,7 +180,7 @@ func operatorsGo(ctx context.Context) (toolchain.Host, error) {
 	}, nil
 }
 
-// sourceModules lists the folders of modules/ in the source that the mesh is built from.
+// sourceModules lists the directories under modules/ in Mesh's source repository.
 func (in *Installer) sourceModules(ctx context.Context) ([]string, error) {
 	reader, err := git.New(git.Config{Dir: in.layout().path("genesis", "fetch")})
 	if err != nil {

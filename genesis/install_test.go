@@ -17,22 +17,23 @@ import (
 
 func TestMain(m *testing.M) { testenv.Run(m, registrytest.Leaks()) }
 
-// programs is a directory of the programs that an installation begins with, which are the test's own.
-func programs(t *testing.T) string {
+// copyPrograms returns a directory with private copies of the installer's binaries, which the test may
+// modify.
+func copyPrograms(t *testing.T) string {
 	t.Helper()
-	var words []string
+	var paths []string
 	for _, name := range []string{"mesh-host", "mesh-registry", "mesh-genesis"} {
-		words = append(words, testenv.Program(t, "../cmd/"+name))
+		paths = append(paths, testenv.Program(t, "../cmd/"+name))
 	}
 	dir := t.TempDir()
-	if out, err := exec.Command("cp", append(words, dir)...).CombinedOutput(); err != nil {
+	if out, err := exec.Command("cp", append(paths, dir)...).CombinedOutput(); err != nil {
 		t.Fatalf("copy the programs: %v\n%s", err, out)
 	}
 	return dir
 }
 
-// reachable is a directory that PostgreSQL's account can reach, which t.TempDir is not.
-func reachable(t *testing.T) string {
+// traversableTempDir returns a temporary directory that, unlike t.TempDir, the postgres user can access.
+func traversableTempDir(t *testing.T) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("/var/tmp", "gen")
 	if err != nil {
@@ -49,8 +50,8 @@ func reachable(t *testing.T) string {
 	return dir
 }
 
-// ours lists the processes whose command line names dir.
-func ours(t *testing.T, dir string) []string {
+// processesMentioning lists the processes whose command line contains dir.
+func processesMentioning(t *testing.T, dir string) []string {
 	t.Helper()
 	var found []string
 	names, err := filepath.Glob("/proc/[0-9]*/cmdline")
@@ -73,20 +74,20 @@ func TestPreflightReportsEverythingAtOnce(t *testing.T) {
 	}
 	err := in.Install(t.Context())
 	if err == nil {
-		t.Fatal("nothing is wrong, it says")
+		t.Fatal("Install succeeded, want preflight failures")
 	}
 	if left, err := os.ReadDir(in.Dir); err != nil || len(left) > 0 {
-		t.Errorf("%v is left: %v", left, err)
+		t.Errorf("directory contains %v, %v; want it empty", left, err)
 	}
 	for _, want := range []string{`"nowhere"`, "--address", "/nonexistent.sock", "mesh-host is not in", "mesh-registry is not in"} {
 		if !strings.Contains(err.Error(), want) {
-			t.Errorf("%q is not said:\n%v", want, err)
+			t.Errorf("error does not contain %q:\n%v", want, err)
 		}
 	}
 }
 
-// A checkout of the mesh has directories of the names that an installation uses.
-func TestADirectoryOfSomebodyElseIsLeftAlone(t *testing.T) {
+// A Mesh checkout has directories with the same names as an installation's.
+func TestInstallAndUninstallLeaveUnrelatedFiles(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"genesis/install.go", "registry/registry.go", "programs/mine"} {
 		dir := t.TempDir()
@@ -96,23 +97,23 @@ func TestADirectoryOfSomebodyElseIsLeftAlone(t *testing.T) {
 		}
 		in := &genesis.Installer{Dir: dir, Address: "127.0.0.1", Source: "..", Engine: "unix:///nonexistent.sock", Out: &bytes.Buffer{}}
 		if err := in.Install(t.Context()); err == nil || !strings.Contains(err.Error(), filepath.Dir(name)) || !strings.Contains(err.Error(), "another --dir") {
-			t.Errorf("%s: install says %v", name, err)
+			t.Errorf("%s: Install error = %v, want the conflicting directory and a remedy", name, err)
 		}
 		out := &bytes.Buffer{}
 		if err := genesis.Uninstall(t.Context(), dir, out); err != nil || !strings.Contains(out.String(), "no installation") {
-			t.Errorf("%s: uninstall says %v, %s", name, err, out)
+			t.Errorf("%s: Uninstall = %v, output %q; want no installation found", name, err, out)
 		}
 		found, err := filepath.Glob(filepath.Join(dir, "*", "*"))
 		if err != nil || !slices.Equal(found, []string{file}) {
-			t.Errorf("%s: there is %v, %v", name, found, err)
+			t.Errorf("%s: files = %v, %v; want only the original file", name, found, err)
 		}
 	}
 }
 
-func TestUninstallOfNothingSaysSo(t *testing.T) {
+func TestUninstallWithoutInstallation(t *testing.T) {
 	t.Parallel()
 	out := &bytes.Buffer{}
 	if err := genesis.Uninstall(t.Context(), t.TempDir(), out); err != nil || !strings.Contains(out.String(), "no installation") {
-		t.Errorf("it said %v, %s", err, out)
+		t.Errorf("Uninstall = %v, output %q; want no installation found", err, out)
 	}
 }

@@ -13,27 +13,27 @@ import (
 	"time"
 )
 
-// entry is one line of the journal: a phase that began or ended.
-type entry struct {
+// journalEntry is one line of the journal. It records the start or end of a phase, or a built module.
+type journalEntry struct {
 	Phase  string    `json:"phase"`
-	Begun  bool      `json:"begun,omitempty"` // it begins; without an entry after it, it was broken off
-	At     time.Time `json:"at"`              // when it began
+	Begun  bool      `json:"begun,omitempty"` // marks the start; the phase was interrupted if no end entry follows
+	At     time.Time `json:"at"`              // start time
 	Millis int64     `json:"millis"`
 	Note   string    `json:"note,omitempty"`
 	Error  string    `json:"error,omitempty"`
-	Made   []string  `json:"made,omitempty"` // directories that were not there before the first phase, the outermost first
-	// Module arrived with a manifest, from outside the loop that makes every later one.
+	Made   []string  `json:"made,omitempty"` // directories that the installer created, outermost first
+	// Module and Manifest identify a module that the installer built, rather than the running mesh.
 	Module   string `json:"module,omitempty"`
 	Manifest string `json:"manifest,omitempty"`
 }
 
-// phase is one named step; it checks before it does.
+// phase is a named, idempotent installation step.
 type phase struct {
 	name string
-	do   func(ctx context.Context) (note string, err error)
+	run  func(ctx context.Context) (note string, err error)
 }
 
-// Phases are the names of an installation's phases, in order.
+// Phases returns the names of the installation phases, in order.
 func Phases() []string { return phaseNames((&Installer{}).phases()) }
 
 func phaseNames(phases []phase) []string {
@@ -44,24 +44,24 @@ func phaseNames(phases []phase) []string {
 	return names
 }
 
-// runPhases runs them in order, a line and two journal entries each, and stops at the first
-// that fails.
+// runPhases runs the phases in order and stops at the first failure. For each, it prints one line and
+// journals the start and the end.
 func (in *Installer) runPhases(ctx context.Context, phases []phase) error {
 	for i, p := range phases {
 		if err := ctx.Err(); err != nil {
-			return fmt.Errorf("before %s: %w", p.name, err)
+			return fmt.Errorf("interrupted before phase %s: %w", p.name, err)
 		}
 		started := time.Now()
-		if err := in.record(entry{Phase: p.name, Begun: true, At: started.UTC()}); err != nil {
+		if err := in.appendJournal(journalEntry{Phase: p.name, Begun: true, At: started.UTC()}); err != nil {
 			return err
 		}
-		note, err := p.do(ctx)
+		note, err := p.run(ctx)
 		took := time.Since(started)
-		e := entry{Phase: p.name, At: started.UTC(), Millis: took.Milliseconds(), Note: note}
+		e := journalEntry{Phase: p.name, At: started.UTC(), Millis: took.Milliseconds(), Note: note}
 		if err != nil {
 			e.Error = err.Error()
 		}
-		if journalErr := in.record(e); journalErr != nil && err == nil {
+		if journalErr := in.appendJournal(e); journalErr != nil && err == nil {
 			err = journalErr
 		}
 		if err != nil {
@@ -73,23 +73,23 @@ func (in *Installer) runPhases(ctx context.Context, phases []phase) error {
 	return nil
 }
 
-// recordArrival writes down, once, that a module arrived.
-func (in *Installer) recordArrival(phase, module, manifest string) error {
+// journalModule records a built module in the journal, unless it is already recorded.
+func (in *Installer) journalModule(phase, module, manifest string) error {
 	journal, err := readJournal(in.layout())
-	if err != nil || slices.ContainsFunc(journal, func(e entry) bool { return e.Module == module && e.Manifest == manifest }) {
+	if err != nil || slices.ContainsFunc(journal, func(e journalEntry) bool { return e.Module == module && e.Manifest == manifest }) {
 		return err
 	}
-	return in.record(entry{Phase: phase, At: time.Now().UTC(), Module: module, Manifest: manifest})
+	return in.appendJournal(journalEntry{Phase: phase, At: time.Now().UTC(), Module: module, Manifest: manifest})
 }
 
-// wasDone says whether a phase has ended well before.
-func (in *Installer) wasDone(phase string) (bool, error) {
+// phaseSucceeded reports whether the journal records a successful run of the phase.
+func (in *Installer) phaseSucceeded(phase string) (bool, error) {
 	journal, err := readJournal(in.layout())
-	return slices.ContainsFunc(journal, func(e entry) bool { return e.Phase == phase && !e.Begun && e.Error == "" && e.Module == "" }), err
+	return slices.ContainsFunc(journal, func(e journalEntry) bool { return e.Phase == phase && !e.Begun && e.Error == "" && e.Module == "" }), err
 }
 
-func (in *Installer) record(e entry) error {
-	path := in.layout().journal()
+func (in *Installer) appendJournal(e journalEntry) error {
+	path := in.layout().journalFile()
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
@@ -108,19 +108,18 @@ func (in *Installer) record(e entry) error {
 	return file.Sync()
 }
 
-// readJournal gives every entry, none where there is no journal. A last line that was cut off in the
-// middle is left out.
-func readJournal(l layout) ([]entry, error) {
-	text, err := os.ReadFile(l.journal())
+// readJournal returns all entries, or nil if there is no journal. It skips a truncated last line.
+func readJournal(l layout) ([]journalEntry, error) {
+	text, err := os.ReadFile(l.journalFile())
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	var entries []entry
+	var entries []journalEntry
 	for line := range bytes.Lines(text) {
-		var e entry
+		var e journalEntry
 		if json.Unmarshal(line, &e) == nil {
 			entries = append(entries, e)
 		}

@@ -13,32 +13,32 @@ import (
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
 
-// keys is everything the installer makes and hands over.
+// keys holds the keys and passwords that the installer generates.
 type keys struct {
 	ca                      *pki.CA
 	caPEM, caKeyPEM         []byte
 	declaration             ed25519.PrivateKey
 	registry                ed25519.PrivateKey
-	initBuilder             ed25519.PrivateKey // signs the provenance of what is built before there is a mesh
-	token                   string             // the operator's
-	controllerRole          string             // passwords
+	initBuilder             ed25519.PrivateKey // signs the provenance of init builds
+	token                   string             // the operator's API token
+	controllerRole          string             // database password, like the next two fields
 	catalogueRole           string
 	superuser               string
 	brokerAdmin             string
 	controllerAccount, node string // broker passwords
 }
 
-// makeKeys makes each key that is not there yet, and reads the others. A key file that is
-// there and cannot be read is an error: what depends on it would be lost with it.
-func makeKeys(l layout, mesh string) (*keys, error) {
+// loadOrCreateKeys reads the installation's keys and creates the missing ones. An unreadable key is an error:
+// replacing it would invalidate everything that depends on it.
+func loadOrCreateKeys(l layout, mesh string) (*keys, error) {
 	k := &keys{}
-	if err := k.authority(l, mesh); err != nil {
+	if err := k.loadOrCreateCA(l, mesh); err != nil {
 		return nil, err
 	}
 	for name, key := range map[string]*ed25519.PrivateKey{"declaration": &k.declaration, "registry": &k.registry, "builder": &k.initBuilder} {
 		var err error
-		if *key, err = signingKey(l.keys("signing-" + name + ".pem")); err != nil {
-			return nil, fmt.Errorf("%s key: %w", name, err)
+		if *key, err = loadOrCreateSigningKey(l.keyFile("signing-" + name + ".pem")); err != nil {
+			return nil, fmt.Errorf("load %s key: %w", name, err)
 		}
 	}
 	for name, password := range map[string]*string{
@@ -46,15 +46,15 @@ func makeKeys(l layout, mesh string) (*keys, error) {
 		"superuser": &k.superuser, "broker-admin": &k.brokerAdmin, "controller-account": &k.controllerAccount, "node-account": &k.node,
 	} {
 		var err error
-		if *password, err = password32(l.keys(name)); err != nil {
-			return nil, fmt.Errorf("%s: %w", name, err)
+		if *password, err = loadOrCreatePassword(l.keyFile(name)); err != nil {
+			return nil, fmt.Errorf("load password %s: %w", name, err)
 		}
 	}
 	return k, nil
 }
 
-func (k *keys) authority(l layout, mesh string) error {
-	if !exists(l.keys("ca.pem")) {
+func (k *keys) loadOrCreateCA(l layout, mesh string) error {
+	if !exists(l.keyFile("ca.pem")) {
 		ca, err := pki.NewCA("mesh " + mesh)
 		if err != nil {
 			return err
@@ -63,29 +63,29 @@ func (k *keys) authority(l layout, mesh string) error {
 		if err != nil {
 			return err
 		}
-		// The key first: a certificate without it would look like a finished step.
-		if err := writeFile(l.keys("ca-key.pem"), key, 0o600); err != nil {
+		// Write the key first, because the certificate's presence marks this step as done.
+		if err := writeFile(l.keyFile("ca-key.pem"), key, 0o600); err != nil {
 			return err
 		}
-		if err := writeFile(l.keys("ca.pem"), cert, 0o600); err != nil {
+		if err := writeFile(l.keyFile("ca.pem"), cert, 0o600); err != nil {
 			return err
 		}
 	}
-	return k.readAuthority(l)
+	return k.loadCA(l)
 }
 
-func (k *keys) readAuthority(l layout) (err error) {
-	if k.caPEM, err = os.ReadFile(l.keys("ca.pem")); err != nil {
+func (k *keys) loadCA(l layout) (err error) {
+	if k.caPEM, err = os.ReadFile(l.keyFile("ca.pem")); err != nil {
 		return err
 	}
-	if k.caKeyPEM, err = os.ReadFile(l.keys("ca-key.pem")); err != nil {
+	if k.caKeyPEM, err = os.ReadFile(l.keyFile("ca-key.pem")); err != nil {
 		return err
 	}
 	k.ca, err = pki.LoadCA(k.caPEM, k.caKeyPEM)
 	return err
 }
 
-func signingKey(path string) (ed25519.PrivateKey, error) {
+func loadOrCreateSigningKey(path string) (ed25519.PrivateKey, error) {
 	if !exists(path) {
 		_, key, err := ed25519.GenerateKey(rand.Reader)
 		if err != nil {
@@ -118,8 +118,8 @@ func signingKey(path string) (ed25519.PrivateKey, error) {
 	return key, nil
 }
 
-// password32 is 32 random bytes, URL-safe, kept in a file.
-func password32(path string) (string, error) {
+// loadOrCreatePassword returns the password in path. A new one is 32 random bytes in URL-safe base64.
+func loadOrCreatePassword(path string) (string, error) {
 	if !exists(path) {
 		random := make([]byte, 32)
 		if _, err := rand.Read(random); err != nil {
@@ -133,15 +133,15 @@ func password32(path string) (string, error) {
 	return string(text), err
 }
 
-// certificate issues a server's certificate once and keeps it.
-func (k *keys) certificate(l layout, name string, hosts ...string) (certPEM, keyPEM []byte, err error) {
-	certPath, keyPath := l.keys(name+".pem"), l.keys(name+"-key.pem")
+// ensureCertificate returns a server's certificate and key, issuing and storing them on first use.
+func (k *keys) ensureCertificate(l layout, name string, hosts ...string) (certPEM, keyPEM []byte, err error) {
+	certPath, keyPath := l.keyFile(name+".pem"), l.keyFile(name+"-key.pem")
 	if !exists(certPath) {
 		cert, key, err := k.ca.Issue(name, hosts)
 		if err != nil {
 			return nil, nil, err
 		}
-		if err := k.keep(l, name, cert, key); err != nil {
+		if err := k.writeKeyPair(l, name, cert, key); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -152,8 +152,8 @@ func (k *keys) certificate(l layout, name string, hosts ...string) (certPEM, key
 	return certPEM, keyPEM, err
 }
 
-func (k *keys) writeOperator(l layout, mesh, url string) error {
-	return writeJSON(l.operator(), apiclient.ContextFile{Mesh: mesh, URL: url, Fingerprint: pki.Fingerprint(k.ca.Cert), Token: k.token})
+func (k *keys) writeOperatorContext(l layout, mesh, url string) error {
+	return writeJSON(l.operatorFile(), apiclient.ContextFile{Mesh: mesh, URL: url, Fingerprint: pki.Fingerprint(k.ca.Cert), Token: k.token})
 }
 
 func publicPEM(key ed25519.PrivateKey) ([]byte, error) {
@@ -164,11 +164,11 @@ func publicPEM(key ed25519.PrivateKey) ([]byte, error) {
 	return pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der}), nil
 }
 
-// moduleCertificates issues those of registry and broker for modules, to which nobody of the
-// foundation's brings a new one: the registry's renews itself, by an authority of its own, and the
-// broker's lasts as long as the mesh's.
-func (k *keys) moduleCertificates(l layout, node string, hosts []string) error {
-	if !exists(l.keys(registryServer + ".pem")) {
+// issueModuleCertificates issues the certificates of the registry and broker modules. A container foundation
+// has no renewal service, so the registry gets its own CA to renew with, and the broker's certificate lasts
+// as long as the mesh's CA.
+func (k *keys) issueModuleCertificates(l layout, node string, hosts []string) error {
+	if !exists(l.keyFile(registryServer + ".pem")) {
 		authority, err := pki.NewCA("registry of " + node)
 		if err != nil {
 			return err
@@ -184,32 +184,32 @@ func (k *keys) moduleCertificates(l layout, node string, hosts []string) error {
 		if err != nil {
 			return err
 		}
-		if err := writeFile(l.keys(registryServer+"-ca.pem"), ca, 0o600); err != nil {
+		if err := writeFile(l.keyFile(registryServer+"-ca.pem"), ca, 0o600); err != nil {
 			return err
 		}
-		if err := k.keep(l, registryServer, certificate, key); err != nil {
+		if err := k.writeKeyPair(l, registryServer, certificate, key); err != nil {
 			return err
 		}
 	}
-	if exists(l.keys(brokerServer + ".pem")) {
+	if exists(l.keyFile(brokerServer + ".pem")) {
 		return nil
 	}
 	certificate, key, err := k.ca.IssueForGood(brokerServer, hosts)
 	if err != nil {
 		return err
 	}
-	return k.keep(l, brokerServer, certificate, key)
+	return k.writeKeyPair(l, brokerServer, certificate, key)
 }
 
-// registryAuthority is the certificate of the authority that the registry module's own was issued by.
-func (k *keys) registryAuthority(l layout) ([]byte, error) {
-	return os.ReadFile(l.keys(registryServer + "-ca.pem"))
+// registryCA returns the PEM certificate of the registry module's CA.
+func (k *keys) registryCA(l layout) ([]byte, error) {
+	return os.ReadFile(l.keyFile(registryServer + "-ca.pem"))
 }
 
-// keep writes a server's pair: the key first, since a certificate alone would look like a finished step.
-func (k *keys) keep(l layout, name string, certificate, key []byte) error {
-	if err := writeFile(l.keys(name+"-key.pem"), key, 0o600); err != nil {
+// writeKeyPair writes the key and then the certificate, whose presence marks the pair as complete.
+func (k *keys) writeKeyPair(l layout, name string, certificate, key []byte) error {
+	if err := writeFile(l.keyFile(name+"-key.pem"), key, 0o600); err != nil {
 		return err
 	}
-	return writeFile(l.keys(name+".pem"), certificate, 0o600)
+	return writeFile(l.keyFile(name+".pem"), certificate, 0o600)
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
-// installation runs the real program, on a machine.
+// installation runs the real mesh-genesis binary on an isolated machine.
 type installation struct {
 	*machine
 	bin, dir string
@@ -25,39 +25,38 @@ type installation struct {
 func newInstallation(t *testing.T) *installation {
 	t.Helper()
 	m := newMachine(t)
-	return &installation{machine: m, bin: programs(t), dir: filepath.Join(m.dir, "srv", "mesh")}
+	return &installation{machine: m, bin: copyPrograms(t), dir: filepath.Join(m.dir, "srv", "mesh")}
 }
 
-func (i *installation) genesis(verb string, args ...string) (said string, err error) {
+func (i *installation) runGenesis(verb string, args ...string) (output string, err error) {
 	cmd := i.command(filepath.Join(i.bin, "mesh-genesis"), append([]string{verb, "--dir", i.dir}, args...)...)
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }
 
-func (i *installation) flags() []string {
+func (i *installation) installFlags() []string {
 	return []string{"--node", "k1", "--engine", i.engine, "--source", "..", "--programs", i.bin}
 }
 
 func (i *installation) install() {
 	i.t.Helper()
-	if said, err := i.genesis("install", i.flags()...); err != nil {
-		i.t.Fatalf("install: %v\n%s", err, said)
+	if output, err := i.runGenesis("install", i.installFlags()...); err != nil {
+		i.t.Fatalf("install: %v\n%s", err, output)
 	}
 }
 
-// record is an entry of the journal.
-type record struct {
+type journalEntry struct {
 	Phase, Error string
 	Begun        bool
 }
 
 func (i *installation) journalFile() string { return filepath.Join(i.dir, "genesis", "journal.jsonl") }
 
-func (i *installation) journal() []record {
+func (i *installation) readJournal() []journalEntry {
 	text, _ := os.ReadFile(i.journalFile())
-	var records []record
+	var records []journalEntry
 	for line := range bytes.Lines(text) {
-		var r record
+		var r journalEntry
 		if json.Unmarshal(line, &r) == nil {
 			records = append(records, r)
 		}
@@ -65,13 +64,13 @@ func (i *installation) journal() []record {
 	return records
 }
 
-// killIn runs the installer and kills it some time after a phase has begun. It says whether the phase
-// was still under way.
-func (i *installation) killIn(phase string, after time.Duration) bool {
+// killInPhase runs the installer and kills it the given time after the phase starts. It reports whether the
+// phase was still in progress.
+func (i *installation) killInPhase(phase string, after time.Duration) bool {
 	i.t.Helper()
-	before := len(i.journal())
-	cmd := i.command(filepath.Join(i.bin, "mesh-genesis"), append([]string{"install", "--dir", i.dir}, i.flags()...)...)
-	out, err := os.Create(filepath.Join(i.machine.dir, "said"))
+	before := len(i.readJournal())
+	cmd := i.command(filepath.Join(i.bin, "mesh-genesis"), append([]string{"install", "--dir", i.dir}, i.installFlags()...)...)
+	out, err := os.Create(filepath.Join(i.machine.dir, "output"))
 	if err != nil {
 		i.t.Fatal(err)
 	}
@@ -81,147 +80,145 @@ func (i *installation) killIn(phase string, after time.Duration) bool {
 	if err := cmd.Start(); err != nil {
 		i.t.Fatal(err)
 	}
-	ended := make(chan struct{})
-	go func() { _ = cmd.Wait(); close(ended) }()
-	defer func() { <-ended }()
-	read := int64(-1)
-	begun := func() bool {
+	exited := make(chan struct{})
+	go func() { _ = cmd.Wait(); close(exited) }()
+	defer func() { <-exited }()
+	lastSize := int64(-1)
+	phaseStarted := func() bool {
 		info, err := os.Stat(i.journalFile())
-		if err != nil || info.Size() == read { // which it is nearly always: whoever reads it all the time slows the installer
+		if err != nil || info.Size() == lastSize { // skip an unchanged file: constant reading would slow the installer
 			return false
 		}
-		read = info.Size()
-		records := i.journal()
-		return slices.Contains(records[min(before, len(records)):], record{Phase: phase, Begun: true})
+		lastSize = info.Size()
+		records := i.readJournal()
+		return slices.Contains(records[min(before, len(records)):], journalEntry{Phase: phase, Begun: true})
 	}
-	for !begun() {
+	for !phaseStarted() {
 		select {
-		case <-ended:
+		case <-exited:
 			text, _ := os.ReadFile(out.Name())
-			i.t.Fatalf("it ended before %s:\n%s", phase, text)
+			i.t.Fatalf("installer exited before phase %s:\n%s", phase, text)
 		case <-time.After(200 * time.Microsecond):
 		}
 	}
 	select {
-	case <-ended:
+	case <-exited:
 	case <-time.After(after):
 	}
-	_ = cmd.Process.Kill() // nsenter has become the installer
-	<-ended
-	records := i.journal()
-	return records[len(records)-1] == record{Phase: phase, Begun: true}
+	_ = cmd.Process.Kill() // nsenter has exec'd the installer
+	<-exited
+	records := i.readJournal()
+	return records[len(records)-1] == journalEntry{Phase: phase, Begun: true}
 }
 
-// Killed at several moments of every phase, an installer that is run again ends the same; what it was
-// running does not come in the next one's way, and uninstall leaves the machine as it was.
+// The installer is killed at several points in every phase. Its orphaned children must not disturb the next
+// run, the installation must complete, and uninstall must restore the machine.
 func TestSoakInstallResumesAfterKillInEachPhase(t *testing.T) {
 	i := newInstallation(t)
-	before := i.picture()
+	before := i.takeSnapshot()
 	t.Cleanup(func() {
-		if said, err := i.genesis("uninstall", "--yes"); err != nil {
-			t.Errorf("uninstall: %v\n%s", err, said)
+		if output, err := i.runGenesis("uninstall", "--yes"); err != nil {
+			t.Errorf("uninstall: %v\n%s", err, output)
 		}
 	})
 	random := testenv.Rand(t)
 	delays := []time.Duration{0, 300 * time.Millisecond, 3 * time.Second}
 	for _, phase := range genesis.Phases() {
-		began, hits := time.Now(), 0
+		start, hits := time.Now(), 0
 		for _, after := range testenv.Scale([]time.Duration{delays[random.IntN(2)]}, delays) {
-			if !i.killIn(phase, after) {
+			if !i.killInPhase(phase, after) {
 				break
 			}
 			hits++
 		}
-		for tries := 0; hits == 0 && tries < 10; tries++ { // it was done before the signal came
-			if i.killIn(phase, 0) {
+		for tries := 0; hits == 0 && tries < 10; tries++ { // the phase finished before the signal arrived
+			if i.killInPhase(phase, 0) {
 				hits++
 			}
 		}
 		if hits == 0 {
 			t.Errorf("the installer was never killed in %s", phase)
 		}
-		t.Logf("%-11s killed %d times in %s", phase, hits, time.Since(began).Round(100*time.Millisecond))
+		t.Logf("%-11s killed %d times in %s", phase, hits, time.Since(start).Round(100*time.Millisecond))
 	}
 	i.install()
-	i.proved()
-	i.seen(before)
-	if said, err := i.genesis("status"); err != nil || !strings.Contains(said, "mesh status") || strings.Contains(said, "broken off") {
-		t.Errorf("status: %v\n%s", err, said)
+	i.checkVerifyPasses()
+	i.checkSnapshotDetectsMesh(before)
+	if output, err := i.runGenesis("status"); err != nil || !strings.Contains(output, "mesh status") || strings.Contains(output, "interrupted") {
+		t.Errorf("status: %v\n%s", err, output)
 	}
 
-	if said, err := i.genesis("uninstall", "--keep-data"); err != nil {
-		t.Fatalf("uninstall: %v\n%s", err, said)
+	if output, err := i.runGenesis("uninstall", "--keep-data"); err != nil {
+		t.Fatalf("uninstall: %v\n%s", err, output)
 	}
-	if left := ours(t, i.dir); len(left) > 0 {
-		t.Errorf("with its data kept, there runs %v", left)
+	if left := processesMentioning(t, i.dir); len(left) > 0 {
+		t.Errorf("still running after uninstall --keep-data: %v", left)
 	}
-	arrived := len(i.journal())
+	oldEntries := len(i.readJournal())
 	i.install()
-	i.proved()
-	for _, r := range i.journal()[arrived:] {
+	i.checkVerifyPasses()
+	for _, r := range i.readJournal()[oldEntries:] {
 		if r.Error != "" {
-			t.Errorf("with its data there: %+v", r)
+			t.Errorf("reinstall with existing data: phase failed: %+v", r)
 		}
 	}
 
-	// Without its engine it removes what it can, says what stays, and takes that when it is run again.
+	// With the engine stopped, uninstall reports what it could not remove. A second run removes the rest.
 	i.stopEngine()
-	if said, err := i.genesis("uninstall", "--yes"); err == nil || !strings.Contains(said, "containers, images and volumes of node k1 stay") {
-		t.Errorf("without an engine: %v\n%s", err, said)
+	if output, err := i.runGenesis("uninstall", "--yes"); err == nil || !strings.Contains(output, "containers, images and volumes of node k1 were not removed") {
+		t.Errorf("uninstall without an engine: err = %v, want a failure that lists the leftovers\n%s", err, output)
 	}
-	if left := ours(t, i.dir); len(left) > 0 {
-		t.Errorf("without an engine, there runs %v", left)
+	if left := processesMentioning(t, i.dir); len(left) > 0 {
+		t.Errorf("still running after uninstall without an engine: %v", left)
 	}
 	i.startEngine()
 	for range 2 {
-		if said, err := i.genesis("uninstall", "--yes"); err != nil || strings.Contains(said, "left in the engine") {
-			t.Fatalf("uninstall: %v\n%s", err, said)
+		if output, err := i.runGenesis("uninstall", "--yes"); err != nil || strings.Contains(output, "could not remove from the engine") {
+			t.Fatalf("uninstall: %v\n%s", err, output)
 		}
 	}
-	i.differs(before)
+	i.checkUnchanged(before)
 }
 
-// A registry that does not come up ends the installation there, with its reason: nothing is built that
-// could not be published.
-func TestS1_159_AFailingRegistryStopsTheInstallationBeforeAnyBuild(t *testing.T) {
+func TestInstallStopsBeforeBuildingIfRegistryFails(t *testing.T) {
 	i := newInstallation(t)
-	before := i.picture()
+	before := i.takeSnapshot()
 	broken := "#!/bin/sh\necho the disk of the registry is broken >&2\nexit 3\n"
 	if err := os.WriteFile(filepath.Join(i.bin, "mesh-registry"), []byte(broken), 0o755); err != nil { //nolint:gosec // a program
 		t.Fatal(err)
 	}
-	said, err := i.genesis("install", i.flags()...)
+	output, err := i.runGenesis("install", i.installFlags()...)
 	var exit *exec.ExitError
-	if !errors.As(err, &exit) || exit.ExitCode() != 1 || !strings.Contains(said, "the disk of the registry is broken") {
-		t.Errorf("it ended with %v and said\n%s", err, said)
+	if !errors.As(err, &exit) || exit.ExitCode() != 1 || !strings.Contains(output, "the disk of the registry is broken") {
+		t.Errorf("install: err = %v, want exit code 1 and the registry's error; output:\n%s", err, output)
 	}
-	var ended []string
-	for _, r := range i.journal() {
+	var finished []string
+	for _, r := range i.readJournal() {
 		if !r.Begun {
-			ended = append(ended, r.Phase)
+			finished = append(finished, r.Phase)
 		}
 	}
-	if whole := genesis.Phases(); !slices.Equal(ended, whole[:len(ended)]) || slices.Contains(ended, "init build") {
-		t.Errorf("of the phases %v it ran %v", whole, ended)
+	if all := genesis.Phases(); !slices.Equal(finished, all[:len(finished)]) || slices.Contains(finished, "init build") {
+		t.Errorf("finished phases = %v, want a prefix of %v without init build", finished, all)
 	}
-	if last := i.journal()[len(i.journal())-1]; last.Error == "" {
+	if last := i.readJournal()[len(i.readJournal())-1]; last.Error == "" {
 		t.Errorf("the last phase, %s, did not fail", last.Phase)
 	}
-	if status, err := i.genesis("status"); err != nil || !strings.Contains(status, " is failed; run mesh-genesis install again") {
+	if status, err := i.runGenesis("status"); err != nil || !strings.Contains(status, "(failed); run mesh-genesis install again") {
 		t.Errorf("status: %v\n%s", err, status)
 	}
-	if said, err := i.genesis("uninstall", "--yes"); err != nil {
-		t.Fatalf("uninstall: %v\n%s", err, said)
+	if output, err := i.runGenesis("uninstall", "--yes"); err != nil {
+		t.Fatalf("uninstall: %v\n%s", err, output)
 	}
-	i.differs(before)
+	i.checkUnchanged(before)
 }
 
-// seen checks that a picture of the machine shows every kind of thing that an installation makes: one that
-// does not would find the machine unchanged after anything.
-func (i *installation) seen(before picture) {
+// checkSnapshotDetectsMesh checks that a snapshot shows every kind of object that an installation creates.
+// Otherwise, checkUnchanged could pass vacuously.
+func (i *installation) checkSnapshotDetectsMesh(before snapshot) {
 	i.t.Helper()
 	kinds := map[string]bool{}
-	for line := range i.picture() {
+	for line := range i.takeSnapshot() {
 		if !before[line] {
 			kind, _, _ := strings.Cut(line, ":")
 			kinds[kind] = true
@@ -229,20 +226,20 @@ func (i *installation) seen(before picture) {
 	}
 	for _, kind := range []string{"file", "process", "port", "containers", "images"} {
 		if !kinds[kind] {
-			i.t.Errorf("the picture of the machine shows no new %s while a mesh runs", kind)
+			i.t.Errorf("snapshot shows no new %s while a mesh is running", kind)
 		}
 	}
 }
 
-func (i *installation) proved() {
+func (i *installation) checkVerifyPasses() {
 	i.t.Helper()
-	said, err := i.genesis("verify")
+	output, err := i.runGenesis("verify")
 	if err != nil {
-		i.t.Errorf("verify: %v\n%s", err, said)
+		i.t.Errorf("verify: %v\n%s", err, output)
 	}
 	for _, component := range []string{"controller", "catalogue", "builder"} {
-		if !strings.Contains(said, "ok    "+component) {
-			i.t.Errorf("%s is not proved:\n%s", component, said)
+		if !strings.Contains(output, "ok    "+component) {
+			i.t.Errorf("%s was not verified:\n%s", component, output)
 		}
 	}
 }

@@ -11,28 +11,28 @@ import (
 	"github.com/mesh-control/mesh/internal/files"
 )
 
-// layout names every file of an installation under its one directory.
+// layout resolves paths inside an installation directory.
 type layout struct{ dir string }
 
 func (l layout) path(elements ...string) string {
 	return filepath.Join(append([]string{l.dir}, elements...)...)
 }
-func (l layout) keys(name string) string    { return l.path("genesis", "keys", name) }
-func (l layout) journal() string            { return l.path("genesis", "journal.jsonl") }
-func (l layout) ports() string              { return l.path("genesis", "ports.json") }
-func (l layout) program(name string) string { return l.path("programs", name) }
-func (l layout) node() string               { return l.path("node") }
+func (l layout) keyFile(name string) string     { return l.path("genesis", "keys", name) }
+func (l layout) journalFile() string            { return l.path("genesis", "journal.jsonl") }
+func (l layout) portsFile() string              { return l.path("genesis", "ports.json") }
+func (l layout) programFile(name string) string { return l.path("programs", name) }
+func (l layout) nodeRoot() string               { return l.path("node") }
 
-// machine is where a path of a declaration is on this machine: beneath the node's root.
-func (l layout) machine(declared string) string { return l.path("node", declared) }
+// nodePath maps a path in a declaration to its location under the node's root directory.
+func (l layout) nodePath(declared string) string { return l.path("node", declared) }
 
-// operator is the context file the operator's commands use.
-func (l layout) operator() string { return l.path("operator.json") }
+// operatorFile returns the path of the operator's CLI context file.
+func (l layout) operatorFile() string { return l.path("operator.json") }
 
 // repositories is the directory of bare repositories the catalogue serves and watches.
 const repositories = "/var/lib/mesh/repositories"
 
-// ports of one installation, all unprivileged, chosen once.
+// ports lists an installation's ports. They are unprivileged and are chosen once.
 type ports struct {
 	Registry   int `json:"registry"`
 	Postgres   int `json:"postgres"`
@@ -43,8 +43,8 @@ type ports struct {
 	Proxy      int `json:"proxy"`
 	Git        int `json:"git"`
 	Controller int `json:"controller"`
-	Metrics    int `json:"metrics"` // the catalogue's
-	Builder    int `json:"builder"` // its metrics
+	Metrics    int `json:"metrics"` // catalogue metrics
+	Builder    int `json:"builder"` // builder metrics
 }
 
 const firstPort = 7400
@@ -55,16 +55,16 @@ func (p *ports) all() []*int {
 
 func readPorts(l layout) (ports, error) {
 	var p ports
-	err := files.ReadJSON(l.ports(), &p)
+	err := files.ReadJSON(l.portsFile(), &p)
 	return p, err
 }
 
-// choosePorts reads the ports chosen before, and takes the first free ones for those that were
-// not: an earlier release may have had fewer. Those that modules claim are given.
-func choosePorts(l layout, address string, first int, claimed *ports) (ports, error) {
+// choosePorts reads the recorded ports and assigns the lowest free port to each unset one; an earlier release
+// may have recorded fewer. A new installation starts from fixed.
+func choosePorts(l layout, address string, first int, fixed *ports) (ports, error) {
 	p, err := readPorts(l)
 	if errors.Is(err, os.ErrNotExist) {
-		p = *claimed
+		p = *fixed
 	} else if err != nil {
 		return p, err
 	}
@@ -78,7 +78,7 @@ func choosePorts(l layout, address string, first int, claimed *ports) (ports, er
 		if *port != 0 {
 			continue
 		}
-		for ; taken[next] || !free(address, next); next++ {
+		for ; taken[next] || !isPortFree(address, next); next++ {
 			if next > first+1000 {
 				return p, fmt.Errorf("choose ports: none free between %d and %d", first, next)
 			}
@@ -89,25 +89,27 @@ func choosePorts(l layout, address string, first int, claimed *ports) (ports, er
 	if !chosen {
 		return p, nil
 	}
-	return p, writeJSON(l.ports(), p)
+	return p, writeJSON(l.portsFile(), p)
 }
 
-// free says whether nobody listens on a port, neither at an address of this machine nor on it alone.
-func free(address string, port int) bool { return listens("127.0.0.1", port) && listens(address, port) }
+// isPortFree reports whether port is free on both address and 127.0.0.1.
+func isPortFree(address string, port int) bool {
+	return canListen("127.0.0.1", port) && canListen(address, port)
+}
 
-// local says whether this machine has an address. One can listen as well at what is nobody's, as 0.0.0.0 or a
-// network's broadcast.
-func local(address string) bool {
+// isLocalAddress reports whether address belongs to this machine. Listening alone does not prove that,
+// because it also succeeds on 0.0.0.0 and on broadcast addresses.
+func isLocalAddress(address string) bool {
 	ip := net.ParseIP(address)
-	has, err := net.InterfaceAddrs()
-	return err == nil && listens(address, 0) && (ip.IsLoopback() || slices.ContainsFunc(has, func(a net.Addr) bool {
+	addrs, err := net.InterfaceAddrs()
+	return err == nil && canListen(address, 0) && (ip.IsLoopback() || slices.ContainsFunc(addrs, func(a net.Addr) bool {
 		network, ok := a.(*net.IPNet)
 		return ok && network.IP.Equal(ip)
 	}))
 }
 
-// listens says whether one can listen there. No name is an address, and none is looked up.
-func listens(address string, port int) bool {
+// canListen reports whether the IP address and port can be bound. It does not resolve host names.
+func canListen(address string, port int) bool {
 	ip := net.ParseIP(address)
 	if ip == nil {
 		return false
@@ -119,7 +121,7 @@ func listens(address string, port int) bool {
 	return listener.Close() == nil
 }
 
-// writeFile is [files.Write], and makes the directories above it.
+// writeFile is like [files.Write], but also creates the parent directories.
 func writeFile(path string, text []byte, mode os.FileMode) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err

@@ -19,8 +19,8 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
-// machine is one that nobody else uses: a network of its own without any way out, in which an engine of
-// its own runs, and directories of its own for what is installed and for temporary files.
+// machine is an isolated test environment: an air-gapped network namespace with its own container engine,
+// installation directory and TMPDIR.
 type machine struct {
 	t                         *testing.T
 	netns, dir, engine, proxy string
@@ -30,49 +30,49 @@ type machine struct {
 func newMachine(t *testing.T) *machine {
 	t.Helper()
 	if testing.Short() {
-		t.Skip("raises a whole mesh: servers, builds, an engine")
+		t.Skip("installs a complete mesh")
 	}
 	if os.Getuid() != 0 {
-		t.Skip("makes a network of its own, which takes root")
+		t.Skip("a network namespace requires root")
 	}
 	for _, program := range []string{"ip", "nsenter", "dockerd", "iptables-save"} {
 		if _, err := exec.LookPath(program); err != nil {
-			t.Skipf("there is no %s here", program)
+			t.Skipf("%s is not installed", program)
 		}
 	}
-	m := &machine{t: t, dir: reachable(t)}
+	m := &machine{t: t, dir: traversableTempDir(t)}
 	name := "gen" + strings.ToLower(rand.Text()[:8])
 	m.netns = "/run/netns/" + name
-	m.must(exec.Command("ip", "netns", "add", name))
-	t.Cleanup(func() { m.must(exec.Command("ip", "netns", "delete", name)) })
-	m.must(m.command("ip", "link", "set", "lo", "up"))
+	m.runChecked(exec.Command("ip", "netns", "add", name))
+	t.Cleanup(func() { m.runChecked(exec.Command("ip", "netns", "delete", name)) })
+	m.runChecked(m.command("ip", "link", "set", "lo", "up"))
 	m.startEngine()
 	t.Cleanup(func() {
 		m.stopEngine()
-		for _, mount := range m.mounts() {
+		for _, mount := range m.mountPoints() {
 			_ = syscall.Unmount(mount, syscall.MNT_DETACH)
 		}
 	})
-	// What the mesh's modules are compiled from is fetched before the way out is gone.
+	// The machine has no internet access, so download the Go modules in advance.
 	m.fetchModules()
 	return m
 }
 
-// command runs in the machine's network. It sees no clients of the caller's engine, and Go asks its
-// own cache for modules.
+// command returns a command that runs in the machine's network namespace, with the local module cache as
+// GOPROXY.
 func (m *machine) command(name string, args ...string) *exec.Cmd {
 	return m.commandContext(context.Background(), name, args...)
 }
 
 func (m *machine) commandContext(ctx context.Context, name string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, "nsenter", append([]string{"--net=" + m.netns, "--", name}, args...)...)
-	cmd.Env = append(os.Environ(), "TMPDIR="+m.temporary(), "GOPROXY="+m.proxy, "GOSUMDB=off")
+	cmd.Env = append(os.Environ(), "TMPDIR="+m.tempDir(), "GOPROXY="+m.proxy, "GOSUMDB=off")
 	return cmd
 }
 
-func (m *machine) temporary() string { return filepath.Join(m.dir, "tmp") }
+func (m *machine) tempDir() string { return filepath.Join(m.dir, "tmp") }
 
-func (m *machine) must(cmd *exec.Cmd) string {
+func (m *machine) runChecked(cmd *exec.Cmd) string {
 	m.t.Helper()
 	out, err := cmd.CombinedOutput()
 	if err != nil {
@@ -81,11 +81,11 @@ func (m *machine) must(cmd *exec.Cmd) string {
 	return string(out)
 }
 
-// startEngine has the machine's engine run, until stopEngine.
+// startEngine starts the machine's dockerd and waits until it responds.
 func (m *machine) startEngine() {
 	m.t.Helper()
 	dir := filepath.Join(m.dir, "engine")
-	if err := errors.Join(os.MkdirAll(dir, 0o700), os.MkdirAll(m.temporary(), 0o777)); err != nil {
+	if err := errors.Join(os.MkdirAll(dir, 0o700), os.MkdirAll(m.tempDir(), 0o777)); err != nil {
 		m.t.Fatal(err)
 	}
 	log, err := os.Create(filepath.Join(dir, "log"))
@@ -113,8 +113,8 @@ func (m *machine) stopEngine() {
 	_ = m.dockerd.Wait()
 }
 
-// mounts are those beneath the machine's directory, the innermost first.
-func (m *machine) mounts() []string {
+// mountPoints returns the mounts under the machine's directory, innermost first.
+func (m *machine) mountPoints() []string {
 	text, _ := os.ReadFile("/proc/self/mounts")
 	var found []string
 	for line := range strings.Lines(string(text)) {
@@ -146,7 +146,7 @@ func (m *machine) fetchModules() {
 		}
 		cmd := exec.Command("go", "mod", "download")
 		cmd.Dir = filepath.Dir(path)
-		m.must(cmd)
+		m.runChecked(cmd)
 		return nil
 	})
 	if err != nil {
@@ -154,53 +154,53 @@ func (m *machine) fetchModules() {
 	}
 }
 
-// picture is everything of a machine that an installation could change, a line for each.
-type picture map[string]bool
+// snapshot is a set of lines that describe all machine state that an installation could change.
+type snapshot map[string]bool
 
-func (p picture) add(what, lines string) {
+func (p snapshot) addLines(kind, lines string) {
 	for line := range strings.Lines(lines) {
-		p[what+": "+strings.TrimSpace(line)] = true
+		p[kind+": "+strings.TrimSpace(line)] = true
 	}
 }
 
-// picture looks at files (with them users, units and crontabs), processes, ports, network and firewall,
-// and at everything the engine has.
-func (m *machine) picture() picture {
+// takeSnapshot records files (including users, units and crontabs), processes, ports, network configuration,
+// firewall rules and the engine's objects.
+func (m *machine) takeSnapshot() snapshot {
 	m.t.Helper()
-	p := picture{}
+	p := snapshot{}
 	for _, root := range []string{"/etc", "/usr/local", "/opt", "/srv", "/lib/systemd", "/var/spool", m.dir} {
-		p.files(m, root, 100)
+		p.addFiles(m, root, 100)
 	}
 	for _, root := range []string{"/", "/var/lib", "/run", "/var/log", "/root"} {
-		p.files(m, root, 1)
+		p.addFiles(m, root, 1)
 	}
 	for kind, list := range map[string][]string{
 		"containers": {"ps", "-aq"}, "images": {"images", "-aq"}, "volumes": {"volume", "ls", "-q"}, "networks": {"network", "ls", "--format", "{{.Name}}"},
 	} {
-		p.add(kind, m.must(exec.Command("docker", append([]string{"--host", m.engine}, list...)...)))
+		p.addLines(kind, m.runChecked(exec.Command("docker", append([]string{"--host", m.engine}, list...)...)))
 	}
 	var rules bytes.Buffer
-	for line := range strings.Lines(m.must(m.command("iptables-save"))) {
+	for line := range strings.Lines(m.runChecked(m.command("iptables-save"))) {
 		if !strings.HasPrefix(line, "#") && !strings.HasPrefix(line, ":") { // dates and counters
 			rules.WriteString(line)
 		}
 	}
-	p.add("firewall", rules.String())
-	p.add("route", m.must(m.command("ip", "route")))
-	p.add("address", m.must(m.command("ip", "-brief", "address")))
-	p.add("port", m.must(m.command("ss", "-Hlntu")))
-	for _, process := range ours(m.t, m.dir) {
+	p.addLines("firewall", rules.String())
+	p.addLines("route", m.runChecked(m.command("ip", "route")))
+	p.addLines("address", m.runChecked(m.command("ip", "-brief", "address")))
+	p.addLines("port", m.runChecked(m.command("ss", "-Hlntu")))
+	for _, process := range processesMentioning(m.t, m.dir) {
 		if !strings.Contains(process, "dockerd") && !strings.Contains(process, "containerd") {
-			p.add("process", process)
+			p.addLines("process", process)
 		}
 	}
 	return p
 }
 
-func (p picture) files(m *machine, root string, depth int) {
+func (p snapshot) addFiles(m *machine, root string, depth int) {
 	_ = filepath.WalkDir(root, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil {
-			return nil //nolint:nilerr // it went while it was looked at
+			return nil //nolint:nilerr // removed during the walk
 		}
 		// The e2e tests run at the same time, and their tunnel creates /run/wireguard.
 		if path == filepath.Join(m.dir, "engine") || path == "/run/wireguard" {
@@ -215,7 +215,7 @@ func (p picture) files(m *machine, root string, depth int) {
 		if info.Mode().IsRegular() && depth > 1 {
 			text += fmt.Sprintf(" %d %s", info.Size(), info.ModTime())
 		}
-		p.add("file", text)
+		p.addLines("file", text)
 		if entry.IsDir() && relative != "." && strings.Count(relative, "/") >= depth-1 {
 			return fs.SkipDir
 		}
@@ -223,21 +223,21 @@ func (p picture) files(m *machine, root string, depth int) {
 	})
 }
 
-// differs reports what is there now and was not, and the other way round.
-func (m *machine) differs(before picture) {
+// checkUnchanged fails the test for each difference between the machine and an earlier snapshot.
+func (m *machine) checkUnchanged(before snapshot) {
 	m.t.Helper()
-	after := m.picture()
+	after := m.takeSnapshot()
 	for line := range after {
 		if !before[line] {
-			m.t.Errorf("new: %s", line)
+			m.t.Errorf("added: %s", line)
 			if id, image := strings.CutPrefix(line, "images: "); image {
-				m.t.Log(m.must(exec.Command("docker", "--host", m.engine, "image", "inspect", "--format", "{{json .}}", id)))
+				m.t.Log(m.runChecked(exec.Command("docker", "--host", m.engine, "image", "inspect", "--format", "{{json .}}", id)))
 			}
 		}
 	}
 	for line := range before {
 		if !after[line] {
-			m.t.Errorf("gone: %s", line)
+			m.t.Errorf("removed: %s", line)
 		}
 	}
 }

@@ -14,22 +14,22 @@ import (
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
-// Level says how bad what a check found is.
+// Level is the severity of a [Check].
 type Level string
 
-// The levels: what fails keeps the installation from beginning.
+// Check levels. Fail prevents the installation from starting.
 const (
 	OK   Level = "ok"
 	Warn Level = "warn"
 	Fail Level = "fail"
 )
 
-// Check is one finding about this machine.
+// Check is the result of one preflight check.
 type Check struct {
-	Name    string // "disk"
+	Name    string // for example "disk"
 	Level   Level
 	Message string
-	Fix     string // what to do; "" with [OK]
+	Fix     string // suggested remedy; empty if Level is [OK]
 }
 
 func (c Check) String() string {
@@ -40,50 +40,50 @@ func (c Check) String() string {
 	return line
 }
 
-func fine(format string, args ...any) Check {
+func okCheck(format string, args ...any) Check {
 	return Check{Level: OK, Message: fmt.Sprintf(format, args...)}
 }
 
-func (c Check) named(name string) Check {
+func (c Check) withName(name string) Check {
 	c.Name = name
 	return c
 }
 
-// Preflight looks for everything that can fail later, and changes nothing.
+// Preflight checks for problems that would make the installation fail. It changes nothing on the machine.
 func (in *Installer) Preflight(ctx context.Context) ([]Check, error) {
-	if err := in.locate(); err != nil {
+	if err := in.resolveDir(); err != nil {
 		return nil, err
 	}
-	if err := errors.Join(in.asBefore(), in.chooseFoundation()); err != nil {
+	if err := errors.Join(in.applyDefaults(), in.chooseFoundation()); err != nil {
 		return nil, err
 	}
-	in.findAddress()
+	in.detectAddress()
 	checks := []Check{
-		rights(os.Getuid()).named("rights"),
-		in.disk().named("disk"),
-		memory(memoryOf("MemAvailable")).named("memory"),
-		in.address().named("address"),
-		in.called().named("node"),
-		in.engineAnswers(ctx).named("engine"),
-		clock().named("clock"),
-		machineID("/etc/machine-id").named("machine-id"),
-		in.names(ctx).named("names"),
+		checkRoot(os.Getuid()).withName("rights"),
+		in.checkDisk().withName("disk"),
+		checkMemory(meminfoBytes("MemAvailable")).withName("memory"),
+		in.checkAddress().withName("address"),
+		in.checkNodeName().withName("node"),
+		in.checkEngine(ctx).withName("engine"),
+		checkClock().withName("clock"),
+		checkMachineID("/etc/machine-id").withName("machine-id"),
+		in.checkNameResolution(ctx).withName("names"),
 	}
-	for _, check := range in.programs() {
-		checks = append(checks, check.named("programs"))
+	for _, check := range in.checkPrograms() {
+		checks = append(checks, check.withName("programs"))
 	}
-	checks = append(checks, in.sourceThere().named("source"), in.images().named("images"))
+	checks = append(checks, in.checkSource().withName("source"), in.checkImages().withName("images"))
 	checks = append(checks, checkCABundle()...)
-	for _, check := range in.portsFree(ctx) {
-		checks = append(checks, check.named("ports"))
+	for _, check := range in.checkPorts(ctx) {
+		checks = append(checks, check.withName("ports"))
 	}
-	for _, check := range in.remains(ctx) {
-		checks = append(checks, check.named("remains"))
+	for _, check := range in.checkLeftovers(ctx) {
+		checks = append(checks, check.withName("remains"))
 	}
 	return checks, nil
 }
 
-func (in *Installer) findAddress() {
+func (in *Installer) detectAddress() {
 	if in.Address != "" {
 		return
 	}
@@ -94,44 +94,47 @@ func (in *Installer) findAddress() {
 	in.Address = "127.0.0.1"
 }
 
-func (in *Installer) address() Check {
+func (in *Installer) checkAddress() Check {
 	ip := net.ParseIP(in.Address)
 	if ip == nil {
-		return Check{Level: Fail, Message: fmt.Sprintf("the address %q is not an IP address", in.Address), Fix: "give one with --address"}
+		return Check{Level: Fail, Message: fmt.Sprintf("%q is not an IP address", in.Address), Fix: "pass an IPv4 address with --address"}
 	}
 	if ip.To4() == nil {
-		return Check{Level: Fail, Message: in.Address + " is an address of IPv6, at which a mesh cannot be raised", Fix: "give one of IPv4 with --address"}
+		return Check{Level: Fail, Message: in.Address + " is an IPv6 address, which is not supported", Fix: "pass an IPv4 address with --address"}
 	}
-	if check, moved := in.moved(); moved {
+	if check, moved := in.checkAddressChange(); moved {
 		return check
 	}
-	if !local(in.Address) {
-		return Check{Level: Fail, Message: fmt.Sprintf("%s is not an address of this machine", in.Address), Fix: "give one that ip address shows, with --address"}
+	if !isLocalAddress(in.Address) {
+		return Check{
+			Level: Fail, Message: fmt.Sprintf("%s is not an address of this machine", in.Address),
+			Fix: "set --address to one listed by: ip address",
+		}
 	}
-	return fine("%s", in.Address)
+	return okCheck("%s", in.Address)
 }
 
-// called checks the node's name: the mesh takes it at the end alone.
-func (in *Installer) called() Check {
+// checkNodeName validates the node name early. The controller would reject it only at the hand-over.
+func (in *Installer) checkNodeName() Check {
 	if err := inventory.CheckName(in.Node); err != nil {
-		return Check{Level: Fail, Message: err.Error(), Fix: "give another with --node"}
+		return Check{Level: Fail, Message: err.Error(), Fix: "choose another name with --node"}
 	}
-	return fine("%s of mesh %s", in.Node, in.Mesh)
+	return okCheck("%s of mesh %s", in.Node, in.Mesh)
 }
 
-// preflight stops on what fails, all of it at once, and shows what is to be wary of.
-func (in *Installer) preflight(ctx context.Context) (string, error) {
-	if err := in.allowed(ctx, in.Out); err != nil {
+// runPreflight is the preflight phase. It runs the checks, then records the ports and the foundation.
+func (in *Installer) runPreflight(ctx context.Context) (string, error) {
+	if err := in.requireChecks(ctx, in.Out); err != nil {
 		return "", err
 	}
-	if err := in.settle(); err != nil {
+	if err := in.recordPortsAndFoundation(); err != nil {
 		return "", err
 	}
 	return fmt.Sprintf("node %s at %s, ports from %d", in.Node, in.Address, in.ports.Registry), nil
 }
 
-// allowed says what fails, and writes what is to be wary of.
-func (in *Installer) allowed(ctx context.Context, wary io.Writer) error {
+// requireChecks runs the preflight checks, prints the warnings, and returns all failures as one error.
+func (in *Installer) requireChecks(ctx context.Context, warnings io.Writer) error {
 	checks, err := in.Preflight(ctx)
 	if err != nil {
 		return err
@@ -141,7 +144,7 @@ func (in *Installer) allowed(ctx context.Context, wary io.Writer) error {
 		switch check.Level {
 		case OK:
 		case Warn:
-			fmt.Fprintf(wary, "      %s\n", check)
+			fmt.Fprintf(warnings, "      %s\n", check)
 		case Fail:
 			problems = append(problems, fmt.Errorf("%s; %s", check.Message, check.Fix))
 		}
@@ -149,32 +152,34 @@ func (in *Installer) allowed(ctx context.Context, wary io.Writer) error {
 	return errors.Join(problems...)
 }
 
-// mayBegin is preflight before anything is written: an installation that cannot begin leaves nothing.
-func (in *Installer) mayBegin(ctx context.Context) error {
-	if exists(in.layout().journal()) {
+// checkBeforeFirstRun runs the checks before anything is written, so that a rejected installation leaves no
+// files.
+func (in *Installer) checkBeforeFirstRun(ctx context.Context) error {
+	if exists(in.layout().journalFile()) {
 		return nil
 	}
-	if err := in.allowed(ctx, io.Discard); err != nil {
-		return fmt.Errorf("preflight, and nothing was touched: %w", err)
+	if err := in.requireChecks(ctx, io.Discard); err != nil {
+		return fmt.Errorf("preflight failed, nothing was changed: %w", err)
 	}
 	return nil
 }
 
-// bound says that somebody may know the ports: the host was told, or others know those of a backup. Until then
-// they are chosen anew, since another may have taken one meanwhile.
-func (in *Installer) bound() bool {
-	return exists(in.hostLayout().ConfigFile()) || exists(in.restoration())
+// portsAreFinal reports whether the host's configuration or the nodes of a restored mesh depend on the
+// recorded ports. Until then, they are chosen again if another program takes one.
+func (in *Installer) portsAreFinal() bool {
+	return exists(in.hostLayout().ConfigFile()) || exists(in.restoreStateFile())
 }
 
-// settle fixes where this installation is reached, and what it stands on.
-func (in *Installer) settle() (err error) {
-	in.findAddress()
-	if before, err := readPorts(in.layout()); err == nil && !in.bound() && slices.ContainsFunc(before.all(), func(port *int) bool { return *port != 0 && !free(in.Address, *port) }) {
-		if err := os.Remove(in.layout().ports()); err != nil {
+// recordPortsAndFoundation determines the address and ports, and writes the ports and foundation files.
+func (in *Installer) recordPortsAndFoundation() (err error) {
+	in.detectAddress()
+	isTaken := func(port *int) bool { return *port != 0 && !isPortFree(in.Address, *port) }
+	if recorded, err := readPorts(in.layout()); err == nil && !in.portsAreFinal() && slices.ContainsFunc(recorded.all(), isTaken) {
+		if err := os.Remove(in.layout().portsFile()); err != nil {
 			return err
 		}
 	}
-	if in.ports, err = choosePorts(in.layout(), in.Address, cmp.Or(in.Port, firstPort), in.claimed()); err != nil {
+	if in.ports, err = choosePorts(in.layout(), in.Address, cmp.Or(in.Port, firstPort), in.fixedPorts()); err != nil {
 		return err
 	}
 	return writeFile(in.foundationFile(), []byte(in.Foundation), 0o600)

@@ -20,46 +20,47 @@ import (
 	"github.com/mesh-control/mesh/internal/files"
 )
 
-func rights(uid int) Check {
+func checkRoot(uid int) Check {
 	if uid == 0 {
-		return fine("root")
+		return okCheck("root")
 	}
 	return Check{
-		Level: Warn, Message: "not root: every server runs as your account, and nothing comes back after a reboot",
-		Fix: "run it as root, unless that is what you want",
+		Level: Warn, Message: "not root: all servers will run as your user and will not restart after a reboot",
+		Fix: "run as root, unless this is intended",
 	}
 }
 
-// What a mesh takes, in bytes: one that has just been raised, with its build caches, has 0.6 GB on disk.
+// Disk and memory requirements in bytes. A new mesh uses 0.6 GB of disk, including build caches.
 const (
-	leastDisk, amplyDisk     = 2 << 30, 10 << 30
-	leastMemory, amplyMemory = 700 << 20, 2 << 30
+	minDisk, recommendedDisk     = 2 << 30, 10 << 30
+	minMemory, recommendedMemory = 700 << 20, 2 << 30
 )
 
-func (in *Installer) disk() Check {
-	at := above(in.Dir)
-	if err := unix.Access(at, unix.W_OK); err != nil {
-		return Check{Level: Fail, Message: fmt.Sprintf("nothing can be written to %s: %v", at, err), Fix: "give another --dir"}
+func (in *Installer) checkDisk() Check {
+	dir := nearestExistingPath(in.Dir)
+	if err := unix.Access(dir, unix.W_OK); err != nil {
+		return Check{Level: Fail, Message: fmt.Sprintf("%s is not writable: %v", dir, err), Fix: "choose another --dir"}
 	}
-	space := enough(files.FreeSpace(at), leastDisk, amplyDisk, "free at "+at, "make room there, or give another --dir")
+	space := checkFreeBytes(files.FreeSpace(dir), minDisk, recommendedDisk, "free at "+dir, "free up disk space, or choose another --dir")
 	if space.Level == Fail || os.Getuid() != 0 || in.Foundation == FoundationContainers {
 		return space
 	}
-	if err := reachable(at); err != nil {
-		return Check{Level: Fail, Message: err.Error(), Fix: "chmod o+x it, or give another --dir"}
+	if err := checkTraversable(dir); err != nil {
+		return Check{Level: Fail, Message: err.Error(), Fix: "run chmod o+x on that directory, or choose another --dir"}
 	}
 	return space
 }
 
-// reachable checks that another account can reach dir: PostgreSQL refuses to run as root.
-func reachable(dir string) error {
+// checkTraversable checks that other users can traverse to dir. PostgreSQL needs that, because it refuses to
+// run as root.
+func checkTraversable(dir string) error {
 	for at := dir; ; at = filepath.Dir(at) {
 		info, err := os.Stat(at)
 		if err != nil {
 			return err
 		}
 		if info.Mode()&0o001 == 0 {
-			return fmt.Errorf("PostgreSQL runs as an account of its own and cannot reach %s (mode %04o)", at, info.Mode().Perm())
+			return fmt.Errorf("PostgreSQL runs as its own user and cannot access %s (mode %04o)", at, info.Mode().Perm())
 		}
 		if at == filepath.Dir(at) {
 			return nil
@@ -67,24 +68,25 @@ func reachable(dir string) error {
 	}
 }
 
-func memory(available int64) Check {
-	return enough(available, leastMemory, amplyMemory, "of memory free", "end what needs it, or take a larger machine: a build takes 1 GB")
+func checkMemory(available int64) Check {
+	return checkFreeBytes(available, minMemory, recommendedMemory, "of memory free",
+		"stop other programs, or use a larger machine: a build needs 1 GB")
 }
 
-func enough(has, least, amply int64, what, fix string) Check {
-	check := fine("%.1f GB %s", float64(has)/(1<<30), what)
-	if has < amply {
+func checkFreeBytes(available, minimum, recommended int64, label, fix string) Check {
+	check := okCheck("%.1f GB %s", float64(available)/(1<<30), label)
+	if available < recommended {
 		check.Level, check.Fix = Warn, fix
 	}
-	if has < least {
+	if available < minimum {
 		check.Level = Fail
-		check.Message += fmt.Sprintf(", and %.1f GB are needed", float64(least)/(1<<30))
+		check.Message += fmt.Sprintf(", but %.1f GB are needed", float64(minimum)/(1<<30))
 	}
 	return check
 }
 
-// memoryOf is a line of /proc/meminfo, in bytes.
-func memoryOf(name string) int64 {
+// meminfoBytes returns the named field of /proc/meminfo in bytes.
+func meminfoBytes(name string) int64 {
 	text, _ := os.ReadFile("/proc/meminfo")
 	for line := range strings.Lines(string(text)) {
 		if rest, found := strings.CutPrefix(line, name+":"); found {
@@ -95,73 +97,77 @@ func memoryOf(name string) int64 {
 	return 0
 }
 
-// clock compares this machine's with the day this program was made.
-func clock() Check {
+// checkClock compares the system clock with this binary's modification time.
+func checkClock() Check {
 	self, err := os.Executable()
 	if err != nil {
-		return fine("%s", time.Now().Format(time.DateTime))
+		return okCheck("%s", time.Now().Format(time.DateTime))
 	}
 	info, err := os.Stat(self)
 	if err != nil {
-		return fine("%s", time.Now().Format(time.DateTime))
+		return okCheck("%s", time.Now().Format(time.DateTime))
 	}
-	return plausible(time.Now(), info.ModTime())
+	return checkClockAgainstBuild(time.Now(), info.ModTime())
 }
 
-// plausible says whether it can be now, for a program that was made then. Ten years are more than any
-// release is used, and a certificate holds.
-func plausible(now, made time.Time) Check {
-	const slack = 25 * time.Hour // a file's time may be another zone's
-	if now.After(made.Add(-slack)) && now.Before(made.AddDate(10, 0, 0)) {
-		return fine("%s", now.UTC().Format("2006-01-02 15:04 UTC"))
+// checkClockAgainstBuild checks that now is within ten years after the build time. No release is used, and no
+// certificate is valid, for longer than that.
+func checkClockAgainstBuild(now, built time.Time) Check {
+	const slack = 25 * time.Hour // the file's time may be from another time zone
+	if now.After(built.Add(-slack)) && now.Before(built.AddDate(10, 0, 0)) {
+		return okCheck("%s", now.UTC().Format("2006-01-02 15:04 UTC"))
 	}
 	return Check{
-		Level:   Fail,
-		Message: fmt.Sprintf("the clock says %s, and this program was made on %s", now.UTC().Format("2006-01-02 15:04 UTC"), made.UTC().Format(time.DateOnly)),
-		Fix:     "set it, as with: timedatectl set-ntp true; certificates would be refused",
+		Level: Fail,
+		Message: fmt.Sprintf("the system clock is at %s, but this program was built on %s",
+			now.UTC().Format("2006-01-02 15:04 UTC"), built.UTC().Format(time.DateOnly)),
+		Fix: "set the clock, or certificates will be rejected: timedatectl set-ntp true",
 	}
 }
 
-var machineIDs = regexp.MustCompile(`^[0-9a-f]{32}$`)
+var machineIDPattern = regexp.MustCompile(`^[0-9a-f]{32}$`)
 
-// machineID checks that the machine has an id of its own. Two machines made from one disk are told apart
-// by it; an image that is made to be copied has none yet.
-func machineID(file string) Check {
+// checkMachineID checks that file contains a machine ID, which distinguishes machines cloned from one disk.
+// Template images do not have one yet.
+func checkMachineID(file string) Check {
 	text, err := os.ReadFile(file)
 	id := string(bytes.TrimSpace(text))
-	if err != nil || !machineIDs.MatchString(id) || strings.Trim(id, "0") == "" {
+	if err != nil || !machineIDPattern.MatchString(id) || strings.Trim(id, "0") == "" {
 		return Check{
-			Level: Warn, Message: file + " holds no id, so that copies of this machine could not be told apart",
+			Level: Warn, Message: file + " contains no machine ID, so clones of this machine cannot be detected",
 			Fix: "systemd-machine-id-setup, or: cat /proc/sys/kernel/random/uuid | tr -d - >" + file,
 		}
 	}
-	return fine("%s", id)
+	return okCheck("%s", id)
 }
 
-// names checks that localhost is this machine, where the broker's node has its name, and that the proxy
-// of Go's modules is found, if there is one.
-func (in *Installer) names(ctx context.Context) Check {
+// checkNameResolution checks that localhost, which is part of the broker's node name, resolves to 127.0.0.1,
+// and that the Go module proxy resolves.
+func (in *Installer) checkNameResolution(ctx context.Context) Check {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
 	addresses, err := net.DefaultResolver.LookupHost(ctx, "localhost")
 	if err != nil || !slices.Contains(addresses, "127.0.0.1") {
-		return Check{Level: Fail, Message: "localhost is not 127.0.0.1, where the broker looks for itself", Fix: "add the line to /etc/hosts: 127.0.0.1 localhost"}
+		return Check{
+			Level: Fail, Message: "localhost does not resolve to 127.0.0.1, which the broker requires",
+			Fix: "add this line to /etc/hosts: 127.0.0.1 localhost",
+		}
 	}
-	proxy := moduleProxy(ctx)
+	proxy := goProxyHost(ctx)
 	if proxy == "" || net.ParseIP(proxy) != nil {
-		return fine("localhost is this machine")
+		return okCheck("localhost resolves")
 	}
 	if _, err := net.DefaultResolver.LookupHost(ctx, proxy); err != nil {
 		return Check{
-			Level: Warn, Message: proxy + " has no address, so that Go can fetch no module that it does not have",
-			Fix: "name a resolver in /etc/resolv.conf, or say where the modules are: go env -w GOPROXY=…",
+			Level: Warn, Message: proxy + " does not resolve, so Go cannot download modules",
+			Fix: "add a name server to /etc/resolv.conf, or use another proxy: go env -w GOPROXY=…",
 		}
 	}
-	return fine("localhost is this machine, and %s is found", proxy)
+	return okCheck("localhost and %s resolve", proxy)
 }
 
-// moduleProxy is the host that Go asks first for modules, "" for none.
-func moduleProxy(ctx context.Context) string {
+// goProxyHost returns the host name of the first GOPROXY entry, or "" if there is none.
+func goProxyHost(ctx context.Context) string {
 	out, err := exec.CommandContext(ctx, "go", "env", "GOPROXY").Output()
 	if err != nil {
 		return ""

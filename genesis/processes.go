@@ -15,21 +15,21 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// processes is the foundation whose servers are processes of this machine, from its packages.
-type processes struct{ *Installer }
+// processFoundation runs the registry, PostgreSQL and the broker as processes, from this machine's packages.
+type processFoundation struct{ *Installer }
 
-func (in processes) postgres() (foundation.Postgres, error) {
-	cert, key, err := in.keys.certificate(in.layout(), "postgres", in.hosts()...)
+func (in processFoundation) postgresConfig() (foundation.Postgres, error) {
+	cert, key, err := in.keys.ensureCertificate(in.layout(), "postgres", in.listenIPs()...)
 	if err != nil {
 		return foundation.Postgres{}, err
 	}
-	p := postgresOf(in.layout())
-	p.Port, p.Listen, p.Password, p.CertPEM, p.KeyPEM = in.ports.Postgres, in.hosts(), in.keys.superuser, cert, key
+	p := basePostgresConfig(in.layout())
+	p.Port, p.Listen, p.Password, p.CertPEM, p.KeyPEM = in.ports.Postgres, in.listenIPs(), in.keys.superuser, cert, key
 	return p, nil
 }
 
-// postgresOf is as much of the recipe as it takes to tell the running server something.
-func postgresOf(l layout) foundation.Postgres {
+// basePostgresConfig returns just enough configuration to control a running server.
+func basePostgresConfig(l layout) foundation.Postgres {
 	p := foundation.Postgres{Dir: l.path("postgres")}
 	if os.Getuid() == 0 {
 		p.User = "postgres"
@@ -37,114 +37,113 @@ func postgresOf(l layout) foundation.Postgres {
 	return p
 }
 
-func (in processes) broker() (foundation.Broker, error) {
-	cert, key, err := in.keys.certificate(in.layout(), brokerServer, in.hosts()...)
+func (in processFoundation) brokerConfig() (foundation.Broker, error) {
+	cert, key, err := in.keys.ensureCertificate(in.layout(), brokerServer, in.listenIPs()...)
 	if err != nil {
 		return foundation.Broker{}, err
 	}
-	b := brokerOf(in.layout(), in.ports)
-	b.Listen, b.CertPEM, b.KeyPEM, b.AdminUser, b.AdminPassword = in.hosts(), cert, key, brokerAdministrator, in.keys.brokerAdmin
+	b := baseBrokerConfig(in.layout(), in.ports)
+	b.Listen, b.CertPEM, b.KeyPEM, b.AdminUser, b.AdminPassword = in.listenIPs(), cert, key, brokerAdministrator, in.keys.brokerAdmin
 	return b, nil
 }
 
-// brokerOf is as much of the recipe as it takes to tell the running node something.
-func brokerOf(l layout, p ports) foundation.Broker {
+// baseBrokerConfig returns just enough configuration to control a running broker.
+func baseBrokerConfig(l layout, p ports) foundation.Broker {
 	return foundation.Broker{
 		Dir: l.path("broker"), NodeName: "mesh" + strconv.Itoa(p.Broker) + "@localhost",
 		AMQPSPort: p.Broker, ManagementPort: p.Management, DistPort: p.Dist, EPMDPort: p.EPMD,
 	}
 }
 
-func (in processes) store() string { return in.seedURL() }
+func (in processFoundation) registryURL() string { return in.bootstrapRegistryURL() }
 
-func (in processes) admin() bus.Admin {
+func (in processFoundation) brokerAdmin() bus.Admin {
 	url := foundation.Broker{ManagementPort: in.ports.Management}.ManagementURL()
 	return bus.Admin{URL: url, User: brokerAdministrator, Password: in.keys.brokerAdmin}
 }
 
-// declaration has the host run the three as services. The registry's takes the port of the
-// installer's own.
-func (in processes) declaration(ctx context.Context, _ schema.Report) (schema.Declaration, error) {
+// declaration declares the servers as services. It stops the bootstrap registry, whose port the registry
+// service takes over.
+func (in processFoundation) declaration(ctx context.Context, _ schema.Report) (schema.Declaration, error) {
 	declaration := compose.Empty(in.Node)
-	resources, err := in.resources(ctx)
+	resources, err := in.prepareServices(ctx)
 	declaration.Resources = resources
-	in.removeSeed()
+	in.stopBootstrapRegistry()
 	return declaration, err
 }
 
-func (in processes) ready(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, readyWait)
+func (in processFoundation) waitReady(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
-	postgres, err := in.postgres()
+	postgres, err := in.postgresConfig()
 	if err != nil {
 		return err
 	}
 	if err := postgres.WaitReady(ctx); err != nil {
-		return fmt.Errorf("PostgreSQL: %w", err)
+		return fmt.Errorf("wait for PostgreSQL: %w", err)
 	}
-	broker, err := in.broker()
+	broker, err := in.brokerConfig()
 	if err != nil {
 		return err
 	}
 	if err := broker.WaitReady(ctx); err != nil {
-		return fmt.Errorf("broker: %w", err)
+		return fmt.Errorf("wait for broker: %w", err)
 	}
 	if err := in.waitRegistry(ctx); err != nil {
-		return fmt.Errorf("registry: %w", err)
+		return fmt.Errorf("wait for registry: %w", err)
 	}
 	return Renew(ctx, in.Dir, time.Now(), in.Out)
 }
 
-func (in processes) known(ctx context.Context) (known, error) {
-	resources, err := in.resources(ctx)
+func (in processFoundation) databaseRecords(ctx context.Context) (foundationRecords, error) {
+	resources, err := in.prepareServices(ctx)
 	if err != nil {
-		return known{}, err
+		return foundationRecords{}, err
 	}
 	fingerprint, err := in.fingerprint(registryServer)
-	return known{
-		resources: resources, registry: inventory.Registry{URL: in.store(), CA: string(in.keys.caPEM), Fingerprint: fingerprint},
+	return foundationRecords{
+		resources: resources, registry: inventory.Registry{URL: in.registryURL(), CA: string(in.keys.caPEM), Fingerprint: fingerprint},
 	}, err
 }
 
-// resources lays out the three servers and says how each is run, as resources of a declaration
-// like any other.
-func (in processes) resources(ctx context.Context) ([]schema.Resource, error) {
-	postgres, err := in.postgres()
+// prepareServices initialises the servers' directories and returns the service resources that run them.
+func (in processFoundation) prepareServices(ctx context.Context) ([]schema.Resource, error) {
+	postgres, err := in.postgresConfig()
 	if err != nil {
 		return nil, err
 	}
 	if err := postgres.Init(ctx); err != nil {
-		return nil, fmt.Errorf("PostgreSQL: %w", err)
+		return nil, fmt.Errorf("set up PostgreSQL: %w", err)
 	}
 	postgresCommand, err := postgres.Command()
 	if err != nil {
-		return nil, fmt.Errorf("PostgreSQL: %w", err)
+		return nil, fmt.Errorf("set up PostgreSQL: %w", err)
 	}
-	broker, err := in.broker()
+	broker, err := in.brokerConfig()
 	if err != nil {
 		return nil, err
 	}
 	if err := broker.Init(ctx); err != nil {
-		return nil, fmt.Errorf("broker: %w", err)
+		return nil, fmt.Errorf("set up broker: %w", err)
 	}
 	brokerCommand, err := broker.Command()
 	if err != nil {
-		return nil, fmt.Errorf("broker: %w", err)
+		return nil, fmt.Errorf("set up broker: %w", err)
 	}
 	registryCommand, err := in.registryCommand()
 	if err != nil {
-		return nil, fmt.Errorf("registry: %w", err)
+		return nil, fmt.Errorf("set up registry: %w", err)
 	}
 	return []schema.Resource{
-		service("registry", registryCommand, in.ports.Registry),
-		service("postgres", postgresCommand, in.ports.Postgres),
-		service("broker", brokerCommand, in.ports.Broker),
-		service("certificates", in.renewalCommand(), 0),
+		serviceResource("registry", registryCommand, in.ports.Registry),
+		serviceResource("postgres", postgresCommand, in.ports.Postgres),
+		serviceResource("broker", brokerCommand, in.ports.Broker),
+		serviceResource("certificates", in.renewalCommand(), 0),
 	}, nil
 }
 
-// service is a program of the foundation; with port 0 it listens nowhere.
-func service(id string, command foundation.Command, port int) schema.Resource {
+// serviceResource returns a foundation service that runs command. Port 0 means no health check.
+func serviceResource(id string, command foundation.Command, port int) schema.Resource {
 	env := map[string]string{}
 	for _, pair := range command.Env {
 		key, value, _ := strings.Cut(pair, "=")
@@ -161,32 +160,32 @@ func service(id string, command foundation.Command, port int) schema.Resource {
 	return resource
 }
 
-// registryCommand runs mesh-registry: as the installer's own, and as the foundation's of processes.
+// registryCommand returns the mesh-registry command for the bootstrap registry and for a process foundation.
 func (in *Installer) registryCommand() (foundation.Command, error) {
 	l := in.layout()
-	if _, _, err := in.keys.certificate(l, "registry", in.hosts()...); err != nil {
+	if _, _, err := in.keys.ensureCertificate(l, "registry", in.listenIPs()...); err != nil {
 		return foundation.Command{}, err
 	}
 	public, err := publicPEM(in.keys.registry)
 	if err != nil {
 		return foundation.Command{}, err
 	}
-	if err := writeFile(l.keys("registry-public.pem"), public, 0o600); err != nil {
+	if err := writeFile(l.keyFile("registry-public.pem"), public, 0o600); err != nil {
 		return foundation.Command{}, err
 	}
 	args := []string{
-		"--dir", in.registryDirectory(), "--certificate", l.keys("registry.pem"), "--key", l.keys("registry-key.pem"),
-		"--token-key", l.keys("registry-public.pem"),
+		"--dir", in.registryDirectory(), "--certificate", l.keyFile("registry.pem"), "--key", l.keyFile("registry-key.pem"),
+		"--token-key", l.keyFile("registry-public.pem"),
 	}
-	for _, address := range in.listen(in.ports.Registry) {
+	for _, address := range in.listenAddresses(in.ports.Registry) {
 		args = append(args, "--listen", address)
 	}
-	return foundation.Command{Exec: l.program("mesh-registry"), Args: args, Dir: l.dir}, nil
+	return foundation.Command{Exec: l.programFile("mesh-registry"), Args: args, Dir: l.dir}, nil
 }
 
 func (in *Installer) registryDirectory() string {
 	if in.Foundation == FoundationContainers {
-		return in.layout().machine("/var/lib/mesh/registry") // as the module declares it
+		return in.layout().nodePath("/var/lib/mesh/registry") // the registry module's data directory
 	}
 	return in.layout().path("registry")
 }

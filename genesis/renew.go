@@ -13,45 +13,44 @@ import (
 	"github.com/mesh-control/mesh/internal/pki"
 )
 
-// renewEvery is the pause between two looks at the certificates. There are months for it.
-const renewEvery = 6 * time.Hour
+// renewInterval is the time between certificate checks. Renewal becomes due months before expiry.
+const renewInterval = 6 * time.Hour
 
-// Renew gives the foundation's servers new certificates once they are due, over the keys that
-// they have, and says on out which. Nothing is interrupted, and whoever was told a pin goes on
-// with it. The controller renews its own.
+// Renew renews the foundation's certificates that are due, and reports each on out. It reuses the keys, so
+// pinned fingerprints stay valid, and it interrupts no connection. The controller renews its own certificate.
 func Renew(ctx context.Context, dir string, now time.Time, out io.Writer) error {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
 		return err
 	}
 	l := layout{dir}
-	if !exists(l.keys("ca.pem")) {
+	if !exists(l.keyFile("ca.pem")) {
 		return fmt.Errorf("renew certificates: there is no installation in %s", dir)
 	}
-	ca, err := renewAuthority(l, now)
+	ca, err := renewCA(l, now)
 	if err != nil {
-		return fmt.Errorf("renew the authority's certificate: %w", err)
+		return fmt.Errorf("renew CA certificate: %w", err)
 	}
-	servers, err := servers(l)
+	servers, err := tlsServers(l)
 	if err != nil {
 		return fmt.Errorf("renew certificates: %w", err)
 	}
 	var problems []error
 	for _, server := range servers {
 		if !exists(server.file) {
-			continue // the installation was broken off before it
+			continue // the installation stopped before creating this server
 		}
-		ends, err := server.renew(ctx, l, ca, now)
+		expiry, err := server.renewIfDue(ctx, l, ca, now)
 		if err != nil {
-			problems = append(problems, fmt.Errorf("renew the certificate of the %s: %w", server.name, err))
-		} else if !ends.IsZero() {
-			fmt.Fprintf(out, "renewed the certificate of the %s, which now ends %s\n", server.name, ends.Format(time.DateOnly))
+			problems = append(problems, fmt.Errorf("renew %s certificate: %w", server.name, err))
+		} else if !expiry.IsZero() {
+			fmt.Fprintf(out, "renewed the %s certificate, valid until %s\n", server.name, expiry.Format(time.DateOnly))
 		}
 	}
 	return errors.Join(problems...)
 }
 
-// KeepRenewing calls [Renew] until ctx ends.
+// KeepRenewing calls [Renew] periodically until ctx is done.
 func KeepRenewing(ctx context.Context, dir string, out io.Writer) {
 	for ctx.Err() == nil {
 		if err := Renew(ctx, dir, time.Now(), out); err != nil && ctx.Err() == nil {
@@ -59,66 +58,66 @@ func KeepRenewing(ctx context.Context, dir string, out io.Writer) {
 		}
 		select {
 		case <-ctx.Done():
-		case <-time.After(renewEvery):
+		case <-time.After(renewInterval):
 		}
 	}
 }
 
-// server is one of the foundation that shows a certificate.
-type server struct {
-	name string
-	file string                              // what it shows
-	show func(context.Context, []byte) error // has it show another
+// tlsServer is a foundation server that presents a certificate.
+type tlsServer struct {
+	name    string
+	file    string                              // the certificate file that the server reads
+	install func(context.Context, []byte) error // makes the server present a new chain
 }
 
-func servers(l layout) ([]server, error) {
+func tlsServers(l layout) ([]tlsServer, error) {
 	p, err := readPorts(l)
 	if err != nil {
 		return nil, err
 	}
-	broker, postgres := brokerOf(l, p), postgresOf(l)
-	return []server{
-		// The registry looks at the file for each connection.
-		{"registry", l.keys("registry.pem"), func(context.Context, []byte) error { return nil }},
+	broker, postgres := baseBrokerConfig(l, p), basePostgresConfig(l)
+	return []tlsServer{
+		// The registry checks the file on every connection, so it needs no reload.
+		{"registry", l.keyFile("registry.pem"), func(context.Context, []byte) error { return nil }},
 		{"broker", filepath.Join(broker.Dir, "server.crt"), broker.ShowCertificate},
 		{"postgres", filepath.Join(postgres.Dir, "data", "server.crt"), func(_ context.Context, chain []byte) error { return postgres.ShowCertificate(chain) }},
 	}, nil
 }
 
-// renew renews a certificate that is due, and gives its new end. What is kept beside the keys is
-// written first: a server that does not show it yet is given it the next time.
-func (s server) renew(ctx context.Context, l layout, ca *pki.CA, now time.Time) (ends time.Time, err error) {
-	kept := l.keys(s.name + ".pem")
-	chain, err := os.ReadFile(kept)
+// renewIfDue renews the server's certificate if it is due, and returns the new expiry or the zero time. It
+// updates the copy in the key directory first, so that the next call retries a failed install.
+func (s tlsServer) renewIfDue(ctx context.Context, l layout, ca *pki.CA, now time.Time) (expiry time.Time, err error) {
+	stored := l.keyFile(s.name + ".pem")
+	chain, err := os.ReadFile(stored)
 	if err != nil {
-		return ends, err
+		return expiry, err
 	}
 	cert, err := pki.ParseCertificate(chain)
 	if err != nil {
-		return ends, err
+		return expiry, err
 	}
 	if pki.RenewalDue(cert, now) {
 		if chain, err = ca.Renew(cert, now); err != nil {
-			return ends, err
+			return expiry, err
 		}
-		if err := writeFile(kept, chain, 0o600); err != nil {
-			return ends, err
+		if err := writeFile(stored, chain, 0o600); err != nil {
+			return expiry, err
 		}
 		if cert, err = pki.ParseCertificate(chain); err != nil {
-			return ends, err
+			return expiry, err
 		}
-		ends = cert.NotAfter
+		expiry = cert.NotAfter
 	}
-	shown, err := os.ReadFile(s.file)
-	if err != nil || string(shown) == string(chain) {
-		return ends, err
+	served, err := os.ReadFile(s.file)
+	if err != nil || string(served) == string(chain) {
+		return expiry, err
 	}
-	return cert.NotAfter, s.show(ctx, chain)
+	return cert.NotAfter, s.install(ctx, chain)
 }
 
-func renewAuthority(l layout, now time.Time) (*pki.CA, error) {
+func renewCA(l layout, now time.Time) (*pki.CA, error) {
 	k := &keys{}
-	if err := k.readAuthority(l); err != nil {
+	if err := k.loadCA(l); err != nil {
 		return nil, err
 	}
 	ca, err := k.ca.Renewed(now)
@@ -129,11 +128,11 @@ func renewAuthority(l layout, now time.Time) (*pki.CA, error) {
 	if err != nil {
 		return nil, err
 	}
-	return ca, writeFile(l.keys("ca.pem"), cert, 0o600)
+	return ca, writeFile(l.keyFile("ca.pem"), cert, 0o600)
 }
 
-// renewalCommand is the service that keeps the foundation's certificates from ending.
+// renewalCommand returns the command of the service that renews the foundation's certificates.
 func (in *Installer) renewalCommand() foundation.Command {
 	l := in.layout()
-	return foundation.Command{Exec: l.program("mesh-genesis"), Args: []string{"renew", "--keep", "--dir", l.dir}, Dir: l.dir}
+	return foundation.Command{Exec: l.programFile("mesh-genesis"), Args: []string{"renew", "--keep", "--dir", l.dir}, Dir: l.dir}
 }

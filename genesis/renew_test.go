@@ -12,7 +12,7 @@ import (
 	"github.com/mesh-control/mesh/internal/pki"
 )
 
-func TestWhatTheFoundationShowsIsRenewedOverTheSameKeys(t *testing.T) {
+func TestRenewPreservesKeys(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	write := func(name string, text []byte) {
@@ -34,7 +34,7 @@ func TestWhatTheFoundationShowsIsRenewedOverTheSameKeys(t *testing.T) {
 		return text
 	}
 	if err := genesis.Renew(t.Context(), dir, time.Now(), t.Output()); err == nil || !strings.Contains(err.Error(), "no installation") {
-		t.Errorf("where nothing is installed it says %v", err)
+		t.Errorf("empty directory: err = %v, want no installation", err)
 	}
 	ca, err := pki.NewCA("mesh")
 	if err != nil {
@@ -47,9 +47,9 @@ func TestWhatTheFoundationShowsIsRenewedOverTheSameKeys(t *testing.T) {
 	write("genesis/keys/ca.pem", cert)
 	write("genesis/keys/ca-key.pem", key)
 	write("genesis/ports.json", []byte("{}"))
-	shown := map[string]string{"registry": "genesis/keys/registry.pem", "broker": "broker/server.crt", "postgres": "postgres/data/server.crt"}
+	servedFiles := map[string]string{"registry": "genesis/keys/registry.pem", "broker": "broker/server.crt", "postgres": "postgres/data/server.crt"}
 	pins := map[string]string{}
-	for name, file := range shown {
+	for name, file := range servedFiles {
 		chain, _, err := ca.Issue(name, []string{"127.0.0.1"})
 		if err != nil {
 			t.Fatal(err)
@@ -65,34 +65,35 @@ func TestWhatTheFoundationShowsIsRenewedOverTheSameKeys(t *testing.T) {
 		after   time.Duration
 		renewed int
 	}{{0, 0}, {year, 0}, {3 * year / 2, 3}, {3 * year / 2, 0}, {19 * year, 3}} {
-		var said bytes.Buffer
+		var output bytes.Buffer
 		now := time.Now().Add(step.after)
-		if err := genesis.Renew(t.Context(), dir, now, &said); err != nil {
+		if err := genesis.Renew(t.Context(), dir, now, &output); err != nil {
 			t.Fatal(err)
 		}
-		if renewed := strings.Count(said.String(), "renewed the certificate"); renewed != step.renewed {
-			t.Errorf("after %s %d are renewed, want %d: %s", step.after, renewed, step.renewed, &said)
+		if renewed := strings.Count(output.String(), "renewed the "); renewed != step.renewed {
+			t.Errorf("after %s: renewed %d certificates, want %d: %s", step.after, renewed, step.renewed, &output)
 		}
-		for name, file := range shown {
+		for name, file := range servedFiles {
 			cert, err := pki.ParseCertificate(read(file))
 			if err != nil {
 				t.Fatal(err)
 			}
 			if pki.Fingerprint(cert) != pins[name] || pki.EndsSoon(cert, now) {
-				t.Errorf("after %s the %s shows %s until %s, pinned as %s", step.after, name, pki.Fingerprint(cert), cert.NotAfter, pins[name])
+				t.Errorf("after %s: %s certificate has pin %s and expires %s, want pin %s and a distant expiry",
+					step.after, name, pki.Fingerprint(cert), cert.NotAfter, pins[name])
 			}
 		}
 	}
 	authority, err := pki.ParseCertificate(read("genesis/keys/ca.pem"))
 	if err != nil || pki.Fingerprint(authority) != pki.Fingerprint(ca.Cert) || !authority.NotAfter.After(ca.Cert.NotAfter) {
-		t.Errorf("the authority ends %s: %v", authority.NotAfter, err)
+		t.Errorf("CA expires %s, %v; want it renewed with the same key", authority.NotAfter, err)
 	}
-	// One that was not told, because it or this program ended in between, is told the next time.
-	write("broker/server.crt", []byte("what it showed before"))
+	// If an earlier run was interrupted before it updated the server, the next run does so.
+	write("broker/server.crt", []byte("old certificate"))
 	if err := genesis.Renew(t.Context(), dir, time.Now().Add(19*year), t.Output()); err != nil {
 		t.Fatal(err)
 	}
 	if !bytes.Equal(read("broker/server.crt"), read("genesis/keys/broker.pem")) {
-		t.Error("the broker goes on with the certificate before")
+		t.Error("the broker still has the old certificate")
 	}
 }

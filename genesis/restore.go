@@ -17,53 +17,54 @@ import (
 	"github.com/mesh-control/mesh/reconcile/backup/archive"
 )
 
-// Restorer raises a mesh again on a bare machine, from a backup and its key alone.
+// Restorer restores a mesh on a bare machine. It needs only a backup and its key.
 type Restorer struct {
-	Installer // Mesh, Node and, unless it is given, Address are the backup's
+	Installer // Mesh, Node and the default Address come from the backup
 	File      string
 	Key       archive.Key
 
-	backup archive.Summary
-	kept   backup.Installation
-	begun  restoration
+	backup       archive.Summary
+	installation backup.Installation
+	state        restoreState
 }
 
-// restoration is what a restore that was broken off goes on with.
-type restoration struct {
-	Backup string `json:"backup"` // its id
+// restoreState is stored on disk so that an interrupted restore can resume.
+type restoreState struct {
+	Backup string `json:"backup"` // backup ID
 	Epoch  int64  `json:"epoch"`
 }
 
-// Restore reads the whole file before it touches anything. Then it runs every phase; it may be run
-// again after any end, with the same file.
+// Restore verifies the whole backup before it changes anything, then runs the restore phases. It is safe to
+// run again with the same file after a failure or interruption.
 func (r *Restorer) Restore(ctx context.Context) error {
-	if err := r.locate(); err != nil {
+	if err := r.resolveDir(); err != nil {
 		return err
 	}
 	started := time.Now()
-	if err := r.check(ctx); err != nil {
+	if err := r.checkBackupAndTarget(ctx); err != nil {
 		return err
 	}
-	fmt.Fprintf(r.Out, "      backup      %7.1fs  mesh %s as it was %s, whole\n", time.Since(started).Seconds(), r.backup.Mesh, r.backup.Made.UTC().Format(time.RFC3339))
+	fmt.Fprintf(r.Out, "      backup      %7.1fs  verified: mesh %s as of %s\n",
+		time.Since(started).Seconds(), r.backup.Mesh, r.backup.Made.UTC().Format(time.RFC3339))
 	r.Mesh, r.Node = r.backup.Mesh, r.backup.Node
-	r.Foundation = cmp.Or(string(r.kept.Files["genesis/foundation"]), FoundationProcesses)
-	if r.Address == "" && local(r.backup.Address) {
+	r.Foundation = cmp.Or(string(r.installation.Files["genesis/foundation"]), FoundationProcesses)
+	if r.Address == "" && isLocalAddress(r.backup.Address) {
 		r.Address = r.backup.Address
 	}
-	if err := r.mayBegin(ctx); err != nil {
+	if err := r.checkBeforeFirstRun(ctx); err != nil {
 		return err
 	}
-	end, err := r.begin(ctx)
+	unlock, err := r.startRun(ctx)
 	if err != nil {
 		return err
 	}
-	defer end()
-	if err := r.takeOver(); err != nil {
+	defer unlock()
+	if err := r.writeRestoreState(); err != nil {
 		return err
 	}
-	defer r.removeSeed()
+	defer r.stopBootstrapRegistry()
 	if err = r.runPhases(ctx, r.phases()); err == nil {
-		r.report()
+		r.printReport()
 		if err := r.reportMissing(ctx); err != nil {
 			fmt.Fprintf(r.Out, "warning: could not check for missing images (run mesh doctor): %v\n", err)
 		}
@@ -71,71 +72,73 @@ func (r *Restorer) Restore(ctx context.Context) error {
 	return err
 }
 
-// RestorePhases are the names of a restore's phases, in order.
+// RestorePhases returns the names of the restore phases, in order.
 func RestorePhases() []string { return phaseNames((&Restorer{}).phases()) }
 
-// phases are those after the file was read.
+// phases returns the phases that follow verification of the backup.
 func (r *Restorer) phases() []phase {
 	return []phase{
-		{"preflight", r.preflight},
-		{"keys", r.putKeys},
-		{"registry", r.raiseRegistry},
-		{"carry", r.carry},
-		{"modules", r.fillRegistry},
+		{"preflight", r.runPreflight},
+		{"keys", r.restoreKeys},
+		{"registry", r.ensureRegistry},
+		{"carry", r.importCarried},
+		{"modules", r.restoreArtifacts},
 		{"source", r.fetchSource},
-		{"foundation", r.raiseFoundation},
+		{"foundation", r.startFoundation},
 		{"database", r.loadDatabase},
-		{"hand-over", r.resume},
-		{"watch", r.watchSource},
+		{"hand-over", r.resumeControlPlane},
+		{"watch", r.awaitCatalogue},
 		{"builder", r.awaitBuilder},
-		{"proof", r.proveHeard},
+		{"proof", r.verifyAfterReport},
 	}
 }
 
-// check reads the file to its end, and looks whether there is room for what it has.
-func (r *Restorer) check(ctx context.Context) error {
-	err := r.read(func(file *os.File) error {
+// checkBackupAndTarget verifies the backup, and checks that the directory and the ports it needs are free.
+func (r *Restorer) checkBackupAndTarget(ctx context.Context) error {
+	err := r.withBackupFile(func(file *os.File) error {
 		var err error
-		r.backup, err = archive.Verify(interruptible{ctx, file}, r.Key)
+		r.backup, err = archive.Verify(contextReader{ctx, file}, r.Key)
 		return err
 	})
 	if err == nil {
 		err = reconcile.CheckMigrations(r.backup)
 	}
 	if err == nil {
-		err = r.entries(func(entries *archive.Reader) error {
+		err = r.withArchive(func(entries *archive.Reader) error {
 			name, _, err := entries.Next()
 			if err != nil || name != archive.InstallationName {
-				return errors.Join(errors.New("it has nothing of the first machine"), err)
+				return errors.Join(errors.New("backup is missing the installation's keys and configuration"), err)
 			}
-			return entries.JSON(&r.kept)
+			return entries.JSON(&r.installation)
 		})
 	}
 	if err != nil {
-		return fmt.Errorf("%s: %w; nothing was touched", r.File, err)
+		return fmt.Errorf("%s: %w; nothing was changed", r.File, err)
 	}
-	if err := files.ReadJSON(r.restoration(), &r.begun); err == nil && r.begun.Backup == r.backup.ID {
+	if err := files.ReadJSON(r.restoreStateFile(), &r.state); err == nil && r.state.Backup == r.backup.ID {
 		return nil
 	}
-	// A journal alone is of a run that was broken off before it noted what it does.
-	for _, name := range append([]string{"genesis/restore.json", "genesis/ports.json", "genesis/keys", "programs"}, data...) {
+	// A journal alone is allowed: that run was interrupted before it wrote the restore state.
+	for _, name := range append([]string{"genesis/restore.json", "genesis/ports.json", "genesis/keys", "programs"}, dataPaths...) {
 		if exists(r.layout().path(name)) {
-			return fmt.Errorf("restore: %s is not empty: it has %s, of an installation or of what is left of one; name another --dir, or take it away with mesh-genesis uninstall. Nothing was touched", r.Dir, name)
+			return fmt.Errorf("restore: %s is not empty: it contains %s from another installation; "+
+				"choose another --dir, or run mesh-genesis uninstall. Nothing was changed", r.Dir, name)
 		}
 	}
-	for _, port := range r.portsBefore() {
-		if !free("127.0.0.1", port) {
-			return fmt.Errorf("restore: port %d, at which others know the mesh, is taken on this machine: end what listens there (ss -ltnp 'sport = :%d' names it). Nothing was touched", port, port)
+	for _, port := range r.backupPorts() {
+		if !isPortFree("127.0.0.1", port) {
+			return fmt.Errorf("restore: port %d, which the restored mesh needs, is in use: "+
+				"stop the process that ss -ltnp 'sport = :%d' shows. Nothing was changed", port, port)
 		}
 	}
-	r.begun = restoration{}
+	r.state = restoreState{}
 	return nil
 }
 
-// portsBefore are the ports of the installation that was backed up.
-func (r *Restorer) portsBefore() []int {
+// backupPorts returns the ports of the backed-up installation.
+func (r *Restorer) backupPorts() []int {
 	ports := map[string]int{}
-	_ = json.Unmarshal(r.kept.Files["genesis/ports.json"], &ports)
+	_ = json.Unmarshal(r.installation.Files["genesis/ports.json"], &ports)
 	var all []int
 	for _, port := range ports {
 		all = append(all, port)
@@ -144,38 +147,38 @@ func (r *Restorer) portsBefore() []int {
 	return all
 }
 
-// takeOver notes what is restored, and in which epoch, with the ports that it had.
-func (r *Restorer) takeOver() error {
-	if r.begun.Backup == "" {
-		r.begun = restoration{Backup: r.backup.ID, Epoch: reconcile.NextEpoch(r.backup, time.Now())}
-		if err := writeJSON(r.restoration(), r.begun); err != nil {
+// writeRestoreState records the backup ID and the new epoch, and restores the ports and foundation files.
+func (r *Restorer) writeRestoreState() error {
+	if r.state.Backup == "" {
+		r.state = restoreState{Backup: r.backup.ID, Epoch: reconcile.NextEpoch(r.backup, time.Now())}
+		if err := writeJSON(r.restoreStateFile(), r.state); err != nil {
 			return err
 		}
 	}
-	if exists(r.layout().ports()) {
+	if exists(r.layout().portsFile()) {
 		return nil
 	}
-	if foundation, ok := r.kept.Files["genesis/foundation"]; ok {
+	if foundation, ok := r.installation.Files["genesis/foundation"]; ok {
 		if err := writeFile(r.foundationFile(), foundation, 0o600); err != nil {
 			return err
 		}
 	}
-	return writeFile(r.layout().ports(), r.kept.Files["genesis/ports.json"], 0o600)
+	return writeFile(r.layout().portsFile(), r.installation.Files["genesis/ports.json"], 0o600)
 }
 
-// read opens the file.
-func (r *Restorer) read(with func(*os.File) error) error {
+// withBackupFile calls fn with the open backup file.
+func (r *Restorer) withBackupFile(fn func(*os.File) error) error {
 	file, err := os.Open(r.File)
 	if err != nil {
 		return err
 	}
 	defer file.Close()
-	return with(file)
+	return fn(file)
 }
 
-// entries reads the file after its summary.
-func (r *Restorer) entries(with func(*archive.Reader) error) error {
-	return r.read(func(file *os.File) error {
+// withArchive calls fn with an archive reader positioned after the summary.
+func (r *Restorer) withArchive(fn func(*archive.Reader) error) error {
+	return r.withBackupFile(func(file *os.File) error {
 		entries, err := archive.Open(file, r.Key)
 		if err != nil {
 			return err
@@ -185,22 +188,22 @@ func (r *Restorer) entries(with func(*archive.Reader) error) error {
 		if err != nil {
 			return err
 		}
-		if r.begun.Backup != "" && summary.ID != r.begun.Backup {
-			return errors.New("the file was replaced by another backup meanwhile")
+		if r.state.Backup != "" && summary.ID != r.state.Backup {
+			return errors.New("the backup file was replaced during the restore")
 		}
-		return with(entries)
+		return fn(entries)
 	})
 }
 
-// interruptible is a file whose reading ends with a context.
-type interruptible struct {
+// contextReader is a reader that fails once ctx is done.
+type contextReader struct {
 	ctx context.Context
 	io.Reader
 }
 
-func (i interruptible) Read(p []byte) (int, error) {
-	if err := i.ctx.Err(); err != nil {
+func (r contextReader) Read(p []byte) (int, error) {
+	if err := r.ctx.Err(); err != nil {
 		return 0, err
 	}
-	return i.Reader.Read(p)
+	return r.Reader.Read(p)
 }

@@ -21,67 +21,68 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func (r *Restorer) putKeys(ctx context.Context) (string, error) {
-	if err := r.putInstallation(r.kept); err != nil {
+func (r *Restorer) restoreKeys(ctx context.Context) (string, error) {
+	if err := r.writeInstallation(r.installation); err != nil {
 		return "", err
 	}
-	if _, err := r.makeKeys(ctx); err != nil {
+	if _, err := r.installKeysAndPrograms(ctx); err != nil {
 		return "", err
 	}
-	return "authority, declaration key, identity of node " + r.Node + ", operator credential (operator.json)", nil
+	return "CA, declaration key, identity of node " + r.Node + ", operator credential (operator.json)", nil
 }
 
 func (r *Restorer) loadDatabase(ctx context.Context) (string, error) {
-	if exists(r.adopted()) {
-		return "the mesh goes on with it", nil
+	if exists(r.handOverFile()) {
+		return "skipped: already restored", nil
 	}
 	if _, err := r.prepareDatabase(ctx); err != nil {
 		return "", err
 	}
-	// The host may have been told already what followed from it, and believes no other of its kind.
-	if resumed, err := reconcile.Resumed(ctx, r.databaseCredential(controllerRole, r.keys.controllerRole).URL, r.begun.Epoch); err != nil || resumed {
-		return "it was loaded, and the epoch has begun", err
+	// Do not load the backup again once the new epoch has started. The host may already have the epoch's
+	// first declaration, and would reject a different one with the same generation.
+	if resumed, err := reconcile.Resumed(ctx, r.databaseCredential(controllerRole, r.keys.controllerRole).URL, r.state.Epoch); err != nil || resumed {
+		return "skipped: already loaded", err
 	}
 	databases := reconcile.Databases{
 		Controller: r.databaseCredential(controllerRole, r.keys.controllerRole).URL,
 		Catalogue:  r.databaseCredential(catalogueRole, r.keys.catalogueRole).URL,
 		Superuser:  r.databaseURL("postgres", r.keys.superuser, databaseName),
 	}
-	err := r.entries(func(entries *archive.Reader) error {
+	err := r.withArchive(func(entries *archive.Reader) error {
 		return reconcile.LoadBackup(ctx, databases, r.backup, func(ctx context.Context, tx pgx.Tx) error {
 			if err := backup.Load(ctx, tx, entries); err != nil {
 				return err
 			}
-			return r.moveRepositories(ctx, tx)
+			return r.rewriteRepositoryURLs(ctx, tx)
 		})
 	})
 	return fmt.Sprintf("%d nodes, %d modules", len(r.backup.Nodes), len(r.backup.Held)+len(r.backup.Rebuilt)+len(r.backup.Included)), err
 }
 
-// moveRepositories gives the repositories that the first machine serves their address of now.
-func (r *Restorer) moveRepositories(ctx context.Context, tx pgx.Tx) error {
-	_, err := tx.Exec(ctx, `UPDATE catalogue.repositories SET url = $2 || substr(url, length($1) + 1) WHERE starts_with(url, $1)`, r.gitURLBefore()+"/", r.gitURL()+"/")
+// rewriteRepositoryURLs points the repositories served by the original machine at this machine's address.
+func (r *Restorer) rewriteRepositoryURLs(ctx context.Context, tx pgx.Tx) error {
+	_, err := tx.Exec(ctx, `UPDATE catalogue.repositories SET url = $2 || substr(url, length($1) + 1) WHERE starts_with(url, $1)`, r.oldGitURL()+"/", r.gitURL()+"/")
 	if err != nil {
-		return fmt.Errorf("move repositories: %w", err)
+		return fmt.Errorf("update repository URLs: %w", err)
 	}
 	return nil
 }
 
-func (r *Restorer) gitURLBefore() string {
+func (r *Restorer) oldGitURL() string {
 	return "http://" + net.JoinHostPort(r.backup.Address, strconv.Itoa(r.ports.Git))
 }
 
-func (r *Restorer) fillRegistry(ctx context.Context) (string, error) {
-	if exists(r.adopted()) {
-		return "the mesh goes on with it", nil
+func (r *Restorer) restoreArtifacts(ctx context.Context) (string, error) {
+	if exists(r.handOverFile()) {
+		return "skipped: already restored", nil
 	}
 	client, err := r.registryClient()
 	if err != nil {
 		return "", err
 	}
 	defer client.Close()
-	defer os.Remove(r.spooled())
-	err = r.entries(func(entries *archive.Reader) error { return backup.Artifacts(ctx, entries, client, r.spool) })
+	defer os.Remove(r.spoolFile())
+	err = r.withArchive(func(entries *archive.Reader) error { return backup.Artifacts(ctx, entries, client, r.spoolBlob) })
 	if err != nil {
 		return "", err
 	}
@@ -108,11 +109,11 @@ func (r *Restorer) fillRegistry(ctx context.Context) (string, error) {
 	return strings.Join(names, ", "), nil
 }
 
-func (r *Restorer) spooled() string { return filepath.Join(r.layout().temporary(), "blob") }
+func (r *Restorer) spoolFile() string { return filepath.Join(r.layout().tempDir(), "blob") }
 
-// spool keeps what a registry may ask for twice.
-func (r *Restorer) spool(content io.Reader) (func() (io.ReadCloser, error), error) {
-	name := r.spooled()
+// spoolBlob writes content to a temporary file, because an upload may have to read it twice.
+func (r *Restorer) spoolBlob(content io.Reader) (func() (io.ReadCloser, error), error) {
+	name := r.spoolFile()
 	file, err := os.OpenFile(name, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
 	if err != nil {
 		return nil, err
@@ -121,9 +122,9 @@ func (r *Restorer) spool(content io.Reader) (func() (io.ReadCloser, error), erro
 	return func() (io.ReadCloser, error) { return os.Open(name) }, errors.Join(err, file.Close())
 }
 
-// resume begins the epoch, and gives the host the control plane.
-func (r *Restorer) resume(ctx context.Context) (string, error) {
-	if !exists(r.adopted()) {
+// resumeControlPlane starts the new epoch and applies the control plane's declaration.
+func (r *Restorer) resumeControlPlane(ctx context.Context) (string, error) {
+	if !exists(r.handOverFile()) {
 		input, err := r.resumeInput(ctx)
 		if err != nil {
 			return "", err
@@ -132,7 +133,7 @@ func (r *Restorer) resume(ctx context.Context) (string, error) {
 		if err != nil {
 			return "", err
 		}
-		if err := r.begins(ctx, first); err != nil {
+		if err := r.applyFirstDeclaration(ctx, first); err != nil {
 			return "", err
 		}
 	}
@@ -140,49 +141,50 @@ func (r *Restorer) resume(ctx context.Context) (string, error) {
 }
 
 func (r *Restorer) resumeInput(ctx context.Context) (reconcile.ResumeInput, error) {
-	input := reconcile.ResumeInput{Backup: r.backup, Epoch: r.begun.Epoch, Address: r.Address}
+	input := reconcile.ResumeInput{Backup: r.backup, Epoch: r.state.Epoch, Address: r.Address}
 	var err error
 	if input.Config, err = r.controllerConfig(); err != nil {
 		return input, err
 	}
-	ground, err := r.ground().known(ctx)
+	records, err := r.foundationBackend().databaseRecords(ctx)
 	if err != nil {
 		return input, err
 	}
-	input.Foundation, input.Registry = ground.resources, ground.registry
-	input.Settings = r.settings()
-	input.Given, err = r.given(input.Config)
-	input.Given = append(input.Given, ground.given...)
+	input.Foundation, input.Registry = records.resources, records.registry
+	input.Settings = r.machineSettings()
+	input.Given, err = r.controlPlaneSecrets(input.Config)
+	input.Given = append(input.Given, records.secrets...)
 	return input, err
 }
 
-// awaitBuilder waits until the builder that was declared with the rest takes work.
+// awaitBuilder waits for the restored builder to connect, if the node had one.
 func (r *Restorer) awaitBuilder(ctx context.Context) (string, error) {
 	if !slices.ContainsFunc(r.backup.Held, func(m archive.Module) bool { return m.Module == builderModule }) {
-		return "none was on " + r.Node, nil
+		return "skipped: no builder was assigned to " + r.Node, nil
 	}
-	client := r.client()
+	client := r.apiClient()
 	defer client.Close()
-	ctx, cancel := context.WithTimeout(ctx, answerWait)
+	ctx, cancel := context.WithTimeout(ctx, controllerTimeout)
 	defer cancel()
-	return r.takesWork(ctx, client)
+	return r.awaitBuilderConnected(ctx, client)
 }
 
-// proveHeard is the proof, once the restored mesh has heard what this machine runs: no backup says that.
-func (r *Restorer) proveHeard(ctx context.Context) (string, error) {
-	client := r.client()
+// verifyAfterReport waits for the host's report and then verifies the running images. A backup does not
+// record which resources are running.
+func (r *Restorer) verifyAfterReport(ctx context.Context) (string, error) {
+	client := r.apiClient()
 	defer client.Close()
-	waiting, cancel := context.WithTimeout(ctx, answerWait)
+	waitCtx, cancel := context.WithTimeout(ctx, controllerTimeout)
 	defer cancel()
-	_, err := until(waiting, func() (string, error) {
-		shown, err := api.NodeShow.Do(waiting, client, api.NodeRef{Node: r.Node})
+	_, err := retry(waitCtx, func() (string, error) {
+		shown, err := api.NodeShow.Do(waitCtx, client, api.NodeRef{Node: r.Node})
 		if err == nil && (len(shown.Resources) == 0 || shown.Node.State == api.NodePushed) {
-			err = fmt.Errorf("the host of %s has not said yet what runs there", r.Node)
+			err = fmt.Errorf("node %s has not reported its resources yet", r.Node)
 		}
 		return "", err
 	})
 	if err != nil {
 		return "", err
 	}
-	return r.prove(ctx)
+	return r.verifyImages(ctx)
 }

@@ -13,40 +13,41 @@ import (
 	"github.com/mesh-control/mesh/reconcile/backup/archive"
 )
 
-// report says what is there again and what is not, with what brings it.
-func (r *Restorer) report() {
-	say := func(format string, arguments ...any) { fmt.Fprintf(r.Out, format+"\n", arguments...) }
-	say("\nmesh %s goes on at %s, as it was %s", r.Mesh, r.controllerURL(), r.backup.Made.UTC().Format(time.RFC3339))
-	say("restored  database, keys, identity of %s; %s", r.Node, strings.Join(names(r.backup.Held), ", "))
+// printReport lists the restored data and the steps that remain for the operator.
+func (r *Restorer) printReport() {
+	printf := func(format string, arguments ...any) { fmt.Fprintf(r.Out, format+"\n", arguments...) }
+	printf("\nmesh %s is running at %s, restored to %s", r.Mesh, r.controllerURL(), r.backup.Made.UTC().Format(time.RFC3339))
+	printf("restored  database, keys, identity of %s; %s", r.Node, strings.Join(moduleNames(r.backup.Held), ", "))
 	if len(r.backup.Rebuilt) > 0 {
-		say("rebuild   %s: mesh build --behind, then mesh push --behind", strings.Join(names(r.backup.Rebuilt), ", "))
+		printf("rebuild   %s: mesh build --behind, then mesh push --behind", strings.Join(moduleNames(r.backup.Rebuilt), ", "))
 	}
 	if len(r.backup.Included) > 0 {
-		say("images    %s: restored; mesh push --behind starts them", strings.Join(names(r.backup.Included), ", "))
+		printf("images    %s: restored; mesh push --behind starts them", strings.Join(moduleNames(r.backup.Included), ", "))
 	}
 	served := map[string]bool{}
 	for _, m := range slices.Concat(r.backup.Rebuilt, r.backup.Included) {
-		if rest, ok := strings.CutPrefix(m.Repository, r.gitURLBefore()+"/"); ok && rest != "mesh.git" {
+		if rest, ok := strings.CutPrefix(m.Repository, r.oldGitURL()+"/"); ok && rest != "mesh.git" {
 			served[rest] = true
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(served)) {
-		say("push      the repository %s was on the machine that is gone: put a clone in %s (git clone --bare)", name, r.layout().machine(repositories))
+		printf("push      repository %s was hosted on the old machine: put a clone in %s (git clone --bare)", name, r.layout().nodePath(repositories))
 	}
 	if others := slices.DeleteFunc(slices.Clone(r.backup.Nodes), func(name string) bool { return name == r.Node }); len(others) > 0 {
 		if r.Address == r.backup.Address {
-			say("nodes     %s find the mesh by themselves, at the address it had, within a minute or two", strings.Join(others, ", "))
+			printf("nodes     %s will reconnect automatically within two minutes", strings.Join(others, ", "))
 		} else {
-			say("nodes     %s look for the mesh at %s, and it is at %s: give this machine the old address as well, or join each again (mesh node invite NODE --rejoin)",
+			printf("nodes     %s expect the mesh at %s, but it is now at %s: add the old address to this machine, "+
+				"or rejoin each node (mesh node invite NODE --rejoin)",
 				strings.Join(others, ", "), r.backup.Address, r.Address)
 		}
 	}
-	say("data      what modules kept on %s is not in a backup of the mesh", r.Node)
+	printf("data      module data on %s is not part of a mesh backup", r.Node)
 }
 
 // reportMissing lists the mapped images and pinned releases that were not restored.
 func (r *Restorer) reportMissing(ctx context.Context) error {
-	client := r.client()
+	client := r.apiClient()
 	defer client.Close()
 	if len(r.backup.Mappings) > 0 { // an older controller has neither this list nor the method
 		now, err := api.ImageMappings.Do(ctx, client, api.None{})
@@ -68,7 +69,7 @@ func (r *Restorer) reportMissing(ctx context.Context) error {
 	return err
 }
 
-func names(modules []archive.Module) []string {
+func moduleNames(modules []archive.Module) []string {
 	out := make([]string, len(modules))
 	for i, m := range modules {
 		out[i] = m.Module

@@ -17,20 +17,19 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// AssembleSource makes, in the bare repository, a commit in which every module of the mesh's
-// own checkout stands whole under modules/<name>.
+// AssembleSource commits a self-contained copy of each module of a Mesh checkout to the bare repository,
+// under modules/<name>, and returns the head commit.
 //
-// Everything a module has built is made from files under its own path, while controller,
-// catalogue and builder share one Go module. So a bundle whose path has no go.mod gets a copy
-// of the checkout's go.mod, go.sum and of exactly the packages its program is made of. A
-// module's tree then changes when, and only when, something it is built from does: the rule
-// that makes it behind stays the ordinary one. See docs/design/source-tree.md.
+// A module is built only from files under its own path, but the controller, catalogue and builder share one
+// Go module. So each Go bundle without a go.mod gets a copy of go.mod, go.sum and exactly the packages that
+// it imports. A module's tree then changes only when one of its inputs does, and the usual rule decides
+// whether it is behind. See docs/design/source-tree.md.
 //
-// Modules named in without are left out: a foundation of processes has no use for the modules
-// of its servers, whose images it may have no registry to borrow from.
+// Modules listed in without are omitted. A process foundation does not need its servers' modules, and their
+// base images may be unavailable.
 //
-// It answers the commit at the head. The same checkout gives the same tree, and no commit; into an
-// empty repository it gives the same commit everywhere, since that has the checkout's own time.
+// An unchanged checkout adds no commit. The first commit is reproducible, because it uses the checkout's
+// commit time.
 func AssembleSource(ctx context.Context, checkout, bare string, without ...string) (string, error) {
 	bare, err := filepath.Abs(bare)
 	if err != nil {
@@ -43,7 +42,7 @@ func AssembleSource(ctx context.Context, checkout, bare string, without ...strin
 	defer os.RemoveAll(work)
 	entries, err := os.ReadDir(filepath.Join(checkout, "modules"))
 	if err != nil {
-		return "", fmt.Errorf("assemble source: %s is no checkout of the mesh: %w", checkout, err)
+		return "", fmt.Errorf("assemble source: %s is not a Mesh checkout: %w", checkout, err)
 	}
 	var programs []program
 	for _, entry := range entries {
@@ -62,15 +61,16 @@ func AssembleSource(ctx context.Context, checkout, bare string, without ...strin
 	}
 	when, err := runGit(ctx, checkout, "log", "-1", "--format=%cI")
 	if err != nil {
-		when = time.Now().Format(time.RFC3339) // an unpacked archive
+		when = time.Now().Format(time.RFC3339) // not a Git checkout, such as an unpacked archive
 	}
 	return commitTree(ctx, work, bare, when)
 }
 
-// program is a package of the checkout, such as ./cmd/x, and where what it is compiled from goes.
+// program is a main package, such as ./cmd/x, and the directory that its sources are copied to.
 type program struct{ name, to string }
 
-// assembleModule copies a module's own folder, and gives the programs of the checkout that it has.
+// assembleModule copies a module's directory, and returns the programs whose sources must still be copied
+// into it.
 func assembleModule(checkout, dir, work string) ([]program, error) {
 	if err := copyTree(filepath.Join(checkout, dir), filepath.Join(work, dir)); err != nil {
 		return nil, err
@@ -93,15 +93,15 @@ func assembleModule(checkout, dir, work string) ([]program, error) {
 	return programs, nil
 }
 
-// listed is a package as go list has it.
-type listed struct {
+// goPackage is one package in the output of go list -json.
+type goPackage struct {
 	ImportPath, Dir           string
 	GoFiles, EmbedFiles, Deps []string
 	Module                    *struct{ Main bool }
 }
 
-// copyPrograms copies what each program is compiled from. Go is asked once, which takes it as long as for
-// one of them.
+// copyPrograms copies the source files of each program. It runs go list once for all programs, which is as
+// fast as for one.
 func copyPrograms(ctx context.Context, checkout string, programs []program) error {
 	if len(programs) == 0 {
 		return nil
@@ -139,8 +139,8 @@ func copyPrograms(ctx context.Context, checkout string, programs []program) erro
 	return nil
 }
 
-// listPackages gives the packages of the checkout that programs are made of, by import path.
-func listPackages(ctx context.Context, checkout string, programs []program) (map[string]listed, error) {
+// listPackages returns the checkout's packages that the programs depend on, by import path.
+func listPackages(ctx context.Context, checkout string, programs []program) (map[string]goPackage, error) {
 	args := []string{"list", "-deps", "-json=ImportPath,Dir,GoFiles,EmbedFiles,Deps,Module"}
 	for _, program := range programs {
 		args = append(args, program.name)
@@ -154,9 +154,9 @@ func listPackages(ctx context.Context, checkout string, programs []program) (map
 	if err != nil {
 		return nil, fmt.Errorf("go %s: %w: %s", strings.Join(args, " "), err, strings.TrimSpace(stderr.String()))
 	}
-	packages := map[string]listed{}
+	packages := map[string]goPackage{}
 	for decoder := json.NewDecoder(bytes.NewReader(out)); decoder.More(); {
-		var found listed
+		var found goPackage
 		if err := decoder.Decode(&found); err != nil {
 			return nil, err
 		}
@@ -179,11 +179,12 @@ func relativeTo(file string, roots ...string) (string, error) {
 			return relative, nil
 		}
 	}
-	return "", fmt.Errorf("%s lies outside the checkout", file)
+	return "", fmt.Errorf("%s is outside the checkout", file)
 }
 
-// eachFile gives every file beneath from its place beneath to, where the directories are made.
-func eachFile(from, to string, place func(path, target string, entry fs.DirEntry) error) error {
+// mirrorTree recreates the directories of from under to, and calls visit with each file's source and target
+// path.
+func mirrorTree(from, to string, visit func(path, target string, entry fs.DirEntry) error) error {
 	return filepath.WalkDir(from, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil {
 			return err
@@ -196,12 +197,12 @@ func eachFile(from, to string, place func(path, target string, entry fs.DirEntry
 		if entry.IsDir() {
 			return os.MkdirAll(target, 0o755)
 		}
-		return place(path, target, entry)
+		return visit(path, target, entry)
 	})
 }
 
 func copyTree(from, to string) error {
-	return eachFile(from, to, func(path, target string, entry fs.DirEntry) error {
+	return mirrorTree(from, to, func(path, target string, entry fs.DirEntry) error {
 		if entry.Type()&fs.ModeSymlink == 0 {
 			return copyFile(path, target)
 		}
@@ -232,8 +233,8 @@ func copyFile(from, to string) error {
 	return os.WriteFile(to, text, mode)
 }
 
-// commitTree makes work's files the tree of a commit at the head of main in bare. A new repository is there
-// with its commit or not at all: git takes half of one neither as its own nor as another's.
+// commitTree commits the files in work to main in bare. A new repository is created atomically, because git
+// can neither use nor reinitialise a partial one.
 func commitTree(ctx context.Context, work, bare, when string) (string, error) {
 	if exists(filepath.Join(bare, "HEAD")) {
 		return commitInto(ctx, work, bare, when)
@@ -254,19 +255,20 @@ func commitTree(ctx context.Context, work, bare, when string) (string, error) {
 
 func commitInto(ctx context.Context, work, bare, when string) (string, error) {
 	index := filepath.Join(work, ".index")
-	in := func(args ...string) (string, error) {
-		return gitEnv(ctx, []string{"GIT_DIR=" + bare, "GIT_WORK_TREE=" + work, "GIT_INDEX_FILE=" + index, "GIT_AUTHOR_DATE=" + when, "GIT_COMMITTER_DATE=" + when}, work, args...)
+	git := func(args ...string) (string, error) {
+		env := []string{"GIT_DIR=" + bare, "GIT_WORK_TREE=" + work, "GIT_INDEX_FILE=" + index, "GIT_AUTHOR_DATE=" + when, "GIT_COMMITTER_DATE=" + when}
+		return runGitWithEnv(ctx, env, work, args...)
 	}
-	if _, err := in("add", "--force", "--all", "modules"); err != nil {
+	if _, err := git("add", "--force", "--all", "modules"); err != nil {
 		return "", err
 	}
-	tree, err := in("write-tree")
+	tree, err := git("write-tree")
 	if err != nil {
 		return "", err
 	}
-	head, headErr := in("rev-parse", "--verify", "-q", "refs/heads/main^{commit}")
+	head, headErr := git("rev-parse", "--verify", "-q", "refs/heads/main^{commit}")
 	if headErr == nil {
-		if current, err := in("rev-parse", head+"^{tree}"); err == nil && current == tree {
+		if current, err := git("rev-parse", head+"^{tree}"); err == nil && current == tree {
 			return head, nil
 		}
 	}
@@ -274,20 +276,20 @@ func commitInto(ctx context.Context, work, bare, when string) (string, error) {
 	if headErr == nil {
 		args = append(args, "-p", head)
 	}
-	commit, err := in(args...)
+	commit, err := git(args...)
 	if err != nil {
 		return "", err
 	}
-	_, err = in("update-ref", "refs/heads/main", commit)
+	_, err = git("update-ref", "refs/heads/main", commit)
 	return commit, err
 }
 
 func runGit(ctx context.Context, dir string, args ...string) (string, error) {
-	return gitEnv(ctx, nil, dir, args...)
+	return runGitWithEnv(ctx, nil, dir, args...)
 }
 
-// gitEnv runs git away from the machine's and the user's configuration.
-func gitEnv(ctx context.Context, env []string, dir string, args ...string) (string, error) {
+// runGitWithEnv runs git with extra variables, ignoring the system and user configuration.
+func runGitWithEnv(ctx context.Context, env []string, dir string, args ...string) (string, error) {
 	command := exec.CommandContext(ctx, "git", args...)
 	command.Dir = dir
 	command.Env = append([]string{

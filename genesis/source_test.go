@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// Whoever is killed while the repository is made leaves none, and the next one makes it whole.
-func TestARepositoryIsThereWithItsCommitOrNotAtAll(t *testing.T) {
+// A run that is killed while it creates the repository leaves only a .part directory.
+func TestCommitTreeReplacesPartialRepository(t *testing.T) {
 	t.Parallel()
 	work, bare := t.TempDir(), filepath.Join(t.TempDir(), "mesh.git")
 	for name, text := range map[string]string{filepath.Join(work, "modules/a/module.json"): "{}", filepath.Join(bare+".part", "HEAD"): "ref: refs/he"} {
@@ -24,9 +24,9 @@ func TestARepositoryIsThereWithItsCommitOrNotAtAll(t *testing.T) {
 	}
 	head, err := runGit(t.Context(), bare, "rev-parse", "refs/heads/main")
 	if err != nil || head != commit || exists(bare+".part") {
-		t.Errorf("the head is %q, want %s, and half of one is left: %t; %v", head, commit, exists(bare+".part"), err)
+		t.Errorf("head = %q, want %s; .part exists = %t, want false; err = %v", head, commit, exists(bare+".part"), err)
 	}
 	if again, err := commitTree(t.Context(), work, bare, "2026-01-02T00:00:00Z"); err != nil || again != commit {
-		t.Errorf("the same tree once more is commit %s, want %s: %v", again, commit, err)
+		t.Errorf("unchanged tree: commit = %s, want %s; err = %v", again, commit, err)
 	}
 }

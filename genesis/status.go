@@ -16,11 +16,11 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// recall takes over what an earlier run was told, of which its directory is enough to know.
-func (in *Installer) recall() error {
+// loadSavedOptions sets Mesh, Node, Address and Engine from the existing host configuration.
+func (in *Installer) loadSavedOptions() error {
 	config, err := host.LoadConfig(in.hostLayout().ConfigFile())
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil // it was broken off before there was a host
+		return nil // the host has not been configured yet
 	}
 	if err != nil {
 		return err
@@ -29,7 +29,7 @@ func (in *Installer) recall() error {
 	return nil
 }
 
-// Status says how far the installation in dir is, what of it runs, where things are and what comes next.
+// Status prints the progress of the installation in dir, its running services, its paths and the next step.
 func Status(ctx context.Context, dir string, out io.Writer) error {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
@@ -43,45 +43,45 @@ func Status(ctx context.Context, dir string, out io.Writer) error {
 	if len(journal) == 0 {
 		return fmt.Errorf("status: there is no installation in %s", dir)
 	}
-	if err := in.recall(); err != nil {
+	if err := in.loadSavedOptions(); err != nil {
 		return err
 	}
 	phases, verb := Phases(), "install"
-	if exists(in.restoration()) {
+	if exists(in.restoreStateFile()) {
 		phases = RestorePhases()
-		if !exists(in.adopted()) {
+		if !exists(in.handOverFile()) {
 			verb = "restore"
 		}
 	}
-	stages := stagesOf(phases, journal)
-	in.printStages(stages)
-	report, runs := hostReport(ctx, in.hostLayout())
-	in.printRunning(report, runs)
-	in.printPlaces()
-	fmt.Fprintln(out, "\nnext: "+in.next(verb, stages, report, runs))
+	statuses := phaseStatuses(phases, journal)
+	in.printPhases(statuses)
+	report, hostErr := hostReport(ctx, in.hostLayout())
+	in.printRunning(report, hostErr)
+	in.printLocations()
+	fmt.Fprintln(out, "\nnext: "+in.nextStep(verb, statuses, report, hostErr))
 	return nil
 }
 
-// stage is a phase as the journal last tells of it.
-type stage struct {
+// phaseStatus is the latest state of a phase in the journal.
+type phaseStatus struct {
 	name, state, note string
 	at                time.Time
 	took              time.Duration
 }
 
 const (
-	stageOpen   = "to do"
-	stageBroken = "broken off"
-	stageFailed = "failed"
-	stageDone   = "done"
+	phasePending     = "to do"
+	phaseInterrupted = "interrupted"
+	phaseFailed      = "failed"
+	phaseDone        = "done"
 )
 
-// stagesOf reads the last run from the journal: what came before it was done then, and is looked at
-// again by each.
-func stagesOf(phases []string, journal []entry) []stage {
-	var stages []stage
+// phaseStatuses returns the latest state of each phase. Every run repeats all phases, so older entries do not
+// matter.
+func phaseStatuses(phases []string, journal []journalEntry) []phaseStatus {
+	var statuses []phaseStatus
 	for _, name := range phases {
-		s := stage{name: name, state: stageOpen}
+		s := phaseStatus{name: name, state: phasePending}
 		for _, e := range journal {
 			if e.Phase != name || e.Module != "" {
 				continue
@@ -89,36 +89,36 @@ func stagesOf(phases []string, journal []entry) []stage {
 			s.at, s.took, s.note = e.At, time.Duration(e.Millis)*time.Millisecond, e.Note
 			switch {
 			case e.Begun:
-				s.state = stageBroken
+				s.state = phaseInterrupted
 			case e.Error != "":
-				s.state, s.note = stageFailed, e.Error
+				s.state, s.note = phaseFailed, e.Error
 			default:
-				s.state = stageDone
+				s.state = phaseDone
 			}
 		}
-		stages = append(stages, s)
+		statuses = append(statuses, s)
 	}
-	return stages
+	return statuses
 }
 
-func (in *Installer) printStages(stages []stage) {
+func (in *Installer) printPhases(statuses []phaseStatus) {
 	table := tabwriter.NewWriter(in.Out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "PHASE\tSTATE\tWHEN\tTOOK\tNOTE")
-	for _, s := range stages {
+	for _, s := range statuses {
 		when, took := "-", "-"
 		if !s.at.IsZero() {
 			when = s.at.Local().Format(time.DateTime)
 		}
-		if s.state == stageDone || s.state == stageFailed {
+		if s.state == phaseDone || s.state == phaseFailed {
 			took = fmt.Sprintf("%.1fs", s.took.Seconds())
 		}
 		note, _, _ := strings.Cut(s.note, "\n")
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", s.name, s.state, when, took, orNone(note))
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", s.name, s.state, when, took, dashIfEmpty(note))
 	}
 	_ = table.Flush()
 }
 
-func orNone(text string) string {
+func dashIfEmpty(text string) string {
 	if text == "" {
 		return "-"
 	}
@@ -128,10 +128,10 @@ func orNone(text string) string {
 func (in *Installer) printRunning(report schema.Report, err error) {
 	fmt.Fprintln(in.Out)
 	if err != nil {
-		fmt.Fprintln(in.Out, "no host answers; what it has started may run without it")
+		fmt.Fprintln(in.Out, "the host is not responding; its services may still be running")
 		return
 	}
-	fmt.Fprintf(in.Out, "node %s of mesh %s at %s, host %d runs\n", in.Node, in.Mesh, in.Address, host.Running(in.hostLayout()))
+	fmt.Fprintf(in.Out, "node %s of mesh %s at %s, host is running (process %d)\n", in.Node, in.Mesh, in.Address, host.Running(in.hostLayout()))
 	for _, r := range report.Resources {
 		if r.Type == schema.TypeService || r.Type == schema.TypeContainer {
 			fmt.Fprintln(in.Out, strings.TrimRight(fmt.Sprintf("  %-10s %-10s %-24s %s", r.Phase, r.Type, r.ID, r.Message), " "))
@@ -139,16 +139,20 @@ func (in *Installer) printRunning(report schema.Report, err error) {
 	}
 }
 
-// printPlaces says where things are, of those that are there.
-func (in *Installer) printPlaces() {
+// printLocations prints the controller's URL and those of the installation's paths that exist.
+func (in *Installer) printLocations() {
 	l := in.layout()
-	if p, err := readPorts(l); err == nil && exists(in.adopted()) {
+	if p, err := readPorts(l); err == nil && exists(in.handOverFile()) {
 		fmt.Fprintf(in.Out, "\nmesh          https://%s:%s\n", in.Address, strconv.Itoa(p.Controller))
 	} else {
 		fmt.Fprintln(in.Out)
 	}
 	for _, place := range [][2]string{
-		{"operator", l.operator()}, {"keys", l.keys("")}, {"node's files", l.node()}, {"host's log", in.hostLayout().LogFile()}, {"journal", l.journal()},
+		{"operator", l.operatorFile()},
+		{"keys", l.keyFile("")},
+		{"node's files", l.nodeRoot()},
+		{"host's log", in.hostLayout().LogFile()},
+		{"journal", l.journalFile()},
 	} {
 		if exists(place[1]) {
 			fmt.Fprintf(in.Out, "%-13s %s\n", place[0], place[1])
@@ -156,20 +160,20 @@ func (in *Installer) printPlaces() {
 	}
 }
 
-// next is what to do now; verb is the command that goes on with what was broken off.
-func (in *Installer) next(verb string, stages []stage, report schema.Report, notRunning error) string {
-	for _, s := range stages {
-		if s.state != stageDone {
-			return fmt.Sprintf("%s is %s; run mesh-genesis %s again as before, which goes on from there", s.name, s.state, verb)
+// nextStep returns advice for the operator. verb is the subcommand that resumes an interrupted run.
+func (in *Installer) nextStep(verb string, statuses []phaseStatus, report schema.Report, hostErr error) string {
+	for _, s := range statuses {
+		if s.state != phaseDone {
+			return fmt.Sprintf("phase %s is not done (%s); run mesh-genesis %s again with the same options to resume", s.name, s.state, verb)
 		}
 	}
-	if notRunning != nil {
-		return fmt.Sprintf("%s run --root %s --detach starts the host, and with it the mesh", in.layout().program("mesh-host"), in.layout().node())
+	if hostErr != nil {
+		return fmt.Sprintf("start the host and the mesh with: %s run --root %s --detach", in.layout().programFile("mesh-host"), in.layout().nodeRoot())
 	}
 	for _, r := range report.Resources {
 		if r.Message != "" {
-			return fmt.Sprintf("%s is %s; see %s, or run mesh-genesis install again as before", r.ID, r.Phase, in.hostLayout().LogFile())
+			return fmt.Sprintf("%s is %s; see %s, or run mesh-genesis install again", r.ID, r.Phase, in.hostLayout().LogFile())
 		}
 	}
-	return fmt.Sprintf("export MESH_CONTEXT=%s; mesh status", in.layout().operator())
+	return fmt.Sprintf("export MESH_CONTEXT=%s; mesh status", in.layout().operatorFile())
 }

@@ -6,41 +6,41 @@ import (
 	"time"
 )
 
-// restoring is a directory in which a restore was broken off in a phase.
-func restoring(t *testing.T, phase string) *Installer {
+// interruptedRestore returns an installation whose restore was interrupted in the given phase.
+func interruptedRestore(t *testing.T, phase string) *Installer {
 	t.Helper()
 	in := &Installer{Dir: t.TempDir(), Mesh: "gen", Node: "g1"}
-	if err := writeJSON(in.restoration(), restoration{Backup: "a"}); err != nil {
+	if err := writeJSON(in.restoreStateFile(), restoreState{Backup: "a"}); err != nil {
 		t.Fatal(err)
 	}
-	if err := in.record(entry{Phase: phase, Begun: true, At: time.Now()}); err != nil {
+	if err := in.appendJournal(journalEntry{Phase: phase, Begun: true, At: time.Now()}); err != nil {
 		t.Fatal(err)
 	}
 	return in
 }
 
-func TestStatusKnowsARestoreFromAnInstallation(t *testing.T) {
+func TestStatusShowsRestorePhases(t *testing.T) {
 	t.Parallel()
-	in := restoring(t, "preflight")
-	var said strings.Builder
-	if err := Status(t.Context(), in.Dir, &said); err != nil {
+	in := interruptedRestore(t, "preflight")
+	var output strings.Builder
+	if err := Status(t.Context(), in.Dir, &output); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"\nmodules ", "preflight is broken off; run mesh-genesis restore again"} {
-		if !strings.Contains(said.String(), want) {
-			t.Errorf("it does not say %q:\n%s", want, &said)
+	for _, want := range []string{"\nmodules ", "preflight is not done (interrupted); run mesh-genesis restore again"} {
+		if !strings.Contains(output.String(), want) {
+			t.Errorf("output does not contain %q:\n%s", want, &output)
 		}
 	}
-	if strings.Contains(said.String(), "init build") {
-		t.Errorf("a restore builds nothing:\n%s", &said)
+	if strings.Contains(output.String(), "init build") {
+		t.Errorf("output lists init build, which is not a restore phase:\n%s", &output)
 	}
 }
 
-// It would begin another mesh with the keys and the half-loaded database of the one that is restored.
-func TestInstallLeavesAMeshAloneThatIsBeingRestored(t *testing.T) {
+// Install would otherwise create a new mesh from the restored keys and a partly loaded database.
+func TestInstallRejectsUnfinishedRestore(t *testing.T) {
 	t.Parallel()
-	in := restoring(t, "database")
+	in := interruptedRestore(t, "database")
 	if err := in.Install(t.Context()); err == nil || !strings.Contains(err.Error(), "mesh-genesis restore again") {
-		t.Errorf("it says %v", err)
+		t.Errorf("err = %v, want advice to resume the restore", err)
 	}
 }

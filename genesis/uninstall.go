@@ -19,60 +19,61 @@ import (
 	"github.com/mesh-control/mesh/reconcile/host/systemd"
 )
 
-// ErrEngineGone says that containers or images are left in an engine that does not answer.
-var ErrEngineGone = errors.New("the engine does not answer")
+// ErrEngineGone means that containers or images could not be removed because the container engine is
+// unreachable.
+var ErrEngineGone = errors.New("the container engine is not responding")
 
-// Uninstall ends everything an installation under dir made and removes its files, however far it had
-// come. What it does not know (an engine's own data, a clone somebody commits in) stays. It may be run
-// again after any end, and finds nothing to do where nothing is.
+// Uninstall stops and removes the complete or partial installation in dir. It leaves files that it did not
+// create, such as an engine's data or a user's clone. It is idempotent, and can be run again after an
+// interruption.
 func Uninstall(ctx context.Context, dir string, out io.Writer) error {
 	return uninstall(ctx, dir, false, out)
 }
 
-// UninstallKeepingData is [Uninstall], and leaves the data of the mesh and of its modules, with the keys
-// to it: an installation into the same directory takes it up again.
+// UninstallKeepingData is like [Uninstall], but retains the keys and the data of the mesh and its modules. A
+// later installation in the same directory reuses them.
 func UninstallKeepingData(ctx context.Context, dir string, out io.Writer) error {
 	return uninstall(ctx, dir, true, out)
 }
 
-func uninstall(ctx context.Context, dir string, keep bool, out io.Writer) error {
+func uninstall(ctx context.Context, dir string, keepData bool, out io.Writer) error {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
 		return err
 	}
 	in := &Installer{Dir: dir, Out: out}
-	if !exists(in.layout().journal()) {
-		fmt.Fprintf(out, "there is no installation in %s; nothing is to be done\n", dir)
+	if !exists(in.layout().journalFile()) {
+		fmt.Fprintf(out, "there is no installation in %s; nothing to do\n", dir)
 		return nil
 	}
 	journal, err := readJournal(in.layout())
 	if err != nil {
 		return fmt.Errorf("uninstall: %w", err)
 	}
-	held, err := in.alone(ctx)
+	lockFile, err := in.lockInstallation(ctx)
 	if err != nil {
 		return fmt.Errorf("uninstall: %w", err)
 	}
-	defer held.Close()
-	// The phases backwards: what the host was handed, what it stands on, keys and files, the directory.
-	gone := in.dismantle(ctx, keep)
-	if gone != nil && !errors.Is(gone, ErrEngineGone) {
-		return fmt.Errorf("uninstall: %w", gone)
+	defer lockFile.Close()
+	// Undo the installation in reverse order: modules, foundation, keys and files, then the directory.
+	engineErr := in.tearDownNode(ctx, keepData)
+	if engineErr != nil && !errors.Is(engineErr, ErrEngineGone) {
+		return fmt.Errorf("uninstall: %w", engineErr)
 	}
-	if err := in.removeFiles(keep, gone != nil); err != nil {
+	if err := in.removeFiles(keepData, engineErr != nil); err != nil {
 		return fmt.Errorf("uninstall: %w", err)
 	}
-	if gone == nil && !keep {
+	if engineErr == nil && !keepData {
 		in.removeDirectories(journal)
 	}
-	return gone
+	return engineErr
 }
 
-// dismantle ends the host and all that it made, and takes what is its out of the engine.
-func (in *Installer) dismantle(ctx context.Context, keep bool) error {
+// tearDownNode stops the host and its resources, and removes the node's images and caches from the engine.
+func (in *Installer) tearDownNode(ctx context.Context, keepData bool) error {
 	layout := in.hostLayout()
 	if !exists(layout.ConfigFile()) {
-		return nil // there never was one
+		return nil // the host was never configured
 	}
 	config, err := host.LoadConfig(layout.ConfigFile())
 	if err != nil {
@@ -81,8 +82,8 @@ func (in *Installer) dismantle(ctx context.Context, keep bool) error {
 	if err := stopHost(ctx, layout); err != nil {
 		return err
 	}
-	address, gone := config.Engine, engineGone(ctx, config)
-	if gone != nil {
+	address, engineErr := config.Engine, requireEngine(ctx, config)
+	if engineErr != nil {
 		config.Engine = ""
 	}
 	h, err := host.Open(config, layout, slog.New(slog.DiscardHandler))
@@ -90,28 +91,28 @@ func (in *Installer) dismantle(ctx context.Context, keep bool) error {
 		return err
 	}
 	defer h.Close()
-	end := h.Destroy
-	if keep {
-		end = h.Dismantle
+	tearDown := h.Destroy
+	if keepData {
+		tearDown = h.Dismantle
 	}
-	if err := end(ctx); err != nil {
+	if err := tearDown(ctx); err != nil {
 		return err
 	}
-	if gone != nil {
-		fmt.Fprintln(in.Out, "ended the host and every service it made")
-		return gone
+	if engineErr != nil {
+		fmt.Fprintln(in.Out, "stopped the host and its services")
+		return engineErr
 	}
-	fmt.Fprintln(in.Out, "ended the host and every container and service it made")
+	fmt.Fprintln(in.Out, "stopped the host and its containers and services")
 	config.Engine = address
-	if err := clearPatiently(ctx, config); err != nil {
-		fmt.Fprintf(in.Out, "left in the engine at %s:\n%v\n", config.Engine, err)
+	if err := clearEngineWithRetry(ctx, config); err != nil {
+		fmt.Fprintf(in.Out, "could not remove from the engine at %s:\n%v\n", config.Engine, err)
 	} else {
-		fmt.Fprintln(in.Out, "removed its images and caches from the engine")
+		fmt.Fprintln(in.Out, "removed the mesh's images and caches from the engine")
 	}
 	return nil
 }
 
-// stopHost ends the host itself, and has systemd not start it again.
+// stopHost stops the host, through systemd if possible so that it is not restarted.
 func stopHost(ctx context.Context, layout host.Layout) error {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
@@ -124,60 +125,60 @@ func stopHost(ctx context.Context, layout host.Layout) error {
 	return err
 }
 
-// engineGone says what stays in an engine that does not answer, nil when it does.
-func engineGone(ctx context.Context, config host.Config) error {
+// requireEngine returns [ErrEngineGone], wrapped with a remedy, if the engine does not respond.
+func requireEngine(ctx context.Context, config host.Config) error {
 	if hostengine.Answers(ctx, config.Engine) == nil {
 		return nil
 	}
-	return fmt.Errorf(`%w at %s; containers, images and volumes of node %s stay in it.
-Start it and run uninstall again, which removes them; or, if the engine's data is gone as well, remove what is left of the directory`,
+	return fmt.Errorf(`%w at %s; the containers, images and volumes of node %s were not removed.
+Start the engine and run uninstall again. If the engine's data no longer exists, delete the installation directory instead`,
 		ErrEngineGone, config.Engine, config.Node)
 }
 
-// clearPatiently is clearEngine for an engine that takes its time, as with the caches of many builds: it goes
-// on removing what nobody waits for any more.
-func clearPatiently(ctx context.Context, config host.Config) error {
-	const patience = 2 * time.Minute
-	for began := time.Now(); ; {
+// clearEngineWithRetry retries clearEngine after timeouts. Removing large build caches is slow, and the
+// engine continues after a request times out.
+func clearEngineWithRetry(ctx context.Context, config host.Config) error {
+	const retryLimit = 2 * time.Minute
+	for start := time.Now(); ; {
 		err := clearEngine(ctx, config)
-		if !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil || time.Since(began) > patience {
+		if !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil || time.Since(start) > retryLimit {
 			return err
 		}
 	}
 }
 
-// clearEngine removes what host and builder of a node have kept in its engine. Images are known by
-// the registry in their names, and everything of the builder by the node's.
+// clearEngine removes the host's images and the builder's objects from the engine. The images are identified
+// by the registry address in their names, and the builder's objects by the node name.
 func clearEngine(ctx context.Context, config host.Config) error {
-	mine, err := hostengine.Open(config.Engine)
+	hostEngine, err := hostengine.Open(config.Engine)
 	if err != nil {
 		return err
 	}
-	defer mine.Close()
-	builders, err := engine.Open(config.Engine, config.Node)
+	defer hostEngine.Close()
+	buildEngine, err := engine.Open(config.Engine, config.Node)
 	if err != nil {
 		return err
 	}
-	defer builders.Close()
-	return errors.Join(builders.Forget(ctx), toolchain.Forget(ctx, builders, nil), mine.RemoveImages(ctx, config.ProxyAddress()))
+	defer buildEngine.Close()
+	return errors.Join(buildEngine.Forget(ctx), toolchain.Forget(ctx, buildEngine, nil), hostEngine.RemoveImages(ctx, config.ProxyAddress()))
 }
 
-// Everything an installer makes in its directory, in the order it goes. What says that there is an
-// installation goes last.
+// Paths that the installer creates, in order of removal. The journal marks the directory as an installation,
+// so it is removed after all of them.
 var (
-	remade = []string{"programs", "addresses.sh", "carried", "genesis/build", "genesis/tmp", "genesis/mark"} // by the next installation
-	data   = []string{"broker", "registry", "postgres", "operator.json", "node"}
+	disposablePaths = []string{"programs", "addresses.sh", "carried", "genesis/build", "genesis/tmp", "genesis/mark"} // every install recreates these
+	dataPaths       = []string{"broker", "registry", "postgres", "operator.json", "node"}
 )
 
-// removeFiles removes what there is; with unfinished it leaves what the next run needs to take the rest
-// out of the engine.
-func (in *Installer) removeFiles(keep, unfinished bool) error {
+// removeFiles removes the installation's files. If unfinished is set, it leaves the ones that the next run
+// needs to clean up the engine.
+func (in *Installer) removeFiles(keepData, unfinished bool) error {
 	l := in.layout()
-	names := slices.Clone(remade)
-	if !keep {
-		names = append(names, data...)
+	names := slices.Clone(disposablePaths)
+	if !keepData {
+		names = append(names, dataPaths...)
 		if !unfinished {
-			names = append(names, in.journalLast()...)
+			names = append(names, in.installerStatePaths()...)
 		}
 	}
 	config := in.hostLayout().ConfigFile()
@@ -189,54 +190,56 @@ func (in *Installer) removeFiles(keep, unfinished bool) error {
 	for _, name := range names {
 		problems = append(problems, removeTree(l.path(name)))
 	}
-	if unfinished && !keep {
+	if unfinished && !keepData {
 		problems = append(problems, writeFile(config, text, 0o600))
 	}
 	if err := errors.Join(problems...); err != nil {
 		return err
 	}
-	if keep {
-		fmt.Fprintf(in.Out, "removed its programs; its data and keys are in %s, where another installation takes them up\n", in.Dir)
+	if keepData {
+		fmt.Fprintf(in.Out, "removed the programs; data and keys remain in %s for the next installation\n", in.Dir)
 		return nil
 	}
-	fmt.Fprintln(in.Out, "removed its files from "+in.Dir)
+	fmt.Fprintln(in.Out, "removed the mesh's files from "+in.Dir)
 	return nil
 }
 
-// journalLast is what there is in genesis, without which no later run would find the rest.
-func (in *Installer) journalLast() []string {
+// installerStatePaths lists the genesis directory for removal. The journal goes last, because an interrupted
+// uninstall cannot resume without it.
+func (in *Installer) installerStatePaths() []string {
 	var names []string
 	entries, _ := os.ReadDir(in.layout().path("genesis"))
 	for _, entry := range entries {
-		if name := filepath.Join("genesis", entry.Name()); in.layout().path(name) != in.layout().journal() {
+		if name := filepath.Join("genesis", entry.Name()); in.layout().path(name) != in.layout().journalFile() {
 			names = append(names, name)
 		}
 	}
 	return append(names, "genesis")
 }
 
-// removeDirectories removes the directories that the installation has made for itself, and says what
-// somebody else has put there.
-func (in *Installer) removeDirectories(journal []entry) {
+// removeDirectories removes the directories that the installer created. If other files remain, it lists them
+// instead.
+func (in *Installer) removeDirectories(journal []journalEntry) {
 	left, _ := os.ReadDir(in.Dir)
 	if len(left) > 0 {
 		names := make([]string, len(left))
 		for i, entry := range left {
 			names[i] = entry.Name()
 		}
-		fmt.Fprintf(in.Out, "left in %s, which it did not make: %s\n", in.Dir, strings.Join(names, ", "))
+		// scripts/clean filters this line by its text.
+		fmt.Fprintf(in.Out, "uninstall left these files in %s, which it did not make: %s\n", in.Dir, strings.Join(names, ", "))
 		return
 	}
 	for _, e := range journal {
 		for _, dir := range slices.Backward(e.Made) {
 			if os.Remove(dir) != nil {
-				return // something else is in it
+				return // not empty
 			}
 		}
 	}
 }
 
-// removeTree removes also what a toolchain has made read-only.
+// removeTree is like [os.RemoveAll], but also removes read-only directories such as Go's module cache.
 func removeTree(path string) error {
 	if os.RemoveAll(path) == nil {
 		return nil

@@ -22,14 +22,14 @@ import (
 	"github.com/mesh-control/mesh/reconcile/host"
 )
 
-// stocked is an engine that a test fills with images and volumes.
-type stocked struct {
+// engineFixture creates and inspects images and volumes in an engine.
+type engineFixture struct {
 	t   *testing.T
 	api *client.Client
 }
 
-// image makes one of its own content, with all of the names.
-func (s stocked) image(names ...string) {
+// createImage creates an image with unique content and the given tags.
+func (s engineFixture) createImage(names ...string) {
 	s.t.Helper()
 	var layer bytes.Buffer
 	packed := tar.NewWriter(&layer)
@@ -39,12 +39,12 @@ func (s stocked) image(names ...string) {
 	if err := packed.Close(); err != nil {
 		s.t.Fatal(err)
 	}
-	said, err := s.api.ImageImport(s.t.Context(), client.ImageImportSource{Source: &layer, SourceName: "-"}, names[0], client.ImageImportOptions{})
+	progress, err := s.api.ImageImport(s.t.Context(), client.ImageImportSource{Source: &layer, SourceName: "-"}, names[0], client.ImageImportOptions{})
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	_, _ = io.Copy(io.Discard, said)
-	_ = said.Close()
+	_, _ = io.Copy(io.Discard, progress)
+	_ = progress.Close()
 	for _, name := range names {
 		if _, err := s.api.ImageTag(s.t.Context(), client.ImageTagOptions{Source: names[0], Target: name}); err != nil {
 			s.t.Fatal(err)
@@ -53,7 +53,7 @@ func (s stocked) image(names ...string) {
 	}
 }
 
-func (s stocked) volume(name string) {
+func (s engineFixture) createVolume(name string) {
 	s.t.Helper()
 	if _, err := s.api.VolumeCreate(s.t.Context(), client.VolumeCreateOptions{Name: name}); err != nil {
 		s.t.Fatal(err)
@@ -61,17 +61,17 @@ func (s stocked) volume(name string) {
 	s.t.Cleanup(func() { _, _ = s.api.VolumeRemove(context.Background(), name, client.VolumeRemoveOptions{}) })
 }
 
-func (s stocked) holds(image string) bool {
+func (s engineFixture) hasImage(image string) bool {
 	_, err := s.api.ImageInspect(s.t.Context(), image)
 	return err == nil
 }
 
-func (s stocked) keeps(volume string) bool {
+func (s engineFixture) hasVolume(volume string) bool {
 	_, err := s.api.VolumeInspect(s.t.Context(), volume, client.VolumeInspectOptions{})
 	return err == nil
 }
 
-func TestAnEngineKeepsNothingOfAMeshThatIsGone(t *testing.T) {
+func TestClearEngineRemovesOnlyMeshObjects(t *testing.T) {
 	t.Parallel()
 	testenv.EachEngine(t, func(t *testing.T, address string) {
 		api, err := client.New(client.WithHost(address))
@@ -79,51 +79,51 @@ func TestAnEngineKeepsNothingOfAMeshThatIsGone(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = api.Close() })
-		s := stocked{t, api}
+		s := engineFixture{t, api}
 		node := strings.ToLower(rand.Text())
-		// The engine is everybody's: a port that no mesh takes, and no other run of this test.
+		// The engine is shared, so use a proxy port that no other mesh or test has.
 		config := host.Config{Node: node, Engine: address, ProxyPort: testenv.FreePort(t)}
-		fetched, kept := config.ProxyAddress()+"/modules/"+node+"/server:1", "somebody/"+node+":1"
+		fetched, unrelated := config.ProxyAddress()+"/modules/"+node+"/server:1", "somebody/"+node+":1"
 		toolchain := "mesh-toolchain/" + node + ":go-0123456789ab"
 		if address == testenv.Podman(t) {
-			toolchain = "localhost/" + toolchain // as it calls an image that was loaded
+			toolchain = "localhost/" + toolchain // Podman's prefix for loaded images
 		}
-		probe := "mesh-build/" + node + ".probe:probe" // of a builder that was killed at its start
+		probe := "mesh-build/" + node + ".probe:probe" // left by a builder that was killed during start-up
 		if address == testenv.Podman(t) {
 			probe = "localhost/" + probe
 		}
-		s.image(fetched, kept, toolchain, probe)
-		s.volume("mesh-" + node + "-go-build")
-		s.volume("mesh-" + node + "-mine")
+		s.createImage(fetched, unrelated, toolchain, probe)
+		s.createVolume("mesh-" + node + "-go-build")
+		s.createVolume("mesh-" + node + "-mine")
 		if err := clearEngine(t.Context(), config); err != nil {
 			t.Fatal(err)
 		}
-		if s.holds(fetched) || s.holds(toolchain) || s.holds(probe) || s.keeps("mesh-"+node+"-go-build") {
-			t.Error("something of the mesh is left")
+		if s.hasImage(fetched) || s.hasImage(toolchain) || s.hasImage(probe) || s.hasVolume("mesh-"+node+"-go-build") {
+			t.Error("a mesh image or volume was not removed")
 		}
-		if !s.holds(kept) || !s.keeps("mesh-"+node+"-mine") {
-			t.Error("something is gone that the mesh did not make")
+		if !s.hasImage(unrelated) || !s.hasVolume("mesh-"+node+"-mine") {
+			t.Error("an unrelated image or volume was removed")
 		}
 
-		s.image(fetched)
-		made, err := api.ContainerCreate(t.Context(), client.ContainerCreateOptions{Config: &container.Config{Image: fetched, Cmd: []string{"/none"}}})
+		s.createImage(fetched)
+		created, err := api.ContainerCreate(t.Context(), client.ContainerCreateOptions{Config: &container.Config{Image: fetched, Cmd: []string{"/none"}}})
 		if err != nil {
 			t.Fatal(err)
 		}
 		err = clearEngine(t.Context(), config)
-		if _, removal := api.ContainerRemove(t.Context(), made.ID, client.ContainerRemoveOptions{}); removal != nil {
+		if _, removal := api.ContainerRemove(t.Context(), created.ID, client.ContainerRemoveOptions{}); removal != nil {
 			t.Error(removal)
 		}
 		if err == nil || !strings.Contains(err.Error(), fetched) {
-			t.Errorf("of an image that somebody's container uses it says %v", err)
+			t.Errorf("image in use by a container: err = %v, want it to name the image", err)
 		}
 	})
 }
 
-// slowly stands before an engine that does not answer the first time a volume is to be removed.
-func slowly(t *testing.T, address string) string {
+// startSlowEngineProxy starts a proxy that hangs on the first request to delete a volume.
+func startSlowEngineProxy(t *testing.T, address string) string {
 	t.Helper()
-	var asked atomic.Int32
+	var deletes atomic.Int32
 	proxy := &httputil.ReverseProxy{
 		Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(&url.URL{Scheme: "http", Host: "engine"}) },
 		Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
@@ -131,22 +131,22 @@ func slowly(t *testing.T, address string) string {
 		}},
 	}
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.Method == http.MethodDelete && strings.Contains(r.URL.Path, "/volumes/") && asked.Add(1) == 1 {
+		if r.Method == http.MethodDelete && strings.Contains(r.URL.Path, "/volumes/") && deletes.Add(1) == 1 {
 			<-r.Context().Done()
 			return
 		}
 		proxy.ServeHTTP(w, r)
 	}))
 	t.Cleanup(func() {
-		if asked.Load() < 2 {
-			t.Error("the engine was not slow")
+		if deletes.Load() < 2 {
+			t.Error("the volume deletion was not retried")
 		}
 		server.Close()
 	})
 	return "tcp://" + server.Listener.Addr().String()
 }
 
-func TestAnEngineThatTakesItsTimeIsWaitedFor(t *testing.T) {
+func TestClearEngineRetriesAfterTimeout(t *testing.T) {
 	t.Parallel()
 	address := testenv.Engine(t)
 	api, err := client.New(client.WithHost(address))
@@ -154,14 +154,14 @@ func TestAnEngineThatTakesItsTimeIsWaitedFor(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = api.Close() })
-	s := stocked{t, api}
+	s := engineFixture{t, api}
 	node := strings.ToLower(rand.Text())
 	volume := "mesh-" + node + "-go-build"
-	s.volume(volume)
-	if err := clearPatiently(t.Context(), host.Config{Node: node, Engine: slowly(t, address), ProxyPort: testenv.FreePort(t)}); err != nil {
+	s.createVolume(volume)
+	if err := clearEngineWithRetry(t.Context(), host.Config{Node: node, Engine: startSlowEngineProxy(t, address), ProxyPort: testenv.FreePort(t)}); err != nil {
 		t.Error(err)
 	}
-	if s.keeps(volume) {
-		t.Error("the volume is left")
+	if s.hasVolume(volume) {
+		t.Error("the volume was not removed")
 	}
 }

@@ -14,38 +14,39 @@ import (
 // Upgrade gives a running mesh what it needs to build a newer release of itself: images, Go modules and
 // source. It changes nothing on any node; the operator builds and pushes afterwards. It is safe to repeat.
 func (in *Installer) Upgrade(ctx context.Context) error {
-	if check := in.sourceThere(); check.Level == Fail {
+	if check := in.checkSource(); check.Level == Fail {
 		return fmt.Errorf("%s; %s", check.Message, check.Fix)
 	}
-	return in.update(ctx, phase{"carry", in.carry}, phase{"source", in.fetchSource}, phase{"go", in.checkToolchain})
+	return in.rerunPhases(ctx, phase{"carry", in.importCarried}, phase{"source", in.fetchSource}, phase{"go", in.checkToolchain})
 }
 
 // ImportImages is [Installer.Upgrade] without the source.
 func (in *Installer) ImportImages(ctx context.Context) error {
-	return in.update(ctx, phase{"carry", in.carry}, phase{"go", in.checkToolchain})
+	return in.rerunPhases(ctx, phase{"carry", in.importCarried}, phase{"go", in.checkToolchain})
 }
 
-// update repeats phases in a running mesh. They stay out of the journal, which describes the installation.
-func (in *Installer) update(ctx context.Context, phases ...phase) error {
-	if err := in.locate(); err != nil {
+// rerunPhases repeats phases in a running mesh. They stay out of the journal, which describes the
+// installation.
+func (in *Installer) rerunPhases(ctx context.Context, phases ...phase) error {
+	if err := in.resolveDir(); err != nil {
 		return err
 	}
-	if !exists(in.adopted()) {
+	if !exists(in.handOverFile()) {
 		return fmt.Errorf("no mesh is installed in %s: check --dir, or run mesh-genesis install", in.Dir)
 	}
-	end, err := in.begin(ctx)
+	unlock, err := in.startRun(ctx)
 	if err != nil {
 		return err
 	}
-	defer end()
-	if err := errors.Join(in.recall(), in.chooseFoundation(), in.settle()); err != nil {
+	defer unlock()
+	if err := errors.Join(in.loadSavedOptions(), in.chooseFoundation(), in.recordPortsAndFoundation()); err != nil {
 		return err
 	}
-	if in.keys, err = makeKeys(in.layout(), in.Mesh); err != nil {
+	if in.keys, err = loadOrCreateKeys(in.layout(), in.Mesh); err != nil {
 		return err
 	}
 	for _, p := range phases {
-		note, err := p.do(ctx)
+		note, err := p.run(ctx)
 		if err != nil {
 			return fmt.Errorf("%s: %w", p.name, err)
 		}
@@ -56,7 +57,7 @@ func (in *Installer) update(ctx context.Context, phases ...phase) error {
 
 // checkToolchain reports whether the builders' Go can compile this release, and how to replace it otherwise.
 func (in *Installer) checkToolchain(ctx context.Context) (string, error) {
-	_, client, err := in.usedRegistry(ctx)
+	_, client, err := in.activeRegistry(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -89,5 +90,5 @@ func InstallationOf(bare string) (dir string, ok bool) {
 		return "", false
 	}
 	dir, ok = strings.CutSuffix(bare, (&Installer{Dir: "/"}).sourceDir())
-	return dir, ok && exists((&Installer{Dir: dir}).adopted())
+	return dir, ok && exists((&Installer{Dir: dir}).handOverFile())
 }

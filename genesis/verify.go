@@ -13,100 +13,100 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// component is a part of the control plane that runs as a container of a module's image. The
-// container is called as the artifact is.
+// component identifies a control plane container. The container has the same name as its artifact.
 type component struct{ module, artifact, node string }
 
-// components are the parts of the control plane that run what the mesh's registry holds, and those
-// that are processes of this machine. registryNode is where the module runs that the mesh uses as
-// its registry, "" while that is a process.
-func (in *Installer) components(registryNode string) (held []component, processes []string) {
-	held = []component{{"controller", "server", in.Node}, {"catalogue", "server", in.Node}, {builderModule, "program", in.Node}}
+// components returns the parts of the control plane that run as containers and as processes. registryNode is
+// the node of the active registry module, or "" if the registry is a process.
+func (in *Installer) components(registryNode string) (containers []component, processes []string) {
+	containers = []component{{"controller", "server", in.Node}, {"catalogue", "server", in.Node}, {builderModule, "program", in.Node}}
 	if registryNode != "" {
-		held = append(held, component{"registry", "server", registryNode})
+		containers = append(containers, component{"registry", "server", registryNode})
 	} else {
 		processes = append(processes, "registry")
 	}
 	if in.Foundation == FoundationContainers {
-		return append(held, component{"postgres", "server", in.Node}, component{"broker", "server", in.Node}), processes
+		return append(containers, component{"postgres", "server", in.Node}, component{"broker", "server", in.Node}), processes
 	}
-	return held, append(processes, "postgres", "broker")
+	return containers, append(processes, "postgres", "broker")
 }
 
-// Verify repeats the proof at any time for the installation in dir.
+// Verify checks that the control plane installed in dir runs images from the mesh's own registry. It repeats
+// the installer's proof phase.
 func Verify(ctx context.Context, dir string, out io.Writer) error {
 	in := &Installer{Dir: dir, Out: out}
-	if err := in.locate(); err != nil {
+	if err := in.resolveDir(); err != nil {
 		return err
 	}
-	if !exists(in.adopted()) {
-		return fmt.Errorf("verify: there is no mesh in %s yet; mesh-genesis status says how far it is", in.Dir)
+	if !exists(in.handOverFile()) {
+		return fmt.Errorf("verify: there is no mesh in %s yet; check progress with mesh-genesis status", in.Dir)
 	}
-	err := errors.Join(in.recall(), in.chooseFoundation(), in.settle())
+	err := errors.Join(in.loadSavedOptions(), in.chooseFoundation(), in.recordPortsAndFoundation())
 	if err != nil {
 		return err
 	}
-	if in.keys, err = makeKeys(in.layout(), in.Mesh); err != nil {
+	if in.keys, err = loadOrCreateKeys(in.layout(), in.Mesh); err != nil {
 		return err
 	}
-	_, err = in.prove(ctx)
+	_, err = in.verifyImages(ctx)
 	return err
 }
 
-// reportWait bounds how long a node may take to tell the controller what it runs: what is known of one that was
-// just started may be from before.
-const reportWait = 30 * time.Second
+// reportTimeout limits the wait for a node's report. The controller's data about a node that has just started
+// may be stale.
+const reportTimeout = 30 * time.Second
 
-// prove resolves what each component runs as a manifest in the mesh's own registry. An
-// image id has the same shape and does not resolve.
-func (in *Installer) prove(ctx context.Context) (string, error) {
-	client := in.client()
+// verifyImages checks that each component's running digest resolves to a manifest in the mesh's registry. A
+// local image ID looks like a digest, but does not resolve.
+func (in *Installer) verifyImages(ctx context.Context) (string, error) {
+	client := in.apiClient()
 	defer client.Close()
-	registryNode, store, err := in.usedRegistry(ctx)
+	registryNode, store, err := in.activeRegistry(ctx)
 	if err != nil {
 		return "", err
 	}
 	defer store.Close()
-	held, processes := in.components(registryNode)
-	waiting, cancel := context.WithTimeout(ctx, reportWait)
+	containers, processes := in.components(registryNode)
+	waitCtx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
-	proven, err := until(waiting, func() ([]string, error) { return examine(ctx, client, store, held) })
-	for _, line := range proven {
+	verified, err := retry(waitCtx, func() ([]string, error) { return resolveImages(ctx, client, store, containers) })
+	for _, line := range verified {
 		fmt.Fprintln(in.Out, line)
 	}
 	for _, process := range processes {
-		fmt.Fprintf(in.Out, "      none  %-11s a process of this machine; there is no image to pin\n", process)
+		fmt.Fprintf(in.Out, "      none  %-11s runs as a process; no image to verify\n", process)
 	}
 	if err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("%d components run what the mesh's own registry holds", len(held)), nil
+	return fmt.Sprintf("%d components run images from the mesh's own registry", len(containers)), nil
 }
 
-// examine gives a line for each image that a component runs and the registry has, and what is wrong with the others.
-func examine(ctx context.Context, client *apiclient.Client, store *registry.Client, components []component) (proven []string, err error) {
+// resolveImages returns an output line for each running image that is in the registry, and an error for the
+// rest.
+func resolveImages(ctx context.Context, client *apiclient.Client, store *registry.Client, components []component) (verified []string, err error) {
 	var problems []error
 	for _, c := range components {
-		images, err := running(ctx, client, c)
+		images, err := runningImages(ctx, client, c)
 		if err != nil {
 			return nil, err
 		}
 		if len(images) == 0 {
-			problems = append(problems, fmt.Errorf("%s has told of no image that it runs on %s; mesh node show %s says how it does", c.module, c.node, c.node))
+			problems = append(problems, fmt.Errorf("%s has no running image reported on %s; see mesh node show %s", c.module, c.node, c.node))
 		}
 		for _, image := range images {
 			if err := store.Resolve(ctx, registry.ImageRepository(c.module, c.artifact), image); err != nil {
 				problems = append(problems, fmt.Errorf("%s runs %q, which does not resolve as a manifest in the mesh's registry: %w", c.module, image, err))
 				continue
 			}
-			proven = append(proven, fmt.Sprintf("      ok    %-11s %.19s", c.module, image))
+			verified = append(verified, fmt.Sprintf("      ok    %-11s %.19s", c.module, image))
 		}
 	}
-	return proven, errors.Join(problems...)
+	return verified, errors.Join(problems...)
 }
 
-// running are the digests of the images that a component runs.
-func running(ctx context.Context, client *apiclient.Client, c component) ([]string, error) {
+// runningImages returns the digests of the images that a component runs.
+func runningImages(ctx context.Context, client *apiclient.Client, c component) ([]string, error) {
 	shown, err := api.NodeShow.Do(ctx, client, api.NodeRef{Node: c.node})
 	if err != nil {
 		return nil, err

@@ -5,15 +5,15 @@ import (
 	"testing"
 )
 
-func TestARegistryThatIsAModuleIsProvedLikeAnyOther(t *testing.T) {
+func TestComponentsIncludesRegistryModule(t *testing.T) {
 	t.Parallel()
 	in := &Installer{Node: "n1"}
-	held, processes := in.components("")
-	if len(held) != 3 || !slices.Equal(processes, []string{"registry", "postgres", "broker"}) {
-		t.Errorf("of the foundation's registry: %v are to run images, %v are processes", held, processes)
+	containers, processes := in.components("")
+	if len(containers) != 3 || !slices.Equal(processes, []string{"registry", "postgres", "broker"}) {
+		t.Errorf("containers = %v, processes = %v; want three of each, with the registry as a process", containers, processes)
 	}
-	held, processes = in.components("n2")
-	if !slices.Contains(held, component{"registry", "server", "n2"}) || !slices.Equal(processes, []string{"postgres", "broker"}) {
-		t.Errorf("of the module on n2: %v are to run images, %v are processes", held, processes)
+	containers, processes = in.components("n2")
+	if !slices.Contains(containers, component{"registry", "server", "n2"}) || !slices.Equal(processes, []string{"postgres", "broker"}) {
+		t.Errorf("containers = %v, processes = %v; want the registry as a container on n2", containers, processes)
 	}
 }

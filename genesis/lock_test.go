@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// A lab's machines run on the one they are tried out on, and may install into a directory of the same name.
-func TestWhoHoldsAnotherMachinesFileIsNoEarlierRun(t *testing.T) {
+// Lab machines run on the real machine, and may install into a directory with the same path.
+func TestProcessesWithOpenFileIgnoresOtherMountNamespaces(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	mark := filepath.Join(dir, "mark")
@@ -26,20 +26,20 @@ func TestWhoHoldsAnotherMachinesFileIsNoEarlierRun(t *testing.T) {
 			err = command.Start()
 		}
 		if err != nil {
-			t.Skip("no namespaces here:", err)
+			t.Skip("cannot create a mount namespace:", err)
 		}
 		t.Cleanup(func() {
 			_ = command.Process.Kill()
 			_ = command.Wait()
 		})
 		if _, err := bufio.NewReader(out).ReadString('\n'); err != nil {
-			t.Skip("no mounts here:", err)
+			t.Skip("cannot mount a tmpfs:", err)
 		}
 		return command.Process.Pid
 	}
-	ours := start("true", 0)
+	want := start("true", 0)
 	start("set -e; mount --make-rprivate /; mount -t tmpfs none "+dir, syscall.CLONE_NEWNS)
-	if found := holders(mark); !slices.Equal(found, []int{ours}) {
-		t.Errorf("%v hold it, want %d alone", found, ours)
+	if found := processesWithOpenFile(mark); !slices.Equal(found, []int{want}) {
+		t.Errorf("PIDs = %v, want [%d]", found, want)
 	}
 }

@@ -1,0 +1,87 @@
+package genesis
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/internal/store"
+	"github.com/mesh-control/mesh/reconcile/backup"
+)
+
+// storeInstallation copies this machine's keys and configuration into the database, so that a controller on
+// any node can write a complete backup.
+func (in *Installer) storeInstallation(ctx context.Context) error {
+	installation, err := in.readInstallation()
+	if err != nil {
+		return fmt.Errorf("read installation files for backups: %w", err)
+	}
+	pool, err := store.WaitOpen(ctx, in.databaseCredential(controllerRole, in.keys.controllerRole).URL)
+	if err != nil {
+		return err
+	}
+	defer pool.Close()
+	return pool.Tx(ctx, func(tx pgx.Tx) error { return backup.KeepInstallation(ctx, tx, in.keys.declaration, installation) })
+}
+
+// readInstallation reads the files that a restore cannot recreate: keys, ports, foundation and image choices,
+// and the node's identity.
+func (in *Installer) readInstallation() (backup.Installation, error) {
+	l := in.layout()
+	installation := backup.Installation{Node: in.Node, Address: in.Address, Files: map[string][]byte{}, Identity: map[string][]byte{}}
+	read := func(name string, into map[string][]byte, as string) error {
+		text, err := os.ReadFile(name)
+		into[as] = text
+		return err
+	}
+	err := filepath.WalkDir(l.keyFile(""), func(name string, entry fs.DirEntry, err error) error {
+		if err != nil || !entry.Type().IsRegular() {
+			return err
+		}
+		relative, err := filepath.Rel(l.dir, name)
+		if err != nil {
+			return err
+		}
+		return read(name, installation.Files, filepath.ToSlash(relative))
+	})
+	problems := []error{err, read(l.portsFile(), installation.Files, "genesis/ports.json"), read(in.foundationFile(), installation.Files, "genesis/foundation")}
+	problems = append(problems, read(l.path(imageRecordFile), installation.Files, imageRecordFile))
+	for _, name := range in.hostLayout().IdentityFiles() {
+		problems = append(problems, read(name, installation.Identity, filepath.Base(name)))
+	}
+	return installation, errors.Join(problems...)
+}
+
+// writeInstallation writes the backed-up files into the installation directory. It does not overwrite
+// existing files.
+func (in *Installer) writeInstallation(installation backup.Installation) error {
+	writeIfMissing := func(name string, text []byte) error {
+		if exists(name) {
+			return nil
+		}
+		return writeFile(name, text, 0o600)
+	}
+	for name, text := range installation.Files {
+		if !filepath.IsLocal(name) {
+			return fmt.Errorf("backup contains a path outside the installation directory: %s", name)
+		}
+		if err := writeIfMissing(in.layout().path(filepath.FromSlash(name)), text); err != nil {
+			return err
+		}
+	}
+	for _, name := range in.hostLayout().IdentityFiles() {
+		text, ok := installation.Identity[filepath.Base(name)]
+		if !ok {
+			return fmt.Errorf("backup is missing identity file %s of node %s", filepath.Base(name), installation.Node)
+		}
+		if err := writeIfMissing(name, text); err != nil {
+			return err
+		}
+	}
+	return nil
+}
