@@ -7,117 +7,118 @@ import (
 	"strings"
 )
 
-// Account is a user of the broker with everything it may do. The patterns are regular
-// expressions over names of exchanges and queues; "^$" is nothing.
+// Account is a broker user and its permissions. Configure, Write and Read are regular expressions over
+// exchange and queue names; "^$" permits nothing.
 type Account struct {
 	Name     string
 	Password string
-	// PasswordHash, where given, stands for the password: see [HashPassword].
+	// PasswordHash, if set, is used instead of Password. See [HashPassword].
 	PasswordHash string
-	Tags         string // of the management API; "" is no access to it
+	Tags         string // management API tags; "" denies access to that API
 	Configure    string // declare and delete
 	Write        string // publish to an exchange, bind a queue
 	Read         string // consume, get and purge a queue, bind an exchange
 	Topics       []TopicPermission
 }
 
-// URL is where a client connects as this account; address is the broker's host:port.
+// URL returns the account's connection URL for the broker at address (host:port).
 func (a Account) URL(address string) string {
 	u := url.URL{Scheme: "amqps", User: url.UserPassword(a.Name, a.Password), Host: address, Path: "/"}
 	return u.String()
 }
 
-// TopicPermission narrows an account to keys of one topic exchange.
+// TopicPermission restricts an account to matching routing keys on one topic exchange.
 type TopicPermission struct {
 	Exchange string
 	Write    string
 	Read     string
 }
 
-// Prefixes of account names, before the node's name.
+// Account name prefixes. The node name follows.
 const (
 	builderPrefix = "builder."
 	nodePrefix    = "node."
 )
 
-// ControllerName is the controller's account.
+// ControllerName is the name of the controller's account.
 const ControllerName = "controller"
 
-// BuilderName is the account of the builder on a node.
+// BuilderName returns the account name of a node's builder.
 func BuilderName(node string) string { return builderPrefix + node }
 
-// NodeName is the account of a node's host.
+// NodeName returns the account name of a node's host.
 func NodeName(node string) string { return nodePrefix + node }
 
-// IsMachine says whether an account is that of some node's host or builder.
+// IsMachine reports whether name is the account of a host or a builder.
 func IsMachine(name string) bool {
 	return strings.HasPrefix(name, nodePrefix) || strings.HasPrefix(name, builderPrefix)
 }
 
-// BuilderAccount reads build requests and says what became of them, and nothing else.
+// BuilderAccount returns an account that can only consume build requests and publish build progress and
+// results.
 func BuilderAccount(node, password string) Account {
 	return Account{
 		Name: BuilderName(node), Password: password,
 		Configure: "^$", Write: "^" + Answers + "$", Read: "^" + Builds + "$",
-		Topics: answersOnly(`^build\.(result|progress\..+)$`),
+		Topics: publishOnlyPermissions(`^build\.(result|progress\..+)$`),
 	}
 }
 
-// NodeAccount reads what is meant for the node and reports of it, and nothing else.
+// NodeAccount returns an account that can only consume the node's queues and publish its reports.
 func NodeAccount(node, password string) Account {
 	name := regexp.QuoteMeta(node)
 	return Account{
 		Name: NodeName(node), Password: password,
 		Configure: "^$", Write: "^" + Answers + "$", Read: `^node\.` + name + `\.(declare|command)$`,
-		Topics: answersOnly(`^report\.` + name + `(\..+)?$`),
+		Topics: publishOnlyPermissions(`^report\.` + name + `(\..+)?$`),
 	}
 }
 
-func answersOnly(write string) []TopicPermission {
+func publishOnlyPermissions(write string) []TopicPermission {
 	return []TopicPermission{
 		{Exchange: Answers, Write: write, Read: "^$"},
 		{Exchange: Orders, Write: "^$", Read: "^$"},
 	}
 }
 
-// ControllerAccount has all of the mesh's exchanges and queues, the default exchange and
-// other people's queues left out, and makes the other accounts through the management API.
+// ControllerAccount returns an account with full access to Mesh's exchanges and queues, but not to the
+// default exchange or other queues. It creates the other accounts through the management API.
 func ControllerAccount(password string) Account {
-	ours := `^(mesh|mesh\.orders|builds|builds\.dead|builds\.cancelled|build-results|reports|node\..+|reply\..+)$`
+	meshNames := `^(mesh|mesh\.orders|builds|builds\.dead|builds\.cancelled|build-results|reports|node\..+|reply\..+)$`
 	return Account{
 		Name: ControllerName, Password: password, Tags: "administrator",
-		Configure: ours, Write: ours, Read: ours,
+		Configure: meshNames, Write: meshNames, Read: meshNames,
 	}
 }
 
-// A ForgedError is a message whose sender is not who its key speaks of. It is refused and
-// recorded.
+// ForgedError reports a message whose sender is not allowed to use its routing key. Consumers reject and
+// record such messages.
 type ForgedError struct {
-	User string // who sent it; "" when it does not say
+	User string // sender; "" if the message has no user ID
 	Key  string
 	Want string
 }
 
 func (e *ForgedError) Error() string {
-	return fmt.Sprintf("message %q comes from %q, and only %s may send it", e.Key, e.User, e.Want)
+	return fmt.Sprintf("message %q was sent by %q; allowed sender: %s", e.Key, e.User, e.Want)
 }
 
-// Builder is the node whose builder sent a result or progress. A *ForgedError when the key
-// is neither, or no builder sent it.
+// Builder returns the node of the builder that sent d. It returns a *ForgedError if d is not a build result
+// or progress message, or if the sender is not a builder.
 func (d Delivery) Builder() (node string, err error) {
 	node, ok := strings.CutPrefix(d.UserID, builderPrefix)
-	if !ok || node == "" || !d.isBuildAnswer() {
+	if !ok || node == "" || !d.isBuildResultOrProgress() {
 		return "", &ForgedError{User: d.UserID, Key: d.Key, Want: "a builder"}
 	}
 	return node, nil
 }
 
-func (d Delivery) isBuildAnswer() bool {
+func (d Delivery) isBuildResultOrProgress() bool {
 	return d.Exchange == Answers && (d.Key == KeyBuildResult || d.Key == KeyBuildProgress(d.CorrelationID))
 }
 
-// Reporter is the node that sent a report, and what of: "" for report.<node>, "x" for
-// report.<node>.x. A *ForgedError when another than that node sent it.
+// Reporter returns the node and topic of a report. The topic is "" for the key report.<node> and "x" for
+// report.<node>.x. It returns a *ForgedError if the sender is not that node.
 func (d Delivery) Reporter() (node, topic string, err error) {
 	rest, ok := strings.CutPrefix(d.Key, "report.")
 	node, topic, _ = strings.Cut(rest, ".")

@@ -20,45 +20,44 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Admin speaks to the broker's management API, as an administrator.
+// Admin is a client for the broker's management API. It requires an administrator account.
 type Admin struct {
 	URL      string // http(s)://host:port
 	User     string
 	Password string
-	// Fingerprints pin the server's certificate, one of them; none where it answers over HTTP on
-	// this machine alone.
+	// Fingerprints are the accepted certificate pins. Leave it empty for plain HTTP on loopback.
 	Fingerprints []string
-	Client       *http.Client // nil is one that gives up after 30 seconds
+	Client       *http.Client // nil uses a client with a 30-second timeout
 }
 
-// NewAdmin is the administrator that a credential speaks of.
+// NewAdmin returns an Admin that uses the credential.
 func NewAdmin(c schema.Credential) Admin {
 	return Admin{URL: c.URL, User: c.User, Password: c.Password, Fingerprints: strings.Fields(c.Fingerprint)}
 }
 
-// Credential is what [NewAdmin] takes.
+// Credential is the inverse of [NewAdmin].
 func (a Admin) Credential() schema.Credential {
 	return schema.Credential{URL: a.URL, User: a.User, Password: a.Password, Fingerprint: strings.Join(a.Fingerprints, " ")}
 }
 
-// errExists: the broker looked for a user, found none, and then failed to make it.
-var errExists = errors.New("management API says that the user exists already")
+// errUserExists means that creating a user lost a race with another request.
+var errUserExists = errors.New("management API: user already exists")
 
-// vhost is the only one used.
+// vhost is the URL-encoded default virtual host, the only one that Mesh uses.
 const vhost = "%2F"
 
-// PutAccount makes an account or brings an existing one to what is given. Open connections
-// keep what they had: to take rights away, DeleteAccount first.
+// PutAccount creates or updates an account. Open connections keep their old permissions; to revoke
+// permissions, call DeleteAccount first.
 //
-// The user comes first, without rights, and the topic permissions come before the others:
-// at no moment may it do more than it shall. The password travels as a salted hash.
+// It creates the user, then the topic permissions, then the resource permissions, so the account never has
+// more access than intended. The password is sent as a salted hash.
 func (a Admin) PutAccount(ctx context.Context, account Account) error {
 	user := url.PathEscape(account.Name)
 	hash := account.PasswordHash
 	if hash == "" {
 		var err error
 		if hash, err = HashPassword(account.Password); err != nil {
-			return fmt.Errorf("make broker account %s: %w", account.Name, err)
+			return fmt.Errorf("create broker account %s: %w", account.Name, err)
 		}
 	}
 	type object = map[string]string
@@ -78,28 +77,28 @@ func (a Admin) PutAccount(ctx context.Context, account Account) error {
 		"configure": account.Configure, "write": account.Write, "read": account.Read,
 	}})
 	for _, r := range requests {
-		err := a.call(ctx, http.MethodPut, r.path, r.body, nil)
-		if errors.Is(err, errExists) { // somebody else makes it at this moment
-			err = a.call(ctx, http.MethodPut, r.path, r.body, nil)
+		err := a.doRequest(ctx, http.MethodPut, r.path, r.body, nil)
+		if errors.Is(err, errUserExists) { // created concurrently, so the retry is an update
+			err = a.doRequest(ctx, http.MethodPut, r.path, r.body, nil)
 		}
 		if err != nil {
-			return fmt.Errorf("make broker account %s: %w", account.Name, err)
+			return fmt.Errorf("create broker account %s: %w", account.Name, err)
 		}
 	}
 	return nil
 }
 
-// DeleteAccount revokes an account; its connections die at once. One that does not exist is
-// deleted already.
+// DeleteAccount deletes an account, which closes its connections immediately. A missing account is not an
+// error.
 func (a Admin) DeleteAccount(ctx context.Context, name string) error {
-	err := a.call(ctx, http.MethodDelete, "/api/users/"+url.PathEscape(name), nil, nil)
+	err := a.doRequest(ctx, http.MethodDelete, "/api/users/"+url.PathEscape(name), nil, nil)
 	if err != nil && !errors.Is(err, ErrNotFound) {
 		return fmt.Errorf("delete broker account %s: %w", name, err)
 	}
 	return nil
 }
 
-// AccountInfo is an account as the broker has it.
+// AccountInfo is the broker's record of an account.
 type AccountInfo struct {
 	Name         string
 	PasswordHash string
@@ -109,7 +108,7 @@ type AccountInfo struct {
 	Topics       []TopicPermission
 }
 
-// Account looks an account up. ErrNotFound when there is none.
+// Account returns the named account, or ErrNotFound.
 func (a Admin) Account(ctx context.Context, name string) (AccountInfo, error) {
 	var user struct {
 		Name         string `json:"name"`
@@ -118,12 +117,12 @@ func (a Admin) Account(ctx context.Context, name string) (AccountInfo, error) {
 	var permissions []struct{ Configure, Write, Read string }
 	var topics []struct{ Exchange, Write, Read string }
 	path := "/api/users/" + url.PathEscape(name)
-	err := a.call(ctx, http.MethodGet, path, nil, &user)
+	err := a.doRequest(ctx, http.MethodGet, path, nil, &user)
 	if err == nil {
-		err = a.call(ctx, http.MethodGet, path+"/permissions", nil, &permissions)
+		err = a.doRequest(ctx, http.MethodGet, path+"/permissions", nil, &permissions)
 	}
 	if err == nil {
-		err = a.call(ctx, http.MethodGet, path+"/topic-permissions", nil, &topics)
+		err = a.doRequest(ctx, http.MethodGet, path+"/topic-permissions", nil, &topics)
 	}
 	if err != nil {
 		return AccountInfo{}, fmt.Errorf("look up broker account %s: %w", name, err)
@@ -138,13 +137,13 @@ func (a Admin) Account(ctx context.Context, name string) (AccountInfo, error) {
 	return info, nil
 }
 
-// PasswordHashes lists every account with what the broker keeps of its password.
+// PasswordHashes returns the password hash of every account, by name.
 func (a Admin) PasswordHashes(ctx context.Context) (map[string]string, error) {
 	var users []struct {
 		Name string `json:"name"`
 		Hash string `json:"password_hash"`
 	}
-	if err := a.call(ctx, http.MethodGet, "/api/users?columns=name,password_hash", nil, &users); err != nil {
+	if err := a.doRequest(ctx, http.MethodGet, "/api/users?columns=name,password_hash", nil, &users); err != nil {
 		return nil, fmt.Errorf("list broker accounts: %w", err)
 	}
 	hashes := make(map[string]string, len(users))
@@ -154,18 +153,18 @@ func (a Admin) PasswordHashes(ctx context.Context) (map[string]string, error) {
 	return hashes, nil
 }
 
-// Connection is one open connection of the broker.
+// Connection is an open client connection to the broker.
 type Connection struct {
-	Name       string // the broker's own, to close it by
+	Name       string // assigned by the broker; identifies the connection in the management API
 	User       string
-	ClientName string // what the client calls itself
+	ClientName string // chosen by the client
 	Peer       string
 	State      string // running, blocked, blocking, ...
 }
 
-// ListConnections lists the broker's connections. It lags a few seconds behind.
+// ListConnections lists the broker's connections. The list may be a few seconds out of date.
 func (a Admin) ListConnections(ctx context.Context) ([]Connection, error) {
-	var answer []struct {
+	var response []struct {
 		Name       string          `json:"name"`
 		User       string          `json:"user"`
 		Peer       string          `json:"peer_host"`
@@ -173,15 +172,15 @@ func (a Admin) ListConnections(ctx context.Context) ([]Connection, error) {
 		Properties json.RawMessage `json:"client_properties"`
 	}
 	// With all columns, the response for a few thousand nodes would exceed MaxBody.
-	if err := a.call(ctx, http.MethodGet, "/api/connections?columns=name,user,peer_host,state,client_properties.connection_name", nil, &answer); err != nil {
+	if err := a.doRequest(ctx, http.MethodGet, "/api/connections?columns=name,user,peer_host,state,client_properties.connection_name", nil, &response); err != nil {
 		return nil, fmt.Errorf("list broker connections: %w", err)
 	}
 	var connections []Connection
-	for _, c := range answer {
+	for _, c := range response {
 		var properties struct {
 			Name string `json:"connection_name"`
 		}
-		_ = json.Unmarshal(c.Properties, &properties) // a list when there are none
+		_ = json.Unmarshal(c.Properties, &properties) // the broker sends [] if there are no properties
 		connections = append(connections, Connection{
 			Name: c.Name, User: c.User, ClientName: properties.Name, Peer: c.Peer, State: c.State,
 		})
@@ -189,31 +188,31 @@ func (a Admin) ListConnections(ctx context.Context) ([]Connection, error) {
 	return connections, nil
 }
 
-// QueueInfo is a queue as the management API counts it, a few seconds late. For the state of
-// the moment, without the unacknowledged, see [Conn.Inspect].
+// QueueInfo holds a queue's statistics from the management API, which lag by a few seconds. [Conn.Inspect] is
+// current, but omits unacknowledged messages.
 type QueueInfo struct {
 	Messages  int `json:"messages"` // ready and unacknowledged
 	Unacked   int `json:"messages_unacknowledged"`
 	Consumers int `json:"consumers"`
 }
 
-// QueueInfo looks a queue up. ErrNotFound when there is none.
+// QueueInfo returns a queue's statistics, or ErrNotFound.
 func (a Admin) QueueInfo(ctx context.Context, queue string) (QueueInfo, error) {
 	var info QueueInfo
-	if err := a.call(ctx, http.MethodGet, "/api/queues/"+vhost+"/"+url.PathEscape(queue), nil, &info); err != nil {
+	if err := a.doRequest(ctx, http.MethodGet, "/api/queues/"+vhost+"/"+url.PathEscape(queue), nil, &info); err != nil {
 		return QueueInfo{}, fmt.Errorf("look up queue %s: %w", queue, err)
 	}
 	return info, nil
 }
 
-// Alarms lists why the broker takes no messages: "memory" and "disk", with the node's name.
+// Alarms lists the active memory and disk alarms, each with its broker node. An alarm blocks publishing.
 func (a Admin) Alarms(ctx context.Context) ([]string, error) {
 	var nodes []struct {
 		Name   string `json:"name"`
 		Memory bool   `json:"mem_alarm"`
 		Disk   bool   `json:"disk_free_alarm"`
 	}
-	if err := a.call(ctx, http.MethodGet, "/api/nodes", nil, &nodes); err != nil {
+	if err := a.doRequest(ctx, http.MethodGet, "/api/nodes", nil, &nodes); err != nil {
 		return nil, fmt.Errorf("look up broker alarms: %w", err)
 	}
 	var alarms []string
@@ -228,8 +227,8 @@ func (a Admin) Alarms(ctx context.Context) ([]string, error) {
 	return alarms, nil
 }
 
-// call sends one request. Errors carry the broker's reason and never a password.
-func (a Admin) call(ctx context.Context, method, path string, in, out any) error {
+// doRequest sends one JSON request. Errors include the broker's reason but never a password.
+func (a Admin) doRequest(ctx context.Context, method, path string, in, out any) error {
 	var body io.Reader
 	if in != nil {
 		data, err := json.Marshal(in)
@@ -250,7 +249,7 @@ func (a Admin) call(ctx context.Context, method, path string, in, out any) error
 		if len(a.Fingerprints) > 0 {
 			client.Transport = &http.Transport{TLSClientConfig: pki.ClientConfig(a.Fingerprints...)}
 		}
-		request.Close = true // its connections would stay behind
+		request.Close = true // the client is discarded, so an idle connection would leak
 	}
 	response, err := client.Do(request)
 	if err != nil {
@@ -264,22 +263,22 @@ func (a Admin) call(ctx context.Context, method, path string, in, out any) error
 	case response.StatusCode == http.StatusNotFound:
 		return ErrNotFound
 	case response.StatusCode == http.StatusUnauthorized:
-		return fmt.Errorf("%w: as %s", ErrRefused, a.User)
+		return fmt.Errorf("%w: user %s", ErrRefused, a.User)
 	case response.StatusCode == http.StatusBadRequest && bytes.Contains(data, []byte("user_already_exists")):
-		return errExists
+		return errUserExists
 	case response.StatusCode >= 300:
-		return fmt.Errorf("management API says %s: %s", response.Status, data[:min(len(data), 500)])
+		return fmt.Errorf("management API returned %s: %s", response.Status, data[:min(len(data), 500)])
 	case out == nil:
 		return nil
 	}
 	return json.Unmarshal(data, out)
 }
 
-// HashPassword is the broker's salted form: 4 bytes of salt, then SHA-256 over salt and
-// password, in base64 (rabbit_password_hashing_sha256).
+// HashPassword returns a hash in the rabbit_password_hashing_sha256 format: base64 of a 4-byte salt followed
+// by the SHA-256 of salt and password.
 func HashPassword(password string) (string, error) {
 	if password == "" {
-		return "", errors.New("no password given")
+		return "", errors.New("password is empty")
 	}
 	salt := make([]byte, 4)
 	if _, err := rand.Read(salt); err != nil {

@@ -1,33 +1,32 @@
-// Package bus is the mesh's use of its broker: what travels, between whom, and who may.
+// Package bus is Mesh's RabbitMQ client. It defines the exchanges, queues and accounts that the
+// controller, hosts and builders communicate through.
 //
 // # Topology
 //
-// Two exchanges, because permission is per exchange and, before RabbitMQ 4.0, a CC or BCC
-// header walks around topic permissions: what only the controller may say goes through
-// [Orders], where nobody else can write; answers and reports go through [Answers]. Every
-// queue is a quorum queue and is declared by the controller beforehand, so builders and
-// hosts configure nothing. [MeshTopology], [NodeTopology] and [ReplyTopology] are the whole
-// of it, and [BuilderAccount], [NodeAccount] and [ControllerAccount] are who may do what.
+// Only the controller can publish to the [Orders] exchange. Builders and hosts publish results and
+// reports to [Answers]. One exchange would not be enough: before RabbitMQ 4.0, a CC or BCC header
+// bypasses topic permissions. The controller declares all queues, as quorum queues, so builders and
+// hosts need no configure permission. [MeshTopology], [NodeTopology] and [ReplyTopology] define the
+// queues. [BuilderAccount], [NodeAccount] and [ControllerAccount] define the permissions.
 //
-// # Promises
+// # Guarantees
 //
-//   - [Conn.Publish] returns nil only when the broker confirmed the message and routed it to
-//     at least one queue. A connection lost in between is no answer: the message is sent
-//     again, so a consumer may see it twice, under one MessageID.
-//   - [Conn.Consume] acknowledges a message after its handler returned, never before. A
-//     handler's context ends with the channel its delivery came by, for then the broker has
-//     given the message to somebody else already.
-//   - Connections come back after any loss, with back-off up to a ceiling; what was declared
-//     through them is declared again first. Ready is false meanwhile.
-//   - Publishing and consuming use separate connections, since an alarm of the broker blocks
-//     a publishing one whole, acknowledgements included. Blocked is a state that is shown,
-//     and every wait has a context.
-//   - The user name stands on every message and the broker checks it. Whoever consumes checks
-//     it against the key and the node: [Delivery.Builder], [Delivery.Reporter].
+//   - [Conn.Publish] returns nil only after the broker has confirmed the message and routed it to
+//     at least one queue. It resends after a lost connection, so a consumer may receive the same
+//     MessageID twice.
+//   - [Conn.Consume] acknowledges a message only after its handler returns. The handler's context
+//     is cancelled when the channel closes, because the broker then redelivers the message.
+//   - Lost connections are reopened with capped exponential backoff, and their topologies are
+//     declared again before use. Ready is false in the meantime.
+//   - Publishing and consuming use separate connections, because a broker alarm blocks everything
+//     on a publishing connection, including acknowledgements. [State] reports the alarm, and every
+//     wait can be cancelled.
+//   - Every message carries its sender's user name, which the broker verifies. Consumers check it
+//     against the routing key with [Delivery.Builder] and [Delivery.Reporter].
 //
-// Rules of the client library kept here: its own recovery stays off, because after it an
-// acknowledgement can hit another message; a channel is used by one goroutine at a time and
-// never again after an error; notification channels are buffered.
+// The AMQP library's automatic recovery is disabled, because after a recovery an acknowledgement
+// can apply to the wrong message. A channel is used by one goroutine at a time and is discarded
+// after an error. Notification channels are buffered.
 package bus
 
 import (
@@ -40,43 +39,42 @@ import (
 	"time"
 )
 
-// MaxBody is the largest message in bytes. What may be larger travels by digest.
+// MaxBody is the maximum message size in bytes. Larger content is referenced by digest.
 const MaxBody = 16 << 20
 
-// DefaultMaxBackoff is the longest pause between two attempts to connect.
+// DefaultMaxBackoff is the default limit of the delay between connection attempts.
 const DefaultMaxBackoff = 15 * time.Second
 
-// The ways in which a message is not delivered.
+// Errors returned when a message cannot be delivered.
 var (
-	// ErrUnrouted: the broker took the message and no queue wanted it.
+	// ErrUnrouted means that the routing key matched no queue.
 	ErrUnrouted = errors.New("no queue is bound for this key")
-	// ErrRefused: the account may not do this.
-	ErrRefused = errors.New("the broker refused: this account may not do that")
-	// ErrNotFound: there is no such exchange or queue.
-	ErrNotFound = errors.New("the broker knows no such exchange or queue")
-	// ErrNacked: the broker could not take responsibility for the message.
-	ErrNacked = errors.New("the broker did not take the message")
-	// ErrTooLarge: the body is above MaxBody.
+	// ErrRefused means that authentication failed or the account lacks permission.
+	ErrRefused = errors.New("the broker refused access")
+	// ErrNotFound means that the exchange or queue does not exist.
+	ErrNotFound = errors.New("no such exchange or queue")
+	// ErrNacked means that the broker sent a negative confirmation.
+	ErrNacked = errors.New("the broker rejected the message")
+	// ErrTooLarge means that the body exceeds MaxBody.
 	ErrTooLarge = errors.New("the message is too large")
-	// ErrClosed: the connection was closed by its owner.
+	// ErrClosed means that the Conn has been closed.
 	ErrClosed = errors.New("the connection to the broker is closed")
 )
 
-// Config says which broker, as whom, and how it is known.
+// Config configures a broker connection.
 type Config struct {
 	URL          string   // amqps://user:password@host:port/
-	Fingerprints []string // the broker's pins, the current and the next
-	Name         string   // shown by the broker beside the connection
+	Fingerprints []string // accepted certificate pins; two during a rotation
+	Name         string   // connection name shown by the broker
 	Log          *slog.Logger
-	MaxBackoff   time.Duration // zero is DefaultMaxBackoff
-	// Renewed, where given, is asked before each attempt to connect for the URL and the pins
-	// as they are by now: a credential may have been replaced under a program that runs. The
-	// account stays the same one.
+	MaxBackoff   time.Duration // zero means DefaultMaxBackoff
+	// Renewed, if set, is called before each connection attempt to get the current URL and pins, so that
+	// credentials can be rotated without a restart. The user name must not change.
 	Renewed func() (url string, fingerprints []string, err error)
 }
 
-// renewed is the configuration for the next attempt to connect.
-func (c Config) renewed() (Config, error) {
+// withCurrentCredentials returns the validated configuration for the next connection attempt.
+func (c Config) withCurrentCredentials() (Config, error) {
 	if c.Renewed == nil {
 		return c, c.Check()
 	}
@@ -87,26 +85,25 @@ func (c Config) renewed() (Config, error) {
 	return c, c.Check()
 }
 
-// Check says what is wrong with a configuration, without a password in the text.
+// Check validates the configuration. Its errors never contain the password.
 func (c Config) Check() error {
 	u, err := url.Parse(c.URL)
 	switch {
 	case err != nil:
-		return errors.New("broker URL is not a URL")
+		return errors.New("broker URL is invalid")
 	case u.Scheme != "amqps":
-		return fmt.Errorf("broker URL has scheme %q: only amqps is used", u.Scheme)
+		return fmt.Errorf("broker URL has scheme %q: only amqps is supported", u.Scheme)
 	case u.Hostname() == "":
-		return errors.New("broker URL names no host")
+		return errors.New("broker URL has no host")
 	case u.User == nil || u.User.Username() == "":
-		return errors.New("broker URL names no user")
+		return errors.New("broker URL has no user")
 	case len(c.Fingerprints) == 0:
-		return errors.New("no fingerprint of the broker is given")
+		return errors.New("no broker certificate fingerprint is configured")
 	}
 	return nil
 }
 
-// Conn is a lasting pair of connections to the broker. Its methods may be used from many
-// goroutines.
+// Conn is a pair of broker connections that reconnect automatically. It is safe for concurrent use.
 type Conn struct {
 	config     Config
 	user       string
@@ -121,8 +118,8 @@ type Conn struct {
 	subscriptions map[*subscription]bool // true while subscribed
 }
 
-// Dial returns at once and connects in the background, for ever, until ctx ends or Close.
-// A configuration that cannot work shows as LastError in State; see [Config.Check].
+// Dial returns immediately and keeps connecting in the background until ctx is done or Close is called. An
+// invalid configuration appears as [State.LastError]; see [Config.Check].
 func Dial(ctx context.Context, config Config) *Conn {
 	if config.Log == nil {
 		config.Log = slog.New(slog.DiscardHandler)
@@ -136,40 +133,40 @@ func Dial(ctx context.Context, config Config) *Conn {
 		c.user = u.User.Username()
 		c.log = c.log.With("broker", u.Host)
 	}
-	c.publishing = newLink(config, "publish", c.log, c.declareAgain)
-	c.consuming = newLink(config, "consume", c.log, c.declareAgain)
+	c.publishing = newLink(config, "publish", c.log, c.redeclareTopologies)
+	c.consuming = newLink(config, "consume", c.log, c.redeclareTopologies)
 	for _, l := range []*link{c.publishing, c.consuming} {
 		c.done.Go(func() { l.run(ctx) })
 	}
 	return c
 }
 
-// Close ends both connections and everything under way on them. Messages that were not
-// acknowledged go back to their queues.
+// Close closes both connections and stops all operations on them. Unacknowledged messages return to their
+// queues.
 func (c *Conn) Close() {
 	c.cancel()
 	c.done.Wait()
 }
 
-// State is what a program shows of its connection.
+// State is a snapshot of a Conn's status.
 type State struct {
 	Publishing bool   // the publishing connection is open
 	Consuming  bool   // the consuming connection is open
 	Waiting    int    // consumers that are not subscribed
-	Blocked    string // why the broker takes no messages, "" when it does
-	LastError  string // of connecting, "" when connected
-	Cause      error  // the same, for errors.Is; nil when connected
-	Session    string // names the publishing connection; another one after each loss, "" while there is none
-	Address    string // this machine's IP address on it
+	Blocked    string // the broker's reason for blocking publishers; "" if not blocked
+	LastError  string // last connection error; "" when connected
+	Cause      error  // the publishing connection's last error, for errors.Is; nil when connected
+	Session    string // ID of the publishing connection; changes on reconnect, "" when disconnected
+	Address    string // local IP address of the publishing connection
 }
 
-// State is the connection's state now.
+// State returns the current status.
 func (c *Conn) State() State {
 	var s State
 	var publishError, consumeError string
 	s.Publishing, s.Blocked, publishError = c.publishing.state()
-	s.Cause = c.publishing.cause()
-	s.Session, s.Address = c.publishing.named()
+	s.Cause = c.publishing.lastError()
+	s.Session, s.Address = c.publishing.sessionIDAndAddress()
 	s.Consuming, _, consumeError = c.consuming.state()
 	s.LastError = publishError
 	if s.LastError == "" {
@@ -185,16 +182,16 @@ func (c *Conn) State() State {
 	return s
 }
 
-// Ready says whether messages can be published and every consumer is subscribed.
+// Ready reports whether messages can be published and every consumer is subscribed.
 func (c *Conn) Ready() bool {
 	s := c.State()
 	return s.Publishing && s.Consuming && s.Waiting == 0 && s.Blocked == ""
 }
 
-// WaitReady returns when both connections are open and the broker takes messages.
+// WaitReady waits until both connections are open and publishing is not blocked.
 func (c *Conn) WaitReady(ctx context.Context) error {
 	for _, l := range []*link{c.consuming, c.publishing} {
-		if _, err := l.session(ctx, true); err != nil {
+		if _, err := l.waitSession(ctx, true); err != nil {
 			return fmt.Errorf("connect to broker: %w", err)
 		}
 	}

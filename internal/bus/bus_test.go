@@ -17,40 +17,39 @@ import (
 
 func TestMain(m *testing.M) { testenv.Run(m) }
 
-const patience = time.Minute
+const testTimeout = time.Minute
 
-// names gives every test nodes and clients of its own.
-var names atomic.Int64
+// nameCounter keeps node and client names unique across tests.
+var nameCounter atomic.Int64
 
-func fresh(prefix string) string { return fmt.Sprintf("%s-%d", prefix, names.Add(1)) }
+func uniqueName(prefix string) string { return fmt.Sprintf("%s-%d", prefix, nameCounter.Add(1)) }
 
-// as is the broker's URL for an account.
-func as(t *testing.T, broker testenv.BrokerInfo, user, password string) string {
+func accountURL(t *testing.T, broker testenv.BrokerInfo, user, password string) string {
 	t.Helper()
 	return (&url.URL{Scheme: "amqps", User: url.UserPassword(user, password), Host: broker.Host, Path: "/"}).String()
 }
 
-// dial connects and hangs up after the test.
+// dial connects, and closes the connection after the test.
 func dial(t *testing.T, broker testenv.BrokerInfo, address string) *bus.Conn {
 	t.Helper()
 	conn := bus.Dial(context.Background(), bus.Config{
 		URL: address, Fingerprints: []string{broker.Fingerprint}, Name: t.Name(), MaxBackoff: time.Second,
 	})
 	t.Cleanup(conn.Close)
-	if err := conn.WaitReady(deadline(t)); err != nil {
+	if err := conn.WaitReady(timeoutContext(t)); err != nil {
 		t.Fatal(err)
 	}
 	return conn
 }
 
-func deadline(t *testing.T) context.Context {
+func timeoutContext(t *testing.T) context.Context {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-// mesh is a broker with the mesh's queues, seen by the controller.
+// mesh is a broker with Mesh's queues and a controller connection.
 type mesh struct {
 	testenv.BrokerInfo
 	admin      bus.Admin
@@ -60,32 +59,32 @@ type mesh struct {
 func newMesh(t *testing.T, broker testenv.BrokerInfo) mesh {
 	t.Helper()
 	admin := bus.Admin{URL: broker.AdminURL, User: broker.User, Password: broker.Password}
-	if err := admin.PutAccount(deadline(t), bus.ControllerAccount("controller's")); err != nil {
+	if err := admin.PutAccount(timeoutContext(t), bus.ControllerAccount("controller's")); err != nil {
 		t.Fatal(err)
 	}
-	controller := dial(t, broker, as(t, broker, bus.ControllerName, "controller's"))
-	must(t, bus.Declare(deadline(t), controller, bus.MeshTopology()))
+	controller := dial(t, broker, accountURL(t, broker, bus.ControllerName, "controller's"))
+	must(t, bus.Declare(timeoutContext(t), controller, bus.MeshTopology()))
 	return mesh{broker, admin, controller}
 }
 
-// common holds apart who reads or counts the queues that all tests of one broker share.
-var common sync.RWMutex
+// sharedQueuesMu is locked exclusively by tests that read or count the shared broker's fixed queues.
+var sharedQueuesMu sync.RWMutex
 
-// shared is the common broker, for a test with queues of its own.
-func shared(t *testing.T) mesh {
+// sharedMesh returns the shared broker, for a test that uses only its own queues.
+func sharedMesh(t *testing.T) mesh {
 	t.Helper()
-	common.RLock()
-	t.Cleanup(common.RUnlock)
+	sharedQueuesMu.RLock()
+	t.Cleanup(sharedQueuesMu.RUnlock)
 	return newMesh(t, testenv.Broker(t))
 }
 
-// alone is the common broker while no other test uses it, its queues empty.
-func alone(t *testing.T) mesh {
+// exclusiveMesh locks the shared broker for this test and purges its queues.
+func exclusiveMesh(t *testing.T) mesh {
 	t.Helper()
-	common.Lock()
-	t.Cleanup(common.Unlock)
+	sharedQueuesMu.Lock()
+	t.Cleanup(sharedQueuesMu.Unlock)
 	m := newMesh(t, testenv.Broker(t))
-	cleaner := intrude(t, m, m.URL, m.User)
+	cleaner := dialRaw(t, m, m.URL, m.User)
 	channel, err := cleaner.conn.Channel()
 	must(t, err)
 	defer channel.Close()
@@ -96,22 +95,22 @@ func alone(t *testing.T) mesh {
 	return m
 }
 
-// node declares a node's queues and makes its account and its builder's.
-func (m mesh) node(t *testing.T) string {
+// addNode creates a node's queues and its host and builder accounts, and returns its name.
+func (m mesh) addNode(t *testing.T) string {
 	t.Helper()
-	node := fresh("node")
-	must(t, bus.Declare(deadline(t), m.controller, bus.NodeTopology(node)))
-	must(t, m.admin.PutAccount(deadline(t), bus.BuilderAccount(node, "builder's "+node)))
-	must(t, m.admin.PutAccount(deadline(t), bus.NodeAccount(node, "node's "+node)))
+	node := uniqueName("node")
+	must(t, bus.Declare(timeoutContext(t), m.controller, bus.NodeTopology(node)))
+	must(t, m.admin.PutAccount(timeoutContext(t), bus.BuilderAccount(node, "builder's "+node)))
+	must(t, m.admin.PutAccount(timeoutContext(t), bus.NodeAccount(node, "node's "+node)))
 	return node
 }
 
 func (m mesh) builderURL(t *testing.T, node string) string {
-	return as(t, m.BrokerInfo, bus.BuilderName(node), "builder's "+node)
+	return accountURL(t, m.BrokerInfo, bus.BuilderName(node), "builder's "+node)
 }
 
 func (m mesh) nodeURL(t *testing.T, node string) string {
-	return as(t, m.BrokerInfo, bus.NodeName(node), "node's "+node)
+	return accountURL(t, m.BrokerInfo, bus.NodeName(node), "node's "+node)
 }
 
 func must(t *testing.T, err error) {
@@ -121,10 +120,10 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// eventually polls until check is satisfied, and fails with what it said last.
+// eventually polls until check returns nil. On timeout, it fails with the last error.
 func eventually(t *testing.T, check func() error) {
 	t.Helper()
-	ctx := deadline(t)
+	ctx := timeoutContext(t)
 	ticker := time.NewTicker(20 * time.Millisecond)
 	defer ticker.Stop()
 	for {
@@ -140,8 +139,8 @@ func eventually(t *testing.T, check func() error) {
 	}
 }
 
-// receive consumes a queue in the background and hands out what arrives.
-func receive(t *testing.T, conn *bus.Conn, queue string) <-chan bus.Delivery {
+// startConsumer consumes a queue in the background and sends the deliveries to the returned channel.
+func startConsumer(t *testing.T, conn *bus.Conn, queue string) <-chan bus.Delivery {
 	t.Helper()
 	arrived := make(chan bus.Delivery, 1000)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -161,30 +160,30 @@ func receive(t *testing.T, conn *bus.Conn, queue string) <-chan bus.Delivery {
 	return arrived
 }
 
-func next[T any](t *testing.T, c <-chan T) T {
+func mustReceive[T any](t *testing.T, c <-chan T) T {
 	t.Helper()
 	select {
 	case v := <-c:
 		return v
-	case <-deadline(t).Done():
-		t.Fatal("nothing arrived")
+	case <-timeoutContext(t).Done():
+		t.Fatal("timed out waiting to receive")
 		panic("unreachable")
 	}
 }
 
-func TestPublishReachesAQueueOrSaysSo(t *testing.T) {
+func TestPublishDeliversOrReturnsError(t *testing.T) {
 	t.Parallel()
-	m := shared(t)
-	node := m.node(t)
-	arrived := receive(t, m.controller, bus.CommandQueue(node))
-	must(t, m.controller.Publish(deadline(t), bus.Message{
+	m := sharedMesh(t)
+	node := m.addNode(t)
+	arrived := startConsumer(t, m.controller, bus.CommandQueue(node))
+	must(t, m.controller.Publish(timeoutContext(t), bus.Message{
 		Exchange: bus.Orders, Key: bus.CommandQueue(node), CorrelationID: "c", Type: "restart", Body: []byte(`{"a":1}`),
 		Headers: map[string]any{"x": "y"},
 	}))
-	d := next(t, arrived)
+	d := mustReceive(t, arrived)
 	if d.CorrelationID != "c" || d.Type != "restart" || string(d.Body) != `{"a":1}` || d.Headers["x"] != "y" ||
 		d.UserID != bus.ControllerName || d.Exchange != bus.Orders || d.MessageID == "" {
-		t.Errorf("got %+v", d)
+		t.Errorf("delivery = %+v, want the published fields", d)
 	}
 	for _, c := range []struct {
 		message bus.Message
@@ -194,33 +193,33 @@ func TestPublishReachesAQueueOrSaysSo(t *testing.T) {
 		{bus.Message{Exchange: "mesh.orders.none", Key: "x"}, bus.ErrRefused},
 		{bus.Message{Exchange: bus.Orders, Key: "x", Body: make([]byte, bus.MaxBody+1)}, bus.ErrTooLarge},
 	} {
-		if err := m.controller.Publish(deadline(t), c.message); !errors.Is(err, c.want) {
+		if err := m.controller.Publish(timeoutContext(t), c.message); !errors.Is(err, c.want) {
 			t.Errorf("publish %q to %q: %v, want %v", c.message.Key, c.message.Exchange, err, c.want)
 		}
 	}
-	// A refused message spoils nothing for the next.
-	must(t, m.controller.Publish(deadline(t), bus.Message{Exchange: bus.Orders, Key: bus.CommandQueue(node), Body: []byte("2")}))
-	if d := next(t, arrived); string(d.Body) != "2" {
-		t.Errorf("got %+v", d)
+	// The connection still works after these errors.
+	must(t, m.controller.Publish(timeoutContext(t), bus.Message{Exchange: bus.Orders, Key: bus.CommandQueue(node), Body: []byte("2")}))
+	if d := mustReceive(t, arrived); string(d.Body) != "2" {
+		t.Errorf("delivery = %+v, want body 2", d)
 	}
 }
 
 func TestDeclareQueueKeepsTheNewest(t *testing.T) {
 	t.Parallel()
-	m := shared(t)
-	node := m.node(t)
+	m := sharedMesh(t)
+	node := m.addNode(t)
 	for i := range 3 {
-		must(t, m.controller.Publish(deadline(t), bus.Message{
+		must(t, m.controller.Publish(timeoutContext(t), bus.Message{
 			Exchange: bus.Orders, Key: bus.DeclareQueue(node), Body: fmt.Append(nil, i),
 		}))
 	}
 	host := dial(t, m.BrokerInfo, m.nodeURL(t, node))
-	if d := next(t, receive(t, host, bus.DeclareQueue(node))); string(d.Body) != "2" {
+	if d := mustReceive(t, startConsumer(t, host, bus.DeclareQueue(node))); string(d.Body) != "2" {
 		t.Errorf("the first declaration to arrive is %s, want the newest, 2", d.Body)
 	}
 }
 
-func TestOnlyThePinnedBrokerIsSpokenTo(t *testing.T) {
+func TestDialRejectsWrongFingerprint(t *testing.T) {
 	t.Parallel()
 	broker := testenv.Broker(t)
 	conn := bus.Dial(t.Context(), bus.Config{
@@ -233,36 +232,36 @@ func TestOnlyThePinnedBrokerIsSpokenTo(t *testing.T) {
 			t.Fatal("connected to a broker with another fingerprint")
 		}
 		if !strings.Contains(s.LastError, "fingerprint") {
-			return fmt.Errorf("the state says %+v, want the fingerprint named", s)
+			return fmt.Errorf("state = %+v, want a fingerprint error", s)
 		}
 		return nil
 	})
 }
 
 // A credential that is replaced, as `mesh builder issue` does, is used without a restart.
-func TestAReplacedCredentialIsUsedForTheNextConnection(t *testing.T) {
-	m := shared(t)
+func TestReconnectUsesRenewedCredential(t *testing.T) {
+	m := sharedMesh(t)
 	broker := m.BrokerInfo
-	node := fresh("renewed")
+	node := uniqueName("renewed")
 	if err := m.admin.PutAccount(t.Context(), bus.BuilderAccount(node, "first")); err != nil {
 		t.Fatal(err)
 	}
 	var password atomic.Value
-	var asked atomic.Bool // for the second
+	var readSecond atomic.Bool // Renewed has returned the second password
 	password.Store("first")
 	conn := bus.Dial(context.Background(), bus.Config{
-		URL: as(t, broker, bus.BuilderName(node), "first"), Fingerprints: []string{broker.Fingerprint}, Name: t.Name(), MaxBackoff: 100 * time.Millisecond,
+		URL: accountURL(t, broker, bus.BuilderName(node), "first"), Fingerprints: []string{broker.Fingerprint}, Name: t.Name(), MaxBackoff: 100 * time.Millisecond,
 		Renewed: func() (string, []string, error) {
 			now := password.Load().(string)
-			asked.Store(now == "second")
-			return as(t, broker, bus.BuilderName(node), now), []string{broker.Fingerprint}, nil
+			readSecond.Store(now == "second")
+			return accountURL(t, broker, bus.BuilderName(node), now), []string{broker.Fingerprint}, nil
 		},
 	})
 	defer conn.Close()
-	if err := conn.WaitReady(deadline(t)); err != nil {
+	if err := conn.WaitReady(timeoutContext(t)); err != nil {
 		t.Fatal(err)
 	}
-	if err := m.admin.DeleteAccount(t.Context(), bus.BuilderName(node)); err != nil { // which ends its connections
+	if err := m.admin.DeleteAccount(t.Context(), bus.BuilderName(node)); err != nil { // closes its connections
 		t.Fatal(err)
 	}
 	if err := m.admin.PutAccount(t.Context(), bus.BuilderAccount(node, "second")); err != nil {
@@ -270,11 +269,11 @@ func TestAReplacedCredentialIsUsedForTheNextConnection(t *testing.T) {
 	}
 	password.Store("second")
 	var err error
-	ctx := deadline(t)
-	testenv.Eventually(t, patience, "publishing works with the new password", func() bool {
-		// Nobody reads it: an answer of the broker's is all that is asked for.
+	ctx := timeoutContext(t)
+	testenv.Eventually(t, testTimeout, "publishing works with the new password", func() bool {
+		// No queue is bound, but ErrUnrouted also proves that the connection works.
 		err = conn.Publish(ctx, bus.Message{Exchange: bus.Answers, Key: bus.KeyBuildProgress("none"), CorrelationID: "none"})
-		return asked.Load() && (err == nil || errors.Is(err, bus.ErrUnrouted))
+		return readSecond.Load() && (err == nil || errors.Is(err, bus.ErrUnrouted))
 	}, func() string { return fmt.Sprint(err) })
 }
 
@@ -282,7 +281,7 @@ func TestConfigIsChecked(t *testing.T) {
 	t.Parallel()
 	good := bus.Config{URL: "amqps://u:secret@h:1/", Fingerprints: []string{"sha256:00"}}
 	must(t, good.Check())
-	for name, spoil := range map[string]func(*bus.Config){
+	for name, invalidate := range map[string]func(*bus.Config){
 		"no TLS":         func(c *bus.Config) { c.URL = "amqp://u:secret@h:1/" },
 		"no user":        func(c *bus.Config) { c.URL = "amqps://h:1/" },
 		"no host":        func(c *bus.Config) { c.URL = "amqps://u:secret@/" },
@@ -290,18 +289,18 @@ func TestConfigIsChecked(t *testing.T) {
 		"no URL":         func(c *bus.Config) { c.URL = "amqps://u:secret@h:x/" },
 	} {
 		bad := good
-		spoil(&bad)
+		invalidate(&bad)
 		if err := bad.Check(); err == nil || strings.Contains(err.Error(), "secret") {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: err = %v, want an error without the password", name, err)
 		}
 	}
 }
 
-func TestRequestGoesToTheDeadAfterTheLimit(t *testing.T) {
+func TestRequestIsDeadLetteredAfterDeliveryLimit(t *testing.T) {
 	t.Parallel()
-	m := alone(t)
-	dead := receive(t, m.controller, bus.BuildsDead)
-	builder := dial(t, m.BrokerInfo, m.builderURL(t, m.node(t)))
+	m := exclusiveMesh(t)
+	dead := startConsumer(t, m.controller, bus.BuildsDead)
+	builder := dial(t, m.BrokerInfo, m.builderURL(t, m.addNode(t)))
 	attempts := make(chan int64, 100)
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
@@ -311,26 +310,25 @@ func TestRequestGoesToTheDeadAfterTheLimit(t *testing.T) {
 			return bus.Requeue(errors.New("this one always fails"))
 		})
 	}()
-	must(t, m.controller.Publish(deadline(t), bus.Message{
+	must(t, m.controller.Publish(timeoutContext(t), bus.Message{
 		Exchange: bus.Orders, Key: bus.KeyBuildRequest, CorrelationID: "poison", Body: []byte("{}"),
 	}))
-	d := next(t, dead)
+	d := mustReceive(t, dead)
 	if d.CorrelationID != "poison" || d.UserID != bus.ControllerName {
-		t.Errorf("dead letter is %+v", d)
+		t.Errorf("dead letter = %+v, want the controller's poison request", d)
 	}
 	cancel()
 	must(t, <-done)
 	if got := len(attempts); got != 1+bus.DeliveryLimit {
-		t.Errorf("delivered %d times, want once and %d times again", got, bus.DeliveryLimit)
+		t.Errorf("deliveries = %d, want 1 plus %d redeliveries", got, bus.DeliveryLimit)
 	}
 }
 
-// A database that is away fails every message at once, and would have each come back a thousand
-// times a second.
-func TestAMessageThatFailsComesBackAfterPausesThatGrow(t *testing.T) {
+// Without backoff, a database outage would redeliver each message a thousand times a second.
+func TestConsumeRequeuesWithExponentialBackoff(t *testing.T) {
 	t.Parallel()
-	m := alone(t)
-	dead := receive(t, m.controller, bus.BuildsDead)
+	m := exclusiveMesh(t)
+	dead := startConsumer(t, m.controller, bus.BuildsDead)
 	type arrival struct {
 		id string
 		at time.Time
@@ -342,20 +340,20 @@ func TestAMessageThatFailsComesBackAfterPausesThatGrow(t *testing.T) {
 		done <- m.controller.Consume(ctx, bus.Builds, 2, func(_ context.Context, d bus.Delivery) error {
 			arrivals <- arrival{d.CorrelationID, time.Now()}
 			if d.CorrelationID == "fails" {
-				return errors.New("the database is away")
+				return errors.New("database is unreachable")
 			}
 			return nil
 		})
 	}()
 	for _, id := range []string{"fails", "works"} {
-		must(t, m.controller.Publish(deadline(t), bus.Message{Exchange: bus.Orders, Key: bus.KeyBuildRequest, CorrelationID: id, Body: []byte("{}")}))
+		must(t, m.controller.Publish(timeoutContext(t), bus.Message{Exchange: bus.Orders, Key: bus.KeyBuildRequest, CorrelationID: id, Body: []byte("{}")}))
 	}
-	next(t, dead)
+	mustReceive(t, dead)
 	cancel()
 	must(t, <-done)
 	close(arrivals)
 	var failed []time.Time
-	other := -1 // how often the first had come when the other was handled
+	other := -1 // failed deliveries before the other message was handled
 	for a := range arrivals {
 		if a.id == "works" {
 			other = len(failed)
@@ -364,7 +362,7 @@ func TestAMessageThatFailsComesBackAfterPausesThatGrow(t *testing.T) {
 		failed = append(failed, a.at)
 	}
 	if other < 0 || other == len(failed) {
-		t.Errorf("the other message was handled after %d of %d deliveries of the first", other, len(failed))
+		t.Errorf("the other message was handled after %d of %d failed deliveries, want it handled during the backoff", other, len(failed))
 	}
 	for i, least := 1, 100*time.Millisecond; i < len(failed); i, least = i+1, 2*least {
 		if gap := failed[i].Sub(failed[i-1]); gap < least {
@@ -373,10 +371,10 @@ func TestAMessageThatFailsComesBackAfterPausesThatGrow(t *testing.T) {
 	}
 }
 
-func TestRejectGoesToTheDeadAtOnce(t *testing.T) {
+func TestRejectDeadLettersImmediately(t *testing.T) {
 	t.Parallel()
-	m := alone(t)
-	dead := receive(t, m.controller, bus.BuildsDead)
+	m := exclusiveMesh(t)
+	dead := startConsumer(t, m.controller, bus.BuildsDead)
 	var deliveries atomic.Int64
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
@@ -386,44 +384,44 @@ func TestRejectGoesToTheDeadAtOnce(t *testing.T) {
 			return bus.Reject(errors.New("not a job"))
 		})
 	}()
-	must(t, m.controller.Publish(deadline(t), bus.Message{Exchange: bus.Orders, Key: bus.KeyBuildRequest, CorrelationID: "bad"}))
-	if d := next(t, dead); d.CorrelationID != "bad" || deliveries.Load() != 1 {
-		t.Errorf("dead letter %+v after %d deliveries", d, deliveries.Load())
+	must(t, m.controller.Publish(timeoutContext(t), bus.Message{Exchange: bus.Orders, Key: bus.KeyBuildRequest, CorrelationID: "bad"}))
+	if d := mustReceive(t, dead); d.CorrelationID != "bad" || deliveries.Load() != 1 {
+		t.Errorf("dead letter = %+v after %d deliveries, want the bad request after 1", d, deliveries.Load())
 	}
 	cancel()
 	must(t, <-done)
 }
 
-func TestAccountsAreWrittenAsGiven(t *testing.T) {
+func TestPutAndDeleteAccount(t *testing.T) {
 	t.Parallel()
-	m := shared(t)
-	node := m.node(t)
+	m := sharedMesh(t)
+	node := m.addNode(t)
 	want := bus.BuilderAccount(node, "x")
-	got, err := m.admin.Account(deadline(t), want.Name)
+	got, err := m.admin.Account(timeoutContext(t), want.Name)
 	must(t, err)
 	if got.Configure != want.Configure || got.Write != want.Write || got.Read != want.Read || len(got.Topics) != len(want.Topics) {
 		t.Errorf("account is %+v, want %+v", got, want)
 	}
-	must(t, m.admin.DeleteAccount(deadline(t), want.Name))
-	must(t, m.admin.DeleteAccount(deadline(t), want.Name))
-	if _, err := m.admin.Account(deadline(t), want.Name); !errors.Is(err, bus.ErrNotFound) {
-		t.Errorf("after deletion: %v", err)
+	must(t, m.admin.DeleteAccount(timeoutContext(t), want.Name))
+	must(t, m.admin.DeleteAccount(timeoutContext(t), want.Name))
+	if _, err := m.admin.Account(timeoutContext(t), want.Name); !errors.Is(err, bus.ErrNotFound) {
+		t.Errorf("after deletion: err = %v, want ErrNotFound", err)
 	}
 }
 
-func TestDeletingAnAccountEndsItsConnections(t *testing.T) {
+func TestDeleteAccountClosesConnections(t *testing.T) {
 	t.Parallel()
-	m := shared(t)
-	node := m.node(t)
+	m := sharedMesh(t)
+	node := m.addNode(t)
 	builder := dial(t, m.BrokerInfo, m.builderURL(t, node))
-	must(t, m.admin.DeleteAccount(deadline(t), bus.BuilderName(node)))
+	must(t, m.admin.DeleteAccount(timeoutContext(t), bus.BuilderName(node)))
 	eventually(t, func() error {
 		if s := builder.State(); s.Publishing || s.Consuming || s.LastError == "" {
-			return fmt.Errorf("state is %+v", s)
+			return fmt.Errorf("state = %+v, want disconnected with an error", s)
 		}
 		return nil
 	})
-	// And it comes back with the account, as after a rejoin.
-	must(t, m.admin.PutAccount(deadline(t), bus.BuilderAccount(node, "builder's "+node)))
-	must(t, builder.WaitReady(deadline(t)))
+	// The client reconnects once the account exists again, as after a rejoin.
+	must(t, m.admin.PutAccount(timeoutContext(t), bus.BuilderAccount(node, "builder's "+node)))
+	must(t, builder.WaitReady(timeoutContext(t)))
 }

@@ -10,12 +10,12 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// Delivery is a message as it arrived.
+// Delivery is a received message.
 type Delivery struct {
 	Queue         string
 	Exchange      string
-	Key           string // as published; a CC header does not show here
-	UserID        string // who sent it, checked by the broker; "" when the sender said nothing
+	Key           string // routing key as published; excludes keys in a CC header
+	UserID        string // sender, verified by the broker; "" if the sender omitted it
 	CorrelationID string
 	ReplyTo       string
 	Type          string
@@ -28,80 +28,80 @@ type Delivery struct {
 	Attempts int64
 }
 
-// Requeue says that the message is to be delivered again. A queue with a delivery limit
-// dead-letters it in the end.
-func Requeue(err error) error { return &verdict{err: err, requeue: true} }
+// Requeue wraps a handler's error so that the message is redelivered. A queue with a delivery limit
+// eventually dead-letters it.
+func Requeue(err error) error { return &handlerError{err: err, requeue: true} }
 
-// Reject says that the message can never be handled. It is dead-lettered where the queue
-// says so, and dropped elsewhere.
-func Reject(err error) error { return &verdict{err: err} }
+// Reject wraps a handler's error so that the message is not redelivered. It is dead-lettered if the queue has
+// a dead-letter exchange, and dropped otherwise.
+func Reject(err error) error { return &handlerError{err: err} }
 
-type verdict struct {
+type handlerError struct {
 	err     error
 	requeue bool
 }
 
-func (v *verdict) Error() string { return v.err.Error() }
-func (v *verdict) Unwrap() error { return v.err }
+func (e *handlerError) Error() string { return e.err.Error() }
+func (e *handlerError) Unwrap() error { return e.err }
 
-// subscription is one call of Consume.
+// subscription identifies one call to Consume.
 type subscription struct{ queue string }
 
-// Consume hands the queue's messages to handle, one after another, until ctx ends; prefetch
-// is how many the broker sends ahead. The message is acknowledged when handle returns nil;
-// for errors see Requeue and Reject, any other error counts as Requeue. A message to be
-// delivered again is given back after a pause that doubles from one delivery to the next;
-// others are handled meanwhile, as many as prefetch leaves. The context given to handle ends
-// when the delivery's channel closes: the message is somebody else's then.
+// Consume calls handle for each message in the queue, one at a time, until ctx is done. prefetch limits the
+// number of unacknowledged messages.
 //
-// After any loss, also of the queue itself or of the right to read it, it subscribes again
-// with back-off. It returns nil when ctx ended and ErrClosed when the connection was closed.
+// A message is acknowledged when handle returns nil. Any error other than [Reject] requeues it after an
+// exponential backoff, during which it occupies a prefetch slot. The handler's context is cancelled when the
+// channel closes, because the broker then redelivers the message.
+//
+// Consume resubscribes with backoff after losing the connection, the queue or its read permission. It returns
+// nil when ctx is done and ErrClosed when the Conn is closed.
 func (c *Conn) Consume(ctx context.Context, queue string, prefetch int, handle func(context.Context, Delivery) error) error {
 	sub := &subscription{queue: queue}
-	c.mark(sub, false)
+	c.setSubscribed(sub, false)
 	defer func() {
 		c.mu.Lock()
 		delete(c.subscriptions, sub)
 		c.mu.Unlock()
 	}()
 	delay := firstBackoff
-	said := repeats{}
+	throttle := logThrottle{}
 	for {
-		s, err := c.consuming.session(ctx, false)
+		s, err := c.consuming.waitSession(ctx, false)
 		if ctx.Err() != nil {
 			return nil
 		}
 		if err != nil {
 			return fmt.Errorf("consume %s: %w", queue, err)
 		}
-		began := time.Now()
-		err = c.subscribe(ctx, s, sub, prefetch, handle)
-		c.mark(sub, false)
+		start := time.Now()
+		err = c.runSubscription(ctx, s, sub, prefetch, handle)
+		c.setSubscribed(sub, false)
 		if ctx.Err() != nil {
 			return nil
 		}
-		if time.Since(began) > c.config.MaxBackoff {
+		if time.Since(start) > c.config.MaxBackoff {
 			delay = firstBackoff
 		}
-		if why := explain(err); said.news(why, time.Now()) {
-			c.log.Warn("subscription ended", "queue", queue, "error", why, "retry", delay)
+		if cause := translateError(err); throttle.shouldLog(cause, time.Now()) {
+			c.log.Warn("subscription ended", "queue", queue, "error", cause, "retry", delay)
 		}
 		sleep(ctx, delay)
 		delay = min(2*delay, c.config.MaxBackoff)
-		c.consuming.waitPast(ctx, s)
+		c.consuming.waitSessionReplaced(ctx, s)
 	}
 }
 
-func (c *Conn) mark(sub *subscription, subscribed bool) {
+func (c *Conn) setSubscribed(sub *subscription, subscribed bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.subscriptions[sub] = subscribed
 }
 
-// subscribe is one subscription from its beginning to its end.
-func (c *Conn) subscribe(ctx context.Context, s *session, sub *subscription, prefetch int, handle func(context.Context, Delivery) error) error {
-	s.under.Add(1)
-	defer s.under.Done()
+// runSubscription consumes on one channel until it fails or ctx is done.
+func (c *Conn) runSubscription(ctx context.Context, s *session, sub *subscription, prefetch int, handle func(context.Context, Delivery) error) error {
+	s.inFlight.Add(1)
+	defer s.inFlight.Done()
 	channel, err := s.conn.Channel()
 	if err != nil {
 		return err
@@ -110,7 +110,7 @@ func (c *Conn) subscribe(ctx context.Context, s *session, sub *subscription, pre
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	closed := channel.NotifyClose(make(chan *amqp.Error, 1))
-	s.under.Go(func() {
+	s.inFlight.Go(func() {
 		if reason := <-closed; reason != nil {
 			cancel(fmt.Errorf("the delivery's channel closed: %w", reason))
 		} else {
@@ -124,14 +124,14 @@ func (c *Conn) subscribe(ctx context.Context, s *session, sub *subscription, pre
 	if err != nil {
 		return err
 	}
-	c.mark(sub, true)
-	var held held
+	c.setSubscribed(sub, true)
+	var delayed delayedRequeues
 	for {
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
-		case <-held.due():
-			if err := held.giveBack(time.Now()); err != nil {
+		case <-delayed.nextDue():
+			if err := delayed.requeueDue(time.Now()); err != nil {
 				return err
 			}
 		case d, open := <-deliveries:
@@ -141,86 +141,86 @@ func (c *Conn) subscribe(ctx context.Context, s *session, sub *subscription, pre
 			case !open:
 				return errors.New("the broker cancelled the subscription")
 			}
-			arrived := delivery(sub.queue, d)
-			if again, err := c.settle(d, handle(ctx, arrived)); err != nil {
+			message := newDelivery(sub.queue, d)
+			if requeue, err := c.ackOrReject(d, handle(ctx, message)); err != nil {
 				return err
-			} else if again {
-				held.keep(d, time.Now().Add(c.pause(arrived.Attempts)))
+			} else if requeue {
+				delayed.add(d, time.Now().Add(c.requeueDelay(message.Attempts)))
 			}
 		}
 	}
 }
 
-// settle tells the broker what became of a message, or says that it is to be delivered again.
-func (c *Conn) settle(d amqp.Delivery, err error) (again bool, _ error) {
+// ackOrReject acknowledges or rejects d according to the handler's error. If it returns true it did neither,
+// and the caller must requeue d.
+func (c *Conn) ackOrReject(d amqp.Delivery, err error) (requeue bool, _ error) {
 	if err == nil {
 		return false, d.Ack(false)
 	}
-	again = true
-	var v *verdict
+	requeue = true
+	var v *handlerError
 	if errors.As(err, &v) {
-		again = v.requeue
+		requeue = v.requeue
 	}
-	c.log.Warn("message not handled", "key", d.RoutingKey, "message", d.MessageId, "correlation", d.CorrelationId,
-		"requeue", again, "error", err)
-	if again {
+	c.log.Warn("message handler failed", "key", d.RoutingKey, "message", d.MessageId, "correlation", d.CorrelationId,
+		"requeue", requeue, "error", err)
+	if requeue {
 		return true, nil
 	}
 	return false, d.Nack(false, false)
 }
 
-// pause is how long a message is kept before it is given back, after so many deliveries that
-// came to nothing. What failed, a database that is away most of all, is rarely mended in the
-// millisecond it takes a broker to deliver again.
-func (c *Conn) pause(attempts int64) time.Duration {
-	pause := firstBackoff
-	for ; attempts > 0 && pause < c.config.MaxBackoff; attempts-- {
-		pause *= 2
+// requeueDelay returns the backoff after the given number of failed deliveries. The broker redelivers within
+// a millisecond, which is too soon for a failure such as a database outage to clear.
+func (c *Conn) requeueDelay(attempts int64) time.Duration {
+	delay := firstBackoff
+	for ; attempts > 0 && delay < c.config.MaxBackoff; attempts-- {
+		delay *= 2
 	}
-	return min(pause, c.config.MaxBackoff)
+	return min(delay, c.config.MaxBackoff)
 }
 
-// held are messages that are given back later. When the channel closes before, the broker
-// takes them back by itself. It belongs to one goroutine.
-type held struct {
-	messages []heldMessage
+// delayedRequeues holds messages until their backoff expires. If the channel closes first, the broker
+// requeues them itself. It is not safe for concurrent use.
+type delayedRequeues struct {
+	messages []delayedMessage
 	timer    *time.Timer
 }
 
-type heldMessage struct {
+type delayedMessage struct {
 	delivery amqp.Delivery
 	until    time.Time
 }
 
-func (h *held) keep(d amqp.Delivery, until time.Time) {
-	h.messages = append(h.messages, heldMessage{d, until})
-	h.rearm()
+func (h *delayedRequeues) add(d amqp.Delivery, until time.Time) {
+	h.messages = append(h.messages, delayedMessage{d, until})
+	h.resetTimer()
 }
 
-// due receives when a pause is over, and never while nothing is held.
-func (h *held) due() <-chan time.Time {
+// nextDue returns a channel that fires when the earliest backoff expires, or nil if there are no messages.
+func (h *delayedRequeues) nextDue() <-chan time.Time {
 	if h.timer == nil {
 		return nil
 	}
 	return h.timer.C
 }
 
-func (h *held) giveBack(now time.Time) error {
-	var kept []heldMessage
+func (h *delayedRequeues) requeueDue(now time.Time) error {
+	var pending []delayedMessage
 	for _, m := range h.messages {
 		if m.until.After(now) {
-			kept = append(kept, m)
+			pending = append(pending, m)
 		} else if err := m.delivery.Nack(false, true); err != nil {
 			return err
 		}
 	}
-	h.messages = kept
-	h.rearm()
+	h.messages = pending
+	h.resetTimer()
 	return nil
 }
 
-// rearm sets the timer to the first pause that ends.
-func (h *held) rearm() {
+// resetTimer sets the timer to the earliest deadline.
+func (h *delayedRequeues) resetTimer() {
 	if h.timer != nil {
 		h.timer.Stop()
 		h.timer = nil
@@ -228,11 +228,11 @@ func (h *held) rearm() {
 	if len(h.messages) == 0 {
 		return
 	}
-	first := slices.MinFunc(h.messages, func(a, b heldMessage) int { return a.until.Compare(b.until) })
+	first := slices.MinFunc(h.messages, func(a, b delayedMessage) int { return a.until.Compare(b.until) })
 	h.timer = time.NewTimer(time.Until(first.until))
 }
 
-func delivery(queue string, d amqp.Delivery) Delivery {
+func newDelivery(queue string, d amqp.Delivery) Delivery {
 	attempts, _ := d.Headers["x-delivery-count"].(int64)
 	return Delivery{
 		Queue: queue, Exchange: d.Exchange, Key: d.RoutingKey, UserID: d.UserId, CorrelationID: d.CorrelationId,

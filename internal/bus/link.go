@@ -21,33 +21,33 @@ import (
 const (
 	firstBackoff = 100 * time.Millisecond
 	dialTimeout  = 10 * time.Second // TCP, TLS and AMQP handshakes together
-	closeTimeout = 2 * time.Second  // a blocked broker does not answer a goodbye
+	closeTimeout = 2 * time.Second  // a blocked broker never confirms a close
 	heartbeat    = 10 * time.Second
 )
 
-// link keeps one connection open. Its sessions follow each other; none is used again.
+// link maintains one broker connection. Each reconnect creates a new session.
 type link struct {
 	config Config
 	name   string
 	log    *slog.Logger
-	// up runs on every new session before anybody gets it.
-	up func(context.Context, *session) error
+	// onConnect runs on each new session before it is made available.
+	onConnect func(context.Context, *session) error
 
-	mu      sync.Mutex
-	current *session      // nil while there is none
-	blocked string        // why the broker takes no messages
-	last    string        // why there is no session
-	why     error         // the same
-	ended   bool          // there will be none
-	changed chan struct{} // closed at the next change of the above
+	mu          sync.Mutex
+	current     *session      // nil while disconnected
+	blocked     string        // the broker's reason for blocking publishers
+	lastMessage string        // text of lastErr
+	lastErr     error         // last connection error
+	closed      bool          // the link will not reconnect
+	changed     chan struct{} // closed and replaced when any field above changes
 }
 
-func newLink(config Config, name string, log *slog.Logger, up func(context.Context, *session) error) *link {
-	return &link{config: config, name: name, log: log.With("connection", name), up: up, changed: make(chan struct{})}
+func newLink(config Config, name string, log *slog.Logger, onConnect func(context.Context, *session) error) *link {
+	return &link{config: config, name: name, log: log.With("connection", name), onConnect: onConnect, changed: make(chan struct{})}
 }
 
-// update changes the state and wakes whoever waits for it.
-func (l *link) update(change func()) {
+// updateState applies change under the lock and wakes all waiters.
+func (l *link) updateState(change func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	change()
@@ -55,20 +55,20 @@ func (l *link) update(change func()) {
 	l.changed = make(chan struct{})
 }
 
-func (l *link) state() (open bool, blocked, last string) {
+func (l *link) state() (open bool, blocked, lastMessage string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.current != nil, l.blocked, l.last
+	return l.current != nil, l.blocked, l.lastMessage
 }
 
-func (l *link) cause() error {
+func (l *link) lastError() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.why
+	return l.lastErr
 }
 
-// named tells the connection from every other one.
-func (l *link) named() (session, address string) {
+// sessionIDAndAddress returns the current session's unique ID and local IP address.
+func (l *link) sessionIDAndAddress() (session, address string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.current == nil {
@@ -78,16 +78,17 @@ func (l *link) named() (session, address string) {
 	return l.current.name, address
 }
 
-// session waits for an open connection, and with unblocked for one that takes messages.
-func (l *link) session(ctx context.Context, unblocked bool) (*session, error) {
+// waitSession waits for an open session. With requireUnblocked, it also waits until publishing is not
+// blocked.
+func (l *link) waitSession(ctx context.Context, requireUnblocked bool) (*session, error) {
 	for {
 		l.mu.Lock()
-		current, blocked, last, ended, changed := l.current, l.blocked, l.last, l.ended, l.changed
+		current, blocked, lastMessage, closed, changed := l.current, l.blocked, l.lastMessage, l.closed, l.changed
 		l.mu.Unlock()
 		switch {
-		case ended:
+		case closed:
 			return nil, ErrClosed
-		case current != nil && (blocked == "" || !unblocked):
+		case current != nil && (blocked == "" || !requireUnblocked):
 			return current, nil
 		}
 		select {
@@ -95,66 +96,66 @@ func (l *link) session(ctx context.Context, unblocked bool) (*session, error) {
 		case <-ctx.Done():
 			switch {
 			case current != nil:
-				return nil, fmt.Errorf("the broker takes no messages (%s): %w", blocked, context.Cause(ctx))
-			case last != "":
-				return nil, fmt.Errorf("%w; no connection to the broker: %s", context.Cause(ctx), last)
+				return nil, fmt.Errorf("the broker is blocking publishers (%s): %w", blocked, context.Cause(ctx))
+			case lastMessage != "":
+				return nil, fmt.Errorf("%w; no connection to the broker: %s", context.Cause(ctx), lastMessage)
 			}
 			return nil, context.Cause(ctx)
 		}
 	}
 }
 
-// run connects, and connects again after every loss, until ctx ends.
+// run connects, and reconnects with backoff, until ctx is done.
 func (l *link) run(ctx context.Context) {
 	delay := firstBackoff
-	said := repeats{}
+	throttle := logThrottle{}
 	for ctx.Err() == nil {
-		began := time.Now()
-		err := l.once(ctx)
+		start := time.Now()
+		err := l.runSession(ctx)
 		if ctx.Err() != nil {
 			break
 		}
-		if time.Since(began) > l.config.MaxBackoff {
+		if time.Since(start) > l.config.MaxBackoff {
 			delay = firstBackoff
 		}
-		l.update(func() { l.current, l.blocked, l.last, l.why = nil, "", err.Error(), err })
-		if said.news(err, time.Now()) {
+		l.updateState(func() { l.current, l.blocked, l.lastMessage, l.lastErr = nil, "", err.Error(), err })
+		if throttle.shouldLog(err, time.Now()) {
 			l.log.Warn("no connection to the broker", "error", err, "retry", delay)
 		}
 		sleep(ctx, delay/2+mathrand.N(delay/2))
 		delay = min(2*delay, l.config.MaxBackoff)
 	}
-	l.update(func() { l.current, l.blocked, l.ended = nil, "", true })
+	l.updateState(func() { l.current, l.blocked, l.closed = nil, "", true })
 }
 
-// repeatAfter is the time between two lines of the log that say the same of one that lasts.
-const repeatAfter = 10 * time.Minute
+// logRepeatInterval is the minimum time between log lines for the same error.
+const logRepeatInterval = 10 * time.Minute
 
-// repeats keeps a loss that lasts for days from filling a log: when what was last said.
-type repeats map[string]time.Time
+// logThrottle records when each error was last logged, so that a long outage does not flood the log.
+type logThrottle map[string]time.Time
 
-// maxRepeats is how many errors are told apart.
-const maxRepeats = 16
+// maxThrottledErrors limits the size of a logThrottle.
+const maxThrottledErrors = 16
 
-// news says whether an error was not said yet, or long ago.
-func (r repeats) news(err error, now time.Time) bool {
-	text := strings.Map(func(c rune) rune { // ports differ each time
+// shouldLog reports whether err has not been logged recently, and if so records it as logged.
+func (r logThrottle) shouldLog(err error, now time.Time) bool {
+	text := strings.Map(func(c rune) rune { // ignore digits: the local port changes with each attempt
 		if unicode.IsDigit(c) {
 			return -1
 		}
 		return c
 	}, err.Error())
-	if at, said := r[text]; said && now.Sub(at) < repeatAfter {
+	if at, logged := r[text]; logged && now.Sub(at) < logRepeatInterval {
 		return false
 	}
-	if len(r) >= maxRepeats {
+	if len(r) >= maxThrottledErrors {
 		clear(r)
 	}
 	r[text] = now
 	return true
 }
 
-// sleep waits, or less when ctx ends.
+// sleep waits for d or until ctx is done.
 func sleep(ctx context.Context, d time.Duration) {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -164,23 +165,23 @@ func sleep(ctx context.Context, d time.Duration) {
 	}
 }
 
-// once is one connection from its beginning to its end. The error says why it ended.
-func (l *link) once(ctx context.Context) error {
-	config, err := l.config.renewed()
+// runSession connects, waits until the connection closes, and returns the reason.
+func (l *link) runSession(ctx context.Context) error {
+	config, err := l.config.withCurrentCredentials()
 	if err != nil {
 		return err
 	}
-	s, err := l.open(ctx, config)
+	s, err := l.dial(ctx, config)
 	if err != nil {
 		return fmt.Errorf("connect: %w", err)
 	}
 	defer s.close()
-	if l.up != nil {
-		if err := l.up(ctx, s); err != nil {
+	if l.onConnect != nil {
+		if err := l.onConnect(ctx, s); err != nil {
 			return err
 		}
 	}
-	l.update(func() { l.current, l.last, l.why = s, "", nil })
+	l.updateState(func() { l.current, l.lastMessage, l.lastErr = s, "", nil })
 	l.log.Info("connected to the broker")
 	blocking := s.blocking
 	for {
@@ -188,24 +189,24 @@ func (l *link) once(ctx context.Context) error {
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		case <-s.done:
-			return s.cause()
+			return s.closeReason()
 		case b, open := <-blocking:
 			if !open {
-				blocking = nil // done follows
+				blocking = nil // s.done is about to close
 				continue
 			}
-			l.update(func() {
+			l.updateState(func() {
 				l.blocked = ""
 				if b.Active {
 					l.blocked = b.Reason
 				}
 			})
-			l.log.Warn("the broker's readiness to take messages changed", "blocked", b.Active, "reason", b.Reason)
+			l.log.Warn("broker blocked or unblocked publishing", "blocked", b.Active, "reason", b.Reason)
 		}
 	}
 }
 
-func (l *link) open(ctx context.Context, config Config) (*session, error) {
+func (l *link) dial(ctx context.Context, config Config) (*session, error) {
 	var raw net.Conn
 	dialCtx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
@@ -229,13 +230,13 @@ func (l *link) open(ctx context.Context, config Config) (*session, error) {
 		if raw != nil {
 			raw.Close()
 		}
-		return nil, explain(err)
+		return nil, translateError(err)
 	}
 	s := &session{
-		name: rand.Text(), conn: conn, raw: raw, done: make(chan struct{}), slots: make(chan *publisher, publishers),
+		name: rand.Text(), conn: conn, raw: raw, done: make(chan struct{}), slots: make(chan *publisher, maxPublishers),
 		blocking: conn.NotifyBlocked(make(chan amqp.Blocking, 16)),
 	}
-	for range publishers {
+	for range maxPublishers {
 		s.slots <- nil
 	}
 	closed := conn.NotifyClose(make(chan *amqp.Error, 1))
@@ -248,40 +249,41 @@ func (l *link) open(ctx context.Context, config Config) (*session, error) {
 	return s, nil
 }
 
-// session is one connection while it lasts.
+// session is a single AMQP connection.
 type session struct {
-	name     string // no other session of anybody's has it
+	name     string // globally unique
 	conn     *amqp.Connection
 	raw      net.Conn
 	done     chan struct{} // closed when the connection is gone
-	reason   *amqp.Error   // read after done; nil when we closed it
+	reason   *amqp.Error   // valid once done is closed; nil if closed locally
 	blocking <-chan amqp.Blocking
 	slots    chan *publisher // nil entries are channels not opened yet
-	under    sync.WaitGroup  // what is under way on it
+	inFlight sync.WaitGroup  // goroutines that use the connection
 }
 
-func (s *session) cause() error {
+func (s *session) closeReason() error {
 	if s.reason == nil {
 		return errors.New("the connection was closed")
 	}
-	return explain(s.reason)
+	return translateError(s.reason)
 }
 
-// close says goodbye for a moment and then hangs up: a blocked or dead broker never answers.
+// close attempts a graceful close and then closes the socket, because a blocked or dead broker never
+// responds.
 func (s *session) close() {
 	if err := s.conn.CloseDeadline(time.Now().Add(closeTimeout)); err != nil && !errors.Is(err, amqp.ErrClosed) {
 		s.raw.Close()
 	}
 	<-s.done
 	s.raw.Close()
-	s.under.Wait()
+	s.inFlight.Wait()
 }
 
-// do runs work on a channel of its own and closes it. When ctx ends first, the work is left
-// to end by itself.
-func (s *session) do(ctx context.Context, work func(*amqp.Channel) error) error {
+// withChannel runs work on a temporary channel. If ctx is done first, it returns and lets work finish in the
+// background.
+func (s *session) withChannel(ctx context.Context, work func(*amqp.Channel) error) error {
 	result := make(chan error, 1)
-	s.under.Go(func() {
+	s.inFlight.Go(func() {
 		channel, err := s.conn.Channel()
 		if err != nil {
 			result <- err
@@ -294,31 +296,31 @@ func (s *session) do(ctx context.Context, work func(*amqp.Channel) error) error 
 	case err := <-result:
 		return err
 	case <-ctx.Done():
-		return fmt.Errorf("the broker did not answer: %w", context.Cause(ctx))
+		return fmt.Errorf("the broker did not respond: %w", context.Cause(ctx))
 	}
 }
 
-// explain puts a broker's refusal into words one can act on.
-func explain(err error) error {
-	var refusal *amqp.Error
-	if !errors.As(err, &refusal) {
+// translateError maps AMQP errors to ErrRefused and ErrNotFound.
+func translateError(err error) error {
+	var amqpErr *amqp.Error
+	if !errors.As(err, &amqpErr) {
 		return err
 	}
-	switch refusal.Code {
+	switch amqpErr.Code {
 	case amqp.AccessRefused:
-		return fmt.Errorf("%w: %s", ErrRefused, refusal.Reason)
+		return fmt.Errorf("%w: %s", ErrRefused, amqpErr.Reason)
 	case amqp.NotFound:
-		return fmt.Errorf("%w: %s", ErrNotFound, refusal.Reason)
+		return fmt.Errorf("%w: %s", ErrNotFound, amqpErr.Reason)
 	}
 	return err
 }
 
-// final says whether an error would be the same on another connection: the broker closed the
-// channel, and not the connection, because of what was asked.
-func final(err error) bool {
-	var refusal *amqp.Error
-	if errors.As(err, &refusal) {
-		switch refusal.Code {
+// isPermanent reports whether the request itself caused err, so that retrying on a new connection would not
+// help.
+func isPermanent(err error) bool {
+	var amqpErr *amqp.Error
+	if errors.As(err, &amqpErr) {
+		switch amqpErr.Code {
 		case amqp.AccessRefused, amqp.NotFound, amqp.ResourceLocked, amqp.PreconditionFailed, amqp.ContentTooLarge:
 			return true
 		}
@@ -326,31 +328,32 @@ func final(err error) bool {
 	return errors.Is(err, ErrUnrouted) || errors.Is(err, ErrNacked)
 }
 
-// again runs try on one session after another until it succeeds, fails for good, or ctx ends.
-func (l *link) again(ctx context.Context, unblocked bool, try func(*session) error) error {
+// withRetry calls try on successive sessions until it succeeds, fails permanently, or ctx is done.
+func (l *link) withRetry(ctx context.Context, requireUnblocked bool, try func(*session) error) error {
 	for {
-		s, err := l.session(ctx, unblocked)
+		s, err := l.waitSession(ctx, requireUnblocked)
 		if err != nil {
 			return err
 		}
 		err = try(s)
-		if err == nil || final(err) || ctx.Err() != nil {
-			return explain(err)
+		if err == nil || isPermanent(err) || ctx.Err() != nil {
+			return translateError(err)
 		}
-		// A session that failed is about to end; its successor gets the next try. Should it
-		// not end, the pause keeps this from spinning.
+		// A failed session usually closes, and the retry uses the next one. If it stays open, this delay
+		// prevents a busy loop.
 		pause, cancel := context.WithTimeout(ctx, time.Second)
 		select {
 		case <-s.done:
 		case <-pause.Done():
 		}
 		cancel()
-		l.waitPast(ctx, s)
+		l.waitSessionReplaced(ctx, s)
 	}
 }
 
-// waitPast waits until an ended session is no longer the current one.
-func (l *link) waitPast(ctx context.Context, s *session) {
+// waitSessionReplaced waits until the closed session s is no longer current. It returns immediately if s is
+// open.
+func (l *link) waitSessionReplaced(ctx context.Context, s *session) {
 	select {
 	case <-s.done:
 	default:

@@ -12,16 +12,16 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
-func TestNothingConfirmedIsLostWhenTheBrokerDies(t *testing.T) {
+func TestConfirmedMessagesSurviveBrokerCrash(t *testing.T) {
 	t.Parallel()
 	broker := testenv.NewPrivateBroker(t)
 	m := newMesh(t, broker.BrokerInfo)
-	node := m.node(t)
+	node := m.addNode(t)
 	broker.Settle(t)
 	host := dial(t, m.BrokerInfo, m.nodeURL(t, node))
-	arrived := receive(t, host, bus.CommandQueue(node))
+	arrived := startConsumer(t, host, bus.CommandQueue(node))
 
-	// Eight publishers that never pause, over two deaths of the broker.
+	// Publish continuously from eight goroutines while the broker is killed twice.
 	ctx, stop := context.WithCancel(t.Context())
 	var mu sync.Mutex
 	confirmed := map[string]bool{}
@@ -92,7 +92,7 @@ func TestNothingConfirmedIsLostWhenTheBrokerDies(t *testing.T) {
 	publishers.Wait()
 	select {
 	case err := <-failed:
-		t.Errorf("a publisher gave up: %v", err)
+		t.Errorf("Publish failed: %v", err)
 	default:
 	}
 	eventually(t, func() error {
@@ -116,101 +116,101 @@ func TestNothingConfirmedIsLostWhenTheBrokerDies(t *testing.T) {
 	})
 }
 
-func TestQueuesComeBackWithABrokerThatLostEverything(t *testing.T) {
+func TestQueuesAreRedeclaredAfterBrokerDataLoss(t *testing.T) {
 	t.Parallel()
 	broker := testenv.NewPrivateBroker(t)
 	conn := dial(t, broker.BrokerInfo, broker.URL)
-	must(t, bus.Declare(deadline(t), conn, bus.MeshTopology()))
-	must(t, bus.Declare(deadline(t), conn, bus.NodeTopology("kept")))
-	must(t, bus.Declare(deadline(t), conn, bus.NodeTopology("forgotten")))
-	must(t, bus.Undeclare(deadline(t), conn, bus.NodeTopology("forgotten")))
-	must(t, bus.Declare(deadline(t), conn, bus.MeshTopology())) // as for each machine that joins
-	arrived := receive(t, conn, bus.CommandQueue("kept"))
+	must(t, bus.Declare(timeoutContext(t), conn, bus.MeshTopology()))
+	must(t, bus.Declare(timeoutContext(t), conn, bus.NodeTopology("kept")))
+	must(t, bus.Declare(timeoutContext(t), conn, bus.NodeTopology("forgotten")))
+	must(t, bus.Undeclare(timeoutContext(t), conn, bus.NodeTopology("forgotten")))
+	must(t, bus.Declare(timeoutContext(t), conn, bus.MeshTopology())) // repeated whenever a node joins
+	arrived := startConsumer(t, conn, bus.CommandQueue("kept"))
 	broker.Kill()
 	broker.Lose(t)
 	broker.Start(t)
-	must(t, conn.Publish(deadline(t), bus.Message{Exchange: bus.Orders, Key: bus.CommandQueue("kept"), CorrelationID: "after"}))
-	if d := next(t, arrived); d.CorrelationID != "after" {
-		t.Errorf("got %+v", d)
+	must(t, conn.Publish(timeoutContext(t), bus.Message{Exchange: bus.Orders, Key: bus.CommandQueue("kept"), CorrelationID: "after"}))
+	if d := mustReceive(t, arrived); d.CorrelationID != "after" {
+		t.Errorf("delivery = %+v, want the message published after the restart", d)
 	}
-	if _, err := conn.Inspect(deadline(t), bus.CommandQueue("forgotten")); !errors.Is(err, bus.ErrNotFound) {
-		t.Errorf("a forgotten node's queue: %v", err)
+	if _, err := conn.Inspect(timeoutContext(t), bus.CommandQueue("forgotten")); !errors.Is(err, bus.ErrNotFound) {
+		t.Errorf("undeclared queue: err = %v, want ErrNotFound", err)
 	}
 }
 
 func TestPrefetchOneHoldsOneRequest(t *testing.T) {
 	t.Parallel()
-	m := alone(t)
-	builder := dial(t, m.BrokerInfo, m.builderURL(t, m.node(t)))
-	begun, goOn := make(chan string), make(chan struct{})
+	m := exclusiveMesh(t)
+	builder := dial(t, m.BrokerInfo, m.builderURL(t, m.addNode(t)))
+	started, proceed := make(chan string), make(chan struct{})
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() {
 		done <- builder.Consume(ctx, bus.Builds, 1, func(_ context.Context, d bus.Delivery) error {
-			begun <- d.CorrelationID
-			<-goOn
+			started <- d.CorrelationID
+			<-proceed
 			return nil
 		})
 	}()
 	for i := range 3 {
-		must(t, m.controller.Publish(deadline(t), bus.Message{Exchange: bus.Orders, Key: bus.KeyBuildRequest, CorrelationID: fmt.Sprint(i)}))
+		must(t, m.controller.Publish(timeoutContext(t), bus.Message{Exchange: bus.Orders, Key: bus.KeyBuildRequest, CorrelationID: fmt.Sprint(i)}))
 	}
 	for want := range 3 {
-		if got := next(t, begun); got != fmt.Sprint(want) {
-			t.Errorf("began %s, want %d", got, want)
+		if got := mustReceive(t, started); got != fmt.Sprint(want) {
+			t.Errorf("handling request %s, want %d", got, want)
 		}
-		state, err := m.controller.Inspect(deadline(t), bus.Builds)
+		state, err := m.controller.Inspect(timeoutContext(t), bus.Builds)
 		must(t, err)
 		if state.Ready != 2-want || state.Consumers != 1 {
-			t.Errorf("while one is handled the queue is %+v, want %d ready for others", state, 2-want)
+			t.Errorf("queue = %+v, want %d ready and 1 consumer", state, 2-want)
 		}
-		goOn <- struct{}{}
+		proceed <- struct{}{}
 	}
 	cancel()
 	must(t, <-done)
 }
 
-func TestDeliveryEndsWithItsChannelAndIsGivenAgain(t *testing.T) {
+func TestChannelLossCancelsHandlerAndRedelivers(t *testing.T) {
 	t.Parallel()
-	m := alone(t)
-	node := m.node(t)
+	m := exclusiveMesh(t)
+	node := m.addNode(t)
 	builder := dial(t, m.BrokerInfo, m.builderURL(t, node))
-	begun, ended := make(chan bus.Delivery, 10), make(chan error, 10)
+	started, cancelled := make(chan bus.Delivery, 10), make(chan error, 10)
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() {
 		done <- builder.Consume(ctx, bus.Builds, 1, func(ctx context.Context, d bus.Delivery) error {
-			begun <- d
+			started <- d
 			if d.Redelivered {
 				return nil
 			}
-			<-ctx.Done() // a long build, cancelled by the loss and by nothing else
-			ended <- context.Cause(ctx)
-			return nil // the acknowledgement of a delivery that is no longer ours
+			<-ctx.Done() // a long build that only the lost channel cancels
+			cancelled <- context.Cause(ctx)
+			return nil // this stale acknowledgement must have no effect
 		})
 	}()
-	must(t, m.controller.Publish(deadline(t), bus.Message{Exchange: bus.Orders, Key: bus.KeyBuildRequest, CorrelationID: "long"}))
-	next(t, begun)
-	must(t, m.admin.DeleteAccount(deadline(t), bus.BuilderName(node)))
-	if err := next(t, ended); err == nil {
+	must(t, m.controller.Publish(timeoutContext(t), bus.Message{Exchange: bus.Orders, Key: bus.KeyBuildRequest, CorrelationID: "long"}))
+	mustReceive(t, started)
+	must(t, m.admin.DeleteAccount(timeoutContext(t), bus.BuilderName(node)))
+	if err := mustReceive(t, cancelled); err == nil {
 		t.Error("the handler's context ended without a cause")
 	}
-	must(t, m.admin.PutAccount(deadline(t), bus.BuilderAccount(node, "builder's "+node)))
-	d := next(t, begun)
+	must(t, m.admin.PutAccount(timeoutContext(t), bus.BuilderAccount(node, "builder's "+node)))
+	d := mustReceive(t, started)
 	if !d.Redelivered || d.CorrelationID != "long" || d.Attempts != 1 {
-		t.Errorf("after the loss came %+v, want the same request again", d)
+		t.Errorf("delivery = %+v, want the same request redelivered", d)
 	}
 	cancel()
 	must(t, <-done)
 }
 
-func TestS1_041_RequestStaysUntilItsAnswerIsConfirmed(t *testing.T) {
+func TestRequestStaysQueuedUntilResultIsConfirmed(t *testing.T) {
 	t.Parallel()
 	broker := testenv.NewPrivateBroker(t)
 	m := newMesh(t, broker.BrokerInfo)
-	node := m.node(t)
+	node := m.addNode(t)
 	builder := dial(t, m.BrokerInfo, m.builderURL(t, node))
-	results := receive(t, m.controller, bus.BuildResults)
+	results := startConsumer(t, m.controller, bus.BuildResults)
 	built, announce, unsent := make(chan bool, 10), make(chan struct{}), make(chan error, 10)
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
@@ -225,13 +225,13 @@ func TestS1_041_RequestStaysUntilItsAnswerIsConfirmed(t *testing.T) {
 			return err
 		})
 	}()
-	must(t, m.controller.Publish(deadline(t), bus.Message{Exchange: bus.Orders, Key: bus.KeyBuildRequest, CorrelationID: "1"}))
-	next(t, built)
+	must(t, m.controller.Publish(timeoutContext(t), bus.Message{Exchange: bus.Orders, Key: bus.KeyBuildRequest, CorrelationID: "1"}))
+	mustReceive(t, built)
 	broker.Control(t, "set_vm_memory_high_watermark", "absolute", "1")
-	// The broker blocks a connection with the first message it sends, and takes that one.
+	// The broker accepts the first message after an alarm, and then blocks the connection.
 	progress := bus.Message{Exchange: bus.Answers, Key: bus.KeyBuildProgress("1")}
-	if err := builder.Publish(deadline(t), progress); !errors.Is(err, bus.ErrUnrouted) {
-		t.Errorf("progress nobody listens to: %v", err)
+	if err := builder.Publish(timeoutContext(t), progress); !errors.Is(err, bus.ErrUnrouted) {
+		t.Errorf("progress without a listener: err = %v, want ErrUnrouted", err)
 	}
 	eventually(t, func() error {
 		if s := builder.State(); s.Blocked == "" || builder.Ready() {
@@ -241,57 +241,57 @@ func TestS1_041_RequestStaysUntilItsAnswerIsConfirmed(t *testing.T) {
 	})
 	close(announce)
 	eventually(t, func() error {
-		alarms, err := m.admin.Alarms(deadline(t))
+		alarms, err := m.admin.Alarms(timeoutContext(t))
 		if err == nil && len(alarms) == 0 {
 			err = errors.New("the management API shows no alarm")
 		}
 		return err
 	})
-	// A second message waits with its context instead of hanging.
+	// A blocked Publish honours its context.
 	short, stop := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer stop()
 	if err := builder.Publish(short, bus.Message{Exchange: bus.Answers, Key: bus.KeyBuildResult}); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("publishing to a blocked broker: %v", err)
+		t.Errorf("publish to a blocked broker: err = %v, want DeadlineExceeded", err)
 	}
 	if len(results) != 0 {
-		t.Fatal("the answer got away while the broker took none")
+		t.Fatal("the result was delivered while the broker was blocking")
 	}
-	// Were the request acknowledged, the loss of its builder would not bring it back.
-	must(t, m.admin.DeleteAccount(deadline(t), bus.BuilderName(node)))
+	// The request must still be unacknowledged, so disconnecting the builder requeues it.
+	must(t, m.admin.DeleteAccount(timeoutContext(t), bus.BuilderName(node)))
 	eventually(t, func() error {
-		state, err := m.controller.Inspect(deadline(t), bus.Builds)
+		state, err := m.controller.Inspect(timeoutContext(t), bus.Builds)
 		if err == nil && state.Ready != 1 {
-			err = fmt.Errorf("the queue of requests is %+v, want the request back", state)
+			err = fmt.Errorf("build queue = %+v, want the request requeued", state)
 		}
 		return err
 	})
-	if err := next(t, unsent); err == nil {
-		t.Error("the answer counts as sent")
+	if err := mustReceive(t, unsent); err == nil {
+		t.Error("publishing the result succeeded, want an error")
 	}
 	broker.Control(t, "set_vm_memory_high_watermark", "absolute", "1GB")
-	must(t, m.admin.PutAccount(deadline(t), bus.BuilderAccount(node, "builder's "+node)))
-	if again := next(t, built); !again {
-		t.Error("the request that came back is not marked as redelivered")
+	must(t, m.admin.PutAccount(timeoutContext(t), bus.BuilderAccount(node, "builder's "+node)))
+	if redelivered := mustReceive(t, built); !redelivered {
+		t.Error("the requeued request is not marked as redelivered")
 	}
-	if d := next(t, results); d.CorrelationID != "1" {
-		t.Errorf("result %+v", d)
+	if d := mustReceive(t, results); d.CorrelationID != "1" {
+		t.Errorf("result = %+v, want correlation ID 1", d)
 	}
 	cancel()
 	must(t, <-done)
 }
 
-func TestCloseEndsWhileTheBrokerTakesNothing(t *testing.T) {
+func TestCloseReturnsWhileBrokerIsBlocking(t *testing.T) {
 	t.Parallel()
 	broker := testenv.NewPrivateBroker(t)
 	m := newMesh(t, broker.BrokerInfo)
 	broker.Control(t, "set_vm_memory_high_watermark", "absolute", "1")
 	blocked := bus.Dial(t.Context(), bus.Config{URL: m.URL, Fingerprints: []string{m.Fingerprint}, Name: t.Name()})
-	must(t, blocked.WaitReady(deadline(t)))
+	must(t, blocked.WaitReady(timeoutContext(t)))
 	short, stop := context.WithTimeout(t.Context(), time.Second)
 	defer stop()
 	big := bus.Message{Exchange: bus.Answers, Key: bus.KeyBuildResult, Body: make([]byte, bus.MaxBody)}
 	if err := blocked.Publish(short, big); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("publishing to a blocked broker: %v", err)
+		t.Errorf("publish to a blocked broker: err = %v, want DeadlineExceeded", err)
 	}
 	closed := make(chan struct{})
 	go func() {

@@ -10,25 +10,24 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// publishers is how many messages may be under way at once on one connection.
-const publishers = 32
+// maxPublishers limits the number of unconfirmed messages on one connection.
+const maxPublishers = 32
 
-// Message is what is published. Its Body is JSON.
+// Message is a message to publish. Its Body is JSON.
 type Message struct {
 	Exchange      string
 	Key           string
 	CorrelationID string
 	ReplyTo       string
 	Type          string
-	MessageID     string // "" is a fresh one
+	MessageID     string // generated if empty
 	Body          []byte
 	Headers       map[string]any
 }
 
-// Publish sends a message and returns once the broker has confirmed it and some queue has
-// it. A lost connection is waited out and the message sent again, until ctx ends; an error
-// that would be the same again is returned: ErrUnrouted, ErrRefused, ErrNotFound, ErrNacked,
-// ErrTooLarge, ErrClosed. When ctx ends first, whether the message was taken is not known.
+// Publish sends a message and returns once the broker has confirmed it and routed it to a queue. It retries
+// after a lost connection until ctx is done; in that case the message may or may not have been delivered. It
+// does not retry ErrUnrouted, ErrRefused, ErrNotFound, ErrNacked, ErrTooLarge or ErrClosed.
 func (c *Conn) Publish(ctx context.Context, m Message) error {
 	if len(m.Body) > MaxBody {
 		return fmt.Errorf("publish %s to %s: %w: %d bytes, %d allowed", m.Key, m.Exchange, ErrTooLarge, len(m.Body), MaxBody)
@@ -41,7 +40,7 @@ func (c *Conn) Publish(ctx context.Context, m Message) error {
 		CorrelationId: m.CorrelationID, ReplyTo: m.ReplyTo, MessageId: m.MessageID, Type: m.Type,
 		Timestamp: time.Now(), UserId: c.user, AppId: c.config.Name, Body: m.Body,
 	}
-	err := c.publishing.again(ctx, true, func(s *session) error {
+	err := c.publishing.withRetry(ctx, true, func(s *session) error {
 		return s.publish(ctx, m.Exchange, m.Key, publishing)
 	})
 	if err != nil {
@@ -58,19 +57,19 @@ type publisher struct {
 	closed   chan *amqp.Error
 }
 
-// publish takes a free channel and gives it back once the message's fate is known, even when
-// ctx ended long before.
+// publish sends a message on a pooled channel. The channel returns to the pool only when the send completes,
+// even if ctx is done earlier.
 func (s *session) publish(ctx context.Context, exchange, key string, message amqp.Publishing) error {
 	var slot *publisher
 	select {
 	case slot = <-s.slots:
 	case <-s.done:
-		return s.cause()
+		return s.closeReason()
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
 	result := make(chan error, 1)
-	s.under.Go(func() {
+	s.inFlight.Go(func() {
 		var err error
 		if slot == nil {
 			slot, err = newPublisher(s.conn)
@@ -108,8 +107,8 @@ func newPublisher(conn *amqp.Connection) (*publisher, error) {
 	return p, nil
 }
 
-// send publishes and waits for the broker's word. The broker returns an unroutable message
-// before it confirms it.
+// send publishes a message and waits for the confirmation. The broker returns an unroutable message before it
+// confirms it.
 func (p *publisher) send(exchange, key string, message amqp.Publishing) error {
 	confirmation, err := p.channel.PublishWithDeferredConfirm(exchange, key, true, false, message)
 	if err != nil {

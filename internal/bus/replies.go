@@ -5,76 +5,76 @@ import (
 	"sync"
 )
 
-// replyBuffer is how many messages of one build may wait for whoever asked.
+// replyBuffer is the number of messages buffered for each build's listener.
 const replyBuffer = 1024
 
-// Replies is one asker's reply queue. Every asker is sent every result; Replies sorts out
-// by correlation who asked for what, and drops the rest.
+// Replies consumes one client's reply queue. That queue receives every build result, so Replies dispatches by
+// correlation ID and drops messages that have no listener.
 type Replies struct {
-	conn   *Conn
-	client string
-	refuse func(Delivery, error)
+	conn     *Conn
+	client   string
+	onForged func(Delivery, error)
 
-	mu   sync.Mutex
-	asks map[string]chan Delivery
+	mu        sync.Mutex
+	listeners map[string]chan Delivery
 }
 
-// NewReplies declares the reply queue of client. refuse, which may be nil, is told of every
-// answer that no builder sent.
-func NewReplies(ctx context.Context, conn *Conn, client string, refuse func(Delivery, error)) (*Replies, error) {
+// NewReplies declares the client's reply queue. If onForged is not nil, it is called for each message that
+// was not sent by a builder.
+func NewReplies(ctx context.Context, conn *Conn, client string, onForged func(Delivery, error)) (*Replies, error) {
 	if err := Declare(ctx, conn, ReplyTopology(client)); err != nil {
 		return nil, err
 	}
-	return &Replies{conn: conn, client: client, refuse: refuse, asks: map[string]chan Delivery{}}, nil
+	return &Replies{conn: conn, client: client, onForged: onForged, listeners: map[string]chan Delivery{}}, nil
 }
 
-// Run reads the queue until ctx ends.
+// Run consumes the queue until ctx is done.
 func (r *Replies) Run(ctx context.Context) error {
 	return r.conn.Consume(ctx, ReplyQueue(r.client), 64, func(_ context.Context, d Delivery) error {
 		if _, err := d.Builder(); err != nil {
-			if r.refuse != nil {
-				r.refuse(d, err)
+			if r.onForged != nil {
+				r.onForged(d, err)
 			}
 			return nil
 		}
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		ask, ok := r.asks[d.CorrelationID]
+		listener, ok := r.listeners[d.CorrelationID]
 		if !ok {
 			return nil
 		}
 		for {
 			select {
-			case ask <- d:
+			case listener <- d:
 				return nil
 			default:
 			}
-			select { // who asked is slow: the result matters more than old progress
-			case <-ask:
+			select { // slow listener: drop the oldest progress message, so that the result is not lost
+			case <-listener:
 			default:
 			}
 		}
 	})
 }
 
-// Ask listens for what is said of a build: its progress, and its result. Call it before the
-// request is published, and stop when done. The channel is closed by stop.
+// Ask subscribes to a build's progress and result. Call it before publishing the request. The caller must
+// call stop, which closes the channel.
 func (r *Replies) Ask(ctx context.Context, id string) (answers <-chan Delivery, stop func(context.Context) error, err error) {
 	progress := Binding{Answers, KeyBuildProgress(id)}
 	if err := r.conn.Bind(ctx, ReplyQueue(r.client), progress); err != nil {
 		return nil, nil, err
 	}
-	ask := make(chan Delivery, replyBuffer)
+	listener := make(chan Delivery, replyBuffer)
 	r.mu.Lock()
-	r.asks[id] = ask
+	r.listeners[id] = listener
 	r.mu.Unlock()
 	var once sync.Once
-	return ask, func(ctx context.Context) error {
+	return listener, func(ctx context.Context) error {
 		var err error
 		once.Do(func() {
 			r.mu.Lock()
-			delete(r.asks, id)
-			close(ask)
+			delete(r.listeners, id)
+			close(listener)
 			r.mu.Unlock()
 			err = r.conn.Unbind(ctx, ReplyQueue(r.client), progress)
 		})

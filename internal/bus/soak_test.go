@@ -13,14 +13,14 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
-// Not parallel: it counts what the process holds.
-func TestSoakABrokerThatStaysAwayCostsNothing(t *testing.T) {
+// Not parallel, because it measures the process's goroutines and heap.
+func TestSoakReconnectDoesNotLeakOrFloodLog(t *testing.T) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer listener.Close()
-	go func() { // something answers, and hangs up: the other end's port is another each time
+	go func() { // accept and close, so that each attempt's error has a different local port
 		for {
 			conn, err := listener.Accept()
 			if err != nil {
@@ -41,27 +41,27 @@ func TestSoakABrokerThatStaysAwayCostsNothing(t *testing.T) {
 		},
 	})
 	defer conn.Close()
-	held := func() (goroutines int, heap uint64) {
+	usage := func() (goroutines int, heap uint64) {
 		runtime.GC()
 		var m runtime.MemStats
 		runtime.ReadMemStats(&m)
 		return runtime.NumGoroutine(), m.HeapAlloc
 	}
-	until := func(n int64) {
+	waitAttempts := func(n int64) {
 		t.Helper()
 		testenv.Eventually(t, testenv.Timeout, fmt.Sprint(n, " connection attempts"), func() bool { return attempts.Load() >= n })
 	}
-	until(100)
-	goroutines, heap := held()
+	waitAttempts(100)
+	goroutines, heap := usage()
 	soaking := testenv.Soaking(t, 1)
 	for round := 0; soaking(round); round++ {
-		until(attempts.Load() + 1000)
+		waitAttempts(attempts.Load() + 1000)
 	}
-	// A handshake under way has a few.
-	if after, grown := held(); after > goroutines+10 || grown > heap+1<<20 {
-		t.Errorf("after %d attempts it holds %d goroutines and %d bytes, after 100 it held %d and %d", attempts.Load(), after, grown, goroutines, heap)
+	// Allow for the goroutines of a handshake in progress.
+	if after, grown := usage(); after > goroutines+10 || grown > heap+1<<20 {
+		t.Errorf("after %d attempts: %d goroutines and %d heap bytes, want about %d and %d", attempts.Load(), after, grown, goroutines, heap)
 	}
 	if lines := len(logged.Lines()); lines == 0 || lines > 12 {
-		t.Errorf("%d attempts are %d lines of log:\n%s", attempts.Load(), lines, logged.String()[:min(2000, len(logged.String()))])
+		t.Errorf("%d attempts logged %d lines, want 1 to 12:\n%s", attempts.Load(), lines, logged.String()[:min(2000, len(logged.String()))])
 	}
 }

@@ -15,47 +15,47 @@ const (
 	Answers = "mesh"        // builders and hosts write
 )
 
-// The queues that are not of one node or one client.
+// Queues shared by the whole mesh.
 const (
 	Builds          = "builds"           // read by every builder
 	BuildsDead      = "builds.dead"      // requests that failed too often; read by the controller
-	BuildsCancelled = "builds.cancelled" // read by nobody: see KeyBuildCancelled
+	BuildsCancelled = "builds.cancelled" // has no consumer; see KeyBuildCancelled
 	BuildResults    = "build-results"    // read by the controller
 	Reports         = "reports"          // read by the controller
 )
 
-// The keys that do not name a node or a build.
+// Fixed routing keys.
 const (
 	KeyBuildRequest = "build.request" // on Orders
-	KeyBuildDead    = "build.dead"    // on Orders, by the broker itself
+	KeyBuildDead    = "build.dead"    // on Orders, set by the broker when it dead-letters a request
 	KeyBuildResult  = "build.result"  // on Answers
 )
 
-// DeliveryLimit is how often a build request is delivered again before it goes to BuildsDead.
+// DeliveryLimit is the number of redeliveries after which a build request moves to BuildsDead.
 const DeliveryLimit = 3
 
-// ReplyExpiry is how long a reply queue outlives its last reader.
+// ReplyExpiry is how long a reply queue survives without a consumer.
 const ReplyExpiry = 10 * time.Minute
 
-// KeyBuildProgress is the key of a build's progress, on Answers.
+// KeyBuildProgress returns the routing key for a build's progress, on Answers.
 func KeyBuildProgress(id string) string { return "build.progress." + id }
 
-// KeyBuildCancelled is the key, on Answers, under which a builder asks whether a build was
-// cancelled. Builders may read nothing but their work, so the answer is whether the question
-// finds a queue: the controller binds [BuildsCancelled] to the key of a cancelled build, and
-// under any other key the broker hands the question back ([ErrUnrouted]).
+// KeyBuildCancelled returns the routing key, on Answers, that a builder publishes to in order to check for
+// cancellation. Builders can read only the build queue, so routing itself is the response: the controller
+// binds [BuildsCancelled] to the key of each cancelled build, and publishing for any other build fails with
+// [ErrUnrouted].
 func KeyBuildCancelled(id string) string { return KeyBuildProgress(id) + ".cancelled" }
 
-// KeyReport is the key of a node's report, on Answers.
+// KeyReport returns the routing key for a node's reports, on Answers.
 func KeyReport(node string) string { return "report." + node }
 
-// DeclareQueue is where a node's declarations arrive. It is also their key on Orders.
+// DeclareQueue returns the name of a node's declaration queue, which is also its routing key on Orders.
 func DeclareQueue(node string) string { return "node." + node + ".declare" }
 
-// CommandQueue is where a node's commands arrive. It is also their key on Orders.
+// CommandQueue returns the name of a node's command queue, which is also its routing key on Orders.
 func CommandQueue(node string) string { return "node." + node + ".command" }
 
-// ReplyQueue is where one asker's answers arrive.
+// ReplyQueue returns the name of a client's reply queue.
 func ReplyQueue(client string) string { return "reply." + client }
 
 // Topology is a set of exchanges and queues. Declaring one is idempotent.
@@ -68,13 +68,13 @@ type Topology struct {
 type Queue struct {
 	Name     string
 	Bindings []Binding
-	Args     map[string]any // beside the queue type
+	Args     map[string]any // in addition to x-queue-type
 }
 
-// Binding brings messages with a key, which may be a pattern, from an exchange.
+// Binding routes an exchange's messages to a queue. Key may be a pattern.
 type Binding struct{ Exchange, Key string }
 
-// MeshTopology is what the mesh has once.
+// MeshTopology returns the exchanges and the shared queues.
 func MeshTopology() Topology {
 	return Topology{
 		Exchanges: []string{Orders, Answers},
@@ -84,11 +84,11 @@ func MeshTopology() Topology {
 				"x-delivery-limit":          int64(DeliveryLimit),
 				"x-dead-letter-exchange":    Orders,
 				"x-dead-letter-routing-key": KeyBuildDead,
-				// A dead request leaves the queue only when the other has confirmed it.
+				// Remove a dead request only after the dead-letter queue has confirmed it.
 				"x-dead-letter-strategy": "at-least-once",
 				"x-overflow":             "reject-publish",
 			}},
-			// What lands here has been answered by landing.
+			// Only the routing of these messages matters, so the queue discards them.
 			{Name: BuildsCancelled, Args: map[string]any{"x-max-length": int64(1), "x-overflow": "drop-head"}},
 			{Name: BuildResults, Bindings: []Binding{{Answers, KeyBuildResult}}},
 			{Name: Reports, Bindings: []Binding{{Answers, "report.#"}}},
@@ -96,7 +96,7 @@ func MeshTopology() Topology {
 	}
 }
 
-// NodeTopology is what the mesh has once for each node. Of declarations only the newest is kept.
+// NodeTopology returns a node's queues. The declaration queue retains only the newest message.
 func NodeTopology(node string) Topology {
 	return Topology{Queues: []Queue{
 		{Name: DeclareQueue(node), Bindings: []Binding{{Orders, DeclareQueue(node)}}, Args: map[string]any{
@@ -106,8 +106,8 @@ func NodeTopology(node string) Topology {
 	}}
 }
 
-// ReplyTopology is the queue of one asker. It expires, since a quorum queue is neither
-// exclusive nor deleted with its reader. What a build says on its way is bound by [Conn.Bind].
+// ReplyTopology returns a client's reply queue. It expires when unused, because quorum queues cannot be
+// exclusive or auto-delete. Use [Conn.Bind] to add a build's progress messages.
 func ReplyTopology(client string) Topology {
 	return Topology{Queues: []Queue{{
 		Name: ReplyQueue(client), Bindings: []Binding{{Answers, KeyBuildResult}},
@@ -115,19 +115,19 @@ func ReplyTopology(client string) Topology {
 	}}}
 }
 
-// Declare declares a topology, now and again after every loss of the connection.
+// Declare declares a topology now, and again after every reconnect.
 func Declare(ctx context.Context, c *Conn, t Topology) error {
-	if err := c.do(ctx, t.declare); err != nil {
+	if err := c.withChannel(ctx, t.declare); err != nil {
 		return fmt.Errorf("declare queues: %w", err)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.forget(t)
+	c.untrackTopology(t)
 	c.topologies = append(c.topologies, t)
 	return nil
 }
 
-// DeclareNode declares a node's queues, after what the mesh has once: a broker may have lost both.
+// DeclareNode declares the shared topology and then a node's queues, since the broker may have lost both.
 func DeclareNode(ctx context.Context, c *Conn, node string) error {
 	if err := Declare(ctx, c, MeshTopology()); err != nil {
 		return err
@@ -135,13 +135,13 @@ func DeclareNode(ctx context.Context, c *Conn, node string) error {
 	return Declare(ctx, c, NodeTopology(node))
 }
 
-// Undeclare deletes a topology's queues with what is in them. Its exchanges stay.
+// Undeclare deletes a topology's queues and their messages, but not its exchanges.
 func Undeclare(ctx context.Context, c *Conn, t Topology) error {
 	c.mu.Lock()
-	c.forget(t)
+	c.untrackTopology(t)
 	c.mu.Unlock()
 	for _, q := range t.Queues {
-		err := c.do(ctx, func(channel *amqp.Channel) error {
+		err := c.withChannel(ctx, func(channel *amqp.Channel) error {
 			_, err := channel.QueueDelete(q.Name, false, false, false)
 			return err
 		})
@@ -152,8 +152,8 @@ func Undeclare(ctx context.Context, c *Conn, t Topology) error {
 	return nil
 }
 
-// forget drops an earlier declaration of the same queues.
-func (c *Conn) forget(t Topology) {
+// untrackTopology stops redeclaring the topology with the same queues as t. The caller must hold c.mu.
+func (c *Conn) untrackTopology(t Topology) {
 	names := func(t Topology) []string {
 		var names []string
 		for _, q := range t.Queues {
@@ -166,16 +166,16 @@ func (c *Conn) forget(t Topology) {
 	})
 }
 
-// declareAgain runs on both connections, since either may be back first.
-func (c *Conn) declareAgain(ctx context.Context, s *session) error {
+// redeclareTopologies runs on both connections, since either may reconnect first.
+func (c *Conn) redeclareTopologies(ctx context.Context, s *session) error {
 	c.mu.Lock()
 	topologies := slices.Clone(c.topologies)
 	c.mu.Unlock()
-	// Queues are bound to exchanges, which may have been declared once more after them.
+	// Declare exchanges first: bindings need them, and a repeated Declare moves a topology to the end.
 	slices.SortStableFunc(topologies, func(a, b Topology) int { return len(b.Exchanges) - len(a.Exchanges) })
 	for _, t := range topologies {
-		if err := s.do(ctx, t.declare); err != nil {
-			return fmt.Errorf("declare queues again: %w", explain(err))
+		if err := s.withChannel(ctx, t.declare); err != nil {
+			return fmt.Errorf("redeclare queues: %w", translateError(err))
 		}
 	}
 	return nil
@@ -204,10 +204,10 @@ func (t Topology) declare(channel *amqp.Channel) error {
 	return nil
 }
 
-// Bind brings further messages into a queue until Unbind. It is not remembered: after a
-// broker lost its data, bind again.
+// Bind adds a binding to a queue. It is not redeclared on reconnect, so the caller must bind again if the
+// broker loses its data.
 func (c *Conn) Bind(ctx context.Context, queue string, b Binding) error {
-	err := c.do(ctx, func(channel *amqp.Channel) error {
+	err := c.withChannel(ctx, func(channel *amqp.Channel) error {
 		return channel.QueueBind(queue, b.Key, b.Exchange, false, nil)
 	})
 	if err != nil {
@@ -216,9 +216,9 @@ func (c *Conn) Bind(ctx context.Context, queue string, b Binding) error {
 	return nil
 }
 
-// Unbind ends what Bind began.
+// Unbind removes a binding added by Bind.
 func (c *Conn) Unbind(ctx context.Context, queue string, b Binding) error {
-	err := c.do(ctx, func(channel *amqp.Channel) error {
+	err := c.withChannel(ctx, func(channel *amqp.Channel) error {
 		return channel.QueueUnbind(queue, b.Key, b.Exchange, nil)
 	})
 	if err != nil {
@@ -227,16 +227,16 @@ func (c *Conn) Unbind(ctx context.Context, queue string, b Binding) error {
 	return nil
 }
 
-// QueueState is a queue as the broker sees it at this moment.
+// QueueState holds a queue's current counts.
 type QueueState struct {
-	Ready     int // messages waiting for a reader, those delivered and not acknowledged left out
+	Ready     int // messages awaiting delivery; excludes unacknowledged ones
 	Consumers int
 }
 
-// Inspect asks for a queue's state. ErrNotFound when there is none of that name.
+// Inspect returns a queue's current state, or ErrNotFound.
 func (c *Conn) Inspect(ctx context.Context, queue string) (QueueState, error) {
 	var state QueueState
-	err := c.do(ctx, func(channel *amqp.Channel) error {
+	err := c.withChannel(ctx, func(channel *amqp.Channel) error {
 		q, err := channel.QueueDeclarePassive(queue, true, false, false, false, nil)
 		state = QueueState{Ready: q.Messages, Consumers: q.Consumers}
 		return err
@@ -247,7 +247,8 @@ func (c *Conn) Inspect(ctx context.Context, queue string) (QueueState, error) {
 	return state, nil
 }
 
-// do runs an idempotent request, on the connection that an alarm does not block.
-func (c *Conn) do(ctx context.Context, work func(*amqp.Channel) error) error {
-	return c.consuming.again(ctx, false, func(s *session) error { return s.do(ctx, work) })
+// withChannel runs an idempotent request with retries. It uses the consuming connection, which alarms do not
+// block.
+func (c *Conn) withChannel(ctx context.Context, work func(*amqp.Channel) error) error {
+	return c.consuming.withRetry(ctx, false, func(s *session) error { return s.withChannel(ctx, work) })
 }

@@ -2,13 +2,12 @@ package foundation
 
 import "net"
 
-// bridges are what Docker and Podman call the network containers are on by default.
+// bridges are the names of Docker's and Podman's default bridge interfaces.
 var bridges = []string{"docker0", "podman0", "cni-podman0"}
 
-// BridgeAddress is this machine's IPv4 address on a container engine's bridge, which
-// containers and the machine itself both reach; false where there is none. It is the
-// interface's own: an engine that has just made its bridge does not say the gateway until it
-// has started a second time.
+// BridgeAddress returns this machine's IPv4 address on the container engine's bridge, if there is one. Both
+// containers and the machine can reach it. It reads the interface directly, because an engine does not report
+// a new bridge's gateway until it restarts.
 func BridgeAddress() (string, bool) {
 	for _, name := range bridges {
 		bridge, err := net.InterfaceByName(name)

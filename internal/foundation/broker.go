@@ -16,60 +16,60 @@ import (
 	"time"
 )
 
-// Broker is the recipe of one RabbitMQ node. Clients reach it over TLS only; the management
-// API answers on the loopback address only; the Erlang ports are loopback too.
+// Broker configures one RabbitMQ node. Clients must use TLS. The management API and the Erlang ports listen
+// only on loopback.
 type Broker struct {
-	Dir            string // holds everything, Erlang's cookie included
-	NodeName       string // "name@localhost"; empty is mesh@localhost
+	Dir            string // contains all of the node's files, including the Erlang cookie
+	NodeName       string // "name@localhost"; default mesh@localhost
 	AMQPSPort      int
 	ManagementPort int
-	DistPort       int // between Erlang nodes; administration tools use it
-	EPMDPort       int // of this node's own name server
+	DistPort       int // Erlang distribution port, used by rabbitmqctl
+	EPMDPort       int // port of the node's private Erlang port mapper
 	Listen         []string
-	User           string // account the server runs as; "" is the caller's
-	CertPEM        []byte // may carry the chain
+	User           string // user to run as; "" means the current user
+	CertPEM        []byte // may include the chain
 	KeyPEM         []byte
-	// AdminUser and AdminPassword are made at the first start, and the guest account is not.
+	// AdminUser and AdminPassword define the account created on first start, instead of guest.
 	AdminUser, AdminPassword string
 	// ConsumerTimeout is how long a delivery may stay unacknowledged before the broker
 	// closes its channel. Zero is DefaultConsumerTimeout.
 	ConsumerTimeout time.Duration
-	// Settings are added to rabbitmq.conf as they are.
+	// Settings are appended to rabbitmq.conf verbatim.
 	Settings map[string]string
 }
 
 // DefaultConsumerTimeout is far above any build's deadline.
 const DefaultConsumerTimeout = 24 * time.Hour
 
-// maxMessage is the largest message the broker takes. What may be larger travels by digest.
+// maxMessage is the broker's message size limit in bytes. Larger content is referenced by digest.
 const maxMessage = 16 << 20
 
-// BrokerBin is the directory of the newest RabbitMQ programs installed.
+// BrokerBin returns the program directory of the newest installed RabbitMQ.
 func BrokerBin() (string, error) {
-	server, err := newest("/usr/lib/rabbitmq/lib/rabbitmq_server-*/sbin/rabbitmq-server", "RabbitMQ", "rabbitmq-server")
+	server, err := findNewestProgram("/usr/lib/rabbitmq/lib/rabbitmq_server-*/sbin/rabbitmq-server", "RabbitMQ", "rabbitmq-server")
 	return filepath.Dir(server), err
 }
 
-// Init lays out the node's directory and writes its configuration.
+// Init creates the node's directories and writes its configuration.
 func (b Broker) Init(context.Context) error {
 	if b.AdminUser == "" || b.AdminPassword == "" {
-		return errors.New("prepare RabbitMQ: no administrator given")
+		return errors.New("prepare RabbitMQ: administrator name and password are required")
 	}
 	if len(b.CertPEM) == 0 || len(b.KeyPEM) == 0 {
-		return errors.New("prepare RabbitMQ: no certificate given")
+		return errors.New("prepare RabbitMQ: certificate and key are required")
 	}
 	if _, err := BrokerBin(); err != nil {
 		return err
 	}
 	for _, dir := range []string{b.Dir, b.path("mnesia"), b.path("log")} {
-		if err := own(dir, b.User); err != nil {
+		if err := createPrivateDir(dir, b.User); err != nil {
 			return err
 		}
 	}
 	files := map[string][]byte{
 		"server.crt":      b.CertPEM,
 		"server.key":      b.KeyPEM,
-		"rabbitmq.conf":   b.configuration(),
+		"rabbitmq.conf":   b.renderConfig(),
 		"enabled_plugins": []byte("[rabbitmq_management].\n"),
 		"run":             []byte(launcher),
 	}
@@ -78,21 +78,21 @@ func (b Broker) Init(context.Context) error {
 		if name == "run" {
 			mode = 0o700
 		}
-		if err := write(b.path(name), data, mode, b.User); err != nil {
+		if err := writeOwnedFile(b.path(name), data, mode, b.User); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// launcher becomes the server: epmd, which Erlang would otherwise leave behind as a daemon
-// that outlives the node, is its child and ends with it.
+// launcher starts epmd and then execs the server, so that epmd exits with it. Erlang would otherwise start
+// epmd as a daemon that outlives the node.
 const launcher = `#!/bin/sh
 setpriv --pdeathsig TERM epmd -port "$ERL_EPMD_PORT" -address "$ERL_EPMD_ADDRESS" &
 exec "$@"
 `
 
-func (b Broker) configuration() []byte {
+func (b Broker) renderConfig() []byte {
 	var out bytes.Buffer
 	set := func(key, value string) { fmt.Fprintf(&out, "%s = %s\n", key, value) }
 	timeout := b.ConsumerTimeout
@@ -100,7 +100,7 @@ func (b Broker) configuration() []byte {
 		timeout = DefaultConsumerTimeout
 	}
 	set("listeners.tcp", "none")
-	for i, address := range b.addresses() {
+	for i, address := range b.listenAddresses() {
 		set("listeners.ssl."+strconv.Itoa(i+1), net.JoinHostPort(address, strconv.Itoa(b.AMQPSPort)))
 	}
 	set("ssl_options.certfile", b.path("server.crt"))
@@ -123,7 +123,7 @@ func (b Broker) configuration() []byte {
 	return out.Bytes()
 }
 
-// Command runs the node in the foreground; SIGTERM stops it in order.
+// Command returns the command that runs the node in the foreground. SIGTERM stops it gracefully.
 func (b Broker) Command() (Command, error) {
 	bin, err := BrokerBin()
 	if err != nil {
@@ -135,8 +135,7 @@ func (b Broker) Command() (Command, error) {
 	}, nil
 }
 
-// Control is the administration tool's command on this node, as "eval", "...". The node
-// must be running.
+// Control returns a rabbitmqctl command for this node, which must be running.
 func (b Broker) Control(args ...string) (Command, error) {
 	bin, err := BrokerBin()
 	if err != nil {
@@ -150,8 +149,8 @@ func (b Broker) environment() []string {
 	if name == "" {
 		name = "mesh@localhost"
 	}
-	return append(environment(b.Dir),
-		"RUNNING_UNDER_SYSTEMD=true", // the script then becomes the server instead of staying in front of it
+	return append(baseEnvironment(b.Dir),
+		"RUNNING_UNDER_SYSTEMD=true", // makes the start script exec the server instead of forking it
 		"RABBITMQ_NODENAME="+name,
 		"RABBITMQ_DIST_PORT="+strconv.Itoa(b.DistPort),
 		"ERL_EPMD_PORT="+strconv.Itoa(b.EPMDPort),
@@ -166,8 +165,8 @@ func (b Broker) environment() []string {
 	)
 }
 
-// ReadConsumerTimeout asks the running node for the acknowledgement timeout in force. It
-// takes a second or two: an Erlang node is started to ask.
+// ReadConsumerTimeout returns the running node's acknowledgement timeout. It takes a second or two, because
+// rabbitmqctl starts an Erlang VM.
 func (b Broker) ReadConsumerTimeout(ctx context.Context) (time.Duration, error) {
 	command, err := b.Control("--silent", "eval", "{ok, T} = application:get_env(rabbit, consumer_timeout), T.")
 	if err != nil {
@@ -179,23 +178,23 @@ func (b Broker) ReadConsumerTimeout(ctx context.Context) (time.Duration, error) 
 	}
 	out, err := cmd.CombinedOutput()
 	if err != nil {
-		return 0, fmt.Errorf("ask for the acknowledgement timeout: %w: %s", err, tail(out))
+		return 0, fmt.Errorf("query consumer timeout: %w: %s", err, outputTail(out))
 	}
-	millis, err := strconv.ParseInt(tail(out), 10, 64)
+	millis, err := strconv.ParseInt(outputTail(out), 10, 64)
 	if err != nil {
-		return 0, fmt.Errorf("read the acknowledgement timeout: %w", err)
+		return 0, fmt.Errorf("parse consumer timeout: %w", err)
 	}
 	return time.Duration(millis) * time.Millisecond, nil
 }
 
-// WaitReady returns when the node takes clients on every address and its management API
-// knows the administrator.
+// WaitReady waits until the node accepts connections on every address and the administrator can log in to the
+// management API.
 func (b Broker) WaitReady(ctx context.Context) error {
 	return poll(ctx, "RabbitMQ on port "+strconv.Itoa(b.AMQPSPort), func(ctx context.Context) error {
-		if err := b.askManagement(ctx); err != nil {
+		if err := b.checkManagementLogin(ctx); err != nil {
 			return err
 		}
-		for _, address := range b.addresses() {
+		for _, address := range b.listenAddresses() {
 			var dialer net.Dialer
 			conn, err := dialer.DialContext(ctx, "tcp", net.JoinHostPort(address, strconv.Itoa(b.AMQPSPort)))
 			if err != nil {
@@ -207,7 +206,7 @@ func (b Broker) WaitReady(ctx context.Context) error {
 	})
 }
 
-func (b Broker) askManagement(ctx context.Context) error {
+func (b Broker) checkManagementLogin(ctx context.Context) error {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, b.ManagementURL()+"/api/whoami", nil)
 	if err != nil {
 		return err
@@ -220,31 +219,31 @@ func (b Broker) askManagement(ctx context.Context) error {
 	}
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusOK {
-		return fmt.Errorf("management API says %s", response.Status)
+		return fmt.Errorf("management API returned %s", response.Status)
 	}
 	return nil
 }
 
-// URL is where clients reach the node, as user.
+// URL returns the AMQPS connection URL for user.
 func (b Broker) URL(user, password string) string {
 	u := url.URL{
 		Scheme: "amqps", User: url.UserPassword(user, password),
-		Host: net.JoinHostPort(b.addresses()[0], strconv.Itoa(b.AMQPSPort)), Path: "/",
+		Host: net.JoinHostPort(b.listenAddresses()[0], strconv.Itoa(b.AMQPSPort)), Path: "/",
 	}
 	return u.String()
 }
 
-// ManagementURL is the management API's address, reachable from this machine only.
+// ManagementURL returns the management API's loopback URL.
 func (b Broker) ManagementURL() string {
 	return "http://127.0.0.1:" + strconv.Itoa(b.ManagementPort)
 }
 
-// PidFile is where the running node keeps its process id.
+// PidFile returns the path of the node's PID file.
 func (b Broker) PidFile() string { return b.path("pid") }
 
 func (b Broker) path(name string) string { return filepath.Join(b.Dir, name) }
 
-func (b Broker) addresses() []string {
+func (b Broker) listenAddresses() []string {
 	if len(b.Listen) == 0 {
 		return []string{"127.0.0.1"}
 	}

@@ -13,16 +13,16 @@ import (
 	"syscall"
 )
 
-// ShowCertificate gives the node another certificate over the key that it has. One that runs
-// shows it to whoever connects from now on; connections stay.
+// ShowCertificate replaces the node's certificate with one for the same key. A running node uses it for new
+// connections; existing connections stay open.
 func (b Broker) ShowCertificate(ctx context.Context, certPEM []byte) error {
-	if err := write(b.path("server.crt"), certPEM, 0o600, b.User); err != nil {
+	if err := writeOwnedFile(b.path("server.crt"), certPEM, 0o600, b.User); err != nil {
 		return err
 	}
 	if _, running, err := runningPid(b.PidFile(), "beam"); err != nil || !running {
 		return err
 	}
-	// It would look at the file by itself, but only some minutes later.
+	// RabbitMQ would notice the new file on its own, but only after several minutes.
 	command, err := b.Control("--silent", "eval", "ssl:clear_pem_cache().")
 	if err != nil {
 		return err
@@ -32,29 +32,29 @@ func (b Broker) ShowCertificate(ctx context.Context, certPEM []byte) error {
 		return err
 	}
 	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("have RabbitMQ read its certificate again: %w: %s", err, tail(out))
+		return fmt.Errorf("reload RabbitMQ certificate: %w: %s", err, outputTail(out))
 	}
 	return nil
 }
 
-// ShowCertificate gives the server another certificate over the key that it has. One that runs
-// shows it to whoever connects from now on; connections stay.
+// ShowCertificate replaces the server's certificate with one for the same key. A running server uses it for
+// new connections; existing connections stay open.
 func (p Postgres) ShowCertificate(certPEM []byte) error {
-	if err := write(filepath.Join(p.data(), "server.crt"), certPEM, 0o600, p.User); err != nil {
+	if err := writeOwnedFile(filepath.Join(p.dataDir(), "server.crt"), certPEM, 0o600, p.User); err != nil {
 		return err
 	}
-	pid, running, err := runningPid(p.PidFile(), p.data())
+	pid, running, err := runningPid(p.PidFile(), p.dataDir())
 	if err != nil || !running {
 		return err
 	}
 	if err := syscall.Kill(pid, syscall.SIGHUP); err != nil {
-		return fmt.Errorf("have PostgreSQL read its certificate again: %w", err)
+		return fmt.Errorf("reload PostgreSQL certificate: %w", err)
 	}
 	return nil
 }
 
-// runningPid is the process of a server by its pid file, if it runs. Its command line has to have
-// a word: after a crash the file may name somebody else's process.
+// runningPid reads a PID file and reports whether that process is running. Its command line must contain
+// word, because the PID may have been reused after a crash.
 func runningPid(file, word string) (pid int, running bool, err error) {
 	text, err := os.ReadFile(file)
 	if errors.Is(err, fs.ErrNotExist) {

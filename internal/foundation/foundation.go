@@ -1,15 +1,13 @@
-// Package foundation holds the recipes of the two servers the mesh stands on: how a
-// PostgreSQL cluster and a RabbitMQ node are laid out in a directory of their own, and with
-// which program, arguments and environment each runs in the foreground.
+// Package foundation configures PostgreSQL and RabbitMQ to run as foreground processes, each in a directory
+// of its own.
 //
-// A recipe is a value. Init writes what the server needs and may be repeated: what exists
-// already is left alone, configuration is written afresh. Command gives one program to
-// supervise; its process is the server itself, so signals reach it, SIGTERM stops it in
-// order, and nothing it started outlives it. WaitReady returns once the server answers a
-// client, not merely once its port is open.
+// [Postgres] and [Broker] have the same main methods. Init is idempotent: it preserves existing data and
+// rewrites the configuration. Command returns the program to supervise. That process is the server itself, so
+// it receives signals directly and none of its children outlive it. WaitReady waits until the server responds
+// to a client, not just until its port is open.
 //
-// The recipes take nothing from the machine but the programs: not its configuration, data,
-// ports or running servers. Two recipes with different directories and ports do not meet.
+// Only the machine's binaries are used, never its configuration, data or running servers. Servers with
+// different directories and ports are independent.
 package foundation
 
 import (
@@ -35,18 +33,17 @@ type Command struct {
 	Args []string // without the program's own name
 	Env  []string // the whole environment, as KEY=value
 	Dir  string
-	User string // account to run as; "" is the caller's
-	// StopSignal ends it in order; "" is SIGTERM.
+	User string // user to run as; "" means the current user
+	// StopSignal stops the program gracefully. The default is SIGTERM.
 	StopSignal string
 }
 
-// Cmd makes c ready to start, in a process group of its own. Running as another account
-// needs root.
+// Cmd returns an [exec.Cmd] that runs c in its own process group. Running as another user requires root.
 func (c Command) Cmd(ctx context.Context) (*exec.Cmd, error) {
 	cmd := exec.CommandContext(ctx, c.Exec, c.Args...)
 	cmd.Env, cmd.Dir = c.Env, c.Dir
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	credential, err := credentialOf(c.User)
+	credential, err := lookupCredential(c.User)
 	if err != nil {
 		return nil, err
 	}
@@ -54,8 +51,8 @@ func (c Command) Cmd(ctx context.Context) (*exec.Cmd, error) {
 	return cmd, nil
 }
 
-// credentialOf is nil when name is the caller's own account already.
-func credentialOf(name string) (*syscall.Credential, error) {
+// lookupCredential returns the UID and GID of the named user, or nil for the current user.
+func lookupCredential(name string) (*syscall.Credential, error) {
 	if name == "" {
 		return nil, nil
 	}
@@ -75,60 +72,60 @@ func credentialOf(name string) (*syscall.Credential, error) {
 		return nil, nil
 	}
 	if os.Geteuid() != 0 {
-		return nil, fmt.Errorf("run as %s: only root can run programs as another account", name)
+		return nil, fmt.Errorf("run as %s: switching users requires root", name)
 	}
 	return &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}, nil
 }
 
-// ownerOf is whom the files of the account name belong to.
-func ownerOf(name string) (files.Owner, error) {
-	credential, err := credentialOf(name)
+// lookupOwner returns the file owner for the named user.
+func lookupOwner(name string) (files.Owner, error) {
+	credential, err := lookupCredential(name)
 	if err != nil || credential == nil {
 		return files.KeepOwner, err
 	}
 	return files.Owner{UID: int(credential.Uid), GID: int(credential.Gid)}, nil
 }
 
-// own makes dir, private to the account name.
-func own(dir, name string) error {
-	by, err := ownerOf(name)
+// createPrivateDir creates dir with mode 0700, owned by the named user.
+func createPrivateDir(dir, username string) error {
+	owner, err := lookupOwner(username)
 	if err != nil {
 		return err
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return fmt.Errorf("make %s: %w", dir, err)
+		return fmt.Errorf("create directory %s: %w", dir, err)
 	}
-	if err := os.Lchown(dir, by.UID, by.GID); err != nil {
-		return fmt.Errorf("give %s to %s: %w", dir, name, err)
+	if err := os.Lchown(dir, owner.UID, owner.GID); err != nil {
+		return fmt.Errorf("change owner of %s to %s: %w", dir, username, err)
 	}
 	return nil
 }
 
-// write replaces path at once, readable by the account name only.
-func write(path string, data []byte, mode fs.FileMode, name string) error {
-	by, err := ownerOf(name)
+// writeOwnedFile atomically replaces path with a file owned by the named user.
+func writeOwnedFile(path string, data []byte, mode fs.FileMode, username string) error {
+	owner, err := lookupOwner(username)
 	if err != nil {
 		return err
 	}
-	return files.Write(path, data, mode, by)
+	return files.Write(path, data, mode, owner)
 }
 
-// newest is the match of pattern with the highest version in its path.
-func newest(pattern, what, debianPackage string) (string, error) {
+// findNewestProgram returns the path that matches pattern and has the highest version number.
+func findNewestProgram(pattern, description, debianPackage string) (string, error) {
 	found, err := filepath.Glob(pattern)
 	if err != nil {
-		return "", fmt.Errorf("find %s: %w", what, err)
+		return "", fmt.Errorf("find %s: %w", description, err)
 	}
 	if len(found) == 0 {
-		return "", fmt.Errorf("find %s: nothing at %s; install it with: apt install %s", what, pattern, debianPackage)
+		return "", fmt.Errorf("find %s: no file matches %s; install it with: apt install %s", description, pattern, debianPackage)
 	}
 	return slices.MaxFunc(found, compareVersions), nil
 }
 
 // compareVersions orders by the numbers in two paths, so that 9 comes before 15.
-func compareVersions(a, b string) int { return slices.Compare(numbers(a), numbers(b)) }
+func compareVersions(a, b string) int { return slices.Compare(extractNumbers(a), extractNumbers(b)) }
 
-func numbers(path string) []int {
+func extractNumbers(path string) []int {
 	var all []int
 	for _, field := range strings.FieldsFunc(path, func(r rune) bool { return r < '0' || r > '9' }) {
 		if n, err := strconv.Atoi(field); err == nil {
@@ -138,8 +135,8 @@ func numbers(path string) []int {
 	return all
 }
 
-// poll calls try until it succeeds or ctx ends, and then says what try said last.
-func poll(ctx context.Context, what string, try func(context.Context) error) error {
+// poll calls try until it succeeds. If ctx is done first, the error includes try's last error.
+func poll(ctx context.Context, description string, try func(context.Context) error) error {
 	ticker := time.NewTicker(50 * time.Millisecond)
 	defer ticker.Stop()
 	for {
@@ -149,7 +146,7 @@ func poll(ctx context.Context, what string, try func(context.Context) error) err
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("wait for %s: %w: %w", what, context.Cause(ctx), err)
+			return fmt.Errorf("wait for %s: %w: %w", description, context.Cause(ctx), err)
 		case <-ticker.C:
 		}
 	}

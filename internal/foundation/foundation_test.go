@@ -26,15 +26,15 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-func deadline(t *testing.T) context.Context {
+func timeoutContext(t *testing.T) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-// directory is one that another account may pass through.
-func directory(t *testing.T) string {
+// traversableTempDir returns a temporary directory that other users can traverse.
+func traversableTempDir(t *testing.T) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "foundation-")
 	if err != nil {
@@ -51,7 +51,7 @@ func directory(t *testing.T) string {
 	return dir
 }
 
-func certificate(t *testing.T) (ca *pki.CA, cert, key []byte, fingerprint string) {
+func issueCertificate(t *testing.T) (ca *pki.CA, cert, key []byte, fingerprint string) {
 	t.Helper()
 	ca, err := pki.NewCA("test")
 	if err != nil {
@@ -68,8 +68,8 @@ func certificate(t *testing.T) (ca *pki.CA, cert, key []byte, fingerprint string
 	return ca, cert, key, fingerprint
 }
 
-// renewed is a server's certificate made anew, and its serial number.
-func renewed(t *testing.T, ca *pki.CA, cert []byte) (chain []byte, serial string) {
+// renewCertificate returns the renewed chain and its serial number.
+func renewCertificate(t *testing.T, ca *pki.CA, cert []byte) (chain []byte, serial string) {
 	t.Helper()
 	before, err := pki.ParseCertificate(cert)
 	if err != nil {
@@ -125,9 +125,9 @@ func supervise(t *testing.T, command foundation.Command, err error) (process *os
 	return cmd.Process, stop
 }
 
-func closed(t *testing.T, port int) {
+func waitPortClosed(t *testing.T, port int) {
 	t.Helper()
-	ctx := deadline(t)
+	ctx := timeoutContext(t)
 	for {
 		conn, err := net.Dial("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
 		if errors.Is(err, syscall.ECONNREFUSED) {
@@ -138,168 +138,168 @@ func closed(t *testing.T, port int) {
 		}
 		select {
 		case <-ctx.Done():
-			t.Fatalf("port %d is still served", port)
+			t.Fatalf("port %d is still open", port)
 		case <-time.After(20 * time.Millisecond):
 		}
 	}
 }
 
-// awaitCertificate waits until the database shows a certificate: it is told by a signal.
+// awaitCertificate waits until PostgreSQL serves the certificate. The reload is asynchronous.
 func awaitCertificate(t *testing.T, address, serial string) {
 	t.Helper()
-	shown, ctx := "", deadline(t)
-	for shown != serial {
+	served, ctx := "", timeoutContext(t)
+	for served != serial {
 		conn, err := pgx.Connect(ctx, address)
 		if err != nil {
-			t.Fatalf("the certificate shown is %s, the renewed one %s: %v", shown, serial, err)
+			t.Fatalf("certificate serial = %s, want %s: %v", served, serial, err)
 		}
-		shown = conn.PgConn().Conn().(*tls.Conn).ConnectionState().PeerCertificates[0].SerialNumber.String()
+		served = conn.PgConn().Conn().(*tls.Conn).ConnectionState().PeerCertificates[0].SerialNumber.String()
 		conn.Close(ctx)
 	}
 }
 
-func TestPostgresKeepsItsDataAndItsDoorClosed(t *testing.T) {
+func TestPostgresPersistsDataAndRequiresPassword(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts a server of its own")
 	}
 	t.Parallel()
-	recipe := foundation.Postgres{
-		Dir: filepath.Join(directory(t), "pg"), Port: testenv.FreePort(t), Password: "it's secret", Settings: map[string]string{"fsync": "off"},
+	config := foundation.Postgres{
+		Dir: filepath.Join(traversableTempDir(t), "pg"), Port: testenv.FreePort(t), Password: "it's secret", Settings: map[string]string{"fsync": "off"},
 	}
 	if os.Geteuid() == 0 {
-		recipe.User = "postgres"
+		config.User = "postgres"
 	}
 	var ca *pki.CA
-	ca, recipe.CertPEM, recipe.KeyPEM, _ = certificate(t)
-	ask := func(address, sql string) (string, error) {
-		conn, err := pgx.Connect(deadline(t), address)
+	ca, config.CertPEM, config.KeyPEM, _ = issueCertificate(t)
+	query := func(address, sql string) (string, error) {
+		conn, err := pgx.Connect(timeoutContext(t), address)
 		if err != nil {
 			return "", err
 		}
-		defer conn.Close(deadline(t))
-		var answer string
-		err = conn.QueryRow(deadline(t), sql).Scan(&answer)
-		return answer, err
+		defer conn.Close(timeoutContext(t))
+		var result string
+		err = conn.QueryRow(timeoutContext(t), sql).Scan(&result)
+		return result, err
 	}
 	for run := range 2 {
-		if err := recipe.Init(deadline(t)); err != nil {
+		if err := config.Init(timeoutContext(t)); err != nil {
 			t.Fatal(err)
 		}
-		command, err := recipe.Command()
+		command, err := config.Command()
 		process, stop := supervise(t, command, err)
-		if err := recipe.WaitReady(deadline(t)); err != nil {
+		if err := config.WaitReady(timeoutContext(t)); err != nil {
 			t.Fatal(err)
 		}
-		superuser := recipe.URL(foundation.DefaultDatabaseUser, recipe.Password, "postgres")
+		superuser := config.URL(foundation.DefaultDatabaseUser, config.Password, "postgres")
 		if run == 0 {
-			if _, err := ask(superuser, "SELECT set_config('a.b', '', false)"); err != nil {
+			if _, err := query(superuser, "SELECT set_config('a.b', '', false)"); err != nil {
 				t.Fatal(err)
 			}
-			if _, err := ask(superuser, "CREATE DATABASE kept"); err != nil && !errors.Is(err, pgx.ErrNoRows) {
+			if _, err := query(superuser, "CREATE DATABASE kept"); err != nil && !errors.Is(err, pgx.ErrNoRows) {
 				t.Fatal(err)
 			}
 		}
-		kept := recipe.URL(foundation.DefaultDatabaseUser, recipe.Password, "kept")
-		if tls, err := ask(kept, "SELECT ssl::text FROM pg_stat_ssl WHERE pid = pg_backend_pid()"); err != nil || tls != "true" {
-			t.Errorf("run %d: TLS %s: %v", run, tls, err)
+		kept := config.URL(foundation.DefaultDatabaseUser, config.Password, "kept")
+		if tls, err := query(kept, "SELECT ssl::text FROM pg_stat_ssl WHERE pid = pg_backend_pid()"); err != nil || tls != "true" {
+			t.Errorf("run %d: ssl = %q, %v; want true", run, tls, err)
 		}
-		if _, err := ask(recipe.URL(foundation.DefaultDatabaseUser, "wrong", "postgres"), "SELECT ''"); err == nil {
-			t.Error("a wrong password opens the database")
+		if _, err := query(config.URL(foundation.DefaultDatabaseUser, "wrong", "postgres"), "SELECT ''"); err == nil {
+			t.Error("a wrong password was accepted")
 		}
-		chain, serial := renewed(t, ca, recipe.CertPEM)
-		if err := recipe.ShowCertificate(chain); err != nil {
+		chain, serial := renewCertificate(t, ca, config.CertPEM)
+		if err := config.ShowCertificate(chain); err != nil {
 			t.Error(err)
 		}
 		awaitCertificate(t, kept, serial)
-		text, err := os.ReadFile(recipe.PidFile())
+		text, err := os.ReadFile(config.PidFile())
 		if err != nil || !strings.HasPrefix(string(text), strconv.Itoa(process.Pid)+"\n") {
-			t.Errorf("pid file says %q, the process is %d: %v", text, process.Pid, err)
+			t.Errorf("PID file = %q, want %d: %v", text, process.Pid, err)
 		}
 		stop(syscall.SIGTERM)
-		closed(t, recipe.Port)
+		waitPortClosed(t, config.Port)
 	}
 }
 
-func TestBrokerStopsWholeAndKeepsItsTimeout(t *testing.T) {
+func TestBrokerAppliesConfigAndStopsWithEPMD(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts a server of its own")
 	}
 	t.Parallel()
-	recipe := foundation.Broker{
-		Dir: filepath.Join(directory(t), "mq"), AMQPSPort: testenv.FreePort(t), ManagementPort: testenv.FreePort(t), DistPort: testenv.FreePort(t), EPMDPort: testenv.FreePort(t),
+	config := foundation.Broker{
+		Dir: filepath.Join(traversableTempDir(t), "mq"), AMQPSPort: testenv.FreePort(t), ManagementPort: testenv.FreePort(t), DistPort: testenv.FreePort(t), EPMDPort: testenv.FreePort(t),
 		AdminUser: "root", AdminPassword: "p:ss/w@rd", ConsumerTimeout: 3 * time.Hour,
 	}
-	ca, cert, key, fingerprint := certificate(t)
-	recipe.CertPEM, recipe.KeyPEM = cert, key
-	if err := recipe.Init(deadline(t)); err != nil {
+	ca, cert, key, fingerprint := issueCertificate(t)
+	config.CertPEM, config.KeyPEM = cert, key
+	if err := config.Init(timeoutContext(t)); err != nil {
 		t.Fatal(err)
 	}
-	command, err := recipe.Command()
+	command, err := config.Command()
 	process, stop := supervise(t, command, err)
-	if err := recipe.WaitReady(deadline(t)); err != nil {
+	if err := config.WaitReady(timeoutContext(t)); err != nil {
 		t.Fatal(err)
 	}
-	if timeout, err := recipe.ReadConsumerTimeout(deadline(t)); err != nil || timeout != 3*time.Hour {
-		t.Errorf("the acknowledgement timeout in force is %s: %v", timeout, err)
+	if timeout, err := config.ReadConsumerTimeout(timeoutContext(t)); err != nil || timeout != 3*time.Hour {
+		t.Errorf("consumer timeout = %s, %v; want 3h", timeout, err)
 	}
-	u, err := url.Parse(recipe.URL(recipe.AdminUser, recipe.AdminPassword))
+	u, err := url.Parse(config.URL(config.AdminUser, config.AdminPassword))
 	if err != nil {
 		t.Fatal(err)
 	}
 	conn, err := tls.Dial("tcp", u.Host, pki.ClientConfig(fingerprint))
 	if err != nil {
-		t.Errorf("TLS with the pin given: %v", err)
+		t.Errorf("connect with the pin: %v", err)
 	} else {
 		defer conn.Close()
 	}
-	chain, serial := renewed(t, ca, cert)
-	if err := recipe.ShowCertificate(deadline(t), chain); err != nil {
+	chain, serial := renewCertificate(t, ca, cert)
+	if err := config.ShowCertificate(timeoutContext(t), chain); err != nil {
 		t.Error(err)
 	}
 	again, err := tls.Dial("tcp", u.Host, pki.ClientConfig(fingerprint))
 	if err != nil {
-		t.Errorf("the pin given, after the certificate was renewed: %v", err)
+		t.Errorf("connect with the same pin after renewal: %v", err)
 	} else {
-		if shown := again.ConnectionState().PeerCertificates[0].SerialNumber.String(); shown != serial {
-			t.Errorf("the certificate shown is %s, the renewed one %s", shown, serial)
+		if served := again.ConnectionState().PeerCertificates[0].SerialNumber.String(); served != serial {
+			t.Errorf("certificate serial = %s, want %s", served, serial)
 		}
 		again.Close()
 	}
-	text, err := os.ReadFile(recipe.PidFile())
+	text, err := os.ReadFile(config.PidFile())
 	if err != nil || strings.TrimSpace(string(text)) != strconv.Itoa(process.Pid) {
-		t.Errorf("pid file says %q, the process is %d: %v", text, process.Pid, err)
+		t.Errorf("PID file = %q, want %d: %v", text, process.Pid, err)
 	}
-	// Nothing listens beyond the loopback address, the Erlang ports included.
+	// All ports, including Erlang's, listen only on loopback.
 	if out, err := exec.Command("ss", "-Hltnp").CombinedOutput(); err == nil {
 		for line := range strings.Lines(string(out)) {
 			if strings.Contains(line, "pid="+strconv.Itoa(process.Pid)+",") && !strings.Contains(line, "127.0.0.1:") {
-				t.Errorf("listens elsewhere: %s", line)
+				t.Errorf("non-loopback listener: %s", line)
 			}
 		}
 	}
 	stop(syscall.SIGTERM)
-	closed(t, recipe.EPMDPort)
+	waitPortClosed(t, config.EPMDPort)
 
 	_, kill := supervise(t, command, nil)
-	if err := recipe.WaitReady(deadline(t)); err != nil {
+	if err := config.WaitReady(timeoutContext(t)); err != nil {
 		t.Fatal(err)
 	}
 	kill(syscall.SIGKILL)
-	closed(t, recipe.EPMDPort)
-	closed(t, recipe.AMQPSPort)
+	waitPortClosed(t, config.EPMDPort)
+	waitPortClosed(t, config.AMQPSPort)
 }
 
-func TestRecipesSayWhatTheyMiss(t *testing.T) {
+func TestInitReportsMissingSettings(t *testing.T) {
 	t.Parallel()
-	if err := (foundation.Postgres{Dir: t.TempDir()}).Init(deadline(t)); err == nil || !strings.Contains(err.Error(), "password") {
+	if err := (foundation.Postgres{Dir: t.TempDir()}).Init(timeoutContext(t)); err == nil || !strings.Contains(err.Error(), "password") {
 		t.Errorf("PostgreSQL without a password: %v", err)
 	}
 	broker := foundation.Broker{Dir: t.TempDir(), AdminUser: "a", AdminPassword: "b"}
-	if err := broker.Init(deadline(t)); err == nil || !strings.Contains(err.Error(), "certificate") {
+	if err := broker.Init(timeoutContext(t)); err == nil || !strings.Contains(err.Error(), "certificate") {
 		t.Errorf("RabbitMQ without a certificate: %v", err)
 	}
 	broker.AdminUser = ""
-	if err := broker.Init(deadline(t)); err == nil || !strings.Contains(err.Error(), "administrator") {
+	if err := broker.Init(timeoutContext(t)); err == nil || !strings.Contains(err.Error(), "administrator") {
 		t.Errorf("RabbitMQ without an administrator: %v", err)
 	}
 }

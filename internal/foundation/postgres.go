@@ -17,90 +17,91 @@ import (
 	"strings"
 )
 
-// DefaultDatabaseUser is the superuser of a cluster whose recipe names none.
+// DefaultDatabaseUser is the name of the cluster's superuser.
 const DefaultDatabaseUser = "postgres"
 
-// Postgres is the recipe of one PostgreSQL cluster.
+// Postgres configures one PostgreSQL cluster.
 type Postgres struct {
-	Dir      string   // holds everything; "data" within is the cluster
-	Port     int      // on every address of Listen
-	Listen   []string // addresses; empty is 127.0.0.1
+	Dir      string   // contains all files; the cluster is in the "data" subdirectory
+	Port     int      // used on every Listen address
+	Listen   []string // IP addresses; default 127.0.0.1
 	User     string   // account the server runs as; must not be root
-	Password string   // of the superuser "postgres", asked of every client
+	Password string   // password of the superuser "postgres"
 	// CertPEM and KeyPEM turn on TLS, which is then required of every client that does
 	// not come from the loopback address.
 	CertPEM, KeyPEM []byte
-	// Settings are added to postgresql.conf as they are, as "fsync" to "off".
+	// Settings are added to the server's configuration, for example "fsync": "off".
 	Settings map[string]string
 }
 
-// PostgresBin is the directory of the newest PostgreSQL programs installed.
+// PostgresBin returns the program directory of the newest installed PostgreSQL.
 func PostgresBin() (string, error) {
-	initdb, err := newest("/usr/lib/postgresql/*/bin/initdb", "PostgreSQL", "postgresql")
+	initdb, err := findNewestProgram("/usr/lib/postgresql/*/bin/initdb", "PostgreSQL", "postgresql")
 	return filepath.Dir(initdb), err
 }
 
-// Init makes the cluster if there is none and writes its configuration.
+// Init creates the cluster if needed and writes its configuration.
 func (p Postgres) Init(ctx context.Context) error {
 	if p.Password == "" {
-		return errors.New("prepare PostgreSQL: no superuser password given")
+		return errors.New("prepare PostgreSQL: superuser password is required")
 	}
 	bin, err := PostgresBin()
 	if err != nil {
 		return err
 	}
-	if err := own(p.Dir, p.User); err != nil {
+	if err := createPrivateDir(p.Dir, p.User); err != nil {
 		return err
 	}
-	switch _, err := os.Stat(filepath.Join(p.data(), "PG_VERSION")); {
+	switch _, err := os.Stat(filepath.Join(p.dataDir(), "PG_VERSION")); {
 	case errors.Is(err, fs.ErrNotExist):
 		if err := p.initdb(ctx, bin); err != nil {
 			return err
 		}
 	case err != nil:
-		return fmt.Errorf("look at PostgreSQL cluster: %w", err)
+		return fmt.Errorf("check for PostgreSQL cluster: %w", err)
 	}
 	if len(p.CertPEM) > 0 {
-		if err := write(filepath.Join(p.data(), "server.crt"), p.CertPEM, 0o600, p.User); err != nil {
+		if err := writeOwnedFile(filepath.Join(p.dataDir(), "server.crt"), p.CertPEM, 0o600, p.User); err != nil {
 			return err
 		}
-		if err := write(filepath.Join(p.data(), "server.key"), p.KeyPEM, 0o600, p.User); err != nil {
+		if err := writeOwnedFile(filepath.Join(p.dataDir(), "server.key"), p.KeyPEM, 0o600, p.User); err != nil {
 			return err
 		}
 	}
-	if err := write(filepath.Join(p.data(), "pg_hba.conf"), p.access(), 0o600, p.User); err != nil {
+	if err := writeOwnedFile(filepath.Join(p.dataDir(), "pg_hba.conf"), p.renderHBAConfig(), 0o600, p.User); err != nil {
 		return err
 	}
-	return write(filepath.Join(p.data(), "mesh.conf"), p.configuration(), 0o600, p.User)
+	return writeOwnedFile(filepath.Join(p.dataDir(), "mesh.conf"), p.renderConfig(), 0o600, p.User)
 }
 
 func (p Postgres) initdb(ctx context.Context, bin string) error {
 	password := filepath.Join(p.Dir, "password")
-	if err := write(password, []byte(p.Password+"\n"), 0o600, p.User); err != nil {
+	if err := writeOwnedFile(password, []byte(p.Password+"\n"), 0o600, p.User); err != nil {
 		return err
 	}
 	defer os.Remove(password)
-	// Made beside and renamed: what initdb leaves when it is broken off looks like a cluster.
-	half := p.data() + ".new"
-	if err := os.RemoveAll(half); err != nil {
+	// Initialise in a staging directory and rename it, because an interrupted initdb leaves something that
+	// looks like a cluster.
+	staging := p.dataDir() + ".new"
+	if err := os.RemoveAll(staging); err != nil {
 		return err
 	}
 	args := []string{
-		"--pgdata=" + half, "--username=" + DefaultDatabaseUser, "--pwfile=" + password,
+		"--pgdata=" + staging, "--username=" + DefaultDatabaseUser, "--pwfile=" + password,
 		"--auth=scram-sha-256", "--encoding=UTF8", "--locale=C.UTF-8", "--data-checksums",
 	}
 	if p.Settings["fsync"] == "off" {
 		args = append(args, "--no-sync")
 	}
-	command := Command{Exec: filepath.Join(bin, "initdb"), Args: args, Env: environment(p.Dir), Dir: p.Dir, User: p.User}
+	command := Command{Exec: filepath.Join(bin, "initdb"), Args: args, Env: baseEnvironment(p.Dir), Dir: p.Dir, User: p.User}
 	cmd, err := command.Cmd(ctx)
 	if err != nil {
 		return err
 	}
 	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("make PostgreSQL cluster %s: %w: %s", p.data(), err, tail(out))
+		return fmt.Errorf("create PostgreSQL cluster %s: %w: %s", p.dataDir(), err, outputTail(out))
 	}
-	include := filepath.Join(half, "postgresql.conf")
+	include := filepath.Join(staging, "postgresql.conf")
 	file, err := os.OpenFile(include, os.O_APPEND|os.O_WRONLY, 0)
 	if err != nil {
 		return fmt.Errorf("configure PostgreSQL: %w", err)
@@ -109,28 +110,29 @@ func (p Postgres) initdb(ctx context.Context, bin string) error {
 	if err := errors.Join(err, file.Close()); err != nil {
 		return fmt.Errorf("configure PostgreSQL: %w", err)
 	}
-	return os.Rename(half, p.data())
+	return os.Rename(staging, p.dataDir())
 }
 
-// access asks every client for the password, and for TLS when it comes from elsewhere.
-func (p Postgres) access() []byte {
-	elsewhere := "host"
+// renderHBAConfig returns pg_hba.conf. Every client needs a password. Remote clients also need TLS, if it is
+// enabled.
+func (p Postgres) renderHBAConfig() []byte {
+	remoteType := "host"
 	if len(p.CertPEM) > 0 {
-		elsewhere = "hostssl"
+		remoteType = "hostssl"
 	}
 	var b bytes.Buffer
 	fmt.Fprintln(&b, "host all all 127.0.0.0/8 scram-sha-256")
 	fmt.Fprintln(&b, "host all all ::1/128 scram-sha-256")
-	fmt.Fprintf(&b, "%s all all all scram-sha-256\n", elsewhere)
+	fmt.Fprintf(&b, "%s all all all scram-sha-256\n", remoteType)
 	return b.Bytes()
 }
 
-func (p Postgres) configuration() []byte {
+func (p Postgres) renderConfig() []byte {
 	var b bytes.Buffer
 	set := func(key, value string) {
 		fmt.Fprintf(&b, "%s = '%s'\n", key, strings.ReplaceAll(value, "'", "''"))
 	}
-	set("listen_addresses", strings.Join(p.addresses(), ","))
+	set("listen_addresses", strings.Join(p.listenAddresses(), ","))
 	set("port", strconv.Itoa(p.Port))
 	set("unix_socket_directories", "")
 	set("password_encryption", "scram-sha-256")
@@ -145,20 +147,21 @@ func (p Postgres) configuration() []byte {
 	return b.Bytes()
 }
 
-// Command runs the server in the foreground. SIGTERM waits for clients to leave, SIGINT
-// ends their sessions and stops in order, SIGQUIT stops at once and recovers at the next start.
+// Command returns the command that runs the server in the foreground. SIGTERM waits for clients to
+// disconnect, SIGINT disconnects them and shuts down cleanly, and SIGQUIT exits immediately and forces
+// recovery at the next start.
 func (p Postgres) Command() (Command, error) {
 	bin, err := PostgresBin()
 	if err != nil {
 		return Command{}, err
 	}
 	return Command{
-		Exec: filepath.Join(bin, "postgres"), Args: []string{"-D", p.data()},
-		Env: environment(p.Dir), Dir: p.Dir, User: p.User, StopSignal: "SIGINT",
+		Exec: filepath.Join(bin, "postgres"), Args: []string{"-D", p.dataDir()},
+		Env: baseEnvironment(p.Dir), Dir: p.Dir, User: p.User, StopSignal: "SIGINT",
 	}, nil
 }
 
-// WaitReady returns when the server accepts clients. It needs the password of nobody.
+// WaitReady waits until the server accepts connections. It needs no password.
 func (p Postgres) WaitReady(ctx context.Context) error {
 	bin, err := PostgresBin()
 	if err != nil {
@@ -166,19 +169,19 @@ func (p Postgres) WaitReady(ctx context.Context) error {
 	}
 	return poll(ctx, "PostgreSQL on port "+strconv.Itoa(p.Port), func(ctx context.Context) error {
 		cmd := exec.CommandContext(ctx, filepath.Join(bin, "pg_isready"),
-			"--host="+p.addresses()[0], "--port="+strconv.Itoa(p.Port), "--dbname=postgres")
-		cmd.Env = environment(p.Dir)
+			"--host="+p.listenAddresses()[0], "--port="+strconv.Itoa(p.Port), "--dbname=postgres")
+		cmd.Env = baseEnvironment(p.Dir)
 		if out, err := cmd.CombinedOutput(); err != nil {
-			return fmt.Errorf("%w: %s", err, tail(out))
+			return fmt.Errorf("%w: %s", err, outputTail(out))
 		}
 		return nil
 	})
 }
 
-// PidFile is where the running server keeps its process id, in the first line.
-func (p Postgres) PidFile() string { return filepath.Join(p.data(), "postmaster.pid") }
+// PidFile returns the path of the file whose first line is the server's PID.
+func (p Postgres) PidFile() string { return filepath.Join(p.dataDir(), "postmaster.pid") }
 
-// URL names database as user at the server's first address.
+// URL returns a connection URL for the server's first listen address.
 func (p Postgres) URL(user, password, database string) string {
 	mode := "disable"
 	if len(p.CertPEM) > 0 {
@@ -186,28 +189,28 @@ func (p Postgres) URL(user, password, database string) string {
 	}
 	u := url.URL{
 		Scheme: "postgres", User: url.UserPassword(user, password),
-		Host: net.JoinHostPort(p.addresses()[0], strconv.Itoa(p.Port)), Path: "/" + database,
+		Host: net.JoinHostPort(p.listenAddresses()[0], strconv.Itoa(p.Port)), Path: "/" + database,
 		RawQuery: "sslmode=" + mode,
 	}
 	return u.String()
 }
 
-func (p Postgres) data() string { return filepath.Join(p.Dir, "data") }
+func (p Postgres) dataDir() string { return filepath.Join(p.Dir, "data") }
 
-func (p Postgres) addresses() []string {
+func (p Postgres) listenAddresses() []string {
 	if len(p.Listen) == 0 {
 		return []string{"127.0.0.1"}
 	}
 	return p.Listen
 }
 
-// environment is what a server sees of its surroundings.
-func environment(home string) []string {
+// baseEnvironment returns the minimal environment for a server process.
+func baseEnvironment(home string) []string {
 	return []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME=" + home, "LANG=C.UTF-8"}
 }
 
-// tail is the end of a program's output, short enough for an error.
-func tail(out []byte) string {
+// outputTail returns the end of a program's output, short enough for an error message.
+func outputTail(out []byte) string {
 	out = bytes.TrimSpace(out)
 	if len(out) > 2000 {
 		out = out[len(out)-2000:]

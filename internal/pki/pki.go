@@ -1,10 +1,10 @@
-// Package pki is the mesh's trust: its certificate authority, pinned TLS, sealing to one
-// node, and signatures over declarations.
+// Package pki provides Mesh's certificate authority, pinned TLS, sealing (encryption to one node's public
+// key) and declaration signatures.
 //
-// A pin is the SHA-256 of a certificate's SubjectPublicKeyInfo, written "sha256:<hex>", so a
-// renewed certificate over the same key keeps its pin. A client is told a pin together with
-// the address and learns nothing from the server: a certificate that matches no pin ends the
-// handshake before a password is sent, whoever vouches for it.
+// A pin is the SHA-256 of a certificate's SubjectPublicKeyInfo, written "sha256:<hex>", so renewing a
+// certificate with the same key preserves its pin. Clients receive the pin together with the server's
+// address. If the server matches no pin, the handshake fails before any password is sent, even if a public CA
+// signed the certificate.
 package pki
 
 import (
@@ -28,10 +28,10 @@ import (
 	"github.com/mesh-control/mesh/internal/clock"
 )
 
-// ControllerName is the name a controller's certificate bears, at whatever address it answers.
+// ControllerName is the DNS name in every controller certificate, regardless of the controller's address.
 const ControllerName = "controller.mesh"
 
-// How long certificates are valid. Backdated an hour, because clocks differ.
+// Certificate lifetimes. Certificates are backdated to tolerate clock skew.
 const (
 	caValidity   = 20 * 365 * 24 * time.Hour
 	leafValidity = 2 * 365 * 24 * time.Hour
@@ -44,13 +44,13 @@ type CA struct {
 	key  *ecdsa.PrivateKey
 }
 
-// NewCA makes an authority called name, with a fresh ECDSA P-256 key.
+// NewCA creates a CA with the given common name and a new ECDSA P-256 key.
 func NewCA(name string) (*CA, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
-		return nil, fmt.Errorf("make CA key: %w", err)
+		return nil, fmt.Errorf("generate CA key: %w", err)
 	}
-	template, err := template(name, caValidity)
+	template, err := certificateTemplate(name, caValidity)
 	if err != nil {
 		return nil, err
 	}
@@ -59,16 +59,16 @@ func NewCA(name string) (*CA, error) {
 	template.KeyUsage = x509.KeyUsageCertSign | x509.KeyUsageCRLSign
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	if err != nil {
-		return nil, fmt.Errorf("make CA certificate: %w", err)
+		return nil, fmt.Errorf("create CA certificate: %w", err)
 	}
 	cert, err := x509.ParseCertificate(der)
 	if err != nil {
-		return nil, fmt.Errorf("make CA certificate: %w", err)
+		return nil, fmt.Errorf("parse CA certificate: %w", err)
 	}
 	return &CA{Cert: cert, key: key}, nil
 }
 
-// LoadCA reads an authority from the two PEM blocks that [CA.PEM] gives.
+// LoadCA parses the certificate and key returned by [CA.PEM].
 func LoadCA(certPEM, keyPEM []byte) (*CA, error) {
 	cert, err := ParseCertificate(certPEM)
 	if err != nil {
@@ -84,34 +84,35 @@ func LoadCA(certPEM, keyPEM []byte) (*CA, error) {
 	}
 	key, ok := parsed.(*ecdsa.PrivateKey)
 	if !ok || !key.PublicKey.Equal(cert.PublicKey) {
-		return nil, errors.New("load CA: key and certificate do not belong together")
+		return nil, errors.New("load CA: key does not match certificate")
 	}
 	return &CA{Cert: cert, key: key}, nil
 }
 
-// PEM gives certificate and private key.
+// PEM returns the CA's certificate and private key.
 func (ca *CA) PEM() (certPEM, keyPEM []byte, err error) {
 	keyPEM, err = encodeKey(ca.key)
 	return encodeCertificate(ca.Cert.Raw), keyPEM, err
 }
 
-// Issue makes a certificate for a server or client called cn that answers at hosts (names
-// and IP addresses). certPEM carries the CA's certificate after its own.
+// Issue creates a server and client certificate with common name cn, valid for hosts (DNS names and IP
+// addresses). certPEM contains the new certificate followed by the CA's.
 func (ca *CA) Issue(cn string, hosts []string) (certPEM, keyPEM []byte, err error) {
-	return ca.issue(cn, hosts, leafValidity)
+	return ca.issueCertificate(cn, hosts, leafValidity)
 }
 
-// IssueForGood is [CA.Issue] for a server that nobody renews a certificate for: it ends with the CA's.
+// IssueForGood is like [CA.Issue], but the certificate expires with the CA's. Use it for servers whose
+// certificates are never renewed.
 func (ca *CA) IssueForGood(cn string, hosts []string) (certPEM, keyPEM []byte, err error) {
-	return ca.issue(cn, hosts, ca.Cert.NotAfter.Sub(clock.Now()))
+	return ca.issueCertificate(cn, hosts, ca.Cert.NotAfter.Sub(clock.Now()))
 }
 
-func (ca *CA) issue(cn string, hosts []string, validity time.Duration) (certPEM, keyPEM []byte, err error) {
+func (ca *CA) issueCertificate(cn string, hosts []string, validity time.Duration) (certPEM, keyPEM []byte, err error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
-		return nil, nil, fmt.Errorf("issue %s: %w", cn, err)
+		return nil, nil, fmt.Errorf("issue certificate for %s: %w", cn, err)
 	}
-	template, err := template(cn, validity)
+	template, err := certificateTemplate(cn, validity)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -126,19 +127,19 @@ func (ca *CA) issue(cn string, hosts []string, validity time.Duration) (certPEM,
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, ca.Cert, key.Public(), ca.key)
 	if err != nil {
-		return nil, nil, fmt.Errorf("issue %s: %w", cn, err)
+		return nil, nil, fmt.Errorf("issue certificate for %s: %w", cn, err)
 	}
 	keyPEM, err = encodeKey(key)
 	if err != nil {
-		return nil, nil, fmt.Errorf("issue %s: %w", cn, err)
+		return nil, nil, fmt.Errorf("issue certificate for %s: %w", cn, err)
 	}
 	return append(encodeCertificate(der), encodeCertificate(ca.Cert.Raw)...), keyPEM, nil
 }
 
-func template(cn string, validity time.Duration) (*x509.Certificate, error) {
+func certificateTemplate(cn string, validity time.Duration) (*x509.Certificate, error) {
 	serial, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127))
 	if err != nil {
-		return nil, fmt.Errorf("make serial number: %w", err)
+		return nil, fmt.Errorf("generate serial number: %w", err)
 	}
 	now := clock.Now()
 	return &x509.Certificate{
@@ -161,7 +162,7 @@ func encodeKey(key *ecdsa.PrivateKey) ([]byte, error) {
 	return pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), nil
 }
 
-// ParseCertificate reads the first certificate of a PEM text.
+// ParseCertificate parses the first certificate in PEM data.
 func ParseCertificate(text []byte) (*x509.Certificate, error) {
 	block, _ := pem.Decode(text)
 	if block == nil || block.Type != "CERTIFICATE" {
@@ -170,13 +171,13 @@ func ParseCertificate(text []byte) (*x509.Certificate, error) {
 	return x509.ParseCertificate(block.Bytes)
 }
 
-// Fingerprint is the certificate's pin, "sha256:<hex>" over its SubjectPublicKeyInfo.
+// Fingerprint returns the certificate's pin: "sha256:<hex>" of its SubjectPublicKeyInfo.
 func Fingerprint(cert *x509.Certificate) string {
 	sum := sha256.Sum256(cert.RawSubjectPublicKeyInfo)
 	return "sha256:" + hex.EncodeToString(sum[:])
 }
 
-// FingerprintPEM is Fingerprint of the first certificate of a PEM text.
+// FingerprintPEM returns the pin of the first certificate in PEM data.
 func FingerprintPEM(text []byte) (string, error) {
 	cert, err := ParseCertificate(text)
 	if err != nil {
@@ -185,8 +186,8 @@ func FingerprintPEM(text []byte) (string, error) {
 	return Fingerprint(cert), nil
 }
 
-// ChainFingerprint is the pin of the last certificate of a PEM text: for a server's chain that
-// of the authority, which outlives the server's certificate and its key. "" where there is none.
+// ChainFingerprint returns the pin of the last certificate in a PEM chain, or "" if there is none. For a
+// server this is the CA's pin, which stays valid when the server's key is replaced.
 func ChainFingerprint(chain []byte) string {
 	pin := ""
 	for {
@@ -200,7 +201,7 @@ func ChainFingerprint(chain []byte) string {
 	}
 }
 
-// ServerConfig serves with the given certificate and key: see [ServerCertificate].
+// ServerConfig returns a TLS configuration that serves the certificate. See [ServerCertificate] for renewal.
 func ServerConfig(certPEM, keyPEM []byte) (*tls.Config, error) {
 	certificate, err := NewServerCertificate(certPEM, keyPEM)
 	if err != nil {
@@ -209,18 +210,17 @@ func ServerConfig(certPEM, keyPEM []byte) (*tls.Config, error) {
 	return &tls.Config{GetCertificate: certificate.Get, MinVersion: tls.VersionTLS12}, nil
 }
 
-// ErrPin is in the chain of every handshake error about a certificate that matches no pin.
-var ErrPin = errors.New("the server's certificate does not match the fingerprint this credential carries")
+// ErrPin is wrapped by handshake errors when the server's certificate matches no pin.
+var ErrPin = errors.New("the server's certificate does not match the fingerprint in the credential")
 
-// ClientConfig connects only to a server whose certificate has one of the pins, or is signed
-// by a certificate in its chain that has one and bears the ServerName the caller sets on the
-// result. It never looks at the machine's trust store. With no pin every handshake fails.
+// ClientConfig returns a TLS configuration that accepts a server only if its certificate is pinned, or is
+// issued by a pinned CA for the ServerName that the caller sets. It ignores the system trust store. Without
+// pins, every handshake fails.
 //
-// A pinned authority without a ServerName is refused: TLS carries no name for a bare IP
-// address, and whoever holds any certificate of the mesh could answer there.
+// A CA pin requires a ServerName. TLS sends no name for an IP address, so any certificate from that CA could
+// otherwise impersonate the server.
 //
-// The check stands in VerifyConnection because the other hook is skipped on resumed
-// sessions.
+// The check runs in VerifyConnection, because VerifyPeerCertificate is skipped for resumed sessions.
 func ClientConfig(fingerprints ...string) *tls.Config {
 	return &tls.Config{
 		InsecureSkipVerify: true, //nolint:gosec // replaced by the pin check below
@@ -231,11 +231,11 @@ func ClientConfig(fingerprints ...string) *tls.Config {
 	}
 }
 
-// Shown is the chain that the server at host:port shows to anybody. It is told nothing, and
-// believed nothing but what stands there.
+// Shown returns the unverified certificate chain of the server at address (host:port). It sends no
+// application data.
 func Shown(ctx context.Context, address string) ([]*x509.Certificate, error) {
 	dialer := tls.Dialer{Config: &tls.Config{
-		InsecureSkipVerify: true, //nolint:gosec // what is shown is looked at, and nothing said
+		InsecureSkipVerify: true, //nolint:gosec // only reads the certificates
 		MinVersion:         tls.VersionTLS12,
 	}}
 	conn, err := dialer.DialContext(ctx, "tcp", address)
@@ -249,14 +249,14 @@ func Shown(ctx context.Context, address string) ([]*x509.Certificate, error) {
 func verifyPins(state tls.ConnectionState, pins []string) error {
 	chain := state.PeerCertificates
 	if len(pins) == 0 {
-		return fmt.Errorf("connect to %s: no fingerprint was given to check the server against", state.ServerName)
+		return fmt.Errorf("connect to %s: no fingerprint is configured to verify the server", state.ServerName)
 	}
 	if len(chain) == 0 {
 		return errors.New("the server presented no certificate")
 	}
 	leaf := chain[0]
 	if now := clock.Now(); now.Before(leaf.NotBefore) || now.After(leaf.NotAfter) {
-		return fmt.Errorf("the server's certificate is valid from %s to %s, and by this machine's clock it is %s",
+		return fmt.Errorf("the server's certificate is valid from %s to %s, but this machine's clock reads %s",
 			leaf.NotBefore.Format(time.RFC3339), leaf.NotAfter.Format(time.RFC3339), now.Format(time.RFC3339))
 	}
 	if slices.Contains(pins, Fingerprint(leaf)) {
@@ -267,7 +267,7 @@ func verifyPins(state tls.ConnectionState, pins []string) error {
 			continue
 		}
 		if state.ServerName == "" {
-			return errors.New("a pinned authority needs a server name to check, and none was set")
+			return errors.New("verifying against a pinned CA requires a server name")
 		}
 		roots := x509.NewCertPool()
 		roots.AddCert(authority)

@@ -16,9 +16,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// serve answers TLS with a certificate for hosts, and sends every byte a client manages to
-// say after the handshake to heard.
-func serve(t *testing.T, ca *pki.CA, hosts ...string) (address, fingerprint string, heard chan []byte) {
+// startTLSServer serves a certificate for hosts. It sends each connection's application data to received.
+func startTLSServer(t *testing.T, ca *pki.CA, hosts ...string) (address, fingerprint string, received chan []byte) {
 	t.Helper()
 	cert, key, err := ca.Issue("server", hosts)
 	if err != nil {
@@ -33,7 +32,7 @@ func serve(t *testing.T, ca *pki.CA, hosts ...string) (address, fingerprint stri
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { listener.Close() })
-	heard = make(chan []byte, 16)
+	received = make(chan []byte, 16)
 	go func() {
 		for {
 			conn, err := listener.Accept()
@@ -43,7 +42,7 @@ func serve(t *testing.T, ca *pki.CA, hosts ...string) (address, fingerprint stri
 			go func() {
 				defer conn.Close()
 				text, _ := io.ReadAll(conn)
-				heard <- text
+				received <- text
 			}()
 		}
 	}()
@@ -51,10 +50,10 @@ func serve(t *testing.T, ca *pki.CA, hosts ...string) (address, fingerprint stri
 	if err != nil {
 		t.Fatal(err)
 	}
-	return listener.Addr().String(), fingerprint, heard
+	return listener.Addr().String(), fingerprint, received
 }
 
-func dial(address string, config *tls.Config) error {
+func dialAndSendPassword(address string, config *tls.Config) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
 	conn, err := (&tls.Dialer{Config: config}).DialContext(ctx, "tcp", address)
@@ -74,72 +73,72 @@ func newCA(t *testing.T) *pki.CA {
 	return ca
 }
 
-func TestPinOfLeafConnects(t *testing.T) {
+func TestClientAcceptsPinnedLeaf(t *testing.T) {
 	t.Parallel()
-	address, pin, heard := serve(t, newCA(t), "127.0.0.1")
-	if err := dial(address, pki.ClientConfig("sha256:00", pin)); err != nil {
-		t.Fatalf("the second of two pins is the server's: %v", err)
+	address, pin, received := startTLSServer(t, newCA(t), "127.0.0.1")
+	if err := dialAndSendPassword(address, pki.ClientConfig("sha256:00", pin)); err != nil {
+		t.Fatalf("dial with a matching second pin: %v", err)
 	}
-	if got := string(<-heard); got != "password" {
-		t.Errorf("the server heard %q", got)
+	if got := string(<-received); got != "password" {
+		t.Errorf("server received %q, want the password", got)
 	}
 }
 
-func TestS1_061_AnotherCertificateSeesNoPassword(t *testing.T) {
+func TestClientSendsNothingToUnpinnedServer(t *testing.T) {
 	t.Parallel()
-	_, pin, _ := serve(t, newCA(t), "127.0.0.1")
-	address, _, heard := serve(t, newCA(t), "127.0.0.1")
-	err := dial(address, pki.ClientConfig(pin))
+	_, pin, _ := startTLSServer(t, newCA(t), "127.0.0.1")
+	address, _, received := startTLSServer(t, newCA(t), "127.0.0.1")
+	err := dialAndSendPassword(address, pki.ClientConfig(pin))
 	if !errors.Is(err, pki.ErrPin) {
 		t.Fatalf("got %v, want %v", err, pki.ErrPin)
 	}
-	if got := <-heard; len(got) != 0 {
-		t.Errorf("the other server heard %q", got)
+	if got := <-received; len(got) != 0 {
+		t.Errorf("unpinned server received %q, want nothing", got)
 	}
 }
 
 func TestNoPinRefusesEveryServer(t *testing.T) {
 	t.Parallel()
-	address, _, _ := serve(t, newCA(t), "127.0.0.1")
-	if err := dial(address, pki.ClientConfig()); err == nil || !strings.Contains(err.Error(), "no fingerprint") {
+	address, _, _ := startTLSServer(t, newCA(t), "127.0.0.1")
+	if err := dialAndSendPassword(address, pki.ClientConfig()); err == nil || !strings.Contains(err.Error(), "no fingerprint") {
 		t.Fatalf("got %v, want a refusal that names the missing fingerprint", err)
 	}
 }
 
-func TestPinOfAuthorityNeedsTheNameToo(t *testing.T) {
+func TestCAPinRequiresMatchingServerName(t *testing.T) {
 	t.Parallel()
 	ca := newCA(t)
 	pin := pki.Fingerprint(ca.Cert)
 	config := pki.ClientConfig(pin)
 	config.ServerName = pki.ControllerName
-	right, _, _ := serve(t, ca, pki.ControllerName, "127.0.0.1")
-	if err := dial(right, config); err != nil {
-		t.Errorf("a certificate of the pinned authority for this name: %v", err)
+	right, _, _ := startTLSServer(t, ca, pki.ControllerName, "127.0.0.1")
+	if err := dialAndSendPassword(right, config); err != nil {
+		t.Errorf("pinned CA with a matching name: %v", err)
 	}
-	wrong, _, _ := serve(t, ca, "elsewhere.mesh", "127.0.0.1")
-	if err := dial(wrong, config); err == nil {
-		t.Error("a certificate of the pinned authority for another name was accepted")
+	wrong, _, _ := startTLSServer(t, ca, "elsewhere.mesh", "127.0.0.1")
+	if err := dialAndSendPassword(wrong, config); err == nil {
+		t.Error("pinned CA: a certificate for another name was accepted")
 	}
-	if err := dial(right, pki.ClientConfig(pin)); err == nil {
-		t.Error("a pinned authority was believed without a name")
+	if err := dialAndSendPassword(right, pki.ClientConfig(pin)); err == nil {
+		t.Error("pinned CA: a certificate was accepted without a ServerName")
 	}
 }
 
-func TestPinHoldsOnResumedSessions(t *testing.T) {
+func TestPinIsCheckedOnResumedSessions(t *testing.T) {
 	t.Parallel()
-	address, pin, _ := serve(t, newCA(t), "127.0.0.1")
+	address, pin, _ := startTLSServer(t, newCA(t), "127.0.0.1")
 	good, bad := pki.ClientConfig(pin), pki.ClientConfig("sha256:00")
 	cache := tls.NewLRUClientSessionCache(1)
 	good.ClientSessionCache, bad.ClientSessionCache = cache, cache
-	if err := dial(address, good); err != nil {
+	if err := dialAndSendPassword(address, good); err != nil {
 		t.Fatal(err)
 	}
-	if err := dial(address, bad); !errors.Is(err, pki.ErrPin) {
+	if err := dialAndSendPassword(address, bad); !errors.Is(err, pki.ErrPin) {
 		t.Fatalf("a client with another pin resumed the session: %v", err)
 	}
 }
 
-func TestAuthorityReadsBack(t *testing.T) {
+func TestCAPEMRoundTrip(t *testing.T) {
 	t.Parallel()
 	ca := newCA(t)
 	cert, key, err := ca.PEM()
@@ -148,15 +147,15 @@ func TestAuthorityReadsBack(t *testing.T) {
 	}
 	again, err := pki.LoadCA(cert, key)
 	if err != nil || pki.Fingerprint(again.Cert) != pki.Fingerprint(ca.Cert) {
-		t.Fatalf("read back %v, %v", again, err)
+		t.Fatalf("LoadCA = %v, %v; want the original CA", again, err)
 	}
 	_, otherKey, _ := newCA(t).PEM()
 	if _, err := pki.LoadCA(cert, otherKey); err == nil {
-		t.Error("a key of another authority was accepted")
+		t.Error("another CA's key was accepted")
 	}
 }
 
-func TestS1_054_SealedOpensOnlyForItsNodeAndField(t *testing.T) {
+func TestSealedValueIsBoundToNodeAndField(t *testing.T) {
 	t.Parallel()
 	private, public, err := pki.NewSealingKey()
 	if err != nil {
@@ -168,28 +167,28 @@ func TestS1_054_SealedOpensOnlyForItsNodeAndField(t *testing.T) {
 		t.Fatal(err)
 	}
 	if strings.Contains(string(sealed.Data), "canary") {
-		t.Error("the sealed bytes show the value")
+		t.Error("ciphertext contains the plaintext")
 	}
 	if got, err := pki.Open(private, sealed); err != nil || string(got) != "canary" {
-		t.Fatalf("opened %q, %v", got, err)
+		t.Fatalf("Open = %q, %v; want canary", got, err)
 	}
 	moved := sealed
 	moved.Info = pki.SealInfo("mesh", "n1", pki.KeyFingerprint(public), "builder", "artifact-store", "1")
 	if _, err := pki.Open(private, moved); !errors.Is(err, pki.ErrOpen) {
-		t.Errorf("moved to another field: %v", err)
+		t.Errorf("another field: err = %v, want ErrOpen", err)
 	}
 	other, _, err := pki.NewSealingKey()
 	if err != nil {
 		t.Fatal(err)
 	}
 	if _, err := pki.Open(other, sealed); !errors.Is(err, pki.ErrOpen) {
-		t.Errorf("opened with another node's key: %v", err)
+		t.Errorf("another node's key: err = %v, want ErrOpen", err)
 	}
 	altered := sealed
 	altered.Data = append([]byte(nil), sealed.Data...)
 	altered.Data[len(altered.Data)-1] ^= 1
 	if _, err := pki.Open(private, altered); !errors.Is(err, pki.ErrOpen) {
-		t.Errorf("altered: %v", err)
+		t.Errorf("altered ciphertext: err = %v, want ErrOpen", err)
 	}
 }
 
@@ -214,7 +213,7 @@ func TestDeclarationSignature(t *testing.T) {
 		altered := declaration
 		change(&altered)
 		if err := pki.VerifyDeclaration(public, altered); !errors.Is(err, pki.ErrSignature) {
-			t.Errorf("another %s: %v", name, err)
+			t.Errorf("changed %s: err = %v, want ErrSignature", name, err)
 		}
 	}
 }
@@ -232,7 +231,7 @@ func TestDialRefusesPlainServer(t *testing.T) {
 			conn.Close()
 		}
 	}()
-	if err := dial(listener.Addr().String(), pki.ClientConfig("sha256:00")); err == nil {
+	if err := dialAndSendPassword(listener.Addr().String(), pki.ClientConfig("sha256:00")); err == nil {
 		t.Error("a server without TLS was accepted")
 	}
 }

@@ -14,69 +14,70 @@ import (
 	"github.com/mesh-control/mesh/internal/clock"
 )
 
-// A certificate is renewed over the same key, so that whoever was told a pin goes on with it,
-// however long it was away.
+// Renewal reuses the key, so a client's pin stays valid however long the client was offline.
 
-// RenewalDue says whether a third or less of a certificate's life is left.
-func RenewalDue(cert *x509.Certificate, now time.Time) bool { return left(cert, now, 3) }
-
-// EndsSoon says whether a quarter or less of a certificate's life is left: whatever renews it
-// should have done so.
-func EndsSoon(cert *x509.Certificate, now time.Time) bool { return left(cert, now, 4) }
-
-func left(cert *x509.Certificate, now time.Time, part time.Duration) bool {
-	return cert.NotAfter.Sub(now) <= cert.NotAfter.Sub(cert.NotBefore)/part
+// RenewalDue reports whether at most a third of the certificate's lifetime remains.
+func RenewalDue(cert *x509.Certificate, now time.Time) bool {
+	return inFinalFractionOfLifetime(cert, now, 3)
 }
 
-// Renew makes a certificate like cert, over the same key and with as long a life, that begins
-// now. The chain given back ends with the authority's own, which is renewed as well when it is
-// due: its key, and so its pin, stay too.
+// EndsSoon reports whether at most a quarter of the certificate's lifetime remains, which means that renewal
+// is overdue.
+func EndsSoon(cert *x509.Certificate, now time.Time) bool {
+	return inFinalFractionOfLifetime(cert, now, 4)
+}
+
+func inFinalFractionOfLifetime(cert *x509.Certificate, now time.Time, denominator time.Duration) bool {
+	return cert.NotAfter.Sub(now) <= cert.NotAfter.Sub(cert.NotBefore)/denominator
+}
+
+// Renew reissues cert with the same key and lifetime, starting now. The returned chain ends with the CA's
+// certificate, which is renewed in the same way if it is due.
 func (ca *CA) Renew(cert *x509.Certificate, now time.Time) (chainPEM []byte, err error) {
 	if ca, err = ca.Renewed(now); err != nil {
 		return nil, err
 	}
-	renewed, err := ca.again(cert, ca.Cert, now)
+	renewed, err := ca.reissue(cert, ca.Cert, now)
 	if err != nil {
 		return nil, err
 	}
 	return append(encodeCertificate(renewed.Raw), encodeCertificate(ca.Cert.Raw)...), nil
 }
 
-// Renewed is the authority with a certificate that is not due, which may be the one it has.
+// Renewed returns ca, or a copy with a renewed certificate if renewal is due.
 func (ca *CA) Renewed(now time.Time) (*CA, error) {
 	if !RenewalDue(ca.Cert, now) {
 		return ca, nil
 	}
-	cert, err := ca.again(ca.Cert, ca.Cert, now)
+	cert, err := ca.reissue(ca.Cert, ca.Cert, now)
 	return &CA{Cert: cert, key: ca.key}, err
 }
 
-func (ca *CA) again(cert, authority *x509.Certificate, now time.Time) (*x509.Certificate, error) {
+func (ca *CA) reissue(cert, issuer *x509.Certificate, now time.Time) (*x509.Certificate, error) {
 	serial, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127))
 	if err != nil {
-		return nil, fmt.Errorf("make serial number: %w", err)
+		return nil, fmt.Errorf("generate serial number: %w", err)
 	}
 	template := *cert
 	template.SerialNumber = serial
 	template.NotBefore = now.Add(-backdate)
 	template.NotAfter = template.NotBefore.Add(cert.NotAfter.Sub(cert.NotBefore))
 	template.ExtraExtensions, template.SignatureAlgorithm, template.AuthorityKeyId = nil, x509.UnknownSignatureAlgorithm, nil
-	der, err := x509.CreateCertificate(rand.Reader, &template, authority, cert.PublicKey, ca.key)
+	der, err := x509.CreateCertificate(rand.Reader, &template, issuer, cert.PublicKey, ca.key)
 	if err != nil {
 		return nil, fmt.Errorf("renew the certificate of %s: %w", cert.Subject.CommonName, err)
 	}
 	return x509.ParseCertificate(der)
 }
 
-// ServerCertificate is what a server shows: the chain it was given and, once that is due, one
-// that it renews by itself. For this the key of the authority that ends the chain has to follow
-// the server's own.
+// ServerCertificate holds a server's certificate chain. It renews the chain automatically if it was given the
+// CA's key after the server's key.
 type ServerCertificate struct {
-	ca  *CA // nil without the authority's key
+	ca  *CA // nil if the CA's key was not provided
 	key any
 
-	mu    sync.Mutex
-	shown *tls.Certificate
+	mu      sync.Mutex
+	current *tls.Certificate
 }
 
 // NewServerCertificate reads a chain and its keys, both PEM and in the same order.
@@ -85,26 +86,26 @@ func NewServerCertificate(chain, keys []byte) (*ServerCertificate, error) {
 	if err != nil {
 		return nil, fmt.Errorf("load certificate: %w", err)
 	}
-	c := &ServerCertificate{shown: &pair, key: pair.PrivateKey}
+	c := &ServerCertificate{current: &pair, key: pair.PrivateKey}
 	_, rest := pem.Decode(keys)
 	if block, _ := pem.Decode(rest); block == nil {
 		return c, nil
 	}
 	authority := pair.Certificate[len(pair.Certificate)-1]
 	if c.ca, err = LoadCA(encodeCertificate(authority), rest); err != nil {
-		return nil, fmt.Errorf("load certificate: the second key: %w", err)
+		return nil, fmt.Errorf("load certificate: CA key: %w", err)
 	}
 	return c, nil
 }
 
-// At is what is shown at a time.
+// At returns the certificate to serve at the given time, renewing it if it is due.
 func (c *ServerCertificate) At(now time.Time) (*tls.Certificate, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.ca == nil || !RenewalDue(c.shown.Leaf, now) {
-		return c.shown, nil
+	if c.ca == nil || !RenewalDue(c.current.Leaf, now) {
+		return c.current, nil
 	}
-	chain, err := c.ca.Renew(c.shown.Leaf, now)
+	chain, err := c.ca.Renew(c.current.Leaf, now)
 	if err != nil {
 		return nil, err
 	}
@@ -115,16 +116,16 @@ func (c *ServerCertificate) At(now time.Time) (*tls.Certificate, error) {
 	if renewed.Leaf, err = x509.ParseCertificate(renewed.Certificate[0]); err != nil {
 		return nil, err
 	}
-	c.shown = &renewed
-	return c.shown, nil
+	c.current = &renewed
+	return c.current, nil
 }
 
-// Get gives the certificate for a connection: see [tls.Config].
+// Get implements [tls.Config.GetCertificate].
 func (c *ServerCertificate) Get(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 	return c.At(clock.Now())
 }
 
-// Keys is the key of a server and, after it, that of the authority, for [NewServerCertificate].
+// Keys returns the server's key followed by the CA's key, for [NewServerCertificate].
 func (ca *CA) Keys(serverKeyPEM []byte) ([]byte, error) {
 	_, key, err := ca.PEM()
 	return slices.Concat(serverKeyPEM, key), err

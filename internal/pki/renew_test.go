@@ -15,8 +15,9 @@ const (
 	year = 365 * day
 )
 
-// begun is a server's chain and keys as they were issued so long ago.
-func begun(t *testing.T, ca *pki.CA, ago time.Duration) (chain, keys []byte) {
+// issueWithAge returns a server chain that was issued the given time ago, with the server's and the CA's
+// keys.
+func issueWithAge(t *testing.T, ca *pki.CA, ago time.Duration) (chain, keys []byte) {
 	t.Helper()
 	chain, key, err := ca.Issue("server", []string{"127.0.0.1", pki.ControllerName})
 	if err != nil {
@@ -35,78 +36,78 @@ func begun(t *testing.T, ca *pki.CA, ago time.Duration) (chain, keys []byte) {
 	return chain, keys
 }
 
-func connect(t *testing.T, chain, keys []byte, client *tls.Config) error {
+func handshake(t *testing.T, chain, keys []byte, client *tls.Config) error {
 	t.Helper()
 	config, err := pki.ServerConfig(chain, keys)
 	if err != nil {
 		t.Fatal(err)
 	}
-	near, far := net.Pipe()
-	defer near.Close()
-	defer far.Close()
-	go func() { _ = tls.Server(far, config).HandshakeContext(t.Context()) }()
-	return tls.Client(near, client).HandshakeContext(t.Context())
+	clientConn, serverConn := net.Pipe()
+	defer clientConn.Close()
+	defer serverConn.Close()
+	go func() { _ = tls.Server(serverConn, config).HandshakeContext(t.Context()) }()
+	return tls.Client(clientConn, client).HandshakeContext(t.Context())
 }
 
-func TestAServerThatOutlivedItsCertificateIsKnownByTheSamePins(t *testing.T) {
+func TestExpiredServerCertificateRenewsWithSamePins(t *testing.T) {
 	t.Parallel()
 	ca := newCA(t)
-	chain, keys := begun(t, ca, 3*year)
+	chain, keys := issueWithAge(t, ca, 3*year)
 	pin, err := pki.FingerprintPEM(chain)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := connect(t, chain, keys, pki.ClientConfig(pin)); err != nil {
-		t.Errorf("by the pin of its key: %v", err)
+	if err := handshake(t, chain, keys, pki.ClientConfig(pin)); err != nil {
+		t.Errorf("handshake with the leaf pin: %v", err)
 	}
 	byAuthority := pki.ClientConfig(pki.Fingerprint(ca.Cert))
 	byAuthority.ServerName = pki.ControllerName
-	if err := connect(t, chain, keys, byAuthority); err != nil {
-		t.Errorf("by the pin of its authority: %v", err)
+	if err := handshake(t, chain, keys, byAuthority); err != nil {
+		t.Errorf("handshake with the CA pin: %v", err)
 	}
 	roots := x509.NewCertPool()
 	roots.AddCert(ca.Cert)
-	if err := connect(t, chain, keys, &tls.Config{RootCAs: roots, ServerName: pki.ControllerName}); err != nil {
-		t.Errorf("by the authority's certificate: %v", err)
+	if err := handshake(t, chain, keys, &tls.Config{RootCAs: roots, ServerName: pki.ControllerName}); err != nil {
+		t.Errorf("handshake with the CA as root: %v", err)
 	}
 	_, key, err := newCA(t).PEM()
 	if err != nil {
 		t.Fatal(err)
 	}
 	if _, err := pki.ServerConfig(chain, append(keys[:len(keys):len(keys)], key...)); err != nil {
-		t.Errorf("what follows the authority's key is looked at: %v", err)
+		t.Errorf("extra key after the CA's: err = %v, want it ignored", err)
 	}
 }
 
-func TestWithoutTheAuthoritysKeyACertificateEnds(t *testing.T) {
+func TestCertificateExpiresWithoutCAKey(t *testing.T) {
 	t.Parallel()
 	ca := newCA(t)
-	chain, keys := begun(t, ca, 3*year)
-	_, authority, err := ca.PEM()
+	chain, keys := issueWithAge(t, ca, 3*year)
+	_, caKey, err := ca.PEM()
 	if err != nil {
 		t.Fatal(err)
 	}
-	alone := keys[:len(keys)-len(authority)]
+	serverKey := keys[:len(keys)-len(caKey)]
 	pin, err := pki.FingerprintPEM(chain)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := connect(t, chain, alone, pki.ClientConfig(pin)); err == nil {
-		t.Error("an ended certificate is accepted")
+	if err := handshake(t, chain, serverKey, pki.ClientConfig(pin)); err == nil {
+		t.Error("an expired certificate was accepted")
 	}
 	_, other, err := newCA(t).PEM()
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := pki.ServerConfig(chain, append(alone[:len(alone):len(alone)], other...)); err == nil {
-		t.Error("another authority's key is accepted")
+	if _, err := pki.ServerConfig(chain, append(serverKey[:len(serverKey):len(serverKey)], other...)); err == nil {
+		t.Error("another CA's key was accepted")
 	}
 }
 
-func TestACertificateIsRenewedLongBeforeItsEnd(t *testing.T) {
+func TestCertificateRenewsBeforeExpiry(t *testing.T) {
 	t.Parallel()
 	ca := newCA(t)
-	chain, keys := begun(t, ca, 0)
+	chain, keys := issueWithAge(t, ca, 0)
 	served, err := pki.NewServerCertificate(chain, keys)
 	if err != nil {
 		t.Fatal(err)
@@ -115,7 +116,7 @@ func TestACertificateIsRenewedLongBeforeItsEnd(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	renewals, shown := 0, first.Leaf
+	renewals, current := 0, first.Leaf
 	for at := time.Duration(0); at < 41*year; at += 30 * day {
 		now := time.Now().Add(at)
 		pair, err := served.At(now)
@@ -123,25 +124,25 @@ func TestACertificateIsRenewedLongBeforeItsEnd(t *testing.T) {
 			t.Fatal(err)
 		}
 		if pki.EndsSoon(pair.Leaf, now) {
-			t.Fatalf("after %s it shows a certificate that ends %s", at, pair.Leaf.NotAfter)
+			t.Fatalf("after %s: certificate expires too soon, at %s", at, pair.Leaf.NotAfter)
 		}
 		if pki.Fingerprint(pair.Leaf) != pki.Fingerprint(first.Leaf) {
-			t.Fatalf("after %s it has another pin", at)
+			t.Fatalf("after %s: the leaf pin changed", at)
 		}
 		authority, err := x509.ParseCertificate(pair.Certificate[1])
 		if err != nil || pki.Fingerprint(authority) != pki.Fingerprint(ca.Cert) {
-			t.Fatalf("after %s its authority has another pin: %v", at, err)
+			t.Fatalf("after %s: the CA pin changed: %v", at, err)
 		}
 		roots := x509.NewCertPool()
 		roots.AddCert(authority)
 		if _, err := pair.Leaf.Verify(x509.VerifyOptions{Roots: roots, DNSName: pki.ControllerName, CurrentTime: now}); err != nil {
 			t.Fatalf("after %s: %v", at, err)
 		}
-		if !pair.Leaf.Equal(shown) {
-			renewals, shown = renewals+1, pair.Leaf
+		if !pair.Leaf.Equal(current) {
+			renewals, current = renewals+1, pair.Leaf
 		}
 	}
 	if renewals < 29 || renewals > 32 { // every 16 months
-		t.Errorf("%d renewals in 41 years", renewals)
+		t.Errorf("%d renewals in 41 years, want 29 to 32", renewals)
 	}
 }

@@ -8,24 +8,23 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// What a repository's secret is for.
+// Purposes of a repository's secrets.
 const (
-	RepositoryCredential = "credential"   // reading it: a [schema.RepositoryCredential]
-	RepositoryHook       = "hook"         // signing its webhooks
-	BuildAccess          = "build-access" // building it: a [schema.BuildAccess]
+	RepositoryCredential = "credential"   // read access: a [schema.RepositoryCredential]
+	RepositoryHook       = "hook"         // webhook signing secret
+	BuildAccess          = "build-access" // credentials for builds: a [schema.BuildAccess]
 )
 
 const repositorySeal = "mesh-repository/1"
 
-// SealRepository seals a repository's secret to one key, bound to its purpose, the URL under
-// which the mesh watches the repository, that key, and a version that each value has of its own.
+// SealRepository encrypts a repository's secret to a public key. The result is bound to the purpose, the
+// repository's URL, the key and the secret's version.
 func SealRepository(public []byte, purpose, url string, version int64, plaintext []byte) (schema.Sealed, error) {
 	info := strings.Join([]string{repositorySeal, purpose, url, KeyFingerprint(public), strconv.FormatInt(version, 10)}, "\n")
 	return Seal(public, info, plaintext)
 }
 
-// OpenRepository opens a repository's secret, and nothing that was sealed for another
-// purpose or another repository.
+// OpenRepository decrypts a repository's secret. It rejects values sealed for another purpose or repository.
 func OpenRepository(private []byte, purpose, url string, sealed schema.Sealed) ([]byte, error) {
 	bound := sealed.Info[:max(strings.LastIndex(sealed.Info, "\n"), 0)]
 	if bound != strings.Join([]string{repositorySeal, purpose, url, sealed.Recipient}, "\n") {

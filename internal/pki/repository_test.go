@@ -8,7 +8,7 @@ import (
 	"github.com/mesh-control/mesh/internal/pki"
 )
 
-func TestRepositorySecretOpensForItsPurposeRepositoryAndKeyAlone(t *testing.T) {
+func TestRepositorySecretIsBoundToPurposeURLAndKey(t *testing.T) {
 	t.Parallel()
 	private, public, err := pki.NewSealingKey()
 	if err != nil {
@@ -24,7 +24,7 @@ func TestRepositorySecretOpensForItsPurposeRepositoryAndKeyAlone(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got, err := pki.OpenRepository(private, pki.RepositoryCredential, url, sealed); err != nil || string(got) != "token" {
-		t.Errorf("opens to %q, %v", got, err)
+		t.Errorf("OpenRepository = %q, %v; want token", got, err)
 	}
 	moved, renamed := sealed, sealed
 	moved.Info = strings.Replace(sealed.Info, "a.git", "b.git", 1)
@@ -35,13 +35,13 @@ func TestRepositorySecretOpensForItsPurposeRepositoryAndKeyAlone(t *testing.T) {
 		"another repository": func() ([]byte, error) {
 			return pki.OpenRepository(private, pki.RepositoryCredential, "https://forge.example/b.git", sealed)
 		},
-		"moved there": func() ([]byte, error) {
+		"info rewritten for another repository": func() ([]byte, error) {
 			return pki.OpenRepository(private, pki.RepositoryCredential, "https://forge.example/b.git", moved)
 		},
 		"another version": func() ([]byte, error) { return pki.OpenRepository(private, pki.RepositoryCredential, url, renamed) },
 	} {
 		if got, err := open(); !errors.Is(err, pki.ErrOpen) || got != nil {
-			t.Errorf("%s: %q, %v", name, got, err)
+			t.Errorf("%s: got %q, %v; want ErrOpen", name, got, err)
 		}
 	}
 }

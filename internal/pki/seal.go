@@ -15,27 +15,27 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// A sealed value is opened with one suite, fixed: DHKEM(X25519, HKDF-SHA256), HKDF-SHA256,
+// cipherSuite returns the KDF and AEAD of the fixed HPKE suite: DHKEM(X25519, HKDF-SHA256), HKDF-SHA256,
 // ChaCha20-Poly1305.
-func suite() (hpke.KDF, hpke.AEAD) { return hpke.HKDFSHA256(), hpke.ChaCha20Poly1305() }
+func cipherSuite() (hpke.KDF, hpke.AEAD) { return hpke.HKDFSHA256(), hpke.ChaCha20Poly1305() }
 
-// NewSealingKey makes a node's X25519 key pair: 32 bytes each.
+// NewSealingKey generates an X25519 key pair. Each key is 32 bytes.
 func NewSealingKey() (private, public []byte, err error) {
 	key, err := ecdh.X25519().GenerateKey(rand.Reader)
 	if err != nil {
-		return nil, nil, fmt.Errorf("make sealing key: %w", err)
+		return nil, nil, fmt.Errorf("generate sealing key: %w", err)
 	}
 	return key.Bytes(), key.PublicKey().Bytes(), nil
 }
 
-// KeyFingerprint is "sha256:<hex>" over the bytes of a public key.
+// KeyFingerprint returns the SHA-256 of a public key as "sha256:<hex>".
 func KeyFingerprint(public []byte) string {
 	sum := sha256.Sum256(public)
 	return "sha256:" + hex.EncodeToString(sum[:])
 }
 
-// SealInfo is what a sealed value is bound to, so that it opens nowhere else. Version tells
-// one value of a secret from the next.
+// SealInfo returns the HPKE info string that binds a sealed value to one secret of one module on one node.
+// version distinguishes successive values of the secret.
 func SealInfo(mesh, node, fingerprint, module, secret, version string) string {
 	return strings.Join([]string{"mesh-seal/1", mesh, node, fingerprint, module, secret, version}, "\n")
 }
@@ -44,13 +44,13 @@ func SealInfo(mesh, node, fingerprint, module, secret, version string) string {
 func Seal(public []byte, info string, plaintext []byte) (schema.Sealed, error) {
 	raw, err := ecdh.X25519().NewPublicKey(public)
 	if err != nil {
-		return schema.Sealed{}, fmt.Errorf("seal: the recipient's key: %w", err)
+		return schema.Sealed{}, fmt.Errorf("seal: invalid recipient key: %w", err)
 	}
 	key, err := hpke.NewDHKEMPublicKey(raw)
 	if err != nil {
-		return schema.Sealed{}, fmt.Errorf("seal: the recipient's key: %w", err)
+		return schema.Sealed{}, fmt.Errorf("seal: invalid recipient key: %w", err)
 	}
-	kdf, aead := suite()
+	kdf, aead := cipherSuite()
 	data, err := hpke.Seal(key, kdf, aead, []byte(info), plaintext)
 	if err != nil {
 		return schema.Sealed{}, fmt.Errorf("seal: %w", err)
@@ -58,24 +58,24 @@ func Seal(public []byte, info string, plaintext []byte) (schema.Sealed, error) {
 	return schema.Sealed{Recipient: KeyFingerprint(public), Info: info, Data: data}, nil
 }
 
-// ErrOpen says that a sealed value was made for another key or another field, or altered.
-var ErrOpen = errors.New("the sealed value does not open with this node's key")
+// ErrOpen means that a value was sealed for another key or field, or was tampered with.
+var ErrOpen = errors.New("cannot decrypt the sealed value with this node's key")
 
-// Open decrypts a sealed value with the X25519 private key. The caller compares Info with
-// the field the value stands in before it believes it.
+// Open decrypts a sealed value with the X25519 private key. Before trusting the result, the caller must check
+// that Info matches the field that contained the value.
 func Open(private []byte, sealed schema.Sealed) ([]byte, error) {
 	raw, err := ecdh.X25519().NewPrivateKey(private)
 	if err != nil {
-		return nil, fmt.Errorf("open: the sealing key: %w", err)
+		return nil, fmt.Errorf("decrypt sealed value: invalid private key: %w", err)
 	}
 	if sealed.Recipient != KeyFingerprint(raw.PublicKey().Bytes()) {
 		return nil, fmt.Errorf("%w: it is sealed to %s", ErrOpen, sealed.Recipient)
 	}
 	key, err := hpke.NewDHKEMPrivateKey(raw)
 	if err != nil {
-		return nil, fmt.Errorf("open: the sealing key: %w", err)
+		return nil, fmt.Errorf("decrypt sealed value: invalid private key: %w", err)
 	}
-	kdf, aead := suite()
+	kdf, aead := cipherSuite()
 	plaintext, err := hpke.Open(key, kdf, aead, []byte(sealed.Info), sealed.Data)
 	if err != nil {
 		return nil, ErrOpen
@@ -83,12 +83,12 @@ func Open(private []byte, sealed schema.Sealed) ([]byte, error) {
 	return plaintext, nil
 }
 
-// ErrSignature says that a declaration was not signed by the mesh's declaration key.
+// ErrSignature means that a declaration was not signed by the mesh's declaration key.
 var ErrSignature = errors.New("the declaration is not signed by this mesh's declaration key")
 
-// SignDeclaration fills in the signature, over the canonical bytes without it.
+// SignDeclaration sets Signature to a signature over the canonical encoding of the other fields.
 func SignDeclaration(key ed25519.PrivateKey, declaration *schema.Declaration) error {
-	message, err := signed(*declaration)
+	message, err := signingPayload(*declaration)
 	if err != nil {
 		return err
 	}
@@ -98,7 +98,7 @@ func SignDeclaration(key ed25519.PrivateKey, declaration *schema.Declaration) er
 
 // VerifyDeclaration checks the signature.
 func VerifyDeclaration(key ed25519.PublicKey, declaration schema.Declaration) error {
-	message, err := signed(declaration)
+	message, err := signingPayload(declaration)
 	if err != nil {
 		return err
 	}
@@ -108,9 +108,9 @@ func VerifyDeclaration(key ed25519.PublicKey, declaration schema.Declaration) er
 	return nil
 }
 
-// signed prefixes the bytes with their purpose, so that the key's signature over anything
-// else can never pass for a declaration.
-func signed(declaration schema.Declaration) ([]byte, error) {
+// signingPayload returns the bytes to sign. A prefix provides domain separation, so that a signature over
+// other data is never valid for a declaration.
+func signingPayload(declaration schema.Declaration) ([]byte, error) {
 	declaration.Signature = nil
 	body, err := schema.Canonical(declaration)
 	if err != nil {

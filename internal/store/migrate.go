@@ -15,16 +15,16 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// Migration is one step of a schema. Exactly one of SQL and Func is set. A shipped
-// migration is never edited: its checksum is in the ledger, and a changed one is refused.
+// Migration is one schema change. Exactly one of SQL and Func must be set. Never edit a released migration:
+// its checksum is recorded, and [Migrate] rejects a mismatch.
 type Migration struct {
 	Name string // <owner>/<nnnn>_<slug>
 	SQL  string
 	Func func(ctx context.Context, tx pgx.Tx) error
 }
 
-// Embedded are the migrations in files, migrations/<nnnn>_<slug>.sql, of an owner. files is
-// an embed.FS: reading one cannot fail.
+// Embedded returns the files migrations/<nnnn>_<slug>.sql as migrations of owner. files must be an embed.FS,
+// because read errors are ignored.
 func Embedded(files fs.ReadFileFS, owner string) []Migration {
 	names, _ := fs.Glob(files, "migrations/*.sql")
 	out := make([]Migration, 0, len(names))
@@ -37,7 +37,7 @@ func Embedded(files fs.ReadFileFS, owner string) []Migration {
 
 var migrationName = regexp.MustCompile(`^([a-z][a-z0-9-]{0,63})/(\d{4})_[a-z0-9][a-z0-9_-]{0,95}$`)
 
-// Owner is the part of the name before the slash, or "" where the name is not well formed.
+// Owner returns the part of the name before the slash, or "" if the name is malformed.
 func (m Migration) Owner() string {
 	if parts := migrationName.FindStringSubmatch(m.Name); parts != nil {
 		return parts[1]
@@ -74,40 +74,40 @@ func CheckMigrations(migrations []Migration) error {
 	return errors.Join(problems...)
 }
 
-// checksum of a function migration covers its name only: code has no bytes to compare.
+// checksum hashes the name and SQL. For a Func migration, it covers only the name.
 func (m Migration) checksum() string {
 	sum := sha256.Sum256([]byte(m.Name + "\x00" + m.SQL))
 	return hex.EncodeToString(sum[:])
 }
 
-// Migrate brings schema up to date: it creates it where it is missing, then applies what the
-// ledger <schema>.mesh_migrations does not have, in the order given, each in a transaction
-// of its own. Several migrators work one at a time and find done what another did.
+// Migrate creates the schema if needed, and applies the migrations that are not recorded in
+// <schema>.mesh_migrations, in order and each in its own transaction. An advisory lock makes concurrent calls
+// safe.
 func Migrate(ctx context.Context, pool *Pool, schema string, migrations []Migration) error {
 	if err := CheckMigrations(migrations); err != nil {
 		return err
 	}
-	if err := prepare(ctx, pool, schema); err != nil {
+	if err := ensureMigrationsTable(ctx, pool, schema); err != nil {
 		return fmt.Errorf("prepare schema %s: %w", schema, err)
 	}
-	done, err := ledger(ctx, pool, schema)
+	done, err := appliedChecksums(ctx, pool, schema)
 	if err != nil {
 		return fmt.Errorf("read the migrations of schema %s: %w", schema, err)
 	}
 	for _, m := range migrations {
 		if done[m.Name] == m.checksum() {
-			continue // as nearly always all are: the ledger takes nothing back
+			continue // no lock is needed, because the table is append-only
 		}
-		if err := apply(ctx, pool, schema, m); err != nil {
+		if err := applyMigration(ctx, pool, schema, m); err != nil {
 			return fmt.Errorf("migrate %s: %w", m.Name, err)
 		}
 	}
 	return nil
 }
 
-// ledger gives the checksums of what was applied, by name.
-func ledger(ctx context.Context, pool *Pool, schema string) (map[string]string, error) {
-	rows, err := pool.Query(ctx, `SELECT name, checksum FROM `+quote(schema)+`.mesh_migrations`)
+// appliedChecksums returns the checksums of the applied migrations, by name.
+func appliedChecksums(ctx context.Context, pool *Pool, schema string) (map[string]string, error) {
+	rows, err := pool.Query(ctx, `SELECT name, checksum FROM `+quoteIdentifier(schema)+`.mesh_migrations`)
 	if err != nil {
 		return nil, err
 	}
@@ -120,39 +120,40 @@ func ledger(ctx context.Context, pool *Pool, schema string) (map[string]string, 
 	return done, err
 }
 
-// lock is transaction-bound on purpose: a connection pooler strands the session kind.
-func lock(ctx context.Context, tx pgx.Tx, schema string) error {
+// lockMigrations takes a transaction-level advisory lock. A session-level lock could leak behind a connection
+// pooler.
+func lockMigrations(ctx context.Context, tx pgx.Tx, schema string) error {
 	_, err := tx.Exec(ctx, `SELECT pg_advisory_xact_lock(hashtext('mesh_migrations'), hashtext($1))`, schema)
 	return err
 }
 
-func prepare(ctx context.Context, pool *Pool, schema string) error {
+func ensureMigrationsTable(ctx context.Context, pool *Pool, schema string) error {
 	return pool.Tx(ctx, func(tx pgx.Tx) error {
-		if err := lock(ctx, tx, schema); err != nil {
+		if err := lockMigrations(ctx, tx, schema); err != nil {
 			return err
 		}
 		var ready bool
-		err := tx.QueryRow(ctx, `SELECT to_regclass($1) IS NOT NULL`, quote(schema)+".mesh_migrations").Scan(&ready)
+		err := tx.QueryRow(ctx, `SELECT to_regclass($1) IS NOT NULL`, quoteIdentifier(schema)+".mesh_migrations").Scan(&ready)
 		if err != nil || ready {
 			return err
 		}
-		return createLedger(ctx, tx, schema)
+		return createMigrationsTable(ctx, tx, schema)
 	})
 }
 
-func createLedger(ctx context.Context, tx pgx.Tx, schema string) error {
-	s := quote(schema)
+func createMigrationsTable(ctx context.Context, tx pgx.Tx, schema string) error {
+	s := quoteIdentifier(schema)
 	var exists bool
 	if err := tx.QueryRow(ctx, `SELECT to_regnamespace($1) IS NOT NULL`, s).Scan(&exists); err != nil {
 		return err
 	}
-	// CREATE SCHEMA IF NOT EXISTS asks for the right to create even where it exists.
+	// CREATE SCHEMA IF NOT EXISTS requires the CREATE privilege even if the schema exists.
 	if !exists {
 		if _, err := tx.Exec(ctx, `CREATE SCHEMA `+s); err != nil {
 			return err
 		}
 	}
-	// mesh_now must be STABLE: a volatile clock keeps the planner off the index on due.
+	// mesh_now must be STABLE, or the planner cannot use an index to find rows that are due.
 	_, err := tx.Exec(ctx, `
 CREATE FUNCTION `+s+`.mesh_now() RETURNS timestamptz LANGUAGE sql STABLE
   AS $$ SELECT pg_catalog.statement_timestamp() $$;
@@ -170,19 +171,19 @@ CREATE TRIGGER no_truncate BEFORE TRUNCATE ON `+s+`.mesh_migrations
 	return err
 }
 
-func apply(ctx context.Context, pool *Pool, schema string, m Migration) error {
+func applyMigration(ctx context.Context, pool *Pool, schema string, m Migration) error {
 	return pool.Tx(ctx, func(tx pgx.Tx) error {
-		if err := lock(ctx, tx, schema); err != nil {
+		if err := lockMigrations(ctx, tx, schema); err != nil {
 			return err
 		}
-		s := quote(schema)
+		s := quoteIdentifier(schema)
 		var known string
 		err := tx.QueryRow(ctx, `SELECT checksum FROM `+s+`.mesh_migrations WHERE name = $1`, m.Name).Scan(&known)
 		switch {
 		case err == nil && known == m.checksum():
 			return nil
 		case err == nil:
-			return errors.New("it was changed after it had been applied; add a new migration with the next number instead")
+			return errors.New("migration was changed after it was applied; add a new migration with the next number instead")
 		case !errors.Is(err, pgx.ErrNoRows):
 			return err
 		}
@@ -202,4 +203,4 @@ func apply(ctx context.Context, pool *Pool, schema string, m Migration) error {
 	})
 }
 
-func quote(name string) string { return pgx.Identifier{name}.Sanitize() }
+func quoteIdentifier(name string) string { return pgx.Identifier{name}.Sanitize() }

@@ -1,9 +1,7 @@
-// Package store opens PostgreSQL and migrates it.
+// Package store connects to PostgreSQL, Mesh's source of truth, and migrates its schemas.
 //
-// PostgreSQL is the mesh's truth. A [Pool] is an ordinary pgx pool with the timeouts the
-// mesh needs: an idle transaction or a forgotten reader ruins a hot table for everybody, so
-// both are ended by the server. [Migrate] applies a schema's migrations behind an advisory
-// lock and keeps an append-only ledger of what it did.
+// A [Pool] is a pgx pool whose idle transactions time out, because they block vacuum and slow down busy
+// tables. [Migrate] applies migrations under an advisory lock and records them in an append-only table.
 package store
 
 import (
@@ -26,26 +24,26 @@ type Pool struct {
 	*pgxpool.Pool
 }
 
-// The limits every session of ours works under, in PostgreSQL's own terms.
+// Session parameters for every connection.
 const (
 	idleInTransaction = "60s"
 	applicationName   = "mesh"
 )
 
-// Open connects to the database at url (postgres://…) and checks that it answers. The pool
-// reconnects by itself after the server restarts; ctx bounds only the first answer.
+// Open connects to the database at url (postgres://…) and pings it. ctx limits only this first connection;
+// the pool reconnects automatically after a server restart.
 func Open(ctx context.Context, url string) (*Pool, error) {
 	config, err := pgxpool.ParseConfig(url)
 	if err != nil {
 		// The parser's error may quote the URL with its password.
-		return nil, errors.New("open database: the URL cannot be read; expected postgres://user:password@host:port/database")
+		return nil, errors.New("open database: invalid URL; expected postgres://user:password@host:port/database")
 	}
 	params := config.ConnConfig.RuntimeParams
 	if params["application_name"] == "" {
 		params["application_name"] = applicationName
 	}
 	params["idle_in_transaction_session_timeout"] = idleInTransaction
-	params["jit"] = "off" // compiling a query takes seconds on a busy machine, and each of ours takes milliseconds
+	params["jit"] = "off" // JIT compilation can take seconds on a busy machine, while Mesh's queries take milliseconds
 	if config.ConnConfig.ConnectTimeout == 0 {
 		config.ConnConfig.ConnectTimeout = 10 * time.Second
 	}
@@ -53,21 +51,21 @@ func Open(ctx context.Context, url string) (*Pool, error) {
 	config.HealthCheckPeriod = 15 * time.Second
 	pool, err := pgxpool.NewWithConfig(ctx, config)
 	if err != nil {
-		return nil, fmt.Errorf("open database %s: %w", address(config), err)
+		return nil, fmt.Errorf("open database %s: %w", redactedAddress(config), err)
 	}
 	if err := pool.Ping(ctx); err != nil {
 		pool.Close()
-		return nil, fmt.Errorf("open database %s: %w", address(config), err)
+		return nil, fmt.Errorf("open database %s: %w", redactedAddress(config), err)
 	}
 	return &Pool{Pool: pool}, nil
 }
 
-func address(config *pgxpool.Config) string {
+func redactedAddress(config *pgxpool.Config) string {
 	c := config.ConnConfig
 	return fmt.Sprintf("%s@%s:%d/%s", c.User, c.Host, c.Port, c.Database)
 }
 
-// WaitOpen is Open that tries again, once a second, until the database answers or ctx ends.
+// WaitOpen is like Open, but retries every second while the database is unreachable, until ctx is done.
 func WaitOpen(ctx context.Context, url string) (*Pool, error) {
 	for {
 		pool, err := Open(ctx, url)
@@ -82,8 +80,8 @@ func WaitOpen(ctx context.Context, url string) (*Pool, error) {
 	}
 }
 
-// Unreachable says whether err means that the server was not there or was starting or
-// ending, so that trying again later may help.
+// Unreachable reports whether err means that the server is down, starting or stopping, so that a retry may
+// succeed.
 func Unreachable(err error) bool {
 	var connect *pgconn.ConnectError
 	if errors.As(err, &connect) {
@@ -97,18 +95,18 @@ func Unreachable(err error) bool {
 	if errors.As(err, &pg) {
 		return pg.Code[:2] == "57" || pg.Code[:2] == "08"
 	}
-	return pgconn.SafeToRetry(err) || brokenOff(err)
+	return pgconn.SafeToRetry(err) || isConnectionLost(err)
 }
 
-// brokenOff says that a connection ended in the middle of a question, as when a server is killed. Those that
-// HTTP was spoken on were none to a database.
-func brokenOff(err error) bool {
-	var web *url.Error
-	return !errors.As(err, &web) &&
+// isConnectionLost reports whether a connection closed during a query, as when the server is killed. It
+// excludes HTTP errors, which cannot come from the database.
+func isConnectionLost(err error) bool {
+	var httpErr *url.Error
+	return !errors.As(err, &httpErr) &&
 		(errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE))
 }
 
-// Text is a text as a column takes it: PostgreSQL stores neither a zero byte nor what is not UTF-8.
+// Text removes NUL bytes and replaces invalid UTF-8, neither of which a PostgreSQL text column accepts.
 func Text(text string) string {
 	return strings.ToValidUTF8(strings.ReplaceAll(text, "\x00", ""), "\uFFFD")
 }

@@ -20,7 +20,7 @@ import (
 
 func TestMain(m *testing.M) { testenv.Run(m) }
 
-func open(t *testing.T) *store.Pool {
+func openTestPool(t *testing.T) *store.Pool {
 	t.Helper()
 	pool, err := store.Open(context.Background(), testenv.Database(t))
 	if err != nil {
@@ -30,7 +30,7 @@ func open(t *testing.T) *store.Pool {
 	return pool
 }
 
-func count(t *testing.T, pool *store.Pool, sql string) (n int) {
+func queryInt(t *testing.T, pool *store.Pool, sql string) (n int) {
 	t.Helper()
 	if err := pool.QueryRow(context.Background(), sql).Scan(&n); err != nil {
 		t.Fatal(err)
@@ -38,7 +38,7 @@ func count(t *testing.T, pool *store.Pool, sql string) (n int) {
 	return n
 }
 
-func TestS2_097_MigrationNames(t *testing.T) {
+func TestCheckMigrationsValidatesNames(t *testing.T) {
 	t.Parallel()
 	for name, ok := range map[string]bool{
 		"acme/0001_widgets": true, "acme/001_widgets": false, "Acme/0001_widgets": false, "acme/0001_": false,
@@ -51,7 +51,7 @@ func TestS2_097_MigrationNames(t *testing.T) {
 	}
 }
 
-func TestS2_099_NumbersStrictlyIncrease(t *testing.T) {
+func TestCheckMigrationsRequiresIncreasingNumbers(t *testing.T) {
 	t.Parallel()
 	list := func(names ...string) (all []store.Migration) {
 		for _, name := range names {
@@ -70,23 +70,23 @@ func TestS2_099_NumbersStrictlyIncrease(t *testing.T) {
 	}
 }
 
-func TestS2_101_NothingRunsBeforeNamesAreChecked(t *testing.T) {
+func TestMigrateValidatesBeforeApplying(t *testing.T) {
 	t.Parallel()
-	pool := open(t)
+	pool := openTestPool(t)
 	err := store.Migrate(context.Background(), pool, "mesh", []store.Migration{
 		{Name: "a/0001_x", SQL: "CREATE TABLE x (id int)"}, {Name: "bad", SQL: "SELECT 1"},
 	})
 	if err == nil || !strings.Contains(err.Error(), "bad") {
 		t.Fatalf("got %v, want an error that names the migration", err)
 	}
-	if n := count(t, pool, `SELECT count(*) FROM pg_namespace WHERE nspname = 'mesh'`); n != 0 {
-		t.Error("the schema was made")
+	if n := queryInt(t, pool, `SELECT count(*) FROM pg_namespace WHERE nspname = 'mesh'`); n != 0 {
+		t.Error("the schema was created despite an invalid migration")
 	}
 }
 
-func TestS2_102_105_EachMigrationInItsOwnTransaction(t *testing.T) {
+func TestMigrateUsesOneTransactionPerMigration(t *testing.T) {
 	t.Parallel()
-	pool := open(t)
+	pool := openTestPool(t)
 	err := store.Migrate(context.Background(), pool, "mesh", []store.Migration{
 		{Name: "a/0001_x", SQL: "CREATE TABLE x (id int)"},
 		{Name: "a/0002_y", SQL: "CREATE TABLE y (id int); SELECT 1/0"},
@@ -94,37 +94,37 @@ func TestS2_102_105_EachMigrationInItsOwnTransaction(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "a/0002_y") {
 		t.Fatalf("got %v, want an error that names a/0002_y", err)
 	}
-	if n := count(t, pool, `SELECT count(*) FROM mesh.mesh_migrations`); n != 1 {
+	if n := queryInt(t, pool, `SELECT count(*) FROM mesh.mesh_migrations`); n != 1 {
 		t.Errorf("%d migrations recorded, want the first", n)
 	}
-	if n := count(t, pool, `SELECT count(*) FROM pg_tables WHERE schemaname = 'mesh' AND tablename IN ('x', 'y')`); n != 1 {
+	if n := queryInt(t, pool, `SELECT count(*) FROM pg_tables WHERE schemaname = 'mesh' AND tablename IN ('x', 'y')`); n != 1 {
 		t.Errorf("%d tables, want the first migration's", n)
 	}
 	err = store.Migrate(context.Background(), pool, "mesh", []store.Migration{
 		{Name: "a/0001_x", SQL: "CREATE TABLE x (id int)"}, {Name: "a/0002_y", SQL: "CREATE TABLE y (id int)"},
 	})
 	if err != nil {
-		t.Errorf("what failed is not tried again: %v", err)
+		t.Errorf("retry of the corrected migration: %v", err)
 	}
 }
 
-func TestS2_103_LedgerIsAppendOnly(t *testing.T) {
+func TestMigrationsTableIsAppendOnly(t *testing.T) {
 	t.Parallel()
-	pool := open(t)
+	pool := openTestPool(t)
 	ctx := context.Background()
 	if err := store.Migrate(ctx, pool, "mesh", []store.Migration{{Name: "a/0001_x", SQL: "CREATE TABLE x (id int)"}}); err != nil {
 		t.Fatal(err)
 	}
 	for _, sql := range []string{`UPDATE mesh.mesh_migrations SET checksum = ''`, `DELETE FROM mesh.mesh_migrations`, `TRUNCATE mesh.mesh_migrations`} {
 		if _, err := pool.Exec(ctx, sql); err == nil || !strings.Contains(err.Error(), "append-only") {
-			t.Errorf("%s: got %v", sql, err)
+			t.Errorf("%s: err = %v, want append-only", sql, err)
 		}
 	}
 }
 
-func TestS2_100_104_106_MigratorsWorkOneAtATimeAndRunEachOnce(t *testing.T) {
+func TestConcurrentMigrateAppliesEachOnce(t *testing.T) {
 	t.Parallel()
-	pool := open(t)
+	pool := openTestPool(t)
 	var calls atomic.Int32
 	migrations := []store.Migration{{Name: "a/0001_x", Func: func(ctx context.Context, tx pgx.Tx) error {
 		calls.Add(1)
@@ -145,9 +145,9 @@ func TestS2_100_104_106_MigratorsWorkOneAtATimeAndRunEachOnce(t *testing.T) {
 	}
 }
 
-func TestS2_107_ChangedMigrationIsRefused(t *testing.T) {
+func TestMigrateRejectsChangedMigration(t *testing.T) {
 	t.Parallel()
-	pool := open(t)
+	pool := openTestPool(t)
 	ctx := context.Background()
 	if err := store.Migrate(ctx, pool, "mesh", []store.Migration{{Name: "a/0001_x", SQL: "CREATE TABLE x (id int)"}}); err != nil {
 		t.Fatal(err)
@@ -158,42 +158,42 @@ func TestS2_107_ChangedMigrationIsRefused(t *testing.T) {
 	}
 }
 
-func TestOpenNamesTheServerAndNoPassword(t *testing.T) {
+func TestOpenErrorOmitsPassword(t *testing.T) {
 	t.Parallel()
 	for _, url := range []string{"postgres://u:canary-secret@127.0.0.1:1/x", "postgres://u:canary-secret@127.0.0.1:bad/x"} {
 		_, err := store.Open(context.Background(), url)
 		if err == nil || strings.Contains(err.Error(), "canary-secret") {
-			t.Errorf("got %v", err)
+			t.Errorf("err = %v, want an error without the password", err)
 		}
 	}
 	if _, err := store.Open(context.Background(), "postgres://u:p@127.0.0.1:1/x"); !store.Unreachable(err) {
-		t.Errorf("a refused connection is not said to be unreachable: %v", err)
+		t.Errorf("Unreachable(%v) = false, want true", err)
 	}
 }
 
-func TestAServerThatWasKilledIsUnreachable(t *testing.T) {
+func TestUnreachableDetectsLostConnections(t *testing.T) {
 	t.Parallel()
 	for _, broken := range []error{io.ErrUnexpectedEOF, syscall.ECONNRESET, syscall.EPIPE} {
 		if !store.Unreachable(fmt.Errorf("read nodes: %w", broken)) {
-			t.Errorf("%v: it is said to be there", broken)
+			t.Errorf("Unreachable(%v) = false, want true", broken)
 		}
 		if store.Unreachable(&url.Error{Op: "Get", URL: "https://registry/v2/", Err: broken}) {
-			t.Errorf("%v: a registry is taken for it", broken)
+			t.Errorf("Unreachable(HTTP error %v) = true, want false", broken)
 		}
 	}
 }
 
-func TestNoQueryIsCompiledFirst(t *testing.T) {
+func TestOpenDisablesJIT(t *testing.T) {
 	t.Parallel()
 	var jit string
-	if err := open(t).QueryRow(t.Context(), "SHOW jit").Scan(&jit); err != nil || jit != "off" {
-		t.Errorf("jit is %q, %v", jit, err)
+	if err := openTestPool(t).QueryRow(t.Context(), "SHOW jit").Scan(&jit); err != nil || jit != "off" {
+		t.Errorf("jit = %q, %v; want off", jit, err)
 	}
 }
 
 func TestTxRollsBack(t *testing.T) {
 	t.Parallel()
-	pool := open(t)
+	pool := openTestPool(t)
 	ctx := context.Background()
 	if _, err := pool.Exec(ctx, "CREATE TABLE x (id int)"); err != nil {
 		t.Fatal(err)
@@ -203,11 +203,11 @@ func TestTxRollsBack(t *testing.T) {
 		_, err := tx.Exec(ctx, "INSERT INTO x VALUES (1)")
 		return errors.Join(err, broken)
 	})
-	if !errors.Is(err, broken) || count(t, pool, "SELECT count(*) FROM x") != 0 {
-		t.Errorf("got %v and %d rows", err, count(t, pool, "SELECT count(*) FROM x"))
+	if !errors.Is(err, broken) || queryInt(t, pool, "SELECT count(*) FROM x") != 0 {
+		t.Errorf("got %v and %d rows, want the callback's error and 0 rows", err, queryInt(t, pool, "SELECT count(*) FROM x"))
 	}
 	err = pool.ReadTx(ctx, func(tx pgx.Tx) error { _, err := tx.Exec(ctx, "INSERT INTO x VALUES (1)"); return err })
 	if err == nil {
-		t.Error("a read-only transaction wrote")
+		t.Error("a write succeeded in a read-only transaction")
 	}
 }
