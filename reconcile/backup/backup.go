@@ -21,10 +21,11 @@ import (
 //go:embed migrations/*.sql
 var migrationFiles embed.FS
 
-// Migrations of the extension, also for whoever begins or restores a mesh before a controller runs.
+// Migrations returns the extension's migrations. Install and restore also apply them, before a controller
+// runs.
 func Migrations() []store.Migration { return store.Embedded(migrationFiles, "backup") }
 
-// Config of the extension.
+// Config configures the backup extension.
 type Config struct {
 	Mesh, Version string
 	Epoch         int64
@@ -35,10 +36,10 @@ type Config struct {
 // Backup writes backups.
 type Backup struct{ config Config }
 
-// New makes the extension's state.
+// New returns a Backup that uses config.
 func New(config Config) *Backup { return &Backup{config} }
 
-// Extension is what the controller registers.
+// Extension returns the controller extension that serves the backup API.
 func (b *Backup) Extension() extension.Extension {
 	type mc = extension.MethodContext
 	return extension.Extension{
@@ -47,30 +48,30 @@ func (b *Backup) Extension() extension.Extension {
 			return []extension.Method{
 				extension.Handle(api.BackupKey, extension.Options{Validate: extension.Valid(func(in api.RecoveryKeyIn) error { return archive.CheckRecipient(in.Recipient) })},
 					func(ctx context.Context, c *mc, in api.RecoveryKeyIn) (api.RecoveryKey, error) {
-						return putKey(ctx, c.Tx, c.Caller.Name, in)
+						return storeRecoveryKey(ctx, c.Tx, c.Caller.Name, in)
 					}),
 				extension.Handle(api.BackupShow, extension.Options{}, func(ctx context.Context, c *mc, _ api.None) (api.Backups, error) {
-					return b.show(ctx, c.Tx)
+					return b.listBackups(ctx, c.Tx)
 				}),
 				extension.Handle(api.BackupWrite, extension.Options{LongPoll: true}, func(ctx context.Context, c *mc, _ api.None) (api.File, error) {
-					return b.write(ctx, c, false)
+					return b.prepareBackup(ctx, c, false)
 				}),
 				extension.Handle(api.BackupWriteImages, extension.Options{LongPoll: true}, func(ctx context.Context, c *mc, _ api.None) (api.File, error) {
-					return b.write(ctx, c, true)
+					return b.prepareBackup(ctx, c, true)
 				}),
 			}
 		},
 		Catalog: extension.Catalog{Actions: []string{api.BackupKey.Action, api.BackupShow.Action, api.BackupWrite.Action}},
 		SelfCheck: func(ctx context.Context, c *extension.Context) ([]api.Finding, error) {
-			old, ageErr := checkAge(ctx, c)
+			old, ageErr := checkBackupAge(ctx, c)
 			missing, pinErr := b.checkPins(ctx, c.Store)
 			return append(old, missing...), errors.Join(ageErr, pinErr)
 		},
 	}
 }
 
-// recoveryKey is what backups are encrypted to; nil where nobody made one.
-func recoveryKey(ctx context.Context, q inventory.Queryer) (*api.RecoveryKey, error) {
+// readRecoveryKey returns the public key that backups are encrypted to, or nil if there is none.
+func readRecoveryKey(ctx context.Context, q inventory.Queryer) (*api.RecoveryKey, error) {
 	var key api.RecoveryKey
 	err := q.QueryRow(ctx, `SELECT recipient, made_by, made_at FROM mesh.recovery_key`).Scan(&key.Recipient, &key.MadeBy, &key.Made)
 	if errors.Is(err, pgx.ErrNoRows) {
@@ -82,7 +83,7 @@ func recoveryKey(ctx context.Context, q inventory.Queryer) (*api.RecoveryKey, er
 	return &key, nil
 }
 
-func putKey(ctx context.Context, tx pgx.Tx, by string, in api.RecoveryKeyIn) (api.RecoveryKey, error) {
+func storeRecoveryKey(ctx context.Context, tx pgx.Tx, by string, in api.RecoveryKeyIn) (api.RecoveryKey, error) {
 	put, err := tx.Exec(ctx, `
 INSERT INTO mesh.recovery_key AS k (recipient, made_by) VALUES ($1, $2)
 ON CONFLICT (one) DO UPDATE SET recipient = excluded.recipient, made_by = excluded.made_by, made_at = excluded.made_at
@@ -90,34 +91,34 @@ WHERE $3 OR k.recipient = excluded.recipient`, in.Recipient, by, in.Replace)
 	if err != nil {
 		return api.RecoveryKey{}, fmt.Errorf("record the recovery key: %w", err)
 	}
-	key, err := recoveryKey(ctx, tx)
+	key, err := readRecoveryKey(ctx, tx)
 	if err != nil {
 		return api.RecoveryKey{}, err
 	}
 	if put.RowsAffected() == 0 {
 		return *key, &api.Error{
 			Code:    api.CodeConflict,
-			Message: fmt.Sprintf("the mesh has a recovery key, which %s made at %s", key.MadeBy, key.Made.UTC().Format(time.RFC3339)),
-			Remedy:  "if it is lost, mesh backup key --replace makes another; the backups so far open with the first alone",
+			Message: fmt.Sprintf("the mesh already has a recovery key, created by %s at %s", key.MadeBy, key.Made.UTC().Format(time.RFC3339)),
+			Remedy:  "if it is lost, create a new one with mesh backup key --replace; existing backups still need the old key",
 		}
 	}
 	return *key, nil
 }
 
-// shown is how many backups are listed.
-const shown = 20
+// listLimit is the number of recent backups to list.
+const listLimit = 20
 
-func (b *Backup) show(ctx context.Context, tx pgx.Tx) (api.Backups, error) {
+func (b *Backup) listBackups(ctx context.Context, tx pgx.Tx) (api.Backups, error) {
 	out := api.Backups{Mesh: b.config.Mesh, Held: []string{}, Rebuilt: []string{}}
 	var err error
-	if out.Key, err = recoveryKey(ctx, tx); err != nil {
+	if out.Key, err = readRecoveryKey(ctx, tx); err != nil {
 		return out, err
 	}
 	var node string
 	if err := tx.QueryRow(ctx, `SELECT coalesce((SELECT node FROM mesh.installation), '')`).Scan(&node); err != nil {
 		return out, fmt.Errorf("read the installation: %w", err)
 	}
-	held, rebuilt, err := modules(ctx, tx, node)
+	held, rebuilt, err := partitionModules(ctx, tx, node)
 	if err != nil {
 		return out, err
 	}
@@ -127,7 +128,7 @@ func (b *Backup) show(ctx context.Context, tx pgx.Tx) (api.Backups, error) {
 	for _, m := range rebuilt {
 		out.Rebuilt = append(out.Rebuilt, m.Module)
 	}
-	rows, err := tx.Query(ctx, `SELECT id, written_by, written_at, bytes FROM mesh.backups ORDER BY written_at DESC LIMIT $1`, shown)
+	rows, err := tx.Query(ctx, `SELECT id, written_by, written_at, bytes FROM mesh.backups ORDER BY written_at DESC LIMIT $1`, listLimit)
 	if err == nil {
 		out.Backups, err = pgx.CollectRows(rows, pgx.RowToStructByPos[api.Backup])
 	}
@@ -137,20 +138,20 @@ func (b *Backup) show(ctx context.Context, tx pgx.Tx) (api.Backups, error) {
 	return out, nil
 }
 
-// oldAfter is the age at which the last backup is a finding: a weekly one and its delay.
-const oldAfter = 8 * 24 * time.Hour
+// maxBackupAge is the age at which the newest backup triggers a warning. It allows for a late weekly backup.
+const maxBackupAge = 8 * 24 * time.Hour
 
-// checkAge finds that backups were written, and are not any more: a timer fails in silence.
-func checkAge(ctx context.Context, c *extension.Context) ([]api.Finding, error) {
+// checkBackupAge warns if backups have stopped, because a scheduled job can fail unnoticed.
+func checkBackupAge(ctx context.Context, c *extension.Context) ([]api.Finding, error) {
 	var last *time.Time
 	if err := c.Store.QueryRow(ctx, `SELECT max(written_at) FROM mesh.backups`).Scan(&last); err != nil {
 		return nil, fmt.Errorf("read the last backup: %w", err)
 	}
-	if last == nil || c.Clock.Now().Sub(*last) < oldAfter {
+	if last == nil || c.Clock.Now().Sub(*last) < maxBackupAge {
 		return nil, nil
 	}
 	return []api.Finding{{
 		Check: "backup.old", Severity: extension.SeverityWarning, Message: "the last backup was written " + last.UTC().Format(time.RFC3339),
-		Fix: "mesh backup -o FILE, and see why whatever did it regularly does not",
+		Fix: "run mesh backup -o FILE, and check why the scheduled backup stopped",
 	}}, nil
 }

@@ -1,20 +1,18 @@
-// Package backup writes what a mesh is into one file, and reads it back where a mesh is restored.
+// Package backup writes a mesh's state to a single file, and loads it during a restore.
 //
-// In the file ([archive]) are the database, as one transaction saw it; what only the first machine
-// had, its node's identity included ([Installation]); and the artifacts that the control plane is
-// made of. With these the mesh goes on: what else the registry held is built again from its sources,
-// and the summary says what that is. The data of modules is not in it.
+// The file (see [archive]) contains a snapshot of the database, the first node's keys and identity
+// ([Installation]), and the control plane's artifacts. Unless the backup includes images, the other modules
+// are rebuilt from source after a restore; the summary lists them. Module data is not included.
 //
-// The controller writes the file while the mesh works, encrypted to the recovery key, of which it
-// knows the public half alone, and to nobody's disk. Whoever asks for it gets a stream; what was
-// broken off is no backup, and says so.
+// The running controller streams the file to the client, encrypted to the public recovery key, and never
+// writes it to disk. An interrupted download is detected as truncated.
 //
-// The database is written as rows, table by table, beside the list of migrations it had gone
-// through. Where it is loaded, exactly those are applied first, then the rows, then whatever
-// migrations are newer: a backup is restored by the release that wrote it or by any later one.
+// The database is stored as rows, with the list of applied migrations. A restore applies exactly those
+// migrations, loads the rows, and then applies any newer migrations. A backup can therefore be restored by
+// the release that wrote it or by any later one.
 //
-// A restored control plane begins an epoch ([Epoch]): hosts obey it although the mesh that was lost
-// may have told them more than the backup knows of, and obey the lost one no more.
+// A restored control plane starts a new [Epoch]. Hosts accept its declarations even if they have received
+// generations newer than the backup, and from then on reject the old control plane's.
 //
 // See docs/design/backup.md.
 package backup

@@ -59,7 +59,7 @@ func usedReleases(ctx context.Context, q inventory.Queryer, store *registry.Clie
 }
 
 func registryUnavailable(err error) error {
-	return &api.Error{Code: api.CodeUnavailable, Message: "the registry does not answer: " + err.Error(), Remedy: "mesh registry ls"}
+	return &api.Error{Code: api.CodeUnavailable, Message: "the registry is not responding: " + err.Error(), Remedy: "mesh registry ls"}
 }
 
 // describeImages adds the mapped names to a summary and, if images is set, the releases in use.

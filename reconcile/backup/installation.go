@@ -17,22 +17,21 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Installation is what only the first machine had.
+// Installation holds the files that otherwise exist only on the first node.
 type Installation struct {
 	Node    string `json:"node"`
 	Address string `json:"address"`
-	// Files are the installer's own by their path beneath its directory: keys, passwords, ports.
+	// Files holds the installer's keys, passwords and ports, by path relative to the installation directory.
 	Files map[string][]byte `json:"files"`
-	// Identity are the node's keys by the names of their files: what is sealed to it opens with
-	// nothing else.
+	// Identity holds the node's key files, by name. They are required to decrypt the node's sealed secrets.
 	Identity map[string][]byte `json:"identity"`
 }
 
 const installationInfo = "mesh-installation/1"
 
-// sealingKey follows from the key that signs declarations, so that whoever has that one can open
-// what is sealed to it, and nothing more has to be kept.
-func sealingKey(declaration ed25519.PrivateKey) (*ecdh.PrivateKey, error) {
+// deriveSealingKey derives the key that encrypts the Installation from the declaration key, so that no
+// additional key has to be stored.
+func deriveSealingKey(declaration ed25519.PrivateKey) (*ecdh.PrivateKey, error) {
 	seed, err := hkdf.Key(sha256.New, declaration.Seed(), nil, installationInfo, 32)
 	if err != nil {
 		return nil, err
@@ -40,17 +39,17 @@ func sealingKey(declaration ed25519.PrivateKey) (*ecdh.PrivateKey, error) {
 	return ecdh.X25519().NewPrivateKey(seed)
 }
 
-// KeepInstallation records it in the place of the one before, so that a backup has it wherever the
-// controller runs. A database that is older than backups is left as it is.
+// KeepInstallation encrypts and stores the Installation, replacing the previous one, so that a controller on
+// any node can back it up. It does nothing if the schema predates backups.
 func KeepInstallation(ctx context.Context, tx pgx.Tx, declaration ed25519.PrivateKey, in Installation) error {
-	if ready, err := there(ctx, tx, "mesh.installation"); err != nil || !ready {
+	if ready, err := tableExists(ctx, tx, "mesh.installation"); err != nil || !ready {
 		return err
 	}
 	text, err := json.Marshal(in)
 	if err != nil {
 		return err
 	}
-	key, err := sealingKey(declaration)
+	key, err := deriveSealingKey(declaration)
 	if err != nil {
 		return err
 	}
@@ -68,8 +67,8 @@ ON CONFLICT (one) DO UPDATE SET node = excluded.node, info = excluded.info, seal
 	return nil
 }
 
-// errNoInstallation says that nobody told the database what the first machine has.
-var errNoInstallation = errors.New("the mesh does not know what its first machine was raised with")
+// errNoInstallation means that the installer has not stored an Installation.
+var errNoInstallation = errors.New("the first node's installation keys are not in the database")
 
 func readInstallation(ctx context.Context, q inventory.Queryer, declaration ed25519.PrivateKey) (Installation, error) {
 	var in Installation
@@ -81,7 +80,7 @@ func readInstallation(ctx context.Context, q inventory.Queryer, declaration ed25
 	if err != nil {
 		return in, fmt.Errorf("read the installation: %w", err)
 	}
-	key, err := sealingKey(declaration)
+	key, err := deriveSealingKey(declaration)
 	if err != nil {
 		return in, err
 	}
@@ -93,24 +92,24 @@ func readInstallation(ctx context.Context, q inventory.Queryer, declaration ed25
 	return in, json.Unmarshal(text, &in)
 }
 
-func there(ctx context.Context, q inventory.Queryer, table string) (bool, error) {
+func tableExists(ctx context.Context, q inventory.Queryer, table string) (bool, error) {
 	var ready bool
 	err := q.QueryRow(ctx, `SELECT to_regclass($1) IS NOT NULL`, table).Scan(&ready)
 	return ready, err
 }
 
-// FirstEpoch is that of the declarations of a mesh that was never restored.
+// FirstEpoch is the declaration epoch of a mesh that has never been restored.
 const FirstEpoch = 1
 
-// Epoch is that of the declarations which the mesh makes now.
+// Epoch returns the current declaration epoch.
 func Epoch(ctx context.Context, q inventory.Queryer) (int64, error) {
-	ready, err := there(ctx, q, "mesh.epochs")
+	ready, err := tableExists(ctx, q, "mesh.epochs")
 	epoch := int64(FirstEpoch)
 	if err == nil && ready {
 		err = q.QueryRow(ctx, `SELECT coalesce(max(epoch), $1) FROM mesh.epochs`, FirstEpoch).Scan(&epoch)
 	}
 	if err != nil {
-		return 0, fmt.Errorf("read the epoch of declarations: %w", err)
+		return 0, fmt.Errorf("read declaration epoch: %w", err)
 	}
 	return epoch, nil
 }

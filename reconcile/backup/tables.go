@@ -13,22 +13,22 @@ import (
 	"github.com/mesh-control/mesh/reconcile/backup/archive"
 )
 
-// ledger is the table in which each schema lists its migrations.
-const ledger = "mesh_migrations"
+// migrationsTable lists the applied migrations in each schema.
+const migrationsTable = "mesh_migrations"
 
-// schemas are those that a mesh consists of.
+// schemas are the database schemas to back up.
 var schemas = []string{"mesh", "catalogue"}
 
-// table is one that is written, with the columns that are.
+// table describes a backed-up table and its backed-up columns.
 type table struct {
 	Schema  string   `json:"schema"`
 	Name    string   `json:"name"`
 	Columns []string `json:"columns"`
 }
 
-func (t table) quoted() string { return pgx.Identifier{t.Schema, t.Name}.Sanitize() }
+func (t table) quotedName() string { return pgx.Identifier{t.Schema, t.Name}.Sanitize() }
 
-func (t table) columns() string {
+func (t table) quotedColumns() string {
 	quoted := make([]string, len(t.Columns))
 	for i, column := range t.Columns {
 		quoted[i] = pgx.Identifier{column}.Sanitize()
@@ -36,25 +36,25 @@ func (t table) columns() string {
 	return strings.Join(quoted, ", ")
 }
 
-// entry is the name of its rows in the file.
-func (t table) entry() string { return archive.RowsName + t.Schema + "." + t.Name }
+// entryName returns the name of the archive entry that holds the table's rows.
+func (t table) entryName() string { return archive.RowsName + t.Schema + "." + t.Name }
 
-// sequence is a sequence where it stood.
+// sequence records the last value of a database sequence.
 type sequence struct {
 	Schema string `json:"schema"`
 	Name   string `json:"name"`
 	Last   int64  `json:"last"`
 }
 
-// tables describes what is written of a database: every table after those it refers to.
+// tables describes the backed-up database. Each table follows the tables that it references.
 type tables struct {
 	Tables    []table    `json:"tables"`
 	Sequences []sequence `json:"sequences"`
 }
 
-// tablesSQL lists tables with what is written of them. Transactions are numbered by each server in
-// its own way: a column of such numbers takes its default where it is loaded, and a table that
-// cannot do without one says nothing there.
+// tablesSQL lists each table with its columns and the tables that it references. Transaction IDs (xid8) are
+// meaningless on another server, so those columns are omitted and get their default on load. A table is
+// skipped if such a column is NOT NULL and has no default.
 const tablesSQL = `
 SELECT n.nspname, c.relname,
   array_agg(a.attname::text ORDER BY a.attnum) FILTER (WHERE a.atttypid <> 'xid8'::regtype AND a.attgenerated = ''),
@@ -69,25 +69,25 @@ ORDER BY n.nspname, c.relname`
 
 func readTables(ctx context.Context, tx pgx.Tx) (tables, error) {
 	var all tables
-	rows, err := tx.Query(ctx, tablesSQL, schemas, ledger)
+	rows, err := tx.Query(ctx, tablesSQL, schemas, migrationsTable)
 	if err != nil {
 		return all, fmt.Errorf("list tables: %w", err)
 	}
-	refers := map[string][]string{}
+	references := map[string][]string{}
 	var t table
 	var to []string
 	if _, err = pgx.ForEachRow(rows, []any{&t.Schema, &t.Name, &t.Columns, &to}, func() error {
 		all.Tables = append(all.Tables, t)
-		refers[t.Schema+"."+t.Name] = slices.Clone(to)
+		references[t.Schema+"."+t.Name] = slices.Clone(to)
 		t.Columns, to = nil, nil
 		return nil
 	}); err != nil {
 		return all, fmt.Errorf("list tables: %w", err)
 	}
-	if all.Tables, err = ordered(all.Tables, refers); err != nil {
+	if all.Tables, err = sortByForeignKeys(all.Tables, references); err != nil {
 		return all, err
 	}
-	// One that was never asked for a number stands nowhere.
+	// A sequence that was never used has no last value.
 	rows, err = tx.Query(ctx, `
 SELECT schemaname, sequencename, last_value FROM pg_sequences WHERE schemaname = ANY($1) AND last_value IS NOT NULL ORDER BY 1, 2`, schemas)
 	if err == nil {
@@ -99,30 +99,30 @@ SELECT schemaname, sequencename, last_value FROM pg_sequences WHERE schemaname =
 	return all, nil
 }
 
-// ordered puts every table after those it refers to.
-func ordered(all []table, refers map[string][]string) ([]table, error) {
+// sortByForeignKeys orders the tables so that each follows the tables that it references.
+func sortByForeignKeys(all []table, references map[string][]string) ([]table, error) {
 	var out []table
 	done := map[string]bool{}
 	for len(out) < len(all) {
 		before := len(out)
 		for _, t := range all {
 			name := t.Schema + "." + t.Name
-			if !done[name] && !slices.ContainsFunc(refers[name], func(other string) bool { return !done[other] }) {
+			if !done[name] && !slices.ContainsFunc(references[name], func(other string) bool { return !done[other] }) {
 				done[name], out = true, append(out, t)
 			}
 		}
 		if len(out) == before {
-			return nil, errors.New("list tables: some refer to each other in a circle")
+			return nil, errors.New("list tables: foreign keys form a cycle")
 		}
 	}
 	return out, nil
 }
 
-// migrations are those that each schema went through, in their order.
-func migrations(ctx context.Context, tx pgx.Tx) (map[string][]string, error) {
+// appliedMigrations returns each schema's applied migrations, in order.
+func appliedMigrations(ctx context.Context, tx pgx.Tx) (map[string][]string, error) {
 	applied := map[string][]string{}
 	for _, schema := range schemas {
-		rows, err := tx.Query(ctx, `SELECT name FROM `+pgx.Identifier{schema, ledger}.Sanitize()+` ORDER BY applied_at, name`)
+		rows, err := tx.Query(ctx, `SELECT name FROM `+pgx.Identifier{schema, migrationsTable}.Sanitize()+` ORDER BY applied_at, name`)
 		if err == nil {
 			applied[schema], err = pgx.CollectRows(rows, pgx.RowTo[string])
 		}
@@ -133,8 +133,8 @@ func migrations(ctx context.Context, tx pgx.Tx) (map[string][]string, error) {
 	return applied, nil
 }
 
-// dump writes every row that the transaction sees.
-func dump(ctx context.Context, tx pgx.Tx, to *archive.Writer) error {
+// dumpTables writes every row that is visible to the transaction.
+func dumpTables(ctx context.Context, tx pgx.Tx, to *archive.Writer) error {
 	all, err := readTables(ctx, tx)
 	if err != nil {
 		return err
@@ -143,8 +143,8 @@ func dump(ctx context.Context, tx pgx.Tx, to *archive.Writer) error {
 		return err
 	}
 	for _, t := range all.Tables {
-		rows := to.Parts(t.entry())
-		if _, err := tx.Conn().PgConn().CopyTo(ctx, rows, `COPY `+t.quoted()+` (`+t.columns()+`) TO STDOUT`); err != nil {
+		rows := to.Parts(t.entryName())
+		if _, err := tx.Conn().PgConn().CopyTo(ctx, rows, `COPY `+t.quotedName()+` (`+t.quotedColumns()+`) TO STDOUT`); err != nil {
 			return fmt.Errorf("write table %s.%s: %w", t.Schema, t.Name, err)
 		}
 		if err := rows.Close(); err != nil {
@@ -154,9 +154,8 @@ func dump(ctx context.Context, tx pgx.Tx, to *archive.Writer) error {
 	return nil
 }
 
-// Load puts the rows of a backup in the place of whatever its tables hold. The entry after the
-// summary and the installation is the next to be read from r; the tables are there as the backup's
-// migrations made them, and the transaction may write them all.
+// Load replaces the contents of the tables with the backup's rows. r must be positioned before the database
+// entries, the schema must match the backup's migrations, and tx must be allowed to write every table.
 func Load(ctx context.Context, tx pgx.Tx, r *archive.Reader) error {
 	var all tables
 	for name := ""; name != archive.TablesName; {
@@ -170,17 +169,17 @@ func Load(ctx context.Context, tx pgx.Tx, r *archive.Reader) error {
 	}
 	names := make([]string, len(all.Tables))
 	for i, t := range all.Tables {
-		names[i] = t.quoted()
+		names[i] = t.quotedName()
 	}
 	if _, err := tx.Exec(ctx, `TRUNCATE `+strings.Join(names, ", ")); err != nil {
-		return fmt.Errorf("empty the tables: %w", err)
+		return fmt.Errorf("truncate tables: %w", err)
 	}
 	name, _, err := r.Next()
 	for _, t := range all.Tables {
-		if err != nil || name != t.entry() {
-			continue // it had no rows
+		if err != nil || name != t.entryName() {
+			continue // an empty table has no entry
 		}
-		if _, err := tx.Conn().PgConn().CopyFrom(ctx, r.Joined(name), `COPY `+t.quoted()+` (`+t.columns()+`) FROM STDIN`); err != nil {
+		if _, err := tx.Conn().PgConn().CopyFrom(ctx, r.Joined(name), `COPY `+t.quotedName()+` (`+t.quotedColumns()+`) FROM STDIN`); err != nil {
 			return fmt.Errorf("load table %s.%s: %w", t.Schema, t.Name, err)
 		}
 		name, _, err = r.Next()
@@ -189,7 +188,7 @@ func Load(ctx context.Context, tx pgx.Tx, r *archive.Reader) error {
 		return err
 	}
 	if err == nil && strings.HasPrefix(name, archive.RowsName) {
-		return fmt.Errorf("load the backup: %s is of no table that %s lists, or comes twice", name, archive.TablesName)
+		return fmt.Errorf("load backup: entry %s is a duplicate or is not listed in %s", name, archive.TablesName)
 	}
 	for _, s := range all.Sequences {
 		if _, err := tx.Exec(ctx, `SELECT setval($1::text::regclass, $2)`, pgx.Identifier{s.Schema, s.Name}.Sanitize(), s.Last); err != nil {

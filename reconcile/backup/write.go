@@ -19,9 +19,9 @@ import (
 	"github.com/mesh-control/mesh/registry"
 )
 
-// modulesSQL lists every module with the manifest that the mesh holds. The last column says whether it
-// is of the control plane: what genesis ($3) assigned to the first machine ($1), and the builder ($2)
-// there. Of these the manifest is the one that the machine is told.
+// modulesSQL lists every module with its current manifest. The last column is true for the control plane: the
+// modules that genesis ($3) assigned to the first node ($1), and that node's builder ($2). For those, a
+// pinned manifest takes precedence.
 const modulesSQL = `
 SELECT m.module, coalesce(a.pinned, m.digest), coalesce(m.document->'source'->>'repository', ''), a.module IS NOT NULL
 FROM mesh.manifests m LEFT JOIN mesh.assignments a ON a.module = m.module AND a.node = $1 AND (a.origin = $3 OR a.module = $2)
@@ -29,8 +29,8 @@ ORDER BY m.module`
 
 const builderModule = "builder"
 
-// modules divides them into those whose artifacts a backup has and those that are built again.
-func modules(ctx context.Context, q inventory.Queryer, node string) (held, rebuilt []archive.Module, err error) {
+// partitionModules returns the modules whose artifacts are always backed up, and those that can be rebuilt.
+func partitionModules(ctx context.Context, q inventory.Queryer, node string) (held, rebuilt []archive.Module, err error) {
 	rows, err := q.Query(ctx, modulesSQL, node, builderModule, inventory.OriginGenesis)
 	if err != nil {
 		return nil, nil, fmt.Errorf("read modules: %w", err)
@@ -52,18 +52,22 @@ func modules(ctx context.Context, q inventory.Queryer, node string) (held, rebui
 	return held, rebuilt, nil
 }
 
-// write looks whether everything that has to be in a backup is there, and gives the file.
-func (b *Backup) write(ctx context.Context, c *extension.MethodContext, images bool) (api.File, error) {
-	key, err := recoveryKey(ctx, c.Store)
+// prepareBackup checks that all required content is available, and returns a function that streams the
+// backup.
+func (b *Backup) prepareBackup(ctx context.Context, c *extension.MethodContext, images bool) (api.File, error) {
+	key, err := readRecoveryKey(ctx, c.Store)
 	if err != nil {
 		return nil, err
 	}
 	if key == nil {
-		return nil, &api.Error{Code: api.CodeConflict, Message: "the mesh has no recovery key yet, and nobody could open the backup", Remedy: "(set -C; mesh backup key > recovery.key) makes one"}
+		return nil, &api.Error{
+			Code: api.CodeConflict, Message: "the mesh has no recovery key to encrypt the backup with",
+			Remedy: "create one with: (set -C; mesh backup key > recovery.key)",
+		}
 	}
 	installation, err := readInstallation(ctx, c.Store, b.config.Key)
 	if errors.Is(err, errNoInstallation) {
-		return nil, &api.Error{Code: api.CodeConflict, Message: err.Error(), Remedy: "run mesh-genesis install again there: it changes nothing else"}
+		return nil, &api.Error{Code: api.CodeConflict, Message: err.Error(), Remedy: "run mesh-genesis install again on that node; it changes nothing else"}
 	}
 	if err != nil {
 		return nil, err
@@ -73,7 +77,7 @@ func (b *Backup) write(ctx context.Context, c *extension.MethodContext, images b
 		return nil, err
 	}
 	defer store.Close()
-	held, _, err := modules(ctx, c.Store, installation.Node)
+	held, _, err := partitionModules(ctx, c.Store, installation.Node)
 	if err != nil {
 		return nil, err
 	}
@@ -84,24 +88,24 @@ func (b *Backup) write(ctx context.Context, c *extension.MethodContext, images b
 		}
 		if len(lacks) > 0 {
 			return nil, &api.Error{
-				Code: api.CodeConflict, Message: fmt.Sprintf("the registry has lost what module %s consists of: %s", m.Module, strings.Join(lacks, ", ")),
-				Remedy: "mesh build " + m.Module + " makes it again",
+				Code: api.CodeConflict, Message: fmt.Sprintf("the registry is missing artifacts of module %s: %s", m.Module, strings.Join(lacks, ", ")),
+				Remedy: "rebuild them with: mesh build " + m.Module,
 			}
 		}
 	}
 	if images {
-		// An error can only be explained before the file starts.
+		// Check now, because errors cannot be reported once streaming has started.
 		if _, err := usedReleases(ctx, c.Store, store); err != nil {
 			return nil, err
 		}
 	}
 	by := c.Caller.Name
 	return func(ctx context.Context, w io.Writer) error {
-		return b.stream(ctx, c.Context, w, key.Recipient, by, installation, images)
+		return b.streamBackup(ctx, c.Context, w, key.Recipient, by, installation, images)
 	}, nil
 }
 
-func (b *Backup) stream(ctx context.Context, c *extension.Context, w io.Writer, recipient, by string, installation Installation, images bool) error {
+func (b *Backup) streamBackup(ctx context.Context, c *extension.Context, w io.Writer, recipient, by string, installation Installation, images bool) error {
 	store, err := b.config.Registry(ctx, c.Store)
 	if err != nil {
 		return err
@@ -117,7 +121,7 @@ func (b *Backup) stream(ctx context.Context, c *extension.Context, w io.Writer, 
 		Node: installation.Node, Address: installation.Address, Epoch: b.config.Epoch,
 	}
 	err = c.Store.ReadTx(ctx, func(tx pgx.Tx) error {
-		if err := describe(ctx, tx, &summary); err != nil {
+		if err := fillSummary(ctx, tx, &summary); err != nil {
 			return err
 		}
 		if err := describeImages(ctx, tx, store, &summary, images); err != nil {
@@ -129,7 +133,7 @@ func (b *Backup) stream(ctx context.Context, c *extension.Context, w io.Writer, 
 		if err := file.AddJSON(archive.InstallationName, installation); err != nil {
 			return err
 		}
-		return dump(ctx, tx, file)
+		return dumpTables(ctx, tx, file)
 	})
 	if err == nil {
 		err = writeArtifacts(ctx, store, file, summary, images)
@@ -146,19 +150,19 @@ func (b *Backup) stream(ctx context.Context, c *extension.Context, w io.Writer, 
 	})
 }
 
-// describe fills in what the transaction sees.
-func describe(ctx context.Context, tx pgx.Tx, summary *archive.Summary) (err error) {
-	if summary.Migrations, err = migrations(ctx, tx); err != nil {
+// fillSummary adds the migrations, nodes and modules to summary.
+func fillSummary(ctx context.Context, tx pgx.Tx, summary *archive.Summary) (err error) {
+	if summary.Migrations, err = appliedMigrations(ctx, tx); err != nil {
 		return err
 	}
 	if summary.Nodes, err = inventory.NodeNames(ctx, tx); err != nil {
 		return err
 	}
-	summary.Held, summary.Rebuilt, err = modules(ctx, tx, summary.Node)
+	summary.Held, summary.Rebuilt, err = partitionModules(ctx, tx, summary.Node)
 	return err
 }
 
-// writeArtifacts writes the registry's pieces, each after its description.
+// writeArtifacts writes each registry object as a description entry followed by a content entry.
 func writeArtifacts(ctx context.Context, store *registry.Client, file *archive.Writer, summary archive.Summary, images bool) error {
 	n := 0
 	packer := store.NewPacker(func(piece registry.Piece, content io.Reader) error {
@@ -189,8 +193,8 @@ func writeArtifacts(ctx context.Context, store *registry.Client, file *archive.W
 	return nil
 }
 
-// Artifacts puts every piece of a backup into a registry. spool makes a blob something that can be
-// read again, as a registry may ask for.
+// Artifacts uploads the backup's registry objects to a registry. spool must buffer a blob so that it can be
+// read more than once, as an upload may require.
 func Artifacts(ctx context.Context, r *archive.Reader, to *registry.Client, spool func(io.Reader) (func() (io.ReadCloser, error), error)) error {
 	name, _, err := r.Next()
 	for err == nil {
@@ -213,7 +217,7 @@ func Artifacts(ctx context.Context, r *archive.Reader, to *registry.Client, spoo
 			return err
 		}
 		if err := to.Unpack(ctx, piece, open); err != nil {
-			return err // also one of io.EOF, which is a registry that hangs up and no end of the backup
+			return err // even io.EOF: here it means that the registry closed the connection
 		}
 	}
 	if errors.Is(err, io.EOF) {

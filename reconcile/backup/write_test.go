@@ -13,8 +13,9 @@ import (
 	"github.com/mesh-control/mesh/registry"
 )
 
-// Whoever takes the pieces may fail with io.EOF, as a connection does that is hung up.
-func TestAPieceThatIsNotTakenIsNoEndOfTheBackup(t *testing.T) {
+// An upload can fail with io.EOF when its connection closes. That must not be mistaken for the end of the
+// backup.
+func TestArtifactsReturnsEOFFromUpload(t *testing.T) {
 	t.Parallel()
 	key, err := archive.NewKey()
 	if err != nil {
@@ -35,8 +36,10 @@ func TestAPieceThatIsNotTakenIsNoEndOfTheBackup(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer r.Close()
-	err = Artifacts(t.Context(), r, nil, func(io.Reader) (func() (io.ReadCloser, error), error) { return nil, fmt.Errorf("keep it: %w", io.EOF) })
-	if err == nil || !strings.Contains(err.Error(), "keep it") {
-		t.Errorf("it says %v", err)
+	err = Artifacts(t.Context(), r, nil, func(io.Reader) (func() (io.ReadCloser, error), error) {
+		return nil, fmt.Errorf("spool blob: %w", io.EOF)
+	})
+	if err == nil || !strings.Contains(err.Error(), "spool blob") {
+		t.Errorf("err = %v, want the spool error", err)
 	}
 }

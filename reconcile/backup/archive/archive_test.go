@@ -12,7 +12,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/backup/archive"
 )
 
-func key(t *testing.T) archive.Key {
+func newKey(t *testing.T) archive.Key {
 	t.Helper()
 	k, err := archive.NewKey()
 	if err != nil {
@@ -21,9 +21,8 @@ func key(t *testing.T) archive.Key {
 	return k
 }
 
-// written is a file with a summary, content of the size given that does not compress, and content
-// in parts.
-func written(t *testing.T, k archive.Key, size int) []byte {
+// writeArchive returns a backup with a summary, a random entry of the given size, and a multi-part entry.
+func writeArchive(t *testing.T, k archive.Key, size int) []byte {
 	t.Helper()
 	var file bytes.Buffer
 	w, err := archive.Create(&file, k.Recipient(), time.Now())
@@ -47,18 +46,18 @@ func written(t *testing.T, k archive.Key, size int) []byte {
 	return file.Bytes()
 }
 
-func TestAFileIsReadWithItsKeyAlone(t *testing.T) {
+func TestRoundTripRequiresMatchingKey(t *testing.T) {
 	t.Parallel()
-	mine := key(t)
+	recoveryKey := newKey(t)
 	for _, size := range []int{0, 1, 65_000, 65_536, 300_000} {
-		file := written(t, mine, size)
-		r, err := archive.Open(bytes.NewReader(file), mine)
+		file := writeArchive(t, recoveryKey, size)
+		r, err := archive.Open(bytes.NewReader(file), recoveryKey)
 		if err != nil {
 			t.Fatal(err)
 		}
 		total := map[string]int64{}
 		for {
-			name, said, err := r.Next()
+			name, entrySize, err := r.Next()
 			if errors.Is(err, io.EOF) {
 				break
 			}
@@ -66,73 +65,72 @@ func TestAFileIsReadWithItsKeyAlone(t *testing.T) {
 				t.Fatal(err)
 			}
 			n, err := io.Copy(io.Discard, r)
-			if err != nil || n != said {
-				t.Fatalf("%s: %d bytes of %d: %v", name, n, said, err)
+			if err != nil || n != entrySize {
+				t.Fatalf("%s: read %d bytes, want %d: %v", name, n, entrySize, err)
 			}
 			total[name] += n
 		}
 		r.Close()
 		if total["content"] != int64(size) || total["parts"] != 3_000_000 {
-			t.Errorf("of a content of %d bytes it has %v", size, total)
+			t.Errorf("want %d content bytes and 3000000 in parts, got %v", size, total)
 		}
-		if _, err := archive.Verify(bytes.NewReader(file), key(t)); !errors.Is(err, archive.ErrKey) {
-			t.Errorf("with another key it says %v", err)
+		if _, err := archive.Verify(bytes.NewReader(file), newKey(t)); !errors.Is(err, archive.ErrKey) {
+			t.Errorf("wrong key: err = %v, want ErrKey", err)
 		}
 	}
 }
 
-// Wherever a file is cut off or changed, it is noticed, and said which of the two.
-func TestAFileThatIsCutOffOrDamagedSaysWhich(t *testing.T) {
+func TestVerifyDistinguishesTruncationFromDamage(t *testing.T) {
 	t.Parallel()
-	mine := key(t)
-	file := written(t, mine, 200_000)
-	if _, err := archive.Verify(bytes.NewReader(file), mine); err != nil {
+	recoveryKey := newKey(t)
+	file := writeArchive(t, recoveryKey, 200_000)
+	if _, err := archive.Verify(bytes.NewReader(file), recoveryKey); err != nil {
 		t.Fatal(err)
 	}
 	for _, at := range []int{1, 30, 100, 190, 230, 1000, len(file) / 2, len(file) - 70_000, len(file) - 65_552, len(file) - 500, len(file) - 1} {
-		if _, err := archive.Verify(bytes.NewReader(file[:at]), mine); !errors.Is(err, archive.ErrCut) {
-			t.Errorf("cut off at %d of %d it says %v", at, len(file), err)
+		if _, err := archive.Verify(bytes.NewReader(file[:at]), recoveryKey); !errors.Is(err, archive.ErrCut) {
+			t.Errorf("truncated at %d of %d: err = %v, want ErrCut", at, len(file), err)
 		}
 	}
 	for _, at := range []int{190, 240, 1000, len(file) / 2, len(file) - 70_000, len(file) - 500, len(file) - 1} {
 		damaged := bytes.Clone(file)
 		damaged[at] ^= 4
-		if _, err := archive.Verify(bytes.NewReader(damaged), mine); !errors.Is(err, archive.ErrDamaged) {
-			t.Errorf("damaged at %d of %d it says %v", at, len(file), err)
+		if _, err := archive.Verify(bytes.NewReader(damaged), recoveryKey); !errors.Is(err, archive.ErrDamaged) {
+			t.Errorf("damaged at %d of %d: err = %v, want ErrDamaged", at, len(file), err)
 		}
 	}
 	for name, other := range map[string]string{"empty": "", "text": "something else altogether\n", "zeros": strings.Repeat("\x00", 1000)} {
-		if _, err := archive.Verify(strings.NewReader(other), mine); !errors.Is(err, archive.ErrNoBackup) {
-			t.Errorf("of a file that is %s it says %v", name, err)
+		if _, err := archive.Verify(strings.NewReader(other), recoveryKey); !errors.Is(err, archive.ErrNoBackup) {
+			t.Errorf("%s file: err = %v, want ErrNoBackup", name, err)
 		}
 	}
 	broken := errors.New("the disk is gone")
-	if _, err := archive.Verify(io.MultiReader(bytes.NewReader(file[:100_000]), failing{broken}), mine); !errors.Is(err, broken) {
-		t.Errorf("of a file that cannot be read it says %v", err)
+	if _, err := archive.Verify(io.MultiReader(bytes.NewReader(file[:100_000]), failingReader{broken}), recoveryKey); !errors.Is(err, broken) {
+		t.Errorf("unreadable file: err = %v, want the read error", err)
 	}
 }
 
-type failing struct{ err error }
+type failingReader struct{ err error }
 
-func (f failing) Read([]byte) (int, error) { return 0, f.err }
+func (f failingReader) Read([]byte) (int, error) { return 0, f.err }
 
-func TestAKeyIsReadFromWhereverItWasKept(t *testing.T) {
+func TestReadKeyIgnoresSurroundingText(t *testing.T) {
 	t.Parallel()
-	mine := key(t)
-	text := mine.Text("lab", time.Now())
-	for name, kept := range map[string]string{
-		"a file": text, "the line alone": strings.Split(text, "\n")[2], "small letters": strings.ToLower(text),
+	recoveryKey := newKey(t)
+	text := recoveryKey.Text("lab", time.Now())
+	for name, input := range map[string]string{
+		"key file": text, "key line only": strings.Split(text, "\n")[2], "lowercase": strings.ToLower(text),
 		"a note": "Dear all,\n\n> the key is  " + strings.Split(text, "\n")[2] + " \r\n",
 	} {
-		if read, err := archive.ReadKey(strings.NewReader(kept)); err != nil || read.Recipient() != mine.Recipient() {
-			t.Errorf("from %s: %v", name, err)
+		if read, err := archive.ReadKey(strings.NewReader(input)); err != nil || read.Recipient() != recoveryKey.Recipient() {
+			t.Errorf("%s: err = %v, want the original key", name, err)
 		}
 	}
 	for name, wrong := range map[string]string{
-		"nothing": "", "the public half": mine.Recipient(), "a part of it": strings.Split(text, "\n")[2][:40],
+		"empty": "", "public key": recoveryKey.Recipient(), "truncated key": strings.Split(text, "\n")[2][:40],
 	} {
 		if _, err := archive.ReadKey(strings.NewReader(wrong)); err == nil || !strings.Contains(err.Error(), "recovery key") {
-			t.Errorf("from %s: %v", name, err)
+			t.Errorf("%s: err = %v, want a recovery key error", name, err)
 		}
 	}
 }

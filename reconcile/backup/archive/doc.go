@@ -1,15 +1,13 @@
-// Package archive is the file that a backup is: a stream of named entries, encrypted to a recovery
-// key of which whoever writes it knows the public half alone.
+// Package archive reads and writes backup files. A backup is a stream of named entries, encrypted
+// to a recovery key. Writing one requires only the public key.
 //
-// The file is what three common programs make of each other, so that it can be looked into without
-// this one:
+// The format is tar, compressed with zstd and encrypted with age, so standard tools can read it:
 //
 //	age -d -i recovery.key mesh.backup | zstd -d | tar t
 //
-// Every 64 KiB are authenticated by themselves, and the last ones say that they are the last. A
-// file that was cut off, or of which a bit is another, is therefore noticed, and none of it is
-// believed before all of it was read once ([Verify]). What is encrypted is filled up to whole
-// pieces, so that a file that was cut off can be told from one that is damaged at its end.
+// age authenticates each 64 KiB chunk and marks the last one, so truncation and corruption are
+// detected. Call [Verify] before trusting any of the content. The plaintext is padded to whole
+// chunks, which distinguishes a truncated file from one whose last chunk is damaged.
 //
-// The package knows neither database nor registry: the command line reads these files too.
+// The package does not depend on the database or the registry, because the CLI also uses it.
 package archive

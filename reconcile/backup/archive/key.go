@@ -12,35 +12,35 @@ import (
 	"filippo.io/age"
 )
 
-// Key is a recovery key: the private half, which opens backups.
+// Key is a private recovery key, which decrypts backups.
 type Key struct{ identity *age.X25519Identity }
 
-// NewKey makes a key.
+// NewKey generates a recovery key.
 func NewKey() (Key, error) {
 	identity, err := age.GenerateX25519Identity()
 	if err != nil {
-		return Key{}, fmt.Errorf("make recovery key: %w", err)
+		return Key{}, fmt.Errorf("generate recovery key: %w", err)
 	}
 	return Key{identity}, nil
 }
 
-// Recipient is the public half, which backups are written for ("age1…").
+// Recipient returns the public key ("age1…") that backups are encrypted to.
 func (k Key) Recipient() string { return k.identity.Recipient().String() }
 
-// Text is the key as it is kept in a file, in the form of age-keygen.
+// Text returns the key in age-keygen's file format.
 func (k Key) Text(mesh string, at time.Time) string {
 	return fmt.Sprintf("# recovery key of mesh %s, made %s\n# public key: %s\n%s\n", mesh, at.UTC().Format(time.RFC3339), k.Recipient(), k.identity)
 }
 
-// CheckRecipient says whether a text is the public half of a key.
+// CheckRecipient returns an error unless text is a public recovery key.
 func CheckRecipient(text string) error {
 	if _, err := age.ParseX25519Recipient(text); err != nil {
-		return errors.New("not the public half of a recovery key, which begins with age1")
+		return errors.New("invalid public recovery key: expected a key that starts with age1")
 	}
 	return nil
 }
 
-// ReadKeyFile is [ReadKey] of a file; "-" is standard input.
+// ReadKeyFile calls [ReadKey] on the named file, or on stdin if name is "-".
 func ReadKeyFile(name string, stdin io.Reader) (Key, error) {
 	if name == "-" {
 		return ReadKey(stdin)
@@ -57,8 +57,7 @@ func ReadKeyFile(name string, stdin io.Reader) (Key, error) {
 	return key, nil
 }
 
-// ReadKey reads a key as [Key.Text] writes it. What surrounds the key, as in a mail or a note, does
-// no harm.
+// ReadKey reads a key written by [Key.Text]. It ignores surrounding text, such as the rest of an email.
 func ReadKey(r io.Reader) (Key, error) {
 	lines := bufio.NewScanner(io.LimitReader(r, 1<<20))
 	for lines.Scan() {
@@ -68,7 +67,7 @@ func ReadKey(r io.Reader) (Key, error) {
 			}
 			identity, err := age.ParseX25519Identity(strings.ToUpper(word))
 			if err != nil {
-				return Key{}, errors.New("the recovery key is not whole: a character is missing or another")
+				return Key{}, errors.New("invalid recovery key: a character is missing or wrong")
 			}
 			return Key{identity}, nil
 		}
@@ -76,5 +75,5 @@ func ReadKey(r io.Reader) (Key, error) {
 	if err := lines.Err(); err != nil {
 		return Key{}, fmt.Errorf("read recovery key: %w", err)
 	}
-	return Key{}, errors.New("there is no recovery key in it: one begins with AGE-SECRET-KEY-1")
+	return Key{}, errors.New("no recovery key found: expected a key that starts with AGE-SECRET-KEY-1")
 }

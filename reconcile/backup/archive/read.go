@@ -12,75 +12,74 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// What can be wrong with a file.
+// Errors that describe an unusable backup file.
 var (
-	ErrNoBackup = errors.New("this is no backup of a mesh")
-	ErrKey      = errors.New("this key does not open it: it was written for another recovery key")
-	ErrCut      = errors.New("it was cut off: its end is missing")
-	ErrDamaged  = errors.New("it is damaged")
+	ErrNoBackup = errors.New("not a Mesh backup")
+	ErrKey      = errors.New("backup was encrypted for another recovery key")
+	ErrCut      = errors.New("backup is truncated")
+	ErrDamaged  = errors.New("backup is damaged")
 )
 
-// maxDocument bounds what [Reader.JSON] reads, in bytes.
+// maxDocument is the maximum number of bytes that [Reader.JSON] reads.
 const maxDocument = 64 << 20
 
-// Reader reads a file, entry after entry. Reading it gives the content of the entry that
-// [Reader.Next] found last.
+// Reader reads a backup sequentially. [Reader.Next] advances to an entry, and Read returns its content.
 type Reader struct {
-	file    source
-	plain   noting
-	packed  *zstd.Decoder
-	entries *tar.Reader
-	found   *tar.Header // by [Reader.Joined], and belongs to the next
+	file         encryptedFile
+	plain        errorRecorder
+	decompressor *zstd.Decoder
+	entries      *tar.Reader
+	peeked       *tar.Header // read ahead by [Reader.Joined], for the next call to Next
 }
 
-// Open begins to read a file with a recovery key. Its errors, and those of reading, have one of
-// this package's in their chain where the file is to blame.
+// Open returns a Reader that decrypts file with key. If the file's content is at fault, errors from Open and
+// from the Reader wrap one of this package's errors.
 func Open(file io.Reader, key Key) (*Reader, error) {
-	r := &Reader{file: source{Reader: file}}
+	r := &Reader{file: encryptedFile{Reader: file}}
 	plain, err := age.Decrypt(&r.file, key.identity)
-	var other *age.NoIdentityMatchError
+	var wrongKey *age.NoIdentityMatchError
 	switch {
-	case errors.As(err, &other):
+	case errors.As(err, &wrongKey):
 		return nil, ErrKey
-	case err != nil && r.file.failed != nil:
-		return nil, r.file.failed
-	case err != nil && !r.file.isAge():
+	case err != nil && r.file.readErr != nil:
+		return nil, r.file.readErr
+	case err != nil && !r.file.hasAgeHeader():
 		return nil, ErrNoBackup
-	case err != nil && r.file.ended:
+	case err != nil && r.file.atEOF:
 		return nil, ErrCut
 	case err != nil:
-		return nil, fmt.Errorf("%w at its beginning: %w", ErrDamaged, err)
+		return nil, fmt.Errorf("%w in its header: %w", ErrDamaged, err)
 	}
 	r.plain.Reader = plain
-	if r.packed, err = zstd.NewReader(&r.plain, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(256<<20)); err != nil {
-		return nil, r.explain(err)
+	if r.decompressor, err = zstd.NewReader(&r.plain, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(256<<20)); err != nil {
+		return nil, r.classifyError(err)
 	}
-	r.entries = tar.NewReader(r.packed)
+	r.entries = tar.NewReader(r.decompressor)
 	return r, nil
 }
 
-// Close gives back what the reader holds; the file stays open.
-func (r *Reader) Close() { r.packed.Close() }
+// Close releases the Reader's resources. It does not close the underlying file.
+func (r *Reader) Close() { r.decompressor.Close() }
 
-// Next finds the next entry, and gives its name and size. At the end, when everything was
-// authenticated, it gives io.EOF.
+// Next advances to the next entry and returns its name and size. It returns io.EOF only after the whole file
+// has been authenticated.
 func (r *Reader) Next() (name string, size int64, err error) {
-	if header := r.found; header != nil {
-		r.found = nil
+	if header := r.peeked; header != nil {
+		r.peeked = nil
 		return header.Name, header.Size, nil
 	}
 	header, err := r.entries.Next()
-	if errors.Is(err, io.EOF) && r.plain.failed == nil {
-		if _, err := io.Copy(io.Discard, r.packed); err != nil {
-			return "", 0, r.explain(err)
+	if errors.Is(err, io.EOF) && r.plain.readErr == nil {
+		if _, err := io.Copy(io.Discard, r.decompressor); err != nil {
+			return "", 0, r.classifyError(err)
 		}
 		if _, err := io.Copy(io.Discard, &r.plain); err != nil {
-			return "", 0, r.explain(err)
+			return "", 0, r.classifyError(err)
 		}
 		return "", 0, io.EOF
 	}
 	if err != nil {
-		return "", 0, r.explain(err)
+		return "", 0, r.classifyError(err)
 	}
 	return header.Name, header.Size, nil
 }
@@ -88,22 +87,23 @@ func (r *Reader) Next() (name string, size int64, err error) {
 func (r *Reader) Read(p []byte) (int, error) {
 	n, err := r.entries.Read(p)
 	if err != nil && !errors.Is(err, io.EOF) {
-		err = r.explain(err)
+		err = r.classifyError(err)
 	}
 	return n, err
 }
 
-// Joined reads the entry, and those of the same name that follow it; see [Writer.Parts].
-func (r *Reader) Joined(name string) io.Reader { return &joined{r, name} }
+// Joined returns a reader that concatenates the current entry and the following entries with the same name.
+// See [Writer.Parts].
+func (r *Reader) Joined(name string) io.Reader { return &joinedReader{r, name} }
 
-type joined struct {
+type joinedReader struct {
 	*Reader
 	name string
 }
 
-func (j *joined) Read(p []byte) (int, error) {
+func (j *joinedReader) Read(p []byte) (int, error) {
 	for {
-		if j.found != nil {
+		if j.peeked != nil {
 			return 0, io.EOF
 		}
 		n, err := j.Reader.Read(p)
@@ -115,12 +115,12 @@ func (j *joined) Read(p []byte) (int, error) {
 			return 0, err
 		}
 		if name != j.name {
-			j.found = &tar.Header{Name: name, Size: size}
+			j.peeked = &tar.Header{Name: name, Size: size}
 		}
 	}
 }
 
-// JSON reads the entry as a document.
+// JSON decodes the current entry as JSON.
 func (r *Reader) JSON(into any) error {
 	text, err := io.ReadAll(io.LimitReader(r, maxDocument))
 	if err != nil {
@@ -129,60 +129,60 @@ func (r *Reader) JSON(into any) error {
 	return json.Unmarshal(text, into)
 }
 
-// explain says what is wrong with the file that gave an error. What was decompressed is believed:
-// every byte of it had been authenticated.
-func (r *Reader) explain(err error) error {
-	if r.file.failed != nil {
-		return r.file.failed
+// classifyError maps a read error to one of this package's errors. Decrypted data is authenticated, so a zstd
+// or tar error means that the file is not a backup, rather than damaged.
+func (r *Reader) classifyError(err error) error {
+	if r.file.readErr != nil {
+		return r.file.readErr
 	}
-	if r.plain.failed == nil {
+	if r.plain.readErr == nil {
 		return fmt.Errorf("%w: %w", ErrNoBackup, err)
 	}
-	if errors.Is(r.plain.failed, io.ErrUnexpectedEOF) || r.file.ended && !r.file.whole() {
+	if errors.Is(r.plain.readErr, io.ErrUnexpectedEOF) || r.file.atEOF && !r.file.endsOnChunkBoundary() {
 		return ErrCut
 	}
 	return fmt.Errorf("%w, somewhere before byte %d", ErrDamaged, r.file.n)
 }
 
-// noting remembers why reading ended, whatever those behind it make of that.
-type noting struct {
+// errorRecorder records a reader's last error, which the layers above may wrap or hide.
+type errorRecorder struct {
 	io.Reader
-	failed error
+	readErr error
 }
 
-func (n *noting) Read(p []byte) (int, error) {
+func (n *errorRecorder) Read(p []byte) (int, error) {
 	count, err := n.Reader.Read(p)
 	if err != nil && !errors.Is(err, io.EOF) {
-		n.failed = err
+		n.readErr = err
 	}
 	return count, err
 }
 
-// source is the file as it is read.
-type source struct {
+// encryptedFile wraps the raw file, and tracks its header and length for classifying errors.
+type encryptedFile struct {
 	io.Reader
-	n      int64
-	ended  bool
-	failed error // of reading, not of what was read
-	head   []byte
+	n       int64
+	atEOF   bool
+	readErr error // an I/O error, as opposed to invalid content
+	head    []byte
 }
 
-func (s *source) Read(p []byte) (int, error) {
+func (s *encryptedFile) Read(p []byte) (int, error) {
 	n, err := s.Reader.Read(p)
 	s.n += int64(n)
 	if room := maxHead - len(s.head); room > 0 {
 		s.head = append(s.head, p[:min(n, room)]...)
 	}
 	if errors.Is(err, io.EOF) {
-		s.ended = true
+		s.atEOF = true
 	} else if err != nil {
-		s.failed = err
+		s.readErr = err
 	}
 	return n, err
 }
 
-// Sizes in an age file: what its beginning is looked for in, the nonce after it, and what is added
-// to each piece.
+// Sizes in an age file: the prefix searched for the header, the nonce after the header, and the overhead of
+// each chunk.
 const (
 	maxHead  = 4 << 10
 	nonce    = 16
@@ -191,16 +191,16 @@ const (
 
 const ageMagic = "age-encryption.org/v1\n"
 
-func (s *source) isAge() bool {
-	return bytes.HasPrefix(s.head, []byte(ageMagic)) || s.ended && len(s.head) > 0 && bytes.HasPrefix([]byte(ageMagic), s.head)
+func (s *encryptedFile) hasAgeHeader() bool {
+	return bytes.HasPrefix(s.head, []byte(ageMagic)) || s.atEOF && len(s.head) > 0 && bytes.HasPrefix([]byte(ageMagic), s.head)
 }
 
-// whole says whether a file that was read to its end consists of whole pieces.
-func (s *source) whole() bool {
+// endsOnChunkBoundary reports whether the fully read file consists of complete chunks.
+func (s *encryptedFile) endsOnChunkBoundary() bool {
 	mac := bytes.Index(s.head, []byte("\n--- "))
 	if mac < 0 {
 		return false
 	}
 	line := bytes.IndexByte(s.head[mac+1:], '\n')
-	return line >= 0 && (s.n-int64(mac+1+line+1)-nonce)%(piece+overhead) == 0
+	return line >= 0 && (s.n-int64(mac+1+line+1)-nonce)%(chunkSize+overhead) == 0
 }

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Format is the newest form of the file that this program writes and reads.
+// Format is the file format version that this package writes, and the newest that it reads.
 const Format = 1
 
 // Names of the entries. The summary comes first.
@@ -15,25 +15,26 @@ const (
 	SummaryName      = "backup.json"
 	InstallationName = "installation.json"
 	TablesName       = "database/tables.json"
-	RowsName         = "database/rows/"    // and schema.table
-	PieceName        = "registry/pieces/"  // and a number: one thing of a module, described
-	ContentName      = "registry/content/" // and the same number: its bytes
+	RowsName         = "database/rows/"    // followed by schema.table
+	PieceName        = "registry/pieces/"  // followed by a number; describes one registry object
+	ContentName      = "registry/content/" // followed by the same number; that object's content
 )
 
-// Summary is what a backup says of itself.
+// Summary is a backup's metadata.
 type Summary struct {
 	Format  int       `json:"format"`
-	ID      string    `json:"id"` // of this backup
+	ID      string    `json:"id"` // unique ID of the backup
 	Mesh    string    `json:"mesh"`
-	Version string    `json:"version"` // of the controller that wrote it
+	Version string    `json:"version"` // version of the controller that wrote the backup
 	Made    time.Time `json:"made"`
-	Node    string    `json:"node"`    // the first machine, which the control plane runs on
-	Address string    `json:"address"` // its
-	Epoch   int64     `json:"epoch"`   // of declarations
+	Node    string    `json:"node"`    // the first node, which runs the control plane
+	Address string    `json:"address"` // that node's address
+	Epoch   int64     `json:"epoch"`   // declaration epoch at the time of the backup
 	Nodes   []string  `json:"nodes"`
-	// Migrations of each schema of the database.
+	// Migrations lists the applied migrations by database schema.
 	Migrations map[string][]string `json:"migrations"`
-	// Held are the modules whose artifacts are in the file, Rebuilt those that are built again.
+	// Held lists the modules whose artifacts are in the backup. Rebuilt lists those that must be rebuilt
+	// after a restore.
 	Held    []Module `json:"held"`
 	Rebuilt []Module `json:"rebuilt"`
 	// Included are the modules that need no rebuild, because their newest release is in Releases.
@@ -47,14 +48,14 @@ type Summary struct {
 // Release is one built version of a module.
 type Release struct {
 	Module  string `json:"module"`
-	Digest  string `json:"digest"`            // of its manifest
-	Current bool   `json:"current,omitempty"` // it is the module's newest
+	Digest  string `json:"digest"`            // manifest digest
+	Current bool   `json:"current,omitempty"` // the module's newest release
 }
 
-// Module is a module as the mesh held it.
+// Module identifies a module's version at the time of the backup.
 type Module struct {
 	Module     string `json:"module"`
-	Digest     string `json:"digest"` // of its manifest
+	Digest     string `json:"digest"` // manifest digest
 	Repository string `json:"repository"`
 }
 
@@ -72,12 +73,13 @@ func (r *Reader) ReadSummary() (Summary, error) {
 		return summary, err
 	}
 	if summary.Format > Format {
-		return summary, fmt.Errorf("it is written in form %d, and this program knows %d: take the release %s or a newer one", summary.Format, Format, summary.Version)
+		return summary, fmt.Errorf("backup has format %d, but this program supports up to %d: use release %s or newer",
+			summary.Format, Format, summary.Version)
 	}
 	return summary, nil
 }
 
-// Verify reads a whole file, and gives what it says of itself once every byte was authenticated.
+// Verify reads and authenticates the whole file, and returns its summary.
 func Verify(file io.Reader, key Key) (Summary, error) {
 	r, err := Open(file, key)
 	if err != nil {

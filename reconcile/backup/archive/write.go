@@ -12,42 +12,42 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// piece is how much age encrypts at a time, in bytes.
-const piece = 64 << 10
+// chunkSize is the number of bytes that age encrypts at a time.
+const chunkSize = 64 << 10
 
-// Writer writes a file, entry after entry.
+// Writer writes a backup sequentially.
 type Writer struct {
-	file      *counter
-	encrypted io.WriteCloser
-	plain     counter
-	packed    *zstd.Encoder
-	entries   *tar.Writer
-	at        time.Time
+	file       *countingWriter
+	encrypted  io.WriteCloser
+	plain      countingWriter
+	compressor *zstd.Encoder
+	entries    *tar.Writer
+	modTime    time.Time
 }
 
-// Create begins a file that whoever has the private half of recipient ("age1…") can open.
+// Create returns a Writer that encrypts to the public key recipient ("age1…").
 func Create(w io.Writer, recipient string, at time.Time) (*Writer, error) {
 	to, err := age.ParseX25519Recipient(recipient)
 	if err != nil {
 		return nil, fmt.Errorf("recovery key %q: %w", recipient, err)
 	}
-	file := &counter{Writer: w}
+	file := &countingWriter{Writer: w}
 	encrypted, err := age.Encrypt(file, to)
 	if err != nil {
 		return nil, err
 	}
-	a := &Writer{file: file, encrypted: encrypted, plain: counter{Writer: encrypted}, at: at}
-	// What is large was compressed before it came here.
-	if a.packed, err = zstd.NewWriter(&a.plain, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1)); err != nil {
+	a := &Writer{file: file, encrypted: encrypted, plain: countingWriter{Writer: encrypted}, modTime: at}
+	// Use the fastest level, because the large entries are already compressed.
+	if a.compressor, err = zstd.NewWriter(&a.plain, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1)); err != nil {
 		return nil, err
 	}
-	a.entries = tar.NewWriter(a.packed)
+	a.entries = tar.NewWriter(a.compressor)
 	return a, nil
 }
 
 // Add writes an entry of size bytes.
 func (a *Writer) Add(name string, size int64, content io.Reader) error {
-	err := a.entries.WriteHeader(&tar.Header{Name: name, Size: size, Mode: 0o600, ModTime: a.at, Format: tar.FormatPAX})
+	err := a.entries.WriteHeader(&tar.Header{Name: name, Size: size, Mode: 0o600, ModTime: a.modTime, Format: tar.FormatPAX})
 	if err == nil {
 		_, err = io.Copy(a.entries, content)
 	}
@@ -60,7 +60,7 @@ func (a *Writer) Add(name string, size int64, content io.Reader) error {
 	return nil
 }
 
-// AddJSON writes a document as an entry.
+// AddJSON writes an entry that contains document as JSON.
 func (a *Writer) AddJSON(name string, document any) error {
 	text, err := json.Marshal(document)
 	if err != nil {
@@ -69,22 +69,22 @@ func (a *Writer) AddJSON(name string, document any) error {
 	return a.Add(name, int64(len(text)), bytes.NewReader(text))
 }
 
-// part is the size of an entry of a [Parts], in bytes.
-const part = 1 << 20
+// partSize is the number of bytes that [Parts] buffers before it writes an entry.
+const partSize = 1 << 20
 
-// Parts writes content whose size is not known before, as entries of one name, one after the other.
+// Parts writes content of unknown size as consecutive entries with the same name.
 type Parts struct {
 	to     *Writer
 	name   string
 	buffer bytes.Buffer
 }
 
-// Parts begins such content. It has to be closed.
+// Parts returns a writer for content of unknown size. The caller must close it.
 func (a *Writer) Parts(name string) *Parts { return &Parts{to: a, name: name} }
 
 func (p *Parts) Write(text []byte) (int, error) {
 	p.buffer.Write(text)
-	if p.buffer.Len() < part {
+	if p.buffer.Len() < partSize {
 		return len(text), nil
 	}
 	return len(text), p.flush()
@@ -95,7 +95,7 @@ func (p *Parts) flush() error {
 	return p.to.Add(p.name, int64(p.buffer.Len()), &p.buffer)
 }
 
-// Close writes what is left.
+// Close flushes the buffered content.
 func (p *Parts) Close() error {
 	if p.buffer.Len() == 0 {
 		return nil
@@ -103,32 +103,32 @@ func (p *Parts) Close() error {
 	return p.flush()
 }
 
-// Close ends the file. One that was not closed is noticed as cut off.
+// Close finishes the backup. Without it, readers report the file as truncated.
 func (a *Writer) Close() error {
 	if err := a.entries.Close(); err != nil {
-		return fmt.Errorf("end the backup: %w", err)
+		return fmt.Errorf("finish backup: %w", err)
 	}
-	if err := a.packed.Close(); err != nil {
-		return fmt.Errorf("end the backup: %w", err)
+	if err := a.compressor.Close(); err != nil {
+		return fmt.Errorf("finish backup: %w", err)
 	}
-	if err := a.fill(); err != nil {
-		return fmt.Errorf("end the backup: %w", err)
+	if err := a.padToChunk(); err != nil {
+		return fmt.Errorf("finish backup: %w", err)
 	}
 	if err := a.encrypted.Close(); err != nil {
-		return fmt.Errorf("end the backup: %w", err)
+		return fmt.Errorf("finish backup: %w", err)
 	}
 	return nil
 }
 
-// Size is how many bytes were written so far.
+// Size returns the number of bytes written so far.
 func (a *Writer) Size() int64 { return a.file.n }
 
-// fill adds a frame that decompressors pass over (RFC 8878, 3.1.2), up to a whole piece.
-func (a *Writer) fill() error {
+// padToChunk pads the plaintext to a chunk boundary with a zstd skippable frame (RFC 8878, 3.1.2).
+func (a *Writer) padToChunk() error {
 	const head = 8
-	left := piece - a.plain.n%piece
+	left := chunkSize - a.plain.n%chunkSize
 	if left < head {
-		left += piece
+		left += chunkSize
 	}
 	size := uint32(left - head)
 	frame := make([]byte, left)
@@ -137,12 +137,12 @@ func (a *Writer) fill() error {
 	return err
 }
 
-type counter struct {
+type countingWriter struct {
 	io.Writer
 	n int64
 }
 
-func (c *counter) Write(p []byte) (int, error) {
+func (c *countingWriter) Write(p []byte) (int, error) {
 	n, err := c.Writer.Write(p)
 	c.n += int64(n)
 	return n, err
