@@ -1,24 +1,22 @@
-// Package lab makes several machines of one: each with a network, a file system, processes and a
-// container engine of its own, on one bridge with the others.
+// Package lab simulates several machines on one Linux host. Each has its own network, file system,
+// processes and container engine, and all are connected by a bridge.
 //
-// A machine is a set of namespaces, held by its first process (machine.sh). Whatever is begun in it
-// ends with that process, so a machine that is killed is killed whole, as by its power switch. What
-// it wrote stays beneath the lab's directory and is there when it is started again.
+// A machine is a set of namespaces owned by its init process (machine.sh). Killing init kills every
+// process on the machine, like a power cut. Its files are stored in the lab's directory and survive
+// a restart.
 //
-//	/etc /usr /root /var/lib …   read from the machine beneath, written to its own layer
-//	/srv /tmp /var/tmp           its own
-//	/run                         its own, and empty after a start
-//	/var/lib/mesh, /etc/mesh     nothing of the machine beneath
-//	/usr/src/mesh                the checkout the lab was raised from, to be read
-//	anything else                the machine beneath
+//	/etc /usr /root /var/lib …   writable overlay on the real machine's directories
+//	/srv /tmp /var/tmp           private
+//	/run                         private, emptied on boot
+//	/var/lib/mesh, /etc/mesh     private; the real machine's content is hidden
+//	/usr/src/mesh                the Mesh checkout, read-only
+//	anything else                shared with the real machine
 //
-// A start also starts what a machine would start at its boot: the engine, and every host that was
-// installed or has joined.
+// Booting a machine starts its container engine and every Mesh host that is installed on it.
 //
-// Nothing but the directory says what a lab has. Machines are found by their first process, the
-// bridge by the lab's number; so a lab whose maker was killed anywhere is raised or taken away like
-// any other. An owned lab ends with the process that raised it, and the next Up removes its rest.
+// A lab's only state is its directory. Machines are found by their init process and the bridge by the
+// lab's number, so Up and Down also work after an earlier call was killed. An owned lab stops when the
+// process that created it exits, and the next Up removes its files and network.
 //
-// Beside the machines stands one called git, without an engine, which serves and takes whatever is
-// pushed to http://git/NAME.git.
+// An extra machine named git has no engine. It serves and accepts pushes at http://git/NAME.git.
 package lab

@@ -11,24 +11,24 @@ import (
 	"syscall"
 )
 
-// Down ends a lab and removes everything of it. One that is not there is fine.
+// Down stops the lab and removes its network and files. A missing lab is not an error.
 func (l *Lab) Down(ctx context.Context) error {
 	if !exists(l.dir) {
 		return nil
 	}
-	free, err := l.hold()
+	unlock, err := l.acquireLock()
 	if err != nil {
 		return err
 	}
-	defer free()
-	return l.remove(ctx)
+	defer unlock()
+	return l.removeLocked(ctx)
 }
 
-// remove is Down, for whoever holds the lab. The directory goes last, since it alone says what else
-// there is: a lab of which something could not be removed is taken down again.
-func (l *Lab) remove(ctx context.Context) (err error) {
-	if l.owns != nil {
-		defer l.owns.Close()
+// removeLocked implements Down; the caller holds the lab's lock. It removes the directory last, because a
+// retry after a failure needs the state in it.
+func (l *Lab) removeLocked(ctx context.Context) (err error) {
+	if l.ownerLock != nil {
+		defer l.ownerLock.Close()
 	}
 	var problems []error
 	for _, m := range l.Machines() {
@@ -37,19 +37,19 @@ func (l *Lab) remove(ctx context.Context) (err error) {
 	if l.net, err = readNetwork(l.dir); err == nil {
 		err = l.net.remove(ctx)
 	} else if errors.Is(err, os.ErrNotExist) {
-		err = nil // it was ended before it had one
+		err = nil // the network was never created
 	}
 	if err := errors.Join(append(problems, err)...); err != nil {
-		return fmt.Errorf("end lab %s: %w", l.Name, err)
+		return fmt.Errorf("remove lab %s: %w", l.Name, err)
 	}
-	removeGroups(l.dir)
+	removeCgroups(l.dir)
 	err = os.RemoveAll(l.dir)
-	_ = os.Remove(Root) // the last lab takes it along
+	_ = os.Remove(Root) // succeeds only for the last lab
 	return err
 }
 
-// own marks a lab as this process's. The kernel lets go of the mark when the process is gone.
-func own(dir string) (*os.File, error) {
+// lockOwnership marks a lab as owned by this process. The kernel releases the lock when the process exits.
+func lockOwnership(dir string) (*os.File, error) {
 	file, err := os.OpenFile(filepath.Join(dir, "owner"), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
 		return nil, err
@@ -61,30 +61,30 @@ func own(dir string) (*os.File, error) {
 	return file, nil
 }
 
-// sweep removes labs whose owner is gone.
-func sweep(ctx context.Context) error {
+// removeOrphanedLabs removes the labs whose owning process has exited.
+func removeOrphanedLabs(ctx context.Context) error {
 	var problems []error
-	for _, name := range labs() {
+	for _, name := range listLabs() {
 		l, err := Named(name)
 		if err != nil || !exists(filepath.Join(l.dir, "owner")) {
 			continue
 		}
-		free, err := l.hold()
+		unlock, err := l.acquireLock()
 		if err != nil {
-			continue // it is being raised, or ended
+			continue // another process is starting or removing it
 		}
-		if l.owns, err = own(l.dir); err == nil { // its owner does not live
-			problems = append(problems, l.remove(ctx))
+		if l.ownerLock, err = lockOwnership(l.dir); err == nil { // the owner has exited
+			problems = append(problems, l.removeLocked(ctx))
 		}
-		free()
+		unlock()
 	}
 	return errors.Join(problems...)
 }
 
-// removeGroups removes the control groups of containers that were killed with their machines.
-func removeGroups(dir string) {
-	roots, _ := filepath.Glob("/sys/fs/cgroup/*" + groups(dir))
-	for _, root := range append(roots, "/sys/fs/cgroup"+groups(dir)) {
+// removeCgroups removes the cgroups of containers that were killed with their machines.
+func removeCgroups(dir string) {
+	roots, _ := filepath.Glob("/sys/fs/cgroup/*" + cgroupPath(dir))
+	for _, root := range append(roots, "/sys/fs/cgroup"+cgroupPath(dir)) {
 		var all []string
 		_ = filepath.WalkDir(root, func(path string, entry os.DirEntry, err error) error {
 			if err == nil && entry.IsDir() {
@@ -95,11 +95,11 @@ func removeGroups(dir string) {
 		for _, group := range slices.Backward(all) {
 			_ = os.Remove(group)
 		}
-		// The directories above it go with the last lab.
+		// The parent cgroups are empty, and so removable, only after the last lab.
 		for at := filepath.Dir(root); strings.Contains(at, "/mesh-lab"); at = filepath.Dir(at) {
 			_ = os.Remove(at)
 		}
 	}
 }
 
-func groups(dir string) string { return "/mesh-lab" + dir }
+func cgroupPath(dir string) string { return "/mesh-lab" + dir }

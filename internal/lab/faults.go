@@ -15,69 +15,69 @@ import (
 	"time"
 )
 
-// Cut takes the machine off the network, as by pulling its cable.
-func (m *Machine) Cut(ctx context.Context) error { return m.cable(ctx, "down") }
+// Cut disconnects the machine from the network.
+func (m *Machine) Cut(ctx context.Context) error { return m.setLinkState(ctx, "down") }
 
-// Heal puts it back.
-func (m *Machine) Heal(ctx context.Context) error { return m.cable(ctx, "up") }
+// Heal reconnects the machine to the network.
+func (m *Machine) Heal(ctx context.Context) error { return m.setLinkState(ctx, "up") }
 
-func (m *Machine) cable(ctx context.Context, state string) error {
-	if m.process() == 0 {
-		return m.isOff()
+func (m *Machine) setLinkState(ctx context.Context, state string) error {
+	if m.initPID() == 0 {
+		return m.notRunningError()
 	}
-	home, _ := m.lab.net.find()
-	return m.lab.net.do(ctx, home, "ip", "link", "set", m.link(), state)
+	netns, _ := m.lab.net.findNamespace()
+	return m.lab.net.runInNamespace(ctx, netns, "ip", "link", "set", m.vethName(), state)
 }
 
-// CutOutside keeps every machine from everything but the lab and this machine.
+// CutOutside blocks the lab's traffic to everything except the lab and the real machine.
 func (l *Lab) CutOutside(ctx context.Context) error {
-	home, _ := l.net.find()
-	if l.net.holds(ctx, home, "iptables", l.net.outside().with("-C")...) {
+	netns, _ := l.net.findNamespace()
+	if l.net.commandSucceeds(ctx, netns, "iptables", l.net.blockOutsideRule().iptablesArgs("-C")...) {
 		return nil
 	}
-	return l.net.do(ctx, home, "iptables", l.net.outside().with("-I")...)
+	return l.net.runInNamespace(ctx, netns, "iptables", l.net.blockOutsideRule().iptablesArgs("-I")...)
 }
 
-// HealOutside lets them out again.
+// HealOutside restores the lab's access to outside networks.
 func (l *Lab) HealOutside(ctx context.Context) error {
-	home, _ := l.net.find()
-	if !l.net.holds(ctx, home, "iptables", l.net.outside().with("-C")...) {
+	netns, _ := l.net.findNamespace()
+	if !l.net.commandSucceeds(ctx, netns, "iptables", l.net.blockOutsideRule().iptablesArgs("-C")...) {
 		return nil
 	}
-	return l.net.do(ctx, home, "iptables", l.net.outside().with("-D")...)
+	return l.net.runInNamespace(ctx, netns, "iptables", l.net.blockOutsideRule().iptablesArgs("-D")...)
 }
 
-// Broker is the program of RabbitMQ.
+// Broker is RabbitMQ's process name.
 const Broker = "beam.smp"
 
-// Signal sends a signal, by its name, to every process of a program, in containers or not; "" is
-// every process of the machine but its first.
+// Signal sends the named signal to all processes of a program, including those in containers. An empty
+// program selects every process except init.
 func (m *Machine) Signal(ctx context.Context, signal, program string) error {
 	targets := []string{"-1"}
 	if program != "" {
 		var err error
-		if targets, err = m.processes(program); err != nil {
+		if targets, err = m.programPIDs(program); err != nil {
 			return err
 		}
 	}
-	// The shell's own kill: Debian's program takes -1 for a signal.
+	// Use the shell builtin, because Debian's /bin/kill parses -1 as a signal.
 	out, err := m.Command(ctx, "sh", append([]string{"-c", `kill "-$0" "$@"`, signal}, targets...)...).CombinedOutput()
 	if err != nil && !bytes.Contains(out, []byte("No such process")) {
 		return fmt.Errorf("send %s to %s on %s: %w: %s", signal, strings.Join(targets, " "), m.Name, err, bytes.TrimSpace(out))
 	}
 	if signal == "CONT" {
-		m.wakeEntrances()
+		m.resumeNsenterProcesses()
 	}
 	return nil
 }
 
-// wakeEntrances has every nsenter go on that has entered the machine: it stops itself with the program that it
-// has begun there, and is outside, where no signal to the machine reaches it.
-func (m *Machine) wakeEntrances() {
+// resumeNsenterProcesses sends SIGCONT to each nsenter that targets this machine. nsenter stops itself when
+// its child stops, and runs outside the machine, so it misses a SIGCONT sent inside.
+func (m *Machine) resumeNsenterProcesses() {
 	names, _ := filepath.Glob("/proc/[0-9]*/cmdline")
 	for _, name := range names {
 		line, _ := os.ReadFile(name)
-		if !strings.HasPrefix(string(line), fmt.Sprintf("nsenter\x00--target=%d\x00", m.process())) {
+		if !strings.HasPrefix(string(line), fmt.Sprintf("nsenter\x00--target=%d\x00", m.initPID())) {
 			continue
 		}
 		if pid, err := strconv.Atoi(filepath.Base(filepath.Dir(name))); err == nil {
@@ -86,39 +86,39 @@ func (m *Machine) wakeEntrances() {
 	}
 }
 
-// processes are the ids, as the machine counts, of those that run a program.
-func (m *Machine) processes(program string) ([]string, error) {
+// programPIDs returns the PIDs of a program's processes, in the machine's PID namespace.
+func (m *Machine) programPIDs(program string) ([]string, error) {
 	names, _ := filepath.Glob(m.Path("/proc/[0-9]*/cmdline"))
 	var found, others []string
 	for _, name := range names {
 		line, err := os.ReadFile(name)
-		if err != nil || len(line) == 0 { // of the kernel, or gone
+		if err != nil || len(line) == 0 { // kernel thread or exited process
 			continue
 		}
 		first, _, _ := strings.Cut(string(line), "\x00")
 		comm, _ := os.ReadFile(filepath.Join(filepath.Dir(name), "comm"))
-		called := []string{path.Base(first), strings.TrimSpace(string(comm))}
-		if slices.Contains(called, program) {
+		processNames := []string{path.Base(first), strings.TrimSpace(string(comm))}
+		if slices.Contains(processNames, program) {
 			found = append(found, filepath.Base(filepath.Dir(name)))
-		} else if !slices.Contains(others, called[1]) {
-			others = append(others, called[1])
+		} else if !slices.Contains(others, processNames[1]) {
+			others = append(others, processNames[1])
 		}
 	}
 	if len(found) == 0 {
 		slices.Sort(others)
-		return nil, fmt.Errorf("%s does not run on %s; what does: %s", program, m.Name, strings.Join(others, " "))
+		return nil, fmt.Errorf("%s is not running on %s; running programs: %s", program, m.Name, strings.Join(others, " "))
 	}
 	return found, nil
 }
 
-// clockFile holds how far a machine's clock is off.
+// clockFile contains a machine's clock offset.
 const clockFile = "/etc/clock-offset"
 
-// SetClock has the machine's clock be off by so much, for the programs the lab has compiled: hosts
-// and whatever runs outside containers. 0 puts it right.
+// SetClock skews the machine's clock by offset; 0 resets it. It affects only the programs that the lab
+// compiled, such as the host, and not containers.
 func (m *Machine) SetClock(offset time.Duration) error {
-	if m.process() == 0 {
-		return m.isOff()
+	if m.initPID() == 0 {
+		return m.notRunningError()
 	}
 	if offset != 0 {
 		return os.WriteFile(m.Path(clockFile), []byte(offset.String()+"\n"), 0o644)
@@ -129,22 +129,22 @@ func (m *Machine) SetClock(offset time.Duration) error {
 	return nil
 }
 
-// Status is how a machine is.
+// Status describes a machine's state and injected faults.
 type Status struct {
 	Running bool
 	Cut     bool
-	Frozen  []string // programs
-	Clock   string   // how far it is off, "" is not at all
+	Frozen  []string // programs stopped by SIGSTOP
+	Clock   string   // clock offset; "" if none
 }
 
-// Status looks at the machine.
+// Status returns the machine's current status.
 func (m *Machine) Status(ctx context.Context) Status {
-	s := Status{Running: m.process() != 0}
+	s := Status{Running: m.initPID() != 0}
 	if !s.Running {
 		return s
 	}
-	home, _ := m.lab.net.find()
-	s.Cut = !m.lab.net.holds(ctx, home, "sh", "-c", "ip link show up dev "+m.link()+" | grep -q .")
+	netns, _ := m.lab.net.findNamespace()
+	s.Cut = !m.lab.net.commandSucceeds(ctx, netns, "sh", "-c", "ip link show up dev "+m.vethName()+" | grep -q .")
 	offset, _ := os.ReadFile(m.Path(clockFile))
 	s.Clock = strings.TrimSpace(string(offset))
 	names, _ := filepath.Glob(m.Path("/proc/[0-9]*/stat"))

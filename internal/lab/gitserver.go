@@ -16,8 +16,8 @@ import (
 
 var repository = regexp.MustCompile(`^/([a-z0-9][a-z0-9._-]*\.git)/`)
 
-// ServeGit serves the bare repositories in dir at address, as host:port, until ctx ends. Whoever reaches it may
-// push; a repository begins with the first push to it.
+// ServeGit serves the bare repositories in dir at address (host:port) until ctx is done. Pushes need no
+// authentication, and the first push creates the repository.
 func ServeGit(ctx context.Context, dir, address string) error {
 	git, err := exec.LookPath("git")
 	if err != nil {
@@ -31,7 +31,7 @@ func ServeGit(ctx context.Context, dir, address string) error {
 	handler := func(w http.ResponseWriter, r *http.Request) {
 		name := repository.FindStringSubmatch(r.URL.Path)
 		if name != nil && r.URL.Query().Get("service") == "git-receive-pack" {
-			if err := begin(r.Context(), filepath.Join(dir, name[1])); err != nil {
+			if err := ensureBareRepository(r.Context(), filepath.Join(dir, name[1])); err != nil {
 				http.Error(w, err.Error(), http.StatusInternalServerError)
 				return
 			}
@@ -53,11 +53,12 @@ func ServeGit(ctx context.Context, dir, address string) error {
 	return nil
 }
 
-func begin(ctx context.Context, bare string) error {
+func ensureBareRepository(ctx context.Context, bare string) error {
 	if exists(bare) {
 		return nil
 	}
-	out, err := exec.CommandContext(ctx, "git", "init", "--quiet", "--bare", "--initial-branch=main", bare).CombinedOutput() //nolint:gosec // the name is spelled as a repository's
+	//nolint:gosec // the name matched the repository pattern
+	out, err := exec.CommandContext(ctx, "git", "init", "--quiet", "--bare", "--initial-branch=main", bare).CombinedOutput()
 	if err != nil {
 		return errors.New(strings.TrimSpace(string(out)))
 	}

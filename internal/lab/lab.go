@@ -17,39 +17,39 @@ import (
 // Root holds a directory for every lab.
 const Root = "/var/tmp/mesh-lab"
 
-// Lab is one lab, raised or not.
+// Lab is a group of simulated machines. It may or may not be running.
 type Lab struct {
 	Name string
-	Out  io.Writer // a line for each thing that takes its time
+	Out  io.Writer // receives progress messages
 
-	telling sync.Mutex // to Out, by machines that start beside each other
+	outMu sync.Mutex // guards Out, because machines start concurrently
 
-	dir  string
-	net  network
-	owns *os.File // held as long as this process lives; nil when the lab is nobody's
+	dir       string
+	net       network
+	ownerLock *os.File // held until this process exits; nil if the lab is not owned
 }
 
-// Config is what a lab is raised with.
+// Config configures [Up].
 type Config struct {
 	Name     string
-	Machines int    // at least so many
-	Programs string // directory of the mesh's programs; "" compiles those of the checkout
-	Checkout string // of the mesh; "" is the directory this process stands in
-	Owned    bool   // the lab ends with this process
+	Machines int    // minimum number of machines
+	Programs string // directory of Mesh binaries; "" compiles them from Checkout
+	Checkout string // Mesh checkout; "" means the working directory
+	Owned    bool   // stop the lab when this process exits
 	Out      io.Writer
 }
 
-var names = regexp.MustCompile(`^[a-z][a-z0-9-]{0,30}$`)
+var namePattern = regexp.MustCompile(`^[a-z][a-z0-9-]{0,30}$`)
 
-// Named gives a lab, raised or not, as to take it down.
+// Named returns a handle for the named lab, which need not exist.
 func Named(name string) (*Lab, error) {
-	if !names.MatchString(name) {
-		return nil, fmt.Errorf("a lab is not called %q; small letters, digits and - will do", name)
+	if !namePattern.MatchString(name) {
+		return nil, fmt.Errorf("invalid lab name %q: use lowercase letters, digits and -", name)
 	}
 	return &Lab{Name: name, Out: io.Discard, dir: filepath.Join(Root, name)}, nil
 }
 
-// Open finds a lab that was raised before.
+// Open returns an existing lab.
 func Open(name string) (*Lab, error) {
 	l, err := Named(name)
 	if err != nil {
@@ -57,15 +57,15 @@ func Open(name string) (*Lab, error) {
 	}
 	l.net, err = readNetwork(l.dir)
 	if errors.Is(err, os.ErrNotExist) {
-		return nil, fmt.Errorf("there is no lab %s; mesh-lab up raises one", name)
+		return nil, fmt.Errorf("there is no lab %s; create it with mesh-lab up", name)
 	}
 	return l, err
 }
 
-// Up raises a lab, or what is missing of one: machines that do not run are started.
+// Up creates a lab or completes an existing one, and starts all machines that are not running.
 func Up(ctx context.Context, c Config) (*Lab, error) {
 	if os.Getuid() != 0 {
-		return nil, errors.New("a lab takes root: its machines are namespaces")
+		return nil, errors.New("a lab requires root to create namespaces")
 	}
 	l, err := Named(c.Name)
 	if err != nil {
@@ -74,69 +74,69 @@ func Up(ctx context.Context, c Config) (*Lab, error) {
 	if c.Out != nil {
 		l.Out = c.Out
 	}
-	if err := sweep(ctx); err != nil {
+	if err := removeOrphanedLabs(ctx); err != nil {
 		return nil, err
 	}
-	free, err := l.hold()
+	unlock, err := l.acquireLock()
 	if err != nil {
 		return nil, err
 	}
-	defer free()
+	defer unlock()
 	if c.Owned {
-		if l.owns, err = own(l.dir); err != nil {
+		if l.ownerLock, err = lockOwnership(l.dir); err != nil {
 			return nil, err
 		}
 	}
-	if err := l.install(ctx, c); err != nil {
+	if err := l.installPrograms(ctx, c); err != nil {
 		return nil, err
 	}
-	if l.net, err = raiseNetwork(ctx, l.dir, l.Name); err != nil {
+	if l.net, err = ensureNetwork(ctx, l.dir, l.Name); err != nil {
 		return nil, err
 	}
-	return l, l.grow(ctx, c.Machines)
+	return l, l.ensureMachines(ctx, c.Machines)
 }
 
-// grow starts every machine there is, and makes those up to the number.
-func (l *Lab) grow(ctx context.Context, machines int) error {
+// ensureMachines starts all existing machines, and adds new ones up to the given count.
+func (l *Lab) ensureMachines(ctx context.Context, machines int) error {
 	wanted := l.Machines()
 	for i := 1; i <= machines; i++ {
-		if m := l.numbered(i); !slices.ContainsFunc(wanted, func(x *Machine) bool { return x.Name == m.Name }) {
+		if m := l.machineByNumber(i); !slices.ContainsFunc(wanted, func(x *Machine) bool { return x.Name == m.Name }) {
 			wanted = append(wanted, m)
 		}
 	}
 	if !slices.ContainsFunc(wanted, func(m *Machine) bool { return m.Name == gitName }) {
-		wanted = append(wanted, l.numbered(0))
+		wanted = append(wanted, l.machineByNumber(0))
 	}
-	return l.start(ctx, wanted)
+	return l.startMachines(ctx, wanted)
 }
 
-// tell writes a line to Out.
-func (l *Lab) tell(format string, args ...any) {
-	l.telling.Lock()
-	defer l.telling.Unlock()
+// logf writes a line to Out.
+func (l *Lab) logf(format string, args ...any) {
+	l.outMu.Lock()
+	defer l.outMu.Unlock()
 	fmt.Fprintf(l.Out, format+"\n", args...)
 }
 
-// hold keeps others from raising or ending the lab meanwhile.
-func (l *Lab) hold() (free func(), err error) {
-	// Accounts of servers pass through to what is theirs.
+// acquireLock prevents other processes from starting or removing the lab until unlock is called.
+func (l *Lab) acquireLock() (unlock func(), err error) {
+	// Mode 0711 lets servers that run as other users reach their directories.
 	for _, dir := range []string{Root, l.dir} {
 		if err := os.MkdirAll(dir, 0o711); err != nil {
 			return nil, err
 		}
 	}
-	held, err := lock.Exclusive(filepath.Join(l.dir, "lock"))
+	lockFile, err := lock.Exclusive(filepath.Join(l.dir, "lock"))
 	if errors.Is(err, lock.ErrHeld) {
-		return nil, fmt.Errorf("lab %s is being raised or ended by somebody else", l.Name)
+		return nil, fmt.Errorf("lab %s is being started or removed by another process", l.Name)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return func() { held.Close() }, nil
+	return func() { lockFile.Close() }, nil
 }
 
-// labs are the names of all labs on this machine.
-func labs() []string {
+// listLabs returns the names of all labs on this machine.
+func listLabs() []string {
 	var found []string
 	entries, _ := os.ReadDir(Root)
 	for _, entry := range entries {

@@ -18,21 +18,21 @@ import (
 // Machine is one machine of a lab, running or not.
 type Machine struct {
 	Name    string
-	Address string // at which every other reaches it
+	Address string // IP address on the lab's bridge
 
 	lab  *Lab
-	host int // the last part of its address
+	host int // last octet of Address
 	dir  string
 }
 
-// gitName is the machine that has the git server and no engine.
+// gitName is the name of the machine that runs the Git server and no engine.
 const gitName = "git"
 
 //go:embed machine.sh
-var boot string
+var initScript string
 
-// numbered is machine mNUMBER; 0 is the one with the git server.
-func (l *Lab) numbered(number int) *Machine {
+// machineByNumber returns machine m<number>, or the Git server's machine for 0.
+func (l *Lab) machineByNumber(number int) *Machine {
 	m := &Machine{Name: "m" + strconv.Itoa(number), lab: l, host: number}
 	if number == 0 {
 		m.Name, m.host = gitName, gitHost
@@ -41,94 +41,94 @@ func (l *Lab) numbered(number int) *Machine {
 	return m
 }
 
-// Machines are those that were ever started, m1 first.
+// Machines returns every machine that has ever been started, beginning with m1.
 func (l *Lab) Machines() []*Machine {
 	var all []*Machine
-	for i := 1; exists(l.numbered(i).dir); i++ {
-		all = append(all, l.numbered(i))
+	for i := 1; exists(l.machineByNumber(i).dir); i++ {
+		all = append(all, l.machineByNumber(i))
 	}
-	if git := l.numbered(0); exists(git.dir) {
+	if git := l.machineByNumber(0); exists(git.dir) {
 		all = append(all, git)
 	}
 	return all
 }
 
-// Machine finds one by its name.
+// Machine returns the named machine.
 func (l *Lab) Machine(name string) (*Machine, error) {
-	var there []string
+	var names []string
 	for _, m := range l.Machines() {
 		if m.Name == name {
 			return m, nil
 		}
-		there = append(there, m.Name)
+		names = append(names, m.Name)
 	}
-	return nil, fmt.Errorf("lab %s has no machine %s; it has %s", l.Name, name, strings.Join(there, " "))
+	return nil, fmt.Errorf("lab %s has no machine %s; it has %s", l.Name, name, strings.Join(names, " "))
 }
 
-// startWait bounds how long a machine may take until its engine answers and its hosts run.
-const startWait = 2 * time.Minute
+// bootTimeout limits the wait for a machine's engine and hosts to start.
+const bootTimeout = 2 * time.Minute
 
-// start starts machines, all at once, and returns when each is up.
-func (l *Lab) start(ctx context.Context, machines []*Machine) error {
-	ctx, cancel := context.WithTimeout(ctx, startWait)
+// startMachines boots the machines concurrently and waits for all of them.
+func (l *Lab) startMachines(ctx context.Context, machines []*Machine) error {
+	ctx, cancel := context.WithTimeout(ctx, bootTimeout)
 	defer cancel()
-	answers := make(chan error, len(machines))
+	results := make(chan error, len(machines))
 	for _, m := range machines {
-		go func() { answers <- m.start(ctx) }()
+		go func() { results <- m.startLocked(ctx) }()
 	}
 	var problems []error
 	for range machines {
-		problems = append(problems, <-answers)
+		problems = append(problems, <-results)
 	}
 	if err := errors.Join(problems...); err != nil {
 		return err
 	}
-	return l.introduce()
+	return l.updateHostsFiles()
 }
 
-// Start starts a machine, as its power switch does. One that runs is left alone.
+// Start boots the machine, unless it is already running.
 func (m *Machine) Start(ctx context.Context) error {
-	free, err := m.lab.hold()
+	unlock, err := m.lab.acquireLock()
 	if err != nil {
 		return err
 	}
-	defer free()
-	return m.start(ctx)
+	defer unlock()
+	return m.startLocked(ctx)
 }
 
-// start is Start, for whoever holds the lab. So a machine that is on its way up was left there by
-// somebody who was killed, and may wait for its network for ever.
-func (m *Machine) start(ctx context.Context) error {
+// startLocked implements Start; the caller holds the lab's lock. A half-booted machine must therefore have
+// been left by a killed process. It might wait for its network forever, so it is restarted.
+func (m *Machine) startLocked(ctx context.Context) error {
 	if exists(m.Path("/run/booted")) {
 		return nil
 	}
 	if err := m.Kill(); err != nil {
 		return err
 	}
-	began := time.Now()
+	start := time.Now()
 	if err := os.MkdirAll(m.dir, 0o711); err != nil {
 		return err
 	}
-	log, err := os.Create(m.console())
+	log, err := os.Create(m.consoleLogPath())
 	if err != nil {
 		return err
 	}
 	defer log.Close()
-	tied := "no"
-	if m.lab.owns != nil {
-		tied = "yes"
+	owned := "no"
+	if m.lab.ownerLock != nil {
+		owned = "yes"
 	}
-	if err := os.WriteFile(m.first(), []byte(boot), 0o600); err != nil {
+	if err := os.WriteFile(m.initScriptPath(), []byte(initScript), 0o600); err != nil {
 		return err
 	}
-	init := exec.Command("/bin/sh", m.first(), m.dir, m.Name, tied)
+	init := exec.Command("/bin/sh", m.initScriptPath(), m.dir, m.Name, owned)
 	init.Stdout, init.Stderr = log, log
-	init.Env = environment()
+	init.Env = machineEnvironment()
 	init.SysProcAttr = &syscall.SysProcAttr{
 		Setsid:     true,
 		Cloneflags: syscall.CLONE_NEWNS | syscall.CLONE_NEWPID | syscall.CLONE_NEWNET | syscall.CLONE_NEWUTS | syscall.CLONE_NEWIPC,
 	}
-	// Closed by nobody, it ends with this process.
+	// The pipe stays open until this process exits, which stops an owned machine.
 	control, err := init.StdinPipe()
 	if err != nil {
 		return err
@@ -136,41 +136,41 @@ func (m *Machine) start(ctx context.Context) error {
 	if err := init.Start(); err != nil {
 		return fmt.Errorf("start machine %s: %w", m.Name, err)
 	}
-	ended := make(chan struct{})
-	go func() { _ = init.Wait(); close(ended) }()
-	err = m.connect(ctx, init.Process.Pid, control)
+	exited := make(chan struct{})
+	go func() { _ = init.Wait(); close(exited) }()
+	err = m.attachNetwork(ctx, init.Process.Pid, control)
 	if err == nil {
-		err = m.await(ctx, ended)
+		err = m.waitBooted(ctx, exited)
 	}
 	if err != nil {
 		_ = init.Process.Kill()
-		text, _ := os.ReadFile(m.console())
+		text, _ := os.ReadFile(m.consoleLogPath())
 		return fmt.Errorf("start machine %s: %w\n%s", m.Name, err, text[max(0, len(text)-2000):])
 	}
-	m.lab.tell("%-5s %-13s up in %.1fs", m.Name, m.Address, time.Since(began).Seconds())
+	m.lab.logf("%-5s %-13s up in %.1fs", m.Name, m.Address, time.Since(start).Seconds())
 	return nil
 }
 
-// first is the program of the machine's first process, which it is known by.
-func (m *Machine) first() string   { return filepath.Join(m.dir, "first") }
-func (m *Machine) console() string { return filepath.Join(m.dir, "console.log") }
+// initScriptPath returns the path of the machine's init script, which also identifies its init process.
+func (m *Machine) initScriptPath() string { return filepath.Join(m.dir, "first") }
+func (m *Machine) consoleLogPath() string { return filepath.Join(m.dir, "console.log") }
 
-// link is the machine's port on the bridge.
-func (m *Machine) link() string { return m.lab.net.bridge() + m.Name }
+// vethName returns the name of the machine's interface on the bridge.
+func (m *Machine) vethName() string { return m.lab.net.bridgeName() + m.Name }
 
-// connect gives the machine its network, and tells its first process.
-func (m *Machine) connect(ctx context.Context, pid int, control io.Writer) error {
+// attachNetwork connects the machine to the bridge and sends its addresses to init.
+func (m *Machine) attachNetwork(ctx context.Context, pid int, control io.Writer) error {
 	n := m.lab.net
-	home, found := n.find()
+	netns, found := n.findNamespace()
 	if !found {
-		return errors.New("the network namespace of the lab is gone; mesh-lab up makes it anew")
+		return errors.New("the lab's network namespace no longer exists; run mesh-lab up to recreate the network")
 	}
-	_ = n.do(ctx, home, "ip", "link", "delete", m.link()) // of a machine that has just ended
+	_ = n.runInNamespace(ctx, netns, "ip", "link", "delete", m.vethName()) // may remain from a machine that has just stopped
 	for _, args := range [][]string{
-		{"link", "add", m.link(), "type", "veth", "peer", "name", "eth0", "netns", strconv.Itoa(pid)},
-		{"link", "set", m.link(), "master", n.bridge(), "up"},
+		{"link", "add", m.vethName(), "type", "veth", "peer", "name", "eth0", "netns", strconv.Itoa(pid)},
+		{"link", "set", m.vethName(), "master", n.bridgeName(), "up"},
 	} {
-		if err := n.do(ctx, home, "ip", args...); err != nil {
+		if err := n.runInNamespace(ctx, netns, "ip", args...); err != nil {
 			return err
 		}
 	}
@@ -182,24 +182,24 @@ func (m *Machine) connect(ctx context.Context, pid int, control io.Writer) error
 	return err
 }
 
-func (m *Machine) await(ctx context.Context, ended <-chan struct{}) error {
-	long := time.After(20 * time.Second)
+func (m *Machine) waitBooted(ctx context.Context, exited <-chan struct{}) error {
+	slow := time.After(20 * time.Second)
 	for !exists(m.Path("/run/booted")) {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-ended:
-			return errors.New("its first process has ended")
-		case <-long:
-			m.lab.tell("%-5s is not up yet; what its engine says is in %s", m.Name, filepath.Join(m.dir, "own", "var", "log", "docker.log"))
+		case <-exited:
+			return errors.New("init process exited")
+		case <-slow:
+			m.lab.logf("%-5s is not up yet; see its engine's log: %s", m.Name, filepath.Join(m.dir, "own", "var", "log", "docker.log"))
 		case <-time.After(50 * time.Millisecond):
 		}
 	}
 	return nil
 }
 
-// introduce tells every machine the names of all.
-func (l *Lab) introduce() error {
+// updateHostsFiles adds all machines to each machine's /etc/hosts.
+func (l *Lab) updateHostsFiles() error {
 	all := l.Machines()
 	for _, m := range all {
 		name := m.Path("/etc/hosts")

@@ -1,14 +1,14 @@
-# First process of a machine: machine.sh DIR NAME TIED, with its network on standard input.
+# Init process of a lab machine: machine.sh DIR NAME OWNED. It reads its network addresses from standard input.
 set -eu
-dir=$1 name=$2 tied=$3
+dir=$1 name=$2 owned=$3
 lab=${dir%/machines/*}
 exec 3<&0 </dev/null
 mount --make-rprivate /
 mount -t proc proc /proc
 hostname "$name"
 
-# What it writes is its own; what it never wrote is read from the machine beneath. The power may go at any moment: what
-# is done once is done again until it is complete.
+# Mount writable overlays on the real machine's directories. The machine can be killed at any time, so the
+# first-boot steps repeat until the "began" marker exists.
 for at in etc usr root opt var/lib var/cache var/log var/spool; do
   [ -d "/$at" ] || continue
   below=/$at
@@ -30,11 +30,11 @@ if ! [ -e "$dir/began" ]; then
   git config --system user.email "root@$name"
   : >"$dir/began"
 fi
-# The checkout may lie where the machine has something else, and is not the machine's to change.
+# Mount the checkout read-only at a fixed path, because the mounts below may hide its real path.
 mkdir -p /usr/src/mesh
 mount --bind "$lab/checkout" /usr/src/mesh
 mount -o remount,bind,ro /usr/src/mesh
-# An engine's layers cannot lie on a layer, and what is in these three is nobody else's.
+# These directories are private bind mounts. Docker's overlay storage cannot be placed on another overlay.
 for at in var/lib/docker srv tmp var/tmp; do
   mkdir -p "$dir/own/plain/$at" "/$at"
 done
@@ -43,7 +43,7 @@ mount --bind "$dir/own/plain/srv" /srv
 mount --bind "$dir/own/plain/tmp" /tmp
 mount --bind "$dir/own/plain/var/lib/docker" /var/lib/docker
 cd /
-# Two machines of one hardware would be taken for one.
+# Give each machine its own hardware UUID, or the mesh would treat them as one machine.
 hardware=/sys/class/dmi/id/product_uuid
 [ ! -e $hardware ] || mount --bind /etc/machine-id $hardware
 resolver=/etc/resolv.conf
@@ -52,18 +52,18 @@ nameservers=$(cat $resolver)
 mount -t tmpfs -o mode=755 tmpfs /run
 mount -t tmpfs -o mode=1777 tmpfs /dev/shm
 mkdir -m 1777 /run/lock
-echo "$nameservers" >/etc/resolv.conf.next # the other may be a link into /run
+echo "$nameservers" >/etc/resolv.conf.next # resolv.conf may be a symlink into /run
 mv -f /etc/resolv.conf.next /etc/resolv.conf
 mount --bind "$dir/own/plain/var/tmp" /var/tmp
 
-# Whoever was to lay its network may be gone; then so is this.
+# Exit if the parent died before it set up the network.
 read -r address gateway containers <&3 || exit 1
 ip link set lo up
 ip address add "$address" dev eth0
 ip link set eth0 up
 ip route add default via "$gateway"
 
-# A service manager would start an engine that ended again.
+# Restart the engine when it exits, as a service manager would.
 engine() {
   while :; do
     rm -f /run/docker.pid /run/docker/containerd/containerd.pid
@@ -77,14 +77,14 @@ else
   engine >>/var/log/docker.log 2>&1 &
   until curl -fs --unix-socket /run/docker.sock http://engine/_ping >/dev/null; do sleep 0.1; done
 fi
-# The hosts that a boot would start: one that has joined, and an installation's.
+# Start the hosts that systemd would start: a joined node's and an installation's.
 [ ! -e /var/lib/mesh/host/config.json ] || mesh-host run --detach || true
 for node in /srv/*/node; do
   [ ! -e "$node/state/config.json" ] || "$node/../programs/mesh-host" run --root "$node" --detach || true
 done
 : >/run/booted
 
-# It waits for good, which also takes leave of processes that nobody waits for; the standard input
-# of an owned machine ends with the owner.
-if [ "$tied" = yes ]; then cat <&3 >/dev/null & else sleep infinity & fi
+# Wait forever, which also reaps orphaned processes. An owned machine stops when its owner
+# exits and standard input closes.
+if [ "$owned" = yes ]; then cat <&3 >/dev/null & else sleep infinity & fi
 wait $!

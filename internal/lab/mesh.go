@@ -8,13 +8,13 @@ import (
 	"os/exec"
 )
 
-// Where an installation lies on its machine, and the context file of its operator.
+// Paths of the installation and of the operator's context file on a machine.
 const (
 	installation = "/srv/mesh"
 	operator     = installation + "/operator.json"
 )
 
-// installArgs are the words after mesh-genesis that raise a mesh on the machine.
+// installArgs returns the mesh-genesis arguments that install a mesh on the machine.
 func (m *Machine) installArgs() []string {
 	return []string{
 		"install", "--dir", installation, "--foundation", "processes", "--node", m.Name, "--address", m.Address,
@@ -22,12 +22,12 @@ func (m *Machine) installArgs() []string {
 	}
 }
 
-// RaiseMesh installs a mesh on m1, or goes on with it, and has every other machine join. Flags are
-// added to mesh-genesis install, and outdo the lab's own.
+// RaiseMesh installs a mesh on m1, or resumes the installation, and joins the other machines. flags are
+// appended to mesh-genesis install and override the lab's defaults.
 func (l *Lab) RaiseMesh(ctx context.Context, flags ...string) error {
-	first := l.numbered(1)
-	if err := l.say(first.Command(ctx, "mesh-genesis", append(first.installArgs(), flags...)...)); err != nil {
-		return fmt.Errorf("raise a mesh on %s: %w", first.Name, err)
+	first := l.machineByNumber(1)
+	if err := l.runLogged(first.Command(ctx, "mesh-genesis", append(first.installArgs(), flags...)...)); err != nil {
+		return fmt.Errorf("install a mesh on %s: %w", first.Name, err)
 	}
 	for _, m := range l.Machines() {
 		if m.Name == first.Name || m.Name == gitName || exists(m.Path("/var/lib/mesh/host/config.json")) {
@@ -40,27 +40,27 @@ func (l *Lab) RaiseMesh(ctx context.Context, flags ...string) error {
 	return nil
 }
 
-// Join has the machine join the mesh on m1 under its own name, by the line that an invitation prints.
+// Join adds the machine to the mesh on m1 by running the command that mesh node invite prints.
 func (m *Machine) Join(ctx context.Context) error {
-	invite := m.lab.numbered(1).Command(ctx, "mesh", "node", "invite", m.Name)
-	var said bytes.Buffer
-	invite.Stderr = &said
+	invite := m.lab.machineByNumber(1).Command(ctx, "mesh", "node", "invite", m.Name)
+	var stderr bytes.Buffer
+	invite.Stderr = &stderr
 	line, err := invite.Output()
 	if err != nil {
-		return fmt.Errorf("invite %s: %w: %s", m.Name, err, &said)
+		return fmt.Errorf("invite %s: %w: %s", m.Name, err, &stderr)
 	}
-	if err := m.lab.say(m.Command(ctx, "sh", "-c", string(line))); err != nil {
+	if err := m.lab.runLogged(m.Command(ctx, "sh", "-c", string(line))); err != nil {
 		return fmt.Errorf("join %s: %w", m.Name, err)
 	}
 	return nil
 }
 
-// say runs a command whose output is for whoever watches, and quotes it when the command fails.
-func (l *Lab) say(cmd *exec.Cmd) error {
-	var said, problem bytes.Buffer // two, since each is written by a goroutine of its own
-	cmd.Stdout, cmd.Stderr = io.MultiWriter(l.Out, &said), &problem
+// runLogged runs cmd and copies its standard output to Out. On failure, the error includes all output.
+func (l *Lab) runLogged(cmd *exec.Cmd) error {
+	var stdout, stderr bytes.Buffer // separate, because different goroutines write them
+	cmd.Stdout, cmd.Stderr = io.MultiWriter(l.Out, &stdout), &stderr
 	if err := cmd.Run(); err != nil {
-		return fmt.Errorf("%w\n%s%s", err, &said, &problem)
+		return fmt.Errorf("%w\n%s%s", err, &stdout, &stderr)
 	}
 	return nil
 }

@@ -18,20 +18,21 @@ import (
 	"github.com/mesh-control/mesh/internal/lock"
 )
 
-// network is the bridge of a lab and what lets its machines out, in the network namespace of
-// whoever raised it. A machine's containers have 10.78.MACHINE.0/24 to themselves.
+// network is a lab's bridge and NAT rules, in the network namespace of the process that created the lab. Each
+// machine's containers use 10.78.MACHINE.0/24.
 type network struct {
 	Number int    `json:"number"` // 10.77.NUMBER.0/24
-	Home   string `json:"home"`   // the namespace
-	// Closed: the namespace forwarded nothing before its first lab, and is not to after its last.
+	Home   string `json:"home"`   // network namespace, as net:[INODE]
+	// Closed records that IP forwarding was off before the namespace's first lab, so that removing the last
+	// lab turns it off again.
 	Closed bool `json:"closed"`
 }
 
 const (
-	gateway   = 254
-	gitHost   = 253
-	ownHome   = "/proc/self/ns/net"
-	forwarded = "/proc/sys/net/ipv4/ip_forward"
+	gateway       = 254
+	gitHost       = 253
+	selfNamespace = "/proc/self/ns/net"
+	ipForwardFile = "/proc/sys/net/ipv4/ip_forward"
 )
 
 func networkFile(dir string) string { return filepath.Join(dir, "network.json") }
@@ -43,79 +44,79 @@ func readNetwork(dir string) (n network, err error) {
 
 func (n network) address(host int) string { return fmt.Sprintf("10.77.%d.%d", n.Number, host) }
 func (n network) subnet() string          { return n.address(0) + "/24" }
-func (n network) bridge() string          { return "lab" + strconv.Itoa(n.Number) }
+func (n network) bridgeName() string      { return "lab" + strconv.Itoa(n.Number) }
 
-// raiseNetwork makes a lab's network, or what is missing of it.
-func raiseNetwork(ctx context.Context, dir, name string) (network, error) {
+// ensureNetwork creates a lab's network, or its missing parts.
+func ensureNetwork(ctx context.Context, dir, name string) (network, error) {
 	n, err := readNetwork(dir)
-	home, found := n.find()
+	netns, found := n.findNamespace()
 	if errors.Is(err, os.ErrNotExist) || err == nil && !found {
-		n, err = claim(ctx, dir, name)
-		home = ownHome
+		n, err = allocateNetwork(ctx, dir, name)
+		netns = selfNamespace
 	}
 	if err != nil {
-		return n, fmt.Errorf("network of lab %s: %w", name, err)
+		return n, fmt.Errorf("set up network of lab %s: %w", name, err)
 	}
-	if !n.holds(ctx, home, "ip", "link", "show", n.bridge()) {
-		if err := n.do(ctx, home, "ip", "link", "add", n.bridge(), "type", "bridge"); err != nil {
+	if !n.commandSucceeds(ctx, netns, "ip", "link", "show", n.bridgeName()) {
+		if err := n.runInNamespace(ctx, netns, "ip", "link", "add", n.bridgeName(), "type", "bridge"); err != nil {
 			return n, err
 		}
 	}
 	steps := [][]string{
-		{"ip", "address", "replace", n.address(gateway) + "/24", "dev", n.bridge()},
-		{"ip", "link", "set", n.bridge(), "up"},
+		{"ip", "address", "replace", n.address(gateway) + "/24", "dev", n.bridgeName()},
+		{"ip", "link", "set", n.bridgeName(), "up"},
 		{"sysctl", "-qw", "net.ipv4.ip_forward=1"},
 	}
-	for _, rule := range n.rules() {
-		if !n.holds(ctx, home, "iptables", rule.with("-C")...) {
-			steps = append(steps, append([]string{"iptables"}, rule.with("-I")...))
+	for _, rule := range n.forwardingRules() {
+		if !n.commandSucceeds(ctx, netns, "iptables", rule.iptablesArgs("-C")...) {
+			steps = append(steps, append([]string{"iptables"}, rule.iptablesArgs("-I")...))
 		}
 	}
 	for _, step := range steps {
-		if err := n.do(ctx, home, step[0], step[1:]...); err != nil {
+		if err := n.runInNamespace(ctx, netns, step[0], step[1:]...); err != nil {
 			return n, err
 		}
 	}
 	return n, nil
 }
 
-// claim chooses a lab's network and writes it down, one lab at a time. The file that they take turns by
-// goes with each turn, and none is left after the last lab.
-func claim(ctx context.Context, dir, name string) (network, error) {
-	turn := filepath.Join(Root, ".networks")
-	held, err := lock.Exclusive(turn)
+// allocateNetwork chooses and records a lab's subnet under a global lock. It deletes the lock file each time,
+// so that nothing remains after the last lab.
+func allocateNetwork(ctx context.Context, dir, name string) (network, error) {
+	lockPath := filepath.Join(Root, ".networks")
+	lockFile, err := lock.Exclusive(lockPath)
 	for errors.Is(err, lock.ErrHeld) && ctx.Err() == nil {
-		held, err = lock.Exclusive(turn)
+		lockFile, err = lock.Exclusive(lockPath)
 	}
 	if err != nil {
 		return network{}, err
 	}
-	defer held.Close()
-	defer os.Remove(turn)
-	n, err := choose(name)
+	defer lockFile.Close()
+	defer os.Remove(lockPath)
+	n, err := chooseSubnet(name)
 	if err != nil {
 		return n, err
 	}
 	return n, files.WriteJSON(networkFile(dir), n)
 }
 
-// choose finds a number that nothing here uses: the name's own, where it can be had.
-func choose(name string) (network, error) {
+// chooseSubnet returns an unused subnet. It starts from a hash of name, so a lab usually gets the same one.
+func chooseSubnet(name string) (network, error) {
 	hash := fnv.New32a()
 	_, _ = hash.Write([]byte(name))
-	home, err := os.Readlink(ownHome)
+	netns, err := os.Readlink(selfNamespace)
 	if err != nil {
 		return network{}, err
 	}
-	before, err := os.ReadFile(forwarded)
+	before, err := os.ReadFile(ipForwardFile)
 	if err != nil {
 		return network{}, err
 	}
 	taken, closed := map[int]bool{}, strings.TrimSpace(string(before)) == "0"
-	for _, name := range labs() {
+	for _, name := range listLabs() {
 		if other, err := readNetwork(filepath.Join(Root, name)); err == nil {
 			taken[other.Number] = true
-			closed = closed || other.Closed && other.Home == home
+			closed = closed || other.Closed && other.Home == netns
 		}
 	}
 	addresses, err := net.InterfaceAddrs()
@@ -123,13 +124,13 @@ func choose(name string) (network, error) {
 		return network{}, err
 	}
 	for i := range 256 {
-		n := network{Number: int(hash.Sum32()+uint32(i)) % 256, Home: home, Closed: closed} //nolint:gosec // below 256
+		n := network{Number: int(hash.Sum32()+uint32(i)) % 256, Home: netns, Closed: closed} //nolint:gosec // below 256
 		_, subnet, err := net.ParseCIDR(n.subnet())
 		if err != nil {
 			return n, err
 		}
 		for _, address := range addresses {
-			if has, ok := address.(*net.IPNet); ok && (subnet.Contains(has.IP) || has.Contains(subnet.IP)) {
+			if ipNet, ok := address.(*net.IPNet); ok && (subnet.Contains(ipNet.IP) || ipNet.Contains(subnet.IP)) {
 				taken[n.Number] = true
 			}
 		}
@@ -137,57 +138,57 @@ func choose(name string) (network, error) {
 			return n, nil
 		}
 	}
-	return network{}, errors.New("every network of 10.77.0.0/16 is taken")
+	return network{}, errors.New("no free /24 subnet in 10.77.0.0/16")
 }
 
-// rule is one of iptables': its table, its chain and what follows.
+// rule is an iptables rule.
 type rule struct {
 	table, chain string
 	match        []string
 }
 
-func (r rule) with(verb string) []string {
+func (r rule) iptablesArgs(verb string) []string {
 	return append([]string{"-w", "-t", r.table, verb, r.chain}, r.match...)
 }
 
-// rules let machines reach each other and, behind the address of this machine, what it reaches.
-func (n network) rules() []rule {
+// forwardingRules let the machines reach each other and, through NAT, outside networks.
+func (n network) forwardingRules() []rule {
 	return []rule{
-		{"filter", "FORWARD", []string{"-i", n.bridge(), "-j", "ACCEPT"}},
-		{"filter", "FORWARD", []string{"-o", n.bridge(), "-j", "ACCEPT"}},
+		{"filter", "FORWARD", []string{"-i", n.bridgeName(), "-j", "ACCEPT"}},
+		{"filter", "FORWARD", []string{"-o", n.bridgeName(), "-j", "ACCEPT"}},
 		{"nat", "POSTROUTING", []string{"-s", n.subnet(), "!", "-d", n.subnet(), "-j", "MASQUERADE"}},
 	}
 }
 
-// outside keeps the machines from everything but each other and this machine.
-func (n network) outside() rule {
-	return rule{"filter", "FORWARD", []string{"-i", n.bridge(), "!", "-o", n.bridge(), "-j", "DROP"}}
+// blockOutsideRule drops traffic to everything except the lab and the real machine.
+func (n network) blockOutsideRule() rule {
+	return rule{"filter", "FORWARD", []string{"-i", n.bridgeName(), "!", "-o", n.bridgeName(), "-j", "DROP"}}
 }
 
-// remove takes the network away. Links to its machines went with them.
+// remove deletes the bridge and the rules. Each machine's veth pair disappears with the machine.
 func (n network) remove(ctx context.Context) error {
-	home, found := n.find()
+	netns, found := n.findNamespace()
 	if !found {
-		return nil // it went with its namespace
+		return nil // removed with its namespace
 	}
-	for _, rule := range append(n.rules(), n.outside()) {
-		for n.holds(ctx, home, "iptables", rule.with("-D")...) { // as often as it is there
+	for _, rule := range append(n.forwardingRules(), n.blockOutsideRule()) {
+		for n.commandSucceeds(ctx, netns, "iptables", rule.iptablesArgs("-D")...) { // repeat to delete duplicates
 		}
 	}
-	if n.Closed && !n.shared() {
-		if err := n.do(ctx, home, "sysctl", "-qw", "net.ipv4.ip_forward=0"); err != nil {
+	if n.Closed && !n.sharesNamespace() {
+		if err := n.runInNamespace(ctx, netns, "sysctl", "-qw", "net.ipv4.ip_forward=0"); err != nil {
 			return err
 		}
 	}
-	if n.holds(ctx, home, "ip", "link", "show", n.bridge()) {
-		return n.do(ctx, home, "ip", "link", "delete", n.bridge())
+	if n.commandSucceeds(ctx, netns, "ip", "link", "show", n.bridgeName()) {
+		return n.runInNamespace(ctx, netns, "ip", "link", "delete", n.bridgeName())
 	}
-	return ctx.Err() // without it nothing would have been found, and all may be there
+	return ctx.Err() // after cancellation the checks above fail, so the network may still exist
 }
 
-// shared says that another lab has its bridge in the same namespace.
-func (n network) shared() bool {
-	for _, name := range labs() {
+// sharesNamespace reports whether another lab has its bridge in the same namespace.
+func (n network) sharesNamespace() bool {
+	for _, name := range listLabs() {
 		if other, err := readNetwork(filepath.Join(Root, name)); err == nil && other.Home == n.Home && other.Number != n.Number {
 			return true
 		}
@@ -195,12 +196,12 @@ func (n network) shared() bool {
 	return false
 }
 
-// find gives a path to the namespace the network is in, which may be another than this process's.
-func (n network) find() (path string, found bool) {
-	for _, pattern := range []string{ownHome, "/run/netns/*", "/proc/[0-9]*/ns/net"} {
+// findNamespace returns a path to the network's namespace, which may differ from this process's.
+func (n network) findNamespace() (path string, found bool) {
+	for _, pattern := range []string{selfNamespace, "/run/netns/*", "/proc/[0-9]*/ns/net"} {
 		names, _ := filepath.Glob(pattern)
 		for _, name := range names {
-			if is(name, n.Home) {
+			if isNamespace(name, n.Home) {
 				return name, true
 			}
 		}
@@ -208,20 +209,20 @@ func (n network) find() (path string, found bool) {
 	return "", false
 }
 
-// is says whether a file is the namespace that a link of /proc calls net:[INODE].
-func is(name, namespace string) bool {
+// isNamespace reports whether the file refers to namespace, given as net:[INODE].
+func isNamespace(name, namespace string) bool {
 	var info unix.Stat_t
 	return unix.Stat(name, &info) == nil && fmt.Sprintf("net:[%d]", info.Ino) == namespace
 }
 
-// holds says whether a program succeeds there.
-func (n network) holds(ctx context.Context, home, program string, args ...string) bool {
-	return n.do(ctx, home, program, args...) == nil
+// commandSucceeds reports whether a program succeeds in the network namespace.
+func (n network) commandSucceeds(ctx context.Context, netns, program string, args ...string) bool {
+	return n.runInNamespace(ctx, netns, program, args...) == nil
 }
 
-// do runs a program in the namespace the network is in.
-func (n network) do(ctx context.Context, home, program string, args ...string) error {
-	words := append([]string{"--net=" + home, program}, args...)
+// runInNamespace runs a program in the network namespace.
+func (n network) runInNamespace(ctx context.Context, netns, program string, args ...string) error {
+	words := append([]string{"--net=" + netns, program}, args...)
 	out, err := exec.CommandContext(ctx, "nsenter", words...).CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("%s %s: %w: %s", program, strings.Join(args, " "), err, strings.TrimSpace(string(out)))

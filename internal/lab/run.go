@@ -9,28 +9,29 @@ import (
 	"syscall"
 )
 
-// Command is a program run on the machine as root, in /root. Ending ctx ends it with its children.
+// Command returns a command that runs on the machine as root, in /root. Cancelling ctx kills it and its
+// children.
 func (m *Machine) Command(ctx context.Context, program string, args ...string) *exec.Cmd {
-	pid := m.process()
+	pid := m.initPID()
 	words := append([]string{
 		"--target=" + strconv.Itoa(pid), "--mount", "--uts", "--ipc", "--net", "--pid", "--wdns=/root", "--", program,
 	}, args...)
 	cmd := exec.CommandContext(ctx, "nsenter", words...)
 	if pid == 0 {
-		cmd.Err = m.isOff()
+		cmd.Err = m.notRunningError()
 	}
-	cmd.Env = environment()
-	// What enters the machine is a child of nsenter, which leaves it behind when it is killed.
+	cmd.Env = machineEnvironment()
+	// Kill the process group, because the program is a child of nsenter and would survive it.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	return cmd
 }
 
-// environment is what root finds on a machine, with the operator's context of a mesh on it.
-func environment() []string {
+// machineEnvironment returns root's environment on a machine, including the operator's MESH_CONTEXT.
+func machineEnvironment() []string {
 	path := "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 	if compiler, err := exec.LookPath("go"); err == nil {
-		path += ":" + filepath.Dir(compiler) // seldom a package's
+		path += ":" + filepath.Dir(compiler) // Go is usually installed outside the standard directories
 	}
 	env := []string{"PATH=" + path, "HOME=/root", "USER=root", "LANG=C.UTF-8", "MESH_CONTEXT=" + operator}
 	for _, name := range []string{"TERM", "NO_COLOR"} {

@@ -14,7 +14,7 @@ import (
 	"github.com/mesh-control/mesh/internal/pki"
 )
 
-// BrokerInfo says how to reach a broker as its administrator.
+// BrokerInfo holds a broker's addresses and administrator credentials.
 type BrokerInfo struct {
 	URL         string // amqps://user:password@host:port/
 	AdminURL    string // management API, without credentials
@@ -22,28 +22,28 @@ type BrokerInfo struct {
 	Password    string
 	Fingerprint string // the certificate's pin
 	Host        string // host:port of URL
-	CA          string // PEM; what signed the certificate
+	CA          string // PEM certificate of the issuing CA
 }
 
 // Broker returns the RabbitMQ node that the tests of this binary share, so use unique names for
 // nodes and clients. Use [CleanBroker] for a mesh's fixed queues, and [NewPrivateBroker] to stop a node.
 func Broker(t testing.TB) BrokerInfo {
 	t.Helper()
-	shared := servers.broker.get(t, startBroker)
-	shared.explain(t)
+	shared := servers.broker.getOrStart(t, startBroker)
+	shared.logOnFailure(t)
 	return shared.BrokerInfo
 }
 
-// PrivateBroker is a RabbitMQ node of one test, which may stop and start it.
+// PrivateBroker is a RabbitMQ node that belongs to one test, which may stop and restart it.
 type PrivateBroker struct {
 	BrokerInfo
-	recipe foundation.Broker
+	config foundation.Broker
 
 	mu     sync.Mutex
 	server *process
 }
 
-// NewPrivateBroker starts a node that ends with the test.
+// NewPrivateBroker starts a node and stops it after the test.
 func NewPrivateBroker(t testing.TB) *PrivateBroker {
 	t.Helper()
 	skipShort(t)
@@ -57,22 +57,22 @@ func NewPrivateBroker(t testing.TB) *PrivateBroker {
 	if err != nil {
 		t.Fatalf("testenv: %v", err)
 	}
-	broker.explain(t)
+	broker.logOnFailure(t)
 	return broker
 }
 
-// explain has a test that fails show the warnings of the node.
-func (b *PrivateBroker) explain(t testing.TB) {
+// logOnFailure logs the broker's output if the test fails.
+func (b *PrivateBroker) logOnFailure(t testing.TB) {
 	t.Cleanup(func() {
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		if t.Failed() && b.server != nil {
-			t.Logf("the broker said last:\n%s", b.server.output)
+			t.Logf("broker output:\n%s", b.server.output)
 		}
 	})
 }
 
-// Kill ends the node as a power cut would. Killing a node that is down does nothing.
+// Kill stops the node with SIGKILL. It does nothing if the node is not running.
 func (b *PrivateBroker) Kill() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -82,15 +82,14 @@ func (b *PrivateBroker) Kill() {
 	}
 }
 
-// Settle has the node write its tables to disk. RabbitMQ 3.10 keeps the directory of quorum
-// queues in memory for some seconds: a node killed sooner comes back with a queue that takes
-// messages and never confirms one.
+// Settle flushes the node's tables to disk. RabbitMQ 3.10 buffers its quorum queue directory for several
+// seconds; if it is killed sooner, a new queue never confirms messages after the restart.
 func (b *PrivateBroker) Settle(t testing.TB) {
 	t.Helper()
 	b.Control(t, "eval", "[ok = dets:sync(Table) || Table <- dets:all()].")
 }
 
-// Start starts a killed node again, with its data, on its ports.
+// Start restarts a killed node with the same data and ports.
 func (b *PrivateBroker) Start(t testing.TB) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), startTimeout)
@@ -100,8 +99,7 @@ func (b *PrivateBroker) Start(t testing.TB) {
 	}
 }
 
-// Lose removes what a killed node had stored, accounts included. The administrator is made
-// again at the next start.
+// Lose deletes a killed node's data, including its accounts. The next start recreates the administrator.
 func (b *PrivateBroker) Lose(t testing.TB) {
 	t.Helper()
 	b.mu.Lock()
@@ -109,19 +107,19 @@ func (b *PrivateBroker) Lose(t testing.TB) {
 	if b.server != nil {
 		t.Fatal("testenv: the broker is running")
 	}
-	if err := os.RemoveAll(filepath.Join(b.recipe.Dir, "mnesia")); err != nil {
+	if err := os.RemoveAll(filepath.Join(b.config.Dir, "mnesia")); err != nil {
 		t.Fatalf("testenv: %v", err)
 	}
-	if err := b.recipe.Init(t.Context()); err != nil {
+	if err := b.config.Init(t.Context()); err != nil {
 		t.Fatalf("testenv: %v", err)
 	}
 }
 
-// Control runs the administration tool on the running node: "set_vm_memory_high_watermark",
-// "absolute", "1" raises an alarm.
+// Control runs rabbitmqctl on the node and returns its output. For example, "set_vm_memory_high_watermark",
+// "absolute", "1" triggers a memory alarm.
 func (b *PrivateBroker) Control(t testing.TB, args ...string) string {
 	t.Helper()
-	command, err := b.recipe.Control(append([]string{"--silent"}, args...)...)
+	command, err := b.config.Control(append([]string{"--silent"}, args...)...)
 	if err != nil {
 		t.Fatalf("testenv: %v", err)
 	}
@@ -140,19 +138,19 @@ func (b *PrivateBroker) start(ctx context.Context) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.server != nil {
-		return errors.New("start broker: it is running")
+		return errors.New("start broker: already running")
 	}
-	command, err := b.recipe.Command()
+	command, err := b.config.Command()
 	if err != nil {
 		return err
 	}
-	// It keeps its own order on SIGTERM for seconds; a test has nothing to keep.
-	server, err := servers.start(command, syscall.SIGKILL)
+	// A graceful shutdown takes seconds, and tests do not need one.
+	server, err := servers.startProcess(command, syscall.SIGKILL)
 	if err != nil {
 		return err
 	}
 	b.server = server
-	return server.until(ctx, b.recipe.WaitReady)
+	return server.waitReady(ctx, b.config.WaitReady)
 }
 
 func startBroker(ctx context.Context) (*PrivateBroker, error) {
@@ -168,7 +166,7 @@ func newBroker(ctx context.Context) (*PrivateBroker, error) {
 	if err != nil {
 		return nil, err
 	}
-	free, err := ports(4)
+	free, err := reservePorts(4)
 	if err != nil {
 		return nil, err
 	}
@@ -188,23 +186,22 @@ func newBroker(ctx context.Context) (*PrivateBroker, error) {
 	if err != nil {
 		return nil, err
 	}
-	recipe := foundation.Broker{
+	config := foundation.Broker{
 		Dir: dir, AMQPSPort: free[0], ManagementPort: free[1], DistPort: free[2], EPMDPort: free[3],
 		CertPEM: cert, KeyPEM: key, AdminUser: "administrator", AdminPassword: "test",
 		Settings: map[string]string{
-			"vm_memory_high_watermark.absolute": "6GB", // which a thousand nodes come near
+			"vm_memory_high_watermark.absolute": "6GB", // a test with 1,000 nodes comes close to this
 			"disk_free_limit.absolute":          "50MB",
-			"collect_statistics_interval":       "5000",
-			// Clients of the management API see a change after this long at most.
-			"management.rates_mode": "none",
+			"collect_statistics_interval":       "5000", // maximum lag of the management API, in milliseconds
+			"management.rates_mode":             "none",
 		},
 	}
-	if err := recipe.Init(ctx); err != nil {
+	if err := config.Init(ctx); err != nil {
 		return nil, err
 	}
-	return &PrivateBroker{recipe: recipe, BrokerInfo: BrokerInfo{
-		URL:      recipe.URL(recipe.AdminUser, recipe.AdminPassword),
-		AdminURL: recipe.ManagementURL(), User: recipe.AdminUser, Password: recipe.AdminPassword,
+	return &PrivateBroker{config: config, BrokerInfo: BrokerInfo{
+		URL:      config.URL(config.AdminUser, config.AdminPassword),
+		AdminURL: config.ManagementURL(), User: config.AdminUser, Password: config.AdminPassword,
 		Fingerprint: fingerprint, CA: string(authority), Host: "127.0.0.1:" + strconv.Itoa(free[0]),
 	}}, nil
 }

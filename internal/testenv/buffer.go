@@ -6,8 +6,7 @@ import (
 	"sync"
 )
 
-// Buffer keeps what is written to it, by several at once and while it is read. Its zero value
-// is empty.
+// Buffer is a byte buffer that is safe for concurrent use. The zero value is ready to use.
 type Buffer struct {
 	mu   sync.Mutex
 	text bytes.Buffer
@@ -25,7 +24,7 @@ func (b *Buffer) String() string {
 	return b.text.String()
 }
 
-// Lines are the lines with something in them.
+// Lines returns the non-empty lines.
 func (b *Buffer) Lines() []string {
 	return strings.FieldsFunc(b.String(), func(r rune) bool { return r == '\n' })
 }

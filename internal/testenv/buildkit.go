@@ -42,7 +42,7 @@ var sharedBuildKit lazy[string]
 func BuildKit(t testing.TB) string {
 	t.Helper()
 	d := newBuildKit(t, BuildKitOptions{})
-	return sharedBuildKit.get(t, func(ctx context.Context) (string, error) { return d.Address, d.start(ctx) })
+	return sharedBuildKit.getOrStart(t, func(ctx context.Context) (string, error) { return d.Address, d.start(ctx) })
 }
 
 // StartBuildKit starts a daemon with an empty cache and stops it after the test.
@@ -64,7 +64,7 @@ func Buildctl(t testing.TB) string {
 func ServeOutside(t testing.TB, handler http.Handler) string {
 	t.Helper()
 	n := StartNeighbour(t)
-	listener, err := within(n.file(), func() (net.Listener, error) { return net.Listen("tcp4", n.There+":0") })
+	listener, err := openInNamespace(n.namespaceFile(), func() (net.Listener, error) { return net.Listen("tcp4", n.There+":0") })
 	must(t, err)
 	server := &httptest.Server{Listener: listener, Config: &http.Server{Handler: handler, ReadHeaderTimeout: time.Minute}}
 	server.Start()
@@ -86,7 +86,7 @@ func newBuildKit(t testing.TB, options BuildKitOptions) *BuildKitDaemon {
 		t.Skip("buildkitd requires root")
 	}
 	program := buildKitProgram(t, "buildkitd")
-	dir, err := servers.dir("buildkit")
+	dir, err := servers.tempDir("buildkit")
 	must(t, err)
 	if options.Dir != "" { // a link keeps the socket's path short
 		dir = filepath.Join(dir, "link")
@@ -111,10 +111,10 @@ func (d *BuildKitDaemon) Start() {
 }
 
 func (d *BuildKitDaemon) start(ctx context.Context) (err error) {
-	if d.process, err = servers.start(d.command, syscall.SIGTERM); err != nil {
+	if d.process, err = servers.startProcess(d.command, syscall.SIGTERM); err != nil {
 		return err
 	}
-	return d.process.until(ctx, func(ctx context.Context) error {
+	return d.process.waitReady(ctx, func(ctx context.Context) error {
 		for exec.CommandContext(ctx, d.command.Exec, "check", "--dir", d.command.Dir).Run() != nil {
 			if ctx.Err() != nil {
 				return fmt.Errorf("start buildkitd: %w", context.Cause(ctx))

@@ -9,11 +9,10 @@ import (
 	"strings"
 )
 
-// Disclosed names the form in which a text holds a secret, "" where it does not: as it is, in
-// JSON, in an address, in hexadecimal digits, and in base64, also as a part of something longer
-// that was encoded whole.
+// Disclosed returns the name of the encoding in which text contains secret, or "" if it does not. It detects
+// plain, JSON, URL-escaped, hex and base64 text, including a secret inside a longer base64 value.
 func Disclosed(text, secret string) string {
-	for _, form := range forms(secret) {
+	for _, form := range encodeSecret(secret) {
 		if strings.Contains(text, form.text) {
 			return form.name
 		}
@@ -21,26 +20,26 @@ func Disclosed(text, secret string) string {
 	return ""
 }
 
-type form struct{ name, text string }
+type encodedSecret struct{ name, text string }
 
-func forms(secret string) []form {
+func encodeSecret(secret string) []encodedSecret {
 	quoted, err := json.Marshal(secret)
 	if err != nil {
-		panic(err) // of a string
+		panic(err) // marshalling a string cannot fail
 	}
 	digits := hex.EncodeToString([]byte(secret))
-	all := []form{
+	all := []encodedSecret{
 		{"plain", secret}, {"JSON", string(quoted[1 : len(quoted)-1])},
 		{"hex", digits}, {"hex", strings.ToUpper(digits)},
 		{"escaped", url.QueryEscape(secret)}, {"escaped", url.PathEscape(secret)},
 	}
-	// Three bytes make four characters, so there are three ways for a part to fall.
+	// Base64 encodes groups of three bytes, so an embedded secret has three possible alignments.
 	for first := range 3 {
-		whole := secret[first:]
-		whole = whole[:len(whole)/3*3]
+		aligned := secret[first:]
+		aligned = aligned[:len(aligned)/3*3]
 		all = append(all,
-			form{"base64", base64.StdEncoding.EncodeToString([]byte(whole))},
-			form{"base64", base64.URLEncoding.EncodeToString([]byte(whole))})
+			encodedSecret{"base64", base64.StdEncoding.EncodeToString([]byte(aligned))},
+			encodedSecret{"base64", base64.URLEncoding.EncodeToString([]byte(aligned))})
 	}
 	return slices.Compact(all)
 }

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestDisclosedKnowsEveryForm(t *testing.T) {
+func TestDisclosedDetectsEveryEncoding(t *testing.T) {
 	t.Parallel()
 	const secret = "first line\nof \"it\" & more"
 	quoted, err := json.Marshal(map[string]string{"password": secret})
@@ -25,10 +25,10 @@ func TestDisclosedKnowsEveryForm(t *testing.T) {
 	}
 	for name, text := range texts {
 		if Disclosed(text, secret) == "" {
-			t.Errorf("%s is not seen: %s", name, text)
+			t.Errorf("%s encoding not detected in %s", name, text)
 		}
 	}
 	if form := Disclosed("first line\nof something else", secret); form != "" {
-		t.Errorf("it sees %s where there is nothing", form)
+		t.Errorf("Disclosed = %q for unrelated text, want none", form)
 	}
 }

@@ -15,30 +15,30 @@ import (
 	"time"
 )
 
-// Cost is what a process took. Memory is the most it held, in bytes.
+// Cost is a process's wall time, CPU time and peak memory in bytes.
 type Cost struct {
 	Time, Processor time.Duration
 	Memory          int64
 }
 
-// MiB is the memory in the unit that is reported.
+// MiB returns the peak memory in mebibytes.
 func (c Cost) MiB() float64 { return float64(c.Memory) / (1 << 20) }
 
-// Measure runs a command to its end. Its memory is exact of a [Child], and never too low of
-// another: there the kernel begins to count with what this process held when it started it.
+// Measure runs cmd and returns its cost. Peak memory is exact for a [Child]. For other commands it is an
+// upper bound, because the kernel includes this process's memory at the time of the fork.
 func Measure(t testing.TB, cmd *exec.Cmd) Cost {
 	t.Helper()
-	var said Buffer
-	cmd.Stderr = &said
+	var stderr Buffer
+	cmd.Stderr = &stderr
 	peak := filepath.Join(t.TempDir(), "peak")
 	cmd.Env = append(cmd.Environ(), peakVariable+"="+peak)
-	began := time.Now()
+	start := time.Now()
 	if err := cmd.Run(); err != nil {
-		t.Fatalf("%s: %v: %s", cmd.Path, err, said.String())
+		t.Fatalf("%s: %v: %s", cmd.Path, err, stderr.String())
 	}
-	c := Cost{Time: time.Since(began), Processor: cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()}
-	if told, err := os.ReadFile(peak); err == nil {
-		c.Memory, _ = strconv.ParseInt(string(told), 10, 64)
+	c := Cost{Time: time.Since(start), Processor: cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()}
+	if text, err := os.ReadFile(peak); err == nil {
+		c.Memory, _ = strconv.ParseInt(string(text), 10, 64)
 	} else {
 		usage, _ := cmd.ProcessState.SysUsage().(*syscall.Rusage)
 		c.Memory = usage.Maxrss << 10
@@ -46,33 +46,33 @@ func Measure(t testing.TB, cmd *exec.Cmd) Cost {
 	return c
 }
 
-// Costs are those of one thing done again and again.
+// Costs holds the costs of repeated runs.
 type Costs []Cost
 
-// Measure adds what one more command took, see [Measure].
+// Measure runs cmd and appends its cost. See [Measure].
 func (c *Costs) Measure(t testing.TB, cmd *exec.Cmd) {
 	t.Helper()
 	*c = append(*c, Measure(t, cmd))
 }
 
-// Report reports the median of what each turn of a benchmark took, and how much that is of what
-// another program took for the same in the same run.
-func (c Costs) Report(b *testing.B, other string, its Costs) {
-	b.ReportMetric(c.median(Cost.seconds), "s")
-	b.ReportMetric(its.median(Cost.seconds), "s-"+other)
-	b.ReportMetric(c.median(Cost.seconds)/its.median(Cost.seconds), "of-"+other)
-	b.ReportMetric(c.median(Cost.processor)/its.median(Cost.processor), "of-"+other+"-cpu")
+// Report reports the median cost as benchmark metrics, both absolute and relative to baseline, the costs of
+// the program named other.
+func (c Costs) Report(b *testing.B, other string, baseline Costs) {
+	b.ReportMetric(c.median(Cost.wallSeconds), "s")
+	b.ReportMetric(baseline.median(Cost.wallSeconds), "s-"+other)
+	b.ReportMetric(c.median(Cost.wallSeconds)/baseline.median(Cost.wallSeconds), "of-"+other)
+	b.ReportMetric(c.median(Cost.cpuSeconds)/baseline.median(Cost.cpuSeconds), "of-"+other+"-cpu")
 	b.ReportMetric(slices.MaxFunc(c, func(a, b Cost) int { return cmp.Compare(a.Memory, b.Memory) }).MiB(), "MiB")
 	b.ReportMetric(0, "ns/op")
 }
 
-func (c Cost) seconds() float64   { return c.Time.Seconds() }
-func (c Cost) processor() float64 { return c.Processor.Seconds() }
+func (c Cost) wallSeconds() float64 { return c.Time.Seconds() }
+func (c Cost) cpuSeconds() float64  { return c.Processor.Seconds() }
 
-func (c Costs) median(of func(Cost) float64) float64 {
+func (c Costs) median(metric func(Cost) float64) float64 {
 	var all []float64
-	for _, one := range c {
-		all = append(all, of(one))
+	for _, cost := range c {
+		all = append(all, metric(cost))
 	}
 	slices.Sort(all)
 	return (all[(len(all)-1)/2] + all[len(all)/2]) / 2
@@ -83,14 +83,14 @@ const (
 	peakVariable  = "MESH_TEST_PEAK"
 )
 
-// Children makes this process do one of the things named, and end, if a test started it for
-// that as a [Child]. A TestMain calls it first.
-func Children(does map[string]func(args ...string) error) {
+// Children runs the named handler and exits if this process was started by [Child]. Call it first in
+// TestMain.
+func Children(handlers map[string]func(args ...string) error) {
 	name := os.Getenv(childVariable)
 	if name == "" {
 		return
 	}
-	err := does[name](os.Args[1:]...)
+	err := handlers[name](os.Args[1:]...)
 	if file := os.Getenv(peakVariable); file != "" && err == nil {
 		var peak int64
 		if peak, err = peakMemory("self"); err == nil {
@@ -104,7 +104,8 @@ func Children(does map[string]func(args ...string) error) {
 	os.Exit(0)
 }
 
-// Child is a command that does, in a process of its own, what is known to [Children] as name.
+// Child returns a command that re-executes the test binary to run the handler registered with [Children]
+// under name.
 func Child(t testing.TB, name string, args ...string) *exec.Cmd {
 	t.Helper()
 	program, err := os.Executable()
@@ -116,10 +117,10 @@ func Child(t testing.TB, name string, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// ticks is how many the kernel counts of a processor's second, on every architecture we have.
-const ticks = 100
+// ticksPerSecond is the kernel's USER_HZ on all supported architectures.
+const ticksPerSecond = 100
 
-// Spent is the processor time of a process that still runs, and the most memory it has held.
+// Spent returns the CPU time and peak memory of a running process.
 func Spent(t testing.TB, pid int) Cost {
 	t.Helper()
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
@@ -135,10 +136,10 @@ func Spent(t testing.TB, pid int) Cost {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return Cost{Processor: time.Duration(user+system) * time.Second / ticks, Memory: peak}
+	return Cost{Processor: time.Duration(user+system) * time.Second / ticksPerSecond, Memory: peak}
 }
 
-// peakMemory is the most memory that a running process has held, in bytes.
+// peakMemory returns a running process's peak resident memory in bytes.
 func peakMemory(process string) (int64, error) {
 	status, err := os.ReadFile("/proc/" + process + "/status")
 	if err != nil {
@@ -147,7 +148,7 @@ func peakMemory(process string) (int64, error) {
 	var kilobytes int64
 	_, peak, _ := strings.Cut(string(status), "VmHWM:")
 	if _, err := fmt.Sscan(peak, &kilobytes); err != nil {
-		return 0, fmt.Errorf("memory of process %s: %w", process, err)
+		return 0, fmt.Errorf("read peak memory of process %s: %w", process, err)
 	}
 	return kilobytes << 10, nil
 }

@@ -18,17 +18,17 @@ import (
 
 const databasePassword = "test"
 
-// Database makes an empty database and gives its URL, as superuser. It is dropped after the
-// test, whoever is still connected.
+// Database creates an empty database and returns its superuser URL. It is dropped after the test, even if
+// clients are still connected.
 func Database(t testing.TB) string {
 	t.Helper()
-	return database(t, "template0")
+	return createDatabase(t, "template0")
 }
 
 // Template prepares a database once in the test binary and copies it for every test.
 // Declare one as a variable of the test package.
 type Template struct {
-	// Prepare fills the database at url, say by migrating it, and closes its connections.
+	// Prepare populates the database at url, for example by migrating it. It must close its connections.
 	Prepare func(ctx context.Context, url string) error
 
 	once sync.Once
@@ -36,7 +36,7 @@ type Template struct {
 	err  error
 }
 
-// Migrated is a template that migrate has filled.
+// Migrated returns a template that is prepared by migrate.
 func Migrated(migrate func(ctx context.Context, pool *store.Pool) error) *Template {
 	return &Template{Prepare: func(ctx context.Context, url string) error {
 		pool, err := store.Open(ctx, url)
@@ -48,15 +48,15 @@ func Migrated(migrate func(ctx context.Context, pool *store.Pool) error) *Templa
 	}}
 }
 
-// Database is a fresh copy of the template. It is dropped after the test.
+// Database returns the URL of a new copy of the template, which is dropped after the test.
 func (p *Template) Database(t testing.TB) string {
 	t.Helper()
-	server := servers.postgres.get(t, startPostgres)
+	server := servers.postgres.getOrStart(t, startPostgres)
 	p.once.Do(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
 		defer cancel()
-		name := nextDatabase()
-		if p.err = execute(ctx, server, create(name, "template0")); p.err != nil {
+		name := nextDatabaseName()
+		if p.err = execSQL(ctx, server, createDatabaseSQL(name, "template0")); p.err != nil {
 			return
 		}
 		if p.err = p.Prepare(ctx, databaseURL(server, name)); p.err == nil {
@@ -66,20 +66,20 @@ func (p *Template) Database(t testing.TB) string {
 	if p.err != nil {
 		t.Fatalf("testenv: prepare template database: %v", p.err)
 	}
-	return database(t, p.name)
+	return createDatabase(t, p.name)
 }
 
-func database(t testing.TB, template string) string {
+func createDatabase(t testing.TB, template string) string {
 	t.Helper()
-	server := servers.postgres.get(t, startPostgres)
-	name := nextDatabase()
-	if err := execute(t.Context(), server, create(name, template)); err != nil {
+	server := servers.postgres.getOrStart(t, startPostgres)
+	name := nextDatabaseName()
+	if err := execSQL(t.Context(), server, createDatabaseSQL(name, template)); err != nil {
 		t.Fatalf("testenv: %v", err)
 	}
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
-		if err := execute(ctx, server, "DROP DATABASE "+name+" WITH (FORCE)"); err != nil {
+		if err := execSQL(ctx, server, "DROP DATABASE "+name+" WITH (FORCE)"); err != nil {
 			t.Errorf("testenv: %v", err)
 		}
 	})
@@ -88,9 +88,9 @@ func database(t testing.TB, template string) string {
 
 var databases atomic.Int64
 
-func nextDatabase() string { return fmt.Sprintf("test_%d", databases.Add(1)) }
+func nextDatabaseName() string { return fmt.Sprintf("test_%d", databases.Add(1)) }
 
-func create(name, template string) string {
+func createDatabaseSQL(name, template string) string {
 	return fmt.Sprintf("CREATE DATABASE %s TEMPLATE %s STRATEGY FILE_COPY", name, template)
 }
 
@@ -98,7 +98,7 @@ func databaseURL(server foundation.Postgres, name string) string {
 	return server.URL(foundation.DefaultDatabaseUser, databasePassword, name)
 }
 
-func execute(ctx context.Context, server foundation.Postgres, sql string) error {
+func execSQL(ctx context.Context, server foundation.Postgres, sql string) error {
 	conn, err := pgx.Connect(ctx, databaseURL(server, "postgres"))
 	if err != nil {
 		return fmt.Errorf("connect to the test server: %w", err)
@@ -111,7 +111,7 @@ func execute(ctx context.Context, server foundation.Postgres, sql string) error 
 }
 
 func startPostgres(ctx context.Context) (foundation.Postgres, error) {
-	recipe := foundation.Postgres{
+	config := foundation.Postgres{
 		Password: databasePassword,
 		Settings: map[string]string{
 			"fsync": "off", "synchronous_commit": "off", "full_page_writes": "off",
@@ -119,27 +119,27 @@ func startPostgres(ctx context.Context) (foundation.Postgres, error) {
 		},
 	}
 	if os.Geteuid() == 0 {
-		recipe.User = "postgres" // the server refuses to run as root
+		config.User = "postgres" // the server refuses to run as root
 	}
 	dir, err := servers.memoryDir("postgres")
 	if err != nil {
-		return recipe, err
+		return config, err
 	}
-	free, err := ports(1)
+	free, err := reservePorts(1)
 	if err != nil {
-		return recipe, err
+		return config, err
 	}
-	recipe.Dir, recipe.Port = dir, free[0]
-	if err := recipe.Init(ctx); err != nil {
-		return recipe, err
+	config.Dir, config.Port = dir, free[0]
+	if err := config.Init(ctx); err != nil {
+		return config, err
 	}
-	command, err := recipe.Command()
+	command, err := config.Command()
 	if err != nil {
-		return recipe, err
+		return config, err
 	}
-	server, err := servers.start(command, syscall.SIGQUIT)
+	server, err := servers.startProcess(command, syscall.SIGQUIT)
 	if err != nil {
-		return recipe, err
+		return config, err
 	}
-	return recipe, server.until(ctx, recipe.WaitReady)
+	return config, server.waitReady(ctx, config.WaitReady)
 }

@@ -12,28 +12,28 @@ const (
 	minSharedMemory = 3 << 30 // free bytes; the default size is half of the machine's memory
 )
 
-// dir creates a temporary directory that is removed after the tests.
-func (p *pool) dir(name string) (string, error) {
-	return p.dirIn("", name)
+// tempDir creates a temporary directory that is removed after the tests.
+func (p *serverPool) tempDir(name string) (string, error) {
+	return p.tempDirIn("", name)
 }
 
-// memoryDir is dir on tmpfs, if there is room: RabbitMQ syncs every message to disk, and each test
-// database is a copy of several hundred files. Benchmarks always use the disk.
-func (p *pool) memoryDir(name string) (string, error) {
+// memoryDir is like tempDir, but uses tmpfs if there is room: RabbitMQ syncs every message to disk, and each
+// test database is a copy of several hundred files. Benchmarks always use the disk.
+func (p *serverPool) memoryDir(name string) (string, error) {
 	var fs unix.Statfs_t
 	err := unix.Statfs(sharedMemory, &fs)
-	if err != nil || fs.Flags&(unix.ST_NOEXEC|unix.ST_RDONLY) != 0 || fs.Bavail*uint64(fs.Bsize) < minSharedMemory || benchmarking() {
-		return p.dir(name)
+	if err != nil || fs.Flags&(unix.ST_NOEXEC|unix.ST_RDONLY) != 0 || fs.Bavail*uint64(fs.Bsize) < minSharedMemory || isBenchmarkRun() {
+		return p.tempDir(name)
 	}
-	return p.dirIn(sharedMemory, name)
+	return p.tempDirIn(sharedMemory, name)
 }
 
-func benchmarking() bool {
+func isBenchmarkRun() bool {
 	bench := flag.Lookup("test.bench")
 	return bench != nil && bench.Value.String() != ""
 }
 
-func (p *pool) dirIn(parent, name string) (string, error) {
+func (p *serverPool) tempDirIn(parent, name string) (string, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.roots[parent] == "" {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// SmallDisk is the directory of a file system of 2 MiB, for a test to fill.
+// SmallDisk mounts a 2 MiB file system for disk-full tests and returns its directory.
 func SmallDisk(t testing.TB) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -14,12 +14,12 @@ func SmallDisk(t testing.TB) string {
 	return dir
 }
 
-// Disk mounts a file system of its own at dir, with the options of tmpfs(5), until the test ends.
-// change mounts it anew with other options, or read-only.
-func Disk(t testing.TB, dir, options string) (change func(flags uintptr, options string)) {
+// Disk mounts a tmpfs with the given options at dir until the test ends. remount changes its options or
+// flags, for example to make it read-only.
+func Disk(t testing.TB, dir, options string) (remount func(flags uintptr, options string)) {
 	t.Helper()
 	if os.Geteuid() != 0 {
-		t.Skip("only root can mount a small file system to fill")
+		t.Skip("mounting a tmpfs requires root")
 	}
 	must(t, syscall.Mount("none", dir, "tmpfs", 0, options))
 	t.Cleanup(func() {

@@ -24,30 +24,28 @@ import (
 // EngineVariable names a container engine to test with, as unix:///path.
 const EngineVariable = "MESH_TEST_DOCKER"
 
-// defaultEngine is where an engine of the machine listens.
+// defaultEngine is the address of the machine's Docker daemon.
 const defaultEngine = "unix:///var/run/docker.sock"
 
-// Engine is the address of a container engine that speaks Docker's API: the one
-// EngineVariable names, else the machine's, else a dockerd of this test binary's own.
-// Everybody may share it: use names of your own, and remove what you made.
+// Engine returns the address of a Docker-compatible engine: the one in EngineVariable, the machine's, or else
+// a dockerd started for this test binary. The engine is shared, so tests must use unique names and clean up.
 func Engine(t testing.TB) string {
 	t.Helper()
-	return servers.engine.get(t, func(ctx context.Context) (string, error) {
+	return servers.engine.getOrStart(t, func(ctx context.Context) (string, error) {
 		if address := os.Getenv(EngineVariable); address != "" {
-			if err := ping(ctx, address); err != nil {
+			if err := pingEngine(ctx, address); err != nil {
 				return "", fmt.Errorf("container engine of %s: %w", EngineVariable, err)
 			}
 			return address, nil
 		}
-		if ping(ctx, defaultEngine) == nil {
+		if pingEngine(ctx, defaultEngine) == nil {
 			return defaultEngine, nil
 		}
 		return startEngine(ctx)
 	})
 }
 
-// BridgeAddress is the machine's address on the bridge of Engine, which containers and tests
-// both reach.
+// BridgeAddress returns the machine's address on Engine's bridge, which both containers and tests can reach.
 func BridgeAddress(t testing.TB) string {
 	t.Helper()
 	Engine(t)
@@ -61,21 +59,21 @@ func BridgeAddress(t testing.TB) string {
 func startEngine(ctx context.Context) (string, error) {
 	dockerd, err := exec.LookPath("dockerd")
 	if err != nil {
-		return "", errors.New("find a container engine: none runs and there is no dockerd; install it with: apt install docker.io")
+		return "", errors.New("no container engine is running and dockerd is not installed; install it with: apt install docker.io")
 	}
 	if os.Geteuid() != 0 {
-		return "", fmt.Errorf("find a container engine: none runs, and only root can start one; name one in %s", EngineVariable)
+		return "", fmt.Errorf("no container engine is running, and starting one requires root; set %s to use another", EngineVariable)
 	}
-	dir, err := servers.dir("docker")
+	dir, err := servers.tempDir("docker")
 	if err != nil {
 		return "", err
 	}
 	address := "unix://" + filepath.Join(dir, "s.sock")
-	server, err := servers.start(foundation.Command{Exec: dockerd, Dir: dir, Env: os.Environ(), Args: engineArgs(dir, address)}, syscall.SIGTERM)
+	server, err := servers.startProcess(foundation.Command{Exec: dockerd, Dir: dir, Env: os.Environ(), Args: engineArgs(dir, address)}, syscall.SIGTERM)
 	if err != nil {
 		return "", err
 	}
-	return address, server.until(ctx, func(ctx context.Context) error { return answers(ctx, address) })
+	return address, server.waitReady(ctx, func(ctx context.Context) error { return waitForEngine(ctx, address) })
 }
 
 func engineArgs(dir, address string) []string {
@@ -85,26 +83,26 @@ func engineArgs(dir, address string) []string {
 	}
 }
 
-// ShareLoopback has an engine that stands in a network of its own reach a port of this machine's
-// loopback as its own, until the test ends. The machine's engine reaches it anyway.
+// ShareLoopback forwards a loopback port in an isolated engine's network namespace to the same port on this
+// machine, until the test ends. It does nothing for the machine's engine.
 func ShareLoopback(t testing.TB, engine string, port int) {
 	t.Helper()
-	pid, apart := servers.apart.Load(engine)
-	if !apart {
+	pid, isolated := servers.isolatedEngines.Load(engine)
+	if !isolated {
 		return
 	}
 	address := "127.0.0.1:" + strconv.Itoa(port)
-	listener, err := within(fmt.Sprintf("/proc/%d/ns/net", pid), func() (net.Listener, error) { return net.Listen("tcp", address) })
+	listener, err := openInNamespace(fmt.Sprintf("/proc/%d/ns/net", pid), func() (net.Listener, error) { return net.Listen("tcp", address) })
 	must(t, err)
-	relay(t, listener, address)
+	serveRelay(t, listener, address)
 }
 
-// PrivateEngine is a dockerd of one test, which may kill it. It stands in namespaces of its own, as
-// [Podman] does: a second one beside the machine's would take its bridge.
+// PrivateEngine is a dockerd that belongs to one test, which may kill it. Like [Podman], it runs in its own
+// namespaces; otherwise it would take over the bridge of the machine's dockerd.
 type PrivateEngine struct{ Address, dockerd string }
 
-// privateScript is the first process of the namespaces, and starts the engine again when it ends. A
-// pull that breaks off is told at once, where Docker would try for more than a minute.
+// privateScript is the init process of the namespaces, and restarts dockerd when it exits. Download retries
+// are off, because they delay the error of an interrupted pull by over a minute.
 const privateScript = `ip link set lo up
 while :; do
   rm -f "$0/pid" "$0/exec/containerd/containerd.pid"
@@ -112,18 +110,18 @@ while :; do
   wait $!
 done`
 
-// NewPrivateEngine starts one that ends with the test, with all it runs.
+// NewPrivateEngine starts an engine, and kills it and its containers after the test.
 func NewPrivateEngine(t testing.TB) *PrivateEngine {
 	t.Helper()
 	skipShort(t)
 	dockerd, err := exec.LookPath("dockerd")
 	if err != nil || os.Geteuid() != 0 {
-		t.Skip("an engine of one's own takes root and dockerd")
+		t.Skip("a private engine requires root and dockerd")
 	}
-	dir, err := servers.dir("docker")
+	dir, err := servers.tempDir("docker")
 	must(t, err)
 	e := &PrivateEngine{Address: "unix://" + filepath.Join(dir, "s.sock"), dockerd: dockerd}
-	server, err := servers.start(foundation.Command{
+	server, err := servers.startProcess(foundation.Command{
 		Exec: "unshare", Dir: dir, Env: os.Environ(),
 		Args: append([]string{
 			"--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "/bin/sh", "-c", privateScript, dir, dockerd,
@@ -131,19 +129,19 @@ func NewPrivateEngine(t testing.TB) *PrivateEngine {
 	}, syscall.SIGKILL)
 	must(t, err)
 	t.Cleanup(server.kill)
-	servers.apart.Store(e.Address, server.cmd.Process.Pid)
-	e.await(t)
+	servers.isolatedEngines.Store(e.Address, server.cmd.Process.Pid)
+	e.waitReady(t)
 	return e
 }
 
-func (e *PrivateEngine) await(t testing.TB) {
+func (e *PrivateEngine) waitReady(t testing.TB) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), startTimeout)
 	defer cancel()
-	must(t, answers(ctx, e.Address))
+	must(t, waitForEngine(ctx, e.Address))
 }
 
-// Restart kills the engine, and returns when the next one answers.
+// Restart kills the engine and waits until it is running again.
 func (e *PrivateEngine) Restart(t testing.TB) {
 	t.Helper()
 	names, _ := filepath.Glob("/proc/[0-9]*/cmdline")
@@ -153,15 +151,15 @@ func (e *PrivateEngine) Restart(t testing.TB) {
 			must(t, syscall.Kill(pid, syscall.SIGKILL))
 		}
 	}
-	e.await(t)
+	e.waitReady(t)
 }
 
-// answers waits until the engine does.
-func answers(ctx context.Context, address string) error {
+// waitForEngine polls until the engine responds.
+func waitForEngine(ctx context.Context, address string) error {
 	ticker := time.NewTicker(50 * time.Millisecond)
 	defer ticker.Stop()
 	for {
-		err := ping(ctx, address)
+		err := pingEngine(ctx, address)
 		if err == nil {
 			return nil
 		}
@@ -173,12 +171,11 @@ func answers(ctx context.Context, address string) error {
 	}
 }
 
-// ping asks the engine whether it is there.
-func ping(ctx context.Context, address string) error {
+func pingEngine(ctx context.Context, address string) error {
 	if !strings.HasPrefix(address, "unix://") {
 		return fmt.Errorf("%s is not a unix:// address", address)
 	}
-	transport := toEngine(address)
+	transport := engineTransport(address)
 	defer transport.CloseIdleConnections()
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://engine/_ping", nil)
 	if err != nil {
@@ -190,20 +187,20 @@ func ping(ctx context.Context, address string) error {
 	}
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusOK {
-		return fmt.Errorf("the engine says %s", response.Status)
+		return fmt.Errorf("engine ping returned %s", response.Status)
 	}
 	return nil
 }
 
-// toEngine sends every request to the engine at address, whatever host it names.
-func toEngine(address string) *http.Transport {
+// engineTransport sends every request to the engine at address, regardless of the URL's host.
+func engineTransport(address string) *http.Transport {
 	return &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "unix", strings.TrimPrefix(address, "unix://"))
 	}}
 }
 
-// BeforeEngine has a handler stand before the engine at address until the test ends, and gives the
-// handler's address. Serve makes it of what passes requests on to the engine.
+// BeforeEngine starts a proxy in front of the engine at address until the test ends, and returns the proxy's
+// address. serve builds its handler from a reverse proxy to the engine.
 func BeforeEngine(t testing.TB, address string, serve func(engine *httputil.ReverseProxy) http.Handler) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "eng") // not t.TempDir: the path of a socket must be short
@@ -212,11 +209,11 @@ func BeforeEngine(t testing.TB, address string, serve func(engine *httputil.Reve
 	socket := filepath.Join(dir, "s")
 	listener, err := net.Listen("unix", socket)
 	must(t, err)
-	transport := toEngine(address)
+	transport := engineTransport(address)
 	engine := &httputil.ReverseProxy{Transport: transport, FlushInterval: -1, Rewrite: func(r *httputil.ProxyRequest) {
 		r.SetURL(&url.URL{Scheme: "http", Host: "engine"})
 	}}
-	server := &httptest.Server{Listener: listener, Config: &http.Server{Handler: serve(engine)}} //nolint:gosec // nobody else reaches it
+	server := &httptest.Server{Listener: listener, Config: &http.Server{Handler: serve(engine)}} //nolint:gosec // private test socket
 	server.Start()
 	t.Cleanup(func() { server.CloseClientConnections(); server.Close(); transport.CloseIdleConnections() })
 	return "unix://" + socket

@@ -15,14 +15,14 @@ const (
 	maxPollInterval = 500 * time.Millisecond
 )
 
-// Eventually polls condition on the calling goroutine until it returns true. After timeout it
-// fails the test, printing what and the result of each details function.
-func Eventually(t testing.TB, timeout time.Duration, what string, condition func() bool, details ...func() string) {
+// Eventually polls condition on the calling goroutine until it returns true. After timeout it fails the test,
+// printing description and the result of each details function.
+func Eventually(t testing.TB, timeout time.Duration, description string, condition func() bool, details ...func() string) {
 	t.Helper()
 	if Poll(timeout, condition) {
 		return
 	}
-	lines := []string{what}
+	lines := []string{description}
 	for _, detail := range details {
 		lines = append(lines, detail())
 	}

@@ -14,9 +14,9 @@ import (
 	"testing"
 )
 
-// Repo is a git repository made by the git program.
+// Repo is a test repository managed with the git command.
 type Repo struct {
-	Dir  string // work tree, to be written to
+	Dir  string // work tree
 	Bare string // the bare repository behind URL
 
 	t    testing.TB
@@ -24,7 +24,7 @@ type Repo struct {
 	url  string
 }
 
-// Git makes an empty repository on branch main. It is removed after the test.
+// Git creates an empty repository on branch main. It is removed after the test.
 func Git(t testing.TB) *Repo {
 	t.Helper()
 	root := t.TempDir()
@@ -38,7 +38,7 @@ func Git(t testing.TB) *Repo {
 	return repo
 }
 
-// Run runs git on the repository and its work tree, and gives what it printed.
+// Run runs git on the repository and its work tree, and returns the output.
 func (r *Repo) Run(args ...string) string {
 	r.t.Helper()
 	cmd := exec.Command("git", args...)
@@ -54,7 +54,7 @@ func (r *Repo) Run(args ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// Write writes a file of the work tree; directories are made as needed.
+// Write writes a file in the work tree, creating directories as needed.
 func (r *Repo) Write(path, content string) {
 	r.t.Helper()
 	full := filepath.Join(r.Dir, filepath.FromSlash(path))
@@ -74,8 +74,8 @@ func (r *Repo) Remove(path string) {
 	}
 }
 
-// Commit commits the whole work tree, changed or not, and gives the commit's hash. It is
-// served at once.
+// Commit commits the whole work tree, even if it is unchanged, and returns the hash. No push is needed to
+// serve it.
 func (r *Repo) Commit(message string) string {
 	r.t.Helper()
 	r.Run("add", "--all")
@@ -83,13 +83,13 @@ func (r *Repo) Commit(message string) string {
 	return r.Run("rev-parse", "HEAD")
 }
 
-// Import feeds git's own fast-import, which makes large repositories quickly.
+// Import runs git fast-import on the stream that write produces. Use it to create large repositories quickly.
 func (r *Repo) Import(write func(stream *bufio.Writer)) {
 	r.t.Helper()
 	cmd := exec.Command("git", "fast-import", "--quiet")
 	cmd.Env = append(gitEnvironment(r.Dir), "GIT_DIR="+r.Bare)
-	var said Buffer
-	cmd.Stderr = &said
+	var stderr Buffer
+	cmd.Stderr = &stderr
 	stdin, err := cmd.StdinPipe()
 	if err != nil {
 		r.t.Fatal(err)
@@ -101,7 +101,7 @@ func (r *Repo) Import(write func(stream *bufio.Writer)) {
 	write(stream)
 	err = errors.Join(stream.Flush(), stdin.Close(), cmd.Wait())
 	if err != nil {
-		r.t.Fatalf("git fast-import: %v: %s", err, said.String())
+		r.t.Fatalf("git fast-import: %v: %s", err, stderr.String())
 	}
 }
 
@@ -113,8 +113,8 @@ func (r *Repo) URL() string {
 	return r.url
 }
 
-// URLBehind serves the repository, read-only, over HTTP behind a gate, which may answer
-// itself and give nil, or give the writer that the answer goes through.
+// URLBehind is like URL, but calls gate before each request. gate either handles the request and returns nil,
+// or returns the writer for the response.
 func (r *Repo) URLBehind(gate func(http.ResponseWriter, *http.Request) http.ResponseWriter) string {
 	root := filepath.Dir(r.Bare)
 	git := gitHandler(root)
@@ -127,8 +127,7 @@ func (r *Repo) URLBehind(gate func(http.ResponseWriter, *http.Request) http.Resp
 	return server.URL + "/" + filepath.Base(r.Bare)
 }
 
-// gitHandler is the git program's own server. Pushing over HTTP is refused by it as long as
-// nobody is authenticated.
+// gitHandler serves root with git http-backend, which rejects unauthenticated pushes.
 func gitHandler(root string) http.Handler {
 	git, err := exec.LookPath("git")
 	if err != nil {
@@ -140,7 +139,7 @@ func gitHandler(root string) http.Handler {
 	}
 }
 
-// gitEnvironment keeps the machine's git configuration out.
+// gitEnvironment returns an environment that ignores the machine's Git configuration.
 func gitEnvironment(home string) []string {
 	return []string{
 		"PATH=" + os.Getenv("PATH"), "HOME=" + home, "LANG=C.UTF-8",

@@ -21,13 +21,12 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// SSH is a server of git repositories over ssh, with two host keys of different kinds. The
-// git program answers; who may log in is decided by one key.
+// SSH serves Git repositories over SSH. It has two host keys of different types and accepts one client key.
 type SSH struct {
-	Root     string // repositories lie below it
+	Root     string // directory of the repositories
 	Address  string // host:port
 	HostKeys []string
-	key      string // PEM of who may log in
+	key      string // the client's private key, as PEM
 	listener net.Listener
 	config   *ssh.ServerConfig
 	running  sync.WaitGroup
@@ -46,7 +45,7 @@ func GitSSH(t testing.TB, root string) *SSH {
 	must(t, err)
 	s.config = &ssh.ServerConfig{PublicKeyCallback: func(c ssh.ConnMetadata, key ssh.PublicKey) (*ssh.Permissions, error) {
 		if c.User() != "git" || string(key.Marshal()) != string(allowed.Marshal()) {
-			return nil, errors.New("not a key that may log in")
+			return nil, errors.New("unauthorised key")
 		}
 		return nil, nil
 	}}
@@ -63,7 +62,7 @@ func GitSSH(t testing.TB, root string) *SSH {
 	s.listener, err = net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	s.Address = s.listener.Addr().String()
-	s.running.Go(s.accept)
+	s.running.Go(s.acceptConnections)
 	t.Cleanup(func() {
 		_ = s.listener.Close()
 		s.running.Wait()
@@ -78,25 +77,25 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// Credential logs in and pins the first of the host keys.
+// Credential returns the client's key, with the first host key pinned.
 func (s *SSH) Credential() *schema.RepositoryCredential {
 	return &schema.RepositoryCredential{PrivateKey: s.key, HostKeys: s.HostKeys[:1]}
 }
 
-// URL is the address of the repository of this name.
+// URL returns the SSH URL of the named repository.
 func (s *SSH) URL(name string) string { return "ssh://git@" + s.Address + "/" + name }
 
-func (s *SSH) accept() {
+func (s *SSH) acceptConnections() {
 	for {
 		conn, err := s.listener.Accept()
 		if err != nil {
 			return
 		}
-		s.running.Go(func() { s.serve(conn) })
+		s.running.Go(func() { s.serveConnection(conn) })
 	}
 }
 
-func (s *SSH) serve(raw net.Conn) {
+func (s *SSH) serveConnection(raw net.Conn) {
 	defer raw.Close()
 	conn, channels, requests, err := ssh.NewServerConn(raw, s.config)
 	if err != nil {
@@ -113,11 +112,11 @@ func (s *SSH) serve(raw net.Conn) {
 		if err != nil {
 			return
 		}
-		s.running.Go(func() { s.session(channel, requests) })
+		s.running.Go(func() { s.serveSession(channel, requests) })
 	}
 }
 
-func (s *SSH) session(channel ssh.Channel, requests <-chan *ssh.Request) {
+func (s *SSH) serveSession(channel ssh.Channel, requests <-chan *ssh.Request) {
 	defer channel.Close()
 	for request := range requests {
 		var line struct{ Command string }
@@ -126,14 +125,14 @@ func (s *SSH) session(channel ssh.Channel, requests <-chan *ssh.Request) {
 			continue
 		}
 		_ = request.Reply(true, nil)
-		status := struct{ Code uint32 }{s.run(channel, line.Command)}
+		status := struct{ Code uint32 }{s.runUploadPack(channel, line.Command)}
 		_, _ = channel.SendRequest("exit-status", false, ssh.Marshal(status))
 		return
 	}
 }
 
-// run runs what was asked for, as a forge's own shell would: git-upload-pack and nothing else.
-func (s *SSH) run(channel ssh.Channel, command string) uint32 {
+// runUploadPack runs the client's command and returns its exit status. Only git-upload-pack is allowed.
+func (s *SSH) runUploadPack(channel ssh.Channel, command string) uint32 {
 	path, ok := strings.CutPrefix(command, "git-upload-pack '")
 	if !ok || !strings.HasSuffix(path, "'") {
 		fmt.Fprintln(channel.Stderr(), "only git-upload-pack is served")
@@ -143,7 +142,7 @@ func (s *SSH) run(channel ssh.Channel, command string) uint32 {
 	cmd := exec.Command("git-upload-pack", filepath.Join(s.Root, filepath.Join("/", path)))
 	cmd.Env = gitEnvironment(s.Root)
 	cmd.Stdout, cmd.Stderr = channel, channel.Stderr()
-	// A pipe, so that a program that ended is not waited for until the client hangs up.
+	// With cmd.Stdin, Wait would block until the client disconnects, so use a pipe.
 	stdin, err := cmd.StdinPipe()
 	if err != nil || cmd.Start() != nil {
 		return 1

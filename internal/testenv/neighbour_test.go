@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestANeighbourReachesThisMachineByItsAddressAlone(t *testing.T) {
+func TestNeighbourReachesLinkAddressButNotLoopback(t *testing.T) {
 	t.Parallel()
 	n := StartNeighbour(t)
 	listener, err := net.Listen("tcp", n.Here+":0")
@@ -19,7 +19,7 @@ func TestANeighbourReachesThisMachineByItsAddressAlone(t *testing.T) {
 	}
 	defer conn.Close()
 	if from, _, _ := net.SplitHostPort(conn.LocalAddr().String()); from != n.There {
-		t.Errorf("it comes from %s, want %s", from, n.There)
+		t.Errorf("source address = %s, want %s", from, n.There)
 	}
 	elsewhere, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -28,6 +28,6 @@ func TestANeighbourReachesThisMachineByItsAddressAlone(t *testing.T) {
 	defer elsewhere.Close()
 	if conn, err := n.Dial(t.Context(), "tcp", elsewhere.Addr().String()); err == nil {
 		_ = conn.Close()
-		t.Error("it reaches this machine's loopback")
+		t.Error("the neighbour reached this machine's loopback")
 	}
 }

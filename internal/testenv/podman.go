@@ -13,24 +13,23 @@ import (
 	"github.com/mesh-control/mesh/internal/foundation"
 )
 
-// EachEngine runs a test on every engine that the mesh works with.
+// EachEngine runs test as a parallel subtest for Docker and for Podman.
 func EachEngine(t *testing.T, test func(t *testing.T, address string)) {
 	t.Helper()
 	t.Run("docker", func(t *testing.T) { t.Parallel(); test(t, Engine(t)) })
 	t.Run("podman", func(t *testing.T) { t.Parallel(); test(t, Podman(t)) })
 }
 
-// Podman is the address of a Podman service of this test binary's own. It stands in network,
-// mount and process namespaces of its own, so that nothing it made outlives it: no bridge, no
-// mount, and no process of an image build that it has forgotten. Its containers reach nothing
-// but each other.
+// Podman returns the address of a Podman service started for this test binary. It runs in its own network,
+// mount and PID namespaces, so it cannot leak bridges, mounts or build processes. Its containers can reach
+// only each other.
 func Podman(t testing.TB) string {
 	t.Helper()
-	return servers.podman.get(t, startPodman)
+	return servers.podman.getOrStart(t, startPodman)
 }
 
-// podmanSettings keep Podman off the machine's own storage, and off limits that only a machine
-// whose root has all rights lets it set.
+// podmanSettings isolates Podman from the machine's storage, and lowers the default ulimits, which a root
+// user with restricted capabilities cannot set.
 const podmanSettings = `[containers]
 default_ulimits = ["nofile=4096:4096", "nproc=4096:4096"]
 [engine]
@@ -48,10 +47,9 @@ graphroot = "%[1]s/data"
 runroot = "%[1]s/run"
 `
 
-// podmanScript is the first process of Podman's namespaces: it inherits what containers leave
-// behind, which Podman itself would not wait for. What Podman writes beside its own directories
-// is covered by memory. The machine it believes to be on has a network, of one bridge, and a dpkg that
-// knows nothing: Podman asks it which packages its parts are of, which takes longer than many a container.
+// podmanScript is the init process of Podman's namespaces, and reaps orphans that Podman would not. It mounts
+// tmpfs over the system directories that Podman writes to, and adds a dummy network interface. It also stubs
+// out dpkg, because Podman's package version queries take longer than most test containers.
 const podmanScript = `ip link set lo up; ip link add machine type bridge && ip link set machine up || exit
 for dir in /run /var/lib/cni; do [ ! -d $dir ] || mount -t tmpfs tmpfs $dir; done
 for program in /usr/bin/dpkg /usr/bin/dpkg-query; do [ ! -e $program ] || mount --bind /bin/true $program; done
@@ -64,9 +62,9 @@ func startPodman(ctx context.Context) (string, error) {
 		return "", errors.New("find podman: it is not installed; install it with: apt install podman")
 	}
 	if os.Geteuid() != 0 {
-		return "", errors.New("start podman: tests take one that runs as root")
+		return "", errors.New("start podman: requires root")
 	}
-	dir, err := servers.dir("podman")
+	dir, err := servers.tempDir("podman")
 	if err != nil {
 		return "", err
 	}
@@ -82,13 +80,13 @@ func startPodman(ctx context.Context) (string, error) {
 		return "", err
 	}
 	address := "unix://" + filepath.Join(dir, "s.sock")
-	server, err := servers.start(foundation.Command{
+	server, err := servers.startProcess(foundation.Command{
 		Exec: "unshare", Dir: dir, Env: env,
 		Args: []string{"--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "/bin/sh", "-c", podmanScript, podman, address},
 	}, syscall.SIGKILL)
 	if err != nil {
 		return "", err
 	}
-	servers.apart.Store(address, server.cmd.Process.Pid)
-	return address, server.until(ctx, func(ctx context.Context) error { return answers(ctx, address) })
+	servers.isolatedEngines.Store(address, server.cmd.Process.Pid)
+	return address, server.waitReady(ctx, func(ctx context.Context) error { return waitForEngine(ctx, address) })
 }

@@ -22,13 +22,13 @@ var portsTried atomic.Int64
 // a server can be stopped and restarted on it.
 func FreePort(t testing.TB) int {
 	t.Helper()
-	free, err := ports(1)
+	free, err := reservePorts(1)
 	must(t, err)
 	return free[0]
 }
 
-// ports reserves n ports that have no listener on any address.
-func ports(n int) ([]int, error) {
+// reservePorts reserves n ports that have no listener on any address.
+func reservePorts(n int) ([]int, error) {
 	var free []int
 	for range endPort - firstPort {
 		if len(free) == n {

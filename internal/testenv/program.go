@@ -17,7 +17,7 @@ func Program(t testing.TB, dir string) string {
 	absolute, err := filepath.Abs(dir)
 	must(t, err)
 	build, _ := servers.programs.LoadOrStore(absolute, sync.OnceValues(func() (string, error) {
-		out, err := servers.dir("program")
+		out, err := servers.tempDir("program")
 		if err != nil {
 			return "", err
 		}

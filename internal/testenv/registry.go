@@ -14,15 +14,15 @@ import (
 	"github.com/mesh-control/mesh/internal/foundation"
 )
 
-// RegistryConfig says how Debian's registry is started. Files are PEM.
+// RegistryConfig configures a [DockerRegistry]. All files are PEM.
 type RegistryConfig struct {
-	Dir         string // of the store; "" is a fresh one
-	Certificate string // file; what the server shows
-	Key         string // file
-	TokenRoots  string // file; what signed the certificates in tokens. "" lets everybody do everything
+	Dir         string // storage directory; "" creates a temporary one
+	Certificate string // server certificate file
+	Key         string // server key file
+	TokenRoots  string // file of CAs for verifying tokens; "" disables authentication
 }
 
-// TokenIssuer and TokenService are what tokens for a [DockerRegistry] say of themselves.
+// TokenIssuer and TokenService are the issuer and audience that a [DockerRegistry] requires in tokens.
 const (
 	TokenIssuer  = "mesh"
 	TokenService = "mesh"
@@ -32,11 +32,11 @@ const (
 // behind the public image "registry".
 type DockerRegistry struct {
 	Address string // 127.0.0.1:port
-	Dir     string // of the store
+	Dir     string // storage directory
 	process *process
 }
 
-// StartDockerRegistry starts a registry that ends with the test.
+// StartDockerRegistry starts a registry and stops it after the test.
 func StartDockerRegistry(t testing.TB, config RegistryConfig) *DockerRegistry {
 	t.Helper()
 	skipShort(t)
@@ -57,10 +57,10 @@ func (r *DockerRegistry) Signal(signal syscall.Signal) error {
 	return r.process.cmd.Process.Signal(signal)
 }
 
-// Kill ends the program, for a test that goes on with its store.
+// Kill stops the registry and leaves its storage directory in place.
 func (r *DockerRegistry) Kill() { r.process.kill() }
 
-// Output is the end of what the registry has logged, for a failing test to show.
+// Output returns the end of the registry's log.
 func (r *DockerRegistry) Output() string { return r.process.output.String() }
 
 func startDockerRegistry(ctx context.Context, config RegistryConfig) (*DockerRegistry, error) {
@@ -68,11 +68,11 @@ func startDockerRegistry(ctx context.Context, config RegistryConfig) (*DockerReg
 	if err != nil {
 		return nil, fmt.Errorf("%w (apt-get install docker-registry)", err)
 	}
-	dir, err := servers.dir("registry")
+	dir, err := servers.tempDir("registry")
 	if err != nil {
 		return nil, err
 	}
-	free, err := ports(1)
+	free, err := reservePorts(1)
 	if err != nil {
 		return nil, err
 	}
@@ -81,19 +81,19 @@ func startDockerRegistry(ctx context.Context, config RegistryConfig) (*DockerReg
 		r.Dir = filepath.Join(dir, "store")
 	}
 	file := filepath.Join(dir, "config.yml")
-	if err := os.WriteFile(file, config.text(r), 0o600); err != nil {
+	if err := os.WriteFile(file, config.renderYAML(r), 0o600); err != nil {
 		return nil, err
 	}
-	r.process, err = servers.start(foundation.Command{
+	r.process, err = servers.startProcess(foundation.Command{
 		Exec: program, Args: []string{"serve", file}, Dir: dir, Env: []string{"PATH=" + os.Getenv("PATH"), "HOME=" + dir},
 	}, syscall.SIGKILL)
 	if err != nil {
 		return nil, err
 	}
-	return r, r.process.until(ctx, r.listening)
+	return r, r.process.waitReady(ctx, r.waitListening)
 }
 
-func (c RegistryConfig) text(r *DockerRegistry) []byte {
+func (c RegistryConfig) renderYAML(r *DockerRegistry) []byte {
 	text := fmt.Sprintf(`version: 0.1
 log: {level: warn}
 storage:
@@ -112,7 +112,7 @@ http:
 	return []byte(text)
 }
 
-func (r *DockerRegistry) listening(ctx context.Context) error {
+func (r *DockerRegistry) waitListening(ctx context.Context) error {
 	ticker := time.NewTicker(20 * time.Millisecond)
 	defer ticker.Stop()
 	for {

@@ -7,42 +7,41 @@ import (
 	"testing"
 )
 
-// Relay passes connections on to a server, and can break between the two.
+// Relay is a TCP proxy that can inject network faults.
 type Relay struct {
-	Address string // host:port, in the server's place
+	Address string // host:port that clients connect to
 
-	mu   sync.Mutex
-	cut  bool
-	deaf bool
-	open []net.Conn
+	mu            sync.Mutex
+	cut           bool
+	dropResponses bool
+	open          []net.Conn
 }
 
-// StartRelay has connections that come to at, a host:port of which the port may be 0, go on to
-// another address until the test ends.
-func StartRelay(t testing.TB, at, to string) *Relay {
+// StartRelay forwards connections from listenAddress, whose port may be 0, to target until the test ends.
+func StartRelay(t testing.TB, listenAddress, target string) *Relay {
 	t.Helper()
-	listener, err := net.Listen("tcp", at)
+	listener, err := net.Listen("tcp", listenAddress)
 	must(t, err)
-	return relay(t, listener, to)
+	return serveRelay(t, listener, target)
 }
 
-func relay(t testing.TB, listener net.Listener, to string) *Relay {
+func serveRelay(t testing.TB, listener net.Listener, target string) *Relay {
 	r := &Relay{Address: listener.Addr().String()}
 	var running sync.WaitGroup
 	running.Go(func() {
 		for {
-			near, err := listener.Accept()
+			client, err := listener.Accept()
 			if err != nil {
 				return
 			}
-			far, err := new(net.Dialer).DialContext(t.Context(), "tcp", to)
+			server, err := new(net.Dialer).DialContext(t.Context(), "tcp", target)
 			if err != nil {
-				_ = near.Close()
+				_ = client.Close()
 				continue
 			}
-			if r.carries(near, far) {
-				running.Go(func() { _, _ = io.Copy(far, near); _ = far.Close() })
-				running.Go(func() { _, _ = io.Copy(hearing{near, r}, far); _ = near.Close() })
+			if r.trackConnections(client, server) {
+				running.Go(func() { _, _ = io.Copy(server, client); _ = server.Close() })
+				running.Go(func() { _, _ = io.Copy(responseFilter{client, r}, server); _ = client.Close() })
 			}
 		}
 	})
@@ -54,29 +53,30 @@ func relay(t testing.TB, listener net.Listener, to string) *Relay {
 	return r
 }
 
-func (r *Relay) carries(ends ...net.Conn) bool {
+// trackConnections registers conns. If the relay is cut, it closes them and returns false.
+func (r *Relay) trackConnections(conns ...net.Conn) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.open = append(r.open, ends...)
+	r.open = append(r.open, conns...)
 	if r.cut {
-		r.hangUp()
+		r.closeConnections()
 	}
 	return !r.cut
 }
 
-func (r *Relay) hangUp() {
+func (r *Relay) closeConnections() {
 	for _, conn := range r.open {
 		_ = conn.Close()
 	}
 	r.open = nil
 }
 
-// Cut ends every connection, and each that comes until [Relay.Mend].
+// Cut closes all connections, and closes new ones until [Relay.Mend] is called.
 func (r *Relay) Cut() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.cut = true
-	r.hangUp()
+	r.closeConnections()
 }
 
 // Mend lets connections through again.
@@ -86,25 +86,25 @@ func (r *Relay) Mend() {
 	r.cut = false
 }
 
-// Deafen drops, from now on, everything the server says.
+// Deafen discards all further data from the server.
 func (r *Relay) Deafen() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.deaf = true
+	r.dropResponses = true
 }
 
-// hearing is the near end of a connection, which hears the server while the relay is not deaf.
-type hearing struct {
+// responseFilter is a client connection whose writes are discarded after [Relay.Deafen].
+type responseFilter struct {
 	net.Conn
 	relay *Relay
 }
 
-func (h hearing) Write(p []byte) (int, error) {
-	h.relay.mu.Lock()
-	deaf := h.relay.deaf
-	h.relay.mu.Unlock()
-	if deaf {
+func (f responseFilter) Write(p []byte) (int, error) {
+	f.relay.mu.Lock()
+	dropResponses := f.relay.dropResponses
+	f.relay.mu.Unlock()
+	if dropResponses {
 		return len(p), nil
 	}
-	return h.Conn.Write(p)
+	return f.Conn.Write(p)
 }

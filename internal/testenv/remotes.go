@@ -13,21 +13,21 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Remote is one way to a repository, with what it takes to go there.
+// Remote is a repository's URL and credential for one transport.
 type Remote struct {
 	Name, URL  string
 	Credential *schema.RepositoryCredential
 }
 
-// Remotes are the ways there are: the repository's directory, and real git servers over HTTP
-// and HTTPS with a password, and over ssh. They answer until the test ends.
+// Remotes serves the repository until the test ends, and returns a Remote for each transport: file, HTTP and
+// HTTPS with a password, and SSH.
 func (r *Repo) Remotes() []Remote {
 	r.t.Helper()
-	handler := private(gitHandler(filepath.Dir(r.Bare)))
+	handler := requireBasicAuth(gitHandler(filepath.Dir(r.Bare)))
 	plain := httptest.NewServer(handler)
 	r.t.Cleanup(plain.Close)
 	secure := httptest.NewUnstartedServer(handler)
-	secure.TLS = &tls.Config{Certificates: []tls.Certificate{trusted(r.t)}, MinVersion: tls.VersionTLS12}
+	secure.TLS = &tls.Config{Certificates: []tls.Certificate{trustedCertificate(r.t)}, MinVersion: tls.VersionTLS12}
 	secure.StartTLS()
 	r.t.Cleanup(secure.Close)
 	server := GitSSH(r.t, filepath.Dir(r.Bare))
@@ -41,22 +41,23 @@ func (r *Repo) Remotes() []Remote {
 	}
 }
 
-// Who may read over HTTP.
+// Credentials for HTTP basic authentication.
 const memberName, memberPassword = "somebody", "canary-word"
 
-func private(repositories http.Handler) http.Handler {
+func requireBasicAuth(repositories http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if user, password, _ := r.BasicAuth(); user != memberName || password != memberPassword {
 			w.Header().Set("WWW-Authenticate", "Basic")
-			http.Error(w, "who are you", http.StatusUnauthorized)
+			http.Error(w, "authentication required", http.StatusUnauthorized)
 			return
 		}
 		repositories.ServeHTTP(w, r)
 	})
 }
 
-// authority vouches for the servers of this test binary, which takes it for one of the machine's.
-var authority = sync.OnceValues(func() (tls.Certificate, error) {
+// issueTrustedCertificate creates a CA, adds it to SSL_CERT_FILE, and returns a server certificate signed by
+// it.
+var issueTrustedCertificate = sync.OnceValues(func() (tls.Certificate, error) {
 	ca, err := pki.NewCA("testenv")
 	if err != nil {
 		return tls.Certificate{}, err
@@ -69,11 +70,11 @@ var authority = sync.OnceValues(func() (tls.Certificate, error) {
 	if err != nil {
 		return tls.Certificate{}, err
 	}
-	dir, err := servers.dir("authority")
+	dir, err := servers.tempDir("authority")
 	if err != nil {
 		return tls.Certificate{}, err
 	}
-	// The machine's are in a directory beside, which is read as well.
+	// The system's CAs stay trusted, because Go also reads the system certificate directory.
 	file := filepath.Join(dir, "ca.pem")
 	if known, err := os.ReadFile(os.Getenv("SSL_CERT_FILE")); err == nil {
 		root = append(root, known...)
@@ -87,11 +88,11 @@ var authority = sync.OnceValues(func() (tls.Certificate, error) {
 	return tls.X509KeyPair(certificate, key)
 })
 
-// trusted gives the certificate of a server that every client of this process believes. The
-// authorities are read when the first is needed, so that has to come after.
-func trusted(t testing.TB) tls.Certificate {
+// trustedCertificate returns a server certificate that this process trusts. Call it before the process first
+// verifies a certificate, because Go loads the system roots only once.
+func trustedCertificate(t testing.TB) tls.Certificate {
 	t.Helper()
-	certificate, err := authority()
+	certificate, err := issueTrustedCertificate()
 	must(t, err)
 	return certificate
 }

@@ -8,7 +8,8 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 )
 
-// ScriptCode is a command for scripts that runs a program and compares its exit code exactly: code N PROGRAM ARG….
+// ScriptCode implements the testscript command "code N PROGRAM ARG…", which runs a program and requires
+// exit code N.
 func ScriptCode(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 2 {
 		ts.Fatalf("usage: code N PROGRAM ARG…")

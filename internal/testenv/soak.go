@@ -13,20 +13,20 @@ const (
 	seedVariable = "MESH_SOAK_SEED"
 )
 
-// Soaking returns the loop condition of a TestSoak test. The loop runs for least rounds, and
-// under `make soak` continues for the duration in MESH_SOAK.
-func Soaking(t testing.TB, least int) func(round int) bool {
+// Soaking returns the loop condition of a TestSoak test. The loop runs minRounds times, and under `make soak`
+// continues for the duration in MESH_SOAK.
+func Soaking(t testing.TB, minRounds int) func(round int) bool {
 	t.Helper()
 	text := os.Getenv(soakVariable)
 	if text == "" {
-		return func(round int) bool { return round < least }
+		return func(round int) bool { return round < minRounds }
 	}
 	length, err := time.ParseDuration(text)
 	if err != nil {
 		t.Fatalf("%s: %v", soakVariable, err)
 	}
 	end := time.Now().Add(length)
-	return func(round int) bool { return round < least || time.Now().Before(end) }
+	return func(round int) bool { return round < minRounds || time.Now().Before(end) }
 }
 
 // Scale returns short under `make test` and full under `make soak`, which runs the tests that

@@ -1,15 +1,14 @@
-// Package testenv gives tests real servers: PostgreSQL, RabbitMQ, git over HTTP, container
-// engines. Each is started at most once in a test binary, when a test first asks for it, in a
-// temporary directory and on ports of its own, and is ended after the tests.
+// Package testenv provides real servers for tests: PostgreSQL, RabbitMQ, Git and container engines.
+// A shared server starts on first use, with its own temporary directory and ports, and stops after
+// the last test of the binary.
 //
-// A test binary that wants servers says so in TestMain:
+// A package that uses servers needs this TestMain:
 //
 //	func TestMain(m *testing.M) { testenv.Run(m) }
 //
-// Under -short, which starts no servers, a test that asks for one is skipped. Run also looks
-// for goroutines left running. A binary that dies on the way, by a signal or a timeout, leaves
-// nothing either: a watchdog process holds the end of a pipe, and when the binary is gone it
-// ends the servers by process id and removes their directory.
+// Under -short, tests that request a server are skipped. Run also checks for leaked goroutines. If
+// the test binary is killed or times out, a watchdog process sees its pipe close, kills the servers
+// and removes their directories.
 package testenv
 
 import (
@@ -32,60 +31,58 @@ import (
 	"github.com/mesh-control/mesh/internal/foundation"
 )
 
-// startTimeout bounds the start of one server. Two cores shared by many packages are slow.
+// startTimeout limits the start of one server. It allows for many test packages sharing two cores.
 const startTimeout = 5 * time.Minute
 
-// TestingM is what Run and Wrap need of *testing.M.
+// TestingM is the part of *testing.M that Run and Wrap use.
 type TestingM interface{ Run() int }
 
-// Run runs the tests, ends the servers they started, looks for leaked goroutines, and exits.
+// Run runs the tests, stops their servers, checks for leaked goroutines, and exits.
 func Run(m TestingM, options ...goleak.Option) {
 	goleak.VerifyTestMain(Wrap(m), options...)
 }
 
-// Wrap gives an m that ends the servers after its tests, for a TestMain that hands m to
-// something else, such as testscript.Main.
-func Wrap(m TestingM) TestingM { return wrapped{m} }
+// Wrap returns a TestingM that stops the servers after the tests. Use it with another runner, such as
+// testscript.Main.
+func Wrap(m TestingM) TestingM { return cleanupRunner{m} }
 
-type wrapped struct{ inner TestingM }
+type cleanupRunner struct{ inner TestingM }
 
-func (w wrapped) Run() int {
+func (w cleanupRunner) Run() int {
 	code := w.inner.Run()
-	if err := servers.stop(); err != nil {
+	if err := servers.stopAll(); err != nil {
 		fmt.Fprintln(os.Stderr, "testenv:", err)
 		code = max(code, 1)
 	}
 	return code
 }
 
-// servers are those of this test binary. They are shared by every test in it, hence a
-// variable of the package.
-var servers = &pool{roots: map[string]string{}}
+// servers holds the servers that all tests in this binary share.
+var servers = &serverPool{roots: map[string]string{}}
 
-// pool owns the processes started, newest last.
-type pool struct {
-	postgres lazy[foundation.Postgres]
-	broker   lazy[*PrivateBroker]
-	clean    brokerPool
-	engine   lazy[string]
-	podman   lazy[string]
-	apart    sync.Map // engines in a network of their own: address to the process whose it is
-	programs sync.Map // directory to the function that compiles it once
+// serverPool owns the started processes and their directories.
+type serverPool struct {
+	postgres        lazy[foundation.Postgres]
+	broker          lazy[*PrivateBroker]
+	clean           brokerPool
+	engine          lazy[string]
+	podman          lazy[string]
+	isolatedEngines sync.Map // engine address to a PID in its network namespace
+	programs        sync.Map // directory to the function that compiles it once
 
 	mu        sync.Mutex
 	processes []*process
 	roots     map[string]string // temporary directories, by parent
 }
 
-// lazy is a server that is started by the first who asks. A failed start fails everybody:
-// the same message is better than one slow attempt for each test.
+// lazy starts a server on first use. It caches a failure, so that later tests do not repeat a slow attempt.
 type lazy[T any] struct {
 	once  sync.Once
 	value T
 	err   error
 }
 
-func (l *lazy[T]) get(t testing.TB, start func(context.Context) (T, error)) T {
+func (l *lazy[T]) getOrStart(t testing.TB, start func(context.Context) (T, error)) T {
 	t.Helper()
 	skipShort(t)
 	l.once.Do(func() {
@@ -99,7 +96,7 @@ func (l *lazy[T]) get(t testing.TB, start func(context.Context) (T, error)) T {
 	return l.value
 }
 
-// skipShort leaves out what takes a server: -short is the subset for the loop of editing.
+// skipShort skips a test that needs a server under -short.
 func skipShort(t testing.TB) {
 	t.Helper()
 	if testing.Short() {
@@ -107,8 +104,8 @@ func skipShort(t testing.TB) {
 	}
 }
 
-// stop ends every server, newest first, and removes their files.
-func (p *pool) stop() error {
+// stopAll stops the servers, newest first, and removes their files.
+func (p *serverPool) stopAll() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	var err error
@@ -123,7 +120,8 @@ func (p *pool) stop() error {
 	return err
 }
 
-// RemoveMounted removes a directory in which an engine ran: one that has ended leaves mounts there.
+// RemoveMounted unmounts everything under dir and removes it. A stopped engine leaves mounts in its
+// directory.
 func RemoveMounted(dir string) error {
 	mounts, err := os.ReadFile("/proc/self/mounts")
 	if err != nil {
@@ -131,7 +129,7 @@ func RemoveMounted(dir string) error {
 	}
 	for line := range strings.Lines(string(mounts)) {
 		if point := strings.Fields(line)[1]; strings.HasPrefix(point, dir+"/") {
-			_ = syscall.Unmount(point, syscall.MNT_DETACH) // what stays mounted is not removed, which is told
+			_ = syscall.Unmount(point, syscall.MNT_DETACH) // RemoveAll reports anything that stays mounted
 		}
 	}
 	return os.RemoveAll(dir)
@@ -140,17 +138,17 @@ func RemoveMounted(dir string) error {
 // process is one running server with its watchdog.
 type process struct {
 	cmd      *exec.Cmd
-	done     chan struct{} // closed when it has ended
-	err      error         // of Wait; read after done
+	done     chan struct{} // closed when the process has exited
+	err      error         // result of Wait; valid once done is closed
 	output   *tailBuffer
 	watchdog *exec.Cmd
 	release  *os.File // closing it wakes the watchdog
 	quit     syscall.Signal
 }
 
-// start runs command under a watchdog. quit is the signal that ends it soonest without
-// leaving anything behind.
-func (p *pool) start(command foundation.Command, quit syscall.Signal) (*process, error) {
+// startProcess runs command under a watchdog. quit is the fastest signal that stops it without leaking
+// resources.
+func (p *serverPool) startProcess(command foundation.Command, quit syscall.Signal) (*process, error) {
 	cmd, err := command.Cmd(context.Background())
 	if err != nil {
 		return nil, err
@@ -172,16 +170,16 @@ func (p *pool) start(command foundation.Command, quit syscall.Signal) (*process,
 	roots := slices.Collect(maps.Values(p.roots))
 	p.processes = append(p.processes, started)
 	p.mu.Unlock()
-	if err := started.watch(roots); err != nil {
+	if err := started.startWatchdog(roots); err != nil {
 		started.kill()
 		return nil, err
 	}
 	return started, nil
 }
 
-// watchScript waits for the end of its input, which comes when the test binary is gone, and
-// ends the process group then: by the signal given, and after ten seconds without asking. The
-// test binary kills the watchdog before it closes the pipe.
+// watchScript waits for EOF, which means that the test binary has died. It then sends the quit signal to the
+// server's process group, and SIGKILL after ten seconds. On a normal exit, the test binary kills the watchdog
+// first.
 const watchScript = `cat >/dev/null
 kill "-$2" "-$1" 2>/dev/null
 n=0
@@ -190,7 +188,7 @@ kill -KILL "-$1" 2>/dev/null
 shift 2
 rm -rf -- "$@"`
 
-func (s *process) watch(roots []string) error {
+func (s *process) startWatchdog(roots []string) error {
 	read, write, err := os.Pipe()
 	if err != nil {
 		return err
@@ -209,7 +207,7 @@ func (s *process) watch(roots []string) error {
 	return nil
 }
 
-// kill ends the server and its process group, and waits.
+// kill stops the server's process group and waits for the server to exit.
 func (s *process) kill() {
 	if s.watchdog != nil {
 		_ = syscall.Kill(-s.watchdog.Process.Pid, syscall.SIGKILL)
@@ -219,7 +217,7 @@ func (s *process) kill() {
 	}
 	group := -s.cmd.Process.Pid
 	select {
-	case <-s.done: // its group may be gone, and its id another's
+	case <-s.done: // do not signal: the group ID may have been reused
 		return
 	default:
 	}
@@ -232,8 +230,8 @@ func (s *process) kill() {
 	}
 }
 
-// until waits for ready, and gives up when the server ends first.
-func (s *process) until(ctx context.Context, ready func(context.Context) error) error {
+// waitReady calls ready, and cancels it if the server exits first.
+func (s *process) waitReady(ctx context.Context, ready func(context.Context) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	stop := make(chan struct{})
@@ -241,7 +239,7 @@ func (s *process) until(ctx context.Context, ready func(context.Context) error) 
 	go func() {
 		select {
 		case <-s.done:
-			cancel(errors.New("the server ended"))
+			cancel(errors.New("the server exited"))
 		case <-stop:
 		}
 	}()
@@ -251,7 +249,7 @@ func (s *process) until(ctx context.Context, ready func(context.Context) error) 
 	return nil
 }
 
-// tailBuffer keeps the end of what a server says.
+// tailBuffer retains the last tailSize bytes of a server's output.
 type tailBuffer struct {
 	mu   sync.Mutex
 	data []byte

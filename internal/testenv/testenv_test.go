@@ -24,7 +24,7 @@ func TestDatabasesAreSeparate(t *testing.T) {
 	t.Parallel()
 	first, second := testenv.Database(t), testenv.Database(t)
 	if first == second {
-		t.Fatalf("two databases at one URL %s", first)
+		t.Fatalf("both databases have the URL %s", first)
 	}
 	for _, url := range []string{first, second} {
 		conn, err := pgx.Connect(t.Context(), url)
@@ -53,7 +53,7 @@ func TestGitIsServedReadOnly(t *testing.T) {
 	}
 	push := exec.CommandContext(t.Context(), "git", "-C", clone, "push", "origin", "main:other")
 	if out, err := push.CombinedOutput(); err == nil {
-		t.Errorf("a push over HTTP was taken: %s", out)
+		t.Errorf("a push over HTTP was accepted: %s", out)
 	}
 }
 
@@ -88,12 +88,12 @@ func TestServersDoNotOutliveTheTests(t *testing.T) {
 	}
 	addresses := map[string]string{}
 	for lines := bufio.NewScanner(out); lines.Scan() && lines.Text() != "ready"; {
-		if what, address, ok := strings.Cut(lines.Text(), " "); ok && (what == "database" || what == "broker") {
+		if server, address, ok := strings.Cut(lines.Text(), " "); ok && (server == "database" || server == "broker") {
 			u, err := url.Parse(address)
 			if err != nil {
 				t.Fatal(err)
 			}
-			addresses[what] = u.Host
+			addresses[server] = u.Host
 		}
 	}
 	if err := cmd.Process.Signal(syscall.SIGKILL); err != nil {
@@ -103,8 +103,8 @@ func TestServersDoNotOutliveTheTests(t *testing.T) {
 	if len(addresses) != 2 {
 		t.Fatalf("the servers did not start: %v", addresses)
 	}
-	for what, address := range addresses {
-		testenv.Eventually(t, testenv.Timeout, "the "+what+" stops", func() bool {
+	for server, address := range addresses {
+		testenv.Eventually(t, testenv.Timeout, "the "+server+" stops", func() bool {
 			conn, err := net.Dial("tcp", address)
 			if err == nil {
 				conn.Close()
@@ -135,17 +135,17 @@ func TestTemplateIsCopied(t *testing.T) {
 		defer conn.Close(t.Context())
 		var id int
 		if err := conn.QueryRow(t.Context(), "DELETE FROM things RETURNING id").Scan(&id); err != nil || id != 7 {
-			t.Errorf("copy holds %d: %v", id, err)
+			t.Errorf("id = %d, %v; want 7", id, err)
 		}
 	}
 	if prepared != 1 {
-		t.Errorf("prepared %d times", prepared)
+		t.Errorf("Prepare ran %d times, want 1", prepared)
 	}
 }
 
-func TestEngineAnswers(t *testing.T) {
+func TestEngineReturnsUnixAddress(t *testing.T) {
 	t.Parallel()
 	if address := testenv.Engine(t); !strings.HasPrefix(address, "unix://") {
-		t.Errorf("engine at %q", address)
+		t.Errorf("address = %q, want a unix:// address", address)
 	}
 }

@@ -61,7 +61,7 @@ func (p *brokerPool) lease(t testing.TB) *PrivateBroker {
 		defer p.mu.Unlock()
 		p.idle = append(p.idle, broker)
 	})
-	broker.explain(t)
+	broker.logOnFailure(t)
 	return broker
 }
 
@@ -79,25 +79,25 @@ func (p *brokerPool) takeIdle() *PrivateBroker {
 // reset deletes every account but the administrator's and recreates the virtual host.
 func (b BrokerInfo) reset(ctx context.Context) error {
 	var users []struct{ Name string }
-	if err := b.manage(ctx, http.MethodGet, "users", &users); err != nil {
+	if err := b.callManagementAPI(ctx, http.MethodGet, "users", &users); err != nil {
 		return err
 	}
 	for _, user := range users {
 		if user.Name == b.User {
 			continue
 		}
-		if err := b.manage(ctx, http.MethodDelete, "users/"+url.PathEscape(user.Name), nil); err != nil {
+		if err := b.callManagementAPI(ctx, http.MethodDelete, "users/"+url.PathEscape(user.Name), nil); err != nil {
 			return err
 		}
 	}
-	if err := b.manage(ctx, http.MethodDelete, "vhosts/%2F", nil); err != nil {
+	if err := b.callManagementAPI(ctx, http.MethodDelete, "vhosts/%2F", nil); err != nil {
 		return err
 	}
-	return b.manage(ctx, http.MethodPut, "vhosts/%2F", nil) // its creator gets full permissions
+	return b.callManagementAPI(ctx, http.MethodPut, "vhosts/%2F", nil) // its creator gets full permissions
 }
 
-// manage calls the management API and decodes the response into out, unless out is nil.
-func (b BrokerInfo) manage(ctx context.Context, method, path string, out any) error {
+// callManagementAPI calls the management API and decodes the response into out, unless out is nil.
+func (b BrokerInfo) callManagementAPI(ctx context.Context, method, path string, out any) error {
 	request, err := http.NewRequestWithContext(ctx, method, b.AdminURL+"/api/"+path, nil)
 	if err != nil {
 		return err

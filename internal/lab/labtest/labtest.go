@@ -1,5 +1,5 @@
-// Package labtest has the tests of one binary share a lab: it is raised for the first that needs it, and
-// taken down after the last.
+// Package labtest shares one lab between the tests of a binary. The lab starts on first use and is removed
+// after the last test.
 package labtest
 
 import (
@@ -17,48 +17,49 @@ import (
 
 // Shared is the lab of a test binary.
 type Shared struct {
-	Lab  *lab.Lab     // as soon as there is one
-	Kept bool         // it outlives the tests
-	Said bytes.Buffer // while it was raised
+	Lab  *lab.Lab     // nil until the lab exists
+	Kept bool         // do not remove the lab after the tests
+	Said bytes.Buffer // output of the setup
 
 	once sync.Once
 	err  error
 }
 
-// Main runs the tests and takes the lab down, if one was raised.
-func (s *Shared) Main(m *testing.M) { testenv.Run(ending{m, s}) }
+// Main runs the tests and then removes the lab, if one was started.
+func (s *Shared) Main(m *testing.M) { testenv.Run(cleanupRunner{m, s}) }
 
-type ending struct {
+type cleanupRunner struct {
 	*testing.M
 	shared *Shared
 }
 
-func (e ending) Run() int {
+func (e cleanupRunner) Run() int {
 	code := e.M.Run()
 	if e.shared.Lab != nil && !e.shared.Kept {
 		if err := e.shared.Lab.Down(context.Background()); err != nil {
-			fmt.Fprintln(os.Stderr, "take the lab down:", err)
+			fmt.Fprintln(os.Stderr, "remove lab:", err)
 			code = max(code, 1)
 		}
 	}
 	return code
 }
 
-// Need has a test go on once the lab is raised, which is done once.
-func (s *Shared) Need(t *testing.T, within time.Duration, raise func(context.Context) error) {
+// Need runs setUp once per test binary, and fails the test if it failed. It skips the test under -short or
+// without root.
+func (s *Shared) Need(t *testing.T, timeout time.Duration, setUp func(context.Context) error) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("-short starts no servers; make test does")
 	}
 	if os.Getuid() != 0 {
-		t.Skip("machines are namespaces, which takes root")
+		t.Skip("a lab requires root")
 	}
 	s.once.Do(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), within)
+		ctx, cancel := context.WithTimeout(context.Background(), timeout)
 		defer cancel()
-		s.err = raise(ctx)
+		s.err = setUp(ctx)
 	})
 	if s.err != nil {
-		t.Fatalf("raise a lab: %v\n%s", s.err, &s.Said)
+		t.Fatalf("set up lab: %v\n%s", s.err, &s.Said)
 	}
 }

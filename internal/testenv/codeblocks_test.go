@@ -9,7 +9,7 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
-func TestAPagesBlocksAreWhatPeopleType(t *testing.T) {
+func TestExtractCodeBlocks(t *testing.T) {
 	t.Parallel()
 	page := filepath.Join(t.TempDir(), "page.md")
 	text := "# A page\n\n    one\n    two\n\nWords.\n\n    [three]\n      four\n"
@@ -18,12 +18,12 @@ func TestAPagesBlocksAreWhatPeopleType(t *testing.T) {
 	}
 	blocks, err := testenv.Blocks(page)
 	if want := []string{"one\ntwo\n", "[three]\n  four\n"}; err != nil || !slices.Equal(blocks, want) {
-		t.Errorf("%q, %v; want %q", blocks, err, want)
+		t.Errorf("blocks = %q, %v; want %q", blocks, err, want)
 	}
 	if typed, err := testenv.Typed(page, "tw"); err != nil || typed != "two\n" {
-		t.Errorf("from the line that begins with tw: %q, %v", typed, err)
+		t.Errorf("prefix tw: got %q, %v; want the line two", typed, err)
 	}
 	if typed, err := testenv.Typed(page, "our"); err == nil {
-		t.Errorf("no line begins with our: %q", typed)
+		t.Errorf("prefix our: got %q, want an error", typed)
 	}
 }

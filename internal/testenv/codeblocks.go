@@ -6,29 +6,29 @@ import (
 	"strings"
 )
 
-// Blocks are what a page of the documentation has people type: its lines that are indented by four
-// spaces, without these, as far as they stand together.
+// Blocks returns the code blocks of a Markdown file that are indented by four spaces, without the
+// indentation.
 func Blocks(page string) ([]string, error) {
 	text, err := os.ReadFile(page)
 	if err != nil {
 		return nil, err
 	}
 	var blocks []string
-	open := false
+	inBlock := false
 	for line := range strings.Lines(string(text)) {
-		typed, indented := strings.CutPrefix(line, "    ")
+		code, indented := strings.CutPrefix(line, "    ")
 		switch {
-		case indented && open:
-			blocks[len(blocks)-1] += typed
+		case indented && inBlock:
+			blocks[len(blocks)-1] += code
 		case indented:
-			blocks = append(blocks, typed)
+			blocks = append(blocks, code)
 		}
-		open = indented
+		inBlock = indented
 	}
 	return blocks, nil
 }
 
-// Typed is the block of a page from the line that begins with first, as it stands there.
+// Typed finds the code block with a line that starts with first, and returns the block from that line on.
 func Typed(page, first string) (string, error) {
 	blocks, err := Blocks(page)
 	if err != nil {
@@ -39,5 +39,5 @@ func Typed(page, first string) (string, error) {
 			return first + rest, nil
 		}
 	}
-	return "", fmt.Errorf("%s has nobody type %q", page, first)
+	return "", fmt.Errorf("%s has no code block with a line that starts with %q", page, first)
 }
