@@ -20,26 +20,26 @@ import (
 
 const grants = "/var/lib/mesh/postgres/grants"
 
-// theDatabase is the mesh with the database module on its node, and two modules that use it,
-// which are assigned nowhere yet.
-func theDatabase(t *testing.T) lab {
+// meshWithPostgres returns the shared mesh with postgres deployed, and with two consumers, shop and blog,
+// built but not assigned.
+func meshWithPostgres(t *testing.T) testMesh {
 	t.Helper()
-	l := theMesh(t)
+	l := sharedMesh(t)
 	t.Cleanup(func() {
 		if t.Failed() {
-			look := exec.Command("sh", "-c", "docker ps -a --format '{{.Image}} {{.Status}}'; find "+machine("/")+" -name host.log -exec tail -n 40 {} +")
-			look.Env = environment()
-			out, _ := look.CombinedOutput()
+			diagnose := exec.Command("sh", "-c", "docker ps -a --format '{{.Image}} {{.Status}}'; find "+nodePath("/")+" -name host.log -exec tail -n 40 {} +")
+			diagnose.Env = commandEnvironment()
+			out, _ := diagnose.CombinedOutput()
 			t.Logf("containers and the host's log:\n%s", out)
 		}
 	})
-	if strings.Contains(l.command("mesh", "status"), "\nshop ") {
+	if strings.Contains(l.mustRun("mesh", "status"), "\nshop ") {
 		return l
 	}
-	repository := filepath.Join(raised.repositories, "clients.git")
+	repository := filepath.Join(shared.repositories, "clients.git")
 	clone := filepath.Join(t.TempDir(), "clients")
-	l.command("git", "init", "-q", "--bare", "--initial-branch=main", repository)
-	l.command("git", "clone", "-q", repository, clone)
+	l.mustRun("git", "init", "-q", "--bare", "--initial-branch=main", repository)
+	l.mustRun("git", "clone", "-q", repository, clone)
 	for _, name := range []string{"shop", "blog"} {
 		module := fmt.Sprintf(`{
   "name": %[1]q,
@@ -52,36 +52,36 @@ func theDatabase(t *testing.T) lab {
 			t.Fatal(err)
 		}
 	}
-	l.command("git", "-C", clone, "add", "--all")
-	l.command("git", "-C", clone, "commit", "-q", "-m", "clients")
-	l.command("git", "-C", clone, "push", "-q", "origin", "HEAD:main")
-	l.command("mesh", "repo", "add", raised.gitURL+"/clients.git", "--watch", "/var/lib/mesh/repositories/clients.git")
-	l.until("the modules are seen", func() bool { return strings.Contains(l.command("mesh", "behind"), "shop ") })
-	l.command("mesh", "build", "--behind")
-	l.command("mesh", "assign", "postgres", "--node", node)
-	l.command("mesh", "push", node, "-y")
+	l.mustRun("git", "-C", clone, "add", "--all")
+	l.mustRun("git", "-C", clone, "commit", "-q", "-m", "clients")
+	l.mustRun("git", "-C", clone, "push", "-q", "origin", "HEAD:main")
+	l.mustRun("mesh", "repo", "add", shared.gitURL+"/clients.git", "--watch", "/var/lib/mesh/repositories/clients.git")
+	l.waitFor("the catalogue finds the modules", func() bool { return strings.Contains(l.mustRun("mesh", "behind"), "shop ") })
+	l.mustRun("mesh", "build", "--behind")
+	l.mustRun("mesh", "assign", "postgres", "--node", node)
+	l.mustRun("mesh", "push", node, "-y")
 	return l
 }
 
-// use assigns a module that uses the database to a node, and tells both sides.
-func (l lab) use(module, on string) {
+// deployConsumer assigns a database consumer to a node, and pushes both consumer and provider.
+func (l testMesh) deployConsumer(module, nodeName string) {
 	l.t.Helper()
-	l.command("sh", "-c", "printf the-licence-of-"+module+" | mesh secret give "+module+" licence --node "+on)
-	l.command("mesh", "assign", module, "--node", on)
-	l.command("mesh", "push", "--behind", "-y")
+	l.mustRun("sh", "-c", "printf the-licence-of-"+module+" | mesh secret give "+module+" licence --node "+nodeName)
+	l.mustRun("mesh", "assign", module, "--node", nodeName)
+	l.mustRun("mesh", "push", "--behind", "-y")
 }
 
-// leave takes it off again.
-func (l lab) leave(module, on string) {
+// removeConsumer unassigns a database consumer and pushes.
+func (l testMesh) removeConsumer(module, nodeName string) {
 	l.t.Helper()
-	l.command("mesh", "unassign", module, "--node", on, "-y")
-	l.command("mesh", "push", "--behind", "-y")
+	l.mustRun("mesh", "unassign", module, "--node", nodeName, "-y")
+	l.mustRun("mesh", "push", "--behind", "-y")
 }
 
-// declared is a resource of the declaration that the host has applied.
-func (l lab) declared(id string) schema.Resource {
+// declaredResource returns a resource from the host's latest declaration.
+func (l testMesh) declaredResource(id string) schema.Resource {
 	l.t.Helper()
-	text, err := json.Marshal(l.document()["resources"])
+	text, err := json.Marshal(l.latestDeclaration()["resources"])
 	var resources []schema.Resource
 	if err == nil {
 		err = json.Unmarshal(text, &resources)
@@ -93,15 +93,16 @@ func (l lab) declared(id string) schema.Resource {
 	return resources[at]
 }
 
-func machine(path string) string { return filepath.Join(raised.dir, "node", path) }
+func nodePath(path string) string { return filepath.Join(shared.dir, "node", path) }
 
-// logIn connects to the database of the module.
-func (l lab) logIn(user, password, database string) (*pgx.Conn, error) {
-	return pgx.Connect(l.t.Context(), fmt.Sprintf("postgres://%s:%s@%s:5432/%s", user, password, raised.address, database))
+// connectPostgres connects to the postgres module's server.
+func (l testMesh) connectPostgres(user, password, database string) (*pgx.Conn, error) {
+	return pgx.Connect(l.t.Context(), fmt.Sprintf("postgres://%s:%s@%s:5432/%s", user, password, shared.address, database))
 }
 
-// asks has a consumer's credential, as its machine holds it, ask the database something.
-func (l lab) asks(root, module, sql string) (schema.Credential, error) {
+// execAsModule runs sql with the module's credential file under the node root directory, and returns the
+// credential.
+func (l testMesh) execAsModule(root, module, sql string) (schema.Credential, error) {
 	var c schema.Credential
 	text, err := os.ReadFile(filepath.Join(root, "etc/mesh", module, "secrets/postgresql.json"))
 	if err == nil {
@@ -110,11 +111,11 @@ func (l lab) asks(root, module, sql string) (schema.Credential, error) {
 	if err != nil {
 		return c, err
 	}
-	return c, l.with(c, sql)
+	return c, l.execWithCredential(c, sql)
 }
 
-func (l lab) with(c schema.Credential, sql string) error {
-	conn, err := l.logIn(c.User, c.Password, c.Database)
+func (l testMesh) execWithCredential(c schema.Credential, sql string) error {
+	conn, err := l.connectPostgres(c.User, c.Password, c.Database)
 	if err != nil {
 		return err
 	}
@@ -123,62 +124,62 @@ func (l lab) with(c schema.Credential, sql string) error {
 	return err
 }
 
-func TestS1_108_AnOwnSecretStandsInNothingThatNodesShare(t *testing.T) {
-	l := theDatabase(t)
-	value, err := os.ReadFile(machine("/etc/mesh/postgres/secrets/superuser"))
+func TestGeneratedSecretIsNotInSharedStorage(t *testing.T) {
+	l := meshWithPostgres(t)
+	value, err := os.ReadFile(nodePath("/etc/mesh/postgres/secrets/superuser"))
 	if err != nil || len(value) != 43 {
-		t.Fatalf("%d bytes, %v", len(value), err)
+		t.Fatalf("secret has %d bytes, %v; want 43", len(value), err)
 	}
-	for _, place := range []string{filepath.Join("..", "modules"), raised.repositories, filepath.Join(raised.dir, "registry")} {
+	for _, place := range []string{filepath.Join("..", "modules"), shared.repositories, filepath.Join(shared.dir, "registry")} {
 		if entries, err := os.ReadDir(place); err != nil || len(entries) == 0 {
-			t.Fatalf("%s: %v, %d entries", place, err, len(entries))
+			t.Fatalf("read %s: %v, %d entries; want some", place, err, len(entries))
 		}
-		if found := holds(t, place, string(value)); len(found) > 0 {
-			t.Errorf("it stands in %v", found)
+		if found := filesContaining(t, place, string(value)); len(found) > 0 {
+			t.Errorf("the secret leaked into %v", found)
 		}
 	}
-	if form := testenv.Disclosed(l.dump(), string(value)); form != "" { // every manifest and every declaration
-		t.Errorf("it stands in the database (%s)", form)
+	if form := testenv.Disclosed(l.dumpDatabase(), string(value)); form != "" { // every manifest and every declaration
+		t.Errorf("the secret leaked into the database (%s)", form)
 	}
 }
 
-func TestS1_125_TheDatabaseModuleMakesItsDirectories(t *testing.T) {
-	l := theDatabase(t)
+func TestPostgresModuleCreatesPrivateDirectories(t *testing.T) {
+	l := meshWithPostgres(t)
 	for _, name := range []string{"data", "grants"} {
-		declared := l.declared("postgres/" + name)
-		info, err := os.Stat(machine(declared.Path))
+		declared := l.declaredResource("postgres/" + name)
+		info, err := os.Stat(nodePath(declared.Path))
 		if err != nil || !info.IsDir() || fmt.Sprintf("%04o", info.Mode().Perm()) != declared.Mode || declared.Mode != "0700" {
-			t.Errorf("%s: %v, %v", declared.Path, info, err)
+			t.Errorf("%s = %v, %v; want a directory with mode 0700", declared.Path, info, err)
 		}
 	}
 }
 
-func TestS1_126_DatabaseAndProvisionerRunFromDigestsOfTheMeshsRegistry(t *testing.T) {
-	l := theDatabase(t)
+func TestPostgresModuleRunsPinnedImages(t *testing.T) {
+	l := meshWithPostgres(t)
 	for _, name := range []string{"server", "provisioner"} {
-		if image := l.declared("postgres/" + name).Image; !strings.HasPrefix(image, schema.RegistryName+"/modules/postgres/"+name+"@sha256:") {
-			t.Errorf("%s is declared as %s", name, image)
+		if image := l.declaredResource("postgres/" + name).Image; !strings.HasPrefix(image, schema.RegistryName+"/modules/postgres/"+name+"@sha256:") {
+			t.Errorf("%s: image = %s, want a digest in the mesh's registry", name, image)
 		}
 	}
-	running := l.containers("postgres")
+	running := l.listContainers("postgres")
 	for _, c := range running {
 		if c.State.Pid == 0 || !strings.Contains(c.Config.Image, "/modules/postgres/") || !strings.Contains(c.Config.Image, "@sha256:") {
-			t.Errorf("%s runs as process %d", c.Config.Image, c.State.Pid)
+			t.Errorf("image = %s, PID = %d; want a running container with a pinned image", c.Config.Image, c.State.Pid)
 		}
 	}
 	if len(running) != 2 {
-		t.Errorf("%d containers run", len(running))
+		t.Errorf("got %d containers, want 2", len(running))
 	}
 }
 
-func TestS1_127_TheSuperusersPasswordReachesItsNodeSealed(t *testing.T) {
-	l := theDatabase(t)
+func TestSuperuserPasswordIsSealedAndRotates(t *testing.T) {
+	l := meshWithPostgres(t)
 	isSuperuser := func() error {
-		password, err := os.ReadFile(machine("/etc/mesh/postgres/secrets/superuser"))
+		password, err := os.ReadFile(nodePath("/etc/mesh/postgres/secrets/superuser"))
 		if err != nil {
 			return err
 		}
-		conn, err := l.logIn("postgres", string(password), "postgres")
+		conn, err := l.connectPostgres("postgres", string(password), "postgres")
 		if err != nil {
 			return err
 		}
@@ -189,116 +190,116 @@ func TestS1_127_TheSuperusersPasswordReachesItsNodeSealed(t *testing.T) {
 		}
 		return nil
 	}
-	declared := l.declared("postgres/secret.superuser")
+	declared := l.declaredResource("postgres/secret.superuser")
 	if declared.Sealed == nil || declared.Content != nil {
-		t.Error("the declaration does not hold it sealed")
+		t.Error("the password is not sealed in the declaration")
 	}
-	l.until("the file opens the database", func() bool { return isSuperuser() == nil })
-	before, err := os.ReadFile(machine(declared.Path))
+	l.waitFor("the superuser password works", func() bool { return isSuperuser() == nil })
+	before, err := os.ReadFile(nodePath(declared.Path))
 	if err != nil {
 		t.Fatal(err)
 	}
-	l.command("mesh", "secret", "rotate", "postgres", "superuser", "--node", node)
-	l.command("mesh", "push", node, "-y")
-	l.until("another one opens it", func() bool { return isSuperuser() == nil })
-	if conn, err := l.logIn("postgres", string(before), "postgres"); err == nil {
+	l.mustRun("mesh", "secret", "rotate", "postgres", "superuser", "--node", node)
+	l.mustRun("mesh", "push", node, "-y")
+	l.waitFor("the rotated password works", func() bool { return isSuperuser() == nil })
+	if conn, err := l.connectPostgres("postgres", string(before), "postgres"); err == nil {
 		_ = conn.Close(t.Context())
-		t.Error("the password before opens it still")
+		t.Error("the old password still works")
 	}
 }
 
-func TestS1_128_ConsumersAnywhereAreGrantedByFilesAndWithdrawn(t *testing.T) {
-	l := theDatabase(t)
-	host, root := filepath.Join(raised.bin, "mesh-host"), t.TempDir()
+func TestRemoteConsumersAreGrantedAndRevoked(t *testing.T) {
+	l := meshWithPostgres(t)
+	host, root := filepath.Join(shared.bin, "mesh-host"), t.TempDir()
 	t.Cleanup(func() {
 		if out, err := exec.Command(host, "stop", "--root", root).CombinedOutput(); err != nil {
 			t.Errorf("stop the second host: %v: %s", err, out)
 		}
 	})
-	line := l.command("mesh", "node", "invite", "e3")
-	l.command("sh", "-c", strings.Replace(line, "mesh-host", host, 1)+" --engine none --root "+root)
-	l.use("shop", "e3")
-	l.use("blog", "e3")
+	line := l.mustRun("mesh", "node", "invite", "e3")
+	l.mustRun("sh", "-c", strings.Replace(line, "mesh-host", host, 1)+" --engine none --root "+root)
+	l.deployConsumer("shop", "e3")
+	l.deployConsumer("blog", "e3")
 	granted := func(module string) bool {
-		_, err := os.Stat(machine(grants + "/" + module + ".e3.json"))
+		_, err := os.Stat(nodePath(grants + "/" + module + ".e3.json"))
 		return err == nil
 	}
-	can := func(module, sql string) schema.Credential {
+	waitCanExec := func(module, sql string) schema.Credential {
 		t.Helper()
 		var c schema.Credential
-		l.until(module+" can "+sql, func() (done bool) {
+		l.waitFor(module+" can "+sql, func() (done bool) {
 			var err error
-			c, err = l.asks(root, module, sql)
+			c, err = l.execAsModule(root, module, sql)
 			return err == nil
 		})
 		return c
 	}
-	shop, blog := can("shop", "CREATE TABLE kept AS SELECT 1 AS n"), can("blog", "SELECT 1")
-	if !granted("shop") || !granted("blog") || declaredPlainly(l.declared("postgres/grant.postgresql.shop.e3")) {
-		t.Error("the provider's node must have a sealed file for each")
+	shop, blog := waitCanExec("shop", "CREATE TABLE kept AS SELECT 1 AS n"), waitCanExec("blog", "SELECT 1")
+	if !granted("shop") || !granted("blog") || isUnsealed(l.declaredResource("postgres/grant.postgresql.shop.e3")) {
+		t.Error("want a sealed grant file for each consumer on the provider's node")
 	}
 
-	l.leave("shop", "e3")
+	l.removeConsumer("shop", "e3")
 	if granted("shop") || !granted("blog") {
-		t.Error("the grant of the one that left must go, and no other")
+		t.Error("want only shop's grant removed")
 	}
-	l.until("shop can log in no more", func() bool { return l.with(shop, "SELECT 1") != nil })
-	if err := l.with(blog, "SELECT 1"); err != nil {
-		t.Errorf("blog is cut off too: %v", err)
+	l.waitFor("shop's login is revoked", func() bool { return l.execWithCredential(shop, "SELECT 1") != nil })
+	if err := l.execWithCredential(blog, "SELECT 1"); err != nil {
+		t.Errorf("blog lost access too: %v", err)
 	}
-	l.use("shop", "e3")
-	can("shop", "INSERT INTO kept SELECT n + 1 FROM kept")
+	l.deployConsumer("shop", "e3")
+	waitCanExec("shop", "INSERT INTO kept SELECT n + 1 FROM kept")
 
-	l.command("mesh", "node", "forget", "e3", "-y")
-	l.command("mesh", "push", node, "-y")
+	l.mustRun("mesh", "node", "forget", "e3", "-y")
+	l.mustRun("mesh", "push", node, "-y")
 	if granted("shop") || granted("blog") {
-		t.Error("the grants of a node that was forgotten stay")
+		t.Error("grants remain for a forgotten node")
 	}
-	l.until("nobody of it can log in", func() bool { return l.with(blog, "SELECT 1") != nil })
+	l.waitFor("the forgotten node's login is revoked", func() bool { return l.execWithCredential(blog, "SELECT 1") != nil })
 }
 
-func declaredPlainly(r schema.Resource) bool { return r.Sealed == nil || r.Content != nil }
+func isUnsealed(r schema.Resource) bool { return r.Sealed == nil || r.Content != nil }
 
-func TestS1_129_TheProvisionerIsSupervisedAndInvokedByNothing(t *testing.T) {
-	l := theDatabase(t)
+func TestProvisionerRestartsAndKeepsGranting(t *testing.T) {
+	l := meshWithPostgres(t)
 	provisioner := func() (found container) {
-		for _, c := range l.containers("postgres") {
+		for _, c := range l.listContainers("postgres") {
 			if strings.Contains(c.Config.Image, "/provisioner@") {
 				found = c
 			}
 		}
 		return found
 	}
-	if declared := l.declared("postgres/provisioner"); declared.Type != schema.TypeContainer || declared.Restart == "no" {
-		t.Errorf("it is declared as a %s that restarts %q", declared.Type, declared.Restart)
+	if declared := l.declaredResource("postgres/provisioner"); declared.Type != schema.TypeContainer || declared.Restart == "no" {
+		t.Errorf("type = %s, restart = %q; want a container that restarts", declared.Type, declared.Restart)
 	}
 	before := provisioner()
-	l.command("docker", "kill", before.ID)
-	l.until("it runs again", func() bool { now := provisioner(); return now.State.Pid != 0 && now.State.Pid != before.State.Pid })
-	l.use("shop", node)
-	l.until("it grants what came after", func() bool { _, err := l.asks(machine("/"), "shop", "SELECT 1"); return err == nil })
+	l.mustRun("docker", "kill", before.ID)
+	l.waitFor("the provisioner restarts", func() bool { now := provisioner(); return now.State.Pid != 0 && now.State.Pid != before.State.Pid })
+	l.deployConsumer("shop", node)
+	l.waitFor("a new consumer can log in", func() bool { _, err := l.execAsModule(nodePath("/"), "shop", "SELECT 1"); return err == nil })
 }
 
-func TestARotatedCredentialIsGoodOnBothSides(t *testing.T) {
-	l := theDatabase(t)
-	l.use("shop", node)
+func TestRotationUpdatesConsumerAndProvider(t *testing.T) {
+	l := meshWithPostgres(t)
+	l.deployConsumer("shop", node)
 	var before, after schema.Credential
 	works := func(c *schema.Credential) func() bool {
 		return func() (good bool) {
 			var err error
-			*c, err = l.asks(machine("/"), "shop", "SELECT 1")
+			*c, err = l.execAsModule(nodePath("/"), "shop", "SELECT 1")
 			return err == nil
 		}
 	}
-	l.until("it works", works(&before))
-	l.command("mesh", "secret", "rotate", "shop", "postgresql", "--node", node)
-	if plan := l.command("mesh", "plan", node); strings.Count(plan, "secret replaced") != 2 {
-		t.Errorf("the plan shows:\n%s", plan)
+	l.waitFor("the credential works", works(&before))
+	l.mustRun("mesh", "secret", "rotate", "shop", "postgresql", "--node", node)
+	if plan := l.mustRun("mesh", "plan", node); strings.Count(plan, "secret replaced") != 2 {
+		t.Errorf("want two replaced secrets in the plan:\n%s", plan)
 	}
-	l.command("mesh", "push", node, "-y")
-	l.until("the old one is good for nothing", func() bool { return l.with(before, "SELECT 1") != nil })
-	l.until("the new one works", works(&after))
+	l.mustRun("mesh", "push", node, "-y")
+	l.waitFor("the old credential is rejected", func() bool { return l.execWithCredential(before, "SELECT 1") != nil })
+	l.waitFor("the new credential works", works(&after))
 	if before.Password == after.Password {
-		t.Error("it is the same")
+		t.Error("the password did not change")
 	}
 }

@@ -1,4 +1,4 @@
-// Package e2e holds the tests that need a whole mesh: raised once by the installer on this
-// machine, with its own builder, registry, broker, database and host, and used through the
-// command line as a person does. What a part promises by itself is tested beside that part.
+// Package e2e tests a complete mesh through its command line. The installer creates one mesh on this machine,
+// with a builder, registry, broker, database and host, and all tests share it. Tests of a single component
+// are in that component's package.
 package e2e

@@ -8,22 +8,22 @@ import (
 	"testing"
 )
 
-// A second machine, beneath a directory of its own, joins the mesh that genesis raised by the line
-// that an invitation prints, and runs what somebody commits.
-func TestASecondMachineJoinsAndRunsWhatIsCommitted(t *testing.T) {
-	l := theMesh(t)
-	host, root := filepath.Join(raised.bin, "mesh-host"), t.TempDir()
+// The second node is a host with its own root directory. It joins with the command that mesh node invite
+// prints.
+func TestSecondNodeJoinsAndRunsModule(t *testing.T) {
+	l := sharedMesh(t)
+	host, root := filepath.Join(shared.bin, "mesh-host"), t.TempDir()
 	t.Cleanup(func() {
 		if out, err := exec.Command(host, "stop", "--root", root).CombinedOutput(); err != nil {
 			t.Errorf("stop the second host: %v: %s", err, out)
 		}
 	})
-	line := strings.TrimSpace(l.command("mesh", "node", "invite", "e2"))
-	l.command("sh", "-c", strings.Replace(line, "mesh-host", host, 1)+" --engine none --root "+root)
-	// A script runs beside others, after the test that asked for it; a group waits for it.
-	t.Run("committed", func(t *testing.T) { lab{t}.script("joining") })
+	line := strings.TrimSpace(l.mustRun("mesh", "node", "invite", "e2"))
+	l.mustRun("sh", "-c", strings.Replace(line, "mesh-host", host, 1)+" --engine none --root "+root)
+	// testscript runs scripts as parallel subtests, so wrap it in t.Run to wait for it.
+	t.Run("committed", func(t *testing.T) { testMesh{t}.runScript("joining") })
 	if text, err := os.ReadFile(filepath.Join(root, "srv/joining/text.txt")); err != nil || string(text) != "text\n" {
-		t.Errorf("the second machine has %q, %v", text, err)
+		t.Errorf("file on the second node = %q, %v; want the committed text", text, err)
 	}
-	l.command("mesh", "node", "forget", "e2", "-y")
+	l.mustRun("mesh", "node", "forget", "e2", "-y")
 }

@@ -2,24 +2,23 @@ package e2e
 
 import "testing"
 
-// The reference's own check of the loop, from a commit to a machine that runs what the source
-// says: still the old one until pushed, and no longer behind once caught up.
-func TestS1_079_AfterPushAndApplyTheNodeRunsWhatTheSourceSays(t *testing.T) {
-	theMesh(t).script("loop")
+// The script follows two commits from source to running container. The old version runs until the push.
+func TestCommitBuildPushLoop(t *testing.T) {
+	sharedMesh(t).runScript("loop")
 }
 
-func TestS1_074_ACommitBetweenNoticingAndBuildingIsWhatIsBuilt(t *testing.T) {
-	theMesh(t).script("moves")
+func TestBuildUsesNewestCommit(t *testing.T) {
+	sharedMesh(t).runScript("newer_commit")
 }
 
-func TestS1_002_OfTwoModulesOneIsBuiltAndPushedByItself(t *testing.T) {
-	theMesh(t).script("several")
+func TestModulesInOneRepositoryDeployIndependently(t *testing.T) {
+	sharedMesh(t).runScript("two_modules")
 }
 
-func TestS1_076_BuildingDeliversNothing(t *testing.T) {
-	theMesh(t).script("building")
+func TestBuildDoesNotDeploy(t *testing.T) {
+	sharedMesh(t).runScript("building")
 }
 
-func TestS1_080_AModuleIsBehindUntilBuiltAndANodeUntilApplied(t *testing.T) {
-	theMesh(t).script("behind")
+func TestBehindTracksModulesAndNodes(t *testing.T) {
+	sharedMesh(t).runScript("behind")
 }

@@ -23,29 +23,29 @@ import (
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
 
-// patience bounds whatever a slow machine may take.
-const patience = 4 * time.Minute
+// waitTimeout limits each wait. It allows for slow machines.
+const waitTimeout = 4 * time.Minute
 
-// node is the one machine of the mesh.
+// node is the name of the mesh's first node.
 const node = "e1"
 
-// firstPort keeps away from the ports of a mesh that another package's tests raise meanwhile.
+// firstPort avoids the ports of meshes that other packages' tests install concurrently.
 const firstPort = 7600
 
-func TestMain(m *testing.M) { testenv.Run(uninstalling{m}) }
+func TestMain(m *testing.M) { testenv.Run(uninstallRunner{m}) }
 
-// uninstalling takes the mesh away after the tests, if one was raised.
-type uninstalling struct{ *testing.M }
+// uninstallRunner uninstalls the shared mesh after the tests.
+type uninstallRunner struct{ *testing.M }
 
-func (u uninstalling) Run() int {
+func (u uninstallRunner) Run() int {
 	code := u.M.Run()
-	if raised.dir != "" {
+	if shared.dir != "" {
 		var out bytes.Buffer
-		if err := genesis.Uninstall(context.Background(), raised.dir, &out); err != nil {
+		if err := genesis.Uninstall(context.Background(), shared.dir, &out); err != nil {
 			fmt.Fprintf(os.Stderr, "uninstall: %v\n%s", err, &out)
 			code = max(code, 1)
 		}
-		if err := os.RemoveAll(raised.dir); err != nil {
+		if err := os.RemoveAll(shared.dir); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			code = max(code, 1)
 		}
@@ -53,85 +53,85 @@ func (u uninstalling) Run() int {
 	return code
 }
 
-// raised is the mesh of this test binary. All its tests share it, each with repositories and
-// modules of names of its own.
-var raised struct {
+// shared is the mesh that all tests in this binary use. Each test must use unique repository and module
+// names.
+var shared struct {
 	once     sync.Once
 	err      error
-	dir, bin string   // of the installation; of the programs
-	lock     *os.File // of its directory, held for as long as this is reachable
+	dir, bin string   // installation and program directories
+	lock     *os.File // referenced here so that garbage collection does not release the lock
 	engine   string
-	said     bytes.Buffer
+	output   bytes.Buffer
 
 	address, gitURL, repositories string
 }
 
-// lab is the mesh as one test uses it.
-type lab struct{ t testing.TB }
+// testMesh is one test's handle to the shared mesh.
+type testMesh struct{ t testing.TB }
 
-func theMesh(t testing.TB) lab {
+func sharedMesh(t testing.TB) testMesh {
 	t.Helper()
 	engine := testenv.Engine(t) // skips under -short
 	if os.Getuid() != 0 {
-		t.Skip("the mesh's servers take accounts of their own, which takes root")
+		t.Skip("running the foundation's servers as other users requires root")
 	}
 	if _, err := net.InterfaceByName("docker0"); err != nil {
-		t.Skip("the engine has no bridge, over which containers would reach the mesh")
+		t.Skip("the engine has no docker0 bridge")
 	}
-	raised.once.Do(func() { raised.err = raise(engine) })
-	if raised.err != nil {
-		t.Fatalf("raise a mesh: %v\n%s", raised.err, &raised.said)
+	shared.once.Do(func() { shared.err = installMesh(engine) })
+	if shared.err != nil {
+		t.Fatalf("install mesh: %v\n%s", shared.err, &shared.output)
 	}
-	return lab{t}
+	return testMesh{t}
 }
 
-// underTest is a file that a run keeps locked in the directory of its mesh.
-const underTest = "under-test"
+// runLockFile is locked in the installation directory for as long as the tests run.
+const runLockFile = "under-test"
 
-// endAbandoned ends the meshes of runs that were killed. Their hosts live on, and would make their containers again
-// in whatever engine comes to answer where theirs did.
-func endAbandoned() {
-	marks, _ := filepath.Glob("/var/tmp/e2e*/" + underTest)
+// uninstallAbandonedMeshes removes the meshes of killed test runs. Their hosts keep running, and would
+// recreate their containers in any new engine at the same address.
+func uninstallAbandonedMeshes() {
+	marks, _ := filepath.Glob("/var/tmp/e2e*/" + runLockFile)
 	for _, mark := range marks {
 		dir := filepath.Dir(mark)
-		held, err := lock.Exclusive(mark)
+		lockFile, err := lock.Exclusive(mark)
 		if err != nil {
-			continue // by a run that goes on
+			continue // that test run is still active
 		}
-		if err := genesis.Uninstall(context.Background(), dir, &raised.said); err != nil {
-			fmt.Fprintf(&raised.said, "end the mesh that an earlier run left in %s: %v\n", dir, err)
+		if err := genesis.Uninstall(context.Background(), dir, &shared.output); err != nil {
+			fmt.Fprintf(&shared.output, "uninstall abandoned mesh in %s: %v\n", dir, err)
 		}
-		_ = held.Close()
+		_ = lockFile.Close()
 		_ = os.RemoveAll(dir)
 	}
 }
 
-// raise installs a mesh in a directory that PostgreSQL's account can reach.
-func raise(engine string) error {
-	endAbandoned()
+// installMesh installs a mesh in a directory that the postgres user can access.
+func installMesh(engine string) error {
+	uninstallAbandonedMeshes()
 	var err error
-	if raised.dir, err = os.MkdirTemp("/var/tmp", "e2e"); err != nil {
+	if shared.dir, err = os.MkdirTemp("/var/tmp", "e2e"); err != nil {
 		return err
 	}
-	if raised.lock, err = lock.Exclusive(filepath.Join(raised.dir, underTest)); err != nil {
+	if shared.lock, err = lock.Exclusive(filepath.Join(shared.dir, runLockFile)); err != nil {
 		return err
 	}
-	if err := os.Chmod(raised.dir, 0o711); err != nil {
+	if err := os.Chmod(shared.dir, 0o711); err != nil {
 		return err
 	}
-	raised.engine, raised.bin = engine, filepath.Join(raised.dir, "bin")
+	shared.engine, shared.bin = engine, filepath.Join(shared.dir, "bin")
 	// The mesh builds the other programs itself.
-	if err := testenv.InstallPrograms(raised.bin, "../cmd/mesh", "../cmd/mesh-genesis", "../cmd/mesh-host", "../cmd/mesh-registry"); err != nil {
+	if err := testenv.InstallPrograms(shared.bin, "../cmd/mesh", "../cmd/mesh-genesis", "../cmd/mesh-host", "../cmd/mesh-registry"); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 25*time.Minute)
 	defer cancel()
-	images, err := filepath.Abs("../.cache/carried") // as the tests of genesis take them
+	images, err := filepath.Abs("../.cache/carried") // image cache shared with the genesis tests
 	if err != nil {
 		return err
 	}
 	in := &genesis.Installer{
-		Dir: raised.dir, Mesh: "e2e", Node: node, Engine: engine, Source: "..", Programs: raised.bin, Carried: images, Port: firstPort, Out: &raised.said,
+		Dir: shared.dir, Mesh: "e2e", Node: node, Engine: engine, Source: "..", Programs: shared.bin, Carried: images, Port: firstPort, Out: &shared.output,
 		Offline: true,
 	}
 	if err := in.Install(ctx); err != nil {
@@ -143,7 +143,7 @@ func raise(engine string) error {
 	if err := testenv.ShareGoCache(ctx, node, docker); err != nil {
 		return err
 	}
-	text, err := os.ReadFile(filepath.Join(raised.dir, "addresses.sh"))
+	text, err := os.ReadFile(filepath.Join(shared.dir, "addresses.sh"))
 	if err != nil {
 		return err
 	}
@@ -152,44 +152,44 @@ func raise(engine string) error {
 		value = strings.Trim(value, "'")
 		switch name {
 		case "address":
-			raised.address = value
+			shared.address = value
 		case "git_url":
-			raised.gitURL = value
+			shared.gitURL = value
 		case "repositories":
-			raised.repositories = value
+			shared.repositories = value
 		}
 	}
 	return nil
 }
 
-// environment is what programs of the tests run with.
-func environment() []string {
+// commandEnvironment returns the environment for commands that the tests run.
+func commandEnvironment() []string {
 	return []string{
-		"PATH=" + raised.bin + ":" + os.Getenv("PATH"), "HOME=" + raised.dir, "LANG=C.UTF-8", "NO_COLOR=1",
-		"MESH_CONTEXT=" + filepath.Join(raised.dir, "operator.json"), "DOCKER_HOST=" + raised.engine,
+		"PATH=" + shared.bin + ":" + os.Getenv("PATH"), "HOME=" + shared.dir, "LANG=C.UTF-8", "NO_COLOR=1",
+		"MESH_CONTEXT=" + filepath.Join(shared.dir, "operator.json"), "DOCKER_HOST=" + shared.engine,
 		"GIT_CONFIG_NOSYSTEM=1", "GIT_CONFIG_GLOBAL=/dev/null",
 		"GIT_AUTHOR_NAME=Author", "GIT_AUTHOR_EMAIL=author@example.org",
 		"GIT_COMMITTER_NAME=Author", "GIT_COMMITTER_EMAIL=author@example.org",
 	}
 }
 
-// command runs a program and gives what it printed; it has to succeed.
-func (l lab) command(name string, args ...string) string {
+// mustRun runs a program and returns its output. It fails the test on error.
+func (l testMesh) mustRun(name string, args ...string) string {
 	l.t.Helper()
-	out, err := l.try(name, args...)
+	out, err := l.tryRun(name, args...)
 	if err != nil {
 		l.t.Fatalf("%s %s: %v\n%s", name, strings.Join(args, " "), err, out)
 	}
 	return out
 }
 
-func (l lab) try(name string, args ...string) (string, error) {
+func (l testMesh) tryRun(name string, args ...string) (string, error) {
 	cmd := exec.CommandContext(l.t.Context(), name, args...)
-	ours := filepath.Join(raised.bin, name)
-	if _, err := os.Stat(ours); err == nil {
-		cmd.Path, cmd.Err = ours, nil
+	built := filepath.Join(shared.bin, name)
+	if _, err := os.Stat(built); err == nil {
+		cmd.Path, cmd.Err = built, nil
 	}
-	cmd.Env = environment()
+	cmd.Env = commandEnvironment()
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	if err := cmd.Run(); err != nil {
@@ -198,13 +198,12 @@ func (l lab) try(name string, args ...string) (string, error) {
 	return strings.TrimSpace(stdout.String()), nil
 }
 
-// until waits for a condition.
-func (l lab) until(what string, condition func() bool) {
+func (l testMesh) waitFor(description string, condition func() bool) {
 	l.t.Helper()
-	testenv.Eventually(l.t, patience, what, condition)
+	testenv.Eventually(l.t, waitTimeout, description, condition)
 }
 
-// container is what the engine says of one container of a module on the node.
+// container is a subset of the output of docker inspect.
 type container struct {
 	ID     string
 	Config struct {
@@ -218,40 +217,40 @@ type container struct {
 	State  struct{ Pid int }
 }
 
-// containers lists a module's, running or not.
-func (l lab) containers(module string) []container {
+// listContainers returns a module's containers, including stopped ones.
+func (l testMesh) listContainers(module string) []container {
 	l.t.Helper()
-	ids := strings.Fields(l.command("docker", "ps", "-aq", "--no-trunc", "--filter", "label=mesh.node="+node, "--filter", "label=mesh.module="+module))
+	ids := strings.Fields(l.mustRun("docker", "ps", "-aq", "--no-trunc", "--filter", "label=mesh.node="+node, "--filter", "label=mesh.module="+module))
 	if len(ids) == 0 {
 		return nil
 	}
 	var found []container
-	if err := json.Unmarshal([]byte(l.command("docker", append([]string{"inspect"}, ids...)...)), &found); err != nil {
+	if err := json.Unmarshal([]byte(l.mustRun("docker", append([]string{"inspect"}, ids...)...)), &found); err != nil {
 		l.t.Fatal(err)
 	}
 	return found
 }
 
-// script runs testdata/NAME.txtar against the mesh. Beside testscript's own commands it has
+// runScript runs testdata/NAME.txtar against the mesh, with these additional commands:
 //
-//	repository NAME       a bare repository the mesh can reach, its clone in $WORK/NAME, its address in $NAME
-//	commit NAME MESSAGE   everything in the clone, pushed; $COMMIT is the commit
-//	eventually COMMAND…   run until it succeeds
-//	code N COMMAND…       the exact exit code
-//	keep NAME             what the last command printed, without the end of line, in $NAME
-func (l lab) script(name string) {
+//	repository NAME       create a served repository, with a clone in $WORK/NAME and its URL in $NAME
+//	commit NAME MESSAGE   commit and push the clone, and set $COMMIT
+//	eventually COMMAND…   retry until the command succeeds
+//	code N COMMAND…       require exit code N
+//	keep NAME             store the last command's trimmed output in $NAME
+func (l testMesh) runScript(name string) {
 	l.t.Helper()
 	testscript.Run(l.t.(*testing.T), testscript.Params{
 		Files: []string{filepath.Join("testdata", name+".txtar")}, RequireExplicitExec: true, RequireUniqueNames: true,
 		Setup: func(env *testscript.Env) error {
-			env.Vars = append(env.Vars, environment()...)
+			env.Vars = append(env.Vars, commandEnvironment()...)
 			env.Setenv("NODE", node)
-			env.Setenv("ADDRESS", raised.address)
-			env.Setenv("ROOT", filepath.Join(raised.dir, "node"))
+			env.Setenv("ADDRESS", shared.address)
+			env.Setenv("ROOT", filepath.Join(shared.dir, "node"))
 			return nil
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
-			"repository": makeRepository, "commit": commit, "eventually": eventually, "code": testenv.ScriptCode,
+			"repository": scriptCreateRepository, "commit": scriptCommit, "eventually": scriptEventually, "code": testenv.ScriptCode,
 			"keep": func(ts *testscript.TestScript, _ bool, args []string) {
 				if len(args) != 1 {
 					ts.Fatalf("usage: keep NAME")
@@ -262,18 +261,18 @@ func (l lab) script(name string) {
 	})
 }
 
-func makeRepository(ts *testscript.TestScript, _ bool, args []string) {
+func scriptCreateRepository(ts *testscript.TestScript, _ bool, args []string) {
 	if len(args) != 1 {
 		ts.Fatalf("usage: repository NAME")
 	}
-	bare, clone := filepath.Join(raised.repositories, args[0]+".git"), ts.MkAbs(args[0])
+	bare, clone := filepath.Join(shared.repositories, args[0]+".git"), ts.MkAbs(args[0])
 	ts.Check(ts.Exec("git", "init", "-q", "--bare", "--initial-branch=main", bare))
 	ts.Check(ts.Exec("git", "init", "-q", "--initial-branch=main", clone))
 	ts.Check(ts.Exec("git", "-C", clone, "remote", "add", "origin", bare))
-	ts.Setenv(args[0], raised.gitURL+"/"+args[0]+".git")
+	ts.Setenv(args[0], shared.gitURL+"/"+args[0]+".git")
 }
 
-func commit(ts *testscript.TestScript, _ bool, args []string) {
+func scriptCommit(ts *testscript.TestScript, _ bool, args []string) {
 	if len(args) != 2 {
 		ts.Fatalf("usage: commit NAME MESSAGE")
 	}
@@ -285,19 +284,19 @@ func commit(ts *testscript.TestScript, _ bool, args []string) {
 	ts.Setenv("COMMIT", strings.TrimSpace(ts.ReadFile("stdout")))
 }
 
-func eventually(ts *testscript.TestScript, neg bool, args []string) {
+func scriptEventually(ts *testscript.TestScript, neg bool, args []string) {
 	if len(args) == 0 {
 		ts.Fatalf("usage: eventually COMMAND…")
 	}
 	var err error
-	if !testenv.Poll(patience, func() bool { err = ts.Exec(args[0], args[1:]...); return (err == nil) != neg }) {
-		ts.Fatalf("timed out after %s: %v", patience, err)
+	if !testenv.Poll(waitTimeout, func() bool { err = ts.Exec(args[0], args[1:]...); return (err == nil) != neg }) {
+		ts.Fatalf("timed out after %s: %v", waitTimeout, err)
 	}
 }
 
-func (l lab) assignments() []api.Assignment {
+func (l testMesh) listAssignments() []api.Assignment {
 	l.t.Helper()
-	operator, err := apiclient.ReadContext(filepath.Join(raised.dir, "operator.json"))
+	operator, err := apiclient.ReadContext(filepath.Join(shared.dir, "operator.json"))
 	if err != nil {
 		l.t.Fatal(err)
 	}
@@ -310,11 +309,11 @@ func (l lab) assignments() []api.Assignment {
 	return assigned.Assignments
 }
 
-// settings are the flags that assign a module as it is assigned.
-func (l lab) settings(module string) []string {
+// settingFlags returns the --set flags that reproduce a module's current settings.
+func (l testMesh) settingFlags(module string) []string {
 	l.t.Helper()
 	var flags []string
-	for _, a := range l.assignments() {
+	for _, a := range l.listAssignments() {
 		for name, value := range a.Settings {
 			if a.Module == module && a.Node == node {
 				flags = append(flags, "--set", name+"="+value)

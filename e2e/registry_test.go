@@ -13,87 +13,86 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// registryAddress is host:port of the registry in use, as the node's host was told.
-func (l lab) registryAddress() string {
+// registryAddress returns the active registry's host:port from the builder's credential.
+func (l testMesh) registryAddress() string {
 	l.t.Helper()
-	for path, text := range l.credentials(l.builder()) {
+	for path, text := range l.mountedSecrets(l.builderContainer()) {
 		var credential schema.Credential
 		if filepath.Base(path) == "artifact-store.json" && json.Unmarshal([]byte(text), &credential) == nil {
 			return strings.TrimPrefix(credential.URL, "https://")
 		}
 	}
-	l.t.Fatal("the builder was not told of an artifact-store")
+	l.t.Fatal("the builder has no artifact-store credential")
 	return ""
 }
 
-// Where the registry is comes with the provision alone: the builder's credential, and what the
-// declaration tells the host. A registry that is moved has no other place to be corrected in.
-func TestS1_141_NoAddressOfTheRegistryIsConfiguredAnywhere(t *testing.T) {
-	l := theMesh(t)
+// The registry's address appears only in the builder's credential and the host's declaration, so moving the
+// registry requires no other change.
+func TestRegistryAddressIsNotHardCoded(t *testing.T) {
+	l := sharedMesh(t)
 	address := l.registryAddress()
-	assigned := l.assignments()
+	assigned := l.listAssignments()
 	if len(assigned) == 0 {
 		t.Fatal("nothing is assigned")
 	}
 	for _, a := range assigned {
 		for name, value := range a.Settings {
 			if strings.Contains(value, address) {
-				t.Errorf("setting %s of %s holds it: %s", name, a.Module, value)
+				t.Errorf("setting %s of %s contains the registry address: %s", name, a.Module, value)
 			}
 		}
 	}
 	for _, module := range []string{"controller", "catalogue", "builder"} {
-		c := l.theOne(module)
+		c := l.onlyContainer(module)
 		if slices.ContainsFunc(slices.Concat(c.Args, c.Config.Cmd, c.Config.Env), func(text string) bool { return strings.Contains(text, address) }) {
-			t.Errorf("the container of %s is started with it", module)
+			t.Errorf("arguments or environment of %s contain the registry address", module)
 		}
 	}
-	root := filepath.Join(raised.dir, "node")
+	root := filepath.Join(shared.dir, "node")
 	provided := filepath.Join(root, "etc/mesh/builder/secrets/artifact-store.json")
-	if found := holds(t, filepath.Join(root, "etc"), address, provided); len(found) > 0 {
-		t.Errorf("files on the node hold it: %v", found)
+	if found := filesContaining(t, filepath.Join(root, "etc"), address, provided); len(found) > 0 {
+		t.Errorf("files on the node contain the registry address: %v", found)
 	}
-	if found := holds(t, filepath.Join("..", "modules"), address); len(found) > 0 {
-		t.Errorf("modules hold it: %v", found)
+	if found := filesContaining(t, filepath.Join("..", "modules"), address); len(found) > 0 {
+		t.Errorf("module sources contain the registry address: %v", found)
 	}
 	if text, err := os.ReadFile(provided); err != nil || !strings.Contains(string(text), address) {
-		t.Errorf("the provision's credential: %v", err)
+		t.Errorf("the builder's credential lacks the registry address: %v", err)
 	}
 }
 
-// The mesh moves into a registry of its own; then nothing but the mesh itself answers, and
-// everything is started again. On a machine without internet access, this also shows that the
-// mesh needs no public registry.
-func TestS1_143_WithItsOwnRegistryAMeshDependsOnNoneItDoesNotRun(t *testing.T) {
-	l := theMesh(t)
+// The mesh moves to the registry module. The test then freezes the original registry and restarts the control
+// plane. On a machine without internet access, this also shows that the mesh needs no public registry.
+func TestMeshNeedsOnlyItsRegistryModule(t *testing.T) {
+	l := sharedMesh(t)
 	script := func(name string) {
-		if !t.Run(name, func(t *testing.T) { lab{t}.script(name) }) { // scripts run beside each other, a group of one by itself
+		if !t.Run(name, func(t *testing.T) { testMesh{t}.runScript(name) }) { // t.Run waits for the parallel script
 			t.FailNow()
 		}
 	}
 	script("registry")
-	raisedOn := l.process(filepath.Join(raised.dir, "programs", "mesh-registry"))
+	originalRegistry := l.findPID(filepath.Join(shared.dir, "programs", "mesh-registry"))
 	signal := func(s syscall.Signal) {
-		if err := syscall.Kill(raisedOn, s); err != nil {
+		if err := syscall.Kill(originalRegistry, s); err != nil {
 			t.Fatal(err)
 		}
 	}
 	signal(syscall.SIGSTOP)
 	defer signal(syscall.SIGCONT)
 	for _, module := range []string{"registry", "controller", "catalogue", "builder"} {
-		l.command("docker", "restart", l.theOne(module).ID)
+		l.mustRun("docker", "restart", l.onlyContainer(module).ID)
 	}
-	l.until("the builder takes work again", func() bool {
-		out, err := l.try("mesh", "builder", "ls")
+	l.waitFor("the builder reconnects", func() bool {
+		out, err := l.tryRun("mesh", "builder", "ls")
 		return err == nil && strings.Contains(out, "taking work")
 	})
-	script("alone")
+	script("registry_only")
 	signal(syscall.SIGCONT)
-	script("back")
+	script("registry_move_back")
 }
 
-// process is the id of the one process that runs a program.
-func (l lab) process(program string) int {
+// findPID returns the PID of the process that runs program.
+func (l testMesh) findPID(program string) int {
 	l.t.Helper()
 	links, err := filepath.Glob("/proc/[0-9]*/exe")
 	if err != nil {
@@ -108,6 +107,6 @@ func (l lab) process(program string) int {
 			return pid
 		}
 	}
-	l.t.Fatalf("nothing runs %s", program)
+	l.t.Fatalf("no process is running %s", program)
 	return 0
 }

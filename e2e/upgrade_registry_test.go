@@ -13,11 +13,11 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// carry gives the mesh another image of its registry, which stands for one that is published outside. The
-// program is the same but for its last byte.
-func (l lab) carry(tag string) {
+// importRegistryImage simulates a new upstream release of the registry: the same binary with one byte
+// appended.
+func (l testMesh) importRegistryImage(tag string) {
 	l.t.Helper()
-	program, err := os.ReadFile(filepath.Join(raised.bin, "mesh-registry"))
+	program, err := os.ReadFile(filepath.Join(shared.bin, "mesh-registry"))
 	if err != nil {
 		l.t.Fatal(err)
 	}
@@ -29,18 +29,18 @@ func (l lab) carry(tag string) {
 	if err != nil {
 		l.t.Fatal(err)
 	}
-	key, err := reconcile.ReadKey(filepath.Join(raised.dir, "genesis/keys/signing-registry.pem"))
+	key, err := reconcile.ReadKey(filepath.Join(shared.dir, "genesis/keys/signing-registry.pem"))
 	if err != nil {
 		l.t.Fatal(err)
 	}
 	var store schema.Credential
-	for path, text := range l.credentials(l.builder()) {
+	for path, text := range l.mountedSecrets(l.builderContainer()) {
 		if filepath.Base(path) == "artifact-store.json" {
 			err = json.Unmarshal([]byte(text), &store)
 		}
 	}
 	if err != nil || store.URL == "" {
-		l.t.Fatalf("the builder was not told of an artifact-store: %v", err)
+		l.t.Fatalf("the builder has no artifact-store credential: %v", err)
 	}
 	client, err := registry.NewClient(registry.Config{URL: store.URL, Fingerprint: store.Fingerprint, Token: registry.SignToken(key, registry.Claims{
 		Subject: "test", IssuedAt: time.Now(), Access: []registry.Access{{Repository: "*", Actions: []string{"pull", "push"}}},
@@ -54,20 +54,20 @@ func (l lab) carry(tag string) {
 	}
 }
 
-// The registry's successor is pulled from the registry that it replaces, before that one ends.
-func TestS1_150_TheRegistryIsUpgradedLikeAnyModule(t *testing.T) {
-	l := theMesh(t)
+// The host must pull the new image from the old registry before it stops that registry.
+func TestRegistryUpgradesByBuildAndPush(t *testing.T) {
+	l := sharedMesh(t)
 	script := func(name string) {
-		if !t.Run(name, func(t *testing.T) { lab{t}.script(name) }) { // scripts run beside each other, a group of one by itself
+		if !t.Run(name, func(t *testing.T) { testMesh{t}.runScript(name) }) { // t.Run waits for the parallel script
 			t.FailNow()
 		}
 	}
 	script("registry")
-	l.carry("11")
-	s := l.source()
-	s.edit("registry/module.json", "ghcr.io/mesh-control/mesh-registry:1", "1")
-	s.commit("registry: the next version", "registry")
-	l.upgraded("registry")
-	l.stream("published").end() // into the new one
-	script("back")
+	l.importRegistryImage("11")
+	s := l.cloneSource()
+	s.insertAfter("registry/module.json", "ghcr.io/mesh-control/mesh-registry:1", "1")
+	s.commitAndWaitBehind("registry: the next version", "registry")
+	l.upgradeAndVerify("registry")
+	l.buildProbeModule("published").remove() // checks that the new registry accepts builds
+	script("registry_move_back")
 }

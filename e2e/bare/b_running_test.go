@@ -16,39 +16,39 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// The mesh's builder makes everything anew at the same commit, twice, and publishes the same manifests.
-func TestS1_157_TheOrdinaryBuilderGivesWhatTheInitBuilderGave(t *testing.T) {
-	m := theMachine(t)
-	m.mesh("behind", "--exit-code")
+// With --verify, the builder builds each module twice from scratch.
+func TestBuilderReproducesInitBuild(t *testing.T) {
+	m := sharedMachine(t)
+	m.runMesh("behind", "--exit-code")
 	for _, module := range []string{"controller", "catalogue", "builder"} {
-		before := m.arrived(module).Digest
-		if said := m.mesh("build", module, "--verify"); !strings.Contains(said, before[:len("sha256:")+12]) {
-			t.Errorf("%s has manifest %s, and built again:\n%s", module, before, said)
+		before := m.initBuildResult(module).Digest
+		if output := m.runMesh("build", module, "--verify"); !strings.Contains(output, before[:len("sha256:")+12]) {
+			t.Errorf("rebuild of %s: want manifest %s, got:\n%s", module, before, output)
 		}
 	}
 }
 
-// declared is what the node was told: at first, and now.
-func (m machine) declared() (first, now schema.Declaration) {
+// declarations returns the node's first and current declarations.
+func (m machine) declarations() (first, current schema.Declaration) {
 	m.Helper()
-	m.read(&first, "genesis", "first.json")
-	m.read(&now, "node", "state", "declaration.json")
-	return first, now
+	m.readJSON(&first, "genesis", "first.json")
+	m.readJSON(&current, "node", "state", "declaration.json")
+	return first, current
 }
 
-// store reads the mesh's own registry, as its builder does.
-func (m machine) store() *registry.Client {
+// builderRegistryClient returns a registry client with the builder's credential.
+func (m machine) builderRegistryClient() *registry.Client {
 	m.Helper()
 	var credential schema.Credential
-	m.read(&credential, "node", "etc", "mesh", "builder", "secrets", "artifact-store.json")
-	return m.registry(credential.Password)
+	m.readJSON(&credential, "node", "etc", "mesh", "builder", "secrets", "artifact-store.json")
+	return m.registryClient(credential.Password)
 }
 
-func (m machine) registry(token string) *registry.Client {
+func (m machine) registryClient(token string) *registry.Client {
 	m.Helper()
-	_, now := m.declared()
+	_, current := m.declarations()
 	var at schema.ArtifactStore
-	if err := json.Unmarshal(now.Host.Config[schema.ConfigArtifactStore], &at); err != nil {
+	if err := json.Unmarshal(current.Host.Config[schema.ConfigArtifactStore], &at); err != nil {
 		m.Fatal(err)
 	}
 	client, err := registry.NewClient(registry.Config{URL: at.URL, CA: at.CA, Fingerprint: at.Fingerprint, Token: token})
@@ -59,8 +59,8 @@ func (m machine) registry(token string) *registry.Client {
 	return client
 }
 
-// resolves says that an image of a declaration is a manifest in the mesh's registry.
-func (m machine) resolves(client *registry.Client, image string) {
+// checkImageInRegistry checks that image is pinned to a manifest in the mesh's registry.
+func (m machine) checkImageInRegistry(client *registry.Client, image string) {
 	m.Helper()
 	repository, digest, pinned := strings.Cut(strings.TrimPrefix(image, schema.RegistryName+"/"), "@")
 	if !pinned || !strings.HasPrefix(image, schema.RegistryName+"/") {
@@ -72,7 +72,7 @@ func (m machine) resolves(client *registry.Client, image string) {
 	}
 }
 
-func images(declaration schema.Declaration) map[string]string {
+func imagesByResource(declaration schema.Declaration) map[string]string {
 	found := map[string]string{}
 	for _, resource := range declaration.Resources {
 		if resource.Image != "" {
@@ -82,50 +82,49 @@ func images(declaration schema.Declaration) map[string]string {
 	return found
 }
 
-func TestS1_151_PostgreSQLAndBrokerRunFromTheMeshsRegistryAsModules(t *testing.T) {
-	m := theMachine(t)
-	client := m.store()
-	_, now := m.declared()
+func TestPostgresAndBrokerRunAsModules(t *testing.T) {
+	m := sharedMachine(t)
+	client := m.builderRegistryClient()
+	_, current := m.declarations()
 	for _, module := range []string{"postgres", "broker"} {
-		if now.Modules[module] == "" {
-			t.Errorf("%s is no module of the node", module)
+		if current.Modules[module] == "" {
+			t.Errorf("module %s is not in the node's declaration", module)
 		}
-		m.resolves(client, images(now)[module+"/server"])
+		m.checkImageInRegistry(client, imagesByResource(current)[module+"/server"])
 	}
 }
 
-// Everything that runs is of a module, whose manifest says which public image or which commit it was
-// made of.
-func TestS1_160_EverythingDeclaredIsUpstreamByDigestOrBuiltFromARepository(t *testing.T) {
-	m := theMachine(t)
-	client := m.store()
-	_, now := m.declared()
-	for id, image := range images(now) {
-		m.resolves(client, image)
+// Each running image belongs to a module whose manifest records its upstream image or source commit.
+func TestEveryDeclaredImageHasAnOrigin(t *testing.T) {
+	m := sharedMachine(t)
+	client := m.builderRegistryClient()
+	_, current := m.declarations()
+	for id, image := range imagesByResource(current) {
+		m.checkImageInRegistry(client, image)
 		module, name, _ := strings.Cut(id, "/")
 		if id == "builder/buildkit-files" {
 			name = "supervisor"
 		}
-		built := m.arrived(module).Manifest
+		built := m.initBuildResult(module).Manifest
 		artifact, ok := built.Artifacts[name]
 		switch {
 		case !ok || !strings.HasSuffix(image, "@"+cmp.Or(artifact.Image, artifact.Digest)):
-			t.Errorf("%s runs %s, which its manifest does not have", id, image)
+			t.Errorf("%s runs %s, which is not in its manifest", id, image)
 		case artifact.Kind == schema.KindUpstream && (artifact.Upstream == nil || artifact.Upstream.Reference == ""):
-			t.Errorf("%s is from nowhere: %+v", id, artifact)
+			t.Errorf("%s has no upstream reference: %+v", id, artifact)
 		case built.Source.Repository == "" || built.Source.Path == "" || built.Source.Commit == "":
-			t.Errorf("%s is of no source: %+v", id, built.Source)
+			t.Errorf("%s has an incomplete source: %+v", id, built.Source)
 		}
 	}
 }
 
-func TestS1_164_WhatWasCarriedGoesByItsDigestInTheMeshsRegistry(t *testing.T) {
-	m := theMachine(t)
-	client := m.store()
-	first, _ := m.declared()
-	digests, seen := m.images(), 0
-	for _, image := range images(first) {
-		m.resolves(client, image)
+func TestCarriedImagesKeepTheirDigests(t *testing.T) {
+	m := sharedMachine(t)
+	client := m.builderRegistryClient()
+	first, _ := m.declarations()
+	digests, seen := m.carriedDigests(), 0
+	for _, image := range imagesByResource(first) {
+		m.checkImageInRegistry(client, image)
 		for _, digest := range digests {
 			if strings.HasSuffix(image, "@"+digest) {
 				seen++
@@ -133,14 +132,14 @@ func TestS1_164_WhatWasCarriedGoesByItsDigestInTheMeshsRegistry(t *testing.T) {
 		}
 	}
 	if seen != 3 {
-		t.Errorf("%d of registry, PostgreSQL and broker are in the first declaration by the digest they were carried with", seen)
+		t.Errorf("first declaration uses %d carried digests, want 3: registry, PostgreSQL and broker", seen)
 	}
 }
 
-// proved are the components that verify finds well.
-func (m machine) proved() []string {
+// verifiedComponents returns the components that mesh-genesis verify reports as ok.
+func (m machine) verifiedComponents() []string {
 	m.Helper()
-	out, err := m.genesis("verify")
+	out, err := m.runGenesis("verify")
 	if err != nil {
 		m.Fatalf("verify: %v\n%s", err, out)
 	}
@@ -153,27 +152,27 @@ func (m machine) proved() []string {
 	return ok
 }
 
-func TestS1_166_TheRunningControllerIsPinnedToADigestOfTheMeshsRegistry(t *testing.T) {
-	m := theMachine(t)
-	_, now := m.declared()
-	m.resolves(m.store(), images(now)["controller/server"])
-	if !slices.Contains(m.proved(), "controller") {
-		t.Error("verify does not say so")
+func TestVerifyCoversController(t *testing.T) {
+	m := sharedMachine(t)
+	_, current := m.declarations()
+	m.checkImageInRegistry(m.builderRegistryClient(), imagesByResource(current)["controller/server"])
+	if !slices.Contains(m.verifiedComponents(), "controller") {
+		t.Error("verify does not report the controller as ok")
 	}
 }
 
-func TestS1_167_EveryOtherComponentIsPinnedByTheSameCheck(t *testing.T) {
-	m := theMachine(t)
-	proved := m.proved()
+func TestVerifyCoversOtherComponents(t *testing.T) {
+	m := sharedMachine(t)
+	verified := m.verifiedComponents()
 	for _, component := range []string{"catalogue", "builder", "registry", "postgres", "broker"} {
-		if !slices.Contains(proved, component) {
-			t.Errorf("%s is not among %v", component, proved)
+		if !slices.Contains(verified, component) {
+			t.Errorf("%s is not among the verified components %v", component, verified)
 		}
 	}
 }
 
-// database is the mesh's own, as its administrator.
-func (m machine) database() *pgx.Conn {
+// connectDatabase connects to the mesh's database as superuser.
+func (m machine) connectDatabase() *pgx.Conn {
 	m.Helper()
 	password, err := os.ReadFile(m.m1.Path(installation + "/genesis/keys/superuser"))
 	if err != nil {
@@ -187,19 +186,19 @@ func (m machine) database() *pgx.Conn {
 	return conn
 }
 
-// The id of an image has the shape of a digest. A report that says that the controller runs one is
-// put where the host's was, which stands still meanwhile.
-func TestS1_168_AComponentPinnedToAnImageIDFailsTheProof(t *testing.T) {
-	m := theMachine(t)
-	_, now := m.declared()
-	_, digest, _ := strings.Cut(images(now)["controller/server"], "@")
+// An image ID looks like a manifest digest. The test pauses the host, and replaces the controller's digest in
+// the stored report with its image ID.
+func TestVerifyRejectsImageID(t *testing.T) {
+	m := sharedMachine(t)
+	_, current := m.declarations()
+	_, digest, _ := strings.Cut(imagesByResource(current)["controller/server"], "@")
 	inspected, err := m.m1.Command(t.Context(), "sh", "-c", "docker inspect --format '{{.Image}}' $(docker ps -q --filter label=mesh.module=controller)").Output()
 	if err != nil {
 		t.Fatal(err)
 	}
 	config := strings.TrimSpace(string(inspected))
 	if config == digest || !strings.HasPrefix(config, "sha256:") {
-		t.Fatalf("the image of %s has the id %q", digest, config)
+		t.Fatalf("manifest %s has image ID %q, want a different sha256 value", digest, config)
 	}
 	if err := m.m1.Signal(t.Context(), "STOP", "mesh-host"); err != nil {
 		t.Fatal(err)
@@ -208,59 +207,59 @@ func TestS1_168_AComponentPinnedToAnImageIDFailsTheProof(t *testing.T) {
 		if err := m.m1.Signal(context.Background(), "CONT", "mesh-host"); err != nil {
 			t.Error(err)
 		}
-		m.until("the host's own report takes the place of that", func() bool {
-			_, err := m.genesis("verify")
+		m.waitFor("the host replaces the modified report", func() bool {
+			_, err := m.runGenesis("verify")
 			return err == nil
 		})
 	}()
-	tag, err := m.database().Exec(t.Context(), `UPDATE mesh.reports SET body = replace(body::text, $1, $2)::jsonb WHERE node = 'n1'`, digest, config)
+	tag, err := m.connectDatabase().Exec(t.Context(), `UPDATE mesh.reports SET body = replace(body::text, $1, $2)::jsonb WHERE node = 'n1'`, digest, config)
 	if err != nil || tag.RowsAffected() != 1 {
-		t.Fatalf("inject: %v, %v", tag, err)
+		t.Fatalf("modify the stored report: %v, %v", tag, err)
 	}
-	out, err := m.genesis("verify")
+	out, err := m.runGenesis("verify")
 	if err == nil || !strings.Contains(out, "controller runs \""+config) {
-		t.Errorf("verify: %v\n%s", err, out)
+		t.Errorf("verify: err = %v, want a failure that names the image ID\n%s", err, out)
 	}
 }
 
-// The outside is cut off all the time. Everything ends at once, as when power fails, and comes back;
-// then the mesh builds, pushes and proves itself as before.
-func TestAMeshThatReachesNothingComesBackWhole(t *testing.T) {
-	m := theMachine(t)
+// After a power cut, and still without a network, the mesh must pass verification, build and push.
+func TestAirGappedMeshSurvivesPowerCut(t *testing.T) {
+	m := sharedMachine(t)
 	if err := m.m1.Kill(); err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
-	began := time.Now()
+	start := time.Now()
 	if err := m.m1.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
-	if err := bare(ctx, m.m1); err != nil {
+	if err := hidePrograms(ctx, m.m1); err != nil {
 		t.Fatal(err)
 	}
-	m.until("the builder takes work again", func() bool {
+	m.waitFor("the builder reconnects", func() bool {
 		out, err := m.m1.Command(ctx, "mesh", "builder", "ls").Output()
 		return err == nil && strings.Contains(string(out), "taking work")
 	})
-	t.Logf("back after %s", time.Since(began).Round(100*time.Millisecond))
-	if proved := m.proved(); len(proved) != 6 {
-		t.Errorf("proved are %v", proved)
+	t.Logf("recovered after %s", time.Since(start).Round(100*time.Millisecond))
+	if verified := m.verifiedComponents(); len(verified) != 6 {
+		t.Errorf("verified components = %v, want 6", verified)
 	}
 	m.buildDockerfile("rebooted")
-	m.commit()
-	m.mesh("build", "--behind")
-	m.mesh("assign", "alone", "--node", "n1")
-	m.mesh("push", "n1", "-y")
+	m.commitArchiveModule()
+	m.runMesh("build", "--behind")
+	m.runMesh("assign", "alone", "--node", "n1")
+	m.runMesh("push", "n1", "-y")
 	if text, err := os.ReadFile(m.m1.Path(installation + "/node/srv/alone/text.txt")); err != nil || string(text) != "on its own\n" {
-		t.Errorf("the module's file: %q, %v", text, err)
+		t.Errorf("deployed file = %q, %v; want the committed text", text, err)
 	}
 }
 
-// commit has the mesh watch a module alone, from the lab's git server.
-func (m machine) commit() {
+// commitArchiveModule pushes a module named "alone" to the lab's Git server and adds the repository to the
+// mesh.
+func (m machine) commitArchiveModule() {
 	m.Helper()
-	git, err := raised.Lab.Machine("git")
+	git, err := shared.Lab.Machine("git")
 	if err != nil {
 		m.Fatal(err)
 	}
@@ -275,9 +274,9 @@ cat >module.json <<'EOF'
 }
 EOF
 git add -A && git commit -qm "Alone" && git push -qf http://git/alone.git HEAD:main`
-	if err := run(git.Command(m.Context(), "sh", "-c", script)); err != nil {
+	if err := runCommand(git.Command(m.Context(), "sh", "-c", script)); err != nil {
 		m.Fatal(err)
 	}
-	m.mesh("repo", "add", "http://git/alone.git")
-	m.until("the catalogue sees the commit", func() bool { return strings.Contains(m.mesh("behind"), "alone") })
+	m.runMesh("repo", "add", "http://git/alone.git")
+	m.waitFor("the catalogue sees the commit", func() bool { return strings.Contains(m.runMesh("behind"), "alone") })
 }

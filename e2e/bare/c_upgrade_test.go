@@ -15,20 +15,20 @@ import (
 	"github.com/mesh-control/mesh/registry"
 )
 
-// installer writes to the mesh's registry as the installer did, which carried images in.
-func (m machine) installer() *registry.Client {
+// installerRegistryClient returns a registry client that, like the installer's, can push to any repository.
+func (m machine) installerRegistryClient() *registry.Client {
 	m.Helper()
 	key, err := reconcile.ReadKey(m.m1.Path(installation + "/genesis/keys/signing-registry.pem"))
 	if err != nil {
 		m.Fatal(err)
 	}
-	return m.registry(registry.SignToken(key, registry.Claims{
+	return m.registryClient(registry.SignToken(key, registry.Claims{
 		IssuedAt: time.Now(), Access: []registry.Access{{Repository: "*", Actions: []string{registry.ActionPull, registry.ActionPush}}},
 	}))
 }
 
-// release carries in what comes after the image that was carried: the same with another label.
-func (m machine) release(reference string) (digest string) {
+// publishNewImageVersion simulates a new release of a carried image by importing it with a different label.
+func (m machine) publishNewImageVersion(reference string) (digest string) {
 	m.Helper()
 	must := func(err error) {
 		m.Helper()
@@ -36,7 +36,7 @@ func (m machine) release(reference string) (digest string) {
 			m.Fatal(err)
 		}
 	}
-	images, err := carried.ReadIndex(m.m1.Path(carriedTo + "/carried"))
+	images, err := carried.ReadIndex(m.m1.Path(carriedDir + "/carried"))
 	must(err)
 	at := slices.IndexFunc(images, func(i carried.Image) bool { return i.InstalledName() == reference })
 	from, err := layout.ImageIndexFromPath(images[at].Dir)
@@ -55,53 +55,53 @@ func (m machine) release(reference string) (digest string) {
 	to, err := layout.Write(dir, empty.Index)
 	must(err)
 	must(to.AppendImage(next))
-	pushed, err := m.installer().PushLayout(m.Context(), dir, reference)
+	pushed, err := m.installerRegistryClient().PushLayout(m.Context(), dir, reference)
 	must(err)
 	return pushed.Digest
 }
 
-// A new release of what the whole mesh stands on is built, and pushed by the controller that stands on
-// it: the host alone replaces the server, and the mesh goes on with its data.
-func TestS1_151_PostgreSQLAndBrokerAreUpgradedByBuildAndPush(t *testing.T) {
-	m := theMachine(t)
-	m.mesh("assign", "controller", "--node", "n1", "--set", "upstream-interval=1s")
-	m.mesh("push", "n1", "-y")
-	released := map[string]string{"postgres": m.release(carried.InstalledPostgres), "broker": m.release(carried.InstalledBroker)}
-	m.until("both are behind", func() bool {
-		behind := m.mesh("behind")
+// The controller depends on both servers, so the host must replace them without its help and preserve their
+// data.
+func TestPostgresAndBrokerUpgradeByBuildAndPush(t *testing.T) {
+	m := sharedMachine(t)
+	m.runMesh("assign", "controller", "--node", "n1", "--set", "upstream-interval=1s")
+	m.runMesh("push", "n1", "-y")
+	released := map[string]string{"postgres": m.publishNewImageVersion(carried.InstalledPostgres), "broker": m.publishNewImageVersion(carried.InstalledBroker)}
+	m.waitFor("postgres and broker are behind", func() bool {
+		behind := m.runMesh("behind")
 		return strings.Contains(behind, "postgres ") && strings.Contains(behind, "broker ")
 	})
-	m.mesh("build", "--behind")
-	before := m.servers()
-	began := time.Now()
-	m.mesh("push", "n1", "-y")
-	t.Logf("replaced in %s", time.Since(began).Round(100*time.Millisecond))
-	now := m.servers()
+	m.runMesh("build", "--behind")
+	before := m.runningImages()
+	start := time.Now()
+	m.runMesh("push", "n1", "-y")
+	t.Logf("replaced in %s", time.Since(start).Round(100*time.Millisecond))
+	now := m.runningImages()
 	for module, digest := range released {
 		if strings.Contains(before, digest) || !strings.Contains(now, "/"+module+"/server@"+digest) {
-			t.Errorf("%s was released as %s, and there ran\n%s\nand run\n%s", module, digest, before, now)
+			t.Errorf("%s: want image %s only after the push; before:\n%s\nafter:\n%s", module, digest, before, now)
 		}
 	}
-	m.until("the builder takes work again", func() bool { return strings.Contains(m.mesh("status"), "taking work") })
-	if proved := m.proved(); len(proved) != 6 {
-		t.Errorf("proved are %v", proved)
+	m.waitFor("the builder reconnects", func() bool { return strings.Contains(m.runMesh("status"), "taking work") })
+	if verified := m.verifiedComponents(); len(verified) != 6 {
+		t.Errorf("verified components = %v, want 6", verified)
 	}
 }
 
 func TestAirGappedUpgradeKeepsTheServersImages(t *testing.T) {
-	m := theMachine(t)
-	want := m.release(carried.InstalledPostgres)
-	if out, err := m.genesis("upgrade"); err != nil {
+	m := sharedMachine(t)
+	want := m.publishNewImageVersion(carried.InstalledPostgres)
+	if out, err := m.runGenesis("upgrade"); err != nil {
 		t.Fatalf("upgrade: %v\n%s", err, out)
 	}
-	if got, err := m.installer().ResolveUpstream(t.Context(), carried.InstalledPostgres); got != want {
+	if got, err := m.installerRegistryClient().ResolveUpstream(t.Context(), carried.InstalledPostgres); got != want {
 		t.Errorf("%s = %s, %v, want %s", carried.InstalledPostgres, got, err, want)
 	}
 	m.buildDockerfile("upgraded")
 }
 
-// servers are the images that run.
-func (m machine) servers() string {
+// runningImages returns the images of the running containers, one per line.
+func (m machine) runningImages() string {
 	m.Helper()
 	out, err := m.m1.Command(m.Context(), "sh", "-c", "docker inspect --format '{{.Config.Image}}' $(docker ps -q)").Output()
 	if err != nil {

@@ -1,4 +1,4 @@
-// Package bare has the tests of a mesh that was raised on a machine with nothing but a container
-// engine: no network, no Go, no git, none of the servers. It is raised once, from what was carried,
-// by the commands of docs/install.md; the tests run one after the other in the order of their files.
+// Package bare tests a mesh on an air-gapped machine that has only a container engine: no Go, Git, PostgreSQL
+// or RabbitMQ. The mesh is installed once from a carried directory, with the commands in docs/install.md. The
+// tests share it and run sequentially, in file name order.
 package bare

@@ -5,33 +5,32 @@ import (
 	"testing"
 )
 
-// The mesh is wiped from the machine, which is bare again. The file and the key are all that is left.
-func TestABackupAndItsKeyRaiseTheMeshOnABareMachine(t *testing.T) {
-	m := theMachine(t)
+func TestRestoreOnAirGappedMachine(t *testing.T) {
+	m := sharedMachine(t)
 	const recovery, file = "/srv/recovery.key", "/srv/mesh.backup"
-	if err := run(m.m1.Command(t.Context(), "sh", "-ec", "mesh backup key >"+recovery+"; mesh backup -o "+file)); err != nil {
+	if err := runCommand(m.m1.Command(t.Context(), "sh", "-ec", "mesh backup key >"+recovery+"; mesh backup -o "+file)); err != nil {
 		t.Fatal(err)
 	}
-	if out, err := m.genesis("uninstall", "--yes"); err != nil {
+	if out, err := m.runGenesis("uninstall", "--yes"); err != nil {
 		t.Fatalf("uninstall: %v\n%s", err, out)
 	}
-	if err := raised.Lab.CutOutside(t.Context()); err != nil {
+	if err := shared.Lab.CutOutside(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if err := bare(t.Context(), m.m1); err != nil {
+	if err := hidePrograms(t.Context(), m.m1); err != nil {
 		t.Fatal(err)
 	}
-	out, err := m.genesis("restore", "--file", file, "--key-file", recovery)
+	out, err := m.runGenesis("restore", "--file", file, "--key-file", recovery)
 	if err != nil {
 		t.Fatalf("restore: %v\n%s", err, out)
 	}
 	t.Log(out)
-	if proved := m.proved(); len(proved) != 6 {
-		t.Errorf("proved are %v", proved)
+	if verified := m.verifiedComponents(); len(verified) != 6 {
+		t.Errorf("verified components = %v, want 6", verified)
 	}
 	m.buildDockerfile("restored")
-	m.mesh("build", "networking") // whose manifest is not in the file
-	if behind := m.mesh("behind"); strings.Contains(behind, "networking ") {
-		t.Errorf("it was built, and is still behind:\n%s", behind)
+	m.runMesh("build", "networking") // its artifacts are not in the backup
+	if behind := m.runMesh("behind"); strings.Contains(behind, "networking ") {
+		t.Errorf("networking is still behind after its build:\n%s", behind)
 	}
 }

@@ -21,100 +21,100 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// patience bounds whatever a slow machine may take.
-const patience = 3 * time.Minute
+// waitTimeout limits each wait. It allows for slow machines.
+const waitTimeout = 3 * time.Minute
 
-// Where things are on the machine, as docs/install.md has them.
+// Paths on the machine, as in docs/install.md.
 const (
-	carriedTo    = "/srv/carried"
+	carriedDir   = "/srv/carried"
 	installation = "/srv/mesh"
 )
 
-// hidden is what a bare machine does not have. It is hidden and not removed, so that it can be given
-// back.
-var hidden = []string{
+// hiddenPaths are the programs that a bare machine lacks. They are covered by mounts, so that a test can
+// restore them.
+var hiddenPaths = []string{
 	"/usr/lib/postgresql", "/usr/lib/rabbitmq", "/usr/lib/erlang", "/usr/lib/git-core", "/usr/bin/git", "/usr/bin/busybox",
 }
 
-func TestMain(m *testing.M) { raised.Main(m) }
+func TestMain(m *testing.M) { shared.Main(m) }
 
-// kept names a lab that outlives the tests, and is used as it is when it is there: to try one test
-// again and again.
-const kept = "MESH_TEST_BARE"
+// labVariable is an environment variable that names a lab to reuse and leave running, for repeating a test
+// quickly.
+const labVariable = "MESH_TEST_BARE"
 
-// raised is the lab of this test binary with its one machine, and how long the installation there took.
-var raised struct {
+// shared holds this test binary's lab, its machine and the duration of the installation.
+var shared struct {
 	labtest.Shared
 	m1   *lab.Machine
 	took time.Duration
 }
 
-// machine is the one as a test uses it.
+// machine is one test's handle to the shared machine.
 type machine struct {
 	*testing.T
 	m1 *lab.Machine
 }
 
-func theMachine(t *testing.T) machine {
+func sharedMachine(t *testing.T) machine {
 	t.Helper()
-	raised.Need(t, 25*time.Minute, raise)
-	return machine{t, raised.m1}
+	shared.Need(t, 25*time.Minute, setUpLab)
+	return machine{t, shared.m1}
 }
 
-func raise(ctx context.Context) (err error) {
-	raised.Kept = os.Getenv(kept) != ""
-	name := cmp.Or(os.Getenv(kept), fmt.Sprintf("bare-%d", os.Getpid()))
-	if raised.Lab, err = lab.Open(name); err == nil {
-		raised.m1, err = raised.Lab.Machine("m1")
+func setUpLab(ctx context.Context) (err error) {
+	shared.Kept = os.Getenv(labVariable) != ""
+	name := cmp.Or(os.Getenv(labVariable), fmt.Sprintf("bare-%d", os.Getpid()))
+	if shared.Lab, err = lab.Open(name); err == nil {
+		shared.m1, err = shared.Lab.Machine("m1")
 		return err
 	}
-	made, err := os.MkdirTemp("/var/tmp", "carried-")
+	tempDir, err := os.MkdirTemp("/var/tmp", "carried-")
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(made)
-	programs := filepath.Join(made, "programs")
-	if err := carry(ctx, filepath.Join(made, "mesh"), programs); err != nil {
+	defer os.RemoveAll(tempDir)
+	programs := filepath.Join(tempDir, "programs")
+	if err := buildCarriedDirectory(ctx, filepath.Join(tempDir, "mesh"), programs); err != nil {
 		return err
 	}
-	raised.Lab, err = lab.Up(ctx, lab.Config{
-		Name: name, Machines: 1, Programs: programs, Checkout: "../..", Owned: !raised.Kept, Out: &raised.Said,
+	shared.Lab, err = lab.Up(ctx, lab.Config{
+		Name: name, Machines: 1, Programs: programs, Checkout: "../..", Owned: !shared.Kept, Out: &shared.Said,
 	})
 	if err != nil {
 		return err
 	}
-	if raised.m1, err = raised.Lab.Machine("m1"); err != nil {
+	if shared.m1, err = shared.Lab.Machine("m1"); err != nil {
 		return err
 	}
-	if err := run(exec.CommandContext(ctx, "cp", "-r", filepath.Join(made, "mesh"), raised.m1.Path(carriedTo))); err != nil {
+	if err := runCommand(exec.CommandContext(ctx, "cp", "-r", filepath.Join(tempDir, "mesh"), shared.m1.Path(carriedDir))); err != nil {
 		return err
 	}
-	if err := raised.Lab.CutOutside(ctx); err != nil {
+	if err := shared.Lab.CutOutside(ctx); err != nil {
 		return err
 	}
-	if err := errors.Join(bare(ctx, raised.m1), shareGoCache(ctx, raised.m1)); err != nil {
+	if err := errors.Join(hidePrograms(ctx, shared.m1), shareGoCache(ctx, shared.m1)); err != nil {
 		return err
 	}
-	typed, err := testenv.Typed("../../docs/install.md", carriedTo+"/mesh-genesis install")
+	command, err := testenv.Typed("../../docs/install.md", carriedDir+"/mesh-genesis install")
 	if err != nil {
 		return err
 	}
-	began := time.Now()
-	install := raised.m1.Command(ctx, "sh", "-ec", strings.ReplaceAll(typed, "10.0.0.5", raised.m1.Address))
-	install.Stdout, install.Stderr = &raised.Said, &raised.Said
+	start := time.Now()
+	install := shared.m1.Command(ctx, "sh", "-ec", strings.ReplaceAll(command, "10.0.0.5", shared.m1.Address))
+	install.Stdout, install.Stderr = &shared.Said, &shared.Said
 	err = install.Run()
-	raised.took = time.Since(began)
+	shared.took = time.Since(start)
 	return err
 }
 
-// carry compiles the programs that it and the lab take, and has make carried's script write to a directory.
-func carry(ctx context.Context, dir, programs string) error {
+// buildCarriedDirectory compiles the binaries into programs and runs scripts/carried to fill dir.
+func buildCarriedDirectory(ctx context.Context, dir, programs string) error {
 	err := testenv.InstallPrograms(programs,
 		"../../cmd/mesh", "../../cmd/mesh-host", "../../cmd/mesh-registry", "../../cmd/mesh-genesis", "../../cmd/mesh-carried", "../../cmd/mesh-lab")
 	if err != nil {
 		return err
 	}
-	return run(exec.CommandContext(ctx, "../../scripts/carried", dir, programs, "go"))
+	return runCommand(exec.CommandContext(ctx, "../../scripts/carried", dir, programs, "go"))
 }
 
 // shareGoCache spares the machine a cold compilation of the control plane, except in make soak.
@@ -125,36 +125,36 @@ func shareGoCache(ctx context.Context, m *lab.Machine) error {
 	return testenv.ShareGoCache(ctx, "n1", func(args ...string) *exec.Cmd { return m.Command(ctx, "docker", args...) })
 }
 
-// bare hides from the machine what it is not to have.
-func bare(ctx context.Context, m *lab.Machine) error {
+// hidePrograms hides Go and hiddenPaths on the machine.
+func hidePrograms(ctx context.Context, m *lab.Machine) error {
 	compiler, err := exec.LookPath("go")
 	if err != nil {
 		return err
 	}
 	hide := `set -e; mkdir -p /run/hidden; for at in "$@"; do if [ -d "$at" ]; then mount --bind /run/hidden "$at"; elif [ -e "$at" ]; then mount --bind /dev/null "$at"; fi; done`
-	return run(m.Command(ctx, "sh", append([]string{"-c", hide, "hide", filepath.Dir(compiler)}, hidden...)...))
+	return runCommand(m.Command(ctx, "sh", append([]string{"-c", hide, "hide", filepath.Dir(compiler)}, hiddenPaths...)...))
 }
 
-// furnished gives the machine back what was hidden.
-func furnished(ctx context.Context, m *lab.Machine) error {
-	return run(m.Command(ctx, "sh", "-c", `for at in $(awk '$4 ~ /hidden/ || $5 ~ /^\/(usr|bin)\// && $4 == "/null" { print $5 }' /proc/self/mountinfo); do umount "$at" || exit 1; done`))
+// unhidePrograms undoes hidePrograms.
+func unhidePrograms(ctx context.Context, m *lab.Machine) error {
+	return runCommand(m.Command(ctx, "sh", "-c", `for at in $(awk '$4 ~ /hidden/ || $5 ~ /^\/(usr|bin)\// && $4 == "/null" { print $5 }' /proc/self/mountinfo); do umount "$at" || exit 1; done`))
 }
 
-func run(cmd *exec.Cmd) error {
+func runCommand(cmd *exec.Cmd) error {
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("%w: %s", err, out)
 	}
 	return nil
 }
 
-// genesis runs the installer on the machine, as it was carried there.
-func (m machine) genesis(args ...string) (string, error) {
-	out, err := m.m1.Command(m.Context(), carriedTo+"/mesh-genesis", append(args, "--dir", installation)...).CombinedOutput()
+// runGenesis runs the carried mesh-genesis on the machine.
+func (m machine) runGenesis(args ...string) (string, error) {
+	out, err := m.m1.Command(m.Context(), carriedDir+"/mesh-genesis", append(args, "--dir", installation)...).CombinedOutput()
 	return string(out), err
 }
 
-// mesh runs an operator's command on the machine, which has to succeed.
-func (m machine) mesh(args ...string) string {
+// runMesh runs the mesh CLI on the machine, and fails the test on error.
+func (m machine) runMesh(args ...string) string {
 	m.Helper()
 	cmd := m.m1.Command(m.Context(), "mesh", args...)
 	var stdout, stderr bytes.Buffer
@@ -165,8 +165,8 @@ func (m machine) mesh(args ...string) string {
 	return stdout.String()
 }
 
-// read reads a JSON file of the installation.
-func (m machine) read(into any, elements ...string) {
+// readJSON decodes a file in the installation directory.
+func (m machine) readJSON(into any, elements ...string) {
 	m.Helper()
 	text, err := os.ReadFile(m.m1.Path(filepath.Join(append([]string{installation}, elements...)...)))
 	if err == nil {
@@ -177,30 +177,29 @@ func (m machine) read(into any, elements ...string) {
 	}
 }
 
-// arrived is a module with what the init builder made of it.
-func (m machine) arrived(module string) schema.Result {
+// initBuildResult returns the installer's build result for a module.
+func (m machine) initBuildResult(module string) schema.Result {
 	m.Helper()
 	var result schema.Result
-	m.read(&result, "genesis", "results", module+".json")
+	m.readJSON(&result, "genesis", "results", module+".json")
 	return result
 }
 
-// entry is one of the installer's journal.
-type entry struct {
+type journalEntry struct {
 	Phase, Error, Module, Manifest string
 	Begun                          bool
 }
 
-func (m machine) journal() []entry {
+func (m machine) readJournal() []journalEntry {
 	m.Helper()
 	file, err := os.Open(m.m1.Path(installation + "/genesis/journal.jsonl"))
 	if err != nil {
 		m.Fatal(err)
 	}
 	defer file.Close()
-	var entries []entry
+	var entries []journalEntry
 	for decoder := json.NewDecoder(file); ; {
-		var e entry
+		var e journalEntry
 		if err := decoder.Decode(&e); err == io.EOF {
 			return entries
 		} else if err != nil {
@@ -210,16 +209,15 @@ func (m machine) journal() []entry {
 	}
 }
 
-// until waits for a condition.
-func (m machine) until(what string, condition func() bool) {
+func (m machine) waitFor(description string, condition func() bool) {
 	m.Helper()
-	testenv.Eventually(m, patience, what, condition)
+	testenv.Eventually(m, waitTimeout, description, condition)
 }
 
 // buildDockerfile commits a new module whose Dockerfile only BuildKit accepts, and builds it.
 func (m machine) buildDockerfile(name string) {
 	m.Helper()
-	git, err := raised.Lab.Machine("git")
+	git, err := shared.Lab.Machine("git")
 	if err != nil {
 		m.Fatal(err)
 	}
@@ -228,10 +226,10 @@ printf 'FROM local.mesh/busybox:1\nRUN --mount=type=cache,target=/cache touch /c
 printf '{"name": "%s", "artifacts": {"app": {"kind": "image", "dockerfile": "Dockerfile"}},
   "resources": [{"id": "app", "type": "container", "artifact": "app"}]}' "$0" >module.json
 git add -A && git commit -qm "Add a Dockerfile" && git push -qf "http://git/$0.git" HEAD:main`
-	if err := run(git.Command(m.Context(), "sh", "-ec", script, name)); err != nil {
+	if err := runCommand(git.Command(m.Context(), "sh", "-ec", script, name)); err != nil {
 		m.Fatal(err)
 	}
-	m.mesh("repo", "add", "http://git/"+name+".git")
-	m.until("the catalogue sees "+name, func() bool { return strings.Contains(m.mesh("behind"), name) })
-	m.mesh("build", name)
+	m.runMesh("repo", "add", "http://git/"+name+".git")
+	m.waitFor("the catalogue sees "+name, func() bool { return strings.Contains(m.runMesh("behind"), name) })
+	m.runMesh("build", name)
 }

@@ -1,6 +1,5 @@
-// Package lab holds the tests that take several machines: a lab of three, with a mesh on the first that
-// the others have joined by the line they were invited with. The tests share it, one after the other,
-// and each leaves it whole.
+// Package lab tests a mesh of three simulated machines: the control plane runs on m1, and m2 and m3 have
+// joined it. The tests share the lab and run sequentially, so each must leave it healthy.
 //
-// With MESH_TEST_LAB they use a lab that is up already and has a mesh, and leave it up.
+// Set MESH_TEST_LAB to the name of a running lab with a mesh to use that lab and leave it running.
 package lab

@@ -16,29 +16,29 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// serves says what the module page, or another on its port, answers on a machine, asked from another.
-func (f fleet) serves(m, from *lab.Machine, port int) string {
+// httpGet runs curl on from against a port of m. It returns the body, or "" on failure.
+func (f fleet) httpGet(m, from *lab.Machine, port int) string {
 	f.Helper()
-	out, _ := f.try(from, "curl", "-fsS", "--max-time", "3", fmt.Sprintf("http://%s:%d/", m.Name, port))
+	out, _ := f.tryRun(from, "curl", "-fsS", "--max-time", "3", fmt.Sprintf("http://%s:%d/", m.Name, port))
 	return out
 }
 
-// containers are the ids of a module's, running or not.
-func (f fleet) containers(m *lab.Machine, module string) []string {
+// containerIDs returns the IDs of a module's containers, including stopped ones.
+func (f fleet) containerIDs(m *lab.Machine, module string) []string {
 	f.Helper()
-	return strings.Fields(f.on(m, "docker", "ps", "-aq", "--no-trunc", "--filter", "label=mesh.module="+module))
+	return strings.Fields(f.mustRun(m, "docker", "ps", "-aq", "--no-trunc", "--filter", "label=mesh.module="+module))
 }
 
-// begun is a command of the operator that is under way.
-type begun struct {
+// backgroundCommand is a running mesh CLI command.
+type backgroundCommand struct {
 	out  bytes.Buffer
 	done chan error
 }
 
-// begin starts the operator's command. It has to be awaited.
-func (f fleet) begin(args ...string) *begun {
+// startMeshCommand starts the mesh CLI in the background. The caller must wait for it.
+func (f fleet) startMeshCommand(args ...string) *backgroundCommand {
 	f.Helper()
-	b := &begun{done: make(chan error, 1)}
+	b := &backgroundCommand{done: make(chan error, 1)}
 	cmd := f.m1.Command(f.Context(), "mesh", args...)
 	cmd.Stdout, cmd.Stderr = &b.out, &b.out
 	f.must(cmd.Start())
@@ -46,185 +46,184 @@ func (f fleet) begin(args ...string) *begun {
 	return b
 }
 
-func (f fleet) await(what string, b *begun) {
+func (f fleet) awaitCommand(description string, b *backgroundCommand) {
 	f.Helper()
 	select {
 	case err := <-b.done:
 		if err != nil {
-			f.Fatalf("%s: %v\n%s", what, err, &b.out)
+			f.Fatalf("%s: %v\n%s", description, err, &b.out)
 		}
-	case <-time.After(patience):
-		f.Fatalf("%s did not end", what)
+	case <-time.After(waitTimeout):
+		f.Fatalf("timed out waiting for %s", description)
 	}
 }
 
-// healed puts a machine's cable back, whatever became of the test.
-func (f fleet) healed(m *lab.Machine) {
+// reconnectOnCleanup reconnects a machine after the test, even if the test fails.
+func (f fleet) reconnectOnCleanup(m *lab.Machine) {
 	f.Cleanup(func() {
 		f.must(m.Heal(context.Background()))
-		f.whole()
+		f.waitAllApplied()
 	})
 }
 
-// A machine that stood still goes on with what was begun on it from outside.
-func TestWhatWasBegunOnAMachineGoesOnWithIt(t *testing.T) {
-	f := theFleet(t)
+func TestCommandResumesWithFrozenMachine(t *testing.T) {
+	f := sharedFleet(t)
 	cmd := f.m3.Command(t.Context(), "sh", "-c", "echo started; exec cat")
 	var out testenv.Buffer
 	cmd.Stdout = &out
 	input, err := cmd.StdinPipe()
 	f.must(err)
 	f.must(cmd.Start())
-	f.until("the command starts", func() bool { return out.String() != "" })
+	f.waitFor("the command starts", func() bool { return out.String() != "" })
 	f.must(f.m3.Signal(t.Context(), "STOP", ""))
 	t.Cleanup(func() { f.must(f.m3.Signal(context.Background(), "CONT", "")) })
-	f.until("nsenter stops with its child", func() bool {
+	f.waitFor("nsenter stops with its child", func() bool {
 		status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", cmd.Process.Pid))
 		return bytes.Contains(status, []byte("(stopped)"))
 	})
 	f.must(f.m3.Signal(t.Context(), "CONT", ""))
 	f.must(input.Close())
-	ended := make(chan error, 1)
-	go func() { ended <- cmd.Wait() }()
+	exited := make(chan error, 1)
+	go func() { exited <- cmd.Wait() }()
 	select {
-	case err := <-ended:
+	case err := <-exited:
 		f.must(err)
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		f.must(cmd.Cancel())
-		t.Error("it stands still")
+		t.Error("the command did not resume")
 	}
 }
 
-// For ten minutes the first machine, with controller, database, broker and registry, reaches no other.
-// What runs goes on, a build that was under way is recorded once, and what was pushed meanwhile arrives.
-func TestTheControllersMachineIsCutOffForTenMinutes(t *testing.T) {
-	f := theFleet(t)
-	f.newWord()
-	f.builds()
-	f.runs(f.m3, "page", "text=before")
-	f.whole()
-	running := f.containers(f.m3, "page")
-	build := f.begin("build", "beat")
-	f.until("the second machine builds", func() bool { return f.building(f.m2, "beat") })
-	builds := f.buildsOf("beat")
+// The control plane is partitioned from the other nodes for ten minutes. Modules keep running, a build in
+// progress is recorded once, and a push arrives after the partition heals.
+func TestControlPlanePartition(t *testing.T) {
+	f := sharedFleet(t)
+	f.commitNewBeatMessage()
+	f.moveBuilderToM2()
+	f.deployModule(f.m3, "page", "text=before")
+	f.waitAllApplied()
+	running := f.containerIDs(f.m3, "page")
+	build := f.startMeshCommand("build", "beat")
+	f.waitFor("m2 starts the build", func() bool { return f.latestBuildIsOn(f.m2, "beat") })
+	builds := f.listBuilds("beat")
 
 	f.must(f.m1.Cut(t.Context()))
-	f.healed(f.m1)
-	f.pass(10 * time.Minute)
-	f.until("m1 says that it hears of neither", func() bool {
-		return f.node("m2").State == api.NodeSilent && f.node("m3").State == api.NodeSilent && f.node("m1").State == api.NodeApplied
+	f.reconnectOnCleanup(f.m1)
+	f.advanceClocks(10 * time.Minute)
+	f.waitFor("m2 and m3 are silent", func() bool {
+		return f.getNode("m2").State == api.NodeSilent && f.getNode("m3").State == api.NodeSilent && f.getNode("m1").State == api.NodeApplied
 	})
-	said, _ := f.try(f.m1, "mesh", "doctor")
+	output, _ := f.tryRun(f.m1, "mesh", "doctor")
 	for _, name := range []string{"m2", "m3"} {
-		if !strings.Contains(said, "node "+name+" does not report") {
-			t.Errorf("mesh doctor does not say that %s is silent:\n%s", name, said)
+		if !strings.Contains(output, "node "+name+" does not report") {
+			t.Errorf("mesh doctor does not report %s as silent:\n%s", name, output)
 		}
 	}
-	f.mesh("assign", "page", "--node", "m3", "--set", "text=after")
-	out, err := f.try(f.m1, "mesh", "push", "m3", "-y", "--timeout", "10s")
+	f.runMesh("assign", "page", "--node", "m3", "--set", "text=after")
+	out, err := f.tryRun(f.m1, "mesh", "push", "m3", "-y", "--timeout", "10s")
 	if err == nil || !strings.Contains(out, "silent") {
-		t.Errorf("a push to a machine that is cut off: %v\n%s", err, out)
+		t.Errorf("push to an unreachable node: err = %v, want a failure that reports it as silent\n%s", err, out)
 	}
-	if got := f.serves(f.m3, f.m2, 8095); got != "before" {
-		t.Errorf("cut off from the controller, the page says %q", got)
+	if got := f.httpGet(f.m3, f.m2, 8095); got != "before" {
+		t.Errorf("page during the partition = %q, want before", got)
 	}
 
 	f.must(f.m1.Heal(t.Context()))
-	f.whole()
-	f.await("the build that was under way", build)
-	if after := f.buildsOf("beat"); len(after) != len(builds) || after[0].ID != builds[0].ID || after[0].State != "built" {
-		t.Errorf("the build is recorded as %+v, of %d; before there were %d", after[0], len(after), len(builds))
+	f.waitAllApplied()
+	f.awaitCommand("the interrupted build", build)
+	if after := f.listBuilds("beat"); len(after) != len(builds) || after[0].ID != builds[0].ID || after[0].State != "built" {
+		t.Errorf("latest build = %+v, want the same build completed; got %d builds, want %d", after[0], len(after), len(builds))
 	}
-	if got := f.serves(f.m3, f.m2, 8095); got != "after" {
-		t.Errorf("after the push arrived, the page says %q", got)
+	if got := f.httpGet(f.m3, f.m2, 8095); got != "after" {
+		t.Errorf("page after the partition = %q, want after", got)
 	}
-	if after := f.containers(f.m3, "page"); fmt.Sprint(after) != fmt.Sprint(running) {
-		t.Errorf("its container was %v and is %v", running, after)
+	if after := f.containerIDs(f.m3, "page"); fmt.Sprint(after) != fmt.Sprint(running) {
+		t.Errorf("containers changed from %v to %v", running, after)
 	}
 }
 
-// A node is cut off after it has begun what was pushed and before it can say so.
-func TestANodeIsCutOffWhileAPushIsUnderWay(t *testing.T) {
-	f := theFleet(t)
+// The node is disconnected after it starts to apply a push and before it reports the result.
+func TestNodePartitionDuringPush(t *testing.T) {
+	f := sharedFleet(t)
 	round := fmt.Sprint(time.Now().Unix())
-	f.mesh("assign", "slow", "--node", "m3", "--set", "round="+round)
-	push := f.begin("push", "m3", "-y")
-	working := func() bool {
+	f.runMesh("assign", "slow", "--node", "m3", "--set", "round="+round)
+	push := f.startMeshCommand("push", "m3", "-y")
+	applying := func() bool {
 		var report schema.Report
-		f.must(json.Unmarshal([]byte(f.on(f.m3, "mesh-host", "status", "--json")), &report))
+		f.must(json.Unmarshal([]byte(f.mustRun(f.m3, "mesh-host", "status", "--json")), &report))
 		return report.Applied < report.Seen
 	}
-	f.until("the new container runs, and does not answer yet", func() bool {
-		return strings.Contains(f.on(f.m3, "docker", "ps", "--no-trunc", "--format", "{{.Command}}"), "echo "+round) && working()
+	f.waitFor("the new container is running but not yet healthy", func() bool {
+		return strings.Contains(f.mustRun(f.m3, "docker", "ps", "--no-trunc", "--format", "{{.Command}}"), "echo "+round) && applying()
 	})
 	f.must(f.m3.Cut(t.Context()))
-	f.healed(f.m3)
-	f.until("the host has done it by itself", func() bool { return !working() })
-	if got := f.serves(f.m3, f.m3, 8096); got != round {
-		t.Errorf("cut off, the machine serves %q, want %q", got, round)
+	f.reconnectOnCleanup(f.m3)
+	f.waitFor("the host finishes applying while disconnected", func() bool { return !applying() })
+	if got := f.httpGet(f.m3, f.m3, 8096); got != round {
+		t.Errorf("page while disconnected = %q, want %q", got, round)
 	}
-	containers := f.containers(f.m3, "slow")
-	if n := f.node("m3"); n.State != api.NodePushed || n.Applied == n.Pushed {
-		t.Errorf("the mesh calls it %s, generation %d applied of %d", n.State, n.Applied, n.Pushed)
+	containers := f.containerIDs(f.m3, "slow")
+	if n := f.getNode("m3"); n.State != api.NodePushed || n.Applied == n.Pushed {
+		t.Errorf("state = %s, applied = %d, pushed = %d; want the push still pending", n.State, n.Applied, n.Pushed)
 	}
 
 	f.must(f.m3.Heal(t.Context()))
-	f.await("the push", push)
-	f.whole()
-	if after := f.containers(f.m3, "slow"); len(after) != 1 || fmt.Sprint(after) != fmt.Sprint(containers) {
-		t.Errorf("the containers were %v and are %v", containers, after)
+	f.awaitCommand("the push", push)
+	f.waitAllApplied()
+	if after := f.containerIDs(f.m3, "slow"); len(after) != 1 || fmt.Sprint(after) != fmt.Sprint(containers) {
+		t.Errorf("containers changed from %v to %v, want the same single container", containers, after)
 	}
 }
 
-func TestTheBrokerStandsStill(t *testing.T) {
-	f := theFleet(t)
-	f.runs(f.m3, "page", "text=before")
-	f.whole()
+func TestPushCompletesAfterBrokerFreeze(t *testing.T) {
+	f := sharedFleet(t)
+	f.deployModule(f.m3, "page", "text=before")
+	f.waitAllApplied()
 	f.must(f.m1.Signal(t.Context(), "STOP", lab.Broker))
-	t.Cleanup(func() { f.must(f.m1.Signal(context.Background(), "CONT", lab.Broker)) }) // whatever became of the test
-	f.mesh("assign", "page", "--node", "m3", "--set", "text=while the broker stood still")
-	push := f.begin("push", "m3", "-y")
-	f.until("the mesh says what is wrong", func() bool {
-		said, _ := f.try(f.m1, "mesh", "doctor")
-		return strings.Contains(said, "the broker is not usable")
+	t.Cleanup(func() { f.must(f.m1.Signal(context.Background(), "CONT", lab.Broker)) }) // in case the test fails early
+	f.runMesh("assign", "page", "--node", "m3", "--set", "text=pushed during freeze")
+	push := f.startMeshCommand("push", "m3", "-y")
+	f.waitFor("mesh doctor reports the broker", func() bool {
+		output, _ := f.tryRun(f.m1, "mesh", "doctor")
+		return strings.Contains(output, "the broker is not usable")
 	})
-	if n := f.node("m3"); n.State != api.NodePushed {
-		t.Errorf("what was pushed and cannot be sent: the node is %s", n.State)
+	if n := f.getNode("m3"); n.State != api.NodePushed {
+		t.Errorf("state = %s, want pushed", n.State)
 	}
-	if got := f.serves(f.m3, f.m2, 8095); got != "before" {
-		t.Errorf("the page says %q", got)
+	if got := f.httpGet(f.m3, f.m2, 8095); got != "before" {
+		t.Errorf("page during the freeze = %q, want before", got)
 	}
 
 	f.must(f.m1.Signal(t.Context(), "CONT", lab.Broker))
-	f.await("the push", push)
-	f.whole()
-	if got := f.serves(f.m3, f.m2, 8095); got != "while the broker stood still" {
-		t.Errorf("the page says %q", got)
+	f.awaitCommand("the push", push)
+	f.waitAllApplied()
+	if got := f.httpGet(f.m3, f.m2, 8095); got != "pushed during freeze" {
+		t.Errorf("page after the freeze = %q, want the pushed text", got)
 	}
 }
 
-func TestAMachinesClockIsTwoHoursOff(t *testing.T) {
-	f := theFleet(t)
-	t.Cleanup(func() { f.must(f.m3.SetClock(raised.passed)) })
-	for _, off := range []time.Duration{2 * time.Hour, -2 * time.Hour} {
-		says := "ahead of the mesh's"
-		if off < 0 {
-			says = "behind the mesh's"
+func TestClockSkewIsToleratedAndReported(t *testing.T) {
+	f := sharedFleet(t)
+	t.Cleanup(func() { f.must(f.m3.SetClock(shared.clockOffset)) })
+	for _, offset := range []time.Duration{2 * time.Hour, -2 * time.Hour} {
+		direction := "ahead of the mesh's"
+		if offset < 0 {
+			direction = "behind the mesh's"
 		}
-		f.must(f.m3.SetClock(raised.passed + off))
-		text := "off by " + off.String()
-		f.runs(f.m3, "page", "text="+text)
-		if got := f.serves(f.m3, f.m2, 8095); got != text {
-			t.Errorf("%s, what was pushed is not there: %q", text, got)
+		f.must(f.m3.SetClock(shared.clockOffset + offset))
+		text := "off by " + offset.String()
+		f.deployModule(f.m3, "page", "text="+text)
+		if got := f.httpGet(f.m3, f.m2, 8095); got != text {
+			t.Errorf("clock %s: page = %q, want the pushed text", text, got)
 		}
 		for _, command := range []string{"status", "doctor"} {
-			f.until("mesh "+command+" says it", func() bool {
-				said, _ := f.try(f.m1, "mesh", command)
-				return strings.Contains(said, "its clock is 2h") && strings.Contains(said, says)
+			f.waitFor("mesh "+command+" reports the clock skew", func() bool {
+				output, _ := f.tryRun(f.m1, "mesh", command)
+				return strings.Contains(output, "its clock is 2h") && strings.Contains(output, direction)
 			})
 		}
-		if n := f.node("m3"); n.State != api.NodeApplied {
-			t.Errorf("%s the node is %s", text, n.State)
+		if n := f.getNode("m3"); n.State != api.NodeApplied {
+			t.Errorf("clock %s: state = %s, want applied", text, n.State)
 		}
 	}
 }

@@ -15,44 +15,43 @@ import (
 	"github.com/mesh-control/mesh/internal/lab"
 )
 
-// The power of the first machine, with the whole control plane, and of the second, with a database,
-// goes off at once. Nobody does anything but switch them on.
-func TestMachinesThatLostTheirPowerRunWhatTheyRan(t *testing.T) {
-	f := theFleet(t)
-	f.counts()
-	f.runs(f.m2, "page", "text=still here")
-	f.whole()
+// m1 (the control plane) and m2 (a database) lose power together, and must recover without operator action.
+func TestNodesRecoverFromPowerCut(t *testing.T) {
+	f := sharedFleet(t)
+	f.deployDatabaseAndClient()
+	f.deployModule(f.m2, "page", "text=still here")
+	f.waitAllApplied()
 	database := func() string {
-		return f.on(f.m2, "docker", "ps", "-q", "--no-trunc", "--filter", "label=mesh.module=postgres")
+		return f.mustRun(f.m2, "docker", "ps", "-q", "--no-trunc", "--filter", "label=mesh.module=postgres")
 	}
 	before := database()
 	for _, m := range []*lab.Machine{f.m1, f.m2} {
 		f.must(m.Kill())
 	}
-	if out, err := f.try(f.m3, "curl", "-fsS", "--max-time", "2", "http://m2:8095/"); err == nil {
-		t.Fatalf("a machine that is off answers %q", out)
+	if out, err := f.tryRun(f.m3, "curl", "-fsS", "--max-time", "2", "http://m2:8095/"); err == nil {
+		t.Fatalf("a stopped machine responded with %q", out)
 	}
 	for _, m := range []*lab.Machine{f.m1, f.m2} {
 		f.must(m.Start(t.Context()))
 	}
-	f.until("the page is there", func() bool { return f.serves(f.m2, f.m3, 8095) == "still here" })
-	f.until("the controller answers", func() bool { _, err := f.try(f.m1, "mesh", "status"); return err == nil })
-	f.whole()
-	f.until("a builder takes work", func() bool { return f.taking(f.m1) || f.taking(f.m2) })
-	f.until("the database runs, and its data are there", func() bool {
+	f.waitFor("m2 serves the page", func() bool { return f.httpGet(f.m2, f.m3, 8095) == "still here" })
+	f.waitFor("the controller responds", func() bool { _, err := f.tryRun(f.m1, "mesh", "status"); return err == nil })
+	f.waitAllApplied()
+	f.waitFor("a builder is connected", func() bool { return f.builderConnected(f.m1) || f.builderConnected(f.m2) })
+	f.waitFor("the database is running with its data", func() bool {
 		if database() != before {
 			return false
 		}
-		f.mesh("restart", "asker", "--node", "m3", "-y")
-		said := f.mesh("logs", "asker")
-		return strings.Contains(said, "started 2 times") || strings.Contains(said, "started 3 times")
+		f.runMesh("restart", "asker", "--node", "m3", "-y")
+		output := f.runMesh("logs", "asker")
+		return strings.Contains(output, "started 2 times") || strings.Contains(output, "started 3 times")
 	})
 }
 
-// Another lab is raised beside the first. Whoever raises it is killed in the middle, and once more when
-// it is up; what is left is taken over, and taken away.
-func TestALabWhoseMakerWasKilledLeavesNothing(t *testing.T) {
-	f := theFleet(t)
+// mesh-lab up is killed twice while it creates a second lab. A third run must complete that lab, and Down
+// must remove all of it.
+func TestLabRecoversFromKilledUpAndLeavesNothing(t *testing.T) {
+	f := sharedFleet(t)
 	name := "beside-" + strconv.Itoa(os.Getpid())
 	named, err := lab.Named(name)
 	f.must(err)
@@ -65,37 +64,37 @@ func TestALabWhoseMakerWasKilledLeavesNothing(t *testing.T) {
 	}
 	for _, after := range []time.Duration{300 * time.Millisecond, time.Second} {
 		cmd := up()
-		var said bytes.Buffer
-		cmd.Stdout, cmd.Stderr = &said, &said
+		var output bytes.Buffer
+		cmd.Stdout, cmd.Stderr = &output, &output
 		f.must(cmd.Start())
-		time.Sleep(after) // somewhere on the way
+		time.Sleep(after) // interrupt it partway
 		_ = cmd.Process.Signal(syscall.SIGKILL)
 		_ = cmd.Wait()
 	}
 	if out, err := up().CombinedOutput(); err != nil {
-		t.Fatalf("raised again: %v: %s", err, out)
+		t.Fatalf("mesh-lab up after the kills: %v: %s", err, out)
 	}
-	beside, err := lab.Open(name)
+	second, err := lab.Open(name)
 	f.must(err)
-	for _, m := range beside.Machines() {
+	for _, m := range second.Machines() {
 		if !m.Status(t.Context()).Running {
-			t.Errorf("%s does not run", m.Name)
+			t.Errorf("%s is not running", m.Name)
 		}
 	}
-	address := beside.Machines()[0].Address
-	f.must(beside.Down(context.Background()))
+	address := second.Machines()[0].Address
+	f.must(second.Down(context.Background()))
 
 	subnet := address[:strings.LastIndex(address, ".")]
-	for what, command := range map[string]string{
+	for kind, command := range map[string]string{
 		"interfaces": "ip address", "rules": "iptables-save", "processes": "cat /proc/[0-9]*/cmdline | tr '\\0' ' '",
 		"files": "ls " + lab.Root, "control groups": "find /sys/fs/cgroup -name " + name,
 	} {
 		out, _ := exec.Command("sh", "-c", command).CombinedOutput()
-		if strings.Contains(string(out), subnet+".") || strings.Contains(string(out), lab.Root+"/"+name) || what == "files" && strings.Contains(string(out), name) || what == "control groups" && len(out) > 0 {
-			t.Errorf("%s are left:\n%s", what, out)
+		if strings.Contains(string(out), subnet+".") || strings.Contains(string(out), lab.Root+"/"+name) || kind == "files" && strings.Contains(string(out), name) || kind == "control groups" && len(out) > 0 {
+			t.Errorf("%s remain after Down:\n%s", kind, out)
 		}
 	}
 	if !f.m1.Status(t.Context()).Running {
-		t.Error("the first lab went with it")
+		t.Error("removing the second lab stopped the first")
 	}
 }

@@ -11,49 +11,49 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
-// Machines fail one after the other, in every way the lab knows, while somebody goes on pushing. What was
-// pushed last is what runs in the end, once.
-func TestSoakMachinesFailWhileSomebodyPushes(t *testing.T) {
-	f := theFleet(t)
+// Each round injects a random fault during a push. Afterwards, each node must run exactly one container with
+// the pushed setting.
+func TestSoakPushSurvivesMachineFaults(t *testing.T) {
+	f := sharedFleet(t)
 	faults := []struct {
-		name       string
-		fail, mend func(*lab.Machine, context.Context) error
+		name           string
+		inject, repair func(*lab.Machine, context.Context) error
 	}{
-		{"is cut off", (*lab.Machine).Cut, (*lab.Machine).Heal},
-		{"loses its power", func(m *lab.Machine, _ context.Context) error { return m.Kill() }, (*lab.Machine).Start},
-		{"stands still", signal("STOP"), signal("CONT")},
+		{"is disconnected", (*lab.Machine).Cut, (*lab.Machine).Heal},
+		{"is powered off", func(m *lab.Machine, _ context.Context) error { return m.Kill() }, (*lab.Machine).Start},
+		{"is frozen", signalAllProcesses("STOP"), signalAllProcesses("CONT")},
 	}
 	seed := testenv.SoakSeed(t)
-	chance := rand.New(rand.NewPCG(seed, seed))
+	random := rand.New(rand.NewPCG(seed, seed))
 	soaking := testenv.Soaking(t, 1)
 	for round := 0; soaking(round); round++ {
-		fault, m := faults[chance.IntN(len(faults))], []*lab.Machine{f.m1, f.m2, f.m3}[chance.IntN(3)]
-		lasts := time.Duration(1+chance.IntN(testenv.Scale(3, 20))) * time.Second
-		what := fmt.Sprintf("round %d, seed %d: %s %s for %s", round, seed, m.Name, fault.name, lasts)
-		t.Log(what)
+		fault, m := faults[random.IntN(len(faults))], []*lab.Machine{f.m1, f.m2, f.m3}[random.IntN(3)]
+		duration := time.Duration(1+random.IntN(testenv.Scale(3, 20))) * time.Second
+		description := fmt.Sprintf("round %d, seed %d: %s %s for %s", round, seed, m.Name, fault.name, duration)
+		t.Log(description)
 		text := fmt.Sprintf("round %d", round)
 		for _, name := range []string{"m2", "m3"} {
-			f.mesh("assign", "page", "--node", name, "--set", "text="+text)
+			f.runMesh("assign", "page", "--node", name, "--set", "text="+text)
 		}
-		push := f.begin("push", "m2", "m3", "-y") // cut short where the first machine loses its power
-		time.Sleep(time.Duration(chance.IntN(2000)) * time.Millisecond)
-		f.must(fault.fail(m, t.Context()))
-		time.Sleep(lasts)
-		f.must(fault.mend(m, t.Context()))
+		push := f.startMeshCommand("push", "m2", "m3", "-y") // killed if m1 loses power
+		time.Sleep(time.Duration(random.IntN(2000)) * time.Millisecond)
+		f.must(fault.inject(m, t.Context()))
+		time.Sleep(duration)
+		f.must(fault.repair(m, t.Context()))
 		<-push.done
-		f.until(what+": the controller answers", func() bool { _, err := f.try(f.m1, "mesh", "push", "m2", "m3", "-y"); return err == nil })
-		f.whole()
+		f.waitFor(description+": the push succeeds", func() bool { _, err := f.tryRun(f.m1, "mesh", "push", "m2", "m3", "-y"); return err == nil })
+		f.waitAllApplied()
 		for _, m := range []*lab.Machine{f.m2, f.m3} {
-			if got := f.serves(m, f.m1, 8095); got != text {
-				t.Fatalf("%s: the page on %s says %q, want %q", what, m.Name, got, text)
+			if got := f.httpGet(m, f.m1, 8095); got != text {
+				t.Fatalf("%s: page on %s = %q, want %q", description, m.Name, got, text)
 			}
-			if all := f.containers(m, "page"); len(all) != 1 {
-				t.Fatalf("%s: the containers of the page on %s are %v", what, m.Name, all)
+			if all := f.containerIDs(m, "page"); len(all) != 1 {
+				t.Fatalf("%s: page containers on %s = %v, want one", description, m.Name, all)
 			}
 		}
 	}
 }
 
-func signal(name string) func(*lab.Machine, context.Context) error {
+func signalAllProcesses(name string) func(*lab.Machine, context.Context) error {
 	return func(m *lab.Machine, ctx context.Context) error { return m.Signal(ctx, name, "") }
 }

@@ -1,4 +1,4 @@
-// Command beat says a word, and stays. It imports next to nothing, so that it is soon compiled.
+// Command beat prints a message and sleeps. It has few imports, so that it compiles quickly.
 package main
 
 import "time"

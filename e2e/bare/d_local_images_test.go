@@ -1,0 +1,70 @@
+package bare
+
+import (
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/mesh-control/mesh/schema"
+)
+
+// installResult returns each module's manifest digest, and the first declaration's modules and resources as
+// JSON.
+func (m machine) installResult() (manifests map[string]string, fields string) {
+	m.Helper()
+	manifests = map[string]string{}
+	files, err := filepath.Glob(m.m1.Path(installation + "/genesis/results/*.json"))
+	if err != nil || len(files) == 0 {
+		m.Fatalf("list init build results: %v, %v", files, err)
+	}
+	for _, file := range files {
+		module := strings.TrimSuffix(filepath.Base(file), ".json")
+		manifests[module] = m.initBuildResult(module).Digest
+	}
+	first, _ := m.declarations()
+	for i := range first.Resources {
+		if first.Resources[i].Sealed != nil { // keys differ between installations
+			first.Resources[i].Sealed = &schema.Sealed{}
+		}
+	}
+	text, err := json.MarshalIndent(map[string]any{"modules": first.Modules, "resources": first.Resources}, "", " ")
+	if err != nil {
+		m.Fatal(err)
+	}
+	return manifests, string(text)
+}
+
+// The test reinstalls on the same machine from its packages and a checkout, and expects an identical result.
+func TestSoakCarriedAndLocalInstallsAreIdentical(t *testing.T) {
+	m := sharedMachine(t)
+	manifests, fields := m.installResult()
+	if out, err := m.runGenesis("uninstall", "--yes"); err != nil {
+		t.Fatalf("uninstall: %v\n%s", err, out)
+	}
+	if left, err := os.ReadDir(m.m1.Path("/srv")); err != nil || len(left) != 1 {
+		t.Errorf("/srv after uninstall = %v, %v; want only the carried directory", left, err)
+	}
+	if err := unhidePrograms(t.Context(), m.m1); err != nil {
+		t.Fatal(err)
+	}
+	if err := shared.Lab.HealOutside(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	out, err := m.m1.Command(t.Context(), "mesh-genesis", "install", "--dir", installation, "--address", m.m1.Address,
+		"--foundation", "containers", "--source", "/usr/src/mesh").CombinedOutput()
+	if err != nil {
+		t.Fatalf("install: %v\n%s", err, out)
+	}
+	t.Logf("%s", out)
+	localManifests, localFields := m.installResult()
+	for module, manifest := range manifests {
+		if localManifests[module] != manifest {
+			t.Errorf("%s: manifest = %s with carried images, %s without", module, manifest, localManifests[module])
+		}
+	}
+	if fields != localFields {
+		t.Errorf("first declaration with carried images:\n%s\nwithout:\n%s", fields, localFields)
+	}
+}

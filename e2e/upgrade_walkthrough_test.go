@@ -1,0 +1,66 @@
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/mesh-control/mesh/internal/testenv"
+	"github.com/mesh-control/mesh/reconcile/api"
+)
+
+// The test runs the commands in docs/operations/upgrade.md, in a checkout whose upstream has a new commit.
+func TestDocumentedUpgradeCommands(t *testing.T) {
+	l := sharedMesh(t)
+	blocks, err := testenv.Blocks("../docs/operations/upgrade.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	upstream, checkout := filepath.Join(t.TempDir(), "upstream"), filepath.Join(t.TempDir(), "checkout")
+	l.mustRun("git", "clone", "-q", "..", upstream)
+	l.mustRun("git", "clone", "-q", upstream, checkout)
+	program := filepath.Join(upstream, "controller/controller.go")
+	text, err := os.ReadFile(program)
+	if err != nil {
+		t.Fatal(err)
+	}
+	changed := strings.Replace(string(text), `"Run the mesh's control plane"`, `"Run the mesh's control plane, later"`, 1)
+	if err := os.WriteFile(program, []byte(changed), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	l.mustRun("git", "-C", upstream, "commit", "-q", "--all", "-m", "a later controller")
+
+	caches, err := exec.CommandContext(t.Context(), "go", "env", "GOCACHE", "GOMODCACHE").Output() // reuse the current user's caches
+	if err != nil {
+		t.Fatal(err)
+	}
+	compiled, fetched, _ := strings.Cut(strings.TrimSpace(string(caches)), "\n")
+	userCache, err := os.UserCacheDir() // holds the compiled buildkitd
+	if err != nil {
+		t.Fatal(err)
+	}
+	prepared := fmt.Sprintf("export XDG_CACHE_HOME='%s' GOCACHE='%s' GOMODCACHE='%s' DIR='%s'; cd '%s' && ", userCache, compiled, fetched, shared.dir, checkout)
+	before, commands := l.controllerVersion(), 0
+	for command := range strings.Lines(strings.Join(blocks, "")) {
+		commands++
+		command = strings.ReplaceAll(strings.TrimSpace(command), "n1", node)
+		out, err := l.tryRun("sh", "-c", prepared+command)
+		if err != nil {
+			t.Fatalf("%s: %v\n%s", command, err, out)
+		}
+		if strings.HasPrefix(command, "mesh behind ") && strings.Contains(command, "modules whose") && !strings.Contains(out, "controller") {
+			t.Errorf("%s does not name the controller:\n%s", command, out)
+		}
+	}
+	if now := l.controllerVersion(); now == before || commands < 10 {
+		t.Errorf("ran %d commands, want at least 10; controller version = %s, want a new one", commands, now)
+	}
+	if _, now := l.hostVersion(); now.State != api.NodeApplied {
+		t.Errorf("%s: state = %s, want applied: %s", node, now.State, now.Cause)
+	}
+	l.mustRun("mesh", "unassign", "host", "--node", node, "-y")
+	l.mustRun("mesh", "push", node, "-y")
+}
