@@ -85,7 +85,7 @@ func TestMovedModuleIsRebuilt(t *testing.T) {
 	writeSite(repo, "b", "a")
 	repo.Commit("the module twice")
 	first := r.mustBuild(schema.Job{Repository: repo.URL(), Path: "a"})
-	moved := repo.URLBehind(func(w http.ResponseWriter, _ *http.Request) http.ResponseWriter { return w })
+	moved := repo.URLWithMiddleware(func(w http.ResponseWriter, _ *http.Request) http.ResponseWriter { return w })
 	for _, job := range []schema.Job{{Repository: moved, Path: "a"}, {Repository: repo.URL(), Path: "b"}} {
 		job.Current = currentManifest(first)
 		if source := r.mustBuild(job).Manifest.Source; source.Repository != job.Repository || source.Path != job.Path {

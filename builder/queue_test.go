@@ -177,7 +177,7 @@ func TestWorkerReceivesJobsOnlyFromBroker(t *testing.T) {
 	if len(started) != 0 {
 		t.Error("a build started while the broker was unreachable")
 	}
-	relay.Mend()
+	relay.Restore()
 	if second := mesh.Next(); second.ID != "second" {
 		t.Errorf("result ID after reconnecting = %s, want second", second.ID)
 	}

@@ -237,7 +237,7 @@ func (r *buildRun) skipIfUnchanged(ctx context.Context) error {
 		r.logf("", "the current manifest was built from another source (%s %s): building it again", manifest.Source.Repository, manifest.Source.Path)
 		return nil
 	}
-	if format, ok := recipe.Used(&manifest)[recipe.Images]; ok && format != recipe.ImageFormat {
+	if format, ok := recipe.UsedToolchains(&manifest)[recipe.Images]; ok && format != recipe.ImageFormat {
 		r.logf("", "the current manifest's images use another release's image format: building them again")
 		return nil
 	}

@@ -150,7 +150,7 @@ func TestRequesterReceivesProgressAndFailure(t *testing.T) {
 	done := make(chan error, 1)
 	go func() { done <- replies.Run(ctx) }()
 	defer func() { cancel(); <-done }()
-	responses, stop, err := replies.Ask(ctx, "why")
+	responses, stop, err := replies.Subscribe(ctx, "why")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -231,7 +231,7 @@ func TestJobIsAcknowledgedOnlyAfterResultIsConfirmed(t *testing.T) {
 	// is lost.
 	r.OnPhase = func(p schema.Phase) {
 		if p == schema.PhaseAnnounce {
-			relay.Deafen()
+			relay.DropResponses()
 		}
 	}
 	conn := mesh.Dial(strings.Replace(mesh.BuilderURL("one"), mesh.Host, relay.Address, 1))

@@ -104,7 +104,7 @@ func TestCredentialRotation(t *testing.T) {
 	var accepted atomic.Value
 	var down atomic.Bool
 	accepted.Store(old)
-	url := repo.URLBehind(func(w http.ResponseWriter, r *http.Request) http.ResponseWriter {
+	url := repo.URLWithMiddleware(func(w http.ResponseWriter, r *http.Request) http.ResponseWriter {
 		_, token, _ := r.BasicAuth()
 		switch {
 		case down.Load():

@@ -30,12 +30,12 @@ WHERE c.repository_id = $1 AND c.purpose = $2`, repo.ID, pki.RepositoryCredentia
 		return nil, fmt.Errorf("read the credential of %s: %w", repo.URL, err)
 	}
 	if sealed.Recipient == "" {
-		return nil, git.Failure(git.AuthenticationFailed, "%s: credential is not sealed to this catalogue's new key; set the credential again", repo.URL)
+		return nil, git.Errorf(git.AuthenticationFailed, "%s: credential is not sealed to this catalogue's new key; set the credential again", repo.URL)
 	}
 	var c git.Credential
 	plaintext, err := pki.OpenRepository(s.config.Key.private, pki.RepositoryCredential, repo.URL, sealed)
 	if err != nil || json.Unmarshal(plaintext, &c) != nil {
-		return nil, git.Failure(git.AuthenticationFailed, "%s: cannot decrypt credential; set the credential again", repo.URL)
+		return nil, git.Errorf(git.AuthenticationFailed, "%s: cannot decrypt credential; set the credential again", repo.URL)
 	}
 	return &c, nil
 }

@@ -139,7 +139,7 @@ func TestStalledFetchDoesNotBlockOthers(t *testing.T) {
 	good.Commit("first")
 	var hangs atomic.Bool
 	hanging := make(chan struct{}, 1)
-	url := bad.URLBehind(func(w http.ResponseWriter, r *http.Request) http.ResponseWriter {
+	url := bad.URLWithMiddleware(func(w http.ResponseWriter, r *http.Request) http.ResponseWriter {
 		if hangs.Load() && r.Method == http.MethodPost {
 			_, _ = io.Copy(io.Discard, r.Body) // net/http detects a disconnect only after the body is read
 			hanging <- struct{}{}

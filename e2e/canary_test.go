@@ -203,7 +203,7 @@ func TestSecretsDoNotLeak(t *testing.T) {
 			continue
 		}
 		for where, text := range places {
-			if form := testenv.Disclosed(text, secret); form != "" {
+			if form := testenv.FindSecret(text, secret); form != "" {
 				at := strings.Index(text, secret)
 				t.Errorf("%s leaked into %s (%s), after %q", name, where, form, text[max(0, at-200):max(0, at)])
 			}

@@ -138,7 +138,7 @@ func TestGeneratedSecretIsNotInSharedStorage(t *testing.T) {
 			t.Errorf("the secret leaked into %v", found)
 		}
 	}
-	if form := testenv.Disclosed(l.dumpDatabase(), string(value)); form != "" { // every manifest and every declaration
+	if form := testenv.FindSecret(l.dumpDatabase(), string(value)); form != "" { // every manifest and every declaration
 		t.Errorf("the secret leaked into the database (%s)", form)
 	}
 }

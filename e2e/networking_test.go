@@ -20,7 +20,7 @@ func TestNetworkingProvidesPrivateNetworkAndDNS(t *testing.T) {
 	second, host, root := testenv.StartNeighbour(t), filepath.Join(shared.bin, "mesh-host"), t.TempDir()
 	runOnSecond := func(words ...string) string {
 		t.Helper()
-		words = append(second.Through(), words...)
+		words = append(second.CommandPrefix(), words...)
 		return l.mustRun(words[0], words[1:]...)
 	}
 	t.Cleanup(func() {
@@ -30,7 +30,7 @@ func TestNetworkingProvidesPrivateNetworkAndDNS(t *testing.T) {
 			t.Errorf("stop the second host: %v: %s\n%s", err, out, text)
 		}
 	})
-	runOnSecond("ip", "route", "add", "default", "via", second.Here)
+	runOnSecond("ip", "route", "add", "default", "via", second.LocalAddress)
 	line := strings.TrimSpace(l.mustRun("mesh", "node", "invite", "e3"))
 	runOnSecond("sh", "-c", strings.Replace(line, "mesh-host", host, 1)+" --engine none --root "+root)
 	if !t.Run("assigned", func(t *testing.T) { testMesh{t}.runScript("networking") }) {

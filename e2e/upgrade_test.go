@@ -52,7 +52,7 @@ func (s source) replaceFirst(file, old, text string) {
 }
 
 // commitAndWaitBehind commits and pushes the edits, and checks that exactly these modules become behind.
-func (s source) commitAndWaitBehind(message string, modules ...string) (commitAndWaitBehind string) {
+func (s source) commitAndWaitBehind(message string, modules ...string) (commit string) {
 	s.t.Helper()
 	s.mustRun("git", "-C", s.dir, "commit", "-q", "--all", "-m", message)
 	s.mustRun("git", "-C", s.dir, "push", "-q")

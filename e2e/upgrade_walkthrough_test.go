@@ -15,7 +15,7 @@ import (
 // The test runs the commands in docs/operations/upgrade.md, in a checkout whose upstream has a new commit.
 func TestDocumentedUpgradeCommands(t *testing.T) {
 	l := sharedMesh(t)
-	blocks, err := testenv.Blocks("../docs/operations/upgrade.md")
+	blocks, err := testenv.CodeBlocks("../docs/operations/upgrade.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -168,7 +168,7 @@ func (in *Installer) controllerConfig() (reconcile.Config, error) {
 		return reconcile.Config{}, err
 	}
 	// Append the CA's key, so that the controller can renew its own certificate.
-	if key, err = in.keys.ca.Keys(key); err != nil {
+	if key, err = in.keys.ca.AppendCAKey(key); err != nil {
 		return reconcile.Config{}, err
 	}
 	return reconcile.Config{

@@ -177,7 +177,7 @@ func (k *keys) issueModuleCertificates(l layout, node string, hosts []string) er
 		if err != nil {
 			return err
 		}
-		if key, err = authority.Keys(key); err != nil {
+		if key, err = authority.AppendCAKey(key); err != nil {
 			return err
 		}
 		ca, _, err := authority.PEM()
@@ -194,7 +194,7 @@ func (k *keys) issueModuleCertificates(l layout, node string, hosts []string) er
 	if exists(l.keyFile(brokerServer + ".pem")) {
 		return nil
 	}
-	certificate, key, err := k.ca.IssueForGood(brokerServer, hosts)
+	certificate, key, err := k.ca.IssueUntilCAExpiry(brokerServer, hosts)
 	if err != nil {
 		return err
 	}

@@ -79,8 +79,8 @@ func tlsServers(l layout) ([]tlsServer, error) {
 	return []tlsServer{
 		// The registry checks the file on every connection, so it needs no reload.
 		{"registry", l.keyFile("registry.pem"), func(context.Context, []byte) error { return nil }},
-		{"broker", filepath.Join(broker.Dir, "server.crt"), broker.ShowCertificate},
-		{"postgres", filepath.Join(postgres.Dir, "data", "server.crt"), func(_ context.Context, chain []byte) error { return postgres.ShowCertificate(chain) }},
+		{"broker", filepath.Join(broker.Dir, "server.crt"), broker.ReplaceCertificate},
+		{"postgres", filepath.Join(postgres.Dir, "data", "server.crt"), func(_ context.Context, chain []byte) error { return postgres.ReplaceCertificate(chain) }},
 	}, nil
 }
 

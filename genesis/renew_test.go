@@ -78,7 +78,7 @@ func TestRenewPreservesKeys(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if pki.Fingerprint(cert) != pins[name] || pki.EndsSoon(cert, now) {
+			if pki.Fingerprint(cert) != pins[name] || pki.ExpiresSoon(cert, now) {
 				t.Errorf("after %s: %s certificate has pin %s and expires %s, want pin %s and a distant expiry",
 					step.after, name, pki.Fingerprint(cert), cert.NotAfter, pins[name])
 			}

@@ -75,7 +75,7 @@ func (s *shell) run(text string) string {
 // paths.
 func (s *shell) documentedCommand(page, first string) string {
 	s.t.Helper()
-	typed, err := testenv.Typed(page, first)
+	typed, err := testenv.CodeBlockFrom(page, first)
 	if err != nil {
 		s.t.Fatal(err)
 	}

@@ -163,8 +163,8 @@ func capturePackets(t *testing.T, address string) func() []byte {
 func TestTunnelConnectsNodes(t *testing.T) {
 	t.Parallel()
 	second := testenv.StartNeighbour(t)
-	one := newPrivateNode(t, "wa", second.Here, 1, exec.CommandContext)
-	two := newPrivateNode(t, "wb", second.There, 2, second.Command)
+	one := newPrivateNode(t, "wa", second.LocalAddress, 1, exec.CommandContext)
+	two := newPrivateNode(t, "wb", second.RemoteAddress, 2, second.Command)
 	for _, n := range []*privateNode{one, two} {
 		n.writeNodeList(one.listed, two.listed)
 		n.startTunnel()
@@ -200,7 +200,7 @@ func TestTunnelConnectsNodes(t *testing.T) {
 		}
 		return nil
 	}
-	packets := capturePackets(t, second.Here)
+	packets := capturePackets(t, second.LocalAddress)
 	eventually(t, "the second machine can connect", fetchSecret)
 	if seen := packets(); len(seen) == 0 || bytes.Contains(seen, []byte(secret)) {
 		t.Errorf("captured %d bytes; want some traffic, without the plaintext", len(seen))

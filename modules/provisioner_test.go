@@ -284,7 +284,7 @@ func TestProvisionerRetriesUnreachableServer(t *testing.T) {
 		}
 		return nil
 	})
-	relay.Mend()
+	relay.Restore()
 	p.waitCanExec("patient", "x", "SELECT 1")
 }
 

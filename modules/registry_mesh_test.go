@@ -60,7 +60,7 @@ func TestRegistryServesSecondNode(t *testing.T) {
 	second := testenv.StartNeighbour(t)
 	store := registrytest.Start(t)
 	pushRegistryImage(t, store.Client(t))
-	n := startRegistryAt(t, second.Here, store, buildRegistryModule(t, store.Client(t)))
+	n := startRegistryAt(t, second.LocalAddress, store, buildRegistryModule(t, store.Client(t)))
 	token := func(actions ...string) string {
 		return registry.SignToken(n.tokens, registry.Claims{
 			Subject: "test", IssuedAt: time.Now(), Access: []registry.Access{{Repository: "modules/*", Actions: actions}},
@@ -91,7 +91,7 @@ func TestRegistryServesSecondNode(t *testing.T) {
 		Node: "n2",
 		Mesh: compose.Mesh{
 			Nodes: []compose.Node{{
-				Name: "n2", Address: second.There, Platform: "linux/" + runtime.GOARCH, Schema: schema.Version, Fingerprint: keys.Fingerprint,
+				Name: "n2", Address: second.RemoteAddress, Platform: "linux/" + runtime.GOARCH, Schema: schema.Version, Fingerprint: keys.Fingerprint,
 			}},
 			Assignments: []compose.Assignment{{Module: "site", Node: "n2"}},
 			Manifests:   map[string]compose.Manifest{"site": module},

@@ -81,7 +81,7 @@ func TestBrokerAccountsAreRecreatedAndRevoked(t *testing.T) {
 		t.Fatal(err)
 	}
 	broker.Kill()
-	broker.Lose(t)
+	broker.WipeData(t)
 	broker.Start(t)
 	m.runNow("broker.accounts", "all")
 	waitConnected("the host reconnects after the broker lost its data")

@@ -87,7 +87,7 @@ func checkCertificates(ctx context.Context, config Config, pool *store.Pool, now
 func (s tlsServer) checkExpiry(chain []*x509.Certificate, now time.Time) []api.Finding {
 	var first *x509.Certificate
 	for _, cert := range chain {
-		if pki.EndsSoon(cert, now) && (first == nil || cert.NotAfter.Before(first.NotAfter)) {
+		if pki.ExpiresSoon(cert, now) && (first == nil || cert.NotAfter.Before(first.NotAfter)) {
 			first = cert
 		}
 	}
@@ -111,7 +111,7 @@ func certificateFetcher(address string) func(context.Context) ([]*x509.Certifica
 		if err != nil {
 			return nil, err
 		}
-		return pki.Shown(ctx, u.Host)
+		return pki.FetchPeerCertificates(ctx, u.Host)
 	}
 }
 

@@ -38,7 +38,7 @@ func TestSelfCheckReportsExpiringCertificates(t *testing.T) {
 	}
 	const month = 730 * time.Hour
 	chain, key := issueAged(20 * month)
-	keys, err := ca.Keys(key)
+	keys, err := ca.AppendCAKey(key)
 	if err != nil {
 		t.Fatal(err)
 	}

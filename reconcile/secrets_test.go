@@ -68,7 +68,7 @@ func (m *mesh) dumpDatabase() string {
 // expectNotInDatabase checks that value does not appear in the database in any encoding.
 func (m *mesh) expectNotInDatabase(value []byte) {
 	m.t.Helper()
-	if form := testenv.Disclosed(m.dumpDatabase(), string(value)); form != "" {
+	if form := testenv.FindSecret(m.dumpDatabase(), string(value)); form != "" {
 		m.t.Errorf("the database contains %.20q… (%s)", value, form)
 	}
 }

@@ -88,10 +88,10 @@ func (s *statusAPI) loadModuleDetails(ctx context.Context, c *extension.Context,
 type explanation struct{ api.WhyOut }
 
 // addFact appends a fact. If the fact reports a problem, next is suggested as the fix.
-func (e *explanation) addFact(addFact api.Fact, next string) {
-	addFact.OK = addFact.Reason == ""
-	e.Facts = append(e.Facts, addFact)
-	if !addFact.OK {
+func (e *explanation) addFact(fact api.Fact, next string) {
+	fact.OK = fact.Reason == ""
+	e.Facts = append(e.Facts, fact)
+	if !fact.OK {
 		e.suggestNext(next)
 	}
 }
@@ -148,9 +148,9 @@ func (d moduleDetails) sourceRemedy() string {
 	m := d.module
 	switch {
 	case m.State != catalogue.StateRemoved && m.State != catalogue.StateInvalid:
-		return reasons.Sources.Helps(catalogue.StateConflict)
+		return reasons.Sources.Remedy(catalogue.StateConflict)
 	case m.State == catalogue.StateInvalid:
-		return reasons.Sources.Helps(m.State)
+		return reasons.Sources.Remedy(m.State)
 	case d.repository == nil:
 		return "mesh repo add " + m.Repository
 	case len(m.Nodes) == 0:

@@ -44,7 +44,7 @@ func BenchmarkMirror1GBImage(b *testing.B) {
 			b.Fatal(err)
 		}
 		ours.Measure(b, testenv.Child(b, "mirror", string(text), reference))
-		peakMiB = max(peakMiB, testenv.Spent(b, pid).MiB())
+		peakMiB = max(peakMiB, testenv.ProcessCost(b, pid).MiB())
 		if err := os.RemoveAll(store.Dir); err != nil {
 			b.Fatal(err)
 		}

@@ -11,7 +11,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testenv.Children(map[string]func(args ...string) error{"normalise": normaliseInChild, "mirror": mirrorInChild})
+	testenv.RunChildIfRequested(map[string]func(args ...string) error{"normalise": normaliseInChild, "mirror": mirrorInChild})
 	testenv.Run(m, registrytest.Leaks())
 }
 

@@ -25,7 +25,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testenv.Children(map[string]func(args ...string) error{"pack": packDirectory})
+	testenv.RunChildIfRequested(map[string]func(args ...string) error{"pack": packDirectory})
 	goleak.VerifyTestMain(m)
 }
 

@@ -15,7 +15,7 @@ import (
 // Deprecated: images are no longer built by the engine.
 func Careless(t testing.TB, engine string) string {
 	t.Helper()
-	return testenv.BeforeEngine(t, engine, func(engine *httputil.ReverseProxy) http.Handler {
+	return testenv.StartEngineProxy(t, engine, func(engine *httputil.ReverseProxy) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			query := r.URL.Query()
 			for _, confining := range []string{"nsoptions", "memory", "memswap"} {
@@ -32,7 +32,7 @@ func Careless(t testing.TB, engine string) string {
 // proxy stops with the test.
 func Tell(t testing.TB, engine string, done func(request string)) string {
 	t.Helper()
-	return testenv.BeforeEngine(t, engine, func(engine *httputil.ReverseProxy) http.Handler {
+	return testenv.StartEngineProxy(t, engine, func(engine *httputil.ReverseProxy) http.Handler {
 		engine.ModifyResponse = func(r *http.Response) error {
 			if parts := strings.Split(r.Request.URL.Path, "/"); r.Request.Method == http.MethodPost {
 				done(strings.Join(parts[max(len(parts)-2, 0):], "/"))

@@ -298,7 +298,7 @@ func TestFileCorruptedInTransitIsRejected(t *testing.T) {
 	repo.Write("large/file", strings.Repeat("committed ", 100<<10))
 	repo.Write("whole/file", "x")
 	repo.Commit("files")
-	url := repo.URLBehind(func(w http.ResponseWriter, r *http.Request) http.ResponseWriter {
+	url := repo.URLWithMiddleware(func(w http.ResponseWriter, r *http.Request) http.ResponseWriter {
 		if r.Method == http.MethodPost {
 			return replacingWriter{w, "committed", "Committed"}
 		}

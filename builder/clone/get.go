@@ -74,8 +74,8 @@ const memoryLimit = 96 << 20
 // fetchWithinLimit calls get with a client that may fetch only the remainder of the size limit.
 func (c *Clone) fetchWithinLimit(get func(*git.Client) (*git.Commit, error)) (*git.Commit, error) {
 	client, err := git.New(git.Config{
-		Dir: c.request.Directory, Keep: true, MaxBytes: max(c.request.Limit-c.fetched, 1), MemoryBytes: memoryLimit,
-		Received: func(n int) { c.fetched += int64(n) },
+		Dir: c.request.Directory, SkipCleanup: true, MaxBytes: max(c.request.Limit-c.fetched, 1), MemoryBytes: memoryLimit,
+		OnReceive: func(n int) { c.fetched += int64(n) },
 	})
 	if err != nil {
 		return nil, fmt.Errorf("create git client: %w", err)

@@ -12,7 +12,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testenv.Children(map[string]func(args ...string) error{"clone": cloneAndPack})
+	testenv.RunChildIfRequested(map[string]func(args ...string) error{"clone": cloneAndPack})
 	testenv.Run(m)
 }
 

@@ -69,7 +69,7 @@ func TestObjectCreatedDuringCancelIsRemoved(t *testing.T) {
 					t.Fatal(err)
 				}
 				before := buildertest.Held(t, address, e.Owner())
-				proxied, err := engine.Open(testenv.BeforeEngine(t, address, func(engine *httputil.ReverseProxy) http.Handler {
+				proxied, err := engine.Open(testenv.StartEngineProxy(t, address, func(engine *httputil.ReverseProxy) http.Handler {
 					return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 						if strings.HasSuffix(r.URL.Path, request) {
 							defer close(created)

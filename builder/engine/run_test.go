@@ -66,7 +66,7 @@ func startDelayedWaitProxy(t *testing.T, address string) string {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = api.Close() })
-	return testenv.BeforeEngine(t, address, func(engine *httputil.ReverseProxy) http.Handler {
+	return testenv.StartEngineProxy(t, address, func(engine *httputil.ReverseProxy) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if container, waits := strings.CutSuffix(r.URL.Path, "/wait"); waits {
 				w.WriteHeader(http.StatusOK)

@@ -35,7 +35,7 @@ func New(config Config) (*Client, error) {
 	metrics := newMetrics(config.Registry)
 	client, err := git.New(git.Config{
 		Dir: config.Dir, MemoryBytes: config.MemoryBytes, MaxBytes: config.MaxBytes,
-		Received: func(n int) { metrics.bytes.Add(float64(n)) },
+		OnReceive: func(n int) { metrics.bytes.Add(float64(n)) },
 	})
 	if err != nil {
 		return nil, err

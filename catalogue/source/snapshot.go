@@ -62,7 +62,7 @@ func (s *Snapshot) Walk(ctx context.Context, known func(path, tree string) bool)
 func (s *Snapshot) MeshFile() (*File, error) {
 	tree, err := object.GetTree(s.Objects, s.Tree)
 	if err != nil {
-		return nil, git.Failure(git.Unreadable, "read root tree: %v", err)
+		return nil, git.Errorf(git.Unreadable, "read root tree: %v", err)
 	}
 	for _, entry := range tree.Entries {
 		if entry.Name == MeshFileName {
@@ -84,19 +84,19 @@ func (s *Snapshot) ReadMeshFile(blob string) ([]byte, error) {
 func (s *Snapshot) readBlob(blob, name string, maxBytes int64) ([]byte, error) {
 	found, err := object.GetBlob(s.Objects, plumbing.NewHash(blob))
 	if err != nil {
-		return nil, git.Failure(git.Unreadable, "read blob %s: %v", blob, err)
+		return nil, git.Errorf(git.Unreadable, "read blob %s: %v", blob, err)
 	}
 	if found.Size > maxBytes {
-		return nil, git.Failure(git.TooLarge, "%s is %d bytes; the limit is %d", name, found.Size, maxBytes)
+		return nil, git.Errorf(git.TooLarge, "%s is %d bytes; the limit is %d", name, found.Size, maxBytes)
 	}
 	reader, err := found.Reader()
 	if err != nil {
-		return nil, git.Failure(git.Unreadable, "read blob %s: %v", blob, err)
+		return nil, git.Errorf(git.Unreadable, "read blob %s: %v", blob, err)
 	}
 	defer reader.Close()
 	data, err := io.ReadAll(io.LimitReader(reader, maxBytes))
 	if err != nil {
-		return nil, git.Failure(git.Unreadable, "read blob %s: %v", blob, err)
+		return nil, git.Errorf(git.Unreadable, "read blob %s: %v", blob, err)
 	}
 	return data, nil
 }
@@ -114,7 +114,7 @@ func (w *walker) walkDirectory(dir string, hash plumbing.Hash, depth int) error 
 		return err
 	}
 	if depth > maxDepth {
-		return git.Failure(git.TooLarge, "directories are nested more than %d deep", maxDepth)
+		return git.Errorf(git.TooLarge, "directories are nested more than %d deep", maxDepth)
 	}
 	if w.known != nil && w.known(dir, hash.String()) {
 		w.files = append(w.files, File{Path: dir, Tree: hash.String(), Known: true})
@@ -122,10 +122,10 @@ func (w *walker) walkDirectory(dir string, hash plumbing.Hash, depth int) error 
 	}
 	tree, err := object.GetTree(w.objects, hash)
 	if err != nil {
-		return git.Failure(git.Unreadable, "read tree of %q: %v", dir, err)
+		return git.Errorf(git.Unreadable, "read tree of %q: %v", dir, err)
 	}
 	if w.entries += len(tree.Entries); w.entries > maxEntries {
-		return git.Failure(git.TooLarge, "commit has more than %d files", maxEntries)
+		return git.Errorf(git.TooLarge, "commit has more than %d files", maxEntries)
 	}
 	for _, entry := range tree.Entries {
 		if entry.Name == FileName {
@@ -157,7 +157,7 @@ func (w *walker) statFile(dir string, tree plumbing.Hash, entry object.TreeEntry
 	size, err := w.objects.EncodedObjectSize(entry.Hash)
 	switch {
 	case err != nil:
-		f.Problem = "cannot be read: " + git.Failure(git.Unreadable, "%v", err).Message
+		f.Problem = "cannot be read: " + git.Errorf(git.Unreadable, "%v", err).Message
 	case size > maxBytes:
 		f.Problem = fmt.Sprintf("is larger than %d KiB", maxBytes>>10)
 	}

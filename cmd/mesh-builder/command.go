@@ -123,7 +123,7 @@ func runWorker(ctx context.Context, o *options, stderr io.Writer) error {
 	config := bus.Config{URL: broker.URL, Fingerprints: strings.Fields(broker.Fingerprint),
 		Name: bus.WithFeatures("builder "+o.name, bus.FeatureApplications), Log: log}
 	// Re-read the file, because `mesh builder issue` replaces it when it changes the account's password.
-	config.Renewed = func() (string, []string, error) {
+	config.ReloadCredentials = func() (string, []string, error) {
 		broker, err := readCredential(o.brokerCredential, "--broker-credential")
 		return broker.URL, strings.Fields(broker.Fingerprint), err
 	}

@@ -78,7 +78,7 @@ func TestSoakKilledClonesLeaveNoFiles(t *testing.T) {
 	}
 	var threshold int64
 	onThreshold := func() {}
-	url := repo.URLBehind(func(w http.ResponseWriter, _ *http.Request) http.ResponseWriter {
+	url := repo.URLWithMiddleware(func(w http.ResponseWriter, _ *http.Request) http.ResponseWriter {
 		return &throttledWriter{ResponseWriter: w, opened: time.Now(), threshold: threshold, onThreshold: onThreshold}
 	})
 	work, temporary := t.TempDir(), t.TempDir()

@@ -63,7 +63,7 @@ func TestBuildsReachOtherMachinesButNotTheBuilders(t *testing.T) {
 	wantReachable(t, d, outside+"/file?to="+outside+"/other")
 
 	local := &page{}
-	for _, address := range []string{"127.0.0.1", testenv.StartNeighbour(t).Here} {
+	for _, address := range []string{"127.0.0.1", testenv.StartNeighbour(t).LocalAddress} {
 		url := serveHere(t, address, local) + "/file"
 		wantUnreachable(t, d, url)
 		wantUnreachable(t, d, outside+"/file?to="+url)
@@ -89,7 +89,7 @@ func TestBuildsDoNotReachTheMeshsMachines(t *testing.T) {
 
 func TestConfiguredServersOnTheBuildersMachineAreReachable(t *testing.T) {
 	t.Parallel()
-	here := testenv.StartNeighbour(t).Here
+	here := testenv.StartNeighbour(t).LocalAddress
 	allowed, mirror, catalogue := serveHere(t, here, &page{}), serveHere(t, "127.0.0.1", &page{}), serveHere(t, here, &page{})
 	d := testenv.StartBuildKit(t, testenv.BuildKitOptions{
 		Allow: []string{addressOf(allowed).String()},

@@ -100,11 +100,11 @@ func (c *catalogueBench) measureCommits(large *testenv.Repo, url string) {
 }
 
 func (c *catalogueBench) cpuTime() time.Duration {
-	return testenv.Spent(c, c.program.cmd.Process.Pid).Processor
+	return testenv.ProcessCost(c, c.program.cmd.Process.Pid).Processor
 }
 
 func (c *catalogueBench) memoryMiB() float64 {
-	return testenv.Spent(c, c.program.cmd.Process.Pid).MiB()
+	return testenv.ProcessCost(c, c.program.cmd.Process.Pid).MiB()
 }
 
 // counter returns a Prometheus counter, summed over its labels.

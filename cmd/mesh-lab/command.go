@@ -136,7 +136,7 @@ func meshCommand(name *string) *cobra.Command {
 				return err
 			}
 			l.Out = cmd.OutOrStdout()
-			return l.RaiseMesh(cmd.Context(), flags...)
+			return l.InstallMesh(cmd.Context(), flags...)
 		},
 	}
 }

@@ -16,7 +16,7 @@ func TestDocsUseExistingCommandsAndFlags(t *testing.T) {
 		if err != nil || filepath.Ext(path) != ".md" {
 			return err
 		}
-		blocks, err := testenv.Blocks(path)
+		blocks, err := testenv.CodeBlocks(path)
 		if err != nil {
 			return err
 		}

@@ -128,8 +128,8 @@ func TestRemediesUseExistingCommandsAndFlags(t *testing.T) {
 	flags := regexp.MustCompile(`--([a-z-]+)`)
 	checked := 0
 	for _, group := range reasons.Groups {
-		for _, reason := range group.Of {
-			for _, clause := range clauses.Split(reason.Helps, -1) {
+		for _, reason := range group.Reasons {
+			for _, clause := range clauses.Split(reason.Remedy, -1) {
 				_, line, ok := strings.Cut(clause, "mesh ")
 				if !ok || strings.HasSuffix(clause, "the mesh "+line) {
 					continue

@@ -185,5 +185,5 @@ func remoteNetwork(t *testing.T) (host, remote string, commandPrefix []string) {
 		return "127.0.0.1", "127.0.0.1", nil
 	}
 	n := testenv.StartNeighbour(t)
-	return n.Here, n.There, n.Through()
+	return n.LocalAddress, n.RemoteAddress, n.CommandPrefix()
 }

@@ -19,7 +19,7 @@ var bootstrapModules = []string{"controller", "catalogue", "builder", "registry"
 
 func TestAirGappedInstallNeedsOnlyAnEngine(t *testing.T) {
 	m := sharedMachine(t)
-	t.Logf("installed in %s\n%s", shared.took, &shared.Said)
+	t.Logf("installed in %s\n%s", shared.took, &shared.Output)
 	for _, command := range []string{"go version", "git --version", "/usr/lib/postgresql/*/bin/postgres --version", "ls /usr/lib/rabbitmq/bin/*"} {
 		if out, err := m.m1.Command(t.Context(), "sh", "-c", command).CombinedOutput(); err == nil {
 			t.Errorf("%s succeeded, want the program hidden: %s", command, out)

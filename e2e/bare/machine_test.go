@@ -57,12 +57,12 @@ type machine struct {
 
 func sharedMachine(t *testing.T) machine {
 	t.Helper()
-	shared.Need(t, 25*time.Minute, setUpLab)
+	shared.Require(t, 25*time.Minute, setUpLab)
 	return machine{t, shared.m1}
 }
 
 func setUpLab(ctx context.Context) (err error) {
-	shared.Kept = os.Getenv(labVariable) != ""
+	shared.KeepRunning = os.Getenv(labVariable) != ""
 	name := cmp.Or(os.Getenv(labVariable), fmt.Sprintf("bare-%d", os.Getpid()))
 	if shared.Lab, err = lab.Open(name); err == nil {
 		shared.m1, err = shared.Lab.Machine("m1")
@@ -78,7 +78,7 @@ func setUpLab(ctx context.Context) (err error) {
 		return err
 	}
 	shared.Lab, err = lab.Up(ctx, lab.Config{
-		Name: name, Machines: 1, Programs: programs, Checkout: "../..", Owned: !shared.Kept, Out: &shared.Said,
+		Name: name, Machines: 1, Programs: programs, Checkout: "../..", Owned: !shared.KeepRunning, Out: &shared.Output,
 	})
 	if err != nil {
 		return err
@@ -95,13 +95,13 @@ func setUpLab(ctx context.Context) (err error) {
 	if err := errors.Join(hidePrograms(ctx, shared.m1), shareGoCache(ctx, shared.m1)); err != nil {
 		return err
 	}
-	command, err := testenv.Typed("../../docs/install.md", carriedDir+"/mesh-genesis install")
+	command, err := testenv.CodeBlockFrom("../../docs/install.md", carriedDir+"/mesh-genesis install")
 	if err != nil {
 		return err
 	}
 	start := time.Now()
 	install := shared.m1.Command(ctx, "sh", "-ec", strings.ReplaceAll(command, "10.0.0.5", shared.m1.Address))
-	install.Stdout, install.Stderr = &shared.Said, &shared.Said
+	install.Stdout, install.Stderr = &shared.Output, &shared.Output
 	err = install.Run()
 	shared.took = time.Since(start)
 	return err

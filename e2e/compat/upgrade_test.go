@@ -102,7 +102,7 @@ func (in *installation) query(connection, sql string) string {
 
 // followUpgradePage runs the documented commands. The checkout is already the new version.
 func (in *installation) followUpgradePage() {
-	blocks, err := testenv.Blocks("../../docs/operations/upgrade.md")
+	blocks, err := testenv.CodeBlocks("../../docs/operations/upgrade.md")
 	must(in.t, err)
 	for command := range strings.Lines(strings.Join(blocks, "")) {
 		if command = strings.TrimSpace(command); command != "git pull" {

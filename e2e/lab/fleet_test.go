@@ -41,7 +41,7 @@ type fleet struct {
 
 func sharedFleet(t *testing.T) fleet {
 	t.Helper()
-	shared.Need(t, 25*time.Minute, setUpLab)
+	shared.Require(t, 25*time.Minute, setUpLab)
 	f := fleet{T: t, lab: shared.Lab}
 	for name, m := range map[string]**lab.Machine{"m1": &f.m1, "m2": &f.m2, "m3": &f.m3, "git": &f.git} {
 		*m = f.machine(name)
@@ -55,7 +55,7 @@ func sharedFleet(t *testing.T) fleet {
 
 func setUpLab(ctx context.Context) (err error) {
 	if name := os.Getenv("MESH_TEST_LAB"); name != "" {
-		shared.Kept = true
+		shared.KeepRunning = true
 		if shared.Lab, err = lab.Open(name); err != nil {
 			return err
 		}
@@ -65,11 +65,11 @@ func setUpLab(ctx context.Context) (err error) {
 		return err
 	}
 	name := fmt.Sprintf("test-%d", os.Getpid())
-	shared.Lab, err = lab.Up(ctx, lab.Config{Name: name, Machines: 3, Checkout: "../..", Owned: true, Out: &shared.Said})
+	shared.Lab, err = lab.Up(ctx, lab.Config{Name: name, Machines: 3, Checkout: "../..", Owned: true, Out: &shared.Output})
 	if err != nil {
 		return err
 	}
-	return shared.Lab.RaiseMesh(ctx)
+	return shared.Lab.InstallMesh(ctx)
 }
 
 func (f fleet) machine(name string) *lab.Machine {

@@ -70,16 +70,16 @@ type Config struct {
 	MaxBackoff   time.Duration // zero means DefaultMaxBackoff
 	// Renewed, if set, is called before each connection attempt to get the current URL and pins, so that
 	// credentials can be rotated without a restart. The user name must not change.
-	Renewed func() (url string, fingerprints []string, err error)
+	ReloadCredentials func() (url string, fingerprints []string, err error)
 }
 
 // withCurrentCredentials returns the validated configuration for the next connection attempt.
 func (c Config) withCurrentCredentials() (Config, error) {
-	if c.Renewed == nil {
+	if c.ReloadCredentials == nil {
 		return c, c.Check()
 	}
 	var err error
-	if c.URL, c.Fingerprints, err = c.Renewed(); err != nil {
+	if c.URL, c.Fingerprints, err = c.ReloadCredentials(); err != nil {
 		return c, err
 	}
 	return c, c.Check()

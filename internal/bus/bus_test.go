@@ -251,7 +251,7 @@ func TestReconnectUsesRenewedCredential(t *testing.T) {
 	password.Store("first")
 	conn := bus.Dial(context.Background(), bus.Config{
 		URL: accountURL(t, broker, bus.BuilderName(node), "first"), Fingerprints: []string{broker.Fingerprint}, Name: t.Name(), MaxBackoff: 100 * time.Millisecond,
-		Renewed: func() (string, []string, error) {
+		ReloadCredentials: func() (string, []string, error) {
 			now := password.Load().(string)
 			readSecond.Store(now == "second")
 			return accountURL(t, broker, bus.BuilderName(node), now), []string{broker.Fingerprint}, nil

@@ -17,7 +17,7 @@ func TestConfirmedMessagesSurviveBrokerCrash(t *testing.T) {
 	broker := testenv.NewPrivateBroker(t)
 	m := newMesh(t, broker.BrokerInfo)
 	node := m.addNode(t)
-	broker.Settle(t)
+	broker.SyncToDisk(t)
 	host := dial(t, m.BrokerInfo, m.nodeURL(t, node))
 	arrived := startConsumer(t, host, bus.CommandQueue(node))
 
@@ -127,7 +127,7 @@ func TestQueuesAreRedeclaredAfterBrokerDataLoss(t *testing.T) {
 	must(t, bus.Declare(timeoutContext(t), conn, bus.MeshTopology())) // repeated whenever a node joins
 	arrived := startConsumer(t, conn, bus.CommandQueue("kept"))
 	broker.Kill()
-	broker.Lose(t)
+	broker.WipeData(t)
 	broker.Start(t)
 	must(t, conn.Publish(timeoutContext(t), bus.Message{Exchange: bus.Orders, Key: bus.CommandQueue("kept"), CorrelationID: "after"}))
 	if d := mustReceive(t, arrived); d.CorrelationID != "after" {

@@ -384,7 +384,7 @@ func TestRepliesDeliversProgressThenResult(t *testing.T) {
 	replies, err := bus.NewReplies(timeoutContext(t), m.controller, client, nil)
 	must(t, err)
 	startReplies(t, replies)
-	answers, stop, err := replies.Ask(timeoutContext(t), "mine")
+	answers, stop, err := replies.Subscribe(timeoutContext(t), "mine")
 	must(t, err)
 	startFakeBuilder(t, dial(t, m.BrokerInfo, m.builderURL(t, m.addNode(t))), "half way")
 	for _, id := range []string{"other", "mine"} {
@@ -429,7 +429,7 @@ func TestRepliesDropsOtherClientsResults(t *testing.T) {
 	for _, client := range clients {
 		replies, err := bus.NewReplies(timeoutContext(t), m.controller, client, nil)
 		must(t, err)
-		answers, stop, err := replies.Ask(timeoutContext(t), "of "+client)
+		answers, stop, err := replies.Subscribe(timeoutContext(t), "of "+client)
 		must(t, err)
 		defer stop(context.WithoutCancel(t.Context()))
 		listeners[client] = answers

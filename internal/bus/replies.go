@@ -57,9 +57,9 @@ func (r *Replies) Run(ctx context.Context) error {
 	})
 }
 
-// Ask subscribes to a build's progress and result. Call it before publishing the request. The caller must
+// Subscribe subscribes to a build's progress and result. Call it before publishing the request. The caller must
 // call stop, which closes the channel.
-func (r *Replies) Ask(ctx context.Context, id string) (answers <-chan Delivery, stop func(context.Context) error, err error) {
+func (r *Replies) Subscribe(ctx context.Context, id string) (answers <-chan Delivery, stop func(context.Context) error, err error) {
 	progress := Binding{Answers, KeyBuildProgress(id)}
 	if err := r.conn.Bind(ctx, ReplyQueue(r.client), progress); err != nil {
 		return nil, nil, err

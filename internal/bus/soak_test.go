@@ -35,7 +35,7 @@ func TestSoakReconnectDoesNotLeakOrFloodLog(t *testing.T) {
 	conn := bus.Dial(t.Context(), bus.Config{
 		URL: address, Fingerprints: []string{"sha256:00"}, Name: t.Name(), MaxBackoff: time.Millisecond,
 		Log: slog.New(slog.NewTextHandler(&logged, nil)),
-		Renewed: func() (string, []string, error) {
+		ReloadCredentials: func() (string, []string, error) {
 			attempts.Add(1)
 			return address, []string{"sha256:00"}, nil
 		},

@@ -35,8 +35,8 @@ func (t tree) addFile(name, from string, mode int64) {
 	t[cleanPath(name)] = entry{from: from, mode: mode}
 }
 
-func (t tree) addText(name, addText string, mode int64) {
-	t[cleanPath(name)] = entry{text: []byte(addText), mode: mode}
+func (t tree) addText(name, text string, mode int64) {
+	t[cleanPath(name)] = entry{text: []byte(text), mode: mode}
 }
 func (t tree) addLink(name, to string)        { t[cleanPath(name)] = entry{link: to, mode: 0o777} }
 func (t tree) addDir(name string, mode int64) { t[cleanPath(name)] = entry{mode: mode} }

@@ -15,8 +15,8 @@ import (
 // offsetFile is the path of a file that contains a duration such as "-2h". The linker sets it; see [Flag].
 var offsetFile string
 
-// Flag returns the linker flag that makes a binary read its clock offset from file.
-func Flag(file string) string {
+// LinkerFlag returns the linker flag that makes a binary read its clock offset from file.
+func LinkerFlag(file string) string {
 	return "-X github.com/mesh-control/mesh/internal/clock.offsetFile=" + file
 }
 

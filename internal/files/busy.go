@@ -10,9 +10,9 @@ import (
 // until it calls exec, which takes milliseconds, or longer on a loaded machine.
 const busyTimeout = 5 * time.Second
 
-// Execute calls run, which executes a binary that may just have been written. It retries for up to five
+// RetryWhileTextBusy calls run, which executes a binary that may just have been written. It retries for up to five
 // seconds while the binary is still open for writing (ETXTBSY).
-func Execute(run func() error) error {
+func RetryWhileTextBusy(run func() error) error {
 	for until := time.Now().Add(busyTimeout); ; time.Sleep(5 * time.Millisecond) {
 		if err := run(); !errors.Is(err, syscall.ETXTBSY) || time.Now().After(until) {
 			return err

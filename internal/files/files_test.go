@@ -53,7 +53,7 @@ func TestExecuteRetriesWhileBinaryIsBusy(t *testing.T) {
 	}
 	var out []byte
 	tries := 0
-	err = files.Execute(func() (err error) {
+	err = files.RetryWhileTextBusy(func() (err error) {
 		if tries++; tries == 3 {
 			file.Close()
 		}

@@ -11,8 +11,8 @@ func FreeSpace(dir string) int64 {
 	return free
 }
 
-// Space returns the size in bytes of the file system that contains dir, or 0 if it is unknown.
-func Space(dir string) int64 {
+// TotalSpace returns the size in bytes of the file system that contains dir, or 0 if it is unknown.
+func TotalSpace(dir string) int64 {
 	_, total := diskSpace(dir)
 	return total
 }
@@ -25,13 +25,13 @@ func diskSpace(dir string) (free, total int64) {
 	return int64(stat.Bavail) * stat.Bsize, int64(stat.Blocks) * stat.Bsize //nolint:gosec // no file system is that large
 }
 
-// Spare is the number of bytes to leave free on a disk for other writers.
-const Spare = 100 << 20
+// ReservedBytes is the number of bytes to leave free on a disk for other writers.
+const ReservedBytes = 100 << 20
 
-// NeedSpace returns an error unless dir has room for size bytes plus a reserve of 100 MiB.
-func NeedSpace(dir string, size int64) error {
-	if free := FreeSpace(dir); free < size+Spare {
-		return fmt.Errorf("no space in %s: %d MB free, %d MB needed", dir, free>>20, (size+Spare)>>20)
+// CheckFreeSpace returns an error unless dir has room for size bytes plus a reserve of 100 MiB.
+func CheckFreeSpace(dir string, size int64) error {
+	if free := FreeSpace(dir); free < size+ReservedBytes {
+		return fmt.Errorf("no space in %s: %d MB free, %d MB needed", dir, free>>20, (size+ReservedBytes)>>20)
 	}
 	return nil
 }

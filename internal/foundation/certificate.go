@@ -13,9 +13,9 @@ import (
 	"syscall"
 )
 
-// ShowCertificate replaces the node's certificate with one for the same key. A running node uses it for new
+// ReplaceCertificate replaces the node's certificate with one for the same key. A running node uses it for new
 // connections; existing connections stay open.
-func (b Broker) ShowCertificate(ctx context.Context, certPEM []byte) error {
+func (b Broker) ReplaceCertificate(ctx context.Context, certPEM []byte) error {
 	if err := writeOwnedFile(b.path("server.crt"), certPEM, 0o600, b.User); err != nil {
 		return err
 	}
@@ -37,9 +37,9 @@ func (b Broker) ShowCertificate(ctx context.Context, certPEM []byte) error {
 	return nil
 }
 
-// ShowCertificate replaces the server's certificate with one for the same key. A running server uses it for
+// ReplaceCertificate replaces the server's certificate with one for the same key. A running server uses it for
 // new connections; existing connections stay open.
-func (p Postgres) ShowCertificate(certPEM []byte) error {
+func (p Postgres) ReplaceCertificate(certPEM []byte) error {
 	if err := writeOwnedFile(filepath.Join(p.dataDir(), "server.crt"), certPEM, 0o600, p.User); err != nil {
 		return err
 	}

@@ -207,7 +207,7 @@ func TestPostgresPersistsDataAndRequiresPassword(t *testing.T) {
 			t.Error("a wrong password was accepted")
 		}
 		chain, serial := renewCertificate(t, ca, config.CertPEM)
-		if err := config.ShowCertificate(chain); err != nil {
+		if err := config.ReplaceCertificate(chain); err != nil {
 			t.Error(err)
 		}
 		awaitCertificate(t, kept, serial)
@@ -253,7 +253,7 @@ func TestBrokerAppliesConfigAndStopsWithEPMD(t *testing.T) {
 		defer conn.Close()
 	}
 	chain, serial := renewCertificate(t, ca, cert)
-	if err := config.ShowCertificate(timeoutContext(t), chain); err != nil {
+	if err := config.ReplaceCertificate(timeoutContext(t), chain); err != nil {
 		t.Error(err)
 	}
 	again, err := tls.Dial("tcp", u.Host, pki.ClientConfig(fingerprint))

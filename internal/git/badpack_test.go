@@ -184,7 +184,7 @@ func TestCorruptPackNeverYieldsWrongContent(t *testing.T) {
 	commit, pack := buildRealPack(t)
 	dir := t.TempDir()
 	for name, memory := range map[string]int64{"memory": 0, "disk": 1} {
-		c, refused, lacking := newClient(t, git.Config{Dir: dir, Keep: true, MemoryBytes: memory}), 0, 0
+		c, refused, lacking := newClient(t, git.Config{Dir: dir, SkipCleanup: true, MemoryBytes: memory}), 0, 0
 		for _, at := range sampleOffsets(pack) {
 			damaged := bytes.Clone(pack)
 			damaged[at] ^= 0x10
@@ -232,7 +232,7 @@ func TestTruncatedPackIsUnreachable(t *testing.T) {
 	commit, pack := buildRealPack(t)
 	dir := t.TempDir()
 	for name, memory := range map[string]int64{"memory": 0, "disk": 1} {
-		c := newClient(t, git.Config{Dir: dir, Keep: true, MemoryBytes: memory})
+		c := newClient(t, git.Config{Dir: dir, SkipCleanup: true, MemoryBytes: memory})
 		for _, at := range sampleOffsets(pack) {
 			_, err := c.Fetch(t.Context(), servePack(t, commit, pack[:at]), "main", nil)
 			if git.ReasonOf(err) != git.Unreachable || !strings.Contains(err.Error(), fmt.Sprintf("truncated after %d bytes", at)) {
@@ -250,7 +250,7 @@ func TestFetchReportsFullDisk(t *testing.T) {
 	commit, pack := buildRealPack(t)
 	failed := 0
 	for name, memory := range map[string]int64{"memory": 0, "disk": 1} {
-		c := newClient(t, git.Config{Dir: dir, Keep: true, MemoryBytes: memory})
+		c := newClient(t, git.Config{Dir: dir, SkipCleanup: true, MemoryBytes: memory})
 		for free := 0; free < 2<<20; free += 60 << 10 {
 			filler := filepath.Join(dir, "filler")
 			if err := os.WriteFile(filler, make([]byte, 2<<20-free), 0o600); err != nil {
@@ -386,7 +386,7 @@ func TestFailedFetchDoesNotWaitForServer(t *testing.T) {
 	server := testenv.GitSSH(t, filepath.Dir(repo.Bare))
 	relay := testenv.StartRelay(t, "127.0.0.1:0", server.Address)
 	url := strings.Replace(server.URL(filepath.Base(repo.Bare)), server.Address, relay.Address, 1)
-	c := newClient(t, git.Config{MaxBytes: 1, Received: func(int) { relay.Deafen() }})
+	c := newClient(t, git.Config{MaxBytes: 1, OnReceive: func(int) { relay.DropResponses() }})
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
 	_, err := c.Fetch(ctx, url, "main", server.Credential())

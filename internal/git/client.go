@@ -22,17 +22,17 @@ type Config struct {
 	// Dir holds incoming packs and packs too large for memory. [New] removes any that a crashed process left
 	// there.
 	Dir string
-	// Keep disables that cleanup. Set it if Dir is new or shared with other clients.
-	Keep bool
+	// SkipCleanup disables that cleanup. Set it if Dir is new or shared with other clients.
+	SkipCleanup bool
 	// MemoryBytes limits the unpacked objects that one fetch holds in memory. A larger commit stays on disk.
 	// The default is 64 MiB.
 	MemoryBytes int64
 	// MaxBytes is the maximum pack size. The default is 4 GiB.
 	MaxBytes int64
-	// Idle is how long a fetch may receive no data before it fails. The default is 2 minutes.
-	Idle time.Duration
+	// IdleTimeout is how long a fetch may receive no data before it fails. The default is 2 minutes.
+	IdleTimeout time.Duration
 	// Received, if not nil, is called with the size of each chunk of pack data.
-	Received func(bytes int)
+	OnReceive func(bytes int)
 }
 
 // Client resolves refs and fetches commits. It keeps no per-repository state and is safe for concurrent use.
@@ -51,13 +51,13 @@ func New(config Config) (*Client, error) {
 	if config.MaxBytes == 0 {
 		config.MaxBytes = 4 << 30
 	}
-	if config.Idle == 0 {
-		config.Idle = defaultIdle
+	if config.IdleTimeout == 0 {
+		config.IdleTimeout = defaultIdle
 	}
-	if config.Received == nil {
-		config.Received = func(int) {}
+	if config.OnReceive == nil {
+		config.OnReceive = func(int) {}
 	}
-	if !config.Keep {
+	if !config.SkipCleanup {
 		if err := removeStalePacks(config.Dir); err != nil {
 			return nil, fmt.Errorf("clean fetch directory: %w", err)
 		}
@@ -156,7 +156,7 @@ func (c *Client) openSession(ctx context.Context, u giturl.URL, credential *Cred
 	}
 	endpoint, err := transport.NewEndpoint(u.String())
 	if err != nil {
-		return nil, Failure(Invalid, "%s is not a valid repository URL", u)
+		return nil, Errorf(Invalid, "%s is not a valid repository URL", u)
 	}
 	return githttp.NewClient(c.http).NewUploadPackSession(endpoint, basicAuth(credential))
 }

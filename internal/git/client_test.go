@@ -24,7 +24,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testenv.Children(map[string]func(args ...string) error{"fetch": fetchInChild, "fetch-until-deadline": fetchUntilDeadline})
+	testenv.RunChildIfRequested(map[string]func(args ...string) error{"fetch": fetchInChild, "fetch-until-deadline": fetchUntilDeadline})
 	testenv.Run(m)
 }
 
@@ -276,14 +276,14 @@ func TestFetchIdleTimeout(t *testing.T) {
 	repo := testenv.Git(t)
 	writeRandomFile(t, repo, "large", 1<<20)
 	repo.Commit("first")
-	url := repo.URLBehind(func(w http.ResponseWriter, r *http.Request) http.ResponseWriter {
+	url := repo.URLWithMiddleware(func(w http.ResponseWriter, r *http.Request) http.ResponseWriter {
 		if r.Method == http.MethodPost {
 			return &stallingWriter{w, 1 << 19, r.Context().Done()}
 		}
 		return w
 	})
 	dir := t.TempDir()
-	_, err := newClient(t, git.Config{Dir: dir, Idle: 200 * time.Millisecond}).Fetch(t.Context(), url, "main", nil)
+	_, err := newClient(t, git.Config{Dir: dir, IdleTimeout: 200 * time.Millisecond}).Fetch(t.Context(), url, "main", nil)
 	if git.ReasonOf(err) != git.Unreachable || !strings.Contains(err.Error(), "no data received for 200ms") {
 		t.Errorf("error = %v, want an idle timeout", err)
 	}

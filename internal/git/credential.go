@@ -48,10 +48,10 @@ const handshakeTimeout = 20 * time.Second
 // sshConfig returns the SSH client configuration for c. The credential's user, if set, overrides user.
 func sshConfig(user string, c *Credential) (*ssh.ClientConfig, error) {
 	if c == nil || c.PrivateKey == "" {
-		return nil, Failure(AuthenticationFailed, "an ssh address needs a private key and the server's host keys")
+		return nil, Errorf(AuthenticationFailed, "an ssh address needs a private key and the server's host keys")
 	}
 	if len(c.HostKeys) == 0 {
-		return nil, Failure(HostKeyUnknown, "no host key is pinned for this ssh address")
+		return nil, Errorf(HostKeyUnknown, "no host key is pinned for this ssh address")
 	}
 	signer, err := parseKey(c)
 	if err != nil {
@@ -73,12 +73,12 @@ func parseKey(c *Credential) (ssh.Signer, error) {
 	var locked *ssh.PassphraseMissingError
 	if errors.As(err, &locked) {
 		if c.Password == "" {
-			return nil, Failure(AuthenticationFailed, "the private key is encrypted and no passphrase was given")
+			return nil, Errorf(AuthenticationFailed, "the private key is encrypted and no passphrase was given")
 		}
 		signer, err = ssh.ParsePrivateKeyWithPassphrase([]byte(c.PrivateKey), []byte(c.Password))
 	}
 	if err != nil {
-		return nil, Failure(AuthenticationFailed, "cannot parse private key: not an OpenSSH key, or wrong passphrase")
+		return nil, Errorf(AuthenticationFailed, "cannot parse private key: not an OpenSSH key, or wrong passphrase")
 	}
 	return signer, nil
 }
@@ -95,7 +95,7 @@ func parseHostKeys(lines []string) (hostKeys, error) {
 			_, _, key, _, _, err = ssh.ParseKnownHosts([]byte(line))
 		}
 		if err != nil {
-			return nil, Failure(HostKeyUnknown, "cannot parse pinned host key: expected a line such as \"ssh-ed25519 AAAA…\"")
+			return nil, Errorf(HostKeyUnknown, "cannot parse pinned host key: expected a line such as \"ssh-ed25519 AAAA…\"")
 		}
 		keys = append(keys, key)
 	}

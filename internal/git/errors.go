@@ -70,8 +70,8 @@ func ReasonOf(err error) Reason {
 
 const maxMessageBytes = 400
 
-// Failure returns an error with a sanitised message and the reason's default remedy.
-func Failure(reason Reason, format string, args ...any) *Error {
+// Errorf returns an error with a sanitised message and the reason's default remedy.
+func Errorf(reason Reason, format string, args ...any) *Error {
 	return &Error{Reason: reason, Message: sanitizeMessage(giturl.Redact(fmt.Sprintf(format, args...))), Remedy: remedies[reason]}
 }
 
@@ -98,21 +98,21 @@ func Classify(ctx context.Context, address string, credential *Credential, err e
 	case isSHA256Message(message):
 		return unsupportedSHA256Error(address)
 	case errors.Is(err, context.DeadlineExceeded), ctx.Err() != nil: // a connection closed by ctx reports only that it was closed
-		return Failure(Unreachable, "%s: timed out", address)
+		return Errorf(Unreachable, "%s: timed out", address)
 	case errors.Is(err, transport.ErrEmptyRemoteRepository):
-		return Failure(EmptyRepository, "%s has no commit yet", address)
+		return Errorf(EmptyRepository, "%s has no commit yet", address)
 	case errors.Is(err, transport.ErrRepositoryNotFound), errors.Is(err, errRepositoryNotFound):
-		return Failure(RepositoryNotFound, "%s: repository not found on the server", address)
+		return Errorf(RepositoryNotFound, "%s: repository not found on the server", address)
 	case errors.Is(err, errHostKey), strings.Contains(message, errHostKey.Error()), strings.Contains(message, "no common algorithm for host key"):
-		return Failure(HostKeyUnknown, "%s: %s", address, errHostKey)
+		return Errorf(HostKeyUnknown, "%s: %s", address, errHostKey)
 	case isAuthError(err):
-		return Failure(AuthenticationFailed, "%s: %s", address, message)
+		return Errorf(AuthenticationFailed, "%s: %s", address, message)
 	case errors.Is(err, plumbing.ErrObjectNotFound), errors.Is(err, errDamagedPack), errors.Is(err, packfile.ErrInvalidDelta):
-		return Failure(Unreadable, "%s: %s", address, message)
+		return Errorf(Unreadable, "%s: %s", address, message)
 	case errors.Is(err, fs.ErrPermission):
-		return Failure(Unreachable, "%s: %s", address, message)
+		return Errorf(Unreachable, "%s: %s", address, message)
 	}
-	return Failure(Unreachable, "%s: %s", address, message)
+	return Errorf(Unreachable, "%s: %s", address, message)
 }
 
 func isAuthError(err error) bool {

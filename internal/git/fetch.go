@@ -44,7 +44,7 @@ func (c *Client) Fetch(ctx context.Context, address, ref string, credential *Cre
 		}
 	}
 	if isWantRejected(err) {
-		err = Failure(RefNotFound, "%s: %s moves faster than it can be fetched", address, ref)
+		err = Errorf(RefNotFound, "%s: %s moves faster than it can be fetched", address, ref)
 	}
 	return got, Classify(ctx, address, credential, err)
 }
@@ -166,9 +166,9 @@ func openCommit(
 	case err != nil && wanted.Ref == "":
 		err = unreachableCommitError(address, wanted.Commit)
 	case errors.Is(err, plumbing.ErrObjectNotFound) && objects.HasEncodedObject(plumbing.NewHash(wanted.Commit)) == nil:
-		err = Failure(RefNotFound, "%s: %s does not name a commit", address, wanted.Ref)
+		err = Errorf(RefNotFound, "%s: %s does not name a commit", address, wanted.Ref)
 	case err != nil:
-		err = Failure(Unreadable, "%s: commit %s: %v", address, wanted.Commit, err)
+		err = Errorf(Unreadable, "%s: commit %s: %v", address, wanted.Commit, err)
 	}
 	if err != nil {
 		return nil, errors.Join(err, remove())
@@ -197,7 +197,7 @@ func findContainingRef(address string, objects storer.EncodedObjectStorer, tips 
 }
 
 func unreachableCommitError(address, commit string) error {
-	return Failure(RefNotFound, "%s: commit %s is not in any branch or tag", address, commit)
+	return Errorf(RefNotFound, "%s: commit %s is not in any branch or tag", address, commit)
 }
 
 func isBranchOrTag(name string) bool {

@@ -17,7 +17,7 @@ func isSHA256Message(message string) bool {
 }
 
 func unsupportedSHA256Error(address string) *Error {
-	e := Failure(Unreadable, "%s: %s", address, sha256Message)
+	e := Errorf(Unreadable, "%s: %s", address, sha256Message)
 	e.Remedy = "push it to a repository created with git init --object-format=sha1"
 	return e
 }

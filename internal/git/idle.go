@@ -21,8 +21,8 @@ type idleTimer struct {
 // cause.
 func (c *Client) startIdleTimer(ctx context.Context, address string) (context.Context, *idleTimer) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	t := &idleTimer{timeout: c.config.Idle, cancel: cancel}
-	t.timer = time.AfterFunc(t.timeout, func() { cancel(Failure(Unreachable, "%s: timed out: no data received for %s", address, t.timeout)) })
+	t := &idleTimer{timeout: c.config.IdleTimeout, cancel: cancel}
+	t.timer = time.AfterFunc(t.timeout, func() { cancel(Errorf(Unreachable, "%s: timed out: no data received for %s", address, t.timeout)) })
 	return ctx, t
 }
 

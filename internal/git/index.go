@@ -272,11 +272,11 @@ func (u *unpacker) reserveBytes(kind plumbing.ObjectType, size int64) error {
 	if u.memory != nil {
 		return errStoreFull
 	}
-	return Failure(TooLarge, "%s: unpacked files exceed the size limit", u.address)
+	return Errorf(TooLarge, "%s: unpacked files exceed the size limit", u.address)
 }
 
 func (u *unpacker) deltaTooLargeError(size int64) error {
-	return Failure(TooLarge, "%s: a delta, its base or its result is %d bytes; the limit for delta-compressed files is %d", u.address, size, maxDelta)
+	return Errorf(TooLarge, "%s: a delta, its base or its result is %d bytes; the limit for delta-compressed files is %d", u.address, size, maxDelta)
 }
 
 // enqueueHash hashes and stores an object, in the background if the hasher is running.
@@ -334,7 +334,7 @@ func (u *unpacker) resolveDeltas(root *packedObject) error {
 			return nil
 		}
 		if u.baseBytes += int64(len(base)); u.baseBytes > maxBaseBytes {
-			return Failure(TooLarge, "%s: resolving deltas exceeds the memory limit", u.address)
+			return Errorf(TooLarge, "%s: resolving deltas exceeds the memory limit", u.address)
 		}
 		// Apply deltas without dependents first, so that bases are released early.
 		slices.SortStableFunc(parent.deltas, func(a, b *packedObject) int { return cmp.Compare(len(b.deltas), len(a.deltas)) })

@@ -47,7 +47,7 @@ func findInput(objects storer.EncodedObjectStorer, root plumbing.Hash, input str
 		}
 		tree, err := object.GetTree(objects, entry.Hash)
 		if err != nil {
-			return entry, Failure(Unreadable, "tree %s: %v", entry.Hash, err)
+			return entry, Errorf(Unreadable, "tree %s: %v", entry.Hash, err)
 		}
 		at := slices.IndexFunc(tree.Entries, func(e object.TreeEntry) bool { return e.Name == name })
 		if at < 0 {

@@ -30,12 +30,12 @@ func Directory(dir string) (string, error) {
 		}
 	}
 	if _, err := os.Stat(dir); errors.Is(err, os.ErrNotExist) {
-		return "", Failure(Unreachable, "%s: no such directory on the machine or in the container that reads the repository; "+
+		return "", Errorf(Unreachable, "%s: no such directory on the machine or in the container that reads the repository; "+
 			"use an http or ssh address", dir)
 	} else if err != nil {
-		return "", Failure(Unreachable, "%s: %v", dir, errors.Unwrap(err))
+		return "", Errorf(Unreachable, "%s: %v", dir, errors.Unwrap(err))
 	}
-	return "", Failure(RepositoryNotFound, "%s is not a git repository", dir)
+	return "", Errorf(RepositoryNotFound, "%s is not a git repository", dir)
 }
 
 // CommonDirectory returns the directory that holds a repository's objects and branches. It differs from
@@ -118,7 +118,7 @@ func resolveLocalRef(repository *filesystem.Storage, address, ref string) (resol
 		return resolvedRef{}, missingRefError(repository, address, ref)
 	}
 	if err != nil {
-		return resolvedRef{}, Failure(Unreadable, "%s: read ref %s: %v", address, name, err)
+		return resolvedRef{}, Errorf(Unreadable, "%s: read ref %s: %v", address, name, err)
 	}
 	if name == plumbing.HEAD {
 		return resolveLocalCommit(repository, address, reference.Hash().String())
@@ -168,7 +168,7 @@ func expandLocalRefName(repository *filesystem.Storage, address, ref string) (pl
 	}
 	head, err := repository.Reference(plumbing.HEAD)
 	if err != nil {
-		return "", Failure(Unreadable, "%s: read HEAD: %v", address, err)
+		return "", Errorf(Unreadable, "%s: read HEAD: %v", address, err)
 	}
 	if head.Type() == plumbing.SymbolicReference {
 		return head.Target(), nil
@@ -183,11 +183,11 @@ func missingRefError(repository *filesystem.Storage, address, ref string) error 
 	case err != nil:
 		return err
 	case len(refs) == 0:
-		return Failure(EmptyRepository, "%s has no commit yet", address)
+		return Errorf(EmptyRepository, "%s has no commit yet", address)
 	case ref == "":
-		return Failure(RefNotFound, "%s: HEAD points to a branch that does not exist; specify the branch to follow", address)
+		return Errorf(RefNotFound, "%s: HEAD points to a branch that does not exist; specify the branch to follow", address)
 	}
-	return Failure(RefNotFound, "%s has no branch or tag %q", address, ref)
+	return Errorf(RefNotFound, "%s has no branch or tag %q", address, ref)
 }
 
 // localTips returns the commit of every branch and tag, by ref name.
@@ -207,7 +207,7 @@ func localTips(repository *filesystem.Storage, address string) (map[string]plumb
 func localRefs(repository *filesystem.Storage, address string) (map[string]plumbing.Hash, error) {
 	all, err := repository.IterReferences()
 	if err != nil {
-		return nil, Failure(Unreadable, "%s: list refs: %v", address, err)
+		return nil, Errorf(Unreadable, "%s: list refs: %v", address, err)
 	}
 	defer all.Close()
 	refs := map[string]plumbing.Hash{}
@@ -218,7 +218,7 @@ func localRefs(repository *filesystem.Storage, address string) (map[string]plumb
 		return nil
 	})
 	if err != nil {
-		return nil, Failure(Unreadable, "%s: list refs: %v", address, err)
+		return nil, Errorf(Unreadable, "%s: list refs: %v", address, err)
 	}
 	return refs, nil
 }

@@ -39,7 +39,7 @@ func (c *Client) unpackOrIndex(ctx context.Context, address string, pack io.Read
 		return nil, nil, fmt.Errorf("create pack file: %w", err)
 	}
 	defer spool.Close()
-	received := &limitedPackReader{reader: pack, remaining: c.config.MaxBytes, ctx: ctx, address: address, received: c.config.Received}
+	received := &limitedPackReader{reader: pack, remaining: c.config.MaxBytes, ctx: ctx, address: address, received: c.config.OnReceive}
 	inMemory := newObjectStore(c.config.MemoryBytes, filepath.Join(dir, "large"))
 	err = unpackToStore(ctx, address, spillFactor*c.config.MemoryBytes, io.TeeReader(received, spool), inMemory)
 	switch {
@@ -69,9 +69,9 @@ func (c *Client) classifyDiskError(address string, err error) error {
 	case !errors.As(err, &file):
 		return err
 	case errors.Is(file, syscall.ENOSPC), errors.Is(file, syscall.EDQUOT):
-		return Failure(DiskShort, "%s: the disk of %s is full", address, c.config.Dir)
+		return Errorf(DiskShort, "%s: the disk of %s is full", address, c.config.Dir)
 	}
-	return Failure(WorkingDirectory, "%s: cannot store fetched data: %v", address, file)
+	return Errorf(WorkingDirectory, "%s: cannot store fetched data: %v", address, file)
 }
 
 // limitedPackReader fails once the size limit is exceeded or ctx is done.
@@ -94,7 +94,7 @@ func (c *limitedPackReader) Read(p []byte) (int, error) {
 	}
 	c.remaining -= int64(n)
 	if c.remaining < 0 {
-		return n, Failure(TooLarge, "%s: pack exceeds the download size limit", c.address)
+		return n, Errorf(TooLarge, "%s: pack exceeds the download size limit", c.address)
 	}
 	return n, err
 }

@@ -20,14 +20,14 @@ func TestRedirectDoesNotLeakCredential(t *testing.T) {
 	repo.Write("file", "x")
 	commit := repo.Commit("first")
 	var leaked atomic.Bool
-	elsewhere := repo.URLBehind(func(w http.ResponseWriter, r *http.Request) http.ResponseWriter {
+	elsewhere := repo.URLWithMiddleware(func(w http.ResponseWriter, r *http.Request) http.ResponseWriter {
 		if _, given, _ := r.BasicAuth(); given == password {
 			leaked.Store(true)
 		}
 		return w
 	})
 	var renamed, crossHost string
-	forge := repo.URLBehind(func(w http.ResponseWriter, r *http.Request) http.ResponseWriter {
+	forge := repo.URLWithMiddleware(func(w http.ResponseWriter, r *http.Request) http.ResponseWriter {
 		if _, given, _ := r.BasicAuth(); given != password {
 			http.Error(w, "who are you", http.StatusUnauthorized)
 			return nil

@@ -141,7 +141,7 @@ func TestFetchRetriesWhenRefMoves(t *testing.T) {
 	old := repo.Commit("old")
 	var moves atomic.Int32
 	moves.Store(2) // requests: the refs, then the pack
-	url := repo.URLBehind(func(w http.ResponseWriter, r *http.Request) http.ResponseWriter {
+	url := repo.URLWithMiddleware(func(w http.ResponseWriter, r *http.Request) http.ResponseWriter {
 		if left := moves.Add(-1); r.Method == http.MethodPost && left >= 0 {
 			repo.Run("commit", "--quiet", "--amend", "--message", fmt.Sprint("new ", left))
 			repo.Run("reflog", "expire", "--expire=now", "--all")

@@ -43,7 +43,7 @@ func resolveRef(advertised *packp.AdvRefs, address, ref string) (resolvedRef, er
 			return peelAdvertisedRef(advertised, name, tip), nil
 		}
 	}
-	return resolvedRef{}, Failure(RefNotFound, "%s has no branch or tag %q", address, ref)
+	return resolvedRef{}, Errorf(RefNotFound, "%s has no branch or tag %q", address, ref)
 }
 
 // peelAdvertisedRef resolves an advertised ref, following a tag to its commit.
@@ -98,7 +98,7 @@ func resolveHead(advertised *packp.AdvRefs, address string) (resolvedRef, error)
 		}
 	}
 	if advertised.Head == nil {
-		return resolvedRef{}, Failure(RefNotFound, "%s: HEAD points to a branch that does not exist; specify the branch to follow", address)
+		return resolvedRef{}, Errorf(RefNotFound, "%s: HEAD points to a branch that does not exist; specify the branch to follow", address)
 	}
 	return resolveCommit(advertised, advertised.Head.String()), nil
 }

@@ -22,9 +22,9 @@ func (m *Machine) installArgs() []string {
 	}
 }
 
-// RaiseMesh installs a mesh on m1, or resumes the installation, and joins the other machines. flags are
+// InstallMesh installs a mesh on m1, or resumes the installation, and joins the other machines. flags are
 // appended to mesh-genesis install and override the lab's defaults.
-func (l *Lab) RaiseMesh(ctx context.Context, flags ...string) error {
+func (l *Lab) InstallMesh(ctx context.Context, flags ...string) error {
 	first := l.machineByNumber(1)
 	if err := l.runLogged(first.Command(ctx, "mesh-genesis", append(first.installArgs(), flags...)...)); err != nil {
 		return fmt.Errorf("install a mesh on %s: %w", first.Name, err)

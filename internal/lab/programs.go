@@ -60,7 +60,7 @@ func (l *Lab) installPrograms(ctx context.Context, c Config) error {
 }
 
 func (l *Lab) compilePrograms(ctx context.Context, checkout string) error {
-	args := []string{"build", "-trimpath", "-buildvcs=false", "-ldflags=-s -w " + clock.Flag(clockFile), "-o", l.programDir() + "/"}
+	args := []string{"build", "-trimpath", "-buildvcs=false", "-ldflags=-s -w " + clock.LinkerFlag(clockFile), "-o", l.programDir() + "/"}
 	for _, program := range installedPrograms {
 		args = append(args, "./cmd/"+program)
 	}

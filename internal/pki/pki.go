@@ -101,9 +101,9 @@ func (ca *CA) Issue(cn string, hosts []string) (certPEM, keyPEM []byte, err erro
 	return ca.issueCertificate(cn, hosts, leafValidity)
 }
 
-// IssueForGood is like [CA.Issue], but the certificate expires with the CA's. Use it for servers whose
+// IssueUntilCAExpiry is like [CA.Issue], but the certificate expires with the CA's. Use it for servers whose
 // certificates are never renewed.
-func (ca *CA) IssueForGood(cn string, hosts []string) (certPEM, keyPEM []byte, err error) {
+func (ca *CA) IssueUntilCAExpiry(cn string, hosts []string) (certPEM, keyPEM []byte, err error) {
 	return ca.issueCertificate(cn, hosts, ca.Cert.NotAfter.Sub(clock.Now()))
 }
 
@@ -231,9 +231,9 @@ func ClientConfig(fingerprints ...string) *tls.Config {
 	}
 }
 
-// Shown returns the unverified certificate chain of the server at address (host:port). It sends no
+// FetchPeerCertificates returns the unverified certificate chain of the server at address (host:port). It sends no
 // application data.
-func Shown(ctx context.Context, address string) ([]*x509.Certificate, error) {
+func FetchPeerCertificates(ctx context.Context, address string) ([]*x509.Certificate, error) {
 	dialer := tls.Dialer{Config: &tls.Config{
 		InsecureSkipVerify: true, //nolint:gosec // only reads the certificates
 		MinVersion:         tls.VersionTLS12,

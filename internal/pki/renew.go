@@ -21,9 +21,9 @@ func RenewalDue(cert *x509.Certificate, now time.Time) bool {
 	return inFinalFractionOfLifetime(cert, now, 3)
 }
 
-// EndsSoon reports whether at most a quarter of the certificate's lifetime remains, which means that renewal
+// ExpiresSoon reports whether at most a quarter of the certificate's lifetime remains, which means that renewal
 // is overdue.
-func EndsSoon(cert *x509.Certificate, now time.Time) bool {
+func ExpiresSoon(cert *x509.Certificate, now time.Time) bool {
 	return inFinalFractionOfLifetime(cert, now, 4)
 }
 
@@ -125,8 +125,8 @@ func (c *ServerCertificate) Get(*tls.ClientHelloInfo) (*tls.Certificate, error) 
 	return c.At(clock.Now())
 }
 
-// Keys returns the server's key followed by the CA's key, for [NewServerCertificate].
-func (ca *CA) Keys(serverKeyPEM []byte) ([]byte, error) {
+// AppendCAKey returns the server's key followed by the CA's key, for [NewServerCertificate].
+func (ca *CA) AppendCAKey(serverKeyPEM []byte) ([]byte, error) {
 	_, key, err := ca.PEM()
 	return slices.Concat(serverKeyPEM, key), err
 }

@@ -30,7 +30,7 @@ func issueWithAge(t *testing.T, ca *pki.CA, ago time.Duration) (chain, keys []by
 	if chain, err = ca.Renew(cert, time.Now().Add(-ago)); err != nil {
 		t.Fatal(err)
 	}
-	if keys, err = ca.Keys(key); err != nil {
+	if keys, err = ca.AppendCAKey(key); err != nil {
 		t.Fatal(err)
 	}
 	return chain, keys
@@ -123,7 +123,7 @@ func TestCertificateRenewsBeforeExpiry(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if pki.EndsSoon(pair.Leaf, now) {
+		if pki.ExpiresSoon(pair.Leaf, now) {
 			t.Fatalf("after %s: certificate expires too soon, at %s", at, pair.Leaf.NotAfter)
 		}
 		if pki.Fingerprint(pair.Leaf) != pki.Fingerprint(first.Leaf) {

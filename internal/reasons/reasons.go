@@ -12,20 +12,20 @@ import (
 )
 
 // Reason is a code with its meaning and remedy.
-type Reason struct{ Code, Means, Helps string }
+type Reason struct{ Code, Meaning, Remedy string }
 
 // Group lists the reasons for one kind of problem.
 type Group struct {
-	Title string
-	Where string // where the codes appear in command output, in Markdown
-	Of    []Reason
+	Title   string
+	Where   string // where the codes appear in command output, in Markdown
+	Reasons []Reason
 }
 
-// Helps returns the remedy for code, or "" if the group does not contain it.
-func (g Group) Helps(code string) string {
-	for _, r := range g.Of {
+// Remedy returns the remedy for code, or "" if the group does not contain it.
+func (g Group) Remedy(code string) string {
+	for _, r := range g.Reasons {
 		if r.Code == code {
-			return r.Helps
+			return r.Remedy
 		}
 	}
 	return ""
@@ -46,8 +46,8 @@ func Page() string {
 	page.WriteString(pageHeader)
 	for _, group := range Groups {
 		fmt.Fprintf(&page, "\n## %s\n\n%s\n\n| Code | Meaning | Remedy |\n| --- | --- | --- |\n", group.Title, group.Where)
-		for _, r := range group.Of {
-			fmt.Fprintf(&page, "| `%s` | %s | %s |\n", r.Code, r.Means, r.Helps)
+		for _, r := range group.Reasons {
+			fmt.Fprintf(&page, "| `%s` | %s | %s |\n", r.Code, r.Meaning, r.Remedy)
 		}
 	}
 	return page.String()

@@ -63,9 +63,9 @@ func TestGroupsMatchDeclaredConstants(t *testing.T) {
 		}
 		slices.Sort(want)
 		var got []string
-		for _, r := range d.group.Of {
+		for _, r := range d.group.Reasons {
 			got = append(got, r.Code)
-			if r.Means == "" || r.Helps == "" {
+			if r.Meaning == "" || r.Remedy == "" {
 				t.Errorf("%s: %s lacks a meaning or a remedy", d.group.Title, r.Code)
 			}
 		}
@@ -78,7 +78,7 @@ func TestGroupsMatchDeclaredConstants(t *testing.T) {
 
 func TestSourceReasonsAreCatalogueStates(t *testing.T) {
 	states := constBlockValues(t, "../../catalogue/behind.go", "StateInvalid")
-	for _, r := range Sources.Of {
+	for _, r := range Sources.Reasons {
 		if !slices.Contains(states, r.Code) {
 			t.Errorf("unknown source state %s, want one of %q", r.Code, states)
 		}

@@ -50,10 +50,10 @@ func For(used map[string]string) string {
 	return "sha256:" + hex.EncodeToString(sum[:])
 }
 
-// Again returns the recipe hash that rebuilding m with the current toolchain versions would produce. A
+// ForRebuild returns the recipe hash that rebuilding m with the current toolchain versions would produce. A
 // language missing from current is assumed to be unchanged.
-func Again(m *schema.Manifest, current map[string]string) string {
-	used := Used(m)
+func ForRebuild(m *schema.Manifest, current map[string]string) string {
+	used := UsedToolchains(m)
 	if format, ok := used[Images]; ok && current[Images] != "" && current[Images] != format {
 		used["next "+Images] = current[Images] // differs from every recorded recipe, so the module is behind
 	}
@@ -65,8 +65,8 @@ func Again(m *schema.Manifest, current map[string]string) string {
 	return For(used)
 }
 
-// Used returns the toolchain versions that m was built with, by language.
-func Used(m *schema.Manifest) map[string]string {
+// UsedToolchains returns the toolchain versions that m was built with, by language.
+func UsedToolchains(m *schema.Manifest) map[string]string {
 	used := map[string]string{}
 	for _, a := range m.Artifacts {
 		if a.Language != "" {

@@ -14,7 +14,7 @@ func TestRecipeDependsOnlyOnUsedToolchains(t *testing.T) {
 		"prog": {Kind: schema.KindBundle, Language: "go", Toolchain: "go1.26.1"},
 		"site": {Kind: schema.KindArchive},
 	}}
-	built := recipe.For(recipe.Used(manifest))
+	built := recipe.For(recipe.UsedToolchains(manifest))
 	for _, c := range []struct {
 		now  map[string]string
 		same bool
@@ -24,12 +24,12 @@ func TestRecipeDependsOnlyOnUsedToolchains(t *testing.T) {
 		{map[string]string{"go": "go1.26.1", "node": "node v22"}, true},
 		{map[string]string{"go": "go1.27.0", "node": "node v20"}, false},
 	} {
-		if again := recipe.Again(manifest, c.now); (again == built) != c.same {
+		if again := recipe.ForRebuild(manifest, c.now); (again == built) != c.same {
 			t.Errorf("toolchains %v: recipe = %s, original = %s; want equal: %t", c.now, again, built, c.same)
 		}
 	}
 	archive := &schema.Manifest{Artifacts: map[string]schema.Built{"site": {Kind: schema.KindArchive}}}
-	if recipe.Again(archive, map[string]string{"go": "go1.27.0"}) != recipe.For(nil) {
+	if recipe.ForRebuild(archive, map[string]string{"go": "go1.27.0"}) != recipe.For(nil) {
 		t.Error("a toolchain changed the recipe of a module without bundles")
 	}
 }
@@ -49,10 +49,10 @@ func TestImageFormatMakesOnlyClassicImagesBehind(t *testing.T) {
 		"upstream image":                 {schema.Built{Kind: schema.KindUpstream}, recipe.ImageFormat, false},
 	} {
 		manifest := &schema.Manifest{Artifacts: map[string]schema.Built{"a": c.built}}
-		if got := recipe.For(recipe.Used(manifest)); got != released {
+		if got := recipe.For(recipe.UsedToolchains(manifest)); got != released {
 			t.Errorf("%s: recipe = %s, want %s, which earlier controllers compute", name, got, released)
 		}
-		if behind := recipe.Again(manifest, map[string]string{recipe.Images: c.now}) != released; behind != c.behind {
+		if behind := recipe.ForRebuild(manifest, map[string]string{recipe.Images: c.now}) != released; behind != c.behind {
 			t.Errorf("%s: behind = %t, want %t", name, behind, c.behind)
 		}
 	}

@@ -106,8 +106,8 @@ func isConnectionLost(err error) bool {
 		(errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE))
 }
 
-// Text removes NUL bytes and replaces invalid UTF-8, neither of which a PostgreSQL text column accepts.
-func Text(text string) string {
+// SanitizeText removes NUL bytes and replaces invalid UTF-8, neither of which a PostgreSQL text column accepts.
+func SanitizeText(text string) string {
 	return strings.ToValidUTF8(strings.ReplaceAll(text, "\x00", ""), "\uFFFD")
 }
 

@@ -82,9 +82,9 @@ func (b *PrivateBroker) Kill() {
 	}
 }
 
-// Settle flushes the node's tables to disk. RabbitMQ 3.10 buffers its quorum queue directory for several
+// SyncToDisk flushes the node's tables to disk. RabbitMQ 3.10 buffers its quorum queue directory for several
 // seconds; if it is killed sooner, a new queue never confirms messages after the restart.
-func (b *PrivateBroker) Settle(t testing.TB) {
+func (b *PrivateBroker) SyncToDisk(t testing.TB) {
 	t.Helper()
 	b.Control(t, "eval", "[ok = dets:sync(Table) || Table <- dets:all()].")
 }
@@ -99,8 +99,8 @@ func (b *PrivateBroker) Start(t testing.TB) {
 	}
 }
 
-// Lose deletes a killed node's data, including its accounts. The next start recreates the administrator.
-func (b *PrivateBroker) Lose(t testing.TB) {
+// WipeData deletes a killed node's data, including its accounts. The next start recreates the administrator.
+func (b *PrivateBroker) WipeData(t testing.TB) {
 	t.Helper()
 	b.mu.Lock()
 	defer b.mu.Unlock()

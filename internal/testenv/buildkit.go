@@ -64,7 +64,7 @@ func Buildctl(t testing.TB) string {
 func ServeOutside(t testing.TB, handler http.Handler) string {
 	t.Helper()
 	n := StartNeighbour(t)
-	listener, err := openInNamespace(n.namespaceFile(), func() (net.Listener, error) { return net.Listen("tcp4", n.There+":0") })
+	listener, err := openInNamespace(n.namespaceFile(), func() (net.Listener, error) { return net.Listen("tcp4", n.RemoteAddress+":0") })
 	must(t, err)
 	server := &httptest.Server{Listener: listener, Config: &http.Server{Handler: handler, ReadHeaderTimeout: time.Minute}}
 	server.Start()

@@ -9,9 +9,9 @@ import (
 	"strings"
 )
 
-// Disclosed returns the name of the encoding in which text contains secret, or "" if it does not. It detects
+// FindSecret returns the name of the encoding in which text contains secret, or "" if it does not. It detects
 // plain, JSON, URL-escaped, hex and base64 text, including a secret inside a longer base64 value.
-func Disclosed(text, secret string) string {
+func FindSecret(text, secret string) string {
 	for _, form := range encodeSecret(secret) {
 		if strings.Contains(text, form.text) {
 			return form.name

@@ -24,11 +24,11 @@ func TestDisclosedDetectsEveryEncoding(t *testing.T) {
 		texts[fmt.Sprint("base64url ", i)] = base64.RawURLEncoding.EncodeToString([]byte(before + secret))
 	}
 	for name, text := range texts {
-		if Disclosed(text, secret) == "" {
+		if FindSecret(text, secret) == "" {
 			t.Errorf("%s encoding not detected in %s", name, text)
 		}
 	}
-	if form := Disclosed("first line\nof something else", secret); form != "" {
+	if form := FindSecret("first line\nof something else", secret); form != "" {
 		t.Errorf("Disclosed = %q for unrelated text, want none", form)
 	}
 }

@@ -6,9 +6,9 @@ import (
 	"strings"
 )
 
-// Blocks returns the code blocks of a Markdown file that are indented by four spaces, without the
+// CodeBlocks returns the code blocks of a Markdown file that are indented by four spaces, without the
 // indentation.
-func Blocks(page string) ([]string, error) {
+func CodeBlocks(page string) ([]string, error) {
 	text, err := os.ReadFile(page)
 	if err != nil {
 		return nil, err
@@ -28,9 +28,9 @@ func Blocks(page string) ([]string, error) {
 	return blocks, nil
 }
 
-// Typed finds the code block with a line that starts with first, and returns the block from that line on.
-func Typed(page, first string) (string, error) {
-	blocks, err := Blocks(page)
+// CodeBlockFrom finds the code block with a line that starts with first, and returns the block from that line on.
+func CodeBlockFrom(page, first string) (string, error) {
+	blocks, err := CodeBlocks(page)
 	if err != nil {
 		return "", err
 	}

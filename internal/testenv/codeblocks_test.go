@@ -16,14 +16,14 @@ func TestExtractCodeBlocks(t *testing.T) {
 	if err := os.WriteFile(page, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	blocks, err := testenv.Blocks(page)
+	blocks, err := testenv.CodeBlocks(page)
 	if want := []string{"one\ntwo\n", "[three]\n  four\n"}; err != nil || !slices.Equal(blocks, want) {
 		t.Errorf("blocks = %q, %v; want %q", blocks, err, want)
 	}
-	if typed, err := testenv.Typed(page, "tw"); err != nil || typed != "two\n" {
+	if typed, err := testenv.CodeBlockFrom(page, "tw"); err != nil || typed != "two\n" {
 		t.Errorf("prefix tw: got %q, %v; want the line two", typed, err)
 	}
-	if typed, err := testenv.Typed(page, "our"); err == nil {
+	if typed, err := testenv.CodeBlockFrom(page, "our"); err == nil {
 		t.Errorf("prefix our: got %q, want an error", typed)
 	}
 }

@@ -83,9 +83,9 @@ const (
 	peakVariable  = "MESH_TEST_PEAK"
 )
 
-// Children runs the named handler and exits if this process was started by [Child]. Call it first in
+// RunChildIfRequested runs the named handler and exits if this process was started by [Child]. Call it first in
 // TestMain.
-func Children(handlers map[string]func(args ...string) error) {
+func RunChildIfRequested(handlers map[string]func(args ...string) error) {
 	name := os.Getenv(childVariable)
 	if name == "" {
 		return
@@ -120,8 +120,8 @@ func Child(t testing.TB, name string, args ...string) *exec.Cmd {
 // ticksPerSecond is the kernel's USER_HZ on all supported architectures.
 const ticksPerSecond = 100
 
-// Spent returns the CPU time and peak memory of a running process.
-func Spent(t testing.TB, pid int) Cost {
+// ProcessCost returns the CPU time and peak memory of a running process.
+func ProcessCost(t testing.TB, pid int) Cost {
 	t.Helper()
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {

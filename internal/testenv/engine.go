@@ -199,9 +199,9 @@ func engineTransport(address string) *http.Transport {
 	}}
 }
 
-// BeforeEngine starts a proxy in front of the engine at address until the test ends, and returns the proxy's
+// StartEngineProxy starts a proxy in front of the engine at address until the test ends, and returns the proxy's
 // address. serve builds its handler from a reverse proxy to the engine.
-func BeforeEngine(t testing.TB, address string, serve func(engine *httputil.ReverseProxy) http.Handler) string {
+func StartEngineProxy(t testing.TB, address string, serve func(engine *httputil.ReverseProxy) http.Handler) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "eng") // not t.TempDir: the path of a socket must be short
 	must(t, err)

@@ -108,14 +108,14 @@ func (r *Repo) Import(write func(stream *bufio.Writer)) {
 // URL serves the repository, read-only, over HTTP on the loopback address until the test ends.
 func (r *Repo) URL() string {
 	r.once.Do(func() {
-		r.url = r.URLBehind(func(w http.ResponseWriter, _ *http.Request) http.ResponseWriter { return w })
+		r.url = r.URLWithMiddleware(func(w http.ResponseWriter, _ *http.Request) http.ResponseWriter { return w })
 	})
 	return r.url
 }
 
-// URLBehind is like URL, but calls gate before each request. gate either handles the request and returns nil,
+// URLWithMiddleware is like URL, but calls gate before each request. gate either handles the request and returns nil,
 // or returns the writer for the response.
-func (r *Repo) URLBehind(gate func(http.ResponseWriter, *http.Request) http.ResponseWriter) string {
+func (r *Repo) URLWithMiddleware(gate func(http.ResponseWriter, *http.Request) http.ResponseWriter) string {
 	root := filepath.Dir(r.Bare)
 	git := gitHandler(root)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {

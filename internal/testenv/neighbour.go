@@ -16,9 +16,9 @@ import (
 
 // Neighbour simulates a second machine: a network namespace that is connected only to this machine.
 type Neighbour struct {
-	Here  string // this machine's address on the link
-	There string // the neighbour's address
-	name  string
+	LocalAddress  string // this machine's address on the link
+	RemoteAddress string // the neighbour's address
+	name          string
 }
 
 var neighbours atomic.Int32
@@ -33,7 +33,7 @@ func StartNeighbour(t testing.TB) *Neighbour {
 	pid, number := os.Getpid(), int(neighbours.Add(1))
 	subnet := 4 * ((pid*8 + number) % 16384) // offset of a /30 in 10.213.0.0/16
 	address := func(last int) string { return fmt.Sprintf("10.213.%d.%d", subnet/256, subnet%256+last) }
-	n := &Neighbour{Here: address(1), There: address(2), name: fmt.Sprintf("mesh%dn%d", pid, number)}
+	n := &Neighbour{LocalAddress: address(1), RemoteAddress: address(2), name: fmt.Sprintf("mesh%dn%d", pid, number)}
 	link := fmt.Sprintf("m%dn%d", pid, number)
 	ip := func(args ...string) error {
 		out, err := exec.Command("ip", args...).CombinedOutput() //nolint:gosec // the arguments come from this file
@@ -50,9 +50,9 @@ func StartNeighbour(t testing.TB) *Neighbour {
 	for _, args := range [][]string{
 		{"netns", "add", n.name},
 		{"link", "add", link, "type", "veth", "peer", "name", "mesh0", "netns", n.name},
-		{"address", "add", n.Here + "/30", "dev", link},
+		{"address", "add", n.LocalAddress + "/30", "dev", link},
 		{"link", "set", link, "up"},
-		{"-n", n.name, "address", "add", n.There + "/30", "dev", "mesh0"},
+		{"-n", n.name, "address", "add", n.RemoteAddress + "/30", "dev", "mesh0"},
 		{"-n", n.name, "link", "set", "mesh0", "up"},
 		{"-n", n.name, "link", "set", "lo", "up"},
 	} {
@@ -63,12 +63,14 @@ func StartNeighbour(t testing.TB) *Neighbour {
 	return n
 }
 
-// Through returns the command prefix that runs a program on the neighbour.
-func (n *Neighbour) Through() []string { return []string{"nsenter", "--net=" + n.namespaceFile()} }
+// CommandPrefix returns the command prefix that runs a program on the neighbour.
+func (n *Neighbour) CommandPrefix() []string {
+	return []string{"nsenter", "--net=" + n.namespaceFile()}
+}
 
 // Command returns a command that runs on the neighbour.
 func (n *Neighbour) Command(ctx context.Context, program string, args ...string) *exec.Cmd {
-	words := append(n.Through(), append([]string{program}, args...)...)
+	words := append(n.CommandPrefix(), append([]string{program}, args...)...)
 	return exec.CommandContext(ctx, words[0], words[1:]...)
 }
 

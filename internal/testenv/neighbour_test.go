@@ -8,7 +8,7 @@ import (
 func TestNeighbourReachesLinkAddressButNotLoopback(t *testing.T) {
 	t.Parallel()
 	n := StartNeighbour(t)
-	listener, err := net.Listen("tcp", n.Here+":0")
+	listener, err := net.Listen("tcp", n.LocalAddress+":0")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -18,8 +18,8 @@ func TestNeighbourReachesLinkAddressButNotLoopback(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	if from, _, _ := net.SplitHostPort(conn.LocalAddr().String()); from != n.There {
-		t.Errorf("source address = %s, want %s", from, n.There)
+	if from, _, _ := net.SplitHostPort(conn.LocalAddr().String()); from != n.RemoteAddress {
+		t.Errorf("source address = %s, want %s", from, n.RemoteAddress)
 	}
 	elsewhere, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

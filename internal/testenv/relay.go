@@ -79,15 +79,15 @@ func (r *Relay) Cut() {
 	r.closeConnections()
 }
 
-// Mend lets connections through again.
-func (r *Relay) Mend() {
+// Restore lets connections through again.
+func (r *Relay) Restore() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.cut = false
 }
 
-// Deafen discards all further data from the server.
-func (r *Relay) Deafen() {
+// DropResponses discards all further data from the server.
+func (r *Relay) DropResponses() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.dropResponses = true

@@ -54,7 +54,7 @@ func (b *Builds) currentToolchains(manifests map[string]inventory.ManifestRow) m
 	versions := map[string]string{}
 	newest := map[string]time.Time{}
 	for _, row := range manifests {
-		for language, version := range recipe.Used(&row.Document) {
+		for language, version := range recipe.UsedToolchains(&row.Document) {
 			if row.Recorded.After(newest[language]) {
 				versions[language], newest[language] = version, row.Recorded
 			}
@@ -86,7 +86,7 @@ func (b *Builds) loadModules(ctx context.Context, q inventory.Queryer) (*moduleI
 	toolchains := b.currentToolchains(manifests)
 	for name, row := range manifests {
 		m := f.getOrCreate(name)
-		m.recipe = recipe.Again(&row.Document, toolchains)
+		m.recipe = recipe.ForRebuild(&row.Document, toolchains)
 		source := row.Document.Source
 		m.manifest = &catalogue.ManifestFacts{Digest: row.Digest, Commit: source.Commit, Tree: source.Tree, Recipe: row.Document.Recipe, Moved: movedTags(row, upstreams), Lost: row.Lost}
 		m.recorded, m.build, m.artifacts = row.Recorded, row.Build, row.Document.Artifacts

@@ -177,5 +177,5 @@ FROM catalogue.repositories WHERE NOT removed AND ($1 = '' OR url = $1) ORDER BY
 
 // repositoryRemedy returns the suggested fix for a repository's state, or "" if none is needed.
 func repositoryRemedy(r api.Repository) string {
-	return strings.ReplaceAll(reasons.Repositories.Helps(r.State), "URL", r.URL)
+	return strings.ReplaceAll(reasons.Repositories.Remedy(r.State), "URL", r.URL)
 }

@@ -168,7 +168,7 @@ UPDATE mesh.builds SET outcome = $2, result = $3, log = $4, artifacts = $5, dige
   module = CASE WHEN $9 <> '' THEN $9 ELSE module END, builder = $10, started_at = $11, ended_at = $12,
   recipe = CASE WHEN $13 <> '' THEN $13 ELSE recipe END, recorded_at = mesh.mesh_now()
 WHERE id = $1`,
-		result.ID, string(result.Outcome), stored, store.Text(log), artifacts, result.Digest, result.Commit, result.Tree,
+		result.ID, string(result.Outcome), stored, store.SanitizeText(log), artifacts, result.Digest, result.Commit, result.Tree,
 		result.Module, builder, result.Started, result.Ended, recipeOf(result))
 	if err != nil {
 		return fmt.Errorf("record result of %s: %w", result.ID, err)

@@ -31,9 +31,9 @@ func (b *Builds) checkModules(ctx context.Context, q inventory.Queryer) ([]api.F
 				warn(m.State, m, "removed from its repository but still assigned to "+strings.Join(m.Nodes, ", "), "mesh why "+m.Module)
 			}
 		case m.State == catalogue.StateInvalid:
-			warn(m.State, m, m.Error, reasons.Sources.Helps(m.State))
+			warn(m.State, m, m.Error, reasons.Sources.Remedy(m.State))
 		case m.Error != "":
-			warn(catalogue.StateConflict, m, m.Error, reasons.Sources.Helps(catalogue.StateConflict))
+			warn(catalogue.StateConflict, m, m.Error, reasons.Sources.Remedy(catalogue.StateConflict))
 		case m.State == catalogue.StateFailed:
 			warn(m.State, m, m.Reasons[len(m.Reasons)-1].Message, "mesh why "+m.Module)
 		}

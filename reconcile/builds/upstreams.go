@@ -104,7 +104,7 @@ func recordUpstream(ctx context.Context, tx pgx.Tx, reference, digest string, po
 	if lookupErr != nil {
 		_, err = tx.Exec(ctx, `
 INSERT INTO mesh.upstreams AS u (reference, error, failing_since) VALUES ($1, $2, $3)
-ON CONFLICT (reference) DO UPDATE SET error = $2, failing_since = coalesce(u.failing_since, $3)`, reference, store.Text(lookupErr.Error()), polledAt)
+ON CONFLICT (reference) DO UPDATE SET error = $2, failing_since = coalesce(u.failing_since, $3)`, reference, store.SanitizeText(lookupErr.Error()), polledAt)
 	} else {
 		_, err = tx.Exec(ctx, `
 INSERT INTO mesh.upstreams (reference, digest, looked_at) VALUES ($1, $2, $3)

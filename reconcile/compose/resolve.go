@@ -206,29 +206,29 @@ func (r *resolver) bindRequirement(assignment Assignment, provision string) (*Bi
 }
 
 // resolveExplicitBinding validates the provider that an assignment names as "module@node".
-func (r *resolver) resolveExplicitBinding(assignment Assignment, provision, resolveExplicitBinding string) (*Binding, *api.Blocked) {
+func (r *resolver) resolveExplicitBinding(assignment Assignment, provision, bound string) (*Binding, *api.Blocked) {
 	if used := r.meshWideProvider(provision); used != nil {
-		if used.providerName() == resolveExplicitBinding {
+		if used.providerName() == bound {
 			return used, nil
 		}
 		return nil, &api.Blocked{
 			Module: assignment.Module, Reason: Unresolved,
-			Message: fmt.Sprintf("%s is bound to %s, but the whole mesh must use %s", provision, resolveExplicitBinding, used.providerName()),
+			Message: fmt.Sprintf("%s is bound to %s, but the whole mesh must use %s", provision, bound, used.providerName()),
 			Remedy:  fmt.Sprintf("mesh assign %s --node %s without binding it", assignment.Module, assignment.Node),
 		}
 	}
-	module, node, _ := strings.Cut(resolveExplicitBinding, "@")
+	module, node, _ := strings.Cut(bound, "@")
 	unmet := &api.Blocked{
 		Module: assignment.Module, Reason: Unresolved,
 		Remedy: fmt.Sprintf("mesh assign %s --node %s, or bind %s to another provider", module, node, provision),
 	}
 	declared, ok := r.mesh.findProvision(module, node, provision)
 	if !ok {
-		unmet.Message = fmt.Sprintf("%s is bound to %s, which does not provide it", provision, resolveExplicitBinding)
+		unmet.Message = fmt.Sprintf("%s is bound to %s, which does not provide it", provision, bound)
 		return nil, unmet
 	}
 	if node != r.node && declared.Scope != scopeMesh {
-		unmet.Message = fmt.Sprintf("%s is bound to %s, but a node-scoped provider must be on the same node", provision, resolveExplicitBinding)
+		unmet.Message = fmt.Sprintf("%s is bound to %s, but a node-scoped provider must be on the same node", provision, bound)
 		return nil, unmet
 	}
 	present := false
@@ -239,7 +239,7 @@ func (r *resolver) resolveExplicitBinding(assignment Assignment, provision, reso
 		present = present || other.Module == module
 	}
 	if !present {
-		unmet.Message = fmt.Sprintf("%s is bound to %s, which is not assigned", provision, resolveExplicitBinding)
+		unmet.Message = fmt.Sprintf("%s is bound to %s, which is not assigned", provision, bound)
 		return nil, unmet
 	}
 	binding := r.mesh.index.newBinding(module, node, declared)

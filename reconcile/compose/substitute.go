@@ -185,8 +185,8 @@ func replaceStrings(x reflect.Value, expand func(string) (string, *api.Blocked))
 	return first
 }
 
-func (e expander) expandText(expandText string) (string, *api.Blocked) {
-	return e.expandWith(expandText, e.lookupReference)
+func (e expander) expandText(text string) (string, *api.Blocked) {
+	return e.expandWith(text, e.lookupReference)
 }
 
 // expandWith runs [schema.Expand] and returns the first reference that lookup cannot resolve.

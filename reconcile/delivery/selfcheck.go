@@ -29,7 +29,7 @@ func (d *Delivery) selfCheck(ctx context.Context, c *extension.Context) ([]api.F
 		}
 		if skew := f.describeClockSkew(); f.hasReport && skew != "" {
 			findings = append(findings, api.Finding{
-				Check: "node.clock", Severity: extension.SeverityWarning, Message: "node " + f.Name + ": " + skew, Fix: reasons.Nodes.Helps(ClockSkew),
+				Check: "node.clock", Severity: extension.SeverityWarning, Message: "node " + f.Name + ": " + skew, Fix: reasons.Nodes.Remedy(ClockSkew),
 			})
 		}
 		state := f.overallState(c.Clock.Now())
@@ -39,7 +39,7 @@ func (d *Delivery) selfCheck(ctx context.Context, c *extension.Context) ([]api.F
 		case api.NodeSilent, api.NodeNeverHeard:
 			findings = append(findings, api.Finding{
 				Check: "delivery.silent", Severity: extension.SeverityWarning, Message: "node " + f.Name + " does not report",
-				Fix: reasons.Nodes.Helps(Silent),
+				Fix: reasons.Nodes.Remedy(Silent),
 			})
 		case api.NodeFailed, api.NodeRefused, api.NodeRolledBack:
 			fix := "mesh node show " + f.Name

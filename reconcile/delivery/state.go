@@ -170,7 +170,7 @@ func (f nodeStatus) describeClones() string {
 
 // cloneRemedy explains how to fix several machines that share one node identity.
 func (f nodeStatus) cloneRemedy() string {
-	return strings.ReplaceAll(reasons.Nodes.Helps(Cloned), "NODE", f.Name)
+	return strings.ReplaceAll(reasons.Nodes.Remedy(Cloned), "NODE", f.Name)
 }
 
 // moduleStatuses returns, for each module, the release that runs and the one that should.

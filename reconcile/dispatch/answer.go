@@ -20,7 +20,7 @@ func Answered(ctx context.Context, c *extension.Context, node string, d bus.Deli
 	if err := command.Decode(d.Body, &answer); err != nil {
 		return inventory.Refuse(ctx, c.Store, d, err.Error())
 	}
-	answer.ID, answer.Reason = store.Text(answer.ID), store.Text(answer.Reason)
+	answer.ID, answer.Reason = store.SanitizeText(answer.ID), store.SanitizeText(answer.Reason)
 	trusted, err := isTrustedAnswer(ctx, c, node, answer, d)
 	if err != nil {
 		return err

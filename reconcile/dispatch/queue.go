@@ -86,7 +86,7 @@ func finishCommand(ctx context.Context, c *extension.Context, tx pgx.Tx, node, i
 	var key string
 	err := tx.QueryRow(ctx, `
 UPDATE mesh.commands SET state = $3, reason = $4, message = $5, result = $6, ended_at = mesh.mesh_now(), payload = NULL, note = ''
-WHERE node = $1 AND id = $2 AND ended_at IS NULL RETURNING key`, node, id, o.state, o.reason, store.Text(o.message), o.result).Scan(&key)
+WHERE node = $1 AND id = $2 AND ended_at IS NULL RETURNING key`, node, id, o.state, o.reason, store.SanitizeText(o.message), o.result).Scan(&key)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return nil // already finished; keep the first outcome
 	}

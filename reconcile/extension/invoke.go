@@ -166,7 +166,7 @@ func checkIdempotency(m *route, key string) error {
 	switch {
 	case key == "":
 		return nil
-	case len(key) > maxIdempotencyKey || store.Text(key) != key:
+	case len(key) > maxIdempotencyKey || store.SanitizeText(key) != key:
 		return &api.Error{Code: api.CodeInvalidInput, Message: fmt.Sprintf("idempotency key must be valid text of at most %d bytes", maxIdempotencyKey)}
 	case !m.acceptsIdempotencyKey():
 		return &api.Error{Code: api.CodeUnsupported, Message: m.path + " does not accept an idempotency key", Remedy: "omit the Idempotency-Key header"}

@@ -73,7 +73,7 @@ func (h *Host) stageArchive(ctx context.Context, w Wanted) error {
 	if err := os.RemoveAll(unfinished); err != nil {
 		return err
 	}
-	if err := files.NeedSpace(filepath.Dir(name), size); err != nil {
+	if err := files.CheckFreeSpace(filepath.Dir(name), size); err != nil {
 		return err
 	}
 	if err := archive.Unpack(f, unfinished, size, w.Strip); err != nil {
@@ -118,7 +118,7 @@ func (h *Host) downloadArchive(ctx context.Context, r schema.Resource) (name str
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return "", 0, err
 	}
-	if err := files.NeedSpace(dir, contentLength); err != nil {
+	if err := files.CheckFreeSpace(dir, contentLength); err != nil {
 		return "", 0, err
 	}
 	f, err := os.CreateTemp(dir, "archive-*.tar")
@@ -142,7 +142,7 @@ func (h *Host) downloadArchive(ctx context.Context, r schema.Resource) (name str
 func copyBounded(to io.Writer, from io.Reader, contentLength int64, dir string) (int64, error) {
 	limit := contentLength
 	if limit == 0 {
-		limit = max(0, files.FreeSpace(dir)-files.Spare)
+		limit = max(0, files.FreeSpace(dir)-files.ReservedBytes)
 	}
 	n, err := io.Copy(to, io.LimitReader(from, limit+1))
 	if err == nil && n > limit {

@@ -185,7 +185,7 @@ func TestWorkloadsSurviveBrokerOutage(t *testing.T) {
 	if after := n.inspectContainer("m/web"); after.ID != container.ID || !after.Running() {
 		t.Errorf("container = %+v, want the original one running", after)
 	}
-	relay.Mend()
+	relay.Restore()
 	c.push(n.nextDeclaration(two...))
 	eventually(t, "generation 2 is applied", func() bool { return c.lastReport().Applied == 2 })
 	if got := httpGet(t, n.web); got != "2" {

@@ -34,7 +34,7 @@ func readMeminfo(root, field string) int64 {
 // readCapacity returns the machine's CPU, memory and disk, capped by this process's cgroup limits. root is
 // prefixed to /proc and /sys, and is "" except in tests. The disk is the one that holds stateDir.
 func readCapacity(root, stateDir string) schema.Capacity {
-	c := schema.Capacity{CPU: 1000 * int64(runtime.NumCPU()), Memory: readMeminfo(root, "MemTotal:"), Disk: files.Space(stateDir)}
+	c := schema.Capacity{CPU: 1000 * int64(runtime.NumCPU()), Memory: readMeminfo(root, "MemTotal:"), Disk: files.TotalSpace(stateDir)}
 	groups, _ := os.ReadFile(root + "/proc/self/cgroup")
 	for line := range strings.Lines(string(groups)) { // cgroup v1: "4:cpu,cpuacct:/name"; v2: "0::/name"
 		fields := strings.SplitN(strings.TrimSpace(line), ":", 3)

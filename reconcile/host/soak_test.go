@@ -33,14 +33,14 @@ func TestSoakBrokerFailuresRestartNothing(t *testing.T) {
 		name   string
 		inject func()
 	}{
-		{"the connection drops", func() { relay.Cut(); relay.Mend() }},
+		{"the connection drops", func() { relay.Cut(); relay.Restore() }},
 		{"the host starts while the broker is unreachable", testenv.Scale(
-			func() { relay.Cut(); restart(); relay.Mend() }, // faster than restarting the broker
+			func() { relay.Cut(); restart(); relay.Restore() }, // faster than restarting the broker
 			func() { broker.Kill(); restart(); broker.Start(t) },
 		)},
 		{"the broker loses its data", func() {
 			broker.Kill()
-			broker.Lose(t)
+			broker.WipeData(t)
 			broker.Start(t)
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
@@ -57,7 +57,7 @@ func TestSoakBrokerFailuresRestartNothing(t *testing.T) {
 		if round < len(order) {
 			at = order[round] // inject every fault at least once
 		}
-		broker.Settle(t)
+		broker.SyncToDisk(t)
 		faults[at].inject()
 		generation := int64(round + 2)
 		last := resources[len(resources)-1]

@@ -80,7 +80,7 @@ func Manifest(module, version string, change func(*schema.Manifest)) schema.Mani
 
 // Current sets a manifest's recipe hash to the current one, so that only a source change makes the module
 // behind.
-func Current(m *schema.Manifest) { m.Recipe = recipe.Again(m, nil) }
+func Current(m *schema.Manifest) { m.Recipe = recipe.ForRebuild(m, nil) }
 
 // Result returns a successful build result for a manifest.
 func Result(m schema.Manifest) schema.Result {

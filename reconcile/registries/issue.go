@@ -65,7 +65,7 @@ func (r *Registries) createCertificateAndSecrets(ctx context.Context, tx pgx.Tx,
 	}
 	ca, _, err := authority.PEM()
 	if err == nil {
-		key, err = authority.Keys(key)
+		key, err = authority.AppendCAKey(key)
 	}
 	if err != nil {
 		return issued, err

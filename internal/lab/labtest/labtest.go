@@ -17,9 +17,9 @@ import (
 
 // Shared is the lab of a test binary.
 type Shared struct {
-	Lab  *lab.Lab     // nil until the lab exists
-	Kept bool         // do not remove the lab after the tests
-	Said bytes.Buffer // output of the setup
+	Lab         *lab.Lab     // nil until the lab exists
+	KeepRunning bool         // do not remove the lab after the tests
+	Output      bytes.Buffer // output of the setup
 
 	once sync.Once
 	err  error
@@ -35,7 +35,7 @@ type cleanupRunner struct {
 
 func (e cleanupRunner) Run() int {
 	code := e.M.Run()
-	if e.shared.Lab != nil && !e.shared.Kept {
+	if e.shared.Lab != nil && !e.shared.KeepRunning {
 		if err := e.shared.Lab.Down(context.Background()); err != nil {
 			fmt.Fprintln(os.Stderr, "remove lab:", err)
 			code = max(code, 1)
@@ -44,9 +44,9 @@ func (e cleanupRunner) Run() int {
 	return code
 }
 
-// Need runs setUp once per test binary, and fails the test if it failed. It skips the test under -short or
+// Require runs setUp once per test binary, and fails the test if it failed. It skips the test under -short or
 // without root.
-func (s *Shared) Need(t *testing.T, timeout time.Duration, setUp func(context.Context) error) {
+func (s *Shared) Require(t *testing.T, timeout time.Duration, setUp func(context.Context) error) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("-short starts no servers; make test does")
@@ -60,6 +60,6 @@ func (s *Shared) Need(t *testing.T, timeout time.Duration, setUp func(context.Co
 		s.err = setUp(ctx)
 	})
 	if s.err != nil {
-		t.Fatalf("set up lab: %v\n%s", s.err, &s.Said)
+		t.Fatalf("set up lab: %v\n%s", s.err, &s.Output)
 	}
 }

@@ -24,7 +24,7 @@ import (
 var key = ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
 
 func TestMain(m *testing.M) {
-	testenv.Children(map[string]func(...string) error{"host": runBlockedHost})
+	testenv.RunChildIfRequested(map[string]func(...string) error{"host": runBlockedHost})
 	testenv.Run(m)
 }
 

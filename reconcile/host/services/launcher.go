@@ -45,7 +45,7 @@ func runLauncher(program string, args []string) {
 	syscall.CloseOnExec(errorFD)
 	err := options.setUserAndDirectory()
 	if err == nil {
-		err = files.Execute(func() error {
+		err = files.RetryWhileTextBusy(func() error {
 			return &os.PathError{Op: "exec", Path: program, Err: syscall.Exec(program, args, os.Environ())} //nolint:gosec // chosen by the host
 		})
 	}

@@ -94,7 +94,7 @@ func Version(ctx context.Context, path string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, versionTimeout)
 	defer cancel()
 	var out []byte
-	err := files.Execute(func() (err error) {
+	err := files.RetryWhileTextBusy(func() (err error) {
 		out, err = exec.CommandContext(ctx, path, "--version").CombinedOutput()
 		return err
 	})
