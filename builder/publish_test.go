@@ -71,7 +71,7 @@ func TestRebuildOfSameSourceIsUnchanged(t *testing.T) {
 	job.Current = currentManifest(last)
 	reg.Lose(t, last.Manifest.Artifacts["site"].Digest)
 	r.mustBuild(job)
-	if lacks, err := reg.Client(t).Lacks(t.Context(), "modules/a", last.Digest); err != nil || len(lacks) > 0 {
+	if lacks, err := reg.Client(t).MissingContent(t.Context(), "modules/a", last.Digest); err != nil || len(lacks) > 0 {
 		t.Errorf("after the rebuild, the registry still lacks %v: %v", lacks, err)
 	}
 }

@@ -221,7 +221,7 @@ func (r *buildRun) skipIfUnchanged(ctx context.Context) error {
 	if current == nil || r.job.NoCache || r.builder.Registry == nil || current.Tree != r.result.Tree || current.Recipe != r.recipe {
 		return nil
 	}
-	missing, err := r.builder.Registry.Lacks(ctx, registry.ManifestRepository(r.module.Name), current.Digest)
+	missing, err := r.builder.Registry.MissingContent(ctx, registry.ManifestRepository(r.module.Name), current.Digest)
 	if len(missing) > 0 {
 		r.logf("", "the registry no longer has %s: building it again", strings.Join(missing, ", "))
 		return nil

@@ -128,12 +128,12 @@ func (s *Service) authenticateAndRefresh(ctx context.Context, n *notice.Notice) 
 	}
 	refused := webhookResult{http.StatusUnauthorized, outcomeUnmatched, webhookSubject(n), unauthorizedMessage}
 	if len(matched) == 0 {
-		n.ProvedBy(s.hooks.dummySecret) // take as long as a request that matches a hook
+		n.Verify(s.hooks.dummySecret) // take as long as a request that matches a hook
 	}
 	var verified []hook
 	for _, h := range matched {
 		switch {
-		case n.ProvedBy(h.secret):
+		case n.Verify(h.secret):
 			verified = append(verified, h)
 		case h.secret == "":
 			refused.outcome, refused.subject = outcomeSealed, h.url

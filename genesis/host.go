@@ -50,7 +50,7 @@ func (in *Installer) startHost(ctx context.Context) (hasDeclaration bool, err er
 
 func hostReport(ctx context.Context, layout host.Layout) (schema.Report, error) {
 	var report schema.Report
-	err := host.Ask(ctx, layout, http.MethodGet, "/status", nil, &report)
+	err := host.CallControlSocket(ctx, layout, http.MethodGet, "/status", nil, &report)
 	return report, err
 }
 

@@ -241,7 +241,7 @@ func (n *registryNode) applyDeclaration(layout host.Layout, declaration schema.D
 // serverStatus returns the reported status of the registry's container.
 func (n *registryNode) serverStatus() schema.ResourceStatus {
 	n.t.Helper()
-	for _, resource := range n.host.Look(n.t.Context()).Resources {
+	for _, resource := range n.host.Observe(n.t.Context()).Resources {
 		if resource.ID == registryModule+"/server" {
 			return resource
 		}

@@ -79,7 +79,7 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 	id := "controller-" + strings.ToLower(rand.Text()[:12])
 	inventoryExt := inventory.New(inventory.Config{
 		Bus: c.bus, Admin: config.Admin, Account: config.brokerAccount(), Joining: config.joinInfo(), Log: c.log,
-		Topics: map[string]inventory.Topic{command.Topic: dispatch.Answered},
+		Topics: map[string]inventory.Topic{command.Topic: dispatch.HandleResponse},
 	})
 	capacityExt, err := capacity.New(capacity.Config{Placer: config.Placer, Weights: config.Scheduler.Weights, TopN: config.Scheduler.TopN})
 	if err != nil {
@@ -105,7 +105,7 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 		nodes.Extension(), inventoryExt.Extension(), capacityExt.Extension(), tenancy.Extension(), quorum.Extension(config.Approvals),
 		secretStore.Extension(), buildsExt.Extension(), deliveryExt.Extension(), iam.Extension(), registriesExt.Extension(), status.Extension(),
 		certificatesExtension(config),
-		retention.New(retention.Config{Registry: registriesExt.Retained, Interval: config.RetentionInterval}).Extension(),
+		retention.New(retention.Config{Registry: registriesExt.RetentionClient, Interval: config.RetentionInterval}).Extension(),
 		dispatch.New(dispatch.Config{Bus: c.bus, Key: config.DeclarationKey, Epoch: config.Epoch}).Extension(),
 		history.Extension(history.Default), state.Extension(),
 		backup.New(backup.Config{Mesh: config.Mesh, Version: config.Version, Epoch: config.Epoch, Key: config.DeclarationKey, Registry: registriesExt.Client}).Extension(),

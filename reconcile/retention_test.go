@@ -28,7 +28,7 @@ func TestBuildRequestWaitsForDeletionBatch(t *testing.T) {
 SELECT EXISTS (SELECT FROM pg_locks WHERE locktype = 'advisory' AND NOT granted AND database = (SELECT oid FROM pg_database WHERE datname = current_database()))`).Scan(&waits)
 			return err == nil && waits
 		})
-		found, err := builds.Underway(t.Context(), tx, m.Host.Context().Clock.Now())
+		found, err := builds.ModulesBeingBuilt(t.Context(), tx, m.Host.Context().Clock.Now())
 		if len(found) != 0 {
 			t.Errorf("modules being built = %v, want none", found)
 		}

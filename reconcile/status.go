@@ -62,7 +62,7 @@ func (s *statusAPI) meshStatus(ctx context.Context, c *extension.Context) (api.S
 	if status.Repositories, err = builds.Repositories(ctx, c.Store); err != nil {
 		return status, err
 	}
-	if status.Notices, err = builds.StrayNotices(ctx, c.Store); err != nil {
+	if status.Notices, err = builds.UnmatchedWebhooks(ctx, c.Store); err != nil {
 		return status, err
 	}
 	if status.Modules, err = s.builds.Statuses(ctx, c.Store); err != nil {

@@ -107,7 +107,7 @@ func TestMissingCatalogueHeartbeatIsReported(t *testing.T) {
 			t.Errorf("%s: finding = %+v, want an error with a fix", want, f)
 		}
 	}
-	m.CatalogueSpeaks()
+	m.RecordCatalogueHeartbeat()
 	if state() != api.CatalogueOK {
 		t.Errorf("catalogue state after a heartbeat = %s, want ok", state())
 	}

@@ -97,7 +97,7 @@ func (t *tracer) traceNode(ctx context.Context, out *api.TraceOut) error {
 		if digest == "" {
 			digest = on.Declared
 		}
-		matches, err := t.api.builds.Of(ctx, t.c.Store, digestHex(digest))
+		matches, err := t.api.builds.FindByPrefix(ctx, t.c.Store, digestHex(digest))
 		if err != nil {
 			return err
 		}
@@ -120,7 +120,7 @@ func digestHex(digest string) string { return strings.TrimPrefix(digest, "sha256
 // out.Subject.
 func (t *tracer) traceHexPrefix(ctx context.Context, out *api.TraceOut) error {
 	prefix := digestHex(out.Subject)
-	matches, err := t.api.builds.Of(ctx, t.c.Store, prefix)
+	matches, err := t.api.builds.FindByPrefix(ctx, t.c.Store, prefix)
 	if err != nil {
 		return err
 	}
@@ -211,7 +211,7 @@ func (t *tracer) appendChain(ctx context.Context, out *api.TraceOut, module api.
 		chain.Seen = module.Seen
 	}
 	if matches == nil && digest != "" {
-		found, err := t.api.builds.Of(ctx, t.c.Store, digestHex(digest))
+		found, err := t.api.builds.FindByPrefix(ctx, t.c.Store, digestHex(digest))
 		if err != nil {
 			return err
 		}

@@ -76,7 +76,7 @@ func (s *statusAPI) loadModuleDetails(ctx context.Context, c *extension.Context,
 		}
 	}
 	if in.Node == "" {
-		d.unplacedReason, err = capacity.Waits(ctx, c.Store, in.Module)
+		d.unplacedReason, err = capacity.PendingReason(ctx, c.Store, in.Module)
 	} else if len(d.nodes) == 0 {
 		err = api.NoNode(in.Node)
 	}

@@ -10,10 +10,10 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Lacks returns the missing parts of a manifest or index, each as "repository@digest". It checks the
+// MissingContent returns the missing parts of a manifest or index, each as "repository@digest". It checks the
 // manifest, everything it references and, for a module manifest, the module's images. Blobs are checked by
 // size, not read.
-func (c *Client) Lacks(ctx context.Context, repository, digest string) ([]string, error) {
+func (c *Client) MissingContent(ctx context.Context, repository, digest string) ([]string, error) {
 	content, err := c.Content(ctx, repository, digest)
 	if NotFound(err) {
 		return []string{repository + "@" + digest}, nil
@@ -32,7 +32,7 @@ func (c *Client) Lacks(ctx context.Context, repository, digest string) ([]string
 		}
 	}
 	checkChild := func(repository, digest string) error {
-		more, err := c.Lacks(ctx, repository, digest)
+		more, err := c.MissingContent(ctx, repository, digest)
 		missing = append(missing, more...)
 		return err
 	}

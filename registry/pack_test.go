@@ -32,7 +32,7 @@ func TestPackUnpackRoundTrip(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if lacks := must(to.Lacks(t.Context(), "modules/web", digest)); len(lacks) > 0 || totalBytes == 0 {
+		if lacks := must(to.MissingContent(t.Context(), "modules/web", digest)); len(lacks) > 0 || totalBytes == 0 {
 			t.Errorf("missing content = %v, want none and a non-empty pack", lacks)
 		}
 		if attached := must(to.Referrers(t.Context(), "modules/web", digest)); len(attached) != len(attachments) {

@@ -170,14 +170,14 @@ func TestReplicateRestoresLostBlobs(t *testing.T) {
 		for blob := range lost {
 			to.Lose(t, blob)
 		}
-		if lacks := must(to.Client(t).Lacks(t.Context(), "modules/web", digest)); len(lacks) == 0 {
+		if lacks := must(to.Client(t).MissingContent(t.Context(), "modules/web", digest)); len(lacks) == 0 {
 			t.Error("Lacks reported nothing after blobs were deleted")
 		}
 		if _, err := from.Client(t).Replicate(t.Context(), to.Client(t), registry.ReplicationOptions{}); err != nil {
 			t.Fatal(err)
 		}
 		for _, content := range contents {
-			if lacks := must(to.Client(t).Lacks(t.Context(), content.Repository, content.Digest)); len(lacks) > 0 {
+			if lacks := must(to.Client(t).MissingContent(t.Context(), content.Repository, content.Digest)); len(lacks) > 0 {
 				t.Errorf("missing after the second copy = %v, want none", lacks)
 			}
 		}

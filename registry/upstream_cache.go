@@ -111,7 +111,7 @@ func (c *Client) cacheUpstream(ctx context.Context, from source, root document, 
 			return "", err
 		}
 	}
-	if missing, err := c.Lacks(ctx, UpstreamRepository, cached.digest()); err != nil || len(missing) == 0 {
+	if missing, err := c.MissingContent(ctx, UpstreamRepository, cached.digest()); err != nil || len(missing) == 0 {
 		return cached.digest(), err
 	}
 	sessionOf(ctx).notef("copying image %s into the mesh's registry", root.digest())

@@ -37,11 +37,11 @@ func TestProvedByAcceptsOnlyCorrectSecret(t *testing.T) {
 				t.Errorf("%s: repository = %s, want forge.example/team/app", name, u)
 			}
 		}
-		if !n.ProvedBy(secret) {
+		if !n.Verify(secret) {
 			t.Errorf("%s: correct secret was rejected", name)
 		}
 		for _, wrong := range []string{"", notice.NewSecret(), secret + "x", secret[:len(secret)-1], "whsec_", strings.ToLower(secret)} {
-			if n.ProvedBy(wrong) {
+			if n.Verify(wrong) {
 				t.Errorf("%s: wrong secret %q was accepted", name, wrong)
 			}
 		}
@@ -56,7 +56,7 @@ func TestProvedByRejectsTamperedRequest(t *testing.T) {
 			continue // a token does not cover the body
 		}
 		altered := noticetest.Delivery{Header: d.Header, Body: []byte(strings.Replace(string(d.Body), "app", "zap", 1))}
-		if n, err := notice.Read(altered.Header, altered.Body); err == nil && n.ProvedBy(secret) {
+		if n, err := notice.Read(altered.Header, altered.Body); err == nil && n.Verify(secret) {
 			t.Errorf("%s: altered body was accepted", name)
 		}
 		for header := range d.Header {
@@ -66,7 +66,7 @@ func TestProvedByRejectsTamperedRequest(t *testing.T) {
 			wrong := noticetest.Delivery{Header: d.Header.Clone(), Body: d.Body}
 			for _, value := range []string{"sha256=", "sha256=00", "v1,", "v1,AAAA", "v2," + d.Header.Get(header), strings.Repeat("0", 64), "\x00"} {
 				wrong.Header.Set(header, value)
-				if n, err := notice.Read(wrong.Header, wrong.Body); err == nil && n.ProvedBy(secret) {
+				if n, err := notice.Read(wrong.Header, wrong.Body); err == nil && n.Verify(secret) {
 					t.Errorf("%s: altered header %s: %q was accepted", name, header, value)
 				}
 			}
@@ -80,18 +80,18 @@ func TestProvedByChecksTokenAndSignature(t *testing.T) {
 	secret := notice.NewSecret()
 	d := noticetest.Pushes(app, secret)["gitlab both"]
 	d.Header.Set("X-Gitlab-Token", notice.NewSecret())
-	if mustRead(t, d).ProvedBy(secret) {
+	if mustRead(t, d).Verify(secret) {
 		t.Error("valid signature with a wrong token was accepted")
 	}
 	d = noticetest.Pushes(app, secret)["gitlab both"]
 	d.Header.Set("webhook-timestamp", "0")
-	if mustRead(t, d).ProvedBy(secret) {
+	if mustRead(t, d).Verify(secret) {
 		t.Error("valid token with a wrong signature was accepted")
 	}
 	// During key rotation, Standard Webhooks sends several signatures, of which one must match.
 	d = noticetest.Pushes(app, secret)["generic standard"]
 	d.Header.Set("webhook-signature", "v1a,x "+d.Header.Get("webhook-signature")+" v1,AAAA")
-	if !mustRead(t, d).ProvedBy(secret) {
+	if !mustRead(t, d).Verify(secret) {
 		t.Error("valid signature in a list was rejected")
 	}
 }
@@ -99,7 +99,7 @@ func TestProvedByChecksTokenAndSignature(t *testing.T) {
 func TestReadDetectsPushEvents(t *testing.T) {
 	t.Parallel()
 	secret := notice.NewSecret()
-	if n := mustRead(t, noticetest.GitHub("ping", app, secret)); n.Push || !n.ProvedBy(secret) {
+	if n := mustRead(t, noticetest.GitHub("ping", app, secret)); n.Push || !n.Verify(secret) {
 		t.Errorf("ping = %+v, want an authenticated non-push event", n)
 	}
 	d := noticetest.GitLab(app, secret)
@@ -159,7 +159,7 @@ func FuzzRead(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if n.ProvedBy(notice.NewSecret()) {
+		if n.Verify(notice.NewSecret()) {
 			t.Error("a random secret was accepted")
 		}
 		for _, u := range n.Repositories {

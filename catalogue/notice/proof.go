@@ -46,8 +46,8 @@ func (p proofs) hasSignatureOrToken() bool {
 	return len(p.signatures) > 0 || p.token != nil || p.standardMessage != nil
 }
 
-// ProvedBy reports whether secret authenticates the webhook. Comparisons run in constant time.
-func (n *Notice) ProvedBy(secret string) bool {
+// Verify reports whether secret authenticates the webhook. Comparisons run in constant time.
+func (n *Notice) Verify(secret string) bool {
 	p := n.proofs
 	valid := 1
 	if !p.hasSignatureOrToken() || secret == "" {

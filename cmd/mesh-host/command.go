@@ -190,7 +190,7 @@ func (o *options) serveNode(ctx context.Context) error {
 
 func (o *options) printStatus(cmd *cobra.Command, _ []string) error {
 	var report schema.Report
-	err := host.Ask(cmd.Context(), o.layout(), http.MethodGet, "/status", nil, &report)
+	err := host.CallControlSocket(cmd.Context(), o.layout(), http.MethodGet, "/status", nil, &report)
 	if errors.Is(err, host.ErrNotRunning) {
 		report, err = o.offlineStatus(cmd.Context())
 	}
@@ -235,7 +235,7 @@ func (o *options) offlineStatus(ctx context.Context) (schema.Report, error) {
 		return schema.Report{}, err
 	}
 	defer h.Close()
-	return h.Look(ctx), nil
+	return h.Observe(ctx), nil
 }
 
 func (o *options) printPlan(cmd *cobra.Command, _ []string) error {
@@ -260,7 +260,7 @@ func (o *options) planSteps(ctx context.Context) (planSteps []host.Step, err err
 			return nil, err
 		}
 	}
-	err = host.Ask(ctx, o.layout(), method, "/plan", bytes.NewReader(body), &planSteps)
+	err = host.CallControlSocket(ctx, o.layout(), method, "/plan", bytes.NewReader(body), &planSteps)
 	if !errors.Is(err, host.ErrNotRunning) {
 		return planSteps, err
 	}
@@ -283,7 +283,7 @@ func (o *options) applyDeclaration(cmd *cobra.Command, _ []string) error {
 			return err
 		}
 		var generation int64
-		err = host.Ask(cmd.Context(), o.layout(), http.MethodPost, "/apply", bytes.NewReader(data), &generation)
+		err = host.CallControlSocket(cmd.Context(), o.layout(), http.MethodPost, "/apply", bytes.NewReader(data), &generation)
 		if err == nil {
 			return o.awaitGeneration(cmd, generation)
 		}
@@ -325,7 +325,7 @@ func reportOutcome(w io.Writer, outcome, cause string) error {
 func (o *options) awaitGeneration(cmd *cobra.Command, generation int64) error {
 	for {
 		var r schema.Report
-		if err := host.Ask(cmd.Context(), o.layout(), http.MethodGet, "/status", nil, &r); err != nil {
+		if err := host.CallControlSocket(cmd.Context(), o.layout(), http.MethodGet, "/status", nil, &r); err != nil {
 			return err
 		}
 		if r.Seen > generation {

@@ -106,7 +106,7 @@ const serviceRestartTimeout = 5 * time.Second
 // report. A host that already runs with that configuration is left alone.
 func (o *options) startJoinedHost(cmd *cobra.Command, joined *join.Joined) error {
 	var report schema.Report
-	running := host.Ask(cmd.Context(), o.layout(), http.MethodGet, "/status", nil, &report) == nil
+	running := host.CallControlSocket(cmd.Context(), o.layout(), http.MethodGet, "/status", nil, &report) == nil
 	if running && !joined.Changed && !joined.Heard.IsZero() {
 		return nil
 	}
@@ -121,5 +121,5 @@ func (o *options) startJoinedHost(cmd *cobra.Command, joined *join.Joined) error
 			return err
 		}
 	}
-	return joined.AwaitHeard(cmd.Context())
+	return joined.WaitForFirstReport(cmd.Context())
 }

@@ -19,10 +19,10 @@ func TestUnbuildableSourceIsReported(t *testing.T) {
 	}
 	m.Hold(builtResult("gone", "1", nil), builtResult("twice", "1", nil), builtResult("web", "1", nil))
 	const problem, more = "modules/bad/module.json:1:17: resuorces: not a field", "modules/bad/module.json:9:1: and more"
-	m.Spoil("bad", "invalid", problem+"\n"+more)
-	m.Spoil("lost", "removed", "its folder is gone")
-	m.Spoil("gone", "removed", "its folder is gone")
-	m.Spoil("twice", "conflict", "twice is defined in two places")
+	m.SetSourceError("bad", "invalid", problem+"\n"+more)
+	m.SetSourceError("lost", "removed", "its folder is gone")
+	m.SetSourceError("gone", "removed", "its folder is gone")
+	m.SetSourceError("twice", "conflict", "twice is defined in two places")
 
 	m.run("assign", "bad", "--node", "n1").wantExit(exitDone).
 		wantStdout("bad cannot currently be built and has no earlier build to deploy: " + problem + "\n  " + more + "\n")

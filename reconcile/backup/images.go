@@ -41,7 +41,7 @@ func usedReleases(ctx context.Context, q inventory.Queryer, store *registry.Clie
 	var r archive.Release
 	var required bool
 	_, err = pgx.ForEachRow(rows, []any{&r.Module, &r.Digest, &r.Current, &required}, func() error {
-		lacks, err := store.Lacks(ctx, registry.ManifestRepository(r.Module), r.Digest)
+		lacks, err := store.MissingContent(ctx, registry.ManifestRepository(r.Module), r.Digest)
 		switch {
 		case err != nil:
 			return registryUnavailable(err)
@@ -117,7 +117,7 @@ WHERE pinned IS NOT NULL AND EXISTS (SELECT FROM mesh.epochs WHERE epoch > $1) G
 	defer cancel()
 	var findings []api.Finding
 	for _, pin := range pins {
-		lacks, err := store.Lacks(ctx, registry.ManifestRepository(pin.Module), pin.Digest)
+		lacks, err := store.MissingContent(ctx, registry.ManifestRepository(pin.Module), pin.Digest)
 		if err != nil {
 			return findings, fmt.Errorf("check pinned releases: %w", err)
 		}

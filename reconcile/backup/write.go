@@ -82,7 +82,7 @@ func (b *Backup) prepareBackup(ctx context.Context, c *extension.MethodContext, 
 		return nil, err
 	}
 	for _, m := range held {
-		lacks, err := store.Lacks(ctx, registry.ManifestRepository(m.Module), m.Digest)
+		lacks, err := store.MissingContent(ctx, registry.ManifestRepository(m.Module), m.Digest)
 		if err != nil {
 			return nil, registryUnavailable(err)
 		}

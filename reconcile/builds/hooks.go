@@ -110,8 +110,8 @@ WHERE c.purpose = $1`, pki.RepositoryHook)
 	return nil
 }
 
-// StrayNotices returns counts of incoming webhooks that matched no watched repository, newest first.
-func StrayNotices(ctx context.Context, q inventory.Queryer) ([]api.NoticeCount, error) {
+// UnmatchedWebhooks returns counts of incoming webhooks that matched no watched repository, newest first.
+func UnmatchedWebhooks(ctx context.Context, q inventory.Queryer) ([]api.NoticeCount, error) {
 	ready, err := hasTable(ctx, q, instancesTable)
 	if err != nil || !ready {
 		return nil, err

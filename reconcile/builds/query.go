@@ -135,9 +135,9 @@ func (b *Builds) Last(ctx context.Context, q inventory.Queryer, module string) (
 	return &found[0], nil
 }
 
-// Of returns the builds whose commit, manifest digest or ID starts with a hex prefix. It returns at most 100,
+// FindByPrefix returns the builds whose commit, manifest digest or ID starts with a hex prefix. It returns at most 100,
 // newest first.
-func (b *Builds) Of(ctx context.Context, q inventory.Queryer, prefix string) ([]api.Build, error) {
+func (b *Builds) FindByPrefix(ctx context.Context, q inventory.Queryer, prefix string) ([]api.Build, error) {
 	return queryBuilds(ctx, q, `
 WHERE starts_with(commit, $1) OR starts_with(digest, 'sha256:' || $1) OR starts_with(id, $1) ORDER BY requested_at DESC LIMIT 100`, prefix)
 }

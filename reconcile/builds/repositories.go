@@ -132,7 +132,7 @@ func listRepositories(ctx context.Context, q inventory.Queryer) (api.RepositoryL
 	if out.Repositories, err = Repositories(ctx, q); err != nil {
 		return out, err
 	}
-	out.Notices, err = StrayNotices(ctx, q)
+	out.Notices, err = UnmatchedWebhooks(ctx, q)
 	return out, err
 }
 

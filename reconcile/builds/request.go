@@ -48,7 +48,7 @@ func (b *Builds) requestBuilds(ctx context.Context, c *extension.Context, tx pgx
 			Code: api.CodeInvalidInput, Message: "specify exactly one of --behind, module names or a repository", Remedy: "mesh build --behind",
 		}
 	}
-	if err := AwaitHold(ctx, tx); err != nil {
+	if err := LockRequestsShared(ctx, tx); err != nil {
 		return api.BuildRequestOut{}, err
 	}
 	jobs, err := b.planJobs(ctx, tx, in)

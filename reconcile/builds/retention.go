@@ -20,21 +20,21 @@ func HoldRequests(ctx context.Context, tx pgx.Tx) error {
 	return nil
 }
 
-// AwaitHold takes the lock of [HoldRequests] in shared mode until tx ends. It must be called before recording
+// LockRequestsShared takes the lock of [HoldRequests] in shared mode until tx ends. It must be called before recording
 // a build request.
-func AwaitHold(ctx context.Context, tx pgx.Tx) error {
+func LockRequestsShared(ctx context.Context, tx pgx.Tx) error {
 	if _, err := tx.Exec(ctx, `SELECT pg_advisory_xact_lock_shared(hashtext('mesh.builds'))`); err != nil {
 		return fmt.Errorf("wait for the build request lock: %w", err)
 	}
 	return nil
 }
 
-// Underway returns the modules with a pending build or, if since is not zero, a result recorded since then.
+// ModulesBeingBuilt returns the modules with a pending build or, if since is not zero, a result recorded since then.
 // It includes modules that still have to be copied to the active registry.
 //
 // A module's name is read during its build, so a build counts for every name ever built from the same
 // repository and path. The list contains "" for a build whose module name is not known yet.
-func Underway(ctx context.Context, q inventory.Queryer, since time.Time) ([]string, error) {
+func ModulesBeingBuilt(ctx context.Context, q inventory.Queryer, since time.Time) ([]string, error) {
 	var after *time.Time
 	if !since.IsZero() {
 		after = &since

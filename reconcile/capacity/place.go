@@ -286,7 +286,7 @@ SELECT $1, id, node, $7, $2, $3 FROM mesh.atoms WHERE node = $4 AND (id = ANY($5
 	operation := "book reservation " + s.ID
 	if len(s.request.Devices)+len(s.request.Claims) == 0 { // amounts were checked under the lock and cannot conflict, so queue the writes
 		for _, q := range batch.QueuedQueries {
-			if err := work.Owe(ctx, tx, operation, q.SQL, q.Arguments...); err != nil {
+			if err := work.QueueExec(ctx, tx, operation, q.SQL, q.Arguments...); err != nil {
 				return err
 			}
 		}

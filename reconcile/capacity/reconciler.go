@@ -270,8 +270,8 @@ func (c *Capacity) placeQueued(ctx context.Context, run *extension.Run, pool str
 		`SELECT id FROM mesh.reservations WHERE state = 'queued' AND pool = $1 ORDER BY priority DESC, created_at, id`, pool)
 }
 
-// Waits explains why some of a module's reservations are not bound yet. It returns "" if all are bound.
-func Waits(ctx context.Context, q extension.Queryer, module string) (string, error) {
+// PendingReason explains why some of a module's reservations are not bound yet. It returns "" if all are bound.
+func PendingReason(ctx context.Context, q extension.Queryer, module string) (string, error) {
 	var unbound, all int
 	var reason string
 	var later *time.Time

@@ -69,8 +69,8 @@ func (n Node) canUnseal(resource schema.Resource) bool {
 	return resource.Sealed == nil || resource.Sealed.Recipient == n.Fingerprint
 }
 
-// GiveAgain returns the command that sets a secret that the controller cannot generate.
-func GiveAgain(module, name, node string) string {
+// SetSecretCommand returns the command that sets a secret that the controller cannot generate.
+func SetSecretCommand(module, name, node string) string {
 	switch {
 	case module == "builder" && (name == "broker" || name == "key"):
 		return "mesh builder issue --node " + node
@@ -81,7 +81,7 @@ func GiveAgain(module, name, node string) string {
 }
 
 func (c *composer) ownSecretFile(module, name string, declared schema.OwnSecret) (schema.Resource, *api.Blocked) {
-	remedy := GiveAgain(module, name, c.node.Name)
+	remedy := SetSecretCommand(module, name, c.node.Name)
 	secret, ok := c.secrets[[2]string{module, name}]
 	if ok && declared.Given && !secret.Given {
 		ok = false // never use a generated value for a secret that an operator must supply

@@ -81,7 +81,7 @@ func Compose(ctx context.Context, tx pgx.Tx, secretStore *secrets.Secrets, secti
 // assignDependencies assigns providers for the node's unmet requirements. It returns the updated mesh state
 // and the other nodes that are affected.
 func assignDependencies(ctx context.Context, tx pgx.Tx, node string) (compose.Mesh, []string, error) {
-	mesh, added, err := inventory.BringAlong(ctx, tx, node)
+	mesh, added, err := inventory.AddDependencies(ctx, tx, node)
 	if err != nil || len(added) == 0 {
 		return mesh, nil, err
 	}
@@ -89,7 +89,7 @@ func assignDependencies(ctx context.Context, tx pgx.Tx, node string) (compose.Me
 	for i, a := range added {
 		modules[i] = a.Module
 	}
-	stale, err := inventory.Round(ctx, tx, node, modules...)
+	stale, err := inventory.AffectedNodes(ctx, tx, node, modules...)
 	return mesh, slices.DeleteFunc(stale, func(other string) bool { return other == node }), err
 }
 

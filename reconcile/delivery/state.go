@@ -125,7 +125,7 @@ func (f nodeStatus) toAPINode(now time.Time) api.Node {
 	node := api.Node{
 		Name: f.Name, Address: f.Address, State: f.overallState(now), Reasons: f.behindReasons(), Labels: f.Labels,
 		Capabilities: f.Capabilities, DeclaredAt: timeOrZero(f.ComposedAt), Pushed: f.Pushed, PushedAt: timeOrZero(f.PushedAt), AppliedAt: timeOrZero(f.AppliedAt),
-		Suspended: f.suspended, Cordoned: inventory.ByWhom("cordoned", f.CordonedBy, timeOrZero(f.CordonedAt), f.CordonedReason),
+		Suspended: f.suspended, Cordoned: inventory.FormatRestriction("cordoned", f.CordonedBy, timeOrZero(f.CordonedAt), f.CordonedReason),
 	}
 	if node.Cordoned != "" {
 		node.Reasons = append(node.Reasons, api.Reason{Code: Cordoned, Message: node.Cordoned})

@@ -103,7 +103,7 @@ WHERE $1::text[] IS NULL OR n.name = ANY($1) ORDER BY n.name`, names, schema.Cap
 	}
 	all := make([]nodeStatus, len(records))
 	for i, r := range records {
-		all[i] = nodeStatus{statusRow: r, suspended: inventory.ByWhom("suspended", r.SuspendedBy, timeOrZero(r.SuspendedAt), r.SuspendedReason)}
+		all[i] = nodeStatus{statusRow: r, suspended: inventory.FormatRestriction("suspended", r.SuspendedBy, timeOrZero(r.SuspendedAt), r.SuspendedReason)}
 		if r.Report != nil {
 			all[i].hasReport, all[i].report, all[i].received = true, r.effectiveReport(), timeOrZero(r.ReceivedAt)
 		}

@@ -48,5 +48,5 @@ func describeSuspension(ctx context.Context, q inventory.Queryer, node string) (
 	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
 		return "", fmt.Errorf("read suspension of %s: %w", node, err)
 	}
-	return inventory.ByWhom("suspended", by, at, reason), nil
+	return inventory.FormatRestriction("suspended", by, at, reason), nil
 }

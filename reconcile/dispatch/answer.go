@@ -13,9 +13,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
-// Answered records a host's response to a command. It is an [inventory.Topic] handler, so the sender is
+// HandleResponse records a host's response to a command. It is an [inventory.Topic] handler, so the sender is
 // already authenticated as node. It ignores responses to other nodes' commands.
-func Answered(ctx context.Context, c *extension.Context, node string, d bus.Delivery) error {
+func HandleResponse(ctx context.Context, c *extension.Context, node string, d bus.Delivery) error {
 	var answer command.Answer
 	if err := command.Decode(d.Body, &answer); err != nil {
 		return inventory.Refuse(ctx, c.Store, d, err.Error())

@@ -52,7 +52,7 @@ const maxAuditResources = 100
 // queueAuditNumber queues the query that allocates the audit record's number. It is sent with the
 // transaction's next statement.
 func (c *call) queueAuditNumber(ctx context.Context, tx pgx.Tx) {
-	c.awaitAuditNumber = work.Ahead(ctx, tx, "allocate audit record number",
+	c.awaitAuditNumber = work.QueueQueryRow(ctx, tx, "allocate audit record number",
 		`SELECT nextval('mesh.audit_records_number_seq'), mesh.mesh_now()`, &c.auditNumber, &c.auditTime)
 }
 
@@ -75,7 +75,7 @@ func (h *Host) writeAudit(ctx context.Context, tx pgx.Tx, c *call, outcome strin
 	}
 	sum := sha256.Sum256(c.body)
 	record.Request = sum[:]
-	return work.Owe(ctx, tx, "write audit record", `
+	return work.QueueExec(ctx, tx, "write audit record", `
 INSERT INTO mesh.audit_records (number, at, caller, method, action, resources, outcome, request, digest) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9)`,
 		record.Number, record.At, record.Caller, record.Method, record.Action, record.Resources, record.Outcome, record.Request, record.Sum())
 }

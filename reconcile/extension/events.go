@@ -27,7 +27,7 @@ func (outbox) Publish(ctx context.Context, tx pgx.Tx, events ...Event) error {
 		if len(data) > maxEventSize {
 			return fmt.Errorf("publish %s: event data is %d bytes, limit is %d", e.Type, len(data), maxEventSize)
 		}
-		err = work.Owe(ctx, tx, "publish "+e.Type,
+		err = work.QueueExec(ctx, tx, "publish "+e.Type,
 			`INSERT INTO mesh.outbox (type, tenant, subject, data) VALUES ($1, $2, $3, $4)`, e.Type, e.Tenant, e.Subject.String(), data)
 		if err != nil {
 			return err

@@ -328,7 +328,7 @@ func (h *Host) rewindDueTimes(ctx context.Context, step time.Duration) error {
 	if err != nil || !first {
 		return err
 	}
-	return work.SetBack(ctx, h.config.Store, step)
+	return work.RewindDueTimes(ctx, h.config.Store, step)
 }
 
 // Leave makes all long polls return their current result. The host continues to accept calls.

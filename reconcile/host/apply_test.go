@@ -58,7 +58,7 @@ func TestConvergeCreatesAndRemovesEveryResourceType(t *testing.T) {
 	if info, err := os.Stat(n.localPath("/var/lib/mesh/web")); err != nil || info.Mode().Perm() != 0o750 {
 		t.Errorf("Stat = %v, %v; want mode 0750", info, err)
 	}
-	report := n.host.Look(context.Background())
+	report := n.host.Observe(context.Background())
 	for _, r := range report.Resources {
 		if r.Phase != host.PhaseApplied && r.Phase != host.PhaseRunning {
 			t.Errorf("%s: phase = %s (%s), want applied or running", r.ID, r.Phase, r.Message)

@@ -111,9 +111,9 @@ func (h *Host) writeMetrics(ctx context.Context, w io.Writer) {
 	}
 }
 
-// Ask sends a request to the control socket of the host for layout and decodes the JSON response. If no host
+// CallControlSocket sends a request to the control socket of the host for layout and decodes the JSON response. If no host
 // is running, the error wraps [ErrNotRunning].
-func Ask(ctx context.Context, layout Layout, method, path string, body io.Reader, into any) error {
+func CallControlSocket(ctx context.Context, layout Layout, method, path string, body io.Reader, into any) error {
 	address, release, err := controlSocketAddress(layout)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrNotRunning, err)

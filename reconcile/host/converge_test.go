@@ -95,7 +95,7 @@ func TestFailedUpdateRollsBackTheModuleAndKeepsOthers(t *testing.T) {
 	if left, err := filepath.Glob(n.localPath("/etc/mesh/m/.*")); err != nil || len(left) > 0 {
 		t.Errorf("leftover files: %v, %v", left, err)
 	}
-	if r := n.host.Look(context.Background()); r.Applied != 1 || r.Seen != 2 {
+	if r := n.host.Observe(context.Background()); r.Applied != 1 || r.Seen != 2 {
 		t.Errorf("applied, seen = %d, %d; want 1, 2", r.Applied, r.Seen)
 	}
 	if r := n.resourceStatus("m/web"); r.Phase != host.PhaseRunning || !strings.Contains(r.Message, "put back") {
@@ -139,7 +139,7 @@ func TestFailureIsNotAttributedToNewerDeclaration(t *testing.T) {
 	if outcome, _ := n.converge(); outcome != host.OutcomeFailed {
 		t.Fatalf("first outcome = %s, want failed", outcome)
 	}
-	if r := n.host.Look(context.Background()); r.Seen != 2 || r.Outcome != "" {
+	if r := n.host.Observe(context.Background()); r.Seen != 2 || r.Outcome != "" {
 		t.Errorf("generation %d has outcome %q (%s), want generation 2 without an outcome", r.Seen, r.Outcome, r.Cause)
 	}
 	if outcome, cause := n.converge(); outcome != host.OutcomeApplied {

@@ -72,7 +72,7 @@ func StopRunning(ctx context.Context, layout Layout) (int, error) {
 func WaitRunning(ctx context.Context, layout Layout) error {
 	for {
 		var report map[string]any
-		err := Ask(ctx, layout, "GET", "/status", nil, &report)
+		err := CallControlSocket(ctx, layout, "GET", "/status", nil, &report)
 		if err == nil {
 			return nil
 		}

@@ -394,8 +394,8 @@ func (h *Host) watchEngineEvents(ctx context.Context) {
 // with [Host.Run].
 func (h *Host) Serve(ctx context.Context) { h.store.serveProxy(ctx) }
 
-// Look observes the machine and returns an up-to-date report, without changing any resource.
-func (h *Host) Look(ctx context.Context) schema.Report {
+// Observe observes the machine and returns an up-to-date report, without changing any resource.
+func (h *Host) Observe(ctx context.Context) schema.Report {
 	h.refreshStatuses(ctx)
 	return h.Report(ctx)
 }

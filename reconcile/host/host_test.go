@@ -342,7 +342,7 @@ func (n *node) inspectContainer(id string) engine.Container {
 
 func (n *node) resourceStatus(id string) schema.ResourceStatus {
 	n.t.Helper()
-	for _, r := range n.host.Look(context.Background()).Resources {
+	for _, r := range n.host.Observe(context.Background()).Resources {
 		if r.ID == id {
 			return r
 		}

@@ -117,12 +117,12 @@ func TestRapidPushesConvergeOnLastGeneration(t *testing.T) {
 		d := n.nextDeclaration(schema.Resource{
 			ID: "m/c", Type: schema.TypeContainer, Image: n.image, Command: []string{"run"}, Env: map[string]string{"V": fmt.Sprint(i)},
 		})
-		check(t, host.Ask(t.Context(), n.layout, "POST", "/apply", strings.NewReader(string(encodeJSON(t, d))), new(int64)))
+		check(t, host.CallControlSocket(t.Context(), n.layout, "POST", "/apply", strings.NewReader(string(encodeJSON(t, d))), new(int64)))
 		time.Sleep(400 * time.Millisecond) // simulate pushes in quick succession
 	}
 	var report schema.Report
 	eventually(t, "generation 5 is applied", func() bool {
-		check(t, host.Ask(t.Context(), n.layout, "GET", "/status", nil, &report))
+		check(t, host.CallControlSocket(t.Context(), n.layout, "GET", "/status", nil, &report))
 		return report.Applied == 5
 	})
 	if report.Outcome != host.OutcomeApplied || report.Seen != 5 {

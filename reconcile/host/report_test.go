@@ -51,7 +51,7 @@ func TestOnlyChangesTriggerReports(t *testing.T) {
 	if err := os.Remove(root + "/etc/mesh/m/f"); err != nil {
 		t.Fatal(err)
 	}
-	if h.Look(t.Context()); !reportRequested() {
+	if h.Observe(t.Context()); !reportRequested() {
 		t.Error("a deleted file did not trigger a report")
 	}
 }

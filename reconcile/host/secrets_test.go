@@ -37,7 +37,7 @@ func TestSecretsReachEnvAndFilesAndNothingElse(t *testing.T) {
 		c.Secrets["secret.key"] = *n.sealSecret("m", "secret.key", "broken-canary")
 		n.applyExpecting(host.OutcomeRolledBack, "bad configuration: [redacted]", c)
 		equal(t, "the file after the rollback", n.execApp("m/c", "cat", "/run/secrets/key"), "good-canary-2")
-		if report := encodeJSON(t, n.host.Look(t.Context())); bytes.Contains(report, []byte("canary")) {
+		if report := encodeJSON(t, n.host.Observe(t.Context())); bytes.Contains(report, []byte("canary")) {
 			t.Errorf("the report contains a secret: %s", report)
 		}
 		equal(t, "state files with a secret", filesContaining(t, n.layout.State, "canary"), nil)

@@ -47,7 +47,7 @@ func (h *Host) requestRestart(context.Context) error {
 	}
 	path, err := installedBinaryPath(record)
 	if err == nil {
-		err = record.Again(path)
+		err = record.PrepareRestart(path)
 	}
 	if err != nil {
 		return err

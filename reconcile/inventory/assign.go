@@ -123,7 +123,7 @@ func assignModule(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.A
 	if err := PutAssignment(ctx, tx, assignment); err != nil {
 		return out, err
 	}
-	updated, dependencies, err := BringAlong(ctx, tx, in.Node)
+	updated, dependencies, err := AddDependencies(ctx, tx, in.Node)
 	if err != nil {
 		return out, err
 	}

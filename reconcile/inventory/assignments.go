@@ -90,9 +90,9 @@ func LockAssignments(ctx context.Context, tx pgx.Tx) error {
 	return err
 }
 
-// BringAlong assigns providers for the unmet requirements of a node's modules. It returns the updated
+// AddDependencies assigns providers for the unmet requirements of a node's modules. It returns the updated
 // [MeshOf] and the added assignments.
-func BringAlong(ctx context.Context, tx pgx.Tx, node string) (mesh compose.Mesh, added []compose.Assignment, err error) {
+func AddDependencies(ctx context.Context, tx pgx.Tx, node string) (mesh compose.Mesh, added []compose.Assignment, err error) {
 	if mesh, err = MeshOf(ctx, tx, node); err != nil || len(compose.Resolve(mesh, node).Brought()) == 0 {
 		return mesh, nil, err
 	}

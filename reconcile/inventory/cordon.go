@@ -55,7 +55,7 @@ AND NOT EXISTS (SELECT FROM mesh.assignments WHERE node = $1 AND module = $2)`, 
 		return fmt.Errorf("check whether node %s is cordoned: %w", node, err)
 	}
 	return &api.Error{
-		Code: api.CodeConflict, Message: fmt.Sprintf("node %s cannot accept new module %s: it is %s", node, module, ByWhom("cordoned", by, at, reason)),
+		Code: api.CodeConflict, Message: fmt.Sprintf("node %s cannot accept new module %s: it is %s", node, module, FormatRestriction("cordoned", by, at, reason)),
 		Remedy: "mesh node uncordon " + node + ", or mesh assign " + module + " --node " + node + " --cordoned",
 	}
 }

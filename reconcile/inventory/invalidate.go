@@ -50,18 +50,18 @@ func invalidateAffectedNodes(ctx context.Context, c *extension.Context, tx pgx.T
 	if err := LockAssignments(ctx, tx); err != nil {
 		return err
 	}
-	names, err := Round(ctx, tx, node, modules...)
+	names, err := AffectedNodes(ctx, tx, node, modules...)
 	if err != nil {
 		return err
 	}
 	return c.Work.EnqueueMany(ctx, tx, extension.ComposeKind, names)
 }
 
-// Round returns the nodes affected by adding or removing modules on node. Besides node itself, these are the
+// AffectedNodes returns the nodes affected by adding or removing modules on node. Besides node itself, these are the
 // nodes that consume the modules' mesh-wide provisions, the nodes whose providers issued credentials to the
 // modules (credentials end with the assignment), and the nodes whose ${module.nodes} value changes in
 // membership or in a private address.
-func Round(ctx context.Context, q Queryer, node string, modules ...string) ([]string, error) {
+func AffectedNodes(ctx context.Context, q Queryer, node string, modules ...string) ([]string, error) {
 	return queryNodeNames(ctx, q, providedSQL+`
 SELECT name FROM mesh.nodes WHERE name = $2
 UNION SELECT node FROM mesh.assignments WHERE module IN (`+consumersSQL+`(SELECT name FROM provided WHERE scope = 'mesh'))

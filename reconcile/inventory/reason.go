@@ -16,8 +16,8 @@ func CheckReason(reason string) error {
 	return nil
 }
 
-// ByWhom formats a cordon or suspension as "STATE by USER on DATE: REASON". It returns "" if by is empty.
-func ByWhom(state, by string, at time.Time, reason string) string {
+// FormatRestriction formats a cordon or suspension as "STATE by USER on DATE: REASON". It returns "" if by is empty.
+func FormatRestriction(state, by string, at time.Time, reason string) string {
 	if by == "" {
 		return ""
 	}

@@ -19,8 +19,8 @@ import (
 // Repository is the URL of the fake repository that contains every test module, under modules/NAME.
 const Repository = "https://forge.example/modules.git"
 
-// CatalogueSpeaks records a catalogue heartbeat that stays valid for the rest of the test.
-func (m *Mesh) CatalogueSpeaks() {
+// RecordCatalogueHeartbeat records a catalogue heartbeat that stays valid for the rest of the test.
+func (m *Mesh) RecordCatalogueHeartbeat() {
 	m.T.Helper()
 	key, err := catalogue.NewKey()
 	if err == nil {
@@ -52,8 +52,8 @@ ON CONFLICT (module) WHERE holder DO UPDATE SET commit = excluded.commit, tree =
 	}
 }
 
-// Spoil records that the catalogue found a module's source invalid, removed or in conflict.
-func (m *Mesh) Spoil(module, state, problem string) {
+// SetSourceError records that the catalogue found a module's source invalid, removed or in conflict.
+func (m *Mesh) SetSourceError(module, state, problem string) {
 	m.T.Helper()
 	if _, err := m.Pool.Exec(m.T.Context(), `UPDATE catalogue.sources SET state = $2, error = $3, holder = $2 <> 'conflict' WHERE module = $1`, module, state, problem); err != nil {
 		m.T.Fatal(err)

@@ -41,12 +41,12 @@ func (r *Registries) Client(ctx context.Context, q inventory.Queryer) (*registry
 	return r.newClient(*used, append(pullAccess(), listAccess))
 }
 
-// Retained returns a client that can delete from the active registry, for retention. It fails while a copy to
+// RetentionClient returns a client that can delete from the active registry, for retention. It fails while a copy to
 // that registry is unfinished, because images may be incomplete.
 //
 // The client has no push access: the registry treats content as recently uploaded when a client with push
 // access touches it.
-func (r *Registries) Retained(ctx context.Context, q inventory.Queryer) (*registry.Client, error) {
+func (r *Registries) RetentionClient(ctx context.Context, q inventory.Queryer) (*registry.Client, error) {
 	used, err := inventory.RegistryInUse(ctx, q)
 	if err != nil {
 		return nil, err

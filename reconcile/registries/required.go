@@ -59,7 +59,7 @@ func (r *Registries) findMissingContent(ctx context.Context, target inventory.Re
 	var lines []string
 	for _, reference := range slices.Sorted(maps.Keys(needed)) {
 		repository, digest, _ := strings.Cut(reference, "@")
-		missing, err := client.Lacks(ctx, repository, digest)
+		missing, err := client.MissingContent(ctx, repository, digest)
 		if err != nil {
 			return nil, fmt.Errorf("check content of %s: %w", target.Name(), err)
 		}

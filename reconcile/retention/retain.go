@@ -51,7 +51,7 @@ func startDeletion(ctx context.Context, c *extension.Context, tx pgx.Tx, id stri
 		return err
 	}
 	// A newer build may reuse content that the plan found unreferenced.
-	built, err := builds.Underway(ctx, tx, requested)
+	built, err := builds.ModulesBeingBuilt(ctx, tx, requested)
 	if err != nil {
 		return err
 	}

@@ -468,7 +468,7 @@ func (l *lab) rebuildVersion(module, version string) schema.Result {
 	l.t.Helper()
 	pending := reconciletest.Result(reconciletest.Manifest(module, version, nil))
 	l.transact(func(tx pgx.Tx) error {
-		if err := builds.AwaitHold(l.t.Context(), tx); err != nil {
+		if err := builds.LockRequestsShared(l.t.Context(), tx); err != nil {
 			return err
 		}
 		_, err := tx.Exec(l.t.Context(), `INSERT INTO mesh.builds (id, repository, path, module, job) VALUES ($1, $2, $3, $4, '{}')`,

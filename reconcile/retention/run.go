@@ -192,7 +192,7 @@ func (s *runStep) modulesBeingBuilt(ctx context.Context, since time.Time) (build
 		if deleted {
 			return errConcurrentDelete
 		}
-		building, err = builds.Underway(ctx, tx, time.Time{})
+		building, err = builds.ModulesBeingBuilt(ctx, tx, time.Time{})
 		return err
 	})
 	return building, err
@@ -250,7 +250,7 @@ func (s *runStep) deleteNextBatch(ctx context.Context) error {
 		if err := builds.HoldRequests(ctx, tx); err != nil {
 			return err
 		}
-		building, err := builds.Underway(ctx, tx, s.started)
+		building, err := builds.ModulesBeingBuilt(ctx, tx, s.started)
 		if err != nil {
 			return err
 		}

@@ -33,7 +33,7 @@ func (s *Secrets) rotateSecret(ctx context.Context, c *extension.Context, tx pgx
 	case own && declared.Given:
 		return out, &api.Error{
 			Code: api.CodeConflict, Message: fmt.Sprintf("secret %q of %s is set by an operator and cannot be regenerated", in.Name, in.Module),
-			Remedy: compose.GiveAgain(in.Module, in.Name, in.Node),
+			Remedy: compose.SetSecretCommand(in.Module, in.Name, in.Node),
 		}
 	case own:
 		// Clearing the recipient makes Ensure regenerate the secret, as after a key change.

@@ -98,7 +98,7 @@ func (q *Queue) enqueue(ctx context.Context, tx pgx.Tx, kind string, keys []stri
 		}
 		shards[i] = int16(ShardOf(key))
 	}
-	if err := Owe(ctx, tx, "enqueue "+kind, enqueueSQL, kind, keys, shards, after); err != nil {
+	if err := QueueExec(ctx, tx, "enqueue "+kind, enqueueSQL, kind, keys, shards, after); err != nil {
 		return err
 	}
 	if t, ok := tx.(*transaction); ok {
@@ -147,9 +147,9 @@ func trySignal(c chan struct{}) {
 	}
 }
 
-// SetBack makes all queued work due earlier by the given duration. Call it after the database's clock was set
+// RewindDueTimes makes all queued work due earlier by the given duration. Call it after the database's clock was set
 // back, which would otherwise delay the work by that much.
-func SetBack(ctx context.Context, pool *store.Pool, by time.Duration) error {
+func RewindDueTimes(ctx context.Context, pool *store.Pool, by time.Duration) error {
 	if _, err := pool.Exec(ctx, `UPDATE mesh.work SET due = due - $1::interval`, by); err != nil {
 		return fmt.Errorf("adjust due times of queued work: %w", err)
 	}

@@ -85,10 +85,10 @@ func AfterCommit(tx pgx.Tx, hook func()) {
 	t.hooks = append(t.hooks, hook)
 }
 
-// Owe queues a write to be sent with the next statement or the commit of tx, which saves a round trip. The
+// QueueExec queues a write to be sent with the next statement or the commit of tx, which saves a round trip. The
 // caller must not modify the values in args until then. If the write fails, that statement or commit returns
 // the error, prefixed with operation. If tx does not come from Transact, the write runs immediately.
-func Owe(ctx context.Context, tx pgx.Tx, operation, sql string, args ...any) error {
+func QueueExec(ctx context.Context, tx pgx.Tx, operation, sql string, args ...any) error {
 	if t, ok := tx.(*transaction); ok && t.Tx != closedTx {
 		t.queued = append(t.queued, queuedStatement{operation: operation, sql: sql, args: args})
 		return nil
@@ -99,9 +99,9 @@ func Owe(ctx context.Context, tx pgx.Tx, operation, sql string, args ...any) err
 	return nil
 }
 
-// Ahead is like [Owe] for a single-row query whose result is needed later. Call wait before reading into; it
+// QueueQueryRow is like [Owe] for a single-row query whose result is needed later. Call wait before reading into; it
 // sends the query if no other statement has done so.
-func Ahead(ctx context.Context, tx pgx.Tx, operation, sql string, into ...any) (wait func() error) {
+func QueueQueryRow(ctx context.Context, tx pgx.Tx, operation, sql string, into ...any) (wait func() error) {
 	t, ok := tx.(*transaction)
 	if !ok || t.Tx == closedTx {
 		return func() error {

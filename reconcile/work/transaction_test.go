@@ -62,7 +62,7 @@ func TestQueuedStatementsRunBeforeNextStatement(t *testing.T) {
 		errRollback := errors.New("roll back")
 		err := Transact(t.Context(), b.Pool, func(tx pgx.Tx) error {
 			for _, worker := range []string{"first", "second"} {
-				if err := Owe(t.Context(), tx, "insert effect", insertSQL, worker); err != nil {
+				if err := QueueExec(t.Context(), tx, "insert effect", insertSQL, worker); err != nil {
 					return err
 				}
 			}
@@ -87,7 +87,7 @@ func TestAheadDeliversQueryResult(t *testing.T) {
 	for name, between := range map[string]func(tx pgx.Tx) error{
 		"nothing":            func(pgx.Tx) error { return nil },
 		"a query":            func(tx pgx.Tx) error { return tx.QueryRow(t.Context(), `SELECT 1`).Scan(new(int)) },
-		"a queued statement": func(tx pgx.Tx) error { return Owe(t.Context(), tx, "insert effect", insertSQL, "a") },
+		"a queued statement": func(tx pgx.Tx) error { return QueueExec(t.Context(), tx, "insert effect", insertSQL, "a") },
 		"a savepoint": func(tx pgx.Tx) error {
 			savepoint, err := tx.Begin(t.Context())
 			return errors.Join(err, savepoint.Rollback(t.Context()))
@@ -96,7 +96,7 @@ func TestAheadDeliversQueryResult(t *testing.T) {
 		var seven int
 		var at time.Time
 		err := Transact(t.Context(), b.Pool, func(tx pgx.Tx) error {
-			wait := Ahead(t.Context(), tx, "prefetch", now, &seven, &at)
+			wait := QueueQueryRow(t.Context(), tx, "prefetch", now, &seven, &at)
 			return errors.Join(between(tx), wait())
 		})
 		if err != nil || seven != 7 || at.IsZero() {
@@ -104,7 +104,7 @@ func TestAheadDeliversQueryResult(t *testing.T) {
 		}
 	}
 	err := Transact(t.Context(), b.Pool, func(tx pgx.Tx) error {
-		wait := Ahead(t.Context(), tx, "prefetch", `SELECT 1 / 0`, new(int))
+		wait := QueueQueryRow(t.Context(), tx, "prefetch", `SELECT 1 / 0`, new(int))
 		return errors.Join(wait(), wait())
 	})
 	if err == nil || !strings.Contains(err.Error(), "prefetch: ") || strings.Contains(err.Error(), "aborted") {
@@ -113,7 +113,7 @@ func TestAheadDeliversQueryResult(t *testing.T) {
 	var wait func() error
 	err = Transact(t.Context(), b.Pool, func(tx pgx.Tx) error {
 		savepoint, err := tx.Begin(t.Context())
-		wait = Ahead(t.Context(), savepoint, "prefetch", now, new(int), new(time.Time))
+		wait = QueueQueryRow(t.Context(), savepoint, "prefetch", now, new(int), new(time.Time))
 		return errors.Join(err, savepoint.Rollback(t.Context()))
 	})
 	if err != nil || wait() == nil {
@@ -127,15 +127,15 @@ func TestQueuedStatementsFollowSavepointOutcome(t *testing.T) {
 	failure := errors.New("no")
 	err := Transact(t.Context(), b.Pool, func(tx pgx.Tx) error {
 		err := pgx.BeginFunc(t.Context(), tx, func(savepoint pgx.Tx) error {
-			return errors.Join(Owe(t.Context(), savepoint, "insert effect", insertSQL, "dropped"), failure)
+			return errors.Join(QueueExec(t.Context(), savepoint, "insert effect", insertSQL, "dropped"), failure)
 		})
 		if !errors.Is(err, failure) {
 			t.Error(err)
 		}
 		err = pgx.BeginFunc(t.Context(), tx, func(savepoint pgx.Tx) error {
-			return Owe(t.Context(), savepoint, "insert effect", insertSQL, "inner")
+			return QueueExec(t.Context(), savepoint, "insert effect", insertSQL, "inner")
 		})
-		return errors.Join(err, Owe(t.Context(), tx, "insert effect", insertSQL, "outer"))
+		return errors.Join(err, QueueExec(t.Context(), tx, "insert effect", insertSQL, "outer"))
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -168,7 +168,7 @@ func TestQueuedStatementErrorNamesOperation(t *testing.T) {
 		ran := false
 		err := Transact(t.Context(), b.Pool, func(tx pgx.Tx) error {
 			AfterCommit(tx, func() { ran = true })
-			if err := Owe(t.Context(), tx, "insert effect", `INSERT INTO mesh.effects (id) VALUES (NULL)`); err != nil {
+			if err := QueueExec(t.Context(), tx, "insert effect", `INSERT INTO mesh.effects (id) VALUES (NULL)`); err != nil {
 				return err
 			}
 			return next(tx)
@@ -185,12 +185,12 @@ func TestFailedQueuedStatementRollsBackOnlyItsSavepoint(t *testing.T) {
 	b := newFixture(t)
 	err := Transact(t.Context(), b.Pool, func(tx pgx.Tx) error {
 		err := pgx.BeginFunc(t.Context(), tx, func(savepoint pgx.Tx) error {
-			return Owe(t.Context(), savepoint, "insert effect", `INSERT INTO mesh.effects (id) VALUES (NULL)`)
+			return QueueExec(t.Context(), savepoint, "insert effect", `INSERT INTO mesh.effects (id) VALUES (NULL)`)
 		})
 		if err == nil {
 			t.Error("savepoint was released, want an error")
 		}
-		return Owe(t.Context(), tx, "insert effect", insertSQL, "outer")
+		return QueueExec(t.Context(), tx, "insert effect", insertSQL, "outer")
 	})
 	if got := queryValue[string](b, `SELECT string_agg(worker, ' ') FROM mesh.effects`); err != nil || got != "outer" {
 		t.Errorf("rows = %q, error = %v; want outer", got, err)
@@ -252,7 +252,7 @@ func TestBatchedCommitReturnsConnectionToPool(t *testing.T) {
 	t.Parallel()
 	b := newFixture(t)
 	for range 3 * b.Config().MaxConns {
-		if err := Transact(t.Context(), b.Pool, func(tx pgx.Tx) error { return Owe(t.Context(), tx, "insert effect", insertSQL, "w") }); err != nil {
+		if err := Transact(t.Context(), b.Pool, func(tx pgx.Tx) error { return QueueExec(t.Context(), tx, "insert effect", insertSQL, "w") }); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -280,7 +280,7 @@ func TestUnsendableStatementPreventsCommit(t *testing.T) {
 		"invalid next statement":  {insertSQL, "w", "nobody", "ERROR: column "},
 	} {
 		err := Transact(t.Context(), b.Pool, func(tx pgx.Tx) error {
-			err := Owe(t.Context(), tx, "insert effect", c.sql, c.arg)
+			err := QueueExec(t.Context(), tx, "insert effect", c.sql, c.arg)
 			if err != nil {
 				return err
 			}
@@ -304,7 +304,7 @@ func TestFinishedTransactionRejectsStatements(t *testing.T) {
 	var finished pgx.Tx
 	for name, fn := range map[string]func(tx pgx.Tx) error{
 		"empty commit":                 func(pgx.Tx) error { return nil },
-		"commit with queued statement": func(tx pgx.Tx) error { return Owe(t.Context(), tx, "insert effect", insertSQL, "w") },
+		"commit with queued statement": func(tx pgx.Tx) error { return QueueExec(t.Context(), tx, "insert effect", insertSQL, "w") },
 		"commit after Exec": func(tx pgx.Tx) error {
 			_, err := tx.Exec(t.Context(), insertSQL, "w")
 			return err
@@ -319,7 +319,7 @@ func TestFinishedTransactionRejectsStatements(t *testing.T) {
 		if _, err := finished.Exec(t.Context(), insertSQL, "late"); !errors.Is(err, pgx.ErrTxClosed) {
 			t.Errorf("%s: Exec() = %v, want ErrTxClosed", name, err)
 		}
-		if err := Owe(t.Context(), finished, "insert effect", insertSQL, "late"); !errors.Is(err, pgx.ErrTxClosed) {
+		if err := QueueExec(t.Context(), finished, "insert effect", insertSQL, "late"); !errors.Is(err, pgx.ErrTxClosed) {
 			t.Errorf("%s: Owe() = %v, want ErrTxClosed", name, err)
 		}
 		if finished.Conn() != nil {
@@ -338,7 +338,7 @@ func TestHooksRunAfterConnectionIsReleased(t *testing.T) {
 				t.Errorf("%d connections in use during the hook, want 0", n)
 			}
 		})
-		return Owe(t.Context(), tx, "insert effect", insertSQL, "w")
+		return QueueExec(t.Context(), tx, "insert effect", insertSQL, "w")
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -352,7 +352,7 @@ func TestCancelledContextKeepsQueuedStatements(t *testing.T) {
 	cancel()
 	err := Transact(t.Context(), b.Pool, func(tx pgx.Tx) error {
 		for range 2 { // before and after BEGIN is sent
-			if err := Owe(t.Context(), tx, "insert effect", insertSQL, "queued"); err != nil {
+			if err := QueueExec(t.Context(), tx, "insert effect", insertSQL, "queued"); err != nil {
 				return err
 			}
 			if _, err := tx.Exec(cancelled, insertSQL, "late"); !errors.Is(err, context.Canceled) {

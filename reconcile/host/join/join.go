@@ -253,8 +253,8 @@ func applyJoinResponse(config host.Config, response api.NodeJoinOut, in api.Node
 	return config, nil
 }
 
-// AwaitHeard waits until the controller has received a report from the host since the join.
-func (j *Joined) AwaitHeard(ctx context.Context) error {
+// WaitForFirstReport waits until the controller has received a report from the host since the join.
+func (j *Joined) WaitForFirstReport(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, firstReportTimeout)
 	defer cancel()
 	for {

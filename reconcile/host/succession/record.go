@@ -105,9 +105,9 @@ func Version(ctx context.Context, path string) (string, error) {
 	return output[strings.LastIndexByte(output, ' ')+1:], nil // "mesh-host version 1"
 }
 
-// Again puts the current binary on trial again, so that a guard supervises its restart. installed is the path
+// PrepareRestart puts the current binary on trial again, so that a guard supervises its restart. installed is the path
 // of the binary to start.
-func (r *Record) Again(installed string) error {
+func (r *Record) PrepareRestart(installed string) error {
 	r.Installed, r.Trial, r.Failed = installed, &Trial{Program: r.Current}, nil
 	return r.save()
 }

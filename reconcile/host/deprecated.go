@@ -1,0 +1,22 @@
+package host
+
+import (
+	"context"
+	"io"
+
+	"github.com/mesh-control/mesh/schema"
+)
+
+// Ask calls [CallControlSocket].
+//
+// Deprecated: use CallControlSocket.
+func Ask(ctx context.Context, layout Layout, method, path string, body io.Reader, into any) error {
+	return CallControlSocket(ctx, layout, method, path, body, into)
+}
+
+// Look calls [Host.Observe].
+//
+// Deprecated: use Observe.
+func (h *Host) Look(ctx context.Context) schema.Report {
+	return h.Observe(ctx)
+}
