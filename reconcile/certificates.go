@@ -58,7 +58,7 @@ func checkCertificates(ctx context.Context, config Config, pool *store.Pool, now
 	}
 	if len(config.Certificate) > 0 {
 		servers = append(servers, tlsServer{
-			"the controller", "give the controller the CA key so that it can renew its own certificate; see docs/certificates.md",
+			"the controller", "give the controller the CA key so that it can renew its own certificate; see docs/operations/certificates.md",
 			func(context.Context) ([]*x509.Certificate, error) { return controllerCertificates(config, now) },
 		})
 	}

@@ -83,7 +83,7 @@ func TestSelfCheckReportsExpiringCertificates(t *testing.T) {
 	m.Stop()
 	m.Config.Key = key
 	m.Start()
-	if found, ok := expiryFinding("the controller"); !ok || found.Severity != "warning" || !strings.Contains(found.Fix, "docs/certificates.md") {
+	if found, ok := expiryFinding("the controller"); !ok || found.Severity != "warning" || !strings.Contains(found.Fix, "docs/operations/certificates.md") {
 		t.Errorf("finding for a controller without the CA key = %+v, want a warning", found)
 	}
 }

@@ -58,7 +58,7 @@ type File struct {
 	// Approvals is how many operators besides the requester must approve a batch of commands. The default is
 	// 1.
 	Approvals *int `json:"approvals,omitempty"`
-	// Placer is "inline" (the default) or "pool-lease"; see docs/scheduling.md.
+	// Placer is "inline" (the default) or "pool-lease"; see docs/guides/scheduling.md.
 	Placer string `json:"placer,omitempty"`
 	// Placing is "pack" (the default) or "spread". The scheduler picks at random among the PlacingAmong best
 	// nodes.

@@ -99,7 +99,7 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 		Bus: c.bus, Admin: config.Admin, Secrets: secretStore, Key: config.DeclarationKey, Epoch: config.Epoch, Log: c.log,
 	})
 	status := &statusAPI{mesh: config.Mesh, version: config.Version, builds: buildsExt, delivery: deliveryExt, registry: registriesExt.Client}
-	// Order matters: later extensions read data that earlier ones record. docs/extending.md lists the same
+	// Order matters: later extensions read data that earlier ones record. docs/development/plugins.md lists the same
 	// order.
 	builtIn := []extension.Extension{
 		nodes.Extension(), inventoryExt.Extension(), capacityExt.Extension(), tenancy.Extension(), quorum.Extension(config.Approvals),

@@ -205,15 +205,15 @@ func testJoinTokenIsSingleUse(t *testing.T, m *mesh, c *extension.Context) {
 	expectAPIError(m, api.NodeJoin, m.newJoinRequest(issue("n9", nil)).NodeJoinIn, api.CodeForbidden, "n9 is not an approved machine")
 }
 
-// Plugin authors rely on the order listed in docs/extending.md.
+// Plugin authors rely on the order listed in docs/development/plugins.md.
 func TestBuiltInExtensionOrderMatchesDocs(t *testing.T) {
-	text, err := os.ReadFile("../docs/extending.md")
+	text, err := os.ReadFile("../docs/development/plugins.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	documented := regexp.MustCompile(`(?s)<!-- order -->\s*(.*?)<!-- -->`).FindStringSubmatch(string(text))
 	if documented == nil {
-		t.Fatal("docs/extending.md has no <!-- order --> block")
+		t.Fatal("docs/development/plugins.md has no <!-- order --> block")
 	}
 	want := strings.Fields(strings.NewReplacer("`", " ", ",", " ", "\n", " ").Replace(documented[1]))
 	without := slices.DeleteFunc(slices.Clone(want), func(name string) bool { return name == "audit-sinks" })

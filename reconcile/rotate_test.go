@@ -98,5 +98,5 @@ func TestRotateRejectsRegistryToken(t *testing.T) {
 	}))
 	m.assign("builder", "n1")
 	expectAPIError(m, api.SecretRotate, api.SecretRotateIn{Module: "builder", Name: "artifact-store", Node: "n1"},
-		api.CodeConflict, "is a signed token", "docs/secrets.md")
+		api.CodeConflict, "is a signed token", "docs/guides/secrets.md")
 }

@@ -102,7 +102,7 @@ func (a *app) webhookCommand() *cobra.Command {
 		Use:   "add URL [--type node.*]",
 		Short: "Add a webhook that posts signed events to a URL",
 		Long: "Add a webhook that posts events to a URL. The signing secret is shown only once. Signatures\n" +
-			"follow Standard Webhooks; see standardwebhooks.com for verification libraries and docs/events.md\n" +
+			"follow Standard Webhooks; see standardwebhooks.com for verification libraries and docs/operations/events.md\n" +
 			"for details.",
 		Example: "  mesh webhook add https://chat.example.org/hooks/mesh --type 'node.*'",
 		Args:    cobra.ExactArgs(1),

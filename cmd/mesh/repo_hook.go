@@ -25,7 +25,7 @@ func (a *app) repoHookCommand() *cobra.Command {
 		Use:   "hook URL [--rotate] [--secret-file FILE] [--remove]",
 		Short: "Create an incoming webhook for a repository and print its URL and secret",
 		Long: "Create an incoming webhook, so that the catalogue detects a git push immediately instead of at\n" +
-			"the next poll. The secret is sealed to the catalogue and shown only once. See docs/webhooks.md\n" +
+			"the next poll. The secret is sealed to the catalogue and shown only once. See docs/guides/incoming-webhooks.md\n" +
 			"to configure your git server.",
 		Example: "  mesh repo hook https://git.example.org/shop.git",
 		Args:    cobra.ExactArgs(1),
@@ -74,7 +74,7 @@ func (a *app) createHook(cmd *cobra.Command, url, file string, rotate bool) erro
 			}
 			if output.Secret != "" {
 				fmt.Fprintf(a.stdout, "secret   %s\n", output.Secret)
-				fmt.Fprintln(a.stderr, "the secret is shown only once; see docs/webhooks.md to configure your git server")
+				fmt.Fprintln(a.stderr, "the secret is shown only once; see docs/guides/incoming-webhooks.md to configure your git server")
 			}
 		})
 	})

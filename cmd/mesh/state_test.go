@@ -40,9 +40,9 @@ func stateMesh(t *testing.T) *mesh {
 // documentedExport returns the export shown in the docs, so these tests also verify the docs.
 func documentedExport() string { return docBlock("```json\n") }
 
-// docBlock returns the text of docs/state-in-git.md from after start to the end of that code block.
+// docBlock returns the text of docs/guides/mesh-json.md from after start to the end of that code block.
 func docBlock(start string) string {
-	text, err := os.ReadFile("../../docs/state-in-git.md")
+	text, err := os.ReadFile("../../docs/guides/mesh-json.md")
 	if err != nil {
 		panic(err)
 	}
@@ -57,7 +57,7 @@ func TestExportApplyRoundTrip(t *testing.T) {
 	m.run("export", "-o", file).wantExit(exitDone)
 	text, err := os.ReadFile(file)
 	if err != nil || string(text) != documentedExport() {
-		t.Fatalf("export differs from docs/state-in-git.md (error: %v):\n%s", err, text)
+		t.Fatalf("export differs from docs/guides/mesh-json.md (error: %v):\n%s", err, text)
 	}
 	m.run("apply", "-f", file, "--prune", "--dry-run", "--exit-code").wantExit(exitDone).wantStdout("the mesh matches the document")
 	m.run("apply", "-f", file, "--prune").wantExit(exitDone).wantStdout("the mesh matches the document")
@@ -74,7 +74,7 @@ func TestStateInGitDocExample(t *testing.T) {
 		t.Fatal(err)
 	}
 	if shown := m.run("apply", "-f", file, "--dry-run").wantExit(exitDone).stdout; shown != "  + "+docBlock("```\n  + ") {
-		t.Errorf("docs/state-in-git.md does not show this output:\n%s", shown)
+		t.Errorf("docs/guides/mesh-json.md does not show this output:\n%s", shown)
 	}
 	m.run("apply", "-f", file, "-y", "--prune").wantExit(exitDone)
 	if now := m.run("export").stdout; now != edited {

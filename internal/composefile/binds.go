@@ -17,7 +17,7 @@ import (
 )
 
 // importBind converts a bind mount. file has the target and permissions to use if it becomes
-// one of the container's files. docs/compose.md has the rules as a table.
+// one of the container's files. docs/guides/compose.md has the rules as a table.
 func (c *container) importBind(ctx context.Context, v types.ServiceVolumeConfig, file schema.ContainerFile) {
 	m := schema.Mount{Target: v.Target, ReadOnly: v.ReadOnly}
 	source := realPath(v.Source)

@@ -19,5 +19,5 @@
 //
 // An extension uses the rest of the system through its [Context], which holds the host's services and those
 // provided by other extensions ([Ports]). It can also register a [Part], such as a driver or a sink, for
-// others to use. See docs/extending.md for a plugin tutorial.
+// others to use. See docs/development/plugins.md for a plugin tutorial.
 package extension

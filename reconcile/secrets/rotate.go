@@ -44,7 +44,7 @@ func (s *Secrets) rotateSecret(ctx context.Context, c *extension.Context, tx pgx
 		return out, &api.Error{
 			Code:    api.CodeConflict,
 			Message: fmt.Sprintf("the credential of %s for %s is a signed token: rotating it would not revoke the old one", in.Module, in.Name),
-			Remedy:  "see docs/secrets.md for the token's permissions",
+			Remedy:  "see docs/guides/secrets.md for the token's permissions",
 		}
 	case !bound || binding.Grants == "":
 		return out, &api.Error{Code: api.CodeConflict, Message: fmt.Sprintf("%s has no password for %s on %s", in.Module, in.Name, in.Node), Remedy: "mesh secret ls"}
