@@ -29,6 +29,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/fleet"
 	"github.com/mesh-control/mesh/reconcile/history"
 	"github.com/mesh-control/mesh/reconcile/iam"
+	"github.com/mesh-control/mesh/reconcile/internal/status"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/nodes"
 	"github.com/mesh-control/mesh/reconcile/quorum"
@@ -98,12 +99,14 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 	deliveryExt := delivery.New(delivery.Config{
 		Bus: c.bus, Admin: config.Admin, Secrets: secretStore, Key: config.DeclarationKey, Epoch: config.Epoch, Log: c.log,
 	})
-	status := &statusAPI{mesh: config.Mesh, version: config.Version, builds: buildsExt, delivery: deliveryExt, registry: registriesExt.Client}
+	statusExt := status.Extension(status.Config{
+		Mesh: config.Mesh, Version: config.Version, Builds: buildsExt, Delivery: deliveryExt, Registry: registriesExt.Client,
+	})
 	// Order matters: later extensions read data that earlier ones record. docs/development/plugins.md lists the same
 	// order.
 	builtIn := []extension.Extension{
 		nodes.Extension(), inventoryExt.Extension(), capacityExt.Extension(), tenancy.Extension(), quorum.Extension(config.Approvals),
-		secretStore.Extension(), buildsExt.Extension(), deliveryExt.Extension(), iam.Extension(), registriesExt.Extension(), status.Extension(),
+		secretStore.Extension(), buildsExt.Extension(), deliveryExt.Extension(), iam.Extension(), registriesExt.Extension(), statusExt,
 		certificatesExtension(config),
 		retention.New(retention.Config{Registry: registriesExt.RetentionClient, Interval: config.RetentionInterval}).Extension(),
 		dispatch.New(dispatch.Config{Bus: c.bus, Key: config.DeclarationKey, Epoch: config.Epoch}).Extension(),

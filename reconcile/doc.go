@@ -13,10 +13,9 @@
 //   - iam, quorum, tenancy, audit: permissions, approvals, tenants and the audit log
 //   - nodes, fleet: node health
 //   - events: events and outgoing webhooks
+//   - internal/status: status, why, trace and graph, which span the other extensions
 //
-// This package adds the methods that span extensions, such as [api.SystemStatus],
-// [api.ModuleBehind] and [api.ModuleWhy]. [Controller.Serve] migrates the database, starts
-// the extensions and serves HTTPS.
+// [Controller.Serve] migrates the database, starts the extensions and serves HTTPS.
 //
 // The installer calls [Adopt] to record a new mesh and get its first declaration, or
 // [LoadBackup] and [Resume] to restore one.

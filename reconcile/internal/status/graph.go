@@ -1,4 +1,4 @@
-package reconcile
+package status
 
 import (
 	"context"
@@ -12,9 +12,9 @@ import (
 )
 
 // dependencyGraph returns the dependency graph of all modules, or the subgraph around in.Module.
-func (s *statusAPI) dependencyGraph(ctx context.Context, q inventory.Queryer, in api.GraphIn) (api.GraphOut, error) {
+func (s *service) dependencyGraph(ctx context.Context, q inventory.Queryer, in api.GraphIn) (api.GraphOut, error) {
 	out := api.GraphOut{Modules: []api.GraphModule{}, Edges: []api.GraphEdge{}}
-	parts, err := s.builds.Parts(ctx, q)
+	parts, err := s.Builds.Parts(ctx, q)
 	if err != nil {
 		return out, err
 	}
@@ -26,7 +26,7 @@ func (s *statusAPI) dependencyGraph(ctx context.Context, q inventory.Queryer, in
 		}
 		shown = relatedModules(deps, in)
 	}
-	statuses, err := s.builds.Statuses(ctx, q)
+	statuses, err := s.Builds.Statuses(ctx, q)
 	if err != nil {
 		return out, err
 	}

@@ -1,4 +1,4 @@
-package reconcile
+package status
 
 import (
 	"cmp"
@@ -17,8 +17,8 @@ import (
 )
 
 // explainModule returns a module's status at each stage from commit to node, and the suggested next command.
-func (s *statusAPI) explainModule(ctx context.Context, c *extension.Context, in api.WhyIn) (api.WhyOut, error) {
-	if err := s.delivery.Await(ctx, c, nil); err != nil {
+func (s *service) explainModule(ctx context.Context, c *extension.Context, in api.WhyIn) (api.WhyOut, error) {
+	if err := s.Delivery.Await(ctx, c, nil); err != nil {
 		return api.WhyOut{}, err
 	}
 	details, err := s.loadModuleDetails(ctx, c, in)
@@ -39,9 +39,9 @@ type moduleDetails struct {
 	unplacedReason   string          // why the scheduler has not placed the module, if it is waiting
 }
 
-func (s *statusAPI) loadModuleDetails(ctx context.Context, c *extension.Context, in api.WhyIn) (moduleDetails, error) {
+func (s *service) loadModuleDetails(ctx context.Context, c *extension.Context, in api.WhyIn) (moduleDetails, error) {
 	var d moduleDetails
-	modules, err := s.builds.Statuses(ctx, c.Store)
+	modules, err := s.Builds.Statuses(ctx, c.Store)
 	if err != nil {
 		return d, err
 	}
@@ -60,13 +60,13 @@ func (s *statusAPI) loadModuleDetails(ctx context.Context, c *extension.Context,
 	if at := slices.IndexFunc(repositories, func(r api.Repository) bool { return r.URL == d.module.Repository }); at >= 0 {
 		d.repository = &repositories[at]
 	}
-	if d.last, err = s.builds.Last(ctx, c.Store, in.Module); err != nil {
+	if d.last, err = s.Builds.Last(ctx, c.Store, in.Module); err != nil {
 		return d, err
 	}
 	if d.last != nil && d.last.Ended.IsZero() {
-		d.builderConnected = s.builds.Consumers(ctx) > 0
+		d.builderConnected = s.Builds.Consumers(ctx) > 0
 	}
-	nodes, err := s.delivery.Nodes(ctx, c.Store, nil, c.Clock.Now())
+	nodes, err := s.Delivery.Nodes(ctx, c.Store, nil, c.Clock.Now())
 	if err != nil {
 		return d, err
 	}

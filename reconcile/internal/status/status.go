@@ -1,4 +1,6 @@
-package reconcile
+// Package status serves the read-only methods that combine data from several extensions: status, behind, why,
+// trace and graph. It owns no tables.
+package status
 
 import (
 	"context"
@@ -13,17 +15,20 @@ import (
 	"github.com/mesh-control/mesh/registry"
 )
 
-// statusAPI serves the read-only methods that combine data from several extensions: status, behind, why,
-// trace and graph.
-type statusAPI struct {
-	mesh, version string
-	builds        *builds.Builds
-	delivery      *delivery.Delivery
-	registry      func(context.Context, inventory.Queryer) (*registry.Client, error) // returns a read-only client for the active registry
+// Config holds the sources of the data.
+type Config struct {
+	Mesh, Version string
+	Builds        *builds.Builds
+	Delivery      *delivery.Delivery
+	Registry      func(context.Context, inventory.Queryer) (*registry.Client, error) // returns a read-only client for the active registry
 }
 
-// Extension returns the extension for the controller to register.
-func (s *statusAPI) Extension() extension.Extension {
+// service implements the methods.
+type service struct{ Config }
+
+// Extension returns the extension for the controller to register. Plugins refer to it by its name, "glance".
+func Extension(config Config) extension.Extension {
+	s := &service{config}
 	type mc = extension.MethodContext
 	return extension.Extension{
 		Name:     "glance",
@@ -53,8 +58,8 @@ func (s *statusAPI) Extension() extension.Extension {
 	}
 }
 
-func (s *statusAPI) meshStatus(ctx context.Context, c *extension.Context) (api.Status, error) {
-	status := api.Status{Mesh: s.mesh, Version: s.version}
+func (s *service) meshStatus(ctx context.Context, c *extension.Context) (api.Status, error) {
+	status := api.Status{Mesh: s.Mesh, Version: s.Version}
 	var err error
 	if status.Catalogue, err = builds.Catalogue(ctx, c.Store); err != nil {
 		return status, err
@@ -65,25 +70,25 @@ func (s *statusAPI) meshStatus(ctx context.Context, c *extension.Context) (api.S
 	if status.Notices, err = builds.UnmatchedWebhooks(ctx, c.Store); err != nil {
 		return status, err
 	}
-	if status.Modules, err = s.builds.Statuses(ctx, c.Store); err != nil {
+	if status.Modules, err = s.Builds.Statuses(ctx, c.Store); err != nil {
 		return status, err
 	}
-	if status.Nodes, err = s.delivery.Nodes(ctx, c.Store, nil, c.Clock.Now()); err != nil {
+	if status.Nodes, err = s.Delivery.Nodes(ctx, c.Store, nil, c.Clock.Now()); err != nil {
 		return status, err
 	}
-	if status.Builders, err = s.builds.Builders(ctx, c.Store); err != nil {
+	if status.Builders, err = s.Builds.Builders(ctx, c.Store); err != nil {
 		return status, err
 	}
 	if status.State, err = state.Watched(ctx, c); err != nil {
 		return status, err
 	}
-	status.Queue, err = s.builds.Queue(ctx, c.Store)
+	status.Queue, err = s.Builds.Queue(ctx, c.Store)
 	return status, err
 }
 
-func (s *statusAPI) listOutOfDate(ctx context.Context, c *extension.Context) (api.BehindOut, error) {
+func (s *service) listOutOfDate(ctx context.Context, c *extension.Context) (api.BehindOut, error) {
 	out := api.BehindOut{Modules: []api.ModuleStatus{}}
-	if err := s.delivery.Await(ctx, c, nil); err != nil {
+	if err := s.Delivery.Await(ctx, c, nil); err != nil {
 		return out, err
 	}
 	var err error
@@ -99,7 +104,7 @@ func (s *statusAPI) listOutOfDate(ctx context.Context, c *extension.Context) (ap
 			out.Unread = append(out.Unread, repository)
 		}
 	}
-	modules, err := s.builds.Statuses(ctx, c.Store)
+	modules, err := s.Builds.Statuses(ctx, c.Store)
 	if err != nil {
 		return out, err
 	}
@@ -114,6 +119,6 @@ func (s *statusAPI) listOutOfDate(ctx context.Context, c *extension.Context) (ap
 	if out.State, err = state.Watched(ctx, c); err != nil {
 		return out, err
 	}
-	out.Nodes, err = s.delivery.Behind(ctx, c.Store)
+	out.Nodes, err = s.Delivery.Behind(ctx, c.Store)
 	return out, err
 }

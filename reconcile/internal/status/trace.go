@@ -1,4 +1,4 @@
-package reconcile
+package status
 
 import (
 	"context"
@@ -22,9 +22,9 @@ var hexPrefixPattern = regexp.MustCompile(`^(sha256:)?[0-9a-f]{4,64}$`)
 
 // traceDeployment follows a node, module, commit, digest or build from source to the nodes that run it. Node
 // and module names take precedence over hex prefixes.
-func (s *statusAPI) traceDeployment(ctx context.Context, c *extension.Context, in api.TraceIn) (api.TraceOut, error) {
+func (s *service) traceDeployment(ctx context.Context, c *extension.Context, in api.TraceIn) (api.TraceOut, error) {
 	out := api.TraceOut{Subject: in.Subject, Chains: []api.TraceChain{}}
-	if err := s.delivery.Await(ctx, c, nil); err != nil {
+	if err := s.Delivery.Await(ctx, c, nil); err != nil {
 		return out, err
 	}
 	t := &tracer{api: s, c: c}
@@ -59,17 +59,17 @@ func (s *statusAPI) traceDeployment(ctx context.Context, c *extension.Context, i
 
 // tracer holds the module and node statuses for one trace.
 type tracer struct {
-	api     *statusAPI
+	api     *service
 	c       *extension.Context
 	modules []api.ModuleStatus
 	nodes   []api.Node
 }
 
 func (t *tracer) loadStatuses(ctx context.Context) (err error) {
-	if t.modules, err = t.api.builds.Statuses(ctx, t.c.Store); err != nil {
+	if t.modules, err = t.api.Builds.Statuses(ctx, t.c.Store); err != nil {
 		return err
 	}
-	t.nodes, err = t.api.delivery.Nodes(ctx, t.c.Store, nil, t.c.Clock.Now())
+	t.nodes, err = t.api.Delivery.Nodes(ctx, t.c.Store, nil, t.c.Clock.Now())
 	return err
 }
 
@@ -97,7 +97,7 @@ func (t *tracer) traceNode(ctx context.Context, out *api.TraceOut) error {
 		if digest == "" {
 			digest = on.Declared
 		}
-		matches, err := t.api.builds.FindByPrefix(ctx, t.c.Store, digestHex(digest))
+		matches, err := t.api.Builds.FindByPrefix(ctx, t.c.Store, digestHex(digest))
 		if err != nil {
 			return err
 		}
@@ -120,7 +120,7 @@ func digestHex(digest string) string { return strings.TrimPrefix(digest, "sha256
 // out.Subject.
 func (t *tracer) traceHexPrefix(ctx context.Context, out *api.TraceOut) error {
 	prefix := digestHex(out.Subject)
-	matches, err := t.api.builds.FindByPrefix(ctx, t.c.Store, prefix)
+	matches, err := t.api.Builds.FindByPrefix(ctx, t.c.Store, prefix)
 	if err != nil {
 		return err
 	}
@@ -211,14 +211,14 @@ func (t *tracer) appendChain(ctx context.Context, out *api.TraceOut, module api.
 		chain.Seen = module.Seen
 	}
 	if matches == nil && digest != "" {
-		found, err := t.api.builds.FindByPrefix(ctx, t.c.Store, digestHex(digest))
+		found, err := t.api.Builds.FindByPrefix(ctx, t.c.Store, digestHex(digest))
 		if err != nil {
 			return err
 		}
 		chain.Builds = found
 	}
 	if matches == nil && digest == "" { // no manifest yet; the last build shows why
-		last, err := t.api.builds.Last(ctx, t.c.Store, module.Module)
+		last, err := t.api.Builds.Last(ctx, t.c.Store, module.Module)
 		if err != nil {
 			return err
 		}

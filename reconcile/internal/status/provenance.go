@@ -1,4 +1,4 @@
-package reconcile
+package status
 
 import (
 	"context"
@@ -25,7 +25,7 @@ const (
 )
 
 // verifyProvenance verifies the signed provenance of each chain's manifest and sets the chain's Check field.
-func (s *statusAPI) verifyProvenance(ctx context.Context, q inventory.Queryer, chains []api.TraceChain) error {
+func (s *service) verifyProvenance(ctx context.Context, q inventory.Queryer, chains []api.TraceChain) error {
 	keys, err := builds.SigningKeys(ctx, q)
 	if err != nil {
 		return err
@@ -33,7 +33,7 @@ func (s *statusAPI) verifyProvenance(ctx context.Context, q inventory.Queryer, c
 	registryCtx, cancel := context.WithTimeout(ctx, provenanceTimeout)
 	defer cancel()
 	c := &provenanceVerifier{ctx: registryCtx, keys: keys}
-	if c.registry, c.registryErr = s.registry(ctx, q); c.registryErr == nil {
+	if c.registry, c.registryErr = s.Registry(ctx, q); c.registryErr == nil {
 		defer c.registry.Close()
 	}
 	var group errgroup.Group
@@ -57,7 +57,7 @@ func (s *statusAPI) verifyProvenance(ctx context.Context, q inventory.Queryer, c
 }
 
 // loadBuildRecord returns the stored record of the build that produced a chain's provenance.
-func (s *statusAPI) loadBuildRecord(ctx context.Context, q inventory.Queryer, chain *api.TraceChain) (provenance.Build, time.Time, error) {
+func (s *service) loadBuildRecord(ctx context.Context, q inventory.Queryer, chain *api.TraceChain) (provenance.Build, time.Time, error) {
 	for _, build := range chain.Builds {
 		if build.Provenance != "" && build.Provenance == chain.Provenance {
 			return builds.Recorded(ctx, q, build.ID)
@@ -146,7 +146,7 @@ func publicPEM(key provenance.Key) string {
 }
 
 // fetchSBOMs downloads the SBOMs listed in the provenance of each chain.
-func (s *statusAPI) fetchSBOMs(ctx context.Context, q inventory.Queryer, chains []api.TraceChain) ([]api.SBOM, error) {
+func (s *service) fetchSBOMs(ctx context.Context, q inventory.Queryer, chains []api.TraceChain) ([]api.SBOM, error) {
 	found := []api.SBOM{}
 	for _, chain := range chains {
 		if chain.Check == nil || len(chain.Check.SBOMs) == 0 {
@@ -161,8 +161,8 @@ func (s *statusAPI) fetchSBOMs(ctx context.Context, q inventory.Queryer, chains 
 	return found, nil
 }
 
-func (s *statusAPI) fetchChainSBOMs(ctx context.Context, q inventory.Queryer, chain api.TraceChain) ([]api.SBOM, error) {
-	client, err := s.registry(ctx, q)
+func (s *service) fetchChainSBOMs(ctx context.Context, q inventory.Queryer, chain api.TraceChain) ([]api.SBOM, error) {
+	client, err := s.Registry(ctx, q)
 	if err != nil {
 		return nil, err
 	}
