@@ -40,6 +40,8 @@ func (h *Host) newContext(extension string, ports Ports) *Context {
 		HandleReport:  h.HandleReport,
 		Project:       h.refreshProjection,
 		TenantDeleted: h.tenantDeleted,
+		References:    h.collectReferences,
+		Prune:         h.pruneExtension,
 		Linger:        h.longPollContext,
 	}
 	if c.Clock == nil {

@@ -36,6 +36,17 @@ type Extension struct {
 	// TenantDeleted removes a bounded batch of a deleted tenant's data. It returns SyncAgain if more may
 	// remain, and Done otherwise. It is called repeatedly until all extensions return Done in the same pass.
 	TenantDeleted func(ctx context.Context, c *Context, tenant string) (string, error)
+	// References lists the registry content that the extension's records depend on. Retention does not delete
+	// it, and a registry move checks that it was copied. An error stops both. The hook must read through q.
+	References func(ctx context.Context, c *Context, q Queryer) ([]Reference, error)
+	// AfterRestore resets state that a restore from backup has made stale. Its changes to tx commit exactly
+	// once per restore. A plugin's hook runs when a controller with the plugin first starts, after the
+	// migrations and before any Start hook, so it cannot use c.API. If it fails, the controller does not start,
+	// and the next start calls it again.
+	AfterRestore func(ctx context.Context, c *Context, tx pgx.Tx, restore Restore) error
+	// Prune deletes up to limits.Batch expired rows and reports whether more may remain. It is called every
+	// hour, and again in a new transaction for as long as it returns true.
+	Prune func(ctx context.Context, c *Context, tx pgx.Tx, limits PruneLimits) (more bool, err error)
 
 	// Projected lists the extension's resources with the tenant and labels that grants can be scoped to. It
 	// is called periodically. In between, the extension reports changes through [Authz] or calls
@@ -195,6 +206,10 @@ type Context struct {
 	Project func(ctx context.Context, tx pgx.Tx, extensions ...string) error
 	// TenantDeleted calls every extension's TenantDeleted hook once. It returns Done if all of them did.
 	TenantDeleted func(ctx context.Context, tenant string) (string, error)
+	// References collects the results of all References hooks, in registration order.
+	References func(ctx context.Context, q Queryer) ([]Reference, error)
+	// Prune calls the named extension's Prune hook once. It returns false if there is no such hook.
+	Prune func(ctx context.Context, tx pgx.Tx, extension string, limits PruneLimits) (more bool, err error)
 	// Linger returns a context for long polling. It is cancelled with ctx, after longest, or when the
 	// controller starts to shut down. The handler should then return its current result, so that it does not
 	// delay shutdown and the client can poll the next controller.

@@ -30,6 +30,8 @@ var (
 	tenantsMigration string
 	//go:embed migrations/0013_audit.sql
 	auditMigration string
+	//go:embed migrations/0014_restores.sql
+	restoresMigration string
 )
 
 // Schema is the database schema that the controller owns.
@@ -183,6 +185,7 @@ func coreMigrations() []store.Migration {
 		store.Migration{Name: "core/0011_operators", SQL: operatorsMigration},
 		store.Migration{Name: "core/0012_tenants", SQL: tenantsMigration},
 		store.Migration{Name: "core/0013_audit", SQL: auditMigration},
+		store.Migration{Name: "core/0014_restores", SQL: restoresMigration},
 	)
 }
 
@@ -257,8 +260,8 @@ func (h *Host) resyncKeys(ctx context.Context, shardBy string) ([]string, error)
 }
 
 // Initialize checks the methods against the catalogs and the method table, runs the migrations, synchronises
-// the clock, and starts the extensions in order and then the workers. If a Start fails, Initialize stops the
-// extensions already started, in reverse order, and returns the error.
+// the clock, runs outstanding AfterRestore hooks, and starts the extensions in order and then the workers. If
+// a Start fails, Initialize stops the extensions already started, in reverse order, and returns the error.
 func (h *Host) Initialize(ctx context.Context) error {
 	if err := h.checkMethods(); err != nil {
 		return err
@@ -267,6 +270,9 @@ func (h *Host) Initialize(ctx context.Context) error {
 		return err
 	}
 	if err := h.clock.syncWithDatabase(ctx, h.config.Store); err != nil {
+		return err
+	}
+	if err := h.transact(ctx, func(tx pgx.Tx) error { return h.runRestoreHooks(ctx, tx) }); err != nil {
 		return err
 	}
 	for _, e := range h.extensions {
@@ -297,12 +303,15 @@ func (h *Host) checkMethods() error {
 	return r.err()
 }
 
+// recoverAsError turns a hook's panic into an error. It must be deferred directly.
+func recoverAsError(err *error) {
+	if p := recover(); p != nil {
+		*err = fmt.Errorf("panic: %v\n%s", p, debug.Stack())
+	}
+}
+
 func (h *Host) startExtension(ctx context.Context, e Extension) (err error) {
-	defer func() {
-		if p := recover(); p != nil {
-			err = fmt.Errorf("panic: %v\n%s", p, debug.Stack())
-		}
-	}()
+	defer recoverAsError(&err)
 	if e.Start != nil {
 		if err := e.Start(ctx, h.contexts[e.Name]); err != nil {
 			return err

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime/debug"
 )
 
 // tenantDeleted calls every extension's TenantDeleted hook. That includes extensions that returned Done
@@ -28,10 +27,6 @@ func (h *Host) tenantDeleted(ctx context.Context, tenant string) (string, error)
 }
 
 func (h *Host) callTenantDeleted(ctx context.Context, e Extension, tenant string) (outcome string, err error) {
-	defer func() {
-		if p := recover(); p != nil {
-			outcome, err = "", fmt.Errorf("panic: %v\n%s", p, debug.Stack())
-		}
-	}()
+	defer recoverAsError(&err)
 	return e.TenantDeleted(ctx, h.contexts[e.Name], tenant)
 }

@@ -1,0 +1,30 @@
+package extension
+
+import (
+	"context"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+)
+
+// PruneLimits are passed to [Extension.Prune]. Batch applies to every hook. The other limits are for the
+// built-in extensions; a plugin chooses its own.
+type PruneLimits struct {
+	Batch        int           // maximum rows deleted per transaction
+	Events       time.Duration // maximum age of events that all consumers have read
+	UnreadEvents time.Duration // maximum age of unread events
+	Refused      time.Duration // maximum age of rejected messages
+	RefusedCount int           // rejected messages retained
+	Declarations int           // declarations retained per node
+	Logs         int64         // total size of build logs in bytes
+}
+
+func (h *Host) pruneExtension(ctx context.Context, tx pgx.Tx, name string, limits PruneLimits) (more bool, err error) {
+	defer recoverAsError(&err)
+	for _, e := range h.extensions {
+		if e.Name == name && e.Prune != nil {
+			return e.Prune(ctx, h.contexts[name], tx, limits)
+		}
+	}
+	return false, nil
+}
