@@ -2,7 +2,6 @@ package capacity
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -10,7 +9,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/placement"
 )
 
@@ -113,153 +111,4 @@ func (c *nodeCache) updateNodes(names []string, nodes []*placement.Node) {
 		}
 	}
 	c.nodes = all
-}
-
-// lockNodes locks nodes against concurrent bookings and returns their current state. The locks last until tx
-// ends or rollbackNodeLocks is called.
-func lockNodes(ctx context.Context, tx pgx.Tx, names []string) ([]*placement.Node, error) {
-	slices.Sort(names) // a consistent lock order prevents deadlocks
-	batch := &pgx.Batch{}
-	batch.Queue(`SAVEPOINT held`)
-	batch.Queue(`SELECT pg_advisory_xact_lock(hashtext('mesh.capacity'), hashtext(name)) FROM unnest($1::text[]) AS n (name)`, names)
-	return readNodesInBatch(ctx, tx, batch, names)
-}
-
-// rollbackNodeLocks undoes everything since lockNodes and releases its locks.
-func rollbackNodeLocks(ctx context.Context, tx pgx.Tx) error {
-	_, err := tx.Exec(ctx, `ROLLBACK TO SAVEPOINT held`)
-	return err
-}
-
-// readNodes reads the named nodes, or all nodes if names is nil.
-func readNodes(ctx context.Context, tx pgx.Tx, names []string) ([]*placement.Node, error) {
-	return readNodesInBatch(ctx, tx, &pgx.Batch{}, names)
-}
-
-// readNodesInBatch is like readNodes, but first runs the statements already in batch.
-func readNodesInBatch(ctx context.Context, tx pgx.Tx, batch *pgx.Batch, names []string) ([]*placement.Node, error) {
-	// Use different SQL for one, several and all nodes, because a cached query plan for one case is slow for
-	// the others.
-	var arg any = names
-	condition := func(column string) string { return column + " = ANY($1)" }
-	switch len(names) {
-	case 0:
-		condition = func(string) string { return "$1::text[] IS NULL" }
-	case 1:
-		arg = names[0]
-		condition = func(column string) string { return column + " = $1" }
-	}
-	var nodes []*placement.Node
-	byID := map[string]*placement.Node{}
-	type placed struct{ node, module, digest, origin string }
-	var modules []placed
-	var digests []string
-	batch.Queue(`
-SELECT n.name, n.labels, n.capabilities, n.platform,
-  CASE WHEN c.node IS NOT NULL THEN 'cordoned' WHEN h.node IS NULL THEN 'never heard of' WHEN h.silent THEN 'silent' ELSE '' END,
-  coalesce(t.cpu, 0), coalesce(t.memory, 0), coalesce(t.disk, 0)
-FROM mesh.nodes n LEFT JOIN mesh.cordoned_nodes c ON c.node = n.name LEFT JOIN mesh.node_health h ON h.node = n.name
-LEFT JOIN mesh.node_capacity t ON t.node = n.name
-WHERE `+condition("n.name")+` ORDER BY n.name COLLATE "C"`, arg).Query(func(rows pgx.Rows) error {
-		for rows.Next() {
-			n := &placement.Node{}
-			if err := rows.Scan(&n.ID, &n.Labels, &n.Capabilities, &n.Platform, &n.Closed, &n.Total.CPU, &n.Total.Memory, &n.Total.Disk); err != nil {
-				return err
-			}
-			nodes, byID[n.ID] = append(nodes, n), n
-		}
-		return rows.Err()
-	})
-	batch.Queue(`
-SELECT a.node, a.module, coalesce(a.pinned, m.digest, ''), a.origin FROM mesh.assignments a LEFT JOIN mesh.manifests m ON m.module = a.module
-WHERE `+condition("a.node")+` ORDER BY a.node, a.module`, arg).Query(func(rows pgx.Rows) error {
-		for rows.Next() {
-			var p placed
-			if err := rows.Scan(&p.node, &p.module, &p.digest, &p.origin); err != nil {
-				return err
-			}
-			modules, digests = append(modules, p), append(digests, p.digest)
-		}
-		return rows.Err()
-	})
-	// Sum the active, open-ended allocations in SQL, because a node may have a thousand of them. Cap the sums
-	// so that later additions cannot overflow int64.
-	const openEnded = `NOT whole AND ends_at IS NULL AND starts_at <= mesh.mesh_now()`
-	batch.Queue(`
-SELECT node, '' AS reservation, '' AS holder, least(sum(cpu), 1::bigint << 60)::bigint, least(sum(memory), 1::bigint << 60)::bigint, least(sum(disk), 1::bigint << 60)::bigint, false, min(starts_at), NULL, true
-FROM mesh.allocations WHERE `+condition("node")+` AND `+openEnded+` GROUP BY node
-UNION ALL SELECT node, reservation, holder, cpu, memory, disk, whole, starts_at, ends_at, starts_at <= mesh.mesh_now()
-FROM mesh.allocations WHERE `+condition("node")+` AND NOT (`+openEnded+`) ORDER BY node, reservation`, arg).Query(func(rows pgx.Rows) error {
-		for rows.Next() {
-			var node string
-			var h placement.Hold
-			var ends *time.Time
-			var began bool
-			if err := rows.Scan(&node, nil, &h.By, &h.Amounts.CPU, &h.Amounts.Memory, &h.Amounts.Disk, &h.Whole, &h.During.From, &ends, &began); err != nil {
-				return err
-			}
-			h.During.To = zeroIfNil(ends)
-			if n := byID[node]; n != nil {
-				n.Take(h, began)
-			}
-		}
-		return rows.Err()
-	})
-	held := map[int64][]placement.Held{}
-	batch.Queue(`SELECT atom, holder, starts_at, ends_at FROM mesh.bookings WHERE `+condition("node")+` ORDER BY atom, starts_at`, arg).Query(func(rows pgx.Rows) error {
-		for rows.Next() {
-			var atom int64
-			var h placement.Held
-			var ends *time.Time
-			if err := rows.Scan(&atom, &h.By, &h.During.From, &ends); err != nil {
-				return err
-			}
-			h.During.To = zeroIfNil(ends)
-			held[atom] = append(held[atom], h)
-		}
-		return rows.Err()
-	})
-	batch.Queue(`
-SELECT node, id, class, name, nullif(attributes, '{}'), nullif(links, '{}'), sharing FROM mesh.atoms WHERE gone_at IS NULL AND `+condition("node")+` ORDER BY node, id`, arg).Query(func(rows pgx.Rows) error {
-		for rows.Next() {
-			var node string
-			var a placement.Atom
-			if err := rows.Scan(&node, &a.ID, &a.Class, &a.Name, &a.Attributes, &a.Links, &a.Sharing); err != nil {
-				return err
-			}
-			a.Held = held[a.ID]
-			if n := byID[node]; n != nil && a.Class != "" {
-				n.Atoms = append(n.Atoms, a)
-			} else if n != nil { // an atom without a class is a claim; add one entry per booking
-				for _, h := range a.Held {
-					n.Claims = append(n.Claims, placement.Claim{Name: a.Name, Held: h})
-				}
-			}
-		}
-		return rows.Err()
-	})
-	if err := tx.SendBatch(ctx, batch).Close(); err != nil {
-		return nil, fmt.Errorf("read node capacity: %w", err)
-	}
-	documents, err := inventory.Documents(ctx, tx, digests)
-	if err != nil {
-		return nil, err
-	}
-	for _, p := range modules {
-		n := byID[p.node]
-		if n == nil {
-			continue
-		}
-		var needs requirements // zero if the module has not been built
-		if document, built := documents[p.digest]; built {
-			needs = manifestRequirements(p.digest, document)
-		}
-		if p.origin != inventory.OriginPlacer { // placed modules are already counted through their reservations
-			n.Used = n.Used.Plus(needs.amounts)
-		}
-		for _, claim := range append([]string{""}, needs.claims...) { // the unnamed claim records that the module is on the node
-			n.Claims = append(n.Claims, placement.Claim{Name: claim, Held: placement.Held{By: p.module}})
-		}
-	}
-	return nodes, nil
 }

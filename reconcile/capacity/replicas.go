@@ -163,22 +163,11 @@ func (c *Capacity) syncReplicas(ctx context.Context, m *extension.MethodContext,
 		return out, err
 	}
 	next := newReplica(existing, in)
-	for i := len(existing) - 1; i >= 0; i-- { // drop replicas that were replaced by a manual assignment
-		if len(existing[i].Allocations) == 0 || !slices.Contains(out.ByHand, existing[i].Allocations[0].Node) {
-			continue
-		}
-		if err := c.endSuperseded(ctx, m.Context, m.Tx, &existing[i]); err != nil {
-			return out, err
-		}
-		existing = slices.Delete(existing, i, i+1)
+	if existing, err = c.dropSuperseded(ctx, m, existing, out.ByHand); err != nil {
+		return out, err
 	}
-	if len(existing) > 0 && existing[0].Wanted.Tenant != in.Tenant {
-		return out, &api.Error{
-			Code: api.CodeForbidden,
-			Message: fmt.Sprintf("the replicas of %s in the pool %s belong to %s",
-				in.Module, existing[0].Wanted.Pool, describeTenant(existing[0].Wanted.Tenant)),
-			Remedy: "specify their tenant with --tenant, or remove them first with --replicas 0",
-		}
+	if err := checkReplicaTenant(existing, in); err != nil {
+		return out, err
 	}
 	wanted := max(1, len(existing))
 	next.By = m.Caller.Name
@@ -192,17 +181,9 @@ func (c *Capacity) syncReplicas(ctx context.Context, m *extension.MethodContext,
 			return out, err
 		}
 	}
-	// When scaling down, remove replicas on excluded nodes first. Removing before updating makes room for the
-	// rest.
-	slices.SortStableFunc(existing, func(a, b reservation) int {
-		return cmp.Compare(countExcludedNodes(a, next.Wanted), countExcludedNodes(b, next.Wanted))
-	})
-	for len(existing) > wanted {
-		last := len(existing) - 1
-		if err := c.endReservation(ctx, m.Context, m.Tx, &existing[last], fmt.Sprintf("%s scaled %s to %d", m.Caller.Name, in.Module, wanted)); err != nil {
-			return out, err
-		}
-		existing = existing[:last]
+	// Removing replicas first makes room for the rest.
+	if existing, err = c.scaleDown(ctx, m, existing, next, wanted); err != nil {
+		return out, err
 	}
 	for i := range existing {
 		r := &existing[i]
@@ -219,6 +200,52 @@ func (c *Capacity) syncReplicas(ctx context.Context, m *extension.MethodContext,
 		out.Reservations = append(out.Reservations, r.Reservation)
 	}
 	return out, nil
+}
+
+// dropSuperseded ends the replicas on nodes where the module is assigned manually, and returns the others.
+func (c *Capacity) dropSuperseded(
+	ctx context.Context, m *extension.MethodContext, existing []reservation, manual []string,
+) ([]reservation, error) {
+	for i := len(existing) - 1; i >= 0; i-- {
+		if len(existing[i].Allocations) == 0 || !slices.Contains(manual, existing[i].Allocations[0].Node) {
+			continue
+		}
+		if err := c.endSuperseded(ctx, m.Context, m.Tx, &existing[i]); err != nil {
+			return nil, err
+		}
+		existing = slices.Delete(existing, i, i+1)
+	}
+	return existing, nil
+}
+
+func checkReplicaTenant(existing []reservation, in replicaSpec) error {
+	if len(existing) > 0 && existing[0].Wanted.Tenant != in.Tenant {
+		return &api.Error{
+			Code: api.CodeForbidden,
+			Message: fmt.Sprintf("the replicas of %s in the pool %s belong to %s",
+				in.Module, existing[0].Wanted.Pool, describeTenant(existing[0].Wanted.Tenant)),
+			Remedy: "specify their tenant with --tenant, or remove them first with --replicas 0",
+		}
+	}
+	return nil
+}
+
+// scaleDown ends replicas until at most wanted remain, starting with those on nodes that next excludes.
+func (c *Capacity) scaleDown(
+	ctx context.Context, m *extension.MethodContext, existing []reservation, next reservation, wanted int,
+) ([]reservation, error) {
+	reason := fmt.Sprintf("%s scaled %s to %d", m.Caller.Name, next.Module, wanted)
+	slices.SortStableFunc(existing, func(a, b reservation) int {
+		return cmp.Compare(countExcludedNodes(a, next.Wanted), countExcludedNodes(b, next.Wanted))
+	})
+	for len(existing) > wanted {
+		last := len(existing) - 1
+		if err := c.endReservation(ctx, m.Context, m.Tx, &existing[last], reason); err != nil {
+			return nil, err
+		}
+		existing = existing[:last]
+	}
+	return existing, nil
 }
 
 // countExcludedNodes returns how many of the reservation's nodes are in wanted.Exclude.
@@ -316,6 +343,11 @@ UPDATE mesh.reservations SET wanted = $2, demand = $3, priority = $4, spot = $5,
 	if stayed, err := c.rebookInPlace(ctx, m.Context, m.Tx, r); err != nil || stayed {
 		return errors.Join(err, r.scheduleTimers(ctx, m.Context, m.Tx))
 	}
+	return c.moveReplica(ctx, m, r, in)
+}
+
+// moveReplica places a replica that no longer fits its node on another one, or fails.
+func (c *Capacity) moveReplica(ctx context.Context, m *extension.MethodContext, r *reservation, in replicaSpec) error {
 	if r.State == api.ReservationBound && !in.RelocateStateful {
 		if err := inventory.RefuseRelocation(ctx, m.Tx, r.Module, r.nodeNames()...); err != nil {
 			return err
@@ -325,7 +357,7 @@ UPDATE mesh.reservations SET wanted = $2, demand = $3, priority = $4, spot = $5,
 		return err
 	}
 	r.assignment = in.applyTo(r.assignment)
-	err = c.placeReservation(ctx, m.Context, m.Tx, r, nil)
+	err := c.placeReservation(ctx, m.Context, m.Tx, r, nil)
 	if err == nil && r.State == api.ReservationPending {
 		err = &api.Error{
 			Code: api.CodeConflict, Message: fmt.Sprintf("%s would no longer fit on its node or any other: %s", r.Module, r.Reason),

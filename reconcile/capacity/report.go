@@ -53,6 +53,18 @@ func handleReport(ctx context.Context, host *extension.Context, tx pgx.Tx, repor
 INSERT INTO mesh.node_capacity (node, cpu, memory, disk, reported) VALUES ($1, $2, $3, $4, $5)
 ON CONFLICT (node) DO UPDATE SET cpu = excluded.cpu, memory = excluded.memory, disk = excluded.disk, reported = excluded.reported`,
 		report.Node, total.CPU, total.Memory, total.Disk, sum.Sum(nil))
+	queueDevices(batch, report.Node, devices)
+	if err := tx.SendBatch(ctx, batch).Close(); err != nil {
+		return fmt.Errorf("store capacity of node %s: %w", report.Node, err)
+	}
+	if err := storeCachedImages(ctx, tx, report.Node, images); err != nil {
+		return err
+	}
+	return scheduleReconcile(ctx, host, tx, time.Time{})
+}
+
+// queueDevices adds statements that store a node's devices and mark those that it no longer reports.
+func queueDevices(batch *pgx.Batch, node string, devices []schema.Device) {
 	classes, paths := []string{}, []string{}
 	for _, d := range devices {
 		if d.Class == "" || d.Path == "" {
@@ -68,19 +80,12 @@ ON CONFLICT (node) DO UPDATE SET cpu = excluded.cpu, memory = excluded.memory, d
 		batch.Queue(`
 INSERT INTO mesh.atoms (node, class, name, attributes, links, sharing) VALUES ($1, $2, $3, $4, $5, $6)
 ON CONFLICT (node, class, name) DO UPDATE SET attributes = excluded.attributes, links = excluded.links, sharing = excluded.sharing, gone_at = NULL`,
-			report.Node, d.Class, d.Path, d.Attributes, d.Links, d.Sharing)
+			node, d.Class, d.Path, d.Attributes, d.Links, d.Sharing)
 	}
 	batch.Queue(`
 UPDATE mesh.atoms SET gone_at = mesh.mesh_now() 
 WHERE node = $1 AND class <> '' AND gone_at IS NULL AND (class, name) NOT IN (SELECT * FROM unnest($2::text[], $3::text[]))`,
-		report.Node, classes, paths)
-	if err := tx.SendBatch(ctx, batch).Close(); err != nil {
-		return fmt.Errorf("store capacity of node %s: %w", report.Node, err)
-	}
-	if err := storeCachedImages(ctx, tx, report.Node, images); err != nil {
-		return err
-	}
-	return scheduleReconcile(ctx, host, tx, time.Time{})
+		node, classes, paths)
 }
 
 // storeCachedImages records the images cached on a node. The table is optional: placement works without it.

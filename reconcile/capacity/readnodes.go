@@ -1,0 +1,209 @@
+package capacity
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/placement"
+)
+
+const lockNodesSQL = `SELECT pg_advisory_xact_lock(hashtext('mesh.capacity'), hashtext(name)) FROM unnest($1::text[]) AS n (name)`
+
+// lockNodes locks nodes against concurrent bookings and returns their current state. The locks last until tx
+// ends or rollbackNodeLocks is called.
+func lockNodes(ctx context.Context, tx pgx.Tx, names []string) ([]*placement.Node, error) {
+	slices.Sort(names) // a consistent lock order prevents deadlocks
+	batch := &pgx.Batch{}
+	batch.Queue(`SAVEPOINT held`)
+	batch.Queue(lockNodesSQL, names)
+	return readNodesInBatch(ctx, tx, batch, names)
+}
+
+// rollbackNodeLocks undoes everything since lockNodes and releases its locks.
+func rollbackNodeLocks(ctx context.Context, tx pgx.Tx) error {
+	_, err := tx.Exec(ctx, `ROLLBACK TO SAVEPOINT held`)
+	return err
+}
+
+// readNodes reads the named nodes, or all nodes if names is nil.
+func readNodes(ctx context.Context, tx pgx.Tx, names []string) ([]*placement.Node, error) {
+	return readNodesInBatch(ctx, tx, &pgx.Batch{}, names)
+}
+
+// readNodesInBatch is like readNodes, but first runs the statements already in batch.
+func readNodesInBatch(ctx context.Context, tx pgx.Tx, batch *pgx.Batch, names []string) ([]*placement.Node, error) {
+	r := nodeReader{batch: batch, names: names, byName: map[string]*placement.Node{}, bookings: map[int64][]placement.Held{}}
+	r.queueNodes()
+	r.queueAssignments()
+	r.queueAllocations()
+	r.queueBookings()
+	r.queueAtoms()
+	if err := tx.SendBatch(ctx, batch).Close(); err != nil {
+		return nil, fmt.Errorf("read node capacity: %w", err)
+	}
+	return r.nodes, r.addAssignedModules(ctx, tx)
+}
+
+// nodeReader assembles nodes from a batch of queries. Later queries use the results of earlier ones, and skip
+// nodes that were added in between.
+type nodeReader struct {
+	batch *pgx.Batch
+	names []string
+
+	nodes    []*placement.Node
+	byName   map[string]*placement.Node
+	modules  []assignedModule
+	bookings map[int64][]placement.Held // by atom
+}
+
+type assignedModule struct{ node, module, digest, origin string }
+
+// condition restricts column to the requested nodes. The SQL differs for one, several and all nodes, because a
+// cached query plan for one case is slow for the others.
+func (r *nodeReader) condition(column string) string {
+	switch len(r.names) {
+	case 0:
+		return "$1::text[] IS NULL"
+	case 1:
+		return column + " = $1"
+	}
+	return column + " = ANY($1)"
+}
+
+// queue adds a query that uses condition, and calls scan for each of its rows.
+func (r *nodeReader) queue(sql string, scan func(pgx.Row) error) {
+	var arg any = r.names
+	if len(r.names) == 1 {
+		arg = r.names[0]
+	}
+	r.batch.Queue(sql, arg).Query(func(rows pgx.Rows) error {
+		for rows.Next() {
+			if err := scan(rows); err != nil {
+				return err
+			}
+		}
+		return rows.Err()
+	})
+}
+
+func (r *nodeReader) queueNodes() {
+	r.queue(`
+SELECT n.name, n.labels, n.capabilities, n.platform,
+  CASE WHEN c.node IS NOT NULL THEN 'cordoned' WHEN h.node IS NULL THEN 'never heard of' WHEN h.silent THEN 'silent' ELSE '' END,
+  coalesce(t.cpu, 0), coalesce(t.memory, 0), coalesce(t.disk, 0)
+FROM mesh.nodes n LEFT JOIN mesh.cordoned_nodes c ON c.node = n.name LEFT JOIN mesh.node_health h ON h.node = n.name
+LEFT JOIN mesh.node_capacity t ON t.node = n.name
+WHERE `+r.condition("n.name")+` ORDER BY n.name COLLATE "C"`, func(row pgx.Row) error {
+		n := &placement.Node{}
+		err := row.Scan(&n.ID, &n.Labels, &n.Capabilities, &n.Platform, &n.Closed, &n.Total.CPU, &n.Total.Memory, &n.Total.Disk)
+		r.nodes, r.byName[n.ID] = append(r.nodes, n), n
+		return err
+	})
+}
+
+func (r *nodeReader) queueAssignments() {
+	r.queue(`
+SELECT a.node, a.module, coalesce(a.pinned, m.digest, ''), a.origin
+FROM mesh.assignments a LEFT JOIN mesh.manifests m ON m.module = a.module
+WHERE `+r.condition("a.node")+` ORDER BY a.node, a.module`, func(row pgx.Row) error {
+		var m assignedModule
+		err := row.Scan(&m.node, &m.module, &m.digest, &m.origin)
+		r.modules = append(r.modules, m)
+		return err
+	})
+}
+
+// queueAllocations sums the active, open-ended allocations in SQL, because a node may have a thousand of them.
+// It caps the sums so that later additions cannot overflow int64.
+func (r *nodeReader) queueAllocations() {
+	const openEnded = `NOT whole AND ends_at IS NULL AND starts_at <= mesh.mesh_now()`
+	r.queue(`
+SELECT node, '' AS reservation, '' AS holder, least(sum(cpu), 1::bigint << 60)::bigint, least(sum(memory), 1::bigint << 60)::bigint,
+  least(sum(disk), 1::bigint << 60)::bigint, false, min(starts_at), NULL, true
+FROM mesh.allocations WHERE `+r.condition("node")+` AND `+openEnded+` GROUP BY node
+UNION ALL SELECT node, reservation, holder, cpu, memory, disk, whole, starts_at, ends_at, starts_at <= mesh.mesh_now()
+FROM mesh.allocations WHERE `+r.condition("node")+` AND NOT (`+openEnded+`) ORDER BY node, reservation`, func(row pgx.Row) error {
+		var node string
+		var h placement.Hold
+		var ends *time.Time
+		var started bool
+		err := row.Scan(&node, nil, &h.By, &h.Amounts.CPU, &h.Amounts.Memory, &h.Amounts.Disk, &h.Whole, &h.During.From, &ends, &started)
+		h.During.To = zeroIfNil(ends)
+		if n := r.byName[node]; n != nil {
+			n.Take(h, started)
+		}
+		return err
+	})
+}
+
+func (r *nodeReader) queueBookings() {
+	r.queue(`
+SELECT atom, holder, starts_at, ends_at FROM mesh.bookings
+WHERE `+r.condition("node")+` ORDER BY atom, starts_at`, func(row pgx.Row) error {
+		var atom int64
+		var h placement.Held
+		var ends *time.Time
+		err := row.Scan(&atom, &h.By, &h.During.From, &ends)
+		h.During.To = zeroIfNil(ends)
+		r.bookings[atom] = append(r.bookings[atom], h)
+		return err
+	})
+}
+
+func (r *nodeReader) queueAtoms() {
+	r.queue(`
+SELECT node, id, class, name, nullif(attributes, '{}'), nullif(links, '{}'), sharing FROM mesh.atoms
+WHERE gone_at IS NULL AND `+r.condition("node")+` ORDER BY node, id`, func(row pgx.Row) error {
+		var node string
+		var a placement.Atom
+		err := row.Scan(&node, &a.ID, &a.Class, &a.Name, &a.Attributes, &a.Links, &a.Sharing)
+		n := r.byName[node]
+		if err != nil || n == nil {
+			return err
+		}
+		a.Held = r.bookings[a.ID]
+		if a.Class != "" {
+			n.Atoms = append(n.Atoms, a)
+			return nil
+		}
+		for _, h := range a.Held { // an atom without a class is a port or a role
+			n.Claims = append(n.Claims, placement.Claim{Name: a.Name, Held: h})
+		}
+		return nil
+	})
+}
+
+// addAssignedModules adds the amounts and claims of each assigned module to its node.
+func (r *nodeReader) addAssignedModules(ctx context.Context, tx pgx.Tx) error {
+	digests := make([]string, len(r.modules))
+	for i, m := range r.modules {
+		digests[i] = m.digest
+	}
+	documents, err := inventory.Documents(ctx, tx, digests)
+	if err != nil {
+		return err
+	}
+	byDigest := map[string]requirements{}
+	for digest, document := range documents {
+		byDigest[digest] = manifestRequirements(digest, document)
+	}
+	for _, m := range r.modules {
+		n := r.byName[m.node]
+		if n == nil {
+			continue
+		}
+		needs := byDigest[m.digest]             // zero if the module has not been built
+		if m.origin != inventory.OriginPlacer { // placed modules are already counted through their reservations
+			n.Used = n.Used.Plus(needs.amounts)
+		}
+		for _, claim := range append([]string{""}, needs.claims...) { // the unnamed claim records that the module is on the node
+			n.Claims = append(n.Claims, placement.Claim{Name: claim, Held: placement.Held{By: m.module}})
+		}
+	}
+	return nil
+}
