@@ -85,7 +85,7 @@ func (c *Capacity) Extension() extension.Extension {
 	}
 	return extension.Extension{
 		Name:           "capacity",
-		Requires:       []string{"inventory", "node-controllers"},
+		Requires:       []string{"inventory", "node-controllers", "tenancy"},
 		Migrations:     extension.Migrations(migrations, "capacity"),
 		API:            c.methods,
 		Reconcilers:    reconcilers,

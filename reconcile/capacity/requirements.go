@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync"
 
 	"github.com/jackc/pgx/v5"
 
@@ -32,14 +31,8 @@ type requirements struct {
 // small machine, but not zero, so that they do not all land on one node.
 var defaultAmounts = placement.Amounts{CPU: 50, Memory: 64 << 20}
 
-// requirementsCache maps manifest digests to requirements.
-var requirementsCache sync.Map
-
 // manifestRequirements derives a module's requirements from its manifest.
 func manifestRequirements(digest string, document schema.Manifest) requirements {
-	if n, ok := requirementsCache.Load(digest); ok {
-		return n.(requirements)
-	}
 	n := requirements{manifest: digest, capabilities: document.Capabilities}
 	for _, claim := range document.Claims {
 		if label := compose.ClaimLabel(claim); label != "" {
@@ -72,7 +65,6 @@ func manifestRequirements(digest string, document schema.Manifest) requirements 
 		}
 		n.amounts = n.amounts.Plus(amounts)
 	}
-	requirementsCache.Store(digest, n)
 	return n
 }
 
