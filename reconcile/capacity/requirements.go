@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 
@@ -24,6 +25,7 @@ type requirements struct {
 	claims       []string
 	capabilities []string
 	platforms    []string // empty means any platform
+	unrunnable   bool     // the artifacts have no platform in common
 	images       []string
 }
 
@@ -39,16 +41,7 @@ func manifestRequirements(digest string, document schema.Manifest) requirements 
 			n.claims = append(n.claims, label)
 		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(document.Artifacts)) {
-		built := document.Artifacts[name].Platforms
-		switch {
-		case len(built) == 0:
-		case n.platforms == nil:
-			n.platforms = slices.Clone(built)
-		default:
-			n.platforms = slices.DeleteFunc(n.platforms, func(p string) bool { return !slices.Contains(built, p) })
-		}
-	}
+	n.platforms, n.unrunnable = commonPlatforms(document.Artifacts)
 	for _, r := range document.Resources {
 		if r.Image != "" && !slices.Contains(n.images, r.Image) {
 			n.images = append(n.images, r.Image)
@@ -68,9 +61,30 @@ func manifestRequirements(digest string, document schema.Manifest) requirements 
 	return n
 }
 
+// commonPlatforms returns the os/arch pairs that every platform-specific artifact is built for. disjoint is set if
+// there are such artifacts and they share none.
+func commonPlatforms(artifacts map[string]schema.Built) (common []string, disjoint bool) {
+	for _, artifact := range artifacts {
+		var built []string
+		for _, platform := range artifact.Platforms {
+			parts := strings.Split(platform, "/") // nodes report no variant, such as the v8 of linux/arm64/v8
+			built = append(built, strings.Join(parts[:min(2, len(parts))], "/"))
+		}
+		if len(built) == 0 {
+			continue
+		}
+		if common == nil {
+			common = built
+		} else if common = slices.DeleteFunc(common, func(p string) bool { return !slices.Contains(built, p) }); len(common) == 0 {
+			return nil, true
+		}
+	}
+	slices.Sort(common)
+	return slices.Compact(common), false
+}
+
 // loadRequirements returns the requirements of the module's manifest with digest at, or of its newest
-// manifest. If the module has not been built, they are unknown and the string result explains why it cannot
-// be placed yet.
+// manifest. If the module has not been built or can run nowhere, the string result explains why it cannot be placed.
 func loadRequirements(ctx context.Context, tx pgx.Tx, module, at string) (requirements, string, error) {
 	if module == "" {
 		return requirements{}, "", nil
@@ -86,7 +100,11 @@ SELECT coalesce((SELECT digest FROM mesh.manifest_documents WHERE module = $1 AN
 		return requirements{}, "", fmt.Errorf("read the manifest of %s: %w", module, err)
 	}
 	documents, err := inventory.Documents(ctx, tx, []string{digest})
-	return manifestRequirements(digest, documents[digest]), "", err
+	needs := manifestRequirements(digest, documents[digest])
+	if needs.unrunnable {
+		return needs, "the artifacts of " + module + " have no platform in common: build them for the same platform", err
+	}
+	return needs, "", err
 }
 
 // placementRequest builds the planner's input. peers lists the nodes that already have the module.
