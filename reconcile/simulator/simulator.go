@@ -166,10 +166,8 @@ func (s *Simulation) Advance(by time.Duration) {
 		if next.IsZero() || next.After(end) {
 			break
 		}
-		if soonest := s.now.Add(by / maxSteps); next.Before(soonest) {
-			next = soonest
-		}
-		s.setClock(next)
+		step := max(next.Sub(s.now), by/maxSteps)
+		s.setClock(s.now.Add(min(step, end.Sub(s.now))))
 	}
 	s.setClock(end)
 	s.Settle()

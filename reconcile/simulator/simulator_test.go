@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/simulator"
 )
@@ -33,5 +35,32 @@ func TestWorkResumesAfterRestartWithEarlierClock(t *testing.T) {
 	s.Advance(10 * time.Minute)
 	if runs < 9 {
 		t.Errorf("ran %d times in the 10 minutes after the restart, want at least 9", runs)
+	}
+}
+
+func TestAdvanceNeverPassesItsEnd(t *testing.T) {
+	t.Parallel()
+	var last time.Time
+	s := simulator.New(t, extension.Config{Extensions: []extension.Extension{{
+		Name: "timer", Reconcilers: []extension.Reconciler{{
+			Name: "timer", ShardBy: extension.ShardNone,
+			Run: func(_ context.Context, run *extension.Run, _ string) (string, error) {
+				last = run.Clock.Now()
+				return extension.Done, nil
+			},
+		}},
+	}}})
+	end := s.Now().Add(4 * time.Second)
+	for _, early := range []time.Duration{2 * time.Millisecond, time.Millisecond} { // less than the smallest step apart
+		err := s.Context().Transact(t.Context(), func(tx pgx.Tx) error {
+			return s.Context().Work.Enqueue(t.Context(), tx, "timer", early.String(), end.Add(-early))
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	s.Advance(4 * time.Second)
+	if !last.Equal(end) {
+		t.Errorf("last run at %s, want %s", last, end)
 	}
 }
