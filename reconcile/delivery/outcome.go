@@ -51,7 +51,7 @@ func (f nodeStatus) moduleReleases() map[string]release {
 	all := map[string]release{}
 	for _, module := range sortedKeyUnion(running, f.PushedModules) {
 		r := release{running: running[module]}
-		changed := r.running != f.PushedModules[module] || slices.ContainsFunc(f.Changed, func(id string) bool { return moduleOf(id) == module })
+		changed := r.running != f.PushedModules[module] || slices.ContainsFunc(f.Changed, func(id string) bool { return schema.ModuleOf(id) == module })
 		switch {
 		case f.report.Applied == f.Pushed || !changed:
 		case outcome == "" || outcome == api.NodeRefused:
@@ -68,7 +68,7 @@ func (f nodeStatus) moduleReleases() map[string]release {
 
 // failureCausedByOtherModule reports whether the host blames another module for a failed push and reports no problem with this one.
 func (f nodeStatus) failureCausedByOtherModule(module string) bool {
-	culprit := moduleOf(f.report.Cause)
+	culprit := schema.ModuleOf(f.report.Cause)
 	known := f.PushedModules[culprit] != "" || f.Running[culprit] != "" || culprit == compose.FoundationModule
 	return known && culprit != module && len(f.report.Resources) > 0 && f.moduleFailureCause(module) == "" && !f.isModuleFailing(module)
 }
@@ -79,7 +79,7 @@ func (f nodeStatus) describeFailedUpdate(module string, atomic bool) (outcome st
 	outcome = f.report.Outcome
 	for _, status := range f.report.Resources {
 		switch {
-		case moduleOf(status.ID) != module:
+		case schema.ModuleOf(status.ID) != module:
 		case strings.HasPrefix(status.Message, rolledBackPrefix):
 			outcome = api.NodeRolledBack
 		case slices.Contains(f.Changed, status.ID) && (status.Phase == "failing" || status.Message == "" && !status.Failing()):
@@ -87,13 +87,8 @@ func (f nodeStatus) describeFailedUpdate(module string, atomic bool) (outcome st
 		}
 	}
 	// Without a cause that names a resource the pass did not finish, and the statuses may be from before it.
-	if atomic && outcome == api.NodeRolledBack || f.PushedModules[moduleOf(f.report.Cause)] == "" {
+	if atomic && outcome == api.NodeRolledBack || f.PushedModules[schema.ModuleOf(f.report.Cause)] == "" {
 		partial = nil
 	}
 	return outcome, partial
-}
-
-func moduleOf(id string) string {
-	module, _, _ := strings.Cut(id, "/")
-	return module
 }

@@ -77,7 +77,7 @@ ORDER BY outcome = 'applied' DESC, epoch DESC, generation DESC LIMIT 1`, f.Name,
 			continue // its declaration is no longer stored
 		}
 		reverted := func(resource schema.Resource) bool {
-			return moduleOf(resource.ID) == module && !slices.Contains(r.partial, resource.ID)
+			return schema.ModuleOf(resource.ID) == module && !slices.Contains(r.partial, resource.ID)
 		}
 		before.Resources = append(slices.DeleteFunc(slices.Clone(before.Resources), reverted),
 			slices.DeleteFunc(earlier, func(resource schema.Resource) bool { return !reverted(resource) })...)
@@ -110,7 +110,7 @@ func (f nodeStatus) addRetries(plan *api.NodePlan, pushed, after *schema.Declara
 	for _, status := range f.report.Resources {
 		declared := slices.ContainsFunc(after.Resources, func(r schema.Resource) bool { return r.ID == status.ID })
 		listed := slices.ContainsFunc(plan.Changes, func(c api.Change) bool { return c.Resource == status.ID })
-		module := moduleOf(status.ID)
+		module := schema.ModuleOf(status.ID)
 		reverted := releases[module].outcome == api.NodeRolledBack && !sameResources(module, pushed, after)
 		if declared && !listed && !reverted && releases[module].outcome != "" && status.Message != "" {
 			plan.Changes = append(plan.Changes, api.Change{
@@ -122,6 +122,6 @@ func (f nodeStatus) addRetries(plan *api.NodePlan, pushed, after *schema.Declara
 }
 
 func sameResources(module string, a, b *schema.Declaration) bool {
-	other := func(r schema.Resource) bool { return moduleOf(r.ID) != module }
+	other := func(r schema.Resource) bool { return schema.ModuleOf(r.ID) != module }
 	return reflect.DeepEqual(slices.DeleteFunc(slices.Clone(a.Resources), other), slices.DeleteFunc(slices.Clone(b.Resources), other))
 }

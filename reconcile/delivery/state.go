@@ -226,7 +226,7 @@ func (f nodeStatus) moduleStatuses() []api.NodeModule {
 // different module.
 func (f nodeStatus) moduleFailureCause(module string) string {
 	for _, resource := range f.report.Resources { // prefer the resource that caused the failure to those rolled back with it
-		if moduleOf(resource.ID) == module && resource.Message != "" && strings.HasPrefix(f.report.Cause, resource.ID+":") {
+		if schema.ModuleOf(resource.ID) == module && resource.Message != "" && strings.HasPrefix(f.report.Cause, resource.ID+":") {
 			return resource.ID + ": " + resource.Message
 		}
 	}
@@ -242,7 +242,7 @@ func (f nodeStatus) isModuleFailing(module string) bool {
 	for _, resource := range f.report.Resources {
 		// Hosts report a rolled-back file or archive as failed, although the previous one works.
 		restored := strings.HasPrefix(resource.Message, rolledBackPrefix) && resource.Type != schema.TypeContainer && resource.Type != schema.TypeService
-		if moduleOf(resource.ID) == module && resource.Failing() && !restored {
+		if schema.ModuleOf(resource.ID) == module && resource.Failing() && !restored {
 			return true
 		}
 	}

@@ -71,7 +71,7 @@ type storageCheck struct {
 func (s storageCheck) collectWarnings() []api.PlanWarning {
 	var messages []string
 	for _, container := range s.after.Resources {
-		if moduleOf(container.ID) != s.module || container.Type != schema.TypeContainer {
+		if schema.ModuleOf(container.ID) != s.module || container.Type != schema.TypeContainer {
 			continue
 		}
 		for i, mount := range container.Mounts {
@@ -115,11 +115,11 @@ func (s storageCheck) checkMount(id string, mount schema.Mount) string {
 	old := s.describeMatchingVolume(func(v api.Volume) bool { return here(v) && v.Resource == id && v.Target == path.Clean(mount.Target) })
 	for _, container := range s.before {
 		for _, oldMount := range container.Mounts {
-			dropped := !moduleHasMount(s.after.Resources, moduleOf(container.ID), oldMount)
+			dropped := !moduleHasMount(s.after.Resources, schema.ModuleOf(container.ID), oldMount)
 			sameTarget := path.Clean(oldMount.Target) == path.Clean(mount.Target)
-			renamed := moduleOf(container.ID) == s.module && oldMount.Volume != "" && mount.Volume != ""
+			renamed := schema.ModuleOf(container.ID) == s.module && oldMount.Volume != "" && mount.Volume != ""
 			if !oldMount.ReadOnly && (oldMount.Source == "" || oldMount.Source != mount.Source) && (sameTarget && container.ID == id || dropped && (sameTarget || renamed)) {
-				old = cmp.Or(oldMount.Source, "volume "+moduleOf(container.ID)+"/"+oldMount.Volume)
+				old = cmp.Or(oldMount.Source, "volume "+schema.ModuleOf(container.ID)+"/"+oldMount.Volume)
 			}
 		}
 	}
@@ -177,7 +177,7 @@ func (s storageCheck) describeMatchingVolume(match func(api.Volume) bool) string
 // moduleHasMount reports whether a container of the module mounts the same volume or path as mount.
 func moduleHasMount(resources []schema.Resource, module string, mount schema.Mount) bool {
 	return slices.ContainsFunc(resources, func(r schema.Resource) bool {
-		return moduleOf(r.ID) == module && slices.ContainsFunc(r.Mounts, func(m schema.Mount) bool {
+		return schema.ModuleOf(r.ID) == module && slices.ContainsFunc(r.Mounts, func(m schema.Mount) bool {
 			return m.Volume == mount.Volume && path.Clean(m.Source) == path.Clean(mount.Source)
 		})
 	})

@@ -96,7 +96,7 @@ func (p *pass) prepareMounts(ctx context.Context, w Wanted, image engine.Image) 
 	for i, m := range mounts {
 		var err error
 		if m.Volume != "" {
-			mounts[i].Volume, err = p.ensureVolume(ctx, moduleOf(w.ID), m.Volume)
+			mounts[i].Volume, err = p.ensureVolume(ctx, schema.ModuleOf(w.ID), m.Volume)
 		} else {
 			mounts[i].Source = p.paths.resolvePath(m.Source)
 			if _, missing := os.Lstat(mounts[i].Source); m.Create && missing != nil {

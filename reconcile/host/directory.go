@@ -95,7 +95,7 @@ func (h *Host) chownedByContainer(w Wanted, info fs.FileInfo, s machineSnapshot)
 		return false
 	}
 	return slices.ContainsFunc(s.allContainers(), func(c engine.Container) bool {
-		return moduleOf(c.Resource()) == moduleOf(w.ID) && slices.ContainsFunc(c.Mounts, func(m engine.Mount) bool {
+		return schema.ModuleOf(c.Resource()) == schema.ModuleOf(w.ID) && slices.ContainsFunc(c.Mounts, func(m engine.Mount) bool {
 			return m.Writable && m.Source != "" && isWithinDir(h.layout.Path(w.Path), m.Source)
 		})
 	})

@@ -103,7 +103,7 @@ func (p *pass) orderedModules() []string {
 	names = slices.AppendSeq(names, maps.Keys(p.declaration.Modules))
 	names = slices.AppendSeq(names, maps.Keys(p.releases.all()))
 	for _, name := range names {
-		if module := moduleOf(name); !slices.Contains(modules, module) {
+		if module := schema.ModuleOf(name); !slices.Contains(modules, module) {
 			modules = append(modules, module)
 		}
 	}
@@ -112,8 +112,8 @@ func (p *pass) orderedModules() []string {
 
 // restrictToModule drops the work of all other modules.
 func (p *pass) restrictToModule(module string) {
-	p.steps = slices.DeleteFunc(p.steps, func(step Step) bool { return moduleOf(step.ID) != module })
-	p.snapshot.leftovers = slices.DeleteFunc(p.snapshot.leftovers, func(c engine.Container) bool { return moduleOf(c.Resource()) != module })
+	p.steps = slices.DeleteFunc(p.steps, func(step Step) bool { return schema.ModuleOf(step.ID) != module })
+	p.snapshot.leftovers = slices.DeleteFunc(p.snapshot.leftovers, func(c engine.Container) bool { return schema.ModuleOf(c.Resource()) != module })
 }
 
 // planPass observes the machine and computes the steps of a pass. It changes nothing.
@@ -130,7 +130,7 @@ func (h *Host) planPassWithRollbacks(ctx context.Context, d schema.Declaration, 
 	}
 	// A restored release may need secrets that the failed version no longer declares.
 	p.steps = slices.DeleteFunc(Plan(p.wanted, p.snapshot.observed, h.planRules(d)), func(step Step) bool {
-		_, rolledBack := rollbacks[moduleOf(step.ID)]
+		_, rolledBack := rollbacks[schema.ModuleOf(step.ID)]
 		return rolledBack && step.Action == Remove && (strings.Contains(step.ID, secretInfix) || strings.Contains(step.ID, credentialInfix))
 	})
 	return p, nil
@@ -157,7 +157,7 @@ func (p *pass) stageArtifacts(ctx context.Context) {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(3)
 	for _, step := range p.steps {
-		u := p.updates[moduleOf(step.ID)]
+		u := p.updates[schema.ModuleOf(step.ID)]
 		if step.Action == Refuse {
 			u.failResource(step.ID, errors.New(step.Reason))
 		}

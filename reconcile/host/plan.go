@@ -167,7 +167,7 @@ func inDependencyOrder(declared []Wanted) []Wanted {
 
 // dependencyIDs returns w.After as fully qualified "<module>/<id>" ids.
 func dependencyIDs(w Wanted) []string {
-	module, _, _ := strings.Cut(w.ID, "/")
+	module := schema.ModuleOf(w.ID)
 	ids := make([]string, 0, len(w.After))
 	for _, id := range w.After {
 		if !strings.Contains(id, "/") {

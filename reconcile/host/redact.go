@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"sync"
+
+	"github.com/mesh-control/mesh/schema"
 )
 
 const (
@@ -36,10 +38,10 @@ func (r *redactor) addSecret(resource string, value []byte) {
 	if r.byModule == nil {
 		r.byModule = map[string]*moduleSecrets{}
 	}
-	known := r.byModule[moduleOf(resource)]
+	known := r.byModule[schema.ModuleOf(resource)]
 	if known == nil {
 		known = &moduleSecrets{values: map[string]bool{}}
-		r.byModule[moduleOf(resource)] = known
+		r.byModule[schema.ModuleOf(resource)] = known
 	}
 	if !known.values[string(value)] {
 		known.values[string(value)], known.replacer = true, nil
@@ -49,7 +51,7 @@ func (r *redactor) addSecret(resource string, value []byte) {
 func (r *redactor) redact(resource, text string) string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	known := r.byModule[moduleOf(resource)]
+	known := r.byModule[schema.ModuleOf(resource)]
 	if known == nil || text == "" {
 		return text
 	}

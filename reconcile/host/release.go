@@ -95,7 +95,7 @@ func (s *releaseStore) all() map[string]*release {
 
 // findResource returns a resource as its module's release has it.
 func (s *releaseStore) findResource(id string) releasedResource {
-	return s.get(moduleOf(id)).findResource(id)
+	return s.get(schema.ModuleOf(id)).findResource(id)
 }
 
 // allResources returns the resources of all releases.
@@ -142,21 +142,16 @@ func (s *releaseStore) manifestDigests(held map[string]blockedDefinition) map[st
 		}
 	}
 	for id := range held {
-		delete(digests, moduleOf(id))
+		delete(digests, schema.ModuleOf(id))
 	}
 	return digests
-}
-
-func moduleOf(id string) string {
-	module, _, _ := strings.Cut(id, "/")
-	return module
 }
 
 // filterByModule returns the resources of one module.
 func filterByModule(wanted []Wanted, module string) []Wanted {
 	var matching []Wanted
 	for _, w := range wanted {
-		if moduleOf(w.ID) == module {
+		if schema.ModuleOf(w.ID) == module {
 			matching = append(matching, w)
 		}
 	}

@@ -33,7 +33,7 @@ func (u *moduleUpdate) inferRelease() *release {
 	before := filterByModule(u.resolveResources(earlier.Resources), u.module)
 	var found []Wanted
 	for _, id := range slices.Sorted(maps.Keys(u.snapshot.observed.Items)) {
-		if moduleOf(id) != u.module {
+		if schema.ModuleOf(id) != u.module {
 			continue
 		}
 		if w, ok := u.inferResource(id, slices.Concat(before, u.resources)); ok && isProgram(w.Type) {

@@ -31,7 +31,7 @@ func (h *Host) desiredResources(d schema.Declaration, rollbacks map[string]rollb
 	}
 	wanted := h.resolveResources(resources)
 	for i, w := range wanted {
-		if _, rolledBack := rollbacks[moduleOf(w.ID)]; rolledBack && isProgram(w.Type) {
+		if _, rolledBack := rollbacks[schema.ModuleOf(w.ID)]; rolledBack && isProgram(w.Type) {
 			wanted[i].Spec = h.releases.findResource(w.ID).Spec // an env-file may have changed since
 		}
 	}
@@ -47,7 +47,7 @@ func withRelease(declared []schema.Resource, module string, r *release) []schema
 	var resources []schema.Resource
 	taken := map[string]bool{}
 	for _, resource := range declared {
-		if moduleOf(resource.ID) == module && !isSecretFile(resource) {
+		if schema.ModuleOf(resource.ID) == module && !isSecretFile(resource) {
 			continue
 		}
 		if before := r.findResource(resource.ID).Resource; before.Type == schema.TypeFile {
@@ -113,7 +113,7 @@ func (u *moduleUpdate) reportRollback(reason rollback, restoring map[string]fail
 	}
 	failures[reason.Resource] = failure{cause: reason.Cause, rolledBack: true}
 	for id, f := range restoring {
-		if moduleOf(id) != u.module {
+		if schema.ModuleOf(id) != u.module {
 			continue
 		}
 		f.cause, f.secondary = "the previous release also fails: "+f.cause, id != reason.Resource
@@ -124,6 +124,6 @@ func (u *moduleUpdate) reportRollback(reason rollback, restoring map[string]fail
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	maps.DeleteFunc(u.failures, func(id string, _ failure) bool { return moduleOf(id) == u.module })
+	maps.DeleteFunc(u.failures, func(id string, _ failure) bool { return schema.ModuleOf(id) == u.module })
 	maps.Copy(u.failures, failures)
 }

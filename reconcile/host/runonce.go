@@ -68,7 +68,7 @@ func (u *moduleUpdate) awaitCompletion(ctx context.Context, w Wanted, id string)
 // clearCompletedRuns drops the module's completion records once its release has them, or it is unassigned.
 func (u *moduleUpdate) clearCompletedRuns() {
 	for id, spec := range u.snapshotState().Completed {
-		if w, declared := findWanted(u.resources, id); moduleOf(id) == u.module && (!declared || w.Spec == spec) {
+		if w, declared := findWanted(u.resources, id); schema.ModuleOf(id) == u.module && (!declared || w.Spec == spec) {
 			u.updateState(func(s *state) { delete(s.Completed, id) })
 		}
 	}

@@ -28,7 +28,7 @@ func (h *Host) unseal(resource string, sealed schema.Sealed) ([]byte, error) {
 	if len(fields) != 7 || fields[2] != h.cfg.Node || h.cfg.Mesh != "" && fields[1] != h.cfg.Mesh {
 		return nil, fmt.Errorf("%w: it was sealed for another node or mesh", pki.ErrOpen)
 	}
-	if fields[4] != moduleOf(resource) {
+	if fields[4] != schema.ModuleOf(resource) {
 		return nil, fmt.Errorf("%w: it was sealed for module %q", pki.ErrOpen, fields[4])
 	}
 	value, err := pki.Open(h.identity.Sealing, sealed)

@@ -54,7 +54,7 @@ func (p *pass) newUpdate(module string, position int) *moduleUpdate {
 	_, u.restoring = p.rollbacks[module]
 	u.active, u.abort = context.WithCancel(p.current) //nolint:gosec // run calls it
 	for _, step := range p.steps {
-		if moduleOf(step.ID) == module {
+		if schema.ModuleOf(step.ID) == module {
 			u.steps, u.ready[step.ID] = append(u.steps, step), newEvent()
 		}
 	}
@@ -180,7 +180,7 @@ func (u *moduleUpdate) runStep(ctx context.Context, step Step) {
 // awaitDependencies waits for the resources that w comes after, and returns an error if one is unusable.
 func (u *moduleUpdate) awaitDependencies(w Wanted) error {
 	for _, id := range dependencyIDs(w) {
-		if owner := u.updates[moduleOf(id)]; owner != nil && owner.ready[id] != nil {
+		if owner := u.updates[schema.ModuleOf(id)]; owner != nil && owner.ready[id] != nil {
 			u.awaitResource(owner, id)
 		}
 		if f, failed := u.lookupFailure(id); failed && !f.rolledBack && !u.hasWorkingVersion(id) {

@@ -10,7 +10,6 @@ import (
 	"os"
 	"path"
 	"slices"
-	"strings"
 
 	"github.com/mesh-control/mesh/schema"
 )
@@ -150,7 +149,7 @@ func hashRestartTriggers(w Wanted, all []Wanted) string {
 // containsResourceID reports whether ids contains id, either fully qualified or relative to the module of
 // from.
 func containsResourceID(ids []string, from, id string) bool {
-	module, _, _ := strings.Cut(from, "/")
+	module := schema.ModuleOf(from)
 	return slices.Contains(ids, id) || slices.ContainsFunc(ids, func(short string) bool {
 		return module+"/"+short == id
 	})
