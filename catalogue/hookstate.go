@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/catalogue/notice"
+	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/internal/giturl"
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/schema"
@@ -158,7 +159,7 @@ func (s *Service) requestRefresh(ctx context.Context, h hook) error {
 // flushHooksLoop sends deferred refreshes and stores webhook counts until ctx is cancelled. It runs no
 // queries while idle.
 func (s *Service) flushHooksLoop(ctx context.Context) {
-	for sleep(ctx, hookFlushInterval) {
+	for backoff.Sleep(ctx, hookFlushInterval) {
 		for _, h := range s.hooks.takeDueRefreshes() {
 			if err := s.scheduleRefresh(ctx, h); err != nil && ctx.Err() == nil {
 				s.log.Warn("failed to request refresh for webhook", "error", err)

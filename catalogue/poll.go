@@ -17,6 +17,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/mesh-control/mesh/catalogue/source"
+	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/internal/git"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -58,8 +59,7 @@ func (s *Service) pollLoop(ctx context.Context, p *poller, watcher *watcher) {
 // pollDelay returns the poll interval with exponential backoff, capped at MaxBackoff. Backoff starts at the
 // third failure, so that a server restart costs only one or two intervals.
 func (s *Service) pollDelay(failures int) time.Duration {
-	doubled := min(max(failures-2, 0), 16)
-	return jitter(min(s.config.Poll<<doubled, s.config.MaxBackoff))
+	return backoff.Jitter(backoff.Exponential(s.config.Poll, s.config.MaxBackoff, failures-2), 0.9, 1.1)
 }
 
 // pollRepository resolves the repository's ref and records its commit if the ref has moved.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"strconv"
 	"strings"
 	"sync"
@@ -16,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/mesh-control/mesh/catalogue/source"
+	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/internal/giturl"
 	"github.com/mesh-control/mesh/internal/store"
 )
@@ -153,7 +153,7 @@ func (s *Service) Run(ctx context.Context) error {
 			pause = minReconnectDelay
 		}
 		s.log.Warn("lost database connection; reconnecting", "error", err, "pause", pause.String())
-		if !sleep(ctx, pause) {
+		if !backoff.Sleep(ctx, pause) {
 			return nil
 		}
 		pause = min(pause*2, maxReconnectDelay)
@@ -361,21 +361,4 @@ func watchDirectory(r repository) string {
 	}
 	directory, _ := giturl.Local(r.URL)
 	return directory
-}
-
-// sleep waits for d. It returns false if ctx is cancelled first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-timer.C:
-		return true
-	}
-}
-
-// jitter spreads d by 10 % either way, so that repositories added together drift apart.
-func jitter(d time.Duration) time.Duration {
-	return time.Duration(float64(d) * (0.9 + 0.2*rand.Float64()))
 }

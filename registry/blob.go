@@ -13,6 +13,8 @@ import (
 	"regexp"
 	"strconv"
 	"time"
+
+	"github.com/mesh-control/mesh/internal/backoff"
 )
 
 // ErrDigest is wrapped by every error about content that does not match its digest.
@@ -108,7 +110,7 @@ func (c *Client) abortUpload(ctx context.Context, location *url.URL) {
 	defer cancel()
 	for attempt, delay := 1, 10*time.Millisecond; ; attempt, delay = attempt+1, 2*delay {
 		_, err := c.fetchHeader(ctx, http.MethodDelete, location.RequestURI(), http.StatusNoContent, http.StatusNotFound)
-		if err == nil || attempt >= c.attempts || sleep(ctx, delay) != nil {
+		if err == nil || attempt >= c.attempts || !backoff.Sleep(ctx, delay) {
 			return
 		}
 		header, err := c.fetchHeader(ctx, http.MethodGet, location.RequestURI(), http.StatusNoContent)

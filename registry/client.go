@@ -19,6 +19,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/internal/pki"
 )
 
@@ -311,22 +312,10 @@ func (c *Client) retry(ctx context.Context, f func() error) error {
 			wait = status.retryAfter
 		}
 		c.log.Debug("registry request failed, trying again", "attempt", attempt, "wait", wait, "error", err)
-		if ctxErr := sleep(ctx, wait); ctxErr != nil {
-			return fmt.Errorf("%w (%w)", err, ctxErr)
+		if !backoff.Sleep(ctx, wait) {
+			return fmt.Errorf("%w (%w)", err, context.Cause(ctx))
 		}
 		delay = min(2*delay, maxDelay)
-	}
-}
-
-// sleep waits for the given time, or returns the context's cause if ctx is done first.
-func sleep(ctx context.Context, wait time.Duration) error {
-	timer := time.NewTimer(wait)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	case <-timer.C:
-		return nil
 	}
 }
 

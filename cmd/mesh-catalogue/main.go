@@ -19,6 +19,7 @@ import (
 
 	"github.com/mesh-control/mesh/catalogue"
 	"github.com/mesh-control/mesh/catalogue/source"
+	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/internal/listen"
 	"github.com/mesh-control/mesh/internal/store"
 )
@@ -166,10 +167,8 @@ func openDatabase(ctx context.Context, database string, log *slog.Logger) (*stor
 			return nil, err
 		}
 		log.Warn("database migration failed; retrying", "error", err)
-		select {
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, time.Second) {
 			return nil, ctx.Err()
-		case <-time.After(time.Second):
 		}
 	}
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/reconcile/host"
 	"github.com/mesh-control/mesh/reconcile/host/succession"
 	"github.com/mesh-control/mesh/schema"
@@ -334,10 +335,8 @@ func (o *options) awaitGeneration(cmd *cobra.Command, generation int64) error {
 		if r.Outcome != "" {
 			return reportOutcome(cmd.OutOrStdout(), r.Outcome, r.Cause)
 		}
-		select {
-		case <-cmd.Context().Done():
+		if !backoff.Sleep(cmd.Context(), 200*time.Millisecond) {
 			return cmd.Context().Err()
-		case <-time.After(200 * time.Millisecond):
 		}
 	}
 }

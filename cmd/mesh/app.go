@@ -19,6 +19,7 @@ import (
 	"github.com/spf13/pflag"
 	"golang.org/x/term"
 
+	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
@@ -255,10 +256,8 @@ func (a *app) retryWhileUnavailable(ctx context.Context, request func() error) e
 		if !unavailable || time.Since(started) > reconnectTimeout {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, 300*time.Millisecond) {
 			return err
-		case <-time.After(300 * time.Millisecond):
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
@@ -90,10 +91,8 @@ func (a *app) awaitRefresh(ctx context.Context, client *apiclient.Client, before
 		if !waiting || behind.Catalogue.State != api.CatalogueOK || time.Now().After(deadline) {
 			return refreshed, nil
 		}
-		select {
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, 100*time.Millisecond) {
 			return refreshed, ctx.Err()
-		case <-time.After(100 * time.Millisecond):
 		}
 	}
 }

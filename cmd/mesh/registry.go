@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
@@ -211,10 +212,8 @@ func (a *app) watchCopy(ctx context.Context, client *apiclient.Client, target ap
 		if !found {
 			return target, fmt.Errorf("%s was removed during the copy", target.Name)
 		}
-		select {
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, time.Second) {
 			return target, ctx.Err()
-		case <-time.After(time.Second):
 		}
 	}
 }

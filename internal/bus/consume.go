@@ -8,6 +8,8 @@ import (
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mesh-control/mesh/internal/backoff"
 )
 
 // Delivery is a received message.
@@ -86,7 +88,7 @@ func (c *Conn) Consume(ctx context.Context, queue string, prefetch int, handle f
 		if cause := translateError(err); throttle.shouldLog(cause, time.Now()) {
 			c.log.Warn("subscription ended", "queue", queue, "error", cause, "retry", delay)
 		}
-		sleep(ctx, delay)
+		backoff.Sleep(ctx, delay)
 		delay = min(2*delay, c.config.MaxBackoff)
 		c.consuming.waitSessionReplaced(ctx, s)
 	}
@@ -173,11 +175,7 @@ func (c *Conn) ackOrReject(d amqp.Delivery, err error) (requeue bool, _ error) {
 // requeueDelay returns the backoff after the given number of failed deliveries. The broker redelivers within
 // a millisecond, which is too soon for a failure such as a database outage to clear.
 func (c *Conn) requeueDelay(attempts int64) time.Duration {
-	delay := firstBackoff
-	for ; attempts > 0 && delay < c.config.MaxBackoff; attempts-- {
-		delay *= 2
-	}
-	return min(delay, c.config.MaxBackoff)
+	return backoff.Exponential(firstBackoff, c.config.MaxBackoff, int(attempts))
 }
 
 // delayedRequeues holds messages until their backoff expires. If the channel closes first, the broker

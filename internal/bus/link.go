@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	mathrand "math/rand/v2"
 	"net"
 	"strings"
 	"sync"
@@ -15,6 +14,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/internal/pki"
 )
 
@@ -122,7 +122,7 @@ func (l *link) run(ctx context.Context) {
 		if throttle.shouldLog(err, time.Now()) {
 			l.log.Warn("no connection to the broker", "error", err, "retry", delay)
 		}
-		sleep(ctx, delay/2+mathrand.N(delay/2))
+		backoff.Sleep(ctx, backoff.Jitter(delay, 0.5, 1))
 		delay = min(2*delay, l.config.MaxBackoff)
 	}
 	l.updateState(func() { l.current, l.blocked, l.closed = nil, "", true })
@@ -153,16 +153,6 @@ func (r logThrottle) shouldLog(err error, now time.Time) bool {
 	}
 	r[text] = now
 	return true
-}
-
-// sleep waits for d or until ctx is done.
-func sleep(ctx context.Context, d time.Duration) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
-	}
 }
 
 // runSession connects, waits until the connection closes, and returns the reason.

@@ -17,6 +17,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/mesh-control/mesh/internal/backoff"
 )
 
 // Pool is a pgx pool with a transaction helper.
@@ -72,10 +74,8 @@ func WaitOpen(ctx context.Context, url string) (*Pool, error) {
 		if err == nil || !Unreachable(err) {
 			return pool, err
 		}
-		select {
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, time.Second) {
 			return nil, err
-		case <-time.After(time.Second):
 		}
 	}
 }

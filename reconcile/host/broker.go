@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/schema"
@@ -86,10 +87,8 @@ func (h *Host) sendReports(ctx context.Context, conn *bus.Conn) {
 		} else if err == nil {
 			h.markBinaryHealthy()
 		}
-		select {
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, minReportInterval) {
 			return
-		case <-time.After(minReportInterval):
 		}
 		select {
 		case <-ctx.Done():

@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 	"sync"
-	"time"
 
+	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -104,13 +104,8 @@ func (h *Host) refreshStatusesPeriodically(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	running.Go(func() {
-		for {
-			select {
-			case <-ctx.Done():
-				return
-			case <-time.After(pollInterval / 2):
-				h.refreshStatuses(ctx)
-			}
+		for backoff.Sleep(ctx, pollInterval/2) {
+			h.refreshStatuses(ctx)
 		}
 	})
 	return func() { cancel(); running.Wait() }

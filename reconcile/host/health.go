@@ -16,6 +16,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/reconcile/host/services"
 	"github.com/mesh-control/mesh/schema"
@@ -238,10 +239,8 @@ func (p *prober) waitHealthy(
 			}
 			return fmt.Errorf("not healthy within %s: %w", max(health.window(), start.grace), probeErr)
 		}
-		select {
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, sampleInterval) {
 			return ctx.Err()
-		case <-time.After(sampleInterval):
 		}
 	}
 }

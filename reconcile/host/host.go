@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/lock"
@@ -365,10 +366,7 @@ func (h *Host) waitForNextPass(ctx context.Context, pause time.Duration, failed 
 
 // debounceEvents waits briefly, so that a burst of events causes only one pass.
 func debounceEvents(ctx context.Context) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(100 * time.Millisecond):
-	}
+	backoff.Sleep(ctx, 100*time.Millisecond)
 }
 
 // watchEngineEvents wakes the main loop whenever one of the host's containers starts or stops.
@@ -383,10 +381,7 @@ func (h *Host) watchEngineEvents(ctx context.Context) {
 		}
 		h.log.Debug("engine event stream closed", "error", err)
 		trySignal(h.passDue)
-		select {
-		case <-ctx.Done():
-		case <-time.After(2 * time.Second):
-		}
+		backoff.Sleep(ctx, 2*time.Second)
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -56,10 +57,7 @@ func (h *Host) prefetchImages(ctx context.Context, images []string) {
 		} else {
 			pause, retry = retry, min(2*retry, prefetchInterval)
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(pause):
-		}
+		backoff.Sleep(ctx, pause)
 	}
 }
 

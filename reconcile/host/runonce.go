@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -37,7 +38,7 @@ func (h *Host) observeRunOnce(w Wanted, s machineSnapshot) Item {
 // awaitCompletion waits until a run-once container exits, and records the result. During the startup grace,
 // a failed run is repeated with exponential backoff.
 func (u *moduleUpdate) awaitCompletion(ctx context.Context, w Wanted, id string) error {
-	retryUntil, backoff := time.Now().Add(u.startupGrace(w)), 2*time.Second
+	retryUntil, delay := time.Now().Add(u.startupGrace(w)), 2*time.Second
 	for {
 		c, err := u.engine.Inspect(ctx, id)
 		switch {
@@ -50,17 +51,15 @@ func (u *moduleUpdate) awaitCompletion(ctx context.Context, w Wanted, id string)
 		case !time.Now().Before(retryUntil) || u.reason.Load() != nil:
 			u.updateState(func(s *state) { s.FailedRuns[w.ID] = s.isCurrent(u.declaration) })
 			return fmt.Errorf("exited with code %d", c.ExitCode)
-		case time.Since(c.Finished) >= backoff:
+		case time.Since(c.Finished) >= delay:
 			u.log.Info("repeating a failed run, because its login may not exist yet", "resource", w.ID, "code", c.ExitCode)
-			backoff = min(2*backoff, 15*time.Second)
+			delay = min(2*delay, 15*time.Second)
 			if err := u.startContainer(ctx, id); err != nil {
 				return err
 			}
 		}
-		select {
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, sampleInterval) {
 			return ctx.Err()
-		case <-time.After(sampleInterval):
 		}
 	}
 }

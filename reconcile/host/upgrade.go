@@ -9,6 +9,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host/succession"
 )
@@ -85,10 +86,8 @@ func (h *Host) waitUntilBinaryHealthy(ctx context.Context) (succession.Record, e
 		if record := succession.Read(h.layout.State); record.Trial == nil && h.reported.Load() {
 			return record, nil
 		}
-		select {
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, 100*time.Millisecond) {
 			return succession.Record{}, ctx.Err()
-		case <-time.After(100 * time.Millisecond):
 		}
 	}
 }

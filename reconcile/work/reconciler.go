@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/internal/backoff"
 )
 
 // The outcomes of a run.
@@ -75,11 +77,5 @@ func (r Reconciler) periodOf(key string) (time.Duration, bool) {
 
 // Backoff returns the retry delay after the given number of consecutive failures.
 func Backoff(attempts int) time.Duration {
-	wait := backoffFirst
-	for range attempts - 1 {
-		if wait *= 2; wait >= backoffLimit {
-			return backoffLimit
-		}
-	}
-	return wait
+	return backoff.Exponential(backoffFirst, backoffLimit, attempts-1)
 }

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/reconcile/command"
 )
 
@@ -45,10 +46,8 @@ func (m *Machine) handleLogs(ctx context.Context, order command.Order) (any, err
 		for _, log := range out.Resources {
 			in.Cursors[log.Resource] = log.Cursor
 		}
-		select {
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, logPollInterval) {
 			return nil, ctx.Err()
-		case <-time.After(logPollInterval):
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/internal/clock"
 	"github.com/mesh-control/mesh/reconcile/command"
 )
@@ -282,10 +283,8 @@ func (r *Runner) sendWithRetry(ctx context.Context, answer command.Answer) bool 
 			return true
 		}
 		r.config.Log.Debug("failed to send command response", "command", answer.ID, "error", err)
-		select {
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, time.Second) {
 			return false
-		case <-time.After(time.Second):
 		}
 	}
 }

@@ -25,6 +25,8 @@ import (
 	cerrdefs "github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/client"
+
+	"github.com/mesh-control/mesh/internal/backoff"
 )
 
 // Labels of managed containers.
@@ -300,10 +302,8 @@ func (e *Engine) removeContainer(ctx context.Context, id string, volumes bool) e
 			return wrapError("remove container", id, err)
 		}
 		_ = e.Stop(ctx, id) // ends a crash loop; the next removal reports any error that matters
-		select {
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, 50*time.Millisecond) {
 			return wrapError("remove container", id, ctx.Err())
-		case <-time.After(50 * time.Millisecond):
 		}
 	}
 }

@@ -25,6 +25,7 @@ import (
 	"reflect"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/internal/lock"
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -263,11 +264,9 @@ func (j *Joined) WaitForFirstReport(ctx context.Context) error {
 			j.Heard = response.Heard
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, pollInterval) {
 			return errorWithRemedy("check that this machine can reach the broker, then run the same command again",
 				"the host is running, but the controller has received no report from it through broker %s", j.brokerAddress())
-		case <-time.After(pollInterval):
 		}
 	}
 }

@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/reconcile/host/systemd"
 )
@@ -259,7 +260,7 @@ func (s *Supervisor) logFile(id string) string {
 // superviseService restarts a service according to its restart policy, until ctx is done.
 func (s *Supervisor) superviseService(ctx context.Context, u *unit, started time.Time) {
 	defer close(u.stopped)
-	backoff := firstBackoff
+	delay := firstBackoff
 	for {
 		s.mu.Lock()
 		proc := u.proc
@@ -275,15 +276,13 @@ func (s *Supervisor) superviseService(ctx context.Context, u *unit, started time
 		}
 		s.config.Changed()
 		if time.Since(started) >= stableAfter {
-			backoff = firstBackoff
+			delay = firstBackoff
 		}
 		for retry := true; retry; {
-			select {
-			case <-ctx.Done():
+			if !backoff.Sleep(ctx, delay) {
 				return
-			case <-time.After(backoff):
 			}
-			backoff = min(2*backoff, maxBackoff)
+			delay = min(2*delay, maxBackoff)
 			started = time.Now()
 			s.mu.Lock()
 			u.record.Restarts++

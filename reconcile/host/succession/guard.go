@@ -6,6 +6,8 @@ import (
 	"log/slog"
 	"syscall"
 	"time"
+
+	"github.com/mesh-control/mesh/internal/backoff"
 )
 
 // Watch configures the guard, the watchdog process that supervises an upgrade.
@@ -56,10 +58,8 @@ func (w Watch) Guard(ctx context.Context) error {
 				return err
 			}
 		}
-		select {
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, 200*time.Millisecond) {
 			return ctx.Err()
-		case <-time.After(200 * time.Millisecond):
 		}
 	}
 }
