@@ -56,12 +56,13 @@ func failingSite(t *testing.T, fail func(r *schema.Report, now schema.Declaratio
 func TestRolledBackReleaseInWhyStatusAndPlan(t *testing.T) {
 	good := siteModule("1").Digest
 	m := failingSite(t, func(r *schema.Report, d schema.Declaration) {
-		r.Outcome, r.Resources[1].Message = api.NodeRolledBack, "put back: unhealthy"
+		r.Outcome, r.Resources[1].Message = api.NodeRolledBack, "put back: unhealthy" // the wording of older hosts
 		r.Inventory = map[string]json.RawMessage{schema.InventoryReleases: fmt.Appendf(nil, `{"site":%q,"web":%q}`, good, d.Modules["web"])}
 	})
 	m.run("assign", "site", "--node", "n1", "--set", "v=2").wantExit(exitDone)
 	m.run("push", "n1", "-y").wantExit(exitPartly).wantStdout("interrupts: site/run", "rolled-back")
-	m.run("why", "site", "n1").wantStdout("with its previous configuration", "unhealthy")
+	m.run("why", "site", "n1").wantStdout("with its previous configuration", "rolled back: unhealthy")
+	m.run("node", "show", "n1").wantStdout("rolled back: unhealthy")
 	m.run("status").wantStdout("the last push failed on n1; mesh why site n1")
 	m.run("plan").wantStdout("1 change", "env: V changed", "interrupts: site/run", "retries the release of site")
 	m.run("assign", "site", "--node", "n1", "--set", "v=1").wantExit(exitDone)

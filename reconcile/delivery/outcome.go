@@ -12,7 +12,19 @@ import (
 )
 
 // rolledBackPrefix starts a host's message about a resource that it rolled back.
-const rolledBackPrefix = "put back"
+const rolledBackPrefix = "rolled back"
+
+// normalizeRollbackMessages returns a copy of statuses in which the rollback prefix of older hosts is replaced by the current one.
+func normalizeRollbackMessages(statuses []schema.ResourceStatus) []schema.ResourceStatus {
+	statuses = slices.Clone(statuses)
+	for i, status := range statuses {
+		if rest, ok := strings.CutPrefix(status.Message, "put back"); ok {
+			// Older hosts repeat the prefix for a resource that was rolled back along with another.
+			statuses[i].Message = rolledBackPrefix + strings.TrimPrefix(rest, ": put back")
+		}
+	}
+	return statuses
+}
 
 // generationOutcome returns the result that the last report gives for one generation, or "" if it gives none.
 // A report's Outcome describes the refused generation if there is one, otherwise the last one seen.

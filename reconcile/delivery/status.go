@@ -115,6 +115,7 @@ WHERE $1::text[] IS NULL OR n.name = ANY($1) ORDER BY n.name`, names, schema.Cap
 // epochs, so results from an earlier epoch do not apply to the current one.
 func (r statusRow) effectiveReport() schema.Report {
 	report := *r.Report
+	report.Resources = normalizeRollbackMessages(report.Resources)
 	if report.Epoch < r.PushedEpoch {
 		report.Seen, report.Applied, report.AppliedHash, report.Refused, report.Outcome, report.Cause = 0, 0, "", 0, "", ""
 	}

@@ -98,7 +98,7 @@ func TestFailedUpdateRollsBackTheModuleAndKeepsOthers(t *testing.T) {
 	if r := n.host.Observe(context.Background()); r.Applied != 1 || r.Seen != 2 {
 		t.Errorf("applied, seen = %d, %d; want 1, 2", r.Applied, r.Seen)
 	}
-	if r := n.resourceStatus("m/web"); r.Phase != host.PhaseRunning || !strings.Contains(r.Message, "put back") {
+	if r := n.resourceStatus("m/web"); r.Phase != host.PhaseRunning || !strings.Contains(r.Message, "rolled back") {
 		t.Errorf("status = %+v, want running with a rollback message", r)
 	}
 	// The failed version is not retried automatically, even after a host restart.

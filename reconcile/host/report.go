@@ -154,8 +154,8 @@ func (h *Host) withPassResult(status schema.ResourceStatus, w Wanted, item Item)
 	unproven := item.Unproven && item.Spec == w.Spec
 	switch {
 	case failed && f.rolledBack:
-		// Controllers, including older releases, recognise a rollback by this prefix.
-		status.Message = "put back: " + f.cause
+		// The controller recognises a rollback by this prefix.
+		status.Message = "rolled back: " + f.cause
 	case failed:
 		status.Message = f.cause
 		if unproven && item.Running {

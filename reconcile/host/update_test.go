@@ -76,7 +76,7 @@ func TestRollbackUndoesAdditionsRemovalsAndRenames(t *testing.T) {
 			if c := n.inspectContainer("m/gone"); c.ID != before || !c.Running() {
 				t.Errorf("container = %+v, want %s running", c, before)
 			}
-			contains(t, "message", n.resourceStatus("m/bad").Message, "put back: ")
+			contains(t, "message", n.resourceStatus("m/bad").Message, "rolled back: ")
 			n.mustApply(next...)
 			equal(t, "files after a good update", listDirectory(t, n.localPath("/srv/m")), "added same secret")
 		})
