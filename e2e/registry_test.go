@@ -84,7 +84,7 @@ func TestMeshNeedsOnlyItsRegistryModule(t *testing.T) {
 	}
 	l.waitFor("the builder reconnects", func() bool {
 		out, err := l.tryRun("mesh", "builder", "ls")
-		return err == nil && strings.Contains(out, "taking work")
+		return err == nil && strings.Contains(out, "  connected  ")
 	})
 	script("registry_only")
 	signal(syscall.SIGCONT)

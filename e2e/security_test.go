@@ -294,7 +294,7 @@ func TestBuilderIssuePrintsNoSecret(t *testing.T) {
 	out := l.mustRun("mesh", "builder", "issue", "--node", node, "-y")
 	l.mustRun("mesh", "push", "--behind", "-y")
 	l.waitFor("the builder has its new credential", func() bool {
-		return strings.Contains(l.mustRun("mesh", "builder", "ls"), "taking work")
+		return strings.Contains(l.mustRun("mesh", "builder", "ls"), "  connected  ")
 	})
 	_, password := l.builderBrokerCredential()
 	if password == "" || strings.Contains(out, password) || strings.Contains(out, "amqps://") {
@@ -307,7 +307,7 @@ func TestNodeBuildsOnlyWhileBuilderIsAssigned(t *testing.T) {
 	l := sharedMesh(t)
 	settings := l.settingFlags("builder")
 	connected := func() bool {
-		return strings.Contains(l.mustRun("mesh", "builder", "ls"), "taking work")
+		return strings.Contains(l.mustRun("mesh", "builder", "ls"), "  connected  ")
 	}
 	l.waitFor("the builder is connected", connected)
 	l.mustRun("mesh", "unassign", "builder", "--node", node, "-y")

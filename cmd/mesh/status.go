@@ -86,7 +86,7 @@ func moduleState(m api.ModuleStatus, nodes []api.Node) (state, note string) {
 
 // printNodes prints a table of nodes.
 func (a *app) printNodes(nodes []api.Node, showHostVersion bool) {
-	columns := []string{"NODE", "ADDRESS", "STATE", "APPLIED", "PUSHED", "MODULES", "HEARD", "NOTE"}
+	columns := []string{"NODE", "ADDRESS", "STATE", "APPLIED", "PUSHED", "MODULES", "LAST REPORT", "NOTE"}
 	if showHostVersion {
 		columns = slices.Insert(columns, len(columns)-1, "HOST")
 	}
@@ -127,9 +127,9 @@ func repositoryMessage(r api.Repository) string {
 func (a *app) printBuilders(builders []api.Builder) {
 	rows := make([][]string, 0, len(builders))
 	for _, b := range builders {
-		state := "not connected"
+		state := "disconnected"
 		if b.Connected {
-			state = "taking work"
+			state = "connected"
 		}
 		rows = append(rows, []string{b.Node, b.Account, state, timeAgo(b.LastBuild)})
 	}

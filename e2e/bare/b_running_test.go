@@ -239,7 +239,7 @@ func TestAirGappedMeshSurvivesPowerCut(t *testing.T) {
 	}
 	m.waitFor("the builder reconnects", func() bool {
 		out, err := m.m1.Command(ctx, "mesh", "builder", "ls").Output()
-		return err == nil && strings.Contains(string(out), "taking work")
+		return err == nil && strings.Contains(string(out), "  connected  ")
 	})
 	t.Logf("recovered after %s", time.Since(start).Round(100*time.Millisecond))
 	if verified := m.verifiedComponents(); len(verified) != 6 {

@@ -82,7 +82,7 @@ func TestPostgresAndBrokerUpgradeByBuildAndPush(t *testing.T) {
 			t.Errorf("%s: want image %s only after the push; before:\n%s\nafter:\n%s", module, digest, before, now)
 		}
 	}
-	m.waitFor("the builder reconnects", func() bool { return strings.Contains(m.runMesh("status"), "taking work") })
+	m.waitFor("the builder reconnects", func() bool { return strings.Contains(m.runMesh("status"), "  connected  ") })
 	if verified := m.verifiedComponents(); len(verified) != 6 {
 		t.Errorf("verified components = %v, want 6", verified)
 	}

@@ -172,7 +172,7 @@ func TestManualStopIsReportedAndFollowsRestartPolicy(t *testing.T) {
 	for _, c := range []engine.Container{always, once} {
 		check(t, n.engine.Stop(t.Context(), c.ID))
 	}
-	wantDrift := "stopped by hand at " + n.inspectContainer("m/kept").Finished.UTC().Format(time.RFC3339)
+	wantDrift := "stopped manually at " + n.inspectContainer("m/kept").Finished.UTC().Format(time.RFC3339)
 	if r := n.resourceStatus("m/kept"); r.Phase != host.PhaseFailing || r.Drift != wantDrift {
 		t.Errorf("status = %+v, want failing with drift %q", r, wantDrift)
 	}

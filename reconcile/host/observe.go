@@ -146,7 +146,7 @@ func stoppedManually(c engine.Container) (when time.Time, manual bool) {
 }
 
 func manualStopMessage(when time.Time) string {
-	return "stopped by hand at " + when.UTC().Format(time.RFC3339)
+	return "stopped manually at " + when.UTC().Format(time.RFC3339)
 }
 
 // observeResource returns the observed state of one wanted resource, or the zero Item if it has nothing to

@@ -21,7 +21,7 @@ import (
 )
 
 // omitted replaces sensitive values in a support bundle.
-const omitted = "(left out)"
+const omitted = "(redacted)"
 
 // bundleLines is the number of lines of each log in a support bundle.
 const bundleLines = 300
