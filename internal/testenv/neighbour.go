@@ -81,6 +81,10 @@ func (n *Neighbour) Dial(ctx context.Context, network, address string) (net.Conn
 	return openInNamespace(n.namespaceFile(), func() (net.Conn, error) { return (&net.Dialer{}).DialContext(ctx, network, address) })
 }
 
+// Reserve the main thread, so that openInNamespace never runs on it. That thread cannot exit, so it would stay in
+// the other namespace, and /proc/net and /proc/self/ns/net would describe that namespace from then on.
+func init() { runtime.LockOSThread() }
+
 // openInNamespace calls open on a thread in the given network namespace. A socket stays in the namespace of
 // the thread that created it.
 func openInNamespace[T any](file string, open func() (T, error)) (T, error) {

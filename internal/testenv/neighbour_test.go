@@ -2,6 +2,7 @@ package testenv
 
 import (
 	"net"
+	"syscall"
 	"testing"
 )
 
@@ -29,5 +30,16 @@ func TestNeighbourReachesLinkAddressButNotLoopback(t *testing.T) {
 	if conn, err := n.Dial(t.Context(), "tcp", elsewhere.Addr().String()); err == nil {
 		_ = conn.Close()
 		t.Error("the neighbour reached this machine's loopback")
+	}
+}
+
+func TestOpenInNamespaceNeverUsesTheMainThread(t *testing.T) {
+	n := StartNeighbour(t)
+	for range 200 {
+		thread, err := openInNamespace(n.namespaceFile(), func() (int, error) { return syscall.Gettid(), nil })
+		must(t, err)
+		if thread == syscall.Getpid() {
+			t.Fatal("the main thread entered the neighbour's namespace")
+		}
 	}
 }
