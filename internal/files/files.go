@@ -69,10 +69,10 @@ func writeAndSync(f *os.File, data []byte, mode fs.FileMode, owner Owner) error 
 			return err
 		}
 	}
-	if err := f.Chmod(mode); err != nil {
+	if _, err := f.Write(data); err != nil {
 		return err
 	}
-	if _, err := f.Write(data); err != nil {
+	if err := f.Chmod(mode); err != nil { // last, because chown and write clear the setuid and setgid bits
 		return err
 	}
 	return f.Sync()

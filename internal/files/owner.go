@@ -48,6 +48,9 @@ func ParseOwner(text string) (Owner, error) {
 	return o, err
 }
 
+// specialBits maps the Unix mode bits that [fs.FileMode] stores in other positions.
+var specialBits = map[uint64]fs.FileMode{0o4000: fs.ModeSetuid, 0o2000: fs.ModeSetgid, 0o1000: fs.ModeSticky}
+
 // ParseMode parses an octal file mode. It returns defaultMode for an empty string.
 func ParseMode(text string, defaultMode fs.FileMode) (fs.FileMode, error) {
 	if text == "" {
@@ -57,7 +60,24 @@ func ParseMode(text string, defaultMode fs.FileMode) (fs.FileMode, error) {
 	if err != nil {
 		return 0, fmt.Errorf("mode %q: %w", text, err)
 	}
-	return fs.FileMode(bits), nil
+	mode := fs.FileMode(bits).Perm()
+	for bit, flag := range specialBits {
+		if bits&bit != 0 {
+			mode |= flag
+		}
+	}
+	return mode, nil
+}
+
+// FormatMode returns a file mode in the octal form that [ParseMode] reads.
+func FormatMode(mode fs.FileMode) string {
+	bits := uint64(mode.Perm())
+	for bit, flag := range specialBits {
+		if mode&flag != 0 {
+			bits |= bit
+		}
+	}
+	return fmt.Sprintf("%04o", bits)
 }
 
 // Owns reports whether a file belongs to o. An id of -1 matches any.

@@ -81,7 +81,11 @@ func (h *Host) chownContainerFiles(ctx context.Context, w Wanted, id string) err
 	}
 	for i, f := range w.Files {
 		name, user := h.containerFile(w, i), f.Owner
-		if info, err := os.Stat(name); user == "" && err == nil && info.Mode()&0o004 == 0 {
+		info, err := os.Stat(name)
+		if err != nil {
+			return fmt.Errorf("file %s: %w", f.Target, err)
+		}
+		if user == "" && info.Mode()&0o004 == 0 {
 			user = c.User
 		}
 		if user == "" {
@@ -89,7 +93,7 @@ func (h *Host) chownContainerFiles(ctx context.Context, w Wanted, id string) err
 		}
 		owner, err := h.lookupUser(ctx, c, user)
 		if err == nil {
-			err = os.Chown(name, owner.UID, owner.GID)
+			err = errors.Join(os.Chown(name, owner.UID, owner.GID), os.Chmod(name, info.Mode())) // chown clears setuid and setgid
 		}
 		if err != nil {
 			return fmt.Errorf("file %s: %w", f.Target, err)

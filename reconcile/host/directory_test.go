@@ -1,6 +1,7 @@
 package host_test
 
 import (
+	"fmt"
 	"os"
 	"syscall"
 	"testing"
@@ -51,4 +52,23 @@ func TestNestedDirectoryFollowsNoLinkOutOfAWritableMount(t *testing.T) {
 	nested.Owner = "1001"
 	n.applyExpecting(host.OutcomeFailed, "no link may lead out", dir, nested, container)
 	equal(t, "owner outside", ownerOf(t, outside), os.Geteuid())
+}
+
+func TestSpecialModeBitsAreAppliedAndRepaired(t *testing.T) {
+	t.Parallel()
+	n := newNodeOn(t, "")
+	file := fileResource("m/tool", "/srv/tool", "text")
+	file.Mode = "6750"
+	dir := schema.Resource{ID: "m/tmp", Type: schema.TypeDirectory, Path: "/srv/tmp", Mode: "1777"}
+	for range 2 {
+		n.mustApply(file, dir)
+		for _, r := range []schema.Resource{file, dir} {
+			var stat syscall.Stat_t
+			check(t, syscall.Stat(n.localPath(r.Path), &stat))
+			equal(t, "mode of "+r.ID, fmt.Sprintf("%o", stat.Mode&0o7777), r.Mode)
+			equal(t, "drift of "+r.ID, n.resourceStatus(r.ID).Drift, "")
+			check(t, syscall.Chmod(n.localPath(r.Path), stat.Mode&0o777))
+		}
+		equal(t, "drift", n.resourceStatus(dir.ID).Drift, "mode is 0777, declared 1777")
+	}
 }

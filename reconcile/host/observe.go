@@ -225,10 +225,10 @@ func (h *Host) observeDirectory(w Wanted, s machineSnapshot) (Item, error) {
 }
 
 // attributesDrift describes how a file's mode or owner differs from the declaration, or returns "" if both
-// match.
+// match. Undeclared special bits are ignored, because a directory inherits setgid from its parent.
 func attributesDrift(info fs.FileInfo, w Wanted, defaultMode fs.FileMode) string {
-	if mode, err := files.ParseMode(w.Mode, defaultMode); err == nil && info.Mode().Perm() != mode.Perm() {
-		return fmt.Sprintf("mode is %04o, declared %04o", info.Mode().Perm(), mode.Perm())
+	if mode, err := files.ParseMode(w.Mode, defaultMode); err == nil && info.Mode()&(fs.ModePerm|mode) != mode {
+		return fmt.Sprintf("mode is %s, declared %s", files.FormatMode(info.Mode()), files.FormatMode(mode))
 	}
 	if owner, err := files.ParseOwner(w.Owner); err == nil && !owner.Owns(info) {
 		return "owner is not " + w.Owner
