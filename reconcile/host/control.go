@@ -40,7 +40,9 @@ func (h *Host) serveControlSocket() (stop func(), err error) {
 		return nil, fmt.Errorf("open control socket: %w", err)
 	}
 	if err := os.Chmod(h.layout.statePath(controlSocket), 0o600); err != nil {
-		return nil, err
+		_ = listener.Close()
+		release()
+		return nil, fmt.Errorf("restrict access to the control socket: %w", err)
 	}
 	server := &http.Server{Handler: h.controlHandler(), ReadHeaderTimeout: 10 * time.Second}
 	done := make(chan struct{})

@@ -102,6 +102,13 @@ type unit struct {
 	stopped      chan struct{}
 }
 
+// recordRestart counts a restart, and retains only the times that [Looping] needs.
+func (u *unit) recordRestart(at time.Time) {
+	u.record.Restarts++
+	u.restartTimes = append(u.restartTimes, at)
+	u.restartTimes = u.restartTimes[max(0, len(u.restartTimes)-LoopRestarts):]
+}
+
 // Status is the current state of a service.
 type Status struct {
 	Spec, Trigger string
@@ -285,8 +292,7 @@ func (s *Supervisor) superviseService(ctx context.Context, u *unit, started time
 			delay = min(2*delay, maxBackoff)
 			started = time.Now()
 			s.mu.Lock()
-			u.record.Restarts++
-			u.restartTimes = append(u.restartTimes, started)
+			u.recordRestart(started)
 			err := s.launchService(u)
 			u.err = err
 			retry = err != nil
