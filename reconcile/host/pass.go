@@ -36,6 +36,7 @@ type pass struct {
 	// current ends when a newer declaration arrives. It interrupts waits, but never a change to the machine.
 	current context.Context
 	updates map[string]*moduleUpdate
+	running sync.WaitGroup // the updates
 
 	mu       sync.Mutex
 	failures map[string]failure
@@ -61,7 +62,11 @@ func (h *Host) runPass(ctx, current context.Context, d schema.Declaration) (*pas
 		h.log.Info("applying declaration", "node", d.Node, "generation", d.Generation, "steps", len(p.steps))
 	}
 	p.adoptUnrecorded()
-	p.updateModules(ctx, current, p.orderedModules())
+	p.startUpdates(ctx, current, p.orderedModules())
+	if p.hasRunOnceStep() {
+		p.repairWhileWaiting(ctx)
+	}
+	p.running.Wait()
 	if err := current.Err(); err != nil {
 		return p, err
 	}
@@ -72,9 +77,9 @@ func (h *Host) runPass(ctx, current context.Context, d schema.Declaration) (*pas
 	return p, nil
 }
 
-// updateModules starts each module's update once the previous module has taken its steps, so their health
-// checks and rollbacks overlap.
-func (p *pass) updateModules(ctx, current context.Context, modules []string) {
+// startUpdates starts each module's update once the previous module has taken its steps, so their health
+// checks and rollbacks overlap. The caller must wait for p.running.
+func (p *pass) startUpdates(ctx, current context.Context, modules []string) {
 	p.current, p.updates = current, map[string]*moduleUpdate{}
 	for i, module := range modules {
 		p.updates[module] = p.newUpdate(module, i)
@@ -84,13 +89,11 @@ func (p *pass) updateModules(ctx, current context.Context, modules []string) {
 	for _, module := range modules {
 		p.updates[module].removeOutgoingResources(ctx)
 	}
-	var running sync.WaitGroup
 	for _, module := range modules {
 		u := p.updates[module]
-		running.Go(func() { u.run(ctx) })
+		p.running.Go(func() { u.run(ctx) })
 		<-u.yielded.done
 	}
-	running.Wait()
 }
 
 // orderedModules returns the wanted modules in dependency order, then all others that the host knows of.
@@ -110,10 +113,13 @@ func (p *pass) orderedModules() []string {
 	return modules
 }
 
-// restrictToModule drops the work of all other modules.
-func (p *pass) restrictToModule(module string) {
-	p.steps = slices.DeleteFunc(p.steps, func(step Step) bool { return schema.ModuleOf(step.ID) != module })
-	p.snapshot.leftovers = slices.DeleteFunc(p.snapshot.leftovers, func(c engine.Container) bool { return schema.ModuleOf(c.Resource()) != module })
+// updateOnly runs the updates of the given modules, and drops the work of all others.
+func (p *pass) updateOnly(ctx, current context.Context, modules ...string) {
+	excluded := func(id string) bool { return !slices.Contains(modules, schema.ModuleOf(id)) }
+	p.steps = slices.DeleteFunc(p.steps, func(step Step) bool { return excluded(step.ID) })
+	p.snapshot.leftovers = slices.DeleteFunc(p.snapshot.leftovers, func(c engine.Container) bool { return excluded(c.Resource()) })
+	p.startUpdates(ctx, current, modules)
+	p.running.Wait()
 }
 
 // planPass observes the machine and computes the steps of a pass. It changes nothing.

@@ -98,8 +98,7 @@ func (u *moduleUpdate) restoreRelease(ctx context.Context, reason rollback) map[
 	if err != nil {
 		return map[string]failure{reason.Resource: {cause: err.Error()}}
 	}
-	p.restrictToModule(u.module)
-	p.updateModules(ctx, u.current, []string{u.module})
+	p.updateOnly(ctx, u.current, u.module)
 	return p.failures
 }
 

@@ -3,6 +3,7 @@ package host
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
@@ -71,4 +72,41 @@ func (u *moduleUpdate) clearCompletedRuns() {
 			u.updateState(func(s *state) { delete(s.Completed, id) })
 		}
 	}
+}
+
+// hasRunOnceStep reports whether the pass starts or resumes a run-once container. Such a pass has no time limit.
+func (p *pass) hasRunOnceStep() bool {
+	return slices.ContainsFunc(p.steps, func(step Step) bool {
+		w, _ := findWanted(p.wanted, step.ID)
+		return w.RunOnce
+	})
+}
+
+// repairWhileWaiting periodically repairs the modules whose updates have finished, until all have.
+func (p *pass) repairWhileWaiting(ctx context.Context) {
+	for _, u := range p.updates {
+		for !u.finished.fired() {
+			select {
+			case <-u.finished.done:
+			case <-time.After(pollInterval):
+				p.repairFinishedModules(ctx)
+				p.supervisor.TrimLogs()
+			}
+		}
+	}
+}
+
+// repairFinishedModules runs a separate pass for the modules that p has applied or rolled back. Failed modules wait for the
+// next full pass, because they may depend on an update that is still running. That pass also reports failed repairs.
+func (p *pass) repairFinishedModules(ctx context.Context) {
+	modules := slices.DeleteFunc(p.orderedModules(), func(module string) bool {
+		u := p.updates[module]
+		return u == nil || !u.finished.fired() || u.anyFailed() && p.rollbacksOf(p.declaration)[module] == rollback{}
+	})
+	repair, err := p.planPass(ctx, p.declaration)
+	if err != nil {
+		p.log.Warn("failed to plan repairs", "error", err)
+		return
+	}
+	repair.updateOnly(ctx, p.current, modules...)
 }

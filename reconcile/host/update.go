@@ -46,6 +46,15 @@ func newEvent() *event {
 	return &event{done: done, fire: sync.OnceFunc(func() { close(done) })}
 }
 
+func (e *event) fired() bool {
+	select {
+	case <-e.done:
+		return true
+	default:
+		return false
+	}
+}
+
 func (p *pass) newUpdate(module string, position int) *moduleUpdate {
 	u := &moduleUpdate{
 		pass: p, module: module, position: position, resources: filterByModule(p.wanted, module), release: p.releases.get(module),
@@ -197,7 +206,7 @@ func (u *moduleUpdate) awaitResource(owner *moduleUpdate, id string) {
 	if owner.position > u.position {
 		u.yielded.fire()
 	}
-	if w, _ := findWanted(owner.resources, id); w.RunOnce {
+	if u.hasRunOnceStep() { // the wait for it may be indirect
 		defer time.AfterFunc(yieldAfter, u.yielded.fire).Stop()
 	}
 	select {

@@ -161,6 +161,25 @@ func TestRunOnceContinuesAcrossAHostKill(t *testing.T) {
 	equal(t, "log", n.readFile("/var/lib/mesh/m/log"), "run\n")
 }
 
+func TestOtherModulesAreRepairedWhileARunOnceContainerHangs(t *testing.T) {
+	t.Parallel()
+	n := newNode(t)
+	other := fileResource("other/f", "/srv/f", "1")
+	check(t, n.host.Accept("first", encodeJSON(t, n.nextDeclaration(n.migrationContainer("run", "/d/go", "0"), other))))
+	outcome := make(chan string, 1)
+	go func() {
+		got, _, _ := n.host.Converge(t.Context())
+		outcome <- got
+	}()
+	removeFile := func() bool { return os.Remove(n.localPath(other.Path)) == nil }
+	eventually(t, "the other module's file is created", removeFile)
+	eventually(t, "the removed file is recreated", removeFile)
+	equal(t, "outcome during the run", n.host.Report(t.Context()).Outcome, "")
+	check(t, os.WriteFile(n.localPath("/var/lib/mesh/m/go"), nil, 0o644))
+	equal(t, "outcome", <-outcome, host.OutcomeApplied)
+	equal(t, "log", n.readFile("/var/lib/mesh/m/log"), "run\n")
+}
+
 func TestNewerDeclarationInterruptsAHealthWait(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
