@@ -324,3 +324,22 @@ func TestProvisionerResyncsPeriodically(t *testing.T) {
 		t.Errorf("time between resyncs = %s, want 3s", second.Sub(first))
 	}
 }
+
+func TestProvisionerReportsThatAnotherHoldsTheLock(t *testing.T) {
+	p := startProvisioner(t, "")
+	password, _ := p.server.User.Password()
+	other, err := p.connect(p.server.User.Username(), password, "postgres")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer other.Close(context.Background())
+	if _, err := other.Exec(t.Context(), "SELECT pg_advisory_lock(hashtext('mesh provisioner'))"); err != nil {
+		t.Fatal(err)
+	}
+	p.writeGrant(newGrant("delayed", "x"))
+	testenv.Eventually(t, testenv.Timeout, "the provisioner reports the lock", func() bool {
+		return strings.Contains(p.log.String(), "another provisioner holds the lock")
+	})
+	other.Close(t.Context())
+	p.waitCanExec("delayed", "x", "SELECT 1")
+}

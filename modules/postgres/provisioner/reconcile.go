@@ -48,8 +48,11 @@ func reconcileGrants(ctx context.Context, o options, last *appliedState, log *sl
 	defer conn.Close(context.WithoutCancel(ctx))
 	// An old and a new provisioner container may overlap, and would race to create the same roles.
 	var locked bool
-	if err := conn.QueryRow(ctx, "SELECT pg_try_advisory_lock(hashtext('mesh provisioner'))").Scan(&locked); err != nil || !locked {
+	if err := conn.QueryRow(ctx, "SELECT pg_try_advisory_lock(hashtext('mesh provisioner'))").Scan(&locked); err != nil {
 		return errors.Join(readErr, err)
+	}
+	if !locked {
+		return errors.Join(readErr, errors.New("another provisioner holds the lock on this server; retrying"))
 	}
 	roles, err := listManagedRoles(ctx, conn)
 	if err != nil {
