@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -71,51 +70,4 @@ func (a *app) tenantSuspendCommand(suspended bool) *cobra.Command {
 	}
 	cmd.Flags().StringVar(&in.Reason, "reason", "", "reason to show to other operators")
 	return cmd
-}
-
-func (a *app) batchCommand() *cobra.Command {
-	root := &cobra.Command{Use: "batch", Short: "Manage multi-node operations that need another operator's approval"}
-	list := &cobra.Command{
-		Use:     "ls",
-		Short:   "List batches, newest first",
-		Example: "  mesh batch ls",
-		Args:    cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return callAndPrint(a, cmd, api.BatchList, api.None{}, func(out api.BatchListOut) {
-				rows := [][]string{}
-				for _, b := range out.Batches {
-					kinds, nodes := map[string]bool{}, []string{}
-					for _, leaf := range b.Scope {
-						kinds[leaf.Kind] = true
-						nodes = append(nodes, leaf.Subject)
-					}
-					kindList := ""
-					for kind := range kinds {
-						kindList += kind + " "
-					}
-					rows = append(rows, []string{
-						b.ID, b.State, fmt.Sprintf("%d of %d", len(b.Approvals), b.Required), b.By, kindList + "on " + strings.Join(nodes, ","), b.Reason,
-					})
-				}
-				printTable(a.stdout, "no batches", []string{"BATCH", "STATE", "APPROVED", "BY", "WHAT", "WHY"}, rows)
-			})
-		},
-	}
-	subcommand := func(verb, short string, call api.Call[api.BatchRef, api.Batch]) *cobra.Command {
-		return &cobra.Command{
-			Use:     verb + " BATCH",
-			Short:   short,
-			Example: "  mesh batch " + verb + " k3v9x2ab",
-			Args:    cobra.ExactArgs(1),
-			RunE: func(cmd *cobra.Command, args []string) error {
-				return callAndPrint(a, cmd, call, api.BatchRef{ID: args[0]}, func(b api.Batch) {
-					fmt.Fprintf(a.stdout, "batch %s is %s, approved by %d of %d\n", b.ID, b.State, len(b.Approvals), b.Required)
-				})
-			},
-		}
-	}
-	root.AddCommand(list,
-		subcommand("approve", "Approve a batch that another operator requested", api.BatchApprove),
-		subcommand("cancel", "Cancel a batch that is waiting for approval", api.BatchCancel))
-	return root
 }
