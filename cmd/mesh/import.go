@@ -6,8 +6,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -87,18 +89,19 @@ func (a *app) importCompose(ctx context.Context, options importOptions) error {
 // writeImported writes module.json and the inline Dockerfiles, or none of them.
 func writeImported(result *composefile.Result, text []byte) error {
 	written := []string{filepath.Join(result.Dir, moduleFile)}
-	if err := writeNewFile(written[0], text); err != nil {
+	if err := writeNewFile(written[0], text, "mesh module check "+filepath.Clean(result.Dir)); err != nil {
 		return err
 	}
-	for name, content := range result.Files {
-		name = filepath.Join(result.Dir, name)
-		if err := writeNewFile(name, []byte(content)); err != nil {
+	const hint = "move the file away, or name it in the Compose file with dockerfile instead of dockerfile_inline"
+	for _, name := range slices.Sorted(maps.Keys(result.Files)) {
+		path := filepath.Join(result.Dir, name)
+		if err := writeNewFile(path, []byte(result.Files[name]), hint); err != nil {
 			for _, undone := range written {
 				err = errors.Join(err, os.Remove(undone))
 			}
 			return err
 		}
-		written = append(written, name)
+		written = append(written, path)
 	}
 	return nil
 }

@@ -102,7 +102,7 @@ func writeModule(dir string, module *schema.Module) (path string, err error) {
 		return "", err
 	}
 	path = filepath.Join(dir, moduleFile)
-	return path, writeNewFile(path, text)
+	return path, writeNewFile(path, text, "mesh module check "+filepath.Dir(path))
 }
 
 // initFiles writes a module that delivers the directory "files".

@@ -161,13 +161,13 @@ func moduleName(dir, given string) (string, error) {
 	return name, nil
 }
 
-// writeNewFile creates a file, and fails if it already exists.
-func writeNewFile(path string, text []byte) error {
+// writeNewFile creates a file, and fails with the hint if it already exists.
+func writeNewFile(path string, text []byte, hint string) error {
 	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
 	if errors.Is(err, os.ErrExist) {
 		return &exitError{
 			code: exitFailed, message: path + " already exists; nothing was written",
-			hints: []string{"mesh module check " + filepath.Dir(path)},
+			hints: []string{hint},
 		}
 	}
 	if err != nil {
