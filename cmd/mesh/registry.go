@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/docker/go-units"
 	"github.com/spf13/cobra"
 
 	"github.com/mesh-control/mesh/internal/backoff"
@@ -84,15 +85,7 @@ func describeCopyStatus(r api.Registry) string {
 
 // formatBytes formats a size in decimal units.
 func formatBytes(bytes int64) string {
-	const unit = 1000
-	value, name := float64(bytes), "B"
-	for _, next := range []string{"kB", "MB", "GB", "TB"} {
-		if value < unit {
-			break
-		}
-		value, name = value/unit, next
-	}
-	return fmt.Sprintf("%.3g %s", value, name)
+	return units.CustomSize("%.4g %s", float64(bytes), 1000, []string{"B", "kB", "MB", "GB", "TB", "PB"})
 }
 
 const targetRegistryHelp = "Identify the target registry by its node, or as foundation for the one that mesh-genesis installed."
