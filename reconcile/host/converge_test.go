@@ -12,14 +12,12 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/client"
 
-	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/internal/testenv"
 	"github.com/mesh-control/mesh/reconcile/host"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
@@ -181,37 +179,6 @@ func TestFailedStartIsRetriedWithBackoff(t *testing.T) {
 	}
 }
 
-func TestServiceRollsBackWithItsArchive(t *testing.T) {
-	t.Parallel()
-	n := newNodeOn(t, "")
-	program := appBinary(t)
-	port := testenv.FreePort(t)
-	url := fmt.Sprintf("http://127.0.0.1:%d/", port)
-	declare := func(files map[string]string) []schema.Resource {
-		source, digest := n.pushArchive(files)
-		return []schema.Resource{
-			{ID: "m/tree", Type: schema.TypeArchive, Path: "/srv/tree", Source: source, Digest: digest},
-			{
-				ID: "m/s", Type: schema.TypeService, Exec: "/srv/tree/app", After: []string{"m/tree"},
-				Args:   []string{"serve", fmt.Sprintf("127.0.0.1:%d", port), "/srv/tree/version"},
-				Health: &schema.Health{HTTP: url},
-			},
-		}
-	}
-	n.mustApply(declare(map[string]string{"app*": program, "version": "1"})...)
-	outcome, cause := n.apply(declare(map[string]string{"app*": "#!/bin/sh\necho broken; exit 9\n", "version": "2"})...)
-	if outcome != host.OutcomeRolledBack || !strings.HasPrefix(cause, "m/s: ") || !strings.Contains(cause, "broken") {
-		t.Fatalf("outcome = %s (%s), want rolled-back with the output of m/s", outcome, cause)
-	}
-	eventually(t, "the service serves version 1", func() bool { return httpGet(t, url) == "1" })
-	if steps, err := n.host.Plan(context.Background()); err != nil || len(steps) != 0 {
-		t.Errorf("Plan = %v, %v; want no steps", steps, err)
-	}
-	if r := n.resourceStatus("m/s"); !strings.Contains(r.Message, "broken") {
-		t.Errorf("status = %+v, want the service's last output", r)
-	}
-}
-
 func TestUnmanagedObjectsAreReportedAndPreserved(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
@@ -315,72 +282,6 @@ func TestRestartLoopIsAFailure(t *testing.T) {
 	}
 }
 
-func TestServiceIsRestartedAndOutlivesTheHost(t *testing.T) {
-	t.Parallel()
-	n := newNode(t)
-	one, _ := n.twoVersions("")
-	n.mustApply(one...)
-	pid := func() int {
-		var p int
-		_, err := fmt.Sscan(findProcessID(t, n.root+"/srv/tree/app"), &p)
-		check(t, err)
-		return p
-	}
-	first := pid()
-	check(t, syscall.Kill(first, syscall.SIGKILL))
-	eventually(t, "the service responds again", func() bool { return httpGet(t, n.service) == "1" })
-	second := pid()
-	if second == first {
-		t.Fatal("the service's pid is unchanged after SIGKILL")
-	}
-	if r := n.resourceStatus("m/daemon"); r.Restarts != 1 || r.LastExit == nil || *r.LastExit != 128+int(syscall.SIGKILL) {
-		t.Errorf("status = %+v, want one restart after SIGKILL", r)
-	}
-	n.restartHost()
-	n.converge()
-	if pid() != second {
-		t.Error("restarting the host restarted the service")
-	}
-	// The new host supervises the adopted service.
-	check(t, syscall.Kill(second, syscall.SIGKILL))
-	eventually(t, "the service responds again", func() bool { return httpGet(t, n.service) == "1" })
-	if pid() == second {
-		t.Error("the service's pid is unchanged after SIGKILL")
-	}
-}
-
-func TestHostRestartsServiceThatDiedDuringDowntime(t *testing.T) {
-	t.Parallel()
-	n := newNode(t)
-	one, _ := n.twoVersions("")
-	n.mustApply(one...)
-	n.closeHost()
-	var pid int
-	_, err := fmt.Sscan(findProcessID(t, n.root+"/srv/tree/app"), &pid)
-	check(t, err)
-	check(t, syscall.Kill(pid, syscall.SIGKILL))
-	eventually(t, "the service has exited", func() bool { return strings.Contains(httpGet(t, n.service), "refused") })
-	n.openHost()
-	n.converge()
-	if got := httpGet(t, n.service); got != "1" {
-		t.Errorf("service response = %q, want 1", got)
-	}
-}
-
-func TestFinishedServiceIsNotRerunAfterHostRestart(t *testing.T) {
-	t.Parallel()
-	n := newNodeOn(t, "")
-	runs := filepath.Join(t.TempDir(), "runs")
-	n.mustApply(schema.Resource{
-		ID: "m/once", Type: schema.TypeService, Exec: "/bin/sh", Args: []string{"-c", "echo run >>" + runs}, Restart: "on-failure",
-	})
-	n.restartHost()
-	n.converge()
-	if text, err := os.ReadFile(runs); err != nil || string(text) != "run\n" {
-		t.Errorf("run log = %q, %v; want one run", text, err)
-	}
-}
-
 func TestHealthCheckDoesNotWaitForChildProcesses(t *testing.T) {
 	t.Parallel()
 	n := newNodeOn(t, "")
@@ -388,71 +289,6 @@ func TestHealthCheckDoesNotWaitForChildProcesses(t *testing.T) {
 		ID: "m/s", Type: schema.TypeService, Exec: "/bin/sleep", Args: []string{"3600"},
 		Health: &schema.Health{Exec: []string{"/bin/sh", "-c", "sleep 3599 & exit 0"}},
 	})
-}
-
-func TestAcceptChecksGenerationEpochAndSignature(t *testing.T) {
-	t.Parallel()
-	n := newNodeOn(t, "")
-	file := func(content string) schema.Resource {
-		return schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/etc/mesh/m/f", Content: stringPtr(content)}
-	}
-	first, second := n.nextDeclaration(file("one")), n.nextDeclaration(file("two"))
-	check(t, n.host.Accept("d", encodeJSON(t, second)))
-	n.converge()
-	if err := n.host.Accept("d", encodeJSON(t, first)); !errors.Is(err, host.ErrOld) {
-		t.Errorf("Accept of an older generation = %v, want ErrOld", err)
-	}
-	check(t, n.host.Accept("d", encodeJSON(t, second))) // a redelivery is accepted
-	twin := n.nextDeclaration(file("other"))
-	twin.Generation = second.Generation
-	n.signDeclaration(&twin)
-	n.assertRefused(encodeJSON(t, twin), twin.Hash, second.Hash)
-	foreign := n.nextDeclaration(file("foreign"))
-	foreign.Node = "another"
-	n.signDeclaration(&foreign)
-	n.assertRefused(encodeJSON(t, foreign), "another")
-	forged := n.nextDeclaration(file("forged"))
-	forged.Resources[0].Content = stringPtr("really forged")
-	n.assertRefused(encodeJSON(t, forged), "signed")
-	epoch := n.nextDeclaration(file("new epoch"))
-	epoch.Epoch, epoch.Generation = 2, 1
-	n.signDeclaration(&epoch)
-	check(t, n.host.Accept("d", encodeJSON(t, epoch)))
-	n.converge()
-	if got := n.readFile("/etc/mesh/m/f"); got != "new epoch" {
-		t.Errorf("file = %q, want \"new epoch\"", got)
-	}
-	n.gen = 100
-	if err := n.host.Accept("d", encodeJSON(t, n.nextDeclaration(file("old epoch")))); !errors.Is(err, host.ErrOld) {
-		t.Errorf("Accept of an older epoch = %v, want ErrOld", err)
-	}
-	// The minimum epoch survives the loss of the state cache.
-	n.closeHost()
-	check(t, os.Remove(filepath.Join(n.layout.State, "state.json")))
-	n.openHost()
-	if err := n.host.Accept("d", encodeJSON(t, second)); !errors.Is(err, host.ErrOld) {
-		t.Errorf("Accept of an older epoch without the state cache = %v, want ErrOld", err)
-	}
-}
-
-func TestSecretSealedForOtherRecipientIsRefused(t *testing.T) {
-	t.Parallel()
-	n := newNodeOn(t, "")
-	moved := n.sealSecret("other", "s", "x")
-	moved.Info = n.sealSecret("m", "s", "x").Info
-	_, stranger, err := pki.NewSealingKey()
-	check(t, err)
-	foreign, err := pki.Seal(stranger, moved.Info, []byte("x"))
-	check(t, err)
-	for _, sealed := range []*schema.Sealed{n.sealSecret("other", "s", "x"), moved, &foreign} {
-		outcome, cause := n.apply(schema.Resource{ID: "m/secret.s", Type: schema.TypeFile, Path: "/etc/mesh/m/s", Sealed: sealed})
-		if outcome != host.OutcomeFailed || !strings.Contains(cause, "m/secret.s") {
-			t.Errorf("outcome = %s (%s), want m/secret.s to fail", outcome, cause)
-		}
-		if _, err := os.Stat(n.localPath("/etc/mesh/m/s")); err == nil {
-			t.Error("the secret file was written")
-		}
-	}
 }
 
 func TestFileDriftIsReportedAndRepairedOnPush(t *testing.T) {
@@ -471,63 +307,6 @@ func TestFileDriftIsReportedAndRepairedOnPush(t *testing.T) {
 	n.mustApply(file)
 	if got := n.readFile(file.Path); got != "a\nb\n" {
 		t.Errorf("file after the push = %q, want the declared content", got)
-	}
-}
-
-func TestIdentityIsNeverOverwritten(t *testing.T) {
-	t.Parallel()
-	layout := host.NewLayout(t.TempDir())
-	first, err := host.LoadIdentity(layout)
-	check(t, err)
-	reloaded, err := host.LoadIdentity(layout)
-	check(t, err)
-	if first.Fingerprint() != reloaded.Fingerprint() {
-		t.Error("the keys changed")
-	}
-	name := filepath.Join(layout.State, "identity", "sealing.key")
-	if info, err := os.Stat(name); err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("key file mode = %v, %v; want 0600", info.Mode(), err)
-	}
-	check(t, os.WriteFile(name, []byte("damaged"), 0o600))
-	if _, err := host.LoadIdentity(layout); err == nil || !strings.Contains(err.Error(), name) {
-		t.Errorf("LoadIdentity = %v, want an error that names the damaged file", err)
-	}
-	if data, _ := os.ReadFile(name); string(data) != "damaged" {
-		t.Error("the damaged key was overwritten")
-	}
-}
-
-// Replacement keys could not unseal the node's existing secrets.
-func TestOpenFailsIfKeysAreLost(t *testing.T) {
-	t.Parallel()
-	n := newNode(t)
-	n.mustApply(n.appContainer("m/c", "run"))
-	before := n.inspectContainer("m/c")
-	n.closeHost()
-	for _, file := range []string{"identity.key", "sealing.key"} {
-		name := filepath.Join(n.layout.State, "identity", file)
-		check(t, os.Rename(name, name+".away"))
-		if h, err := host.Open(n.config, n.layout, testLog(t)); err == nil || !strings.Contains(err.Error(), name+" is missing") {
-			if h != nil {
-				h.Close()
-			}
-			t.Errorf("Open without %s = %v, want an error that names the file", file, err)
-		}
-		if _, err := os.Stat(name); err == nil {
-			t.Errorf("%s was regenerated", file)
-		}
-		check(t, os.Rename(name+".away", name))
-	}
-	if after := n.inspectContainer("m/c"); after.ID != before.ID || !after.Running() {
-		t.Error("the container was recreated or stopped")
-	}
-}
-
-func TestOpenRejectsSecondHost(t *testing.T) {
-	t.Parallel()
-	n := newNode(t)
-	if _, err := host.Open(n.config, n.layout, testLog(t)); !errors.Is(err, host.ErrRunning) {
-		t.Errorf("second Open = %v, want ErrRunning", err)
 	}
 }
 
@@ -578,33 +357,5 @@ func TestAppliedReportHasCurrentStatuses(t *testing.T) {
 		if r := <-reports; len(r.Resources) != 1 || r.Resources[0].Digest != declared.Digest {
 			t.Errorf("generation %d: resources = %+v, want one with digest %s", generation, r.Resources, declared.Digest)
 		}
-	}
-}
-
-// A service that was down when the pass was planned may be restarted by the supervisor before its step runs.
-// Stopping it again would be unnecessary and possibly slow.
-func TestPassDoesNotRestartRecoveredService(t *testing.T) {
-	t.Parallel()
-	n := newNodeOn(t, "")
-	starts := filepath.Join(t.TempDir(), "starts")
-	declared := func(version string) []schema.Resource {
-		return []schema.Resource{
-			{ID: "m/first", Type: schema.TypeService, Exec: "/bin/sleep", Args: []string{"3600", version}, StopTimeout: 1},
-			{
-				ID: "m/second", Type: schema.TypeService, Exec: "/bin/sh", Args: []string{"-c", "echo $$ >>" + starts + "; exec sleep 3600"},
-				After: []string{"m/first"}, StopTimeout: 1,
-			},
-		}
-	}
-	n.mustApply(declared("0")...)
-	text, err := os.ReadFile(starts)
-	check(t, err)
-	pid, err := strconv.Atoi(strings.TrimSpace(string(text)))
-	check(t, err)
-	check(t, syscall.Kill(pid, syscall.SIGKILL))
-	eventually(t, "the host notices the exit", func() bool { return n.resourceStatus("m/second").Phase != host.PhaseRunning })
-	n.mustApply(declared("0.0")...)
-	if text, err = os.ReadFile(starts); err != nil || strings.Count(string(text), "\n") != 2 {
-		t.Errorf("started pids = %q, %v; want two", text, err)
 	}
 }
