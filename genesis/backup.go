@@ -10,6 +10,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/genesis/internal/fsutil"
+	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/backup"
 )
@@ -21,12 +23,12 @@ func (in *Installer) storeInstallation(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("read installation files for backups: %w", err)
 	}
-	pool, err := store.WaitOpen(ctx, in.databaseCredential(controllerRole, in.keys.controllerRole).URL)
+	pool, err := store.WaitOpen(ctx, in.servers.ControllerDatabase().URL)
 	if err != nil {
 		return err
 	}
 	defer pool.Close()
-	return pool.Tx(ctx, func(tx pgx.Tx) error { return backup.KeepInstallation(ctx, tx, in.keys.declaration, installation) })
+	return pool.Tx(ctx, func(tx pgx.Tx) error { return backup.KeepInstallation(ctx, tx, in.keys.Declaration, installation) })
 }
 
 // readInstallation reads the files that a restore cannot recreate: keys, ports, foundation and image choices,
@@ -39,19 +41,23 @@ func (in *Installer) readInstallation() (backup.Installation, error) {
 		into[as] = text
 		return err
 	}
-	err := filepath.WalkDir(l.keyFile(""), func(name string, entry fs.DirEntry, err error) error {
+	err := filepath.WalkDir(l.KeyFile(""), func(name string, entry fs.DirEntry, err error) error {
 		if err != nil || !entry.Type().IsRegular() {
 			return err
 		}
-		relative, err := filepath.Rel(l.dir, name)
+		relative, err := filepath.Rel(l.Dir, name)
 		if err != nil {
 			return err
 		}
 		return read(name, installation.Files, filepath.ToSlash(relative))
 	})
-	problems := []error{err, read(l.portsFile(), installation.Files, "genesis/ports.json"), read(in.foundationFile(), installation.Files, "genesis/foundation")}
-	problems = append(problems, read(l.path(imageRecordFile), installation.Files, imageRecordFile))
-	for _, name := range in.hostLayout().IdentityFiles() {
+	problems := []error{
+		err,
+		read(l.PortsFile(), installation.Files, "genesis/ports.json"),
+		read(l.FoundationFile(), installation.Files, "genesis/foundation"),
+		read(l.Path(layout.ImageRecordFile), installation.Files, layout.ImageRecordFile),
+	}
+	for _, name := range l.Host().IdentityFiles() {
 		problems = append(problems, read(name, installation.Identity, filepath.Base(name)))
 	}
 	return installation, errors.Join(problems...)
@@ -59,22 +65,22 @@ func (in *Installer) readInstallation() (backup.Installation, error) {
 
 // writeInstallation writes the backed-up files into the installation directory. It does not overwrite
 // existing files.
-func (in *Installer) writeInstallation(installation backup.Installation) error {
+func writeInstallation(l layout.Layout, installation backup.Installation) error {
 	writeIfMissing := func(name string, text []byte) error {
-		if exists(name) {
+		if fsutil.Exists(name) {
 			return nil
 		}
-		return writeFile(name, text, 0o600)
+		return fsutil.WriteFile(name, text, 0o600)
 	}
 	for name, text := range installation.Files {
 		if !filepath.IsLocal(name) {
 			return fmt.Errorf("backup contains a path outside the installation directory: %s", name)
 		}
-		if err := writeIfMissing(in.layout().path(filepath.FromSlash(name)), text); err != nil {
+		if err := writeIfMissing(l.Path(filepath.FromSlash(name)), text); err != nil {
 			return err
 		}
 	}
-	for _, name := range in.hostLayout().IdentityFiles() {
+	for _, name := range l.Host().IdentityFiles() {
 		text, ok := installation.Identity[filepath.Base(name)]
 		if !ok {
 			return fmt.Errorf("backup is missing identity file %s of node %s", filepath.Base(name), installation.Node)

@@ -3,26 +3,25 @@ package genesis
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"net"
-	"net/http"
 	"path/filepath"
-	"strconv"
-	"syscall"
-	"time"
 
 	"github.com/mesh-control/mesh/catalogue/source/gitserve"
+	"github.com/mesh-control/mesh/genesis/internal/controlplane"
+	"github.com/mesh-control/mesh/genesis/internal/environment"
+	"github.com/mesh-control/mesh/genesis/internal/fsutil"
+	"github.com/mesh-control/mesh/genesis/internal/images"
+	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/internal/carried"
 )
 
 // importCarried imports the images and Go modules from the carried directory (the air-gap bundle). If that
 // has no images, it assembles them from this machine's packages.
 func (in *Installer) importCarried(ctx context.Context) (string, error) {
-	images, err := carried.ReadIndex(in.carriedDirectory())
-	fromBundle := len(images) > 0
+	all, err := carried.ReadIndex(in.carriedDirectory())
+	fromBundle := len(all) > 0
 	if err == nil && !fromBundle {
-		images, err = in.assembleImages(ctx)
+		all, err = in.assembleImages(ctx)
 	}
 	if err != nil {
 		return "", err
@@ -32,44 +31,38 @@ func (in *Installer) importCarried(ctx context.Context) (string, error) {
 		return "", err
 	}
 	defer client.Close()
-	if err := in.importImages(ctx, client, images, fromBundle); err != nil {
+	importer := images.Importer{Layout: in.layout(), Offline: in.Offline, Out: in.Out}
+	if err := importer.Import(ctx, client, all, fromBundle); err != nil {
 		return "", err
 	}
-	in.machineGoProxy = machineGoProxy(ctx)
-	in.adoptedGoProxy = in.urlForSetting(builderModule, "go-proxy", in.machineGoProxy)
+	in.toolchains = images.Toolchains(all)
+	in.machineGoProxy = environment.GoProxy(ctx)
+	in.adoptedGoProxy = in.urlForSetting(controlplane.BuilderModule, "go-proxy", in.machineGoProxy)
 	modules := filepath.Join(in.carriedDirectory(), gitserve.GoProxy)
-	if exists(modules) {
-		if err := copyChangedFiles(modules, in.layout().nodePath(repositories+"/"+gitserve.GoProxy)); err != nil {
+	if fsutil.Exists(modules) {
+		if err := fsutil.CopyChangedFiles(modules, in.layout().NodePath(layout.Repositories+"/"+gitserve.GoProxy)); err != nil {
 			return "", fmt.Errorf("copy carried Go modules: %w", err)
 		}
 	}
-	return fmt.Sprintf("%d images", len(images)), nil
-}
-
-// goProxy returns the GOPROXY value for builds, or "" for Go's default. Carried Go modules, which the
-// catalogue serves next to its repositories, take precedence over upstream.
-func (in *Installer) goProxy(upstream string) string {
-	if !exists(in.layout().nodePath(repositories + "/" + gitserve.GoProxy)) {
-		return upstream
-	}
-	return in.gitURL() + "/" + gitserve.GoProxy + "," + cmp.Or(upstream, defaultGoProxy)
-}
-
-// serveSource serves repositories and Go modules on the catalogue's port until the catalogue is installed.
-func (in *Installer) serveSource(ctx context.Context) (stop func(), err error) {
-	listener, err := (&net.ListenConfig{}).Listen(ctx, "tcp", net.JoinHostPort(in.Address, strconv.Itoa(in.ports.Git)))
-	if errors.Is(err, syscall.EADDRINUSE) {
-		return func() {}, nil // an interrupted installation already started the catalogue
-	}
-	if err != nil {
-		return nil, fmt.Errorf("serve Go modules: %w", err)
-	}
-	server := &http.Server{Handler: &gitserve.Handler{Root: in.layout().nodePath(repositories)}, ReadHeaderTimeout: time.Minute}
-	done := make(chan struct{})
-	go func() { defer close(done); _ = server.Serve(listener) }()
-	return func() { _ = server.Close(); <-done }, nil
+	return fmt.Sprintf("%d images", len(all)), nil
 }
 
 func (in *Installer) carriedDirectory() string {
-	return cmp.Or(in.Carried, in.layout().path("carried"))
+	return cmp.Or(in.Carried, in.layout().Path("carried"))
+}
+
+// assembleImages creates the images from this machine's packages.
+func (in *Installer) assembleImages(ctx context.Context) ([]carried.Image, error) {
+	makers, err := carried.Toolchains(append([]string{"go"}, in.Toolchains...)...)
+	if err != nil {
+		return nil, err
+	}
+	makers = append(makers, carried.Busybox, carried.BuildKit(in.Out))
+	if !in.layout().HandedOver() { // a running mesh keeps its servers
+		makers = append(makers, carried.Postgres, carried.Registry(in.layout().ProgramFile("mesh-registry")))
+		if in.Foundation == FoundationContainers {
+			makers = append(makers, carried.Broker)
+		}
+	}
+	return carried.Make(ctx, in.carriedDirectory(), makers...)
 }

@@ -25,5 +25,8 @@
 // [Restorer.Restore] runs the same phases, but loads the keys, the built modules and the database
 // from a backup.
 //
+// This package holds the options and connects the phases. The packages under internal do the work, and
+// none of them depends on [Installer].
+//
 // See docs/design/installer.md.
 package genesis

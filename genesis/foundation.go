@@ -1,21 +1,20 @@
 package genesis
 
 import (
-	"cmp"
 	"context"
+	"crypto/ed25519"
 	"errors"
 	"fmt"
-	"io/fs"
-	"net/url"
-	"os"
-	"time"
 
+	"github.com/mesh-control/mesh/genesis/internal/controlplane"
+	"github.com/mesh-control/mesh/genesis/internal/fsutil"
+	"github.com/mesh-control/mesh/genesis/internal/keys"
+	"github.com/mesh-control/mesh/genesis/internal/localnode"
+	"github.com/mesh-control/mesh/genesis/internal/retry"
+	"github.com/mesh-control/mesh/genesis/internal/servers"
 	"github.com/mesh-control/mesh/internal/bus"
-	"github.com/mesh-control/mesh/internal/carried"
-	"github.com/mesh-control/mesh/internal/pki"
-	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/host"
 	"github.com/mesh-control/mesh/registry"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -26,88 +25,6 @@ const (
 	FoundationContainers = "containers"
 )
 
-// foundationBackend runs the registry, PostgreSQL and the broker, either as processes or as containers.
-type foundationBackend interface {
-	// declaration returns a declaration that runs the servers. The caller numbers and signs it.
-	declaration(ctx context.Context, host schema.Report) (schema.Declaration, error)
-	// waitReady blocks until all three servers respond.
-	waitReady(ctx context.Context) error
-	// databaseRecords returns the data about the servers that the hand-over stores.
-	databaseRecords(ctx context.Context) (foundationRecords, error)
-	registryURL() string
-	brokerAdmin() bus.Admin
-}
-
-// foundationRecords describes the foundation in the controller's database.
-type foundationRecords struct {
-	resources   []schema.Resource // resources that belong to no module
-	registry    inventory.Registry
-	assignments []api.Assignment
-	secrets     []reconcile.GivenSecret
-}
-
-func (in *Installer) foundationBackend() foundationBackend {
-	if in.Foundation == FoundationContainers {
-		return containerFoundation{in}
-	}
-	return processFoundation{in}
-}
-
-// chooseFoundation sets in.Foundation. An existing installation keeps its foundation. A new one defaults to
-// containers if images were carried, and to processes otherwise.
-func (in *Installer) chooseFoundation() error {
-	text, err := os.ReadFile(in.foundationFile())
-	switch {
-	case err == nil && (in.Foundation == "" || in.Foundation == string(text)):
-		in.Foundation = string(text)
-		return nil
-	case err == nil:
-		return fmt.Errorf("the installation in %s uses --foundation %s, not %s: uninstall it first, or choose another --dir", in.Dir, text, in.Foundation)
-	case !errors.Is(err, fs.ErrNotExist):
-		return err
-	case in.Foundation == "" && !exists(in.layout().portsFile()): // with only a ports file, it is an older process foundation
-		images, err := carried.ReadIndex(in.carriedDirectory())
-		if err != nil {
-			return err
-		}
-		if len(images) > 0 {
-			in.Foundation = FoundationContainers
-		}
-	}
-	in.Foundation = cmp.Or(in.Foundation, FoundationProcesses)
-	if in.Foundation != FoundationProcesses && in.Foundation != FoundationContainers {
-		return fmt.Errorf("unknown --foundation %s: use %s or %s", in.Foundation, FoundationProcesses, FoundationContainers)
-	}
-	return nil
-}
-
-func (in *Installer) foundationFile() string { return in.layout().path("genesis", "foundation") }
-
-// fixedPorts returns the ports that the foundation modules claim, which the installer cannot choose.
-func (in *Installer) fixedPorts() *ports {
-	if in.Foundation != FoundationContainers {
-		return &ports{}
-	}
-	return &ports{Postgres: postgresPort, Broker: brokerPort, Management: brokerManagementPort}
-}
-
-// readyTimeout limits the wait for a foundation server to respond.
-const readyTimeout = 90 * time.Second
-
-// Base names of the servers' certificate and key files.
-const (
-	registryServer = "registry"
-	brokerServer   = "broker"
-)
-
-const (
-	brokerAdministrator = "genesis"
-	// controllerAccount is the broker account of the controllers.
-	controllerAccount = "controller"
-	// emptyDigest matches no blob. It is used to probe a registry.
-	emptyDigest = "sha256:0000000000000000000000000000000000000000000000000000000000000000"
-)
-
 // startFoundation starts the registry, PostgreSQL and the broker under the host, and waits for them.
 func (in *Installer) startFoundation(ctx context.Context) (string, error) {
 	hasDeclaration, err := in.startHost(ctx)
@@ -115,98 +32,98 @@ func (in *Installer) startFoundation(ctx context.Context) (string, error) {
 		return "", err
 	}
 	if !hasDeclaration {
-		report, err := hostReport(ctx, in.hostLayout())
+		report, err := localnode.Report(ctx, in.layout().Host())
 		if err != nil {
 			return "", fmt.Errorf("get host status: %w", err)
 		}
-		declaration, err := in.foundationBackend().declaration(ctx, report)
+		declaration, err := in.servers.Backend().Declaration(ctx, report)
 		if err != nil {
 			return "", err
 		}
-		if err := in.applyFoundation(ctx, declaration); err != nil {
+		if err := in.host().ApplyFoundation(ctx, in.keys.Declaration, declaration); err != nil {
 			return "", err
 		}
 	}
-	if err := in.awaitFoundation(ctx); err != nil {
-		return "", in.withHostProblems(err)
+	if err := in.servers.WaitReady(ctx); err != nil {
+		return "", in.host().WithProblems(err)
 	}
-	in.stopBootstrapRegistry()
+	in.servers.StopBootstrapRegistry()
 	// A broker that has just started may still drop a connection, so retry.
-	waitCtx, cancel := context.WithTimeout(ctx, readyTimeout)
+	waitCtx, cancel := context.WithTimeout(ctx, servers.ReadyTimeout)
 	defer cancel()
-	if _, err := retry(waitCtx, func() (bool, error) { return true, in.createBrokerAccounts(waitCtx) }); err != nil {
+	if _, err := retry.Do(waitCtx, func() (bool, error) { return true, in.servers.CreateBrokerAccounts(waitCtx) }); err != nil {
 		return "", fmt.Errorf("create broker accounts: %w", err)
 	}
 	return "registry, PostgreSQL and broker are running, supervised by the host", nil
 }
 
-// awaitFoundation waits for the foundation's servers, and switches publishing to its registry.
-func (in *Installer) awaitFoundation(ctx context.Context) error {
-	in.publishURL = in.foundationBackend().registryURL()
-	return in.foundationBackend().waitReady(ctx)
-}
-
-// createBrokerAccounts creates the controller's and the node's accounts, and declares the queues.
-func (in *Installer) createBrokerAccounts(ctx context.Context) error {
-	admin := in.foundationBackend().brokerAdmin()
-	for _, account := range []bus.Account{bus.ControllerAccount(in.keys.controllerAccount), bus.NodeAccount(in.Node, in.keys.node)} {
-		if err := admin.PutAccount(ctx, account); err != nil {
-			return err
-		}
-	}
-	fingerprint, err := in.fingerprint(brokerServer)
-	if err != nil {
-		return err
-	}
-	conn := bus.Dial(ctx, bus.Config{
-		URL: in.brokerURL(controllerAccount, in.keys.controllerAccount), Fingerprints: []string{fingerprint}, Name: "genesis",
-	})
-	defer conn.Close()
-	return bus.DeclareNode(ctx, conn, in.Node)
-}
-
-func (in *Installer) brokerURL(account, password string) string {
-	return (&url.URL{Scheme: "amqps", User: url.UserPassword(account, password), Host: in.brokerAddress(), Path: "/"}).String()
-}
-
 // activeRegistry returns a client for the registry that the mesh currently uses, which may have moved since
 // installation. node is where the registry module runs, or "" for a process foundation's registry.
 func (in *Installer) activeRegistry(ctx context.Context) (node string, _ *registry.Client, _ error) {
-	if !exists(in.handOverFile()) {
-		store, err := in.registryClient()
+	if !in.layout().HandedOver() {
+		store, err := in.servers.RegistryClient()
 		return "", store, err
 	}
 	client := in.apiClient()
 	defer client.Close()
-	ctx, cancel := context.WithTimeout(ctx, controllerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, controlplane.Timeout)
 	defer cancel()
-	list, err := retry(ctx, func() (api.RegistryListOut, error) { return api.RegistryList.Do(ctx, client, api.None{}) })
+	list, err := retry.Do(ctx, func() (api.RegistryListOut, error) { return api.RegistryList.Do(ctx, client, api.None{}) })
 	if err != nil {
-		return "", nil, in.withHostProblems(fmt.Errorf("list the mesh's registries: %w", err))
+		return "", nil, in.host().WithProblems(fmt.Errorf("list the mesh's registries: %w", err))
 	}
 	for _, r := range list.Registries {
 		if r.InUse {
-			store, err := in.newRegistryClient(r.URL, r.Fingerprint)
+			store, err := in.servers.NewRegistryClient(r.URL, r.Fingerprint)
 			return r.Node, store, err
 		}
 	}
 	return "", nil, errors.New("the mesh has no active registry")
 }
 
-func (in *Installer) newRegistryClient(url, fingerprint string) (*registry.Client, error) {
-	return registry.NewClient(registry.Config{URL: url, Fingerprint: fingerprint, Token: in.registryToken("pull", "push", "delete")})
-}
-
-func (in *Installer) registryToken(actions ...string) string {
-	return registry.SignToken(in.keys.registry, registry.Claims{
-		Subject: "genesis", IssuedAt: time.Now(), Access: []registry.Access{{Repository: "*", Actions: actions}},
+// startHost starts this machine's host if needed, and reports whether it has already received a declaration.
+func (in *Installer) startHost(ctx context.Context) (hasDeclaration bool, err error) {
+	fingerprint, err := in.servers.Fingerprint(keys.BrokerServer)
+	if err != nil {
+		return false, fmt.Errorf("configure host: %w", err)
+	}
+	public, _ := in.keys.Declaration.Public().(ed25519.PublicKey)
+	return in.host().Start(ctx, host.Config{
+		Mesh: in.Mesh, Node: in.Node, Address: in.Address, DeclarationKey: public, Engine: in.Engine, ProxyPort: in.ports.Proxy,
+		Broker: &schema.Credential{URL: in.servers.BrokerURL(bus.NodeName(in.Node), in.keys.NodeAccount), Fingerprint: fingerprint},
 	})
 }
 
-func (in *Installer) fingerprint(server string) (string, error) {
-	cert, _, err := in.keys.ensureCertificate(in.layout(), server, in.listenIPs()...)
-	if err != nil {
+func (in *Installer) host() localnode.Host {
+	return localnode.Host{Layout: in.layout(), Env: in.environment}
+}
+
+// ensureRegistry provides the registry that all later phases need: the foundation's if the host already has a
+// declaration, and otherwise the bootstrap registry.
+func (in *Installer) ensureRegistry(ctx context.Context) (string, error) {
+	if fsutil.Exists(in.layout().Host().ConfigFile()) {
+		hasDeclaration, err := in.startHost(ctx)
+		if err != nil {
+			return "", err
+		}
+		if hasDeclaration {
+			if err := in.servers.WaitReady(ctx); err != nil {
+				return "", err
+			}
+			return "using the foundation's registry at " + in.servers.PublishURL(), nil
+		}
+	}
+	if err := in.servers.StartBootstrapRegistry(ctx); err != nil {
 		return "", err
 	}
-	return pki.FingerprintPEM(cert)
+	return "temporary registry at " + in.servers.PublishURL(), nil
+}
+
+// useKeys completes the description of the foundation. The options and ports must be final.
+func (in *Installer) useKeys(k *keys.Set) {
+	in.keys = k
+	in.servers = servers.Foundation{
+		Layout: in.layout(), Mesh: in.Mesh, Node: in.Node, Address: in.Address, Ports: in.ports, Keys: k,
+		Containers: in.Foundation == FoundationContainers, Out: in.Out,
+	}
 }

@@ -7,6 +7,15 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"time"
+
+	"github.com/mesh-control/mesh/genesis/internal/fsutil"
+	"github.com/mesh-control/mesh/genesis/internal/journal"
+	"github.com/mesh-control/mesh/genesis/internal/keys"
+	"github.com/mesh-control/mesh/genesis/internal/layout"
+	"github.com/mesh-control/mesh/genesis/internal/ports"
+	"github.com/mesh-control/mesh/genesis/internal/runlock"
+	"github.com/mesh-control/mesh/genesis/internal/servers"
 )
 
 // Installer installs a mesh on this machine. If Dir already contains an installation, Mesh, Node, Address,
@@ -36,53 +45,23 @@ type Installer struct {
 
 	environment []string // for the Mesh programs that the installer runs; nil inherits this process's
 
-	ports             ports
-	keys              *keys
-	bootstrapRegistry *registryProcess // nil when not running
-	publishURL        string           // URL of the registry that the installer publishes to
+	ports   ports.Set
+	keys    *keys.Set
+	servers servers.Foundation // set by useKeys
 
 	toolchains     map[string]string // imported toolchain images, by language
 	machineGoProxy string            // for the installer's own builds
 	adoptedGoProxy string            // for the builder's setting: machineGoProxy, unless it contains credentials
 }
 
-// installedPrograms are the binaries copied into the installation.
-var installedPrograms = []string{"mesh-host", "mesh-registry", "mesh-genesis"}
-
-func (in *Installer) layout() layout { return layout{in.Dir} }
-
-// resolveDir makes in.Dir absolute, and checks that it or its nearest existing ancestor is a directory.
-func (in *Installer) resolveDir() (err error) {
-	if in.Dir, err = filepath.Abs(in.Dir); err != nil {
-		return err
-	}
-	info, err := os.Stat(nearestExistingPath(in.Dir))
-	if err != nil {
-		return err
-	}
-	if !info.IsDir() {
-		return fmt.Errorf("%s is not a directory; choose another --dir", nearestExistingPath(in.Dir))
-	}
-	return nil
-}
-
-// nearestExistingPath returns dir if it exists, or else its nearest existing ancestor.
-func nearestExistingPath(dir string) string {
-	for !exists(dir) {
-		dir = filepath.Dir(dir)
-	}
-	return dir
-}
-
-// restoreStateFile returns the path of a file that exists only if the installation comes from a backup.
-func (in *Installer) restoreStateFile() string { return in.layout().path("genesis", "restore.json") }
+func (in *Installer) layout() layout.Layout { return layout.Layout{Dir: in.Dir} }
 
 // Install runs all installation phases. It is safe to run again after success, failure or interruption.
 func (in *Installer) Install(ctx context.Context) error {
 	if err := in.resolveDir(); err != nil {
 		return err
 	}
-	if exists(in.restoreStateFile()) && !exists(in.handOverFile()) {
+	if fsutil.Exists(in.layout().RestoreStateFile()) && !in.layout().HandedOver() {
 		return fmt.Errorf("a restore is unfinished in %s: run mesh-genesis restore again with the same file, "+
 			"or discard it with mesh-genesis uninstall", in.Dir)
 	}
@@ -97,48 +76,48 @@ func (in *Installer) Install(ctx context.Context) error {
 		return err
 	}
 	defer unlock()
-	defer in.stopBootstrapRegistry()
-	return in.runPhases(ctx, in.phases())
+	defer in.servers.StopBootstrapRegistry()
+	return journal.Run(ctx, in.layout(), in.Out, in.phases())
 }
 
-func (in *Installer) phases() []phase {
-	return []phase{
-		{"preflight", in.runPreflight},
-		{"keys", in.installKeysAndPrograms},
-		{"registry", in.ensureRegistry},
-		{"carry", in.importCarried},
-		{"source", in.fetchSource},
-		{"init build", in.initBuild},
-		{"foundation", in.startFoundation},
-		{"database", in.prepareDatabase},
-		{"hand-over", in.handOver},
-		{"watch", in.awaitCatalogue},
-		{"builder", in.assignBuilder},
-		{"proof", in.verifyImages},
+func (in *Installer) phases() []journal.Phase {
+	return []journal.Phase{
+		{Name: "preflight", Run: in.runPreflight},
+		{Name: "keys", Run: in.installKeysAndPrograms},
+		{Name: "registry", Run: in.ensureRegistry},
+		{Name: "carry", Run: in.importCarried},
+		{Name: "source", Run: in.fetchSource},
+		{Name: "init build", Run: in.initBuild},
+		{Name: "foundation", Run: in.startFoundation},
+		{Name: "database", Run: in.servers.PrepareDatabase},
+		{Name: "hand-over", Run: in.handOver},
+		{Name: "watch", Run: in.awaitCatalogue},
+		{Name: "builder", Run: in.assignBuilder},
+		{Name: "proof", Run: in.verifyImages},
 	}
 }
 
 func (in *Installer) installKeysAndPrograms(context.Context) (string, error) {
 	l := in.layout()
-	k, err := loadOrCreateKeys(l, in.Mesh)
+	k, err := keys.LoadOrCreate(l, in.Mesh)
 	if err != nil {
 		return "", err
 	}
-	in.keys = k
+	in.useKeys(k)
 	if in.Foundation == FoundationContainers {
-		if err := k.issueModuleCertificates(l, in.Node, in.listenIPs()); err != nil {
+		if err := k.IssueModuleCertificates(in.Node, in.servers.ListenIPs()); err != nil {
 			return "", err
 		}
 	}
-	if err := k.writeOperatorContext(l, in.Mesh, in.controllerURL()); err != nil {
+	if err := k.WriteOperatorContext(in.Mesh, in.controllerURL()); err != nil {
 		return "", err
 	}
-	for _, program := range installedPrograms {
-		if err := installProgram(filepath.Join(in.Programs, program), l.programFile(program)); err != nil {
+	for _, program := range layout.Programs {
+		if err := installProgram(filepath.Join(in.Programs, program), l.ProgramFile(program)); err != nil {
 			return "", err
 		}
 	}
-	if err := os.MkdirAll(l.nodePath(repositories), 0o755); err != nil {
+	if err := os.MkdirAll(l.NodePath(layout.Repositories), 0o755); err != nil {
 		return "", err
 	}
 	return "CA, declaration key, operator credential (operator.json)", in.writeAddresses()
@@ -147,8 +126,8 @@ func (in *Installer) installKeysAndPrograms(context.Context) (string, error) {
 // writeAddresses writes the installation's addresses and ports to addresses.sh, for scripts to source.
 func (in *Installer) writeAddresses() error {
 	text := fmt.Sprintf("address=%s\ngit_url=%s\nrepositories='%s'\ncontroller_port=%d\nproxy_port=%d\n",
-		in.Address, in.gitURL(), in.layout().nodePath(repositories), in.ports.Controller, in.ports.Proxy)
-	return writeFile(in.layout().path("addresses.sh"), []byte(text), 0o644)
+		in.Address, in.gitURL(), in.layout().NodePath(layout.Repositories), in.ports.Controller, in.ports.Proxy)
+	return fsutil.WriteFile(in.layout().Path("addresses.sh"), []byte(text), 0o644)
 }
 
 // installProgram replaces a binary by rename, so that a running copy is not affected.
@@ -157,30 +136,44 @@ func installProgram(from, to string) error {
 	if err != nil {
 		return err
 	}
-	return writeFile(to, text, 0o755)
+	return fsutil.WriteFile(to, text, 0o755)
 }
 
 func (in *Installer) controllerURL() string {
 	return fmt.Sprintf("https://%s:%d", in.Address, in.ports.Controller)
 }
 
-func (in *Installer) gitURL() string { return fmt.Sprintf("http://%s:%d", in.Address, in.ports.Git) }
+// Phases returns the names of the installation phases, in order.
+func Phases() []string { return journal.Names((&Installer{}).phases()) }
 
-func (in *Installer) sourceURL() string { return in.gitURL() + "/mesh.git" }
-func (in *Installer) sourceDir() string {
-	return filepath.Join(in.layout().nodePath(repositories), "mesh.git")
-}
-func (in *Installer) listenAddresses(port int) []string {
-	addresses := []string{fmt.Sprintf("127.0.0.1:%d", port)}
-	if in.Address != "127.0.0.1" {
-		addresses = append(addresses, fmt.Sprintf("%s:%d", in.Address, port))
+// startRun creates and locks the installation directory, and terminates processes left by an earlier run. The
+// caller must call unlock when it is done.
+func (in *Installer) startRun(ctx context.Context) (unlock func(), err error) {
+	l := in.layout()
+	created, err := fsutil.CreateDirectories(in.Dir)
+	if err != nil {
+		return nil, err
 	}
-	return addresses
-}
-
-func (in *Installer) listenIPs() []string {
-	if in.Address == "127.0.0.1" {
-		return []string{"127.0.0.1"}
+	if !fsutil.Exists(l.JournalFile()) {
+		if err := journal.Append(l, journal.Entry{Phase: "preflight", Begun: true, At: time.Now().UTC(), Made: created}); err != nil {
+			return nil, err
+		}
 	}
-	return []string{"127.0.0.1", in.Address}
+	lockFile, err := runlock.Acquire(ctx, l)
+	if err != nil {
+		return nil, err
+	}
+	unlock = func() { lockFile.Close() }
+	if err := errors.Join(os.RemoveAll(l.TempDir()), os.MkdirAll(l.TempDir(), 0o700)); err != nil {
+		unlock()
+		return nil, err
+	}
+	if in.Marks {
+		in.environment = os.Environ()
+		if err := errors.Join(runlock.OpenMarker(l), os.Setenv("TMPDIR", l.TempDir())); err != nil {
+			unlock()
+			return nil, err
+		}
+	}
+	return unlock, nil
 }

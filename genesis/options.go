@@ -2,8 +2,15 @@ package genesis
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
 
+	"github.com/mesh-control/mesh/genesis/internal/fsutil"
+	"github.com/mesh-control/mesh/internal/carried"
+	"github.com/mesh-control/mesh/internal/foundation"
 	"github.com/mesh-control/mesh/reconcile/host"
 )
 
@@ -28,15 +35,69 @@ func (in *Installer) applyDefaults() error {
 	return nil
 }
 
-// checkAddressChange returns a failed check and true if the mesh is running at an address other than the
-// requested one. Its servers would keep listening on the old address.
-func (in *Installer) checkAddressChange() (Check, bool) {
-	existing := &Installer{Dir: in.Dir}
-	if existing.loadSavedOptions() != nil || existing.Address == "" || existing.Address == in.Address || host.Running(in.hostLayout()) == 0 {
-		return Check{}, false
+// loadSavedOptions sets Mesh, Node, Address and Engine from the existing host configuration.
+func (in *Installer) loadSavedOptions() error {
+	config, err := host.LoadConfig(in.layout().Host().ConfigFile())
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil // the host has not been configured yet
 	}
-	return Check{
-		Level: Fail, Message: fmt.Sprintf("the mesh in %s is running at %s, not at %s", in.Dir, existing.Address, in.Address),
-		Fix: "pass --address " + existing.Address + ", or omit --address",
-	}, true
+	if err != nil {
+		return err
+	}
+	in.Mesh, in.Node, in.Address, in.Engine = config.Mesh, config.Node, config.Address, config.Engine
+	return nil
+}
+
+// chooseFoundation sets in.Foundation. An existing installation keeps its foundation. A new one defaults to
+// containers if images were carried, and to processes otherwise.
+func (in *Installer) chooseFoundation() error {
+	text, err := os.ReadFile(in.layout().FoundationFile())
+	switch {
+	case err == nil && (in.Foundation == "" || in.Foundation == string(text)):
+		in.Foundation = string(text)
+		return nil
+	case err == nil:
+		return fmt.Errorf("the installation in %s uses --foundation %s, not %s: uninstall it first, or choose another --dir", in.Dir, text, in.Foundation)
+	case !errors.Is(err, fs.ErrNotExist):
+		return err
+	case in.Foundation == "" && !fsutil.Exists(in.layout().PortsFile()): // with only a ports file, it is an older process foundation
+		images, err := carried.ReadIndex(in.carriedDirectory())
+		if err != nil {
+			return err
+		}
+		if len(images) > 0 {
+			in.Foundation = FoundationContainers
+		}
+	}
+	in.Foundation = cmp.Or(in.Foundation, FoundationProcesses)
+	if in.Foundation != FoundationProcesses && in.Foundation != FoundationContainers {
+		return fmt.Errorf("unknown --foundation %s: use %s or %s", in.Foundation, FoundationProcesses, FoundationContainers)
+	}
+	return nil
+}
+
+func (in *Installer) detectAddress() {
+	if in.Address != "" {
+		return
+	}
+	if address, ok := foundation.BridgeAddress(); ok {
+		in.Address = address
+		return
+	}
+	in.Address = "127.0.0.1"
+}
+
+// resolveDir makes in.Dir absolute, and checks that it or its nearest existing ancestor is a directory.
+func (in *Installer) resolveDir() (err error) {
+	if in.Dir, err = filepath.Abs(in.Dir); err != nil {
+		return err
+	}
+	info, err := os.Stat(fsutil.NearestExistingPath(in.Dir))
+	if err != nil {
+		return err
+	}
+	if !info.IsDir() {
+		return fmt.Errorf("%s is not a directory; choose another --dir", fsutil.NearestExistingPath(in.Dir))
+	}
+	return nil
 }

@@ -16,8 +16,8 @@ func TestRerunKeepsExistingOptions(t *testing.T) {
 	if err := in.applyDefaults(); err != nil || in.Mesh != defaultMesh || in.Node != defaultNode || in.Engine != defaultEngine || in.Address != "" {
 		t.Errorf("new installation = %+v, %v; want the defaults", in, err)
 	}
-	config := host.Config{Mesh: "lab", Node: "m1", Address: "127.0.0.2", Engine: "unix:///run/other.sock", DeclarationKey: make([]byte, 32)}
-	if err := host.SaveConfig(in.hostLayout().ConfigFile(), config); err != nil {
+	config := host.Config{Mesh: "lab", Node: "m1", Address: "127.0.0.2", Engine: "unix:///nonexistent.sock", DeclarationKey: make([]byte, 32)}
+	if err := host.SaveConfig(in.layout().Host().ConfigFile(), config); err != nil {
 		t.Fatal(err)
 	}
 	rerun := &Installer{Dir: in.Dir}
@@ -26,20 +26,20 @@ func TestRerunKeepsExistingOptions(t *testing.T) {
 	}
 
 	moved := &Installer{Dir: in.Dir, Address: "127.0.0.1"}
-	if check := moved.checkAddress(); check.Level != OK {
+	if check := checksNamed(t, moved, "address")[0]; check.Level != OK {
 		t.Errorf("new address, host stopped: check = %+v, want ok", check)
 	}
 	self, err := services.Identify(os.Getpid())
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := files.WriteJSON(in.layout().path("node", "state", "host.pid"), self); err != nil {
+	if err := files.WriteJSON(in.layout().Path("node", "state", "host.pid"), self); err != nil {
 		t.Fatal(err)
 	}
-	if check := moved.checkAddress(); check.Level != Fail || !strings.Contains(check.Message, "is running at 127.0.0.2, not at 127.0.0.1") {
+	if check := checksNamed(t, moved, "address")[0]; check.Level != Fail || !strings.Contains(check.Message, "is running at 127.0.0.2, not at 127.0.0.1") {
 		t.Errorf("new address, host running: check = %+v, want a failure that names both addresses", check)
 	}
-	if check := rerun.checkAddress(); check.Level != OK {
+	if check := checksNamed(t, rerun, "address")[0]; check.Level != OK {
 		t.Errorf("same address: check = %+v, want ok", check)
 	}
 }

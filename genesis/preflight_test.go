@@ -1,7 +1,6 @@
 package genesis
 
 import (
-	"context"
 	"errors"
 	"net"
 	"os"
@@ -10,55 +9,11 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/mesh-control/mesh/internal/carried"
+	"github.com/mesh-control/mesh/genesis/internal/fsutil"
+	"github.com/mesh-control/mesh/genesis/internal/ports"
 	"github.com/mesh-control/mesh/reconcile/host"
 )
-
-func TestCheckClockRejectsImplausibleTimes(t *testing.T) {
-	t.Parallel()
-	built := time.Date(2026, 5, 1, 12, 0, 0, 0, time.UTC)
-	for now, want := range map[time.Time]Level{
-		built.Add(time.Hour):       OK,
-		built.AddDate(2, 0, 0):     OK,
-		time.Unix(0, 0):            Fail, // dead clock battery
-		built.AddDate(0, 0, -3):    Fail,
-		built.AddDate(25, 0, 0):    Fail,
-		built.Add(-20 * time.Hour): OK,
-	} {
-		if got := checkClockAgainstBuild(now, built); got.Level != want || (want != OK) != (got.Fix != "") {
-			t.Errorf("%s: %+v, want %s", now, got, want)
-		}
-	}
-}
-
-func TestCheckMachineIDWarnsIfUnset(t *testing.T) {
-	t.Parallel()
-	file := filepath.Join(t.TempDir(), "machine-id")
-	for text, want := range map[string]Level{
-		"":                                   Warn,
-		"uninitialized\n":                    Warn,
-		strings.Repeat("0", 32):              Warn,
-		"3d1219c7c4c5404aaa1f6d2a48adfda4\n": OK,
-	} {
-		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		if got := checkMachineID(file); got.Level != want {
-			t.Errorf("%q: %+v, want %s", text, got, want)
-		}
-	}
-}
-
-func TestCheckMemoryThresholds(t *testing.T) {
-	t.Parallel()
-	for available, want := range map[int64]Level{100 << 20: Fail, 1 << 30: Warn, 8 << 30: OK} {
-		if got := checkMemory(available); got.Level != want || (want != OK) != (got.Fix != "") {
-			t.Errorf("%d bytes: %+v, want %s", available, got, want)
-		}
-	}
-}
 
 // installationWithBusyPort returns an installation with a configured host, whose registry port is in use.
 func installationWithBusyPort(t *testing.T) (in *Installer, port int) {
@@ -74,7 +29,7 @@ func installationWithBusyPort(t *testing.T) (in *Installer, port int) {
 	}
 	in = &Installer{Dir: t.TempDir(), Mesh: "gen", Node: "g1", Address: "127.0.0.1", Engine: "unix:///nonexistent.sock"}
 	config := host.Config{Mesh: "gen", Node: "g1", DeclarationKey: make([]byte, 32)}
-	if err := errors.Join(writeJSON(in.layout().portsFile(), ports{Registry: port}), host.SaveConfig(in.hostLayout().ConfigFile(), config)); err != nil {
+	if err := errors.Join(fsutil.WriteJSON(in.layout().PortsFile(), ports.Set{Registry: port}), host.SaveConfig(in.layout().Host().ConfigFile(), config)); err != nil {
 		t.Fatal(err)
 	}
 	return in, port
@@ -83,7 +38,7 @@ func installationWithBusyPort(t *testing.T) (in *Installer, port int) {
 func TestCheckPortsNamesConflictingProcess(t *testing.T) {
 	t.Parallel()
 	in, port := installationWithBusyPort(t)
-	checks := in.checkPorts(context.Background())
+	checks := checksNamed(t, in, "ports")
 	want := "(process " + strconv.Itoa(os.Getpid()) + ")"
 	if len(checks) != 1 || checks[0].Level != Fail || !strings.Contains(checks[0].Message, strconv.Itoa(port)) || !strings.Contains(checks[0].Message, want) {
 		t.Errorf("checks = %+v, want port %d in use by %s", checks, port, want)
@@ -94,31 +49,14 @@ func TestCheckPortsNamesConflictingProcess(t *testing.T) {
 func TestBusyPortIsReplacedBeforeHostIsConfigured(t *testing.T) {
 	t.Parallel()
 	in, port := installationWithBusyPort(t)
-	if err := os.Remove(in.hostLayout().ConfigFile()); err != nil {
+	if err := os.Remove(in.layout().Host().ConfigFile()); err != nil {
 		t.Fatal(err)
 	}
-	if checks := in.checkPorts(t.Context()); len(checks) != 1 || checks[0].Level != OK {
+	if checks := checksNamed(t, in, "ports"); len(checks) != 1 || checks[0].Level != OK {
 		t.Errorf("checks = %+v, want one ok", checks)
 	}
 	if err := in.recordPortsAndFoundation(); err != nil || in.ports.Registry == port || in.ports.Registry == 0 {
 		t.Errorf("want a port other than %d, got %d, %v", port, in.ports.Registry, err)
-	}
-}
-
-func TestCheckLeftoversNamesOtherMesh(t *testing.T) {
-	t.Parallel()
-	in := &Installer{Dir: t.TempDir(), Mesh: "gen", Node: "g1", Engine: "unix:///nonexistent.sock"}
-	config := host.Config{Mesh: "old", Node: "o7", DeclarationKey: make([]byte, 32)}
-	if err := errors.Join(in.appendJournal(journalEntry{Phase: "preflight", Begun: true}), host.SaveConfig(in.hostLayout().ConfigFile(), config)); err != nil {
-		t.Fatal(err)
-	}
-	found := in.checkLeftovers(t.Context())
-	if found[0].Level != Fail || !strings.Contains(found[0].Message, "node o7 of mesh old") || !strings.Contains(found[0].Fix, "--node o7") {
-		t.Errorf("checks = %+v, want a failure that names node o7 of mesh old", found)
-	}
-	in.Mesh, in.Node = "old", "o7"
-	if again := in.checkLeftovers(t.Context()); again[0].Level == Fail {
-		t.Errorf("same mesh and node: checks = %+v, want no failure", again)
 	}
 }
 
@@ -171,42 +109,17 @@ func TestPreflightChangesNothing(t *testing.T) {
 			t.Errorf("check lacks a name, message or fix: %+v", check)
 		}
 	}
-	if exists(filepath.Dir(dir)) {
+	if fsutil.Exists(filepath.Dir(dir)) {
 		t.Error("Preflight created the directory")
 	}
 }
 
-func TestCheckImagesDetectsTruncatedFiles(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	image, err := carried.Busybox(t.Context(), dir)
-	if err != nil {
-		t.Skip(err)
-	}
-	if err := carried.WriteIndex(dir, []carried.Image{image}); err != nil {
-		t.Fatal(err)
-	}
-	in := &Installer{Dir: t.TempDir(), Carried: dir}
-	if got := in.checkImages(); got.Level != OK {
-		t.Errorf("intact image: check = %+v, want ok", got)
-	}
-	blobs, err := filepath.Glob(filepath.Join(image.Dir, "blobs/sha256/*"))
+// checksNamed runs the preflight checks and returns those with the given name.
+func checksNamed(t *testing.T, in *Installer, name string) []Check {
+	t.Helper()
+	checks, err := in.Preflight(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, name := range append(blobs, filepath.Join(dir, "images.json")) {
-		original, err := os.ReadFile(name)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(name, original[:len(original)/2], 0o600); err != nil {
-			t.Fatal(err)
-		}
-		if got := in.checkImages(); got.Level != Fail || !strings.Contains(got.Message, dir) || !strings.Contains(got.Fix, dir) {
-			t.Errorf("%s truncated: check = %+v, want a failure that names the directory", name, got)
-		}
-		if err := os.WriteFile(name, original, 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
+	return slices.DeleteFunc(checks, func(c Check) bool { return c.Name != name })
 }

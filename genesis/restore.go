@@ -11,6 +11,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/mesh-control/mesh/genesis/internal/fsutil"
+	"github.com/mesh-control/mesh/genesis/internal/journal"
+	"github.com/mesh-control/mesh/genesis/internal/layout"
+	"github.com/mesh-control/mesh/genesis/internal/ports"
 	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/backup"
@@ -48,7 +52,7 @@ func (r *Restorer) Restore(ctx context.Context) error {
 		time.Since(started).Seconds(), r.backup.Mesh, r.backup.Made.UTC().Format(time.RFC3339))
 	r.Mesh, r.Node = r.backup.Mesh, r.backup.Node
 	r.Foundation = cmp.Or(string(r.installation.Files["genesis/foundation"]), FoundationProcesses)
-	if r.Address == "" && isLocalAddress(r.backup.Address) {
+	if r.Address == "" && ports.IsLocalAddress(r.backup.Address) {
 		r.Address = r.backup.Address
 	}
 	if err := r.checkBeforeFirstRun(ctx); err != nil {
@@ -62,8 +66,8 @@ func (r *Restorer) Restore(ctx context.Context) error {
 	if err := r.writeRestoreState(); err != nil {
 		return err
 	}
-	defer r.stopBootstrapRegistry()
-	if err = r.runPhases(ctx, r.phases()); err == nil {
+	defer r.servers.StopBootstrapRegistry()
+	if err = journal.Run(ctx, r.layout(), r.Out, r.phases()); err == nil {
 		r.printReport()
 		if err := r.reportMissing(ctx); err != nil {
 			fmt.Fprintf(r.Out, "warning: could not check for missing images (run mesh doctor): %v\n", err)
@@ -73,23 +77,23 @@ func (r *Restorer) Restore(ctx context.Context) error {
 }
 
 // RestorePhases returns the names of the restore phases, in order.
-func RestorePhases() []string { return phaseNames((&Restorer{}).phases()) }
+func RestorePhases() []string { return journal.Names((&Restorer{}).phases()) }
 
 // phases returns the phases that follow verification of the backup.
-func (r *Restorer) phases() []phase {
-	return []phase{
-		{"preflight", r.runPreflight},
-		{"keys", r.restoreKeys},
-		{"registry", r.ensureRegistry},
-		{"carry", r.importCarried},
-		{"modules", r.restoreArtifacts},
-		{"source", r.fetchSource},
-		{"foundation", r.startFoundation},
-		{"database", r.loadDatabase},
-		{"hand-over", r.resumeControlPlane},
-		{"watch", r.awaitCatalogue},
-		{"builder", r.awaitBuilder},
-		{"proof", r.verifyAfterReport},
+func (r *Restorer) phases() []journal.Phase {
+	return []journal.Phase{
+		{Name: "preflight", Run: r.runPreflight},
+		{Name: "keys", Run: r.restoreKeys},
+		{Name: "registry", Run: r.ensureRegistry},
+		{Name: "carry", Run: r.importCarried},
+		{Name: "modules", Run: r.restoreArtifacts},
+		{Name: "source", Run: r.fetchSource},
+		{Name: "foundation", Run: r.startFoundation},
+		{Name: "database", Run: r.loadDatabase},
+		{Name: "hand-over", Run: r.resumeControlPlane},
+		{Name: "watch", Run: r.awaitCatalogue},
+		{Name: "builder", Run: r.awaitBuilder},
+		{Name: "proof", Run: r.verifyAfterReport},
 	}
 }
 
@@ -115,18 +119,18 @@ func (r *Restorer) checkBackupAndTarget(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("%s: %w; nothing was changed", r.File, err)
 	}
-	if err := files.ReadJSON(r.restoreStateFile(), &r.state); err == nil && r.state.Backup == r.backup.ID {
+	if err := files.ReadJSON(r.layout().RestoreStateFile(), &r.state); err == nil && r.state.Backup == r.backup.ID {
 		return nil
 	}
 	// A journal alone is allowed: that run was interrupted before it wrote the restore state.
-	for _, name := range append([]string{"genesis/restore.json", "genesis/ports.json", "genesis/keys", "programs"}, dataPaths...) {
-		if exists(r.layout().path(name)) {
+	for _, name := range append([]string{"genesis/restore.json", "genesis/ports.json", "genesis/keys", "programs"}, layout.DataPaths...) {
+		if fsutil.Exists(r.layout().Path(name)) {
 			return fmt.Errorf("restore: %s is not empty: it contains %s from another installation; "+
 				"choose another --dir, or run mesh-genesis uninstall. Nothing was changed", r.Dir, name)
 		}
 	}
 	for _, port := range r.backupPorts() {
-		if !isPortFree("127.0.0.1", port) {
+		if !ports.IsFree("127.0.0.1", port) {
 			return fmt.Errorf("restore: port %d, which the restored mesh needs, is in use: "+
 				"stop the process that ss -ltnp 'sport = :%d' shows. Nothing was changed", port, port)
 		}
@@ -137,10 +141,10 @@ func (r *Restorer) checkBackupAndTarget(ctx context.Context) error {
 
 // backupPorts returns the ports of the backed-up installation.
 func (r *Restorer) backupPorts() []int {
-	ports := map[string]int{}
-	_ = json.Unmarshal(r.installation.Files["genesis/ports.json"], &ports)
+	byName := map[string]int{}
+	_ = json.Unmarshal(r.installation.Files["genesis/ports.json"], &byName)
 	var all []int
-	for _, port := range ports {
+	for _, port := range byName {
 		all = append(all, port)
 	}
 	slices.Sort(all)
@@ -151,19 +155,19 @@ func (r *Restorer) backupPorts() []int {
 func (r *Restorer) writeRestoreState() error {
 	if r.state.Backup == "" {
 		r.state = restoreState{Backup: r.backup.ID, Epoch: reconcile.NextEpoch(r.backup, time.Now())}
-		if err := writeJSON(r.restoreStateFile(), r.state); err != nil {
+		if err := fsutil.WriteJSON(r.layout().RestoreStateFile(), r.state); err != nil {
 			return err
 		}
 	}
-	if exists(r.layout().portsFile()) {
+	if fsutil.Exists(r.layout().PortsFile()) {
 		return nil
 	}
 	if foundation, ok := r.installation.Files["genesis/foundation"]; ok {
-		if err := writeFile(r.foundationFile(), foundation, 0o600); err != nil {
+		if err := fsutil.WriteFile(r.layout().FoundationFile(), foundation, 0o600); err != nil {
 			return err
 		}
 	}
-	return writeFile(r.layout().portsFile(), r.installation.Files["genesis/ports.json"], 0o600)
+	return fsutil.WriteFile(r.layout().PortsFile(), r.installation.Files["genesis/ports.json"], 0o600)
 }
 
 // withBackupFile calls fn with the open backup file.

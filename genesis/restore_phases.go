@@ -14,6 +14,9 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/genesis/internal/controlplane"
+	"github.com/mesh-control/mesh/genesis/internal/fsutil"
+	"github.com/mesh-control/mesh/genesis/internal/retry"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/backup"
@@ -22,7 +25,7 @@ import (
 )
 
 func (r *Restorer) restoreKeys(ctx context.Context) (string, error) {
-	if err := r.writeInstallation(r.installation); err != nil {
+	if err := writeInstallation(r.layout(), r.installation); err != nil {
 		return "", err
 	}
 	if _, err := r.installKeysAndPrograms(ctx); err != nil {
@@ -32,21 +35,21 @@ func (r *Restorer) restoreKeys(ctx context.Context) (string, error) {
 }
 
 func (r *Restorer) loadDatabase(ctx context.Context) (string, error) {
-	if exists(r.handOverFile()) {
+	if r.layout().HandedOver() {
 		return "skipped: already restored", nil
 	}
-	if _, err := r.prepareDatabase(ctx); err != nil {
+	if _, err := r.servers.PrepareDatabase(ctx); err != nil {
 		return "", err
 	}
 	// Do not load the backup again once the new epoch has started. The host may already have the epoch's
 	// first declaration, and would reject a different one with the same generation.
-	if resumed, err := reconcile.Resumed(ctx, r.databaseCredential(controllerRole, r.keys.controllerRole).URL, r.state.Epoch); err != nil || resumed {
+	if resumed, err := reconcile.Resumed(ctx, r.servers.ControllerDatabase().URL, r.state.Epoch); err != nil || resumed {
 		return "skipped: already loaded", err
 	}
 	databases := reconcile.Databases{
-		Controller: r.databaseCredential(controllerRole, r.keys.controllerRole).URL,
-		Catalogue:  r.databaseCredential(catalogueRole, r.keys.catalogueRole).URL,
-		Superuser:  r.databaseURL("postgres", r.keys.superuser, databaseName),
+		Controller: r.servers.ControllerDatabase().URL,
+		Catalogue:  r.servers.CatalogueDatabase().URL,
+		Superuser:  r.servers.SuperuserURL(),
 	}
 	err := r.withArchive(func(entries *archive.Reader) error {
 		return reconcile.LoadBackup(ctx, databases, r.backup, func(ctx context.Context, tx pgx.Tx) error {
@@ -73,10 +76,10 @@ func (r *Restorer) oldGitURL() string {
 }
 
 func (r *Restorer) restoreArtifacts(ctx context.Context) (string, error) {
-	if exists(r.handOverFile()) {
+	if r.layout().HandedOver() {
 		return "skipped: already restored", nil
 	}
-	client, err := r.registryClient()
+	client, err := r.servers.RegistryClient()
 	if err != nil {
 		return "", err
 	}
@@ -102,14 +105,14 @@ func (r *Restorer) restoreArtifacts(ctx context.Context) (string, error) {
 		if err != nil {
 			return "", err
 		}
-		if err := writeJSON(r.resultFile(m.Module), schema.Result{Module: m.Module, Digest: m.Digest, Manifest: &manifest}); err != nil {
+		if err := fsutil.WriteJSON(r.layout().ResultFile(m.Module), schema.Result{Module: m.Module, Digest: m.Digest, Manifest: &manifest}); err != nil {
 			return "", err
 		}
 	}
 	return strings.Join(names, ", "), nil
 }
 
-func (r *Restorer) spoolFile() string { return filepath.Join(r.layout().tempDir(), "blob") }
+func (r *Restorer) spoolFile() string { return filepath.Join(r.layout().TempDir(), "blob") }
 
 // spoolBlob writes content to a temporary file, because an upload may have to read it twice.
 func (r *Restorer) spoolBlob(content io.Reader) (func() (io.ReadCloser, error), error) {
@@ -124,7 +127,7 @@ func (r *Restorer) spoolBlob(content io.Reader) (func() (io.ReadCloser, error), 
 
 // resumeControlPlane starts the new epoch and applies the control plane's declaration.
 func (r *Restorer) resumeControlPlane(ctx context.Context) (string, error) {
-	if !exists(r.handOverFile()) {
+	if !r.layout().HandedOver() {
 		input, err := r.resumeInput(ctx)
 		if err != nil {
 			return "", err
@@ -146,27 +149,27 @@ func (r *Restorer) resumeInput(ctx context.Context) (reconcile.ResumeInput, erro
 	if input.Config, err = r.controllerConfig(); err != nil {
 		return input, err
 	}
-	records, err := r.foundationBackend().databaseRecords(ctx)
+	records, err := r.servers.Backend().DatabaseRecords(ctx)
 	if err != nil {
 		return input, err
 	}
-	input.Foundation, input.Registry = records.resources, records.registry
+	input.Foundation, input.Registry = records.Resources, records.Registry
 	input.Settings = r.machineSettings()
 	input.Given, err = r.controlPlaneSecrets(input.Config)
-	input.Given = append(input.Given, records.secrets...)
+	input.Given = append(input.Given, records.Secrets...)
 	return input, err
 }
 
 // awaitBuilder waits for the restored builder to connect, if the node had one.
 func (r *Restorer) awaitBuilder(ctx context.Context) (string, error) {
-	if !slices.ContainsFunc(r.backup.Held, func(m archive.Module) bool { return m.Module == builderModule }) {
+	if !slices.ContainsFunc(r.backup.Held, func(m archive.Module) bool { return m.Module == controlplane.BuilderModule }) {
 		return "skipped: no builder was assigned to " + r.Node, nil
 	}
 	client := r.apiClient()
 	defer client.Close()
-	ctx, cancel := context.WithTimeout(ctx, controllerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, controlplane.Timeout)
 	defer cancel()
-	return r.awaitBuilderConnected(ctx, client)
+	return controlplane.AwaitBuilderConnected(ctx, client, r.Node)
 }
 
 // verifyAfterReport waits for the host's report and then verifies the running images. A backup does not
@@ -174,9 +177,9 @@ func (r *Restorer) awaitBuilder(ctx context.Context) (string, error) {
 func (r *Restorer) verifyAfterReport(ctx context.Context) (string, error) {
 	client := r.apiClient()
 	defer client.Close()
-	waitCtx, cancel := context.WithTimeout(ctx, controllerTimeout)
+	waitCtx, cancel := context.WithTimeout(ctx, controlplane.Timeout)
 	defer cancel()
-	_, err := retry(waitCtx, func() (string, error) {
+	_, err := retry.Do(waitCtx, func() (string, error) {
 		shown, err := api.NodeShow.Do(waitCtx, client, api.NodeRef{Node: r.Node})
 		if err == nil && (len(shown.Resources) == 0 || shown.Node.State == api.NodePushed) {
 			err = fmt.Errorf("node %s has not reported its resources yet", r.Node)

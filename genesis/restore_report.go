@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/backup"
 	"github.com/mesh-control/mesh/reconcile/backup/archive"
@@ -31,7 +32,8 @@ func (r *Restorer) printReport() {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(served)) {
-		printf("push      repository %s was hosted on the old machine: put a clone in %s (git clone --bare)", name, r.layout().nodePath(repositories))
+		printf("push      repository %s was hosted on the old machine: put a clone in %s (git clone --bare)",
+			name, r.layout().NodePath(layout.Repositories))
 	}
 	if others := slices.DeleteFunc(slices.Clone(r.backup.Nodes), func(name string) bool { return name == r.Node }); len(others) > 0 {
 		if r.Address == r.backup.Address {

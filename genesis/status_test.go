@@ -4,16 +4,19 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/mesh-control/mesh/genesis/internal/fsutil"
+	"github.com/mesh-control/mesh/genesis/internal/journal"
 )
 
 // interruptedRestore returns an installation whose restore was interrupted in the given phase.
 func interruptedRestore(t *testing.T, phase string) *Installer {
 	t.Helper()
 	in := &Installer{Dir: t.TempDir(), Mesh: "gen", Node: "g1"}
-	if err := writeJSON(in.restoreStateFile(), restoreState{Backup: "a"}); err != nil {
+	if err := fsutil.WriteJSON(in.layout().RestoreStateFile(), restoreState{Backup: "a"}); err != nil {
 		t.Fatal(err)
 	}
-	if err := in.appendJournal(journalEntry{Phase: phase, Begun: true, At: time.Now()}); err != nil {
+	if err := journal.Append(in.layout(), journal.Entry{Phase: phase, Begun: true, At: time.Now()}); err != nil {
 		t.Fatal(err)
 	}
 	return in

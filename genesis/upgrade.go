@@ -9,29 +9,42 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
+
+	"github.com/mesh-control/mesh/genesis/internal/controlplane"
+	"github.com/mesh-control/mesh/genesis/internal/journal"
+	"github.com/mesh-control/mesh/genesis/internal/keys"
+	"github.com/mesh-control/mesh/genesis/internal/layout"
+	"github.com/mesh-control/mesh/genesis/internal/preflight"
 )
 
 // Upgrade gives a running mesh what it needs to build a newer release of itself: images, Go modules and
 // source. It changes nothing on any node; the operator builds and pushes afterwards. It is safe to repeat.
 func (in *Installer) Upgrade(ctx context.Context) error {
-	if check := in.checkSource(); check.Level == Fail {
+	if check := preflight.CheckSource(in.Source); check.Level == preflight.Fail {
 		return fmt.Errorf("%s; %s", check.Message, check.Fix)
 	}
-	return in.rerunPhases(ctx, phase{"carry", in.importCarried}, phase{"source", in.fetchSource}, phase{"go", in.checkToolchain})
+	return in.rerunPhases(ctx,
+		journal.Phase{Name: "carry", Run: in.importCarried},
+		journal.Phase{Name: "source", Run: in.fetchSource},
+		journal.Phase{Name: "go", Run: in.checkToolchain},
+	)
 }
 
 // ImportImages is [Installer.Upgrade] without the source.
 func (in *Installer) ImportImages(ctx context.Context) error {
-	return in.rerunPhases(ctx, phase{"carry", in.importCarried}, phase{"go", in.checkToolchain})
+	return in.rerunPhases(ctx,
+		journal.Phase{Name: "carry", Run: in.importCarried},
+		journal.Phase{Name: "go", Run: in.checkToolchain},
+	)
 }
 
 // rerunPhases repeats phases in a running mesh. They stay out of the journal, which describes the
 // installation.
-func (in *Installer) rerunPhases(ctx context.Context, phases ...phase) error {
+func (in *Installer) rerunPhases(ctx context.Context, phases ...journal.Phase) error {
 	if err := in.resolveDir(); err != nil {
 		return err
 	}
-	if !exists(in.handOverFile()) {
+	if !in.layout().HandedOver() {
 		return fmt.Errorf("no mesh is installed in %s: check --dir, or run mesh-genesis install", in.Dir)
 	}
 	unlock, err := in.startRun(ctx)
@@ -42,15 +55,17 @@ func (in *Installer) rerunPhases(ctx context.Context, phases ...phase) error {
 	if err := errors.Join(in.loadSavedOptions(), in.chooseFoundation(), in.recordPortsAndFoundation()); err != nil {
 		return err
 	}
-	if in.keys, err = loadOrCreateKeys(in.layout(), in.Mesh); err != nil {
+	k, err := keys.LoadOrCreate(in.layout(), in.Mesh)
+	if err != nil {
 		return err
 	}
+	in.useKeys(k)
 	for _, p := range phases {
-		note, err := p.run(ctx)
+		note, err := p.Run(ctx)
 		if err != nil {
-			return fmt.Errorf("%s: %w", p.name, err)
+			return fmt.Errorf("%s: %w", p.Name, err)
 		}
-		fmt.Fprintf(in.Out, "%-7s %s\n", p.name, note)
+		fmt.Fprintf(in.Out, "%-7s %s\n", p.Name, note)
 	}
 	return nil
 }
@@ -71,7 +86,7 @@ func (in *Installer) checkToolchain(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	built, _ := client.Newest(ctx, builderModule) // an unknown version counts as too old
+	built, _ := client.Newest(ctx, controlplane.BuilderModule) // an unknown version counts as too old
 	return toolchainAdvice(built.Artifacts["program"].Toolchain, runtime.Version(), in.Node, image+"@"+digest), nil
 }
 
@@ -89,6 +104,6 @@ func InstallationOf(bare string) (dir string, ok bool) {
 	if err != nil {
 		return "", false
 	}
-	dir, ok = strings.CutSuffix(bare, (&Installer{Dir: "/"}).sourceDir())
-	return dir, ok && exists((&Installer{Dir: dir}).handOverFile())
+	dir, ok = strings.CutSuffix(bare, layout.Layout{Dir: "/"}.SourceDir())
+	return dir, ok && layout.Layout{Dir: dir}.HandedOver()
 }

@@ -7,6 +7,9 @@ import (
 	"io"
 	"time"
 
+	"github.com/mesh-control/mesh/genesis/internal/controlplane"
+	"github.com/mesh-control/mesh/genesis/internal/keys"
+	"github.com/mesh-control/mesh/genesis/internal/retry"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 	"github.com/mesh-control/mesh/registry"
@@ -19,7 +22,7 @@ type component struct{ module, artifact, node string }
 // components returns the parts of the control plane that run as containers and as processes. registryNode is
 // the node of the active registry module, or "" if the registry is a process.
 func (in *Installer) components(registryNode string) (containers []component, processes []string) {
-	containers = []component{{"controller", "server", in.Node}, {"catalogue", "server", in.Node}, {builderModule, "program", in.Node}}
+	containers = []component{{"controller", "server", in.Node}, {"catalogue", "server", in.Node}, {controlplane.BuilderModule, "program", in.Node}}
 	if registryNode != "" {
 		containers = append(containers, component{"registry", "server", registryNode})
 	} else {
@@ -38,16 +41,18 @@ func Verify(ctx context.Context, dir string, out io.Writer) error {
 	if err := in.resolveDir(); err != nil {
 		return err
 	}
-	if !exists(in.handOverFile()) {
+	if !in.layout().HandedOver() {
 		return fmt.Errorf("verify: there is no mesh in %s yet; check progress with mesh-genesis status", in.Dir)
 	}
 	err := errors.Join(in.loadSavedOptions(), in.chooseFoundation(), in.recordPortsAndFoundation())
 	if err != nil {
 		return err
 	}
-	if in.keys, err = loadOrCreateKeys(in.layout(), in.Mesh); err != nil {
+	k, err := keys.LoadOrCreate(in.layout(), in.Mesh)
+	if err != nil {
 		return err
 	}
+	in.useKeys(k)
 	_, err = in.verifyImages(ctx)
 	return err
 }
@@ -69,7 +74,7 @@ func (in *Installer) verifyImages(ctx context.Context) (string, error) {
 	containers, processes := in.components(registryNode)
 	waitCtx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
-	verified, err := retry(waitCtx, func() ([]string, error) { return resolveImages(ctx, client, store, containers) })
+	verified, err := retry.Do(waitCtx, func() ([]string, error) { return resolveImages(ctx, client, store, containers) })
 	for _, line := range verified {
 		fmt.Fprintln(in.Out, line)
 	}

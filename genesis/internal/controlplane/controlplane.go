@@ -1,0 +1,94 @@
+// Package controlplane makes the API calls that complete an installation once its controller is running.
+package controlplane
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/mesh-control/mesh/genesis/internal/retry"
+	"github.com/mesh-control/mesh/genesis/internal/servers"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
+)
+
+// Timeout limits each wait for the controller.
+const Timeout = 2 * time.Minute
+
+// AwaitCatalogue waits until the catalogue has read Mesh's source repository.
+func AwaitCatalogue(ctx context.Context, client *apiclient.Client, sourceURL string) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, Timeout)
+	defer cancel()
+	repository, err := retry.Do(ctx, func() (api.Repository, error) {
+		list, err := api.RepositoryList.Do(ctx, client, api.None{})
+		if err != nil {
+			return api.Repository{}, err
+		}
+		for _, repository := range list.Repositories {
+			if repository.URL != sourceURL {
+				continue
+			}
+			if repository.State == "ok" || repository.State == "suspended" { // a restored mesh may have it suspended
+				return repository, nil
+			}
+			return repository, fmt.Errorf("catalogue has not read repository %s: state %s: %s", repository.URL, repository.State, repository.Message)
+		}
+		return api.Repository{}, fmt.Errorf("repository %s is not in the catalogue", sourceURL)
+	})
+	if err != nil {
+		return "", err
+	}
+	return fmt.Sprintf("%d modules at commit %.12s", repository.Modules, repository.Commit), nil
+}
+
+// PushNode pushes the node's pending changes and waits until they are applied.
+func PushNode(ctx context.Context, client *apiclient.Client, nodeName string) error {
+	plan, err := api.DeliveryPlan.Do(ctx, client, api.PlanIn{Nodes: []string{nodeName}})
+	if err != nil || len(plan.Nodes) == 0 {
+		return err
+	}
+	hashes := map[string]string{}
+	for _, node := range plan.Nodes {
+		if err := servers.BlockedError(node.Blocked); err != nil {
+			return err
+		}
+		hashes[node.Node] = node.Hash
+	}
+	pushed, err := api.DeliveryPush.Do(ctx, client, api.PushIn{Plans: hashes})
+	if err != nil {
+		return err
+	}
+	generations := map[string]int64{}
+	for _, node := range pushed.Nodes {
+		generations[node.Node] = node.Generation
+	}
+	ctx, cancel := context.WithTimeout(ctx, Timeout)
+	defer cancel()
+	for {
+		waiting := false
+		watched, err := api.DeliveryWatch.Do(ctx, client, api.DeliveryWatchIn{Generations: generations})
+		if err != nil {
+			return err
+		}
+		if !watched.Done {
+			continue
+		}
+		for _, node := range watched.Nodes {
+			if node.State == "waiting" { // the host reports within seconds of the controller's start
+				waiting = true
+				continue
+			}
+			if node.State != "applied" {
+				return fmt.Errorf("push to node %s: %s: %s", node.Node, node.State, node.Message)
+			}
+		}
+		if !waiting {
+			return nil
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(300 * time.Millisecond):
+		}
+	}
+}

@@ -1,0 +1,138 @@
+// Package initbuild builds Mesh's own modules before the mesh has a broker or a builder.
+package initbuild
+
+import (
+	"context"
+	"crypto/ed25519"
+	"crypto/rand"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/mesh-control/mesh/builder"
+	"github.com/mesh-control/mesh/builder/compile"
+	"github.com/mesh-control/mesh/builder/toolchain"
+	"github.com/mesh-control/mesh/genesis/internal/fsutil"
+	"github.com/mesh-control/mesh/genesis/internal/journal"
+	"github.com/mesh-control/mesh/genesis/internal/layout"
+	"github.com/mesh-control/mesh/genesis/internal/output"
+	"github.com/mesh-control/mesh/genesis/internal/source"
+	"github.com/mesh-control/mesh/registry"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// Build configures the init build.
+type Build struct {
+	Layout     layout.Layout
+	Node       string
+	Engine     string // container engine socket, used if Go is not installed
+	GoImage    string // toolchain image, used if Go is not installed
+	GoProxy    string // GOPROXY inside that image
+	GitAddress string // host and port on which to serve the carried Go modules
+	SourceURL  string // repository URL to record in the manifests
+	Registry   *registry.Client
+	SigningKey ed25519.PrivateKey // signs the provenance
+	Out        io.Writer
+}
+
+const largestModule = "builder"
+
+// Run builds and publishes Mesh's own modules with an in-process builder, without a broker. It skips
+// modules that were already built from the same source.
+func (b Build) Run(ctx context.Context) (string, error) {
+	compiler, err := b.goToolchain(ctx)
+	if err != nil {
+		return "", err
+	}
+	stop, err := source.Serve(ctx, b.Layout, b.GitAddress)
+	if err != nil {
+		return "", err
+	}
+	defer stop()
+	modules, err := source.Modules(ctx, b.Layout)
+	if err != nil {
+		return "", err
+	}
+	var mu sync.Mutex
+	built, total := 0, len(modules)
+	build := func(ctx context.Context, module string) error {
+		started := time.Now()
+		result, err := b.buildModule(ctx, compiler, module)
+		if err != nil || result.Outcome == schema.OutcomeUnchanged {
+			return err
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		built++
+		fmt.Fprintf(b.Out, "      %-11s %7.1fs  %.19s\n", module, time.Since(started).Seconds(), result.Digest)
+		return nil
+	}
+	// Build the largest module first, on its own. It fills the compiler cache with most of the packages that
+	// the others need.
+	if largest := slices.Index(modules, largestModule); largest >= 0 {
+		if err := build(ctx, largestModule); err != nil {
+			return "", err
+		}
+		modules = slices.Delete(modules, largest, largest+1)
+	}
+	group, groupCtx := errgroup.WithContext(ctx)
+	group.SetLimit(runtime.GOMAXPROCS(0))
+	for _, module := range modules {
+		group.Go(func() error { return build(groupCtx, module) })
+	}
+	if err := group.Wait(); err != nil {
+		return "", err
+	}
+	return fmt.Sprintf("%d of %d modules built, the rest unchanged", built, total), nil
+}
+
+// buildModule builds a module unless its stored result is current, and records it in the journal.
+func (b Build) buildModule(ctx context.Context, compiler toolchain.Toolchain, module string) (schema.Result, error) {
+	previous, err := b.Layout.ReadResult(module)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return schema.Result{}, err
+	}
+	worker := &builder.Builder{
+		Name: "genesis", Work: filepath.Join(b.Layout.TempDir(), "build", module), Registry: b.Registry, AllowLocal: true,
+		CloneFrom:  map[string]string{b.SourceURL: b.Layout.SourceDir()},
+		Toolchains: map[string]toolchain.Toolchain{compile.Go: compiler},
+		SigningKey: func() (ed25519.PrivateKey, error) { return b.SigningKey, nil },
+	}
+	if err := worker.Start(ctx); err != nil {
+		return schema.Result{}, err
+	}
+	defer worker.Close()
+	job := schema.Job{
+		Schema: schema.Version, ID: newBuildID(), Repository: b.SourceURL, Path: "modules/" + module, Ref: "refs/heads/main", Module: module,
+	}
+	if previous != nil {
+		job.Current = &schema.CurrentManifest{Digest: previous.Digest, Tree: previous.Tree, Recipe: previous.Manifest.Recipe}
+	}
+	result := worker.Build(ctx, job, nil)
+	if result.Error != nil {
+		return result, fmt.Errorf("build module %s: %s: %s\n%s", module, result.Error.Reason, result.Error.Message, output.Tail([]byte(result.Log)))
+	}
+	if result.Outcome == schema.OutcomeUnchanged {
+		return result, journal.RecordModule(b.Layout, "init build", module, previous.Digest) // an earlier run may have been killed before recording it
+	}
+	if err := fsutil.WriteJSON(b.Layout.ResultFile(module), result); err != nil {
+		return result, err
+	}
+	return result, journal.RecordModule(b.Layout, "init build", module, result.Digest)
+}
+
+// newBuildID returns 128 random bits in hex, the format of all build IDs.
+func newBuildID() string {
+	random := make([]byte, 16)
+	_, _ = rand.Read(random) // never fails
+	return hex.EncodeToString(random)
+}

@@ -1,0 +1,116 @@
+// Package ports chooses and records the TCP ports of an installation.
+package ports
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"slices"
+
+	"github.com/mesh-control/mesh/genesis/internal/fsutil"
+	"github.com/mesh-control/mesh/genesis/internal/layout"
+	"github.com/mesh-control/mesh/internal/files"
+)
+
+// Set lists an installation's ports. They are unprivileged and are chosen once.
+type Set struct {
+	Registry   int `json:"registry"`
+	Postgres   int `json:"postgres"`
+	Broker     int `json:"broker"`
+	Management int `json:"management"`
+	Dist       int `json:"dist"`
+	EPMD       int `json:"epmd"`
+	Proxy      int `json:"proxy"`
+	Git        int `json:"git"`
+	Controller int `json:"controller"`
+	Metrics    int `json:"metrics"` // catalogue metrics
+	Builder    int `json:"builder"` // builder metrics
+}
+
+// DefaultFirst is the lowest port that an installation uses by default.
+const DefaultFirst = 7400
+
+// All returns a pointer to each port.
+func (p *Set) All() []*int {
+	return []*int{&p.Registry, &p.Postgres, &p.Broker, &p.Management, &p.Dist, &p.EPMD, &p.Proxy, &p.Git, &p.Controller, &p.Metrics, &p.Builder}
+}
+
+// Read returns the recorded ports.
+func Read(l layout.Layout) (Set, error) {
+	var p Set
+	err := files.ReadJSON(l.PortsFile(), &p)
+	return p, err
+}
+
+// ReadByName returns the recorded ports by service name. It is empty before the first run.
+func ReadByName(l layout.Layout) (map[string]int, error) {
+	recorded := map[string]int{}
+	if err := files.ReadJSON(l.PortsFile(), &recorded); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	return recorded, nil
+}
+
+// Choose reads the recorded ports and assigns the lowest free port to each unset one; an earlier release
+// may have recorded fewer. A new installation starts from fixed.
+func Choose(l layout.Layout, address string, first int, fixed *Set) (Set, error) {
+	p, err := Read(l)
+	if errors.Is(err, os.ErrNotExist) {
+		p = *fixed
+	} else if err != nil {
+		return p, err
+	}
+	all := p.All()
+	taken := map[int]bool{}
+	for _, port := range all {
+		taken[*port] = true
+	}
+	next, chosen := first, false
+	for _, port := range all {
+		if *port != 0 {
+			continue
+		}
+		for ; taken[next] || !IsFree(address, next); next++ {
+			if next > first+1000 {
+				return p, fmt.Errorf("choose ports: none free between %d and %d", first, next)
+			}
+		}
+		*port, chosen = next, true
+		next++
+	}
+	if !chosen {
+		return p, nil
+	}
+	return p, fsutil.WriteJSON(l.PortsFile(), p)
+}
+
+// IsFree reports whether port is free on both address and 127.0.0.1.
+func IsFree(address string, port int) bool {
+	return canListen("127.0.0.1", port) && canListen(address, port)
+}
+
+// IsLocalAddress reports whether address belongs to this machine. Listening alone does not prove that,
+// because it also succeeds on 0.0.0.0 and on broadcast addresses.
+func IsLocalAddress(address string) bool {
+	ip := net.ParseIP(address)
+	addrs, err := net.InterfaceAddrs()
+	return err == nil && canListen(address, 0) && (ip.IsLoopback() || slices.ContainsFunc(addrs, func(a net.Addr) bool {
+		network, ok := a.(*net.IPNet)
+		return ok && network.IP.Equal(ip)
+	}))
+}
+
+// canListen reports whether the IP address and port can be bound. It does not resolve host names.
+func canListen(address string, port int) bool {
+	ip := net.ParseIP(address)
+	if ip == nil {
+		return false
+	}
+	listener, err := net.ListenTCP("tcp", &net.TCPAddr{IP: ip, Port: port})
+	if err != nil {
+		return false
+	}
+	return listener.Close() == nil
+}

@@ -1,0 +1,118 @@
+package preflight
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/mesh-control/mesh/genesis/internal/fsutil"
+	"github.com/mesh-control/mesh/genesis/internal/layout"
+	"github.com/mesh-control/mesh/genesis/internal/source"
+	"github.com/mesh-control/mesh/internal/buildkitd/pinned"
+	"github.com/mesh-control/mesh/internal/carried"
+	"github.com/mesh-control/mesh/internal/foundation"
+	"github.com/mesh-control/mesh/internal/git"
+	"github.com/mesh-control/mesh/reconcile/host/engine"
+	"github.com/mesh-control/mesh/registry"
+)
+
+// CheckSource checks that from is a Mesh checkout or a repository. A remote URL is not contacted here.
+func CheckSource(from string) Check {
+	if strings.Contains(from, "://") {
+		return okCheck("%s", from)
+	}
+	dir, err := filepath.Abs(from)
+	if fsutil.Exists(filepath.Join(dir, "go.mod")) {
+		if fsutil.Exists(filepath.Join(dir, "modules")) {
+			return okCheck("%s", dir)
+		}
+	} else if err == nil {
+		if _, err = git.Directory(dir); err == nil {
+			return okCheck("%s", dir)
+		}
+	}
+	return Check{
+		Level: Fail, Message: dir + " is neither a Mesh checkout nor a Git repository",
+		Fix: "run this from a Mesh checkout, or pass --source",
+	}
+}
+
+func (t Target) checkEngine(ctx context.Context) Check {
+	if err := engine.Answers(ctx, t.Engine); err != nil {
+		start := "apt-get install docker.io"
+		if _, err := exec.LookPath("dockerd"); err == nil {
+			start = "systemctl enable --now docker, or without systemd: dockerd &"
+		}
+		return Check{
+			Level: Fail, Message: "no container engine is responding at " + t.Engine,
+			Fix: "start one (" + start + "), or pass its socket with --engine",
+		}
+	}
+	return okCheck("responding at %s", t.Engine)
+}
+
+// checkPrograms checks for the programs that the installer runs or copies.
+func (t Target) checkPrograms() []Check {
+	var missing []Check
+	need := source.RequiredTools(t.Source)
+	for _, program := range need {
+		if _, err := exec.LookPath(program); err != nil {
+			missing = append(missing, Check{
+				Level: Fail, Message: program + " is not installed",
+				Fix: "apt-get install " + map[string]string{"git": "git", "go": "golang"}[program],
+			})
+		}
+	}
+	if !t.Containers {
+		need = append(need, "PostgreSQL", "RabbitMQ")
+		if _, err := foundation.PostgresBin(); err != nil {
+			missing = append(missing, Check{Level: Fail, Message: "PostgreSQL is not installed", Fix: "apt-get install postgresql"})
+		}
+		if _, err := foundation.BrokerBin(); err != nil {
+			missing = append(missing, Check{Level: Fail, Message: "RabbitMQ is not installed", Fix: "apt-get install rabbitmq-server"})
+		}
+	}
+	if _, err := pinned.FindRuntime(); err != nil {
+		missing = append(missing, Check{Level: Fail, Message: "runc is not installed; BuildKit requires it", Fix: "apt-get install runc"})
+	}
+	for _, program := range layout.Programs {
+		if !fsutil.Exists(filepath.Join(t.Programs, program)) {
+			missing = append(missing, Check{
+				Level: Fail, Message: fmt.Sprintf("%s is not in %s", program, t.Programs),
+				Fix: "run make build, or pass its directory with --programs",
+			})
+		}
+	}
+	slices.SortFunc(missing, func(a, b Check) int { return strings.Compare(a.Message, b.Message) })
+	if len(missing) == 0 {
+		return []Check{okCheck("%s", strings.Join(append(need, "Mesh binaries"), ", "))}
+	}
+	return missing
+}
+
+// checkImages checks that the carried images are intact, or that images can be assembled from this machine's
+// packages.
+func (t Target) checkImages() Check {
+	cache := t.Carried
+	images, err := carried.ReadIndex(cache)
+	for _, image := range images {
+		err = errors.Join(err, registry.CheckLayout(image.Dir))
+	}
+	if err != nil {
+		return Check{Level: Fail, Message: err.Error(), Fix: "copy " + cache + " to this machine again"}
+	}
+	if len(images) > 0 {
+		return okCheck("%d carried images in %s", len(images), cache)
+	}
+	if _, err := carried.Toolchains(t.Toolchains...); err != nil {
+		return Check{Level: Fail, Message: err.Error(), Fix: "correct --toolchains"}
+	}
+	if err := carried.CheckPackages(t.Containers); err != nil {
+		return Check{Level: Fail, Message: "images cannot be assembled: " + err.Error(), Fix: "install it, or supply images with --carried"}
+	}
+	return okCheck("will be assembled from this machine's packages")
+}

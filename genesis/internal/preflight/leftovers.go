@@ -1,0 +1,102 @@
+package preflight
+
+import (
+	"context"
+	"crypto/ed25519"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/mesh-control/mesh/genesis/internal/fsutil"
+	"github.com/mesh-control/mesh/genesis/internal/keys"
+	"github.com/mesh-control/mesh/genesis/internal/layout"
+	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/reconcile/host"
+	"github.com/mesh-control/mesh/reconcile/host/engine"
+)
+
+// checkLeftovers checks for files and containers of another installation that would conflict with this one.
+func (t Target) checkLeftovers(ctx context.Context) []Check {
+	l := t.Layout
+	var found []Check
+	config, err := host.LoadConfig(host.NewLayout(l.NodeRoot()).ConfigFile())
+	switch {
+	case err == nil && (config.Mesh != t.Mesh || config.Node != t.Node):
+		found = append(found, Check{
+			Level: Fail, Message: fmt.Sprintf("%s already contains node %s of mesh %s", l.Dir, config.Node, config.Mesh),
+			Fix: fmt.Sprintf("resume it with --mesh %s --node %s, or choose another --dir", config.Mesh, config.Node),
+		})
+	case !fsutil.Exists(l.KeyFile("ca.pem")) && (fsutil.Exists(l.Path("postgres", "data")) || fsutil.Exists(l.Path("registry", "blobs"))):
+		found = append(found, Check{
+			Level: Fail, Message: l.Dir + " contains the data of a mesh whose keys are missing",
+			Fix: "remove it with: mesh-genesis uninstall --yes --dir " + l.Dir,
+		})
+	}
+	if check, conflict := t.checkConflictingFiles(); conflict && len(found) == 0 {
+		found = append(found, check)
+	}
+	found = append(found, t.checkConflictingContainers(ctx)...)
+	if other, err := host.LoadConfig(host.NewLayout("").ConfigFile()); err == nil {
+		found = append(found, Check{
+			Level: Warn, Message: fmt.Sprintf("this machine is already node %s of mesh %s", other.Node, other.Mesh),
+			Fix: "ignore this, or remove that node with: mesh-host stop --services; rm -r /var/lib/mesh/host",
+		})
+	}
+	if len(found) == 0 {
+		return []Check{okCheck("none")}
+	}
+	return found
+}
+
+// checkConflictingFiles returns a failed check and true if Dir has no installation but contains paths that
+// one would overwrite and later remove. A Mesh checkout has several such paths.
+func (t Target) checkConflictingFiles() (Check, bool) {
+	l := t.Layout
+	found := slices.DeleteFunc(slices.Concat(layout.DisposablePaths, layout.DataPaths), func(name string) bool { return !fsutil.Exists(l.Path(name)) })
+	if others, _ := os.ReadDir(l.Path("genesis")); len(others) > 0 {
+		found = append(found, "genesis")
+	}
+	if len(found) == 0 || fsutil.Exists(l.JournalFile()) {
+		return Check{}, false
+	}
+	return Check{
+		Level:   Fail,
+		Message: fmt.Sprintf("%s already contains %s, which install would overwrite and uninstall would remove", l.Dir, strings.Join(found, ", ")),
+		Fix:     "choose another --dir",
+	}, true
+}
+
+// checkConflictingContainers looks for containers of another mesh's node with the same name. Their names
+// would collide with this node's containers.
+func (t Target) checkConflictingContainers(ctx context.Context) []Check {
+	e, err := engine.Open(t.Engine)
+	if err != nil {
+		return nil // checkEngine reports this
+	}
+	defer e.Close()
+	all, err := e.List(ctx, map[string]string{engine.LabelNode: t.Node})
+	if err != nil {
+		return nil
+	}
+	fingerprint := ""
+	if fsutil.Exists(t.Layout.KeyFile("signing-declaration.pem")) {
+		if key, err := keys.LoadOrCreateSigningKey(t.Layout.KeyFile("signing-declaration.pem")); err == nil {
+			public, _ := key.Public().(ed25519.PublicKey)
+			fingerprint = pki.KeyFingerprint(public)
+		}
+	}
+	var names []string
+	for _, c := range all {
+		if c.Labels[engine.LabelKey] != fingerprint || fingerprint == "" {
+			names = append(names, c.Name)
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	return []Check{{
+		Level: Fail, Message: fmt.Sprintf("the engine has containers from node %s of another mesh: %s", t.Node, strings.Join(names, ", ")),
+		Fix: "choose another --node or, if that mesh no longer exists, run: docker rm -f " + strings.Join(names, " "),
+	}}
+}

@@ -1,0 +1,148 @@
+package preflight
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"net"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/mesh-control/mesh/genesis/internal/ports"
+	"github.com/mesh-control/mesh/genesis/internal/servers"
+	"github.com/mesh-control/mesh/reconcile/host"
+	"github.com/mesh-control/mesh/reconcile/host/engine"
+)
+
+func (t Target) checkAddress() Check {
+	ip := net.ParseIP(t.Address)
+	if ip == nil {
+		return Check{Level: Fail, Message: fmt.Sprintf("%q is not an IP address", t.Address), Fix: "pass an IPv4 address with --address"}
+	}
+	if ip.To4() == nil {
+		return Check{Level: Fail, Message: t.Address + " is an IPv6 address, which is not supported", Fix: "pass an IPv4 address with --address"}
+	}
+	if check, moved := t.checkAddressChange(); moved {
+		return check
+	}
+	if !ports.IsLocalAddress(t.Address) {
+		return Check{
+			Level: Fail, Message: fmt.Sprintf("%s is not an address of this machine", t.Address),
+			Fix: "set --address to one listed by: ip address",
+		}
+	}
+	return okCheck("%s", t.Address)
+}
+
+// checkAddressChange returns a failed check and true if the mesh is running at an address other than the
+// requested one. Its servers would keep listening on the old address.
+func (t Target) checkAddressChange() (Check, bool) {
+	existing, err := host.LoadConfig(t.Layout.Host().ConfigFile())
+	if err != nil || existing.Address == "" || existing.Address == t.Address || host.Running(t.Layout.Host()) == 0 {
+		return Check{}, false
+	}
+	return Check{
+		Level: Fail, Message: fmt.Sprintf("the mesh in %s is running at %s, not at %s", t.Layout.Dir, existing.Address, t.Address),
+		Fix: "pass --address " + existing.Address + ", or omit --address",
+	}, true
+}
+
+// checkPorts checks the ports recorded by an earlier run. On a first run, it reports where the free ports
+// start.
+func (t Target) checkPorts(ctx context.Context) []Check {
+	if !ports.IsLocalAddress(t.Address) {
+		return nil // checkAddress reports this
+	}
+	recorded, err := ports.ReadByName(t.Layout)
+	if !t.Layout.PortsAreFinal() {
+		clear(recorded)
+		err = nil
+	}
+	if err != nil {
+		return []Check{{Level: Fail, Message: err.Error(), Fix: "if nothing is running yet, remove that file to choose new ports"}}
+	}
+	var taken []Check
+	for _, name := range slices.Sorted(maps.Keys(recorded)) {
+		port := recorded[name]
+		if port == 0 || ports.IsFree(t.Address, port) {
+			continue
+		}
+		pid, program := host.Listener(port)
+		if t.ownsListener(ctx, pid, port) {
+			continue
+		}
+		taken = append(taken, Check{
+			Level: Fail, Message: fmt.Sprintf("port %d, this mesh's %s port, is in use by %s", port, name, describeProcess(pid, program)),
+			Fix: "stop that process and retry",
+		})
+	}
+	if len(taken) > 0 {
+		return taken
+	}
+	if len(recorded) > 0 {
+		return []Check{okCheck("ports from %d are free or used by this mesh", slices.Min(slices.Collect(maps.Values(recorded))))}
+	}
+	for _, port := range servers.FixedPorts(t.Containers).All() {
+		if *port != 0 && !ports.IsFree(t.Address, *port) {
+			pid, program := host.Listener(*port)
+			taken = append(taken, Check{
+				Level: Fail, Message: fmt.Sprintf("port %d, which a foundation module needs, is in use by %s", *port, describeProcess(pid, program)),
+				Fix: "stop that process, or pass --foundation processes, which can use any port",
+			})
+		}
+	}
+	if len(taken) > 0 {
+		return taken
+	}
+	first := cmp.Or(t.Port, ports.DefaultFirst)
+	for port := first; port < first+1000; port++ {
+		if !ports.IsFree(t.Address, port) {
+			continue
+		}
+		if port == first {
+			return []Check{okCheck("free from %d", first)}
+		}
+		pid, program := host.Listener(first)
+		return []Check{okCheck("free from %d; %d is in use by %s", port, first, describeProcess(pid, program))}
+	}
+	return []Check{{
+		Level: Fail, Message: fmt.Sprintf("no free port between %d and %d", first, first+1000),
+		Fix: "stop the processes that use them; list them with ss -lntp",
+	}}
+}
+
+func describeProcess(pid int, program string) string {
+	if pid == 0 {
+		return "a process that this user cannot inspect"
+	}
+	return fmt.Sprintf("%s (process %d)", program, pid)
+}
+
+var containerID = regexp.MustCompile(`[0-9a-f]{64}`)
+
+// ownsListener reports whether the process listening on port belongs to this installation: it was started
+// with the installation's directory, or runs in one of this node's containers.
+func (t Target) ownsListener(ctx context.Context, pid, port int) bool {
+	for _, file := range []string{"cmdline", "environ"} {
+		text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/%s", pid, file))
+		if strings.Contains(string(text), t.Layout.Dir+"/") {
+			return true
+		}
+	}
+	e, err := engine.Open(t.Engine)
+	if err != nil {
+		return false
+	}
+	defer e.Close()
+	container, publishes := e.Publishing(ctx, port)
+	if !publishes {
+		groups, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", pid))
+		if container, err = e.Inspect(ctx, string(containerID.Find(groups))); err != nil {
+			return false
+		}
+	}
+	return container.Labels[engine.LabelNode] == t.Node
+}

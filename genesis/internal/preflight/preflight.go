@@ -1,0 +1,87 @@
+// Package preflight checks a machine for problems that would make an installation fail. It changes nothing.
+package preflight
+
+import (
+	"context"
+	"fmt"
+	"os"
+
+	"github.com/mesh-control/mesh/genesis/internal/layout"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+)
+
+// Target describes the planned installation.
+type Target struct {
+	Layout     layout.Layout
+	Mesh, Node string
+	Address    string
+	Engine     string   // container engine socket
+	Source     string   // path or URL of Mesh's source
+	Programs   string   // directory of the Mesh binaries
+	Carried    string   // directory of the air-gap bundle
+	Toolchains []string // languages besides Go
+	Port       int      // lowest port to use; 0 means the default
+	Containers bool     // whether the foundation runs in containers
+}
+
+// Level is the severity of a [Check].
+type Level string
+
+// Check levels. Fail prevents the installation from starting.
+const (
+	OK   Level = "ok"
+	Warn Level = "warn"
+	Fail Level = "fail"
+)
+
+// Check is the result of one preflight check.
+type Check struct {
+	Name    string // for example "disk"
+	Level   Level
+	Message string
+	Fix     string // suggested remedy; empty if Level is [OK]
+}
+
+// Run performs all checks.
+func Run(ctx context.Context, t Target) []Check {
+	checks := []Check{
+		checkRoot(os.Getuid()).withName("rights"),
+		t.checkDisk().withName("disk"),
+		checkMemory(meminfoBytes("MemAvailable")).withName("memory"),
+		t.checkAddress().withName("address"),
+		t.checkNodeName().withName("node"),
+		t.checkEngine(ctx).withName("engine"),
+		checkClock().withName("clock"),
+		checkMachineID("/etc/machine-id").withName("machine-id"),
+		t.checkNameResolution(ctx).withName("names"),
+	}
+	for _, check := range t.checkPrograms() {
+		checks = append(checks, check.withName("programs"))
+	}
+	checks = append(checks, CheckSource(t.Source).withName("source"), t.checkImages().withName("images"))
+	checks = append(checks, checkCABundle()...)
+	for _, check := range t.checkPorts(ctx) {
+		checks = append(checks, check.withName("ports"))
+	}
+	for _, check := range t.checkLeftovers(ctx) {
+		checks = append(checks, check.withName("remains"))
+	}
+	return checks
+}
+
+func okCheck(format string, args ...any) Check {
+	return Check{Level: OK, Message: fmt.Sprintf(format, args...)}
+}
+
+func (c Check) withName(name string) Check {
+	c.Name = name
+	return c
+}
+
+// checkNodeName validates the node name early. The controller would reject it only at the hand-over.
+func (t Target) checkNodeName() Check {
+	if err := inventory.CheckName(t.Node); err != nil {
+		return Check{Level: Fail, Message: err.Error(), Fix: "choose another name with --node"}
+	}
+	return okCheck("%s of mesh %s", t.Node, t.Mesh)
+}

@@ -1,0 +1,168 @@
+package servers
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/mesh-control/mesh/genesis/internal/keys"
+	"github.com/mesh-control/mesh/genesis/internal/retry"
+	"github.com/mesh-control/mesh/internal/bus"
+	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/internal/store"
+	"github.com/mesh-control/mesh/reconcile"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/host"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// containerFoundation runs the registry, PostgreSQL and the broker as ordinary modules, composed from the
+// results of the init build. The controller's first declaration describes them identically, so the hand-over
+// does not restart them.
+type containerFoundation struct{ *Foundation }
+
+// foundationModules are the modules that make up a container foundation.
+var foundationModules = []string{"registry", "postgres", "broker"}
+
+// Fixed ports claimed by the foundation modules.
+const (
+	registryPort         = 5000
+	postgresPort         = 5432
+	brokerPort           = 5671
+	brokerManagementPort = 15671
+)
+
+func (f containerFoundation) registryURL() string {
+	return fmt.Sprintf("https://%s:%d", f.Address, registryPort)
+}
+
+func (f containerFoundation) BrokerAdmin() bus.Admin {
+	fingerprint, _ := f.Fingerprint(keys.BrokerServer) // the keys phase already created the certificate
+	return bus.Admin{
+		URL:  fmt.Sprintf("https://%s:%d", f.Address, brokerManagementPort),
+		User: "admin", Password: f.Keys.BrokerAdmin, Fingerprints: []string{fingerprint},
+	}
+}
+
+// assignments returns the assignments of the foundation modules to this node.
+func (f containerFoundation) assignments() []api.Assignment {
+	var all []api.Assignment
+	for _, module := range foundationModules {
+		all = append(all, api.Assignment{Module: module, Node: f.Node})
+	}
+	return all
+}
+
+// foundationSecrets returns the secrets that the installer supplies to the foundation modules.
+func (f containerFoundation) foundationSecrets() ([]reconcile.GivenSecret, error) {
+	registryCertificate, registryKey, err := f.Keys.EnsureCertificate(keys.RegistryServer, f.ListenIPs()...)
+	if err != nil {
+		return nil, err
+	}
+	brokerCertificate, brokerKey, err := f.Keys.EnsureCertificate(keys.BrokerServer, f.ListenIPs()...)
+	if err != nil {
+		return nil, err
+	}
+	tokenKey, err := keys.PublicPEM(f.Keys.Registry)
+	return []reconcile.GivenSecret{
+		{Module: "registry", Name: "certificate", Value: registryCertificate},
+		{Module: "registry", Name: "certificate-key", Value: registryKey},
+		{Module: "registry", Name: "token-key", Value: tokenKey},
+		{Module: "postgres", Name: "superuser", Value: []byte(f.Keys.Superuser)},
+		{Module: "broker", Name: "certificate", Value: brokerCertificate},
+		{Module: "broker", Name: "certificate-key", Value: brokerKey},
+		{Module: "broker", Name: "admin", Value: []byte("RABBITMQ_DEFAULT_PASS=" + f.Keys.BrokerAdmin + "\n")},
+	}, err
+}
+
+// Declaration composes the foundation modules without a database, by the same rules as any other declaration.
+// The host pulls their images from the bootstrap registry.
+func (f containerFoundation) Declaration(_ context.Context, report schema.Report) (schema.Declaration, error) {
+	identity, err := host.LoadIdentity(f.Layout.Host())
+	if err != nil {
+		return schema.Declaration{}, err
+	}
+	recipient := identity.Public(f.Node)
+	seal := func(module, name string, value []byte) (schema.Sealed, error) {
+		return pki.Seal(recipient.Sealing, pki.SealInfo(f.Mesh, f.Node, recipient.Fingerprint, module, name, "0"), value)
+	}
+	input := compose.Input{Node: f.Node, Mesh: compose.Mesh{
+		Nodes: []compose.Node{{
+			Name: f.Node, Address: f.Address, Platform: report.Agent.Platform, Schema: report.Agent.Schema,
+			Capabilities: report.Capabilities, Fingerprint: recipient.Fingerprint,
+		}},
+		Manifests: map[string]compose.Manifest{},
+	}}
+	for _, module := range foundationModules {
+		result, err := f.Layout.ReadResult(module)
+		if err != nil {
+			return schema.Declaration{}, err
+		}
+		input.Mesh.Manifests[module] = compose.Manifest{Digest: result.Digest, Document: *result.Manifest}
+		input.Mesh.Assignments = append(input.Mesh.Assignments, compose.Assignment{Module: module, Node: f.Node})
+	}
+	secrets, err := f.foundationSecrets()
+	if err != nil {
+		return schema.Declaration{}, err
+	}
+	for _, secret := range secrets {
+		sealed, err := seal(secret.Module, "secret."+secret.Name, secret.Value)
+		if err != nil {
+			return schema.Declaration{}, err
+		}
+		input.Secrets = append(input.Secrets, compose.Secret{Module: secret.Module, Name: secret.Name, Given: true, Sealed: sealed})
+	}
+	token, err := seal(compose.FoundationModule, schema.ConfigArtifactStore, []byte(f.registryToken("pull")))
+	if err != nil {
+		return schema.Declaration{}, err
+	}
+	record, err := f.registryRecord(f.bootstrapRegistryURL())
+	if err != nil {
+		return schema.Declaration{}, err
+	}
+	input.ArtifactStore = &schema.ArtifactStore{URL: record.URL, CA: record.CA, Fingerprint: record.Fingerprint, Token: &token}
+	out, err := compose.Compose(input)
+	if err != nil {
+		return schema.Declaration{}, err
+	}
+	return out.Declaration, BlockedError(out.Blocked)
+}
+
+func (f containerFoundation) registryRecord(url string) (inventory.Registry, error) {
+	fingerprint, err := f.Fingerprint(keys.RegistryServer)
+	if err != nil {
+		return inventory.Registry{}, err
+	}
+	ca, err := f.Keys.RegistryCA()
+	return inventory.Registry{Node: f.Node, URL: url, CA: string(ca), Fingerprint: fingerprint}, err
+}
+
+func (f containerFoundation) waitReady(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, ReadyTimeout)
+	defer cancel()
+	pool, err := store.WaitOpen(ctx, f.databaseURL("postgres", f.Keys.Superuser, "postgres"))
+	if err != nil {
+		return fmt.Errorf("wait for PostgreSQL: %w", err)
+	}
+	pool.Close()
+	if _, err := retry.Do(ctx, func() ([]string, error) { return f.BrokerAdmin().Alarms(ctx) }); err != nil {
+		return fmt.Errorf("wait for broker: %w", err)
+	}
+	if f.Layout.HandedOver() {
+		return nil // the registry may have moved since the hand-over
+	}
+	if err := f.waitRegistry(ctx); err != nil {
+		return fmt.Errorf("wait for registry: %w", err)
+	}
+	return nil
+}
+
+func (f containerFoundation) DatabaseRecords(context.Context) (Records, error) {
+	secrets, err := f.foundationSecrets()
+	if err != nil {
+		return Records{}, err
+	}
+	registry, err := f.registryRecord(f.registryURL())
+	return Records{Registry: registry, Assignments: f.assignments(), Secrets: secrets}, err
+}

@@ -1,0 +1,111 @@
+package servers
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/mesh-control/mesh/genesis/internal/fsutil"
+	"github.com/mesh-control/mesh/genesis/internal/keys"
+	"github.com/mesh-control/mesh/genesis/internal/layout"
+	"github.com/mesh-control/mesh/genesis/internal/ports"
+	"github.com/mesh-control/mesh/internal/foundation"
+	"github.com/mesh-control/mesh/internal/pki"
+)
+
+// Renew renews the certificates of the CA and the servers that are due, and reports each server's on out.
+func Renew(ctx context.Context, dir string, now time.Time, out io.Writer) error {
+	dir, err := filepath.Abs(dir)
+	if err != nil {
+		return err
+	}
+	l := layout.Layout{Dir: dir}
+	if !fsutil.Exists(l.KeyFile("ca.pem")) {
+		return fmt.Errorf("renew certificates: there is no installation in %s", dir)
+	}
+	ca, err := keys.RenewCA(l, now)
+	if err != nil {
+		return fmt.Errorf("renew CA certificate: %w", err)
+	}
+	servers, err := tlsServers(l)
+	if err != nil {
+		return fmt.Errorf("renew certificates: %w", err)
+	}
+	var problems []error
+	for _, server := range servers {
+		if !fsutil.Exists(server.file) {
+			continue // the installation stopped before creating this server
+		}
+		expiry, err := server.renewIfDue(ctx, l, ca, now)
+		if err != nil {
+			problems = append(problems, fmt.Errorf("renew %s certificate: %w", server.name, err))
+		} else if !expiry.IsZero() {
+			fmt.Fprintf(out, "renewed the %s certificate, valid until %s\n", server.name, expiry.Format(time.DateOnly))
+		}
+	}
+	return errors.Join(problems...)
+}
+
+// tlsServer is a foundation server that presents a certificate.
+type tlsServer struct {
+	name    string
+	file    string                              // the certificate file that the server reads
+	install func(context.Context, []byte) error // makes the server present a new chain
+}
+
+func tlsServers(l layout.Layout) ([]tlsServer, error) {
+	p, err := ports.Read(l)
+	if err != nil {
+		return nil, err
+	}
+	broker, postgres := baseBrokerConfig(l, p), basePostgresConfig(l)
+	return []tlsServer{
+		// The registry checks the file on every connection, so it needs no reload.
+		{"registry", l.KeyFile("registry.pem"), func(context.Context, []byte) error { return nil }},
+		{"broker", filepath.Join(broker.Dir, "server.crt"), broker.ReplaceCertificate},
+		{"postgres", filepath.Join(postgres.Dir, "data", "server.crt"), func(_ context.Context, chain []byte) error {
+			return postgres.ReplaceCertificate(chain)
+		}},
+	}, nil
+}
+
+// renewIfDue renews the server's certificate if it is due, and returns the new expiry or the zero time. It
+// updates the copy in the key directory first, so that the next call retries a failed install.
+func (s tlsServer) renewIfDue(ctx context.Context, l layout.Layout, ca *pki.CA, now time.Time) (expiry time.Time, err error) {
+	stored := l.KeyFile(s.name + ".pem")
+	chain, err := os.ReadFile(stored)
+	if err != nil {
+		return expiry, err
+	}
+	cert, err := pki.ParseCertificate(chain)
+	if err != nil {
+		return expiry, err
+	}
+	if pki.RenewalDue(cert, now) {
+		if chain, err = ca.Renew(cert, now); err != nil {
+			return expiry, err
+		}
+		if err := fsutil.WriteFile(stored, chain, 0o600); err != nil {
+			return expiry, err
+		}
+		if cert, err = pki.ParseCertificate(chain); err != nil {
+			return expiry, err
+		}
+		expiry = cert.NotAfter
+	}
+	served, err := os.ReadFile(s.file)
+	if err != nil || string(served) == string(chain) {
+		return expiry, err
+	}
+	return cert.NotAfter, s.install(ctx, chain)
+}
+
+// renewalCommand returns the command of the service that renews the foundation's certificates.
+func (f *Foundation) renewalCommand() foundation.Command {
+	l := f.Layout
+	return foundation.Command{Exec: l.ProgramFile("mesh-genesis"), Args: []string{"renew", "--keep", "--dir", l.Dir}, Dir: l.Dir}
+}

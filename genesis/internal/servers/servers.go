@@ -1,0 +1,114 @@
+// Package servers sets up the foundation of a mesh: the registry, PostgreSQL and the broker, as processes or as
+// containers. It also runs the bootstrap registry that precedes them.
+package servers
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/mesh-control/mesh/genesis/internal/keys"
+	"github.com/mesh-control/mesh/genesis/internal/layout"
+	"github.com/mesh-control/mesh/genesis/internal/ports"
+	"github.com/mesh-control/mesh/internal/bus"
+	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/reconcile"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// Foundation holds the addresses and credentials of an installation's servers.
+type Foundation struct {
+	Layout     layout.Layout
+	Mesh, Node string
+	Address    string
+	Ports      ports.Set
+	Keys       *keys.Set
+	Containers bool // run the servers as modules rather than as processes
+	Out        io.Writer
+
+	bootstrapRegistry *registryProcess // nil when not running
+	publishURL        string           // URL of the registry that the installer publishes to
+}
+
+// Backend runs the registry, PostgreSQL and the broker, either as processes or as containers.
+type Backend interface {
+	// Declaration returns a declaration that runs the servers. The caller numbers and signs it.
+	Declaration(ctx context.Context, host schema.Report) (schema.Declaration, error)
+	// waitReady blocks until all three servers respond.
+	waitReady(ctx context.Context) error
+	// DatabaseRecords returns the data about the servers that the hand-over stores.
+	DatabaseRecords(ctx context.Context) (Records, error)
+	registryURL() string
+	BrokerAdmin() bus.Admin
+}
+
+// Backend returns the implementation for this kind of foundation.
+func (f *Foundation) Backend() Backend {
+	if f.Containers {
+		return containerFoundation{f}
+	}
+	return processFoundation{f}
+}
+
+// Records describes the foundation in the controller's database.
+type Records struct {
+	Resources   []schema.Resource // resources that belong to no module
+	Registry    inventory.Registry
+	Assignments []api.Assignment
+	Secrets     []reconcile.GivenSecret
+}
+
+// FixedPorts returns the ports that the foundation modules claim, which the installer cannot choose.
+func FixedPorts(containers bool) *ports.Set {
+	if !containers {
+		return &ports.Set{}
+	}
+	return &ports.Set{Postgres: postgresPort, Broker: brokerPort, Management: brokerManagementPort}
+}
+
+// ReadyTimeout limits the wait for a foundation server to respond.
+const ReadyTimeout = 90 * time.Second
+
+// WaitReady waits for the foundation's servers, and switches publishing to its registry.
+func (f *Foundation) WaitReady(ctx context.Context) error {
+	f.publishURL = f.Backend().registryURL()
+	return f.Backend().waitReady(ctx)
+}
+
+// Fingerprint returns the fingerprint of a server's certificate, issuing it on first use.
+func (f *Foundation) Fingerprint(server string) (string, error) {
+	cert, _, err := f.Keys.EnsureCertificate(server, f.ListenIPs()...)
+	if err != nil {
+		return "", err
+	}
+	return pki.FingerprintPEM(cert)
+}
+
+// ListenIPs returns the IP addresses that the servers listen on.
+func (f *Foundation) ListenIPs() []string {
+	if f.Address == "127.0.0.1" {
+		return []string{"127.0.0.1"}
+	}
+	return []string{"127.0.0.1", f.Address}
+}
+
+func (f *Foundation) listenAddresses(port int) []string {
+	addresses := []string{fmt.Sprintf("127.0.0.1:%d", port)}
+	if f.Address != "127.0.0.1" {
+		addresses = append(addresses, fmt.Sprintf("%s:%d", f.Address, port))
+	}
+	return addresses
+}
+
+// BlockedError returns an error that lists the blocked modules, or nil if there are none.
+func BlockedError(blocked []api.Blocked) error {
+	var errs []error
+	for _, b := range blocked {
+		errs = append(errs, fmt.Errorf("module %s: %s", b.Module, b.Message))
+	}
+	return errors.Join(errs...)
+}

@@ -1,0 +1,171 @@
+package source
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/mesh-control/mesh/genesis/internal/fsutil"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// Assemble commits a self-contained copy of each module of a checkout, except those in without, to the bare
+// repository. It returns the head commit. See docs/design/source-tree.md.
+func Assemble(ctx context.Context, checkout, bare string, without ...string) (string, error) {
+	bare, err := filepath.Abs(bare)
+	if err != nil {
+		return "", err
+	}
+	work, err := os.MkdirTemp("", "mesh-source-")
+	if err != nil {
+		return "", err
+	}
+	defer os.RemoveAll(work)
+	entries, err := os.ReadDir(filepath.Join(checkout, "modules"))
+	if err != nil {
+		return "", fmt.Errorf("assemble source: %s is not a Mesh checkout: %w", checkout, err)
+	}
+	var programs []program
+	for _, entry := range entries {
+		dir := filepath.Join("modules", entry.Name())
+		if !entry.IsDir() || slices.Contains(without, entry.Name()) || !fsutil.Exists(filepath.Join(checkout, dir, "module.json")) {
+			continue
+		}
+		found, err := assembleModule(checkout, dir, work)
+		if err != nil {
+			return "", fmt.Errorf("assemble module %s: %w", entry.Name(), err)
+		}
+		programs = append(programs, found...)
+	}
+	if err := copyPrograms(ctx, checkout, programs); err != nil {
+		return "", fmt.Errorf("assemble source: %w", err)
+	}
+	when, err := runGit(ctx, checkout, "log", "-1", "--format=%cI")
+	if err != nil {
+		when = time.Now().Format(time.RFC3339) // not a Git checkout, such as an unpacked archive
+	}
+	return commitTree(ctx, work, bare, when)
+}
+
+// program is a main package, such as ./cmd/x, and the directory that its sources are copied to.
+type program struct{ name, to string }
+
+// assembleModule copies a module's directory, and returns the programs whose sources must still be copied
+// into it.
+func assembleModule(checkout, dir, work string) ([]program, error) {
+	if err := fsutil.CopyTree(filepath.Join(checkout, dir), filepath.Join(work, dir)); err != nil {
+		return nil, err
+	}
+	text, err := os.ReadFile(filepath.Join(checkout, dir, "module.json"))
+	if err != nil {
+		return nil, err
+	}
+	module, err := schema.ParseModule(filepath.Join(dir, "module.json"), text)
+	if err != nil {
+		return nil, err
+	}
+	var programs []program
+	for _, artifact := range module.Artifacts {
+		at := filepath.Join(work, dir, artifact.Path)
+		if artifact.Kind == schema.KindBundle && artifact.Language == "go" && !fsutil.Exists(filepath.Join(at, "go.mod")) {
+			programs = append(programs, program{artifact.Package, at})
+		}
+	}
+	return programs, nil
+}
+
+// goPackage is one package in the output of go list -json.
+type goPackage struct {
+	ImportPath, Dir           string
+	GoFiles, EmbedFiles, Deps []string
+	Module                    *struct{ Main bool }
+}
+
+// copyPrograms copies the source files of each program. It runs go list once for all programs, which is as
+// fast as for one.
+func copyPrograms(ctx context.Context, checkout string, programs []program) error {
+	if len(programs) == 0 {
+		return nil
+	}
+	root, err := filepath.EvalSymlinks(checkout)
+	if err != nil {
+		return err
+	}
+	packages, err := listPackages(ctx, checkout, programs)
+	if err != nil {
+		return err
+	}
+	for _, program := range programs {
+		files := []string{filepath.Join(checkout, "go.mod"), filepath.Join(checkout, "go.sum"), filepath.Join(checkout, "LICENSE")}
+		for _, main := range packages {
+			if at, err := relativeTo(main.Dir, checkout, root); err != nil || at != filepath.Clean(program.name) {
+				continue
+			}
+			for _, name := range append(main.Deps, main.ImportPath) {
+				for _, file := range slices.Concat(packages[name].GoFiles, packages[name].EmbedFiles) {
+					files = append(files, filepath.Join(packages[name].Dir, file))
+				}
+			}
+		}
+		for _, file := range files {
+			relative, err := relativeTo(file, checkout, root)
+			if err != nil {
+				return err
+			}
+			if err := fsutil.CopyFile(file, filepath.Join(program.to, relative)); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// listPackages returns the checkout's packages that the programs depend on, by import path.
+func listPackages(ctx context.Context, checkout string, programs []program) (map[string]goPackage, error) {
+	args := []string{"list", "-deps", "-json=ImportPath,Dir,GoFiles,EmbedFiles,Deps,Module"}
+	for _, program := range programs {
+		args = append(args, program.name)
+	}
+	list := exec.CommandContext(ctx, "go", args...)
+	list.Dir = checkout
+	list.Env = append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS=-mod=readonly -buildvcs=false")
+	var stderr bytes.Buffer
+	list.Stderr = &stderr
+	out, err := list.Output()
+	if err != nil {
+		return nil, fmt.Errorf("go %s: %w: %s", strings.Join(args, " "), err, strings.TrimSpace(stderr.String()))
+	}
+	packages := map[string]goPackage{}
+	for decoder := json.NewDecoder(bytes.NewReader(out)); decoder.More(); {
+		var found goPackage
+		if err := decoder.Decode(&found); err != nil {
+			return nil, err
+		}
+		if found.Module != nil && found.Module.Main {
+			packages[found.ImportPath] = found
+		}
+	}
+	return packages, nil
+}
+
+func relativeTo(file string, roots ...string) (string, error) {
+	for _, root := range roots {
+		if absolute, err := filepath.Abs(root); err == nil {
+			root = absolute
+		}
+		if absolute, err := filepath.Abs(file); err == nil {
+			file = absolute
+		}
+		if relative, err := filepath.Rel(root, file); err == nil && filepath.IsLocal(relative) {
+			return relative, nil
+		}
+	}
+	return "", fmt.Errorf("%s is outside the checkout", file)
+}

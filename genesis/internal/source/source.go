@@ -1,0 +1,117 @@
+// Package source creates the Git repository from which a mesh builds Mesh's own modules.
+package source
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/mesh-control/mesh/catalogue/source/gitserve"
+	"github.com/mesh-control/mesh/genesis/internal/fsutil"
+	"github.com/mesh-control/mesh/genesis/internal/layout"
+	"github.com/mesh-control/mesh/internal/git"
+)
+
+// RequiredTools returns the programs needed to import a source.
+func RequiredTools(from string) []string {
+	switch {
+	case strings.Contains(from, "://"):
+		return []string{"git"}
+	case fsutil.Exists(filepath.Join(from, "go.mod")):
+		return []string{"git", "go"}
+	}
+	return nil
+}
+
+// Import copies Mesh's source into the local repository that the catalogue will watch. The source is a
+// checkout, a bare repository or a remote URL. It returns the head commit.
+func Import(ctx context.Context, l layout.Layout, from string, without ...string) (string, error) {
+	if strings.Contains(from, "://") {
+		clone := l.Path("genesis", "source")
+		if err := cloneSource(ctx, from, clone); err != nil {
+			return "", err
+		}
+		from = clone
+	}
+	return importLocal(ctx, l, from, without)
+}
+
+// importLocal assembles the source from a checkout, or copies an already assembled repository.
+func importLocal(ctx context.Context, l layout.Layout, from string, without []string) (commit string, err error) {
+	if fsutil.Exists(filepath.Join(from, "go.mod")) {
+		return Assemble(ctx, from, l.SourceDir(), without...)
+	}
+	bare, err := git.Directory(from)
+	if err != nil {
+		return "", fmt.Errorf("--source %s is neither a Mesh checkout nor a Git repository: %w", from, err)
+	}
+	return copyRepository(ctx, l, bare)
+}
+
+// copyRepository copies a repository's objects and then updates main. This order keeps the copy valid for
+// concurrent readers.
+func copyRepository(ctx context.Context, l layout.Layout, bare string) (string, error) {
+	reader, err := git.New(git.Config{Dir: l.Path("genesis", "fetch")})
+	if err != nil {
+		return "", err
+	}
+	defer reader.Close()
+	head, err := reader.LsRemote(ctx, bare, "refs/heads/main", nil)
+	if err != nil {
+		return "", err
+	}
+	to := l.SourceDir()
+	if err := fsutil.CopyChangedFiles(filepath.Join(bare, "objects"), filepath.Join(to, "objects")); err != nil {
+		return "", fmt.Errorf("copy %s: %w", bare, err)
+	}
+	if err := os.MkdirAll(filepath.Join(to, "refs", "heads"), 0o755); err != nil {
+		return "", err
+	}
+	for name, text := range map[string]string{
+		"HEAD": "ref: refs/heads/main\n", "config": "[core]\n\trepositoryformatversion = 0\n\tbare = true\n",
+	} {
+		if !fsutil.Exists(filepath.Join(to, name)) {
+			if err := os.WriteFile(filepath.Join(to, name), []byte(text), 0o644); err != nil {
+				return "", err
+			}
+		}
+	}
+	return head.Commit, fsutil.WriteFile(filepath.Join(to, "refs", "heads", "main"), []byte(head.Commit+"\n"), 0o644)
+}
+
+// Modules lists the directories under modules/ in Mesh's source repository.
+func Modules(ctx context.Context, l layout.Layout) ([]string, error) {
+	reader, err := git.New(git.Config{Dir: l.Path("genesis", "fetch")})
+	if err != nil {
+		return nil, err
+	}
+	defer reader.Close()
+	commit, err := reader.Fetch(ctx, l.SourceDir(), "refs/heads/main", nil)
+	if err != nil {
+		return nil, err
+	}
+	defer commit.Close()
+	return commit.List("modules")
+}
+
+// Serve serves repositories and Go modules on the catalogue's port until the catalogue is installed.
+func Serve(ctx context.Context, l layout.Layout, address string) (stop func(), err error) {
+	listener, err := (&net.ListenConfig{}).Listen(ctx, "tcp", address)
+	if errors.Is(err, syscall.EADDRINUSE) {
+		return func() {}, nil // an interrupted installation already started the catalogue
+	}
+	if err != nil {
+		return nil, fmt.Errorf("serve Go modules: %w", err)
+	}
+	server := &http.Server{Handler: &gitserve.Handler{Root: l.NodePath(layout.Repositories)}, ReadHeaderTimeout: time.Minute}
+	done := make(chan struct{})
+	go func() { defer close(done); _ = server.Serve(listener) }()
+	return func() { _ = server.Close(); <-done }, nil
+}

@@ -1,0 +1,172 @@
+// Package status prints the progress and state of an installation.
+package status
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/mesh-control/mesh/genesis/internal/fsutil"
+	"github.com/mesh-control/mesh/genesis/internal/journal"
+	"github.com/mesh-control/mesh/genesis/internal/layout"
+	"github.com/mesh-control/mesh/genesis/internal/localnode"
+	"github.com/mesh-control/mesh/genesis/internal/ports"
+	"github.com/mesh-control/mesh/reconcile/host"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// Print prints the progress of the installation in dir, its running services, its paths and the next step.
+func Print(ctx context.Context, dir string, installPhases, restorePhases []string, out io.Writer) error {
+	dir, err := filepath.Abs(dir)
+	if err != nil {
+		return err
+	}
+	l := layout.Layout{Dir: dir}
+	entries, err := journal.Read(l)
+	if err != nil {
+		return err
+	}
+	if len(entries) == 0 {
+		return fmt.Errorf("status: there is no installation in %s", dir)
+	}
+	config, err := host.LoadConfig(l.Host().ConfigFile())
+	if err != nil && !errors.Is(err, fs.ErrNotExist) { // the host may not be configured yet
+		return err
+	}
+	phases, verb := installPhases, "install"
+	if fsutil.Exists(l.RestoreStateFile()) {
+		phases = restorePhases
+		if !l.HandedOver() {
+			verb = "restore"
+		}
+	}
+	statuses := phaseStatuses(phases, entries)
+	printPhases(out, statuses)
+	report, hostErr := localnode.Report(ctx, l.Host())
+	printRunning(out, l, config, report, hostErr)
+	printLocations(out, l, config)
+	fmt.Fprintln(out, "\nnext: "+nextStep(l, verb, statuses, report, hostErr))
+	return nil
+}
+
+// phaseStatus is the latest state of a phase in the journal.
+type phaseStatus struct {
+	name, state, note string
+	at                time.Time
+	took              time.Duration
+}
+
+const (
+	phasePending     = "to do"
+	phaseInterrupted = "interrupted"
+	phaseFailed      = "failed"
+	phaseDone        = "done"
+)
+
+// phaseStatuses returns the latest state of each phase. Every run repeats all phases, so older entries do not
+// matter.
+func phaseStatuses(phases []string, entries []journal.Entry) []phaseStatus {
+	var statuses []phaseStatus
+	for _, name := range phases {
+		s := phaseStatus{name: name, state: phasePending}
+		for _, e := range entries {
+			if e.Phase != name || e.Module != "" {
+				continue
+			}
+			s.at, s.took, s.note = e.At, time.Duration(e.Millis)*time.Millisecond, e.Note
+			switch {
+			case e.Begun:
+				s.state = phaseInterrupted
+			case e.Error != "":
+				s.state, s.note = phaseFailed, e.Error
+			default:
+				s.state = phaseDone
+			}
+		}
+		statuses = append(statuses, s)
+	}
+	return statuses
+}
+
+func printPhases(out io.Writer, statuses []phaseStatus) {
+	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(table, "PHASE\tSTATE\tWHEN\tTOOK\tNOTE")
+	for _, s := range statuses {
+		when, took := "-", "-"
+		if !s.at.IsZero() {
+			when = s.at.Local().Format(time.DateTime)
+		}
+		if s.state == phaseDone || s.state == phaseFailed {
+			took = fmt.Sprintf("%.1fs", s.took.Seconds())
+		}
+		note, _, _ := strings.Cut(s.note, "\n")
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", s.name, s.state, when, took, dashIfEmpty(note))
+	}
+	_ = table.Flush()
+}
+
+func dashIfEmpty(text string) string {
+	if text == "" {
+		return "-"
+	}
+	return text
+}
+
+func printRunning(out io.Writer, l layout.Layout, config host.Config, report schema.Report, err error) {
+	fmt.Fprintln(out)
+	if err != nil {
+		fmt.Fprintln(out, "the host is not responding; its services may still be running")
+		return
+	}
+	fmt.Fprintf(out, "node %s of mesh %s at %s, host is running (process %d)\n", config.Node, config.Mesh, config.Address, host.Running(l.Host()))
+	for _, r := range report.Resources {
+		if r.Type == schema.TypeService || r.Type == schema.TypeContainer {
+			fmt.Fprintln(out, strings.TrimRight(fmt.Sprintf("  %-10s %-10s %-24s %s", r.Phase, r.Type, r.ID, r.Message), " "))
+		}
+	}
+}
+
+// printLocations prints the controller's URL and those of the installation's paths that exist.
+func printLocations(out io.Writer, l layout.Layout, config host.Config) {
+	if p, err := ports.Read(l); err == nil && l.HandedOver() {
+		fmt.Fprintf(out, "\nmesh          https://%s:%s\n", config.Address, strconv.Itoa(p.Controller))
+	} else {
+		fmt.Fprintln(out)
+	}
+	for _, place := range [][2]string{
+		{"operator", l.OperatorFile()},
+		{"keys", l.KeyFile("")},
+		{"node's files", l.NodeRoot()},
+		{"host's log", l.Host().LogFile()},
+		{"journal", l.JournalFile()},
+	} {
+		if fsutil.Exists(place[1]) {
+			fmt.Fprintf(out, "%-13s %s\n", place[0], place[1])
+		}
+	}
+}
+
+// nextStep returns advice for the operator. verb is the subcommand that resumes an interrupted run.
+func nextStep(l layout.Layout, verb string, statuses []phaseStatus, report schema.Report, hostErr error) string {
+	for _, s := range statuses {
+		if s.state != phaseDone {
+			return fmt.Sprintf("phase %s is not done (%s); run mesh-genesis %s again with the same options to resume", s.name, s.state, verb)
+		}
+	}
+	if hostErr != nil {
+		return fmt.Sprintf("start the host and the mesh with: %s run --root %s --detach", l.ProgramFile("mesh-host"), l.NodeRoot())
+	}
+	for _, r := range report.Resources {
+		if r.Message != "" {
+			return fmt.Sprintf("%s is %s; see %s, or run mesh-genesis install again", r.ID, r.Phase, l.Host().LogFile())
+		}
+	}
+	return fmt.Sprintf("export MESH_CONTEXT=%s; mesh status", l.OperatorFile())
+}

@@ -1,0 +1,180 @@
+// Package uninstall stops an installation and removes its containers, images and files.
+package uninstall
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/mesh-control/mesh/genesis/internal/fsutil"
+	"github.com/mesh-control/mesh/genesis/internal/journal"
+	"github.com/mesh-control/mesh/genesis/internal/layout"
+	"github.com/mesh-control/mesh/genesis/internal/runlock"
+	"github.com/mesh-control/mesh/reconcile/host"
+	"github.com/mesh-control/mesh/reconcile/host/systemd"
+)
+
+// Run removes the installation in dir. With keepData, it retains the keys and data.
+func Run(ctx context.Context, dir string, keepData bool, out io.Writer) error {
+	dir, err := filepath.Abs(dir)
+	if err != nil {
+		return err
+	}
+	l := layout.Layout{Dir: dir}
+	if !fsutil.Exists(l.JournalFile()) {
+		fmt.Fprintf(out, "there is no installation in %s; nothing to do\n", dir)
+		return nil
+	}
+	entries, err := journal.Read(l)
+	if err != nil {
+		return fmt.Errorf("uninstall: %w", err)
+	}
+	lockFile, err := runlock.Acquire(ctx, l)
+	if err != nil {
+		return fmt.Errorf("uninstall: %w", err)
+	}
+	defer lockFile.Close()
+	// Undo the installation in reverse order: modules, foundation, keys and files, then the directory.
+	engineErr := tearDownNode(ctx, l, out, keepData)
+	if engineErr != nil && !errors.Is(engineErr, ErrEngineGone) {
+		return fmt.Errorf("uninstall: %w", engineErr)
+	}
+	if err := removeFiles(l, out, keepData, engineErr != nil); err != nil {
+		return fmt.Errorf("uninstall: %w", err)
+	}
+	if engineErr == nil && !keepData {
+		removeDirectories(l, out, entries)
+	}
+	return engineErr
+}
+
+// tearDownNode stops the host and its resources, and removes the node's images and caches from the engine.
+func tearDownNode(ctx context.Context, l layout.Layout, out io.Writer, keepData bool) error {
+	hostLayout := l.Host()
+	if !fsutil.Exists(hostLayout.ConfigFile()) {
+		return nil // the host was never configured
+	}
+	config, err := host.LoadConfig(hostLayout.ConfigFile())
+	if err != nil {
+		return err
+	}
+	if err := stopHost(ctx, hostLayout); err != nil {
+		return err
+	}
+	address, engineErr := config.Engine, requireEngine(ctx, config)
+	if engineErr != nil {
+		config.Engine = ""
+	}
+	h, err := host.Open(config, hostLayout, slog.New(slog.DiscardHandler))
+	if err != nil {
+		return err
+	}
+	defer h.Close()
+	tearDown := h.Destroy
+	if keepData {
+		tearDown = h.Dismantle
+	}
+	if err := tearDown(ctx); err != nil {
+		return err
+	}
+	if engineErr != nil {
+		fmt.Fprintln(out, "stopped the host and its services")
+		return engineErr
+	}
+	fmt.Fprintln(out, "stopped the host and its containers and services")
+	config.Engine = address
+	if err := clearEngineWithRetry(ctx, config); err != nil {
+		fmt.Fprintf(out, "could not remove from the engine at %s:\n%v\n", config.Engine, err)
+	} else {
+		fmt.Fprintln(out, "removed the mesh's images and caches from the engine")
+	}
+	return nil
+}
+
+// stopHost stops the host, through systemd if possible so that it is not restarted.
+func stopHost(ctx context.Context, hostLayout host.Layout) error {
+	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
+	defer cancel()
+	if systemd.Runs() {
+		if err := (systemd.Service{Root: hostLayout.Root}).Stop(ctx); err != nil {
+			return err
+		}
+	}
+	_, err := host.StopRunning(ctx, hostLayout)
+	return err
+}
+
+// removeFiles removes the installation's files. If unfinished is set, it leaves the ones that the next run
+// needs to clean up the engine.
+func removeFiles(l layout.Layout, out io.Writer, keepData, unfinished bool) error {
+	names := slices.Clone(layout.DisposablePaths)
+	if !keepData {
+		names = append(names, layout.DataPaths...)
+		if !unfinished {
+			names = append(names, installerStatePaths(l)...)
+		}
+	}
+	config := l.Host().ConfigFile()
+	text, err := os.ReadFile(config)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	var problems []error
+	for _, name := range names {
+		problems = append(problems, fsutil.RemoveTree(l.Path(name)))
+	}
+	if unfinished && !keepData {
+		problems = append(problems, fsutil.WriteFile(config, text, 0o600))
+	}
+	if err := errors.Join(problems...); err != nil {
+		return err
+	}
+	if keepData {
+		fmt.Fprintf(out, "removed the programs; data and keys remain in %s for the next installation\n", l.Dir)
+		return nil
+	}
+	fmt.Fprintln(out, "removed the mesh's files from "+l.Dir)
+	return nil
+}
+
+// installerStatePaths lists the genesis directory for removal. The journal goes last, because an interrupted
+// uninstall cannot resume without it.
+func installerStatePaths(l layout.Layout) []string {
+	var names []string
+	entries, _ := os.ReadDir(l.Path("genesis"))
+	for _, entry := range entries {
+		if name := filepath.Join("genesis", entry.Name()); l.Path(name) != l.JournalFile() {
+			names = append(names, name)
+		}
+	}
+	return append(names, "genesis")
+}
+
+// removeDirectories removes the directories that the installer created. If other files remain, it lists them
+// instead.
+func removeDirectories(l layout.Layout, out io.Writer, entries []journal.Entry) {
+	left, _ := os.ReadDir(l.Dir)
+	if len(left) > 0 {
+		names := make([]string, len(left))
+		for i, entry := range left {
+			names[i] = entry.Name()
+		}
+		// scripts/clean filters this line by its text.
+		fmt.Fprintf(out, "uninstall left these files in %s, which it did not make: %s\n", l.Dir, strings.Join(names, ", "))
+		return
+	}
+	for _, e := range entries {
+		for _, dir := range slices.Backward(e.Made) {
+			if os.Remove(dir) != nil {
+				return // not empty
+			}
+		}
+	}
+}

@@ -1,0 +1,77 @@
+package genesis
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"github.com/mesh-control/mesh/catalogue/source/gitserve"
+	"github.com/mesh-control/mesh/genesis/internal/controlplane"
+	"github.com/mesh-control/mesh/genesis/internal/environment"
+	"github.com/mesh-control/mesh/genesis/internal/fsutil"
+	"github.com/mesh-control/mesh/genesis/internal/layout"
+)
+
+// initialSettings returns a module's settings in a new mesh. Unlike [Installer.machineSettings], a restore
+// does not apply them again, because the operator may have changed them.
+func (in *Installer) initialSettings(ctx context.Context, module string) map[string]string {
+	settings := map[string]string{
+		"http-proxy": environment.Proxy(),
+		"no-proxy":   environment.NoProxy(),
+		"ca-bundle":  environment.CABundle(),
+	}
+	if module == controlplane.BuilderModule {
+		settings["network"] = "on"
+		maps.Copy(settings, environment.PackageMirrors(ctx))
+		for language, image := range in.toolchains {
+			settings["toolchain-"+language] = image
+		}
+	}
+	for _, name := range []string{"http-proxy", "npm-registry", "python-index"} {
+		settings[name] = in.urlForSetting(module, name, settings[name])
+	}
+	maps.DeleteFunc(settings, func(_, value string) bool { return value == "" })
+	maps.Copy(settings, in.machineSettings()[module])
+	return settings
+}
+
+// machineSettings returns, by module, the control plane settings that depend on this machine's addresses and
+// paths.
+func (in *Installer) machineSettings() map[string]map[string]string {
+	return map[string]map[string]string{
+		"controller": {"mesh": in.Mesh, "port": strconv.Itoa(in.ports.Controller), "broker-address": in.servers.BrokerAddress()},
+		"catalogue":  {"serve-port": strconv.Itoa(in.ports.Git), "metrics-port": strconv.Itoa(in.ports.Metrics)},
+		controlplane.BuilderModule: {
+			"engine-socket": strings.TrimPrefix(in.Engine, "unix://"), "toolchain-go": in.toolchains["go"], "go-proxy": in.goProxy(in.adoptedGoProxy),
+			"metrics-port": strconv.Itoa(in.ports.Builder),
+		},
+	}
+}
+
+// urlCredentials matches user information in a URL or a GOPROXY list. A user name alone is often a token.
+var urlCredentials = regexp.MustCompile(`(^|://|[,|])[^/]*@`)
+
+// urlForSetting returns the machine's URL for a setting. If it contains credentials, urlForSetting prints how
+// to set it and returns "", because settings are not secret.
+func (in *Installer) urlForSetting(module, setting, url string) string {
+	if !urlCredentials.MatchString(url) {
+		return url
+	}
+	fmt.Fprintf(in.Out, "      warning: this machine's %[1]s URL contains credentials and is not copied to the %[2]s.\n"+
+		"      Plans and mesh export show settings. To set it anyway:\n"+
+		"        mesh assign %[2]s --node %[3]s --set %[1]s=URL && mesh push %[3]s\n", setting, module, in.Node)
+	return ""
+}
+
+// goProxy returns the GOPROXY value for builds, or "" for Go's default. Carried Go modules, which the
+// catalogue serves next to its repositories, take precedence over upstream.
+func (in *Installer) goProxy(upstream string) string {
+	if !fsutil.Exists(in.layout().NodePath(layout.Repositories + "/" + gitserve.GoProxy)) {
+		return upstream
+	}
+	return in.gitURL() + "/" + gitserve.GoProxy + "," + cmp.Or(upstream, environment.DefaultGoProxy)
+}
