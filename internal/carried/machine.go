@@ -10,7 +10,6 @@ import (
 	"path"
 	"path/filepath"
 	"regexp"
-	"strings"
 
 	"github.com/mesh-control/mesh/internal/foundation"
 )
@@ -102,7 +101,10 @@ func isProgram(name string) bool {
 	return file.Type == elf.ET_EXEC || file.Type == elf.ET_DYN
 }
 
-var lddLine = regexp.MustCompile(`(?m)^\s+(?:\S+ => )?(/\S+) \(0x`)
+var (
+	lddMissing = regexp.MustCompile(`(\S+) => not found`)
+	lddLine    = regexp.MustCompile(`(?m)^\s+(?:\S+ => )?(/\S+) \(0x`)
+)
 
 // addSharedLibraries adds the shared libraries that ldd lists for the programs.
 func (t tree) addSharedLibraries(ctx context.Context, programs []string) error {
@@ -110,8 +112,8 @@ func (t tree) addSharedLibraries(ctx context.Context, programs []string) error {
 	if err != nil {
 		return err
 	}
-	if _, missing, found := strings.Cut(out, "=> not found"); found {
-		return fmt.Errorf("a library is missing on this machine: %.200s", missing)
+	if missing := lddMissing.FindStringSubmatch(out); missing != nil {
+		return fmt.Errorf("shared library %s is missing on this machine; install the package that provides it", missing[1])
 	}
 	for _, match := range lddLine.FindAllStringSubmatch(out, -1) {
 		if err := t.addLocalFile(match[1]); err != nil {
