@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 
 	"github.com/mesh-control/mesh/builder/archive"
 	"github.com/mesh-control/mesh/builder/compile"
@@ -176,7 +177,7 @@ type exitError struct {
 }
 
 func (e *exitError) Error() string {
-	if e.status == 137 {
+	if e.status == signalStatus+int64(syscall.SIGKILL) {
 		return fmt.Sprintf("%s was killed, probably because it ran out of memory", e.program)
 	}
 	if e.summary != "" {

@@ -80,9 +80,20 @@ func (p process) run(ctx context.Context, log func(string)) error {
 	}
 	var exit *exec.ExitError
 	if errors.As(err, &exit) {
-		return &exitError{program: p.args[0], status: int64(exit.ExitCode()), summary: output.summary}
+		return &exitError{program: p.args[0], status: exitStatus(exit), summary: output.summary}
 	}
 	return err
+}
+
+// signalStatus is what shells and container engines add to the number of a fatal signal.
+const signalStatus = 128
+
+// exitStatus returns the status that a container engine would report for the process.
+func exitStatus(exit *exec.ExitError) int64 {
+	if status, ok := exit.Sys().(syscall.WaitStatus); ok && status.Signaled() {
+		return signalStatus + int64(status.Signal())
+	}
+	return int64(exit.ExitCode())
 }
 
 // markName is the environment variable that identifies a step's processes. Children inherit it even if they
