@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/mesh-control/mesh/internal/bus"
+	"github.com/mesh-control/mesh/internal/giturl"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -79,7 +80,7 @@ func (w *Worker) runJob(ctx context.Context, d bus.Delivery) schema.Result {
 			Error: &schema.BuildError{Reason: ReasonMalformedJob, Message: err.Error(), Remedy: "upgrade the builder and controller to the same release"},
 		}
 	}
-	w.Log.Info("build started", "build", job.ID, "repository", job.Repository, "path", job.Path, "attempt", d.Attempts)
+	w.Log.Info("build started", "build", job.ID, "repository", giturl.Redact(job.Repository), "path", job.Path, "attempt", d.Attempts)
 	progress := w.startProgressSender(ctx, job.ID)
 	defer progress.close()
 	// Progress uses the outer context, so that a cancelled build can still send its last lines.

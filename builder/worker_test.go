@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"strings"
 	"sync"
 	"testing"
@@ -287,4 +288,16 @@ func TestResultRedactsCredentials(t *testing.T) {
 		}
 	}
 	mesh.Settled()
+}
+
+func TestWorkerDoesNotLogRepositoryPassword(t *testing.T) {
+	mesh, log := buildertest.New(t), &testenv.Buffer{}
+	r := newRig(t, "one", registrytest.Start(t))
+	runWorker(t, &builder.Worker{Builder: r.Builder, Bus: mesh.Dial(mesh.BuilderURL("one")), Log: slog.New(slog.NewTextHandler(log, nil))})
+	const password = "canary-password"
+	mesh.Order(schema.Job{ID: "b-1", Repository: strings.Replace(testenv.Git(t).URL(), "://", "://user:"+password+"@", 1)})
+	mesh.Next()
+	if got := log.String(); !strings.Contains(got, "build started") || strings.Contains(got, password) {
+		t.Errorf("want a started build and no password in the log:\n%s", got)
+	}
 }
