@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 )
 
 // Difference describes the first difference between two tars whose entries are sorted by name. It returns ""
@@ -62,8 +64,12 @@ func headerDifference(a, b *tar.Header) string {
 	case a.Devmajor != b.Devmajor || a.Devminor != b.Devminor:
 		return "has different device numbers"
 	}
-	for key, value := range a.PAXRecords {
-		if other, ok := b.PAXRecords[key]; key != "size" && (!ok || other != value) {
+	keys := slices.AppendSeq(slices.Collect(maps.Keys(a.PAXRecords)), maps.Keys(b.PAXRecords))
+	slices.Sort(keys)
+	for _, key := range keys {
+		first, inFirst := a.PAXRecords[key]
+		second, inSecond := b.PAXRecords[key]
+		if key != "size" && (inFirst != inSecond || first != second) {
 			return "has different values for " + key
 		}
 	}

@@ -40,6 +40,7 @@ func TestDifferenceDescribesFirstMismatch(t *testing.T) {
 		"b: differs at byte 102400":         write(tar.Header{Name: "a", Mode: 0o644, Gname: "one"}, tar.Header{Name: "b", Mode: 0o644, Gname: long + "END"}),
 		"b is only in the first":            write(tar.Header{Name: "a", Mode: 0o644, Gname: "one"}),
 		"aa is only in the second":          write(tar.Header{Name: "a", Mode: 0o644, Gname: "one"}, tar.Header{Name: "aa", Mode: 0o644}),
+		"a: has different values for X.y":   write(tar.Header{Name: "a", Mode: 0o644, PAXRecords: map[string]string{"X.y": "z"}}),
 		"a: has type":                       write(tar.Header{Name: "a", Mode: 0o644, Typeflag: tar.TypeSymlink, Linkname: "b"}),
 	} {
 		got, err := archive.Difference(bytes.NewReader(base), bytes.NewReader(other))
