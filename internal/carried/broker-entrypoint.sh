@@ -1,6 +1,6 @@
 #!/bin/sh
-# Starts RabbitMQ with the environment of the public image: RABBITMQ_DEFAULT_USER,
-# RABBITMQ_DEFAULT_PASS, RABBITMQ_DEFAULT_VHOST and RABBITMQ_NODENAME are the server's own.
+# Starts RabbitMQ as its own user. As in the official image, the server itself reads
+# RABBITMQ_DEFAULT_USER, RABBITMQ_DEFAULT_PASS, RABBITMQ_DEFAULT_VHOST and RABBITMQ_NODENAME.
 set -eu
 if [ "${1:-}" = rabbitmq-server ] && [ "$(id -u)" = 0 ]; then
 	mkdir -p "$RABBITMQ_MNESIA_BASE"

@@ -1,15 +1,16 @@
 #!/bin/sh
-# Starts PostgreSQL with the environment of the public image: POSTGRES_USER,
+# Starts PostgreSQL. Supports the official image's variables: POSTGRES_USER,
 # POSTGRES_PASSWORD, POSTGRES_DB, POSTGRES_INITDB_ARGS (each also as …_FILE),
 # POSTGRES_HOST_AUTH_METHOD and PGDATA.
 set -eu
 : "${PGDATA:=/var/lib/postgresql/data}"
 export PGDATA
 
-file_env() { # file_env NAME DEFAULT: the value, or the content of the file NAME_FILE names
+# file_env NAME DEFAULT exports NAME from its own value, the file at NAME_FILE, or DEFAULT.
+file_env() {
 	eval "value=\${$1:-} file=\${$1_FILE:-}"
 	if [ -n "$value" ] && [ -n "$file" ]; then
-		echo "entrypoint: $1 and $1_FILE are both set" >&2
+		echo "entrypoint: $1 and $1_FILE are both set; unset one of them" >&2
 		exit 1
 	fi
 	if [ -n "$file" ]; then value=$(cat "$file"); fi
@@ -29,23 +30,23 @@ if [ "$1" = postgres ]; then
 		chmod 1777 /var/run/postgresql
 		find "$PGDATA" ! -user postgres -exec chown postgres:postgres {} +
 		chmod 700 "$PGDATA"
-		# Secrets were read as root; from here on it is not root.
-		# The two dashes keep su from taking the server's -c for its own.
+		# Drop root now that the secret files have been read.
+		# Without "--", su would parse the server's -c options.
 		exec su -s /bin/sh -c 'exec "$0" "$@"' -- postgres "$0" "$@"
 	fi
 	if [ ! -s "$PGDATA/PG_VERSION" ]; then
 		method=${POSTGRES_HOST_AUTH_METHOD:-scram-sha-256}
 		if [ -z "$POSTGRES_PASSWORD" ] && [ "$method" != trust ]; then
-			echo "entrypoint: POSTGRES_PASSWORD or POSTGRES_PASSWORD_FILE is needed to make a database" >&2
+			echo "entrypoint: set POSTGRES_PASSWORD or POSTGRES_PASSWORD_FILE to initialise the database" >&2
 			exit 1
 		fi
-		# Made beside and moved in, PG_VERSION last: broken off anywhere, it is made anew.
+		# Initialise in a subdirectory and move PG_VERSION last, so that an interrupted run starts over.
 		new=$PGDATA/.new
 		rm -rf "$new"
 		mkdir -m 700 "$new"
 		pwfile=$(mktemp)
 		printf '%s\n' "$POSTGRES_PASSWORD" >"$pwfile"
-		# shellcheck disable=SC2086 # arguments, as the public image takes them
+		# shellcheck disable=SC2086 # split into words, as in the official image
 		initdb --pgdata="$new" --username="$POSTGRES_USER" ${POSTGRES_PASSWORD:+--pwfile="$pwfile"} \
 			--auth-local=trust --auth-host=scram-sha-256 --encoding=UTF8 --locale=C.UTF-8 $POSTGRES_INITDB_ARGS
 		rm -f "$pwfile"
