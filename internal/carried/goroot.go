@@ -20,6 +20,8 @@ func (t tree) addGoRoot(root, relative string) error {
 	switch relative {
 	case "api", "doc", "test", "misc", "pkg/obj":
 		return nil
+	case "src/cmd/asm", "src/cmd/cgo", "src/cmd/compile", "src/cmd/go", "src/cmd/link":
+		return nil // these ship as binaries; the go command builds other tools from src/cmd on demand
 	}
 	name := filepath.Join(root, relative)
 	info, err := os.Stat(name)

@@ -2,9 +2,11 @@ package carried
 
 import (
 	"archive/tar"
+	"bufio"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -209,7 +211,8 @@ func writeBlob(dir, mediaType string, fill func(io.Writer) error) (v1.Descriptor
 	}
 	defer file.Close()
 	sum := sha256.New()
-	if err := fill(io.MultiWriter(file, sum)); err != nil {
+	buffered := bufio.NewWriterSize(io.MultiWriter(file, sum), 1<<20)
+	if err := errors.Join(fill(buffered), buffered.Flush()); err != nil {
 		return v1.Descriptor{}, err
 	}
 	size, err := file.Seek(0, io.SeekCurrent)

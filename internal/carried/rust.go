@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path"
 	"path/filepath"
+	"regexp"
 	"strings"
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
@@ -15,6 +16,10 @@ import (
 
 // RustReference is the public repository that [Rust] replaces. The tag is a version such as 1.63.
 const RustReference = "docker.io/library/rust"
+
+// unneededForRust matches the C compiler's own parts, the WebAssembly linker, and the sanitizer runtimes, which
+// stable Rust cannot use.
+var unneededForRust = regexp.MustCompile(`^(include|plugin|cc1.*|lto1|g\+\+-mapper-server|bin/wasm-component-ld)$|san\.(a|so)$`)
 
 // Rust assembles an image from the `rustc` in PATH, with the C compiler driver, binutils and libc for linking.
 func Rust(ctx context.Context, cache string) (Image, error) {
@@ -89,7 +94,7 @@ func (t tree) addRustToolchain(ctx context.Context, sysroot string) ([]string, e
 	_, target, _ := strings.Cut(out, "host: ")
 	target, _, _ = strings.Cut(target, "\n")
 	standard := "lib/rustlib/" + target // the standard library and, in newer releases, a linker
-	return programs, t.copyLocalDir(filepath.Join(sysroot, standard), prefix+"/"+standard, skipNone)
+	return programs, t.copyLocalDir(filepath.Join(sysroot, standard), prefix+"/"+standard, unneededForRust.MatchString)
 }
 
 // addLinker adds the files that cc needs for linking, without the C compiler itself.
@@ -98,9 +103,7 @@ func (t tree) addLinker(ctx context.Context) ([]string, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w; apt-get install gcc libc6-dev", err)
 	}
-	programs, err := t.addLocalDir(filepath.Dir(strings.TrimSpace(out)), func(base string) bool {
-		return base == "include" || base == "plugin" || strings.HasPrefix(base, "cc1") || strings.HasSuffix(base, "san.a") || base == "lto1" || base == "g++-mapper-server"
-	})
+	programs, err := t.addLocalDir(filepath.Dir(strings.TrimSpace(out)), unneededForRust.MatchString)
 	if err != nil {
 		return nil, err
 	}
