@@ -200,7 +200,7 @@ func (r *rig) containerToolchains(images map[string]string) map[string]toolchain
 	for language, image := range images {
 		owner := r.owner // unique, because tests share the engine
 		found[language] = &toolchain.Container{
-			Language: language, Engine: r.Engine, Registry: r.client, Owner: owner, Image: image, Work: r.t.TempDir(),
+			Language: language, Engine: r.Engine, Registry: r.client, Owner: owner, Image: image,
 		}
 		r.t.Cleanup(func() {
 			ctx := context.Background()

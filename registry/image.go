@@ -235,12 +235,27 @@ func (c *Client) copyBlobs(ctx context.Context, from source, d document, to copy
 				continue
 			}
 		}
-		open := func() (io.ReadCloser, error) { return from.openBlob(ctx, digest, layer.Size) }
-		if err := c.PushBlob(ctx, to.repository, digest, layer.Size, open); err != nil {
+		if err := c.copyBlob(ctx, from, to.repository, digest, layer.Size); err != nil {
 			return nil, err
 		}
 	}
 	return c.readImagePlatform(ctx, from, manifest)
+}
+
+// copyBlob uploads one blob. The registry verifies every upload, so a local file is hashed here only to
+// explain a failure.
+func (c *Client) copyBlob(ctx context.Context, from source, repository, digest string, size int64) error {
+	layout, local := from.(layoutSource)
+	if !local {
+		return c.PushBlob(ctx, repository, digest, size, func() (io.ReadCloser, error) { return from.openBlob(ctx, digest, size) })
+	}
+	err := c.PushBlob(ctx, repository, digest, size, func() (io.ReadCloser, error) { return layout.openUnverified(digest) })
+	if err != nil && ctx.Err() == nil {
+		if damage := layout.verifyBlob(ctx, digest, size); errors.Is(damage, ErrDigest) {
+			return fmt.Errorf("read %s: %w", layout.blobPath(digest), damage)
+		}
+	}
+	return err
 }
 
 // readImagePlatform returns the platform in an image's config, or nil for an artifact that is not an image.

@@ -5,10 +5,9 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
-	"os"
-	"path/filepath"
 	"slices"
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
@@ -22,9 +21,10 @@ type Saved struct {
 	OnBuild []string // the image's ONBUILD instructions
 }
 
-// SaveImage writes a mapped or external image to w as a tar for `docker load`, with the given tag. It buffers
-// layers in temporary files in dir.
-func (c *Client) SaveImage(ctx context.Context, reference, platform, tag, dir string, w io.Writer) (Saved, error) {
+// SaveImage writes a mapped or external image to w as a tar for `docker load`, with the given tag.
+// Layers are verified as they are streamed. The tar's manifest comes last, so an engine cannot load an image
+// with a damaged layer. The parameter after tag, formerly a temporary directory, is ignored.
+func (c *Client) SaveImage(ctx context.Context, reference, platform, tag, _ string, w io.Writer) (Saved, error) {
 	p, err := splitPlatform(platform)
 	if err != nil {
 		return Saved{}, err
@@ -33,14 +33,14 @@ func (c *Client) SaveImage(ctx context.Context, reference, platform, tag, dir st
 	if err != nil {
 		return Saved{}, fmt.Errorf("save %s: %w", reference, err)
 	}
-	diffIDs, err := image.writeDockerArchive(ctx, tag, dir, w)
+	diffIDs, err := image.writeDockerArchive(ctx, tag, w)
 	if err != nil {
 		return Saved{}, fmt.Errorf("save %s: %w", reference, err)
 	}
 	return Saved{Digest: image.digest, DiffIDs: diffIDs, OnBuild: image.config.Config.OnBuild}, nil
 }
 
-func (b *baseImage) writeDockerArchive(ctx context.Context, tag, dir string, w io.Writer) ([]string, error) {
+func (b *baseImage) writeDockerArchive(ctx context.Context, tag string, w io.Writer) ([]string, error) {
 	tw := tar.NewWriter(w)
 	put := func(name string, size int64, r io.Reader) error {
 		if err := tw.WriteHeader(&tar.Header{Typeflag: tar.TypeReg, Name: name, Mode: 0o644, Size: size}); err != nil {
@@ -51,18 +51,13 @@ func (b *baseImage) writeDockerArchive(ctx context.Context, tag, dir string, w i
 	}
 	var names, diffIDs []string
 	for i, l := range b.manifest.Layers {
-		// Download and verify each layer before the engine sees any of it.
 		name := fmt.Sprintf("layer-%d.tar", i)
 		body, err := b.source.openBlob(ctx, l.Digest.String(), l.Size)
 		if err != nil {
 			return nil, err
 		}
-		file := filepath.Join(dir, name)
-		if err := writeFile(file, body); err != nil {
-			return nil, fmt.Errorf("read layer %s: %w", l.Digest, err)
-		}
-		if err := moveFileToArchive(file, name, l.Size, put); err != nil {
-			return nil, err
+		if err := errors.Join(put(name, l.Size, body), body.Close()); err != nil {
+			return nil, fmt.Errorf("copy layer %s: %w", l.Digest, err)
 		}
 		names = append(names, name)
 		diffIDs = append(diffIDs, b.config.RootFS.DiffIDs[i].String())
@@ -105,16 +100,6 @@ func (b *baseImage) configForEngine(tag string) ([]byte, error) {
 		config["history"] = make([]v1.History, len(b.manifest.Layers))
 	}
 	return json.Marshal(config)
-}
-
-func moveFileToArchive(file, name string, size int64, put func(string, int64, io.Reader) error) error {
-	f, err := os.Open(file)
-	if err != nil {
-		return err
-	}
-	defer os.Remove(file)
-	defer f.Close()
-	return put(name, size, f)
 }
 
 // Inspect returns the result that [Client.Mirror] would return, without copying anything.

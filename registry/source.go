@@ -102,11 +102,29 @@ func parseDocument(data []byte) (document, error) {
 }
 
 func (s layoutSource) openBlob(_ context.Context, digest string, size int64) (io.ReadCloser, error) {
+	file, err := s.openUnverified(digest)
+	if err != nil {
+		return nil, err
+	}
+	return newVerifyingReader(file, digest, size), nil
+}
+
+func (s layoutSource) openUnverified(digest string) (io.ReadCloser, error) {
 	file, err := os.Open(s.blobPath(digest))
 	if err != nil {
 		return nil, permanentError{err}
 	}
-	return newVerifyingReader(file, digest, size), nil
+	return file, nil
+}
+
+func (s layoutSource) verifyBlob(ctx context.Context, digest string, size int64) error {
+	body, err := s.openBlob(ctx, digest, size)
+	if err != nil {
+		return err
+	}
+	defer body.Close()
+	_, err = io.Copy(io.Discard, body)
+	return err
 }
 
 // imageSource reads from a go-containerregistry image.

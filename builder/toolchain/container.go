@@ -29,12 +29,14 @@ type Container struct {
 	Registry *registry.Client
 	Owner    string // the builder's name, used in volume names and image tags
 	Image    string // public or mesh-built image, such as "docker.io/library/golang:1.26@sha256:…"
-	Work     string // directory for temporary image files; the caller removes leftovers after a crash
 	Proxy    string // see [Host]
 	Private  string // see [Host]
 	CABundle string // see [Host]
 	Limits   engine.Limits
 	Log      *slog.Logger // nil disables logging
+
+	// Deprecated: Work is ignored, because images are streamed to the engine.
+	Work string
 
 	mu      sync.Mutex
 	version string
@@ -158,15 +160,10 @@ func (c *Container) loadImage(ctx context.Context) error {
 	if exists, err := c.Engine.Has(ctx, c.imageTag()); err != nil || exists {
 		return errors.Join(err, c.removeOldImages(ctx))
 	}
-	dir, err := os.MkdirTemp(c.Work, "toolchain-")
-	if err != nil {
-		return err
-	}
-	defer os.RemoveAll(dir)
 	r, w := io.Pipe()
 	saved := make(chan error, 1)
 	go func() {
-		_, err := c.Registry.SaveImage(ctx, pinnedImage(c.Language, c.Image, c.digest).Stored, platform, c.imageTag(), dir, w)
+		_, err := c.Registry.SaveImage(ctx, pinnedImage(c.Language, c.Image, c.digest).Stored, platform, c.imageTag(), "", w)
 		w.CloseWithError(err)
 		saved <- err
 	}()

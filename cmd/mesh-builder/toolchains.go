@@ -52,7 +52,7 @@ func (o *options) findToolchains(ctx context.Context, b *builder.Builder, log *s
 				return nil, &usageError{errors.New("--toolchain container needs --engine and --store-credential")}
 			}
 			found[language] = &toolchain.Container{
-				Language: language, Engine: b.Engine, Registry: b.Registry, Owner: owner, Image: image, Work: filepath.Join(o.work, builder.Builds),
+				Language: language, Engine: b.Engine, Registry: b.Registry, Owner: owner, Image: image,
 				Proxy: o.packageRegistry(language), Private: o.goPrivate, CABundle: o.caBundle, Limits: o.limits, Log: log,
 			}
 		}

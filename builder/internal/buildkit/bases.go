@@ -8,6 +8,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -26,6 +28,7 @@ import (
 // only if the daemon reads it, and then to a file, because the daemon reads in small ranges.
 type baseStore struct {
 	content.Store
+	dir     string // root of Store
 	resolve func(ctx context.Context, reference, platform string) (Base, error)
 
 	mu     sync.Mutex // held while resolving; the maps are read-only afterwards
@@ -44,7 +47,10 @@ type baseBlob struct {
 
 func newBaseStore(dir string, resolve func(context.Context, string, string) (Base, error)) (*baseStore, error) {
 	store, err := local.NewStore(dir)
-	return &baseStore{Store: store, resolve: resolve, blobs: map[digest.Digest]*baseBlob{}, layers: map[digest.Digest]ocispec.Descriptor{}}, err
+	return &baseStore{
+		Store: store, dir: dir, resolve: resolve,
+		blobs: map[digest.Digest]*baseBlob{}, layers: map[digest.Digest]ocispec.Descriptor{},
+	}, err
 }
 
 // ResolveImageConfig is called by the Dockerfile converter for every image that the target uses.
@@ -131,9 +137,27 @@ func (s *baseStore) download(ctx context.Context, id digest.Digest, blob *baseBl
 		return err
 	}
 	defer body.Close()
-	err = content.WriteBlob(ctx, s.Store, id.String(), body, ocispec.Descriptor{Digest: id, Size: blob.size})
+	err = s.writeBlob(id, body)
 	blob.downloaded = err == nil
 	return err
+}
+
+// writeBlob bypasses the store's writer, which would hash and sync a temporary copy that [Base.Open] and the
+// daemon both verify.
+func (s *baseStore) writeBlob(id digest.Digest, body io.Reader) error {
+	if err := id.Validate(); err != nil {
+		return err
+	}
+	dir := filepath.Join(s.dir, ocispec.ImageBlobsDir, id.Algorithm().String())
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	file, err := os.Create(filepath.Join(dir, id.Encoded()))
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(file, body)
+	return errors.Join(err, file.Close())
 }
 
 type memoryBlob struct{ *bytes.Reader }
