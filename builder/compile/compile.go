@@ -128,6 +128,8 @@ type Place struct {
 	Proxy               string // package mirror; "" is the language's default
 	Private             string // GOPRIVATE
 	Certificates        string // CA bundle file for downloads; "" uses the system's
+	// Trusted lets cgo use the shared build cache, because all projects belong to the same user.
+	Trusted bool
 }
 
 // Job is the plan for compiling one bundle.

@@ -197,6 +197,9 @@ func TestDockerfileLimitsNetworkAndSecretsToFetching(t *testing.T) {
 	if !strings.HasPrefix(build, "--network=none") || strings.Contains(build, "secret") {
 		t.Errorf("the compile step has a network or secrets: %s", build)
 	}
+	if !strings.Contains(build, "target=/cache/build,from=seed,source=/cache/build") {
+		t.Errorf("the compile step does not start with the image's build cache: %s", build)
+	}
 }
 
 func FuzzPlan(f *testing.F) {

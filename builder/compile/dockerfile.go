@@ -27,6 +27,8 @@ func SandboxPlace() Place {
 func (j *Job) Dockerfile(language, image string, secrets []string) ([]byte, error) {
 	at := SandboxPlace()
 	lines := []string{
+		// Only Go steps use this stage. WORKDIR creates the directory if the image has none.
+		"FROM " + image + " AS seed", "USER 0:0", "WORKDIR " + at.Cache(goBuildCache),
 		"FROM " + image + " AS build", "USER 0:0", "WORKDIR " + at.Out, "WORKDIR " + at.Tmp, "WORKDIR " + at.Home,
 		fmt.Sprintf("ENV HOME=%s TMPDIR=%s PATH=%s/%s/bin:%s:$PATH", at.Home, at.Tmp, at.Home, toolsDirectory, strings.Join(Path(language), ":")),
 		"COPY . " + at.Src,
@@ -58,7 +60,11 @@ func runFlags(s Step, language string, secrets []string) []string {
 		flags = append(flags, "--network=none")
 	}
 	for _, cache := range Caches(language) {
-		flags = append(flags, "--mount=type=cache,target="+at.Cache(cache))
+		mount := "--mount=type=cache,target=" + at.Cache(cache)
+		if language == Go && cache == goBuildCache { // start with the image's precompiled standard library
+			mount += ",from=seed,source=" + at.Cache(cache)
+		}
+		flags = append(flags, mount)
 	}
 	if !s.Secrets {
 		return flags

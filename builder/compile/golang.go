@@ -9,8 +9,11 @@ import (
 	"github.com/mesh-control/mesh/builder/archive"
 )
 
+// goBuildCache names the cache that is used as GOCACHE.
+const goBuildCache = "build"
+
 var golang = language{
-	file: "go.mod", caches: []string{"build", "mod"}, path: []string{"/usr/local/go/bin"},
+	file: "go.mod", caches: []string{goBuildCache, "mod"}, path: []string{"/usr/local/go/bin"},
 	versionCommands: [][]string{{"go", "env", "GOVERSION"}},
 	parseVersion:    parseBareVersion,
 	plan:            planGo,
@@ -57,7 +60,7 @@ func planGo(tree source, o Options, at Place) (*Job, error) {
 	if len(project.mains) == 1 {
 		j.warnIgnoredArguments(src, o)
 	}
-	env := []string{"GOPATH=" + path.Join(at.Home, "go"), "GOMODCACHE=" + at.Cache("mod"), "GOCACHE=" + at.Cache("build")}
+	env := []string{"GOPATH=" + path.Join(at.Home, "go"), "GOMODCACHE=" + at.Cache("mod"), "GOCACHE=" + at.Cache(goBuildCache)}
 	if at.Certificates != "" {
 		env = append(env, "SSL_CERT_FILE="+at.Certificates)
 	}
@@ -73,7 +76,7 @@ func planGo(tree source, o Options, at Place) (*Job, error) {
 		ldflags, tags = ldflags+" -linkmode=external -extldflags=-static", []string{"-tags=netgo,osusergo"}
 		env = append(env, "CGO_ENABLED=1")
 		j.RunsCode = "cgo, whose C sources can include any file of the machine"
-		if !o.Sandbox {
+		if !o.Sandbox && !at.Trusted {
 			env = append(env, "GOCACHE="+path.Join(at.Tmp, "go-build"))
 		}
 	}

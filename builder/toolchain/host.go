@@ -107,6 +107,7 @@ func (h Host) Compile(ctx context.Context, c Compilation) (compile.Product, erro
 		Src: filepath.Join(c.Scratch, "src"), Out: filepath.Join(c.Scratch, "out"),
 		Home: filepath.Join(c.Scratch, "home"), Tmp: filepath.Join(c.Scratch, "tmp"),
 		Cache: func(name string) string { return h.Caches[name] }, Proxy: h.Proxy, Private: h.Private, Certificates: h.CABundle,
+		Trusted: h.Trusted,
 	}
 	j, err := c.plan(h.Language, at)
 	if err != nil {
