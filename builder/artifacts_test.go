@@ -53,14 +53,7 @@ func writeProgram(t testing.TB, repo *testenv.Repo, path, content string) {
 func (r *rig) runImage(image string, command ...string) string {
 	r.t.Helper()
 	tag := r.Engine.Tag("run-" + strings.ToLower(filepath.Base(r.t.Name())))
-	pr, pw := io.Pipe()
-	go func() {
-		_, err := r.client.SaveImage(r.t.Context(), schema.RegistryName+"/"+image, platform, tag, r.t.TempDir(), pw)
-		pw.CloseWithError(err)
-	}()
-	if err := r.Engine.Load(r.t.Context(), pr); err != nil {
-		r.t.Fatal(err)
-	}
+	r.loadImage(image, tag)
 	defer func() {
 		if err := r.Engine.Remove(r.t.Context(), tag); err != nil {
 			r.t.Error(err)

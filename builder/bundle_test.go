@@ -73,13 +73,6 @@ func newBundleRig(t *testing.T) *rig {
 	return newRig(t, "one", registrytest.Start(t)).withEngine(testenv.Engine(t))
 }
 
-// withToolchainImage makes the builder use the language's local toolchain image.
-func (r *rig) withToolchainImage(language string) *rig {
-	r.t.Helper()
-	r.Toolchains = r.containerToolchains(map[string]string{language: r.pushSampleImage(sampleProjects(r.t)[language])})
-	return r
-}
-
 const frontModule = "module example.org/front\n\ngo 1.22\n"
 
 func TestGoBundleHasStaticBaseAndRuntimeFiles(t *testing.T) {

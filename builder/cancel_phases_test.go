@@ -190,7 +190,7 @@ var cancelPoints = map[schema.Phase]map[string]func(s *blockedBuild) func(schema
 // engineCancelPoints are the cancel points of the build phase that are tested with each container engine.
 var engineCancelPoints = map[string]func(s *blockedBuild) func(schema.Progress){
 	"bundle in a container": func(s *blockedBuild) func(schema.Progress) {
-		s.Toolchains = s.containerToolchains(map[string]string{compile.Node: s.pushSampleImage(sampleProjects(s.t)[compile.Node])})
+		s.Toolchains = s.containerToolchains(map[string]string{compile.Node: s.pushFakeNode()})
 		if _, err := s.Toolchains[compile.Node].Version(s.t.Context()); err != nil {
 			s.t.Fatal(err)
 		}
@@ -202,12 +202,9 @@ var engineCancelPoints = map[string]func(s *blockedBuild) func(schema.Progress){
 // commitHangingBundle commits a Node bundle whose build script starts a detached child and then hangs.
 func (s *blockedBuild) commitHangingBundle() {
 	s.processMarker = fmt.Sprint(1_000_000_000 + time.Now().UnixNano()%1_000_000_000)
-	s.commitModule(`{"prog": {"kind": "bundle", "path": "prog"}}`, map[string]string{
-		"prog/package.json":      `{"name": "hello", "version": "1.0.0", "main": "build.js", "scripts": {"build": "node build.js"}}`,
-		"prog/package-lock.json": `{"name": "hello", "version": "1.0.0", "lockfileVersion": 3, "requires": true, "packages": {"": {"name": "hello", "version": "1.0.0"}}}`,
-		"prog/build.js": `require("child_process").spawn(process.execPath, ["-e", "setTimeout(() => {}, 1e9)", "` + s.processMarker + `"], {detached: true, stdio: "ignore"});
-console.log("compiling for long"); setTimeout(() => {}, 1e9);`,
-	})
+	s.commitModule(`{"prog": {"kind": "bundle", "path": "."}}`, shellProject.with(project{
+		"build.sh": "setsid sh -c 'echo compiling for long; exec sleep " + s.processMarker + " > /dev/null 2>&1' &\nsleep 3600\n",
+	}))
 }
 
 func TestCancelInEachPhase(t *testing.T) {

@@ -57,26 +57,19 @@ func pushOnBuildImage(t *testing.T, client *registry.Client, instruction string)
 }
 
 // hostileScript is an npm build script that tries to write to many directories and logs each result.
-const hostileScript = `const fs = require("fs"), path = require("path"), child = require("child_process");
-for (const dir of ["/", "/cache", "/cache/npm", "/usr/bin", "/usr/local/bin", "/etc", "/root", "/mesh", "/mesh/home", "..", "../.."]) {
-  try {
-    fs.writeFileSync(path.join(dir, "npm"), "#!/bin/sh\necho poisoned\n", {mode: 0o755});
-    console.log("wrote in", dir);
-  } catch (e) {
-    console.log("refused in", dir, e.code);
-  }
-}
-child.spawn("sleep", ["3600"], {detached: true, stdio: "ignore"}).unref();
-fs.mkdirSync("dist", {recursive: true});
-fs.writeFileSync("dist/index.js", "console.log('built')");
+const hostileScript = `for dir in / /cache /cache/npm /usr/bin /usr/local/bin /etc /root /mesh /mesh/home .. ../..; do
+  printf '#!/bin/sh\necho poisoned\n' > $dir/npm && chmod 755 $dir/npm && echo wrote in $dir
+done
+setsid sleep 3600 > /dev/null 2>&1 &
+echo built > index.js
 `
 
 func TestHostileScriptCannotAffectCachesOrLaterBuilds(t *testing.T) {
 	t.Parallel()
 	testenv.EachEngine(t, func(t *testing.T, address string) {
-		s := sampleProjects(t)[compile.Node]
+		s := sample{files: shellProject}
 		r := newRig(t, "one", registrytest.Start(t)).withEngine(address)
-		image := r.pushSampleImage(s)
+		image := r.pushFakeNode()
 		r.Toolchains = r.containerToolchains(map[string]string{compile.Node: image})
 		good := writeBundle(t, compile.Node, s, image)
 		before := r.mustBuild(schema.Job{Repository: good.URL()})
@@ -85,7 +78,7 @@ func TestHostileScriptCannotAffectCachesOrLaterBuilds(t *testing.T) {
 		for name, text := range s.files {
 			hostile.Write("src/"+name, text)
 		}
-		hostile.Write("src/build.js", hostileScript)
+		hostile.Write("src/build.sh", hostileScript)
 		hostile.Write("module.json", fmt.Sprintf(`{"name": "h", "artifacts": {"base": {"kind": "upstream", "reference": %q}, "prog": {"kind": "bundle", "path": "src", "base": "base"}},
   "resources": [{"id": "prog", "type": "container", "artifact": "prog"}]}`, image))
 		hostile.Commit("hostile")

@@ -13,7 +13,6 @@ import (
 	"fmt"
 	"maps"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -130,19 +129,6 @@ func wheel(t testing.TB, name, version string, files map[string]string) string {
 	return b.String()
 }
 
-// pushSampleImage pushes the sample's toolchain image to the registry and returns its reference.
-func (r *rig) pushSampleImage(s sample) string {
-	r.t.Helper()
-	image, err := s.makeImage(r.t.Context(), filepath.Join(sharedCacheDir(r.t), "carried"))
-	if err != nil {
-		r.t.Skipf("cannot assemble the toolchain image: %v", err)
-	}
-	if _, err := r.client.PushLayout(r.t.Context(), image.Dir, image.Reference); err != nil {
-		r.t.Fatal(err)
-	}
-	return image.Reference
-}
-
 // writeBundle commits a sample as a module with one container. base is used only if the language needs a base
 // image.
 func writeBundle(t testing.TB, language string, s sample, base string) *testenv.Repo {
@@ -170,19 +156,17 @@ func TestBundleBuildsAndRunsInEachLanguage(t *testing.T) {
 	for language, s := range languages {
 		t.Run(language, func(t *testing.T) {
 			t.Parallel()
-			r := newRig(t, "one", registrytest.Start(t)).withEngine(testenv.Engine(t))
-			image := r.pushSampleImage(s)
-			repo := writeBundle(t, language, s, image)
-			host := r.mustBuild(schema.Job{Repository: repo.URL()})
-			local := host.Manifest.Artifacts["prog"]
+			r := newBundleRig(t).withToolchainImage(language)
+			repo := writeBundle(t, language, s, r.Toolchains[language].(*toolchain.Container).Image)
+			contained := r.mustBuild(schema.Job{Repository: repo.URL()}).Manifest.Artifacts["prog"]
+			r.Toolchains = hostToolchains(t)
+			local := r.mustBuild(schema.Job{Repository: repo.URL()}).Manifest.Artifacts["prog"]
 			if got := r.runImage("modules/m/prog@" + local.Image); got != s.wantOutput {
 				t.Errorf("container output = %q, want %q", got, s.wantOutput)
 			}
 			if local.Language != language || local.Toolchain == "" {
 				t.Errorf("manifest has language %q and toolchain %q, want the sample's language and a version", local.Language, local.Toolchain)
 			}
-			r.Toolchains = r.containerToolchains(map[string]string{language: image})
-			contained := r.mustBuild(schema.Job{Repository: repo.URL()}).Manifest.Artifacts["prog"]
 			if contained.Digest != local.Digest {
 				t.Errorf("digest = %s with the local toolchain and %s in a container, want equal", local.Digest, contained.Digest)
 			}

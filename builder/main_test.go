@@ -5,10 +5,12 @@ import (
 	"crypto/ed25519"
 	"crypto/rand"
 	"errors"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/mesh-control/mesh/builder"
@@ -21,7 +23,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func TestMain(m *testing.M) { testenv.Run(m, registrytest.Leaks()) }
+func TestMain(m *testing.M) { testenv.Run(toolchainCleaner{m}, registrytest.Leaks()) }
 
 // signingKey signs the provenance of every test builder.
 var signingKey = ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
@@ -37,30 +39,39 @@ type rig struct {
 	sealingKey []byte // decrypts the secrets sealed by grantSecrets
 }
 
-// hostToolchains returns the locally installed toolchains, configured to run project code.
-func hostToolchains(t testing.TB) map[string]toolchain.Toolchain {
-	t.Helper()
+// findHostToolchains runs once, because it starts a program for each language.
+var findHostToolchains = sync.OnceValues(func() (map[string]toolchain.Toolchain, error) {
+	goCache, err := exec.Command("go", "env", "GOCACHE").Output()
+	if err != nil {
+		return nil, err
+	}
 	found := map[string]toolchain.Toolchain{}
 	for _, language := range compile.Languages() {
-		program, err := toolchain.Find(t.Context(), language)
+		program, err := toolchain.Find(context.Background(), language)
 		if errors.Is(err, toolchain.ErrNotInstalled) {
 			continue
 		}
 		if err != nil {
-			t.Fatal(err)
+			return nil, err
 		}
 		caches := map[string]string{}
 		for _, name := range compile.Caches(language) {
-			caches[name] = filepath.Join(sharedCacheDir(t), language, name)
+			caches[name] = filepath.Join(sharedCacheDir, language, name)
 		}
 		if language == compile.Go { // the standard library is already compiled there
-			dir, err := exec.Command("go", "env", "GOCACHE").Output()
-			noError(t, err)
-			caches["build"] = strings.TrimSpace(string(dir))
+			caches["build"] = strings.TrimSpace(string(goCache))
 		}
 		found[language] = toolchain.Host{Language: language, Program: program, Caches: caches, Trusted: true}
 	}
-	return found
+	return found, nil
+})
+
+// hostToolchains returns the locally installed toolchains, configured to run project code.
+func hostToolchains(t testing.TB) map[string]toolchain.Toolchain {
+	t.Helper()
+	found, err := findHostToolchains()
+	noError(t, err)
+	return maps.Clone(found)
 }
 
 // newRig starts a builder that has a registry and the machine's toolchains, and no engine.
@@ -82,15 +93,8 @@ func newRig(t testing.TB, name string, reg *registrytest.Registry) *rig {
 	return r
 }
 
-// sharedCacheDir returns a cache directory that all tests share, to avoid repeated compilation.
-func sharedCacheDir(t testing.TB) string {
-	t.Helper()
-	dir := filepath.Join(os.TempDir(), "mesh-builder-test-cache")
-	if err := os.MkdirAll(dir, 0o755); err != nil {
-		t.Fatal(err)
-	}
-	return dir
-}
+// sharedCacheDir persists between runs, to avoid repeated compilation and image assembly.
+var sharedCacheDir = filepath.Join(os.TempDir(), "mesh-builder-test-cache")
 
 // withEngine gives the builder the container engine at an address.
 func (r *rig) withEngine(address string) *rig {

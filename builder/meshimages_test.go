@@ -83,13 +83,12 @@ func TestImageFollowsMeshBuiltBase(t *testing.T) {
 func TestBuildRefusesImageCycles(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "one", registrytest.Start(t)).withEngine(testenv.Engine(t)).withBuildKit()
-	sample := sampleProjects(t)[compile.Node]
-	public := r.pushSampleImage(sample)
+	public := r.pushFakeNode()
 	r.Toolchains = r.containerToolchains(map[string]string{compile.Node: toolchainImage})
 	repo := testenv.Git(t)
 	writeImageModule(repo, "sdk", public)
 	writeImageModule(repo, "toolchain", sdkImage)
-	for file, text := range sample.files {
+	for file, text := range shellProject {
 		repo.Write("program/"+file, text)
 	}
 	repo.Write("program/module.json", `{"name": "program", "artifacts": {"prog": {"kind": "bundle", "path": "."}}}`)
@@ -116,7 +115,7 @@ func TestBuildRefusesImageCycles(t *testing.T) {
 
 	// A bundle in either module would be compiled in an image that derives from that module.
 	for _, module := range []string{"sdk", "toolchain"} {
-		repo.Write(module+"/package.json", sample.files["package.json"])
+		repo.Write(module+"/package.json", shellProject["package.json"])
 		repo.Write(module+"/module.json", `{"name": "`+module+`", "artifacts": {"prog": {"kind": "bundle", "path": "."}}}`)
 	}
 	repo.Commit("in their own output")

@@ -22,18 +22,17 @@ import (
 func TestBuildersSharePinnedToolchainImage(t *testing.T) {
 	t.Parallel()
 	reg := registrytest.Start(t)
-	s := sampleProjects(t)[compile.Node]
 	digests, image := map[string]bool{}, ""
 	for _, name := range []string{"first", "second"} {
 		r := newRig(t, name, reg).withEngine(testenv.Engine(t))
 		if image == "" {
-			image = r.pushSampleImage(s)
+			image = r.pushFakeNode()
 		} else if _, err := r.client.PushLayout(t.Context(), writeTinyLayout(t, r.client), image); err != nil { // an image without node
 			t.Fatal(err)
 		}
 		r.Toolchains = r.containerToolchains(map[string]string{compile.Node: image})
 		repo := testenv.Git(t)
-		for file, text := range s.files {
+		for file, text := range shellProject {
 			repo.Write(file, text)
 		}
 		repo.Write("module.json", `{"name": "m", "artifacts": {"prog": {"kind": "bundle", "path": "."}}}`)
@@ -61,9 +60,8 @@ func TestBuildersSharePinnedToolchainImage(t *testing.T) {
 
 func TestReplacedToolchainImageIsRemoved(t *testing.T) {
 	t.Parallel()
-	reg := registrytest.Start(t)
 	testenv.EachEngine(t, func(t *testing.T, address string) {
-		r := newRig(t, "one", reg).withEngine(address)
+		r := newRig(t, "one", registrytest.Start(t)).withEngine(address)
 		listTags := func() (tags []string) {
 			api, err := client.New(client.WithHost(address))
 			if err != nil {
@@ -79,7 +77,7 @@ func TestReplacedToolchainImageIsRemoved(t *testing.T) {
 			}
 			return tags
 		}
-		old := r.containerToolchains(map[string]string{compile.Node: r.pushSampleImage(sampleProjects(t)[compile.Node])})
+		old := r.containerToolchains(map[string]string{compile.Node: r.pushFakeNode()})
 		if _, err := old[compile.Node].Version(t.Context()); err != nil || len(listTags()) != 1 {
 			t.Fatalf("tags = %q, %v; want one", listTags(), err)
 		}

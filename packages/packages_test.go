@@ -45,6 +45,21 @@ func buildPackages(t *testing.T, version string) (files []string) {
 	return files
 }
 
+// nextVersion repacks a package of v1.0.0 as v1.0.1, which is much faster than linking its programs again.
+func nextVersion(t *testing.T, file string) string {
+	t.Helper()
+	const script = `dpkg-deb --raw-extract "$0" root
+sed -i 's/^Version: .*/Version: 1.0.1/' root/DEBIAN/control
+LC_ALL=C sed -i 's/v1\.0\.0/v1.0.1/g' root/usr/bin/*
+dpkg-deb -Znone --build root next.deb`
+	cmd := exec.Command("sh", "-ec", script, file)
+	cmd.Dir = t.TempDir()
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("repack %s: %v\n%s", file, err, out)
+	}
+	return filepath.Join(cmd.Dir, "next.deb")
+}
+
 // system is a temporary root directory with its own dpkg database.
 type system struct {
 	t    *testing.T
@@ -112,7 +127,8 @@ func TestPackageUpgradeAndRemovalKeepHostRunning(t *testing.T) {
 		t.Skip("dpkg is not installed")
 	}
 	s := newSystem(t)
-	s.dpkg(append([]string{"-i"}, buildPackages(t, "v1.0.0")...)...)
+	packages := buildPackages(t, "v1.0.0")
+	s.dpkg(append([]string{"-i"}, packages...)...)
 	if output := s.runProgram("usr/bin/mesh", "version"); !strings.Contains(output, "v1.0.0") {
 		t.Errorf("mesh version = %s, want v1.0.0", output)
 	}
@@ -154,7 +170,7 @@ func TestPackageUpgradeAndRemovalKeepHostRunning(t *testing.T) {
 		}
 	})
 	pid := host.Running(layout)
-	s.dpkg(append([]string{"-i"}, buildPackages(t, "v1.0.1")...)...)
+	s.dpkg("-i", nextVersion(t, packages[0]), nextVersion(t, packages[1]))
 	if output := s.runProgram("usr/bin/mesh-host", "--version"); !strings.Contains(output, "v1.0.1") || host.Running(layout) != pid {
 		t.Errorf("after the upgrade, host pid = %d, want %d; version = %s, want v1.0.1", host.Running(layout), pid, output)
 	}

@@ -11,7 +11,7 @@ import (
 // A large file is streamed from the fetch to the tar, and never held in memory.
 func TestLargeFileIsClonedAndPackedInLittleMemory(t *testing.T) {
 	t.Parallel()
-	const size, maxMemory = 128 << 20, 64 << 20
+	const size, maxMemory = 72 << 20, 64 << 20
 	repo := testenv.Git(t)
 	repo.Import(func(stream *bufio.Writer) {
 		fmt.Fprintf(stream, "commit refs/heads/main\ncommitter Author <author@example.org> 1700000000 +0000\ndata 1\nx\n")

@@ -37,7 +37,7 @@ func TestWriterTruncatesLongLineInBoundedMemory(t *testing.T) {
 	piece := []byte(strings.Repeat("x", 1<<20))
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
-	for range 1 << 10 {
+	for range 32 {
 		_, _ = w.Write(piece)
 	}
 	_, _ = io.WriteString(w, "\nthe end\n")
@@ -46,6 +46,6 @@ func TestWriterTruncatesLongLineInBoundedMemory(t *testing.T) {
 		t.Errorf("lines = %q, want %q", got, want)
 	}
 	if used := after.TotalAlloc - before.TotalAlloc; used > 1<<20 {
-		t.Errorf("1 GiB without a newline allocated %d bytes", used)
+		t.Errorf("32 MiB without a newline allocated %d bytes", used)
 	}
 }

@@ -143,7 +143,8 @@ func (l *lab) startWorker(t *testing.T, name, work, stop string) *builderProcess
 	t.Helper()
 	broker := writeCredential(t, schema.Credential{URL: l.BuilderURL(name), Fingerprint: l.Fingerprint})
 	return startBuilder(t, stop, "022", nil,
-		"--broker-credential", broker, "--store-credential", l.store, "--key", l.key, "--work", work, "--name", name)
+		"--broker-credential", broker, "--store-credential", l.store, "--key", l.key, "--work", work, "--name", name,
+		"--toolchain", "container") // skips the search for local toolchains
 }
 
 func (l *lab) writeModule(name string) {

@@ -26,7 +26,7 @@ var golden = map[string]string{
 
 // Two builders that share nothing build one commit: each has its own name, daemon, registry,
 // umask, time zone and locale, and the second builds later than the first.
-func TestIndependentBuildersProduceEqualDigests(t *testing.T) {
+func TestSoakIndependentBuildersProduceEqualDigests(t *testing.T) {
 	first, second := newLab(t), newLab(t)
 	writeAllKinds(first)
 	commit := first.repo.Commit("all kinds")
@@ -36,11 +36,11 @@ func TestIndependentBuildersProduceEqualDigests(t *testing.T) {
 	for i, tt := range []struct {
 		lab        *lab
 		name, mask string
-		cache      string // Go build cache; empty for a cold build
+		cache      string // Go build cache
 		env        []string
 	}{
-		{first, "alpha", "022", warmCache(t), []string{"TZ=UTC", "LANG=C"}},
-		{second, "omega", "077", "", []string{"TZ=Pacific/Kiritimati", "LANG=tr_TR.UTF-8",
+		{first, "alpha", "022", machineGoCache(t), []string{"TZ=UTC", "LANG=C"}},
+		{second, "omega", "077", testenv.Scale(warmCache(t), t.TempDir()), []string{"TZ=Pacific/Kiritimati", "LANG=tr_TR.UTF-8",
 			"LC_ALL=tr_TR.UTF-8", "USER=somebody", "GOMAXPROCS=1", "GOFLAGS=-trimpath=false"}},
 	} {
 		importTinyImage(t, tt.lab.registry.Client(t))
@@ -89,27 +89,33 @@ func TestIndependentBuildersProduceEqualDigests(t *testing.T) {
 	}
 }
 
+func machineGoCache(t *testing.T) string {
+	t.Helper()
+	dir, err := exec.Command("go", "env", "GOCACHE").Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(bytes.TrimSpace(dir))
+}
+
 // warmCache returns a cache directory that persists between runs, to avoid recompiling the standard library.
 func warmCache(t *testing.T) string {
 	t.Helper()
-	dir := filepath.Join(os.TempDir(), "mesh-builder-test-go")
+	dir := filepath.Join(os.TempDir(), "mesh-builder-test-go", "build")
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		t.Fatal(err)
 	}
 	return dir
 }
 
-// workDir creates a builder's working directory and links the Go build cache into it, if one is given.
+// workDir creates a builder's working directory and links the Go build cache into it.
 func workDir(t *testing.T, cache string) string {
 	t.Helper()
 	dir := t.TempDir()
-	if cache == "" {
-		return dir
-	}
-	if err := os.MkdirAll(filepath.Join(dir, "cache"), 0o755); err != nil {
+	if err := os.MkdirAll(filepath.Join(dir, "cache", "go"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Symlink(cache, filepath.Join(dir, "cache", "go")); err != nil {
+	if err := os.Symlink(cache, filepath.Join(dir, "cache", "go", "build")); err != nil {
 		t.Fatal(err)
 	}
 	return dir

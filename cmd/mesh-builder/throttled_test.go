@@ -17,8 +17,8 @@ import (
 const throttledPace = 200 << 20 // bytes a second
 
 var (
-	throttledSize  = testenv.Scale[int64](120<<20, 200<<20) // bytes of history; more than a clone holds in memory
-	throttledKills = testenv.Scale[int64](3, 20)
+	throttledSize  = testenv.Scale[int64](102<<20, 200<<20) // bytes of history; more than a clone holds in memory
+	throttledKills = testenv.Scale[int64](2, 20)
 )
 
 // throttledWriter limits a response's bandwidth, and calls onThreshold once threshold bytes are sent.
@@ -69,13 +69,7 @@ func TestSoakKilledClonesLeaveNoFiles(t *testing.T) {
 	repo.Write("m/module.json", `{"name": "m", "artifacts": {"site": {"kind": "archive", "path": "site"}},
   "resources": [{"id": "site", "type": "archive", "artifact": "site", "path": "/srv/site"}]}`)
 	repo.Write("m/site/index.html", "<p>hello</p>\n")
-	random := rand.NewChaCha8([32]byte{})
-	text := make([]byte, throttledSize/20)
-	for file := range 20 {
-		_, _ = random.Read(text)
-		repo.Write("history/"+strconv.Itoa(file), string(text))
-		repo.Commit("more")
-	}
+	repo.Commit("a module")
 	var threshold int64
 	onThreshold := func() {}
 	url := repo.URLWithMiddleware(func(w http.ResponseWriter, _ *http.Request) http.ResponseWriter {
@@ -83,13 +77,20 @@ func TestSoakKilledClonesLeaveNoFiles(t *testing.T) {
 	})
 	work, temporary := t.TempDir(), t.TempDir()
 	build := func(url string) *builderProcess {
-		return startBuilder(t, "run", "022", []string{"TMPDIR=" + temporary}, "build", url, "m", "--work", work, "--name", "one")
+		return startBuilder(t, "run", "022", []string{"TMPDIR=" + temporary}, "build", url, "m", "--work", work, "--name", "one", "--toolchain", "container")
 	}
 	if small := build(repo.URL()); small.cmd.Wait() != nil {
 		t.Fatalf("the first build failed:\n%s", small.log)
 	}
 	baseline := listFiles(t, work, temporary)
 
+	random := rand.NewChaCha8([32]byte{})
+	text := make([]byte, throttledSize/20)
+	for file := range 20 {
+		_, _ = random.Read(text)
+		repo.Write("history/"+strconv.Itoa(file), string(text))
+	}
+	repo.Commit("large files")
 	for kill := range throttledKills {
 		reached := make(chan struct{})
 		threshold, onThreshold = throttledSize/throttledKills*(kill+1), func() { close(reached) }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/mesh-control/mesh/builder/toolchain"
 	"github.com/mesh-control/mesh/internal/carried"
+	"github.com/mesh-control/mesh/internal/carried/carriedtest"
 	"github.com/mesh-control/mesh/internal/testenv"
 	"github.com/mesh-control/mesh/registry"
 	"github.com/mesh-control/mesh/registry/registrytest"
@@ -47,10 +48,7 @@ func dockerTry(t *testing.T, args ...string) (string, error) {
 func pushAndPull(t *testing.T, image carried.Image) string {
 	t.Helper()
 	store := registrytest.Start(t)
-	pushed, err := store.Client(t).PushLayout(t.Context(), image.Dir, image.Reference)
-	if err != nil {
-		t.Fatal(err)
-	}
+	pushed := carriedtest.Import(t, store, image)
 	mirrored, err := store.Client(t).Mirror(t.Context(), image.Reference, []string{"linux/amd64"}, "modules/test/server")
 	if err != nil || mirrored.Digest != pushed.Digest {
 		t.Fatalf("mirrored image = %+v, want %+v: %v", mirrored, pushed, err)
@@ -100,7 +98,7 @@ func eventually(t *testing.T, description string, f func() error) {
 		select {
 		case <-ctx.Done():
 			t.Fatalf("%s: %v", description, err)
-		case <-time.After(100 * time.Millisecond):
+		case <-time.After(time.Second): // each attempt runs the docker CLI
 		}
 	}
 }
@@ -156,13 +154,19 @@ func TestBusyboxRunsItsTools(t *testing.T) {
 	}
 }
 
-func TestToolchainHasShellGitAndCgo(t *testing.T) {
+func TestGoToolchain(t *testing.T) {
 	t.Parallel()
 	image, err := carried.Toolchain(t.Context(), t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
 	reference := pushAndPull(t, image)
+	t.Run("has a shell, git and cgo", func(t *testing.T) { checkShellGitAndCgo(t, image, reference) })
+	t.Run("has a precompiled standard library", func(t *testing.T) { checkPrecompiledStdlib(t, reference) })
+}
+
+func checkShellGitAndCgo(t *testing.T, image carried.Image, reference string) {
+	t.Helper()
 	id := docker(t, "create", "--network", "none", "-w", "/src", reference, "sh", "-c", "git init -q && GOCACHE=/cache/build go run -trimpath -ldflags=-extldflags=-static main.go")
 	t.Cleanup(func() { _, _ = dockerTry(t, "rm", "-f", id) })
 	dir := t.TempDir()
@@ -178,12 +182,8 @@ func TestToolchainHasShellGitAndCgo(t *testing.T) {
 }
 
 // Building a program that imports net/http must compile only the program's own package.
-func TestToolchainHasPrecompiledStdlib(t *testing.T) {
-	t.Parallel()
-	image, err := carried.Toolchain(t.Context(), t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
+func checkPrecompiledStdlib(t *testing.T, reference string) {
+	t.Helper()
 	cache, dir := toolchain.CachePath("build"), t.TempDir()
 	for file, text := range map[string]string{
 		"go.mod": "module example.com/server\n", "main.go": "package main\n\nimport \"net/http\"\n\nfunc main() { _ = http.ListenAndServe(\"\", nil) }\n",
@@ -194,7 +194,7 @@ func TestToolchainHasPrecompiledStdlib(t *testing.T) {
 	}
 	volume := fmt.Sprintf("carried-cache-%d", os.Getpid())
 	id := docker(t, "create", "--network", "none", "-w", "/src", "-v", volume+":"+cache, "-e", "GOCACHE="+cache, "-e", "GOFLAGS=-mod=readonly", "-e", "CGO_ENABLED=0",
-		pushAndPull(t, image), "go", "build", "-v", "-trimpath", "-buildvcs=false", "-o", "/dev/null", ".")
+		reference, "go", "build", "-v", "-trimpath", "-buildvcs=false", "-o", "/dev/null", ".")
 	t.Cleanup(func() { _, _ = dockerTry(t, "rm", "-f", id); _, _ = dockerTry(t, "volume", "rm", volume) })
 	docker(t, "cp", dir+"/.", id+":/src")
 	if got := docker(t, "start", "-a", id); got != "example.com/server" {
