@@ -360,7 +360,7 @@ func (a *app) printCapacity(out api.CapacityOut) {
 		}
 		name := n.Node
 		if n.Closed != "" {
-			name += " (" + n.Closed + ")"
+			name += " (" + strings.Replace(n.Closed, "never heard of", "never reported", 1) + ")" // the JSON value is fixed
 		}
 		if n.By != "" {
 			held = append(held, "the whole node by "+n.By)
