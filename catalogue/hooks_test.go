@@ -335,7 +335,8 @@ func TestWebhookRejectsReplacedOrRemovedSecret(t *testing.T) {
 
 	h.exec(`SELECT catalogue.request_remove_repository($1)`, watched)
 	var n int
-	if err := h.pool.QueryRow(t.Context(), `SELECT (SELECT count(*) FROM catalogue.secrets) + (SELECT count(*) FROM catalogue.sealed)`).Scan(&n); err != nil || n != 0 {
+	err := h.pool.QueryRow(t.Context(), `SELECT (SELECT count(*) FROM catalogue.secrets) + (SELECT count(*) FROM catalogue.sealed)`).Scan(&n)
+	if err != nil || n != 0 {
 		t.Errorf("secrets of a removed repository = %d, %v, want 0", n, err)
 	}
 	for _, secret := range []string{old, current, strings.TrimPrefix(current, "whsec_"), fmt.Sprintf("%x", current)} {
@@ -357,7 +358,8 @@ func TestUnmatchedWebhookCountsAreLimited(t *testing.T) {
 	h.eventually("at most 100 counts are stored", func() (bool, string) {
 		var rows, longest int
 		var sum int64
-		err := h.pool.QueryRow(t.Context(), `SELECT count(*), coalesce(max(length(subject)), 0), coalesce(sum(count), 0) FROM catalogue.hooks`).Scan(&rows, &longest, &sum)
+		err := h.pool.QueryRow(t.Context(), `SELECT count(*), coalesce(max(length(subject)), 0), coalesce(sum(count), 0) FROM catalogue.hooks`).
+			Scan(&rows, &longest, &sum)
 		return err == nil && rows > 0 && rows <= 100 && longest <= 210, fmt.Sprint(rows, longest, sum, err)
 	})
 }

@@ -69,7 +69,8 @@ func startResolver(t *testing.T, node string, lastOctet int) resolver {
 	startUpstreamDNS(t, upstream)
 	files := map[string]string{
 		"hosts": hostsBefore, "resolv.conf": "nameserver " + address + "\nnameserver " + upstream + "\n",
-		"nodes.json": `[{"node":"n0","address":"not.an.address"},{"node":"n1","address":"10.0.0.1","private":"100.80.0.1"},{"node":"n2","address":"10.0.0.2","private":"100.80.0.2"},{"node":"n3","address":"10.0.0.3"}]`,
+		"nodes.json": `[{"node":"n0","address":"not.an.address"},{"node":"n1","address":"10.0.0.1","private":"100.80.0.1"},` +
+			`{"node":"n2","address":"10.0.0.2","private":"100.80.0.2"},{"node":"n3","address":"10.0.0.3"}]`,
 	}
 	for name, text := range files {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
@@ -82,9 +83,10 @@ func startResolver(t *testing.T, node string, lastOctet int) resolver {
 	if err := run.Start(); err != nil {
 		t.Fatal(err)
 	}
-	r := resolver{run: run, hosts: filepath.Join(dir, "hosts"), Resolver: &net.Resolver{PreferGo: true, Dial: func(ctx context.Context, network, _ string) (net.Conn, error) {
-		return (&net.Dialer{}).DialContext(ctx, network, address+":53")
-	}}}
+	r := resolver{run: run, hosts: filepath.Join(dir, "hosts"),
+		Resolver: &net.Resolver{PreferGo: true, Dial: func(ctx context.Context, network, _ string) (net.Conn, error) {
+			return (&net.Dialer{}).DialContext(ctx, network, address+":53")
+		}}}
 	r.stop = func() {
 		if run.ProcessState != nil {
 			return

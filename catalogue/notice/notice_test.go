@@ -103,7 +103,8 @@ func TestReadDetectsPushEvents(t *testing.T) {
 		t.Errorf("ping = %+v, want an authenticated non-push event", n)
 	}
 	d := noticetest.GitLab(app, secret)
-	d.Body = []byte(strings.ReplaceAll(strings.ReplaceAll(string(d.Body), `"object_kind": "push"`, `"object_kind": "issue"`), `"event_name": "push"`, `"event_name": "issue"`))
+	d.Body = []byte(strings.ReplaceAll(strings.ReplaceAll(string(d.Body), `"object_kind": "push"`, `"object_kind": "issue"`),
+		`"event_name": "push"`, `"event_name": "issue"`))
 	if n := mustRead(t, d); n.Push {
 		t.Errorf("issue event = %+v, want Push false", n)
 	}
@@ -125,7 +126,8 @@ func TestReadRejectsMalformedRequests(t *testing.T) {
 			t.Errorf("Read(%.40q) = %+v, %v, want ErrMalformed without credentials", body, n, err)
 		}
 	}
-	if _, err := notice.Read(http.Header{"Content-Type": {"application/x-www-form-urlencoded"}, "X-Hub-Signature-256": {"00"}}, []byte("payload=%zz")); !errors.Is(err, notice.ErrMalformed) {
+	if _, err := notice.Read(http.Header{"Content-Type": {"application/x-www-form-urlencoded"}, "X-Hub-Signature-256": {"00"}},
+		[]byte("payload=%zz")); !errors.Is(err, notice.ErrMalformed) {
 		t.Errorf("invalid form: error = %v, want ErrMalformed", err)
 	}
 	if _, err := notice.Read(http.Header{"X-Github-Event": {"push"}, "X-Hub-Signature": {"sha1=00"}}, []byte("{")); !errors.Is(err, notice.ErrUnsigned) {

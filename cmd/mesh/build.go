@@ -169,7 +169,9 @@ func buildFinished(build api.Build) bool { return !build.Ended.IsZero() }
 const stillRunningInterval = 20 * time.Second
 
 // watchBuilds passes progress events to onProgress and prints each build's result, until all have finished.
-func (a *app) watchBuilds(ctx context.Context, client *apiclient.Client, ids []string, onProgress func(name string, progress schema.Progress)) (api.BuildWatchOut, error) {
+func (a *app) watchBuilds(
+	ctx context.Context, client *apiclient.Client, ids []string, onProgress func(name string, progress schema.Progress),
+) (api.BuildWatchOut, error) {
 	printed := map[string]bool{}
 	lastOutput := time.Now()
 	trackProgress := func(name string, progress schema.Progress) {

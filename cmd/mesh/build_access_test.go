@@ -101,7 +101,8 @@ func TestLoginsAndBuildSecretsReachABuilderAddedLater(t *testing.T) {
 	var leaks []string // as text, base64 or hex
 	err := m.Pool.QueryRow(t.Context(), `
 SELECT array_agg(tablename::text) FROM pg_tables
-WHERE CASE WHEN schemaname = 'mesh' THEN query_to_xml(format('SELECT t::text FROM mesh.%I t', tablename), true, false, '')::text ~ 'canary|Y2FuYXJ5|63616e617279' END`).Scan(&leaks)
+WHERE CASE WHEN schemaname = 'mesh'
+  THEN query_to_xml(format('SELECT t::text FROM mesh.%I t', tablename), true, false, '')::text ~ 'canary|Y2FuYXJ5|63616e617279' END`).Scan(&leaks)
 	if err != nil || len(leaks) > 0 {
 		t.Errorf("tables with a secret value = %v, %v, want none", leaks, err)
 	}

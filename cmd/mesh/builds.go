@@ -151,7 +151,8 @@ func describeBuiltCommit(b api.Build) string {
 
 func (a *app) printBuild(out api.BuildShowOut) {
 	b := out.Build
-	fmt.Fprintf(a.stdout, "build     %s\nmodule    %s\nfrom      %s\nref       %s\ncommit    %s\nstate     %s\nmanifest  %s\nbuilder   %s\nrequested %s\ntook      %s\n",
+	fmt.Fprintf(a.stdout, "build     %s\nmodule    %s\nfrom      %s\nref       %s\ncommit    %s\nstate     %s\nmanifest  %s\n"+
+		"builder   %s\nrequested %s\ntook      %s\n",
 		b.ID, orDash(b.Module), formatSource(b.Repository, b.Path), orDash(b.Ref), describeBuiltCommit(b),
 		b.State, orDash(b.Digest), orDash(b.Builder), timeAgo(b.Requested), formatElapsed(b.Started, b.Ended))
 	if b.Error != nil {

@@ -165,7 +165,8 @@ func (a *app) issueContextFile(cmd *cobra.Command, path string, issue func(conte
 		if err = errors.Join(err, out.Close()); err != nil {
 			return err
 		}
-		return a.printDone("%s is the context file of %s: use mesh --context %s, or copy it to ~/.config/mesh/context.json on another machine", path, token.Name, path)
+		return a.printDone("%s is the context file of %s: use mesh --context %s, or copy it to ~/.config/mesh/context.json on another machine",
+			path, token.Name, path)
 	})
 }
 

@@ -60,7 +60,9 @@ func (a *app) reservationCommand() *cobra.Command {
 			return callAndPrint(a, cmd, api.ReservationList, filter, func(out api.ReservationListOut) { a.printReservations(out.Reservations) })
 		},
 	}
-	for flag, into := range map[string]*string{"module": &filter.Module, "node": &filter.Node, "pool": &filter.Pool, "tenant": &filter.Tenant, "state": &filter.State} {
+	for flag, into := range map[string]*string{
+		"module": &filter.Module, "node": &filter.Node, "pool": &filter.Pool, "tenant": &filter.Tenant, "state": &filter.State,
+	} {
 		list.Flags().StringVar(into, flag, "", "list only reservations with this "+flag)
 	}
 	list.Flags().BoolVar(&filter.Ended, "ended", false, "include reservations that ended within the last month")

@@ -115,6 +115,7 @@ func (a *app) readSecretValue(ctx context.Context, file string) ([]byte, error) 
 // Values of several lines, such as PEM keys, normally end in one.
 func warnTrailingNewline(stderr io.Writer, value []byte) {
 	if _, rest, found := bytes.Cut(value, []byte("\n")); found && len(rest) == 0 {
-		_, _ = io.WriteString(stderr, "warning: the value ends in a newline, which is stored with it; to omit it, give the value again with printf %s instead of echo\n")
+		_, _ = io.WriteString(stderr, "warning: the value ends in a newline, which is stored with it; "+
+			"to omit it, give the value again with printf %s instead of echo\n")
 	}
 }

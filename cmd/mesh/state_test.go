@@ -169,7 +169,8 @@ func TestApplyRejectsStalePlan(t *testing.T) {
 		t.Fatal(err)
 	}
 	m.run("assign", "db", "--node", "n2").wantExit(exitDone)
-	if _, err := api.StateApply.Do(t.Context(), m, api.StateApplyIn{StateIn: in, Hash: plan.Hash}); err == nil || err.(*api.Error).Code != api.CodeConflict { //nolint:errorlint // the error is not wrapped
+	_, err = api.StateApply.Do(t.Context(), m, api.StateApplyIn{StateIn: in, Hash: plan.Hash})
+	if err == nil || err.(*api.Error).Code != api.CodeConflict { //nolint:errorlint // the error is not wrapped
 		t.Errorf("error = %v, want a conflict", err)
 	}
 	if now := m.run("export").stdout; len(now) == len(documentedExport()) {

@@ -172,7 +172,8 @@ func (a Admin) ListConnections(ctx context.Context) ([]Connection, error) {
 		Properties json.RawMessage `json:"client_properties"`
 	}
 	// With all columns, the response for a few thousand nodes would exceed MaxBody.
-	if err := a.doRequest(ctx, http.MethodGet, "/api/connections?columns=name,user,peer_host,state,client_properties.connection_name", nil, &response); err != nil {
+	const path = "/api/connections?columns=name,user,peer_host,state,client_properties.connection_name"
+	if err := a.doRequest(ctx, http.MethodGet, path, nil, &response); err != nil {
 		return nil, fmt.Errorf("list broker connections: %w", err)
 	}
 	var connections []Connection

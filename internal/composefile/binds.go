@@ -47,7 +47,8 @@ func (c *container) importBind(ctx context.Context, v types.ServiceVolumeConfig,
 	default:
 		m.Source = c.useArchive(source, "")
 		if ignored := c.repository.firstIgnored(ctx, source); ignored != "" {
-			c.note(c.keyPath("volumes"), "%s/ is mounted without the files that git ignores, such as %s; if the container needs them, commit them or mount a path on the node", relative, ignored)
+			c.note(c.keyPath("volumes"), "%s/ is mounted without the files that git ignores, such as %s; "+
+				"if the container needs them, commit them or mount a path on the node", relative, ignored)
 		}
 	}
 	c.resource.Mounts = append(c.resource.Mounts, m)
@@ -67,7 +68,8 @@ func (c *container) importFile(ctx context.Context, source string, file schema.C
 	}
 	if !readOnly {
 		mode |= 0o200
-		c.note(c.keyPath("volumes"), "%s is imported as configuration, which each new container gets from the release; if writes must persist, mount its directory instead", relative)
+		c.note(c.keyPath("volumes"), "%s is imported as configuration, which each new container gets from the release; "+
+			"if writes must persist, mount its directory instead", relative)
 	}
 	file.Mode = cmp.Or(file.Mode, fmt.Sprintf("%04o", mode))
 	if c.repository.wouldCommit(ctx, source) {

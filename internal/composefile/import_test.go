@@ -43,17 +43,20 @@ func TestImport(t *testing.T) {
 			service(`environment: ["URL=pg://${NAME}:${DB_PASSWORD}@db", DB_PASSWORD]`), tree{".gitignore": ".env", ".env": "DB_PASSWORD=canary\nNAME=me"},
 			[]string{`"DB_PASSWORD":"${secret.db-password}","URL":"pg://me:${secret.db-password}@db"`, "!canary"}},
 		"literals equal to an ignored password": {
-			service(`environment: {HOST: db, A: "${A_PASSWORD}", B: "${B_PASSWORD}"}, configs: [c], volumes: ["${SSH_PRIVATE_KEY}:/key"]`) + `configs: {c: {content: "db ${A_PASSWORD}"}}`,
+			service(`environment: {HOST: db, A: "${A_PASSWORD}", B: "${B_PASSWORD}"}, configs: [c], volumes: ["${SSH_PRIVATE_KEY}:/key"]`) +
+				`configs: {c: {content: "db ${A_PASSWORD}"}}`,
 			tree{".gitignore": ".env", ".env": "A_PASSWORD=db\nB_PASSWORD=db\nSSH_PRIVATE_KEY=/srv/key"},
 			[]string{`{"A":"${secret.a-password}","B":"${secret.b-password}","HOST":"db"}`, `"content":"db ${secret.a-password}"`, `"source":"/srv/key"`}},
 		"password in a command": {service(`command: "run ${TOKEN}"`), tree{".gitignore": ".env", ".env": "TOKEN=canary"},
 			[]string{"${TOKEN}: its value from the ignored .env appears in the module"}},
 		"env files": {service("env_file: [a b.env, {path: absent, required: false}]"), tree{"a b.env": "A=${B}canary", ".env": "B=1"},
 			[]string{"a b.env'", "takes B from .env", "absent is not imported", "!canary"}},
-		"node paths": {service("volumes: [/srv/absent/:/a, /run/absent.sock:/b, vol:/c]") + "volumes: {vol: {driver_opts: {type: none, o: bind, device: /mnt/v}}}", nil,
+		"node paths": {service("volumes: [/srv/absent/:/a, /run/absent.sock:/b, vol:/c]") +
+			"volumes: {vol: {driver_opts: {type: none, o: bind, device: /mnt/v}}}", nil,
 			[]string{`"target":"/a","create":true}`, `"target":"/b"}`, `{"source":"/mnt/v","target":"/c"}`}},
 		"ignored files": {
-			service("volumes: [./data:/data, ./key.pem:/key:ro, ./app.db:/app.db]"), tree{".gitignore": "data\n*.pem\n*.db", "data/rows": "1", "key.pem": "canary", "app.db": "\x00"},
+			service("volumes: [./data:/data, ./key.pem:/key:ro, ./app.db:/app.db]"),
+			tree{".gitignore": "data\n*.pem\n*.db", "data/rows": "1", "key.pem": "canary", "app.db": "\x00"},
 			[]string{"!archive", `"source":"/var/lib/mesh/shop/project/data"`, `"content":"${secret.key-pem}"`, "git ignores app.db; copy it"}},
 		"ignored file in a read-only directory": {service("volumes: [./tls:/tls:ro]"), tree{".gitignore": "*.key", "tls/site.crt": "a", "tls/site.key": "b"},
 			[]string{"tls/ is mounted without the files that git ignores, such as site.key"}},
@@ -88,8 +91,9 @@ func TestImport(t *testing.T) {
 
 // refused maps Compose files to a part of their error.
 var refused = map[string]string{
-	service("build: https://git.example/a.git"):                                     "services.app.build.context: https://git.example/a.git is outside the repository",
-	service("build: .."):                                                            "so the service would be missing",
+	service("build: https://git.example/a.git"): "services.app.build.context: " +
+		"https://git.example/a.git is outside the repository",
+	service("build: .."): "so the service would be missing",
 	service("volumes: [vol:/v]") + "volumes: {vol: {external: true}}":               "volumes.vol.external: an empty volume would replace its data",
 	service("volumes: [vol:/v]") + "volumes: {vol: {driver_opts: {type: nfs}}}":     "volumes.vol.driver_opts: an empty volume",
 	service("volumes_from: ['container:old']"):                                      "their data would be missing",

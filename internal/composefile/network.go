@@ -21,7 +21,8 @@ func (c *container) importNetworks() {
 		r.Networks = []string{s.NetworkMode}
 	case shared:
 		networks = c.Services[other].Networks
-		c.note(c.keyPath("network_mode"), "not imported: the container joins the networks of %s, but does not share its localhost, ports or routes (such as a VPN)", other)
+		c.note(c.keyPath("network_mode"), "not imported: the container joins the networks of %s, but does not share its localhost, "+
+			"ports or routes (such as a VPN)", other)
 	case !slices.Contains([]string{"", "bridge", "default"}, s.NetworkMode):
 		c.note(c.keyPath("network_mode"), "%s is not imported: the container uses the engine's default bridge", s.NetworkMode)
 	}
@@ -43,7 +44,8 @@ func (c *converter) networkName(key string) string {
 		c.note("networks."+key+".driver", "%s is not imported: it becomes a bridge network on each node", network.Driver)
 	}
 	if network.External {
-		c.note("networks."+key+".external", "Mesh creates its own network %s; other modules on the node can join it, other containers are not on it", slug(network.Name))
+		c.note("networks."+key+".external", "Mesh creates its own network %s; other modules on the node can join it, "+
+			"other containers are not on it", slug(network.Name))
 	}
 	if network.Name == c.Name+"_default" {
 		return c.networkNames.assign(network.Name, c.Name)

@@ -71,7 +71,8 @@ func (n *node) deploy(file string) {
 	out, err := compose.Compose(compose.Input{
 		Node: n.name, Secrets: n.secrets(result.Notes),
 		Mesh: compose.Mesh{
-			Nodes:       []compose.Node{{Name: n.name, Fingerprint: n.identity.Public(n.name).Fingerprint, Capabilities: []string{"container-runtime", schema.CapabilityApplications}}},
+			Nodes: []compose.Node{{Name: n.name, Fingerprint: n.identity.Public(n.name).Fingerprint,
+				Capabilities: []string{"container-runtime", schema.CapabilityApplications}}},
 			Assignments: []compose.Assignment{{Module: "shop", Node: n.name}},
 			Manifests:   map[string]compose.Manifest{"shop": {Digest: schema.Digest(encode(t, manifest)), Document: manifest}},
 		},

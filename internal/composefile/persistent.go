@@ -84,9 +84,11 @@ func (c *container) usePersistent(ctx context.Context, dir string) {
 	c.resource.After = appendNew(c.resource.After, r.ID)
 	if c.repository.wouldCommit(ctx, dir) {
 		c.useArchive(dir, r.ID)
-		c.note(c.keyPath("volumes"), "%s persists at %s on the node; each release updates its committed files, and files that git ignores are not copied", relative+"/", r.Path)
+		c.note(c.keyPath("volumes"), "%s persists at %s on the node; each release updates its committed files, "+
+			"and files that git ignores are not copied", relative+"/", r.Path)
 	} else {
-		c.note(c.keyPath("volumes"), "%s has no committed content and becomes the empty, persistent directory %s on the node; copy existing data there", relative, r.Path)
+		c.note(c.keyPath("volumes"), "%s has no committed content and becomes the empty, persistent directory %s on the node; "+
+			"copy existing data there", relative, r.Path)
 	}
 }
 

@@ -59,7 +59,8 @@ func TestSSHAuthenticationAndHostKeyPinning(t *testing.T) {
 		"no such repository":  {server.URL("none.git"), git.RepositoryNotFound, func(*git.Credential) {}},
 		"quotes in the path":  {server.URL("it's.git"), git.RepositoryNotFound, func(*git.Credential) {}},
 		"closed port":         {"ssh://git@127.0.0.1:1/x", git.Unreachable, func(*git.Credential) {}},
-		"not an ssh server":   {"ssh://git@" + strings.TrimPrefix(strings.Split(repo.URL(), "/repo")[0], "http://") + "/x", git.Unreachable, func(*git.Credential) {}},
+		"not an ssh server": {"ssh://git@" + strings.TrimPrefix(strings.Split(repo.URL(), "/repo")[0], "http://") + "/x", git.Unreachable,
+			func(*git.Credential) {}},
 	} {
 		if err := lsRemote(x.url, x.change); git.ReasonOf(err) != x.want {
 			t.Errorf("%s: %v, want %q", name, err, x.want)

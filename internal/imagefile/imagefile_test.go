@@ -25,7 +25,8 @@ var manifest = `{"config": ` + descriptor("{}") + `, "layers": [` + descriptor("
 
 // layout returns an OCI layout after applying pairs of name and content; empty content removes a file.
 func layout(changes ...string) fstest.MapFS {
-	all := append([]string{"index.json", `{"manifests": [` + descriptor(manifest) + `]}`, blob(manifest), manifest, blob("{}"), "{}", blob("layer"), "layer"}, changes...)
+	all := append([]string{"index.json", `{"manifests": [` + descriptor(manifest) + `]}`, blob(manifest), manifest, blob("{}"), "{}",
+		blob("layer"), "layer"}, changes...)
 	files := fstest.MapFS{"old/layer.tar": {Mode: fs.ModeSymlink, Data: []byte("../" + blob("layer"))}}
 	for ; len(all) > 0; all = all[2:] {
 		if files[all[0]] = (&fstest.MapFile{Data: []byte(all[1])}); all[1] == "" {

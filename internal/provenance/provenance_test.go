@@ -41,13 +41,15 @@ func sampleBuild() provenance.Build {
 		ID: "b-1", Builder: "n1", Module: "web", Digest: digest("manifest"), Recipe: digest("recipe"),
 		Artifacts: map[string]schema.Built{
 			"program": {Kind: schema.KindBundle, Digest: digest("program"), Image: digest("program's image"), Language: "go"},
-			"pg":      {Kind: schema.KindUpstream, Digest: digest("pg"), Upstream: &schema.BuiltUpstream{Reference: "docker.io/library/postgres:16", Digest: digest("up")}},
+			"pg": {Kind: schema.KindUpstream, Digest: digest("pg"),
+				Upstream: &schema.BuiltUpstream{Reference: "docker.io/library/postgres:16", Digest: digest("up")}},
 		},
 		Source: schema.Source{
 			Repository: "https://forge.example/a.git", Path: "web", Ref: "refs/heads/main", Commit: strings.Repeat("a", 40), Tree: strings.Repeat("b", 40),
 		},
 		Toolchains: map[string]string{"go": "go1.26"}, Started: at, Finished: at.Add(time.Minute),
-		Used:  []provenance.Resource{provenance.Image("docker.io/library/golang:1.26", digest("go")), provenance.Image("docker.io/library/golang:1.26", digest("go"))},
+		Used: []provenance.Resource{provenance.Image("docker.io/library/golang:1.26", digest("go")),
+			provenance.Image("docker.io/library/golang:1.26", digest("go"))},
 		SBOMs: []provenance.Resource{provenance.SBOM("program", digest("list"))},
 	}
 }
@@ -125,7 +127,8 @@ func TestOpenSSLVerifiesSignature(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	cmd := exec.CommandContext(t.Context(), "openssl", "pkeyutl", "-verify", "-pubin", "-inkey", "builder.pem", "-rawin", "-in", "signed.bin", "-sigfile", "signature.bin")
+	cmd := exec.CommandContext(t.Context(), "openssl", "pkeyutl", "-verify", "-pubin", "-inkey", "builder.pem", "-rawin", "-in",
+		"signed.bin", "-sigfile", "signature.bin")
 	cmd.Dir = dir
 	if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), "Verified Successfully") {
 		t.Errorf("openssl pkeyutl -verify: %v: %s", err, out)
@@ -224,7 +227,8 @@ func TestWithdrawnKeyIsValidOnlyForEarlierBuilds(t *testing.T) {
 	if _, _, err := provenance.Open(envelope, []provenance.Key{key}, key.Withdrawn.Add(-time.Second)); err != nil {
 		t.Error(err)
 	}
-	if _, by, err := provenance.Open(envelope, []provenance.Key{key}, key.Withdrawn.Add(time.Second)); !errors.Is(err, provenance.ErrWithdrawn) || by.Builder != "n1" {
+	if _, by, err := provenance.Open(envelope, []provenance.Key{key}, key.Withdrawn.Add(time.Second)); !errors.Is(err, provenance.ErrWithdrawn) ||
+		by.Builder != "n1" {
 		t.Errorf("Open after withdrawal = %v with key %+v, want ErrWithdrawn and builder n1", err, by)
 	}
 }

@@ -104,7 +104,9 @@ func (p *project) runtimeFiles(language, source string) []string {
 	}
 	var files []string
 	for _, top := range slices.Sorted(maps.Keys(hasCode)) {
-		named := slices.ContainsFunc([]string{`"` + top + `"`, `"` + top + "/", `"./` + top + `"`, `"./` + top + "/"}, func(literal string) bool { return strings.Contains(source, literal) })
+		named := slices.ContainsFunc([]string{`"` + top + `"`, `"` + top + "/", `"./` + top + `"`, `"./` + top + "/"}, func(literal string) bool {
+			return strings.Contains(source, literal)
+		})
 		if named && !hasCode[top] && !auxiliary.MatchString(top) && top != p.Module.Name && top != path.Base(p.artifact.Package) {
 			files = append(files, top)
 		}

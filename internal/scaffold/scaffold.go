@@ -32,7 +32,8 @@ var ErrNoProject = errors.New("no project found")
 type UnsupportedError struct{ Language, File string }
 
 func (e *UnsupportedError) Error() string {
-	return fmt.Sprintf("%s suggests a %s project, which needs a Dockerfile: bundles are built from go.mod, package.json, pyproject.toml, requirements.txt or Cargo.toml", e.File, e.Language)
+	return fmt.Sprintf("%s suggests a %s project, which needs a Dockerfile: "+
+		"bundles are built from go.mod, package.json, pyproject.toml, requirements.txt or Cargo.toml", e.File, e.Language)
 }
 
 // server names the artifact and the container.
@@ -163,8 +164,9 @@ func (p *project) readFileStart(name string) string {
 }
 
 var (
-	extensions  = map[string][]string{compile.Go: {".go"}, compile.Rust: {".rs"}, compile.Python: {".py"}, compile.Node: {".js", ".mjs", ".cjs", ".ts"}}
-	auxiliary   = regexp.MustCompile(`(^|/)(\.\w[^/]*|vendor|node_modules|venv|target|tests?|testdata|examples?|docs?|scripts|tools)(/|$)|[._](test|spec|config)\.|(^|/)test_`)
+	extensions = map[string][]string{compile.Go: {".go"}, compile.Rust: {".rs"}, compile.Python: {".py"}, compile.Node: {".js", ".mjs", ".cjs", ".ts"}}
+	auxiliary  = regexp.MustCompile(`(^|/)(\.\w[^/]*|vendor|node_modules|venv|target|tests?|testdata|examples?|docs?|scripts|tools)(/|$)|` +
+		`[._](test|spec|config)\.|(^|/)test_`)
 	commentLine = regexp.MustCompile(`(?m)^\s*(//|#).*$`)
 )
 

@@ -37,23 +37,28 @@ func TestDraftPassesTheCheck(t *testing.T) {
 		files files
 		want  string // parts of the module's JSON, one per word; "!" negates
 	}{
-		"EXPOSE":                 {files{"Dockerfile": "FROM a AS build\nEXPOSE 1\nFROM b\nARG P=9130\nEXPOSE 53/udp $P\n"}, `{"container":53,"protocol":"udp"} {"container":9130} }:9130" !"container":1}`},
+		"EXPOSE": {files{"Dockerfile": "FROM a AS build\nEXPOSE 1\nFROM b\nARG P=9130\nEXPOSE 53/udp $P\n"},
+			`{"container":53,"protocol":"udp"} {"container":9130} }:9130" !"container":1}`},
 		"no EXPOSE":              {files{"Dockerfile": "FROM a\n"}, "!ports !health"},
 		"web server base":        {files{"Dockerfile": "FROM nginx:1\n"}, `{"container":80}`},
 		"HEALTHCHECK":            {files{"Dockerfile": "FROM a\nEXPOSE 80-81\nHEALTHCHECK CMD true\n"}, `{"container":81} !health`},
 		"Node reads PORT":        {files{"package.json": start, "serve.js": "app.listen(process.env.PORT || 3000)"}, `"PORT":"3000" {"container":3000} health`},
 		"Node with a fixed port": {files{"package.json": start, "serve.js": "const port = 4000\napp.listen(port)"}, `{"container":4000} !PORT`},
-		"Node on loopback":       {files{"Procfile": "web: npm start", "package.json": start, "serve.js": `s.listen(process.env.PORT || 9131, "127.0.0.1")`}, `"node" ["host"] 127.0.0.1:9131`},
-		"worker":                 {files{"Procfile": "worker: python work.py", "work.py": ""}, `"python" !ports`},
-		"Flask":                  {files{"requirements.txt": "flask\ngunicorn\n", "app.py": "app = Flask(__name__)\n"}, `["gunicorn","app:app" }:8080"`},
-		"FastAPI":                {files{"pyproject.toml": "[project]\ndependencies=['uvicorn']", "src/shop/api.py": "api = FastAPI()\n"}, `["uvicorn","shop.api:api"`},
+		"Node on loopback": {files{"Procfile": "web: npm start", "package.json": start,
+			"serve.js": `s.listen(process.env.PORT || 9131, "127.0.0.1")`}, `"node" ["host"] 127.0.0.1:9131`},
+		"worker": {files{"Procfile": "worker: python work.py", "work.py": ""}, `"python" !ports`},
+		"Flask":  {files{"requirements.txt": "flask\ngunicorn\n", "app.py": "app = Flask(__name__)\n"}, `["gunicorn","app:app" }:8080"`},
+		"FastAPI": {files{"pyproject.toml": "[project]\ndependencies=['uvicorn']", "src/shop/api.py": "api = FastAPI()\n"},
+			`["uvicorn","shop.api:api"`},
 		"Go": {
-			files{"go.mod": mod, "package.json": "{}", "pages/a": "", "cmd/a/a.go": "package main\n", "cmd/server/s.go": "package main\nfunc main() { open(\"pages/a\"); http.ListenAndServe(\":7000\", nil) }"},
+			files{"go.mod": mod, "package.json": "{}", "pages/a": "", "cmd/a/a.go": "package main\n",
+				"cmd/server/s.go": "package main\nfunc main() { open(\"pages/a\"); http.ListenAndServe(\":7000\", nil) }"},
 			`"./cmd/server" "files":["pages"] {"container":7000}`,
 		},
 		"Go with a Procfile": {files{"go.mod": mod, "a.go": "package main\n", "Procfile": "web: bin/app -listen :$PORT"}, `["-listen",":8080"]`},
 		"cgo":                {files{"go.mod": mod, "a.go": "package main\nimport \"C\"\n"}, `"cgo":true`},
-		"Go workspace":       {files{"go.mod": mod, "a.go": usesWords, "../go.work": "use ./app\nuse ./words\n", "../words/go.mod": "module example.org/words\n", "../words/w.go": "package words\n"}, `["go.work","words"]`},
+		"Go workspace": {files{"go.mod": mod, "a.go": usesWords, "../go.work": "use ./app\nuse ./words\n",
+			"../words/go.mod": "module example.org/words\n", "../words/w.go": "package words\n"}, `["go.work","words"]`},
 		"Rust": {
 			files{"Cargo.toml": "[package]\nname='a'\n[dependencies]\nb={path='../b'}\n", "src/main.rs": `TcpListener::bind("0.0.0.0:7878")`, "../b/Cargo.toml": ""},
 			`"inputs":["b"] {"container":7878}`,
@@ -106,7 +111,8 @@ func TestUnversionedName(t *testing.T) {
 
 func TestDraftNotesNestedDockerfiles(t *testing.T) {
 	t.Parallel()
-	draft, err := scaffold.New(write(t, files{"go.mod": "module a\n", "a.go": "package main\n", "packaging/alpine/Dockerfile": "", ".devcontainer/Dockerfile": ""}), "shop")
+	draft, err := scaffold.New(write(t, files{"go.mod": "module a\n", "a.go": "package main\n", "packaging/alpine/Dockerfile": "",
+		".devcontainer/Dockerfile": ""}), "shop")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -151,7 +151,8 @@ func TestDeclaredEnvFileRecreatesContainerOnlyOnChange(t *testing.T) {
 	declare := func(value string) string {
 		n.mustApply(
 			schema.Resource{ID: "m/env", Type: schema.TypeFile, Path: "/etc/mesh/m/env", Content: stringPtr("VALUE=" + value + "\n")},
-			schema.Resource{ID: "m/c", Type: schema.TypeContainer, After: []string{"m/env"}, Image: n.image, Command: []string{"run"}, EnvFiles: []string{"/etc/mesh/m/env"}},
+			schema.Resource{ID: "m/c", Type: schema.TypeContainer, After: []string{"m/env"}, Image: n.image, Command: []string{"run"},
+				EnvFiles: []string{"/etc/mesh/m/env"}},
 		)
 		return n.inspectContainer("m/c").ID
 	}

@@ -58,7 +58,8 @@ func TestRevertDuringUpdateLeavesNoDuplicates(t *testing.T) {
 	version := func(v string) []byte {
 		return encodeJSON(t, n.nextDeclaration(
 			schema.Resource{ID: "m/c", Type: schema.TypeContainer, Image: n.image, Command: []string{"stubborn"}, Env: map[string]string{"V": v}, StopTimeout: 1},
-			schema.Resource{ID: "m/s", Type: schema.TypeService, Exec: "/bin/sh", Args: []string{"-c", "trap '' TERM; while :; do sleep 1; done", n.name, v}, StopTimeout: 1},
+			schema.Resource{ID: "m/s", Type: schema.TypeService, Exec: "/bin/sh",
+				Args: []string{"-c", "trap '' TERM; while :; do sleep 1; done", n.name, v}, StopTimeout: 1},
 		))
 	}
 	first, update, revert := version("a"), version("b"), version("a")
@@ -136,7 +137,8 @@ func TestUpdateLeavesOtherModulesRunning(t *testing.T) {
 	n := newNode(t)
 	var all []schema.Resource
 	for i := range 6 {
-		all = append(all, schema.Resource{ID: fmt.Sprintf("m%d/c", i), Type: schema.TypeContainer, Image: n.image, Command: []string{"run"}, Networks: []string{"none"}})
+		all = append(all, schema.Resource{ID: fmt.Sprintf("m%d/c", i), Type: schema.TypeContainer, Image: n.image, Command: []string{"run"},
+			Networks: []string{"none"}})
 	}
 	n.mustApply(all...)
 	before := map[string]engine.Container{}

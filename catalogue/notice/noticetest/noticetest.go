@@ -63,7 +63,8 @@ func Pushes(a Addresses, secret string) map[string]Delivery {
 // GitHub returns a signed GitHub event.
 func GitHub(event string, a Addresses, secret string) Delivery {
 	d := newDelivery("application/json", renderPayload("github-"+event, a),
-		"User-Agent", "GitHub-Hookshot/760256b", "X-GitHub-Event", event, "X-GitHub-Delivery", "72d3162e-cc78-11e3-81ab-4c9367dc0958", "X-GitHub-Hook-ID", "292430182")
+		"User-Agent", "GitHub-Hookshot/760256b", "X-GitHub-Event", event, "X-GitHub-Delivery", "72d3162e-cc78-11e3-81ab-4c9367dc0958",
+		"X-GitHub-Hook-ID", "292430182")
 	d.Header.Set("X-Hub-Signature-256", "sha256="+hexHMAC([]byte(secret), d.Body))
 	return d
 }
