@@ -167,7 +167,7 @@ func removeDirectories(l layout.Layout, out io.Writer, entries []journal.Entry) 
 			names[i] = entry.Name()
 		}
 		// scripts/clean filters this line by its text.
-		fmt.Fprintf(out, "uninstall left these files in %s, which it did not make: %s\n", l.Dir, strings.Join(names, ", "))
+		fmt.Fprintf(out, "kept files in %s that the installer did not create: %s\n", l.Dir, strings.Join(names, ", "))
 		return
 	}
 	for _, e := range entries {
