@@ -134,3 +134,35 @@ func TestReadKeyIgnoresSurroundingText(t *testing.T) {
 		}
 	}
 }
+
+func TestJoinedReadsEveryPart(t *testing.T) {
+	t.Parallel()
+	for _, following := range []string{"", "other"} {
+		key := newKey(t)
+		var file bytes.Buffer
+		w, err := archive.Create(&file, key.Recipient(), time.Now())
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, name := range strings.Fields("rows rows rows " + following) {
+			err = errors.Join(err, w.Add(name, 2, strings.NewReader("ab")))
+		}
+		if err := errors.Join(err, w.Close()); err != nil {
+			t.Fatal(err)
+		}
+		r, err := archive.Open(&file, key)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(r.Close)
+		if _, _, err := r.Next(); err != nil {
+			t.Fatal(err)
+		}
+		if text, err := io.ReadAll(r.Joined("rows")); string(text) != "ababab" || err != nil {
+			t.Errorf("joined parts = %q, %v; want ababab", text, err)
+		}
+		if name, _, err := r.Next(); name != following || errors.Is(err, io.EOF) != (following == "") {
+			t.Errorf("next entry = %q, %v; want %q", name, err, following)
+		}
+	}
+}

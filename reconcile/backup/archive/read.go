@@ -107,8 +107,11 @@ func (j *joinedReader) Read(p []byte) (int, error) {
 			return 0, io.EOF
 		}
 		n, err := j.Reader.Read(p)
-		if n > 0 || !errors.Is(err, io.EOF) {
+		if !errors.Is(err, io.EOF) {
 			return n, err
+		}
+		if n > 0 {
+			return n, nil // tar returns io.EOF with an entry's last bytes, but another part may follow
 		}
 		name, size, err := j.Next()
 		if err != nil {
