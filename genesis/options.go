@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
+	"github.com/mesh-control/mesh/genesis/internal/keys"
+	"github.com/mesh-control/mesh/genesis/internal/ports"
 	"github.com/mesh-control/mesh/internal/carried"
 	"github.com/mesh-control/mesh/internal/foundation"
 	"github.com/mesh-control/mesh/reconcile/host"
@@ -99,5 +101,22 @@ func (in *Installer) resolveDir() (err error) {
 	if !info.IsDir() {
 		return fmt.Errorf("%s is not a directory; choose another --dir", fsutil.NearestExistingPath(in.Dir))
 	}
+	return nil
+}
+
+// loadInstallation reads the options, ports and keys of a complete installation. It writes nothing.
+func (in *Installer) loadInstallation() (err error) {
+	if err := errors.Join(in.loadSavedOptions(), in.chooseFoundation()); err != nil {
+		return err
+	}
+	in.detectAddress()
+	if in.ports, err = ports.Read(in.layout()); err != nil {
+		return err
+	}
+	k, err := keys.Load(in.layout())
+	if err != nil {
+		return err
+	}
+	in.useKeys(k)
 	return nil
 }

@@ -3,7 +3,6 @@ package genesis
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"go/version"
 	"path/filepath"
@@ -12,7 +11,6 @@ import (
 
 	"github.com/mesh-control/mesh/genesis/internal/controlplane"
 	"github.com/mesh-control/mesh/genesis/internal/journal"
-	"github.com/mesh-control/mesh/genesis/internal/keys"
 	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/genesis/internal/preflight"
 )
@@ -52,14 +50,9 @@ func (in *Installer) rerunPhases(ctx context.Context, phases ...journal.Phase) e
 		return err
 	}
 	defer unlock()
-	if err := errors.Join(in.loadSavedOptions(), in.chooseFoundation(), in.recordPortsAndFoundation()); err != nil {
+	if err := in.loadInstallation(); err != nil {
 		return err
 	}
-	k, err := keys.LoadOrCreate(in.layout(), in.Mesh)
-	if err != nil {
-		return err
-	}
-	in.useKeys(k)
 	for _, p := range phases {
 		note, err := p.Run(ctx)
 		if err != nil {

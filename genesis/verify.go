@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/genesis/internal/controlplane"
-	"github.com/mesh-control/mesh/genesis/internal/keys"
 	"github.com/mesh-control/mesh/genesis/internal/retry"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
@@ -35,7 +34,7 @@ func (in *Installer) components(registryNode string) (containers []component, pr
 }
 
 // Verify checks that the control plane installed in dir runs images from the mesh's own registry. It repeats
-// the installer's proof phase.
+// the installer's proof phase, and changes nothing.
 func Verify(ctx context.Context, dir string, out io.Writer) error {
 	in := &Installer{Dir: dir, Out: out}
 	if err := in.resolveDir(); err != nil {
@@ -44,16 +43,10 @@ func Verify(ctx context.Context, dir string, out io.Writer) error {
 	if !in.layout().HandedOver() {
 		return fmt.Errorf("verify: there is no mesh in %s yet; check progress with mesh-genesis status", in.Dir)
 	}
-	err := errors.Join(in.loadSavedOptions(), in.chooseFoundation(), in.recordPortsAndFoundation())
-	if err != nil {
-		return err
+	if err := in.loadInstallation(); err != nil {
+		return fmt.Errorf("verify: %w", err)
 	}
-	k, err := keys.LoadOrCreate(in.layout(), in.Mesh)
-	if err != nil {
-		return err
-	}
-	in.useKeys(k)
-	_, err = in.verifyImages(ctx)
+	_, err := in.verifyImages(ctx)
 	return err
 }
 

@@ -33,50 +33,73 @@ type Set struct {
 	ControllerAccount, NodeAccount string // broker passwords
 }
 
-// LoadOrCreate reads the installation's keys and creates the missing ones. An unreadable key is an error:
-// replacing it would invalidate everything that depends on it.
-func LoadOrCreate(l layout.Layout, mesh string) (*Set, error) {
+// Load reads the installation's keys. It writes nothing, so a missing key is an error.
+func Load(l layout.Layout) (_ *Set, err error) {
 	k := &Set{layout: l}
-	if err := k.loadOrCreateCA(mesh); err != nil {
-		return nil, err
+	if err := k.loadCA(); err != nil {
+		return nil, fmt.Errorf("load CA: %w", err)
 	}
-	for name, key := range map[string]*ed25519.PrivateKey{"declaration": &k.Declaration, "registry": &k.Registry, "builder": &k.InitBuilder} {
-		var err error
-		if *key, err = LoadOrCreateSigningKey(l.KeyFile("signing-" + name + ".pem")); err != nil {
-			return nil, fmt.Errorf("load %s key: %w", name, err)
+	for name, key := range k.signingKeysByFile() {
+		if *key, err = ReadSigningKey(l.KeyFile(name)); err != nil {
+			return nil, fmt.Errorf("load key %s: %w", name, err)
 		}
 	}
-	for name, password := range map[string]*string{
-		"operator-token": &k.Token, "controller-role": &k.ControllerRole, "catalogue-role": &k.CatalogueRole,
-		"superuser": &k.Superuser, "broker-admin": &k.BrokerAdmin, "controller-account": &k.ControllerAccount, "node-account": &k.NodeAccount,
-	} {
-		var err error
-		if *password, err = loadOrCreatePassword(l.KeyFile(name)); err != nil {
+	for name, password := range k.passwordsByFile() {
+		text, err := os.ReadFile(l.KeyFile(name))
+		if err != nil {
 			return nil, fmt.Errorf("load password %s: %w", name, err)
 		}
+		*password = string(text)
 	}
 	return k, nil
 }
 
-func (k *Set) loadOrCreateCA(mesh string) error {
-	if !fsutil.Exists(k.layout.KeyFile("ca.pem")) {
-		ca, err := pki.NewCA("mesh " + mesh)
-		if err != nil {
-			return err
-		}
-		cert, key, err := ca.PEM()
-		if err != nil {
-			return err
-		}
-		// Write the key first, because the certificate's presence marks this step as done.
-		if err := fsutil.WriteFile(k.layout.KeyFile("ca-key.pem"), key, 0o600); err != nil {
-			return err
-		}
-		if err := fsutil.WriteFile(k.layout.KeyFile("ca.pem"), cert, 0o600); err != nil {
-			return err
+// LoadOrCreate is like [Load], but first creates the missing keys. The caller must hold the installation's
+// lock. An unreadable key is an error: replacing it would invalidate everything that depends on it.
+func LoadOrCreate(l layout.Layout, mesh string) (*Set, error) {
+	k := &Set{layout: l}
+	if err := k.ensureCA(mesh); err != nil {
+		return nil, fmt.Errorf("create CA: %w", err)
+	}
+	for name := range k.signingKeysByFile() {
+		if err := ensureSigningKey(l.KeyFile(name)); err != nil {
+			return nil, fmt.Errorf("create key %s: %w", name, err)
 		}
 	}
-	return k.loadCA()
+	for name := range k.passwordsByFile() {
+		if err := ensurePassword(l.KeyFile(name)); err != nil {
+			return nil, fmt.Errorf("create password %s: %w", name, err)
+		}
+	}
+	return Load(l)
+}
+
+func (k *Set) signingKeysByFile() map[string]*ed25519.PrivateKey {
+	return map[string]*ed25519.PrivateKey{
+		"signing-declaration.pem": &k.Declaration, "signing-registry.pem": &k.Registry, "signing-builder.pem": &k.InitBuilder,
+	}
+}
+
+func (k *Set) passwordsByFile() map[string]*string {
+	return map[string]*string{
+		"operator-token": &k.Token, "controller-role": &k.ControllerRole, "catalogue-role": &k.CatalogueRole, "superuser": &k.Superuser,
+		"broker-admin": &k.BrokerAdmin, "controller-account": &k.ControllerAccount, "node-account": &k.NodeAccount,
+	}
+}
+
+func (k *Set) ensureCA(mesh string) error {
+	if fsutil.Exists(k.layout.KeyFile("ca.pem")) {
+		return nil
+	}
+	ca, err := pki.NewCA("mesh " + mesh)
+	if err != nil {
+		return err
+	}
+	cert, key, err := ca.PEM()
+	if err != nil {
+		return err
+	}
+	return k.writeKeyPair("ca", cert, key)
 }
 
 func (k *Set) loadCA() (err error) {
@@ -90,21 +113,23 @@ func (k *Set) loadCA() (err error) {
 	return err
 }
 
-// LoadOrCreateSigningKey reads the key in path, creating it if it is missing.
-func LoadOrCreateSigningKey(path string) (ed25519.PrivateKey, error) {
-	if !fsutil.Exists(path) {
-		_, key, err := ed25519.GenerateKey(rand.Reader)
-		if err != nil {
-			return nil, err
-		}
-		der, err := x509.MarshalPKCS8PrivateKey(key)
-		if err != nil {
-			return nil, err
-		}
-		if err := fsutil.WriteFile(path, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), 0o600); err != nil {
-			return nil, err
-		}
+func ensureSigningKey(path string) error {
+	if fsutil.Exists(path) {
+		return nil
 	}
+	_, key, err := ed25519.GenerateKey(rand.Reader)
+	if err != nil {
+		return err
+	}
+	der, err := x509.MarshalPKCS8PrivateKey(key)
+	if err != nil {
+		return err
+	}
+	return fsutil.WriteFile(path, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), 0o600)
+}
+
+// ReadSigningKey reads a private key in PEM format.
+func ReadSigningKey(path string) (ed25519.PrivateKey, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return nil, err
@@ -124,19 +149,14 @@ func LoadOrCreateSigningKey(path string) (ed25519.PrivateKey, error) {
 	return key, nil
 }
 
-// loadOrCreatePassword returns the password in path. A new one is 32 random bytes in URL-safe base64.
-func loadOrCreatePassword(path string) (string, error) {
-	if !fsutil.Exists(path) {
-		random := make([]byte, 32)
-		if _, err := rand.Read(random); err != nil {
-			return "", err
-		}
-		if err := fsutil.WriteFile(path, []byte(base64.RawURLEncoding.EncodeToString(random)), 0o600); err != nil {
-			return "", err
-		}
+// ensurePassword writes 32 random bytes in URL-safe base64 to path, unless it exists.
+func ensurePassword(path string) error {
+	if fsutil.Exists(path) {
+		return nil
 	}
-	text, err := os.ReadFile(path)
-	return string(text), err
+	random := make([]byte, 32)
+	_, _ = rand.Read(random) // never fails
+	return fsutil.WriteFile(path, []byte(base64.RawURLEncoding.EncodeToString(random)), 0o600)
 }
 
 // WriteOperatorContext writes the operator's CLI context file.

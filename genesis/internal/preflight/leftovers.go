@@ -80,11 +80,9 @@ func (t Target) checkConflictingContainers(ctx context.Context) []Check {
 		return nil
 	}
 	fingerprint := ""
-	if fsutil.Exists(t.Layout.KeyFile("signing-declaration.pem")) {
-		if key, err := keys.LoadOrCreateSigningKey(t.Layout.KeyFile("signing-declaration.pem")); err == nil {
-			public, _ := key.Public().(ed25519.PublicKey)
-			fingerprint = pki.KeyFingerprint(public)
-		}
+	if key, err := keys.ReadSigningKey(t.Layout.KeyFile("signing-declaration.pem")); err == nil {
+		public, _ := key.Public().(ed25519.PublicKey)
+		fingerprint = pki.KeyFingerprint(public)
 	}
 	var names []string
 	for _, c := range all {
