@@ -14,6 +14,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/catalogue"
 	"github.com/mesh-control/mesh/genesis/internal/controlplane"
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/retry"
@@ -56,19 +57,10 @@ func (r *Restorer) loadDatabase(ctx context.Context) (string, error) {
 			if err := backup.Load(ctx, tx, entries); err != nil {
 				return err
 			}
-			return r.rewriteRepositoryURLs(ctx, tx)
+			return catalogue.RewriteRepositoryURLs(ctx, tx, r.oldGitURL()+"/", r.gitURL()+"/")
 		})
 	})
 	return fmt.Sprintf("%d nodes, %d modules", len(r.backup.Nodes), len(r.backup.Held)+len(r.backup.Rebuilt)+len(r.backup.Included)), err
-}
-
-// rewriteRepositoryURLs points the repositories served by the original machine at this machine's address.
-func (r *Restorer) rewriteRepositoryURLs(ctx context.Context, tx pgx.Tx) error {
-	_, err := tx.Exec(ctx, `UPDATE catalogue.repositories SET url = $2 || substr(url, length($1) + 1) WHERE starts_with(url, $1)`, r.oldGitURL()+"/", r.gitURL()+"/")
-	if err != nil {
-		return fmt.Errorf("update repository URLs: %w", err)
-	}
-	return nil
 }
 
 func (r *Restorer) oldGitURL() string {
