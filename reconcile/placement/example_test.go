@@ -85,7 +85,7 @@ func TestGangCapLimitsAgents(t *testing.T) {
 // The examples in the manual must match the code compiled here.
 func TestDocsMatchExamples(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../docs/guides/scheduling.md")
+	page, err := os.ReadFile("../../docs/guides/scheduler-plugins.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -96,8 +96,8 @@ func TestDocsMatchExamples(t *testing.T) {
 	for _, name := range []string{"powerTier", "gangCap"} {
 		_, example, _ := strings.Cut(string(source), "\nvar "+name+" = ")
 		example, _, _ = strings.Cut(example, "\n})\n")
-		if shown := strings.ReplaceAll(string(page), "\n    ", "\n"); len(example) < 100 || !strings.Contains(shown, "var "+name+" = "+example+"\n})\n") {
-			t.Errorf("docs/guides/scheduling.md does not contain the current source of %s", name)
+		if len(example) < 100 || !strings.Contains(string(page), "var "+name+" = "+example+"\n})\n") {
+			t.Errorf("docs/guides/scheduler-plugins.md does not contain the current source of %s", name)
 		}
 	}
 }
