@@ -121,6 +121,10 @@ var HeldBack = Group{
 		{"Ambiguous", "a requirement has several providers", "mesh assign MODULE --node NODE --bind PROVISION=MODULE@NODE"},
 		{"CapabilityMissing", "the node does not report a required capability", "mesh node show NODE"},
 		{"ClaimHeld", "another module on the node holds the same claim or published port", "mesh unassign the other module, or publish another port"},
+		{
+			"DeviceUnavailable", "the devices that the module claims are missing, held by others or beyond its tenant's quota",
+			"free a device (mesh capacity lists the holders), use another node, or lower the claim in module.json",
+		},
 		{"PathConflict", "another resource on the node uses the same path", "change one of the paths and commit"},
 		{"SettingMissing", "a setting has neither a value nor a default", "mesh assign MODULE --node NODE --set NAME=VALUE"},
 		{"SettingInvalid", "a setting's value has the wrong type or is out of range", "mesh assign MODULE --node NODE --set NAME=VALUE"},

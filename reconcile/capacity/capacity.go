@@ -5,12 +5,16 @@
 // and a database constraint is the final guard against double booking. A reservation that fits nowhere stays
 // pending, with a reason, until it fits. A reservation for a module also assigns the module to the chosen
 // node.
+//
+// The devices that a module claims are booked with its reservation, or with its assignment if it has no
+// reservation. Composition keeps these bookings up to date through [Capacity.Book].
 package capacity
 
 import (
 	"cmp"
 	"context"
 	"embed"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"time"
@@ -42,7 +46,7 @@ type Config struct {
 	Seed    func() uint64 // seeds the random choice among the best nodes; nil uses random seeds
 }
 
-// Capacity implements [extension.Capacity].
+// Capacity implements [extension.Capacity] and [extension.Devices].
 type Capacity struct {
 	config  Config
 	host    *extension.Context
@@ -93,11 +97,13 @@ func (c *Capacity) Extension() extension.Extension {
 		Section:        declarationSection,
 		Pools:          poolNames,
 		Projected:      projectedPools,
-		Gives:          extension.Ports{Capacity: c},
+		Gives:          extension.Ports{Capacity: c, Devices: c},
 		TenantDeleted:  c.tenantDeleted,
 		SelfCheck:      checkPendingReservations,
 		Start: func(ctx context.Context, host *extension.Context) error { // catch up on changes since the last shutdown
-			return host.Transact(ctx, func(tx pgx.Tx) error { return scheduleReconcile(ctx, host, tx, time.Time{}) })
+			return host.Transact(ctx, func(tx pgx.Tx) error {
+				return errors.Join(recomposeClaimants(ctx, host, tx, ""), scheduleReconcile(ctx, host, tx, time.Time{}))
+			})
 		},
 		Catalog: extension.Catalog{
 			Actions:       []string{api.ReservationList.Action, api.ReservationCreate.Action, api.PoolPut.Action, api.QuotaSet.Action},

@@ -57,6 +57,15 @@ func checkDemand(ctx context.Context, tx pgx.Tx, tenant string, demand map[strin
 	return nil
 }
 
+// recomposeOverQuota retries device claims if the tenant has a quota.
+func recomposeOverQuota(ctx context.Context, host *extension.Context, tx pgx.Tx, tenant string) error {
+	limited, err := queryStrings(ctx, tx, `SELECT tenant FROM mesh.quotas WHERE tenant = $1`, tenant)
+	if err != nil || len(limited) == 0 {
+		return err
+	}
+	return recomposeClaimants(ctx, host, tx, "")
+}
+
 func describeTenant(tenant string) string {
 	if tenant == "" {
 		return "the mesh itself"
@@ -107,6 +116,9 @@ func setQuota(ctx context.Context, c *extension.MethodContext, in api.Quota) (ap
 		args = append(args, in.Limits)
 	}
 	_, err := c.Tx.Exec(ctx, sql, args...)
+	if err == nil {
+		err = recomposeClaimants(ctx, c.Context, c.Tx, "") // the old limit may have held back a larger claim
+	}
 	if err == nil {
 		in.Used, err = reservedTotals(ctx, c.Tx, in.Tenant)
 	}

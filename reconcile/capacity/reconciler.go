@@ -159,7 +159,8 @@ func (c *Capacity) startReservation(ctx context.Context, host *extension.Context
 }
 
 // refreshRequirements updates a reservation after its module's manifest has changed. The module stays on its
-// node even if it no longer fits. New claims need no booking, because the assignment already holds them.
+// node even if it no longer fits. New ports and roles need no booking, because the assignment already holds them,
+// and composition rebooks the devices.
 func refreshRequirements(ctx context.Context, _ *extension.Context, tx pgx.Tx, r *reservation) error {
 	var at string
 	if err := tx.QueryRow(ctx, `SELECT coalesce(`+pinnedDigestSQL+`, '') FROM mesh.reservations r WHERE r.id = $1`, r.ID).Scan(&at); err != nil {

@@ -232,12 +232,13 @@ func TestDeviceBookingUpdatesDeclaration(t *testing.T) {
 	composed()
 	r := m.reserve(gpuRequest(1))
 	expect(t, "compose requests after booking", composed(), 1)
-	section, err := m.Context().Sections(t.Context(), extension.Node{Name: "n1"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	var section schema.DeviceSection
+	m.inTx(func(tx pgx.Tx) (err error) {
+		section, err = m.Context().Devices.Booked(t.Context(), tx, "n1")
+		return err
+	})
 	want := fmt.Sprintf(`{"allocationId":"%s","devices":[{"class":"gpu","path":"/dev/dri/renderD128"}]}`, r.Allocations[0].ID)
-	expect(t, "device assignment", string(section.Devices.Assignments[0]), want)
+	expect(t, "device assignment", string(section.Assignments[0]), want)
 	mustCall(m, api.ReservationRelease, api.ReservationRef{ID: r.ID})
 	expect(t, "compose requests after release", composed(), 1)
 }

@@ -60,7 +60,7 @@ ON CONFLICT (node) DO UPDATE SET cpu = excluded.cpu, memory = excluded.memory, d
 	if err := storeCachedImages(ctx, tx, report.Node, images); err != nil {
 		return err
 	}
-	return scheduleReconcile(ctx, host, tx, time.Time{})
+	return errors.Join(recomposeClaimants(ctx, host, tx, report.Node), scheduleReconcile(ctx, host, tx, time.Time{}))
 }
 
 // queueDevices adds statements that store a node's devices and mark those that it no longer reports.
@@ -111,32 +111,9 @@ func hasImageCacheTable(ctx context.Context, tx pgx.Tx) (exists bool, err error)
 	return exists, err
 }
 
-// declarationSection returns a node's device assignments and the images it should pull in advance.
+// declarationSection returns the images that a node should pull in advance.
 func declarationSection(ctx context.Context, host *extension.Context, node extension.Node) (s extension.Section, err error) {
 	err = host.Transact(ctx, func(tx pgx.Tx) error {
-		reservations, err := readReservations(ctx, tx, `
-WHERE r.ended_at IS NULL AND EXISTS (
-  SELECT FROM mesh.allocations l JOIN mesh.bookings b ON b.allocation = l.id JOIN mesh.atoms d ON d.id = b.atom
-  WHERE l.reservation = r.id AND l.node = $1 AND l.starts_at <= mesh.mesh_now() AND d.class <> '') ORDER BY r.id`, node.Name)
-		if err != nil {
-			return err
-		}
-		for _, r := range reservations {
-			for _, a := range r.Allocations {
-				if a.Node != node.Name {
-					continue
-				}
-				assignment := schema.DeviceAssignment{AllocationID: a.ID, Module: r.Module}
-				for _, d := range a.Devices {
-					assignment.Devices = append(assignment.Devices, schema.Device{Class: d.Class, Path: d.Name})
-				}
-				text, err := json.Marshal(assignment)
-				if err != nil {
-					return fmt.Errorf("encode device assignment for node %s: %w", node.Name, err)
-				}
-				s.Devices.Assignments = append(s.Devices.Assignments, text)
-			}
-		}
 		s.Site.CacheImages, err = imagesToPrewarm(ctx, tx, node)
 		return err
 	})

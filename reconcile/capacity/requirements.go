@@ -23,6 +23,7 @@ type requirements struct {
 	manifest     string // digest of the manifest they were derived from
 	amounts      placement.Amounts
 	claims       []string
+	devices      []placement.DeviceRequest
 	capabilities []string
 	platforms    []string // empty means any platform
 	unrunnable   bool     // the artifacts have no platform in common
@@ -35,7 +36,7 @@ var defaultAmounts = placement.Amounts{CPU: 50, Memory: 64 << 20}
 
 // manifestRequirements derives a module's requirements from its manifest.
 func manifestRequirements(digest string, document schema.Manifest) requirements {
-	n := requirements{manifest: digest, capabilities: document.Capabilities}
+	n := requirements{manifest: digest, capabilities: document.Capabilities, devices: claimedDevices(document)}
 	for _, claim := range document.Claims {
 		if label := compose.ClaimLabel(claim); label != "" {
 			n.claims = append(n.claims, label)
@@ -59,6 +60,16 @@ func manifestRequirements(digest string, document schema.Manifest) requirements 
 		n.amounts = n.amounts.Plus(amounts)
 	}
 	return n
+}
+
+// claimedDevices returns a manifest's device claims as requests.
+func claimedDevices(document schema.Manifest) (requests []placement.DeviceRequest) {
+	for _, claim := range document.Claims {
+		if claim.Device != "" {
+			requests = append(requests, placement.DeviceRequest{Class: claim.Device, Count: max(1, claim.Count), Topology: claim.Topology})
+		}
+	}
+	return requests
 }
 
 // commonPlatforms returns the os/arch pairs that every platform-specific artifact is built for. disjoint is set if
@@ -112,7 +123,8 @@ func (r *reservation) placementRequest(n requirements, peers []string) placement
 	w := r.Wanted
 	request := placement.Request{
 		Tenant: w.Tenant, Pool: poolOf(w), Project: w.Project, Reservation: r.ID, Module: r.Module,
-		Devices: w.Devices, Resources: r.effectiveAmounts(n), WholeNode: w.WholeNode, Claims: n.claims, Platforms: n.platforms, Images: n.images,
+		Devices: r.effectiveDevices(n.devices), Resources: r.effectiveAmounts(n), WholeNode: w.WholeNode,
+		Claims: n.claims, Platforms: n.platforms, Images: n.images,
 		Capabilities: slices.Concat(n.capabilities, w.Capabilities), Topology: w.Topology, Apart: w.Apart, Peers: peers,
 		During: r.period(), Priority: w.Priority, ExcludeNodes: w.Exclude, NodeLabels: w.Where,
 	}
@@ -130,7 +142,7 @@ func (r *reservation) quotaDemand(n requirements) map[string]int64 {
 	if r.Wanted.WholeNode {
 		demand["nodes"] = size
 	}
-	for _, d := range r.Wanted.Devices {
+	for _, d := range r.effectiveDevices(n.devices) {
 		demand[d.Class] += size * int64(d.Count)
 	}
 	maps.DeleteFunc(demand, func(_ string, amount int64) bool { return amount == 0 })
@@ -141,6 +153,35 @@ func (r *reservation) quotaDemand(n requirements) map[string]int64 {
 func (r *reservation) effectiveAmounts(n requirements) placement.Amounts {
 	a := r.Wanted.Resources
 	return placement.Amounts{CPU: cmp.Or(a.CPU, n.amounts.CPU), Memory: cmp.Or(a.Memory, n.amounts.Memory), Disk: cmp.Or(a.Disk, n.amounts.Disk)}
+}
+
+// effectiveDevices combines the requested devices with the module's claims. A request for a claimed class can narrow
+// the choice or raise the count, but not lower it.
+func (r *reservation) effectiveDevices(claims []placement.DeviceRequest) []placement.DeviceRequest {
+	requests := slices.Clone(r.Wanted.Devices)
+	for _, claim := range claims {
+		first := slices.IndexFunc(requests, func(d placement.DeviceRequest) bool { return d.Class == claim.Class })
+		if first < 0 {
+			requests = append(requests, claim)
+			continue
+		}
+		missing := claim.Count
+		for i, d := range requests {
+			if d.Class == claim.Class {
+				missing -= d.Count
+				requests[i].Topology = cmp.Or(d.Topology, claim.Topology)
+			}
+		}
+		requests[first].Count += max(0, missing)
+	}
+	return requests
+}
+
+func countDevices(requests []placement.DeviceRequest) (count int) {
+	for _, d := range requests {
+		count += d.Count
+	}
+	return count
 }
 
 // isStateful reports whether the reservation's module has data on one of its nodes.

@@ -36,6 +36,9 @@ func MissingCapabilities(document schema.Manifest, node Node) []string {
 // it is blocked.
 func (c *composer) buildResources(placed Placed) ([]schema.Resource, []api.Blocked) {
 	name := placed.Assignment.Module
+	if held := slices.DeleteFunc(slices.Clone(c.input.Blocked), func(b api.Blocked) bool { return b.Module != name }); len(held) > 0 {
+		return nil, held
+	}
 	manifest, ok := c.input.Mesh.Manifest(placed.Assignment)
 	if !ok {
 		return nil, []api.Blocked{{

@@ -1,6 +1,9 @@
 package compose
 
-import "github.com/mesh-control/mesh/schema"
+import (
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/schema"
+)
 
 // FoundationModule is the pseudo-module that owns the resources installed by genesis and the provisions that
 // no real module provides.
@@ -113,4 +116,6 @@ type Input struct {
 	ArtifactStore *schema.ArtifactStore
 	// Previous is the last pushed declaration, or nil. Blocked modules keep their resources from it.
 	Previous *schema.Declaration
+	// Blocked lists modules that the caller holds back, for example because their devices could not be booked.
+	Blocked []api.Blocked
 }

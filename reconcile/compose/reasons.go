@@ -10,6 +10,7 @@ const (
 	NotBuilt          = "NotBuilt"          // the module has no manifest
 	CapabilityMissing = "CapabilityMissing" // the node lacks a required capability
 	ClaimHeld         = "ClaimHeld"         // another module of the node holds its claim
+	DeviceUnavailable = "DeviceUnavailable" // the devices that it claims cannot be booked
 	PathConflict      = "PathConflict"      // another resource owns its path
 	SettingMissing    = "SettingMissing"    // a setting without default has no value
 	SettingInvalid    = "SettingInvalid"    // a value is not of the setting's type or range

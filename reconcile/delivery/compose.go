@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/jackc/pgx/v5"
 
@@ -28,7 +27,7 @@ func (d *Delivery) composeNode(ctx context.Context, run *extension.Run, node str
 		return "", err
 	}
 	return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
-		stale, err := Compose(ctx, tx, d.config.Secrets, sections, node)
+		stale, err := composeAndStore(ctx, tx, d.config.Secrets, run.Devices, sections, node)
 		if err != nil {
 			if errors.Is(err, secrets.ErrNoNode) {
 				return nil
@@ -40,8 +39,16 @@ func (d *Delivery) composeNode(ctx context.Context, run *extension.Run, node str
 }
 
 // Compose computes and stores a node's declaration. It returns the other nodes that must be recomposed as a
-// result: providers whose grants changed, and consumers of newly added dependencies.
+// result: providers whose grants changed, and consumers of newly added dependencies. It is for the installer,
+// which runs no extensions, and so books no devices.
 func Compose(ctx context.Context, tx pgx.Tx, secretStore *secrets.Secrets, sections extension.Section, node string) ([]string, error) {
+	return composeAndStore(ctx, tx, secretStore, nil, sections, node)
+}
+
+// composeAndStore is like [Compose], and also books devices unless devices is nil.
+func composeAndStore(
+	ctx context.Context, tx pgx.Tx, secretStore *secrets.Secrets, devices extension.Devices, sections extension.Section, node string,
+) ([]string, error) {
 	mesh, stale, err := assignDependencies(ctx, tx, node)
 	if err != nil {
 		return nil, err
@@ -61,7 +68,7 @@ func Compose(ctx context.Context, tx pgx.Tx, secretStore *secrets.Secrets, secti
 	if err != nil {
 		return nil, err
 	}
-	out, err := compose.Compose(compose.Input{
+	out, err := composeWithDevices(ctx, tx, devices, compose.Input{
 		Mesh: mesh, Node: node, Secrets: ensured.Secrets, Credentials: ensured.Credentials, Grants: ensured.Grants, PublicKeys: ensured.PublicKeys,
 		Foundation: foundation, ArtifactStore: ensured.ArtifactStore, Previous: previous,
 	})
@@ -108,43 +115,6 @@ func mergeSections(declaration schema.Declaration, sections extension.Section) (
 	var err error
 	declaration.Hash, err = schema.HashDeclaration(declaration)
 	return declaration, err
-}
-
-// addAssignedDevices adds the devices assigned to each module to its containers.
-func addAssignedDevices(declaration schema.Declaration) error {
-	return updateContainerDevices(declaration, func(devices []string, path string) []string { return append(slices.Clip(devices), path) })
-}
-
-// removeAssignedDevices undoes addAssignedDevices.
-func removeAssignedDevices(declaration schema.Declaration) error {
-	return updateContainerDevices(declaration, func(devices []string, path string) []string {
-		for i, device := range slices.Backward(devices) { // assigned devices come after those that the module lists itself
-			if device == path {
-				return slices.Concat(devices[:i], devices[i+1:])
-			}
-		}
-		return devices
-	})
-}
-
-// updateContainerDevices applies change to each container's device list, once per device assigned to its
-// module.
-func updateContainerDevices(declaration schema.Declaration, change func(devices []string, path string) []string) error {
-	for _, text := range declaration.Devices.Assignments {
-		var assigned schema.DeviceAssignment
-		if err := json.Unmarshal(text, &assigned); err != nil {
-			return fmt.Errorf("decode device assignment of %s: %w", declaration.Node, err)
-		}
-		for i, r := range declaration.Resources {
-			if module, _, _ := strings.Cut(r.ID, "/"); r.Type != schema.TypeContainer || module != assigned.Module {
-				continue
-			}
-			for _, device := range assigned.Devices {
-				declaration.Resources[i].Devices = change(declaration.Resources[i].Devices, device.Path)
-			}
-		}
-	}
-	return nil
 }
 
 func storeComposedDeclaration(ctx context.Context, tx pgx.Tx, declaration schema.Declaration, blocked []api.Blocked) error {

@@ -129,7 +129,7 @@ func (d *Delivery) restoreGeneration(ctx context.Context, c *extension.MethodCon
 	if err := inventory.Restore(ctx, c, in.Node, state.assignments, state.modules); err != nil {
 		return state, err
 	}
-	stale, err := Compose(ctx, c.Tx, d.config.Secrets, sections, in.Node)
+	stale, err := composeAndStore(ctx, c.Tx, d.config.Secrets, c.Devices, sections, in.Node)
 	if err == nil {
 		err = c.Work.EnqueueMany(ctx, c.Tx, extension.ComposeKind, stale)
 	}

@@ -25,6 +25,8 @@ type Ports struct {
 	Inventory Inventory
 	// Capacity manages reservations on nodes.
 	Capacity Capacity
+	// Devices books the devices that modules claim.
+	Devices Devices
 	// Secrets stores values that must not appear in the database as plain text.
 	Secrets Secrets
 	// PKI issues join tokens.

@@ -135,6 +135,13 @@ func assignModule(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.A
 		out.Notes = append(out.Notes, fmt.Sprintf("adds %s as a dependency", a.Module))
 		added = append(added, a.Module)
 	}
+	unbooked := added
+	if origin == OriginPlacer {
+		unbooked = added[1:] // the scheduler has booked the module's own devices
+	}
+	if err := refuseUnmet(bookDevices(ctx, c, tx, updated, in.Node, unbooked)); err != nil {
+		return out, err
+	}
 	for _, placed := range compose.Resolve(updated, in.Node).Modules {
 		if placed.Assignment.Module != in.Module {
 			continue

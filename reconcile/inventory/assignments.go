@@ -62,6 +62,10 @@ func scanAssignment(row pgx.CollectableRow) (a api.Assignment, err error) {
 // PutAssignment creates or updates an assignment. One with [OriginBrought] never overwrites an existing
 // assignment.
 func PutAssignment(ctx context.Context, tx pgx.Tx, a api.Assignment) error {
+	return upsertAssignment(ctx, tx, a, a.Origin != OriginBrought)
+}
+
+func upsertAssignment(ctx context.Context, tx pgx.Tx, a api.Assignment, overwrite bool) error {
 	if a.Settings == nil {
 		a.Settings = map[string]string{}
 	}
@@ -73,7 +77,7 @@ INSERT INTO mesh.assignments (module, node, settings, bindings, origin, pinned, 
 VALUES ($1, $2, $3, $4, $5, nullif($6, ''), nullif($7, ''))
 ON CONFLICT (node, module) DO UPDATE SET settings = excluded.settings, bindings = excluded.bindings,
   origin = excluded.origin, pinned = excluded.pinned, rolled_back = excluded.rolled_back
-WHERE excluded.origin <> 'brought'`, a.Module, a.Node, a.Settings, a.Bindings, a.Origin, a.At, a.RolledBack)
+WHERE $8`, a.Module, a.Node, a.Settings, a.Bindings, a.Origin, a.At, a.RolledBack, overwrite)
 	if pgErr := (*pgconn.PgError)(nil); errors.As(err, &pgErr) && pgErr.ConstraintName == "assignments_node_fkey" {
 		return api.NoNode(a.Node) // the node was deleted concurrently
 	}

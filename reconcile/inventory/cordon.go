@@ -90,7 +90,13 @@ WHERE node = $1 AND NOT EXISTS (SELECT FROM mesh.assignments a WHERE a.node = d.
 	for _, a := range drained {
 		out.Back = append(out.Back, a.Module)
 	}
-	out.Notes, err = ChangeAssignments(ctx, c, tx, drained, nil)
+	if out.Notes, err = storeAssignmentChanges(ctx, c, tx, drained, nil); err != nil {
+		return out, err
+	}
+	unmet, err := bookDevicesWithDependencies(ctx, c, tx, drained)
+	for _, blocked := range unmet { // a device removed during maintenance must not keep the other modules off the node
+		out.Notes = append(out.Notes, blocked.Module+" is held back: "+blocked.Message)
+	}
 	return out, err
 }
 

@@ -28,7 +28,11 @@ func Restore(ctx context.Context, c *extension.MethodContext, node string, assig
 	if err := invalidateNode(ctx, c.Context, c.Tx, node); err != nil {
 		return err
 	}
-	if _, err := c.Tx.Exec(ctx, `DELETE FROM mesh.assignments WHERE node = $1`, node); err != nil {
+	kept := make([]string, len(assignments)) // updated in place, because deleting an assignment releases its devices
+	for i, a := range assignments {
+		kept[i] = a.Module
+	}
+	if _, err := c.Tx.Exec(ctx, `DELETE FROM mesh.assignments WHERE node = $1 AND module <> ALL($2)`, node, kept); err != nil {
 		return fmt.Errorf("restore assignments of %s: %w", node, err)
 	}
 	for _, a := range assignments {
@@ -46,7 +50,7 @@ func Restore(ctx context.Context, c *extension.MethodContext, node string, assig
 				return err
 			}
 		}
-		if err := PutAssignment(ctx, c.Tx, a); err != nil {
+		if err := upsertAssignment(ctx, c.Tx, a, true); err != nil {
 			return err
 		}
 	}

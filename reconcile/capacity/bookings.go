@@ -1,0 +1,91 @@
+package capacity
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// deviceBooking is a device that is held now.
+type deviceBooking struct {
+	Owner       string // allocation ID, or "assignment:MODULE"
+	Module      string // empty if the device is only reserved
+	Atom        int64
+	Class, Path string
+}
+
+// readDeviceBookings returns a node's bookings grouped by owner. The order affects the declaration's hash.
+func readDeviceBookings(ctx context.Context, tx pgx.Tx, node string) ([]deviceBooking, error) {
+	rows, err := tx.Query(ctx, `
+SELECT coalesce(b.allocation, 'assignment:' || b.module), coalesce(b.module, r.module), d.id, d.class, d.name
+FROM mesh.bookings b JOIN mesh.atoms d ON d.id = b.atom
+LEFT JOIN mesh.allocations l ON l.id = b.allocation LEFT JOIN mesh.reservations r ON r.id = l.reservation
+WHERE b.node = $1 AND d.class <> '' AND (b.module IS NOT NULL OR r.state = 'bound' OR b.starts_at <= mesh.mesh_now())
+ORDER BY r.id, b.module, d.id`, node)
+	if err != nil {
+		return nil, fmt.Errorf("read device bookings of node %s: %w", node, err)
+	}
+	return pgx.CollectRows(rows, pgx.RowToStructByPos[deviceBooking])
+}
+
+// Booked implements [extension.Devices].
+func (c *Capacity) Booked(ctx context.Context, tx pgx.Tx, node string) (schema.DeviceSection, error) {
+	var section schema.DeviceSection
+	bookings, err := readDeviceBookings(ctx, tx, node)
+	if err != nil {
+		return section, err
+	}
+	var assignments []schema.DeviceAssignment
+	for i, b := range bookings {
+		if i == 0 || b.Owner != bookings[i-1].Owner {
+			assignments = append(assignments, schema.DeviceAssignment{AllocationID: b.Owner, Module: b.Module})
+		}
+		last := &assignments[len(assignments)-1]
+		last.Devices = append(last.Devices, schema.Device{Class: b.Class, Path: b.Path})
+	}
+	for _, assignment := range assignments {
+		text, err := json.Marshal(assignment)
+		if err != nil {
+			return section, fmt.Errorf("encode device assignment for node %s: %w", node, err)
+		}
+		section.Assignments = append(section.Assignments, text)
+	}
+	return section, nil
+}
+
+// updateBookings releases and adds devices of a claimant. They belong to its reservation if it has one, and otherwise to its
+// assignment.
+func (m claimant) updateBookings(ctx context.Context, tx pgx.Tx, release, add []int64) error {
+	allocation, module := "", m.module
+	if m.reservation != nil {
+		allocation, module = m.allocation().ID, ""
+	}
+	batch := &pgx.Batch{}
+	batch.Queue(`DELETE FROM mesh.bookings WHERE atom = ANY($1) AND holder = $2`, release, m.module)
+	batch.Queue(`
+INSERT INTO mesh.bookings (allocation, module, atom, node, holder, starts_at, ends_at)
+SELECT nullif($1, ''), nullif($2, ''), unnest($3::int[]), $4, $5, $6, $7`,
+		allocation, module, add, m.node, m.module, m.period.From, nilIfZero(m.period.To))
+	if err := tx.SendBatch(ctx, batch).Close(); err != nil {
+		return fmt.Errorf("book devices for %s on node %s: %w", m.module, m.node, err)
+	}
+	return nil
+}
+
+// recomposeClaimants schedules composition, which books devices, for node if one of its modules claims any. An empty
+// name selects all such nodes.
+func recomposeClaimants(ctx context.Context, host *extension.Context, tx pgx.Tx, node string) error {
+	nodes, err := queryStrings(ctx, tx, `
+SELECT DISTINCT a.node FROM mesh.assignments a JOIN mesh.manifests m ON m.module = a.module
+JOIN mesh.manifest_documents d ON d.digest = coalesce(a.pinned, m.digest)
+WHERE $1 IN ('', a.node) AND d.document @? '$.claims[*].device'`, node)
+	if err != nil {
+		return err
+	}
+	return host.Work.EnqueueMany(ctx, tx, extension.ComposeKind, nodes)
+}

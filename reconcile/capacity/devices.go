@@ -1,0 +1,239 @@
+package capacity
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/placement"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// claimant is an assigned module that claims or holds devices.
+type claimant struct {
+	module, node string
+	manifest     schema.Manifest
+	requests     []placement.DeviceRequest
+	period       placement.During
+	reservation  *reservation // nil unless the scheduler placed the module
+}
+
+// Book implements [extension.Devices].
+func (c *Capacity) Book(ctx context.Context, tx pgx.Tx, node string, manifests map[string]schema.Manifest) ([]api.Blocked, error) {
+	claimants, err := c.findClaimants(ctx, tx, node, manifests)
+	if err != nil || len(claimants) == 0 {
+		return nil, err
+	}
+	var overQuota []api.Blocked
+	var admitted []claimant
+	for _, m := range claimants { // quotas are locked before nodes
+		var refusal *api.Error
+		switch err := m.checkQuota(ctx, tx); {
+		case errors.As(err, &refusal):
+			overQuota = append(overQuota, m.blocked(refusal.Message, refusal.Remedy))
+		case err != nil:
+			return nil, err
+		default:
+			admitted = append(admitted, m)
+		}
+	}
+	if _, err := tx.Exec(ctx, lockNodesSQL, []string{node}); err != nil {
+		return nil, fmt.Errorf("lock node %s: %w", node, err)
+	}
+	unmet, err := c.bookClaimants(ctx, tx, admitted)
+	return append(overQuota, unmet...), err
+}
+
+// findClaimants returns the modules whose bookings may have to change, sorted by name.
+func (c *Capacity) findClaimants(ctx context.Context, tx pgx.Tx, node string, manifests map[string]schema.Manifest) ([]claimant, error) {
+	bookings, err := readDeviceBookings(ctx, tx, node)
+	if err != nil {
+		return nil, err
+	}
+	var claimants []claimant
+	for _, module := range slices.Sorted(maps.Keys(manifests)) {
+		claims, held := claimedDevices(manifests[module]), atomsHeldBy(bookings, module)
+		if len(claims)+len(held) == 0 {
+			continue
+		}
+		m := claimant{module: module, node: node, manifest: manifests[module], requests: claims}
+		m.period.From = c.host.Clock.Now()
+		if err := m.loadReservation(ctx, tx); err != nil {
+			return nil, err
+		}
+		expired := !m.period.To.IsZero() && !m.period.To.After(m.period.From)
+		onlyReserved := len(claims) == 0 && len(held) == countDevices(m.requests)
+		if !expired && !onlyReserved { // the reservation reconciler handles both
+			claimants = append(claimants, m)
+		}
+	}
+	return claimants, nil
+}
+
+func atomsHeldBy(bookings []deviceBooking, module string) (atoms []int64) {
+	for _, b := range bookings {
+		if b.Module == module {
+			atoms = append(atoms, b.Atom)
+		}
+	}
+	return atoms
+}
+
+// loadReservation applies the devices and end time of the module's active reservation on the node, if there is one.
+func (m *claimant) loadReservation(ctx context.Context, tx pgx.Tx) error {
+	found, err := readReservations(ctx, tx, `
+WHERE r.module = $1 AND r.ended_at IS NULL AND (r.state = 'bound' OR r.starts_at <= mesh.mesh_now())
+  AND EXISTS (SELECT FROM mesh.allocations l WHERE l.reservation = r.id AND l.node = $2)`, m.module, m.node)
+	if len(found) > 0 {
+		r := &found[0]
+		m.reservation, m.requests, m.period.To = r, r.effectiveDevices(m.requests), r.Wanted.To
+	}
+	return err
+}
+
+// allocation returns the part of the reservation that is on the claimant's node.
+func (m claimant) allocation() api.Allocation {
+	for _, a := range m.reservation.Allocations {
+		if a.Node == m.node {
+			return a
+		}
+	}
+	return api.Allocation{}
+}
+
+// checkQuota fails if a placed module needs more devices than it holds and its tenant's quota does not cover them.
+func (m claimant) checkQuota(ctx context.Context, tx pgx.Tx) error {
+	r := m.reservation
+	if r == nil {
+		return nil
+	}
+	wanted, held, increase := map[string]int64{}, map[string]int64{}, map[string]int64{}
+	for _, d := range m.requests {
+		wanted[d.Class] += int64(d.Count)
+	}
+	for _, d := range m.allocation().Devices {
+		held[d.Class]++
+	}
+	for class := range demandIncrease(wanted, held) {
+		increase[class] = wanted[class]*int64(r.nodeCount()) - r.demand[class] // zero if the stored demand is already up to date
+	}
+	if len(increase) == 0 {
+		return nil
+	}
+	return checkDemand(ctx, tx, r.Wanted.Tenant, increase)
+}
+
+// bookClaimants rebooks the claimants of one locked node. It retries those that do not fit while others succeed, because
+// a smaller claim releases devices.
+func (c *Capacity) bookClaimants(ctx context.Context, tx pgx.Tx, claimants []claimant) ([]api.Blocked, error) {
+	const remedy = "free a device (mesh capacity lists the holders), use another node, or lower the claim in module.json"
+	for {
+		var waiting []claimant
+		var unmet []api.Blocked
+		for _, m := range claimants {
+			shortage, err := c.rebookDevices(ctx, tx, m)
+			if err != nil {
+				return nil, err
+			}
+			if shortage != "" {
+				waiting, unmet = append(waiting, m), append(unmet, m.blocked(shortage, remedy))
+			}
+		}
+		if len(waiting) == len(claimants) {
+			return unmet, nil
+		}
+		claimants = waiting
+	}
+}
+
+// rebookDevices gives a claimant exactly the devices that it requests, or changes nothing and describes the shortage.
+func (c *Capacity) rebookDevices(ctx context.Context, tx pgx.Tx, m claimant) (shortage string, err error) {
+	nodes, err := readNodes(ctx, tx, []string{m.node})
+	if err != nil || len(nodes) == 0 {
+		return "", err
+	}
+	bookings, err := readDeviceBookings(ctx, tx, m.node)
+	if err != nil {
+		return "", err
+	}
+	held := atomsHeldBy(bookings, m.module)
+	picked, shortage := m.pickDevices(nodes[0].Atoms, held)
+	release, add := difference(held, picked), difference(picked, held)
+	if m.reservation != nil && m.reservation.Wanted.WholeNode {
+		release = nil
+	}
+	if shortage != "" || len(release)+len(add) == 0 {
+		return shortage, nil
+	}
+	if err := m.updateBookings(ctx, tx, release, add); err != nil || len(release) == 0 {
+		return "", err
+	}
+	return "", scheduleReconcile(ctx, c.host, tx, time.Time{}) // a pending reservation may fit now
+}
+
+// pickDevices chooses among a node's devices. It prefers those that the module holds, because a change recreates its
+// containers, and then those that its containers list by path.
+func (m claimant) pickDevices(devices []placement.Atom, held []int64) (picked []int64, shortage string) {
+	rank := func(a placement.Atom) int {
+		switch {
+		case slices.Contains(held, a.ID):
+			return 0
+		case listsDevice(m.manifest, a.Name):
+			return 1
+		}
+		return 2
+	}
+	devices = slices.SortedStableFunc(slices.Values(devices), func(a, b placement.Atom) int { return cmp.Compare(rank(a), rank(b)) })
+	node := &placement.Node{ID: m.node}
+	for i, a := range devices {
+		if slices.Contains(held, a.ID) {
+			a.Held = nil
+		}
+		a.ID = int64(i) // the planner takes the lowest IDs first
+		node.Atoms = append(node.Atoms, a)
+	}
+	result := placement.Plan(placement.Request{Devices: m.requests, During: m.period}, []*placement.Node{node}, placement.Options{})
+	if len(result.Chosen) == 0 {
+		return nil, result.Rejected[0].Reason
+	}
+	for _, a := range result.Chosen[0].Atoms {
+		picked = append(picked, devices[a.ID].ID)
+	}
+	return picked, ""
+}
+
+func listsDevice(manifest schema.Manifest, path string) bool {
+	for _, resource := range manifest.Resources {
+		for _, device := range resource.Devices {
+			if hostPath, _, _ := strings.Cut(device, ":"); hostPath == path {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// difference returns the elements of a that are not in b.
+func difference(a, b []int64) []int64 {
+	return slices.DeleteFunc(slices.Clone(a), func(id int64) bool { return slices.Contains(b, id) })
+}
+
+func (m claimant) blocked(cause, remedy string) api.Blocked {
+	counts := make([]string, len(m.requests))
+	for i, d := range m.requests {
+		counts[i] = fmt.Sprintf("%d %s", d.Count, d.Class)
+	}
+	return api.Blocked{
+		Module: m.module, Reason: compose.DeviceUnavailable, Remedy: remedy,
+		Message: fmt.Sprintf("cannot book %s for %s on node %s: %s", strings.Join(counts, " and "), m.module, m.node, cause),
+	}
+}

@@ -1,0 +1,131 @@
+package capacity_test
+
+import (
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/placement"
+	"github.com/mesh-control/mesh/schema"
+)
+
+func withGPUClaim(count int) func(*schema.Manifest) {
+	return func(d *schema.Manifest) { d.Claims = []schema.Claim{{Device: "gpu", Count: count}} }
+}
+
+// deviceHolders returns the holder of each device of each node, separated by commas.
+func (m *mesh) deviceHolders() string {
+	m.t.Helper()
+	var holders []string
+	for _, node := range mustCall(m, api.CapacityShow, api.CapacityIn{}).Nodes {
+		for _, device := range node.Devices {
+			holders = append(holders, device.By)
+		}
+	}
+	return strings.Join(holders, ",")
+}
+
+func TestPlaceBooksClaimedDevices(t *testing.T) {
+	t.Parallel()
+	m := newMesh(t, nil)
+	m.addNode("n1", 1, nil)
+	m.addNode("n2", 3, nil)
+	m.recordBuild("train", withGPUClaim(2))
+	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "train"})
+	expect(t, "holders", m.deviceHolders(), ",train,train,")
+	for requested, want := range map[int]string{1: ",train,train,", 3: ",train,train,train"} {
+		wanted := api.Wanted{Devices: []placement.DeviceRequest{{Class: "gpu", Count: requested}}}
+		mustCall(m, api.PlacementPut, api.PlaceIn{Module: "train", Wanted: &wanted})
+		expect(t, "holders with --device", m.deviceHolders(), want)
+	}
+}
+
+func TestAssignmentHoldsDevicesUntilRemoved(t *testing.T) {
+	t.Parallel()
+	m := newMesh(t, nil)
+	m.addNode("n1", 2, nil)
+	m.recordBuild("train", withGPUClaim(2))
+	m.recordBuild("video", withGPUClaim(0)) // the count defaults to 1
+	mustCall(m, api.AssignmentAdd, api.AssignIn{Module: "video", Node: "n1"})
+	mustCall(m, api.AssignmentAdd, api.AssignIn{Module: "video", Node: "n1"})
+	expectAPIError(m, api.AssignmentAdd, api.AssignIn{Module: "train", Node: "n1"}, api.CodeConflict,
+		"cannot book 2 gpu for train on node n1: gpu held by video")
+	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "train"})
+	expect(t, "holders", m.deviceHolders(), "video,")
+	mustCall(m, api.NodeDrain, api.NodeDrainIn{Node: "n1", Modules: []string{"video"}})
+	expect(t, "holders after drain", m.deviceHolders(), ",")
+	mustCall(m, api.NodeUncordon, api.NodeRef{Node: "n1"})
+	expect(t, "holders after uncordon", m.deviceHolders(), "video,")
+	mustCall(m, api.AssignmentRemove, api.UnassignIn{Module: "video", Node: "n1"})
+	m.Settle()
+	expect(t, "holders after unassign", m.deviceHolders(), "train,train")
+}
+
+func TestAssignPrefersListedDeviceAndChecksTopology(t *testing.T) {
+	t.Parallel()
+	m := newMesh(t, nil)
+	m.addNode("n1", 3, nil)
+	m.recordBuild("video", func(d *schema.Manifest) {
+		d.Claims, d.Resources[0].Devices = []schema.Claim{{Device: "gpu"}}, []string{"/dev/dri/renderD129"}
+	})
+	m.recordBuild("train", func(d *schema.Manifest) { d.Claims = []schema.Claim{{Device: "gpu", Count: 2, Topology: "nvlink-all"}} })
+	mustCall(m, api.AssignmentAdd, api.AssignIn{Module: "video", Node: "n1"})
+	expect(t, "holders", m.deviceHolders(), ",video,")
+	expectAPIError(m, api.AssignmentAdd, api.AssignIn{Module: "train", Node: "n1"}, api.CodeConflict, "linked by nvlink")
+	m.exec(`DELETE FROM mesh.nodes`)
+	expect(t, "bookings of a removed node", m.queryInt(`SELECT count(*) FROM mesh.bookings`), 0)
+}
+
+func TestDependenciesBookDevices(t *testing.T) {
+	t.Parallel()
+	m := newMesh(t, nil)
+	m.addNode("n1", 0, nil)
+	m.addNode("n2", 1, nil)
+	m.addNode("n3", 1, nil)
+	m.recordBuild("model", func(d *schema.Manifest) {
+		d.Claims, d.Provides = []schema.Claim{{Device: "gpu"}}, []schema.Provision{{Name: "inference", Scope: "node"}}
+	})
+	m.recordBuild("chat", func(d *schema.Manifest) { d.Requires = []schema.Requirement{{Name: "inference"}} })
+	apply := func(node string) error {
+		return m.Context().Transact(t.Context(), func(tx pgx.Tx) error {
+			put := []api.Assignment{{Module: "chat", Node: node, Origin: inventory.OriginHand}}
+			_, err := inventory.ChangeAssignments(t.Context(), m.Context(), tx, put, nil)
+			return err
+		})
+	}
+	const refusal = "cannot book 1 gpu for model on node n1: no gpu"
+	expectAPIError(m, api.AssignmentAdd, api.AssignIn{Module: "chat", Node: "n1"}, api.CodeConflict, refusal)
+	if err := apply("n1"); err == nil || !strings.Contains(err.Error(), refusal) {
+		t.Errorf("apply on n1: error = %v, want %q", err, refusal)
+	}
+	expect(t, "apply on n2", apply("n2"), nil)
+	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "chat", Replicas: new(2)})
+	expect(t, "nodes", m.assignedNodes("chat"), []string{"n2", "n3"})
+	expect(t, "holders", m.deviceHolders(), "model,model")
+}
+
+func TestConcurrentAssignmentsNeverShareDevice(t *testing.T) {
+	t.Parallel()
+	m := newMesh(t, nil)
+	m.addNode("n1", 2, nil)
+	modules := []string{"a", "b", "c", "d"}
+	for _, module := range modules {
+		m.recordBuild(module, withGPUClaim(1))
+	}
+	var calls sync.WaitGroup
+	for _, module := range modules {
+		calls.Go(func() {
+			_, err := api.AssignmentAdd.Do(t.Context(), m, api.AssignIn{Module: module, Node: "n1"})
+			if err != nil && !strings.Contains(err.Error(), "gpu held by") {
+				t.Errorf("assign %s: %v", module, err)
+			}
+		})
+	}
+	calls.Wait()
+	expect(t, "assignments", m.queryInt(`SELECT count(*) FROM mesh.assignments`), 2)
+	expect(t, "booked devices", m.queryInt(`SELECT count(DISTINCT atom) FROM mesh.bookings`), 2)
+}

@@ -1,0 +1,81 @@
+package delivery
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// composeWithDevices composes a node, books the devices that its modules claim, and holds back the modules that do not
+// get them. devices may be nil.
+func composeWithDevices(ctx context.Context, tx pgx.Tx, devices extension.Devices, input compose.Input) (compose.Output, error) {
+	out, err := compose.Compose(input)
+	if err != nil || devices == nil {
+		return out, err
+	}
+	manifests := map[string]schema.Manifest{}
+	for _, placed := range out.Resolution.Modules {
+		manifest, _ := input.Mesh.Manifest(placed.Assignment)
+		manifests[placed.Assignment.Module] = manifest.Document
+	}
+	for _, blocked := range out.Blocked {
+		delete(manifests, blocked.Module) // it keeps its previous release, which needs its previous devices
+	}
+	if input.Blocked, err = devices.Book(ctx, tx, input.Node, manifests); err != nil {
+		return out, err
+	}
+	if len(input.Blocked) > 0 {
+		// Holding these back may free a port or path for a module that was skipped above and so has no booking.
+		input.Blocked = append(input.Blocked, out.Blocked...)
+		if out, err = compose.Compose(input); err != nil {
+			return out, err
+		}
+	}
+	out.Declaration.Devices, err = devices.Booked(ctx, tx, input.Node)
+	return out, err
+}
+
+// addAssignedDevices adds the devices assigned to each module to its containers.
+func addAssignedDevices(declaration schema.Declaration) error {
+	return updateContainerDevices(declaration, func(devices []string, path string) []string { return append(slices.Clip(devices), path) })
+}
+
+// removeAssignedDevices undoes addAssignedDevices.
+func removeAssignedDevices(declaration schema.Declaration) error {
+	return updateContainerDevices(declaration, func(devices []string, path string) []string {
+		for i, device := range slices.Backward(devices) { // assigned devices come after those that the module lists itself
+			if device == path {
+				return slices.Concat(devices[:i], devices[i+1:])
+			}
+		}
+		return devices
+	})
+}
+
+// updateContainerDevices applies change to each container's device list, once per device assigned to its
+// module.
+func updateContainerDevices(declaration schema.Declaration, change func(devices []string, path string) []string) error {
+	for _, text := range declaration.Devices.Assignments {
+		var assigned schema.DeviceAssignment
+		if err := json.Unmarshal(text, &assigned); err != nil {
+			return fmt.Errorf("decode device assignment of %s: %w", declaration.Node, err)
+		}
+		for i, r := range declaration.Resources {
+			if module, _, _ := strings.Cut(r.ID, "/"); r.Type != schema.TypeContainer || module != assigned.Module {
+				continue
+			}
+			for _, device := range assigned.Devices {
+				declaration.Resources[i].Devices = change(declaration.Resources[i].Devices, device.Path)
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,132 @@
+package reconcile_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/delivery"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// reportGPUs reports the devices /dev/gpuN and waits until they are stored. Their count must differ from the last one.
+func (n *machine) reportGPUs(numbers ...int) {
+	n.m.t.Helper()
+	var devices []string
+	for _, number := range numbers {
+		devices = append(devices, fmt.Sprintf(`{"class":"gpu","path":"/dev/gpu%d"}`, number))
+	}
+	n.Report(func(r *schema.Report) {
+		r.Capabilities = []string{schema.CapabilityContainers}
+		r.Inventory = map[string]json.RawMessage{schema.InventoryDevices: json.RawMessage("[" + strings.Join(devices, ",") + "]")}
+	})
+	waitUntil(n.m.t, "the devices are stored", func() bool {
+		node := mustCall(n.m, api.CapacityShow, api.CapacityIn{}).Nodes[0]
+		return len(node.Devices) == len(numbers) && node.Closed == ""
+	})
+}
+
+func gpuManifest(module string, gpus int) schema.Manifest {
+	return newManifest(module, fmt.Sprint(gpus), func(d *schema.Manifest) {
+		if gpus > 0 {
+			d.Claims = []schema.Claim{{Device: "gpu", Count: gpus}}
+		}
+	})
+}
+
+// pushAndExpectDevices pushes n1 and checks the devices of a module's container, and why it is held back if it is.
+func (m *mesh) pushAndExpectDevices(module, want, shortage string) {
+	m.t.Helper()
+	blocked := m.push("n1").Blocked
+	if (len(blocked) > 0) != (shortage != "") || !strings.Contains(api.Messages(blocked), shortage) ||
+		len(blocked) > 0 && blocked[0].Reason != compose.DeviceUnavailable {
+		m.t.Errorf("blocked = %+v, want the shortage %q", blocked, shortage)
+	}
+	pushed, err := delivery.LastPushed(m.t.Context(), m.Pool, "n1")
+	if err != nil {
+		m.t.Fatal(err)
+	}
+	if got := strings.Join(findResource(m.t, *pushed, module+"/run").Devices, " "); got != want {
+		m.t.Errorf("devices of %s = %q, want %q", module, got, want)
+	}
+}
+
+func TestContainerDevicesFollowTheClaim(t *testing.T) {
+	t.Parallel()
+	for name, deploy := range map[string]func(*mesh){
+		"assigned": func(m *mesh) { m.assign("train", "n1") },
+		"placed":   func(m *mesh) { mustCall(m, api.PlacementPut, api.PlaceIn{Module: "train"}) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := newMesh(t)
+			node := m.addNode("n1", schema.CapabilityContainers)
+			node.reportGPUs(0, 1, 2)
+			m.recordBuilds(gpuManifest("video", 1), gpuManifest("train", 2))
+			m.assign("video", "n1")
+			deploy(m)
+			m.pushAndExpectDevices("video", "/dev/gpu0", "")
+			m.pushAndExpectDevices("train", "/dev/gpu1 /dev/gpu2", "")
+			node.consumeDeclarations()
+			node.reportApplied(node.nextDeclaration())
+
+			m.recordBuilds(gpuManifest("train", 1))
+			m.pushAndExpectDevices("train", "/dev/gpu1", "")
+			rollback := api.RollbackIn{Node: "n1", To: 1}
+			rollback.Hash = mustCall(m, api.DeliveryRollbackPlan, rollback).Plan.Hash
+			mustCall(m, api.DeliveryRollback, rollback)
+			m.pushAndExpectDevices("train", "/dev/gpu1 /dev/gpu2", "")
+
+			m.recordBuilds(gpuManifest("train", 3))
+			m.pushAndExpectDevices("train", "/dev/gpu1 /dev/gpu2", "gpu held by video")
+			mustCall(m, api.AssignmentRemove, api.UnassignIn{Module: "video", Node: "n1"})
+			m.pushAndExpectDevices("train", "/dev/gpu0 /dev/gpu1 /dev/gpu2", "")
+
+			node.reportGPUs(1, 2)
+			m.pushAndExpectDevices("train", "/dev/gpu0 /dev/gpu1 /dev/gpu2", "only 2 gpu")
+			node.reportGPUs(1, 2, 3)
+			m.pushAndExpectDevices("train", "/dev/gpu1 /dev/gpu2 /dev/gpu3", "")
+
+			m.recordBuilds(gpuManifest("train", 0))
+			m.pushAndExpectDevices("train", "", "")
+		})
+	}
+}
+
+func TestRebuildCannotExceedDeviceQuota(t *testing.T) {
+	t.Parallel()
+	m := newMesh(t)
+	m.addNode("n1", schema.CapabilityContainers).reportGPUs(0, 1)
+	mustCall(m, api.QuotaSet, api.Quota{Limits: map[string]int64{"gpu": 1}})
+	m.recordBuilds(gpuManifest("train", 1))
+	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "train"})
+	m.pushAndExpectDevices("train", "/dev/gpu0", "")
+	m.recordBuilds(gpuManifest("train", 2))
+	m.pushAndExpectDevices("train", "/dev/gpu0", "quota")
+	mustCall(m, api.QuotaSet, api.Quota{})
+	m.pushAndExpectDevices("train", "/dev/gpu0 /dev/gpu1", "")
+}
+
+// Older controllers accepted any claim and booked nothing.
+func TestAssignmentsWithoutBookingsSurviveUpgrade(t *testing.T) {
+	t.Parallel()
+	m := newMesh(t)
+	m.addNode("n1", schema.CapabilityContainers).reportGPUs(0, 1)
+	m.recordBuilds(gpuManifest("train", 1), gpuManifest("video", 1))
+	m.assign("train", "n1")
+	m.assign("video", "n1")
+	m.push("n1")
+	m.Transact(func(tx pgx.Tx) error {
+		_, err := tx.Exec(t.Context(), `
+WITH unbooked AS (DELETE FROM mesh.bookings) UPDATE mesh.atoms SET gone_at = now() WHERE name = '/dev/gpu1'`)
+		return err
+	})
+	m.Stop()
+	m.Start()
+	m.pushAndExpectDevices("train", "/dev/gpu0", "for video")
+	m.pushAndExpectDevices("video", "", "gpu held by train")
+}
