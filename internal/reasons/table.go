@@ -150,6 +150,11 @@ var Nodes = Group{
 		{"ClockSkew", "the node's clock is off by more than 30 seconds; this alone does not make it behind", "set the machine's clock, such as with `timedatectl set-ntp true`"},
 		{"Suspended", "an operator suspended pushes to the node", "mesh node resume NODE"},
 		{"Cordoned", "an operator blocked new assignments to the node; this alone does not make it behind", "mesh node uncordon NODE"},
+		{
+			"SectionIgnored", "a plugin sets `instances`, `daemon`, `host.telemetry` or `host.access`, which no host reads; " +
+				"this alone does not make the node behind",
+			"change the plugin to declare resources instead, or remove it, then push",
+		},
 		{"PlainNetwork", "the node cannot create a tunnel, so private traffic uses the plain network; this alone does not make it behind", "run mesh-host as root, with kernel WireGuard or /dev/net/tun available"},
 	},
 }

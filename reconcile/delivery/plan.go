@@ -12,6 +12,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/reasons"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -47,6 +48,9 @@ func (p *planner) planNode(ctx context.Context, f nodeStatus) (*api.NodePlan, er
 	}
 	if pushed != nil {
 		f.addRetries(plan, pushed, after)
+	}
+	if ignored := describeIgnoredSections(*after); ignored != "" {
+		plan.Warnings = append(plan.Warnings, api.PlanWarning{Message: ignored, Remedy: reasons.Nodes.Remedy(SectionIgnored)})
 	}
 	empty, err := p.emptyStorageWarnings(ctx, f, before, after)
 	plan.Warnings = append(plan.Warnings, empty...)

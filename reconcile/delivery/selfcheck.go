@@ -32,6 +32,12 @@ func (d *Delivery) selfCheck(ctx context.Context, c *extension.Context) ([]api.F
 				Check: "node.clock", Severity: extension.SeverityWarning, Message: "node " + f.Name + ": " + skew, Fix: reasons.Nodes.Remedy(ClockSkew),
 			})
 		}
+		if ignored := describeIgnoredSections(f.PushedSections); ignored != "" {
+			findings = append(findings, api.Finding{
+				Check: "delivery.ignored", Severity: extension.SeverityWarning, Message: "node " + f.Name + ": " + ignored,
+				Fix: reasons.Nodes.Remedy(SectionIgnored),
+			})
+		}
 		state := f.overallState(c.Clock.Now())
 		switch state {
 		case api.NodeCloned:

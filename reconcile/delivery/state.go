@@ -24,8 +24,9 @@ const (
 	Cloned             = "Cloned"
 	ClockSkew          = "ClockSkew"
 	Suspended          = "Suspended"
-	Cordoned           = "Cordoned"     // informational; does not make the node behind
-	PlainNetwork       = "PlainNetwork" // informational; does not make the node behind
+	Cordoned           = "Cordoned"       // informational; does not make the node behind
+	SectionIgnored     = "SectionIgnored" // a warning; does not make the node behind
+	PlainNetwork       = "PlainNetwork"   // informational; does not make the node behind
 )
 
 // maxSkew is the tolerated difference between a node's clock and the controller's. The measurement includes
@@ -149,6 +150,9 @@ func (f nodeStatus) toAPINode(now time.Time) api.Node {
 	}
 	if skew := f.describeClockSkew(); f.hasReport && skew != "" {
 		node.Reasons = append(node.Reasons, api.Reason{Code: ClockSkew, Message: skew})
+	}
+	if ignored := describeIgnoredSections(f.PushedSections); ignored != "" {
+		node.Reasons = append(node.Reasons, api.Reason{Code: SectionIgnored, Message: ignored})
 	}
 	if f.LacksTunnel && f.hasReport {
 		node.Reasons = append(node.Reasons, api.Reason{Code: PlainNetwork, Message: "the node cannot create a tunnel, so its private network traffic is not encrypted"})

@@ -40,12 +40,13 @@ type statusRow struct {
 	Pins       map[string]api.Pin
 	ComposedAt *time.Time
 
-	Pushed        int64 // last pushed generation; 0 if none
-	PushedHash    string
-	PushedBy      string
-	PushedAt      *time.Time
-	PushedModules map[string]string // modules as last pushed
-	PushedEpoch   int64             // epoch of the generation last pushed
+	Pushed         int64 // last pushed generation; 0 if none
+	PushedHash     string
+	PushedBy       string
+	PushedAt       *time.Time
+	PushedModules  map[string]string  // modules as last pushed
+	PushedSections schema.Declaration // the last pushed declaration without its modules, resources and host.config
+	PushedEpoch    int64              // epoch of the generation last pushed
 
 	Report     *schema.Report
 	ReceivedAt *time.Time
@@ -81,6 +82,7 @@ SELECT n.name, n.address, n.labels, n.capabilities, `+inventory.ClonesColumn()+`
     FROM mesh.assignments a JOIN mesh.manifests m USING (module) WHERE a.node = n.name AND a.pinned IS NOT NULL), '{}') AS pins,
   coalesce(s.pushed, 0) AS pushed, coalesce(s.pushed_hash, '') AS pushed_hash, coalesce(s.pushed_by, '') AS pushed_by, s.pushed_at,
   coalesce(t.modules, '{}') AS pushed_modules, coalesce(t.epoch, 0) AS pushed_epoch,
+  coalesce((t.body - 'modules' - 'resources') #- '{host,config}', '{}') AS pushed_sections,
   r.body AS report, r.received_at, r.applied_at,
   coalesce(ran.body->'modules', '{}') AS running,
   CASE WHEN t.hash IS DISTINCT FROM ran.hash THEN ARRAY(

@@ -91,6 +91,9 @@ func (f nodeStatus) pushStatus(generation int64, now time.Time) (api.NodePush, b
 		return push, true
 	case outcome != "":
 		push.State, push.Message = outcome, cause
+		if ignored := describeIgnoredSections(f.PushedSections); outcome == api.NodeApplied && ignored != "" {
+			push.Message = "warning: " + ignored
+		}
 		if outcome == api.NodeApplied && now.Sub(f.received) > api.SilentAfter {
 			push.Message = "as of its last report at " + f.received.UTC().Format(time.RFC3339) + "; the node is unreachable now"
 		}
