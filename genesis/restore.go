@@ -26,6 +26,8 @@ type Restorer struct {
 	Installer // Mesh, Node and the default Address come from the backup
 	File      string
 	Key       archive.Key
+	// Plugins is needed only if the backup lacks the migrations of a controller plugin.
+	Plugins reconcile.PluginOptions
 
 	backup       archive.Summary
 	installation backup.Installation
@@ -105,7 +107,7 @@ func (r *Restorer) checkBackupAndTarget(ctx context.Context) error {
 		return err
 	})
 	if err == nil {
-		err = reconcile.CheckMigrations(r.backup)
+		err = r.resolveMigrations()
 	}
 	if err == nil {
 		err = r.withArchive(func(entries *archive.Reader) error {
@@ -137,6 +139,18 @@ func (r *Restorer) checkBackupAndTarget(ctx context.Context) error {
 	}
 	r.state = restoreState{}
 	return nil
+}
+
+// resolveMigrations applies the plugin options, and checks that every migration of the backup is available.
+func (r *Restorer) resolveMigrations() (err error) {
+	if len(r.Plugins.Migrations) > 0 && len(r.backup.Checksums) == 0 {
+		fmt.Fprintln(r.Out, "      warning: this backup has no checksums, so the restored controller verifies the migration files when it starts.\n"+
+			"      It also has no rows of plugin tables outside the schema mesh.")
+	}
+	if r.backup, err = r.Plugins.Apply(r.backup); err != nil {
+		return err
+	}
+	return reconcile.CheckMigrations(r.backup)
 }
 
 // backupPorts returns the ports of the backed-up installation.

@@ -54,13 +54,25 @@ func (r *Restorer) loadDatabase(ctx context.Context) (string, error) {
 	}
 	err := r.withArchive(func(entries *archive.Reader) error {
 		return reconcile.LoadBackup(ctx, databases, r.backup, func(ctx context.Context, tx pgx.Tx) error {
-			if err := backup.Load(ctx, tx, entries); err != nil {
+			if err := r.loadRows(ctx, tx, entries); err != nil {
 				return err
 			}
 			return catalogue.RewriteRepositoryURLs(ctx, tx, r.oldGitURL()+"/", r.gitURL()+"/")
 		})
 	})
 	return fmt.Sprintf("%d nodes, %d modules", len(r.backup.Nodes), len(r.backup.Held)+len(r.backup.Rebuilt)+len(r.backup.Included)), err
+}
+
+// loadRows loads the backup's rows, and lists the tables of discarded plugins.
+func (r *Restorer) loadRows(ctx context.Context, tx pgx.Tx, entries *archive.Reader) error {
+	if len(r.Plugins.Discard) == 0 {
+		return backup.Load(ctx, tx, entries)
+	}
+	skipped, err := backup.LoadExisting(ctx, tx, entries)
+	for _, name := range skipped {
+		fmt.Fprintf(r.Out, "      discarded %s\n", name)
+	}
+	return err
 }
 
 func (r *Restorer) oldGitURL() string {

@@ -121,12 +121,21 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 		Extensions: slices.Concat(builtIn, []extension.Extension{
 			events.New(events.Config{}), fleet.New(0), rollout.Extension(), audit.New(config.DeclarationKey),
 		}),
-		Plugins: config.Plugins, Parts: slices.Concat(config.Scheduler.extensionParts(), config.Parts), Table: methodTable(),
+		Plugins: backup.RecordingFuncs(config.Plugins),
+		Parts:   slices.Concat(config.Scheduler.extensionParts(), config.Parts), Table: methodTable(),
 	})
 }
 
 // Start migrates and starts the extensions and their workers.
-func (c *Controller) Start(ctx context.Context) error { return c.Host.Initialize(ctx) }
+func (c *Controller) Start(ctx context.Context) error {
+	err := c.Host.Initialize(ctx)
+	// Record after a failed start too: the migrations that succeeded remain when the controller is rolled back.
+	recordErr := backup.RecordPlugins(ctx, c.pool, c.config.Plugins)
+	if err == nil && recordErr != nil {
+		return errors.Join(recordErr, c.Host.Stop(context.WithoutCancel(ctx)))
+	}
+	return err
+}
 
 // Handler returns the HTTP handler of the operator API.
 func (c *Controller) Handler() http.Handler {

@@ -42,22 +42,52 @@ func Migrate(ctx context.Context, pool *store.Pool) error {
 	return store.Migrate(ctx, pool, extension.Schema, known[extension.Schema])
 }
 
-// CheckMigrations returns an error if a backup comes from a newer release and has migrations that this one
-// does not know.
+// CheckMigrations returns an error if this release cannot recreate a backup's tables: the backup comes from a
+// newer release, or lacks the SQL of a plugin's migration. [PluginOptions] can supply that SQL.
 func CheckMigrations(from archive.Summary) error {
 	known, err := knownMigrations()
 	if err != nil {
 		return err
 	}
-	for _, name := range slices.Sorted(maps.Keys(from.Migrations)) {
-		for _, migration := range from.Migrations[name] {
-			if !slices.ContainsFunc(known[name], func(m store.Migration) bool { return m.Name == migration }) {
-				return fmt.Errorf("the backup was written by a newer release (%s) and has unknown migration %s: "+
-					"restore it with that release or a later one", from.Version, migration)
+	_, err = migrationsAtBackup(known, from)
+	return err
+}
+
+// migrationsAtBackup returns the migrations that recreate a backup's tables, by schema. As in a new controller,
+// the plugins' migrations follow the built-in ones.
+func migrationsAtBackup(known map[string][]store.Migration, from archive.Summary) (map[string][]store.Migration, error) {
+	atBackup := map[string][]store.Migration{}
+	var ofPlugins []string
+	for _, schema := range slices.Sorted(maps.Keys(from.Migrations)) {
+		applied := from.Migrations[schema]
+		atBackup[schema] = slices.DeleteFunc(slices.Clone(known[schema]), func(m store.Migration) bool {
+			return !slices.Contains(applied, m.Name)
+		})
+		for _, name := range applied {
+			if slices.ContainsFunc(known[schema], func(m store.Migration) bool { return m.Name == name }) {
+				continue
 			}
+			if schema != extension.Schema || hasOwner(known[schema], migrationOwner(name)) {
+				return nil, fmt.Errorf("the backup was written by a newer release (%s) and has unknown migration %s: "+
+					"restore it with that release or a later one", from.Version, name)
+			}
+			ofPlugins = append(ofPlugins, name)
 		}
 	}
-	return nil
+	for _, name := range ofPlugins {
+		m, err := pluginMigration(from, name)
+		if err != nil {
+			return nil, err
+		}
+		atBackup[extension.Schema] = append(atBackup[extension.Schema], m)
+	}
+	return atBackup, nil
+}
+
+func migrationOwner(name string) string { return store.Migration{Name: name}.Owner() }
+
+func hasOwner(migrations []store.Migration, owner string) bool {
+	return slices.ContainsFunc(migrations, func(m store.Migration) bool { return m.Owner() == owner })
 }
 
 // Databases holds connection URLs for the same database: one for each schema owner and one for the superuser.
@@ -70,9 +100,12 @@ func LoadBackup(ctx context.Context, databases Databases, from archive.Summary, 
 	if err != nil {
 		return err
 	}
-	atBackup := map[string][]store.Migration{}
-	for name, migrations := range known {
-		atBackup[name] = slices.DeleteFunc(slices.Clone(migrations), func(m store.Migration) bool { return !slices.Contains(from.Migrations[name], m.Name) })
+	atBackup, err := migrationsAtBackup(known, from)
+	if err != nil {
+		return err
+	}
+	if err := withPool(ctx, databases.Controller, dropPluginObjects); err != nil {
+		return err
 	}
 	err = withPool(ctx, databases.Superuser, func(ctx context.Context, pool *store.Pool) error {
 		if err := dropSchemas(ctx, pool); err != nil {
@@ -87,6 +120,12 @@ func LoadBackup(ctx context.Context, databases Databases, from archive.Summary, 
 		return err
 	}
 	if err := databases.migrate(ctx, known); err != nil {
+		return err
+	}
+	err = withPool(ctx, databases.Controller, func(ctx context.Context, pool *store.Pool) error {
+		return pool.Tx(ctx, func(tx pgx.Tx) error { return recordPluginSQL(ctx, tx, from) })
+	})
+	if err != nil {
 		return err
 	}
 	return withPool(ctx, databases.Catalogue, catalogue.Migrate) // also grants the controller read access

@@ -13,17 +13,22 @@ func TestCheckMigrationsRejectsNewerBackup(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	backup := archive.Summary{Version: "v9", Migrations: map[string][]string{}}
+	summary := archive.Summary{Version: "v9", Migrations: map[string][]string{}}
 	for schema, migrations := range known {
 		for _, m := range migrations {
-			backup.Migrations[schema] = append(backup.Migrations[schema], m.Name)
+			summary.Migrations[schema] = append(summary.Migrations[schema], m.Name)
 		}
 	}
-	if err := CheckMigrations(backup); err != nil || len(backup.Migrations) != 2 {
+	if err := CheckMigrations(summary); err != nil || len(summary.Migrations) != 2 {
 		t.Errorf("CheckMigrations for this release = %v, want nil and 2 schemas", err)
 	}
-	backup.Migrations["mesh"] = append(backup.Migrations["mesh"], "inventory/0999_wings")
-	if err := CheckMigrations(backup); err == nil || !strings.Contains(err.Error(), "v9") || !strings.Contains(err.Error(), "inventory/0999_wings") {
-		t.Errorf("CheckMigrations for a newer release = %v, want an error naming the version and migration", err)
+	// A plugin in the backup must not hide a newer migration, whether of a new extension or of a known one.
+	summary.PluginSQL = map[string]string{"acme/0001_widgets": "SELECT 1"}
+	summary.Migrations["mesh"] = append(summary.Migrations["mesh"], "acme/0001_widgets")
+	for _, name := range []string{"wings/0001_wings", "inventory/0999_wings"} {
+		summary.Migrations["mesh"] = append(summary.Migrations["mesh"], name)
+		if err := CheckMigrations(summary); err == nil || !strings.Contains(err.Error(), "newer release (v9)") || !strings.Contains(err.Error(), name) {
+			t.Errorf("CheckMigrations = %v, want an error that names the version and %s", err, name)
+		}
 	}
 }

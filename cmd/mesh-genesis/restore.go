@@ -36,6 +36,10 @@ func restoreCommand() *cobra.Command {
 	cmd.Flags().Lookup("address").Usage = "IP address of this machine for containers and other machines (default the one in the backup, if this machine has it)"
 	cmd.Flags().StringVar(&r.File, "file", "", "backup file written by mesh backup")
 	cmd.Flags().StringVar(&key, "key-file", "", "file with the recovery key, - for standard input")
+	cmd.Flags().StringToStringVar(&r.Plugins.Migrations, "plugin-migrations", nil,
+		"migration files of a controller plugin as `PLUGIN=DIR`, if the backup lacks them (repeatable)")
+	cmd.Flags().Lookup("plugin-migrations").DefValue = "" // hides "(default [])"
+	cmd.Flags().StringSliceVar(&r.Plugins.Discard, "discard-plugin", nil, "do not restore the tables of this controller `PLUGIN` (repeatable)")
 	_ = cmd.MarkFlagRequired("file")
 	_ = cmd.MarkFlagRequired("key-file")
 	return cmd

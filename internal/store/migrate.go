@@ -74,8 +74,8 @@ func CheckMigrations(migrations []Migration) error {
 	return errors.Join(problems...)
 }
 
-// checksum hashes the name and SQL. For a Func migration, it covers only the name.
-func (m Migration) checksum() string {
+// Checksum hashes the name and SQL. For a Func migration, it covers only the name.
+func (m Migration) Checksum() string {
 	sum := sha256.Sum256([]byte(m.Name + "\x00" + m.SQL))
 	return hex.EncodeToString(sum[:])
 }
@@ -95,7 +95,7 @@ func Migrate(ctx context.Context, pool *Pool, schema string, migrations []Migrat
 		return fmt.Errorf("read the migrations of schema %s: %w", schema, err)
 	}
 	for _, m := range migrations {
-		if done[m.Name] == m.checksum() {
+		if done[m.Name] == m.Checksum() {
 			continue // no lock is needed, because the table is append-only
 		}
 		if err := applyMigration(ctx, pool, schema, m); err != nil {
@@ -180,7 +180,7 @@ func applyMigration(ctx context.Context, pool *Pool, schema string, m Migration)
 		var known string
 		err := tx.QueryRow(ctx, `SELECT checksum FROM `+s+`.mesh_migrations WHERE name = $1`, m.Name).Scan(&known)
 		switch {
-		case err == nil && known == m.checksum():
+		case err == nil && known == m.Checksum():
 			return nil
 		case err == nil:
 			return errors.New("migration was changed after it was applied; add a new migration with the next number instead")
@@ -198,7 +198,7 @@ func applyMigration(ctx context.Context, pool *Pool, schema string, m Migration)
 		if err != nil {
 			return err
 		}
-		_, err = tx.Exec(ctx, `INSERT INTO `+s+`.mesh_migrations (name, checksum) VALUES ($1, $2)`, m.Name, m.checksum())
+		_, err = tx.Exec(ctx, `INSERT INTO `+s+`.mesh_migrations (name, checksum) VALUES ($1, $2)`, m.Name, m.Checksum())
 		return err
 	})
 }

@@ -9,7 +9,8 @@
 //
 // The database is stored as rows, with the list of applied migrations. A restore applies exactly those
 // migrations, loads the rows, and then applies any newer migrations. A backup can therefore be restored by
-// the release that wrote it or by any later one.
+// the release that wrote it or by any later one. The installer is built without plugins, so the controller
+// records the SQL of their migrations, and the backup includes it.
 //
 // A restored control plane starts a new [Epoch]. Hosts accept its declarations even if they have received
 // generations newer than the backup, and from then on reject the old control plane's.

@@ -2,9 +2,7 @@ package backup
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 
@@ -16,7 +14,7 @@ import (
 // migrationsTable lists the applied migrations in each schema.
 const migrationsTable = "mesh_migrations"
 
-// schemas are the database schemas to back up.
+// schemas are Mesh's own database schemas. Each has a migrations table.
 var schemas = []string{"mesh", "catalogue"}
 
 // table describes a backed-up table and its backed-up columns.
@@ -52,6 +50,10 @@ type tables struct {
 	Sequences []sequence `json:"sequences"`
 }
 
+// backedUpSQL is true for a relation c in namespace n that belongs in a backup: it is in one of Mesh's schemas
+// ($1), or the controller's role created it elsewhere for a plugin.
+const backedUpSQL = `(n.nspname = ANY($1) OR pg_get_userbyid(c.relowner) = current_user AND n.nspname !~ '^(pg_|information_schema$)')`
+
 // tablesSQL lists each table with its columns and the tables that it references. Transaction IDs (xid8) are
 // meaningless on another server, so those columns are omitted and get their default on load. A table is
 // skipped if such a column is NOT NULL and has no default.
@@ -62,7 +64,7 @@ SELECT n.nspname, c.relname,
     JOIN pg_class r ON r.oid = f.confrelid JOIN pg_namespace rn ON rn.oid = r.relnamespace
     WHERE f.contype = 'f' AND f.conrelid = c.oid AND f.confrelid <> c.oid), '{}')
 FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped
-WHERE n.nspname = ANY($1) AND c.relkind = 'r' AND c.relname <> $2
+WHERE ` + backedUpSQL + ` AND c.relkind = 'r' AND c.relname <> $2
 GROUP BY n.nspname, c.relname, c.oid
 HAVING bool_and(a.atttypid <> 'xid8'::regtype OR a.atthasdef OR NOT a.attnotnull)
 ORDER BY n.nspname, c.relname`
@@ -84,12 +86,12 @@ func readTables(ctx context.Context, tx pgx.Tx) (tables, error) {
 	}); err != nil {
 		return all, fmt.Errorf("list tables: %w", err)
 	}
-	if all.Tables, err = sortByForeignKeys(all.Tables, references); err != nil {
-		return all, err
-	}
+	all.Tables = sortByForeignKeys(all.Tables, references)
 	// A sequence that was never used has no last value.
 	rows, err = tx.Query(ctx, `
-SELECT schemaname, sequencename, last_value FROM pg_sequences WHERE schemaname = ANY($1) AND last_value IS NOT NULL ORDER BY 1, 2`, schemas)
+SELECT schemaname, sequencename, last_value FROM pg_sequences
+JOIN pg_namespace n ON n.nspname = schemaname JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = sequencename
+WHERE `+backedUpSQL+` AND last_value IS NOT NULL ORDER BY 1, 2`, schemas)
 	if err == nil {
 		all.Sequences, err = pgx.CollectRows(rows, pgx.RowToStructByPos[sequence])
 	}
@@ -99,8 +101,9 @@ SELECT schemaname, sequencename, last_value FROM pg_sequences WHERE schemaname =
 	return all, nil
 }
 
-// sortByForeignKeys orders the tables so that each follows the tables that it references.
-func sortByForeignKeys(all []table, references map[string][]string) ([]table, error) {
+// sortByForeignKeys orders the tables so that each follows the tables that it references. Tables for
+// which that is impossible, such as those in a cycle, come last.
+func sortByForeignKeys(all []table, references map[string][]string) []table {
 	var out []table
 	done := map[string]bool{}
 	for len(out) < len(all) {
@@ -112,10 +115,10 @@ func sortByForeignKeys(all []table, references map[string][]string) ([]table, er
 			}
 		}
 		if len(out) == before {
-			return nil, errors.New("list tables: foreign keys form a cycle")
+			references = nil // the next pass takes all remaining tables
 		}
 	}
-	return out, nil
+	return out
 }
 
 // appliedMigrations returns each schema's applied migrations, in order.
@@ -149,50 +152,6 @@ func dumpTables(ctx context.Context, tx pgx.Tx, to *archive.Writer) error {
 		}
 		if err := rows.Close(); err != nil {
 			return err
-		}
-	}
-	return nil
-}
-
-// Load replaces the contents of the tables with the backup's rows. r must be positioned before the database
-// entries, the schema must match the backup's migrations, and tx must be allowed to write every table.
-func Load(ctx context.Context, tx pgx.Tx, r *archive.Reader) error {
-	var all tables
-	for name := ""; name != archive.TablesName; {
-		var err error
-		if name, _, err = r.Next(); err != nil {
-			return fmt.Errorf("find the database in the backup: %w", err)
-		}
-	}
-	if err := r.JSON(&all); err != nil {
-		return err
-	}
-	names := make([]string, len(all.Tables))
-	for i, t := range all.Tables {
-		names[i] = t.quotedName()
-	}
-	if _, err := tx.Exec(ctx, `TRUNCATE `+strings.Join(names, ", ")); err != nil {
-		return fmt.Errorf("truncate tables: %w", err)
-	}
-	name, _, err := r.Next()
-	for _, t := range all.Tables {
-		if err != nil || name != t.entryName() {
-			continue // an empty table has no entry
-		}
-		if _, err := tx.Conn().PgConn().CopyFrom(ctx, r.Joined(name), `COPY `+t.quotedName()+` (`+t.quotedColumns()+`) FROM STDIN`); err != nil {
-			return fmt.Errorf("load table %s.%s: %w", t.Schema, t.Name, err)
-		}
-		name, _, err = r.Next()
-	}
-	if err != nil && !errors.Is(err, io.EOF) {
-		return err
-	}
-	if err == nil && strings.HasPrefix(name, archive.RowsName) {
-		return fmt.Errorf("load backup: entry %s is a duplicate or is not listed in %s", name, archive.TablesName)
-	}
-	for _, s := range all.Sequences {
-		if _, err := tx.Exec(ctx, `SELECT setval($1::text::regclass, $2)`, pgx.Identifier{s.Schema, s.Name}.Sanitize(), s.Last); err != nil {
-			return fmt.Errorf("set sequence %s.%s: %w", s.Schema, s.Name, err)
 		}
 	}
 	return nil

@@ -155,6 +155,9 @@ func fillSummary(ctx context.Context, tx pgx.Tx, summary *archive.Summary) (err 
 	if summary.Migrations, err = appliedMigrations(ctx, tx); err != nil {
 		return err
 	}
+	if err := describePlugins(ctx, tx, summary); err != nil {
+		return err
+	}
 	if summary.Nodes, err = inventory.NodeNames(ctx, tx); err != nil {
 		return err
 	}

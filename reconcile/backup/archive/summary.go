@@ -33,6 +33,10 @@ type Summary struct {
 	Nodes   []string  `json:"nodes"`
 	// Migrations lists the applied migrations by database schema.
 	Migrations map[string][]string `json:"migrations"`
+	// Checksums holds the checksum of each migration of the controller, by name. Older backups have none.
+	Checksums map[string]string `json:"checksums,omitempty"`
+	// PluginSQL holds the SQL of the plugins' migrations, by name.
+	PluginSQL map[string]string `json:"pluginSql,omitempty"`
 	// Held lists the modules whose artifacts are in the backup. Rebuilt lists those that must be rebuilt
 	// after a restore.
 	Held    []Module `json:"held"`

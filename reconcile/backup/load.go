@@ -1,0 +1,119 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/backup/archive"
+)
+
+// Load replaces the contents of the tables with the backup's rows. r must be positioned before the database
+// entries, the schema must match the backup's migrations, and tx must be allowed to write every table. If a
+// plugin has triggers or cyclic foreign keys, tx must belong to a superuser.
+func Load(ctx context.Context, tx pgx.Tx, r *archive.Reader) error {
+	missing, err := LoadExisting(ctx, tx, r)
+	if err == nil && len(missing) > 0 {
+		return fmt.Errorf("the backup contains %s, which no migration creates: "+
+			"pass the plugin's complete SQL with --plugin-migrations PLUGIN=DIR", strings.Join(missing, ", "))
+	}
+	return err
+}
+
+// LoadExisting is like [Load], but skips the tables and sequences that the database lacks, and returns their
+// names.
+func LoadExisting(ctx context.Context, tx pgx.Tx, r *archive.Reader) (missing []string, err error) {
+	var all tables
+	for name := ""; name != archive.TablesName; {
+		if name, _, err = r.Next(); err != nil {
+			return nil, fmt.Errorf("find the database in the backup: %w", err)
+		}
+	}
+	if err := r.JSON(&all); err != nil {
+		return nil, err
+	}
+	if missing, err = missingRelations(ctx, tx, all); err != nil {
+		return nil, err
+	}
+	// The rows are a consistent snapshot that includes the effects of triggers, so turn off both triggers and
+	// foreign key checks.
+	if err := setReplicationRole(ctx, tx, "replica"); err != nil {
+		return nil, err
+	}
+	if err := loadRows(ctx, tx, r, all.Tables, missing); err != nil {
+		return nil, err
+	}
+	for _, s := range all.Sequences {
+		// For a missing sequence, to_regclass returns NULL and setval does nothing.
+		if _, err := tx.Exec(ctx, `SELECT setval(to_regclass($1), $2)`, pgx.Identifier{s.Schema, s.Name}.Sanitize(), s.Last); err != nil {
+			return nil, fmt.Errorf("set sequence %s.%s: %w", s.Schema, s.Name, err)
+		}
+	}
+	return missing, setReplicationRole(ctx, tx, "origin")
+}
+
+// missingRelations returns the quoted names of the tables and sequences that the database lacks.
+func missingRelations(ctx context.Context, tx pgx.Tx, all tables) (missing []string, err error) {
+	var names []string
+	for _, t := range all.Tables {
+		names = append(names, t.quotedName())
+	}
+	for _, s := range all.Sequences {
+		names = append(names, pgx.Identifier{s.Schema, s.Name}.Sanitize())
+	}
+	err = tx.QueryRow(ctx, `SELECT array_agg(name) FROM unnest($1::text[]) name WHERE to_regclass(name) IS NULL`, names).Scan(&missing)
+	if err != nil {
+		return nil, fmt.Errorf("look up the backup's tables: %w", err)
+	}
+	return missing, nil
+}
+
+// setReplicationRole sets session_replication_role for the transaction, if it belongs to a superuser.
+func setReplicationRole(ctx context.Context, tx pgx.Tx, role string) error {
+	_, err := tx.Exec(ctx, `SELECT set_config('session_replication_role', $1, true) WHERE current_setting('is_superuser')::boolean`, role)
+	if err != nil {
+		return fmt.Errorf("set session_replication_role: %w", err)
+	}
+	return nil
+}
+
+// loadRows replaces the rows of all tables except those whose quoted names are in skip.
+func loadRows(ctx context.Context, tx pgx.Tx, r *archive.Reader, all []table, skip []string) error {
+	var names []string
+	for _, t := range all {
+		if !slices.Contains(skip, t.quotedName()) {
+			names = append(names, t.quotedName())
+		}
+	}
+	// CASCADE, because a partitioned table, or one that the backup omits, may reference these.
+	if _, err := tx.Exec(ctx, `TRUNCATE `+strings.Join(names, ", ")+` CASCADE`); err != nil {
+		return fmt.Errorf("truncate tables: %w", err)
+	}
+	name, _, err := r.Next()
+	for _, t := range all {
+		if err != nil || name != t.entryName() {
+			continue // an empty table has no entry
+		}
+		if slices.Contains(skip, t.quotedName()) {
+			_, err = io.Copy(io.Discard, r.Joined(name))
+		} else {
+			_, err = tx.Conn().PgConn().CopyFrom(ctx, r.Joined(name), `COPY `+t.quotedName()+` (`+t.quotedColumns()+`) FROM STDIN`)
+		}
+		if err != nil {
+			return fmt.Errorf("load table %s.%s: %w", t.Schema, t.Name, err)
+		}
+		name, _, err = r.Next()
+	}
+	if errors.Is(err, io.EOF) {
+		return nil
+	}
+	if err == nil && strings.HasPrefix(name, archive.RowsName) {
+		return fmt.Errorf("load backup: entry %s is a duplicate or is not listed in %s", name, archive.TablesName)
+	}
+	return err
+}

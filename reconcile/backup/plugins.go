@@ -1,0 +1,105 @@
+package backup
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/mesh-control/mesh/internal/store"
+	"github.com/mesh-control/mesh/reconcile/backup/archive"
+	"github.com/mesh-control/mesh/reconcile/extension"
+)
+
+// RecordPluginSQL stores the SQL of a plugin's migration for later backups.
+func RecordPluginSQL(ctx context.Context, tx pgx.Tx, name, script string) error {
+	_, err := tx.Exec(ctx, `
+INSERT INTO mesh.plugin_migrations (name, script) VALUES ($1, $2) ON CONFLICT (name) DO UPDATE SET script = excluded.script`, name, script)
+	if err != nil {
+		return fmt.Errorf("record migration %s for backups: %w", name, err)
+	}
+	return nil
+}
+
+// RecordPlugins stores the plugins' applied SQL migrations, including those that an earlier release applied.
+func RecordPlugins(ctx context.Context, pool *store.Pool, plugins []extension.Extension) error {
+	for _, plugin := range plugins {
+		for _, m := range plugin.Migrations {
+			if m.Func != nil {
+				continue // see RecordingFuncs
+			}
+			_, err := pool.Exec(ctx, `
+INSERT INTO mesh.plugin_migrations (name, script) SELECT name, $3 FROM mesh.mesh_migrations WHERE name = $1 AND checksum = $2
+ON CONFLICT (name) DO UPDATE SET script = excluded.script`, m.Name, m.Checksum(), m.SQL)
+			if err != nil {
+				return fmt.Errorf("record migration %s for backups: %w", m.Name, err)
+			}
+		}
+	}
+	return nil
+}
+
+// RecordingFuncs returns copies of the plugins whose Func migrations store their schema changes as SQL.
+func RecordingFuncs(plugins []extension.Extension) []extension.Extension {
+	plugins = slices.Clone(plugins)
+	for i := range plugins {
+		plugins[i].Migrations = slices.Clone(plugins[i].Migrations)
+		for j, m := range plugins[i].Migrations {
+			if m.Func == nil {
+				continue
+			}
+			plugins[i].Migrations[j].Func = func(ctx context.Context, tx pgx.Tx) error {
+				recorder := &ddlRecorder{Tx: tx}
+				if err := m.Func(ctx, recorder); err != nil {
+					return err
+				}
+				return RecordPluginSQL(ctx, tx, m.Name, recorder.script.String())
+			}
+		}
+	}
+	return plugins
+}
+
+// ddlKeyword matches SQL that may change the schema, or the search path that later changes use.
+var ddlKeyword = regexp.MustCompile(`(?i)\b(create|alter|drop|grant|revoke|search_path)\b`)
+
+// ddlRecorder collects the schema changes made through Exec. PostgreSQL allows no parameters in those. Changes
+// to rows need no replay, because a backup contains their result.
+type ddlRecorder struct {
+	pgx.Tx
+	script strings.Builder
+}
+
+func (r *ddlRecorder) Exec(ctx context.Context, sql string, arguments ...any) (pgconn.CommandTag, error) {
+	tag, err := r.Tx.Exec(ctx, sql, arguments...)
+	if err == nil && len(arguments) == 0 && ddlKeyword.MatchString(sql) {
+		r.script.WriteString(sql + "\n;\n") // sql may end in a comment
+	}
+	return tag, err
+}
+
+// describePlugins adds the migrations' checksums and the plugins' SQL to summary.
+func describePlugins(ctx context.Context, tx pgx.Tx, summary *archive.Summary) error {
+	rows, err := tx.Query(ctx, `SELECT name, checksum, script FROM mesh.mesh_migrations LEFT JOIN mesh.plugin_migrations USING (name)`)
+	if err != nil {
+		return fmt.Errorf("read plugin migrations: %w", err)
+	}
+	summary.Checksums, summary.PluginSQL = map[string]string{}, map[string]string{}
+	var name, checksum string
+	var script *string
+	_, err = pgx.ForEachRow(rows, []any{&name, &checksum, &script}, func() error {
+		summary.Checksums[name] = checksum
+		if script != nil {
+			summary.PluginSQL[name] = *script
+		}
+		return nil
+	})
+	if err != nil {
+		return fmt.Errorf("read plugin migrations: %w", err)
+	}
+	return nil
+}

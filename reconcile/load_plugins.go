@@ -1,0 +1,148 @@
+package reconcile
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/internal/store"
+	"github.com/mesh-control/mesh/reconcile/backup"
+	"github.com/mesh-control/mesh/reconcile/backup/archive"
+	"github.com/mesh-control/mesh/reconcile/extension"
+)
+
+// PluginOptions specifies how to restore plugins whose migrations a backup lists but does not contain.
+type PluginOptions struct {
+	// Migrations maps a plugin's name to the directory of its <nnnn>_<slug>.sql files. For a Func migration,
+	// <nnnn>_<slug>.func.sql holds the schema changes that the function makes, and may be empty.
+	Migrations map[string]string
+	// Discard lists plugins whose tables are not restored. Load the rows with [backup.LoadExisting].
+	Discard []string
+}
+
+// Apply returns a copy of a backup's summary with the options applied, for [CheckMigrations] and [LoadBackup].
+func (o PluginOptions) Apply(from archive.Summary) (archive.Summary, error) {
+	if err := o.checkNames(from); err != nil {
+		return from, err
+	}
+	out := from
+	out.Migrations, out.Checksums, out.PluginSQL = map[string][]string{}, map[string]string{}, map[string]string{}
+	maps.Copy(out.Migrations, from.Migrations)
+	maps.Copy(out.Checksums, from.Checksums)
+	maps.Copy(out.PluginSQL, from.PluginSQL)
+	out.Migrations[extension.Schema] = slices.DeleteFunc(slices.Clone(from.Migrations[extension.Schema]), func(name string) bool {
+		return slices.Contains(o.Discard, migrationOwner(name))
+	})
+	for _, name := range out.Migrations[extension.Schema] {
+		dir, supplied := o.Migrations[migrationOwner(name)]
+		if !supplied {
+			continue
+		}
+		script, checksum, err := readMigration(dir, name)
+		if _, inBackup := from.PluginSQL[name]; inBackup && errors.Is(err, fs.ErrNotExist) {
+			continue
+		}
+		if err != nil {
+			return from, err
+		}
+		out.PluginSQL[name], out.Checksums[name] = script, checksum
+		if want, recorded := from.Checksums[name]; recorded && want != checksum {
+			return from, fmt.Errorf("migration %s in %s does not match the backup's checksum: "+
+				"use the files that the controller was built with", name, dir)
+		}
+	}
+	return out, nil
+}
+
+// checkNames rejects misspelt plugins, and built-in extensions, whose newer migrations must not be bypassed.
+func (o PluginOptions) checkNames(from archive.Summary) error {
+	known, err := knownMigrations()
+	if err != nil {
+		return err
+	}
+	var plugins []string
+	for _, name := range from.Migrations[extension.Schema] {
+		if owner := migrationOwner(name); !hasOwner(known[extension.Schema], owner) && !slices.Contains(plugins, owner) {
+			plugins = append(plugins, owner)
+		}
+	}
+	for _, name := range append(slices.Sorted(maps.Keys(o.Migrations)), o.Discard...) {
+		if !slices.Contains(plugins, name) {
+			return fmt.Errorf("the backup has no plugin %q (it has: %s)", name, cmp.Or(strings.Join(plugins, ", "), "none"))
+		}
+	}
+	return nil
+}
+
+// readMigration returns the SQL of the named migration in dir, and the checksum that a controller records for it.
+func readMigration(dir, name string) (script, checksum string, err error) {
+	base := filepath.Join(dir, filepath.Base(name))
+	text, err := os.ReadFile(base + ".sql")
+	if err == nil {
+		return string(text), store.Migration{Name: name, SQL: string(text)}.Checksum(), nil
+	}
+	if text, funcErr := os.ReadFile(base + ".func.sql"); funcErr == nil {
+		return string(text), funcChecksum(name), nil
+	}
+	return "", "", fmt.Errorf("read migration %s: %w (if it is a Go function, put its schema changes in %s.func.sql)", name, err, base)
+}
+
+// funcChecksum returns the checksum of a Func migration, which covers only its name.
+func funcChecksum(name string) string { return store.Migration{Name: name}.Checksum() }
+
+// pluginMigration rebuilds a plugin's migration with its original checksum, so that the restored controller
+// accepts it as applied.
+func pluginMigration(from archive.Summary, name string) (store.Migration, error) {
+	script, ok := from.PluginSQL[name]
+	if !ok {
+		return store.Migration{}, fmt.Errorf("the backup does not contain the SQL of migration %[1]s: if %[2]s is a plugin, "+
+			"pass its migration files with --plugin-migrations %[2]s=DIR, or omit its data with --discard-plugin %[2]s; "+
+			"otherwise the backup was written by a newer release (%[3]s), so restore it with that release or a later one",
+			name, migrationOwner(name), from.Version)
+	}
+	if from.Checksums[name] != funcChecksum(name) {
+		return store.Migration{Name: name, SQL: script}, nil
+	}
+	return store.Migration{Name: name, Func: func(ctx context.Context, tx pgx.Tx) error {
+		_, err := tx.Exec(ctx, script)
+		return err
+	}}, nil
+}
+
+// recordPluginSQL stores the SQL that a restore used, so that restoring the next backup needs no [PluginOptions].
+func recordPluginSQL(ctx context.Context, tx pgx.Tx, from archive.Summary) error {
+	for name, script := range from.PluginSQL {
+		if err := backup.RecordPluginSQL(ctx, tx, name, script); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// dropPluginObjects removes the schemas and public tables that plugins' migrations created during an interrupted
+// load. pool must connect as the controller, which owns them.
+func dropPluginObjects(ctx context.Context, pool *store.Pool) error {
+	var script string
+	err := pool.QueryRow(ctx, `
+SELECT concat(
+  (SELECT string_agg(format('DROP SCHEMA %I CASCADE;', nspname), '') FROM pg_namespace
+   WHERE pg_get_userbyid(nspowner) = current_user AND nspname !~ '^(pg_|information_schema$|public$)'),
+  (SELECT string_agg(format('DROP TABLE IF EXISTS public.%I CASCADE;', tablename), '') FROM pg_tables
+   WHERE tableowner = current_user AND schemaname = 'public'))`).Scan(&script)
+	if err == nil {
+		_, err = pool.Exec(ctx, script)
+	}
+	if err != nil {
+		return fmt.Errorf("drop the tables of an interrupted restore: %w", err)
+	}
+	return nil
+}
