@@ -41,11 +41,30 @@ func newShell(t *testing.T, engine, base string) *shell {
 		}
 	}
 	script := fmt.Sprintf("#!/bin/sh\nverb=$1; shift\ncase $verb in install|restore) set -- \"$@\" --engine %s --source %s --programs %s --carried %s;; esac\nexec %s/mesh-genesis $verb \"$@\"\n",
-		engine, checkout, programs, filepath.Join(checkout, ".cache", "carried"), programs)
+		engine, checkoutWithPlugin(t, checkout), programs, filepath.Join(checkout, ".cache", "carried"), programs)
 	if err := os.WriteFile(filepath.Join(s.bin, "mesh-genesis"), []byte(script), 0o755); err != nil {
 		t.Fatal(err)
 	}
 	return s
+}
+
+// checkoutWithPlugin returns a copy of the checkout whose controller has the example plugin. The installer that the
+// test runs is built without it.
+func checkoutWithPlugin(t *testing.T, checkout string) string {
+	t.Helper()
+	const script = `set -eo pipefail
+tar -C "$0" --anchored --exclude='./.*' --exclude=./bin --exclude=./dist -c . | tar -x
+rm examples/plugin-widgets/go.{mod,sum}
+sed s,example.org,github.com/mesh-control/mesh/examples, examples/plugin-widgets/controller/main.go >cmd/mesh-controller/main.go
+# The commit's date makes install and restore assemble the same source commit.
+export GIT_CONFIG_NOSYSTEM=1 GIT_CONFIG_GLOBAL=/dev/null
+git init -q && git -c user.name=you -c user.email=you@localhost commit -q --allow-empty -m plugin`
+	cmd := exec.CommandContext(t.Context(), "bash", "-c", script, checkout)
+	cmd.Dir = t.TempDir()
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("add the plugin to a copy of the checkout: %v\n%s", err, out)
+	}
+	return cmd.Dir
 }
 
 func (s *shell) command(ctx context.Context, text string) *exec.Cmd {
@@ -133,6 +152,7 @@ func TestBackupAndRestore(t *testing.T) {
 	s.run(useMesh(first) + serve + `mesh repo add "$git_url/notes.git" --watch /var/lib/mesh/repositories/notes.git
 until mesh behind | grep -q notes; do sleep 0.2; done
 mesh build --behind; mesh assign notes --node m1; mesh push --behind --yes`)
+	s.run(useMesh(first) + "for id in one two; do mesh call plugins/acme/widgets/poke tenantId=a widgetId=$id; done")
 	// Add a second node, which keeps running while the first is restored.
 	other := filepath.Join(base, "other")
 	s.run(useMesh(first) + `mesh node invite m2 | sed "s|--token-file|--root ` + other + ` --engine none --token-file|" >join; bash join
@@ -179,6 +199,10 @@ mesh assign notes --node m2; mesh push --behind --yes`)
 		t.Errorf("a repeated restore did not skip the completed phases:\n%s", again)
 	}
 
+	s.run(useMesh(second) + "mesh call plugins/acme/widgets/poke tenantId=a widgetId=three")
+	testenv.Eventually(t, testenv.Timeout, "the plugin counts two restored widgets and a new one", func() bool {
+		return strings.Contains(s.run(useMesh(second)+"mesh call plugins/acme/widgets/count tenantId=a"), `"widgets": 3`)
+	})
 	s.run(useMesh(second) + serve)
 	s.run(s.documentedCommand(backupPage, "export MESH_CONTEXT"))
 	if exportAfter := s.run(useMesh(second) + "mesh export"); exportAfter != exportBefore {

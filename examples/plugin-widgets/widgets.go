@@ -39,26 +39,48 @@ type PokeOut struct {
 	Poked string `json:"poked"`
 }
 
-// Poke is the plugin's API method. Call it with Poke.At(ID).Do(ctx, client, in).
+// Poke creates a widget. Call it with Poke.At(ID).Do(ctx, client, in).
 var Poke = api.Call[PokeIn, PokeOut]{Group: "widgets", Method: "poke", Action: "mesh:acme:poke", Kind: api.Mutation}
+
+// CountIn names a tenant.
+type CountIn struct {
+	TenantID string `json:"tenantId"`
+}
+
+// CountOut is the number of a tenant's widgets.
+type CountOut struct {
+	Widgets int `json:"widgets"`
+}
+
+// Count returns the number of a tenant's widgets as of the last recount.
+var Count = api.Call[CountIn, CountOut]{Group: "widgets", Method: "count", Action: "mesh:acme:read", Kind: api.Query}
 
 // Plugin returns the extension to pass to controller.Main.
 func Plugin() extension.Extension {
 	return extension.Plugin(ID, extension.Extension{
 		Migrations: extension.Migrations(migrations, ID),
 		API: func(*extension.Context) []extension.Method {
-			return []extension.Method{extension.Handle(Poke, extension.Options{
-				Resources: extension.On("tenant", func(in PokeIn) string { return in.TenantID }),
-				Validate:  extension.Valid(validatePoke),
-			}, handlePoke)}
+			return []extension.Method{
+				extension.Handle(Poke, extension.Options{
+					Resources: extension.On("tenant", func(in PokeIn) string { return in.TenantID }),
+					Validate:  extension.Valid(validatePoke),
+				}, handlePoke),
+				extension.Handle(Count, extension.Options{
+					Resources: extension.On("tenant", func(in CountIn) string { return in.TenantID }),
+				}, handleCount),
+			}
 		},
 		Reconcilers: []extension.Reconciler{{
 			Name: reconcilerName, ShardBy: extension.ShardNone, Run: recountWidgets, Periodic: []extension.Periodic{{Key: sweepKey, Every: 10 * time.Minute}},
 		}},
-		Catalog:       extension.Catalog{Actions: []string{Poke.Action, "mesh:acme:read"}},
-		CLI:           []api.CLICommand{{Name: "poke", Summary: "Poke a widget", Group: "Widgets", Method: "plugins/acme/widgets/poke"}},
+		Catalog: extension.Catalog{Actions: []string{Poke.Action, Count.Action}},
+		CLI: []api.CLICommand{
+			{Name: "poke", Summary: "Poke a widget", Group: "Widgets", Method: "plugins/acme/widgets/poke"},
+			{Name: "count-widgets", Summary: "Print the number of a tenant's widgets", Group: "Widgets", Method: "plugins/acme/widgets/count"},
+		},
 		SelfCheck:     selfCheck,
 		TenantDeleted: deleteTenantWidgets,
+		AfterRestore:  announceRestore,
 	})
 }
 
@@ -91,6 +113,24 @@ func handlePoke(ctx context.Context, c *extension.MethodContext, in PokeIn) (Pok
 		return out, err
 	}
 	return out, c.Work.Enqueue(ctx, c.Tx, reconcilerName, tenantKeyPrefix+in.TenantID, time.Time{})
+}
+
+func handleCount(ctx context.Context, c *extension.MethodContext, in CountIn) (CountOut, error) {
+	var out CountOut
+	row := c.Tx.QueryRow(ctx, `SELECT coalesce(max(widgets), 0) FROM mesh.plg_acme_counts WHERE tenant = $1`, in.TenantID)
+	if err := row.Scan(&out.Widgets); err != nil {
+		return out, fmt.Errorf("read the widget count of %s: %w", in.TenantID, err)
+	}
+	return out, nil
+}
+
+// announceRestore notifies subscribers that widgets created after the backup no longer exist. The plugin's tables
+// are backed up and restored without any code here.
+func announceRestore(ctx context.Context, c *extension.Context, tx pgx.Tx, restore extension.Restore) error {
+	return c.Events.Publish(ctx, tx, extension.Event{
+		Type: "acme.widgets-restored", Subject: extension.Resource{Type: "backup", ID: restore.Backup},
+		Data: map[string]time.Time{"asOf": restore.BackupTime},
+	})
 }
 
 // recountWidgets updates the count for one tenant or for all. It works from current state rather than from

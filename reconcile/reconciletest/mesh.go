@@ -37,6 +37,9 @@ var databases = testenv.Migrated(func(ctx context.Context, pool *store.Pool) err
 	return errors.Join(catalogue.Migrate(ctx, pool), reconcile.Migrate(ctx, pool))
 })
 
+// placeholderRegistry is recorded for tests that need no running registry.
+var placeholderRegistry = inventory.Registry{URL: "https://10.0.0.1:5000", CA: "-----BEGIN CERTIFICATE-----", Fingerprint: "sha256:aa"}
+
 // Mesh is a controller on real servers. Its methods can be called while it runs.
 type Mesh struct {
 	*reconcile.Controller
@@ -62,7 +65,7 @@ func New(t testing.TB, change ...func(*reconcile.Config)) *Mesh {
 		apply(&m.Config)
 	}
 	m.Start()
-	m.Uses(inventory.Registry{URL: "https://10.0.0.1:5000", CA: "-----BEGIN CERTIFICATE-----", Fingerprint: "sha256:aa"})
+	m.Uses(placeholderRegistry)
 	t.Cleanup(m.Stop)
 	return m
 }

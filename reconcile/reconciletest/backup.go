@@ -1,0 +1,67 @@
+package reconciletest
+
+import (
+	"bytes"
+	"context"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/backup"
+	"github.com/mesh-control/mesh/reconcile/backup/archive"
+	"github.com/mesh-control/mesh/reconcile/extension"
+)
+
+// Backup writes a backup with node, which must have joined, as the control-plane node. Calling restore stops the
+// controller, recreates its database from the backup as the installer would, and starts the controller again.
+func (m *Mesh) Backup(node string) (restore func()) {
+	m.T.Helper()
+	ctx := m.T.Context()
+	key, err := archive.NewKey()
+	if err != nil {
+		m.T.Fatal(err)
+	}
+	Do(m, api.BackupKey, api.RecoveryKeyIn{Recipient: key.Recipient(), Replace: true})
+	installation := backup.Installation{Node: node, Address: m.Node(node).Address}
+	m.Transact(func(tx pgx.Tx) error { return backup.KeepInstallation(ctx, tx, m.Config.DeclarationKey, installation) })
+	var file bytes.Buffer
+	out, err := m.Host.Invoke(ctx, extension.Caller{Name: "operator", Actions: []string{api.BackupWrite.Action}}, "backups/write", []byte("{}"))
+	if write, ok := out.(api.File); ok && err == nil {
+		err = write(ctx, &file)
+	}
+	if err != nil {
+		m.T.Fatalf("write backup: %v", err)
+	}
+	return func() {
+		m.T.Helper()
+		m.Stop()
+		if err := restoreDatabase(ctx, m.Config, file.Bytes(), key); err != nil {
+			m.T.Fatalf("restore backup: %v", err)
+		}
+		m.Start()
+	}
+}
+
+func restoreDatabase(ctx context.Context, config reconcile.Config, file []byte, key archive.Key) error {
+	config.Plugins = nil // the installer has none
+	entries, err := archive.Open(bytes.NewReader(file), key)
+	if err != nil {
+		return err
+	}
+	defer entries.Close()
+	summary, err := entries.ReadSummary()
+	if err != nil {
+		return err
+	}
+	databases := reconcile.Databases{Controller: config.Database, Catalogue: config.Database, Superuser: config.Database}
+	err = reconcile.LoadBackup(ctx, databases, summary, func(ctx context.Context, tx pgx.Tx) error { return backup.Load(ctx, tx, entries) })
+	if err != nil {
+		return err
+	}
+	_, err = reconcile.Resume(ctx, reconcile.ResumeInput{
+		Config: config, Backup: summary, Epoch: reconcile.NextEpoch(summary, time.Now()), Address: summary.Address, Registry: placeholderRegistry,
+	})
+	return err
+}
