@@ -44,6 +44,7 @@ func (r *Restorer) printReport() {
 				strings.Join(others, ", "), r.backup.Address, r.Address)
 		}
 	}
+	printf("secrets   repository credentials and incoming webhook secrets are not restored: set any that you use again")
 	printf("data      module data on %s is not part of a mesh backup", r.Node)
 }
 
