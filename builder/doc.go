@@ -35,5 +35,5 @@
 //
 // [Worker] consumes one job at a time and acknowledges it only after the broker has confirmed the result. If
 // a delivery is lost, its build continues for a grace period and is reused when the job is redelivered. See
-// docs/design/redelivery.md.
+// docs/design/builds.md.
 package builder

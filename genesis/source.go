@@ -16,7 +16,7 @@ import (
 // A module is built only from files under its own path, but the controller, catalogue and builder share one
 // Go module. So each Go bundle without a go.mod gets a copy of go.mod, go.sum and exactly the packages that
 // it imports. A module's tree then changes only when one of its inputs does, and the usual rule decides
-// whether it is behind. See docs/design/source-tree.md.
+// whether it is behind. See docs/design/installer.md.
 //
 // Modules listed in without are omitted. A process foundation does not need its servers' modules, and their
 // base images may be unavailable.

@@ -2,7 +2,7 @@
 //
 // One program plays three roles. The supervisor ([Daemon.Run]) stays in the machine's namespaces and relays
 // traffic. It starts itself as the init process of new PID, mount and network namespaces, which runs
-// buildkitd. buildkitd starts it as a CNI plugin for each step's network. See docs/design/buildkit-daemon.md.
+// buildkitd. buildkitd starts it as a CNI plugin for each step's network. See docs/design/builds.md.
 package buildkitd
 
 import (

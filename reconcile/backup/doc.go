@@ -15,5 +15,5 @@
 // A restored control plane starts a new [Epoch]. Hosts accept its declarations even if they have received
 // generations newer than the backup, and from then on reject the old control plane's.
 //
-// See docs/design/backup.md.
+// See docs/design/installer.md.
 package backup

@@ -17,7 +17,7 @@ import (
 )
 
 // Assemble commits a self-contained copy of each module of a checkout, except those in without, to the bare
-// repository. It returns the head commit. See docs/design/source-tree.md.
+// repository. It returns the head commit. See docs/design/installer.md.
 func Assemble(ctx context.Context, checkout, bare string, without ...string) (string, error) {
 	bare, err := filepath.Abs(bare)
 	if err != nil {

@@ -1,7 +1,7 @@
 // Package pinned compiles the release of BuildKit that Mesh uses, once per machine.
 //
 // The daemon links about 200 modules that Mesh does not need, so it has its own go.mod and go.sum:
-// buildkit.mod and buildkit.sum. docs/design/buildkit-daemon.md describes how to update them.
+// buildkit.mod and buildkit.sum. docs/development/dependencies.md describes how to update them.
 package pinned
 
 import (
