@@ -44,16 +44,19 @@ func TestDocumentedUpgradeCommands(t *testing.T) {
 	}
 	prepared := fmt.Sprintf("export XDG_CACHE_HOME='%s' GOCACHE='%s' GOMODCACHE='%s' DIR='%s'; cd '%s' && ", userCache, compiled, fetched, shared.dir, checkout)
 	before, commands := l.controllerVersion(), 0
-	for command := range strings.Lines(strings.Join(blocks, "")) {
+	outputs := map[string]string{}
+	for line := range strings.Lines(strings.Join(blocks, "")) {
 		commands++
+		command, _, _ := strings.Cut(line, " #")
 		command = strings.ReplaceAll(strings.TrimSpace(command), "n1", node)
 		out, err := l.tryRun("sh", "-c", prepared+command)
 		if err != nil {
 			t.Fatalf("%s: %v\n%s", command, err, out)
 		}
-		if strings.HasPrefix(command, "mesh behind ") && strings.Contains(command, "modules whose") && !strings.Contains(out, "controller") {
-			t.Errorf("%s does not name the controller:\n%s", command, out)
-		}
+		outputs[command] += out
+	}
+	if out := outputs["mesh behind"]; !strings.Contains(out, "controller") {
+		t.Errorf("output of the documented mesh behind = %q, want it to list the controller", out)
 	}
 	if now := l.controllerVersion(); now == before || commands < 10 {
 		t.Errorf("ran %d commands, want at least 10; controller version = %s, want a new one", commands, now)
