@@ -23,11 +23,11 @@ func TestSectionsThatNoHostReadsProduceWarnings(t *testing.T) {
 		"read":   {Host: schema.HostSection{Config: map[string]json.RawMessage{"repair": json.RawMessage("true")}}},
 	}
 	plugin := extension.Extension{
-		Name: "acme",
 		Section: func(_ context.Context, _ *extension.Context, node extension.Node) (extension.Section, error) {
 			return sections[node.Name], nil
 		},
 	}
+	plugin = extension.Plugin("acme", plugin)
 	m := &mesh{reconciletest.New(t, func(c *reconcile.Config) { c.Plugins = []extension.Extension{plugin} }), t}
 	for _, name := range []string{"read", "unread"} {
 		node := m.addNode(name, schema.CapabilityContainers)
