@@ -2,6 +2,8 @@ package extension
 
 import (
 	"context"
+	_ "embed"
+	"fmt"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -27,4 +29,16 @@ func (h *Host) pruneExtension(ctx context.Context, tx pgx.Tx, name string, limit
 		}
 	}
 	return false, nil
+}
+
+//go:embed sql/prune_events.sql
+var pruneEventsSQL string
+
+// pruneEvents implements [Extension.Prune].
+func pruneEvents(ctx context.Context, _ *Context, tx pgx.Tx, limits PruneLimits) (bool, error) {
+	pruned, err := tx.Exec(ctx, pruneEventsSQL, limits.Batch, limits.Events, limits.UnreadEvents)
+	if err != nil {
+		return false, fmt.Errorf("prune events: %w", err)
+	}
+	return pruned.RowsAffected() == int64(limits.Batch), nil
 }

@@ -81,6 +81,7 @@ func (h *Host) findUndeclaredMethods() []api.Finding {
 func (h *Host) serverExtension() Extension {
 	return Extension{
 		Name:    "server",
+		Prune:   pruneEvents,
 		Catalog: Catalog{Actions: []string{api.SystemSelfCheck.Action}},
 		API: func(*Context) []Method {
 			return []Method{

@@ -1,5 +1,5 @@
-// Package history is the controller extension that prunes old database rows. Every hour it
-// deletes, in batches, everything beyond these limits ([Default]):
+// Package history is the controller extension that prunes old database rows. Every hour it calls
+// each [extension.Extension.Prune] hook. The built-in hooks delete everything beyond these limits ([Default]):
 //
 //   - events: 7 days, or up to 30 days while a consumer has not read them
 //   - rejected messages: 30 days, and at most 10,000
@@ -12,10 +12,6 @@ package history
 
 import (
 	"context"
-	"embed"
-	"fmt"
-	"path"
-	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -23,19 +19,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-//go:embed sql/*.sql
-var files embed.FS
-
 // Bounds are the retention limits for each kind of history.
-type Bounds struct {
-	Batch        int           // maximum rows deleted per transaction
-	Events       time.Duration // maximum age of events that all consumers have read
-	UnreadEvents time.Duration // maximum age of unread events
-	Refused      time.Duration // maximum age of rejected messages
-	RefusedCount int
-	Declarations int   // declarations retained per node
-	Logs         int64 // total size of build logs in bytes
-}
+type Bounds extension.PruneLimits
 
 // Default holds the limits that the controller uses.
 var Default = Bounds{
@@ -43,45 +28,32 @@ var Default = Bounds{
 	Refused: 30 * 24 * time.Hour, RefusedCount: 10_000, Declarations: 50, Logs: 1 << 30,
 }
 
-// workPrune is the work kind for pruning. Its key is the kind of history.
-const workPrune = "history.prune"
-
-const pruneInterval = time.Hour
+// workPrune is the work kind for pruning. Its key is an extension's name, so one failing hook does not hold
+// up the others. The periodic key allExtensions enqueues the names.
+const (
+	workPrune     = "history.prune"
+	allExtensions = "*"
+)
 
 // Extension returns the extension for the controller to register.
 func Extension(bounds Bounds) extension.Extension {
-	kinds := map[string][]any{
-		"events":       {bounds.Batch, bounds.Events, bounds.UnreadEvents},
-		"refused":      {bounds.Batch, bounds.Refused, bounds.RefusedCount},
-		"declarations": {bounds.Batch, bounds.Declarations},
-		"logs":         {bounds.Batch, bounds.Logs},
+	return extension.Extension{Name: "history", Reconcilers: []extension.Reconciler{{
+		Name: workPrune, ShardBy: extension.ShardNone, Run: bounds.pruneBatch,
+		Periodic: []extension.Periodic{{Key: allExtensions, Every: time.Hour}},
+	}}}
+}
+
+func (b Bounds) pruneBatch(ctx context.Context, run *extension.Run, key string) (string, error) {
+	var more bool
+	err := run.Tx(ctx, func(tx pgx.Tx) (err error) {
+		if key == allExtensions {
+			return run.Work.EnqueueMany(ctx, tx, workPrune, run.Registry.Extensions())
+		}
+		more, err = run.Prune(ctx, tx, key, extension.PruneLimits(b))
+		return err
+	})
+	if more {
+		return extension.SyncAgain, err
 	}
-	prune := extension.Reconciler{Name: workPrune, ShardBy: extension.ShardNone}
-	for kind := range kinds {
-		prune.Periodic = append(prune.Periodic, extension.Periodic{Key: kind, Every: pruneInterval})
-	}
-	prune.Run = func(ctx context.Context, run *extension.Run, kind string) (string, error) {
-		arguments, ok := kinds[kind]
-		if !ok {
-			return extension.Done, nil // queued by a different release
-		}
-		sql, err := files.ReadFile(path.Join("sql", kind+".sql"))
-		if err != nil {
-			return "", err
-		}
-		var removed int64
-		err = run.Tx(ctx, func(tx pgx.Tx) error {
-			tag, err := tx.Exec(ctx, strings.TrimSpace(string(sql)), arguments...)
-			removed = tag.RowsAffected()
-			return err
-		})
-		if err != nil {
-			return "", fmt.Errorf("prune %s: %w", kind, err)
-		}
-		if removed == int64(bounds.Batch) {
-			return extension.SyncAgain, nil
-		}
-		return extension.Done, nil
-	}
-	return extension.Extension{Name: "history", Requires: []string{"inventory", "builds", "delivery"}, Reconcilers: []extension.Reconciler{prune}}
+	return extension.Done, err
 }

@@ -1,6 +1,7 @@
 package history_test
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"testing"
@@ -27,7 +28,7 @@ type fixture struct {
 	host *extension.Host
 }
 
-func newFixture(t *testing.T, bounds history.Bounds) *fixture {
+func newFixture(t *testing.T, bounds history.Bounds, plugins ...extension.Extension) *fixture {
 	t.Helper()
 	t.Parallel()
 	pool, err := store.Open(t.Context(), testenv.Database(t))
@@ -35,11 +36,11 @@ func newFixture(t *testing.T, bounds history.Bounds) *fixture {
 		t.Fatal(err)
 	}
 	t.Cleanup(pool.Close)
-	host, err := extension.New(extension.Config{Store: pool, Mesh: "lab", Manual: true, Extensions: []extension.Extension{
-		{Name: "inventory", Migrations: inventory.Migrations()},
+	host, err := extension.New(extension.Config{Store: pool, Mesh: "lab", Manual: true, Plugins: plugins, Extensions: []extension.Extension{
+		{Name: "inventory", Migrations: inventory.Migrations(), Prune: inventory.New(inventory.Config{}).Extension().Prune},
 		{Name: "secrets", Migrations: secrets.New(secrets.Config{Mesh: "lab"}).Extension().Migrations},
-		{Name: "builds", Migrations: builds.Migrations()},
-		{Name: "delivery", Migrations: delivery.Migrations()},
+		{Name: "builds", Migrations: builds.Migrations(), Prune: builds.New(builds.Config{}).Extension().Prune},
+		{Name: "delivery", Migrations: delivery.Migrations(), Prune: delivery.New(delivery.Config{}).Extension().Prune},
 		history.Extension(bounds),
 	}})
 	if err == nil {
@@ -171,4 +172,17 @@ VALUES ($1::text, '', '', '{}', 'built', (SELECT string_agg(md5($1::text || i), 
 	f.pruneAll()
 	f.expectRows("5 4 3 2 1", `SELECT id FROM mesh.builds WHERE length(log) = 960 ORDER BY requested_at`)
 	f.expectRows("This log is no longer kept.", `SELECT log FROM mesh.builds WHERE id = '6'`)
+}
+
+func TestPluginIsPrunedInBatches(t *testing.T) {
+	f := newFixture(t, history.Bounds{Batch: 3}, extension.Plugin("acme", extension.Extension{
+		Migrations: []extension.Migration{{Name: "acme/0001_log", SQL: `CREATE TABLE acme_log AS SELECT generate_series(1, 10) AS id`}},
+		Prune: func(ctx context.Context, _ *extension.Context, tx pgx.Tx, limits extension.PruneLimits) (bool, error) {
+			deleted, err := tx.Exec(ctx, `
+DELETE FROM mesh.acme_log WHERE id IN (SELECT id FROM mesh.acme_log WHERE id < 10 LIMIT $1)`, limits.Batch)
+			return deleted.RowsAffected() > 0, err
+		},
+	}))
+	f.pruneAll()
+	f.expectRows("10", `SELECT id::text FROM mesh.acme_log`)
 }

@@ -62,6 +62,7 @@ func (i *Inventory) Extension() extension.Extension {
 	return extension.Extension{
 		Name:       "inventory",
 		Migrations: Migrations(),
+		Prune:      pruneRefusedMessages,
 		API: func(c *extension.Context) []extension.Method {
 			i.host = c
 			return i.apiMethods()

@@ -2,6 +2,7 @@ package inventory
 
 import (
 	"context"
+	_ "embed"
 	"fmt"
 	"time"
 
@@ -23,4 +24,16 @@ func pruneInvitations(ctx context.Context, run *extension.Run, _ string) (string
 		}
 		return nil
 	})
+}
+
+//go:embed sql/prune_refused.sql
+var pruneRefusedMessagesSQL string
+
+// pruneRefusedMessages implements [extension.Extension.Prune].
+func pruneRefusedMessages(ctx context.Context, _ *extension.Context, tx pgx.Tx, limits extension.PruneLimits) (bool, error) {
+	pruned, err := tx.Exec(ctx, pruneRefusedMessagesSQL, limits.Batch, limits.Refused, limits.RefusedCount)
+	if err != nil {
+		return false, fmt.Errorf("prune rejected messages: %w", err)
+	}
+	return pruned.RowsAffected() == int64(limits.Batch), nil
 }
