@@ -5,7 +5,6 @@ import (
 	"crypto/ed25519"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/jackc/pgx/v5"
 
@@ -109,14 +108,8 @@ func recordInitialState(ctx context.Context, tx pgx.Tx, in AdoptInput) error {
 	if err := inventory.PutNode(ctx, tx, in.Node); err != nil {
 		return err
 	}
-	capabilities := slices.Sorted(slices.Values(in.Capabilities))
-	if capabilities == nil {
-		capabilities = []string{}
-	}
-	_, err := tx.Exec(ctx, `UPDATE mesh.nodes SET platform = $2, schema = $3, capabilities = $4 WHERE name = $1`,
-		in.Node.Name, in.Platform, in.Schema, capabilities)
-	if err != nil {
-		return fmt.Errorf("record node: %w", err)
+	if err := inventory.SetPlatform(ctx, tx, in.Node.Name, in.Platform, in.Schema, in.Capabilities); err != nil {
+		return err
 	}
 	if in.Operator != "" {
 		if err := extension.PutOperator(ctx, tx, in.Operator, in.Token); err != nil {

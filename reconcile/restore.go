@@ -82,9 +82,8 @@ func Resumed(ctx context.Context, url string, epoch int64) (resumed bool, err er
 	return resumed, err
 }
 
-// startEpoch records the new epoch, clears state that belonged to the old machine, and marks manifests
-// missing from the backup as lost. It also clears the host's broker password hash, because the installer sets
-// that password again.
+// startEpoch records the restore and runs the AfterRestore hooks of the built-in extensions, which use only
+// tx. The installer links no plugins, so their hooks run when the controller starts.
 func (in ResumeInput) startEpoch(ctx context.Context, tx pgx.Tx) error {
 	backedUp := make([]string, 0, len(in.Backup.Held)+len(in.Backup.Releases))
 	for _, m := range in.Backup.Held {
@@ -93,32 +92,20 @@ func (in ResumeInput) startEpoch(ctx context.Context, tx pgx.Tx) error {
 	for _, release := range in.Backup.Releases {
 		backedUp = append(backedUp, release.Digest)
 	}
-	for _, step := range []struct {
-		sql       string
-		arguments []any
-	}{
-		{`DELETE FROM mesh.reports WHERE node = $1`, []any{in.Backup.Node}},
-		{`DELETE FROM mesh.speakers WHERE node = $1`, []any{in.Backup.Node}},
-		{`UPDATE mesh.accounts SET password_hash = NULL WHERE node = $1 AND name = 'node.' || $1`, []any{in.Backup.Node}},
-		{`UPDATE mesh.manifests SET lost = NOT digest = ANY($1)`, []any{backedUp}},
-		{`DELETE FROM mesh.registry_copies`, nil},
-		// Mark every node as behind: its last declaration is unknown, and it needs a push to switch to the
-		// new epoch.
-		{`UPDATE mesh.node_state SET pushed_hash = '' WHERE pushed > 0`, nil},
-		{`INSERT INTO mesh.epochs (epoch, backup, made_at) VALUES ($1, $2, $3)`, []any{in.Epoch, in.Backup.ID, in.Backup.Made}},
-	} {
-		if _, err := tx.Exec(ctx, step.sql, step.arguments...); err != nil {
-			return fmt.Errorf("reset node state for the new epoch: %w", err)
-		}
+	host, err := newUnconfiguredHost()
+	if err != nil {
+		return err
 	}
-	return nil
+	return host.RecordRestore(ctx, tx, extension.Restore{
+		Epoch: in.Epoch, Backup: in.Backup.ID, BackupTime: in.Backup.Made, Node: in.Backup.Node, Manifests: backedUp,
+	})
 }
 
 // recordNewMachine stores the new machine's address, foundation resources, registry, settings and secrets.
 func (in ResumeInput) recordNewMachine(ctx context.Context, tx pgx.Tx) error {
 	node := in.Backup.Node
-	if _, err := tx.Exec(ctx, `UPDATE mesh.nodes SET address = $2 WHERE name = $1`, node, in.Address); err != nil {
-		return fmt.Errorf("record address: %w", err)
+	if err := inventory.SetAddress(ctx, tx, node, in.Address); err != nil {
+		return err
 	}
 	if err := inventory.PutFoundation(ctx, tx, node, in.Foundation); err != nil {
 		return err
@@ -130,8 +117,8 @@ func (in ResumeInput) recordNewMachine(ctx context.Context, tx pgx.Tx) error {
 		return err
 	}
 	for module, settings := range in.Settings {
-		if _, err := tx.Exec(ctx, `UPDATE mesh.assignments SET settings = settings || $3 WHERE node = $1 AND module = $2`, node, module, settings); err != nil {
-			return fmt.Errorf("update settings of module %s: %w", module, err)
+		if err := inventory.MergeSettings(ctx, tx, node, module, settings); err != nil {
+			return err
 		}
 	}
 	secretStore := in.Config.newSecretStore()

@@ -56,11 +56,12 @@ func Migrations() []store.Migration { return store.Embedded(migrationFiles, "del
 // Extension returns the extension to register with the controller.
 func (d *Delivery) Extension() extension.Extension {
 	return extension.Extension{
-		Name:       "delivery",
-		Requires:   []string{"inventory", "secrets", "builds"},
-		Migrations: Migrations(),
-		Prune:      pruneDeclarations,
-		API:        func(*extension.Context) []extension.Method { return d.apiMethods() },
+		Name:         "delivery",
+		Requires:     []string{"inventory", "secrets", "builds"},
+		Migrations:   Migrations(),
+		AfterRestore: markNodesBehind,
+		Prune:        pruneDeclarations,
+		API:          func(*extension.Context) []extension.Method { return d.apiMethods() },
 		Reconcilers: []extension.Reconciler{
 			{Name: extension.ComposeKind, ShardBy: extension.ShardNode, Run: d.composeNode},
 			{Name: workDeliver, ShardBy: extension.ShardNode, Run: d.publishDeclaration},

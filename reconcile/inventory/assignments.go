@@ -156,3 +156,12 @@ func removeUnusedDependencies(ctx context.Context, c *extension.Context, tx pgx.
 		}
 	}
 }
+
+// MergeSettings overrides some settings of an assignment, if it exists. The caller must have the node recomposed.
+func MergeSettings(ctx context.Context, tx pgx.Tx, node, module string, settings map[string]string) error {
+	_, err := tx.Exec(ctx, `UPDATE mesh.assignments SET settings = settings || $3 WHERE node = $1 AND module = $2`, node, module, settings)
+	if err != nil {
+		return fmt.Errorf("update settings of module %s: %w", module, err)
+	}
+	return nil
+}

@@ -60,9 +60,10 @@ func Migrations() []store.Migration { return store.Embedded(migrationFiles, "inv
 // Extension returns the extension for the controller to register.
 func (i *Inventory) Extension() extension.Extension {
 	return extension.Extension{
-		Name:       "inventory",
-		Migrations: Migrations(),
-		Prune:      pruneRefusedMessages,
+		Name:         "inventory",
+		Migrations:   Migrations(),
+		AfterRestore: resetAfterRestore,
+		Prune:        pruneRefusedMessages,
 		API: func(c *extension.Context) []extension.Method {
 			i.host = c
 			return i.apiMethods()

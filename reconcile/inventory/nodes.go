@@ -275,3 +275,22 @@ func RequireNode(ctx context.Context, q Queryer, name string) error {
 	}
 	return nil
 }
+
+// SetAddress changes a node's address. The caller must have the affected nodes recomposed.
+func SetAddress(ctx context.Context, tx pgx.Tx, node, address string) error {
+	_, err := tx.Exec(ctx, `UPDATE mesh.nodes SET address = $2 WHERE name = $1`, node, address)
+	if err != nil {
+		return fmt.Errorf("record address of %s: %w", node, err)
+	}
+	return nil
+}
+
+// SetPlatform records a node's platform, schema version and capabilities before its host has reported them.
+func SetPlatform(ctx context.Context, tx pgx.Tx, node, platform string, schemaVersion int, capabilities []string) error {
+	_, err := tx.Exec(ctx, `UPDATE mesh.nodes SET platform = $2, schema = $3, capabilities = coalesce($4::text[], '{}') WHERE name = $1`,
+		node, platform, schemaVersion, slices.Sorted(slices.Values(capabilities)))
+	if err != nil {
+		return fmt.Errorf("record platform of %s: %w", node, err)
+	}
+	return nil
+}

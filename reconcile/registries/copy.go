@@ -254,3 +254,12 @@ func (r *Registries) replicate(ctx context.Context, from, to inventory.Registry,
 	}
 	return source.Replicate(ctx, target, options)
 }
+
+// forgetCopies runs after a restore, which replaces the registry that the copies were made from.
+func forgetCopies(ctx context.Context, _ *extension.Context, tx pgx.Tx, _ extension.Restore) error {
+	_, err := tx.Exec(ctx, `DELETE FROM mesh.registry_copies`)
+	if err != nil {
+		return fmt.Errorf("delete registry copy records: %w", err)
+	}
+	return nil
+}

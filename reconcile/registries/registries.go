@@ -39,9 +39,10 @@ func New(config Config) *Registries {
 func (r *Registries) Extension() extension.Extension {
 	type mc = extension.MethodContext
 	return extension.Extension{
-		Name:       "registries",
-		Requires:   []string{"inventory", "secrets", "delivery"},
-		Migrations: store.Embedded(migrationFiles, "registries"),
+		Name:         "registries",
+		Requires:     []string{"inventory", "secrets", "delivery"},
+		Migrations:   store.Embedded(migrationFiles, "registries"),
+		AfterRestore: forgetCopies,
 		Reconcilers: []extension.Reconciler{
 			{Name: workCopy, ShardBy: extension.ShardNone, Run: r.reconcileCopy},
 			{Name: extension.FollowKind, ShardBy: extension.ShardNone, Run: r.copyPublishedModule},

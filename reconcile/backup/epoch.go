@@ -1,0 +1,20 @@
+package backup
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/extension"
+)
+
+// recordEpoch makes the epoch of a restore the one that [Epoch] returns.
+func recordEpoch(ctx context.Context, _ *extension.Context, tx pgx.Tx, restore extension.Restore) error {
+	_, err := tx.Exec(ctx, `INSERT INTO mesh.epochs (epoch, backup, made_at) VALUES ($1, $2, $3)`,
+		restore.Epoch, restore.Backup, restore.BackupTime)
+	if err != nil {
+		return fmt.Errorf("record epoch %d: %w", restore.Epoch, err)
+	}
+	return nil
+}
