@@ -91,6 +91,7 @@ func (c *Capacity) Extension() extension.Extension {
 		Name:           "capacity",
 		Requires:       []string{"inventory", "node-controllers", "tenancy"},
 		Migrations:     extension.Migrations(migrations, "capacity"),
+		References:     listReferences,
 		API:            c.methods,
 		Reconcilers:    reconcilers,
 		StatusHandlers: []extension.StatusHandler{handleReport},

@@ -59,6 +59,7 @@ func (d *Delivery) Extension() extension.Extension {
 		Name:         "delivery",
 		Requires:     []string{"inventory", "secrets", "builds"},
 		Migrations:   Migrations(),
+		References:   listReferences,
 		AfterRestore: markNodesBehind,
 		Prune:        pruneDeclarations,
 		API:          func(*extension.Context) []extension.Method { return d.apiMethods() },

@@ -62,6 +62,7 @@ func (i *Inventory) Extension() extension.Extension {
 	return extension.Extension{
 		Name:         "inventory",
 		Migrations:   Migrations(),
+		References:   listReferences,
 		AfterRestore: resetAfterRestore,
 		Prune:        pruneRefusedMessages,
 		API: func(c *extension.Context) []extension.Method {

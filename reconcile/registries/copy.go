@@ -117,7 +117,7 @@ func (c *copyRun) copyAndSwitch(ctx context.Context) error {
 		return err
 	}
 	for {
-		needed, err := readRequiredContent(ctx, c.run.Store)
+		needed, err := readRequiredContent(ctx, c.run.Context, c.run.Store)
 		if err != nil {
 			return err
 		}
@@ -155,10 +155,10 @@ func (c *copyRun) trySwitchRegistry(ctx context.Context, needed map[string]strin
 		}
 		// Block new manifests until the switch commits. copyPublishedModule handles those recorded
 		// afterwards.
-		if _, err := tx.Exec(ctx, `LOCK TABLE mesh.manifests IN SHARE MODE`); err != nil {
-			return fmt.Errorf("lock manifests: %w", err)
+		if err := inventory.FreezeManifests(ctx, tx); err != nil {
+			return err
 		}
-		neededNow, err := readRequiredContent(ctx, tx)
+		neededNow, err := readRequiredContent(ctx, c.run.Context, tx)
 		if err != nil {
 			return err
 		}
@@ -225,7 +225,7 @@ WHERE node = $1 AND asked_at = $8`,
 
 // checkTargetContent lists the required content missing from a registry that was activated without a copy.
 func (c *copyRun) checkTargetContent(ctx context.Context) error {
-	needed, err := readRequiredContent(ctx, c.run.Store)
+	needed, err := readRequiredContent(ctx, c.run.Context, c.run.Store)
 	if err != nil {
 		return err
 	}

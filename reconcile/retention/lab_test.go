@@ -36,16 +36,17 @@ type lab struct {
 	pool         *store.Pool
 	host         *extension.Host
 	scanInterval time.Duration // 0 disables periodic scans
+	plugins      []extension.Extension
 }
 
-func newLab(t *testing.T, from *registrytest.Registry) *lab {
+func newLab(t *testing.T, from *registrytest.Registry, plugins ...extension.Extension) *lab {
 	t.Helper()
 	pool, err := store.Open(t.Context(), testenv.Database(t))
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(pool.Close)
-	l := &lab{t: t, store: from, client: from.Client(t), pool: pool}
+	l := &lab{t: t, store: from, client: from.Client(t), pool: pool, plugins: plugins}
 	l.host = l.startController(l.directClient)
 	return l
 }
@@ -65,6 +66,11 @@ func (l *lab) clientConfig() registry.Config {
 	return config
 }
 
+// tablesOf reduces an extension to its tables and the queries on them, which need no broker.
+func tablesOf(e extension.Extension) extension.Extension {
+	return extension.Extension{Name: e.Name, Migrations: e.Migrations, References: e.References, Gives: e.Gives}
+}
+
 // startController starts a controller on the lab's database. Several can run at once.
 func (l *lab) startController(client clientFactory) *extension.Host {
 	l.t.Helper()
@@ -73,12 +79,12 @@ func (l *lab) startController(client clientFactory) *extension.Host {
 		l.t.Fatal(err)
 	}
 	host, err := extension.New(extension.Config{
-		Store: l.pool, Mesh: "lab", Extensions: []extension.Extension{
-			{Name: "inventory", Migrations: inventory.Migrations()},
-			{Name: "secrets", Migrations: secrets.New(secrets.Config{Mesh: "lab"}).Extension().Migrations},
-			{Name: "builds", Migrations: builds.Migrations()},
-			{Name: "delivery", Migrations: delivery.Migrations()},
-			{Name: "capacity", Migrations: scheduler.Extension().Migrations},
+		Store: l.pool, Mesh: "lab", Plugins: l.plugins, Extensions: []extension.Extension{
+			tablesOf(inventory.New(inventory.Config{}).Extension()),
+			tablesOf(secrets.New(secrets.Config{}).Extension()),
+			tablesOf(builds.New(builds.Config{}).Extension()),
+			tablesOf(delivery.New(delivery.Config{}).Extension()),
+			tablesOf(scheduler.Extension()),
 			retention.New(retention.Config{Registry: client, Interval: l.scanInterval}).Extension(),
 		},
 	})

@@ -6,58 +6,41 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/builds"
+	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/registry"
 	"github.com/mesh-control/mesh/schema"
 )
 
-// referencedSQL selects every digest that the mesh's records mention. It searches them as text, so new fields
-// are covered automatically. $1 is the number of recent manifests to retain per module, and $2 the requester
-// name of the installer's builds.
-const referencedSQL = `
-WITH recent AS (
-  SELECT digest, artifacts, row_number() OVER (PARTITION BY module ORDER BY last DESC, digest) AS place
-  FROM (SELECT module, digest, min(artifacts::text) AS artifacts, max(requested_at) AS last
-    FROM mesh.builds WHERE module <> '' AND digest <> '' GROUP BY module, digest) AS made
-), texts (rank, why, text) AS (
-  SELECT 1, 'declared', document::text FROM mesh.node_state
-  UNION ALL SELECT 1, 'declared', body::text FROM mesh.declarations JOIN mesh.standing_declarations USING (node, epoch, generation)
-  UNION ALL SELECT 1, 'declared', document::text FROM mesh.foundation_resources
-  UNION ALL SELECT 1, 'declared', settings::text FROM mesh.assignments
-  UNION ALL SELECT 1, 'declared', settings::text FROM mesh.drained_assignments
-  UNION ALL SELECT 1, 'declared', digest || document::text FROM mesh.manifest_documents
-    WHERE (module, digest) IN (SELECT module, pinned FROM mesh.assignments UNION ALL SELECT module, pinned FROM mesh.drained_assignments
-      UNION ALL SELECT module, assignment ->> 'at' FROM mesh.reservations WHERE ended_at IS NULL)
-  UNION ALL SELECT 2, 'running', body::text FROM mesh.reports
-  UNION ALL SELECT 3, 'current', digest || document::text FROM mesh.manifests
-  UNION ALL SELECT 4, 'genesis', digest || coalesce(artifacts::text, '') FROM mesh.builds WHERE requested_by = $2
-  UNION ALL SELECT 5, 'recent', digest || coalesce(artifacts, '') FROM recent WHERE place <= $1
-)
-SELECT DISTINCT ON (digest) digest, why
-FROM (SELECT 'sha256:' || left(part, 64) AS digest, why, rank FROM texts, string_to_table(text, 'sha256:') AS part WHERE part ~ '^[0-9a-f]{64}') AS found
-ORDER BY digest, rank`
+// reasonRank decides which of a digest's reasons is reported: the highest. The reasons of plugins rank 0.
+// StaysRecent must be lowest, because it does not make content needed.
+var reasonRank = map[string]int{api.StaysDeclared: 4, api.StaysRunning: 3, api.StaysCurrent: 2, api.StaysGenesis: 1, api.StaysRecent: -1}
 
-// readReferencedDigests maps each referenced digest to the reason for retaining it.
-func readReferencedDigests(ctx context.Context, q inventory.Queryer, keep int) (map[string]string, error) {
-	rows, err := q.Query(ctx, referencedSQL, keep, inventory.OriginGenesis)
+// readReferencedDigests maps each digest that an extension references, or that belongs to the newest keep
+// manifests of a module, to the reason for retaining it.
+func readReferencedDigests(ctx context.Context, c *extension.Context, q extension.Queryer, keep int) (map[string]string, error) {
+	needed, err := c.References(ctx, q)
 	if err != nil {
-		return nil, fmt.Errorf("list referenced digests: %w", err)
+		return nil, err
 	}
-	referenced := map[string]string{}
-	var digest, reason string
-	_, err = pgx.ForEachRow(rows, []any{&digest, &reason}, func() error {
-		referenced[digest] = reason
-		return nil
-	})
+	recent, err := builds.RecentReferences(ctx, q, keep)
 	if err != nil {
-		return nil, fmt.Errorf("list referenced digests: %w", err)
+		return nil, err
 	}
-	return referenced, nil
+	reasons := map[string]string{}
+	for _, r := range slices.Concat(needed, recent) {
+		if other, ok := reasons[r.Digest]; !ok || reasonRank[r.Reason] > reasonRank[other] {
+			reasons[r.Digest] = r.Reason
+		}
+	}
+	return reasons, nil
 }
 
 func readUnneededSince(ctx context.Context, q inventory.Queryer) (map[Place]time.Time, error) {

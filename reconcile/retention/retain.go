@@ -40,7 +40,7 @@ func startDeletion(ctx context.Context, c *extension.Context, tx pgx.Tx, id stri
 	case state != api.RetentionPlanned:
 		return nil // already started
 	}
-	referenced, err := readReferencedDigests(ctx, tx, keep)
+	referenced, err := readReferencedDigests(ctx, c, tx, keep)
 	if err != nil {
 		return err
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/registry"
 )
 
@@ -140,8 +141,8 @@ func (s *runStep) scanRegistry(ctx context.Context) error {
 		if _, err := tx.Exec(ctx, `SELECT pg_advisory_xact_lock(hashtext('mesh.unneeded'))`); err != nil {
 			return err
 		}
-		if facts.Named, err = readReferencedDigests(ctx, tx, s.Keep); err != nil {
-			return err
+		if facts.Named, err = readReferencedDigests(ctx, s.Context, tx, s.Keep); err != nil {
+			return registryError{error: err} // report a failing hook to the waiting operator
 		}
 		if err := checkLostManifests(dangling, facts.Named); err != nil {
 			return err
@@ -283,10 +284,12 @@ SELECT position, repository, digest, earlier FROM mesh.retention_items WHERE ret
 // abortIfReferenced reports whether any item has become referenced, for example by a setting. If so, it skips
 // the rest of the plan, which may contain that item's children.
 func (s *runStep) abortIfReferenced(ctx context.Context, tx pgx.Tx, items []planItem, building []string) (bool, error) {
-	if _, err := tx.Exec(ctx, `LOCK TABLE mesh.assignments IN SHARE MODE`); err != nil {
-		return false, fmt.Errorf("lock assignments: %w", err)
+	// The hooks read one after another. The lock also keeps a pin from moving unseen between a reservation, a
+	// declaration and an assignment.
+	if err := inventory.FreezeAssignments(ctx, tx); err != nil {
+		return false, err
 	}
-	referenced, err := readReferencedDigests(ctx, tx, s.Keep)
+	referenced, err := readReferencedDigests(ctx, s.Context, tx, s.Keep)
 	if err != nil {
 		return false, err
 	}
@@ -345,14 +348,20 @@ func isDeletionRefused(err error) bool {
 // a new grace period if it is uploaded again.
 func recordDeletions(ctx context.Context, tx pgx.Tx, id string, items []planItem, states []string, refusal string) error {
 	positions := make([]int, len(items))
+	var deleted []string
 	for i, it := range items {
 		positions[i] = it.Position
+		if states[i] == "deleted" {
+			deleted = append(deleted, it.Repository+"@"+it.Digest)
+		}
+	}
+	if err := inventory.ForgetManifests(ctx, tx, deleted); err != nil {
+		return err
 	}
 	_, err := tx.Exec(ctx, `
 WITH settled AS (
   UPDATE mesh.retention_items i SET state = s.state FROM unnest($2::int[], $3::text[]) AS s (position, state)
-  WHERE i.retention = $1 AND i.position = s.position RETURNING i.repository, i.digest, i.state), forgotten AS (
-  DELETE FROM mesh.manifest_documents d USING settled s WHERE s.state = 'deleted' AND s.repository = 'modules/' || d.module AND s.digest = d.digest)
+  WHERE i.retention = $1 AND i.position = s.position RETURNING i.repository, i.digest, i.state)
 DELETE FROM mesh.unneeded u USING settled s WHERE s.state = 'deleted' AND s.repository = u.repository AND s.digest = u.digest`, id, positions, states)
 	if err == nil {
 		_, err = tx.Exec(ctx, `

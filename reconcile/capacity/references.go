@@ -1,0 +1,23 @@
+package capacity
+
+import (
+	"context"
+
+	"github.com/mesh-control/mesh/reconcile/extension"
+)
+
+// referencesSQL selects the pins and settings of reservations, which have no assignment while they wait.
+// It skips a pin whose manifest was deleted, because placement drops such a pin.
+const referencesSQL = `
+WITH pinned AS (
+  SELECT module, digest, document FROM mesh.manifest_documents
+  WHERE (module, digest) IN (SELECT module, assignment ->> 'at' FROM mesh.reservations WHERE ended_at IS NULL)
+)
+SELECT 'modules/' || module, digest, 'declared', 'pinned by a reservation' FROM pinned
+UNION ALL SELECT '', document::text, 'declared', '' FROM pinned
+UNION ALL SELECT '', assignment ->> 'settings', 'declared', '' FROM mesh.reservations WHERE ended_at IS NULL`
+
+// listReferences implements [extension.Extension.References].
+func listReferences(ctx context.Context, _ *extension.Context, q extension.Queryer) ([]extension.Reference, error) {
+	return extension.QueryReferences(ctx, q, referencesSQL)
+}

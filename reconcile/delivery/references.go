@@ -1,0 +1,22 @@
+package delivery
+
+import (
+	"context"
+
+	"github.com/mesh-control/mesh/reconcile/extension"
+)
+
+// referencesSQL selects the declarations that nodes should run, do run, or can roll back to.
+const referencesSQL = `
+WITH declared AS (
+  SELECT document FROM mesh.node_state
+  UNION ALL SELECT body FROM mesh.declarations JOIN mesh.standing_declarations USING (node, epoch, generation)
+)
+SELECT 'modules/' || key, value, 'declared', 'declared for a node or needed for rollback'
+  FROM declared, jsonb_each_text(CASE jsonb_typeof(document -> 'modules') WHEN 'object' THEN document -> 'modules' END)
+UNION ALL SELECT '', document::text, 'declared', '' FROM declared`
+
+// listReferences implements [extension.Extension.References].
+func listReferences(ctx context.Context, _ *extension.Context, q extension.Queryer) ([]extension.Reference, error) {
+	return extension.QueryReferences(ctx, q, referencesSQL)
+}

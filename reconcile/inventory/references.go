@@ -1,0 +1,63 @@
+package inventory
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// referencesSQL selects current and pinned manifests, the foundation's images, and digests in settings and
+// reports. $1 is the placeholder registry host in image references.
+const referencesSQL = `
+WITH assigned AS (
+  SELECT module, node, pinned, settings FROM mesh.assignments
+  UNION ALL SELECT module, node, pinned, settings FROM mesh.drained_assignments
+)
+SELECT 'modules/' || module, digest, 'current', 'latest build' FROM mesh.manifests
+UNION ALL SELECT '', document::text, 'current', '' FROM mesh.manifests
+UNION ALL SELECT 'modules/' || module, pinned, 'declared', 'pinned on ' || node FROM assigned
+UNION ALL SELECT '', document::text, 'declared', '' FROM mesh.manifest_documents
+  WHERE (module, digest) IN (SELECT module, pinned FROM assigned)
+UNION ALL SELECT part[1], part[2], 'declared', 'deployed by the installer'
+  FROM mesh.foundation_resources, regexp_matches(document::text, '"' || $1 || '/([^"@]+)@(sha256:[0-9a-f]{64})"', 'g') AS part
+UNION ALL SELECT '', document::text, 'declared', '' FROM mesh.foundation_resources
+UNION ALL SELECT '', settings::text, 'declared', '' FROM assigned
+UNION ALL SELECT '', body::text, 'running', '' FROM mesh.reports`
+
+// listReferences implements [extension.Extension.References].
+func listReferences(ctx context.Context, _ *extension.Context, q extension.Queryer) ([]extension.Reference, error) {
+	return extension.QueryReferences(ctx, q, referencesSQL, schema.RegistryName)
+}
+
+// FreezeAssignments blocks every write to assignments until tx ends, so that no pin or setting can add a
+// reference. Unlike [LockAssignments], it needs no cooperation from the writer.
+func FreezeAssignments(ctx context.Context, tx pgx.Tx) error {
+	_, err := tx.Exec(ctx, `LOCK TABLE mesh.assignments IN SHARE MODE`)
+	if err != nil {
+		return fmt.Errorf("lock assignments: %w", err)
+	}
+	return nil
+}
+
+// FreezeManifests blocks the recording of manifests until tx ends.
+func FreezeManifests(ctx context.Context, tx pgx.Tx) error {
+	_, err := tx.Exec(ctx, `LOCK TABLE mesh.manifests IN SHARE MODE`)
+	if err != nil {
+		return fmt.Errorf("lock manifests: %w", err)
+	}
+	return nil
+}
+
+// ForgetManifests deletes the stored manifests among content that was deleted from the registry, so that they
+// cannot be pinned. Each entry has the form "repository@digest".
+func ForgetManifests(ctx context.Context, tx pgx.Tx, deleted []string) error {
+	_, err := tx.Exec(ctx, `DELETE FROM mesh.manifest_documents WHERE 'modules/' || module || '@' || digest = ANY($1)`, deleted)
+	if err != nil {
+		return fmt.Errorf("forget deleted manifests: %w", err)
+	}
+	return nil
+}
