@@ -12,6 +12,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/secrets"
 )
 
 // A job carries its repository's secrets once per builder, and must fit a broker message.
@@ -110,9 +111,10 @@ func (b *Builds) removeBuildSecret(ctx context.Context, c *extension.MethodConte
 func removeAllBuildSecrets(ctx context.Context, tx pgx.Tx, url string) error {
 	id, err := repositoryID(ctx, tx, url)
 	if err == nil {
-		_, err = tx.Exec(ctx, `
-WITH revoked AS (DELETE FROM mesh.build_secrets WHERE repository_id = $1 RETURNING name)
-DELETE FROM mesh.kept_secrets k USING revoked WHERE k.name = $2 || revoked.name`, id, buildSecret(id, "").Name)
+		_, err = tx.Exec(ctx, `DELETE FROM mesh.build_secrets WHERE repository_id = $1`, id)
+	}
+	if err == nil {
+		err = secrets.DeleteByPrefix(ctx, tx, buildSecret(id, "").Name)
 	}
 	if err != nil {
 		return fmt.Errorf("remove the build secrets of %s: %w", url, err)

@@ -3,12 +3,14 @@ package builds
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/work"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -42,12 +44,19 @@ func ModulesBeingBuilt(ctx context.Context, q inventory.Queryer, since time.Time
 	rows, err := q.Query(ctx, `
 WITH picked AS (SELECT module, repository, path FROM mesh.builds WHERE outcome = '' OR recorded_at >= $1)
 SELECT module FROM picked
-UNION SELECT key FROM mesh.work WHERE kind = $2
-UNION SELECT b.module FROM mesh.builds b JOIN picked p ON p.repository = b.repository AND p.path = b.path WHERE b.module <> ''`, after, extension.FollowKind)
+UNION SELECT b.module FROM mesh.builds b JOIN picked p ON p.repository = b.repository AND p.path = b.path WHERE b.module <> ''`, after)
 	if err != nil {
 		return nil, fmt.Errorf("list builds in progress: %w", err)
 	}
-	return pgx.CollectRows(rows, pgx.RowTo[string])
+	building, err := pgx.CollectRows(rows, pgx.RowTo[string])
+	if err != nil {
+		return nil, fmt.Errorf("list builds in progress: %w", err)
+	}
+	// Read the queue second: a build that ends in between enqueues its copy in the same transaction.
+	copying, err := work.Pending(ctx, q, work.Filter{Kinds: map[string][]string{extension.FollowKind: nil}})
+	modules := slices.Concat(building, copying)
+	slices.Sort(modules)
+	return slices.Compact(modules), err
 }
 
 // Artifacts returns the artifacts of the given manifests, keyed by manifest digest. Manifests without a

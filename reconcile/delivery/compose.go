@@ -14,6 +14,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/secrets"
+	"github.com/mesh-control/mesh/reconcile/work"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -210,11 +211,11 @@ func readComposedState(ctx context.Context, q inventory.Queryer, node string, lo
 // hasPendingComposition reports whether queued work may still change the nodes' declarations: composition,
 // placement, or copying a build to the active registry.
 func hasPendingComposition(ctx context.Context, q inventory.Queryer, nodes []string) (bool, error) {
-	var busy bool
-	err := q.QueryRow(ctx, `
-SELECT EXISTS (SELECT FROM mesh.work WHERE (kind = $1 AND ($2::text[] IS NULL OR key = ANY($2)) OR kind IN ($3, $4)) AND attempts = 0 AND due <= mesh.mesh_now())`,
-		extension.ComposeKind, nodes, extension.FollowKind, extension.PlaceKind).Scan(&busy)
-	return busy, err
+	keys, err := work.Pending(ctx, q, work.Filter{
+		Kinds: map[string][]string{extension.ComposeKind: nodes, extension.FollowKind: nil, extension.PlaceKind: nil},
+		Ready: true, Limit: 1,
+	})
+	return len(keys) > 0, err
 }
 
 // Composed returns a node's most recently composed declaration and its blocked modules.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -89,4 +90,34 @@ func matchesAction(pattern, action string) bool {
 		}
 	}
 	return true
+}
+
+// AddOperator creates an operator without permissions of its own. It returns false if the operator exists. A
+// nil expires means that the token never expires.
+func AddOperator(ctx context.Context, tx pgx.Tx, name, token string, expires *time.Time) (bool, error) {
+	added, err := tx.Exec(ctx, `
+INSERT INTO mesh.operators (name, token_sha256, actions, expires) VALUES ($1, $2, '{}', $3) ON CONFLICT DO NOTHING`,
+		name, TokenHash(token), expires)
+	if err != nil {
+		return false, fmt.Errorf("add operator %s: %w", name, err)
+	}
+	return added.RowsAffected() > 0, nil
+}
+
+// SetOperatorToken replaces an operator's token and its expiry.
+func SetOperatorToken(ctx context.Context, tx pgx.Tx, name, token string, expires *time.Time) error {
+	_, err := tx.Exec(ctx, `UPDATE mesh.operators SET token_sha256 = $2, expires = $3 WHERE name = $1`, name, TokenHash(token), expires)
+	if err != nil {
+		return fmt.Errorf("renew token of operator %s: %w", name, err)
+	}
+	return nil
+}
+
+// RemoveOperator deletes an operator, which invalidates its token.
+func RemoveOperator(ctx context.Context, tx pgx.Tx, name string) error {
+	_, err := tx.Exec(ctx, `DELETE FROM mesh.operators WHERE name = $1`, name)
+	if err != nil {
+		return fmt.Errorf("remove operator %s: %w", name, err)
+	}
+	return nil
 }

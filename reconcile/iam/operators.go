@@ -66,13 +66,11 @@ func (i *iam) addOperator(ctx context.Context, c *extension.MethodContext, in ap
 		return api.OperatorToken{}, err
 	}
 	out := newToken(c, in.Name, in.Days)
-	// The new operator gets its permissions only from grants, so its own action list is empty.
-	added, err := c.Tx.Exec(ctx, `INSERT INTO mesh.operators (name, token_sha256, actions, expires) VALUES ($1, $2, '{}', $3) ON CONFLICT DO NOTHING`,
-		in.Name, extension.TokenHash(out.Token), tokenExpiry(out))
+	added, err := extension.AddOperator(ctx, c.Tx, in.Name, out.Token, tokenExpiry(out))
 	if err != nil {
-		return api.OperatorToken{}, fmt.Errorf("add operator %s: %w", in.Name, err)
+		return api.OperatorToken{}, err
 	}
-	if added.RowsAffected() == 0 {
+	if !added {
 		return api.OperatorToken{}, &api.Error{
 			Code: api.CodeConflict, Message: "operator " + in.Name + " already exists",
 			Remedy: "use mesh operator grant to add a role, or mesh operator token to replace its token",
@@ -151,10 +149,8 @@ func (i *iam) renewToken(ctx context.Context, c *extension.MethodContext, in api
 		return api.OperatorToken{}, err
 	}
 	out := newToken(c, in.Name, in.Days)
-	_, err := c.Tx.Exec(ctx,
-		`UPDATE mesh.operators SET token_sha256 = $2, expires = $3 WHERE name = $1`, in.Name, extension.TokenHash(out.Token), tokenExpiry(out))
-	if err != nil {
-		return out, fmt.Errorf("renew token of operator %s: %w", in.Name, err)
+	if err := extension.SetOperatorToken(ctx, c.Tx, in.Name, out.Token, tokenExpiry(out)); err != nil {
+		return out, err
 	}
 	return out, requireOneAdmin(ctx, c.Tx)
 }
@@ -163,8 +159,8 @@ func (i *iam) removeOperator(ctx context.Context, c *extension.MethodContext, in
 	if err := i.checkCanModify(ctx, c, in.Name); err != nil {
 		return api.None{}, err
 	}
-	if _, err := c.Tx.Exec(ctx, `DELETE FROM mesh.operators WHERE name = $1`, in.Name); err != nil {
-		return api.None{}, fmt.Errorf("remove operator %s: %w", in.Name, err)
+	if err := extension.RemoveOperator(ctx, c.Tx, in.Name); err != nil {
+		return api.None{}, err
 	}
 	return api.None{}, requireOneAdmin(ctx, c.Tx)
 }

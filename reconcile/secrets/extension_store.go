@@ -93,6 +93,15 @@ func (s *Secrets) Delete(ctx context.Context, tx pgx.Tx, secret extension.Secret
 	return nil
 }
 
+// DeleteByPrefix deletes the secrets in the built-in store whose names start with prefix.
+func DeleteByPrefix(ctx context.Context, tx pgx.Tx, prefix string) error {
+	_, err := tx.Exec(ctx, `DELETE FROM mesh.kept_secrets WHERE starts_with(name, $1)`, prefix)
+	if err != nil {
+		return fmt.Errorf("delete secrets under %s: %w", prefix, err)
+	}
+	return nil
+}
+
 func (s *Secrets) lookupExternalStore(secret extension.Secret) (extension.SecretStore, error) {
 	store, ok := extension.DriverOf[extension.SecretStore](s.host.Registry, secret.Store)
 	if !ok {

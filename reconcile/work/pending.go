@@ -1,0 +1,44 @@
+package work
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+)
+
+// Queryer is a connection pool or a transaction.
+type Queryer interface {
+	Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error)
+}
+
+// Filter selects work for [Pending].
+type Filter struct {
+	Kinds map[string][]string // the keys to select of each kind; nil selects all of them
+	Ready bool                // skip work that is not due yet or whose last run failed
+	Limit int                 // maximum number of keys; 0 for no limit
+}
+
+// Pending returns the keys that are queued or running, in no particular order. It reads all kinds in one
+// snapshot, so it cannot miss work that passes from one kind to another.
+func Pending(ctx context.Context, q Queryer, filter Filter) ([]string, error) {
+	var wholeKinds, keyKinds, keys []string
+	for kind, selected := range filter.Kinds {
+		if selected == nil {
+			wholeKinds = append(wholeKinds, kind)
+		}
+		for _, key := range selected {
+			keyKinds, keys = append(keyKinds, kind), append(keys, key)
+		}
+	}
+	rows, err := q.Query(ctx, `
+SELECT key FROM (
+  SELECT key, attempts, due FROM mesh.work WHERE kind = ANY($1)
+  UNION ALL SELECT key, attempts, due FROM mesh.work WHERE (kind, key) IN (SELECT * FROM unnest($2::text[], $3::text[]))
+) AS selected WHERE NOT $4 OR attempts = 0 AND due <= mesh.mesh_now() LIMIT nullif($5::int, 0)`,
+		wholeKinds, keyKinds, keys, filter.Ready, filter.Limit)
+	if err != nil {
+		return nil, fmt.Errorf("list pending work: %w", err)
+	}
+	return pgx.CollectRows(rows, pgx.RowTo[string])
+}
