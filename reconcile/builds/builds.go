@@ -70,6 +70,7 @@ func (b *Builds) Extension() extension.Extension {
 		Name:       "builds",
 		Requires:   []string{"inventory", "secrets"},
 		Migrations: Migrations(),
+		Gives:      extension.Ports{Builds: b},
 		References: listReferences,
 		Prune:      pruneLogs,
 		API: func(*extension.Context) []extension.Method {

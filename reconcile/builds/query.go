@@ -3,12 +3,14 @@ package builds
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -140,4 +142,19 @@ func (b *Builds) Last(ctx context.Context, q inventory.Queryer, module string) (
 func (b *Builds) FindByPrefix(ctx context.Context, q inventory.Queryer, prefix string) ([]api.Build, error) {
 	return queryBuilds(ctx, q, `
 WHERE starts_with(commit, $1) OR starts_with(digest, 'sha256:' || $1) OR starts_with(id, $1) ORDER BY requested_at DESC LIMIT 100`, prefix)
+}
+
+// SourceOf implements [extension.Builds].
+func (*Builds) SourceOf(ctx context.Context, q extension.Queryer, module, prefix string) (*schema.Source, error) {
+	var source schema.Source
+	err := q.QueryRow(ctx, `
+SELECT repository, path, commit FROM mesh.builds WHERE module = $1 AND starts_with(digest, $2) ORDER BY requested_at DESC LIMIT 1`,
+		module, prefix).Scan(&source.Repository, &source.Path, &source.Commit)
+	if errors.Is(err, pgx.ErrNoRows) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, fmt.Errorf("find build %s of %s: %w", prefix, module, err)
+	}
+	return &source, nil
 }

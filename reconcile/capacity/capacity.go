@@ -98,7 +98,7 @@ func (c *Capacity) Extension() extension.Extension {
 		Section:        declarationSection,
 		Pools:          poolNames,
 		Projected:      projectedPools,
-		Gives:          extension.Ports{Capacity: c, Devices: c},
+		Gives:          extension.Ports{Capacity: c, Devices: c, Reservations: c},
 		TenantDeleted:  c.tenantDeleted,
 		SelfCheck:      checkPendingReservations,
 		Start: func(ctx context.Context, host *extension.Context) error { // catch up on changes since the last shutdown

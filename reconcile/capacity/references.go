@@ -2,6 +2,9 @@ package capacity
 
 import (
 	"context"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
@@ -20,4 +23,14 @@ UNION ALL SELECT '', assignment ->> 'settings', 'declared', '' FROM mesh.reserva
 // listReferences implements [extension.Extension.References].
 func listReferences(ctx context.Context, _ *extension.Context, q extension.Queryer) ([]extension.Reference, error) {
 	return extension.QueryReferences(ctx, q, referencesSQL)
+}
+
+// UnplacedModules implements [extension.Reservations].
+func (*Capacity) UnplacedModules(ctx context.Context, q extension.Queryer) ([]string, error) {
+	rows, err := q.Query(ctx, `
+SELECT module FROM mesh.reservations WHERE ended_at IS NULL EXCEPT SELECT module FROM mesh.assignments`)
+	if err != nil {
+		return nil, fmt.Errorf("list unplaced modules: %w", err)
+	}
+	return pgx.CollectRows(rows, pgx.RowTo[string])
 }

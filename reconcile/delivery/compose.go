@@ -50,7 +50,7 @@ func Compose(ctx context.Context, tx pgx.Tx, secretStore *secrets.Secrets, secti
 func composeAndStore(
 	ctx context.Context, tx pgx.Tx, secretStore *secrets.Secrets, devices extension.Devices, sections extension.Section, node string,
 ) ([]string, error) {
-	mesh, stale, err := assignDependencies(ctx, tx, node)
+	mesh, stale, err := assignDependencies(ctx, tx, secretStore, node)
 	if err != nil {
 		return nil, err
 	}
@@ -88,7 +88,7 @@ func composeAndStore(
 
 // assignDependencies assigns providers for the node's unmet requirements. It returns the updated mesh state
 // and the other nodes that are affected.
-func assignDependencies(ctx context.Context, tx pgx.Tx, node string) (compose.Mesh, []string, error) {
+func assignDependencies(ctx context.Context, tx pgx.Tx, secretStore *secrets.Secrets, node string) (compose.Mesh, []string, error) {
 	mesh, added, err := inventory.AddDependencies(ctx, tx, node)
 	if err != nil || len(added) == 0 {
 		return mesh, nil, err
@@ -97,7 +97,7 @@ func assignDependencies(ctx context.Context, tx pgx.Tx, node string) (compose.Me
 	for i, a := range added {
 		modules[i] = a.Module
 	}
-	stale, err := inventory.AffectedNodes(ctx, tx, node, modules...)
+	stale, err := inventory.AffectedNodes(ctx, tx, secretStore, node, modules...)
 	return mesh, slices.DeleteFunc(stale, func(other string) bool { return other == node }), err
 }
 

@@ -59,6 +59,7 @@ func (d *Delivery) Extension() extension.Extension {
 		Name:         "delivery",
 		Requires:     []string{"inventory", "secrets", "builds"},
 		Migrations:   Migrations(),
+		Gives:        extension.Ports{Declarations: d},
 		References:   listReferences,
 		AfterRestore: markNodesBehind,
 		Prune:        pruneDeclarations,

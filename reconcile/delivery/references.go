@@ -2,6 +2,9 @@ package delivery
 
 import (
 	"context"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
@@ -19,4 +22,15 @@ UNION ALL SELECT '', document::text, 'declared', '' FROM declared`
 // listReferences implements [extension.Extension.References].
 func listReferences(ctx context.Context, _ *extension.Context, q extension.Queryer) ([]extension.Reference, error) {
 	return extension.QueryReferences(ctx, q, referencesSQL)
+}
+
+// NodesUsingRegistry implements [extension.Declarations].
+func (*Delivery) NodesUsingRegistry(ctx context.Context, q extension.Queryer, url string) ([]string, error) {
+	rows, err := q.Query(ctx, `
+SELECT r.node FROM mesh.reports r JOIN mesh.declarations d ON (d.node, d.epoch, d.generation) = (r.node, r.epoch, r.applied)
+WHERE d.body #>> '{host,config,artifact-store,url}' = $1 ORDER BY r.node`, url)
+	if err != nil {
+		return nil, fmt.Errorf("list nodes using registry %s: %w", url, err)
+	}
+	return pgx.CollectRows(rows, pgx.RowTo[string])
 }

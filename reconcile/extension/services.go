@@ -35,6 +35,12 @@ type Ports struct {
 	Workflows Workflows
 	// Usage records tenants' resource usage. No built-in extension provides it.
 	Usage Usage
+	// Builds, Declarations, ModuleSecrets and Reservations are read-only. They serve extensions that the
+	// provider itself depends on, such as inventory, and that therefore must not read its tables.
+	Builds        Builds
+	Declarations  Declarations
+	ModuleSecrets ModuleSecrets
+	Reservations  Reservations
 }
 
 // Commands is the durable queue of commands to hosts.

@@ -108,7 +108,7 @@ func assignModule(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.A
 	if note := sourceWarning(in.Module, state, problem, built); note != "" {
 		out.Notes = append(out.Notes, note)
 	}
-	assignment, manifest, err := mergeAssignment(ctx, tx, mesh, in, origin)
+	assignment, manifest, err := mergeAssignment(ctx, c, tx, mesh, in, origin)
 	if err != nil {
 		return out, err
 	}
@@ -157,7 +157,9 @@ func assignModule(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.A
 // mergeAssignment applies a request to the existing assignment, and returns the result with the manifest that
 // the node will run. Values that the request omits are preserved, so changing one setting does not reset the
 // others.
-func mergeAssignment(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, in api.AssignIn, origin string) (api.Assignment, compose.Manifest, error) {
+func mergeAssignment(
+	ctx context.Context, c *extension.Context, tx pgx.Tx, mesh compose.Mesh, in api.AssignIn, origin string,
+) (api.Assignment, compose.Manifest, error) {
 	out := api.Assignment{Module: in.Module, Node: in.Node, Settings: map[string]string{}, Bindings: map[string]string{}, Origin: origin}
 	manifest := mesh.Manifests[in.Module]
 	existing, err := AssignmentsOf(ctx, tx, in.Node)
@@ -183,7 +185,7 @@ func mergeAssignment(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, in api.A
 		out.At, out.RolledBack = "", ""
 	}
 	if out.At != "" {
-		if manifest, err = FindManifest(ctx, tx, in.Module, out.At); err != nil {
+		if manifest, err = ResolvePin(ctx, c, tx, in.Module, out.At); err != nil {
 			return out, manifest, err
 		}
 		out.At = manifest.Digest
@@ -316,7 +318,7 @@ func unassignModule(ctx context.Context, c *extension.Context, tx pgx.Tx, in api
 }
 
 func removeWithDependencies(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.UnassignIn) (out api.UnassignOut, err error) {
-	if err := deleteAssignment(ctx, tx, in); err != nil {
+	if err := deleteAssignment(ctx, c, tx, in); err != nil {
 		return out, err
 	}
 	if out.Dropped, err = removeUnusedDependencies(ctx, c, tx); err != nil {

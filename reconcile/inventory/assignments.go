@@ -135,7 +135,7 @@ func removeUnusedDependencies(ctx context.Context, c *extension.Context, tx pgx.
 				}
 			}
 		}
-		if err := keepAwaitedProviders(ctx, tx, mesh, needed); err != nil {
+		if err := keepAwaitedProviders(ctx, c, tx, mesh, needed); err != nil {
 			return nil, err
 		}
 		rows, err := tx.Query(ctx, `DELETE FROM mesh.assignments WHERE origin = 'brought' AND NOT (module || '@' || node = ANY($1)) RETURNING module || '@' || node`,

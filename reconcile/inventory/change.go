@@ -34,7 +34,7 @@ func storeAssignmentChanges(
 		return nil, err
 	}
 	for _, a := range remove {
-		if err := deleteAssignment(ctx, tx, a); err != nil {
+		if err := deleteAssignment(ctx, c, tx, a); err != nil {
 			return nil, err
 		}
 	}
@@ -113,9 +113,9 @@ func validateNewAssignments(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, p
 	return notes, nil
 }
 
-func deleteAssignment(ctx context.Context, tx pgx.Tx, in api.UnassignIn) error {
+func deleteAssignment(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.UnassignIn) error {
 	if in.Module == RegistryModule {
-		if err := dropRegistry(ctx, tx, in.Node); err != nil {
+		if err := dropRegistry(ctx, c, tx, in.Node); err != nil {
 			return err
 		}
 	}

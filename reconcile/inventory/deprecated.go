@@ -2,6 +2,7 @@ package inventory
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -9,11 +10,20 @@ import (
 	"github.com/mesh-control/mesh/reconcile/compose"
 )
 
-// Round calls [AffectedNodes].
+// Round is like [AffectedNodes], but includes every node that provides a requirement of the modules, whether
+// or not it issued a credential.
 //
 // Deprecated: use AffectedNodes.
 func Round(ctx context.Context, q Queryer, node string, modules ...string) ([]string, error) {
-	return AffectedNodes(ctx, q, node, modules...)
+	affected, err := AffectedNodes(ctx, q, nil, node, modules...)
+	if err != nil {
+		return nil, err
+	}
+	return queryNodeNames(ctx, q, `
+SELECT unnest($1::text[])
+UNION SELECT node FROM mesh.assignments JOIN mesh.placed_manifests USING (module), jsonb_array_elements(document->'provides') p
+WHERE p->>'name' IN (SELECT r->>'name' FROM mesh.manifest_documents d, jsonb_array_elements(d.document->'requires') r
+  WHERE d.module = ANY($2))`, affected, modules)
 }
 
 // BringAlong calls [AddDependencies].
@@ -28,4 +38,17 @@ func BringAlong(ctx context.Context, tx pgx.Tx, node string) (mesh compose.Mesh,
 // Deprecated: use FormatRestriction.
 func ByWhom(state, by string, at time.Time, reason string) string {
 	return FormatRestriction(state, by, at, reason)
+}
+
+// ToldRegistry returns the nodes that pull from a registry, according to their last applied declarations.
+//
+// Deprecated: use the Declarations port of extension.Context.
+func ToldRegistry(ctx context.Context, q Queryer, r Registry) ([]string, error) {
+	rows, err := q.Query(ctx, `
+SELECT r.node FROM mesh.reports r JOIN mesh.declarations d ON (d.node, d.epoch, d.generation) = (r.node, r.epoch, r.applied)
+WHERE d.body #>> '{host,config,artifact-store,url}' = $1 ORDER BY r.node`, r.URL)
+	if err != nil {
+		return nil, fmt.Errorf("list nodes using registry %s: %w", r.Name(), err)
+	}
+	return pgx.CollectRows(rows, pgx.RowTo[string])
 }

@@ -24,11 +24,13 @@ func planDrain(ctx context.Context, c *extension.Context, tx pgx.Tx, node string
 	if err != nil {
 		return plan, err
 	}
-	secrets, err := suppliedSecretNames(ctx, tx, node)
-	if err != nil {
-		return plan, err
+	var secrets map[string][]string
+	if c.ModuleSecrets != nil {
+		if secrets, err = c.ModuleSecrets.SuppliedNames(ctx, tx, node); err != nil {
+			return plan, err
+		}
 	}
-	stays, err := unmovableStatefulModules(ctx, tx, mesh, node, relocateStateful)
+	stays, err := unmovableStatefulModules(ctx, c, tx, mesh, node, relocateStateful)
 	if err != nil {
 		return plan, err
 	}
@@ -61,8 +63,10 @@ func planDrain(ctx context.Context, c *extension.Context, tx pgx.Tx, node string
 
 // unmovableStatefulModules returns the stateful modules that a drain must not move, with the reason. A provider stays even
 // with relocateStateful: its consumers can reach it from their new node.
-func unmovableStatefulModules(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, node string, relocateStateful bool) (map[string]string, error) {
-	moves, err := relocatableModules(ctx, tx, mesh, node)
+func unmovableStatefulModules(
+	ctx context.Context, c *extension.Context, tx pgx.Tx, mesh compose.Mesh, node string, relocateStateful bool,
+) (map[string]string, error) {
+	moves, err := relocatableModules(ctx, c, tx, mesh, node)
 	if err != nil {
 		return nil, err
 	}
@@ -124,18 +128,3 @@ func addEssentialModules(mesh compose.Mesh, node string, stays map[string]string
 
 // controlPlane lists the modules without which a drain could not be undone.
 var controlPlane = []string{"controller", "catalogue"}
-
-// suppliedSecretNames returns the names of the operator-supplied secrets on a node, keyed by module.
-func suppliedSecretNames(ctx context.Context, tx pgx.Tx, node string) (map[string][]string, error) {
-	rows, err := tx.Query(ctx, `SELECT module, name FROM mesh.secrets WHERE node = $1 AND origin = 'given' ORDER BY module, name`, node)
-	if err != nil {
-		return nil, fmt.Errorf("read the secrets of %s: %w", node, err)
-	}
-	secrets := map[string][]string{}
-	var module, name string
-	_, err = pgx.ForEachRow(rows, []any{&module, &name}, func() error {
-		secrets[module] = append(secrets[module], name)
-		return nil
-	})
-	return secrets, err
-}

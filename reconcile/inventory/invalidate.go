@@ -44,13 +44,13 @@ SELECT node FROM mesh.assignments WHERE module = ANY($1) OR module IN (`+consume
 	return errors.Join(err, enqueuePlacement(ctx, c, tx)) // a reservation may have been waiting for this build
 }
 
-// invalidateAffectedNodes recomposes the nodes returned by [Round] after modules were added, removed or
+// invalidateAffectedNodes recomposes the nodes returned by [AffectedNodes] after modules were added, removed or
 // readdressed. It locks assignments so that a concurrent assignment sees this change.
 func invalidateAffectedNodes(ctx context.Context, c *extension.Context, tx pgx.Tx, node string, modules ...string) error {
 	if err := LockAssignments(ctx, tx); err != nil {
 		return err
 	}
-	names, err := AffectedNodes(ctx, tx, node, modules...)
+	names, err := AffectedNodes(ctx, tx, c.ModuleSecrets, node, modules...)
 	if err != nil {
 		return err
 	}
@@ -60,15 +60,22 @@ func invalidateAffectedNodes(ctx context.Context, c *extension.Context, tx pgx.T
 // AffectedNodes returns the nodes affected by adding or removing modules on node. Besides node itself, these are the
 // nodes that consume the modules' mesh-wide provisions, the nodes whose providers issued credentials to the
 // modules (credentials end with the assignment), and the nodes whose ${module.nodes} value changes in
-// membership or in a private address.
-func AffectedNodes(ctx context.Context, q Queryer, node string, modules ...string) ([]string, error) {
+// membership or in a private address. secrets may be nil.
+func AffectedNodes(ctx context.Context, q Queryer, secrets extension.ModuleSecrets, node string, modules ...string) ([]string, error) {
+	var issuers []string
+	if secrets != nil {
+		var err error
+		if issuers, err = secrets.IssuingNodes(ctx, q, node, modules); err != nil {
+			return nil, err
+		}
+	}
 	return queryNodeNames(ctx, q, providedSQL+`
 SELECT name FROM mesh.nodes WHERE name = $2
 UNION SELECT node FROM mesh.assignments WHERE module IN (`+consumersSQL+`(SELECT name FROM provided WHERE scope = 'mesh'))
-UNION SELECT provider_node FROM mesh.credentials WHERE node = $2 AND consumer = ANY($1) AND request IS NOT NULL
+UNION SELECT unnest($4::text[])
 UNION SELECT node FROM mesh.assignments WHERE module IN (`+nodeListUsersSQL+` AND (module = ANY($1)
   OR module IN (SELECT module FROM mesh.assignments WHERE node = $2) AND EXISTS (SELECT FROM provided WHERE name = $3)))`,
-		modules, node, compose.PrivateNetwork)
+		modules, node, compose.PrivateNetwork, issuers)
 }
 
 // HoldNodesOf adds the nodes that have a module to the given set. It locks assignments until tx

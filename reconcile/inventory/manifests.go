@@ -3,6 +3,7 @@ package inventory
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"regexp"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -166,8 +168,7 @@ UPDATE mesh.assignments SET pinned = NULL, rolled_back = NULL WHERE module = $1 
 // digestPattern matches a manifest digest or a prefix of one. Fewer than four digits would be too ambiguous.
 var digestPattern = regexp.MustCompile(`^(sha256:)?[0-9a-f]{4,64}$`)
 
-// FindManifest returns a current or past manifest of a module by digest or unique prefix. If the manifest was
-// deleted, the error includes the command to rebuild it.
+// FindManifest returns a current or past manifest of a module by digest or unique prefix.
 func FindManifest(ctx context.Context, q Queryer, module, prefix string) (compose.Manifest, error) {
 	var found compose.Manifest
 	if !digestPattern.MatchString(prefix) {
@@ -190,28 +191,33 @@ SELECT digest, document FROM mesh.manifest_documents WHERE module = $1 AND start
 	case err != nil:
 		return found, fmt.Errorf("find manifest of %s: %w", module, err)
 	case len(digests) == 0:
-		return found, manifestNotFoundError(ctx, q, module, prefix)
+		return found, &api.Error{
+			Code: api.CodeNotFound, Message: fmt.Sprintf("manifest %s of %s was never built or has been deleted", prefix, module),
+			Remedy: "mesh builds --module " + module + " lists its builds",
+		}
 	case len(digests) > 1:
 		return found, invalidInput("digest prefix matches several manifests of %s: %s", module, strings.Join(digests, ", "))
 	}
 	return found, nil
 }
 
-// manifestNotFoundError explains a missing manifest: it was never built, or retention deleted it.
-func manifestNotFoundError(ctx context.Context, q Queryer, module, prefix string) error {
-	var repository, path, commit string
-	err := q.QueryRow(ctx, `
-SELECT repository, path, commit FROM mesh.builds
-WHERE module = $1 AND starts_with(digest, $2) ORDER BY requested_at DESC LIMIT 1`,
-		module, "sha256:"+strings.TrimPrefix(prefix, "sha256:")).Scan(&repository, &path, &commit)
-	if err == nil {
-		return &api.Error{
-			Code: api.CodeNotFound, Message: fmt.Sprintf("manifest %s of %s was built but has been deleted from the registry", prefix, module),
-			Remedy: strings.Join(strings.Fields("mesh build "+repository+" "+path+" --ref "+commit), " ") + " rebuilds it",
-		}
+// ResolvePin is like [FindManifest], but its error distinguishes a manifest that was never built from one that
+// retention deleted, and includes the command to rebuild the latter.
+func ResolvePin(ctx context.Context, c *extension.Context, q Queryer, module, prefix string) (compose.Manifest, error) {
+	found, err := FindManifest(ctx, q, module, prefix)
+	var missing *api.Error
+	if c.Builds == nil || !errors.As(err, &missing) || missing.Code != api.CodeNotFound {
+		return found, err
 	}
-	return &api.Error{
-		Code: api.CodeNotFound, Message: fmt.Sprintf("manifest %s of %s was never built", prefix, module),
-		Remedy: "mesh builds --module " + module + " lists its builds",
+	source, err := c.Builds.SourceOf(ctx, q, module, "sha256:"+strings.TrimPrefix(prefix, "sha256:"))
+	switch {
+	case err != nil:
+		return found, err
+	case source == nil:
+		missing.Message = fmt.Sprintf("manifest %s of %s was never built", prefix, module)
+	default:
+		missing.Message = fmt.Sprintf("manifest %s of %s was built but has been deleted from the registry", prefix, module)
+		missing.Remedy = fmt.Sprintf("mesh build %s --ref %s rebuilds it", strings.TrimSpace(source.Repository+" "+source.Path), source.Commit)
 	}
+	return found, missing
 }

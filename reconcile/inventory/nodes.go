@@ -132,7 +132,7 @@ func (i *Inventory) addNode(ctx context.Context, c *extension.Context, tx pgx.Tx
 
 // forgetNode deletes a node with all its records, broker accounts and queues.
 func (i *Inventory) forgetNode(ctx context.Context, c *extension.Context, tx pgx.Tx, name string) error {
-	if err := dropRegistry(ctx, tx, name); err != nil {
+	if err := dropRegistry(ctx, c, tx, name); err != nil {
 		return err
 	}
 	if c.Capacity != nil {

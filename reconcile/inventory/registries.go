@@ -12,6 +12,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -109,20 +110,9 @@ func UseRegistry(ctx context.Context, tx pgx.Tx, node string) error {
 	return nil
 }
 
-// ToldRegistry returns the nodes that pull from a registry, according to their last applied declarations.
-func ToldRegistry(ctx context.Context, q Queryer, r Registry) ([]string, error) {
-	rows, err := q.Query(ctx, `
-SELECT r.node FROM mesh.reports r JOIN mesh.declarations d ON (d.node, d.epoch, d.generation) = (r.node, r.epoch, r.applied)
-WHERE d.body #>> '{host,config,artifact-store,url}' = $1 ORDER BY r.node`, r.URL)
-	if err != nil {
-		return nil, fmt.Errorf("list nodes using registry %s: %w", r.Name(), err)
-	}
-	return pgx.CollectRows(rows, pgx.RowTo[string])
-}
-
 // dropRegistry deletes the record of a node's registry. It fails if the registry is active, since it may have
 // the only copy of the artifacts, or if another node still pulls from it.
-func dropRegistry(ctx context.Context, tx pgx.Tx, node string) error {
+func dropRegistry(ctx context.Context, c *extension.Context, tx pgx.Tx, node string) error {
 	r, err := RegistryOf(ctx, tx, node)
 	if err != nil || r == nil {
 		return err
@@ -133,9 +123,11 @@ func dropRegistry(ctx context.Context, tx pgx.Tx, node string) error {
 			Remedy: "mesh registry move --to another node",
 		}
 	}
-	users, err := ToldRegistry(ctx, tx, *r)
-	if err != nil {
-		return err
+	var users []string
+	if c.Declarations != nil {
+		if users, err = c.Declarations.NodesUsingRegistry(ctx, tx, r.URL); err != nil {
+			return err
+		}
 	}
 	if users = slices.DeleteFunc(users, func(n string) bool { return n == node }); len(users) > 0 {
 		return &api.Error{

@@ -21,7 +21,7 @@ func Restore(ctx context.Context, c *extension.MethodContext, node string, assig
 		return err
 	}
 	if !slices.ContainsFunc(assignments, func(a api.Assignment) bool { return a.Module == RegistryModule }) {
-		if err := dropRegistry(ctx, c.Tx, node); err != nil {
+		if err := dropRegistry(ctx, c.Context, c.Tx, node); err != nil {
 			return err
 		}
 	}
@@ -46,7 +46,7 @@ func Restore(ctx context.Context, c *extension.MethodContext, node string, assig
 			a.At, a.RolledBack = target, latest
 		}
 		if a.At != "" {
-			if _, err := FindManifest(ctx, c.Tx, a.Module, a.At); err != nil {
+			if _, err := ResolvePin(ctx, c.Context, c.Tx, a.Module, a.At); err != nil {
 				return err
 			}
 		}

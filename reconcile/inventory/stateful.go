@@ -67,8 +67,8 @@ func RefuseRelocation(ctx context.Context, q Queryer, module string, nodes ...st
 
 // relocatableModules returns the modules that would start elsewhere if they were removed from a node: the placed ones,
 // and the mesh-wide providers that they, other nodes or drained modules use.
-func relocatableModules(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, node string) (map[string]bool, error) {
-	absent, err := absentConsumers(ctx, tx)
+func relocatableModules(ctx context.Context, c *extension.Context, tx pgx.Tx, mesh compose.Mesh, node string) (map[string]bool, error) {
+	absent, err := absentConsumers(ctx, c, tx)
 	if err != nil {
 		return nil, err
 	}
@@ -101,7 +101,7 @@ func sharesProvision(provider compose.Manifest, name string) bool {
 }
 
 // checkCanForgetNode refuses to forget a node if a stateful module would then start elsewhere.
-func checkCanForgetNode(ctx context.Context, tx pgx.Tx, node string) error {
+func checkCanForgetNode(ctx context.Context, c *extension.Context, tx pgx.Tx, node string) error {
 	if err := LockAssignments(ctx, tx); err != nil {
 		return err
 	}
@@ -109,7 +109,7 @@ func checkCanForgetNode(ctx context.Context, tx pgx.Tx, node string) error {
 	if err != nil {
 		return err
 	}
-	moves, err := relocatableModules(ctx, tx, mesh, node)
+	moves, err := relocatableModules(ctx, c, tx, mesh, node)
 	if err != nil {
 		return err
 	}
@@ -124,13 +124,13 @@ func checkCanForgetNode(ctx context.Context, tx pgx.Tx, node string) error {
 // keepAwaitedProviders adds to needed the stateful providers, as module@node, of consumers that have no node for
 // the moment because they are drained or being moved. If dropped, such a provider would be added again, empty,
 // on the consumer's next node.
-func keepAwaitedProviders(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, needed map[string]bool) error {
+func keepAwaitedProviders(ctx context.Context, c *extension.Context, tx pgx.Tx, mesh compose.Mesh, needed map[string]bool) error {
 	unused, err := queryAssignments(ctx, tx, `origin = 'brought' AND module = ANY($1) AND NOT (module || '@' || node = ANY($2))`,
 		mesh.Shared(), slices.AppendSeq([]string{}, maps.Keys(needed)))
 	if err != nil || len(unused) == 0 {
 		return err
 	}
-	consumers, err := absentConsumers(ctx, tx)
+	consumers, err := absentConsumers(ctx, c, tx)
 	if err != nil {
 		return err
 	}
@@ -155,12 +155,11 @@ func providesForAny(mesh compose.Mesh, provider api.Assignment, consumers []stri
 }
 
 // absentConsumers lists the modules that are drained, or have a reservation and no assignment.
-func absentConsumers(ctx context.Context, tx pgx.Tx) ([]string, error) {
+func absentConsumers(ctx context.Context, c *extension.Context, tx pgx.Tx) ([]string, error) {
 	var drained, reserved []string
-	var scheduling bool // the capacity extension is optional
-	err := tx.QueryRow(ctx, `SELECT ARRAY(SELECT module FROM mesh.drained_assignments), to_regclass('mesh.reservations') IS NOT NULL`).Scan(&drained, &scheduling)
-	if err == nil && scheduling {
-		err = tx.QueryRow(ctx, `SELECT ARRAY(SELECT module FROM mesh.reservations WHERE ended_at IS NULL EXCEPT SELECT module FROM mesh.assignments)`).Scan(&reserved)
+	err := tx.QueryRow(ctx, `SELECT ARRAY(SELECT module FROM mesh.drained_assignments)`).Scan(&drained)
+	if err == nil && c.Reservations != nil {
+		reserved, err = c.Reservations.UnplacedModules(ctx, tx)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("list drained and reserved modules: %w", err)

@@ -42,7 +42,7 @@ func (r *Registries) copyPublishedModule(ctx context.Context, run *extension.Run
 	}
 	var errs []error
 	for _, other := range slices.Delete(known, at, at+1) {
-		users, err := inventory.ToldRegistry(ctx, run.Store, other)
+		users, err := run.Declarations.NodesUsingRegistry(ctx, run.Store, other.URL)
 		if err != nil {
 			return "", err
 		}

@@ -44,7 +44,7 @@ func (r *Registries) issueCredentials(ctx context.Context, c *extension.Context,
 	if err := inventory.InvalidateAll(ctx, c, tx); err != nil {
 		return api.Registry{}, err
 	}
-	return findRegistry(ctx, tx, node)
+	return findRegistry(ctx, c, tx, node)
 }
 
 func (r *Registries) createCertificateAndSecrets(ctx context.Context, tx pgx.Tx, node string) (inventory.Registry, error) {

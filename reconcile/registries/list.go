@@ -11,10 +11,11 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
-func listRegistries(ctx context.Context, q inventory.Queryer) ([]api.Registry, error) {
+func listRegistries(ctx context.Context, c *extension.Context, q inventory.Queryer) ([]api.Registry, error) {
 	known, err := inventory.Registries(ctx, q)
 	if err != nil {
 		return nil, err
@@ -22,7 +23,7 @@ func listRegistries(ctx context.Context, q inventory.Queryer) ([]api.Registry, e
 	registries := make([]api.Registry, 0, len(known))
 	for _, r := range known {
 		entry := api.Registry{Name: r.Name(), Node: r.Node, URL: r.URL, Fingerprint: r.Fingerprint, InUse: r.InUse}
-		if entry.Told, err = inventory.ToldRegistry(ctx, q, r); err != nil {
+		if entry.Told, err = c.Declarations.NodesUsingRegistry(ctx, q, r.URL); err != nil {
 			return nil, err
 		}
 		copied, err := readCopy(ctx, q, r.Node)
@@ -37,8 +38,8 @@ func listRegistries(ctx context.Context, q inventory.Queryer) ([]api.Registry, e
 	return registries, nil
 }
 
-func findRegistry(ctx context.Context, q inventory.Queryer, node string) (api.Registry, error) {
-	registries, err := listRegistries(ctx, q)
+func findRegistry(ctx context.Context, c *extension.Context, q inventory.Queryer, node string) (api.Registry, error) {
+	registries, err := listRegistries(ctx, c, q)
 	for _, r := range registries {
 		if r.Node == node {
 			return r, err

@@ -58,7 +58,7 @@ func (r *Registries) Extension() extension.Extension {
 					return r.startCopy(ctx, c.Context, c.Tx, in)
 				}),
 				extension.Handle(api.RegistryList, extension.Options{}, func(ctx context.Context, c *mc, _ api.None) (api.RegistryListOut, error) {
-					registries, err := listRegistries(ctx, c.Tx)
+					registries, err := listRegistries(ctx, c.Context, c.Tx)
 					return api.RegistryListOut{Registries: registries}, err
 				}),
 			)

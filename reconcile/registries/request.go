@@ -34,7 +34,7 @@ func (r *Registries) startCopy(ctx context.Context, c *extension.Context, tx pgx
 	if err := c.Work.Enqueue(ctx, tx, workCopy, to.Name(), time.Time{}); err != nil {
 		return api.Registry{}, err
 	}
-	return findRegistry(ctx, tx, to.Node)
+	return findRegistry(ctx, c, tx, to.Node)
 }
 
 // recordCopyRequest stores a copy or move request and resets its progress.

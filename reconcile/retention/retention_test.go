@@ -383,14 +383,14 @@ VALUES ('waits', 'pending', '', 'default', 'shop', true, jsonb_build_object('at'
 	l.planAndApply(api.RegistryPlanIn{Keep: 1})
 	l.expectPullable(web[0], web[2], shop[0], shop[1])
 	find := func(digest string) error {
-		_, err := inventory.FindManifest(t.Context(), l.pool, "web", digest)
+		_, err := inventory.ResolvePin(t.Context(), l.host.Context(), l.pool, "web", digest)
 		return err
 	}
 	if err := find(web[0].Digest); err != nil {
 		t.Error(err)
 	}
 	if err := find(web[1].Digest); err == nil || !strings.Contains(err.Error(), "deleted from the registry") {
-		t.Errorf("FindManifest = %v, want an error that the manifest was deleted", err)
+		t.Errorf("ResolvePin = %v, want an error that the manifest was deleted", err)
 	}
 }
 

@@ -28,7 +28,7 @@ func (s *Secrets) Extension() extension.Extension {
 		Name:       "secrets",
 		Requires:   []string{"inventory"},
 		Migrations: store.Embedded(migrationFiles, "secrets"),
-		Gives:      extension.Ports{Secrets: s},
+		Gives:      extension.Ports{Secrets: s, ModuleSecrets: s},
 		API: func(c *extension.Context) []extension.Method {
 			s.host = c
 			return []extension.Method{

@@ -24,7 +24,9 @@ const (
 
 // findMissingReferences lists the nodes, manifests and modules in the document that do not exist. Modules are
 // not checked if the document adds a repository, which may contain them.
-func findMissingReferences(ctx context.Context, tx pgx.Tx, current snapshot, wanted schema.Mesh, changes changeSet) ([]api.StateMissing, error) {
+func findMissingReferences(
+	ctx context.Context, c *extension.Context, tx pgx.Tx, current snapshot, wanted schema.Mesh, changes changeSet,
+) ([]api.StateMissing, error) {
 	var out []api.StateMissing
 	seen := map[string]bool{}
 	for _, n := range current.nodes {
@@ -48,7 +50,7 @@ func findMissingReferences(ctx context.Context, tx pgx.Tx, current snapshot, wan
 		if a.At == "" {
 			continue
 		}
-		_, err := inventory.FindManifest(ctx, tx, a.Module, a.At)
+		_, err := inventory.ResolvePin(ctx, c, tx, a.Module, a.At)
 		if refusal := (*api.Error)(nil); errors.As(err, &refusal) {
 			out = append(out, api.StateMissing{Reason: ManifestUnknown, Name: a.Module, Message: refusal.Message, Remedy: refusal.Remedy})
 		} else if err != nil {

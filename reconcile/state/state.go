@@ -97,7 +97,7 @@ func applyDocument(ctx context.Context, c *extension.MethodContext, tx pgx.Tx, i
 	if out.Hash, err = hashPlan(changes.summary, in.Prune); err != nil {
 		return out, err
 	}
-	if out.Missing, err = findMissingReferences(ctx, tx, current, *wanted, changes); err != nil || len(out.Missing) > 0 {
+	if out.Missing, err = findMissingReferences(ctx, c.Context, tx, current, *wanted, changes); err != nil || len(out.Missing) > 0 {
 		return out, err
 	}
 	before, err := nodesByModule(ctx, tx)

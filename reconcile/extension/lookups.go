@@ -1,0 +1,34 @@
+package extension
+
+import (
+	"context"
+
+	"github.com/mesh-control/mesh/schema"
+)
+
+// Builds looks up past builds.
+type Builds interface {
+	// SourceOf returns the repository, path and commit of the module's newest build whose manifest digest
+	// starts with prefix, or nil if there is none.
+	SourceOf(ctx context.Context, q Queryer, module, prefix string) (*schema.Source, error)
+}
+
+// Declarations looks up the declarations that nodes have applied.
+type Declarations interface {
+	// NodesUsingRegistry returns the nodes that pull from the registry at url.
+	NodesUsingRegistry(ctx context.Context, q Queryer, url string) ([]string, error)
+}
+
+// ModuleSecrets looks up which secrets and credentials modules have. It does not reveal their values.
+type ModuleSecrets interface {
+	// SuppliedNames returns the names of the operator-supplied secrets on a node, keyed by module.
+	SuppliedNames(ctx context.Context, q Queryer, node string) (map[string][]string, error)
+	// IssuingNodes returns the nodes whose providers issued credentials to the given modules on node.
+	IssuingNodes(ctx context.Context, q Queryer, node string, modules []string) ([]string, error)
+}
+
+// Reservations looks up capacity reservations.
+type Reservations interface {
+	// UnplacedModules returns the modules that have a reservation and no assignment.
+	UnplacedModules(ctx context.Context, q Queryer) ([]string, error)
+}

@@ -1,0 +1,35 @@
+package secrets
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/extension"
+)
+
+// SuppliedNames implements [extension.ModuleSecrets].
+func (*Secrets) SuppliedNames(ctx context.Context, q extension.Queryer, node string) (map[string][]string, error) {
+	rows, err := q.Query(ctx, `SELECT module, name FROM mesh.secrets WHERE node = $1 AND origin = 'given' ORDER BY module, name`, node)
+	if err != nil {
+		return nil, fmt.Errorf("read the secrets of %s: %w", node, err)
+	}
+	secrets := map[string][]string{}
+	var module, name string
+	_, err = pgx.ForEachRow(rows, []any{&module, &name}, func() error {
+		secrets[module] = append(secrets[module], name)
+		return nil
+	})
+	return secrets, err
+}
+
+// IssuingNodes implements [extension.ModuleSecrets].
+func (*Secrets) IssuingNodes(ctx context.Context, q extension.Queryer, node string, modules []string) ([]string, error) {
+	rows, err := q.Query(ctx, `
+SELECT DISTINCT provider_node FROM mesh.credentials WHERE node = $1 AND consumer = ANY($2) AND request IS NOT NULL`, node, modules)
+	if err != nil {
+		return nil, fmt.Errorf("list credential providers of %s: %w", node, err)
+	}
+	return pgx.CollectRows(rows, pgx.RowTo[string])
+}
