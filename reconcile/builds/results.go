@@ -69,15 +69,15 @@ func (b *Builds) rejectMessage(ctx context.Context, d bus.Delivery, reason strin
 	return inventory.Refuse(ctx, b.host.Store, d, rejectionPrefix(d.CorrelationID)+reason)
 }
 
-// rejectionPrefix returns the prefix of a rejected message's stored reason. failBuildsWithRejectedResults
-// joins on this text.
+// rejectionPrefix returns the prefix of a rejected message's stored reason. Controllers that predate the
+// correlation_id column count rejections by this text, so it must not change while a rollback to one is possible.
 func rejectionPrefix(id string) string { return "build " + id + ": " }
 
 // failBuildsWithRejectedResults fails builds whose results were rejected repeatedly. They would otherwise be
 // republished and rebuilt forever.
 func (b *Builds) failBuildsWithRejectedResults(ctx context.Context, tx pgx.Tx) error {
 	rows, err := tx.Query(ctx, `
-SELECT b.id, max(r.reason) FROM mesh.builds b JOIN mesh.refused_messages r ON r.queue = $1 AND starts_with(r.reason, 'build ' || b.id || ': ')
+SELECT b.id, max(r.reason) FROM mesh.builds b JOIN mesh.refused_messages r ON r.queue = $1 AND r.correlation_id = b.id
 WHERE b.outcome = '' AND b.published_at IS NOT NULL GROUP BY b.id HAVING count(*) >= $2`, bus.BuildResults, bus.DeliveryLimit)
 	if err != nil {
 		return fmt.Errorf("list rejected build results: %w", err)

@@ -193,8 +193,9 @@ func (i *Inventory) stopReportConsumer(context.Context) error {
 
 // Refuse records that a broker message was rejected, with the reason.
 func Refuse(ctx context.Context, pool *store.Pool, d bus.Delivery, reason string) error {
-	_, err := pool.Exec(ctx, `INSERT INTO mesh.refused_messages (queue, user_id, key, reason) VALUES ($1, $2, $3, left($4, 2000))`,
-		d.Queue, d.UserID, d.Key, store.SanitizeText(reason))
+	_, err := pool.Exec(ctx, `
+INSERT INTO mesh.refused_messages (queue, user_id, key, reason, correlation_id) VALUES ($1, $2, $3, left($4, 2000), $5)`,
+		d.Queue, d.UserID, d.Key, store.SanitizeText(reason), store.SanitizeText(d.CorrelationID))
 	if err != nil {
 		return bus.Requeue(fmt.Errorf("record refused message: %w", err))
 	}
