@@ -64,7 +64,8 @@ var manifestCache = struct {
 // maxCachedManifests is the size above which manifestCache is cleared.
 const maxCachedManifests = 10_000
 
-// Documents returns the manifests with the given digests. They are cached, so callers must not modify them.
+// Documents returns the manifests with the given digests, omitting unknown ones. They are cached, so
+// callers must not modify them.
 func Documents(ctx context.Context, q Queryer, digests []string) (map[string]schema.Manifest, error) {
 	out := make(map[string]schema.Manifest, len(digests))
 	var missing []string
@@ -101,7 +102,9 @@ func Documents(ctx context.Context, q Queryer, digests []string) (map[string]sch
 		clear(manifestCache.documents)
 	}
 	for _, digest := range missing {
-		manifestCache.documents[digest] = out[digest]
+		if document, found := out[digest]; found {
+			manifestCache.documents[digest] = document
+		}
 	}
 	return out, nil
 }

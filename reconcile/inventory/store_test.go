@@ -1,13 +1,17 @@
 package inventory
 
 import (
+	"crypto/rand"
 	"slices"
 	"testing"
+
+	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/internal/testenv"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/schema"
 )
 
 func TestMain(m *testing.M) { testenv.Run(m) }
@@ -40,5 +44,22 @@ INSERT INTO refused_messages (queue, user_id, key, reason) VALUES ('', '', '', '
 	err := pool.QueryRow(t.Context(), `SELECT array_agg(correlation_id ORDER BY id) FROM mesh.refused_messages`).Scan(&got)
 	if want := []string{"b1", "", "b2"}; err != nil || !slices.Equal(got, want) {
 		t.Errorf("correlation IDs = %q, %v; want %q", got, err, want)
+	}
+}
+
+func TestDocumentsFindsManifestRecordedAfterMiss(t *testing.T) {
+	t.Parallel()
+	pool, digest := migratedStore(t, Migrations()), schema.Digest([]byte(rand.Text()))
+	if got, err := Documents(t.Context(), pool, []string{digest}); err != nil || len(got) != 0 {
+		t.Fatalf("Documents = %v, %v; want none", got, err)
+	}
+	err := pool.Tx(t.Context(), func(tx pgx.Tx) error {
+		return RecordManifest(t.Context(), tx, digest, schema.Manifest{Module: "web"}, "b1")
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, err := Documents(t.Context(), pool, []string{digest}); err != nil || got[digest].Module != "web" {
+		t.Errorf("Documents = %v, %v; want the manifest of web", got, err)
 	}
 }
