@@ -104,6 +104,13 @@ func TestChangesInvalidateAffectedNodes(t *testing.T) {
 			assign("a", "n1", ""), assign("d", "n1", ""), assign("d", "n2", ""),
 			c.buildStep(provides("2", compose.PrivateNetwork)),
 		},
+		"container file uses the node list": {
+			c.buildStep(newManifest("d", "1", func(m *schema.Manifest) {
+				m.Resources[0].Files = []schema.ContainerFile{{Target: "/peers", Content: new(schema.ModuleNodes)}}
+			})),
+			c.reportStep("n1", schema.CapabilityContainers), c.reportStep("n2", schema.CapabilityContainers),
+			assign("d", "n1", ""), assign("d", "n2", ""),
+		},
 		"pinned manifest uses the node list": {
 			c.buildStep(listing), c.buildStep(newManifest("d", "2", nil)), assign("d", "n1", buildResult(listing).Digest), assign("d", "n2", ""),
 		},

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // providedSQL is a CTE of the provisions of the modules in $1. It covers all stored manifests, because a
@@ -21,8 +22,8 @@ const providedSQL = `WITH provided AS (
 // consumersSQL selects the modules that require any of a set of provisions. The caller appends the set.
 const consumersSQL = `SELECT module FROM mesh.placed_manifests, jsonb_array_elements(document->'requires') r WHERE r->>'name' IN `
 
-// nodeListUsersSQL selects the modules that use the ${module.nodes} placeholder.
-const nodeListUsersSQL = `SELECT module FROM mesh.placed_manifests, jsonb_array_elements(document->'resources') r WHERE r->>'content' LIKE '%${module.nodes}%'`
+// nodeListUsersSQL selects the modules that use the ${module.nodes} placeholder in any field of a resource.
+const nodeListUsersSQL = `SELECT module FROM mesh.placed_manifests WHERE document->>'resources' LIKE '%` + schema.ModuleNodes + `%'`
 
 // InvalidateAll schedules every node's declaration to be recomposed.
 func InvalidateAll(ctx context.Context, c *extension.Context, tx pgx.Tx) error {
