@@ -39,7 +39,7 @@ func (b *Builds) adaptJob(ctx context.Context, run *extension.Run, job *schema.J
 		job.Access, job.Platforms = nil, nil
 		return true, nil
 	}
-	defer b.progress.notifyWatchers(job.ID, nil)
+	defer b.progress.notifyBuildEnded()
 	return false, b.host.Transact(ctx, func(tx pgx.Tx) error {
 		return b.failBuild(ctx, tx, job.ID, schema.BuildError{
 			Reason:  reasonOutdated,

@@ -48,7 +48,7 @@ func (b *Builds) onResult(ctx context.Context, d bus.Delivery) error {
 	if err != nil {
 		return requeueMessage(ctx, err)
 	}
-	b.progress.notifyWatchers(result.ID, nil)
+	b.progress.notifyBuildEnded()
 	return nil
 }
 
@@ -251,7 +251,7 @@ func (b *Builds) onDeadLetter(ctx context.Context, d bus.Delivery) error {
 	if err != nil {
 		return requeueMessage(ctx, err)
 	}
-	b.progress.notifyWatchers(d.CorrelationID, nil)
+	b.progress.notifyBuildEnded()
 	return nil
 }
 

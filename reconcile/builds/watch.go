@@ -25,7 +25,7 @@ type progressFeed struct {
 	mu       sync.Mutex
 	sequence int64
 	ring     []progressEntry
-	changed  chan struct{}
+	watchers map[chan struct{}][]string // the build IDs of each watcher
 }
 
 type progressEntry struct {
@@ -33,26 +33,56 @@ type progressEntry struct {
 	progress schema.Progress
 }
 
-func newProgressFeed() *progressFeed { return &progressFeed{changed: make(chan struct{})} }
+func newProgressFeed() *progressFeed { return &progressFeed{watchers: map[chan struct{}][]string{}} }
 
-// notifyWatchers wakes all watchers, after buffering progress if it is not nil.
-func (f *progressFeed) notifyWatchers(_ string, progress *schema.Progress) {
+// subscribe returns a channel that receives when one of the builds may have changed. The caller must call
+// unsubscribe.
+func (f *progressFeed) subscribe(ids []string) (changed <-chan struct{}, unsubscribe func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if progress != nil {
-		f.sequence++
-		f.ring = append(f.ring, progressEntry{f.sequence, *progress})
-		if len(f.ring) > ringSize {
-			f.ring = slices.Clone(f.ring[len(f.ring)-ringSize:])
-		}
+	watcher := make(chan struct{}, 1)
+	f.watchers[watcher] = ids
+	return watcher, func() {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		delete(f.watchers, watcher)
 	}
-	close(f.changed)
-	f.changed = make(chan struct{})
 }
 
-// readSince returns the given builds' progress after cursor, the new cursor, and a channel that is closed on
-// the next change.
-func (f *progressFeed) readSince(cursor int64, ids []string) ([]schema.Progress, int64, <-chan struct{}) {
+// addProgress buffers progress and wakes only that build's watchers, because each wake-up costs a query.
+func (f *progressFeed) addProgress(progress schema.Progress) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.sequence++
+	f.ring = append(f.ring, progressEntry{f.sequence, progress})
+	if len(f.ring) > ringSize {
+		f.ring = f.ring[1:]
+	}
+	for watcher, ids := range f.watchers {
+		if slices.Contains(ids, progress.ID) {
+			wakeWatcher(watcher)
+		}
+	}
+}
+
+// notifyBuildEnded wakes all watchers, because the result of one build can supersede others.
+func (f *progressFeed) notifyBuildEnded() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for watcher := range f.watchers {
+		wakeWatcher(watcher)
+	}
+}
+
+func wakeWatcher(watcher chan<- struct{}) {
+	select {
+	case watcher <- struct{}{}:
+	default: // a wake-up is already pending
+	}
+}
+
+// readSince returns the given builds' progress after cursor, and the new cursor.
+func (f *progressFeed) readSince(cursor int64, ids []string) ([]schema.Progress, int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if cursor > f.sequence {
@@ -64,7 +94,7 @@ func (f *progressFeed) readSince(cursor int64, ids []string) ([]schema.Progress,
 			out = append(out, entry.progress)
 		}
 	}
-	return out, f.sequence, f.changed
+	return out, f.sequence
 }
 
 // onReply handles builder messages on the reply queue. A result only wakes watchers here; onResult records
@@ -75,7 +105,7 @@ func (b *Builds) onReply(ctx context.Context, d bus.Delivery) error {
 		return b.rejectMessage(ctx, d, err.Error())
 	}
 	if d.Key == bus.KeyBuildResult {
-		b.progress.notifyWatchers(d.CorrelationID, nil)
+		b.progress.notifyBuildEnded()
 		return nil
 	}
 	var progress schema.Progress
@@ -85,7 +115,7 @@ func (b *Builds) onReply(ctx context.Context, d bus.Delivery) error {
 	if err := b.recordStart(ctx, progress.ID, builder); err != nil {
 		b.config.Log.Warn("failed to record build start", "build", progress.ID, "error", err)
 	}
-	b.progress.notifyWatchers(progress.ID, &progress)
+	b.progress.addProgress(progress)
 	return nil
 }
 
@@ -111,10 +141,12 @@ WHERE id = $1 AND outcome = ''`, id, builder)
 func (b *Builds) watchBuilds(ctx context.Context, c *extension.Context, in api.BuildWatchIn) (api.BuildWatchOut, error) {
 	ctx, cancel := c.Linger(ctx, watchTimeout)
 	defer cancel()
+	changed, unsubscribe := b.progress.subscribe(in.IDs)
+	defer unsubscribe()
 	out := api.BuildWatchOut{Progress: []schema.Progress{}}
 	var before string
 	for round := 0; ; round++ {
-		progress, cursor, changed := b.progress.readSince(in.Cursor, in.IDs)
+		progress, cursor := b.progress.readSince(in.Cursor, in.IDs)
 		builds, err := queryBuilds(context.WithoutCancel(ctx), c.Store, `WHERE id = ANY($1) ORDER BY requested_at, id`, in.IDs)
 		if err != nil {
 			return out, err
