@@ -85,9 +85,6 @@ ORDER BY id FOR UPDATE`, command.StatePending, command.StateSent, command.StateA
 		if err := finishCommand(ctx, host, tx, l.node, l.id, result); err != nil {
 			return err
 		}
-		if err := host.Desired.Invalidate(ctx, tx, l.node); err != nil {
-			return err
-		}
 	}
 	return nil
 }
