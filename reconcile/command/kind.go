@@ -38,7 +38,7 @@ type Kind struct {
 	Attested bool
 	// Destructive commands delete data from the machine. Like all commands, they run only if signed.
 	Destructive bool
-	// Roles lists the agent roles that may run the command. Empty means only [RoleNode].
+	// Roles is reserved for restricting a command to some agents. The only role, and the default, is [RoleNode].
 	Roles []string
 	// Timeout limits the run time, measured from when the host accepts the command.
 	Timeout time.Duration

@@ -157,6 +157,9 @@ type Node struct {
 
 // Section is an extension's contribution to one node's declaration. Omitted fields do not erase the
 // contributions of other extensions; see [Merge].
+//
+// Instances, Daemon, Host.Telemetry and Host.Access are reserved: they are merged and signed, but no host reads
+// them.
 type Section struct {
 	Modules   map[string]string
 	Resources []schema.Resource
@@ -187,8 +190,8 @@ type Context struct {
 	Registry Registry
 	Clock    Clock
 	Log      *slog.Logger
-	// TypePrefix is for extensions that delegate authorisation to an external system. They prepend it to
-	// resource types there, as in mesh-node. If it is empty, the extension uses its own prefix.
+	// TypePrefix is reserved for extensions that delegate authorisation to an external system, to prepend to
+	// resource types there, as in mesh-node. Mesh itself does not use it.
 	TypePrefix string
 	// Transact runs fn in a transaction that supports AfterCommit. The transaction is fenced in a reconciler
 	// and read-only in a SelfCheck. Writes by Work and Events are sent with the next statement or the commit,

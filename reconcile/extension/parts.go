@@ -23,6 +23,8 @@ const (
 	// KindPoolPolicy parts validate pool policies.
 	KindPoolPolicy = "pool-policy"
 	// KindUsageSink parts are not supported and are rejected at registration.
+	//
+	// Deprecated: Mesh has no usage sinks.
 	KindUsageSink = "usage-sink"
 )
 

@@ -31,9 +31,9 @@ type Ports struct {
 	Secrets Secrets
 	// PKI issues join tokens.
 	PKI PKI
-	// Workflows runs long procedures. No built-in extension provides it.
+	// Workflows is reserved for running long procedures. No built-in extension provides or calls it yet.
 	Workflows Workflows
-	// Usage records tenants' resource usage. No built-in extension provides it.
+	// Usage is reserved for recording tenants' resource usage. No built-in extension provides or calls it.
 	Usage Usage
 	// Builds, Declarations, ModuleSecrets and Reservations are read-only. They serve extensions that the
 	// provider itself depends on, such as inventory, and that therefore must not read its tables.
