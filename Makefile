@@ -7,7 +7,8 @@ export CGO_ENABLED ?= 0
 BIN      := bin
 PROGRAMS := mesh mesh-controller mesh-catalogue mesh-builder mesh-host mesh-registry mesh-genesis mesh-lab
 VERSION  := $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
-GOBUILD  := go build -trimpath -buildvcs=false -ldflags '-s -w -X main.version=$(VERSION)'
+# A larger heap saves the compiler and the linker time in garbage collection.
+GOBUILD  := GOGC=400 go build -trimpath -buildvcs=false -ldflags '-s -w -X main.version=$(VERSION)'
 GOLANGCI := v2.15.0
 NFPM     := v2.48.0
 
@@ -25,7 +26,7 @@ deps-run: ## Install only what a mesh and `make run` need
 
 .PHONY: build
 build: ## Build the programs into bin/
-	@echo "compiling the programs into $(BIN)/, which takes a minute or two the first time"
+	@echo "compiling the programs into $(BIN)/, which takes a few minutes the first time"
 	@$(GOBUILD) -o $(BIN)/ $(addprefix ./cmd/,$(PROGRAMS))
 
 .PHONY: packages
@@ -33,6 +34,7 @@ packages: ## Build Debian packages of the host and the CLI into dist/
 	@scripts/packages $(NFPM) $(VERSION)
 
 .PHONY: run
+run: PROGRAMS := mesh mesh-host mesh-registry mesh-genesis # the mesh builds the others
 run: deps-run build ## Install a mesh here, deploy an application and update it
 	@scripts/run
 
