@@ -172,14 +172,14 @@ func sampleOffsets(pack []byte) (offsets []int) {
 	for at := range 40 {
 		offsets = append(offsets, at, len(pack)-1-at)
 	}
-	for at := 40; at < len(pack)-40; at += len(pack) / 150 {
+	for at := 40; at < len(pack)-40; at += len(pack) / testenv.Scale(30, 150) {
 		offsets = append(offsets, at)
 	}
 	return offsets
 }
 
 // Wherever a pack is corrupted, each file is either correct or missing.
-func TestCorruptPackNeverYieldsWrongContent(t *testing.T) {
+func TestSoakCorruptPackNeverYieldsWrongContent(t *testing.T) {
 	t.Parallel()
 	commit, pack := buildRealPack(t)
 	dir := t.TempDir()
@@ -227,7 +227,7 @@ func assertEmptyDir(t *testing.T, dir string) {
 }
 
 // A truncated pack is not reported as corrupt, because a retry may succeed.
-func TestTruncatedPackIsUnreachable(t *testing.T) {
+func TestSoakTruncatedPackIsUnreachable(t *testing.T) {
 	t.Parallel()
 	commit, pack := buildRealPack(t)
 	dir := t.TempDir()

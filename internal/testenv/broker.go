@@ -144,6 +144,11 @@ func (b *PrivateBroker) start(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	env, err := fastStartEnvironment(b.config.Dir)
+	if err != nil {
+		return err
+	}
+	command.Env = append(command.Env, env...)
 	// A graceful shutdown takes seconds, and tests do not need one.
 	server, err := servers.startProcess(command, syscall.SIGKILL)
 	if err != nil {

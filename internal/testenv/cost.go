@@ -31,7 +31,7 @@ func Measure(t testing.TB, cmd *exec.Cmd) Cost {
 	var stderr Buffer
 	cmd.Stderr = &stderr
 	peak := filepath.Join(t.TempDir(), "peak")
-	cmd.Env = append(cmd.Environ(), peakVariable+"="+peak)
+	cmd.Env = append(cmd.Environ(), peakVariable+"="+peak, "GOGC=100") // scripts/test raises GOGC
 	start := time.Now()
 	if err := cmd.Run(); err != nil {
 		t.Fatalf("%s: %v: %s", cmd.Path, err, stderr.String())

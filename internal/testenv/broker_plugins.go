@@ -1,0 +1,47 @@
+package testenv
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/mesh-control/mesh/internal/foundation"
+)
+
+// fastStartEnvironment returns variables that shorten the start of a test broker whose files are in dir.
+//
+// RabbitMQ loads the code of every installed plugin to look for feature flags, even of disabled ones, so
+// it gets a directory without them. It also binds its schedulers to cores, which stalls them on a busy
+// machine.
+func fastStartEnvironment(dir string) ([]string, error) {
+	bin, err := foundation.BrokerBin()
+	if err != nil {
+		return nil, err
+	}
+	installed, err := filepath.Glob(filepath.Join(bin, "..", "plugins", "*"))
+	if err != nil {
+		return nil, err
+	}
+	plugins, err := os.MkdirTemp(dir, "plugins-")
+	if err != nil {
+		return nil, err
+	}
+	for _, path := range installed {
+		if name := filepath.Base(path); !isUnusedPlugin(name) {
+			if err := os.Symlink(path, filepath.Join(plugins, name)); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return []string{"RABBITMQ_PLUGINS_DIR=" + plugins, "RABBITMQ_SCHEDULER_BIND_TYPE=u"}, nil
+}
+
+// isUnusedPlugin reports whether NAME-VERSION is an optional plugin that Mesh does not enable.
+func isUnusedPlugin(directory string) bool {
+	name, _, _ := strings.Cut(directory, "-")
+	switch name {
+	case "rabbitmq_prelaunch", "rabbitmq_management", "rabbitmq_management_agent", "rabbitmq_web_dispatch":
+		return false
+	}
+	return strings.HasPrefix(name, "rabbitmq_")
+}
