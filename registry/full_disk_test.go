@@ -35,8 +35,9 @@ func fillDisk(t *testing.T, dir string) {
 }
 
 // The registry's disk fills up at each request of a publication in turn. No manifest may reference missing or
-// truncated content, and a retry must succeed once there is space.
-func TestPublishOnFullDiskLeavesNoDanglingReferences(t *testing.T) {
+// truncated content, and a retry must succeed once there is space. Outside `make soak`, the longer
+// publications are sampled.
+func TestSoakPublishOnFullDiskLeavesNoDanglingReferences(t *testing.T) {
 	t.Parallel()
 	for kind, start := range map[string]func(t testing.TB, dir string) *registrytest.Registry{
 		"embedded":         func(t testing.TB, dir string) *registrytest.Registry { return registrytest.StartAt(t, dir) },
@@ -52,6 +53,9 @@ func TestPublishOnFullDiskLeavesNoDanglingReferences(t *testing.T) {
 				p, store := prepare(t), start(t, dir)
 				failed := 0
 				for failing := range p.recordRequests(t, store) {
+					if name != "archive" && failing%testenv.Scale(5, 1) != 0 {
+						continue
+					}
 					store.Empty(t)
 					if publishOnFullDisk(t, store, p, failing+1) {
 						failed++
@@ -118,13 +122,13 @@ func removeEmptyBlobs(t *testing.T, dir string) {
 
 // The destination's disk fills up at different requests. Every visible manifest must be complete, and a retry
 // must finish the copy once there is space.
-func TestReplicateResumesAfterFullDisk(t *testing.T) {
+func TestSoakReplicateResumesAfterFullDisk(t *testing.T) {
 	t.Parallel()
 	from := registrytest.Start(t)
 	populateRegistry(t, from)
 	want := listTags(t, from)
 	to := registrytest.StartAt(t, testenv.SmallDisk(t))
-	for failing := 1; ; failing += 3 {
+	for failing := 1; ; failing += replicationStride {
 		to.Empty(t)
 		front := registrytest.NewFront(t, to)
 		front.Spoil = func(n int, w http.ResponseWriter, r *http.Request, pass http.Handler) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/google/go-containerregistry/pkg/v1/layout"
 
+	"github.com/mesh-control/mesh/internal/testenv"
 	"github.com/mesh-control/mesh/registry"
 	"github.com/mesh-control/mesh/registry/registrytest"
 )
@@ -69,14 +70,17 @@ func TestReplicateCopiesEverything(t *testing.T) {
 	})
 }
 
+// replicationStride is the number of requests between the points at which a replication is interrupted.
+var replicationStride = testenv.Scale(17, 1)
+
 // The destination goes down at different requests. Every visible manifest must be complete, and a retry must
 // finish the copy.
-func TestReplicateResumesAfterOutage(t *testing.T) {
+func TestSoakReplicateResumesAfterOutage(t *testing.T) {
 	t.Parallel()
 	from := registrytest.Start(t)
 	populateRegistry(t, from)
 	want := listTags(t, from)
-	for failFrom := 1; ; failFrom += 3 {
+	for failFrom := 1; ; failFrom += replicationStride {
 		to := registrytest.Start(t)
 		f := registrytest.NewFront(t, to)
 		f.Spoil = func(n int, w http.ResponseWriter, r *http.Request, pass http.Handler) {
