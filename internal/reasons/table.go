@@ -5,16 +5,21 @@ var Repositories = Group{
 	"Why a repository cannot be read",
 	"`mesh repo ls -o json`: `repositories[].state`; `mesh behind -o json`: `unread[].state`; `mesh doctor -o json`: `findings[].check`, as `repository.CODE`.",
 	[]Reason{
-		{"Unreachable", "the server is unreachable or is not a git server", "check that the catalogue's machine can reach the server; the catalogue retries automatically"},
-		{"AuthenticationFailed", "the server requires a credential or rejected the current one", "set a credential: mesh repo credential URL --token-file FILE, or --ssh-key FILE --known-hosts FILE"},
-		{"RepositoryNotFound", "the repository does not exist, or the server hides it", "check the address and the credential's permissions: mesh repo credential URL"},
+		{"Unreachable", "the server is unreachable or is not a git server",
+			"check that the catalogue's machine can reach the server; the catalogue retries automatically"},
+		{"AuthenticationFailed", "the server requires a credential or rejected the current one",
+			"set a credential: mesh repo credential URL --token-file FILE, or --ssh-key FILE --known-hosts FILE"},
+		{"RepositoryNotFound", "the repository does not exist, or the server hides it",
+			"check the address and the credential's permissions: mesh repo credential URL"},
 		{"RefNotFound", "the tracked branch, tag or commit does not exist", "choose an existing branch, tag or commit: mesh repo add URL --ref REF"},
 		{"EmptyRepository", "the repository has no commits", "push a first commit; the catalogue detects it automatically"},
-		{"HostKeyUnknown", "the SSH server's host key does not match the pinned keys", "check the server's host key with its owner, then mesh repo credential URL --ssh-key FILE --known-hosts FILE"},
+		{"HostKeyUnknown", "the SSH server's host key does not match the pinned keys",
+			"check the server's host key with its owner, then mesh repo credential URL --ssh-key FILE --known-hosts FILE"},
 		{"TooLarge", "the repository exceeds the catalogue's size limit", "raise the catalogue's --max-bytes, or split the repository"},
 		{"Invalid", "the repository URL is invalid or unsupported", "mesh repo rm URL, then add the repository with a supported address"},
 		{"Unreadable", "git objects are missing or corrupt", "run git fsck on the server; the catalogue retries automatically"},
-		{"DiskShort", "the catalogue's machine has too little disk space for the fetch", "free disk space on the catalogue's machine; the catalogue retries automatically"},
+		{"DiskShort", "the catalogue's machine has too little disk space for the fetch",
+			"free disk space on the catalogue's machine; the catalogue retries automatically"},
 		{"WorkingDirectory", "the catalogue cannot write to its directory", "check the catalogue's disk and the permissions of its --dir"},
 		{"suspended", "an operator suspended the repository", "mesh repo resume URL"},
 	},
@@ -23,11 +28,13 @@ var Repositories = Group{
 // Sources lists the reasons why a module's current source cannot be built.
 var Sources = Group{
 	"Why a module's source cannot be built",
-	"`mesh behind -o json`: `broken[].state`; `mesh why -o json`: `facts[].reason` of the fact `seen`; `mesh doctor -o json`: `findings[].check`, as `module.CODE`.",
+	"`mesh behind -o json`: `broken[].state`; `mesh why -o json`: `facts[].reason` of the fact `seen`; " +
+		"`mesh doctor -o json`: `findings[].check`, as `module.CODE`.",
 	[]Reason{
 		{"invalid", "module.json is invalid; the message gives the file, line and column", "correct it and commit; mesh module check finds the same errors locally"},
 		{"conflict", "two modules have the same name; the first one is used", "rename one of the modules and commit"},
-		{"removed", "module.json was deleted or its repository is no longer watched; deployed instances keep running", "mesh unassign MODULE --node NODE, or commit its folder again"},
+		{"removed", "module.json was deleted or its repository is no longer watched; deployed instances keep running",
+			"mesh unassign MODULE --node NODE, or commit its folder again"},
 	},
 }
 
@@ -41,7 +48,8 @@ var Behind = Group{
 		{"RecipeChanged", "the build rules or compiler version changed since the last build", "mesh build --behind"},
 		{"UpstreamMoved", "an upstream tag, or a base image from another module, now points to a different image", "mesh build --behind"},
 		{"ArtifactsLost", "the mesh was restored from a backup that did not include the module's artifacts", "mesh build --behind"},
-		{"LastBuildFailed", "the current source failed to build, so mesh build --behind skips it", "mesh builds show ID, then commit a correction, or mesh build MODULE"},
+		{"LastBuildFailed", "the current source failed to build, so mesh build --behind skips it",
+			"mesh builds show ID, then commit a correction, or mesh build MODULE"},
 		{"Suspended", "an operator suspended the module or its repository", "mesh module resume MODULE, or mesh repo resume URL"},
 	},
 }
@@ -53,7 +61,8 @@ var Builds = Group{
 		"`mesh why -o json`: `facts[].reason` of the fact `built`; " +
 		"`mesh module check -o json`: `modules[].problems[].code`.",
 	[]Reason{
-		{"LocalRepositoryRefused", "the repository is a local path on the builder's machine", "use the repository's URL, or run mesh-builder build to build a directory"},
+		{"LocalRepositoryRefused", "the repository is a local path on the builder's machine",
+			"use the repository's URL, or run mesh-builder build to build a directory"},
 		{"AddressRefused", "the repository URL is invalid or unsupported", "mesh build URL, with https:// or ssh://"},
 		{"RepositoryUnreachable", "the builder cannot reach the git server", "check that the builder's machine can reach the server, then mesh build MODULE"},
 		{"AuthenticationFailed", "the git server requires a credential or rejected the current one", "mesh repo credential URL"},
@@ -76,7 +85,8 @@ var Builds = Group{
 		{"DependenciesNotLocked", "a dependency's version is not locked", "commit the lock file that the message names"},
 		{"SourceUnusable", "a bundle's project file, such as go.mod or package.json, cannot be used", "mesh module check, before the next commit"},
 		{"CompileFailed", "compiling or fetching dependencies failed", "mesh builds logs ID"},
-		{"RunsCodeOfModule", "compiling would run the module's own code, which this builder allows only in containers", "start the builder with --toolchain container"},
+		{"RunsCodeOfModule", "compiling would run the module's own code, which this builder allows only in containers",
+			"start the builder with --toolchain container"},
 		{"ImageBuildFailed", "a step of the Dockerfile failed", "mesh builds logs ID"},
 		{"BuildKitUnavailable", "the builder cannot reach buildkitd, or it stopped during the build", "mesh logs builder/buildkit, then build again"},
 		{"BuildNetworkOff", "the build needs a network, and the builder's is turned off", "mesh assign builder --node NODE --set network=on, then push"},
@@ -139,15 +149,18 @@ var HeldBack = Group{
 // Nodes lists the reasons why a node is behind.
 var Nodes = Group{
 	"Why a node is behind",
-	"`mesh behind -o json`: `nodes[].reasons[].code`; `mesh node ls -o json`: `nodes[].reasons[].code`; `mesh why -o json`: `facts[].reason` of the facts `pushed` and `applied`.",
+	"`mesh behind -o json`: `nodes[].reasons[].code`; `mesh node ls -o json`: `nodes[].reasons[].code`; " +
+		"`mesh why -o json`: `facts[].reason` of the facts `pushed` and `applied`.",
 	[]Reason{
 		{"NeverPushed", "nothing has been pushed to the node", "mesh push NODE"},
 		{"DeclarationChanged", "the node's desired state changed since the last push", "mesh plan NODE, then mesh push NODE"},
 		{"NotApplied", "the last pushed declaration is still pending or failed to apply", "mesh node show NODE"},
 		{"Silent", "the host has stopped sending heartbeats", "check that mesh-host is running on the node and can reach the broker"},
 		{"NeverHeard", "the host has never reported", "check that mesh-host is running on the node and can reach the broker"},
-		{"Cloned", "two machines report as this node, for example after a disk was cloned; neither receives pushes", "mesh node invite NODE --rejoin, then run the printed command on the machine to keep; this disconnects the other"},
-		{"ClockSkew", "the node's clock is off by more than 30 seconds; this alone does not make it behind", "set the machine's clock, such as with `timedatectl set-ntp true`"},
+		{"Cloned", "two machines report as this node, for example after a disk was cloned; neither receives pushes",
+			"mesh node invite NODE --rejoin, then run the printed command on the machine to keep; this disconnects the other"},
+		{"ClockSkew", "the node's clock is off by more than 30 seconds; this alone does not make it behind",
+			"set the machine's clock, such as with `timedatectl set-ntp true`"},
 		{"Suspended", "an operator suspended pushes to the node", "mesh node resume NODE"},
 		{"Cordoned", "an operator blocked new assignments to the node; this alone does not make it behind", "mesh node uncordon NODE"},
 		{
@@ -155,7 +168,8 @@ var Nodes = Group{
 				"this alone does not make the node behind",
 			"change the plugin to declare resources instead, or remove it, then push",
 		},
-		{"PlainNetwork", "the node cannot create a tunnel, so private traffic uses the plain network; this alone does not make it behind", "run mesh-host as root, with kernel WireGuard or /dev/net/tun available"},
+		{"PlainNetwork", "the node cannot create a tunnel, so private traffic uses the plain network; this alone does not make it behind",
+			"run mesh-host as root, with kernel WireGuard or /dev/net/tun available"},
 	},
 }
 
