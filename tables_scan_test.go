@@ -1,0 +1,153 @@
+package mesh_test
+
+import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"io/fs"
+	"path"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+)
+
+// computed stands for a part of a string that is known only at run time.
+const computed = "__computed__"
+
+// sqlText is a .sql file or a Go string expression, which may or may not be SQL.
+type sqlText struct{ file, text string }
+
+// pkg returns the directory of the package that embeds or contains the text.
+func (s sqlText) pkg() string {
+	return strings.TrimSuffix(strings.TrimSuffix(path.Dir(s.file), "/migrations"), "/sql")
+}
+
+// qualify adds the package's database schema to a name that has none.
+func (s sqlText) qualify(name string) string {
+	name = strings.ToLower(strings.TrimSpace(name))
+	switch {
+	case strings.Contains(name, "."):
+		return name
+	case matchesPattern(s.pkg(), "catalogue/"):
+		return "catalogue." + name
+	}
+	return "mesh." + name
+}
+
+// Each pattern captures a name or a list of names. Keywords that are also common in messages count only in
+// upper case or with more SQL around them.
+var (
+	creates = sqlPatterns(`(?i)CREATE (?:OR REPLACE |UNLOGGED |MATERIALIZED )?(?:TABLE|VIEW|FUNCTION|PROCEDURE) <name>`)
+	writes  = sqlPatterns(
+		`(?i)(?:INSERT INTO|MERGE INTO|DELETE FROM) <name>`,
+		`(?i)UPDATE <name>(?: AS)?(?: \w+)? SET\b`,
+		`(?:^\s*|[;(]\s*)UPDATE <name>`,
+		`(?i)(?:ALTER|DROP|LOCK|TRUNCATE) (?:TABLE|VIEW) <names>`,
+		`(?:TRUNCATE|LOCK) <names>`,
+		`(?i)COPY <name>[^;]* FROM STDIN`,
+		`(?i)CREATE (?:OR REPLACE |CONSTRAINT |UNIQUE )?(?:TRIGGER|INDEX)[^;]*? ON <name>`,
+	)
+	calls = sqlPatterns(`<name>\(`)
+	reads = sqlPatterns(`(?i)\b((?:mesh|catalogue)\.\w+)`, `(?:FROM|JOIN|USING|REFERENCES) <names>`)
+
+	readsComputed = regexp.MustCompile(`(?s)SELECT\b.*\b(?:FROM|JOIN)\s+[\w.]*` + computed)
+	formatVerb    = regexp.MustCompile(`%(?:\[\d\])?[sqvI]`)
+	sqlNoise      = regexp.MustCompile(`-- .*|"|hashtext\([^)]*\)`) // comments, identifier quotes and names of advisory locks
+)
+
+func sqlPatterns(patterns ...string) (compiled []*regexp.Regexp) {
+	const modifier = `(?:ONLY\s+|IF\s+(?:NOT\s+)?EXISTS\s+)?`
+	expand := strings.NewReplacer(" ", `\s+`, "<name>", modifier+`([\w.]+)`, "<names>", modifier+`([\w.]+(?:\s*,\s*[\w.]+)*)`)
+	for _, pattern := range patterns {
+		compiled = append(compiled, regexp.MustCompile(expand.Replace(pattern)))
+	}
+	return compiled
+}
+
+// findNames returns the qualified names that the patterns capture.
+func (s sqlText) findNames(patterns []*regexp.Regexp) (names []string) {
+	for _, pattern := range patterns {
+		for _, match := range pattern.FindAllStringSubmatch(s.text, -1) {
+			for name := range strings.SplitSeq(match[1], ",") {
+				names = append(names, s.qualify(name))
+			}
+		}
+	}
+	return names
+}
+
+// readSQL returns the .sql files and the strings of non-test Go files, without sqlNoise.
+func readSQL(t *testing.T, tree fs.FS) (texts []sqlText) {
+	t.Helper()
+	err := fs.WalkDir(tree, ".", func(name string, entry fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
+			return err
+		case entry.IsDir() && (entry.Name() == "testdata" || name != "." && entry.Name()[0] == '.'):
+			return fs.SkipDir
+		case entry.IsDir() || strings.HasSuffix(name, "_test.go") || path.Ext(name) != ".go" && path.Ext(name) != ".sql":
+			return nil
+		}
+		found, err := stringsOfFile(tree, name)
+		for _, text := range found {
+			texts = append(texts, sqlText{name, sqlNoise.ReplaceAllString(formatVerb.ReplaceAllString(text, computed), "")})
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return texts
+}
+
+func stringsOfFile(tree fs.FS, name string) (found []string, err error) {
+	source, err := fs.ReadFile(tree, name)
+	if err != nil || path.Ext(name) == ".sql" {
+		return []string{string(source)}, err
+	}
+	file, err := parser.ParseFile(token.NewFileSet(), name, source, parser.SkipObjectResolution)
+	if err != nil {
+		return nil, err
+	}
+	ast.Inspect(file, func(node ast.Node) bool {
+		switch node := node.(type) {
+		case *ast.FuncDecl:
+			return node.Name.Name != "CopyFrom" // a wrapper of pgx.Tx; its callers name the table
+		case *ast.BasicLit:
+			found = append(found, foldString(node))
+		case *ast.BinaryExpr:
+			found = append(found, foldString(node))
+		case *ast.AssignStmt:
+			if text := foldString(node.Rhs[0]); strings.HasSuffix(text, " ") { // to be continued with +=
+				found = append(found, text+computed)
+			}
+		case *ast.CallExpr:
+			if method, ok := node.Fun.(*ast.SelectorExpr); ok && method.Sel.Name == "CopyFrom" && len(node.Args) == 4 {
+				found = append(found, "INSERT INTO "+foldString(node.Args[1]))
+			}
+		}
+		return true
+	})
+	return found, nil
+}
+
+// foldString evaluates a concatenation of literals or a pgx.Identifier. Anything else becomes computed.
+func foldString(expr ast.Expr) string {
+	switch expr := ast.Unparen(expr).(type) {
+	case *ast.BasicLit:
+		text, _ := strconv.Unquote(expr.Value) // empty for a number
+		return text
+	case *ast.BinaryExpr:
+		if expr.Op == token.ADD {
+			return foldString(expr.X) + foldString(expr.Y)
+		}
+	case *ast.CompositeLit:
+		var parts []string
+		for _, element := range expr.Elts {
+			parts = append(parts, foldString(element))
+		}
+		return strings.Join(parts, ".")
+	}
+	return computed
+}

@@ -1,0 +1,223 @@
+package mesh_test
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"testing/fstest"
+)
+
+// layer is a package and the tables of other packages that it reads, separated by spaces.
+type layer struct{ pkg, reads string }
+
+// tableLayers orders the packages that share tables, lowest first. A package may read only the listed tables,
+// and their owners must come before it. See docs/development/table-ownership.md.
+var tableLayers = []layer{
+	{"catalogue", ""},
+	{"reconcile/work", ""},
+	{"reconcile/extension", ""},
+	{"reconcile/audit", "audit_records"},
+	{"reconcile/events", "outbox"},
+	{"reconcile/iam", "authz_projection operators"},
+	{"reconcile/tenancy", ""},
+	{"reconcile/inventory", "catalogue.sources"},
+	{"reconcile/nodes", "nodes"},
+	{"reconcile/secrets", "assignments nodes"},
+	{"reconcile/capacity", "assignments cordoned_nodes manifest_documents manifests mesh_tenant_states node_health nodes"},
+	{"reconcile/builds", `assignments nodes refused_messages reports catalogue.hooks catalogue.instances catalogue.mesh_files
+		catalogue.recipients catalogue.repositories catalogue.sealed catalogue.secrets catalogue.sources`},
+	{"reconcile/delivery", "assignments cordoned_nodes manifests nodes placed_manifests reports"},
+	{"reconcile/dispatch", "declarations nodes reports"},
+	{"reconcile/registries", "nodes registries"},
+	{"reconcile/state", "nodes"},
+	{"reconcile/backup", "assignments declarations drained_assignments manifest_documents manifests reservations standing_declarations"},
+	{"reconcile/internal/status", "declarations"},
+	{"reconcile", "declarations"},
+	{"reconcile/simulator", "work"},
+	{"bench/queue", "work"},
+}
+
+// tableExceptions maps each accepted violation to its reason.
+var tableExceptions = map[string]string{
+	"internal/store/migrate.go computes a table name":  "each schema has its own table of migrations",
+	"reconcile/backup/tables.go computes a table name": "a backup dumps every table without interpreting it",
+	"reconcile/backup/load.go computes a table name":   "a restore loads every table without interpreting it",
+	"reconcile/load_plugins.go computes a table name":  "a restore drops the tables left by an interrupted load",
+
+	"reconcile/inventory/migrations/0004_registries.sql reads mesh.declarations upwards": "released migrations cannot change",
+	"reconcile/inventory/migrations/0007_accounts.sql reads mesh.builders upwards":       "released migrations cannot change",
+	"reconcile/inventory/deprecated.go reads mesh.declarations upwards":                  "ToldRegistry is released API; Mesh does not call it",
+
+	"reconcile/reconciletest/builds.go writes catalogue.instances":    "test fixture that stands in for the catalogue",
+	"reconcile/reconciletest/builds.go writes catalogue.repositories": "test fixture that stands in for the catalogue",
+	"reconcile/reconciletest/builds.go writes catalogue.sources":      "test fixture that stands in for the catalogue",
+}
+
+func TestTableOwnership(t *testing.T) {
+	t.Parallel()
+	violations := ownershipViolations(readSQL(t, os.DirFS(".")), tableLayers)
+	for _, violation := range violations {
+		if tableExceptions[violation] == "" {
+			t.Errorf("%s; see docs/development/table-ownership.md", violation)
+		}
+	}
+	for exception := range tableExceptions {
+		if !slices.Contains(violations, exception) {
+			t.Errorf("remove the unused exception %q", exception)
+		}
+	}
+}
+
+// Reordering tableLayers must not be a way to allow an upward read.
+func TestTableLayersFollowImports(t *testing.T) {
+	t.Parallel()
+	all := listPackages(t)
+	for i, lower := range tableLayers {
+		for _, higher := range tableLayers[i+1:] {
+			if slices.Contains(all[lower.pkg].Deps, module+higher.pkg) {
+				t.Errorf("%s imports %s, so it must come after it in tableLayers", lower.pkg, higher.pkg)
+			}
+		}
+	}
+}
+
+// ownershipCheck collects violations of the ownership rules.
+type ownershipCheck struct {
+	layers     []layer
+	owners     map[string]string  // package by qualified name of table, view or function
+	readsUsed  map[[2]string]bool // by package and table; has an entry for each declared read
+	violations []string
+}
+
+func ownershipViolations(texts []sqlText, layers []layer) []string {
+	c := &ownershipCheck{layers: layers, owners: findOwners(texts), readsUsed: map[[2]string]bool{}}
+	for _, l := range layers {
+		for table := range strings.FieldsSeq(l.reads) {
+			c.readsUsed[[2]string{l.pkg, sqlText{}.qualify(table)}] = false
+		}
+	}
+	for _, s := range texts {
+		c.checkText(s)
+	}
+	for read, used := range c.readsUsed {
+		if !used {
+			c.report("%s no longer reads %s", read[0], read[1])
+		}
+	}
+	slices.Sort(c.violations)
+	return slices.Compact(c.violations)
+}
+
+func findOwners(texts []sqlText) map[string]string {
+	owners := map[string]string{}
+	for _, s := range texts {
+		if strings.Contains(s.file, "/migrations/") {
+			for _, name := range s.findNames(creates) {
+				owners[name] = s.pkg()
+			}
+		}
+	}
+	return owners
+}
+
+func (c *ownershipCheck) report(format string, args ...any) {
+	c.violations = append(c.violations, fmt.Sprintf(format, args...))
+}
+
+func (c *ownershipCheck) checkText(s sqlText) {
+	written, called := s.findNames(writes), s.findNames(calls)
+	if readsComputed.MatchString(s.text) || strings.Contains(strings.Join(written, " "), computed) {
+		c.report("%s computes a table name", s.file)
+	}
+	written = append(written, s.findNames(creates)...)
+	for _, name := range slices.Concat(written, called, s.findNames(reads)) {
+		switch owner := c.owners[name]; {
+		case owner == "" || owner == s.pkg():
+		case slices.Contains(written, name):
+			c.report("%s writes %s", s.file, name)
+		case strings.HasPrefix(name, "catalogue.request_"): // the functions that the catalogue grants to the controller
+		case slices.Contains(called, name):
+			c.report("%s calls %s", s.file, name)
+		default:
+			c.checkRead(s, name)
+		}
+	}
+}
+
+func (c *ownershipCheck) checkRead(s sqlText, table string) {
+	level := func(pkg string) int { return slices.IndexFunc(c.layers, func(l layer) bool { return l.pkg == pkg }) }
+	reader, owner, read := level(s.pkg()), level(c.owners[table]), [2]string{s.pkg(), table}
+	_, declared := c.readsUsed[read]
+	if declared {
+		c.readsUsed[read] = true
+	}
+	switch {
+	case reader >= 0 && (owner < 0 || owner > reader):
+		c.report("%s reads %s upwards", s.file, table)
+	case !declared:
+		c.report("%s reads %s without declaring it", s.file, table)
+	}
+}
+
+func TestOwnershipCheckFindsViolations(t *testing.T) {
+	t.Parallel()
+	for want, sources := range map[string][]string{
+		"": {
+			`q("UPDATE mesh.own SET a = 1 FROM mesh.nodes")`,
+			`q("SELECT FROM mesh.nodes FOR UPDATE OF nodes")`,
+			`q("INSERT INTO own VALUES (1) ON CONFLICT DO UPDATE SET a = 1")`,
+			`fmt.Errorf("update nodes from %s", name) // DELETE FROM mesh.nodes`,
+			`-- DELETE FROM nodes`,
+		},
+		"writes mesh.nodes": {
+			`q("insert into mesh.nodes values (1)")`,
+			`q("WITH gone AS (DELETE\n FROM ONLY mesh.nodes RETURNING 1) SELECT 1")`,
+			`q("WITH x AS (SELECT 1) UPDATE \"mesh\".\"nodes\" n SET a = 1")`,
+			`q("MERGE INTO " + "mesh." + "nodes")`,
+			`q("TRUNCATE own, nodes")`,
+			`q("LOCK TABLE mesh.nodes")`,
+			`q("COPY nodes (a) FROM STDIN")`,
+			`tx.CopyFrom(ctx, pgx.Identifier{"mesh", "nodes"}, columns, rows)`,
+			`ALTER TABLE nodes ADD COLUMN a int`,
+			`CREATE FUNCTION f() RETURNS trigger AS $$ BEGIN UPDATE nodes SET a = 1; END $$`,
+			`CREATE TRIGGER t BEFORE UPDATE ON nodes EXECUTE FUNCTION f()`,
+		},
+		"computes a table name": {
+			`q("DELETE FROM mesh." + table)`,
+			`q(fmt.Sprintf("UPDATE %s SET a = 1", table))`,
+			`q("SELECT a FROM " + table)`,
+			`sql := "DELETE FROM "; sql += table`,
+			`tx.CopyFrom(ctx, table, columns, rows)`,
+			`DO $$ BEGIN EXECUTE format('DELETE FROM %I', name); END $$`,
+		},
+		"calls mesh.wipe":                         {`q("SELECT mesh.wipe()")`},
+		"reads mesh.reports without declaring it": {`q("SELECT FROM own o, mesh.reports")`, `CREATE VIEW v AS SELECT FROM reports`},
+		"reads mesh.builds upwards":               {`q("SELECT to_regclass('mesh.builds')")`, `q("SELECT FROM own JOIN builds ON true")`},
+	} {
+		for _, source := range sources {
+			if got := violationsOfSample(t, source); got != want {
+				t.Errorf("%s: violations = %q, want %q", source, got, want)
+			}
+		}
+	}
+}
+
+// violationsOfSample checks source as part of the middle of three packages. It is a Go statement if it has a
+// double quote or a context, and a migration otherwise.
+func violationsOfSample(t *testing.T, source string) string {
+	t.Helper()
+	file := "mid/migrations/0002.sql"
+	if strings.Contains(source, `"`) || strings.Contains(source, "ctx") {
+		file, source = "mid/mid.go", "package mid\nfunc f() {\n"+source+"\n}"
+	}
+	texts := readSQL(t, fstest.MapFS{
+		"low/migrations/0001.sql": {Data: []byte("CREATE TABLE nodes (); CREATE TABLE mesh.reports (); CREATE FUNCTION wipe()")},
+		"mid/migrations/0001.sql": {Data: []byte("CREATE TABLE own (node text REFERENCES nodes)")},
+		"top/migrations/0001.sql": {Data: []byte("CREATE TABLE IF NOT EXISTS builds ()")},
+		file:                      {Data: []byte(source)},
+	})
+	violations := ownershipViolations(texts, []layer{{"low", ""}, {"mid", "nodes"}, {"top", ""}})
+	return strings.TrimPrefix(strings.Join(violations, "; "), file+" ")
+}
