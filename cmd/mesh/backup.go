@@ -166,7 +166,7 @@ func (a *app) backupKeyCommand() *cobra.Command {
 		Long: "Generate the recovery key and print it. It is shown only once: the mesh stores just the public\n" +
 			"key, which encrypts backups. Store it separately from the mesh and its backups. Backups cannot\n" +
 			"be decrypted without it.",
-		Example: "  mesh backup key > recovery.key",
+		Example: "  umask 077; set -C  # keep the file private, and never overwrite an existing key\n  mesh backup key > recovery.key",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
