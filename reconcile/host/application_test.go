@@ -23,11 +23,12 @@ func onEachEngine(t *testing.T, test func(t *testing.T, n *node)) {
 	testenv.EachEngine(t, func(t *testing.T, address string) { test(t, newNodeOn(t, address)) })
 }
 
-type object = map[string]any
+type jsonObject = map[string]any
 
-// useImage makes the node's image one with the given configuration. Besides /app, it contains the
-// user web (1000:2000) and that user's directory /state with the file seed.
-func (n *node) useImage(config object) {
+// useImage builds a test image with the given OCI configuration and uses it for the node's containers.
+// Besides /app, the image contains the user web (1000:2000) and the file /state/seed in a directory that web
+// owns.
+func (n *node) useImage(config jsonObject) {
 	n.t.Helper()
 	var extra bytes.Buffer
 	w := tar.NewWriter(&extra)
@@ -39,26 +40,26 @@ func (n *node) useImage(config object) {
 	layout := n.t.TempDir()
 	check(n.t, os.MkdirAll(filepath.Join(layout, "blobs", "sha256"), 0o755))
 	const oci = "application/vnd.oci.image."
-	blob := func(mediaType string, data []byte) object {
+	blob := func(mediaType string, data []byte) jsonObject {
 		digest := schema.Digest(data)
 		check(n.t, os.WriteFile(filepath.Join(layout, "blobs", strings.Replace(digest, ":", "/", 1)), data, 0o644))
-		return object{"mediaType": oci + mediaType, "digest": digest, "size": len(data)}
+		return jsonObject{"mediaType": oci + mediaType, "digest": digest, "size": len(data)}
 	}
-	layers := []object{blob("layer.v1.tar", buildTar(n.t, map[string]string{"app*": appBinary(n.t)})), blob("layer.v1.tar", extra.Bytes())}
-	config["Entrypoint"], config["Labels"] = []string{"/app"}, object{"test": n.name}
-	manifest := blob("manifest.v1+json", encodeJSON(n.t, object{
+	layers := []jsonObject{blob("layer.v1.tar", buildTar(n.t, map[string]string{"app*": appBinary(n.t)})), blob("layer.v1.tar", extra.Bytes())}
+	config["Entrypoint"], config["Labels"] = []string{"/app"}, jsonObject{"test": n.name}
+	manifest := blob("manifest.v1+json", encodeJSON(n.t, jsonObject{
 		"schemaVersion": 2, "mediaType": oci + "manifest.v1+json", "layers": layers,
-		"config": blob("config.v1+json", encodeJSON(n.t, object{
+		"config": blob("config.v1+json", encodeJSON(n.t, jsonObject{
 			"architecture": "amd64", "os": "linux", "config": config, "created": "2020-01-01T00:00:00Z",
-			"rootfs": object{"type": "layers", "diff_ids": []any{layers[0]["digest"], layers[1]["digest"]}},
+			"rootfs": jsonObject{"type": "layers", "diff_ids": []any{layers[0]["digest"], layers[1]["digest"]}},
 		})),
 	}))
-	check(n.t, os.WriteFile(filepath.Join(layout, "index.json"), encodeJSON(n.t, object{"schemaVersion": 2, "manifests": []object{manifest}}), 0o644))
+	check(n.t, os.WriteFile(filepath.Join(layout, "index.json"), encodeJSON(n.t, jsonObject{"schemaVersion": 2, "manifests": []jsonObject{manifest}}), 0o644))
 	check(n.t, os.WriteFile(filepath.Join(layout, "oci-layout"), []byte(`{"imageLayoutVersion":"1.0.0"}`), 0o644))
-	n.image = n.pushLayout("modules/app/configured", layout)
+	n.image = n.pushOCILayout("modules/app/configured", layout)
 }
 
-// appContainer declares a container without a network, which starts much faster than one with.
+// appContainer declares a container of the test app. It has no network, which makes it start much faster.
 func (n *node) appContainer(id string, command ...string) schema.Resource {
 	return schema.Resource{ID: id, Type: schema.TypeContainer, Image: n.image, Command: command, Networks: []string{"none"}}
 }
@@ -73,7 +74,8 @@ func (n *node) execApp(id string, args ...string) string {
 	return rest
 }
 
-// applyExpecting applies resources and requires an outcome whose cause contains a text.
+// applyExpecting applies resources, and fails the test unless the outcome is wantOutcome and its cause
+// contains wantCause.
 func (n *node) applyExpecting(wantOutcome, wantCause string, resources ...schema.Resource) {
 	n.t.Helper()
 	if outcome, cause := n.apply(resources...); outcome != wantOutcome || !strings.Contains(cause, wantCause) {
@@ -98,14 +100,14 @@ func reportedInventory[T any](n *node, part string) (value T) {
 	return value
 }
 
-func equal[T any](t testing.TB, label string, got, want T) {
+func assertEqual[T any](t testing.TB, label string, got, want T) {
 	t.Helper()
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("%s = %#v, want %#v", label, got, want)
 	}
 }
 
-func contains(t testing.TB, label, got, want string) {
+func assertContains(t testing.TB, label, got, want string) {
 	t.Helper()
 	if !strings.Contains(got, want) {
 		t.Errorf("%s = %q, want it to contain %q", label, got, want)

@@ -31,13 +31,13 @@ import (
 // for a rollback.
 var versionPattern = regexp.MustCompile(`^[0-9a-f]{32}-\d+$`)
 
-func versionDirName(name string, r schema.Resource) string {
+func archiveVersionDirName(name string, r schema.Resource) string {
 	digest := strings.TrimPrefix(r.Digest, "sha256:")
 	return fmt.Sprintf(".%s.%.32s-%d", filepath.Base(name), digest, r.Strip)
 }
 
-// isVersionDir reports whether name is a version directory of the archive named base.
-func isVersionDir(name, base string) bool {
+// isArchiveVersionDir reports whether name is a version directory of the archive named base.
+func isArchiveVersionDir(name, base string) bool {
 	rest, found := strings.CutPrefix(name, "."+base+".")
 	return found && versionPattern.MatchString(rest)
 }
@@ -46,7 +46,7 @@ func isVersionDir(name, base string) bool {
 // renamed into place last, so an existing one is always complete.
 func (h *Host) stageArchive(ctx context.Context, w Wanted) error {
 	name := h.layout.Path(w.Path)
-	version := filepath.Join(filepath.Dir(name), versionDirName(name, w.Resource))
+	version := filepath.Join(filepath.Dir(name), archiveVersionDirName(name, w.Resource))
 	if _, err := os.Stat(version); err == nil {
 		return nil
 	}
@@ -63,7 +63,8 @@ func (h *Host) stageArchive(ctx context.Context, w Wanted) error {
 		return err
 	}
 	defer f.Close()
-	// Record ownership now, so that the directory is cleaned up even if it never becomes current.
+	// Record now that this host created the path, so that the unpacked directory is cleaned up even if the
+	// archive's symlink never points to it.
 	if h.owned.get(w.ID).Path == "" {
 		if err := h.owned.set(w.ID, ownedResource{Type: w.Type, Path: name}); err != nil {
 			return err
@@ -180,14 +181,14 @@ func (h *Host) openArchiveSource(ctx context.Context, r schema.Resource) (io.Rea
 	return response.Body, max(0, response.ContentLength), nil
 }
 
-// switchArchive atomically points the archive's symlink at the staged version. It removes all other versions
-// except the previous one and the one in the module's release.
-func (h *Host) switchArchive(w Wanted) error {
+// activateArchiveVersion atomically points the archive's symlink at the newly unpacked version. It removes
+// all other versions except the previous one and the one that a rollback of the module would need.
+func (h *Host) activateArchiveVersion(w Wanted) error {
 	name := h.layout.Path(w.Path)
 	previous, _ := os.Readlink(name)
-	current := versionDirName(name, w.Resource)
+	current := archiveVersionDirName(name, w.Resource)
 	if w.SyncTo != "" {
-		if err := h.syncArchive(w, filepath.Join(filepath.Dir(name), current)); err != nil {
+		if err := h.syncWritableArchiveCopy(w, filepath.Join(filepath.Dir(name), current)); err != nil {
 			return err
 		}
 	}
@@ -195,12 +196,12 @@ func (h *Host) switchArchive(w Wanted) error {
 		return err
 	}
 	h.callFaultHook(PointArchive)
-	return removeVersionsExcept(name, current, previous, versionDirName(name, h.releases.findResource(w.ID).Resource))
+	return removeArchiveVersionsExcept(name, current, previous, archiveVersionDirName(name, h.releases.findResource(w.ID).Resource))
 }
 
-// syncArchive updates an archive's writable copy. The record is invalidated first, so that the next pass
-// completes or reverses an interrupted update.
-func (h *Host) syncArchive(w Wanted, version string) error {
+// syncWritableArchiveCopy updates the writable copy of an archive at w.SyncTo. It first invalidates the
+// host's record of the archive, so that the next reconcile pass completes or reverses an interrupted update.
+func (h *Host) syncWritableArchiveCopy(w Wanted, version string) error {
 	if record := h.owned.get(w.ID); record.Type != "" {
 		record.Spec = unknownSpec
 		if err := h.owned.set(w.ID, record); err != nil {
@@ -210,9 +211,9 @@ func (h *Host) syncArchive(w Wanted, version string) error {
 	return dirsync.Sync(version, h.layout.Path(w.SyncTo))
 }
 
-// removeVersionsExcept removes the version directories of an archive that are not in keep.
-func removeVersionsExcept(name string, keep ...string) error {
-	old, err := listVersionsExcept(name, keep...)
+// removeArchiveVersionsExcept removes the version directories of an archive that are not in keep.
+func removeArchiveVersionsExcept(name string, keep ...string) error {
+	old, err := listArchiveVersionsExcept(name, keep...)
 	if err != nil {
 		return err
 	}
@@ -224,36 +225,36 @@ func removeVersionsExcept(name string, keep ...string) error {
 	return nil
 }
 
-// listVersionsExcept returns the version directories of an archive that are not in keep.
-func listVersionsExcept(name string, keep ...string) ([]string, error) {
+// listArchiveVersionsExcept returns the version directories of an archive that are not in keep.
+func listArchiveVersionsExcept(name string, keep ...string) ([]string, error) {
 	entries, err := os.ReadDir(filepath.Dir(name))
 	if err != nil {
 		return nil, err
 	}
 	var others []string
 	for _, entry := range entries {
-		if !slices.Contains(keep, entry.Name()) && isVersionDir(strings.TrimSuffix(entry.Name(), ".unfinished"), filepath.Base(name)) {
+		if !slices.Contains(keep, entry.Name()) && isArchiveVersionDir(strings.TrimSuffix(entry.Name(), ".unfinished"), filepath.Base(name)) {
 			others = append(others, filepath.Join(filepath.Dir(name), entry.Name()))
 		}
 	}
 	return others, nil
 }
 
-// hasVersions reports whether any version directory of an archive exists, current or not.
-func hasVersions(name string) bool {
-	versions, _ := listVersionsExcept(name)
+// hasUnpackedVersions reports whether any version directory of an archive exists, current or not.
+func hasUnpackedVersions(name string) bool {
+	versions, _ := listArchiveVersionsExcept(name)
 	return len(versions) > 0
 }
 
 // removeArchive removes an archive's symlink and all its version directories.
 func removeArchive(name string) error {
 	target, err := os.Readlink(name)
-	if err == nil && isVersionDir(target, filepath.Base(name)) {
+	if err == nil && isArchiveVersionDir(target, filepath.Base(name)) {
 		if err := os.Remove(name); err != nil {
 			return err
 		}
 	}
-	if err := removeVersionsExcept(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := removeArchiveVersionsExcept(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil

@@ -20,8 +20,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// controller is a fake controller that sends declarations and collects reports through the broker.
-type controller struct {
+// fakeController is a fake controller that sends declarations and collects reports through the broker.
+type fakeController struct {
 	n    *node
 	conn *bus.Conn
 
@@ -32,13 +32,13 @@ type controller struct {
 
 // connectToBroker creates the node's broker account and queues, configures the host to use them, and returns
 // a fake controller.
-func (n *node) connectToBroker(broker testenv.BrokerInfo) *controller {
+func (n *node) connectToBroker(broker testenv.BrokerInfo) *fakeController {
 	n.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	admin := bus.Admin{URL: broker.AdminURL, User: broker.User, Password: broker.Password}
 	check(n.t, admin.PutAccount(ctx, bus.NodeAccount(n.name, "secret")))
-	c := &controller{n: n, users: map[string]bool{}}
+	c := &fakeController{n: n, users: map[string]bool{}}
 	c.conn = bus.Dial(context.Background(), bus.Config{
 		URL: broker.URL, Fingerprints: []string{broker.Fingerprint}, Name: "controller", MaxBackoff: 200 * time.Millisecond,
 	})
@@ -64,7 +64,7 @@ func (n *node) connectToBroker(broker testenv.BrokerInfo) *controller {
 	return c
 }
 
-func (c *controller) recordReport(_ context.Context, d bus.Delivery) error {
+func (c *fakeController) recordReport(_ context.Context, d bus.Delivery) error {
 	report, err := schema.ParseReport("report", d.Body)
 	if err != nil {
 		c.n.t.Errorf("parse report: %v", err)
@@ -77,7 +77,7 @@ func (c *controller) recordReport(_ context.Context, d bus.Delivery) error {
 	return nil
 }
 
-func (c *controller) lastReport() schema.Report {
+func (c *fakeController) lastReport() schema.Report {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.reports) == 0 {
@@ -86,7 +86,7 @@ func (c *controller) lastReport() schema.Report {
 	return c.reports[len(c.reports)-1]
 }
 
-func (c *controller) push(d schema.Declaration) {
+func (c *fakeController) push(d schema.Declaration) {
 	c.n.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -168,7 +168,7 @@ func TestWorkloadsSurviveBrokerOutage(t *testing.T) {
 	relay := testenv.StartRelay(t, "127.0.0.1:0", broker.Host)
 	c := n.connectToBroker(broker)
 	n.config.Broker.URL = strings.Replace(n.config.Broker.URL, broker.Host, relay.Address, 1)
-	one, two := n.twoVersions("")
+	one, two := n.twoModuleVersions("")
 	c.push(n.nextDeclaration(one...))
 	stop := n.runHost()
 	defer stop()

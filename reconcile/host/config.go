@@ -45,7 +45,8 @@ type Config struct {
 	// self-upgrade: the caller of [Host.Run] must then start the next binary when Run returns [ErrSucceeded].
 	Program    succession.Program `json:"-"`
 	Succession bool               `json:"-"`
-	// Fault, if set, is called at every [Point]. Tests use it to kill the process there.
+	// Fault, if set, is called at every fault injection [Point]. Tests use it to kill the process at that
+	// point.
 	Fault func(Point) `json:"-"`
 }
 
@@ -97,27 +98,27 @@ func (c Config) reportInterval() time.Duration {
 	return time.Duration(c.ReportSeconds) * time.Second
 }
 
-// Point is a fault injection point between two changes that a pass makes to the machine.
+// Point is a fault injection point between two changes that a reconcile pass makes to the machine.
 type Point string
 
-// Fault injection points, in the order in which a pass reaches them.
+// Fault injection points, in the order in which a reconcile pass reaches them.
 const (
-	PointAccepted    Point = "accepted"     // the declaration is on disk but not acknowledged
-	PointStaged      Point = "staged"       // everything is downloaded, nothing is switched yet
-	PointFile        Point = "file"         // a file is written but not recorded
+	PointAccepted    Point = "accepted"     // the declaration is on disk, but its broker message is not acknowledged
+	PointStaged      Point = "staged"       // all images and archives are downloaded, but no resource has changed yet
+	PointFile        Point = "file"         // a file is written, but not yet recorded as created by this host
 	PointUnpacked    Point = "unpacked"     // an archive is unpacked but its symlink is not switched
-	PointArchive     Point = "archive"      // an archive's symlink is switched but not recorded
+	PointArchive     Point = "archive"      // an archive's symlink points to the new version, which the host has not yet recorded on disk
 	PointCreated     Point = "created"      // the new container is created and the old one still runs
 	PointSetAside    Point = "set-aside"    // the old container is stopped and the new one is not renamed yet
 	PointStarted     Point = "started"      // the new container runs but has not passed its health check
-	PointHeld        Point = "held"         // a service's process exists but is not recorded
-	PointRecorded    Point = "recorded"     // the process is recorded but has not executed its program
+	PointHeld        Point = "held"         // a service's process exists, but its pid is not yet saved to disk
+	PointRecorded    Point = "recorded"     // a service's pid is saved to disk, but the process has not yet executed the service's program
 	PointService     Point = "service"      // a service runs but has not passed its health check
 	PointProved      Point = "proved"       // the health check passed and the previous version still exists
-	PointCommitted   Point = "committed"    // the module's new release is recorded, its old containers are still there
-	PointRollingBack Point = "rolling-back" // the rollback is recorded, nothing is restored
-	PointRolledBack  Point = "put-back"     // the previous release is restored but the outcome is not recorded
-	PointRemoved     Point = "removed"      // an undeclared resource is removed but still recorded
+	PointCommitted   Point = "committed"    // the module's new version is recorded as working, but its old containers are not yet removed
+	PointRollingBack Point = "rolling-back" // the decision to roll back is saved, but nothing is restored yet
+	PointRolledBack  Point = "put-back"     // the module's previous version is restored, but the outcome is not yet saved
+	PointRemoved     Point = "removed"      // a resource that is no longer declared is removed, but the host's record of it remains
 	PointSettled     Point = "settled"      // all steps are done but the outcome is not recorded
 )
 

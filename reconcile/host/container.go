@@ -8,21 +8,22 @@ import (
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 )
 
-// switchContainer creates, replaces, restores, restarts or starts a container, and starts watching it.
-func (u *moduleUpdate) switchContainer(ctx context.Context, step Step, w Wanted) error {
+// applyContainerStep creates, replaces, restores, restarts or starts a container, then starts its health
+// check.
+func (u *moduleUpdate) applyContainerStep(ctx context.Context, step Step, w Wanted) error {
 	current, previous := u.snapshot.containers[w.ID], u.snapshot.previous[w.ID]
 	id := current.ID
 	u.markHealthPending(w, step)
 	var err error
 	switch {
 	case step.Action == Start:
-		id, err = u.resumeContainer(ctx, w, current)
+		id, err = u.startOrRecreateContainer(ctx, w, current)
 	case step.Action == Restart:
 		err = u.engine.Restart(ctx, id)
 	case previous.Labels[engine.LabelSpec] == w.Spec:
 		id, err = previous.ID, u.restoreContainer(ctx, previous)
 	default:
-		id, err = u.replaceContainer(ctx, w, func() error { return u.vacateContainer(ctx, w.ID) })
+		id, err = u.replaceContainer(ctx, w, func() error { return u.freeContainerName(ctx, w.ID) })
 	}
 	if err != nil {
 		return err
@@ -30,36 +31,37 @@ func (u *moduleUpdate) switchContainer(ctx context.Context, step Step, w Wanted)
 	if err := u.owned.set(w.ID, ownedResource{Type: w.Type, Spec: w.Spec, Trigger: w.Trigger}); err != nil {
 		return err
 	}
-	return u.watchContainer(ctx, w, id)
+	return u.startContainerHealthCheck(ctx, w, id)
 }
 
-func (u *moduleUpdate) watchContainer(ctx context.Context, w Wanted, id string) error {
+func (u *moduleUpdate) startContainerHealthCheck(ctx context.Context, w Wanted, id string) error {
 	tail := func() string { return u.engine.Tail(ctx, id, tailLines) }
-	if w.RunOnce { // a rollback waits for it, so that a migration is not cut short
-		u.checkInBackground(u.current, w, func() error { return u.awaitCompletion(u.current, w, id) }, tail)
+	if w.RunOnce { // keep waiting even if the update fails, so that a rollback cannot interrupt a database migration
+		u.startHealthCheck(u.current, w, func() error { return u.awaitRunOnceExit(u.current, w, id) }, tail)
 		return nil
 	}
 	c, err := u.engine.Inspect(ctx, id)
 	if err != nil {
 		return err
 	}
-	if u.release.contains(w) || c.Labels[engine.LabelHealthcheck] == "" {
-		c.Healthcheck = nil // an image's HEALTHCHECK only gates a new definition or new archives
+	if u.release.containsUnchanged(w) || c.Labels[engine.LabelHealthcheck] == "" {
+		c.Healthcheck = nil // wait for the image's HEALTHCHECK only if the container's definition or mounted archives changed
 	}
 	inspect := func() (runState, error) { return u.inspectContainerState(ctx, id) }
-	u.checkInBackground(u.active, w, func() error { return u.awaitHealth(w, u.paths.healthCheckFor(w, c), id, inspect) }, tail)
+	u.startHealthCheck(u.active, w, func() error { return u.awaitHealth(w, u.paths.healthCheckFor(w, c), id, inspect) }, tail)
 	return nil
 }
 
-// resumeContainer starts an existing container. It recreates one that cannot start, as after a crash of the engine.
-func (u *moduleUpdate) resumeContainer(ctx context.Context, w Wanted, c engine.Container) (string, error) {
-	if hasFinished(c) || c.Running() && c.Labels[engine.LabelRestart] == "no" { // it may have finished since it was observed
+// startOrRecreateContainer starts an existing container. It recreates one that cannot start, as after a crash of the engine.
+func (u *moduleUpdate) startOrRecreateContainer(ctx context.Context, w Wanted, c engine.Container) (string, error) {
+	// A one-shot container may have finished since it was inspected, and must not run twice.
+	if hasFinished(c) || c.Running() && c.Labels[engine.LabelRestart] == "no" {
 		return c.ID, nil
 	}
 	if when, manual := stoppedManually(c); manual {
 		u.updateState(func(s *state) { s.Stopped[w.ID] = when })
 	}
-	err := u.startWithDeclaredPolicy(ctx, c)
+	err := u.startWithDeclaredRestartPolicy(ctx, c)
 	if err == nil || ctx.Err() != nil {
 		return c.ID, err
 	}
@@ -67,14 +69,15 @@ func (u *moduleUpdate) resumeContainer(ctx context.Context, w Wanted, c engine.C
 	return u.replaceContainer(ctx, w, func() error { return u.engine.Remove(ctx, c.ID) })
 }
 
-// replaceContainer creates a container, calls vacate to free its name, and starts it.
-func (u *moduleUpdate) replaceContainer(ctx context.Context, w Wanted, vacate func() error) (string, error) {
+// replaceContainer creates a container under a temporary name and calls freeName to move the old container
+// out of the way. It then renames and starts the new container, and returns its id.
+func (u *moduleUpdate) replaceContainer(ctx context.Context, w Wanted, freeName func() error) (string, error) {
 	id, err := u.createContainer(ctx, w)
 	if err != nil {
 		return "", err
 	}
 	u.callFaultHook(PointCreated)
-	if err := vacate(); err != nil {
+	if err := freeName(); err != nil {
 		return "", err
 	}
 	u.callFaultHook(PointSetAside)
@@ -88,9 +91,10 @@ func (u *moduleUpdate) replaceContainer(ctx context.Context, w Wanted, vacate fu
 	return id, nil
 }
 
-// vacateContainer frees a resource's container name. The release's container is stopped and set aside under
-// another name until the module commits; any other is removed.
-func (u *moduleUpdate) vacateContainer(ctx context.Context, resource string) error {
+// freeContainerName makes a resource's container name available. If a rollback would need the current
+// container, that container is stopped and renamed ("set aside") until the module's update succeeds.
+// Otherwise it is removed.
+func (u *moduleUpdate) freeContainerName(ctx context.Context, resource string) error {
 	c, exists := u.snapshot.containers[resource]
 	if !exists {
 		return nil
@@ -106,15 +110,16 @@ func (u *moduleUpdate) vacateContainer(ctx context.Context, resource string) err
 	if !hasFinished(c) && c.Labels[engine.LabelRestart] != "always" {
 		u.updateState(func(s *state) { s.Suspended[resource] = true })
 	}
-	// Clear the restart policy first, or a restart of the engine would run both versions.
+	// Clear the old container's restart policy first, or an engine restart would start it alongside its
+	// replacement.
 	if err := errors.Join(u.engine.SetRestart(ctx, c.ID, "no"), u.engine.Stop(ctx, c.ID)); err != nil {
 		return err
 	}
 	return u.engine.Rename(ctx, c.ID, engine.PreviousName(u.cfg.Node, resource))
 }
 
-// stopAndRemoveContainer skips the graceful stop only for a container that was never healthy and has no data
-// to save.
+// stopAndRemoveContainer stops a container gracefully and removes it. A container that was never healthy and
+// has no writable mount is killed instead, because it has no data to save.
 func (u *moduleUpdate) stopAndRemoveContainer(ctx context.Context, c engine.Container) error {
 	unproven := u.snapshot.unproven[c.Resource()] == c.Labels[engine.LabelSpec] && c.Labels[engine.LabelRestart] != "no"
 	if c.Running() && (!unproven || slices.ContainsFunc(c.Mounts, func(m engine.Mount) bool { return m.Writable })) {
@@ -123,7 +128,8 @@ func (u *moduleUpdate) stopAndRemoveContainer(ctx context.Context, c engine.Cont
 	return u.engine.Remove(ctx, c.ID)
 }
 
-// removeReplacementContainer removes the container that replaced a set-aside one.
+// removeReplacementContainer removes a resource's new container, provided that the old one was kept for
+// rollback.
 func (u *moduleUpdate) removeReplacementContainer(ctx context.Context, resource string) error {
 	c, exists := u.snapshot.containers[resource]
 	if _, setAside := u.snapshot.previous[resource]; !exists || !setAside {
@@ -132,30 +138,31 @@ func (u *moduleUpdate) removeReplacementContainer(ctx context.Context, resource 
 	return u.stopAndRemoveContainer(ctx, c)
 }
 
-// restoreContainer returns a set-aside container to its place, and starts it unless it had finished by itself.
-// The rename comes last, so that an interrupted restore is repeated.
+// restoreContainer rolls back to the old container c: it removes c's replacement, starts c unless it had
+// finished by itself, and restores c's name. The rename comes last, so that an interrupted restore is
+// repeated.
 func (u *moduleUpdate) restoreContainer(ctx context.Context, c engine.Container) error {
 	err := u.removeReplacementContainer(ctx, c.Resource())
 	if err != nil {
 		return err
 	}
 	if !hasFinished(c) || u.snapshotState().Suspended[c.Resource()] {
-		err = u.startWithDeclaredPolicy(ctx, c)
+		err = u.startWithDeclaredRestartPolicy(ctx, c)
 	}
 	err = errors.Join(err, u.engine.Rename(ctx, c.ID, engine.Name(u.cfg.Node, c.Resource())))
-	u.clearSuspended(c.Resource())
+	u.clearStoppedByHostFlag(c.Resource())
 	return err
 }
 
-func (h *Host) clearSuspended(resource string) {
+func (h *Host) clearStoppedByHostFlag(resource string) {
 	if h.snapshotState().Suspended[resource] {
 		h.updateState(func(s *state) { delete(s.Suspended, resource) })
 	}
 }
 
-// startWithDeclaredPolicy starts an existing container after restoring its restart policy, which is cleared
-// when it is set aside.
-func (h *Host) startWithDeclaredPolicy(ctx context.Context, c engine.Container) error {
+// startWithDeclaredRestartPolicy starts an existing container after restoring its declared restart policy.
+// The host clears that policy on a container that it keeps for rollback.
+func (h *Host) startWithDeclaredRestartPolicy(ctx context.Context, c engine.Container) error {
 	policy := string(engine.RestartPolicy(c.Labels[engine.LabelRestart]))
 	if c.Policy != policy {
 		if err := h.engine.SetRestart(ctx, c.ID, policy); err != nil {
@@ -172,9 +179,10 @@ func (u *moduleUpdate) listContainers(ctx context.Context) ([]engine.Container, 
 	return u.engine.List(ctx, labels)
 }
 
-// cleanUpContainers removes the containers of other versions if the module is complete, then the files and
-// permissions that only removed containers needed.
-func (u *moduleUpdate) cleanUpContainers(ctx context.Context, complete bool) (err error) {
+// cleanUpContainers removes the module's never-activated containers and, if removeOtherVersions is set, the
+// containers of its other versions. It then removes the files and secret permissions that only those
+// containers needed.
+func (u *moduleUpdate) cleanUpContainers(ctx context.Context, removeOtherVersions bool) (err error) {
 	all := u.snapshot.allContainers()
 	if len(u.steps) > 0 {
 		if all, err = u.listContainers(ctx); err != nil {
@@ -183,21 +191,22 @@ func (u *moduleUpdate) cleanUpContainers(ctx context.Context, complete bool) (er
 	}
 	var remaining []engine.Container
 	for _, c := range all {
-		w, _ := findWanted(u.resources, c.Resource())
-		// After a rollback, a finished run of the failed version stays for its log.
+		w, _ := findResourceByID(u.resources, c.Resource())
+		// After a rollback, keep the failed version's exited run-once container, so that its log can still be
+		// read.
 		abandonedRun := w.RunOnce && c.Labels[engine.LabelSpec] != w.Spec && (!u.restoring || !hasFinished(c))
 		switch {
 		case c.Labels[engine.LabelModule] != u.module:
-		case c.Next || complete && (c.Previous || abandonedRun):
+		case c.Next || removeOtherVersions && (c.Previous || abandonedRun):
 			if err := u.stopAndRemoveContainer(ctx, c); err != nil {
 				return err
 			}
-			u.clearSuspended(c.Resource())
+			u.clearStoppedByHostFlag(c.Resource())
 		default:
 			remaining = append(remaining, c)
 		}
 	}
-	return errors.Join(u.pruneContainerFiles(u.module, remaining), u.shareSecretFiles(ctx, remaining))
+	return errors.Join(u.pruneContainerFiles(u.module, remaining), u.grantContainersSecretAccess(ctx, remaining))
 }
 
 func (h *Host) inspectContainerState(ctx context.Context, id string) (runState, error) {

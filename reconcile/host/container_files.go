@@ -16,11 +16,12 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// containerFilesPath holds the "files" of containers, in one directory per module and definition. They must be on
-// disk, because the engine starts containers at boot without the host. Only root can enter the directory.
+// containerFilesPath stores the files declared in a container's "files" field, in one directory per module
+// and container definition. They must be on disk, because the engine starts containers at boot without the
+// host. Only root can enter the directory.
 const containerFilesPath = "/var/lib/mesh/host.files"
 
-func (h *Host) containerFile(w Wanted, index int) string {
+func (h *Host) containerFileSourcePath(w Wanted, index int) string {
 	version := fmt.Sprintf("%s.%.16s", w.ID, strings.TrimPrefix(w.Spec, "sha256:"))
 	return filepath.Join(h.layout.Path(containerFilesPath), version, strconv.Itoa(index))
 }
@@ -29,10 +30,10 @@ func (h *Host) containerFile(w Wanted, index int) string {
 func (h *Host) writeContainerFiles(w Wanted) ([]schema.Mount, error) {
 	var mounts []schema.Mount
 	for i, f := range w.Files {
-		name := h.containerFile(w, i)
+		name := h.containerFileSourcePath(w, i)
 		mode, err := h.writeContainerFile(name, w, f)
 		if err != nil {
-			return nil, fmt.Errorf("file %s: %w", f.Target, err)
+			return nil, fmt.Errorf("write container file %s: %w", f.Target, err)
 		}
 		mounts = append(mounts, schema.Mount{Source: name, Target: f.Target, ReadOnly: w.ReadOnly || mode&0o222 == 0})
 	}
@@ -69,8 +70,9 @@ func containsSecret(w Wanted, f schema.ContainerFile) bool {
 	return len(references) > 0
 }
 
-// chownContainerFiles gives each file to its declared owner, or, if not everyone may read it, to the container's
-// user. Names are resolved in the container, so this follows its creation.
+// chownContainerFiles sets the owner of each entry in a container's "files". A file that declares no owner
+// and is not world-readable goes to the container's user. The container must already exist, because user
+// names are looked up in its /etc/passwd.
 func (h *Host) chownContainerFiles(ctx context.Context, w Wanted, id string) error {
 	if len(w.Files) == 0 {
 		return nil
@@ -80,10 +82,10 @@ func (h *Host) chownContainerFiles(ctx context.Context, w Wanted, id string) err
 		return err
 	}
 	for i, f := range w.Files {
-		name, user := h.containerFile(w, i), f.Owner
+		name, user := h.containerFileSourcePath(w, i), f.Owner
 		info, err := os.Stat(name)
 		if err != nil {
-			return fmt.Errorf("file %s: %w", f.Target, err)
+			return fmt.Errorf("set owner of container file %s: %w", f.Target, err)
 		}
 		if user == "" && info.Mode()&0o004 == 0 {
 			user = c.User
@@ -96,7 +98,7 @@ func (h *Host) chownContainerFiles(ctx context.Context, w Wanted, id string) err
 			err = errors.Join(os.Chown(name, owner.UID, owner.GID), os.Chmod(name, info.Mode())) // chown clears setuid and setgid
 		}
 		if err != nil {
-			return fmt.Errorf("file %s: %w", f.Target, err)
+			return fmt.Errorf("set owner of container file %s: %w", f.Target, err)
 		}
 	}
 	return nil
@@ -111,11 +113,11 @@ func (h *Host) pruneContainerFiles(module string, containers []engine.Container)
 		name := filepath.Join(dir, version.Name())
 		if !slices.ContainsFunc(containers, func(c engine.Container) bool {
 			w := Wanted{Resource: schema.Resource{ID: c.Resource()}, Spec: c.Labels[engine.LabelSpec]}
-			return isWithinDir(h.containerFile(w, 0), name)
+			return isWithinDir(h.containerFileSourcePath(w, 0), name)
 		}) {
 			problems = append(problems, os.RemoveAll(name))
 		}
 	}
-	_ = os.Remove(dir) // succeeds only if it is empty
+	_ = os.Remove(dir) // succeeds only if the directory is empty
 	return errors.Join(problems...)
 }

@@ -9,11 +9,11 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// errSuperseded ends a pass that a newer declaration interrupted.
+// errSuperseded ends a reconcile pass that a newer declaration interrupted.
 var errSuperseded = errors.New("a newer declaration arrived")
 
-// Converge runs one pass towards the current declaration and returns its outcome. If a newer declaration
-// interrupts the pass, Converge continues with that one.
+// Converge makes one attempt (a reconcile pass) to apply the current declaration, and returns its outcome. If
+// a newer declaration interrupts the attempt, Converge applies the newer one instead.
 func (h *Host) Converge(ctx context.Context) (outcome, cause string, err error) {
 	for {
 		if outcome, cause, err = h.convergeOnce(ctx); !errors.Is(err, errSuperseded) {
@@ -38,7 +38,7 @@ func (h *Host) convergeOnce(ctx context.Context) (outcome, cause string, err err
 		return "", "", nil
 	}
 	stopRefreshing := h.refreshStatusesPeriodically(current)
-	p, err := h.runPass(ctx, current, *d)
+	p, err := h.runReconcilePass(ctx, current, *d)
 	stopRefreshing()
 	done()
 	switch {
@@ -59,12 +59,13 @@ func (h *Host) convergeOnce(ctx context.Context) (outcome, cause string, err err
 		h.failures = p.failures
 	}
 	h.mu.Unlock()
-	h.refreshStatuses(current) // first, so that the report with the outcome also has current statuses
+	h.refreshStatuses(current) // refresh before recording the outcome, so that the report of the outcome has up-to-date resource statuses
 	h.recordOutcome(*d, outcome, cause)
 	return outcome, cause, nil
 }
 
-// recordOutcome stores the result of a pass. A report's outcome is always that of the newest generation.
+// recordOutcome stores the result of a reconcile pass. A report's outcome is always that of the newest
+// generation.
 func (h *Host) recordOutcome(d schema.Declaration, outcome, cause string) {
 	s := h.snapshotState()
 	if (!s.isCurrent(d) || s.Outcome == outcome && s.Cause == cause) && (outcome != OutcomeApplied || s.Epoch != d.Epoch || s.Applied == d.Generation) {
@@ -82,9 +83,9 @@ func (h *Host) recordOutcome(d schema.Declaration, outcome, cause string) {
 	trySignal(h.reportDue)
 }
 
-// supersedePass interrupts the running pass and clears the failures of the previous generation. The caller
-// holds h.mu.
-func (h *Host) supersedePass() {
+// interruptReconcilePass interrupts the running reconcile pass and clears the failures of the previous
+// generation. The caller holds h.mu.
+func (h *Host) interruptReconcilePass() {
 	if h.interrupt != nil {
 		h.interrupt()
 	}
@@ -96,10 +97,10 @@ func (h *Host) supersedePass() {
 			}
 		}
 	}
-	h.failures = map[string]failure{}
+	h.failures = map[string]resourceFailure{}
 }
 
-// refreshStatusesPeriodically keeps reports current during a long pass, until stop is called.
+// refreshStatusesPeriodically keeps reports current during a long reconcile pass, until stop is called.
 func (h *Host) refreshStatusesPeriodically(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup

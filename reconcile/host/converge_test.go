@@ -72,7 +72,7 @@ func TestRemoveImagesAfterDismantle(t *testing.T) {
 func TestFailedUpdateRollsBackTheModuleAndKeepsOthers(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
-	one, two := n.twoVersions("exit")
+	one, two := n.twoModuleVersions("exit")
 	n.mustApply(one...)
 	before := n.inspectContainer("m/web")
 	outcome, cause := n.apply(two...)
@@ -171,7 +171,7 @@ func TestFailedStartIsRetriedWithBackoff(t *testing.T) {
 	stop := n.runHost()
 	defer stop()
 	<-tries
-	<-tries // the first attempt that removes a container
+	<-tries // wait for the first start attempt that recreates the container
 	select {
 	case <-tries:
 		t.Error("the start was retried without backoff")
@@ -267,7 +267,7 @@ func TestRestartLoopIsAFailure(t *testing.T) {
 	if r := n.resourceStatus("m/well"); r.Phase != host.PhaseRunning {
 		t.Errorf("status of the healthy container = %+v, want running", r)
 	}
-	// Later passes must not mistake the crash loop for health, even after a host restart.
+	// Later reconcile passes must not mistake the crash loop for health, even after a host restart.
 	for range 2 {
 		if outcome, cause := n.converge(); outcome != host.OutcomeFailed || !strings.Contains(cause, "m/c") {
 			t.Errorf("outcome of a later pass = %s (%s), want m/c to fail", outcome, cause)
@@ -310,11 +310,11 @@ func TestFileDriftIsReportedAndRepairedOnPush(t *testing.T) {
 	}
 }
 
-// Other tools can prune an image between staging and container creation.
+// Other tools can prune an image after the host has pulled it and before the container is created.
 func TestImagePrunedAfterStagingIsPulledAgain(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
-	pruned := n.pushApp("modules/app/pruned")
+	pruned := n.pushAppImage("modules/app/pruned")
 	t.Cleanup(func() { _ = n.engine.RemoveImage(context.Background(), n.engineImageName(pruned)) })
 	removed := make(chan error, 1)
 	prune := sync.OnceFunc(func() {

@@ -18,8 +18,8 @@ import (
 
 // createContainer creates a container with its volumes and files, and does not start it.
 func (u *moduleUpdate) createContainer(ctx context.Context, w Wanted) (string, error) {
-	// The image was staged, but it may have been pruned while the pass waited for other resources.
-	if err := u.stageImage(ctx, w); err != nil {
+	// The image was pulled earlier, but it may have been pruned while the host waited for other resources.
+	if err := u.pullImageIfMissing(ctx, w); err != nil {
 		return "", err
 	}
 	definition, err := u.containerDefinition(ctx, w)
@@ -27,7 +27,7 @@ func (u *moduleUpdate) createContainer(ctx context.Context, w Wanted) (string, e
 		return "", err
 	}
 	id, err := u.engine.Create(ctx, definition)
-	if errors.Is(err, engine.ErrNotFound) && u.stageImage(ctx, w) == nil { // or its new network was pruned
+	if errors.Is(err, engine.ErrNotFound) && u.pullImageIfMissing(ctx, w) == nil { // the image or the container's new network was just pruned, so retry once
 		id, err = u.engine.Create(ctx, definition)
 	}
 	if err != nil {
@@ -36,18 +36,18 @@ func (u *moduleUpdate) createContainer(ctx context.Context, w Wanted) (string, e
 	if err := u.chownContainerFiles(ctx, w, id); err != nil {
 		return "", err
 	}
-	if len(w.Mounts) == 0 || !slices.ContainsFunc(u.resources, isShareableSecret) {
+	if len(w.Mounts) == 0 || !slices.ContainsFunc(u.resources, hasHostManagedReaders) {
 		return id, nil
 	}
 	containers, err := u.listContainers(ctx)
 	if err != nil {
 		return "", err
 	}
-	return id, u.shareSecretFiles(ctx, containers)
+	return id, u.grantContainersSecretAccess(ctx, containers)
 }
 
 // containerDefinition translates a declared container for this machine's engine.
-func (p *pass) containerDefinition(ctx context.Context, w Wanted) (engine.Definition, error) {
+func (p *reconcilePass) containerDefinition(ctx context.Context, w Wanted) (engine.Definition, error) {
 	d := engine.Definition{
 		Name: engine.NextName(p.cfg.Node, w.ID), Image: p.store.engineImageName(w.Image), Resource: w.Resource,
 		Maker: p.ownerLabels(), Networks: map[string]string{},
@@ -74,7 +74,7 @@ func (p *pass) containerDefinition(ctx context.Context, w Wanted) (engine.Defini
 		return other.Type == schema.TypeContainer && (other.ID == module+"/"+module || other.Hostname == module || slices.Contains(other.Aliases, module))
 	})
 	if w.Hostname == module {
-		d.NoModuleAlias = false // not every engine resolves hostnames
+		d.NoModuleAlias = false // keep the module's name as a network alias, because not every engine resolves container hostnames
 	}
 	d.Labels = map[string]string{}
 	maps.Copy(d.Labels, w.Labels)
@@ -91,7 +91,7 @@ func (p *pass) containerDefinition(ctx context.Context, w Wanted) (engine.Defini
 
 // prepareMounts creates the sources of a container's mounts, and returns the mounts with local paths and
 // engine volume names.
-func (p *pass) prepareMounts(ctx context.Context, w Wanted, image engine.Image) ([]schema.Mount, error) {
+func (p *reconcilePass) prepareMounts(ctx context.Context, w Wanted, image engine.Image) ([]schema.Mount, error) {
 	mounts := slices.Concat(w.Mounts, imageVolumeMounts(w.Resource, image))
 	for i, m := range mounts {
 		var err error
@@ -104,7 +104,7 @@ func (p *pass) prepareMounts(ctx context.Context, w Wanted, image engine.Image) 
 			}
 		}
 		if err != nil {
-			return nil, fmt.Errorf("mount %s: %w", m.Target, err)
+			return nil, fmt.Errorf("prepare container mount %s: %w", m.Target, err)
 		}
 	}
 	fileMounts, err := p.writeContainerFiles(w)

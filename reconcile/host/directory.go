@@ -16,7 +16,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func (u *moduleUpdate) switchDirectory(w Wanted) error {
+func (u *moduleUpdate) applyDirectory(w Wanted) error {
 	created, err := u.makeDirectory(w.Path, w.Mode, w.Owner)
 	if err != nil {
 		return err
@@ -27,9 +27,10 @@ func (u *moduleUpdate) switchDirectory(w Wanted) error {
 	return nil
 }
 
-// makeDirectory creates or adjusts a declared path, and reports whether it was missing.
+// makeDirectory creates a declared directory or updates its mode and owner, and reports whether it created
+// the directory.
 func (u *moduleUpdate) makeDirectory(declared, mode, owner string) (bool, error) {
-	outer := u.writableParent(path.Clean(declared))
+	outer := u.containerWritableAncestor(path.Clean(declared))
 	if outer == "" {
 		return files.MakeDirectory(u.layout.Path(declared), mode, owner)
 	}
@@ -40,9 +41,9 @@ func (u *moduleUpdate) makeDirectory(declared, mode, owner string) (bool, error)
 	return created, err
 }
 
-// writableParent returns the outermost directory above name that belongs to the module and that one of
+// containerWritableAncestor returns the outermost directory above name that belongs to the module and that one of
 // its containers can write to, or "".
-func (u *moduleUpdate) writableParent(name string) (outer string) {
+func (u *moduleUpdate) containerWritableAncestor(name string) (outer string) {
 	for _, container := range u.resources {
 		for _, m := range container.Mounts {
 			source := path.Clean(m.Source)
@@ -57,7 +58,8 @@ func (u *moduleUpdate) writableParent(name string) (outer string) {
 	return outer
 }
 
-// makeDirectoryIn is [files.MakeDirectory] for a path relative to outer. It follows no link out of outer.
+// makeDirectoryIn is like [files.MakeDirectory], but name is relative to the directory outer. It refuses to
+// follow a symlink that leads outside outer.
 func makeDirectoryIn(outer, name, mode, owner string) (created bool, err error) {
 	ids, ownerErr := files.ParseOwner(owner)
 	bits, modeErr := files.ParseMode(mode, 0o755)

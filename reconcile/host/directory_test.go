@@ -30,9 +30,9 @@ func TestPushKeepsTheOwnerThatAContainerGaveItsDirectory(t *testing.T) {
 	n.mustApply(n.dataDirectory("1000"))
 	check(t, os.Chown(n.localPath("/srv/data"), 999, 999))
 	n.mustApply(n.dataDirectory("1000"))
-	equal(t, "owner after an unchanged push", ownerOf(t, n.localPath("/srv/data")), 999)
+	assertEqual(t, "owner after an unchanged push", ownerOf(t, n.localPath("/srv/data")), 999)
 	n.mustApply(n.dataDirectory("70"))
-	equal(t, "owner after a declared change", ownerOf(t, n.localPath("/srv/data")), 70)
+	assertEqual(t, "owner after a declared change", ownerOf(t, n.localPath("/srv/data")), 70)
 }
 
 func TestNestedDirectoryFollowsNoLinkOutOfAWritableMount(t *testing.T) {
@@ -41,17 +41,17 @@ func TestNestedDirectoryFollowsNoLinkOutOfAWritableMount(t *testing.T) {
 	dir, container := n.dataDirectory("")
 	nested := schema.Resource{ID: "m/uploads", Type: schema.TypeDirectory, Path: "/srv/data/uploads", Owner: "1000"}
 	n.mustApply(dir, nested, container)
-	equal(t, "owner", ownerOf(t, n.localPath(nested.Path)), 1000)
+	assertEqual(t, "owner", ownerOf(t, n.localPath(nested.Path)), 1000)
 	check(t, os.Remove(n.localPath(nested.Path)))
 	check(t, os.Symlink(outside, n.localPath(nested.Path)))
 
 	tree := n.archiveResource("m/tree", "/srv/tree", map[string]string{"v": "1"})
 	tree.SyncTo = nested.Path
 	n.applyExpecting(host.OutcomeFailed, "no link may lead out", dir, tree, container)
-	equal(t, "files outside", listDirectory(t, outside), "")
+	assertEqual(t, "files outside", listDirectory(t, outside), "")
 	nested.Owner = "1001"
 	n.applyExpecting(host.OutcomeFailed, "no link may lead out", dir, nested, container)
-	equal(t, "owner outside", ownerOf(t, outside), os.Geteuid())
+	assertEqual(t, "owner outside", ownerOf(t, outside), os.Geteuid())
 }
 
 func TestSpecialModeBitsAreAppliedAndRepaired(t *testing.T) {
@@ -65,10 +65,10 @@ func TestSpecialModeBitsAreAppliedAndRepaired(t *testing.T) {
 		for _, r := range []schema.Resource{file, dir} {
 			var stat syscall.Stat_t
 			check(t, syscall.Stat(n.localPath(r.Path), &stat))
-			equal(t, "mode of "+r.ID, fmt.Sprintf("%o", stat.Mode&0o7777), r.Mode)
-			equal(t, "drift of "+r.ID, n.resourceStatus(r.ID).Drift, "")
+			assertEqual(t, "mode of "+r.ID, fmt.Sprintf("%o", stat.Mode&0o7777), r.Mode)
+			assertEqual(t, "drift of "+r.ID, n.resourceStatus(r.ID).Drift, "")
 			check(t, syscall.Chmod(n.localPath(r.Path), stat.Mode&0o777))
 		}
-		equal(t, "drift", n.resourceStatus(dir.ID).Drift, "mode is 0777, declared 1777")
+		assertEqual(t, "drift", n.resourceStatus(dir.ID).Drift, "mode is 0777, declared 1777")
 	}
 }

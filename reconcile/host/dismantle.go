@@ -56,7 +56,7 @@ func (h *Host) removeAllContainers(ctx context.Context, volumes bool) error {
 			observed.containers[c.Resource()] = c
 		}
 	}
-	problems := []error{h.adopted.adoptAnonymous(observed)}
+	problems := []error{h.adopted.adoptAnonymousVolumes(observed)}
 	remove := h.engine.Remove
 	if volumes {
 		remove = h.engine.RemoveWithVolumes

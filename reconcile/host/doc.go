@@ -10,11 +10,11 @@
 //	switch   activate resources in dependency order: rename a file or an archive's symlink into
 //	         place, or set the old container aside (stop and rename it) and start the new one
 //	check    wait for each container and service to stay up and pass its health check, if any
-//	commit   record each module's new release, or roll the whole module back to its previous one
+//	commit   record each module's new version as working, or roll the whole module back to its previous one
 //	upgrade  exit if the declaration specifies a different host binary (package succession)
 //	report   publish the outcome and resource statuses, on change and periodically ([Host.Report])
 //
-// The steps from plan to upgrade form a pass ([Host.Converge]). [Host.Run] starts a pass whenever
+// The steps from plan to upgrade form a reconcile pass ([Host.Converge]). [Host.Run] starts a pass whenever
 // something changes. The host also runs one-off commands from the controller, such as restarting a
 // resource or reading its log (package commands). Only one pass or command changes the machine at a time.
 //

@@ -84,7 +84,7 @@ func TestInterruptedPullKeepsContainerAndIsRetried(t *testing.T) {
 	before := n.inspectContainer("m/c")
 	// Use different content, so that the engine has no layer cached.
 	layout := n.buildImageLayout(map[string]string{"app*": appBinary(t), "more": strings.Repeat(n.name, 100_000)})
-	server.Image = n.pushLayout("modules/app/next", layout)
+	server.Image = n.pushOCILayout("modules/app/next", layout)
 	broken.Store(true)
 	outcome, cause := n.apply(server)
 	if outcome != host.OutcomeFailed || !strings.HasPrefix(cause, "m/c: pull ") {

@@ -22,7 +22,7 @@ func containerEnv(w Wanted, p pathResolver) ([]string, error) {
 	for name, template := range w.Env {
 		value, err := w.expandSecrets(template)
 		if err != nil {
-			return nil, fmt.Errorf("env %s: %w", name, err)
+			return nil, fmt.Errorf("expand secrets in env %s: %w", name, err)
 		}
 		if strings.ContainsRune(value, 0) || !utf8.ValidString(value) {
 			return nil, fmt.Errorf(`env %s: the value is binary; pass it in "files" instead`, name)
@@ -34,12 +34,12 @@ func containerEnv(w Wanted, p pathResolver) ([]string, error) {
 	for _, name := range w.EnvFiles {
 		text, err := os.ReadFile(p.resolvePath(name))
 		if err != nil {
-			return nil, fmt.Errorf("env-file: %w", err)
+			return nil, fmt.Errorf("read env-file: %w", err)
 		}
 		if w.EnvFileFormat != schema.EnvFileCompose {
-			env = append(env, literalEnvLines(text)...)
+			env = append(env, parseLiteralEnvFile(text)...)
 		} else if err := parseComposeEnv(text, declared, variables); err != nil {
-			return nil, fmt.Errorf("env-file %s: %w", name, err)
+			return nil, fmt.Errorf("parse env-file %s: %w", name, err)
 		}
 	}
 	maps.Copy(variables, declared)
@@ -49,7 +49,7 @@ func containerEnv(w Wanted, p pathResolver) ([]string, error) {
 	return env, nil
 }
 
-func literalEnvLines(text []byte) []string {
+func parseLiteralEnvFile(text []byte) []string {
 	var lines []string
 	for line := range strings.Lines(string(text)) {
 		if line = strings.TrimSpace(line); line != "" && !strings.HasPrefix(line, "#") {
@@ -61,7 +61,8 @@ func literalEnvLines(text []byte) []string {
 
 var lineNumber = regexp.MustCompile(`line \d+: `)
 
-// parseComposeEnv adds a file's variables to into. References resolve to declared first, then to into.
+// parseComposeEnv parses an env-file in Docker Compose format and adds its variables to the map into. A
+// ${NAME} reference is looked up in declared first, then among the variables parsed so far.
 func parseComposeEnv(text []byte, declared, into map[string]string) error {
 	err := dotenv.ParseWithFormat(bytes.NewReader(text), "", into, func(name string) (string, bool) {
 		value, ok := declared[name]

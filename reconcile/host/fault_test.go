@@ -75,9 +75,10 @@ func (n *node) killAt(point host.Point, d schema.Declaration) {
 	n.openHost()
 }
 
-// twoVersions returns two versions of a module. Updating from one to two reaches the fault points of a pass.
-// If secondCommand is not empty, the second version's container runs it instead of serving.
-func (n *node) twoVersions(secondCommand string) (one, two []schema.Resource) {
+// twoModuleVersions returns two versions of a module, chosen so that updating from one to two reaches the
+// host's fault injection points. If secondCommand is not empty, the second version's container runs that
+// command instead of serving HTTP.
+func (n *node) twoModuleVersions(secondCommand string) (one, two []schema.Resource) {
 	web, service := testenv.FreePort(n.t), testenv.FreePort(n.t)
 	program := appBinary(n.t)
 	version := func(v string) []schema.Resource {
@@ -132,7 +133,7 @@ func TestConvergeResumesAfterKillAtEachPoint(t *testing.T) {
 			if point == host.PointRollingBack || point == host.PointRolledBack {
 				secondCommand, want, wantVersion = "exit", host.OutcomeRolledBack, "1"
 			}
-			one, two := n.twoVersions(secondCommand)
+			one, two := n.twoModuleVersions(secondCommand)
 			unchanged := n.appContainer("m/still", "run")
 			n.mustApply(append(one, unchanged)...)
 			before := n.inspectContainer("m/still")
@@ -217,7 +218,7 @@ func TestLostStateRestartsNothing(t *testing.T) {
 		t.Run(how, func(t *testing.T) {
 			t.Parallel()
 			n := newNode(t)
-			one, _ := n.twoVersions("")
+			one, _ := n.twoModuleVersions("")
 			n.mustApply(one...)
 			container, service := n.inspectContainer("m/web"), findProcessID(t, n.root+"/srv/tree/app")
 			before := n.host.Report(context.Background()).Sequence
@@ -238,12 +239,12 @@ func TestLostStateRestartsNothing(t *testing.T) {
 			if report := n.host.Report(context.Background()); report.Sequence <= before || report.Applied != 1 {
 				t.Errorf("sequence = %d, want more than %d; applied generation = %d, want 1", report.Sequence, before, report.Applied)
 			}
-			// The host has recovered the service's program too, so it can restart it.
+			// The host has also recovered the service's command line, so it can restart the service.
 			pid, err := strconv.Atoi(service)
 			check(t, err)
 			check(t, syscall.Kill(pid, syscall.SIGKILL))
 			eventually(t, "the service responds again", func() bool { return httpGet(t, n.service) == "1" })
-			n.mustApply() // ownership was recovered, so this removes the resources
+			n.mustApply() // the host knows again which resources it created, so an empty declaration removes them
 			if _, err := os.Lstat(n.localPath("/srv/tree")); err == nil {
 				t.Error("the archive was not removed")
 			}
@@ -266,7 +267,7 @@ func findProcessID(t testing.TB, part string) string {
 func TestDamagedDeclarationStopsNothing(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
-	one, two := n.twoVersions("")
+	one, two := n.twoModuleVersions("")
 	n.mustApply(one...)
 	n.mustApply(two...)
 	container := n.inspectContainer("m/web")

@@ -61,7 +61,8 @@ func TestContainerFieldsTakeEffectOnEachEngine(t *testing.T) {
 			"stop-signal":  {signalName(in.Config.StopSignal), "SIGINT"},
 			"stop-timeout": {*in.Config.StopTimeout, 3},
 			"labels":       {in.Config.Labels["team"] + " " + in.Config.Labels[engine.LabelID], "web c"},
-			// The host runs the check. Its success shows that the container's user can see the mounted file.
+			// The phase is "running" only if the health check passed, which shows that the container's user
+			// can see the mounted file.
 			"health": {n.resourceStatus("m/c").Phase, "running"},
 		}
 		for field, value := range fields {

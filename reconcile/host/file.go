@@ -9,7 +9,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func (p *pass) switchFile(w Wanted) error {
+func (p *reconcilePass) writeDeclaredFile(w Wanted) error {
 	mode, err := files.ParseMode(w.Mode, defaultFileMode(w.Resource))
 	if err != nil {
 		return err
@@ -23,7 +23,7 @@ func (p *pass) switchFile(w Wanted) error {
 		return err
 	}
 	var readers []int
-	if isShareableSecret(w) {
+	if hasHostManagedReaders(w) {
 		readers = p.owned.get(w.ID).Readers
 	}
 	if len(readers) > 0 {
@@ -38,10 +38,11 @@ func (p *pass) switchFile(w Wanted) error {
 	return p.recordOwnedPath(w, readers...)
 }
 
-// recordOwnedPath records that the host owns w's path. If the resource has moved, it removes the old path.
-func (p *pass) recordOwnedPath(w Wanted, readers ...int) error {
+// recordOwnedPath records that this host created the path of resource w. If the resource had a different path
+// before, the old one is removed.
+func (p *reconcilePass) recordOwnedPath(w Wanted, readers ...int) error {
 	name, before := p.layout.Path(w.Path), p.owned.get(w.ID)
-	if before.Path != "" && before.Path != name && before.Type == w.Type && !p.wantsPath(before) {
+	if before.Path != "" && before.Path != name && before.Type == w.Type && !p.isPathStillDeclared(before) {
 		if err := removePath(before); err != nil {
 			return err
 		}
@@ -49,8 +50,9 @@ func (p *pass) recordOwnedPath(w Wanted, readers ...int) error {
 	return p.owned.set(w.ID, ownedResource{Type: w.Type, Path: name, Spec: w.Spec, Readers: readers})
 }
 
-// wantsPath reports whether a wanted resource uses the same path, as after a rename.
-func (p *pass) wantsPath(o ownedResource) bool {
+// isPathStillDeclared reports whether any desired resource has o's type and path. That happens when a
+// resource's id changes but its path does not.
+func (p *reconcilePass) isPathStillDeclared(o ownedResource) bool {
 	return slices.ContainsFunc(p.wanted, func(w Wanted) bool { return w.Type == o.Type && p.layout.Path(w.Path) == o.Path })
 }
 

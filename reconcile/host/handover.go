@@ -22,14 +22,14 @@ const (
 // ErrSucceeded is returned by [Host.Run] when a successor binary should take over. See package succession.
 var ErrSucceeded = errors.New("handing over to a new host process")
 
-// handoverBrokerTimeout is how long a handover waits for the broker, which the new binary needs to send its
-// first report.
+// handoverBrokerTimeout is how long a self-upgrade waits for a broker connection, which the new host binary
+// needs to send its first report.
 const handoverBrokerTimeout = 30 * time.Second
 
-// handOverToDeclaredBinary runs at the end of a pass. If the declared host binary differs from the running
-// one, it prepares the new binary and returns [ErrSucceeded]. The pass then has no outcome: the new binary
-// reports it, or this one does after a rollback.
-func (h *Host) handOverToDeclaredBinary(ctx context.Context, p *pass) error {
+// handOverToDeclaredBinary upgrades the host at the end of a reconcile pass. If the declared host binary
+// differs from the running one, it prepares the new binary and returns [ErrSucceeded]. The declaration's
+// outcome is then reported by the new binary, or by the old one if the upgrade is rolled back.
+func (h *Host) handOverToDeclaredBinary(ctx context.Context, p *reconcilePass) error {
 	if !h.canUpgrade.Load() {
 		return nil
 	}
@@ -47,7 +47,7 @@ func (h *Host) handOverToDeclaredBinary(ctx context.Context, p *pass) error {
 		return nil
 	}
 	if !h.waitForBroker(ctx) {
-		p.recordFailure(w.ID, failure{cause: "cannot upgrade the host while the broker is unreachable"})
+		p.recordFailure(w.ID, resourceFailure{cause: "cannot upgrade the host while the broker is unreachable"})
 		return nil
 	}
 	if err := record.Prepare(ctx, trial); err != nil {
@@ -59,16 +59,16 @@ func (h *Host) handOverToDeclaredBinary(ctx context.Context, p *pass) error {
 }
 
 // recordFailedUpgrade records why the host keeps running its current binary.
-func (h *Host) recordFailedUpgrade(p *pass, w Wanted, cause string) {
-	if w.ID == "" { // the target was the installed binary, which has no resource
+func (h *Host) recordFailedUpgrade(p *reconcilePass, w Wanted, cause string) {
+	if w.ID == "" { // the host tried to return to the binary installed on the machine, so there is no resource to mark as failed
 		h.log.Warn("upgrade failed; keeping the current host binary", "error", cause)
 		return
 	}
-	p.blockDefinition(w, failure{cause: cause})
+	p.blockRetryOfDefinition(w, resourceFailure{cause: cause})
 }
 
 // declaredHostBinary returns the declared host binary and the archive resource that delivers it.
-func (h *Host) declaredHostBinary(p *pass) (program succession.Program, from Wanted) {
+func (h *Host) declaredHostBinary(p *reconcilePass) (program succession.Program, from Wanted) {
 	for _, w := range p.wanted {
 		switch {
 		case w.Type == schema.TypeArchive && w.Path == programPath:
@@ -100,8 +100,8 @@ func (h *Host) waitForBroker(ctx context.Context) bool {
 	}
 }
 
-// markBinaryHealthy records that the running binary works, once it has completed a pass and the broker has
-// confirmed a report.
+// markBinaryHealthy records that the running binary works, once it has completed a reconcile pass and the
+// broker has confirmed a report.
 func (h *Host) markBinaryHealthy() {
 	if !h.canUpgrade.Load() || !h.passCompleted.Load() || h.reported.Swap(true) {
 		return

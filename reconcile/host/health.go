@@ -41,7 +41,8 @@ type prober struct {
 // newProber returns a prober. It skips certificate verification, because probes send nothing confidential.
 func newProber(e *engine.Engine) *prober {
 	return &prober{engine: e, httpClient: &http.Client{
-		Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}, //nolint:gosec // see above
+		//nolint:gosec // health probes send nothing confidential
+		Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}},
 	}}
 }
 
@@ -53,7 +54,7 @@ func (p *prober) probe(ctx context.Context, health schema.Health, container stri
 	case health.HTTP != "":
 		return p.probeURL(ctx, health)
 	case health.Path != "":
-		return p.probeContainerPath(ctx, health, container)
+		return p.probeContainerHTTPPath(ctx, health, container)
 	case health.TCP != "":
 		return probeTCP(ctx, health.TCP, container != "")
 	case len(health.Exec) > 0 && container != "":
@@ -80,7 +81,7 @@ const proxyCloseWait = 250 * time.Millisecond
 func probeTCP(ctx context.Context, address string, proxied bool) error {
 	conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", address)
 	if errors.Is(err, syscall.ECONNRESET) && !proxied {
-		return nil // accepted, then reset; a closed port would return ECONNREFUSED
+		return nil // the connection was accepted and then reset; a closed port would return ECONNREFUSED
 	}
 	if err != nil {
 		return fmt.Errorf("health check: %w", err)
@@ -150,9 +151,9 @@ func (p *prober) probeURL(ctx context.Context, health schema.Health) error {
 	return nil
 }
 
-// probeContainerPath requests a path from the container's own address. A redirect is not followed, because it usually names
-// the application's public address.
-func (p *prober) probeContainerPath(ctx context.Context, health schema.Health, container string) error {
+// probeContainerHTTPPath sends an HTTP GET for health.Path to the container's IP address. It does not follow
+// redirects, because they usually point to the application's public address.
+func (p *prober) probeContainerHTTPPath(ctx context.Context, health schema.Health, container string) error {
 	c, err := p.engine.Inspect(ctx, container)
 	switch {
 	case err != nil:
@@ -167,7 +168,7 @@ func (p *prober) probeContainerPath(ctx context.Context, health schema.Health, c
 	if err != nil {
 		return fmt.Errorf("health check: %w", err)
 	}
-	request.Host = "localhost:" + port // frameworks that check the host name accept this one
+	request.Host = "localhost:" + port // web frameworks that validate the Host header accept localhost
 	response, err := p.httpClient.Transport.RoundTrip(request)
 	if err != nil {
 		return fmt.Errorf("health check: GET %s: %w", health.Path, err)
@@ -188,8 +189,9 @@ type runState struct {
 	startError string
 }
 
-// startup is when the wait for a program began, and for how long its crashes are tolerated.
-type startup struct {
+// startupTiming holds the time at which the host began waiting for a container or service to become healthy,
+// and the grace period during which crashes are tolerated.
+type startupTiming struct {
 	since time.Time
 	grace time.Duration
 }
@@ -198,7 +200,7 @@ type startup struct {
 // without a restart, and has passed its health check, if any, within the window. It calls ready as soon as
 // the check passes, so that dependents can start, although the process may still exit afterwards.
 func (p *prober) waitHealthy(
-	ctx context.Context, health *healthCheck, start startup, container string, inspect func() (runState, error), ready func(),
+	ctx context.Context, health *healthCheck, start startupTiming, container string, inspect func() (runState, error), ready func(),
 ) error {
 	first, err := inspect()
 	if err != nil {
@@ -233,11 +235,11 @@ func (p *prober) waitHealthy(
 		if up >= requiredSamples && (healthy || health == nil) {
 			return nil
 		}
-		if health != nil && !healthy && !inGrace && time.Since(start.since) > health.window() {
+		if health != nil && !healthy && !inGrace && time.Since(start.since) > health.startupTimeout() {
 			if probeErr == nil {
 				probeErr = errors.New("process does not stay up")
 			}
-			return fmt.Errorf("not healthy within %s: %w", max(health.window(), start.grace), probeErr)
+			return fmt.Errorf("not healthy within %s: %w", max(health.startupTimeout(), start.grace), probeErr)
 		}
 		if !backoff.Sleep(ctx, sampleInterval) {
 			return ctx.Err()

@@ -26,13 +26,14 @@ type healthCheck struct {
 	retries int
 }
 
-func (c *healthCheck) window() time.Duration { return cmp.Or(seconds(c.Window), defaultWindow) }
+func (c *healthCheck) startupTimeout() time.Duration { return cmp.Or(seconds(c.Window), defaultWindow) }
 
 func seconds(n int) time.Duration { return time.Duration(n) * time.Second }
 
 func ceilSeconds(d time.Duration) int { return int((d + time.Second - 1) / time.Second) }
 
-// healthCheckFor returns the check for w, or nil if there is none. c is its container, or the zero value for a service.
+// healthCheckFor returns the health check of resource w, or nil if it has none. c is the resource's
+// container, or the zero value for a service.
 func (p pathResolver) healthCheckFor(w Wanted, c engine.Container) *healthCheck {
 	var check healthCheck
 	if w.Health != nil {
@@ -54,7 +55,8 @@ func (p pathResolver) healthCheckFor(w Wanted, c engine.Container) *healthCheck 
 	return &check
 }
 
-// healthCheckFromImage converts a HEALTHCHECK. Declared timings override the image's.
+// healthCheckFromImage converts an image's HEALTHCHECK to a healthCheck. Timings declared by the module
+// override the image's.
 func healthCheckFromImage(timings schema.Health, image *engine.Healthcheck) *healthCheck {
 	if image.Command() == nil {
 		return nil
@@ -76,8 +78,8 @@ func defaultHealthPort(published []schema.Port, exposed []int) int {
 	return cmp.Or(exposed...)
 }
 
-// imageHealthcheck returns an image's HEALTHCHECK. Podman drops that of an OCI image, so the host then
-// reads the image's configuration, whose digest is Podman's image id, from the registry.
+// imageHealthcheck returns an image's HEALTHCHECK. Podman omits it for OCI images, so the host then fetches
+// the image's config blob from the registry, using Podman's image id as the blob's digest.
 func (h *Host) imageHealthcheck(ctx context.Context, w Wanted, image engine.Image) *engine.Healthcheck {
 	reference, inMeshRegistry := strings.CutPrefix(w.Image, schema.RegistryName+"/")
 	if image.Healthcheck != nil || !inMeshRegistry || !h.engine.IsPodman(ctx) {
@@ -94,7 +96,7 @@ func (h *Host) imageHealthcheck(ctx context.Context, w Wanted, image engine.Imag
 		defer body.Close()
 		err = json.NewDecoder(io.LimitReader(body, 8<<20)).Decode(&document)
 	}
-	if err != nil { // not fatal: this container may be the registry
+	if err != nil { // not fatal: the registry may be down because the container being created is the registry itself
 		h.log.Warn("failed to read the image's HEALTHCHECK; the container runs without it", "resource", w.ID, "error", err)
 	}
 	return document.Config.Healthcheck
@@ -104,7 +106,7 @@ func (h *Host) imageHealthcheck(ctx context.Context, w Wanted, image engine.Imag
 // interrupted resumes with its original deadline, so that frequent pushes cannot postpone a rollback.
 func (u *moduleUpdate) awaitHealth(w Wanted, check *healthCheck, container string, inspect func() (runState, error)) error {
 	since, _ := u.waitingSince.LoadOrStore(w.ID, time.Now())
-	start := startup{since: since.(time.Time), grace: u.startupGrace(w)}
+	start := startupTiming{since: since.(time.Time), grace: u.startupGrace(w)}
 	err := u.prober.waitHealthy(u.active, check, start, container, inspect, u.ready[w.ID].fire)
 	if err == nil || u.current.Err() == nil {
 		u.waitingSince.Delete(w.ID)

@@ -33,35 +33,35 @@ type Host struct {
 	lock           *os.File
 	engine         *engine.Engine // nil if no engine is configured
 	supervisor     *services.Supervisor
-	owned          *ownership
-	releases       *releaseStore
+	owned          *ownedResourceStore
+	releases       *lastGoodStore
 	adopted        *adoptedVolumes
 	store          *artifactStore
 	prober         *prober
 	httpClient     *http.Client
-	passDue        chan struct{} // requests a pass even during backoff: new declaration, or engine reconnect
+	passDue        chan struct{} // requests an immediate reconcile pass, even during backoff, after a new declaration or an engine reconnect
 	machineChanged chan struct{} // a container or service changed state
 	reportDue      chan struct{} // requests a report
-	machineLock    chan struct{} // semaphore held by the pass or command that is changing the machine
+	machineLock    chan struct{} // semaphore held by the reconcile pass or command that is changing the machine
 
 	broker        atomic.Pointer[bus.Conn] // nil before Run, or if no broker is configured
-	canUpgrade    atomic.Bool              // Run is active and Config.Succession is set
-	passCompleted atomic.Bool              // at least one pass has completed
-	reported      atomic.Bool              // the broker has confirmed a report since the first pass
+	canUpgrade    atomic.Bool              // self-upgrade is possible: Run is active and Config.Succession is set
+	passCompleted atomic.Bool              // at least one reconcile pass has completed
+	reported      atomic.Bool              // the broker has confirmed a report since the first reconcile pass
 	restarting    atomic.Bool              // Run should return, so that the host can restart
 	acceptMu      sync.Mutex               // serialises declarations from the broker and the control socket
 
 	prefetcher   imagePrefetcher
 	secrets      redactor
 	users        sync.Map // cache of lookupUser
-	waitingSince sync.Map // resource id to the start of its health wait
+	waitingSince sync.Map // maps a resource id to the time at which the host began waiting for it to become healthy
 
 	mu          sync.Mutex
 	state       state
 	declaration *schema.Declaration
-	interrupt   context.CancelFunc // ends the waits of the running pass; may be nil
-	volumes     []schema.Volume    // nil if unknown
-	failures    map[string]failure
+	interrupt   context.CancelFunc // cancels the running reconcile pass's waits for health checks and dependencies; may be nil
+	volumes     []schema.Volume    // volumes for the next report; nil if they could not be listed
+	failures    map[string]resourceFailure
 	statuses    []schema.ResourceStatus
 	health      map[string]probeResult
 	restarts    map[string]restartHistory
@@ -90,10 +90,10 @@ func Open(cfg Config, layout Layout, log *slog.Logger) (*Host, error) {
 		return nil, fmt.Errorf("open state: %w", err)
 	}
 	h := &Host{
-		cfg: cfg, layout: layout, log: log, lock: lockFile, owned: openOwnership(layout), adopted: openAdoptedVolumes(layout),
+		cfg: cfg, layout: layout, log: log, lock: lockFile, owned: openOwnedResourceStore(layout), adopted: openAdoptedVolumes(layout),
 		httpClient: &http.Client{Transport: registry.IdleTimeout(http.DefaultTransport.(*http.Transport).Clone(), registry.DefaultIdle)},
 		passDue:    make(chan struct{}, 1), machineChanged: make(chan struct{}, 1), reportDue: make(chan struct{}, 1), machineLock: make(chan struct{}, 1),
-		failures: map[string]failure{}, health: map[string]probeResult{}, restarts: map[string]restartHistory{},
+		failures: map[string]resourceFailure{}, health: map[string]probeResult{}, restarts: map[string]restartHistory{},
 	}
 	if err := h.initialize(); err != nil {
 		lockFile.Close()
@@ -125,11 +125,11 @@ func (h *Host) initialize() error {
 	if h.cfg.Epoch > h.state.Epoch {
 		h.state.startGeneration(h.cfg.Epoch, 0)
 	}
-	if h.releases, err = openReleases(h.layout, h.state.TracksReleases); err != nil {
+	if h.releases, err = openLastGoodStore(h.layout, h.state.TracksReleases); err != nil {
 		return err
 	}
 	h.state.TracksReleases = true
-	h.primeRedactor()
+	h.loadSecretsIntoRedactor()
 	if h.cfg.Engine != "" {
 		if h.engine, err = engine.Open(h.cfg.Engine); err != nil {
 			return err
@@ -212,7 +212,7 @@ func (h *Host) Accept(name string, data []byte) error {
 		return err
 	case err != nil:
 		h.log.Error("declaration refused", "error", err)
-		h.updateState(func(s *state) { s.Refused, s.RefusedCause = claimedGeneration(data), err.Error() })
+		h.updateState(func(s *state) { s.Refused, s.RefusedCause = unverifiedGeneration(data), err.Error() })
 		trySignal(h.reportDue)
 		return err
 	}
@@ -224,7 +224,7 @@ func (h *Host) Accept(name string, data []byte) error {
 		h.declaration = &d
 		if !s.isCurrent(d) {
 			s.startGeneration(d.Epoch, d.Generation)
-			h.supersedePass()
+			h.interruptReconcilePass()
 		}
 	})
 	h.log.Info("declaration accepted", "node", d.Node, "generation", d.Generation, "epoch", d.Epoch)
@@ -242,9 +242,9 @@ func (h *Host) newVerifier() Verifier {
 	return v
 }
 
-// claimedGeneration returns the unverified generation of a refused declaration, or 1 if it has none. It is
+// unverifiedGeneration returns the generation number in a refused declaration, or 1 if it has none. It is
 // used only to report the refusal.
-func claimedGeneration(data []byte) int64 {
+func unverifiedGeneration(data []byte) int64 {
 	var claimed struct {
 		Generation int64 `json:"generation"`
 	}
@@ -258,7 +258,7 @@ func (h *Host) Plan(ctx context.Context) ([]Step, error) {
 	if d == nil {
 		return nil, nil
 	}
-	p, err := h.planPass(ctx, *d)
+	p, err := h.planReconcilePass(ctx, *d)
 	return p.steps, err
 }
 
@@ -268,7 +268,7 @@ func (h *Host) PlanFor(ctx context.Context, name string, data []byte) ([]Step, e
 	if err != nil {
 		return nil, err
 	}
-	p, err := h.planPass(ctx, d)
+	p, err := h.planReconcilePass(ctx, d)
 	return p.steps, err
 }
 
@@ -295,7 +295,7 @@ func (h *Host) Run(ctx context.Context) error {
 	return h.reconcileLoop(ctx)
 }
 
-// Bounds of the exponential backoff after a failed pass.
+// Bounds of the exponential backoff after a failed reconcile pass.
 const (
 	firstRetry = 3 * time.Second
 	maxRetry   = time.Minute
@@ -304,13 +304,13 @@ const (
 func (h *Host) reconcileLoop(ctx context.Context) error {
 	retry := firstRetry
 	var pruner autoPruner
-	defer h.prefetcher.stopUnlessFor(nil)
+	defer h.prefetcher.stopUnlessStartedFor(nil)
 	for ctx.Err() == nil {
 		if h.restarting.Load() {
 			return ErrSucceeded
 		}
 		d := h.currentDeclaration()
-		h.prefetcher.stopUnlessFor(d)
+		h.prefetcher.stopUnlessStartedFor(d)
 		outcome, _, err := h.Converge(ctx)
 		if errors.Is(err, ErrSucceeded) {
 			return err
@@ -329,9 +329,9 @@ func (h *Host) reconcileLoop(ctx context.Context) error {
 		pruner.pruneIfDue(ctx, h, outcome)
 		switch {
 		case err == nil && outcome != OutcomeFailed:
-			h.waitForNextPass(ctx, pollInterval, false)
+			h.waitForNextReconcile(ctx, pollInterval, false)
 			retry = firstRetry
-		case h.waitForNextPass(ctx, retry, true):
+		case h.waitForNextReconcile(ctx, retry, true):
 			retry = firstRetry
 		default:
 			retry = min(2*retry, maxRetry)
@@ -340,10 +340,10 @@ func (h *Host) reconcileLoop(ctx context.Context) error {
 	return nil
 }
 
-// waitForNextPass waits for at most pause, and reports whether a pass was explicitly requested. A change on
-// the machine also ends the wait, unless the last pass failed. It is then only reported, because a failed
-// start is itself a change and would cause a busy loop.
-func (h *Host) waitForNextPass(ctx context.Context, pause time.Duration, failed bool) (due bool) {
+// waitForNextReconcile waits for at most pause, and reports whether a reconcile pass was explicitly
+// requested. A container or service event also ends the wait, unless lastFailed is set. In that case the
+// event only triggers a report, because a failed start produces events itself and would cause a busy loop.
+func (h *Host) waitForNextReconcile(ctx context.Context, pause time.Duration, lastFailed bool) (due bool) {
 	timeout := time.After(pause)
 	for {
 		select {
@@ -356,7 +356,7 @@ func (h *Host) waitForNextPass(ctx context.Context, pause time.Duration, failed 
 			return true
 		case <-h.machineChanged:
 			debounceEvents(ctx)
-			if !failed {
+			if !lastFailed {
 				return false
 			}
 			h.refreshStatuses(ctx)
@@ -364,7 +364,7 @@ func (h *Host) waitForNextPass(ctx context.Context, pause time.Duration, failed 
 	}
 }
 
-// debounceEvents waits briefly, so that a burst of events causes only one pass.
+// debounceEvents waits briefly, so that a burst of events causes only one reconcile pass.
 func debounceEvents(ctx context.Context) {
 	backoff.Sleep(ctx, 100*time.Millisecond)
 }

@@ -70,10 +70,10 @@ type node struct {
 	identity     host.Identity
 	host         *host.Host
 	engine       *engine.Engine
-	image        string // declared reference of the app
+	image        string // image reference of testdata/app, as it appears in declarations
 	stopServe    func()
 	gen          int64
-	web, service string // URLs of the container and service from twoVersions
+	web, service string // URLs of the container and the service that twoModuleVersions declares
 }
 
 // nodeNames generates unique node names, because the tests share an engine.
@@ -108,7 +108,7 @@ func newNodeOn(t testing.TB, address string) *node {
 	if address != "" {
 		n.engine, err = engine.Open(address)
 		check(t, err)
-		n.image = n.pushApp("modules/app/app")
+		n.image = n.pushAppImage("modules/app/app")
 	}
 	n.openHost()
 	t.Cleanup(n.tearDown)
@@ -201,9 +201,9 @@ func buildTar(t testing.TB, files map[string]string) []byte {
 	return out.Bytes()
 }
 
-func (n *node) pushApp(repository string) string {
+func (n *node) pushAppImage(repository string) string {
 	n.t.Helper()
-	return n.pushLayout(repository, n.buildImageLayout(map[string]string{"app*": appBinary(n.t)}))
+	return n.pushOCILayout(repository, n.buildImageLayout(map[string]string{"app*": appBinary(n.t)}))
 }
 
 // buildImageLayout returns the directory of an OCI image with the files and the entrypoint /app.
@@ -220,7 +220,7 @@ func (n *node) buildImageLayout(files map[string]string) string {
 	return layout
 }
 
-func (n *node) pushLayout(repository, layout string) string {
+func (n *node) pushOCILayout(repository, layout string) string {
 	n.t.Helper()
 	image, err := n.client.PushImageLayout(context.Background(), repository, layout)
 	check(n.t, err)
@@ -289,7 +289,8 @@ func (n *node) nextDeclaration(resources ...schema.Resource) schema.Declaration 
 	return d
 }
 
-// manifestDigest is the manifest digest of every module in a generation.
+// manifestDigest returns the fake manifest digest that test declarations use for every module in a
+// generation.
 func manifestDigest(generation int64) string {
 	return schema.Digest(strconv.AppendInt(nil, generation, 10))
 }
@@ -309,7 +310,7 @@ func encodeJSON(t testing.TB, v any) []byte {
 	return data
 }
 
-// apply delivers a declaration of the resources and runs a pass.
+// apply delivers a declaration of the resources and runs a reconcile pass.
 func (n *node) apply(resources ...schema.Resource) (outcome, cause string) {
 	n.t.Helper()
 	check(n.t, n.host.Accept("declaration.json", encodeJSON(n.t, n.nextDeclaration(resources...))))

@@ -26,7 +26,7 @@ type PublicIdentity struct {
 	Node        string `json:"node"`
 	Identity    []byte `json:"identity"`    // ed25519 public key
 	Sealing     []byte `json:"sealing"`     // X25519 public key
-	Fingerprint string `json:"fingerprint"` // of the sealing key
+	Fingerprint string `json:"fingerprint"` // fingerprint of the public sealing key
 }
 
 const (

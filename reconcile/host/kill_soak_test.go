@@ -37,7 +37,7 @@ func (n *node) startHostProcess(log *os.File) (kill func()) {
 }
 
 // sendCommand signs and publishes a command, as the controller does.
-func (c *controller) sendCommand(id string, kind command.Kind, payload any) {
+func (c *fakeController) sendCommand(id string, kind command.Kind, payload any) {
 	c.n.t.Helper()
 	order := command.Order{
 		Schema: schema.Version, ID: id, Node: c.n.name, Epoch: 1, Kind: kind.Name, By: "soak",

@@ -19,7 +19,7 @@ import (
 func TestFlappingProgramIsNeverHealthy(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
-	one, two := n.twoVersions("")
+	one, two := n.twoModuleVersions("")
 	n.mustApply(one...)
 	before := n.inspectContainer("m/web")
 	for i := range two {
@@ -63,7 +63,8 @@ func TestRevertDuringUpdateLeavesNoDuplicates(t *testing.T) {
 		))
 	}
 	first, update, revert := version("a"), version("b"), version("a")
-	// The revert arrives in the middle of the update, which is stopping programs that ignore SIGTERM.
+	// A declaration that reverts to the old version arrives while the host is still stopping programs that
+	// ignore SIGTERM.
 	sendRevert, updating := sync.OnceFunc(func() { check(t, n.host.Accept("back", revert)) }), false
 	n.config.Fault = func(p host.Point) {
 		if p == host.PointSetAside && updating {

@@ -35,15 +35,15 @@ func (h *Host) detectCapabilities(ctx context.Context) []string {
 			found = append(found, schema.CapabilityContainers)
 		}
 	}
-	if canTunnel() {
+	if canCreateWireGuardTunnel() {
 		found = append(found, schema.CapabilityTunnel)
 	}
 	return found
 }
 
-// canTunnel reports whether this process has CAP_NET_ADMIN and the kernel supports WireGuard or TUN devices.
+// canCreateWireGuardTunnel reports whether this process has CAP_NET_ADMIN and the kernel supports WireGuard or TUN devices.
 // Opening /dev/net/tun does not create an interface.
-func canTunnel() bool {
+func canCreateWireGuardTunnel() bool {
 	header := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
 	var data [2]unix.CapUserData
 	if unix.Capget(&header, &data[0]) != nil || data[0].Effective&(1<<unix.CAP_NET_ADMIN) == 0 {

@@ -27,22 +27,23 @@ type machineSnapshot struct {
 	observed   Observed
 	containers map[string]engine.Container // by resource id
 	previous   map[string]engine.Container
-	leftovers  []engine.Container // created by an interrupted pass and never started
+	leftovers  []engine.Container // containers that an interrupted reconcile pass created but never started
 	services   map[string]services.Status
-	unproven   map[string]string // copy of state.Unproven
+	unproven   map[string]string // resources that have not passed their health check: resource id to definition hash
 	engineErr  error             // set if containers could not be listed
 }
 
-// allContainers returns the current containers, then the set-aside ones.
+// allContainers returns the current containers, followed by the old ones that are kept for rollback.
 func (s machineSnapshot) allContainers() []engine.Container {
 	return slices.AppendSeq(slices.Collect(maps.Values(s.containers)), maps.Values(s.previous))
 }
 
-// unknownSpec is the spec of a resource whose definition is unknown. It never matches a declared spec.
+// unknownSpec is a placeholder for the hash of a resource definition that is unknown. It never equals the
+// hash of a declared resource.
 const unknownSpec = "unknown"
 
-// observeMachine inspects every resource that this host created, and the path or container name of every
-// wanted resource.
+// observeMachine inspects every resource that this host created, and whatever occupies the path or container
+// name of each desired resource.
 func (h *Host) observeMachine(ctx context.Context, wanted []Wanted) (machineSnapshot, error) {
 	s := machineSnapshot{
 		observed:   Observed{Items: map[string]Item{}},
@@ -53,7 +54,7 @@ func (h *Host) observeMachine(ctx context.Context, wanted []Wanted) (machineSnap
 	}
 	for id, o := range h.owned.all() {
 		_, err := os.Lstat(o.Path)
-		if err == nil && o.Type != schema.TypeContainer || o.Type == schema.TypeArchive && hasVersions(o.Path) {
+		if err == nil && o.Type != schema.TypeContainer || o.Type == schema.TypeArchive && hasUnpackedVersions(o.Path) {
 			s.observed.Items[id] = Item{Type: o.Type, Spec: o.Spec, Made: true}
 		}
 	}
@@ -149,8 +150,8 @@ func manualStopMessage(when time.Time) string {
 	return "stopped manually at " + when.UTC().Format(time.RFC3339)
 }
 
-// observeResource returns the observed state of one wanted resource, or the zero Item if it has nothing to
-// add to s.
+// observeResource returns the observed state of the desired resource w, or the zero Item if there is nothing
+// to add to the snapshot s.
 func (h *Host) observeResource(ctx context.Context, w Wanted, s machineSnapshot) (Item, error) {
 	if known := s.observed.Items[w.ID]; known.Type != "" && known.Type != w.Type {
 		return Item{}, nil
@@ -164,14 +165,14 @@ func (h *Host) observeResource(ctx context.Context, w Wanted, s machineSnapshot)
 		return h.observeArchive(w)
 	case schema.TypeContainer:
 		_, exists := s.containers[w.ID]
-		if w.RunOnce && (exists || h.hasCompletedRun(w)) {
-			return h.observeRunOnce(w, s), nil
+		if w.RunOnce && (exists || h.hasRunOnceSucceeded(w)) {
+			return h.observeRunOnceContainer(w, s), nil
 		}
 		if exists {
 			return Item{}, nil
 		}
 		if s.engineErr != nil {
-			return Item{Type: w.Type, Foreign: s.engineErr.Error()}, nil //nolint:nilerr // fails this resource, not the whole pass
+			return Item{Type: w.Type, Foreign: s.engineErr.Error()}, nil //nolint:nilerr // fails this resource, not the whole reconcile pass
 		}
 		return h.findConflictingContainer(ctx, w)
 	}
@@ -212,7 +213,7 @@ func (h *Host) observeDirectory(w Wanted, s machineSnapshot) (Item, error) {
 	}
 	record := h.owned.get(w.ID)
 	item := Item{Type: w.Type, Spec: unknownSpec, Made: record.Path == name}
-	drift := attributesDrift(info, w, info.Mode().Perm())
+	drift := describeModeOrOwnerDrift(info, w, info.Mode().Perm())
 	switch {
 	case h.chownedByContainer(w, info, s):
 		item.Spec = w.Spec
@@ -224,9 +225,9 @@ func (h *Host) observeDirectory(w Wanted, s machineSnapshot) (Item, error) {
 	return item, nil
 }
 
-// attributesDrift describes how a file's mode or owner differs from the declaration, or returns "" if both
+// describeModeOrOwnerDrift describes how a file's mode or owner differs from the declaration, or returns "" if both
 // match. Undeclared special bits are ignored, because a directory inherits setgid from its parent.
-func attributesDrift(info fs.FileInfo, w Wanted, defaultMode fs.FileMode) string {
+func describeModeOrOwnerDrift(info fs.FileInfo, w Wanted, defaultMode fs.FileMode) string {
 	if mode, err := files.ParseMode(w.Mode, defaultMode); err == nil && info.Mode()&(fs.ModePerm|mode) != mode {
 		return fmt.Sprintf("mode is %s, declared %s", files.FormatMode(info.Mode()), files.FormatMode(mode))
 	}
@@ -249,11 +250,11 @@ func (h *Host) observeFile(w Wanted) (Item, error) {
 	if len(record.Readers) > 1 {
 		info = sharedFileInfo{info}
 	}
-	drift := fileDrift(name, info, w)
+	drift := describeFileDrift(name, info, w)
 	switch {
 	case record.Path == name && record.Spec == w.Spec:
 		return Item{Type: w.Type, Spec: w.Spec, Made: true, Drift: drift}, nil
-	case drift == "": // the file was written but its ownership record was lost
+	case drift == "": // the file matches its declaration, so the host wrote it but lost the record of doing so
 		return Item{Type: w.Type, Spec: w.Spec, Made: true}, nil
 	case record.Path == name:
 		return Item{Type: w.Type, Spec: record.Spec, Made: true}, nil
@@ -263,11 +264,11 @@ func (h *Host) observeFile(w Wanted) (Item, error) {
 	return Item{Type: w.Type, Foreign: name + " exists and was not created by this mesh's host; move it away"}, nil
 }
 
-func fileDrift(name string, info fs.FileInfo, w Wanted) string {
+func describeFileDrift(name string, info fs.FileInfo, w Wanted) string {
 	if !info.Mode().IsRegular() {
 		return "no longer a regular file"
 	}
-	if drift := attributesDrift(info, w, defaultFileMode(w.Resource)); drift != "" {
+	if drift := describeModeOrOwnerDrift(info, w, defaultFileMode(w.Resource)); drift != "" {
 		return drift
 	}
 	content, err := os.ReadFile(name)
@@ -316,11 +317,11 @@ func (h *Host) observeArchive(w Wanted) (Item, error) {
 		return Item{}, err
 	}
 	target, _ := os.Readlink(name)
-	if info.Mode()&fs.ModeSymlink == 0 || !isVersionDir(target, filepath.Base(name)) {
+	if info.Mode()&fs.ModeSymlink == 0 || !isArchiveVersionDir(target, filepath.Base(name)) {
 		return Item{Type: w.Type, Foreign: name + " exists and was not unpacked by this mesh's host; move it away"}, nil
 	}
 	item := Item{Type: w.Type, Spec: unknownSpec, Made: true}
-	if target == versionDirName(name, w.Resource) && (w.SyncTo == "" || h.owned.get(w.ID).Spec == w.Spec) {
+	if target == archiveVersionDirName(name, w.Resource) && (w.SyncTo == "" || h.owned.get(w.ID).Spec == w.Spec) {
 		item.Spec = w.Spec
 	}
 	return item, nil

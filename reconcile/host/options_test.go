@@ -15,7 +15,7 @@ import (
 
 func TestContainerOptionsTakeEffect(t *testing.T) {
 	onEachEngine(t, func(t *testing.T, n *node) {
-		n.useImage(object{})
+		n.useImage(jsonObject{})
 		n.mustApply(n.appContainer("m/m", "run"), schema.Resource{
 			ID: "m/c", Type: schema.TypeContainer, Image: n.image, Entrypoint: []string{""}, Command: []string{"/app", "run"},
 			Init: true, WorkingDir: "/state", Hostname: "box", Networks: []string{"inner"}, Aliases: []string{"Other_name"},
@@ -47,19 +47,19 @@ func TestContainerOptionsTakeEffect(t *testing.T) {
 		check(t, err)
 		c := found.Container
 		aliases := c.NetworkSettings.Networks["mesh."+n.name+".inner"].Aliases
-		equal(t, "has its alias", slices.Contains(aliases, "Other_name"), true)
-		equal(t, "has the name of the container m", slices.Contains(aliases, "m"), false)
-		equal(t, "stdin-open and tty", c.Config.OpenStdin && c.Config.Tty, true)
+		assertEqual(t, "has its alias", slices.Contains(aliases, "Other_name"), true)
+		assertEqual(t, "has the name of the container m", slices.Contains(aliases, "m"), false)
+		assertEqual(t, "stdin-open and tty", c.Config.OpenStdin && c.Config.Tty, true)
 		var lines []string
 		check(t, n.engine.Logs(t.Context(), c.ID, time.Time{}, 0, func(_ time.Time, line string) { lines = append(lines, line) }))
-		equal(t, "log with a terminal", lines, []string{"started [run]"})
-		equal(t, "tail with a terminal", n.engine.Tail(t.Context(), c.ID, 5), "started [run]")
+		assertEqual(t, "log with a terminal", lines, []string{"started [run]"})
+		assertEqual(t, "tail with a terminal", n.engine.Tail(t.Context(), c.ID, 5), "started [run]")
 	})
 }
 
 func TestImageHealthcheckGatesOnlyNewContainers(t *testing.T) {
 	onEachEngine(t, func(t *testing.T, n *node) {
-		n.useImage(object{"Healthcheck": object{"Test": []string{"CMD", "/app", "env", "V", "v1"}, "Interval": time.Hour, "Retries": 1}})
+		n.useImage(jsonObject{"Healthcheck": jsonObject{"Test": []string{"CMD", "/app", "env", "V", "v1"}, "Interval": time.Hour, "Retries": 1}})
 		c := n.appContainer("m/c", "run")
 		c.Env, c.Health = map[string]string{"V": "v1"}, &schema.Health{Window: 1}
 		n.mustApply(c)
@@ -67,14 +67,14 @@ func TestImageHealthcheckGatesOnlyNewContainers(t *testing.T) {
 		n.applyExpecting(host.OutcomeRolledBack, "not healthy within 1s", c)
 		c.Health = &schema.Health{Disable: true}
 		n.mustApply(c)
-		equal(t, "phase with the check disabled", n.resourceStatus("m/c").Phase, host.PhaseRunning)
+		assertEqual(t, "phase with the check disabled", n.resourceStatus("m/c").Phase, host.PhaseRunning)
 
-		// An unchanged container that fails the check is reported as failing, but does not block its module's
-		// update.
+		// An unchanged container that fails its health check is reported as failing, but does not block the
+		// update of its module.
 		c.Health = &schema.Health{Window: 1}
 		check(t, n.engine.Stop(t.Context(), n.inspectContainer("m/c").ID))
 		n.mustApply(c, schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/etc/mesh/m/f", Content: stringPtr("new")})
-		equal(t, "phase with the check enabled", n.resourceStatus("m/c").Phase, host.PhaseFailing)
+		assertEqual(t, "phase with the check enabled", n.resourceStatus("m/c").Phase, host.PhaseFailing)
 	})
 }
 
@@ -87,18 +87,18 @@ func TestModuleAliasYieldsToAHostname(t *testing.T) {
 	found, err := n.engineClient().ContainerInspect(t.Context(), n.inspectContainer("m/db").ID, client.ContainerInspectOptions{})
 	check(t, err)
 	aliases := found.Container.NetworkSettings.Networks["mesh."+n.name+".inner"].Aliases
-	equal(t, "db has the hostname of web", slices.Contains(aliases, "m"), false)
+	assertEqual(t, "db has the hostname of web", slices.Contains(aliases, "m"), false)
 }
 
 func TestImageHealthcheckRollsBackAMountedArchive(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
-	n.useImage(object{"Healthcheck": object{"Test": []string{"CMD", "/app", "test", "/www/index.html"}}})
+	n.useImage(jsonObject{"Healthcheck": jsonObject{"Test": []string{"CMD", "/app", "test", "/www/index.html"}}})
 	good := n.archiveResource("m/files", "/srv/www", map[string]string{"index.html": "v1"})
 	web := n.appContainer("m/web", "run")
 	web.After, web.Mounts = []string{good.ID}, []schema.Mount{{Source: "/srv/www", Target: "/www"}}
 	n.mustApply(good, web)
 	web.Health = &schema.Health{Window: 1}
 	n.applyExpecting(host.OutcomeRolledBack, "m/web: not healthy", n.archiveResource(good.ID, good.Path, map[string]string{"other.html": "v2"}), web)
-	equal(t, "page", n.readFile("/srv/www/index.html"), "v1")
+	assertEqual(t, "page", n.readFile("/srv/www/index.html"), "v1")
 }

@@ -8,33 +8,33 @@ import (
 	"github.com/mesh-control/mesh/internal/files"
 )
 
-// ownership records the resources that this host created. Every change is saved to disk.
-type ownership struct {
+// ownedResourceStore records the resources that this host created. Every change is saved to disk.
+type ownedResourceStore struct {
 	layout   Layout
-	complete bool // false if earlier records were lost
+	complete bool // false if the file that lists the host's resources was lost or damaged, so some may be missing
 
 	mu    sync.Mutex
 	items map[string]ownedResource
 }
 
-func openOwnership(layout Layout) *ownership {
+func openOwnedResourceStore(layout Layout) *ownedResourceStore {
 	items, complete := loadOwnedResources(layout)
-	return &ownership{layout: layout, complete: complete, items: items}
+	return &ownedResourceStore{layout: layout, complete: complete, items: items}
 }
 
-func (o *ownership) all() map[string]ownedResource {
+func (o *ownedResourceStore) all() map[string]ownedResource {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return maps.Clone(o.items)
 }
 
-func (o *ownership) get(id string) ownedResource {
+func (o *ownedResourceStore) get(id string) ownedResource {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.items[id]
 }
 
-func (o *ownership) set(id string, item ownedResource) error {
+func (o *ownedResourceStore) set(id string, item ownedResource) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if reflect.DeepEqual(o.items[id], item) {
@@ -44,7 +44,7 @@ func (o *ownership) set(id string, item ownedResource) error {
 	return files.WriteJSON(o.layout.statePath(ownedFile), o.items)
 }
 
-func (o *ownership) remove(id string) error {
+func (o *ownedResourceStore) remove(id string) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if _, ok := o.items[id]; !ok {
@@ -54,8 +54,8 @@ func (o *ownership) remove(id string) error {
 	return files.WriteJSON(o.layout.statePath(ownedFile), o.items)
 }
 
-// hasPath reports whether this host created a path, under any id.
-func (o *ownership) hasPath(name string) bool {
+// hasPath reports whether this host created the given path for any resource.
+func (o *ownedResourceStore) hasPath(name string) bool {
 	for _, item := range o.all() {
 		if item.Path == name {
 			return true

@@ -15,7 +15,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Outcomes of a pass, as they appear in a report.
+// Outcomes of a reconcile pass, as they appear in a report.
 const (
 	OutcomeApplied    = "applied"
 	OutcomeRolledBack = "rolled-back"
@@ -23,71 +23,73 @@ const (
 	OutcomeRefused    = "refused"
 )
 
-// pass is one attempt to apply a declaration: plan, stage, switch, check health, then commit or roll back.
-type pass struct {
+// reconcilePass is one attempt to apply a declaration. It plans the steps, downloads artifacts, replaces
+// resources and checks their health, then keeps or rolls back each module's new version.
+type reconcilePass struct {
 	*Host
 	declaration schema.Declaration
-	rollbacks   map[string]rollback // by module; for these modules, wanted holds the previous release
+	rollbacks   map[string]rollbackReason // rolled-back modules by name; their desired resources are those of their last working version
 	wanted      []Wanted
 	paths       pathResolver
 	snapshot    machineSnapshot
 	steps       []Step
 
-	// current ends when a newer declaration arrives. It interrupts waits, but never a change to the machine.
+	// current is cancelled when a newer declaration arrives. That interrupts waits, such as for a health
+	// check, but never a change to the machine.
 	current context.Context
 	updates map[string]*moduleUpdate
-	running sync.WaitGroup // the updates
+	running sync.WaitGroup // tracks the goroutines of the module updates
 
 	mu       sync.Mutex
-	failures map[string]failure
+	failures map[string]resourceFailure
 }
 
-// failure records why a resource is not in its declared state.
-type failure struct {
+// resourceFailure records why a resource is not in its declared state.
+type resourceFailure struct {
 	cause      string
 	rolledBack bool // the previous version is running
 	secondary  bool // caused by the failure of another resource
 }
 
-// runPass applies as much of a declaration as possible. The returned pass holds the failures.
-func (h *Host) runPass(ctx, current context.Context, d schema.Declaration) (*pass, error) {
+// runReconcilePass applies as much of a declaration as possible. The returned pass holds the failures.
+func (h *Host) runReconcilePass(ctx, untilSuperseded context.Context, d schema.Declaration) (*reconcilePass, error) {
 	if err := h.store.configure(d); err != nil {
 		h.log.Warn("failed to configure the artifact-store client", "error", err)
 	}
-	p, err := h.planPass(ctx, d)
+	p, err := h.planReconcilePass(ctx, d)
 	if err != nil {
 		return p, err
 	}
 	if len(p.steps) > 0 {
 		h.log.Info("applying declaration", "node", d.Node, "generation", d.Generation, "steps", len(p.steps))
 	}
-	p.adoptUnrecorded()
-	p.startUpdates(ctx, current, p.orderedModules())
+	p.adoptUnrecordedResources()
+	p.startModuleUpdates(ctx, untilSuperseded, p.orderedModules())
 	if p.hasRunOnceStep() {
-		p.repairWhileWaiting(ctx)
+		p.repairDriftUntilUpdatesFinish(ctx)
 	}
 	p.running.Wait()
-	if err := current.Err(); err != nil {
+	if err := untilSuperseded.Err(); err != nil {
 		return p, err
 	}
 	for module, reason := range p.rollbacks {
-		p.updates[module].reportRollback(reason, maps.Clone(p.failures))
+		p.updates[module].recordRollbackFailures(reason, maps.Clone(p.failures))
 	}
 	h.callFaultHook(PointSettled)
 	return p, nil
 }
 
-// startUpdates starts each module's update once the previous module has taken its steps, so their health
-// checks and rollbacks overlap. The caller must wait for p.running.
-func (p *pass) startUpdates(ctx, current context.Context, modules []string) {
-	p.current, p.updates = current, map[string]*moduleUpdate{}
+// startModuleUpdates starts the modules' updates in order. Each starts once the previous one has applied its
+// changes, without waiting for that module's health checks or rollback. The caller must wait for p.running.
+func (p *reconcilePass) startModuleUpdates(ctx, untilSuperseded context.Context, modules []string) {
+	p.current, p.updates = untilSuperseded, map[string]*moduleUpdate{}
 	for i, module := range modules {
-		p.updates[module] = p.newUpdate(module, i)
+		p.updates[module] = p.newModuleUpdate(module, i)
 	}
 	p.stageArtifacts(ctx)
 	p.callFaultHook(PointStaged)
 	for _, module := range modules {
-		p.updates[module].removeOutgoingResources(ctx)
+		p.updates[module].removeObsoleteResources(ctx)
 	}
 	for _, module := range modules {
 		u := p.updates[module]
@@ -96,8 +98,9 @@ func (p *pass) startUpdates(ctx, current context.Context, modules []string) {
 	}
 }
 
-// orderedModules returns the wanted modules in dependency order, then all others that the host knows of.
-func (p *pass) orderedModules() []string {
+// orderedModules returns the modules that have desired resources, in dependency order, followed by all other
+// modules that the host knows of, such as those being removed.
+func (p *reconcilePass) orderedModules() []string {
 	var names, modules []string
 	for _, w := range inDependencyOrder(p.wanted) {
 		names = append(names, w.ID)
@@ -113,28 +116,30 @@ func (p *pass) orderedModules() []string {
 	return modules
 }
 
-// updateOnly runs the updates of the given modules, and drops the work of all others.
-func (p *pass) updateOnly(ctx, current context.Context, modules ...string) {
+// updateSelectedModules updates the given modules and waits for them. It discards the planned steps of all
+// other modules.
+func (p *reconcilePass) updateSelectedModules(ctx, untilSuperseded context.Context, modules ...string) {
 	excluded := func(id string) bool { return !slices.Contains(modules, schema.ModuleOf(id)) }
 	p.steps = slices.DeleteFunc(p.steps, func(step Step) bool { return excluded(step.ID) })
 	p.snapshot.leftovers = slices.DeleteFunc(p.snapshot.leftovers, func(c engine.Container) bool { return excluded(c.Resource()) })
-	p.startUpdates(ctx, current, modules)
+	p.startModuleUpdates(ctx, untilSuperseded, modules)
 	p.running.Wait()
 }
 
-// planPass observes the machine and computes the steps of a pass. It changes nothing.
-func (h *Host) planPass(ctx context.Context, d schema.Declaration) (*pass, error) {
-	return h.planPassWithRollbacks(ctx, d, h.rollbacksOf(d))
+// planReconcilePass observes the machine and computes the steps of a reconcile pass. It changes nothing.
+func (h *Host) planReconcilePass(ctx context.Context, d schema.Declaration) (*reconcilePass, error) {
+	return h.planPassWithRollbacks(ctx, d, h.rolledBackModules(d))
 }
 
-func (h *Host) planPassWithRollbacks(ctx context.Context, d schema.Declaration, rollbacks map[string]rollback) (*pass, error) {
-	p := &pass{Host: h, declaration: d, rollbacks: rollbacks, failures: map[string]failure{}}
+func (h *Host) planPassWithRollbacks(ctx context.Context, d schema.Declaration, rollbacks map[string]rollbackReason) (*reconcilePass, error) {
+	p := &reconcilePass{Host: h, declaration: d, rollbacks: rollbacks, failures: map[string]resourceFailure{}}
 	p.wanted, p.paths = h.desiredResources(d, rollbacks)
 	var err error
 	if p.snapshot, err = h.observeMachine(ctx, p.wanted); err != nil {
 		return p, err
 	}
-	// A restored release may need secrets that the failed version no longer declares.
+	// Do not remove a rolled-back module's secret files: its old version may need secrets that the failed
+	// version no longer declares.
 	p.steps = slices.DeleteFunc(Plan(p.wanted, p.snapshot.observed, h.planRules(d)), func(step Step) bool {
 		_, rolledBack := rollbacks[schema.ModuleOf(step.ID)]
 		return rolledBack && step.Action == Remove && (strings.Contains(step.ID, secretInfix) || strings.Contains(step.ID, credentialInfix))
@@ -142,8 +147,8 @@ func (h *Host) planPassWithRollbacks(ctx context.Context, d schema.Declaration, 
 	return p, nil
 }
 
-// planRules returns the rules for a pass. Manual changes are reverted when a new generation is applied, or in
-// every pass if host.config sets "repair": true.
+// planRules returns the options for [Plan]. Manual changes to the machine are reverted when a new generation
+// is applied, or in every reconcile pass if host.config sets "repair": true.
 func (h *Host) planRules(d schema.Declaration) Rules {
 	s, held := h.snapshotState(), map[string]string{}
 	for id, entry := range s.Held {
@@ -154,7 +159,7 @@ func (h *Host) planRules(d schema.Declaration) Rules {
 }
 
 // stageArtifacts downloads all images and archives that the steps need, before any step runs.
-func (p *pass) stageArtifacts(ctx context.Context) {
+func (p *reconcilePass) stageArtifacts(ctx context.Context) {
 	for _, c := range p.snapshot.leftovers {
 		if err := p.engine.Remove(ctx, c.ID); err != nil {
 			p.log.Warn("failed to remove leftover container", "resource", c.Resource(), "error", err)
@@ -167,7 +172,7 @@ func (p *pass) stageArtifacts(ctx context.Context) {
 		if step.Action == Refuse {
 			u.failResource(step.ID, errors.New(step.Reason))
 		}
-		w, _ := findWanted(u.resources, step.ID)
+		w, _ := findResourceByID(u.resources, step.ID)
 		setAside := p.snapshot.previous[w.ID].Labels[engine.LabelSpec] == w.Spec
 		if setAside || !slices.Contains([]Action{Create, Update, Replace}, step.Action) {
 			continue
@@ -178,7 +183,7 @@ func (p *pass) stageArtifacts(ctx context.Context) {
 			case schema.TypeArchive:
 				err = p.stageArchive(ctx, w)
 			case schema.TypeContainer:
-				err = p.stageImage(ctx, w)
+				err = p.pullImageIfMissing(ctx, w)
 			}
 			if err != nil {
 				u.failResource(w.ID, err)
@@ -189,39 +194,40 @@ func (p *pass) stageArtifacts(ctx context.Context) {
 	_ = group.Wait()
 }
 
-// adoptUnrecorded restores missing ownership records for resources that this host evidently created.
-func (p *pass) adoptUnrecorded() {
-	p.logRecordError(p.adopted.adoptAnonymous(p.snapshot))
+// adoptUnrecordedResources restores the host's records of the volumes, paths and services that it evidently
+// created but has no record of.
+func (p *reconcilePass) adoptUnrecordedResources() {
+	p.logSaveError(p.adopted.adoptAnonymousVolumes(p.snapshot))
 	for _, w := range p.wanted {
 		item := p.snapshot.observed.Items[w.ID]
 		if item.Made && item.Spec == w.Spec && p.owned.get(w.ID).Spec != w.Spec && w.Path != "" {
-			p.logRecordError(p.recordOwnedPath(w, p.owned.get(w.ID).Readers...))
+			p.logSaveError(p.recordOwnedPath(w, p.owned.get(w.ID).Readers...))
 		}
 		if item.Spec == w.Spec && w.Type == schema.TypeService {
-			p.logRecordError(p.supervisor.Describe(w.ID, w.Trigger, p.serviceProgram(w.Resource)))
+			p.logSaveError(p.supervisor.Describe(w.ID, w.Trigger, p.serviceProgram(w.Resource)))
 		}
 	}
 }
 
-func (p *pass) logRecordError(err error) {
+func (p *reconcilePass) logSaveError(err error) {
 	if err != nil {
 		p.log.Error("failed to save resource record", "error", err)
 	}
 }
 
-func (p *pass) stageImage(ctx context.Context, w Wanted) error {
-	if w.Image == "" { // an inferred release may lack the image
+func (p *reconcilePass) pullImageIfMissing(ctx context.Context, w Wanted) error {
+	if w.Image == "" { // a definition that was reconstructed from an existing container has no image reference
 		return errors.New("the container is gone and its definition is unknown; push a working version")
 	}
 	reference, missing := p.lookupImage(ctx, w.Image)
 	if !missing {
 		return nil
 	}
-	p.prefetcher.stopUnlessFor(nil) // the engine limits concurrent downloads, and this pull has priority
+	p.prefetcher.stopUnlessStartedFor(nil) // stop background pulls: the engine limits concurrent downloads, and this pull has priority
 	return p.engine.Pull(ctx, reference)
 }
 
-func (p *pass) recordFailure(id string, f failure) {
+func (p *reconcilePass) recordFailure(id string, f resourceFailure) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if _, already := p.failures[id]; !already {
@@ -230,21 +236,21 @@ func (p *pass) recordFailure(id string, f failure) {
 	}
 }
 
-func (p *pass) lookupFailure(id string) (failure, bool) {
+func (p *reconcilePass) lookupFailure(id string) (resourceFailure, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	f, ok := p.failures[id]
 	return f, ok
 }
 
-// hasWorkingVersion reports whether a working version of a resource existed when the pass started.
-func (p *pass) hasWorkingVersion(id string) bool {
+// hasWorkingVersion reports whether a working version of a resource existed when the reconcile pass started.
+func (p *reconcilePass) hasWorkingVersion(id string) bool {
 	item := p.snapshot.observed.Items[id]
-	return item.Spec != "" && !item.Unproven && (item.Running || !isProgram(item.Type))
+	return item.Spec != "" && !item.Unproven && (item.Running || !isContainerOrService(item.Type))
 }
 
 // markHealthPending records, before a resource is started, that it has not passed its health check. Every
-// pass, even after a host restart, checks it again until it passes or its definition is replaced.
+// reconcile pass, even after a host restart, checks it again until it passes or its definition is replaced.
 func (h *Host) markHealthPending(w Wanted, step Step) {
 	if step.Action != Start {
 		h.waitingSince.Delete(w.ID)
@@ -255,9 +261,9 @@ func (h *Host) markHealthPending(w Wanted, step Step) {
 	})
 }
 
-// blockDefinition records that a definition failed and was rolled back, so that it is not retried in this
-// generation.
-func (p *pass) blockDefinition(w Wanted, f failure) {
+// blockRetryOfDefinition records that this version of resource w failed and was rolled back, so that it is
+// not retried until the next push.
+func (p *reconcilePass) blockRetryOfDefinition(w Wanted, f resourceFailure) {
 	f.rolledBack = true
 	p.recordFailure(w.ID, f)
 	p.updateState(func(s *state) {
@@ -266,12 +272,13 @@ func (p *pass) blockDefinition(w Wanted, f failure) {
 	})
 }
 
-// outcome returns the worst result of the pass, and the first cause in the order of the declaration.
-func (p *pass) outcome() (outcome, cause string) {
+// outcome returns the worst result among the resources (failed, then rolled back, then applied), and the
+// cause of the first failure in declaration order.
+func (p *reconcilePass) outcome() (outcome, cause string) {
 	failures, held := maps.Clone(p.failures), p.snapshotState().Held
 	for _, w := range p.wanted {
 		if entry, isHeld := held[w.ID]; isHeld && entry.Spec == w.Spec && failures[w.ID].cause == "" {
-			failures[w.ID] = failure{cause: entry.Cause, rolledBack: true, secondary: entry.Notice}
+			failures[w.ID] = resourceFailure{cause: entry.Cause, rolledBack: true, secondary: entry.Notice}
 		}
 	}
 	var ids []string
@@ -279,7 +286,7 @@ func (p *pass) outcome() (outcome, cause string) {
 		ids = append(ids, r.ID)
 	}
 	outcome = OutcomeApplied
-	for _, id := range append(ids, slices.Sorted(maps.Keys(failures))...) { // a removal can fail too
+	for _, id := range append(ids, slices.Sorted(maps.Keys(failures))...) { // include undeclared resources, whose removal may have failed
 		f, failed := failures[id]
 		if !failed {
 			continue

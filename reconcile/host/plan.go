@@ -45,9 +45,9 @@ func (s Step) String() string {
 type Item struct {
 	Type    string
 	Spec    string // hash of the definition it was created from; "" if it does not exist
-	Trigger string // Wanted.Trigger when it was last started; "" if unknown
+	Trigger string // hash of the resources that trigger its restart, as of its last start; "" if unknown
 	Made    bool   // created by this host
-	Running bool   // containers and services only
+	Running bool   // whether the process is running; set only for containers and services
 	// Unproven is true if the resource has not passed its health check since it was started.
 	Unproven bool
 	Ended    bool   // exited, and its restart policy does not restart it
@@ -64,7 +64,7 @@ type Observed struct {
 type Rules struct {
 	// Repair reverts manual changes.
 	Repair bool
-	// Held maps resource ids to specs that failed and must not be retried.
+	// Held maps a resource id to the hash of a definition that failed and must not be retried.
 	Held map[string]string
 }
 
@@ -107,7 +107,7 @@ func planResource(w Wanted, item Item, rules Rules) (Step, bool) {
 	case item.Spec == "" || item.Type != w.Type:
 		step.Action = Create
 	case item.Spec != w.Spec && rules.Held[w.ID] == w.Spec:
-		return startIfDown(step, item)
+		return planStartIfNeeded(step, item)
 	case item.Spec != w.Spec && runs:
 		step.Action, step.Reason = Replace, "its definition changed"
 	case item.Spec != w.Spec:
@@ -115,7 +115,7 @@ func planResource(w Wanted, item Item, rules Rules) (Step, bool) {
 	case runs && item.Trigger != "" && item.Trigger != w.Trigger && w.Trigger != "":
 		step.Action, step.Reason = Restart, "a resource that triggers its restart changed"
 	case runs:
-		return startIfDown(step, item)
+		return planStartIfNeeded(step, item)
 	case item.Drift != "" && rules.Repair:
 		step.Action, step.Reason = Update, item.Drift
 	default:
@@ -124,7 +124,7 @@ func planResource(w Wanted, item Item, rules Rules) (Step, bool) {
 	return step, true
 }
 
-func startIfDown(step Step, item Item) (Step, bool) {
+func planStartIfNeeded(step Step, item Item) (Step, bool) {
 	runs := step.Type == schema.TypeContainer || step.Type == schema.TypeService
 	if runs && item.Unproven {
 		step.Action, step.Reason = Start, "it has not passed its health check yet"

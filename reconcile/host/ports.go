@@ -70,7 +70,7 @@ func findListener(port int) (pid int, program string) {
 // listeningSockets returns the sockets bound to a port, in the "socket:[inode]" form of the links in
 // /proc/<pid>/fd.
 func listeningSockets(port int) []string {
-	const local, state, inode = 1, 3, 9 // columns of the kernel's tables
+	const local, state, inode = 1, 3, 9 // column indexes in socket tables such as /proc/net/tcp
 	var sockets []string
 	for table, listenState := range map[string]string{"tcp": "0A", "tcp6": "0A", "udp": "07", "udp6": "07"} {
 		text, _ := os.ReadFile("/proc/net/" + table)

@@ -14,7 +14,8 @@ import (
 // them. It also caps the backoff after a failed pull.
 const prefetchInterval = 10 * time.Minute
 
-// imagePrefetcher pulls the images in site.cacheImages in the background. Passes never wait for it.
+// imagePrefetcher pulls the images in a declaration's site.cacheImages in the background. Applying a
+// declaration never waits for it.
 type imagePrefetcher struct {
 	mu            sync.Mutex
 	declaration   *schema.Declaration
@@ -38,8 +39,8 @@ func (p *imagePrefetcher) start(ctx context.Context, h *Host, d *schema.Declarat
 	p.declaration, p.cancelAndWait = d, func() { cancel(); <-ended }
 }
 
-// stopUnlessFor stops the prefetcher unless it was started for d. A nil d always stops it.
-func (p *imagePrefetcher) stopUnlessFor(d *schema.Declaration) {
+// stopUnlessStartedFor stops the prefetcher unless it was started for d. A nil d always stops it.
+func (p *imagePrefetcher) stopUnlessStartedFor(d *schema.Declaration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.cancelAndWait != nil && p.declaration != d {

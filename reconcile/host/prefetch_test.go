@@ -27,13 +27,13 @@ func (n *node) declarationWithCache(images []string, resources ...schema.Resourc
 // pushUniqueImage pushes an image whose layers no engine has cached.
 func (n *node) pushUniqueImage(repository string) string {
 	n.t.Helper()
-	image := n.pushLayout(repository, n.buildImageLayout(map[string]string{"app*": appBinary(n.t), "for": n.name + repository}))
+	image := n.pushOCILayout(repository, n.buildImageLayout(map[string]string{"app*": appBinary(n.t), "for": n.name + repository}))
 	n.t.Cleanup(func() { _ = n.engine.RemoveImage(context.Background(), n.engineImageName(image)) })
 	return image
 }
 
-// gate controls how the registry responds for one repository.
-type gate struct {
+// repositoryGate controls how the registry responds for one repository.
+type repositoryGate struct {
 	repository               string
 	state                    atomic.Int32
 	refused                  atomic.Int64
@@ -50,7 +50,7 @@ const (
 // cancels. It keeps sending because an engine does not close a completely stalled connection.
 type throttledWriter struct {
 	http.ResponseWriter
-	*gate
+	*repositoryGate
 	left int
 	done <-chan struct{}
 }
@@ -75,8 +75,9 @@ func (w *throttledWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// installGates routes the node's registry requests through the gates.
-func (n *node) installGates(all ...*gate) {
+// installRepositoryGates routes the node's registry requests through the gates, each of which controls the
+// responses for one repository.
+func (n *node) installRepositoryGates(all ...*repositoryGate) {
 	n.front = registrytest.NewFront(n.t, n.registry)
 	n.front.Spoil = func(_ int, w http.ResponseWriter, r *http.Request, pass http.Handler) {
 		for _, g := range all {
@@ -89,7 +90,7 @@ func (n *node) installGates(all ...*gate) {
 				http.NotFound(w, r)
 				return
 			case gateSlow:
-				w = &throttledWriter{ResponseWriter: w, gate: g, left: 100 << 10, done: r.Context().Done()}
+				w = &throttledWriter{ResponseWriter: w, repositoryGate: g, left: 100 << 10, done: r.Context().Done()}
 			}
 		}
 		pass.ServeHTTP(w, r)
@@ -97,7 +98,7 @@ func (n *node) installGates(all ...*gate) {
 }
 
 // reportedImages returns the pulled images listed in the last report.
-func (c *controller) reportedImages() (ready []string) {
+func (c *fakeController) reportedImages() (ready []string) {
 	_ = json.Unmarshal(c.lastReport().Inventory[schema.InventoryImages], &ready)
 	return ready
 }
@@ -105,8 +106,8 @@ func (c *controller) reportedImages() (ready []string) {
 func TestPrefetchIsReportedAndDoesNotBlockApply(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
-	cached, registry := n.pushUniqueImage("modules/app/cached"), &gate{repository: "modules/app/cached"}
-	n.installGates(registry)
+	cached, registry := n.pushUniqueImage("modules/app/cached"), &repositoryGate{repository: "modules/app/cached"}
+	n.installRepositoryGates(registry)
 	c := n.connectToBroker(testenv.Broker(t))
 	n.config.ReportSeconds = 3600 // so that only changes trigger reports
 	server := schema.Resource{ID: "m/c", Type: schema.TypeContainer, Image: n.image, Command: []string{"run"}}
@@ -131,9 +132,9 @@ func TestPrefetchIsReportedAndDoesNotBlockApply(t *testing.T) {
 func TestContainerPullPreemptsPrefetch(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
-	cached, late := &gate{repository: "modules/app/cached"}, &gate{repository: "modules/app/late"}
+	cached, late := &repositoryGate{repository: "modules/app/cached"}, &repositoryGate{repository: "modules/app/late"}
 	images := []string{n.pushUniqueImage(cached.repository), n.pushUniqueImage(late.repository)}
-	n.installGates(cached, late)
+	n.installRepositoryGates(cached, late)
 	cached.state.Store(gateSlow)
 	c := n.connectToBroker(testenv.Broker(t))
 	c.push(n.declarationWithCache(images[:1], schema.Resource{ID: "m/c", Type: schema.TypeContainer, Image: images[1], Command: []string{"run"}}))
@@ -151,7 +152,7 @@ func TestPruneRemovesUndeclaredCachedImages(t *testing.T) {
 	check(t, n.host.Accept("declaration.json", encodeJSON(t, n.declarationWithCache([]string{cached}))))
 	n.converge()
 	check(t, n.engine.Pull(t.Context(), n.engineImageName(cached)))
-	for _, want := range []bool{true, true, false} { // in the current declaration, the previous one, and neither
+	for _, want := range []bool{true, true, false} { // the image is kept while the current or previous declaration lists it, and pruned after that
 		_, err := n.host.Prune(t.Context())
 		check(t, err)
 		if _, has := n.engine.HasImage(t.Context(), n.engineImageName(cached)); has != want {

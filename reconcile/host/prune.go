@@ -19,7 +19,8 @@ import (
 const defaultPruneAfter = 10 * time.Minute
 
 // Prune removes unused networks, and the archive versions and mesh registry images that are not referenced by
-// the current declaration, the previous one or a module's release. Images that any container uses are kept.
+// the current declaration, the previous one or a module's last working version. Images that any container
+// uses are kept.
 func (h *Host) Prune(ctx context.Context) (command.PruneOut, error) {
 	out := command.PruneOut{Images: []string{}, Versions: []string{}}
 	done, err := h.lockMachine(ctx)
@@ -31,7 +32,7 @@ func (h *Host) Prune(ctx context.Context) (command.PruneOut, error) {
 	if current == nil || err != nil {
 		return out, err // without the declarations, it is unknown which artifacts are still needed
 	}
-	previous.Resources = append(previous.Resources, h.releases.allResources()...) // a rollback needs them
+	previous.Resources = append(previous.Resources, h.releases.allResources()...) // keep the artifacts that a rollback would need
 	images, versions := map[string]bool{}, map[string][]string{}
 	for _, image := range slices.Concat(declaredImages(*current), declaredImages(previous)) {
 		images[h.store.engineImageName(image)] = true
@@ -39,13 +40,13 @@ func (h *Host) Prune(ctx context.Context) (command.PruneOut, error) {
 	for _, r := range slices.Concat(current.Resources, previous.Resources) {
 		if r.Type == schema.TypeArchive {
 			name := h.layout.Path(r.Path)
-			versions[name] = append(versions[name], versionDirName(name, r))
+			versions[name] = append(versions[name], archiveVersionDirName(name, r))
 		}
 	}
 	var problems []error
 	for _, o := range h.owned.all() {
 		if o.Type == schema.TypeArchive {
-			problems = append(problems, pruneVersions(o.Path, versions[o.Path], &out))
+			problems = append(problems, pruneArchiveVersions(o.Path, versions[o.Path], &out))
 		}
 	}
 	slices.Sort(out.Versions)
@@ -91,12 +92,12 @@ func (h *Host) pruneNetworks(ctx context.Context, d schema.Declaration, out *com
 	return err
 }
 
-func pruneVersions(name string, keep []string, out *command.PruneOut) error {
+func pruneArchiveVersions(name string, keep []string, out *command.PruneOut) error {
 	target, err := os.Readlink(name)
 	if err != nil {
-		return nil //nolint:nilerr // the path is not an archive symlink; the next pass reports that
+		return nil //nolint:nilerr // the path is not an archive symlink; the next reconcile pass reports that
 	}
-	old, err := listVersionsExcept(name, append(keep, target)...)
+	old, err := listArchiveVersionsExcept(name, append(keep, target)...)
 	if err != nil {
 		return err
 	}
@@ -124,7 +125,8 @@ func directorySize(dir string) int64 {
 	return size
 }
 
-// autoPruner prunes once per declaration, after it has been applied for Config.PruneSeconds.
+// autoPruner removes unused images and archives once per declaration, Config.PruneSeconds after that
+// declaration was applied.
 type autoPruner struct {
 	epoch, generation int64
 	since             time.Time

@@ -14,9 +14,11 @@ import (
 
 const (
 	redacted = "[redacted]"
-	// minRedacted keeps a short value from being cut out of ordinary words.
+	// minRedacted is the length of the shortest value that is redacted. Shorter values would also match
+	// inside ordinary words.
 	minRedacted = 6
-	// minToken is the length from which a part of a secret counts as secret whatever its name.
+	// minToken is the length from which a field inside a secret, such as a JSON value, is redacted even if
+	// its name does not look sensitive.
 	minToken = 20
 )
 
@@ -29,7 +31,7 @@ type redactor struct {
 
 type moduleSecrets struct {
 	values   map[string]bool
-	replacer *strings.Replacer // nil after a value was added
+	replacer *strings.Replacer // cached; reset to nil whenever a secret is added
 }
 
 func (r *redactor) addSecret(resource string, value []byte) {
@@ -71,7 +73,8 @@ func newSecretReplacer(values []string) *strings.Replacer {
 			}
 		}
 	}
-	// Longest first, or replacing a prefix would leave the rest readable.
+	// Replace longer secrets first. If one secret is a prefix of another, replacing it first would leave the
+	// rest of the longer one readable.
 	slices.SortFunc(forms, func(a, b string) int { return len(b) - len(a) })
 	var pairs []string
 	for _, form := range forms {
@@ -83,7 +86,8 @@ func newSecretReplacer(values []string) *strings.Replacer {
 var (
 	sensitiveName = regexp.MustCompile(`(?i)pass|pwd|secret|token|key|salt|auth|credential`)
 	assignment    = regexp.MustCompile(`^(?:export +)?([\w.-]+) *= *(?:"(.*)"|'(.*)'|([^=].*?))(?: +#.*)?$`)
-	// publicFields of credentials and grants stay readable, because connection errors need them.
+	// publicFields are the fields of credentials and grants that are not redacted, because connection errors
+	// are useless without them.
 	publicFields = []string{"host", "user", "database", "consumer", "node", "provision", "fingerprint"}
 )
 
@@ -92,30 +96,30 @@ var (
 func secretParts(value string) []string {
 	var document map[string]any
 	if json.Unmarshal([]byte(value), &document) == nil {
-		return append(secretFields("", document), value)
+		return append(collectSecretFieldValues("", document), value)
 	}
 	parts := []string{value}
 	for line := range strings.Lines(value) {
 		line = strings.TrimSpace(line)
 		if found := assignment.FindStringSubmatch(line); found != nil {
-			parts = append(parts, secretFields(found[1], found[2]+found[3]+found[4])...)
+			parts = append(parts, collectSecretFieldValues(found[1], found[2]+found[3]+found[4])...)
 		} else {
-			parts = append(parts, secretFields("", line)...)
+			parts = append(parts, collectSecretFieldValues("", line)...)
 		}
 	}
 	return parts
 }
 
-func secretFields(name string, value any) []string {
+func collectSecretFieldValues(name string, value any) []string {
 	var parts []string
 	switch value := value.(type) {
 	case map[string]any:
 		for name, member := range value {
-			parts = append(parts, secretFields(name, member)...)
+			parts = append(parts, collectSecretFieldValues(name, member)...)
 		}
 	case []any:
 		for _, member := range value {
-			parts = append(parts, secretFields(name, member)...)
+			parts = append(parts, collectSecretFieldValues(name, member)...)
 		}
 	case string:
 		token := len(value) >= minToken && !strings.Contains(value, " ") && !slices.Contains(publicFields, name)

@@ -15,29 +15,31 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// release is the version of a module that was last applied completely. A failed update returns to it.
-type release struct {
-	Manifest  string             `json:"manifest,omitempty"` // digest; "" if unknown
-	Resources []releasedResource `json:"resources"`
+// lastGoodRelease is the version of a module that was last applied completely on this node. A failed update
+// rolls back to it.
+type lastGoodRelease struct {
+	Manifest  string             `json:"manifest,omitempty"` // digest of the module's manifest; "" if unknown
+	Resources []lastGoodResource `json:"resources"`
 }
 
-// releasedResource is a resource as it was declared, so its secrets are still sealed.
-type releasedResource struct {
+// lastGoodResource is one resource of a module's last working version. It is stored as declared, so its
+// secrets are still sealed.
+type lastGoodResource struct {
 	Resource schema.Resource `json:"resource"`
 	Spec     string          `json:"spec"`
 	Trigger  string          `json:"trigger,omitempty"`
 }
 
-func newRelease(manifest string, wanted []Wanted) *release {
-	r := &release{Manifest: manifest}
+func newLastGoodRelease(manifest string, wanted []Wanted) *lastGoodRelease {
+	r := &lastGoodRelease{Manifest: manifest}
 	for _, w := range wanted {
-		r.Resources = append(r.Resources, releasedResource{Resource: w.Resource, Spec: w.Spec, Trigger: w.Trigger})
+		r.Resources = append(r.Resources, lastGoodResource{Resource: w.Resource, Spec: w.Spec, Trigger: w.Trigger})
 	}
 	return r
 }
 
-// findResource returns the zero value if r is nil or lacks the resource.
-func (r *release) findResource(id string) releasedResource {
+// findResource returns the resource with the given id, or the zero value if r is nil or has no such resource.
+func (r *lastGoodRelease) findResource(id string) lastGoodResource {
 	if r != nil {
 		for _, released := range r.Resources {
 			if released.Resource.ID == id {
@@ -45,33 +47,34 @@ func (r *release) findResource(id string) releasedResource {
 			}
 		}
 	}
-	return releasedResource{}
+	return lastGoodResource{}
 }
 
-// contains reports whether w is in the release unchanged.
-func (r *release) contains(w Wanted) bool {
+// containsUnchanged reports whether r has resource w with the same definition and restart triggers.
+func (r *lastGoodRelease) containsUnchanged(w Wanted) bool {
 	released := r.findResource(w.ID)
 	return released.Spec != "" && released.Spec == w.Spec && released.Trigger == w.Trigger
 }
 
-// releaseStore holds each module's release, in one file per module. A stored release is never modified.
-type releaseStore struct {
+// lastGoodStore persists the last working version of each module, in one file per module. The values that it
+// returns are shared, so callers must not modify them.
+type lastGoodStore struct {
 	dir string
 
 	mu       sync.Mutex
-	byModule map[string]*release
+	byModule map[string]*lastGoodRelease
 }
 
-// openReleases loads the stored releases, or discards them unless they are current. A missing or damaged
-// release is later inferred from the machine's state.
-func openReleases(layout Layout, current bool) (*releaseStore, error) {
-	s := &releaseStore{dir: layout.statePath("releases"), byModule: map[string]*release{}}
-	if !current {
+// openLastGoodStore loads each module's last working version from disk. If upToDate is false, it deletes the
+// files instead. A missing or damaged entry is later reconstructed from the machine's state.
+func openLastGoodStore(layout Layout, upToDate bool) (*lastGoodStore, error) {
+	s := &lastGoodStore{dir: layout.statePath("releases"), byModule: map[string]*lastGoodRelease{}}
+	if !upToDate {
 		return s, os.RemoveAll(s.dir)
 	}
 	entries, _ := os.ReadDir(s.dir)
 	for _, entry := range entries {
-		var r release
+		var r lastGoodRelease
 		if module, ok := strings.CutSuffix(entry.Name(), ".json"); ok && files.ReadJSON(s.filePath(module), &r) == nil {
 			s.byModule[module] = &r
 		}
@@ -79,27 +82,27 @@ func openReleases(layout Layout, current bool) (*releaseStore, error) {
 	return s, nil
 }
 
-func (s *releaseStore) filePath(module string) string { return filepath.Join(s.dir, module+".json") }
+func (s *lastGoodStore) filePath(module string) string { return filepath.Join(s.dir, module+".json") }
 
-func (s *releaseStore) get(module string) *release {
+func (s *lastGoodStore) get(module string) *lastGoodRelease {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.byModule[module]
 }
 
-func (s *releaseStore) all() map[string]*release {
+func (s *lastGoodStore) all() map[string]*lastGoodRelease {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return maps.Clone(s.byModule)
 }
 
-// findResource returns a resource as its module's release has it.
-func (s *releaseStore) findResource(id string) releasedResource {
+// findResource returns a resource from the last working version of its module, or the zero value.
+func (s *lastGoodStore) findResource(id string) lastGoodResource {
 	return s.get(schema.ModuleOf(id)).findResource(id)
 }
 
-// allResources returns the resources of all releases.
-func (s *releaseStore) allResources() []schema.Resource {
+// allResources returns the resources of every module's last working version.
+func (s *lastGoodStore) allResources() []schema.Resource {
 	var all []schema.Resource
 	for _, r := range s.all() {
 		for _, released := range r.Resources {
@@ -109,7 +112,7 @@ func (s *releaseStore) allResources() []schema.Resource {
 	return all
 }
 
-func (s *releaseStore) set(module string, r *release) error {
+func (s *lastGoodStore) set(module string, r *lastGoodRelease) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if reflect.DeepEqual(s.byModule[module], r) {
@@ -122,7 +125,7 @@ func (s *releaseStore) set(module string, r *release) error {
 	return files.WriteJSON(s.filePath(module), r)
 }
 
-func (s *releaseStore) remove(module string) error {
+func (s *lastGoodStore) remove(module string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.byModule, module)
@@ -132,16 +135,17 @@ func (s *releaseStore) remove(module string) error {
 	return nil
 }
 
-// manifestDigests returns the known manifest digest of each release. It omits modules with a blocked
-// definition, which run a mix of two versions.
-func (s *releaseStore) manifestDigests(held map[string]blockedDefinition) map[string]string {
+// manifestDigests maps each module to the manifest digest of its last working version, if known. It omits
+// modules with a resource in blocked: that resource was rolled back alone, so the module runs a mix of two
+// versions.
+func (s *lastGoodStore) manifestDigests(blocked map[string]blockedDefinition) map[string]string {
 	digests := map[string]string{}
 	for module, r := range s.all() {
 		if r.Manifest != "" {
 			digests[module] = r.Manifest
 		}
 	}
-	for id := range held {
+	for id := range blocked {
 		delete(digests, schema.ModuleOf(id))
 	}
 	return digests
@@ -158,7 +162,7 @@ func filterByModule(wanted []Wanted, module string) []Wanted {
 	return matching
 }
 
-func findWanted(wanted []Wanted, id string) (Wanted, bool) {
+func findResourceByID(wanted []Wanted, id string) (Wanted, bool) {
 	at := slices.IndexFunc(wanted, func(w Wanted) bool { return w.ID == id })
 	if at < 0 {
 		return Wanted{}, false
@@ -166,5 +170,6 @@ func findWanted(wanted []Wanted, id string) (Wanted, bool) {
 	return wanted[at], true
 }
 
-// isProgram reports whether a resource type is a container or a service.
-func isProgram(kind string) bool { return kind == schema.TypeContainer || kind == schema.TypeService }
+func isContainerOrService(kind string) bool {
+	return kind == schema.TypeContainer || kind == schema.TypeService
+}

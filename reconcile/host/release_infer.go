@@ -17,18 +17,19 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// needsInferredRelease reports whether the update would stop a working program of a module that has no
-// release: an older host installed it, the state was lost, or only part of it ever worked.
-func (u *moduleUpdate) needsInferredRelease() bool {
+// mustInferRollbackTarget reports whether the update would stop a working container or service of a module
+// that has no recorded version to roll back to. The record is missing if an older mesh-host installed the
+// module, the state was lost, or only part of the module ever worked.
+func (u *moduleUpdate) mustInferRollbackTarget() bool {
 	return u.release == nil && len(u.resources) > 0 && slices.ContainsFunc(u.steps, func(step Step) bool {
 		_, setAside := u.snapshot.previous[step.ID]
 		stops := step.Action == Replace || step.Action == Restart || step.Action == Remove
-		return setAside || stops && isProgram(step.Type) && u.hasWorkingVersion(step.ID)
+		return setAside || stops && isContainerOrService(step.Type) && u.hasWorkingVersion(step.ID)
 	})
 }
 
-// inferRelease describes the working resources of the module as they are on the machine.
-func (u *moduleUpdate) inferRelease() *release {
+// inferRollbackTarget reconstructs the module's last working version from the resources on the machine.
+func (u *moduleUpdate) inferRollbackTarget() *lastGoodRelease {
 	_, earlier, _ := u.lastTwoDeclarations()
 	before := filterByModule(u.resolveResources(earlier.Resources), u.module)
 	var found []Wanted
@@ -36,22 +37,23 @@ func (u *moduleUpdate) inferRelease() *release {
 		if schema.ModuleOf(id) != u.module {
 			continue
 		}
-		if w, ok := u.inferResource(id, slices.Concat(before, u.resources)); ok && isProgram(w.Type) {
+		if w, ok := u.inferResourceDefinition(id, slices.Concat(before, u.resources)); ok && isContainerOrService(w.Type) {
 			found = append(found, w)
 		} else if ok {
 			found = slices.Insert(found, 0, w)
 		}
 	}
-	inferred := newRelease("", found)
-	if !slices.ContainsFunc(before, func(w Wanted) bool { return w.Type != schema.TypeDirectory && !inferred.contains(w) }) {
+	inferred := newLastGoodRelease("", found)
+	if !slices.ContainsFunc(before, func(w Wanted) bool { return w.Type != schema.TypeDirectory && !inferred.containsUnchanged(w) }) {
 		inferred.Manifest = earlier.Modules[u.module]
 	}
 	return inferred
 }
 
-// inferResource prefers a known definition that matches. A container without one has no image, so
-// it can be restored but not recreated.
-func (u *moduleUpdate) inferResource(id string, known []Wanted) (Wanted, bool) {
+// inferResourceDefinition returns the definition of an existing, working resource: a matching entry of known,
+// or else one reconstructed from the machine. A reconstructed container has no image reference, so it can be
+// restarted but not recreated.
+func (u *moduleUpdate) inferResourceDefinition(id string, known []Wanted) (Wanted, bool) {
 	item, record := u.snapshot.observed.Items[id], u.owned.get(id)
 	if c, ok := u.snapshot.previous[id]; ok {
 		item.Spec, item.Unproven = c.Labels[engine.LabelSpec], false
@@ -62,7 +64,7 @@ func (u *moduleUpdate) inferResource(id string, known []Wanted) (Wanted, bool) {
 	w := Wanted{Resource: schema.Resource{ID: id, Type: item.Type}, Spec: item.Spec, Trigger: item.Trigger}
 	version, _ := os.Readlink(record.Path)
 	for _, k := range known {
-		if k.ID == id && (k.Spec == item.Spec || k.Type == schema.TypeArchive && versionDirName(record.Path, k.Resource) == version) {
+		if k.ID == id && (k.Spec == item.Spec || k.Type == schema.TypeArchive && archiveVersionDirName(record.Path, k.Resource) == version) {
 			k.Trigger = item.Trigger
 			return k, true
 		}
@@ -71,17 +73,18 @@ func (u *moduleUpdate) inferResource(id string, known []Wanted) (Wanted, bool) {
 	ok := item.Type == schema.TypeContainer
 	switch item.Type {
 	case schema.TypeService:
-		ok = describeService(&w.Resource, u.snapshot.services[id].Program)
+		ok = fillResourceFromProgram(&w.Resource, u.snapshot.services[id].Program)
 	case schema.TypeArchive:
-		ok = describeArchive(&w.Resource, version)
+		ok = fillResourceFromVersionDir(&w.Resource, version)
 	case schema.TypeFile:
-		declared, _ := findWanted(known, id)
-		ok = declared.Sealed == nil && !strings.Contains(id, ".") && describeFile(&w.Resource, record.Path) // only secrets have a dot
+		declared, _ := findResourceByID(known, id)
+		// Never store a secret's plaintext; only secret files have a dot in their id.
+		ok = declared.Sealed == nil && !strings.Contains(id, ".") && fillResourceFromFile(&w.Resource, record.Path)
 	}
 	return w, ok
 }
 
-func describeService(r *schema.Resource, p services.Program) bool {
+func fillResourceFromProgram(r *schema.Resource, p services.Program) bool {
 	r.Exec, r.Args, r.User, r.Directory = p.Exec, p.Args, p.User, p.Directory
 	r.Restart, r.StopSignal, r.StopTimeout = p.Restart, p.StopSignal, p.StopTimeout
 	r.Env = map[string]string{}
@@ -92,16 +95,19 @@ func describeService(r *schema.Resource, p services.Program) bool {
 	return p.Exec != ""
 }
 
-// describeArchive reverses versionDirName. The shortened digest is enough to find the unpacked version.
-func describeArchive(r *schema.Resource, version string) bool {
+// fillResourceFromVersionDir sets r.Digest and r.Strip from the name of an unpacked archive's directory, and
+// reports whether the name could be parsed. The digest in the name is truncated, but is enough to find the
+// directory again.
+func fillResourceFromVersionDir(r *schema.Resource, version string) bool {
 	digest, strip, ok := strings.Cut(strings.TrimPrefix(filepath.Ext(version), "."), "-")
 	r.Digest = "sha256:" + digest
 	r.Strip, _ = strconv.Atoi(strip)
 	return ok
 }
 
-// describeFile follows no link, because a container may be able to write to the directory.
-func describeFile(r *schema.Resource, name string) bool {
+// fillResourceFromFile sets r's content, mode and owner from a regular file, and reports whether it
+// succeeded. It does not follow a symlink, because a container may be able to write to the directory.
+func fillResourceFromFile(r *schema.Resource, name string) bool {
 	f, err := os.OpenFile(name, os.O_RDONLY|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0)
 	if err != nil {
 		return false

@@ -16,8 +16,8 @@ func TestDescribeFileReadsOnlyRegularFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, want := range map[string]bool{"file": true, "link": false, "pipe": false} {
-		if got := describeFile(&schema.Resource{}, dir+name); got != want {
-			t.Errorf("describeFile(%s) = %t, want %t", name, got, want)
+		if got := fillResourceFromFile(&schema.Resource{}, dir+name); got != want {
+			t.Errorf("fillResourceFromFile(%s) = %t, want %t", name, got, want)
 		}
 	}
 }

@@ -33,7 +33,7 @@ type probeResult struct {
 	at       time.Time
 	err      error
 	failures int  // consecutive failures
-	passed   bool // at least once since the host started the resource
+	passed   bool // the health check has passed at least once since the host started the resource
 }
 
 // restartHistory tracks a container's restarts to detect a crash loop.
@@ -49,20 +49,20 @@ func (h *Host) refreshStatuses(ctx context.Context) {
 	if d == nil {
 		return
 	}
-	wanted, p := h.desiredResources(*d, h.rollbacksOf(*d))
+	wanted, p := h.desiredResources(*d, h.rolledBackModules(*d))
 	s, err := h.observeMachine(ctx, wanted)
 	if err != nil {
 		return
 	}
-	checks := h.probeAll(ctx, wanted, s, p)
+	checks := h.runDueHealthChecks(ctx, wanted, s, p)
 	statuses := make([]schema.ResourceStatus, 0, len(wanted))
 	for _, w := range wanted {
 		statuses = append(statuses, h.resourceStatus(ctx, w, s, checks[w.ID]))
 	}
 	for _, r := range d.Resources {
-		if _, ok := findWanted(wanted, r.ID); !ok { // only the version that was rolled back has it
+		if _, ok := findResourceByID(wanted, r.ID); !ok { // the resource is declared only by a module version that was rolled back
 			missing := schema.ResourceStatus{ID: r.ID, Type: r.Type, Phase: PhaseFailed}
-			statuses = append(statuses, h.withPassResult(missing, Wanted{Resource: r}, Item{}))
+			statuses = append(statuses, h.withReconcileResult(missing, Wanted{Resource: r}, Item{}))
 		}
 	}
 	volumes := h.volumesForReport(ctx, s)
@@ -77,14 +77,14 @@ func (h *Host) refreshStatuses(ctx context.Context) {
 	}
 }
 
-// probeAll runs the health checks that are due, concurrently, and returns the check of each running resource.
-func (h *Host) probeAll(ctx context.Context, wanted []Wanted, s machineSnapshot, p pathResolver) map[string]*healthCheck {
+// runDueHealthChecks runs the health checks that are due, concurrently, and returns the check of each running resource.
+func (h *Host) runDueHealthChecks(ctx context.Context, wanted []Wanted, s machineSnapshot, p pathResolver) map[string]*healthCheck {
 	checks := map[string]*healthCheck{}
 	var probing sync.WaitGroup
 	for _, w := range wanted {
 		item, c := s.observed.Items[w.ID], s.containers[w.ID]
 		if released := h.releases.findResource(w.ID); item.Spec != w.Spec && item.Spec == released.Spec {
-			w.Resource = released.Resource // the old version still runs, and may not pass the new check
+			w.Resource = released.Resource // the old version is still running, so use its health check instead of the new version's
 		}
 		check := p.healthCheckFor(w, c)
 		if check == nil || !item.Running {
@@ -139,15 +139,15 @@ func (h *Host) resourceStatus(ctx context.Context, w Wanted, s machineSnapshot, 
 		}
 	}
 	status.Message = h.secrets.redact(w.ID, status.Message)
-	return h.withPassResult(status, w, item)
+	return h.withReconcileResult(status, w, item)
 }
 
-// withPassResult adds the result of the last pass to an observed status.
-func (h *Host) withPassResult(status schema.ResourceStatus, w Wanted, item Item) schema.ResourceStatus {
+// withReconcileResult adds the result of the last reconcile pass to an observed status.
+func (h *Host) withReconcileResult(status schema.ResourceStatus, w Wanted, item Item) schema.ResourceStatus {
 	h.mu.Lock()
 	f, failed := h.failures[w.ID]
 	if blocked, isHeld := h.state.Held[w.ID]; isHeld && blocked.Spec == w.Spec {
-		f, failed = failure{cause: blocked.Cause, rolledBack: true}, true
+		f, failed = resourceFailure{cause: blocked.Cause, rolledBack: true}, true
 	}
 	pending := h.state.Outcome == ""
 	h.mu.Unlock()
@@ -171,7 +171,7 @@ func (h *Host) withPassResult(status schema.ResourceStatus, w Wanted, item Item)
 
 func (h *Host) fillContainerStatus(ctx context.Context, status *schema.ResourceStatus, w Wanted, s machineSnapshot, check *healthCheck) {
 	c, ok := s.containers[w.ID]
-	if c.Labels[engine.LabelSpec] != w.Spec && h.hasCompletedRun(w) {
+	if c.Labels[engine.LabelSpec] != w.Spec && h.hasRunOnceSucceeded(w) {
 		status.Phase = PhaseStopped
 		_, status.Digest, _ = strings.Cut(w.Image, "@")
 		return
@@ -229,7 +229,7 @@ func (h *Host) setRuntimePhase(status *schema.ResourceStatus, check *healthCheck
 		status.Phase = PhaseFailing
 	case check == nil, result.healthy(check):
 		status.Phase = PhaseRunning
-	case !checked, check.retries > 0 && !result.passed && time.Since(status.Since) < check.window():
+	case !checked, check.retries > 0 && !result.passed && time.Since(status.Since) < check.startupTimeout():
 		status.Phase = PhaseStarting
 	default:
 		status.Phase, status.Message = PhaseFailing, result.err.Error()

@@ -10,7 +10,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// lockMachine waits until no other pass or command is changing the machine. The caller must call unlock.
+// lockMachine waits until no other reconcile pass or command is changing the machine. The caller must call
+// unlock.
 func (h *Host) lockMachine(ctx context.Context) (unlock func(), err error) {
 	select {
 	case h.machineLock <- struct{}{}:
@@ -21,7 +22,8 @@ func (h *Host) lockMachine(ctx context.Context) (unlock func(), err error) {
 }
 
 // handleRestart restarts the requested resources in dependency order. Each must pass its health check before
-// the next is restarted. They keep their running definitions; newer ones are left to the next pass.
+// the next is restarted. A restart never updates a resource, even if a newer definition is waiting to be
+// applied.
 func (h *Host) handleRestart(ctx context.Context, order command.Order) (any, error) {
 	var in command.RestartIn
 	if err := command.Decode(order.Payload, &in); err != nil {
@@ -36,7 +38,7 @@ func (h *Host) handleRestart(ctx context.Context, order command.Order) (any, err
 	if d == nil {
 		return nil, command.Refuse(command.NotRunning, "%s has not received a declaration yet", h.cfg.Node)
 	}
-	p, err := h.planPass(ctx, *d)
+	p, err := h.planReconcilePass(ctx, *d)
 	if err != nil {
 		return nil, err
 	}
@@ -68,7 +70,7 @@ func (h *Host) handleRestart(ctx context.Context, order command.Order) (any, err
 	return out, failed
 }
 
-func (p *pass) restartResource(ctx context.Context, w Wanted) error {
+func (p *reconcilePass) restartResource(ctx context.Context, w Wanted) error {
 	container := p.snapshot.containers[w.ID].ID
 	inspect := func() (runState, error) { return p.inspectContainerState(ctx, container) }
 	switch w.Type {
@@ -89,7 +91,7 @@ func (p *pass) restartResource(ctx context.Context, w Wanted) error {
 		}
 		inspect = func() (runState, error) { return p.inspectServiceState(w.ID) }
 	}
-	err := p.prober.waitHealthy(ctx, p.paths.healthCheckFor(w, p.snapshot.containers[w.ID]), startup{since: time.Now()}, container, inspect, func() {})
+	err := p.prober.waitHealthy(ctx, p.paths.healthCheckFor(w, p.snapshot.containers[w.ID]), startupTiming{since: time.Now()}, container, inspect, func() {})
 	switch {
 	case err == nil:
 		return nil

@@ -8,39 +8,40 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// rollback records why a module's update failed. Until the next generation, passes converge on the module's
-// release instead of its declared resources.
-type rollback struct {
+// rollbackReason records why a module's update failed. Until the next push, the host keeps the module at its
+// last working version instead of the declared one.
+type rollbackReason struct {
 	Resource string `json:"resource"`
 	Cause    string `json:"cause"`
 }
 
-// rollbacksOf returns the rollbacks that apply to a declaration, by module.
-func (h *Host) rollbacksOf(d schema.Declaration) map[string]rollback {
+// rolledBackModules returns the modules that were rolled back while applying d, with the reason for each.
+func (h *Host) rolledBackModules(d schema.Declaration) map[string]rollbackReason {
 	s := h.snapshotState()
-	maps.DeleteFunc(s.RolledBack, func(module string, _ rollback) bool { return !s.isCurrent(d) || h.releases.get(module) == nil })
+	maps.DeleteFunc(s.RolledBack, func(module string, _ rollbackReason) bool { return !s.isCurrent(d) || h.releases.get(module) == nil })
 	return s.RolledBack
 }
 
-// desiredResources returns the declared resources, with those of each rolled-back module replaced by its
-// release.
-func (h *Host) desiredResources(d schema.Declaration, rollbacks map[string]rollback) ([]Wanted, pathResolver) {
+// desiredResources returns the declared resources, except that each rolled-back module gets the resources of
+// its last working version.
+func (h *Host) desiredResources(d schema.Declaration, rollbacks map[string]rollbackReason) ([]Wanted, pathResolver) {
 	resources := d.Resources
 	for _, module := range slices.Sorted(maps.Keys(rollbacks)) {
-		resources = withRelease(resources, module, h.releases.get(module))
+		resources = replaceModuleResources(resources, module, h.releases.get(module))
 	}
 	wanted := h.resolveResources(resources)
 	for i, w := range wanted {
-		if _, rolledBack := rollbacks[schema.ModuleOf(w.ID)]; rolledBack && isProgram(w.Type) {
-			wanted[i].Spec = h.releases.findResource(w.ID).Spec // an env-file may have changed since
+		if _, rolledBack := rollbacks[schema.ModuleOf(w.ID)]; rolledBack && isContainerOrService(w.Type) {
+			wanted[i].Spec = h.releases.findResource(w.ID).Spec // use the stored hash: a recomputed one would differ if an env-file has changed
 		}
 	}
 	return wanted, newPathResolver(h.layout, resources)
 }
 
-// withRelease replaces a module's resources by those of a release. Secret files keep their declared
-// values, because the server that checks them may no longer accept the old ones.
-func withRelease(declared []schema.Resource, module string, r *release) []schema.Resource {
+// replaceModuleResources returns declared with one module's resources replaced by those of its last working
+// version r. Secret files keep their declared values, because the server that checks them may no longer
+// accept the old ones.
+func replaceModuleResources(declared []schema.Resource, module string, r *lastGoodRelease) []schema.Resource {
 	if r == nil {
 		return declared
 	}
@@ -64,9 +65,10 @@ func withRelease(declared []schema.Resource, module string, r *release) []schema
 	return resources
 }
 
-// rollBack returns the module to its release. If the update got as far as a container or service, it is
-// not retried before the next generation. Otherwise, as after a failed pull, the next pass retries it.
-func (u *moduleUpdate) rollBack(ctx context.Context, reason rollback) {
+// rollBack restores the module's last working version. If the failed update had already tried to change a
+// container or service, it is not retried until the next push. If it failed earlier, as in an image pull, the
+// next reconcile pass retries it.
+func (u *moduleUpdate) rollBack(ctx context.Context, reason rollbackReason) {
 	if u.touched {
 		u.log.Warn("rolling back", "module", u.module, "resource", reason.Resource)
 		u.updateState(func(s *state) {
@@ -76,42 +78,44 @@ func (u *moduleUpdate) rollBack(ctx context.Context, reason rollback) {
 		})
 		u.callFaultHook(PointRollingBack)
 	}
-	failures := u.restoreRelease(ctx, reason)
+	failures := u.restoreLastGoodRelease(ctx, reason)
 	if u.touched {
 		u.callFaultHook(PointRolledBack)
-		u.reportRollback(reason, failures)
+		u.recordRollbackFailures(reason, failures)
 		return
 	}
 	for id, f := range failures {
 		u.recordFailure(id, f)
 	}
 	for _, w := range u.resources {
-		if !u.release.contains(w) && !isSecretFile(w.Resource) {
-			u.recordFailure(w.ID, failure{cause: "waits for " + reason.Resource + ", which failed", secondary: true})
+		if !u.release.containsUnchanged(w) && !isSecretFile(w.Resource) {
+			u.recordFailure(w.ID, resourceFailure{cause: "waits for " + reason.Resource + ", which failed", secondary: true})
 		}
 	}
 }
 
-// restoreRelease runs a pass of this module alone towards its release, and returns that pass's failures.
-func (u *moduleUpdate) restoreRelease(ctx context.Context, reason rollback) map[string]failure {
-	p, err := u.planPassWithRollbacks(ctx, u.declaration, map[string]rollback{u.module: reason})
+// restoreLastGoodRelease runs a separate reconcile pass that returns only this module to its last working
+// version. It returns the failures by resource id.
+func (u *moduleUpdate) restoreLastGoodRelease(ctx context.Context, reason rollbackReason) map[string]resourceFailure {
+	p, err := u.planPassWithRollbacks(ctx, u.declaration, map[string]rollbackReason{u.module: reason})
 	if err != nil {
-		return map[string]failure{reason.Resource: {cause: err.Error()}}
+		return map[string]resourceFailure{reason.Resource: {cause: err.Error()}}
 	}
-	p.updateOnly(ctx, u.current, u.module)
+	p.updateSelectedModules(ctx, u.current, u.module)
 	return p.failures
 }
 
-// reportRollback replaces the module's failures by the reason for the rollback and the failures of restoring.
-func (u *moduleUpdate) reportRollback(reason rollback, restoring map[string]failure) {
-	failures := map[string]failure{}
+// recordRollbackFailures replaces the module's recorded failures with the reason for its rollback, plus any
+// failures that occurred while restoring the old version.
+func (u *moduleUpdate) recordRollbackFailures(reason rollbackReason, restoreFailures map[string]resourceFailure) {
+	failures := map[string]resourceFailure{}
 	for _, w := range filterByModule(u.resolveResources(u.declaration.Resources), u.module) {
-		if !u.release.contains(w) && !isSecretFile(w.Resource) {
-			failures[w.ID] = failure{cause: reason.Resource + " failed", rolledBack: true, secondary: true}
+		if !u.release.containsUnchanged(w) && !isSecretFile(w.Resource) {
+			failures[w.ID] = resourceFailure{cause: reason.Resource + " failed", rolledBack: true, secondary: true}
 		}
 	}
-	failures[reason.Resource] = failure{cause: reason.Cause, rolledBack: true}
-	for id, f := range restoring {
+	failures[reason.Resource] = resourceFailure{cause: reason.Cause, rolledBack: true}
+	for id, f := range restoreFailures {
 		if schema.ModuleOf(id) != u.module {
 			continue
 		}
@@ -123,6 +127,6 @@ func (u *moduleUpdate) reportRollback(reason rollback, restoring map[string]fail
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	maps.DeleteFunc(u.failures, func(id string, _ failure) bool { return schema.ModuleOf(id) == u.module })
+	maps.DeleteFunc(u.failures, func(id string, _ resourceFailure) bool { return schema.ModuleOf(id) == u.module })
 	maps.Copy(u.failures, failures)
 }

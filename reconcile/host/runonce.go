@@ -12,20 +12,20 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// hasCompletedRun reports whether this definition of a run-once container has exited with 0. The record
-// outlives the container, which a rollback or `docker container prune` may remove.
-func (h *Host) hasCompletedRun(w Wanted) bool {
+// hasRunOnceSucceeded reports whether this definition of a run-once container has exited with code 0. The
+// result is stored on disk, because a rollback or `docker container prune` may remove the container.
+func (h *Host) hasRunOnceSucceeded(w Wanted) bool {
 	return w.RunOnce && w.Spec != "" && (h.releases.findResource(w.ID).Spec == w.Spec || h.snapshotState().Completed[w.ID] == w.Spec)
 }
 
-// observeRunOnce adjusts an observed item so that a completed run is never repeated, and a failed one is
-// repeated once per generation.
-func (h *Host) observeRunOnce(w Wanted, s machineSnapshot) Item {
+// observeRunOnceContainer returns the observed state of a run-once container, adjusted so that the plan never
+// repeats a successful run and repeats a failed one once per push.
+func (h *Host) observeRunOnceContainer(w Wanted, s machineSnapshot) Item {
 	item, c, state := s.observed.Items[w.ID], s.containers[w.ID], h.snapshotState()
 	ofThisGeneration := c.Labels[engine.LabelGeneration] == strconv.FormatInt(state.Seen, 10) &&
 		c.Labels[engine.LabelEpoch] == strconv.FormatInt(state.Epoch, 10)
 	switch {
-	case h.hasCompletedRun(w):
+	case h.hasRunOnceSucceeded(w):
 		return Item{Type: schema.TypeContainer, Spec: w.Spec, Made: true, Ended: true}
 	case item.Spec != w.Spec:
 	case item.Ended && c.ExitCode != 0 && !ofThisGeneration && !state.FailedRuns[w.ID]:
@@ -36,9 +36,9 @@ func (h *Host) observeRunOnce(w Wanted, s machineSnapshot) Item {
 	return item
 }
 
-// awaitCompletion waits until a run-once container exits, and records the result. During the startup grace,
-// a failed run is repeated with exponential backoff.
-func (u *moduleUpdate) awaitCompletion(ctx context.Context, w Wanted, id string) error {
+// awaitRunOnceExit waits until a run-once container exits, and records the result. During the startup grace
+// period, a failed run is retried with exponential backoff.
+func (u *moduleUpdate) awaitRunOnceExit(ctx context.Context, w Wanted, id string) error {
 	retryUntil, delay := time.Now().Add(u.startupGrace(w)), 2*time.Second
 	for {
 		c, err := u.engine.Inspect(ctx, id)
@@ -65,48 +65,53 @@ func (u *moduleUpdate) awaitCompletion(ctx context.Context, w Wanted, id string)
 	}
 }
 
-// clearCompletedRuns drops the module's completion records once its release has them, or it is unassigned.
-func (u *moduleUpdate) clearCompletedRuns() {
+// pruneRunOnceRecords deletes the module's entries from state.Completed after a successful update. An entry
+// is no longer needed once its run-once container is stored in the module's last working version, or is no
+// longer declared.
+func (u *moduleUpdate) pruneRunOnceRecords() {
 	for id, spec := range u.snapshotState().Completed {
-		if w, declared := findWanted(u.resources, id); schema.ModuleOf(id) == u.module && (!declared || w.Spec == spec) {
+		if w, declared := findResourceByID(u.resources, id); schema.ModuleOf(id) == u.module && (!declared || w.Spec == spec) {
 			u.updateState(func(s *state) { delete(s.Completed, id) })
 		}
 	}
 }
 
-// hasRunOnceStep reports whether the pass starts or resumes a run-once container. Such a pass has no time limit.
-func (p *pass) hasRunOnceStep() bool {
+// hasRunOnceStep reports whether any planned step starts or resumes a run-once container, which may run for
+// an unlimited time.
+func (p *reconcilePass) hasRunOnceStep() bool {
 	return slices.ContainsFunc(p.steps, func(step Step) bool {
-		w, _ := findWanted(p.wanted, step.ID)
+		w, _ := findResourceByID(p.wanted, step.ID)
 		return w.RunOnce
 	})
 }
 
-// repairWhileWaiting periodically repairs the modules whose updates have finished, until all have.
-func (p *pass) repairWhileWaiting(ctx context.Context) {
+// repairDriftUntilUpdatesFinish waits for all module updates. Meanwhile it periodically reconciles the
+// modules that are already done, so that a slow run-once container does not delay their repair.
+func (p *reconcilePass) repairDriftUntilUpdatesFinish(ctx context.Context) {
 	for _, u := range p.updates {
 		for !u.finished.fired() {
 			select {
 			case <-u.finished.done:
 			case <-time.After(pollInterval):
-				p.repairFinishedModules(ctx)
+				p.reconcileFinishedModules(ctx)
 				p.supervisor.TrimLogs()
 			}
 		}
 	}
 }
 
-// repairFinishedModules runs a separate pass for the modules that p has applied or rolled back. Failed modules wait for the
-// next full pass, because they may depend on an update that is still running. That pass also reports failed repairs.
-func (p *pass) repairFinishedModules(ctx context.Context) {
+// reconcileFinishedModules runs a separate reconcile pass for the modules that p has already applied or
+// rolled back. It skips failed modules, because they may depend on an update that is still running. Its own
+// failures are not reported until the next full pass.
+func (p *reconcilePass) reconcileFinishedModules(ctx context.Context) {
 	modules := slices.DeleteFunc(p.orderedModules(), func(module string) bool {
 		u := p.updates[module]
-		return u == nil || !u.finished.fired() || u.anyFailed() && p.rollbacksOf(p.declaration)[module] == rollback{}
+		return u == nil || !u.finished.fired() || u.anyStepFailed() && p.rolledBackModules(p.declaration)[module] == rollbackReason{}
 	})
-	repair, err := p.planPass(ctx, p.declaration)
+	repair, err := p.planReconcilePass(ctx, p.declaration)
 	if err != nil {
 		p.log.Warn("failed to plan repairs", "error", err)
 		return
 	}
-	repair.updateOnly(ctx, p.current, modules...)
+	repair.updateSelectedModules(ctx, p.current, modules...)
 }

@@ -17,28 +17,28 @@ import (
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 )
 
-// isShareableSecret reports whether w is a private secret file without a declared owner, so that the host
+// hasHostManagedReaders reports whether w is a private secret file without a declared owner, so that the host
 // decides who may read it.
-func isShareableSecret(w Wanted) bool {
+func hasHostManagedReaders(w Wanted) bool {
 	mode, err := files.ParseMode(w.Mode, defaultFileMode(w.Resource))
 	return isSecretFile(w.Resource) && w.Owner == "" && err == nil && mode&0o077 == 0
 }
 
-// shareSecretFiles makes each secret file of the module readable by the users of the containers that mount it.
-func (u *moduleUpdate) shareSecretFiles(ctx context.Context, containers []engine.Container) error {
+// grantContainersSecretAccess makes each secret file of the module readable by the users of the containers that mount it.
+func (u *moduleUpdate) grantContainersSecretAccess(ctx context.Context, containers []engine.Container) error {
 	for _, w := range u.resources {
 		record := u.owned.get(w.ID)
-		if !isShareableSecret(w) || record.Spec != w.Spec || record.Path == "" {
+		if !hasHostManagedReaders(w) || record.Spec != w.Spec || record.Path == "" {
 			continue
 		}
-		readers, err := u.readersOf(ctx, record.Path, containers)
+		readers, err := u.uidsMountingFile(ctx, record.Path, containers)
 		if err != nil {
 			return err
 		}
 		if slices.Equal(readers, record.Readers) {
 			continue
 		}
-		if err := setReaders(record.Path, readers); err != nil {
+		if err := setFileReaders(record.Path, readers); err != nil {
 			return err
 		}
 		record.Readers = readers
@@ -49,8 +49,8 @@ func (u *moduleUpdate) shareSecretFiles(ctx context.Context, containers []engine
 	return nil
 }
 
-// readersOf returns the sorted uids of the containers that mount a file, or nil if all of them run as root.
-func (h *Host) readersOf(ctx context.Context, file string, containers []engine.Container) ([]int, error) {
+// uidsMountingFile returns the sorted uids of the containers that mount a file, or nil if all of them run as root.
+func (h *Host) uidsMountingFile(ctx context.Context, file string, containers []engine.Container) ([]int, error) {
 	var uids []int
 	for _, c := range containers {
 		if slices.ContainsFunc(c.Mounts, func(m engine.Mount) bool { return m.Source != "" && isWithinDir(file, m.Source) }) {
@@ -68,7 +68,8 @@ func (h *Host) readersOf(ctx context.Context, file string, containers []engine.C
 	return uids, nil
 }
 
-// lookupUser resolves a user in a container. Every pass calls it, so the result is cached per definition.
+// lookupUser resolves a user in a container. Every reconcile pass calls it, so the result is cached per
+// definition.
 func (h *Host) lookupUser(ctx context.Context, c engine.Container, user string) (files.Owner, error) {
 	key := c.Labels[engine.LabelSpec] + " " + user
 	if cached, ok := h.users.Load(key); ok {
@@ -83,13 +84,13 @@ func (h *Host) lookupUser(ctx context.Context, c engine.Container, user string) 
 }
 
 // writeSharedSecret replaces a secret file atomically, so that its readers never lose access.
-func writeSharedSecret(name string, content []byte, mode fs.FileMode, readers []int) error {
+func writeSharedSecret(name string, content []byte, mode fs.FileMode, readerUIDs []int) error {
 	next := filepath.Join(filepath.Dir(name), "."+filepath.Base(name)+".mesh-new")
 	defer os.Remove(next)
 	if err := files.Write(next, content, mode, files.KeepOwner); err != nil {
 		return err
 	}
-	if err := setReaders(next, readers); err != nil {
+	if err := setFileReaders(next, readerUIDs); err != nil {
 		return err
 	}
 	if err := os.Rename(next, name); err != nil {
@@ -100,9 +101,9 @@ func writeSharedSecret(name string, content []byte, mode fs.FileMode, readers []
 
 const aclAttribute = "system.posix_acl_access"
 
-// setReaders makes the first reader the file's owner and lists the others in a POSIX ACL.
-// It follows no link, because a container may be able to write to the directory.
-func setReaders(name string, readers []int) error {
+// setFileReaders lets the uids in readers read a file: the first becomes its owner, and the others are listed
+// in a POSIX ACL. It does not follow a symlink, because a container may be able to write to the directory.
+func setFileReaders(name string, readers []int) error {
 	if len(readers) == 0 {
 		readers = []int{os.Geteuid()}
 	}
@@ -117,7 +118,7 @@ func setReaders(name string, readers []int) error {
 	}
 	err = unix.Fsetxattr(int(f.Fd()), aclAttribute, encodeACL(info.Mode(), readers[1:]), 0)
 	if errors.Is(err, unix.ENOTSUP) && (len(readers) == 1 || len(readers) == 2 && readers[0] == 0) {
-		readers, err = readers[len(readers)-1:], nil // root can read the other user's file
+		readers, err = readers[len(readers)-1:], nil // without ACL support, make the non-root reader the owner; root can read the file anyway
 	}
 	if err != nil {
 		return fmt.Errorf(`let users %v read %s: %w; set "owner" and "mode" on the secret, or use the container's "files"`, readers, name, err)
@@ -147,7 +148,8 @@ func encodeACL(mode fs.FileMode, uids []int) []byte {
 	return acl
 }
 
-// sharedFileInfo hides the ACL's mask, which the kernel reports as the group's permissions.
+// sharedFileInfo clears the group read bit of a secret file that has a POSIX ACL. The kernel reports the
+// ACL's mask in the group bits, which would otherwise look like a changed mode.
 type sharedFileInfo struct{ fs.FileInfo }
 
 func (i sharedFileInfo) Mode() fs.FileMode { return i.FileInfo.Mode() &^ 0o040 }

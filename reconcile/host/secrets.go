@@ -11,7 +11,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// The controller gives the files of secrets and credentials ids of the form "<module><infix><name>".
+// These infixes identify the file resources that hold secrets and credentials, whose ids have the form
+// "<module><infix><name>".
 const (
 	secretInfix     = "/secret."
 	credentialInfix = "/credential."
@@ -21,8 +22,8 @@ func isSecretFile(r schema.Resource) bool {
 	return r.Sealed != nil || strings.Contains(r.ID, credentialInfix)
 }
 
-// unseal opens a value of a resource. The sealed info names the mesh, node and module, so a value
-// cannot be moved to another.
+// unseal decrypts a sealed value of a resource. The value is bound to one mesh, node and module, so it is
+// rejected if it was sealed for a different one.
 func (h *Host) unseal(resource string, sealed schema.Sealed) ([]byte, error) {
 	fields := strings.Split(sealed.Info, "\n")
 	if len(fields) != 7 || fields[2] != h.cfg.Node || h.cfg.Mesh != "" && fields[1] != h.cfg.Mesh {
@@ -49,13 +50,13 @@ func (h *Host) fileContent(r schema.Resource) ([]byte, error) {
 	return []byte(*r.Content), nil
 }
 
-// unsealAll opens the secrets that a container's env and files refer to.
-func (h *Host) unsealAll(r schema.Resource) (map[string][]byte, error) {
+// unsealContainerSecrets opens the secrets that a container's env and files refer to.
+func (h *Host) unsealContainerSecrets(r schema.Resource) (map[string][]byte, error) {
 	values := make(map[string][]byte, len(r.Secrets))
 	for key, sealed := range r.Secrets {
 		value, err := h.unseal(r.ID, sealed)
 		if err != nil {
-			return nil, fmt.Errorf("%s: %w", key, err)
+			return nil, fmt.Errorf("unseal %s: %w", key, err)
 		}
 		values[key] = value
 	}
@@ -70,21 +71,21 @@ func (w Wanted) expandSecrets(template string) (string, error) {
 	return schema.Expand(template, func(r schema.Reference) (string, error) {
 		value, ok := w.unsealed[r.SecretKey()]
 		if !ok {
-			return "", fmt.Errorf("%s: the declaration has no value for it", r)
+			return "", fmt.Errorf("expand secret reference %s: the declaration has no value for it", r)
 		}
 		if r.Kind == schema.RefSecret {
 			return string(value), nil
 		}
 		var credential schema.Credential
 		if json.Unmarshal(value, &credential) != nil {
-			return "", fmt.Errorf("%s: the sealed value is not a credential", r)
+			return "", fmt.Errorf("expand secret reference %s: the sealed value is not a credential", r)
 		}
 		return credential.Field(r.Name, r.Field), nil
 	})
 }
 
-// withConnectionURL adds "url" to a credential file that an older controller sealed without one. It leaves
-// the file alone if a change would restart a program.
+// withConnectionURL adds the "url" field to a credential file that an older controller sealed without one. It
+// returns content unchanged if changing the file would restart a container or service.
 func withConnectionURL(file schema.Resource, content []byte, all []schema.Resource) []byte {
 	_, provision, found := strings.Cut(file.ID, credentialInfix)
 	var credential schema.Credential
@@ -103,15 +104,16 @@ func withConnectionURL(file schema.Resource, content []byte, all []schema.Resour
 	return content
 }
 
-// primeRedactor unseals every stored value once, so that output is redacted before the first pass.
-func (h *Host) primeRedactor() {
+// loadSecretsIntoRedactor unseals every stored secret at startup, which registers it for redaction. Logs are
+// thus redacted even before the first reconcile pass.
+func (h *Host) loadSecretsIntoRedactor() {
 	current, previous, _ := h.lastTwoDeclarations()
 	resources := append(h.releases.allResources(), previous.Resources...)
 	if current != nil {
 		resources = append(resources, current.Resources...)
 	}
 	for _, r := range resources {
-		_, _ = h.fileContent(r) // a pass reports the errors
-		_, _ = h.unsealAll(r)
+		_, _ = h.fileContent(r) // errors are reported later, when the resource is applied
+		_, _ = h.unsealContainerSecrets(r)
 	}
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// switchService starts a service in place of the one with its id, and starts watching it.
-func (u *moduleUpdate) switchService(step Step, w Wanted) error {
+// applyServiceStep starts a service, replacing any that has the same id, then starts its health check.
+func (u *moduleUpdate) applyServiceStep(step Step, w Wanted) error {
 	u.markHealthPending(w, step)
 	// The supervisor may have restarted a service that was down when it was observed.
 	before, now := u.snapshot.services[w.ID], u.supervisor.Status()[w.ID]
@@ -22,11 +22,11 @@ func (u *moduleUpdate) switchService(step Step, w Wanted) error {
 		u.callFaultHook(PointService)
 	}
 	inspect := func() (runState, error) { return u.inspectServiceState(w.ID) }
-	u.checkInBackground(u.active, w, func() error {
+	u.startHealthCheck(u.active, w, func() error {
 		if err := u.awaitHealth(w, u.paths.healthCheckFor(w, engine.Container{}), "", inspect); err != nil {
 			return err
 		}
-		return u.supervisor.Proved(w.ID) // drops a fallback that an older host recorded
+		return u.supervisor.Proved(w.ID) // discards any rollback version that an older mesh-host saved for this service
 	}, func() string { return u.supervisor.Tail(w.ID) })
 	return nil
 }
@@ -34,7 +34,7 @@ func (u *moduleUpdate) switchService(step Step, w Wanted) error {
 // servicePath gives services the same PATH as a login shell.
 const servicePath = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
-func (p *pass) serviceProgram(r schema.Resource) services.Program {
+func (p *reconcilePass) serviceProgram(r schema.Resource) services.Program {
 	program := services.Program{
 		Exec: p.paths.resolvePath(r.Exec), User: r.User, Restart: r.Restart, Directory: p.paths.resolvePath(r.Directory),
 		StopSignal: r.StopSignal, StopTimeout: r.StopTimeout, Env: []string{servicePath},

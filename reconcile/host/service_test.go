@@ -49,7 +49,7 @@ func TestServiceRollsBackWithItsArchive(t *testing.T) {
 func TestServiceIsRestartedAndOutlivesTheHost(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
-	one, _ := n.twoVersions("")
+	one, _ := n.twoModuleVersions("")
 	n.mustApply(one...)
 	pid := func() int {
 		var p int
@@ -83,7 +83,7 @@ func TestServiceIsRestartedAndOutlivesTheHost(t *testing.T) {
 func TestHostRestartsServiceThatDiedDuringDowntime(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
-	one, _ := n.twoVersions("")
+	one, _ := n.twoModuleVersions("")
 	n.mustApply(one...)
 	n.closeHost()
 	var pid int
@@ -112,8 +112,8 @@ func TestFinishedServiceIsNotRerunAfterHostRestart(t *testing.T) {
 	}
 }
 
-// A service that was down when the pass was planned may be restarted by the supervisor before its step runs.
-// Stopping it again would be unnecessary and possibly slow.
+// A service that was down when the reconcile pass was planned may be restarted by the supervisor before its
+// step runs. Stopping it again would be unnecessary and possibly slow.
 func TestPassDoesNotRestartRecoveredService(t *testing.T) {
 	t.Parallel()
 	n := newNodeOn(t, "")

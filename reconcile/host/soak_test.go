@@ -21,7 +21,7 @@ func TestSoakBrokerFailuresRestartNothing(t *testing.T) {
 	relay := testenv.StartRelay(t, "127.0.0.1:0", broker.Host)
 	c := n.connectToBroker(broker.BrokerInfo)
 	n.config.Broker.URL = strings.Replace(n.config.Broker.URL, broker.Host, relay.Address, 1)
-	resources, _ := n.twoVersions("")
+	resources, _ := n.twoModuleVersions("")
 	c.push(n.nextDeclaration(resources...))
 	stop := n.runHost()
 	defer func() { stop() }()
@@ -45,7 +45,7 @@ func TestSoakBrokerFailuresRestartNothing(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
 			admin := bus.Admin{URL: broker.AdminURL, User: broker.User, Password: broker.Password}
-			check(t, admin.PutAccount(ctx, bus.NodeAccount(n.name, "secret"))) // as the controller does
+			check(t, admin.PutAccount(ctx, bus.NodeAccount(n.name, "secret"))) // recreate the node's broker account, as the controller would
 		}},
 	}
 	seed := testenv.SoakSeed(t)

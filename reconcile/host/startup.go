@@ -11,7 +11,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// loginWindow is how long a provider, possibly on another node, may take to create a new login.
+// loginWindow is how long a provider, such as a database on another node, may take to create the account for
+// a newly issued credential.
 const loginWindow = time.Minute
 
 // startupGrace returns for how long a program's crashes do not count as a failure. Many applications
@@ -22,8 +23,8 @@ func (u *moduleUpdate) startupGrace(w Wanted) time.Duration {
 		declared = seconds(w.Health.Window)
 	}
 	switch {
-	case u.snapshotState().Outcome != "": // only the first pass of a generation gets a grace period
-	case !u.restoring && u.usesNewLogin(w):
+	case u.snapshotState().Outcome != "": // only the first reconcile pass of a generation gets a grace period
+	case !u.restoring && u.usesNewCredential(w):
 		return cmp.Or(declared, loginWindow)
 	case !w.RunOnce && slices.ContainsFunc(u.resources, func(peer Wanted) bool { return u.mayStartBeforePeer(w, peer) }):
 		return cmp.Or(declared, defaultWindow)
@@ -31,10 +32,11 @@ func (u *moduleUpdate) startupGrace(w Wanted) time.Duration {
 	return 0
 }
 
-// usesNewLogin reports whether w can read a credential that the module's release does not have.
-func (u *moduleUpdate) usesNewLogin(w Wanted) bool {
+// usesNewCredential reports whether resource w can read a provider credential that the module's last working
+// version did not have.
+func (u *moduleUpdate) usesNewCredential(w Wanted) bool {
 	released := func(sealed schema.Sealed, key string) bool {
-		return u.release != nil && slices.ContainsFunc(u.release.Resources, func(entry releasedResource) bool {
+		return u.release != nil && slices.ContainsFunc(u.release.Resources, func(entry lastGoodResource) bool {
 			return bytes.Equal(entry.Resource.Secrets[key].Data, sealed.Data)
 		})
 	}
@@ -44,11 +46,12 @@ func (u *moduleUpdate) usesNewLogin(w Wanted) bool {
 		}
 	}
 	return slices.ContainsFunc(u.resources, func(file Wanted) bool {
-		return strings.Contains(file.ID, credentialInfix) && !u.release.contains(file)
+		return strings.Contains(file.ID, credentialInfix) && !u.release.containsUnchanged(file)
 	})
 }
 
-// mayStartBeforePeer reports whether w may start before a container that it probably needs is ready.
+// mayStartBeforePeer reports whether w probably depends on peer, another container of its module, and may be
+// started before peer is ready.
 func (u *moduleUpdate) mayStartBeforePeer(w, peer Wanted) bool {
 	if peer.ID == w.ID || peer.Type != schema.TypeContainer || peer.RunOnce || u.ready[peer.ID] == nil {
 		return false

@@ -28,21 +28,23 @@ type state struct {
 	// Refused is the generation of the last refused declaration. It is reset to 0 when a new one is accepted.
 	Refused      int64  `json:"refused,omitempty"`
 	RefusedCause string `json:"refusedCause,omitempty"`
-	// Unproven maps the id of each started container or service that has not passed its health check to its
-	// spec.
+	// Unproven lists the containers and services that were started but have not passed their health check. It
+	// maps resource id to definition hash.
 	Unproven map[string]string `json:"unproven,omitempty"`
 	// Stopped records when each container was last stopped manually, before the host restarted it.
 	Stopped map[string]time.Time `json:"stopped,omitempty"`
 	// RolledBack are the modules whose update failed in this generation.
-	RolledBack map[string]rollback `json:"rolledBack,omitempty"`
-	// Suspended are set-aside containers that would look finished, but were stopped by the host.
+	RolledBack map[string]rollbackReason `json:"rolledBack,omitempty"`
+	// Suspended lists the containers that the host stopped and kept for rollback. Without it, they would
+	// appear to have finished by themselves, and a rollback would not restart them.
 	Suspended map[string]bool `json:"suspended,omitempty"`
-	// Completed are run-once containers that exited with 0 and are in no release yet: id to spec.
+	// Completed lists the run-once containers that exited with code 0 during a module update that has not
+	// succeeded yet. It maps resource id to definition hash.
 	Completed map[string]string `json:"completed,omitempty"`
 	// FailedRuns are run-once containers that failed in this generation.
 	FailedRuns map[string]bool `json:"failedRuns,omitempty"`
-	// TracksReleases is always true when written. An older host drops the field, which shows that the
-	// stored releases may be out of date.
+	// TracksReleases is always saved as true. An older mesh-host drops the field and does not record each
+	// module's last working version, so false means that those records may be out of date.
 	TracksReleases bool `json:"tracksReleases,omitempty"`
 }
 
@@ -80,8 +82,9 @@ func (s *state) startGeneration(epoch, generation int64) {
 	clear(s.FailedRuns)
 }
 
-// blockedDefinition is a single definition that failed and is not retried before the next generation: the host's own
-// program, or a resource that an older host rolled back.
+// blockedDefinition is a version of a single resource that failed and is not retried until the next push. The
+// resource is either the archive with the host binary, or one that an older mesh-host rolled back
+// individually.
 type blockedDefinition struct {
 	Spec   string `json:"spec"`
 	Cause  string `json:"cause"`
@@ -91,7 +94,7 @@ type blockedDefinition struct {
 // ownedResource is the record of a resource that this host created.
 type ownedResource struct {
 	Type    string `json:"type"`
-	Path    string `json:"path,omitempty"` // on this machine
+	Path    string `json:"path,omitempty"` // local path of the resource, including Layout.Root
 	Spec    string `json:"spec"`
 	Trigger string `json:"trigger,omitempty"`
 	Readers []int  `json:"readers,omitempty"` // uids that may read a secret file
@@ -118,7 +121,8 @@ func loadState(layout Layout) (state, error) {
 	return s.clone(), err
 }
 
-// loadOwnedResources reads the ownership records. complete is false if they were lost or damaged.
+// loadOwnedResources reads the records of the resources that this host created. complete is false if the file
+// was lost or damaged.
 func loadOwnedResources(layout Layout) (all map[string]ownedResource, complete bool) {
 	all = map[string]ownedResource{}
 	if err := files.ReadJSON(layout.statePath(ownedFile), &all); err != nil {

@@ -169,7 +169,8 @@ func (h *Host) secretReplacements(d *schema.Declaration) []string {
 			}
 		}
 	}
-	// Longest first, or replacing a prefix would leave the rest readable.
+	// Replace longer secrets first. If one secret is a prefix of another, replacing it first would leave the
+	// rest of the longer one readable.
 	slices.SortFunc(found, func(a, b string) int { return len(b) - len(a) })
 	var pairs []string
 	for _, secret := range slices.Compact(found) {

@@ -13,40 +13,40 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// moduleUpdate is one module's part of a pass. It ends in a commit or a rollback of the whole module,
-// unless a newer declaration interrupts it.
+// moduleUpdate applies one module's changes within a reconcile pass. It ends by recording the new version as
+// working or by rolling the whole module back, unless a newer declaration interrupts it.
 type moduleUpdate struct {
-	*pass
+	*reconcilePass
 	module    string
-	position  int // in the order in which updates start
+	position  int // index of this module in the order in which module updates start
 	resources []Wanted
 	steps     []Step
-	release   *release // nil if there is nothing to roll back to
-	restoring bool     // resources are those of the release
-	touched   bool     // a container or service of the new version was attempted
+	release   *lastGoodRelease // the module's last working version; nil if there is nothing to roll back to
+	restoring bool             // this update is a rollback to the module's last working version
+	touched   bool             // the update has tried to start, replace or remove a container or service
 
-	active       context.Context // ends when the update has failed or a newer declaration arrives
+	active       context.Context // cancelled when the update fails or a newer declaration arrives
 	abort        context.CancelFunc
-	reason       atomic.Pointer[rollback] // the first failure that requires a rollback
-	retry        atomic.Bool              // the engine became unreachable, so retry instead of rolling back
+	reason       atomic.Pointer[rollbackReason] // the first failure that requires a rollback
+	retry        atomic.Bool                    // the engine became unreachable, so retry instead of rolling back
 	healthChecks sync.WaitGroup
-	ready        map[string]*event // by resource: it can be used, or has failed
-	yielded      *event            // the next module may start
-	finished     *event
+	ready        map[string]*oneShotEvent // by resource id; fires when the resource is usable or has failed
+	yielded      *oneShotEvent            // fires when the next module's update may start
+	finished     *oneShotEvent
 }
 
-// event is a one-time signal: fire closes done.
-type event struct {
+// oneShotEvent signals goroutines once. Calling fire closes the done channel; further calls do nothing.
+type oneShotEvent struct {
 	done chan struct{}
 	fire func()
 }
 
-func newEvent() *event {
+func newOneShotEvent() *oneShotEvent {
 	done := make(chan struct{})
-	return &event{done: done, fire: sync.OnceFunc(func() { close(done) })}
+	return &oneShotEvent{done: done, fire: sync.OnceFunc(func() { close(done) })}
 }
 
-func (e *event) fired() bool {
+func (e *oneShotEvent) fired() bool {
 	select {
 	case <-e.done:
 		return true
@@ -55,60 +55,61 @@ func (e *event) fired() bool {
 	}
 }
 
-func (p *pass) newUpdate(module string, position int) *moduleUpdate {
+func (p *reconcilePass) newModuleUpdate(module string, position int) *moduleUpdate {
 	u := &moduleUpdate{
-		pass: p, module: module, position: position, resources: filterByModule(p.wanted, module), release: p.releases.get(module),
-		ready: map[string]*event{}, yielded: newEvent(), finished: newEvent(),
+		reconcilePass: p, module: module, position: position, resources: filterByModule(p.wanted, module), release: p.releases.get(module),
+		ready: map[string]*oneShotEvent{}, yielded: newOneShotEvent(), finished: newOneShotEvent(),
 	}
 	_, u.restoring = p.rollbacks[module]
-	u.active, u.abort = context.WithCancel(p.current) //nolint:gosec // run calls it
+	u.active, u.abort = context.WithCancel(p.current) //nolint:gosec // moduleUpdate.run calls the cancel function
 	for _, step := range p.steps {
 		if schema.ModuleOf(step.ID) == module {
-			u.steps, u.ready[step.ID] = append(u.steps, step), newEvent()
+			u.steps, u.ready[step.ID] = append(u.steps, step), newOneShotEvent()
 		}
 	}
-	if u.needsInferredRelease() {
-		u.release = u.inferRelease()
-		u.logRecordError(u.releases.set(module, u.release))
+	if u.mustInferRollbackTarget() {
+		u.release = u.inferRollbackTarget()
+		u.logSaveError(u.releases.set(module, u.release))
 	}
 	return u
 }
 
-// canRollBack reports whether a failure rolls the module back to its release.
+// canRollBack reports whether a failure of this update would restore the module's last working version.
 func (u *moduleUpdate) canRollBack() bool {
 	return u.release != nil && !u.restoring && len(u.resources) > 0
 }
 
-// failResource records a resource's failure, and aborts the update if that changed the resource. A resource that
-// fails without having changed must not block the updates that may repair it.
+// failResource records a resource's failure. It aborts the module's update only if the resource differs from
+// the last working version, because an unchanged resource that fails must not block an update that may repair
+// it.
 func (u *moduleUpdate) failResource(id string, err error) {
 	cause := u.secrets.redact(id, err.Error())
-	u.recordFailure(id, failure{cause: cause, secondary: errors.As(err, new(dependencyError))})
+	u.recordFailure(id, resourceFailure{cause: cause, secondary: errors.As(err, new(dependencyError))})
 	if engine.Unreachable(err) {
 		u.retry.Store(true)
 	}
-	if w, _ := findWanted(u.resources, id); u.canRollBack() && !u.release.contains(w) {
-		u.reason.CompareAndSwap(nil, &rollback{Resource: id, Cause: cause})
+	if w, _ := findResourceByID(u.resources, id); u.canRollBack() && !u.release.containsUnchanged(w) {
+		u.reason.CompareAndSwap(nil, &rollbackReason{Resource: id, Cause: cause})
 		u.abort()
 	}
 }
 
-// dependencyError is the id of a failed dependency.
+// dependencyError reports that a resource's dependency failed. Its value is the dependency's resource id.
 type dependencyError string
 
 func (e dependencyError) Error() string { return "waits for " + string(e) + ", which failed" }
 
-// removeOutgoingResources frees the ports, names and paths of resources that are being removed, before any
+// removeObsoleteResources frees the ports, names and paths of resources that are being removed, before any
 // module needs them.
-func (u *moduleUpdate) removeOutgoingResources(ctx context.Context) {
-	u.failUnobservedRemovals()
+func (u *moduleUpdate) removeObsoleteResources(ctx context.Context) {
+	u.failRemovalsIfEngineDown()
 	for _, step := range slices.Backward(u.steps) {
 		var err error
 		switch {
 		case u.active.Err() != nil:
 			return
-		case u.removesEarly(step):
-			u.touched = u.touched || isProgram(step.Type)
+		case u.mustRemoveBeforeUpdates(step):
+			u.touched = u.touched || isContainerOrService(step.Type)
 			err = u.removeResource(ctx, step)
 		case u.restoring && step.Action == Replace && step.Type == schema.TypeContainer:
 			err = u.removeReplacementContainer(ctx, step.ID)
@@ -119,26 +120,27 @@ func (u *moduleUpdate) removeOutgoingResources(ctx context.Context) {
 	}
 }
 
-// failUnobservedRemovals fails the removal of containers while the engine is down. The plan has no step
-// for them, because it cannot see them.
-func (u *moduleUpdate) failUnobservedRemovals() {
+// failRemovalsIfEngineDown records a failure for each container that should be removed while the engine is
+// unreachable. The plan has no removal steps for those containers, because the host could not list them.
+func (u *moduleUpdate) failRemovalsIfEngineDown() {
 	if u.engine == nil || u.snapshot.engineErr == nil || u.release == nil {
 		return
 	}
 	for _, one := range u.release.Resources {
-		if _, stays := findWanted(u.resources, one.Resource.ID); !stays && one.Resource.Type == schema.TypeContainer {
+		if _, stays := findResourceByID(u.resources, one.Resource.ID); !stays && one.Resource.Type == schema.TypeContainer {
 			u.failResource(one.Resource.ID, u.snapshot.engineErr)
 			u.retry.Store(true)
 		}
 	}
 }
 
-func (u *moduleUpdate) removesEarly(step Step) bool {
-	_, changesType := findWanted(u.resources, step.ID)
-	return step.Action == Remove && (changesType || isProgram(step.Type))
+func (u *moduleUpdate) mustRemoveBeforeUpdates(step Step) bool {
+	_, changesType := findResourceByID(u.resources, step.ID)
+	return step.Action == Remove && (changesType || isContainerOrService(step.Type))
 }
 
-// run takes the module's steps, waits for their health checks, then commits or rolls back.
+// run applies the module's planned steps and waits for their health checks. It then records the new version
+// as working, or rolls the module back.
 func (u *moduleUpdate) run(ctx context.Context) {
 	defer u.finished.fire()
 	defer u.abort()
@@ -150,16 +152,16 @@ func (u *moduleUpdate) run(ctx context.Context) {
 	u.yielded.fire()
 	u.healthChecks.Wait()
 	switch reason := u.reason.Load(); {
-	case u.current.Err() != nil, u.retry.Load(): // the next pass resumes from what is on the machine
+	case u.current.Err() != nil, u.retry.Load(): // superseded, or the engine is unreachable: the next reconcile pass resumes the update
 	case reason != nil:
 		u.rollBack(ctx, *reason)
 	case u.restoring:
-		u.cleanUp(ctx, !u.anyFailed())
-	case u.release == nil && u.anyFailed(), u.anyBlocked():
-		u.cleanUp(ctx, false)
+		u.removeUnusedResources(ctx, !u.anyStepFailed())
+	case u.release == nil && u.anyStepFailed(), u.anyResourceBlockedFromRetry():
+		u.removeUnusedResources(ctx, false)
 	default:
-		u.commit()
-		u.cleanUp(ctx, true)
+		u.saveLastGoodRelease()
+		u.removeUnusedResources(ctx, true)
 	}
 }
 
@@ -169,28 +171,29 @@ func (u *moduleUpdate) runStep(ctx context.Context, step Step) {
 		ready.fire()
 		return
 	}
-	w, _ := findWanted(u.resources, step.ID)
+	w, _ := findResourceByID(u.resources, step.ID)
 	err := u.awaitDependencies(w)
 	if u.active.Err() != nil {
 		return
 	}
 	if err == nil || step.Action == Start || u.restoring {
-		u.touched = u.touched || isProgram(w.Type) && !u.release.contains(w)
+		u.touched = u.touched || isContainerOrService(w.Type) && !u.release.containsUnchanged(w)
 		err = u.applyStep(ctx, step, w)
 	}
 	if err != nil {
 		u.failResource(w.ID, err)
 	}
-	if err != nil || !isProgram(w.Type) {
+	if err != nil || !isContainerOrService(w.Type) {
 		ready.fire()
 	}
 }
 
-// awaitDependencies waits for the resources that w comes after, and returns an error if one is unusable.
+// awaitDependencies waits for the resources listed in w.After, and returns an error if one of them is
+// unusable.
 func (u *moduleUpdate) awaitDependencies(w Wanted) error {
 	for _, id := range dependencyIDs(w) {
 		if owner := u.updates[schema.ModuleOf(id)]; owner != nil && owner.ready[id] != nil {
-			u.awaitResource(owner, id)
+			u.awaitResourceReady(owner, id)
 		}
 		if f, failed := u.lookupFailure(id); failed && !f.rolledBack && !u.hasWorkingVersion(id) {
 			return dependencyError(id)
@@ -199,24 +202,25 @@ func (u *moduleUpdate) awaitDependencies(w Wanted) error {
 	return nil
 }
 
-// yieldAfter is how long a module that waits for a run-once container delays the modules after it.
+// yieldAfter is how long a module's update may wait for a run-once container before the next module's update
+// is allowed to start.
 const yieldAfter = 10 * time.Second
 
-func (u *moduleUpdate) awaitResource(owner *moduleUpdate, id string) {
-	if owner.position > u.position {
+func (u *moduleUpdate) awaitResourceReady(dependencyUpdate *moduleUpdate, id string) {
+	if dependencyUpdate.position > u.position {
 		u.yielded.fire()
 	}
-	if u.hasRunOnceStep() { // the wait for it may be indirect
+	if u.hasRunOnceStep() { // the dependency may be a slow run-once container, or may be waiting for one
 		defer time.AfterFunc(yieldAfter, u.yielded.fire).Stop()
 	}
 	select {
-	case <-owner.ready[id].done:
-	case <-owner.finished.done:
+	case <-dependencyUpdate.ready[id].done:
+	case <-dependencyUpdate.finished.done:
 	case <-u.active.Done():
 	}
-	if owner != u && owner.reason.Load() != nil { // wait for its rollback too
+	if dependencyUpdate != u && dependencyUpdate.reason.Load() != nil { // the dependency's module failed, so wait for its rollback too
 		select {
-		case <-owner.finished.done:
+		case <-dependencyUpdate.finished.done:
 		case <-u.active.Done():
 		}
 	}
@@ -225,30 +229,30 @@ func (u *moduleUpdate) awaitResource(owner *moduleUpdate, id string) {
 func (u *moduleUpdate) applyStep(ctx context.Context, step Step, w Wanted) error {
 	switch w.Type {
 	case schema.TypeDirectory:
-		return u.switchDirectory(w)
+		return u.applyDirectory(w)
 	case schema.TypeFile:
-		return u.switchFile(w)
+		return u.writeDeclaredFile(w)
 	case schema.TypeArchive:
 		if w.SyncTo != "" {
 			if _, err := u.makeDirectory(w.SyncTo, "", ""); err != nil {
 				return err
 			}
 		}
-		if err := u.switchArchive(w); err != nil {
+		if err := u.activateArchiveVersion(w); err != nil {
 			return err
 		}
 		return u.recordOwnedPath(w)
 	case schema.TypeContainer:
-		return u.switchContainer(ctx, step, w)
+		return u.applyContainerStep(ctx, step, w)
 	case schema.TypeService:
-		return u.switchService(step, w)
+		return u.applyServiceStep(step, w)
 	}
-	return fmt.Errorf("unknown type %q", w.Type)
+	return fmt.Errorf("unknown resource type %q", w.Type)
 }
 
-// checkInBackground runs check in the background and records its result. An interrupted check has no result, so the
-// resource stays unproven.
-func (u *moduleUpdate) checkInBackground(ctx context.Context, w Wanted, check func() error, tail func() string) {
+// startHealthCheck runs check in the background and records its result. An interrupted check records nothing,
+// so the resource is checked again in the next reconcile pass.
+func (u *moduleUpdate) startHealthCheck(ctx context.Context, w Wanted, check func() error, logTail func() string) {
 	u.healthChecks.Go(func() {
 		defer u.ready[w.ID].fire()
 		switch err := check(); {
@@ -256,64 +260,65 @@ func (u *moduleUpdate) checkInBackground(ctx context.Context, w Wanted, check fu
 			u.updateState(func(s *state) { delete(s.Unproven, w.ID) })
 			u.callFaultHook(PointProved)
 		case ctx.Err() == nil:
-			u.failResource(w.ID, withLogTail(err, u.secrets.redact(w.ID, tail())))
+			u.failResource(w.ID, withLogTail(err, u.secrets.redact(w.ID, logTail())))
 		}
 	})
 }
 
-func (u *moduleUpdate) anyFailed() bool {
+func (u *moduleUpdate) anyStepFailed() bool {
 	return slices.ContainsFunc(u.steps, func(step Step) bool {
 		_, failed := u.lookupFailure(step.ID)
 		return failed
 	})
 }
 
-func (u *moduleUpdate) anyBlocked() bool {
+func (u *moduleUpdate) anyResourceBlockedFromRetry() bool {
 	held := u.snapshotState().Held
 	return slices.ContainsFunc(u.resources, func(w Wanted) bool { return w.Spec != "" && held[w.ID].Spec == w.Spec })
 }
 
-// commit makes the declared resources the module's release.
-func (u *moduleUpdate) commit() {
+// saveLastGoodRelease records the module's declared resources as the version to roll back to. For an
+// unassigned module, it deletes that record.
+func (u *moduleUpdate) saveLastGoodRelease() {
 	if manifest, assigned := u.declaration.Modules[u.module]; assigned || len(u.resources) > 0 {
-		u.logRecordError(u.releases.set(u.module, newRelease(manifest, u.resources)))
+		u.logSaveError(u.releases.set(u.module, newLastGoodRelease(manifest, u.resources)))
 	} else {
-		u.logRecordError(u.releases.remove(u.module))
+		u.logSaveError(u.releases.remove(u.module))
 	}
-	u.clearCompletedRuns()
+	u.pruneRunOnceRecords()
 	if u.touched {
 		u.callFaultHook(PointCommitted)
 	}
 }
 
-// cleanUp removes what the module no longer uses. Unless the module is complete, the files and set-aside
-// containers of its other version stay.
-func (u *moduleUpdate) cleanUp(ctx context.Context, complete bool) {
+// removeUnusedResources removes the resources that the module no longer uses. If fullyApplied is false, it
+// keeps the files and stopped containers of the version being replaced.
+func (u *moduleUpdate) removeUnusedResources(ctx context.Context, fullyApplied bool) {
 	for _, step := range u.steps {
-		if step.Action == Forget || step.Action == Remove && complete && !u.removesEarly(step) {
+		if step.Action == Forget || step.Action == Remove && fullyApplied && !u.mustRemoveBeforeUpdates(step) {
 			if err := u.removeResource(ctx, step); err != nil {
-				u.recordFailure(step.ID, failure{cause: err.Error()})
+				u.recordFailure(step.ID, resourceFailure{cause: err.Error()})
 			}
 		}
 	}
 	if u.snapshot.engineErr == nil {
-		if err := u.cleanUpContainers(ctx, complete); err != nil {
+		if err := u.cleanUpContainers(ctx, fullyApplied); err != nil {
 			u.log.Warn("failed to clean up containers; the next pass retries", "module", u.module, "error", err)
 		}
 	}
 }
 
-// removeResource deletes a resource that is no longer wanted.
+// removeResource deletes a resource that is no longer part of the desired state.
 func (u *moduleUpdate) removeResource(ctx context.Context, step Step) error {
 	item := u.owned.get(step.ID)
 	var err error
 	switch {
 	case step.Action == Forget:
 	case step.Type == schema.TypeContainer:
-		err = u.vacateContainer(ctx, step.ID)
+		err = u.freeContainerName(ctx, step.ID)
 	case step.Type == schema.TypeService:
 		err = u.supervisor.Remove(step.ID)
-	case !u.wantsPath(item):
+	case !u.isPathStillDeclared(item):
 		err = removePath(item)
 	}
 	if err != nil {
@@ -321,6 +326,6 @@ func (u *moduleUpdate) removeResource(ctx context.Context, step Step) error {
 	}
 	u.updateState(func(s *state) { delete(s.Unproven, step.ID) })
 	u.callFaultHook(PointRemoved)
-	u.logRecordError(u.owned.remove(step.ID))
+	u.logSaveError(u.owned.remove(step.ID))
 	return nil
 }

@@ -31,19 +31,19 @@ func failingService(id string) schema.Resource {
 func TestArchiveThatFailsTheHealthPathIsRolledBack(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
-	n.useImage(object{"ExposedPorts": object{"8080/tcp": object{}}})
+	n.useImage(jsonObject{"ExposedPorts": jsonObject{"8080/tcp": jsonObject{}}})
 	good := n.archiveResource("m/files", "/srv/www", map[string]string{"index.html": "v1"})
 	web := n.appContainer("m/web", "serve", ":8080", "/www/index.html")
 	web.Networks, web.After, web.Mounts = nil, []string{good.ID}, []schema.Mount{{Source: "/srv/www", Target: "/www"}}
 	web.Health = &schema.Health{Path: "/"}
 	n.mustApply(good, web)
 	first := reportedInventory[map[string]string](n, schema.InventoryReleases)
-	equal(t, "release", first, map[string]string{"m": manifestDigest(1)})
+	assertEqual(t, "release", first, map[string]string{"m": manifestDigest(1)})
 	web.Health.Window = 1
 	n.applyExpecting(host.OutcomeRolledBack, "m/web: not healthy", n.archiveResource(good.ID, good.Path, map[string]string{"other.html": "v2"}), web)
-	equal(t, "page", httpGet(t, "http://"+n.inspectContainer("m/web").Address+":8080/"), "v1")
-	equal(t, "reported archive", n.resourceStatus(good.ID).Digest, good.Digest)
-	equal(t, "release after the rollback", reportedInventory[map[string]string](n, schema.InventoryReleases), first)
+	assertEqual(t, "page", httpGet(t, "http://"+n.inspectContainer("m/web").Address+":8080/"), "v1")
+	assertEqual(t, "reported archive", n.resourceStatus(good.ID).Digest, good.Digest)
+	assertEqual(t, "release after the rollback", reportedInventory[map[string]string](n, schema.InventoryReleases), first)
 }
 
 func TestRollbackUndoesAdditionsRemovalsAndRenames(t *testing.T) {
@@ -70,15 +70,15 @@ func TestRollbackUndoesAdditionsRemovalsAndRenames(t *testing.T) {
 			n.restartHost()
 			next := []schema.Resource{fileResource("m/new", "/srv/m/same", "2"), fileResource("m/added", "/srv/m/added", "2"), secret("2"), tree("2")}
 			n.applyExpecting(host.OutcomeRolledBack, "m/bad", append(next, failingService("m/bad"))...)
-			equal(t, "files", listDirectory(t, n.localPath("/srv/m")), "dropped same secret")
-			equal(t, "file and archive", n.readFile("/srv/m/same")+n.readFile("/srv/tree/v"), "11")
-			equal(t, "secret", n.readFile("/srv/m/secret"), "2")
+			assertEqual(t, "files", listDirectory(t, n.localPath("/srv/m")), "dropped same secret")
+			assertEqual(t, "file and archive", n.readFile("/srv/m/same")+n.readFile("/srv/tree/v"), "11")
+			assertEqual(t, "secret", n.readFile("/srv/m/secret"), "2")
 			if c := n.inspectContainer("m/gone"); c.ID != before || !c.Running() {
 				t.Errorf("container = %+v, want %s running", c, before)
 			}
-			contains(t, "message", n.resourceStatus("m/bad").Message, "rolled back: ")
+			assertContains(t, "message", n.resourceStatus("m/bad").Message, "rolled back: ")
 			n.mustApply(next...)
-			equal(t, "files after a good update", listDirectory(t, n.localPath("/srv/m")), "added same secret")
+			assertEqual(t, "files after a good update", listDirectory(t, n.localPath("/srv/m")), "added same secret")
 		})
 	}
 }
@@ -90,7 +90,7 @@ func TestFailedDownloadChangesNothingInTheModule(t *testing.T) {
 	n.mustApply(fileResource("m/f", "/srv/f", "1"), tree)
 	tree.Source, tree.Digest = blobServer(t, []byte("damaged"))+"/blob", schema.Digest(nil)
 	n.applyExpecting(host.OutcomeFailed, "m/tree", fileResource("m/f", "/srv/f", "2"), tree)
-	equal(t, "file", n.readFile("/srv/f"), "1")
+	assertEqual(t, "file", n.readFile("/srv/f"), "1")
 }
 
 func TestSyncedArchiveRollsBackAndKeepsWrittenFiles(t *testing.T) {
@@ -105,7 +105,7 @@ func TestSyncedArchiveRollsBackAndKeepsWrittenFiles(t *testing.T) {
 	check(t, os.WriteFile(n.localPath("/srv/live/upload"), []byte(" kept"), 0o644))
 	n.mustApply(tree("2"))
 	n.applyExpecting(host.OutcomeRolledBack, "m/bad", tree("3"), failingService("m/bad"))
-	equal(t, "contents", n.readFile("/srv/live/v")+n.readFile("/srv/live/upload"), "2 kept")
+	assertEqual(t, "contents", n.readFile("/srv/live/v")+n.readFile("/srv/live/upload"), "2 kept")
 }
 
 // migrationContainer declares a run-once container that logs its name, waits for a file and exits with a code.
@@ -124,7 +124,7 @@ func TestRunOnceGatesDependantsAndIsNotRepeated(t *testing.T) {
 		}
 		logged := func(when, want string) {
 			t.Helper()
-			equal(t, "log "+when, n.readFile("/var/lib/mesh/m/log"), want)
+			assertEqual(t, "log "+when, n.readFile("/var/lib/mesh/m/log"), want)
 			check(t, os.Truncate(n.localPath("/var/lib/mesh/m/log"), 0))
 		}
 		n.mustApply(version("1", "0")...)
@@ -140,7 +140,7 @@ func TestRunOnceGatesDependantsAndIsNotRepeated(t *testing.T) {
 		n.restartHost()
 		n.mustApply(version("3", "0")...)
 		logged("of the retry", "app3\n")
-		equal(t, "phase", n.resourceStatus("m/migrate").Phase, host.PhaseStopped)
+		assertEqual(t, "phase", n.resourceStatus("m/migrate").Phase, host.PhaseStopped)
 	})
 }
 
@@ -155,10 +155,10 @@ func TestRunOnceContinuesAcrossAHostKill(t *testing.T) {
 		got, _, _ := n.host.Converge(t.Context())
 		outcome <- got
 	}()
-	equal(t, "phase of the dependant", n.resourceStatus("m/f").Phase, host.PhaseStarting)
+	assertEqual(t, "phase of the dependant", n.resourceStatus("m/f").Phase, host.PhaseStarting)
 	check(t, os.WriteFile(n.localPath("/var/lib/mesh/m/go"), nil, 0o644))
-	equal(t, "outcome", <-outcome, host.OutcomeApplied)
-	equal(t, "log", n.readFile("/var/lib/mesh/m/log"), "run\n")
+	assertEqual(t, "outcome", <-outcome, host.OutcomeApplied)
+	assertEqual(t, "log", n.readFile("/var/lib/mesh/m/log"), "run\n")
 }
 
 func TestOtherModulesAreRepairedWhileARunOnceContainerHangs(t *testing.T) {
@@ -174,10 +174,10 @@ func TestOtherModulesAreRepairedWhileARunOnceContainerHangs(t *testing.T) {
 	removeFile := func() bool { return os.Remove(n.localPath(other.Path)) == nil }
 	eventually(t, "the other module's file is created", removeFile)
 	eventually(t, "the removed file is recreated", removeFile)
-	equal(t, "outcome during the run", n.host.Report(t.Context()).Outcome, "")
+	assertEqual(t, "outcome during the run", n.host.Report(t.Context()).Outcome, "")
 	check(t, os.WriteFile(n.localPath("/var/lib/mesh/m/go"), nil, 0o644))
-	equal(t, "outcome", <-outcome, host.OutcomeApplied)
-	equal(t, "log", n.readFile("/var/lib/mesh/m/log"), "run\n")
+	assertEqual(t, "outcome", <-outcome, host.OutcomeApplied)
+	assertEqual(t, "log", n.readFile("/var/lib/mesh/m/log"), "run\n")
 }
 
 func TestNewerDeclarationInterruptsAHealthWait(t *testing.T) {
@@ -186,7 +186,7 @@ func TestNewerDeclarationInterruptsAHealthWait(t *testing.T) {
 	n.mustApply(n.appContainer("m/c", "run"))
 	first := n.inspectContainer("m/c").ID
 	next := make(chan []byte, 1)
-	push := sync.OnceFunc(func() { equal(t, "Accept", n.host.Accept("third", <-next), nil) })
+	push := sync.OnceFunc(func() { assertEqual(t, "Accept", n.host.Accept("third", <-next), nil) })
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		push()
 		w.WriteHeader(http.StatusServiceUnavailable)
@@ -197,10 +197,10 @@ func TestNewerDeclarationInterruptsAHealthWait(t *testing.T) {
 	check(t, n.host.Accept("second", encodeJSON(t, n.nextDeclaration(stuck))))
 	next <- encodeJSON(t, n.nextDeclaration(n.appContainer("m/c", "exit", "3")))
 	outcome, cause := n.converge()
-	equal(t, "outcome", outcome, host.OutcomeRolledBack)
-	contains(t, "cause", cause, "started [exit 3]")
-	equal(t, "restored container", n.inspectContainer("m/c").ID, first)
-	equal(t, "applied generation", n.host.Report(t.Context()).Applied, 1)
+	assertEqual(t, "outcome", outcome, host.OutcomeRolledBack)
+	assertContains(t, "cause", cause, "started [exit 3]")
+	assertEqual(t, "restored container", n.inspectContainer("m/c").ID, first)
+	assertEqual(t, "applied generation", n.host.Report(t.Context()).Applied, 1)
 }
 
 func TestReportNeverCarriesAnOlderGenerationsOutcome(t *testing.T) {
@@ -215,16 +215,16 @@ func TestReportNeverCarriesAnOlderGenerationsOutcome(t *testing.T) {
 	n.restartHost()
 	check(t, n.host.Accept("first", first))
 	n.converge()
-	equal(t, "outcome of a generation that arrived during the pass", n.host.Report(t.Context()).Outcome, "")
+	assertEqual(t, "outcome of a generation that arrived during the pass", n.host.Report(t.Context()).Outcome, "")
 	n.converge()
 	n.config.Fault = nil
 	n.killAt(host.PointAccepted, n.nextDeclaration())
-	equal(t, "outcome of a generation that arrived before a kill", n.host.Report(t.Context()).Outcome, "")
+	assertEqual(t, "outcome of a generation that arrived before a kill", n.host.Report(t.Context()).Outcome, "")
 
 	check(t, os.Remove(n.localPath("/srv/f")))
 	check(t, os.MkdirAll(n.localPath("/srv/f/obstacle"), 0o755))
 	outcome, _ := n.converge()
-	equal(t, "outcome of a failed removal", outcome, host.OutcomeFailed)
+	assertEqual(t, "outcome of a failed removal", outcome, host.OutcomeFailed)
 }
 
 func TestCrashesAreRetriedUntilANewLoginExists(t *testing.T) {
@@ -243,7 +243,7 @@ func TestCrashesAreRetriedUntilANewLoginExists(t *testing.T) {
 			c, _ := n.engine.Inspect(t.Context(), engine.Name(n.name, server.ID))
 			return c.Restarts > services.LoopRestarts
 		})
-		equal(t, "creating the login", os.WriteFile(n.localPath("/var/lib/mesh/m/login"), []byte("ready"), 0o644), nil)
+		assertEqual(t, "creating the login", os.WriteFile(n.localPath("/var/lib/mesh/m/login"), []byte("ready"), 0o644), nil)
 	})
 	n.mustApply(migrate, server)
 }
@@ -256,9 +256,9 @@ func TestUnassignmentIsNotAppliedWhileTheEngineIsDown(t *testing.T) {
 	n.config.Engine = "unix://" + filepath.Join(n.root, "down")
 	n.restartHost()
 	outcome, _ := n.apply()
-	equal(t, "outcome without the engine", outcome, host.OutcomeFailed)
+	assertEqual(t, "outcome without the engine", outcome, host.OutcomeFailed)
 	n.config.Engine = address
 	n.restartHost()
 	outcome, _ = n.converge()
-	equal(t, "outcome with the engine", outcome, host.OutcomeApplied)
+	assertEqual(t, "outcome with the engine", outcome, host.OutcomeApplied)
 }

@@ -31,8 +31,8 @@ func (h *Host) prepareUpgrade(ctx context.Context, _ command.Order) (any, error)
 	return command.UpgradeOut{Before: h.cfg.Version, After: cmp.Or(record.Current.Version, version)}, err
 }
 
-// installedBinaryPath returns the path of the binary that is always started first. That is the running
-// executable, unless a module has delivered another.
+// installedBinaryPath returns the path of the mesh-host binary installed on the machine. That is the running
+// executable, unless the host has switched to a binary delivered by a module.
 func installedBinaryPath(record succession.Record) (string, error) {
 	if record.Current.Path != "" {
 		return record.Installed, nil
@@ -44,7 +44,7 @@ func installedBinaryPath(record succession.Record) (string, error) {
 func (h *Host) requestRestart(context.Context) error {
 	record := succession.Read(h.layout.State)
 	if record.Trial != nil {
-		return nil // a handover is already in progress
+		return nil // a host upgrade is already in progress, and will restart the host
 	}
 	path, err := installedBinaryPath(record)
 	if err == nil {
@@ -79,8 +79,8 @@ func (h *Host) verifyUpgrade(ctx context.Context, prepared json.RawMessage) (any
 	return actual, err
 }
 
-// waitUntilBinaryHealthy waits until markBinaryHealthy has run. If the next trial started earlier, this
-// process could mistake it for its own, because both may be for the same binary.
+// waitUntilBinaryHealthy waits until markBinaryHealthy has confirmed the running binary. A new upgrade must
+// not start before that: it may be for the same binary, and this process would then confirm it by mistake.
 func (h *Host) waitUntilBinaryHealthy(ctx context.Context) (succession.Record, error) {
 	for {
 		if record := succession.Read(h.layout.State); record.Trial == nil && h.reported.Load() {

@@ -17,13 +17,15 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// volumePrefix starts the engine's name of every volume that the host creates.
+// volumePrefix is the name prefix of every Docker or Podman volume that the host creates.
 const volumePrefix = "mesh."
 
-// imageVolumeName names the volume for an image's VOLUME. A declared name cannot contain a colon.
+// imageVolumeName returns the volume name for an image's VOLUME path. It contains a colon, so it cannot
+// collide with a name that a module declares.
 func imageVolumeName(resource, target string) string { return path.Base(resource) + ":" + target }
 
-// imageVolumeMounts returns a mount for each VOLUME of the image that the container does not cover itself.
+// imageVolumeMounts returns a volume mount for each VOLUME path of the image at which the container declares
+// no mount, file or tmpfs.
 func imageVolumeMounts(r schema.Resource, image engine.Image) []schema.Mount {
 	covered := map[string]bool{}
 	for _, m := range r.Mounts {
@@ -59,20 +61,21 @@ func (h *Host) ensureVolume(ctx context.Context, module, name string) (string, e
 	return name, h.engine.EnsureVolume(ctx, name, labels)
 }
 
-// adoptedVolumes records the anonymous volumes of containers that an older host created. An engine can
-// neither rename nor label a volume, so only this record ties them to a module once the container is gone.
+// adoptedVolumes records the anonymous volumes of containers that an older mesh-host version created. An
+// engine can neither rename nor label a volume, so only this record ties them to a module once the container
+// is gone.
 type adoptedVolumes struct {
 	file string
 
 	mu    sync.Mutex
-	names map[string]string // "<module>/<volume>" to the engine's name
+	names map[string]string // maps "<module>/<volume>" to the volume's name in the engine
 	dirty bool
 }
 
 func openAdoptedVolumes(layout Layout) *adoptedVolumes {
 	a := &adoptedVolumes{file: layout.statePath("volumes.json")}
 	if files.ReadJSON(a.file, &a.names) != nil || a.names == nil {
-		a.names = map[string]string{} // the next pass adopts those that containers mount
+		a.names = map[string]string{} // start empty; the next reconcile pass records the anonymous volumes that containers still mount
 	}
 	return a
 }
@@ -95,9 +98,10 @@ func (a *adoptedVolumes) update(change func(names map[string]string)) error {
 	return err
 }
 
-// adoptAnonymous records the anonymous volumes of the observed containers. Those of a set-aside container take
-// precedence, because an older host gave its successor empty ones.
-func (a *adoptedVolumes) adoptAnonymous(s machineSnapshot) error {
+// adoptAnonymousVolumes records the anonymous volumes of the observed containers. The volumes of an old
+// container kept for rollback take precedence, because an older mesh-host gave the replacement container
+// empty ones.
+func (a *adoptedVolumes) adoptAnonymousVolumes(s machineSnapshot) error {
 	return a.update(func(names map[string]string) {
 		for _, c := range s.allContainers() {
 			for _, m := range c.Mounts {
@@ -109,7 +113,7 @@ func (a *adoptedVolumes) adoptAnonymous(s machineSnapshot) error {
 	})
 }
 
-// listVolumes returns this host's volumes by the engine's name.
+// listVolumes returns this host's volumes, keyed by their names in the container engine.
 func (h *Host) listVolumes(ctx context.Context, containers []engine.Container) (map[string]schema.Volume, error) {
 	all, err := h.engine.Volumes(ctx)
 	if err != nil {
@@ -126,7 +130,7 @@ func (h *Host) listVolumes(ctx context.Context, containers []engine.Container) (
 			v.Module, v.Name, _ = strings.Cut(key, "/")
 		} else if !found.Carries(labels) || v.Name == "" {
 			continue
-		} else if adopted[v.Module+"/"+v.Name] != "" { // an older host replaced the container in between
+		} else if adopted[v.Module+"/"+v.Name] != "" { // an older mesh-host recreated the container with an anonymous volume, which replaces this one
 			v.Name += ".superseded"
 		}
 		if id, target, ofImage := strings.Cut(v.Name, ":"); ofImage {

@@ -12,7 +12,7 @@ import (
 
 func TestVolumesSurviveUpdateRollbackAndUnassignment(t *testing.T) {
 	onEachEngine(t, func(t *testing.T, n *node) {
-		n.useImage(object{"User": "web", "Volumes": object{"/state/": object{}}})
+		n.useImage(jsonObject{"User": "web", "Volumes": jsonObject{"/state/": jsonObject{}}})
 		version := func(args ...string) []schema.Resource {
 			named := n.appContainer("m/named", "append", "/state/log", args[0])
 			named.Mounts = []schema.Mount{{Volume: "data", Target: "/state"}}
@@ -22,13 +22,13 @@ func TestVolumesSurviveUpdateRollbackAndUnassignment(t *testing.T) {
 		}
 		n.mustApply(version("one")...)
 		n.applyExpecting(host.OutcomeRolledBack, "m/implied", version("bad", "/app", "1")...)
-		contains(t, "removing a mounted volume", fmt.Sprint(n.host.RemoveVolume(t.Context(), "m", "data")), "in use")
+		assertContains(t, "removing a mounted volume", fmt.Sprint(n.host.RemoveVolume(t.Context(), "m", "data")), "in use")
 		n.mustApply()
 		_, err := n.host.Prune(t.Context())
 		check(t, err)
 		n.mustApply(version("two")...)
 		for _, id := range []string{"m/named", "m/implied"} {
-			equal(t, id, n.execApp(id, "cat", "/state/seed", "/state/log"), "seeded\none\nbad\none\ntwo\n")
+			assertEqual(t, id, n.execApp(id, "cat", "/state/seed", "/state/log"), "seeded\none\nbad\none\ntwo\n")
 		}
 
 		n.mustApply()
@@ -40,19 +40,21 @@ func TestVolumesSurviveUpdateRollbackAndUnassignment(t *testing.T) {
 			}
 			volumes[i].Path = ""
 		}
-		equal(t, "volumes", volumes, []schema.Volume{{Module: "m", Name: "data"}, {Module: "m", Name: "implied:/state", Resource: "m/implied", Target: "/state"}})
-		equal(t, "volumes after removal", reportedInventory[[]schema.Volume](n, schema.InventoryVolumes), []schema.Volume{})
-		contains(t, "removing it again", fmt.Sprint(n.host.RemoveVolume(t.Context(), "m", "data")), "has no volume data")
+		assertEqual(t, "volumes", volumes,
+			[]schema.Volume{{Module: "m", Name: "data"}, {Module: "m", Name: "implied:/state", Resource: "m/implied", Target: "/state"}})
+		assertEqual(t, "volumes after removal", reportedInventory[[]schema.Volume](n, schema.InventoryVolumes), []schema.Volume{})
+		assertContains(t, "removing it again", fmt.Sprint(n.host.RemoveVolume(t.Context(), "m", "data")), "has no volume data")
 	})
 }
 
 func TestAnonymousVolumeOfAnOlderHostIsAdopted(t *testing.T) {
 	onEachEngine(t, func(t *testing.T, n *node) {
-		n.useImage(object{"Volumes": object{"/state": object{}}, "Healthcheck": object{"Test": []string{"CMD", "/app", "env", "V", "2"}}})
+		n.useImage(jsonObject{"Volumes": jsonObject{"/state": jsonObject{}}, "Healthcheck": jsonObject{"Test": []string{"CMD", "/app", "env", "V", "2"}}})
 		declared := n.appContainer("m/c", "append", "/state/log", "one")
-		n.mustApply() // points the proxy at the registry
+		n.mustApply() // an empty declaration gives the host's registry proxy the registry's address
 		check(t, n.engine.Pull(t.Context(), n.engineImageName(n.image)))
-		// This is the older host's hash of a definition. A different one would restart every container.
+		// Older mesh-host versions hashed exactly this JSON. If the hash changed, upgrading the host would
+		// restart every container.
 		definition := fmt.Sprintf(`{"command":["append","/state/log","one"],"id":"m/c","image":%q,"networks":["none"],"type":"container"}`, n.image)
 		id, err := n.engine.Create(t.Context(), engine.Definition{
 			Name: engine.Name(n.name, "m/c"), Image: n.engineImageName(n.image), Resource: declared, Networks: map[string]string{"none": "none"},
@@ -64,15 +66,15 @@ func TestAnonymousVolumeOfAnOlderHostIsAdopted(t *testing.T) {
 		check(t, err)
 		check(t, n.engine.Start(t.Context(), id))
 		started := n.inspectContainer("m/c").Started
-		n.mustApply(declared) // although its HEALTHCHECK fails
-		equal(t, "start time", n.inspectContainer("m/c").Started, started)
+		n.mustApply(declared) // must succeed for the unchanged container, although its image's HEALTHCHECK fails
+		assertEqual(t, "start time", n.inspectContainer("m/c").Started, started)
 		eventually(t, "the first line", func() bool { return n.execApp("m/c", "cat", "/state/log") == "one\n" })
 
 		n.mustApply()
 		n.restartHost()
 		declared.Command[2], declared.Env = "two", map[string]string{"V": "2"}
 		n.mustApply(declared)
-		equal(t, "log", n.execApp("m/c", "cat", "/state/log"), "one\ntwo\n")
+		assertEqual(t, "log", n.execApp("m/c", "cat", "/state/log"), "one\ntwo\n")
 		if v := reportedInventory[[]schema.Volume](n, schema.InventoryVolumes); len(v) != 1 || v[0].Name != "c:/state" || !v[0].InUse {
 			t.Errorf("volumes = %+v, want c:/state in use", v)
 		}

@@ -53,7 +53,8 @@ func (h *Host) resolveResources(resources []schema.Resource) []Wanted {
 	}
 	for i := range all {
 		all[i].Trigger = hashRestartTriggers(all[i], all)
-		if w := &all[i]; w.RunOnce && w.Trigger != "" && w.Err == nil { // a new archive is a new run
+		// Include mounted archives in the hash, so that a run-once container runs again when one changes.
+		if w := &all[i]; w.RunOnce && w.Trigger != "" && w.Err == nil {
 			w.Spec, w.Trigger = hashOf(w.Spec, w.Trigger), ""
 		}
 	}
@@ -71,14 +72,14 @@ func (h *Host) computeSpecHash(w *Wanted, p pathResolver, files map[string][]byt
 			return "", errors.New("restart-on: not a field of a container")
 		}
 		var err error
-		if w.unsealed, err = h.unsealAll(w.Resource); err != nil {
+		if w.unsealed, err = h.unsealContainerSecrets(w.Resource); err != nil {
 			return "", err
 		}
 		return hashDefinition(w.Resource, p, files)
 	case schema.TypeService:
 		return hashDefinition(w.Resource, p, files)
 	}
-	return "", fmt.Errorf("unknown type %q", w.Type)
+	return "", fmt.Errorf("unknown resource type %q", w.Type)
 }
 
 func hashFileSpec(w Wanted) string {
@@ -108,7 +109,7 @@ func hashDefinition(r schema.Resource, p pathResolver, files map[string][]byte) 
 		if !declared {
 			var err error
 			if text, err = os.ReadFile(p.resolvePath(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-				return "", fmt.Errorf("env-file: %w", err)
+				return "", fmt.Errorf("read env-file: %w", err)
 			}
 		}
 		parts = append(parts, hashOf(string(text)))
@@ -116,7 +117,7 @@ func hashDefinition(r schema.Resource, p pathResolver, files map[string][]byte) 
 	return hashOf(parts...), nil
 }
 
-// hashRestartTriggers computes w.Trigger.
+// hashRestartTriggers returns a hash of the resources whose change must restart w. See [Wanted.Trigger].
 func hashRestartTriggers(w Wanted, all []Wanted) string {
 	specs := map[string]string{}
 	for _, other := range all {
@@ -146,10 +147,10 @@ func hashRestartTriggers(w Wanted, all []Wanted) string {
 	return hashOf(parts...)
 }
 
-// containsResourceID reports whether ids contains id, either fully qualified or relative to the module of
-// from.
-func containsResourceID(ids []string, from, id string) bool {
-	module := schema.ModuleOf(from)
+// containsResourceID reports whether ids contains id. Entries of ids may be fully qualified, or relative to
+// the module of the resource referrerID.
+func containsResourceID(ids []string, referrerID, id string) bool {
+	module := schema.ModuleOf(referrerID)
 	return slices.Contains(ids, id) || slices.ContainsFunc(ids, func(short string) bool {
 		return module+"/"+short == id
 	})

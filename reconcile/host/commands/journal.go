@@ -18,9 +18,9 @@ import (
 type Entry struct {
 	Order    command.Order   `json:"order"` // the payload is dropped when the command finishes
 	Accepted time.Time       `json:"accepted"`
-	Begun    json.RawMessage `json:"begun,omitempty"` // state that a self-terminating command passes to the next host process
+	Begun    json.RawMessage `json:"begun,omitempty"` // state that a command which restarts the host passes to the next host process
 	Ended    time.Time       `json:"ended,omitzero"`
-	Answer   *command.Answer `json:"answer,omitempty"` // the result is dropped once it has been sent
+	Answer   *command.Answer `json:"answer,omitempty"` // final response; its result payload is dropped once the response has been sent
 	Told     bool            `json:"told,omitempty"`   // the broker has confirmed the response
 }
 

@@ -157,7 +157,7 @@ type lineBuffer struct {
 }
 
 func (l *lineBuffer) add(line string) {
-	if l.redact != nil { // before truncation can split a secret
+	if l.redact != nil { // redact first, because truncation could split a secret so that it no longer matches
 		line = l.redact(line)
 	}
 	if len(line) >= l.maxBytes {
@@ -174,7 +174,7 @@ func (l *lineBuffer) add(line string) {
 
 func (l *lineBuffer) toLog(cursor string) command.Log {
 	text := strings.Join(l.entries, "\n")
-	if l.redact != nil { // a secret can span lines
+	if l.redact != nil { // redact the joined text too, because a secret can span lines
 		text = l.redact(text)
 	}
 	if len(l.entries) > 0 {

@@ -18,7 +18,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/command"
 )
 
-// workers is the maximum number of concurrent commands per lane.
+// workers is the maximum number of concurrent commands in each lane (group of command kinds).
 const workers = 4
 
 // acceptedResponseDelay is how long a command runs before an "accepted" response is sent. Most commands
@@ -40,7 +40,7 @@ type Handler struct {
 type Config struct {
 	Dir      string // journal directory
 	Node     string
-	Key      ed25519.PublicKey // the declaration key
+	Key      ed25519.PublicKey // public key that verifies the controller's signatures on declarations and commands
 	Epoch    func() int64      // returns the epoch of the newest declaration
 	Handlers []Handler
 	Refuse   []string // command kinds that this node rejects
@@ -55,7 +55,7 @@ type Runner struct {
 	config   Config
 	journal  *journal
 	handlers map[string]Handler
-	lanes    map[string]chan struct{} // one semaphore per lane
+	lanes    map[string]chan struct{} // one semaphore per lane (group of command kinds), which limits its concurrency
 	running  sync.WaitGroup
 }
 
@@ -163,7 +163,7 @@ func (r *Runner) validateCommand(order command.Order) error {
 	return order.Due(clock.Now())
 }
 
-// startCommand runs a command in the background as soon as its lane has capacity.
+// startCommand runs a command in the background as soon as the concurrency limit for its kind allows.
 func (r *Runner) startCommand(ctx context.Context, e Entry) {
 	handler := r.handlers[e.Order.Kind]
 	done := make(chan struct{})
@@ -191,8 +191,8 @@ func (r *Runner) startCommand(ctx context.Context, e Entry) {
 	})
 }
 
-// saveAndStopHost journals the state of a self-terminating command and stops the host. The next host process
-// completes the command.
+// saveAndStopHost journals the state of a command that restarts the host, then stops the host. The next host
+// process completes the command.
 func (r *Runner) saveAndStopHost(ctx context.Context, handler Handler, e Entry, next any) (err error) {
 	if e.Begun, err = json.Marshal(next); err != nil {
 		return err
@@ -200,7 +200,8 @@ func (r *Runner) saveAndStopHost(ctx context.Context, handler Handler, e Entry, 
 	if err := r.journal.put(e); err != nil {
 		return err
 	}
-	// Respond now, because the controller's acceptance timeout may expire during the restart.
+	// Send the "accepted" response now, or the controller may time out waiting for it while the host
+	// restarts.
 	if !r.sendWithRetry(ctx, command.Answer{ID: e.Order.ID, State: command.StateAccepted}) {
 		return nil // the host is already shutting down
 	}

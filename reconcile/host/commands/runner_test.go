@@ -62,7 +62,8 @@ func openRunner(dir string, do func(context.Context, command.Order) (any, error)
 		commands.Handler{Kind: controlKind("refused", nil), Do: do})
 }
 
-// controlKind returns a command kind in the control lane.
+// controlKind returns a test command kind that shares the concurrency limit of control commands. change
+// customises the kind.
 func controlKind(name string, change func(*command.Kind)) command.Kind {
 	kind := command.Kind{Name: name, Lane: command.LaneControl, Timeout: time.Minute, Payload: payload{}}
 	if change != nil {

@@ -26,7 +26,7 @@ type Definition struct {
 	Labels   map[string]string
 	Maker    map[string]string // the subset of Labels that identifies the host; also set on networks
 	Networks map[string]string // maps declared names to engine names
-	// NoModuleAlias omits the module's name from the container's names on its networks.
+	// NoModuleAlias prevents the module's name from being added as a network alias of the container.
 	NoModuleAlias bool
 }
 
@@ -120,7 +120,7 @@ func (d Definition) hostConfig() (*container.HostConfig, error) {
 		PortBindings:   network.PortMap{},
 	}
 	setMounts(host, r)
-	setOptions(host, r)
+	setRuntimeOptions(host, r)
 	for _, p := range r.Ports {
 		port, err := enginePort(p)
 		if err != nil {
@@ -181,7 +181,7 @@ func enginePort(p schema.Port) (network.Port, error) {
 	if protocol == "" {
 		protocol = network.TCP
 	}
-	port, ok := network.PortFrom(uint16(p.Container), protocol) //nolint:gosec // the schema bounds it
+	port, ok := network.PortFrom(uint16(p.Container), protocol) //nolint:gosec // the schema limits ports to 65535
 	if !ok {
 		return network.Port{}, fmt.Errorf("invalid port %d/%s", p.Container, protocol)
 	}

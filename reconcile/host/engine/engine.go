@@ -50,8 +50,8 @@ const (
 	LabelVolume = "mesh.volume"
 )
 
-// Name suffixes of the old container, which is kept until its replacement is healthy, and of a new container
-// that has not been activated yet.
+// Container name suffixes. previousSuffix marks an old container that is kept until its replacement is
+// healthy. nextSuffix marks a new container that has not yet replaced the old one.
 const (
 	previousSuffix = ".previous"
 	nextSuffix     = ".next"
@@ -65,7 +65,7 @@ type Engine struct {
 	cli *client.Client
 	// networking serialises network creation, because Docker allows two networks of one name.
 	networking sync.Mutex
-	podman     atomic.Pointer[bool] // nil until the engine has responded
+	podman     atomic.Pointer[bool] // caches whether the engine is Podman; nil until the engine has responded
 }
 
 // Container is the result of inspecting a container.
@@ -81,21 +81,21 @@ type Container struct {
 	Restarts  int
 	Started   time.Time
 	Finished  time.Time // when it last exited
-	Policy    string    // the engine's current restart policy; cleared while set aside
+	Policy    string    // current restart policy in the engine; "no" while the container is stopped and kept for rollback
 	Previous  bool      // set aside for rollback until its replacement is healthy
 	Networks  []string  // attached networks, even if it is stopped
-	Next      bool      // created but not activated yet
+	Next      bool      // created under a temporary name, and has not yet replaced the current container
 
 	User        string // as configured or taken from the image; "" is root
-	Address     string // where the node reaches it; "" if it has no network or is not running
+	Address     string // the container's IP address as seen from the node; "" if it has no network or is not running
 	Exposed     []int  // TCP ports, sorted
 	Mounts      []Mount
-	Healthcheck *Healthcheck // of its image; nil if there is none
+	Healthcheck *Healthcheck // the HEALTHCHECK of the container's image; nil if there is none
 }
 
-// Mount is a volume or a path of the node in a container.
+// Mount is a volume or bind mount of a container.
 type Mount struct {
-	Volume         string // the engine's name; "" for a bind mount
+	Volume         string // the volume's name in the engine; "" for a bind mount
 	Source, Target string
 	Writable       bool
 }
@@ -115,7 +115,7 @@ func Name(node, resource string) string {
 // PreviousName returns the name of a container that is set aside for rollback.
 func PreviousName(node, resource string) string { return Name(node, resource) + previousSuffix }
 
-// NextName returns the name of a container that is created but not activated yet.
+// NextName returns the temporary name of a new container that has not yet replaced the current one.
 func NextName(node, resource string) string { return Name(node, resource) + nextSuffix }
 
 // Open prepares a connection to the engine at address ("unix:///run/docker.sock"). Nothing
@@ -194,13 +194,14 @@ func (e *Engine) Inspect(ctx context.Context, id string) (Container, error) {
 	if in.Config != nil {
 		c.Labels = in.Config.Labels
 		c.Reference = in.Config.Image
-		c.User, c.Exposed, c.Healthcheck = in.Config.User, exposedPorts(in), healthcheckOf(in.Config)
+		c.User, c.Exposed, c.Healthcheck = in.Config.User, exposedPorts(in), containerHealthcheck(in.Config)
 	}
-	c.Address = addressOf(in)
+	c.Address = containerIPAddress(in)
 	for _, m := range in.Mounts {
 		c.Mounts = append(c.Mounts, Mount{Volume: m.Name, Source: m.Source, Target: path.Clean(m.Destination), Writable: m.RW})
 	}
-	// Compare full names, not suffixes: a resource may itself be called "next".
+	// Compare full container names instead of looking for the ".next" suffix, because a resource may itself
+	// be called "next".
 	node := c.Labels[LabelNode]
 	c.Previous, c.Next = c.Name == PreviousName(node, c.Resource()), c.Name == NextName(node, c.Resource())
 	if in.HostConfig != nil {
@@ -263,7 +264,7 @@ func (e *Engine) Start(ctx context.Context, id string) error {
 // Stop stops a container using its configured stop signal and timeout.
 func (e *Engine) Stop(ctx context.Context, id string) error {
 	_, err := e.cli.ContainerStop(ctx, id, client.ContainerStopOptions{})
-	for tries := 0; isStateConflict(err) && tries < 20; tries++ { // Podman, in a crash loop
+	for tries := 0; isStateConflict(err) && tries < 20; tries++ { // Podman can refuse to stop a crash-looping container, so retry
 		time.Sleep(50 * time.Millisecond)
 		_, err = e.cli.ContainerStop(ctx, id, client.ContainerStopOptions{})
 	}
@@ -411,7 +412,7 @@ func LastLines(text string, limit int) string {
 	if _, whole, ok := strings.Cut(text, "\n"); ok {
 		return whole
 	}
-	return text // one long line
+	return text // the text is a single line, so there is no line boundary to cut at
 }
 
 // Events calls changed whenever a container with the labels starts, exits or is removed. It returns when ctx

@@ -16,7 +16,7 @@ import (
 // Image is the part of an image's configuration that the host acts on.
 type Image struct {
 	ID          string
-	Volumes     []string // clean, absolute and sorted
+	Volumes     []string // paths of the image's VOLUME instructions: cleaned, absolute and sorted
 	Healthcheck *Healthcheck
 }
 
@@ -62,8 +62,9 @@ func newHealthcheck(c *container.HealthConfig) *Healthcheck {
 	return &Healthcheck{Test: c.Test, Interval: c.Interval, Timeout: c.Timeout, StartPeriod: c.StartPeriod, Retries: c.Retries}
 }
 
-// healthcheckOf prefers the label, which also describes a check that the engine does not run.
-func healthcheckOf(config *container.Config) *Healthcheck {
+// containerHealthcheck returns a container's HEALTHCHECK. It prefers the copy in [LabelHealthcheck], which is
+// present even if the engine has dropped the check from the container's configuration.
+func containerHealthcheck(config *container.Config) *Healthcheck {
 	var labelled *Healthcheck
 	if json.Unmarshal([]byte(config.Labels[LabelHealthcheck]), &labelled) == nil {
 		return labelled
@@ -73,7 +74,7 @@ func healthcheckOf(config *container.Config) *Healthcheck {
 
 func exposedPorts(in container.InspectResponse) []int {
 	ports := slices.Collect(maps.Keys(in.Config.ExposedPorts))
-	if in.NetworkSettings != nil { // Podman lists the image's ports only here
+	if in.NetworkSettings != nil { // Podman lists an image's EXPOSE ports only in NetworkSettings
 		ports = slices.AppendSeq(ports, maps.Keys(in.NetworkSettings.Ports))
 	}
 	var numbers []int
@@ -88,7 +89,7 @@ func exposedPorts(in container.InspectResponse) []int {
 
 const loopback = "127.0.0.1"
 
-func addressOf(in container.InspectResponse) string {
+func containerIPAddress(in container.InspectResponse) string {
 	if in.HostConfig != nil && in.HostConfig.NetworkMode == "host" {
 		return loopback
 	}

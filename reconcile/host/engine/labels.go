@@ -6,7 +6,7 @@ import "github.com/moby/moby/client"
 func (c Container) Carries(labels map[string]string) bool { return matchesLabels(c.Labels, labels) }
 
 // matchesLabels reports whether actual contains all wanted labels. A missing [LabelKey] matches, because
-// older hosts did not set it.
+// older mesh-host versions did not set it.
 func matchesLabels(actual, wanted map[string]string) bool {
 	for key, value := range wanted {
 		if found, labelled := actual[key]; found != value && (labelled || key != LabelKey) {

@@ -36,7 +36,8 @@ func (e *Engine) Logs(ctx context.Context, id string, since time.Time, tail int,
 	return wrapError("read the log of container", id, err)
 }
 
-// copyLog copies a log stream, one frame or line per write. The log of a container with a terminal has no frames.
+// copyLog copies a container's log stream, with one Write per frame of Docker's multiplexed format. A
+// container with a TTY has a raw stream instead, which is copied with one Write per line.
 func copyLog(stdout, stderr io.Writer, log io.Reader) error {
 	in := bufio.NewReader(log)
 	if header, _ := in.Peek(4); len(header) == 4 && string(header[1:]) == "\x00\x00\x00" {

@@ -16,7 +16,7 @@ func containerNameservers(declared []string, files ...string) ([]netip.Addr, err
 	for _, text := range declared {
 		server, err := netip.ParseAddr(text)
 		if err != nil {
-			return nil, fmt.Errorf("dns: %w", err)
+			return nil, fmt.Errorf("parse the container's dns address: %w", err)
 		}
 		servers = append(servers, server)
 	}

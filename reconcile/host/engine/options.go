@@ -30,7 +30,7 @@ func setMounts(host *container.HostConfig, r schema.Resource) {
 	}
 }
 
-func setOptions(host *container.HostConfig, r schema.Resource) {
+func setRuntimeOptions(host *container.HostConfig, r schema.Resource) {
 	host.ExtraHosts = slices.Clone(r.ExtraHosts)
 	host.ShmSize = r.ShmSize
 	host.Sysctls = r.Sysctls

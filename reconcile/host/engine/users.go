@@ -36,7 +36,7 @@ func lookupUser(user string, read func(file string) (string, error)) (uid, gid i
 		if err != nil {
 			return 0, 0, err
 		}
-		if id, primary, found := findAccount(passwd, name); found {
+		if id, primary, found := findPasswdOrGroupEntry(passwd, name); found {
 			uid, group = id, cmp.Or(group, primary)
 		} else if !numeric {
 			return 0, 0, fmt.Errorf("user %q is not in the image's /etc/passwd; use a numeric id", name)
@@ -49,15 +49,16 @@ func lookupUser(user string, read func(file string) (string, error)) (uid, gid i
 	if err != nil {
 		return 0, 0, err
 	}
-	gid, _, found := findAccount(groups, group)
+	gid, _, found := findPasswdOrGroupEntry(groups, group)
 	if !found {
 		return 0, 0, fmt.Errorf("group %q is not in the image's /etc/group; use a numeric id", group)
 	}
 	return uid, gid, nil
 }
 
-// findAccount looks up a name or id in a passwd or group file, and returns the id and the field after it.
-func findAccount(table, name string) (id int, next string, found bool) {
+// findPasswdOrGroupEntry looks up a name or numeric id in the text of /etc/passwd or /etc/group. It returns
+// the entry's id and the next field, which in /etc/passwd is the primary group id.
+func findPasswdOrGroupEntry(table, name string) (id int, fieldAfterID string, found bool) {
 	for line := range strings.Lines(table) {
 		fields := strings.Split(strings.TrimSpace(line), ":")
 		if len(fields) >= 4 && (fields[0] == name || fields[2] == name) {

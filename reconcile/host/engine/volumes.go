@@ -8,10 +8,10 @@ import (
 	"github.com/moby/moby/client"
 )
 
-// Volume is a volume of the engine.
+// Volume describes a Docker or Podman volume.
 type Volume struct {
 	Name   string
-	Path   string // of its data on the engine's machine
+	Path   string // directory that holds the volume's data, on the engine's machine
 	Labels map[string]string
 }
 

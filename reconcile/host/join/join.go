@@ -179,8 +179,8 @@ func errorWithRemedy(remedy, format string, args ...any) error {
 	return &api.Error{Message: fmt.Sprintf(format, args...), Remedy: remedy}
 }
 
-// loadExistingConfig returns the host's configuration, if any. It fails if the machine is already a different
-// node, whose workloads and sealed secrets would be lost.
+// loadExistingConfig returns the host's configuration, if any. It fails if the machine has already joined as
+// a node other than the token's, because that node's workloads and sealed secrets would be lost.
 func (m Machine) loadExistingConfig(token api.JoinToken) (host.Config, error) {
 	existing, err := host.LoadConfig(m.Config)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -10,23 +10,23 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// serviceLabel starts the environment variable that identifies a service's process if its record is lost. The
-// value is "<id> <spec> <state directory>". Child processes inherit it.
+// serviceLabel is the prefix of the environment variable that identifies a service's process if its record on
+// disk is lost. The value is "<id> <definition hash> <state directory>". Child processes inherit it.
 const serviceLabel = "MESH_SERVICE="
 
-func formatServiceLabel(id, spec, state string) string {
-	return serviceLabel + id + " " + spec + " " + state
+func formatServiceLabel(id, spec, stateDir string) string {
+	return serviceLabel + id + " " + spec + " " + stateDir
 }
 
 // findLabelledProcesses returns the running services of a state directory, by id. If several session leaders
 // share a label, the oldest is the service and the others are its descendants. Processes in other pid
 // namespaces are skipped: they may belong to a simulated machine with the same state directory path.
-func findLabelledProcesses(state string) map[string]record {
-	found := map[string]record{}
+func findLabelledProcesses(stateDir string) map[string]serviceRecord {
+	found := map[string]serviceRecord{}
 	ownNamespace, _ := os.Readlink("/proc/self/ns/pid")
 	names, _ := filepath.Glob("/proc/[0-9]*/environ")
 	for _, name := range names {
-		id, spec, matches := readLabel(name, state)
+		id, spec, matches := readServiceLabel(name, stateDir)
 		if !matches {
 			continue
 		}
@@ -39,34 +39,35 @@ func findLabelledProcesses(state string) map[string]record {
 			continue
 		}
 		if before, known := found[id]; !known || process.Start < before.Start {
-			found[id] = record{ID: id, Spec: spec, ProcessID: process, Boot: bootID(), Since: time.Now().Unix()}
+			found[id] = serviceRecord{ID: id, Spec: spec, ProcessID: process, Boot: bootID(), Since: time.Now().Unix()}
 		}
 	}
 	return found
 }
 
-func readLabel(environ, state string) (id, spec string, matches bool) {
-	text, err := os.ReadFile(environ)
+func readServiceLabel(environPath, stateDir string) (id, spec string, matches bool) {
+	text, err := os.ReadFile(environPath)
 	if err != nil {
 		return "", "", false // the process has exited, or permission is denied
 	}
 	for variable := range strings.SplitSeq(string(text), "\x00") {
 		if label, is := strings.CutPrefix(variable, serviceLabel); is {
 			words := strings.SplitN(label, " ", 3)
-			return words[0], words[min(1, len(words)-1)], len(words) == 3 && words[2] == state
+			return words[0], words[min(1, len(words)-1)], len(words) == 3 && words[2] == stateDir
 		}
 	}
 	return "", "", false
 }
 
-// isLauncher reports whether a process is still a launcher. One left by a previous host is about to exit.
+// isLauncher reports whether a process is still a launcher, the helper that waits before executing a
+// service's program. A launcher left by a previous host process is about to exit.
 func isLauncher(pid int) bool {
 	line, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/cmdline")
 	return err == nil && strings.HasPrefix(string(line), launcherName+"\x00")
 }
 
 // adoptUnrecordedServices adopts running services that have no readable record. Their Program stays unknown
-// until the next pass calls [Supervisor.Describe].
+// until the next reconcile pass calls [Supervisor.Describe].
 func (s *Supervisor) adoptUnrecordedServices() {
 	for id, r := range findLabelledProcesses(s.config.State) {
 		if known := s.units[id]; known != nil && known.proc != nil {
@@ -80,7 +81,8 @@ func (s *Supervisor) adoptUnrecordedServices() {
 	}
 }
 
-// Describe sets the program and trigger of a service that was adopted without a record.
+// Describe sets the program and the restart trigger hash of a running service that was adopted without its
+// record on disk.
 func (s *Supervisor) Describe(id, trigger string, p Program) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// A lab's simulated machines run on this one, and may use the same state directory path.
+// The machines that mesh-lab simulates share the real machine's kernel, and may use the same state directory
+// path.
 func TestFindLabelledProcessesSkipsOtherPIDNamespaces(t *testing.T) {
 	t.Parallel()
 	state := t.TempDir()

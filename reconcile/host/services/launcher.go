@@ -17,7 +17,7 @@ const launcherName = "mesh-held"
 
 // File descriptors that the launcher inherits.
 const (
-	gateFD  = 3 // delivers the launchOptions; EOF without them means that the process was not recorded
+	gateFD  = 3 // pipe on which the host sends launchOptions; an early EOF means that the host did not save the pid, so the launcher exits
 	errorFD = 4 // carries the error back to the host if exec fails
 )
 
@@ -46,7 +46,8 @@ func runLauncher(program string, args []string) {
 	err := options.setUserAndDirectory()
 	if err == nil {
 		err = files.RetryWhileTextBusy(func() error {
-			return &os.PathError{Op: "exec", Path: program, Err: syscall.Exec(program, args, os.Environ())} //nolint:gosec // chosen by the host
+			//nolint:gosec // the program and its arguments come from the host
+			return &os.PathError{Op: "exec", Path: program, Err: syscall.Exec(program, args, os.Environ())}
 		})
 	}
 	_, _ = errorPipe.WriteString(err.Error())
@@ -77,8 +78,8 @@ type launcher struct {
 	gate, errorPipe *os.File
 }
 
-// startLauncher starts a launcher for command. The user and working directory come from options, not from
-// command.
+// startLauncher starts a helper process that waits for the host's signal and then executes command. The user
+// and working directory come from options, not from command.
 func startLauncher(command *exec.Cmd, options launchOptions) (*launcher, error) {
 	gateReader, gate, err := os.Pipe()
 	if err != nil {

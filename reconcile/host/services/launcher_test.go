@@ -61,7 +61,8 @@ func TestServiceRunsAsUserWithCleanEnvironment(t *testing.T) {
 		t.Errorf("want uid and gid 65534, got:\n%s", status)
 	}
 	for file, want := range map[string]string{"cmdline": "/bin/sleep\x00600\x00", "environ": "ONLY=this\x00MESH_SERVICE=m/s spec " + state + "\x00"} {
-		// During exec, the kernel closes the pipes shortly before it updates these files.
+		// Poll, because during exec the kernel closes the launcher's pipes shortly before it updates the
+		// process's files in /proc.
 		var got []byte
 		for deadline := time.Now().Add(30 * time.Second); string(got) != want; time.Sleep(time.Millisecond) {
 			got, err = os.ReadFile(proc + file)

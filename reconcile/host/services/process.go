@@ -37,7 +37,7 @@ type Program struct {
 type process struct {
 	ProcessID
 	exit     chan int
-	launcher *launcher // nil for an adopted process
+	launcher *launcher // helper that executes the program; nil for a process adopted from an earlier host process
 }
 
 // ProcessID identifies a process uniquely within one boot, even if its pid is reused.
@@ -126,7 +126,7 @@ func lookupCredential(name string) (*syscall.Credential, error) {
 	if err != nil {
 		return nil, err
 	}
-	cred := &syscall.Credential{Uid: uint32(owner.UID), Gid: uint32(owner.GID)} //nolint:gosec // from the user database
+	cred := &syscall.Credential{Uid: uint32(owner.UID), Gid: uint32(owner.GID)} //nolint:gosec // the ids come from the user database and fit in 32 bits
 	if found, err := user.LookupId(strconv.Itoa(owner.UID)); err == nil {
 		groups, _ := found.GroupIds()
 		for _, g := range groups {

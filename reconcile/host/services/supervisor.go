@@ -40,7 +40,7 @@ const (
 
 // Config configures a [Supervisor].
 type Config struct {
-	State string // the host's state directory, which also labels the processes
+	State string // the host's state directory; its path is also put in each service's environment to identify the process
 	Root  string // the node's root directory, or ""; determines the name of the host's systemd unit
 	Log   *slog.Logger
 	// Changed is called after the status of a service changes.
@@ -54,17 +54,17 @@ type Config struct {
 // adopt it. Closing a Supervisor does not stop the services.
 type Supervisor struct {
 	config        Config
-	records, logs string // directories
+	records, logs string // directories for the services' state files and log files
 
 	ctx     context.Context
 	cancel  context.CancelFunc
 	running sync.WaitGroup
 	mu      sync.Mutex
-	units   map[string]*unit
+	units   map[string]*supervisedService
 }
 
-// record is the persistent state of a service.
-type record struct {
+// serviceRecord is the persistent state of a service.
+type serviceRecord struct {
 	ID      string  `json:"id"`
 	Spec    string  `json:"spec"`
 	Trigger string  `json:"trigger,omitempty"`
@@ -92,9 +92,9 @@ type Fallback struct {
 	ArchiveID string `json:"archiveID,omitempty"`
 }
 
-// unit is one service under supervision.
-type unit struct {
-	record       record
+// supervisedService is one service under supervision.
+type supervisedService struct {
+	record       serviceRecord
 	proc         *process // nil if not running
 	err          error    // why it could not be started
 	restartTimes []time.Time
@@ -102,8 +102,9 @@ type unit struct {
 	stopped      chan struct{}
 }
 
-// recordRestart counts a restart, and retains only the times that [Looping] needs.
-func (u *unit) recordRestart(at time.Time) {
+// recordRestart counts a restart, and retains only the recent restart times that [Looping] needs to detect a
+// crash loop.
+func (u *supervisedService) recordRestart(at time.Time) {
 	u.record.Restarts++
 	u.restartTimes = append(u.restartTimes, at)
 	u.restartTimes = u.restartTimes[max(0, len(u.restartTimes)-LoopRestarts):]
@@ -129,7 +130,7 @@ func Open(config Config) (*Supervisor, error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	s := &Supervisor{
 		config: config, records: filepath.Join(config.State, "services"), logs: filepath.Join(config.State, "logs"),
-		ctx: ctx, cancel: cancel, units: map[string]*unit{},
+		ctx: ctx, cancel: cancel, units: map[string]*supervisedService{},
 	}
 	if err := os.MkdirAll(s.records, 0o700); err != nil {
 		return nil, err
@@ -139,7 +140,7 @@ func Open(config Config) (*Supervisor, error) {
 		return nil, err
 	}
 	for _, name := range names {
-		var r record
+		var r serviceRecord
 		if err := files.ReadJSON(name, &r); err != nil || r.ID == "" {
 			config.Log.Warn("service record is damaged; rebuilding it from the running process", "file", name, "error", err)
 			continue
@@ -150,9 +151,10 @@ func Open(config Config) (*Supervisor, error) {
 	return s, nil
 }
 
-// adoptService resumes supervision of a recorded service. If its process has exited, the next pass starts it.
-func (s *Supervisor) adoptService(r record) {
-	u := &unit{record: r}
+// adoptService resumes supervision of a recorded service. If its process has exited, the next reconcile pass
+// starts it.
+func (s *Supervisor) adoptService(r serviceRecord) {
+	u := &supervisedService{record: r}
 	s.units[r.ID] = u
 	if r.Boot != bootID() || r.Pid == 0 {
 		return
@@ -180,7 +182,7 @@ func (s *Supervisor) Start(id, spec, trigger string, p Program, fallback *Fallba
 		return err
 	}
 	s.Stop(id)
-	u := &unit{record: record{ID: id, Spec: spec, Trigger: trigger, Program: p, Fallback: fallback}}
+	u := &supervisedService{record: serviceRecord{ID: id, Spec: spec, Trigger: trigger, Program: p, Fallback: fallback}}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.units[id] = u
@@ -196,7 +198,7 @@ func (s *Supervisor) Start(id, spec, trigger string, p Program, fallback *Fallba
 
 // launchService creates the process, records it, and only then lets it execute the program. If the host is
 // killed in between, no unrecorded service is left running. The caller holds s.mu.
-func (s *Supervisor) launchService(u *unit) error {
+func (s *Supervisor) launchService(u *supervisedService) error {
 	proc, err := startPausedProcess(u.record.Program, formatServiceLabel(u.record.ID, u.record.Spec, s.config.State), s.logFile(u.record.ID))
 	if err != nil {
 		return err
@@ -229,20 +231,21 @@ func callHook(hook func()) {
 
 // registerWithSystemd moves the service into its own scope unit if systemd is available. A failure is only
 // logged.
-func (s *Supervisor) registerWithSystemd(r record) {
+func (s *Supervisor) registerWithSystemd(r serviceRecord) {
 	if !systemd.Runs() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(s.ctx, 5*time.Second)
 	defer cancel()
 	signal, timeout := r.Program.stopSignalAndTimeout()
-	scope := systemd.Scope{Name: fileName(r.ID), Pid: r.Pid, Host: systemd.Unit(s.config.Root), Signal: signal, Patience: timeout}
+	scope := systemd.Scope{Name: serviceFileName(r.ID), Pid: r.Pid, Host: systemd.Unit(s.config.Root), Signal: signal, Patience: timeout}
 	if err := scope.Begin(ctx); err != nil {
 		s.config.Log.Warn("failed to create a systemd scope for the service", "resource", r.ID, "error", err)
 	}
 }
 
-// Proved records that a service has passed its health check, by dropping its fallback.
+// Proved records that a service has passed its health check, by discarding the earlier version saved for
+// rollback.
 func (s *Supervisor) Proved(id string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -254,18 +257,18 @@ func (s *Supervisor) Proved(id string) error {
 	return s.saveRecord(u)
 }
 
-func (s *Supervisor) saveRecord(u *unit) error {
-	return files.WriteJSON(filepath.Join(s.records, fileName(u.record.ID)+".json"), u.record)
+func (s *Supervisor) saveRecord(u *supervisedService) error {
+	return files.WriteJSON(filepath.Join(s.records, serviceFileName(u.record.ID)+".json"), u.record)
 }
 
-func fileName(id string) string { return strings.ReplaceAll(id, "/", ".") }
+func serviceFileName(id string) string { return strings.ReplaceAll(id, "/", ".") }
 
 func (s *Supervisor) logFile(id string) string {
-	return filepath.Join(s.logs, fileName(id)+".log")
+	return filepath.Join(s.logs, serviceFileName(id)+".log")
 }
 
 // superviseService restarts a service according to its restart policy, until ctx is done.
-func (s *Supervisor) superviseService(ctx context.Context, u *unit, started time.Time) {
+func (s *Supervisor) superviseService(ctx context.Context, u *supervisedService, started time.Time) {
 	defer close(u.stopped)
 	delay := firstBackoff
 	for {
@@ -276,7 +279,7 @@ func (s *Supervisor) superviseService(ctx context.Context, u *unit, started time
 		case <-ctx.Done():
 			return
 		case code := <-proc.exit:
-			if !s.recordExit(u, code) {
+			if !s.recordExitAndDecideRestart(u, code) {
 				s.config.Changed()
 				return
 			}
@@ -305,8 +308,8 @@ func (s *Supervisor) superviseService(ctx context.Context, u *unit, started time
 	}
 }
 
-// recordExit records a service's exit and reports whether to restart it.
-func (s *Supervisor) recordExit(u *unit, code int) bool {
+// recordExitAndDecideRestart records a service's exit and reports whether to restart it.
+func (s *Supervisor) recordExitAndDecideRestart(u *supervisedService, code int) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	u.proc, u.record.Pid = nil, 0
@@ -385,7 +388,7 @@ func (s *Supervisor) Remove(id string) error {
 	s.mu.Lock()
 	delete(s.units, id)
 	s.mu.Unlock()
-	err := os.Remove(filepath.Join(s.records, fileName(id)+".json"))
+	err := os.Remove(filepath.Join(s.records, serviceFileName(id)+".json"))
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("remove record of service %s: %w", id, err)
 	}

@@ -6,7 +6,7 @@ import (
 )
 
 func TestRestartHistoryIsBoundedAndDetectsLoops(t *testing.T) {
-	var u unit
+	var u supervisedService
 	for range 100 {
 		u.recordRestart(time.Now().Add(-2 * LoopWindow))
 	}

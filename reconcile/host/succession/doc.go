@@ -13,5 +13,5 @@
 //	report     after its first pass and confirmed report, it becomes the current one ([Record.Report])
 //	roll back  if it exits or does not report in time, record the cause and run the previous binary
 //
-// [Record.Again] replaces the first step to restart the current binary, whose file may have been updated.
+// [Record.PrepareRestart] replaces the first step to restart the current binary, whose file may have been updated.
 package succession

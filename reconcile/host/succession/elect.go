@@ -11,8 +11,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/host/services"
 )
 
-// electedEnv is the environment variable that passes the elected [Program] across exec. It includes the pid,
-// so that child processes that inherit it ignore it.
+// electedEnv is the environment variable that tells a host binary, across exec, that [Elect] selected it. The
+// value includes the pid, so that child processes that inherit the variable ignore it.
 const electedEnv = "MESH_HOST_ELECTED"
 
 // maxStarts is how many times the current binary may start without sending a report before the installed
@@ -39,10 +39,10 @@ func Elect(state string) (Program, error) {
 		return program, err
 	}
 	err = execBinary(program)
-	return Program{}, fmt.Errorf("run %s: %w", program.Path, err) // the guard or the next start rolls back
+	return Program{}, fmt.Errorf("run %s: %w", program.Path, err) // the upgrade watchdog or the next host start rolls back to the previous binary
 }
 
-// chooseBinary returns the binary to run and records the start.
+// chooseBinary returns the host binary to run, and saves the start attempt in the upgrade record.
 func (r *Record) chooseBinary(self string) (Program, error) {
 	r.Installed = self
 	process, err := services.Identify(os.Getpid())
@@ -54,9 +54,9 @@ func (r *Record) chooseBinary(self string) (Program, error) {
 		r.Trial.Process = process
 		return r.Trial.Program, r.save()
 	case r.Trial != nil && r.Trial.Process.Alive() && r.Trial.Process != process:
-		return Program{}, nil // the trial is running, so this process will fail to lock the state directory
+		return Program{}, nil // the new binary is already running, so this process will fail to lock the state directory
 	case r.Trial != nil:
-		if err := r.failTrial("it exited before sending its first report"); err != nil {
+		if err := r.markUpgradeFailed("it exited before sending its first report"); err != nil {
 			return Program{}, err
 		}
 	}

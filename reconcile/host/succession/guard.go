@@ -46,7 +46,7 @@ func (w Watch) Guard(ctx context.Context) error {
 				return nil
 			}
 		case time.Since(lastAlive) > restartGrace:
-			// If the trial's process has died, Elect in the new process records the failure.
+			// If the new binary has died, the host process started here records the failed upgrade in Elect.
 			w.Log.Info("no host is running; starting one")
 			if err := w.Start(); err != nil {
 				w.Log.Error("failed to start the host", "error", err)
@@ -54,7 +54,7 @@ func (w Watch) Guard(ctx context.Context) error {
 			lastAlive = time.Now()
 		}
 		if trial != nil && time.Now().After(deadline) {
-			if err := w.abortTrial(r); err != nil {
+			if err := w.abortTimedOutUpgrade(r); err != nil {
 				return err
 			}
 		}
@@ -64,11 +64,12 @@ func (w Watch) Guard(ctx context.Context) error {
 	}
 }
 
-// abortTrial marks a timed-out trial as failed and kills its process.
-func (w Watch) abortTrial(r Record) error {
+// abortTimedOutUpgrade marks the upgrade as failed and kills the new binary's process, which did not report
+// in time.
+func (w Watch) abortTimedOutUpgrade(r Record) error {
 	process := r.Trial.Process
 	w.Log.Warn("new host binary did not send a report in time", "version", r.Trial.Version, "within", w.Within)
-	if err := r.failTrial(fmt.Sprintf("it did not send a report within %s", w.Within)); err != nil {
+	if err := r.markUpgradeFailed(fmt.Sprintf("it did not send a report within %s", w.Within)); err != nil {
 		return err
 	}
 	if process.Pid != 0 && process.Alive() {

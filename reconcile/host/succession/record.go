@@ -22,16 +22,17 @@ type Program struct {
 	Version string `json:"version,omitempty"` // the commit it was built from
 }
 
-// Trial is a binary that has not sent its first report yet, with the declaration that requested it.
+// Trial is an upgrade in progress: a new host binary that has not sent its first report yet, and the
+// declaration that requested it.
 type Trial struct {
 	Program
 	Epoch      int64 `json:"epoch"`
 	Generation int64 `json:"generation"`
-	// Process is the process that was started for the trial. It is zero until then.
+	// Process identifies the process that runs the new binary. It is zero until that binary is started.
 	Process services.ProcessID `json:"process"`
 }
 
-// Failure is a failed trial and its cause.
+// Failure is a failed host upgrade and its cause.
 type Failure struct {
 	Trial
 	Cause string `json:"cause"`
@@ -40,7 +41,7 @@ type Failure struct {
 // Record is a node's persistent upgrade state. Different host versions read and write it, so its fields must
 // stay compatible.
 type Record struct {
-	Installed string   `json:"installed,omitempty"` // path of the binary that is always started first
+	Installed string   `json:"installed,omitempty"` // path of the installed host binary, which starts first and then executes the selected version
 	Current   Program  `json:"current"`
 	Trial     *Trial   `json:"trial,omitempty"`
 	Failed    *Failure `json:"failed,omitempty"`
@@ -71,8 +72,8 @@ func (r *Record) save() error { return files.WriteJSON(filepath.Join(r.stateDir,
 // versionTimeout is how long a binary may take to print its version.
 const versionTimeout = 20 * time.Second
 
-// Prepare copies the binary at t.Path into the state directory and puts the copy on trial. If the binary
-// cannot print its version, Prepare fails and leaves the record unchanged.
+// Prepare copies the host binary at t.Path into the state directory and records the copy as the one to try at
+// the next start. If the binary cannot print its version, Prepare fails and leaves the record unchanged.
 func (r *Record) Prepare(ctx context.Context, t Trial) error {
 	if t.Path != "" {
 		path := filepath.Join(r.stateDir, programsDir, strings.TrimPrefix(t.Digest, "sha256:"), "mesh-host")
@@ -102,11 +103,11 @@ func Version(ctx context.Context, path string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("the new host binary does not run on this machine: %w: %.300s", err, output)
 	}
-	return output[strings.LastIndexByte(output, ' ')+1:], nil // "mesh-host version 1"
+	return output[strings.LastIndexByte(output, ' ')+1:], nil // the version is the last word of output such as "mesh-host version 1"
 }
 
-// PrepareRestart puts the current binary on trial again, so that a guard supervises its restart. installed is the path
-// of the binary to start.
+// PrepareRestart records a restart as an upgrade to the current binary, so that the upgrade watchdog
+// supervises it. installed is the path of the binary to start.
 func (r *Record) PrepareRestart(installed string) error {
 	r.Installed, r.Trial, r.Failed = installed, &Trial{Program: r.Current}, nil
 	return r.save()
@@ -123,8 +124,8 @@ func copyBinary(from, to string) error {
 	return files.Write(to, text, 0o755, files.KeepOwner)
 }
 
-// Report records that a binary works. If it was on trial, it becomes the current one. The previous binary is
-// kept and older ones are removed.
+// Report records that a host binary works. If it is the target of the upgrade in progress, it becomes the
+// current binary. The previous binary is kept and older ones are removed.
 func (r *Record) Report(healthy Program) error {
 	if r.Trial == nil && r.Starts == 0 || r.Trial != nil && r.Trial.Digest != healthy.Digest {
 		return nil
@@ -153,7 +154,7 @@ func (r *Record) removeOldBinaries(previous Program) error {
 	return errors.Join(problems...)
 }
 
-// Withdraw cancels a trial, which makes its guard exit.
+// Withdraw cancels the upgrade in progress, which makes the watchdog process exit.
 func (r *Record) Withdraw() error {
 	if r.Trial == nil && r.Failed == nil {
 		return nil
@@ -162,8 +163,8 @@ func (r *Record) Withdraw() error {
 	return r.save()
 }
 
-// failTrial records the current trial, if any, as failed.
-func (r *Record) failTrial(cause string) error {
+// markUpgradeFailed records the upgrade in progress, if any, as failed.
+func (r *Record) markUpgradeFailed(cause string) error {
 	if r.Trial == nil {
 		return nil
 	}

@@ -23,7 +23,7 @@ func writeFakeBinary(t *testing.T, text string) string {
 	return path
 }
 
-func prepareTrial(t *testing.T, state, digest string) {
+func prepareUpgrade(t *testing.T, state, digest string) {
 	t.Helper()
 	r := Read(state)
 	if err := r.Prepare(t.Context(), Trial{Program: Program{Path: writeFakeBinary(t, "echo 1"), Digest: digest}, Generation: 7}); err != nil {
@@ -46,7 +46,7 @@ func TestReportMakesTrialBinaryCurrent(t *testing.T) {
 	state := t.TempDir()
 	for _, digest := range []string{"sha256:1", "sha256:2", "sha256:3"} {
 		before := Read(state).Current
-		prepareTrial(t, state, digest)
+		prepareUpgrade(t, state, digest)
 		next := mustChooseBinary(t, state)
 		if next.Digest != digest {
 			t.Fatalf("chosen binary = %+v, want digest %s", next, digest)
@@ -69,7 +69,7 @@ func TestReportMakesTrialBinaryCurrent(t *testing.T) {
 func TestCrashedTrialIsNotRetried(t *testing.T) {
 	t.Parallel()
 	state := t.TempDir()
-	prepareTrial(t, state, "sha256:1")
+	prepareUpgrade(t, state, "sha256:1")
 	if mustChooseBinary(t, state).Digest != "sha256:1" {
 		t.Fatal("the binary on trial was not chosen")
 	}
@@ -121,7 +121,7 @@ func TestPrepareRejectsBinaryThatCannotRun(t *testing.T) {
 func TestGuardKillsTrialAfterTimeout(t *testing.T) {
 	t.Parallel()
 	state := t.TempDir()
-	prepareTrial(t, state, "sha256:1")
+	prepareUpgrade(t, state, "sha256:1")
 	hangs, started := exec.Command("sleep", "600"), 0
 	watch := Watch{State: state, Within: time.Second, Log: slog.New(slog.DiscardHandler)}
 	ended := make(chan error, 1)

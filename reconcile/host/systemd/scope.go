@@ -10,7 +10,8 @@ import (
 	godbus "github.com/godbus/dbus/v5"
 )
 
-// slice groups the scopes of all services, so that they can be monitored and limited together.
+// slice is the systemd slice that groups the scope units of all services, so that they can be monitored and
+// limited together.
 const slice = "mesh.slice"
 
 // Scope describes a systemd scope unit for a service and its children. The host supervises the process, not
@@ -18,14 +19,14 @@ const slice = "mesh.slice"
 type Scope struct {
 	Name string // the resource id, in file name form
 	Pid  int
-	Host string // the unit of the host that supervises it
+	Host string // systemd unit of the mesh-host that supervises the service
 	// At shutdown, systemd sends Signal and kills the process if it is still running after Patience.
 	Signal   syscall.Signal
 	Patience time.Duration
 }
 
-// unitName includes the pid, because the previous process's scope may still exist: systemd may not have
-// collected it yet, or children may still run in it.
+// unitName returns the scope unit's name. It includes the pid, because the scope of the service's previous
+// process may still exist: systemd may not have collected it yet, or children may still run in it.
 func (s Scope) unitName() string { return fmt.Sprintf("mesh-%s-%d.scope", s.Name, s.Pid) }
 
 // Begin creates the scope and moves the process into it.
@@ -35,11 +36,11 @@ func (s Scope) Begin(ctx context.Context) error {
 	}
 	properties := []dbus.Property{
 		dbus.PropDescription(s.Name + " of the mesh"), dbus.PropSlice(slice),
-		dbus.PropPids(uint32(s.Pid)), //nolint:gosec // a process id
+		dbus.PropPids(uint32(s.Pid)), //nolint:gosec // pids fit in 32 bits
 		// At shutdown, stop the host first, or it would restart the service.
 		dbus.PropBefore(s.Host),
 		property("CollectMode", "inactive-or-failed"),
-		property("KillSignal", int32(s.Signal)), //nolint:gosec // a signal
+		property("KillSignal", int32(s.Signal)), //nolint:gosec // signal numbers fit in 32 bits
 		property("TimeoutStopUSec", uint64(s.Patience.Microseconds())),
 	}
 	return withConnection(ctx, "start "+s.unitName(), func(ctx context.Context, conn *dbus.Conn) error {

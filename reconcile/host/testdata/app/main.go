@@ -17,9 +17,9 @@ import (
 func main() {
 	fmt.Println("started", os.Args[1:])
 	switch os.Args[1] {
-	case "serve": // address, file: serves the current content of the file over HTTP
+	case "serve": // serve ADDRESS FILE: serves the file's current content over HTTP
 		go serve(os.Args[2:])
-	case "blink": // address, file: like serve, but exits after the first request
+	case "blink": // blink ADDRESS FILE: serves the file over HTTP, and exits after the first request
 		go serve(os.Args[2:])
 		<-requested
 		time.Sleep(50 * time.Millisecond)
@@ -32,28 +32,28 @@ func main() {
 		code, _ := strconv.Atoi(os.Args[2])
 		fmt.Println("words before the end")
 		os.Exit(code)
-	case "wide": // length: prints one line of that length
+	case "wide": // wide LENGTH: prints one line of that length
 		size, _ := strconv.Atoi(os.Args[2])
 		fmt.Println(strings.Repeat("x", size))
-	case "copy": // exit code: copies stdin to stdout, then exits
+	case "copy": // copy CODE: copies stdin to stdout, then exits with that code
 		io.Copy(os.Stdout, os.Stdin)
 		fmt.Fprintln(os.Stderr, "copied")
 		code, _ := strconv.Atoi(os.Args[2])
 		os.Exit(code)
-	case "cat": // files: prints them
+	case "cat": // cat FILE...: prints the files
 		for _, name := range os.Args[2:] {
 			data, err := os.ReadFile(name)
 			must(err)
 			os.Stdout.Write(data)
 		}
 		return
-	case "append": // file, text, and optionally a file to wait for and an exit code
+	case "append": // append FILE TEXT [WAITFILE CODE]: appends a line, then optionally waits for WAITFILE and exits with CODE
 		appendLine(os.Args[2:])
-	case "require": // file, text: exits unless the file starts with the text
+	case "require": // require FILE TEXT: fails unless the file starts with the text
 		if data, _ := os.ReadFile(os.Args[2]); !strings.HasPrefix(string(data), os.Args[3]) {
 			must(fmt.Errorf("bad configuration: %s", data))
 		}
-	case "env": // name, and optionally the value that it must have
+	case "env": // env NAME [VALUE]: reads an environment variable, which must equal VALUE if that is given
 		fmt.Print(os.Getenv(os.Args[2]))
 		if len(os.Args) > 3 && os.Getenv(os.Args[2]) != os.Args[3] {
 			os.Exit(1)
@@ -64,7 +64,7 @@ func main() {
 		must(err)
 		fmt.Print(child.Pid)
 		return
-	case "test": // file: exits with 0 if it exists
+	case "test": // test FILE: exits with 0 if the file exists
 		if _, err := os.Stat(os.Args[2]); err != nil {
 			os.Exit(1)
 		}
