@@ -29,7 +29,7 @@ import (
 type node struct {
 	t       *testing.T
 	engine  string
-	address string // of the engine's bridge
+	address string // this machine's IP address on the container engine's bridge network
 	root    string
 	client  *registry.Client
 	proxy   *registry.Proxy

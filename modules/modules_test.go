@@ -130,7 +130,8 @@ func TestUpstreamImagesAreBundled(t *testing.T) {
 	}
 }
 
-// The previous release builds and delivers these modules during an upgrade, and it parses strictly.
+// During an upgrade, the previous Mesh release builds and deploys the core modules, and it rejects unknown
+// module.json fields.
 func TestCoreModulesUseNoNewFields(t *testing.T) {
 	t.Parallel()
 	for name, module := range parseModules(t, ".") {

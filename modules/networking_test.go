@@ -61,7 +61,7 @@ func newPrivateNode(t *testing.T, name, address string, number int, command func
 	return n
 }
 
-// writeNodeList replaces the node list, as a push does.
+// writeNodeList replaces the file that lists the mesh's nodes for the tunnel program, as a push does.
 func (n *privateNode) writeNodeList(nodes ...schema.ModuleNode) {
 	n.t.Helper()
 	text, err := json.Marshal(nodes)
@@ -108,7 +108,7 @@ func (n *privateNode) runHealthCheck() (string, error) {
 	return strings.TrimSpace(string(out)), nil
 }
 
-func (n *privateNode) healthContains(want string) func() error {
+func (n *privateNode) healthOutputChecker(want string) func() error {
 	return func() error {
 		output, err := n.runHealthCheck()
 		if err == nil && !strings.Contains(output, want) {
@@ -169,7 +169,7 @@ func TestTunnelConnectsNodes(t *testing.T) {
 		n.writeNodeList(one.listed, two.listed)
 		n.startTunnel()
 	}
-	eventually(t, "the interface has one peer", one.healthContains("has 1 peers"))
+	eventually(t, "the interface has one peer", one.healthOutputChecker("has 1 peers"))
 
 	listener, err := net.Listen("tcp", one.listed.Private+":0")
 	if err != nil {
@@ -205,7 +205,7 @@ func TestTunnelConnectsNodes(t *testing.T) {
 	if seen := packets(); len(seen) == 0 || bytes.Contains(seen, []byte(secret)) {
 		t.Errorf("captured %d bytes; want some traffic, without the plaintext", len(seen))
 	}
-	if err := one.healthContains("1 with a recent handshake")(); err != nil {
+	if err := one.healthOutputChecker("1 with a recent handshake")(); err != nil {
 		t.Error(err)
 	}
 
@@ -223,7 +223,7 @@ func TestTunnelConnectsNodes(t *testing.T) {
 	eventually(t, "the second machine can connect again", fetchSecret)
 
 	one.writeNodeList(one.listed)
-	eventually(t, "the interface has no peers", one.healthContains("has 0 peers"))
+	eventually(t, "the interface has no peers", one.healthOutputChecker("has 0 peers"))
 	if fetchSecret() == nil {
 		t.Error("a removed node can still connect")
 	}
@@ -242,7 +242,7 @@ func TestTunnelReportsUnencryptedFallback(t *testing.T) {
 		}
 		return nil
 	})
-	if err := n.healthContains("plain network")(); err != nil {
+	if err := n.healthOutputChecker("plain network")(); err != nil {
 		t.Error(err)
 	}
 	if _, err := net.InterfaceByName(n.tunnelArgs()[7]); err == nil {

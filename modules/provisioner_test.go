@@ -114,8 +114,8 @@ func (p *provisioner) connect(user, password, database string) (*pgx.Conn, error
 	return pgx.Connect(p.t.Context(), target.String())
 }
 
-// waitCanExec waits until user can log in and execute sql.
-func (p *provisioner) waitCanExec(user, password, sql string) {
+// waitUntilUserCanRunSQL waits until user can log in and execute sql.
+func (p *provisioner) waitUntilUserCanRunSQL(user, password, sql string) {
 	p.t.Helper()
 	p.eventually(user+" can "+sql, func() error {
 		conn, err := p.connect(user, password, user)
@@ -165,11 +165,11 @@ func eventually(t *testing.T, description string, f func() error) {
 func TestProvisionerAppliesEachPasswordChange(t *testing.T) {
 	p := startProvisioner(t, "")
 	p.writeGrant(newGrant("shop", "first"))
-	p.waitCanExec("shop", "first", "CREATE TABLE kept (n int)")
+	p.waitUntilUserCanRunSQL("shop", "first", "CREATE TABLE kept (n int)")
 	for i, password := range []string{"second", "it's third", "fourth"} {
 		before := []string{"first", "second", "it's third"}[i]
 		p.writeGrant(newGrant("shop", password))
-		p.waitCanExec("shop", password, "INSERT INTO kept VALUES (1)")
+		p.waitUntilUserCanRunSQL("shop", password, "INSERT INTO kept VALUES (1)")
 		p.waitLoginDenied("shop", before)
 	}
 }
@@ -183,7 +183,7 @@ func TestProvisionerReactsBeforeNextInterval(t *testing.T) {
 		return nil
 	})
 	p.writeGrant(newGrant("early", "one"))
-	p.waitCanExec("early", "one", "SELECT 1")
+	p.waitUntilUserCanRunSQL("early", "one", "SELECT 1")
 	p.removeGrant("early")
 	p.waitLoginDenied("early", "one")
 }
@@ -192,8 +192,8 @@ func TestProvisionerRevokesLoginAndKeepsData(t *testing.T) {
 	p := startProvisioner(t, "")
 	p.writeGrant(newGrant("leaver", "one"))
 	p.writeGrant(newGrant("stayer", "two"))
-	p.waitCanExec("leaver", "one", "CREATE TABLE kept AS SELECT 1 AS n")
-	p.waitCanExec("stayer", "two", "SELECT 1")
+	p.waitUntilUserCanRunSQL("leaver", "one", "CREATE TABLE kept AS SELECT 1 AS n")
+	p.waitUntilUserCanRunSQL("stayer", "two", "SELECT 1")
 	open, err := p.connect("leaver", "one", "leaver")
 	if err != nil {
 		t.Fatal(err)
@@ -207,17 +207,17 @@ func TestProvisionerRevokesLoginAndKeepsData(t *testing.T) {
 		}
 		return nil
 	})
-	p.waitCanExec("stayer", "two", "SELECT 1")
+	p.waitUntilUserCanRunSQL("stayer", "two", "SELECT 1")
 	p.writeGrant(newGrant("leaver", "three"))
-	p.waitCanExec("leaver", "three", "SELECT n FROM kept")
+	p.waitUntilUserCanRunSQL("leaver", "three", "SELECT n FROM kept")
 }
 
 func TestProvisionerIsolatesDatabases(t *testing.T) {
 	p := startProvisioner(t, "")
 	p.writeGrant(newGrant("one", "a"))
 	p.writeGrant(newGrant("two", "b"))
-	p.waitCanExec("one", "a", "SELECT 1")
-	p.waitCanExec("two", "b", "SELECT 1")
+	p.waitUntilUserCanRunSQL("one", "a", "SELECT 1")
+	p.waitUntilUserCanRunSQL("two", "b", "SELECT 1")
 	if conn, err := p.connect("one", "a", "two"); err == nil || !strings.Contains(err.Error(), "permission denied") {
 		if conn != nil {
 			_ = conn.Close(context.Background())
@@ -229,17 +229,17 @@ func TestProvisionerIsolatesDatabases(t *testing.T) {
 func TestProvisionerKeepsRoleOfUnreadableGrant(t *testing.T) {
 	p := startProvisioner(t, "")
 	p.writeGrant(newGrant("frail", "hush"))
-	p.waitCanExec("frail", "hush", "SELECT 1")
+	p.waitUntilUserCanRunSQL("frail", "hush", "SELECT 1")
 	p.writeGrantFile("frail.n1.json", []byte(`{"schema": 1, "password": "hush`))
-	p.writeGrant(newGrant("after", "x")) // once this is applied, a pass has also read the damaged file
-	p.waitCanExec("after", "x", "SELECT 1")
+	p.writeGrant(newGrant("after", "x")) // once this later grant is applied, the provisioner must also have read the damaged grant file
+	p.waitUntilUserCanRunSQL("after", "x", "SELECT 1")
 	p.eventually("the damaged grant is logged", func() error {
 		if !strings.Contains(p.log.String(), "frail.n1.json") {
 			return fmt.Errorf("no matching log entry")
 		}
 		return nil
 	})
-	p.waitCanExec("frail", "hush", "SELECT 1")
+	p.waitUntilUserCanRunSQL("frail", "hush", "SELECT 1")
 	if strings.Contains(p.log.String(), "hush") {
 		t.Error("the log contains the password")
 	}
@@ -285,7 +285,7 @@ func TestProvisionerRetriesUnreachableServer(t *testing.T) {
 		return nil
 	})
 	relay.Restore()
-	p.waitCanExec("patient", "x", "SELECT 1")
+	p.waitUntilUserCanRunSQL("patient", "x", "SELECT 1")
 }
 
 // While the grants are unchanged, the provisioner connects only occasionally, and repairs external changes
@@ -293,7 +293,7 @@ func TestProvisionerRetriesUnreachableServer(t *testing.T) {
 func TestProvisionerResyncsPeriodically(t *testing.T) {
 	p := startProvisioner(t, "")
 	p.writeGrant(newGrant("quiet", "x"))
-	p.waitCanExec("quiet", "x", "SELECT 1")
+	p.waitUntilUserCanRunSQL("quiet", "x", "SELECT 1")
 	conn, err := pgx.Connect(t.Context(), p.server.String())
 	if err != nil {
 		t.Fatal(err)
@@ -308,7 +308,7 @@ func TestProvisionerResyncsPeriodically(t *testing.T) {
 	if _, err := conn.Exec(t.Context(), "ALTER ROLE quiet NOLOGIN"); err != nil {
 		t.Fatal(err)
 	}
-	p.waitCanExec("quiet", "x", "SELECT 1")
+	p.waitUntilUserCanRunSQL("quiet", "x", "SELECT 1")
 	waitForResync := func() time.Time {
 		before := countSessions()
 		p.eventually("the provisioner connects again", func() error {
@@ -341,5 +341,5 @@ func TestProvisionerReportsThatAnotherHoldsTheLock(t *testing.T) {
 		return strings.Contains(p.log.String(), "another provisioner holds the lock")
 	})
 	other.Close(t.Context())
-	p.waitCanExec("delayed", "x", "SELECT 1")
+	p.waitUntilUserCanRunSQL("delayed", "x", "SELECT 1")
 }

@@ -133,7 +133,7 @@ type upstreamRegistry struct {
 func newUpstreamRegistry(t *testing.T) *upstreamRegistry {
 	t.Helper()
 	o := &upstreamRegistry{Registry: registrytest.Start(t)}
-	pushRegistryImage(t, o.Client(t)) // stored under carried/ghcr.io, to which RoundTrip redirects
+	pushRegistryImage(t, o.Client(t)) // stores the image under carried/ghcr.io, where upstreamRegistry.RoundTrip sends requests for ghcr.io
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM([]byte(o.CA))
 	o.transport = &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}
@@ -176,8 +176,9 @@ func (o *upstreamRegistry) binaryLayerDigest(t *testing.T) string {
 	return slices.MaxFunc(contents[0].Blobs, func(a, b registry.Blob) int { return cmp.Compare(a.Size, b.Size) }).Digest
 }
 
-// After the first build, nothing contacts the upstream registry: not running the module on two nodes,
-// replicating the store into it, or rebuilding it there.
+// Only the first build may contact the upstream registry. The test then runs the registry module on two
+// nodes, copies the mesh's artifacts into the new registry and rebuilds the module against it, and expects no
+// further upstream request.
 func TestRegistryImageIsFetchedFromUpstreamOnce(t *testing.T) {
 	t.Parallel()
 	public, store := newUpstreamRegistry(t), registrytest.Start(t)

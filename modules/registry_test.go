@@ -123,8 +123,8 @@ func startRegistry(t *testing.T) *registryNode {
 	return startRegistryAt(t, "", store, buildRegistryModule(t, store.Client(t)))
 }
 
-// startRegistryAt runs the registry module on a new node, pulling it from store. An empty address selects a
-// unique loopback address.
+// startRegistryAt runs the registry module on a new node, which pulls the module's image from the registry
+// passed as store. An empty address selects a unique loopback address.
 func startRegistryAt(t *testing.T, address string, store *registrytest.Registry, manifest compose.Manifest) *registryNode {
 	t.Helper()
 	number, pid := registryNodes.Add(1), os.Getpid()

@@ -113,7 +113,7 @@ func TestResolverResolvesNodesAndForwardsOtherNames(t *testing.T) {
 	}
 	for i, node := range []string{"n1", "n3"} {
 		names := startResolver(t, node, 1+2*i)
-		for name, want := range map[string][]string{ // expected on n1, and on n3, which has no private address
+		for name, want := range map[string][]string{ // each name maps to the expected answers on n1 and on n3; n3 has no private address
 			"n2.mesh.": {"100.80.0.2", "10.0.0.2"}, "web.N2.Mesh.": {"100.80.0.2", "10.0.0.2"}, "n3.mesh.": {"10.0.0.3", "10.0.0.3"},
 			"example.org.": {"192.0.2.1", "192.0.2.1"}, "notmesh.": {"192.0.2.1", "192.0.2.1"},
 		} {
@@ -158,7 +158,8 @@ func TestResolverMaintainsHostsFile(t *testing.T) {
 	if text := read(); !strings.Contains(text, "\n100.80.0.2 n2.mesh\n") {
 		t.Errorf("a resolver that failed to start removed the node names:\n%s", text)
 	}
-	// A user overwrites the end marker with a new entry.
+	// Simulate a user who overwrites the end marker of the resolver's block in the hosts file with a new
+	// entry.
 	const byHand = "10.0.0.8 scanner\n"
 	if err := os.WriteFile(names.hosts, []byte(strings.Replace(read(), "# mesh: end\n", byHand, 1)), 0o600); err != nil {
 		t.Fatal(err)

@@ -45,8 +45,8 @@ func buildPackages(t *testing.T, version string) (files []string) {
 	return files
 }
 
-// nextVersion repacks a package of v1.0.0 as v1.0.1, which is much faster than linking its programs again.
-func nextVersion(t *testing.T, file string) string {
+// repackAsNextVersion repacks a package of v1.0.0 as v1.0.1, which is much faster than linking its programs again.
+func repackAsNextVersion(t *testing.T, file string) string {
 	t.Helper()
 	const script = `dpkg-deb --raw-extract "$0" root
 sed -i 's/^Version: .*/Version: 1.0.1/' root/DEBIAN/control
@@ -170,7 +170,7 @@ func TestPackageUpgradeAndRemovalKeepHostRunning(t *testing.T) {
 		}
 	})
 	pid := host.Running(layout)
-	s.dpkg("-i", nextVersion(t, packages[0]), nextVersion(t, packages[1]))
+	s.dpkg("-i", repackAsNextVersion(t, packages[0]), repackAsNextVersion(t, packages[1]))
 	if output := s.runProgram("usr/bin/mesh-host", "--version"); !strings.Contains(output, "v1.0.1") || host.Running(layout) != pid {
 		t.Errorf("after the upgrade, host pid = %d, want %d; version = %s, want v1.0.1", host.Running(layout), pid, output)
 	}

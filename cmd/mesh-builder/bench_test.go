@@ -19,8 +19,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// BenchmarkImageRebuild compares a rebuild after a one-line change with git clone plus buildctl
-// and a push. Each side has its own daemon and registry. The target is at most 1.25 of-buildctl.
+// BenchmarkImageRebuild times mesh-builder's rebuild after a one-line change against git clone, buildctl and
+// an image push. Each side has its own BuildKit daemon and registry. The "of-buildctl" metric is the ratio of
+// the two times, and should be at most 1.25.
 func BenchmarkImageRebuild(b *testing.B) {
 	repo := busyboxRepo(b, "RUN /busybox head -c 50000000 /dev/urandom > /dependencies\nCOPY src /src\nRUN /busybox cat /src/* > /program\n")
 	for i := range 200 {
@@ -109,8 +110,8 @@ func storedBytes(b *testing.B, store *registrytest.Registry) (total int64) {
 	return total
 }
 
-// peakMemory runs a command and polls its high-water mark. The figure from wait4 would include
-// this process's memory, which the child shares until it calls exec.
+// peakMemory runs a command and returns its peak resident memory, which it polls while the command runs. The
+// figure from wait4 would include this process's memory, which the child shares until it calls exec.
 func peakMemory(b *testing.B, cmd *exec.Cmd) int64 {
 	var out bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &out

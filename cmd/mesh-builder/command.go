@@ -122,13 +122,14 @@ func runWorker(ctx context.Context, o *options, stderr io.Writer) error {
 	}
 	config := bus.Config{URL: broker.URL, Fingerprints: strings.Fields(broker.Fingerprint),
 		Name: bus.WithFeatures("builder "+o.name, bus.FeatureApplications), Log: log}
-	// Re-read the file, because `mesh builder issue` replaces it when it changes the account's password.
+	// Re-read the broker credential file, because `mesh builder issue` replaces it when it changes the
+	// account's password.
 	config.ReloadCredentials = func() (string, []string, error) {
 		broker, err := readCredential(o.brokerCredential, "--broker-credential")
 		return broker.URL, strings.Fields(broker.Fingerprint), err
 	}
 	if err := config.Check(); err != nil {
-		return fmt.Errorf("%s: %w", o.brokerCredential, err)
+		return fmt.Errorf("broker credential %s: %w", o.brokerCredential, err)
 	}
 	if o.storeCredential == "" {
 		return &usageError{errors.New("--store-credential is required")}

@@ -11,7 +11,8 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
-// busyboxRepo commits a module whose image is this machine's busybox followed by steps.
+// busyboxRepo commits a module whose Dockerfile adds this machine's busybox binary and then runs the
+// instructions in steps.
 func busyboxRepo(t testing.TB, steps string) *testenv.Repo {
 	t.Helper()
 	busybox, err := os.ReadFile("/bin/busybox")
@@ -28,7 +29,7 @@ func busyboxRepo(t testing.TB, steps string) *testenv.Repo {
 
 func TestKilledBuilderLeavesNoStepRunning(t *testing.T) {
 	t.Parallel()
-	seconds := "600." + strconv.Itoa(os.Getpid()) // identifies the process
+	seconds := "600." + strconv.Itoa(os.Getpid()) // a unique sleep duration, by which the test finds the process
 	repo := busyboxRepo(t, "RUN exec /busybox sleep "+seconds)
 	p := startBuilder(t, "run", "022", nil, "build", repo.URL(), "--work", t.TempDir(), "--buildkit", testenv.BuildKit(t))
 	eventually(t, p, "the step to start", func() bool { return isSleepRunning(t, seconds) })

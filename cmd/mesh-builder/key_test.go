@@ -25,11 +25,11 @@ func TestReissuedKeyIsUsedWithoutRestart(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, err := o.openCredential(url, sealed); err != nil || string(got) != value {
-			t.Errorf("openCredential with the %s key = %q, %v, want the sealed value", value, got, err)
+		if got, err := o.unsealRepositoryCredential(url, sealed); err != nil || string(got) != value {
+			t.Errorf("unsealRepositoryCredential with the %s key = %q, %v, want the sealed value", value, got, err)
 		}
-		if got, err := o.openCredential(url+"/other", sealed); err == nil {
-			t.Errorf("openCredential for another repository = %q, want an error", got)
+		if got, err := o.unsealRepositoryCredential(url+"/other", sealed); err == nil {
+			t.Errorf("unsealRepositoryCredential for another repository = %q, want an error", got)
 		}
 	}
 }

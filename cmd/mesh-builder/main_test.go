@@ -30,12 +30,12 @@ func TestMain(m *testing.M) {
 	if stop := os.Getenv(stopAtEnv); stop != "" {
 		ctx, cancel := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 		defer cancel()
-		os.Exit(run(ctx, os.Args[1:], os.Stdout, os.Stderr, stopAt(schema.Phase(stop))))
+		os.Exit(run(ctx, os.Args[1:], os.Stdout, os.Stderr, blockAtPhase(schema.Phase(stop))))
 	}
 	testenv.Run(m, registrytest.Leaks())
 }
 
-func stopAt(phase schema.Phase) func(schema.Phase) {
+func blockAtPhase(phase schema.Phase) func(schema.Phase) {
 	return func(p schema.Phase) {
 		if p == phase {
 			fmt.Println("reached", p)
@@ -50,11 +50,12 @@ type builderProcess struct {
 	cmd  *exec.Cmd
 	once sync.Once
 	log  *testenv.Buffer
-	// reached is closed when the builder reaches its stop phase.
+	// reached is closed when the builder reaches the build phase at which the test told it to block.
 	reached chan struct{}
 }
 
-// startBuilder starts a builder with the given umask and environment. stop is a phase or "run".
+// startBuilder starts a builder with the given umask and environment. stop is the build phase at which it
+// blocks, or "run" to never block.
 func startBuilder(t *testing.T, stop, umask string, env []string, args ...string) *builderProcess {
 	t.Helper()
 	p := &builderProcess{t: t, log: &testenv.Buffer{}, reached: make(chan struct{})}
@@ -100,8 +101,8 @@ func (p *builderProcess) stop() {
 	})
 }
 
-// lab provides a builder's dependencies: a broker, a registry and a repository.
-type lab struct {
+// builderFixture provides a builder's dependencies: a broker, a registry and a repository.
+type builderFixture struct {
 	*buildertest.Mesh
 	registry *registrytest.Registry
 	repo     *testenv.Repo
@@ -109,9 +110,9 @@ type lab struct {
 	key      string // path of the builder's private key
 }
 
-func newLab(t *testing.T) *lab {
+func newBuilderFixture(t *testing.T) *builderFixture {
 	t.Helper()
-	l := &lab{Mesh: buildertest.New(t), registry: registrytest.Start(t), repo: testenv.Git(t)}
+	l := &builderFixture{Mesh: buildertest.New(t), registry: registrytest.Start(t), repo: testenv.Git(t)}
 	config := l.registry.Config()
 	l.store = writeCredential(t, schema.Credential{URL: config.URL, Fingerprint: config.Fingerprint, Password: config.Token})
 	l.key = filepath.Join(t.TempDir(), "key")
@@ -138,8 +139,8 @@ func writeCredential(t testing.TB, c schema.Credential) string {
 	return file
 }
 
-// startWorker starts a builder on the queue.
-func (l *lab) startWorker(t *testing.T, name, work, stop string) *builderProcess {
+// startWorker starts a builder process that consumes jobs from the broker's build queue.
+func (l *builderFixture) startWorker(t *testing.T, name, work, stop string) *builderProcess {
 	t.Helper()
 	broker := writeCredential(t, schema.Credential{URL: l.BuilderURL(name), Fingerprint: l.Fingerprint})
 	return startBuilder(t, stop, "022", nil,
@@ -147,14 +148,14 @@ func (l *lab) startWorker(t *testing.T, name, work, stop string) *builderProcess
 		"--toolchain", "container") // skips the search for local toolchains
 }
 
-func (l *lab) writeModule(name string) {
+func (l *builderFixture) writeModule(name string) {
 	l.repo.Write(name+"/module.json", fmt.Sprintf(`{"name": %q, "artifacts": {"site": {"kind": "archive", "path": "site"}},
   "resources": [{"id": "site", "type": "archive", "artifact": "site", "path": "/srv/site"}]}`, name))
 	l.repo.Write(name+"/site/index.html", "<p>"+name+"</p>\n")
 }
 
 func TestBuildIsRetriedAfterKillInEachPhase(t *testing.T) {
-	l := newLab(t)
+	l := newBuilderFixture(t)
 	for _, phase := range schema.Phases {
 		l.writeModule("killed-in-" + string(phase))
 	}
@@ -178,7 +179,7 @@ func TestBuildIsRetriedAfterKillInEachPhase(t *testing.T) {
 			t.Errorf("killed in %s: a manifest was published, want none", phase)
 		}
 
-		second := l.startWorker(t, "second", work, "run") // reuses the directory, so it must clean up after the first
+		second := l.startWorker(t, "second", work, "run") // reuses the killed builder's working directory, so it must clean up the leftovers
 		result := l.Next()
 		if result.ID != name || result.Builder != "second" || result.Outcome != schema.OutcomeBuilt {
 			t.Fatalf("killed in %s: got result %s from %s: %s %+v, want a successful build by the second builder\n%s",

@@ -10,8 +10,8 @@ import (
 	"github.com/mesh-control/mesh/builder/compile"
 )
 
-// stepNetwork returns the network settings for build steps.
-func (o *options) stepNetwork() (builder.Network, error) {
+// buildNetworkSettings returns the network settings for build steps.
+func (o *options) buildNetworkSettings() (builder.Network, error) {
 	network := builder.Network{Proxy: o.httpProxy, NoProxy: o.noProxy, CABundle: o.caBundle, GoPrivate: o.goPrivate, Mirrors: map[string]string{}}
 	for _, language := range compile.Languages() {
 		network.Mirrors[language] = o.packageRegistry(language)

@@ -88,7 +88,7 @@ func (o *options) newBuilder(ctx context.Context, log *slog.Logger) (*builder.Bu
 		Name: o.name, Work: o.work, AllowLocal: o.manual, BuildKit: o.buildKit, Limits: o.limits, MinFree: o.minFree, OnPhase: o.onPhase, Log: log,
 	}
 	var err error
-	if b.Network, err = o.stepNetwork(); err != nil {
+	if b.Network, err = o.buildNetworkSettings(); err != nil {
 		return nil, err
 	}
 	if err := o.useProxy(); err != nil {
@@ -100,13 +100,13 @@ func (o *options) newBuilder(ctx context.Context, log *slog.Logger) (*builder.Bu
 			return nil, err
 		}
 		if b.Registry, err = registry.NewClient(config); err != nil {
-			return nil, fmt.Errorf("%s: %w", o.storeCredential, err)
+			return nil, fmt.Errorf("registry credential %s: %w", o.storeCredential, err)
 		}
 		o.closers = append(o.closers, b.Registry.Close)
 		b.Renew = o.registryConfigReloader(b.Registry, config, log)
 	}
 	if o.engine != "" {
-		e, err := engine.Open(o.engine, o.engineOwner())
+		e, err := engine.Open(o.engine, o.containerOwnerName())
 		if err != nil {
 			return nil, err
 		}
@@ -117,15 +117,15 @@ func (o *options) newBuilder(ctx context.Context, log *slog.Logger) (*builder.Bu
 		if _, err := os.Stat(o.key); err != nil {
 			return nil, err
 		}
-		b.Open, b.OpenAccess, b.SigningKey = o.openCredential, o.openAccess, o.signingKey
+		b.Open, b.OpenAccess, b.SigningKey = o.unsealRepositoryCredential, o.unsealLoginsAndSecrets, o.signingKey
 	}
 	b.Toolchains, err = o.findToolchains(ctx, b, log)
 	return b, err
 }
 
-// openCredential decrypts a repository credential. It reads the key file on each call, because mesh builder
+// unsealRepositoryCredential decrypts a repository credential. It reads the key file on each call, because mesh builder
 // issue replaces the key.
-func (o *options) openCredential(url string, sealed schema.Sealed) ([]byte, error) {
+func (o *options) unsealRepositoryCredential(url string, sealed schema.Sealed) ([]byte, error) {
 	private, err := os.ReadFile(o.key)
 	if err != nil {
 		return nil, err
@@ -133,8 +133,8 @@ func (o *options) openCredential(url string, sealed schema.Sealed) ([]byte, erro
 	return pki.OpenRepository(private, pki.RepositoryCredential, url, sealed)
 }
 
-// openAccess decrypts a job's registry logins and build secrets.
-func (o *options) openAccess(url string, sealed schema.Sealed) ([]byte, error) {
+// unsealLoginsAndSecrets decrypts a job's registry logins and build secrets.
+func (o *options) unsealLoginsAndSecrets(url string, sealed schema.Sealed) ([]byte, error) {
 	private, err := os.ReadFile(o.key)
 	if err != nil {
 		return nil, err
@@ -157,7 +157,7 @@ func (o *options) close() {
 	}
 }
 
-// nodeBuildKit is the socket of the daemon that the builder module runs.
+// nodeBuildKit is the socket of the BuildKit daemon that the builder module runs on its node.
 const nodeBuildKit = "/var/lib/mesh/buildkit/daemon/run/buildkitd.sock"
 
 func (o *options) applyDefaults() error {
@@ -184,7 +184,7 @@ func (o *options) applyDefaults() error {
 		if _, err := os.Stat(o.caBundle); err != nil {
 			return err
 		}
-		// Read by crypto/x509 when the first certificate is checked.
+		// crypto/x509 reads SSL_CERT_FILE when it verifies the first certificate.
 		return os.Setenv("SSL_CERT_FILE", o.caBundle)
 	}
 	return nil
@@ -215,10 +215,10 @@ func (o *options) acquireWorkDir() error {
 	}
 }
 
-// engineOwner returns the owner name under which this builder creates and cleans up objects in the container
+// containerOwnerName returns the owner name under which this builder creates and cleans up objects in the container
 // engine. Manual builds share the hostname and must not remove each other's objects, so they append a hash of
 // their working directory. The dot prevents a clash with a builder name.
-func (o *options) engineOwner() string {
+func (o *options) containerOwnerName() string {
 	if !o.manual {
 		return o.name
 	}

@@ -20,37 +20,37 @@ import (
 var golden = map[string]string{
 	"site":          "sha256:03484a05666fa6c527f20febe16aab2291600cbebe8509c8468097cf04f31f96",
 	"tiny":          "sha256:5d678f265dc9dce69c4900aaeef0a11dd58aabf5a6d3a3775bd8c50e5791706f",
-	"image":         "sha256:c517a7e1515baaf88c5e29702c851ec2d66e01f4e8ffd6b086a2b4e6066d9e93", // changes with recipe.ImageFormat
+	"image":         "sha256:c517a7e1515baaf88c5e29702c851ec2d66e01f4e8ffd6b086a2b4e6066d9e93", // update this digest whenever recipe.ImageFormat changes
 	"prog go1.26.8": "sha256:78f8a9f02c2a1a0657abf7a52fbf32af4dbd00999c6d30ca2aae1f48de9902c0",
 }
 
 // Two builders that share nothing build one commit: each has its own name, daemon, registry,
 // umask, time zone and locale, and the second builds later than the first.
 func TestSoakIndependentBuildersProduceEqualDigests(t *testing.T) {
-	first, second := newLab(t), newLab(t)
-	writeAllKinds(first)
+	first, second := newBuilderFixture(t), newBuilderFixture(t)
+	writeModuleWithAllArtifactKinds(first)
 	commit := first.repo.Commit("all kinds")
 	daemons := []string{testenv.BuildKit(t), testenv.StartBuildKit(t, testenv.BuildKitOptions{}).Address}
 
 	var results []schema.Result
 	for i, tt := range []struct {
-		lab        *lab
+		lab        *builderFixture
 		name, mask string
 		cache      string // Go build cache
 		env        []string
 	}{
 		{first, "alpha", "022", machineGoCache(t), []string{"TZ=UTC", "LANG=C"}},
-		{second, "omega", "077", testenv.Scale(warmCache(t), t.TempDir()), []string{"TZ=Pacific/Kiritimati", "LANG=tr_TR.UTF-8",
+		{second, "omega", "077", testenv.Scale(persistentGoCacheDir(t), t.TempDir()), []string{"TZ=Pacific/Kiritimati", "LANG=tr_TR.UTF-8",
 			"LC_ALL=tr_TR.UTF-8", "USER=somebody", "GOMAXPROCS=1", "GOFLAGS=-trimpath=false"}},
 	} {
 		importTinyImage(t, tt.lab.registry.Client(t))
 		broker := writeCredential(t, schema.Credential{URL: first.BuilderURL(tt.name), Fingerprint: first.Fingerprint})
 		p := startBuilder(t, "run", tt.mask, tt.env, "--broker-credential", broker, "--store-credential", tt.lab.store,
 			"--work", workDir(t, tt.cache), "--name", tt.name, "--buildkit", daemons[i],
-			"--trust", "*") // deprecated, and still accepted
+			"--trust", "*") // --trust is deprecated, but must still be accepted
 		first.Order(schema.Job{ID: "by-" + tt.name, Repository: first.repo.URL(), Path: "modules/all"})
 		var result schema.Result
-		select { // both labs consume the same result queue, so either may receive it
+		select { // both fixtures consume the same queue, so either may receive the build result
 		case result = <-first.Results:
 		case result = <-second.Results:
 		case <-timeout():
@@ -98,8 +98,8 @@ func machineGoCache(t *testing.T) string {
 	return string(bytes.TrimSpace(dir))
 }
 
-// warmCache returns a cache directory that persists between runs, to avoid recompiling the standard library.
-func warmCache(t *testing.T) string {
+// persistentGoCacheDir returns a cache directory that persists between runs, to avoid recompiling the standard library.
+func persistentGoCacheDir(t *testing.T) string {
 	t.Helper()
 	dir := filepath.Join(os.TempDir(), "mesh-builder-test-go", "build")
 	if err := os.MkdirAll(dir, 0o755); err != nil {
@@ -122,7 +122,7 @@ func workDir(t *testing.T, cache string) string {
 }
 
 // listBlobs lists the blobs of a registry.
-func listBlobs(t *testing.T, l *lab) map[string]bool {
+func listBlobs(t *testing.T, l *builderFixture) map[string]bool {
 	t.Helper()
 	found, err := filepath.Glob(filepath.Join(l.registry.Dir, "docker/registry/v2/blobs/sha256/*/*"))
 	if err != nil || len(found) == 0 {
@@ -135,7 +135,7 @@ func listBlobs(t *testing.T, l *lab) map[string]bool {
 	return blobs
 }
 
-func writeAllKinds(l *lab) {
+func writeModuleWithAllArtifactKinds(l *builderFixture) {
 	l.repo.Write("modules/all/module.json", `{
   "name": "all",
   "artifacts": {

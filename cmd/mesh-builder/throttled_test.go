@@ -17,7 +17,7 @@ import (
 const throttledPace = 200 << 20 // bytes a second
 
 var (
-	throttledSize  = testenv.Scale[int64](102<<20, 200<<20) // bytes of history; more than a clone holds in memory
+	throttledSize  = testenv.Scale[int64](102<<20, 200<<20) // size of the git history in bytes; too large for the builder to clone in memory
 	throttledKills = testenv.Scale[int64](2, 20)
 )
 

@@ -127,7 +127,7 @@ func (f *brokerProxy) acceptedCount() int {
 }
 
 // proxiedCredential returns a builder credential that connects through the proxy.
-func (l *lab) proxiedCredential(t *testing.T, f *brokerProxy, pin string) schema.Credential {
+func (l *builderFixture) proxiedCredential(t *testing.T, f *brokerProxy, pin string) schema.Credential {
 	t.Helper()
 	u, err := url.Parse(l.BuilderURL("one"))
 	if err != nil {
@@ -153,7 +153,7 @@ func eventually(t *testing.T, p *builderProcess, name string, done func() bool) 
 
 // mustBuild requests a build and waits until it succeeds and is acknowledged. Dropping the connection any
 // earlier would redeliver the job.
-func (l *lab) mustBuild(t *testing.T, id string, p *builderProcess) {
+func (l *builderFixture) mustBuild(t *testing.T, id string, p *builderProcess) {
 	t.Helper()
 	l.Order(schema.Job{ID: id, Repository: l.repo.URL(), Path: "m"})
 	select {
@@ -169,7 +169,7 @@ func (l *lab) mustBuild(t *testing.T, id string, p *builderProcess) {
 
 // The builder has no CA bundle, as in a minimal container.
 func TestPinnedCertificateNeedsNoTrustStore(t *testing.T) {
-	l := newLab(t)
+	l := newBuilderFixture(t)
 	l.writeModule("m")
 	l.repo.Commit("a module")
 	none := []string{"SSL_CERT_FILE=/nonexistent", "SSL_CERT_DIR=/nonexistent"}
@@ -180,7 +180,7 @@ func TestPinnedCertificateNeedsNoTrustStore(t *testing.T) {
 }
 
 func TestBuilderRejectsBrokerWithWrongCertificate(t *testing.T) {
-	l := newLab(t)
+	l := newBuilderFixture(t)
 	l.writeModule("m")
 	l.repo.Commit("a module")
 	f := newBrokerProxy(t, l.BuilderURL("one"))
@@ -232,7 +232,7 @@ func readiness(t *testing.T, p *builderProcess) (status int, text string) {
 }
 
 func TestBuilderWithWrongPasswordIsNotReady(t *testing.T) {
-	l := newLab(t)
+	l := newBuilderFixture(t)
 	l.writeModule("m")
 	l.repo.Commit("a module")
 	issued := l.BuilderURL("one")

@@ -9,8 +9,9 @@ import (
 	"time"
 )
 
-// installAndWait copies a program atomically and then waits, because a host restarts a container that exits.
-func installAndWait(ctx context.Context, from, to string) error {
+// installProgramAndBlock copies an executable atomically, then blocks until ctx is done. It runs in a
+// container, which would be restarted if it exited.
+func installProgramAndBlock(ctx context.Context, from, to string) error {
 	if err := copyProgram(from, to+".part"); err != nil {
 		return err
 	}
@@ -35,7 +36,8 @@ func copyProgram(from, to string) error {
 	return errors.Join(err, target.Sync(), target.Close())
 }
 
-// awaitInstall waits for install, which runs concurrently in a container.
+// awaitInstall waits until `mesh-buildkit install`, which runs concurrently in a container, has copied
+// program into place.
 func awaitInstall(ctx context.Context, program string) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()

@@ -21,7 +21,7 @@ var errUsage = errors.New("usage: mesh-buildkit install FROM TO | run --dir DIR 
 func main() {
 	ran, err := buildkitd.RunHelper()
 	if !ran {
-		err = dispatch(os.Args[1:])
+		err = runSubcommand(os.Args[1:])
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "mesh-buildkit:", err)
@@ -29,14 +29,14 @@ func main() {
 	}
 }
 
-func dispatch(args []string) error {
+func runSubcommand(args []string) error {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 	switch {
 	case len(args) == 3 && args[0] == "install":
-		return installAndWait(ctx, args[1], args[2])
+		return installProgramAndBlock(ctx, args[1], args[2])
 	case len(args) > 1 && args[0] == "run":
-		return run(ctx, parseOptions(args[1:]))
+		return runDaemon(ctx, parseOptions(args[1:]))
 	case len(args) > 1 && args[0] == "check":
 		if o := parseOptions(args[1:]); o.usesManagedDaemon() {
 			return buildkitd.Check(ctx, o.dir)
@@ -46,7 +46,7 @@ func dispatch(args []string) error {
 	return errUsage
 }
 
-func run(ctx context.Context, o options) error {
+func runDaemon(ctx context.Context, o options) error {
 	if !o.usesManagedDaemon() {
 		fmt.Fprintf(os.Stderr, "not starting buildkitd: the builder uses the daemon at %s\n", o.external)
 		<-ctx.Done()

@@ -22,7 +22,8 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// buildCommand builds the instructions on an image that contains only busybox.
+// buildCommand returns a command that builds the given Dockerfile instructions on top of an image that
+// contains only busybox.
 func buildCommand(t *testing.T, d *testenv.BuildKitDaemon, instructions string) *exec.Cmd {
 	t.Helper()
 	dir := t.TempDir()
@@ -33,14 +34,14 @@ func buildCommand(t *testing.T, d *testenv.BuildKitDaemon, instructions string) 
 		"--frontend", "dockerfile.v0", "--local", "context="+dir, "--local", "dockerfile="+dir)
 }
 
-func wantSuccess(t *testing.T, d *testenv.BuildKitDaemon, instructions string) {
+func wantBuildSuccess(t *testing.T, d *testenv.BuildKitDaemon, instructions string) {
 	t.Helper()
 	if out, err := buildCommand(t, d, instructions).CombinedOutput(); err != nil {
 		t.Errorf("build failed: %v\n%s\ndaemon:\n%s", err, out, d.Log())
 	}
 }
 
-func wantFailure(t *testing.T, d *testenv.BuildKitDaemon, instructions, message string) {
+func wantBuildFailure(t *testing.T, d *testenv.BuildKitDaemon, instructions, message string) {
 	t.Helper()
 	if out, err := buildCommand(t, d, instructions).CombinedOutput(); err == nil || !strings.Contains(string(out), message) {
 		t.Errorf("build error = %v, want a failure with %q\n%s", err, message, out)
@@ -50,8 +51,8 @@ func wantFailure(t *testing.T, d *testenv.BuildKitDaemon, instructions, message 
 func TestProcessLimitAppliesToSteps(t *testing.T) {
 	t.Parallel()
 	d := testenv.StartBuildKit(t, testenv.BuildKitOptions{Args: []string{"--processes", "40"}})
-	wantFailure(t, d, "RUN for i in $(seq 60); do sleep 600 & done", "can't fork")
-	wantSuccess(t, d, "RUN for i in $(seq 10); do sleep 600 & done")
+	wantBuildFailure(t, d, "RUN for i in $(seq 60); do sleep 600 & done", "can't fork")
+	wantBuildSuccess(t, d, "RUN for i in $(seq 10); do sleep 600 & done")
 }
 
 func TestCacheIsCollectedAboveItsLimit(t *testing.T) {
@@ -62,7 +63,7 @@ func TestCacheIsCollectedAboveItsLimit(t *testing.T) {
 		found, _ := filepath.Glob(dir + "/state/*/snapshots/snapshots/*/fs/large")
 		return len(found) > 0
 	}
-	wantSuccess(t, d, "RUN dd if=/dev/zero of=/large bs=1M count=16")
+	wantBuildSuccess(t, d, "RUN dd if=/dev/zero of=/large bs=1M count=16")
 	d.Stop()
 	if !cached() {
 		t.Fatal("a layer below the limit is not cached")
@@ -93,14 +94,14 @@ func TestKilledDaemonLeavesNothingAndRestarts(t *testing.T) {
 	if build.Wait() == nil {
 		t.Error("the interrupted build succeeded")
 	}
-	if left := cgroups(); len(left) > 0 { // a surviving step would keep its cgroup
+	if left := cgroups(); len(left) > 0 { // a build step that is still running would keep its cgroup
 		t.Errorf("cgroups = %v, want none", left)
 	}
 	if mounts, _ := os.ReadFile("/proc/self/mountinfo"); strings.Contains(string(mounts), dir) {
 		t.Errorf("mounts below %s remain:\n%s", dir, mounts)
 	}
 	d.Start()
-	wantSuccess(t, d, "RUN true")
+	wantBuildSuccess(t, d, "RUN true")
 }
 
 func TestInvalidSettingIsNamed(t *testing.T) {

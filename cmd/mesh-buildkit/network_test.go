@@ -17,12 +17,12 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
-// page counts requests. It redirects to the query parameter "to", or responds with "hello".
-type page struct{ requests atomic.Int32 }
+// countingHandler counts requests. It redirects to the query parameter "to", or responds with "hello".
+type countingHandler struct{ requests atomic.Int32 }
 
-func (p *page) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (p *countingHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	p.requests.Add(1)
-	w.Header().Set("Connection", "close") // the policy applies to new connections
+	w.Header().Set("Connection", "close") // disable keep-alive, because the network policy is checked only for new connections
 	if to := r.URL.Query().Get("to"); to != "" {
 		http.Redirect(w, r, to, http.StatusFound)
 		return
@@ -30,8 +30,8 @@ func (p *page) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprintln(w, "hello")
 }
 
-// serveHere serves on an address of this machine and returns the URL.
-func serveHere(t *testing.T, address string, handler http.Handler) string {
+// startLocalHTTPServer serves on an address of this machine and returns the URL.
+func startLocalHTTPServer(t *testing.T, address string, handler http.Handler) string {
 	t.Helper()
 	listener, err := net.Listen("tcp4", address+":0")
 	must(t, err)
@@ -47,36 +47,36 @@ func addressOf(url string) netip.AddrPort {
 
 func wantReachable(t *testing.T, d *testenv.BuildKitDaemon, url string) {
 	t.Helper()
-	wantSuccess(t, d, fmt.Sprintf("ADD %s /added\nRUN grep hello /added && wget -O- '%[1]s' | grep hello", url))
+	wantBuildSuccess(t, d, fmt.Sprintf("ADD %s /added\nRUN grep hello /added && wget -O- '%[1]s' | grep hello", url))
 }
 
 func wantUnreachable(t *testing.T, d *testenv.BuildKitDaemon, url string) {
 	t.Helper()
-	wantFailure(t, d, "RUN wget -O- '"+url+"'", "did not complete successfully")
-	wantFailure(t, d, "ADD "+url+" /added", "failed to load cache key")
+	wantBuildFailure(t, d, "RUN wget -O- '"+url+"'", "did not complete successfully")
+	wantBuildFailure(t, d, "ADD "+url+" /added", "failed to load cache key")
 }
 
 func TestBuildsReachOtherMachinesButNotTheBuilders(t *testing.T) {
 	t.Parallel()
 	d := testenv.StartBuildKit(t, testenv.BuildKitOptions{})
-	outside := testenv.ServeOutside(t, &page{})
+	outside := testenv.ServeOutside(t, &countingHandler{})
 	wantReachable(t, d, outside+"/file?to="+outside+"/other")
 
-	local := &page{}
+	local := &countingHandler{}
 	for _, address := range []string{"127.0.0.1", testenv.StartNeighbour(t).LocalAddress} {
-		url := serveHere(t, address, local) + "/file"
+		url := startLocalHTTPServer(t, address, local) + "/file"
 		wantUnreachable(t, d, url)
 		wantUnreachable(t, d, outside+"/file?to="+url)
 	}
 	if n := local.requests.Load(); n != 0 {
 		t.Errorf("requests to the builder's machine = %d, want 0", n)
 	}
-	wantSuccess(t, d, "RUN echo hello >/file && httpd -p 8080 -h / && wget -O- http://127.0.0.1:8080/file")
+	wantBuildSuccess(t, d, "RUN echo hello >/file && httpd -p 8080 -h / && wget -O- http://127.0.0.1:8080/file")
 }
 
 func TestBuildsDoNotReachTheMeshsMachines(t *testing.T) {
 	t.Parallel()
-	node, registry, denied := testenv.ServeOutside(t, &page{}), testenv.ServeOutside(t, &page{}), testenv.ServeOutside(t, &page{})
+	node, registry, denied := testenv.ServeOutside(t, &countingHandler{}), testenv.ServeOutside(t, &countingHandler{}), testenv.ServeOutside(t, &countingHandler{})
 	nodes, credential := filepath.Join(t.TempDir(), "nodes"), filepath.Join(t.TempDir(), "registry.json")
 	must(t, os.WriteFile(credential, fmt.Appendf(nil, `{"url": %q}`, registry), 0o600))
 	d := testenv.StartBuildKit(t, testenv.BuildKitOptions{Args: []string{"--deny-nodes", nodes, "--deny-server-of", credential, "--network-deny", denied}})
@@ -90,24 +90,26 @@ func TestBuildsDoNotReachTheMeshsMachines(t *testing.T) {
 func TestConfiguredServersOnTheBuildersMachineAreReachable(t *testing.T) {
 	t.Parallel()
 	here := testenv.StartNeighbour(t).LocalAddress
-	allowed, mirror, catalogue := serveHere(t, here, &page{}), serveHere(t, "127.0.0.1", &page{}), serveHere(t, here, &page{})
+	allowed := startLocalHTTPServer(t, here, &countingHandler{})
+	mirror := startLocalHTTPServer(t, "127.0.0.1", &countingHandler{})
+	catalogue := startLocalHTTPServer(t, here, &countingHandler{})
 	d := testenv.StartBuildKit(t, testenv.BuildKitOptions{
 		Allow: []string{addressOf(allowed).String()},
 		Args:  []string{"--mirror", mirror, "--go-proxy", catalogue + "/go-proxy,direct"},
-		Env:   []string{"HTTP_PROXY=" + serveHere(t, "127.0.0.1", &page{}), "NO_PROXY=" + here},
+		Env:   []string{"HTTP_PROXY=" + startLocalHTTPServer(t, "127.0.0.1", &countingHandler{}), "NO_PROXY=" + here},
 	})
 	for _, url := range []string{allowed, mirror, catalogue + "/go-proxy"} {
 		wantReachable(t, d, url+"/file")
 	}
-	wantSuccess(t, d, "ADD http://behind-the-proxy.test/file /added\nRUN grep hello /added")
-	wantUnreachable(t, d, serveHere(t, here, &page{})+"/other-port")
-	wantFailure(t, d, "RUN wget -O- "+catalogue+"/app.git/HEAD", "403 Forbidden")
-	wantFailure(t, d, "RUN wget -O- "+catalogue+"/go-proxy/../app.git/HEAD", "403 Forbidden")
+	wantBuildSuccess(t, d, "ADD http://behind-the-proxy.test/file /added\nRUN grep hello /added")
+	wantUnreachable(t, d, startLocalHTTPServer(t, here, &countingHandler{})+"/other-port")
+	wantBuildFailure(t, d, "RUN wget -O- "+catalogue+"/app.git/HEAD", "403 Forbidden")
+	wantBuildFailure(t, d, "RUN wget -O- "+catalogue+"/go-proxy/../app.git/HEAD", "403 Forbidden")
 }
 
 func TestBuildsUseALoopbackResolver(t *testing.T) {
 	t.Parallel()
-	outside := addressOf(testenv.ServeOutside(t, &page{}))
+	outside := addressOf(testenv.ServeOutside(t, &countingHandler{}))
 	resolvConf := filepath.Join(t.TempDir(), "resolv.conf")
 	must(t, os.WriteFile(resolvConf, []byte("search example.test\nnameserver "+serveDNS(t, "files.example.test.", outside.Addr())), 0o644))
 	d := testenv.StartBuildKit(t, testenv.BuildKitOptions{Args: []string{"--resolv-conf", resolvConf}})

@@ -17,7 +17,8 @@ import (
 	"github.com/mesh-control/mesh/internal/buildkitd/relay"
 )
 
-// managedAddress is the managed daemon's socket as the builder's container sees it.
+// managedAddress is the socket of the buildkitd that mesh-buildkit runs, as seen from inside the builder's
+// container.
 const managedAddress = "unix:///run/mesh-buildkit/buildkitd.sock"
 
 type options struct {
@@ -70,32 +71,33 @@ func (o options) newDaemon() (buildkitd.Daemon, error) {
 func (o options) networkPolicy() (relay.Policy, error) {
 	allow, err := relay.ParseRules(o.allow)
 	if err != nil {
-		return relay.Policy{}, fmt.Errorf("network-allow: %w", err)
+		return relay.Policy{}, fmt.Errorf("parse network-allow rules: %w", err)
 	}
 	deny, err := relay.ParseRules(o.deny)
 	if err != nil {
-		return relay.Policy{}, fmt.Errorf("network-deny: %w", err)
+		return relay.Policy{}, fmt.Errorf("parse network-deny rules: %w", err)
 	}
 	mirrors := append([]string{os.Getenv("HTTP_PROXY"), os.Getenv("HTTPS_PROXY")}, o.mirrors...)
 	return relay.Policy{
 		Allow: slices.Concat(allow, relay.MirrorRules(strings.Join(mirrors, ",")), relay.GoProxyRules(o.goProxy)),
 		Deny: func() ([]relay.Rule, error) {
-			machines, err := o.meshMachines()
+			machines, err := o.readMeshAddressRules()
 			return append(machines, deny...), err
 		},
 	}, nil
 }
 
-// meshMachines reads the current addresses of the mesh's machines. The builder updates the list of nodes before
-// each build. The credentials cover the control plane when an older controller sends no such list.
-func (o options) meshMachines() ([]relay.Rule, error) {
+// readMeshAddressRules returns network rules that match the mesh's machines. It reads the node list, which
+// the builder updates before each build. It also takes the control plane's addresses from the credential
+// files, because an older controller sends no node list.
+func (o options) readMeshAddressRules() ([]relay.Rule, error) {
 	nodes, err := os.ReadFile(o.nodesFile)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, err
 	}
 	hosts := strings.Fields(string(nodes))
 	for _, file := range o.credentials {
-		host, err := credentialHost(file)
+		host, err := readCredentialHostname(file)
 		if err != nil {
 			return nil, err
 		}
@@ -104,8 +106,9 @@ func (o options) meshMachines() ([]relay.Rule, error) {
 	return relay.ParseRules(strings.Join(hosts, ","))
 }
 
-// credentialHost returns the host of a credential file's URL. Its errors never quote the file.
-func credentialHost(file string) (string, error) {
+// readCredentialHostname returns the hostname of the URL in a credential file. Its errors never include the
+// file's content.
+func readCredentialHostname(file string) (string, error) {
 	text, err := os.ReadFile(file)
 	if err != nil {
 		return "", err

@@ -65,7 +65,7 @@ type catalogueBench struct {
 	metrics map[string]float64 // by unit; reported last because b.Loop discards earlier metrics
 }
 
-// measureIdlePoll measures one interval in which nothing is new.
+// measureIdlePoll measures one polling interval in which no repository has a new commit.
 func (c *catalogueBench) measureIdlePoll() {
 	polls, spent, wrote := c.counter("mesh_git_ls_remote_total"), c.cpuTime(), c.writeTransactions()
 	time.Sleep(benchPoll)

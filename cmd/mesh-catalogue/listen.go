@@ -18,7 +18,7 @@ import (
 	"github.com/mesh-control/mesh/internal/listen"
 )
 
-// health gives HTTP handlers access to the service, which is nil until the database is open.
+// health gives HTTP handlers access to the catalogue.Service, which is nil until the database is open.
 type health struct {
 	service atomic.Pointer[catalogue.Service]
 }
@@ -43,8 +43,8 @@ func newGitHandler(root string, log *slog.Logger) http.Handler {
 // reach.
 const maxWebhookConnections = 256
 
-// listenHooks serves incoming webhooks. It responds with 503 until the database is open.
-func listenHooks(ctx context.Context, group *errgroup.Group, log *slog.Logger, address string, health *health) error {
+// listenForWebhooks serves incoming webhooks. It responds with 503 until the database is open.
+func listenForWebhooks(ctx context.Context, group *errgroup.Group, log *slog.Logger, address string, health *health) error {
 	listener, err := net.Listen("tcp", address)
 	if err != nil {
 		return fmt.Errorf("listen for webhooks: %w", err)

@@ -59,8 +59,8 @@ func rootCommand() *cobra.Command {
 	flags.StringVar(&o.metrics, "listen-metrics", "", "address for /metrics, /healthz and /readyz, host:port")
 	flags.StringVar(&o.directory, "dir", filepath.Join(os.TempDir(), "mesh-catalogue"),
 		"directory for the catalogue's generated key and for fetches too large for memory")
-	flags.Int64Var(&o.memory, "memory-bytes", 32<<20, "largest fetch held in memory")
-	flags.Int64Var(&o.maximum, "max-bytes", 4<<30, "largest fetch accepted")
+	flags.Int64Var(&o.memory, "memory-bytes", 32<<20, "size in bytes of the largest git fetch to hold in memory")
+	flags.Int64Var(&o.maximum, "max-bytes", 4<<30, "size in bytes of the largest git fetch to accept")
 	flags.StringArrayVar(&o.serve, "serve", nil, "address on which repositories are served to builders over HTTP, host:port; may be repeated")
 	flags.StringVar(&o.serveRoot, "serve-root", "", "directory whose repositories are served")
 	flags.StringVar(&o.hooks, "listen-hooks", "", "address for incoming webhooks, host:port")
@@ -76,7 +76,7 @@ func run(ctx context.Context, o options) error {
 	if o.poll < time.Second {
 		return fmt.Errorf("--poll %s: must be at least 1s", o.poll)
 	}
-	hooksURL, err := publicHooksURL(o)
+	hooksURL, err := publicWebhookURL(o)
 	if err != nil {
 		return err
 	}
@@ -99,7 +99,7 @@ func run(ctx context.Context, o options) error {
 		}
 	}
 	if o.hooks != "" {
-		if err := listenHooks(ctx, group, log, o.hooks, health); err != nil {
+		if err := listenForWebhooks(ctx, group, log, o.hooks, health); err != nil {
 			return err
 		}
 	}
@@ -129,9 +129,9 @@ func run(ctx context.Context, o options) error {
 	return nil
 }
 
-// publicHooksURL returns the webhook URL to advertise. It is only a path if --hooks-url is not set, and empty
+// publicWebhookURL returns the webhook URL to advertise. It is only a path if --hooks-url is not set, and empty
 // if webhooks are disabled.
-func publicHooksURL(o options) (string, error) {
+func publicWebhookURL(o options) (string, error) {
 	if o.hooks == "" || o.hooksURL == "" {
 		if o.hooksURL != "" {
 			return "", errors.New("--hooks-url requires --listen-hooks")

@@ -144,13 +144,13 @@ func addInstallerFlags(cmd *cobra.Command, in *genesis.Installer) {
 		"map public image names such as busybox:1.35 to images assembled from local packages (implied by a carried directory)")
 	programs, _, _ := defaultReleasePaths()
 	flags.StringVar(&in.Programs, "programs", programs, "directory of the Mesh binaries (default this executable's directory)")
-	flags.Lookup("programs").DefValue = "" // it depends on where this program is, so the manual must not show it
+	flags.Lookup("programs").DefValue = "" // hide the default from help and man pages, because it depends on this executable's location
 	addReleaseFlags(cmd, in)
 	_ = cmd.MarkFlagRequired("dir")
 }
 
-// defaultReleasePaths locates the binaries, images and source relative to this executable, as make carried
-// lays them out.
+// defaultReleasePaths returns the directories of the binaries, bundled images and source, relative to this
+// executable, in the layout that `make carried` produces.
 func defaultReleasePaths() (programs, carried, source string) {
 	source = "."
 	self, err := os.Executable()
@@ -236,8 +236,8 @@ func sourceCommand() *cobra.Command {
 		Example: "  mesh-genesis source --source . --out /srv/git/mesh.git",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			// Import images first: the new source may reference some that the mesh watching this repository
-			// lacks.
+			// Import the bundled images before committing: the new source may reference images that the
+			// installed mesh does not have yet.
 			if dir, ok := genesis.InstallationOf(out); ok {
 				if err := (&genesis.Installer{Dir: dir, Out: os.Stderr}).ImportImages(cmd.Context()); err != nil {
 					return err

@@ -37,6 +37,6 @@ func addReleaseFlags(cmd *cobra.Command, in *genesis.Installer) {
 	flags.StringVar(&in.Carried, "carried", carried,
 		"directory written by make carried, or a cache of images assembled here (default beside this program, else in --dir)")
 	flags.StringSliceVar(&in.Toolchains, "toolchains", nil, "also assemble toolchain images from this machine's packages: node, python, rust")
-	// The defaults depend on where this program is, so the manual must not show them.
+	// Hide these defaults from help and man pages, because they depend on this executable's location.
 	flags.Lookup("source").DefValue, flags.Lookup("carried").DefValue = "", ""
 }

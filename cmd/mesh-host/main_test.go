@@ -176,7 +176,8 @@ func TestHostLifecycle(t *testing.T) {
 	}
 }
 
-// For example, a lock held around the command must be released when the command exits.
+// A detached host must not inherit file descriptors. It would otherwise keep holding, for example, the
+// caller's file lock.
 func TestDetachedHostInheritsNoFiles(t *testing.T) {
 	t.Parallel()
 	root := t.TempDir()
@@ -198,7 +199,7 @@ func TestDetachedHostInheritsNoFiles(t *testing.T) {
 	if _, err := pipeReader.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 		t.Errorf("read from the inherited pipe = %v, want EOF", err)
 	}
-	// A second start must not leave another host waiting to take over.
+	// Starting the host again must not leave a second process waiting for the state directory's lock.
 	first := host.Running(host.NewLayout(root))
 	if again := mustRunHost(t, "run", "--root", root, "--detach"); first == 0 || !strings.Contains(again, fmt.Sprintf("host %d runs", first)) {
 		t.Errorf("second start does not report running host %d: %s", first, again)

@@ -21,8 +21,8 @@ func openLog(layout host.Layout) (*os.File, error) {
 	return os.OpenFile(layout.LogFile(), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 }
 
-// startUpgradeGuard starts the current binary as the supervisor of its replacement. The host must already be
-// closed.
+// startUpgradeGuard starts a watchdog process from the current binary, which rolls the upgrade back if the
+// new binary fails. The caller must have closed the Host.
 func (o *options) startUpgradeGuard() error {
 	self, err := os.Executable()
 	if err != nil {

@@ -179,7 +179,8 @@ func describeStatus(s lab.Status) string {
 	return strings.Join(words, ", ")
 }
 
-// withOutsideTarget extends a machine command to accept "outside" instead of a machine name.
+// withOutsideTarget makes a command that takes a machine name also accept the word "outside", for which it
+// calls the outside function instead.
 func withOutsideTarget(name *string, cmd *cobra.Command, outside func(*lab.Lab, context.Context) error) *cobra.Command {
 	machine := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

@@ -96,11 +96,11 @@ func readPublicKey(file string) (ed25519.PublicKey, error) {
 	}
 	block, _ := pem.Decode(text)
 	if block == nil {
-		return nil, fmt.Errorf("%s: not PEM", file)
+		return nil, fmt.Errorf("public key file %s is not PEM", file)
 	}
 	parsed, err := x509.ParsePKIXPublicKey(block.Bytes)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", file, err)
+		return nil, fmt.Errorf("parse public key %s: %w", file, err)
 	}
 	public, ok := parsed.(ed25519.PublicKey)
 	if !ok {

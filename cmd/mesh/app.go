@@ -200,7 +200,7 @@ func (a *app) contextFile(given string) string {
 // newClient returns a client for the controller named in the context file.
 func (a *app) newClient(ctx context.Context) (*apiclient.Client, error) {
 	path := a.contextFile(a.contextPath)
-	file, err := awaitRead(ctx, a, path, func() (apiclient.ContextFile, error) { return apiclient.ReadContext(path) })
+	file, err := readWithTimeout(ctx, a, path, func() (apiclient.ContextFile, error) { return apiclient.ReadContext(path) })
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, &exitError{code: exitFailed, message: "no context file at " + path,
 			hints: []string{"set --context or MESH_CONTEXT to a file written by mesh-genesis install or mesh operator add"}}
@@ -287,9 +287,9 @@ func (a *app) printDone(format string, args ...any) error {
 	return a.printResult(map[string]string{"done": text}, func() { fmt.Fprintln(a.stdout, text) })
 }
 
-// awaitRead runs a read that may block forever, such as from a terminal or pipe, until it finishes, ctx is
+// readWithTimeout runs a read that may block forever, such as from a terminal or pipe, until it finishes, ctx is
 // cancelled or --timeout expires. An abandoned read keeps running, so it must not write to shared state.
-func awaitRead[T any](ctx context.Context, a *app, description string, read func() (T, error)) (T, error) {
+func readWithTimeout[T any](ctx context.Context, a *app, description string, read func() (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, a.timeout)
 	defer cancel()
 	var value T
@@ -337,7 +337,7 @@ func (a *app) confirm(ctx context.Context, question string) error {
 		}
 	}
 	fmt.Fprintf(a.stderr, "%s [y/N] ", question)
-	answer, err := awaitRead(ctx, a, "an answer", func() (string, error) { return bufio.NewReader(a.stdin).ReadString('\n') })
+	answer, err := readWithTimeout(ctx, a, "an answer", func() (string, error) { return bufio.NewReader(a.stdin).ReadString('\n') })
 	if err != nil && !errors.Is(err, io.EOF) {
 		return err
 	}

@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// silentPipe creates a FIFO that has no writer until the test ends.
-func silentPipe(t *testing.T, path string) string {
+// createFIFOWithoutWriter creates a FIFO that has no writer until the test ends.
+func createFIFOWithoutWriter(t *testing.T, path string) string {
 	t.Helper()
 	if err := syscall.Mkfifo(path, 0o600); err != nil {
 		t.Fatal(err)
@@ -31,7 +31,7 @@ func silentPipe(t *testing.T, path string) string {
 func TestBlockedFileReadsTimeOut(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	pipe := silentPipe(t, filepath.Join(dir, "pipe"))
+	pipe := createFIFOWithoutWriter(t, filepath.Join(dir, "pipe"))
 	extending := filepath.Join(dir, "compose.yaml")
 	if err := os.WriteFile(extending, []byte("services: {web: {extends: {file: ./pipe, service: web}}}\n"), 0o600); err != nil {
 		t.Fatal(err)
@@ -59,7 +59,7 @@ func TestBlockedFileReadsTimeOut(t *testing.T) {
 		words := strings.Fields(c.command)
 		o.run(append(words, "--timeout", "100ms")...).wantExit(c.code).wantStderr(c.want)
 		if c.code == exitTimeout {
-			o.runWith(interrupted, "", nil, words...).wantExit(exitInterrupted)
+			o.runWithInput(interrupted, "", nil, words...).wantExit(exitInterrupted)
 		}
 	}
 }
@@ -71,7 +71,7 @@ func TestConfirmCanBeInterrupted(t *testing.T) {
 		t.Skip("pseudo-terminals are unavailable: ", err)
 	}
 	defer terminal.Close()
-	defer func() { _, _ = terminal.WriteString("n\n") }() // the echo unblocks the reader
+	defer func() { _, _ = terminal.WriteString("n\n") }() // the terminal echoes this input, which unblocks the abandoned read of the prompt's answer
 	ctx, interrupt := context.WithCancel(t.Context())
 	promptReader, promptWriter := io.Pipe()
 	go func() {

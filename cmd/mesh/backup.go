@@ -216,7 +216,7 @@ func (a *app) backupVerifyCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			summary, err := awaitRead(cmd.Context(), a, args[0], func() (archive.Summary, error) {
+			summary, err := readWithTimeout(cmd.Context(), a, args[0], func() (archive.Summary, error) {
 				file, err := os.Open(args[0])
 				if err != nil {
 					return archive.Summary{}, err
@@ -250,7 +250,7 @@ func (a *app) backupVerifyCommand() *cobra.Command {
 }
 
 func (a *app) readRecoveryKey(ctx context.Context, name string) (archive.Key, error) {
-	return awaitRead(ctx, a, "the recovery key", func() (archive.Key, error) { return archive.ReadKeyFile(name, a.stdin) })
+	return readWithTimeout(ctx, a, "the recovery key", func() (archive.Key, error) { return archive.ReadKeyFile(name, a.stdin) })
 }
 
 func (a *app) backupListCommand() *cobra.Command {

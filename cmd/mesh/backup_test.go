@@ -97,14 +97,14 @@ func TestBackupIsWrittenAtomically(t *testing.T) {
 	if info, err := os.Stat(file); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("backup mode = %v, %v, want 0600", info.Mode(), err)
 	}
-	o.runWith(t.Context(), key, nil, "backup", "verify", file, "--key-file", "-").wantExit(exitDone).wantStdout("intact: backup of mesh lab")
+	o.runWithInput(t.Context(), key, nil, "backup", "verify", file, "--key-file", "-").wantExit(exitDone).wantStdout("intact: backup of mesh lab")
 	other := o.run("backup", "key", "--replace").wantExit(exitDone).stdout
-	o.runWith(t.Context(), other, nil, "backup", "verify", file, "--key-file", "-").wantExit(exitFailed).wantStderr("encrypted for another recovery key")
+	o.runWithInput(t.Context(), other, nil, "backup", "verify", file, "--key-file", "-").wantExit(exitFailed).wantStderr("encrypted for another recovery key")
 	piped := o.run("backup", "-o", "-").wantExit(exitDone).stdout
 	if err := os.WriteFile(file, []byte(piped), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	o.runWith(t.Context(), other, nil, "backup", "verify", file, "--key-file", "-").wantExit(exitDone)
+	o.runWithInput(t.Context(), other, nil, "backup", "verify", file, "--key-file", "-").wantExit(exitDone)
 	if listed := strings.Count(o.run("backup", "ls").wantExit(exitDone).stdout, " anna "); listed != 3 {
 		t.Errorf("listed %d backups, want 3", listed)
 	}

@@ -165,7 +165,7 @@ func buildSucceeded(state string) bool {
 
 func buildFinished(build api.Build) bool { return !build.Ended.IsZero() }
 
-// stillRunningInterval is how long builds may be silent before a "still running" line is printed.
+// stillRunningInterval is how long builds may show no progress before a "still running" line is printed.
 const stillRunningInterval = 20 * time.Second
 
 // watchBuilds passes progress events to onProgress and prints each build's result, until all have finished.
@@ -175,7 +175,7 @@ func (a *app) watchBuilds(
 	printed := map[string]bool{}
 	lastOutput := time.Now()
 	trackProgress := func(name string, progress schema.Progress) {
-		if progress.Line == "" { // only phase changes count, because log lines may be hidden
+		if progress.Line == "" { // only a phase change postpones the "still running" message, because log lines may not be printed
 			lastOutput = time.Now()
 		}
 		onProgress(name, progress)

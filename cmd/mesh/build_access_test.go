@@ -21,7 +21,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// builderSecret opens a secret that mesh builder issue sealed to a node.
+// builderSecret decrypts a secret that `mesh builder issue` sealed to a node.
 func (m *mesh) builderSecret(n *reconciletest.Machine, name string) []byte {
 	m.t.Helper()
 	var sealed schema.Sealed
@@ -34,9 +34,10 @@ func (m *mesh) builderSecret(n *reconciletest.Machine, name string) []byte {
 	return value
 }
 
-// currentBuilder issues and connects a builder that advertises its features. The returned
-// function requests a build and returns its job and access.
-func (m *mesh) currentBuilder(node string) func(api.BuildRequestIn) (schema.Job, schema.BuildAccess) {
+// connectUpToDateBuilder creates a builder account and connects a fake builder that advertises its supported
+// features. The returned function requests a build, and returns the job with its registry logins and build
+// secrets.
+func (m *mesh) connectUpToDateBuilder(node string) func(api.BuildRequestIn) (schema.Job, schema.BuildAccess) {
 	t, n := m.t, m.Join(node)
 	m.run("builder", "issue", "--node", node).wantExit(exitDone)
 	var account schema.Credential
@@ -72,7 +73,7 @@ func TestLoginsAndBuildSecretsReachABuilderAddedLater(t *testing.T) {
 	m := newMesh(t)
 	m.Source("web", "1")
 	m.Hold(builtResult("web", "1", nil))
-	give := func(args ...string) result { return m.runWith(t.Context(), "canary\n", nil, args...) }
+	give := func(args ...string) result { return m.runWithInput(t.Context(), "canary\n", nil, args...) }
 	give("registry", "login", "Index.Docker.io", "--user", "ci").wantExit(exitDone).wantStdout("for docker.io")
 	give("registry", "login", "https://ci:canary@hub.test", "--user", "ci").wantStderr("HOST:PORT")
 	give("repo", "secret", "set", repository, "npmrc").wantExit(exitDone)
@@ -85,7 +86,7 @@ func TestLoginsAndBuildSecretsReachABuilderAddedLater(t *testing.T) {
 	m.run("registry", "mirror", "docker.io", "mirror.test/hub").wantExit(exitDone)
 	m.run("registry", "hosts").wantStdout("docker.io", "ci", "mirror.test/hub")
 
-	request := m.currentBuilder("n1")
+	request := m.connectUpToDateBuilder("n1")
 	want := schema.BuildAccess{
 		Registries: map[string]schema.RegistryLogin{"docker.io": {User: "ci", Password: "canary"}},
 		Mirrors:    map[string]string{"docker.io": "mirror.test/hub"}, Secrets: map[string][]byte{"npmrc": []byte("canary\n")},
@@ -98,7 +99,7 @@ func TestLoginsAndBuildSecretsReachABuilderAddedLater(t *testing.T) {
 	if _, got := request(api.BuildRequestIn{Repository: "https://git.test/other.git"}); !reflect.DeepEqual(got, want) {
 		t.Errorf("access of another repository = %+v, want %+v", got, want)
 	}
-	var leaks []string // as text, base64 or hex
+	var leaks []string // the secrets must not appear as text, base64 or hex
 	err := m.Pool.QueryRow(t.Context(), `
 SELECT array_agg(tablename::text) FROM pg_tables
 WHERE CASE WHEN schemaname = 'mesh'
@@ -135,7 +136,8 @@ func TestOutdatedBuilderHoldsBackOnlyBuildsThatNeedNewFields(t *testing.T) {
 		return new(builtResult(w.Module, "1", nil))
 	})
 	m.run("build", "--behind").wantExit(exitPartly).wantStdout("built", "too old for inputs").wantStderr("mesh build builder && mesh push n1")
-	m.run("build", "--behind").wantExit(exitFailed).wantStdout("BuilderOutdated") // tried again without --retry
+	// A build that failed because of an outdated builder is retried even without --retry.
+	m.run("build", "--behind").wantExit(exitFailed).wantStdout("BuilderOutdated")
 	m.run("build", "plain", "--no-cache").wantExit(exitFailed).wantStdout("too old for --no-cache")
 }
 
@@ -153,7 +155,7 @@ func TestUpstreamCheckUsesTheLogin(t *testing.T) {
 	host, store := strings.TrimPrefix(outside.URL, "http://"), registrytest.Start(t)
 	m := newMesh(t, func(c *reconcile.Config) { c.RegistryKey, c.UpstreamInterval = store.Key, time.Second })
 	m.Uses(inventory.Registry{URL: store.URL, CA: store.CA, Fingerprint: store.Fingerprint})
-	m.runWith(t.Context(), "token", nil, "registry", "login", host, "--user", "ci").wantExit(exitDone)
+	m.runWithInput(t.Context(), "token", nil, "registry", "login", host, "--user", "ci").wantExit(exitDone)
 	m.Source("web", "1")
 	m.Hold(builtResult("web", "1", func(manifest *schema.Manifest) {
 		server := manifest.Artifacts["server"]

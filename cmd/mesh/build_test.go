@@ -47,7 +47,8 @@ func TestBuildContinuesPastOneFailure(t *testing.T) {
 	m.run("builds", "logs", all[0].ID).wantExit(exitDone).wantStdout("cloning modules/m5\n")
 	m.run("builds", "show", "no-such-build").wantExit(exitFailed).wantStderr("mesh: builds show: ", "no-such-build")
 
-	// Source that already failed is rebuilt only by name or with --retry.
+	// A module whose current source failed to build is rebuilt only if it is named explicitly or --retry is
+	// set.
 	m.run("behind").wantExit(exitDone).wantStdout("m5", "undefined: x")
 	m.run("trace", "m5").wantExit(exitDone).wantStdout("its build failed: main.go:7:2: undefined: x", "mesh builds show")
 	m.run("build", "m5").wantExit(exitFailed).wantStdout("failed    m5")
@@ -97,7 +98,7 @@ func TestBuildWithoutBuilderStaysQueued(t *testing.T) {
 	m.Source("web", "1")
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	r := m.runWith(ctx, "", triggerWriter{"no builder is connected", cancel}, "build", "--behind").wantExit(exitInterrupted)
+	r := m.runWithInput(ctx, "", triggerWriter{"no builder is connected", cancel}, "build", "--behind").wantExit(exitInterrupted)
 	r.wantStderr("no builder is connected; the builds are waiting in the queue", "mesh: build: interrupted")
 	m.run("builds").wantExit(exitDone).wantStdout("queued")
 

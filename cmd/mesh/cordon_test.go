@@ -21,7 +21,7 @@ func TestCordonBlocksNewAssignments(t *testing.T) {
 	m.run("status").wantExit(exitDone).wantStdout(why)
 	m.run("behind", "--exit-code").wantExit(exitDone)
 	m.run("assign", "api", "--node", "n1").wantExit(exitFailed).wantStderr("cannot accept new module", why, "hint: mesh node uncordon n1")
-	m.run("assign", "web", "--node", "n1").wantExit(exitDone) // already assigned
+	m.run("assign", "web", "--node", "n1").wantExit(exitDone) // allowed despite the cordon, because web is already assigned to n1
 	m.run("assign", "api", "--node", "n1", "--cordoned").wantExit(exitDone)
 	m.run("push", "n1", "-y").wantExit(exitDone).wantStdout("applied")
 	m.run("node", "uncordon", "n1").wantExit(exitDone).wantStdout("is uncordoned")
@@ -49,7 +49,7 @@ func TestDrainAndUncordonRestoreAssignments(t *testing.T) {
 	m.run("assign", "proxy", "--node", "n1", "--node", "n2").wantExit(exitDone)
 	m.run("assign", "shop", "--node", "n2").wantExit(exitDone)
 	m.run("assign", "web", "--node", "n1", "--set", "greeting=good day").wantExit(exitDone)
-	m.runWith(t.Context(), "its value", nil, "secret", "give", "web", "licence", "--node", "n1").wantExit(exitDone)
+	m.runWithInput(t.Context(), "its value", nil, "secret", "give", "web", "licence", "--node", "n1").wantExit(exitDone)
 	m.run("push", "--behind", "-y").wantExit(exitDone)
 	before := decodeOutput[api.NodeShowOut](m.run("node", "show", "n1", "-o", "json").wantExit(exitDone)).Node.Modules
 

@@ -62,7 +62,7 @@ func (a *app) readExecInput(ctx context.Context) ([]byte, error) {
 	if file, ok := a.stdin.(*os.File); ok && term.IsTerminal(int(file.Fd())) {
 		return nil, nil
 	}
-	text, err := awaitRead(ctx, a, "standard input", func() ([]byte, error) { return io.ReadAll(io.LimitReader(a.stdin, command.MaxInput+1)) })
+	text, err := readWithTimeout(ctx, a, "standard input", func() ([]byte, error) { return io.ReadAll(io.LimitReader(a.stdin, command.MaxInput+1)) })
 	if err != nil {
 		return nil, err
 	}

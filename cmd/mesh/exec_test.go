@@ -15,7 +15,7 @@ import (
 func TestExecRunsOneCommandInAContainer(t *testing.T) {
 	c := newHostFixture(t)
 	c.deployApp("1", "exec sleep 1000")
-	got := c.runWith(t.Context(), "given\n", nil, "exec", "app", "--", "/app", "copy", "42").wantExit(42).wantStderr("copied\n")
+	got := c.runWithInput(t.Context(), "given\n", nil, "exec", "app", "--", "/app", "copy", "42").wantExit(42).wantStderr("copied\n")
 	if got.stdout != "started [copy 42]\ngiven\n" {
 		t.Errorf("stdout = %q, want the start line and the forwarded input", got.stdout)
 	}

@@ -27,7 +27,7 @@ func stubController(t *testing.T, responses map[string]func(call int) (status in
 	calls := map[string]int{} // no lock needed: the client sends one request at a time
 	return newOperator(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		respond, ok := responses[r.URL.Path]
-		if !ok && r.URL.Path == api.RolloutList.Path() { // every push lists rollouts
+		if !ok && r.URL.Path == api.RolloutList.Path() { // mesh push always lists rollouts, so provide a default response
 			respond, ok = func(int) (int, any) { return http.StatusOK, api.RolloutListOut{} }, true
 		}
 		if !ok {

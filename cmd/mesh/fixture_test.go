@@ -127,11 +127,11 @@ type result struct {
 // run runs a command without a terminal.
 func (o *operator) run(args ...string) result {
 	o.t.Helper()
-	return o.runWith(o.t.Context(), "", nil, args...)
+	return o.runWithInput(o.t.Context(), "", nil, args...)
 }
 
-// runWith runs a command with the given input. If stderrCopy is not nil, it also receives standard error.
-func (o *operator) runWith(ctx context.Context, stdin string, stderrCopy io.Writer, args ...string) result {
+// runWithInput runs a command with the given input. If stderrCopy is not nil, it also receives standard error.
+func (o *operator) runWithInput(ctx context.Context, stdin string, stderrCopy io.Writer, args ...string) result {
 	o.t.Helper()
 	var stdout, stderr bytes.Buffer
 	stderrWriter := io.Writer(&stderr)
@@ -142,8 +142,8 @@ func (o *operator) runWith(ctx context.Context, stdin string, stderrCopy io.Writ
 	return result{t: o.t, command: "mesh " + strings.Join(args, " "), code: code, stdout: stdout.String(), stderr: stderr.String()}
 }
 
-// runInto runs a command whose output is read while it runs.
-func (o *operator) runInto(ctx context.Context, stdout io.Writer, args ...string) result {
+// runWithStdout runs a command whose output is read while it runs.
+func (o *operator) runWithStdout(ctx context.Context, stdout io.Writer, args ...string) result {
 	var stderr bytes.Buffer
 	code := run(ctx, args, strings.NewReader(""), stdout, &stderr, o.getenv)
 	return result{t: o.t, command: "mesh " + strings.Join(args, " "), code: code, stderr: stderr.String()}

@@ -27,7 +27,7 @@ type hostFixture struct {
 
 func newHostFixture(t *testing.T, join ...string) *hostFixture {
 	t.Helper()
-	c := &hostFixture{joinableMesh: newJoinable(t, "127.0.0.1")}
+	c := &hostFixture{joinableMesh: newJoinableMesh(t, "127.0.0.1")}
 	address := testenv.Engine(t)
 	c.machine = c.newHostMachine()
 	c.machine.engine = address
@@ -44,7 +44,8 @@ func newHostFixture(t *testing.T, join ...string) *hostFixture {
 	return c
 }
 
-// pushAppImage publishes the host package's test program as an image. Different words give different digests.
+// pushAppImage publishes the host package's test program as an image. Each value of word produces a different
+// image digest.
 func (c *hostFixture) pushAppImage(word string) string {
 	c.t.Helper()
 	program, err := os.ReadFile(testenv.Program(c.t, "../../reconcile/host/testdata/app"))
@@ -113,7 +114,7 @@ func (c *hostFixture) reconfigureHost(change func(*host.Config)) string {
 func (c *hostFixture) runInBackground(out *testenv.Buffer, args ...string) (stop func() result) {
 	ctx, cancel := context.WithCancel(c.t.Context())
 	done := make(chan result, 1)
-	go func() { done <- c.runInto(ctx, out, args...) }()
+	go func() { done <- c.runWithStdout(ctx, out, args...) }()
 	return func() result {
 		cancel()
 		select {

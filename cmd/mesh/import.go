@@ -19,7 +19,7 @@ import (
 
 // importOutput is the JSON output of module import.
 type importOutput struct {
-	File   string             `json:"file,omitempty"` // the module.json, if it was written
+	File   string             `json:"file,omitempty"` // path of the module.json, if one was written
 	Module *schema.Module     `json:"module"`
 	Notes  []composefile.Note `json:"notes"`
 }
@@ -45,7 +45,7 @@ func (a *app) moduleImportCommand() *cobra.Command {
 		Args:    cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			options.files = args
-			return a.importCompose(cmd.Context(), options)
+			return a.importDockerCompose(cmd.Context(), options)
 		},
 	}
 	flags := command.Flags()
@@ -56,20 +56,20 @@ func (a *app) moduleImportCommand() *cobra.Command {
 	return command
 }
 
-// importCompose writes the module.json of a Compose project and prints the warnings.
-func (a *app) importCompose(ctx context.Context, options importOptions) error {
+// importDockerCompose converts a Docker Compose project to a module.json and prints the conversion warnings.
+func (a *app) importDockerCompose(ctx context.Context, options importOptions) error {
 	first := options.files[0]
 	name, err := moduleName(filepath.Dir(first), options.name)
 	if err != nil {
 		return err
 	}
-	result, err := awaitRead(ctx, a, "the files that "+first+" names", func() (*composefile.Result, error) {
+	result, err := readWithTimeout(ctx, a, "the files that "+first+" names", func() (*composefile.Result, error) {
 		return composefile.Import(ctx, composefile.Options{Name: name, Files: options.files, Profiles: options.profiles, NoOverride: options.noOverride})
 	})
 	if err != nil {
 		return err
 	}
-	text, err := moduleText(result.Module)
+	text, err := formatModuleJSON(result.Module)
 	if err != nil {
 		return err
 	}
@@ -79,15 +79,16 @@ func (a *app) importCompose(ctx context.Context, options importOptions) error {
 	output := importOutput{Module: result.Module, Notes: result.Notes}
 	if !options.printOnly {
 		output.File = filepath.Join(result.Dir, moduleFile)
-		if err := writeImported(result, text); err != nil {
+		if err := writeImportedFiles(result, text); err != nil {
 			return err
 		}
 	}
-	return a.printResult(output, func() { a.printImported(output, text) })
+	return a.printResult(output, func() { a.printImportResult(output, text) })
 }
 
-// writeImported writes module.json and the inline Dockerfiles, or none of them.
-func writeImported(result *composefile.Result, text []byte) error {
+// writeImportedFiles writes module.json and any Dockerfiles that were inline in the Compose file. It writes
+// either all of them or none.
+func writeImportedFiles(result *composefile.Result, text []byte) error {
 	written := []string{filepath.Join(result.Dir, moduleFile)}
 	if err := writeNewFile(written[0], text, "mesh module check "+filepath.Clean(result.Dir)); err != nil {
 		return err
@@ -106,8 +107,8 @@ func writeImported(result *composefile.Result, text []byte) error {
 	return nil
 }
 
-// moduleText formats a module as indented JSON.
-func moduleText(module *schema.Module) ([]byte, error) {
+// formatModuleJSON formats a module as indented JSON.
+func formatModuleJSON(module *schema.Module) ([]byte, error) {
 	var text bytes.Buffer
 	encoder := json.NewEncoder(&text)
 	encoder.SetIndent("", "  ")
@@ -116,7 +117,7 @@ func moduleText(module *schema.Module) ([]byte, error) {
 	return text.Bytes(), err
 }
 
-func (a *app) printImported(output importOutput, text []byte) {
+func (a *app) printImportResult(output importOutput, text []byte) {
 	if output.File == "" {
 		_, _ = a.stdout.Write(text)
 	} else {

@@ -49,33 +49,35 @@ func (a *app) initProject(ctx context.Context, dir, name string) error {
 	}
 	draft, err := scaffold.New(dir, name)
 	if compose := composefile.Find(dir); compose != "" {
-		// A Compose file that builds nothing usually provides only the project's databases.
-		if err != nil || composeBuilds(compose) {
-			return a.importCompose(ctx, importOptions{files: []string{compose}, name: name})
+		// Prefer the Docker Compose file only if it builds an image or no project was detected. One that
+		// builds nothing usually provides only the project's databases.
+		if err != nil || composeFileMayBuildImage(compose) {
+			return a.importDockerCompose(ctx, importOptions{files: []string{compose}, name: name})
 		}
 		draft.Notes = append(draft.Notes, compose+" does not build this project, so its services are left out; mesh module import converts it")
 	}
 	var unsupported *scaffold.UnsupportedError
 	switch {
 	case errors.Is(err, scaffold.ErrNoProject):
-		return a.initFiles(dir, name)
+		return a.initStaticFilesModule(dir, name)
 	case errors.As(err, &unsupported):
 		return &exitError{code: exitFailed, message: err.Error(), hints: []string{"add a Dockerfile, then run mesh module init again"}}
 	case err != nil:
 		return err
 	}
-	return a.writeDraft(dir, draft)
+	return a.writeAndCheckDraftModule(dir, draft)
 }
 
 var composeBuildKey = regexp.MustCompile(`(?m)^[^#\n]*\b(build|include|extends)"?\s*:`)
 
-func composeBuilds(file string) bool {
+func composeFileMayBuildImage(file string) bool {
 	text, err := plan.ReadFile(file)
 	return err != nil || composeBuildKey.Match(text)
 }
 
-// writeDraft writes the module and checks it. A draft that fails the check is kept for the user to complete.
-func (a *app) writeDraft(dir string, draft *scaffold.Draft) error {
+// writeAndCheckDraftModule writes a generated module.json and validates it. An invalid file is kept for the
+// user to complete.
+func (a *app) writeAndCheckDraftModule(dir string, draft *scaffold.Draft) error {
 	path, err := writeModule(dir, draft.Module)
 	if err != nil {
 		return err
@@ -97,7 +99,7 @@ func (a *app) writeDraft(dir string, draft *scaffold.Draft) error {
 }
 
 func writeModule(dir string, module *schema.Module) (path string, err error) {
-	text, err := moduleText(module)
+	text, err := formatModuleJSON(module)
 	if err != nil {
 		return "", err
 	}
@@ -105,8 +107,8 @@ func writeModule(dir string, module *schema.Module) (path string, err error) {
 	return path, writeNewFile(path, text, "mesh module check "+filepath.Dir(path))
 }
 
-// initFiles writes a module that delivers the directory "files".
-func (a *app) initFiles(dir, name string) error {
+// initStaticFilesModule writes a module.json that deploys the contents of the "files" subdirectory to nodes.
+func (a *app) initStaticFilesModule(dir, name string) error {
 	path, err := writeModule(dir, &schema.Module{
 		Name:      name,
 		Artifacts: map[string]schema.Artifact{"files": {Kind: schema.KindArchive, Path: "files"}},

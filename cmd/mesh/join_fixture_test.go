@@ -36,7 +36,7 @@ type joinableMesh struct {
 	onJoinResponse atomic.Pointer[func()]
 }
 
-func newJoinable(t *testing.T, host string) *joinableMesh {
+func newJoinableMesh(t *testing.T, host string) *joinableMesh {
 	t.Helper()
 	j := &joinableMesh{store: registrytest.Start(t, net.JoinHostPort(host, "0")), program: testenv.Program(t, "../mesh-host")}
 	endpoint := newControllerEndpoint(t, host)
@@ -52,8 +52,8 @@ func newJoinable(t *testing.T, host string) *joinableMesh {
 	return j
 }
 
-// assignSite publishes a module with a one-file archive and a generated secret, and assigns it to node.
-func (j *joinableMesh) assignSite(node, text string) {
+// assignSiteModule publishes a module with a one-file archive and a generated secret, and assigns it to node.
+func (j *joinableMesh) assignSiteModule(node, text string) {
 	j.t.Helper()
 	var packed bytes.Buffer
 	err := archive.Pack(&packed, []archive.Entry{archive.Text("index.html", text)})
@@ -79,8 +79,8 @@ func (j *joinableMesh) assignSite(node, text string) {
 	j.run("assign", "site", "--node", node).wantExit(exitDone)
 }
 
-// inviteLine returns the shell command that mesh node invite prints.
-func (j *joinableMesh) inviteLine(args ...string) string {
+// inviteShellCommand returns the shell command that mesh node invite prints.
+func (j *joinableMesh) inviteShellCommand(args ...string) string {
 	j.t.Helper()
 	line := j.run(append([]string{"node", "invite"}, args...)...).wantExit(exitDone).stdout
 	if strings.Count(line, "\n") != 1 {
@@ -92,7 +92,7 @@ func (j *joinableMesh) inviteLine(args ...string) string {
 // invite creates a join token and returns the mesh-host arguments that use it.
 func (j *joinableMesh) invite(args ...string) []string {
 	j.t.Helper()
-	return []string{"join", strings.Fields(j.inviteLine(args...))[1]}
+	return []string{"join", strings.Fields(j.inviteShellCommand(args...))[1]}
 }
 
 // hostMachine runs the real mesh-host with a temporary root directory.

@@ -23,8 +23,8 @@ import (
 
 func TestJoinAndDeploy(t *testing.T) {
 	address, remote, in := remoteNetwork(t)
-	j := newJoinable(t, address)
-	pasted := j.inviteLine("n2", "--label", "rack=b")
+	j := newJoinableMesh(t, address)
+	pasted := j.inviteShellCommand("n2", "--label", "rack=b")
 	line := []string{"join", strings.Fields(pasted)[1]}
 	if _, visible, piped := strings.Cut(pasted, " | "); !piped || strings.Contains(visible, line[1]) {
 		t.Errorf("the token would be visible in the process arguments: %s", pasted)
@@ -35,7 +35,7 @@ func TestJoinAndDeploy(t *testing.T) {
 	if node := j.Node("n2"); node.Address != remote || node.Labels["rack"] != "b" || node.LastReport.IsZero() {
 		t.Errorf("node = %+v, want the machine's address, rack=b and a report", node)
 	}
-	j.assignSite("n2", "first")
+	j.assignSiteModule("n2", "first")
 	j.run("push", "--behind", "-y").wantExit(exitDone).wantStdout("n2    1           applied")
 	if text := two.readFile("srv/site/index.html"); text != "first" {
 		t.Errorf("index.html = %q, want first", text)
@@ -50,7 +50,7 @@ func TestJoinAndDeploy(t *testing.T) {
 	two.run("stop").wantExit(0)
 	two.run(line...).wantExit(0).wantStdout("runs, log")
 
-	// A forgotten node can join again, despite its old local state.
+	// A node removed with `mesh node forget` can join again, despite its old local state.
 	j.run("node", "forget", "n2", "-y").wantExit(exitDone)
 	reconciletest.Until(t, "status reports the rejected account and the remedy", func() bool {
 		output := two.run("status").wantExit(0).stdout
@@ -58,7 +58,7 @@ func TestJoinAndDeploy(t *testing.T) {
 	})
 	two.run(line...).wantExit(1).wantStderr("the node was forgotten", "hint: mesh node invite n2")
 	two.run(j.invite("n2")...).wantExit(0)
-	j.assignSite("n2", "second")
+	j.assignSiteModule("n2", "second")
 	j.run("push", "--behind", "-y").wantExit(exitDone).wantStdout("applied")
 	if text := two.readFile("srv/site/index.html"); text != "second" {
 		t.Errorf("index.html after rejoining = %q, want second", text)
@@ -66,7 +66,7 @@ func TestJoinAndDeploy(t *testing.T) {
 }
 
 func TestRejoinRotatesSecretsAndBrokerAccount(t *testing.T) {
-	j := newJoinable(t, "127.0.0.1")
+	j := newJoinableMesh(t, "127.0.0.1")
 	account := func() string {
 		info, err := j.Config.Admin.Account(t.Context(), bus.NodeName("n2"))
 		if err != nil {
@@ -76,7 +76,7 @@ func TestRejoinRotatesSecretsAndBrokerAccount(t *testing.T) {
 	}
 	one, other := j.newHostMachine(), j.newHostMachine()
 	one.run(j.invite("n2", "--label", "rack=a", "--label", "disk=ssd")...).wantExit(0)
-	j.assignSite("n2", "text")
+	j.assignSiteModule("n2", "text")
 	j.run("push", "--behind", "-y").wantExit(exitDone).wantStdout("applied")
 	value, former := one.readFile("etc/mesh/site/key"), account()
 
@@ -100,7 +100,7 @@ func TestRejoinRotatesSecretsAndBrokerAccount(t *testing.T) {
 // secrets.
 func joinWithSecretsModule(t *testing.T, secrets map[string]schema.OwnSecret) (*joinableMesh, *hostMachine) {
 	t.Helper()
-	j := newJoinable(t, "127.0.0.1")
+	j := newJoinableMesh(t, "127.0.0.1")
 	machine := j.newHostMachine()
 	machine.run(j.invite("n2")...).wantExit(0)
 	j.Hold(builtResult("keeper", "1", func(m *schema.Manifest) {
@@ -133,7 +133,7 @@ func TestSuppliedSecretArrivesUnchanged(t *testing.T) {
 	j, machine := joinWithSecretsModule(t, map[string]schema.OwnSecret{
 		"licence": {Path: "/etc/mesh/keeper/licence", Given: true}, "copy": {Path: "/etc/mesh/keeper/copy", Given: true},
 	})
-	j.runWith(t.Context(), licence, nil, "secret", "give", "keeper", "licence", "--node", "n2").wantExit(exitDone)
+	j.runWithInput(t.Context(), licence, nil, "secret", "give", "keeper", "licence", "--node", "n2").wantExit(exitDone)
 	file := filepath.Join(t.TempDir(), "licence")
 	if err := os.WriteFile(file, []byte(licence), 0o600); err != nil {
 		t.Fatal(err)
@@ -149,7 +149,7 @@ func TestSuppliedSecretArrivesUnchanged(t *testing.T) {
 }
 
 func TestJoinErrorsIncludeRemedy(t *testing.T) {
-	j := newJoinable(t, "127.0.0.1")
+	j := newJoinableMesh(t, "127.0.0.1")
 	j.Join("n1")
 	unreachable := j.Machine("n8")
 	reconciletest.Do(j.Mesh, api.NodeAdd, unreachable.Keys)
@@ -205,7 +205,7 @@ func TestJoinErrorsIncludeRemedy(t *testing.T) {
 }
 
 func TestConcurrentJoinsUseTokenOnce(t *testing.T) {
-	j := newJoinable(t, "127.0.0.1")
+	j := newJoinableMesh(t, "127.0.0.1")
 	line := j.invite("n2")
 	results := make([]result, 4)
 	var running sync.WaitGroup
@@ -229,7 +229,7 @@ func TestConcurrentJoinsUseTokenOnce(t *testing.T) {
 
 // A service manager may restart the host before join does.
 func TestRejoinUnderServiceManager(t *testing.T) {
-	j := newJoinable(t, "127.0.0.1")
+	j := newJoinableMesh(t, "127.0.0.1")
 	machine := j.newHostMachine()
 	machine.run(j.invite("n2")...).wantExit(0)
 	machine.run("stop").wantExit(0)
@@ -269,7 +269,7 @@ func (j *joinableMesh) dropJoinResponses(handler http.Handler) http.Handler {
 }
 
 func TestJoinResumesAfterKill(t *testing.T) {
-	j := newJoinable(t, "127.0.0.1")
+	j := newJoinableMesh(t, "127.0.0.1")
 	finishJoin := func(machine *hostMachine, line []string, node string) {
 		t.Helper()
 		machine.run(line...).wantExit(0).wantStdout("the controller is receiving this node's reports")
@@ -281,7 +281,8 @@ func TestJoinResumesAfterKill(t *testing.T) {
 			t.Errorf("state of %s = %s, want a report", node, state)
 		}
 	}
-	// Kill join after each line of its output.
+	// Kill `mesh-host join` after 0, 1, 2 and more lines of output, with a new node
+	// each time.
 	names := []string{"n2", "n3", "n4", "n5", "n6", "n7"}
 	for lines, node := range names {
 		machine, line := j.newHostMachine(), j.invite(node)
@@ -294,7 +295,7 @@ func TestJoinResumesAfterKill(t *testing.T) {
 			t.Error("join prints more lines than this test covers; add node names")
 		}
 	}
-	// Kill it after the controller has registered the node, but before the response arrives.
+	// Kill `mesh-host join` after the controller has registered the node, but before the response arrives.
 	machine, line := j.newHostMachine(), j.invite("n9")
 	cmd := machine.command(line...)
 	killed := make(chan struct{})

@@ -37,7 +37,7 @@ func (a *app) logsCommand() *cobra.Command {
 				return usageError("--tail and --since must not be negative")
 			}
 			if follow && !cmd.Flags().Changed("timeout") {
-				a.timeout = 365 * 24 * time.Hour // until interrupted
+				a.timeout = 365 * 24 * time.Hour // effectively no timeout: follow the logs until interrupted
 			}
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
 				in := api.ResourceLogsIn{Target: a.parseTarget(args[0], node), Tail: tail}
@@ -90,7 +90,7 @@ func (a *app) printLogs(ctx context.Context, client *apiclient.Client, in api.Re
 				following.Go(func() error {
 					in := in
 					in.Node = c.Node
-					return printer.followNode(ctx, client, in, cursors)
+					return printer.followNodeLogs(ctx, client, in, cursors)
 				})
 			}
 		})
@@ -107,8 +107,8 @@ func (a *app) printLogs(ctx context.Context, client *apiclient.Client, in api.Re
 	return silentExit(exitPartly)
 }
 
-// followNode streams one node's logs, starting at cursors.
-func (p *logPrinter) followNode(ctx context.Context, client *apiclient.Client, in api.ResourceLogsIn, cursors command.Cursors) error {
+// followNodeLogs streams one node's logs, starting at cursors.
+func (p *logPrinter) followNodeLogs(ctx context.Context, client *apiclient.Client, in api.ResourceLogsIn, cursors command.Cursors) error {
 	in.Wait = followWaitSeconds
 	for {
 		in.Cursors = map[string]map[string]string{in.Node: cursors}

@@ -82,8 +82,9 @@ func (a *app) checkModules(args []string) error {
 	return nil
 }
 
-// defaultModuleDir is the working directory. Beside a Compose file it is the nearest directory of
-// the repository with a module.json, because import may have written that in a parent.
+// defaultModuleDir returns the module directory to use when none is given, normally ".". If "." has a Docker
+// Compose file, it searches up to the repository root for a module.json, because `mesh module import` may
+// have written it in a parent.
 func defaultModuleDir() string {
 	here, err := os.Getwd()
 	if err != nil || composefile.Find(".") == "" {

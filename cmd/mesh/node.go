@@ -109,8 +109,8 @@ func (a *app) inviteCommand() *cobra.Command {
 	return command
 }
 
-// nodeModuleNote explains why a node does not get a module's newest manifest.
-func nodeModuleNote(m api.NodeModule) string {
+// explainModuleVersion explains why a node does not get a module's newest manifest.
+func explainModuleVersion(m api.NodeModule) string {
 	var notes []string
 	if m.Pin != nil {
 		notes = append(notes, m.Pin.String())
@@ -136,7 +136,7 @@ func (a *app) printNode(out api.NodeShowOut) {
 		orDash(formatLabels(out.Node.Labels)), orDash(strings.Join(out.Node.Capabilities, " ")))
 	rows := make([][]string, 0, len(out.Node.Modules))
 	for _, m := range out.Node.Modules {
-		rows = append(rows, []string{m.Module, m.State, shortID(m.Running), shortID(m.Declared), nodeModuleNote(m)})
+		rows = append(rows, []string{m.Module, m.State, shortID(m.Running), shortID(m.Declared), explainModuleVersion(m)})
 	}
 	printTable(a.stdout, "no modules", []string{"MODULE", "STATE", "RUNNING", "DECLARED", "NOTE"}, rows)
 	fmt.Fprintln(a.stdout)

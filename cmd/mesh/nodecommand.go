@@ -32,7 +32,7 @@ func (a *app) nodePruneCommand() *cobra.Command {
 			case all && reason == "":
 				return usageError("--all requires --reason, which is shown to the approver")
 			case all:
-				return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error { return a.pruneAll(ctx, client, reason) })
+				return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error { return a.pruneAllNodes(ctx, client, reason) })
 			}
 			return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
 				var out command.PruneOut
@@ -58,8 +58,8 @@ func (a *app) nodePruneCommand() *cobra.Command {
 	return cmd
 }
 
-// pruneAll requests a prune on every node, as one batch.
-func (a *app) pruneAll(ctx context.Context, client *apiclient.Client, reason string) error {
+// pruneAllNodes requests a prune on every node, as one batch.
+func (a *app) pruneAllNodes(ctx context.Context, client *apiclient.Client, reason string) error {
 	list, err := api.NodeList.Do(ctx, client, api.None{})
 	if err != nil {
 		return err

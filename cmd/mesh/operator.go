@@ -52,7 +52,7 @@ func (a *app) operatorCommand() *cobra.Command {
 			}, "removed operator %s", args[0])
 		},
 	}
-	root.AddCommand(list, a.operatorAddCommand(), a.operatorTokenCommand(), a.operatorGrantCommand(true), a.operatorGrantCommand(false), remove)
+	root.AddCommand(list, a.operatorAddCommand(), a.operatorTokenCommand(), a.operatorGrantOrRevokeCommand(true), a.operatorGrantOrRevokeCommand(false), remove)
 	return root
 }
 
@@ -170,7 +170,7 @@ func (a *app) issueContextFile(cmd *cobra.Command, path string, issue func(conte
 	})
 }
 
-func (a *app) operatorGrantCommand(grant bool) *cobra.Command {
+func (a *app) operatorGrantOrRevokeCommand(grant bool) *cobra.Command {
 	var scope string
 	call, verb, short := api.OperatorGrant, "grant", "Grant a role to an operator"
 	if !grant {

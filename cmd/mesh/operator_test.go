@@ -12,7 +12,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
 )
 
-// greeterPlugin returns a plugin that adds CLI commands and a doctor finding.
+// greeterPlugin returns a controller plugin that adds CLI commands and a finding in the output of `mesh
+// doctor`.
 func greeterPlugin() extension.Extension {
 	type in struct {
 		Name string `json:"name"`

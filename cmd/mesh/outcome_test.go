@@ -28,8 +28,9 @@ func siteModule(version string) schema.Result {
 	})
 }
 
-// failingSite deploys site and web to a host that fails every later update of site, as fail describes it.
-func failingSite(t *testing.T, fail func(r *schema.Report, now schema.Declaration)) *mesh {
+// newMeshWithFailingSiteModule deploys the modules site and web to a fake host that fails every later update
+// of site. fail writes the failure into the host's report.
+func newMeshWithFailingSiteModule(t *testing.T, fail func(r *schema.Report, now schema.Declaration)) *mesh {
 	m := newMesh(t)
 	n := m.Join("n1")
 	n.Listen(func(d schema.Declaration) {
@@ -55,8 +56,8 @@ func failingSite(t *testing.T, fail func(r *schema.Report, now schema.Declaratio
 
 func TestRolledBackReleaseInWhyStatusAndPlan(t *testing.T) {
 	good := siteModule("1").Digest
-	m := failingSite(t, func(r *schema.Report, d schema.Declaration) {
-		r.Outcome, r.Resources[1].Message = api.NodeRolledBack, "put back: unhealthy" // the wording of older hosts
+	m := newMeshWithFailingSiteModule(t, func(r *schema.Report, d schema.Declaration) {
+		r.Outcome, r.Resources[1].Message = api.NodeRolledBack, "put back: unhealthy" // older mesh-host versions report "put back" instead of "rolled back"
 		r.Inventory = map[string]json.RawMessage{schema.InventoryReleases: fmt.Appendf(nil, `{"site":%q,"web":%q}`, good, d.Modules["web"])}
 	})
 	m.run("assign", "site", "--node", "n1", "--set", "v=2").wantExit(exitDone)
@@ -86,7 +87,7 @@ func TestRolledBackReleaseInWhyStatusAndPlan(t *testing.T) {
 }
 
 func TestWhyNamesAnArchiveThatAnOldHostLeftInPlace(t *testing.T) {
-	m := failingSite(t, func(r *schema.Report, _ schema.Declaration) {
+	m := newMeshWithFailingSiteModule(t, func(r *schema.Report, _ schema.Declaration) {
 		r.Outcome, r.Resources[1].Phase, r.Resources[1].Message = api.NodeFailed, "failing", "unhealthy"
 	})
 	web := builtResult("web", "2", nil)

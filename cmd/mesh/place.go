@@ -37,7 +37,7 @@ func (w *requirementFlags) anySet(command *cobra.Command) bool {
 // requirementAnnotation marks the flags that belong to requirementFlags.
 const requirementAnnotation = "needed"
 
-func (w *requirementFlags) addTo(command *cobra.Command, replicas bool) {
+func (w *requirementFlags) addTo(command *cobra.Command, withSpreadFlag bool) {
 	f := pflag.NewFlagSet("", pflag.ContinueOnError)
 	f.StringVar(&w.Project, "project", "", "project within the tenant, for use by plugins")
 	f.StringArrayVar(&w.where, "where", nil, "use only nodes with this label, as LABEL=VALUE; may be repeated")
@@ -51,7 +51,7 @@ func (w *requirementFlags) addTo(command *cobra.Command, replicas bool) {
 	f.BoolVar(&w.Spot, "spot", false, "allow preemption by a higher-priority reservation that fits nowhere else")
 	f.StringVar(&w.from, "from", "", "start time, as a duration from now (2h) or a timestamp (2027-01-31T08:00:00Z)")
 	f.StringVar(&w.to, "to", "", "end time, in the format of --from; the next push after it removes the module")
-	if replicas {
+	if withSpreadFlag {
 		f.StringVar(&w.Apart, "spread", "", "spread replicas evenly across the values of this node label, such as zone")
 	}
 	f.VisitAll(func(flag *pflag.Flag) { flag.Annotations = map[string][]string{requirementAnnotation: {}} })
@@ -163,7 +163,7 @@ func (a *app) placeCommand() *cobra.Command {
 			if explain {
 				return callAndPrint(a, cmd, api.PlacementExplain, in, func(out api.ExplainOut) { a.printPlacementScores(in.Module, out) })
 			}
-			return callAndPrint(a, cmd, api.PlacementPut, in, func(out api.PlaceOut) { a.printPlaced(in, out) })
+			return callAndPrint(a, cmd, api.PlacementPut, in, func(out api.PlaceOut) { a.printPlacementResult(in, out) })
 		},
 	}
 	w.addTo(command, true)
@@ -180,7 +180,7 @@ func (a *app) placeCommand() *cobra.Command {
 	return command
 }
 
-func (a *app) printPlaced(in api.PlaceIn, out api.PlaceOut) {
+func (a *app) printPlacementResult(in api.PlaceIn, out api.PlaceOut) {
 	var nodes []string
 	var waiting []api.Reservation
 	nextStep := "mesh push --behind deploys it"
@@ -197,7 +197,7 @@ func (a *app) printPlaced(in api.PlaceIn, out api.PlaceOut) {
 	}
 	slices.Sort(nodes)
 	switch {
-	case len(out.Reservations) == 0 && len(out.ByHand) > 0: // reported below
+	case len(out.Reservations) == 0 && len(out.ByHand) > 0: // only manual assignments remain, and they are printed after this switch
 	case len(out.Reservations) == 0:
 		fmt.Fprintf(a.stdout, "%s has no replicas left; mesh push --behind removes it from its nodes\n", in.Module)
 	case len(nodes) > 0:

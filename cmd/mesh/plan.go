@@ -39,11 +39,11 @@ func (a *app) planCommand() *cobra.Command {
 	return command
 }
 
-// wouldChange reports whether a plan has pending work. A plan for named nodes also lists those that are up to
-// date, so being listed is not enough.
-func wouldChange(plan api.PlanOut, named bool) bool {
+// wouldChange reports whether a push would change any node in the plan. If the user named the nodes, the plan
+// also lists those that are up to date, so a non-empty plan does not imply a change.
+func wouldChange(plan api.PlanOut, nodesNamedByUser bool) bool {
 	for _, node := range plan.Nodes {
-		if !named && node.Suspended == "" || named && len(node.Changes)+len(node.Blocked) > 0 {
+		if !nodesNamedByUser && node.Suspended == "" || nodesNamedByUser && len(node.Changes)+len(node.Blocked) > 0 {
 			return true
 		}
 	}
@@ -67,20 +67,22 @@ func (a *app) printPlan(plan api.PlanOut) {
 		for _, module := range slices.Sorted(maps.Keys(node.Pins)) {
 			fmt.Fprintf(a.stdout, "  = %s is %s\n", module, node.Pins[module])
 		}
-		a.printConsequences(node)
+		a.printPlanWarnings(node)
 	}
 }
 
-// printPlanSummary prints only the number of changes per node and their consequences, for use with -y.
+// printPlanSummary prints the short form of a plan that is used with --yes: each node's number of changes,
+// interruptions and warnings.
 func (a *app) printPlanSummary(plan api.PlanOut) {
 	for _, node := range plan.Nodes {
 		fmt.Fprintln(a.stdout, planTitle(node))
-		a.printConsequences(node)
+		a.printPlanWarnings(node)
 	}
 }
 
-// printConsequences prints the part of a plan that is shown even with -y.
-func (a *app) printConsequences(node api.NodePlan) {
+// printPlanWarnings prints a node's interrupted resources, warnings and held-back modules. They are shown
+// even with --yes.
+func (a *app) printPlanWarnings(node api.NodePlan) {
 	var interrupted []string
 	for _, change := range node.Changes {
 		if change.Interrupts {

@@ -76,7 +76,7 @@ func (p *pipelineFixture) log() *slog.Logger {
 	return slog.New(slog.NewTextHandler(p.output, &slog.HandlerOptions{Level: slog.LevelDebug}))
 }
 
-// startCatalogue runs a catalogue with the key in dir until stop is called.
+// startCatalogue runs a catalogue, which keeps its private key in dir, until stop is called.
 func (p *pipelineFixture) startCatalogue(dir string) (stop func()) {
 	p.t.Helper()
 	_, stop = p.startCatalogueWith(dir, func(*catalogue.Config) {})
@@ -116,7 +116,8 @@ func (p *pipelineFixture) startCatalogueWith(dir string, change func(*catalogue.
 	return service, stop
 }
 
-// startBuilder issues a builder on node and starts it with the secrets from the node's declaration.
+// startBuilder runs `mesh builder issue` for node, then starts a builder with the secrets from the node's
+// declaration.
 func (p *pipelineFixture) startBuilder(node string) (stop func()) {
 	p.t.Helper()
 	n := p.Join(node)
@@ -239,20 +240,20 @@ func writeTempFile(t *testing.T, text string) string {
 	return path
 }
 
-// forge serves a repository over HTTP with token authentication.
-type forge struct {
+// gitServer serves a repository over HTTP with token authentication.
+type gitServer struct {
 	url    string
-	token  atomic.Value // string
+	token  atomic.Value // the accepted access token, as a string
 	status atomic.Int32 // if not 0, every request fails with this status
 }
 
-func newForge(t *testing.T, repo *testenv.Repo, token string) *forge {
+func newGitServer(t *testing.T, repo *testenv.Repo, token string) *gitServer {
 	t.Helper()
 	backend, err := url.Parse(repo.URL())
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := &forge{}
+	f := &gitServer{}
 	f.token.Store(token)
 	proxy := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
 		r.SetURL(&url.URL{Scheme: backend.Scheme, Host: backend.Host})
@@ -278,7 +279,7 @@ func newForge(t *testing.T, repo *testenv.Repo, token string) *forge {
 func TestBuildFromPrivateHTTPRepository(t *testing.T) {
 	const first, second = "canary-token-3141592653/+first", "canary-token-2718281828/+second"
 	p := newPipelineFixture(t)
-	f := newForge(t, p.repo, first)
+	f := newGitServer(t, p.repo, first)
 	dir := t.TempDir()
 	stopCatalogue := p.startCatalogue(dir)
 	stopBuilder := p.startBuilder("n1")

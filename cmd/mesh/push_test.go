@@ -12,7 +12,7 @@ func TestPushToUnreachableHostExits4(t *testing.T) {
 	m.Join("n1")
 	m.Hold(builtResult("web", "1", nil))
 	m.run("assign", "web", "--node", "n1").wantExit(exitDone)
-	m.run("plan", "n1").wantExit(exitDone) // waits for the composition, so that the push need not
+	m.run("plan", "n1").wantExit(exitDone) // wait here until n1's declaration is computed, so that the push does not have to
 	m.run("push", "--behind", "-y", "--timeout", "3s").wantExit(exitPartly).
 		wantStdout("n1    1           pushed").
 		wantStderr("n1: generation 1 pushed", "mesh: push: timed out waiting for n1; ", "hint: mesh node ls")

@@ -66,8 +66,9 @@ func (a *app) refreshRepositories(ctx context.Context, client *apiclient.Client,
 	return a.awaitRefresh(ctx, client, before)
 }
 
-// awaitRefresh waits up to [refreshTimeout] for the catalogue to poll each repository in before again. It
-// does not wait for suspended repositories, or if no catalogue is running.
+// awaitRefresh waits up to [refreshTimeout] for the catalogue to poll the given repositories again. before
+// holds their state prior to the refresh request. It does not wait for suspended repositories, or if no
+// catalogue is running.
 func (a *app) awaitRefresh(ctx context.Context, client *apiclient.Client, before []api.Repository) ([]api.Repository, error) {
 	behind, err := api.ModuleBehind.Do(ctx, client, api.None{})
 	if err != nil {

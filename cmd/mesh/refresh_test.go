@@ -11,7 +11,7 @@ import (
 func TestBuildBehindRefreshesRepositories(t *testing.T) {
 	const token = "canary-token-of-the-hour"
 	p := newPipelineFixture(t)
-	f := newForge(t, p.repo, token)
+	f := newGitServer(t, p.repo, token)
 	p.startCatalogueWith(t.TempDir(), func(c *catalogue.Config) { c.Poll = time.Hour })
 	p.startBuilder("n1")
 

@@ -62,8 +62,8 @@ func (a *app) registryListCommand() *cobra.Command {
 	}
 }
 
-// describeCopyStatus summarizes the copy to a registry. After move --lost nothing is copied, and the registry
-// is recorded as its own source.
+// describeCopyStatus summarizes the progress of copying artifacts into registry r. After `mesh registry move
+// --lost`, nothing is copied and r is recorded as its own source.
 func describeCopyStatus(r api.Registry) string {
 	c := r.Copy
 	switch {
@@ -147,7 +147,7 @@ func (a *app) copyRegistry(ctx context.Context, client *apiclient.Client, in api
 	if err != nil {
 		return err
 	}
-	finished, err := a.watchCopy(ctx, client, target)
+	finished, err := a.watchRegistryCopy(ctx, client, target)
 	if errors.Is(err, context.DeadlineExceeded) {
 		return &exitError{
 			code: exitTimeout, message: "timed out; the copy to " + target.Name + " continues in the background",
@@ -176,8 +176,8 @@ func (a *app) copyRegistry(ctx context.Context, client *apiclient.Client, in api
 	}
 }
 
-// watchCopy prints a copy's progress until it finishes.
-func (a *app) watchCopy(ctx context.Context, client *apiclient.Client, target api.Registry) (api.Registry, error) {
+// watchRegistryCopy prints a copy's progress until it finishes.
+func (a *app) watchRegistryCopy(ctx context.Context, client *apiclient.Client, target api.Registry) (api.Registry, error) {
 	lastLine := ""
 	for {
 		var out api.RegistryListOut

@@ -23,7 +23,7 @@ and takes precedence over a public one. Built modules get it with mesh build --n
 		Example: "  docker save node:22 -o node.tar\n  mesh registry import node.tar node:22",
 		Args:    cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			image, err := awaitRead(cmd.Context(), a, args[0], func() (*imagefile.Image, error) { return imagefile.Open(args[0]) })
+			image, err := readWithTimeout(cmd.Context(), a, args[0], func() (*imagefile.Image, error) { return imagefile.Open(args[0]) })
 			if err != nil {
 				return err
 			}

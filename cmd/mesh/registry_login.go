@@ -51,10 +51,10 @@ func (a *app) readPassword(ctx context.Context, file string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = term.Restore(fd, state) }() // also after an interrupt
+	defer func() { _ = term.Restore(fd, state) }() // restore terminal echo even if the prompt is interrupted
 	fmt.Fprint(a.stderr, "password: ")
 	defer fmt.Fprintln(a.stderr)
-	return awaitRead(ctx, a, "the password", func() ([]byte, error) { return term.ReadPassword(fd) })
+	return readWithTimeout(ctx, a, "the password", func() ([]byte, error) { return term.ReadPassword(fd) })
 }
 
 func (a *app) registryLogoutCommand() *cobra.Command {

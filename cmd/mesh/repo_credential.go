@@ -101,7 +101,7 @@ func (a *app) readCredential(ctx context.Context, url string, files credentialFi
 			return c, err
 		}
 	}
-	c.HostKeys, err = awaitRead(ctx, a, files.knownHost, func() ([]string, error) { return pinnedHostKeys(files.knownHost, url) })
+	c.HostKeys, err = readWithTimeout(ctx, a, files.knownHost, func() ([]string, error) { return pinnedHostKeys(files.knownHost, url) })
 	return c, err
 }
 

@@ -34,9 +34,9 @@ func (a *app) repoHookCommand() *cobra.Command {
 				if rotate || file != "" {
 					return usageError("--remove cannot be combined with other flags")
 				}
-				return a.removeHook(cmd, args[0])
+				return a.removeIncomingWebhook(cmd, args[0])
 			}
-			return a.createHook(cmd, args[0], file, rotate)
+			return a.createIncomingWebhook(cmd, args[0], file, rotate)
 		},
 	}
 	flags := command.Flags()
@@ -46,7 +46,7 @@ func (a *app) repoHookCommand() *cobra.Command {
 	return command
 }
 
-func (a *app) createHook(cmd *cobra.Command, url, file string, rotate bool) error {
+func (a *app) createIncomingWebhook(cmd *cobra.Command, url, file string, rotate bool) error {
 	output := repoHookOutput{Secret: notice.NewSecret()}
 	in := api.RepositoryHookIn{URL: url, Secret: output.Secret, Rotate: rotate}
 	if file != "" {
@@ -80,7 +80,7 @@ func (a *app) createHook(cmd *cobra.Command, url, file string, rotate bool) erro
 	})
 }
 
-func (a *app) removeHook(cmd *cobra.Command, url string) error {
+func (a *app) removeIncomingWebhook(cmd *cobra.Command, url string) error {
 	return a.withClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
 		if err := a.confirm(ctx, "remove the webhook of "+url+"?"); err != nil {
 			return err

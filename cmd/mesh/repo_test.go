@@ -8,7 +8,7 @@ import (
 
 func TestRepoAddAsksBeforeSwitchingTheRef(t *testing.T) {
 	m := newMesh(t)
-	m.Pool.Exec(t.Context(), `DELETE FROM catalogue.instances`) // so that repo add waits for no catalogue
+	m.Pool.Exec(t.Context(), `DELETE FROM catalogue.instances`) // with no catalogue registered, repo add does not wait for a first poll
 	watches := func(want string) {
 		t.Helper()
 		if got := decodeOutput[api.RepositoryListOut](m.run("repo", "ls", "-o", "json")).Repositories[0].Ref; got != want {

@@ -362,7 +362,8 @@ func (a *app) printCapacity(out api.CapacityOut) {
 		}
 		name := n.Node
 		if n.Closed != "" {
-			name += " (" + strings.Replace(n.Closed, "never heard of", "never reported", 1) + ")" // the JSON value is fixed
+			// Reworded only for display, because the API value must stay compatible.
+			name += " (" + strings.Replace(n.Closed, "never heard of", "never reported", 1) + ")"
 		}
 		if n.By != "" {
 			held = append(held, "the whole node by "+n.By)

@@ -9,7 +9,7 @@ import (
 
 func TestRestartStopsAtFirstFailure(t *testing.T) {
 	c := newHostFixture(t)
-	// The service can start only once, and the container is ordered after it.
+	// The test service fails on any start after the first, and the container depends on it.
 	once := t.TempDir()
 	c.deployApp("1", "[ -e "+once+" ] && rmdir "+once+" && exec sleep 1000; echo broken by hand; exit 3", func(m *schema.Manifest) {
 		m.Resources[0].After = []string{"daemon"}

@@ -63,7 +63,7 @@ func (a *app) registryRetainCommand() *cobra.Command {
 	return command
 }
 
-// planRetention requests a retention plan and waits until it is ready.
+// planRetention asks the controller which registry content can be deleted, and waits for the result.
 func (a *app) planRetention(ctx context.Context, client *apiclient.Client, in api.RegistryPlanIn) (api.Retention, error) {
 	plan, err := api.RegistryPlan.Do(ctx, client, in)
 	for err == nil && plan.State == api.RetentionLooking {
@@ -129,7 +129,7 @@ func (a *app) printRetentionPlan(plan api.Retention) {
 	var rows [][]string
 	for _, r := range p.Repositories {
 		if r.Goes+r.Waits == 0 {
-			continue // listed only with -o json
+			continue // omitted from the table; -o json still lists this entry
 		}
 		why := make([]string, 0, len(r.Why))
 		for _, reason := range slices.Sorted(maps.Keys(r.Why)) {
@@ -150,7 +150,8 @@ func (a *app) printRetentionPlan(plan api.Retention) {
 }
 
 // manualGCInstructions explains how to free disk space in a registry without online garbage collection. It
-// warns against -m, with which distribution 2.8 deletes the platform manifests of images that are in use.
+// warns against `registry garbage-collect -m`, which in Docker Distribution 2.8 deletes the per-platform
+// manifests of images that are in use.
 const manualGCInstructions = `this registry can free disk space only while it is stopped; on its machine:
   stop it, run "registry garbage-collect /etc/docker/registry/config.yml" without -m, and start it`
 

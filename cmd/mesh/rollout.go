@@ -23,7 +23,7 @@ func (a *app) rolloutCommand() *cobra.Command {
 			return callAndPrint(a, cmd, api.RolloutList, api.None{}, func(out api.RolloutListOut) {
 				rows := [][]string{}
 				for _, r := range out.Rollouts {
-					rows = append(rows, []string{r.ID, r.State, rolloutProgress(r), r.By, timeAgo(r.Created), orDash(rolloutNote(r))})
+					rows = append(rows, []string{r.ID, r.State, rolloutProgress(r), r.By, timeAgo(r.Created), orDash(explainRolloutState(r))})
 				}
 				printTable(a.stdout, "no rollouts", []string{"ROLLOUT", "STATE", "APPLIED", "BY", "BEGAN", "NOTE"}, rows)
 			})
@@ -68,8 +68,8 @@ func rolloutProgress(r api.Rollout) string {
 	return fmt.Sprintf("%d of %d", applied, len(r.Nodes))
 }
 
-// rolloutNote explains why a rollout is paused or what it is waiting for.
-func rolloutNote(r api.Rollout) string {
+// explainRolloutState explains why a rollout is paused or what it is waiting for.
+func explainRolloutState(r api.Rollout) string {
 	if r.Message != "" || r.State != api.RolloutRunning {
 		return r.Message
 	}

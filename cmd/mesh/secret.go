@@ -88,7 +88,7 @@ func (a *app) secretRotateCommand() *cobra.Command {
 
 // readSecretValue reads a secret from a file or pipe, or from standard input if file is empty.
 func (a *app) readSecretValue(ctx context.Context, file string) ([]byte, error) {
-	value, err := awaitRead(ctx, a, "the value from "+cmp.Or(file, "standard input"), func() ([]byte, error) {
+	value, err := readWithTimeout(ctx, a, "the value from "+cmp.Or(file, "standard input"), func() ([]byte, error) {
 		reader := a.stdin
 		if file != "" {
 			opened, err := os.Open(file)

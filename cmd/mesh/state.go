@@ -63,7 +63,7 @@ func (a *app) applyCommand() *cobra.Command {
 			}
 			if !behind {
 				var err error
-				if in.Document, err = a.readDocument(cmd.Context(), file); err != nil {
+				if in.Document, err = a.readMeshJSON(cmd.Context(), file); err != nil {
 					return err
 				}
 			}
@@ -73,9 +73,9 @@ func (a *app) applyCommand() *cobra.Command {
 					return err
 				}
 				if !dryRun {
-					return a.applyState(ctx, client, in, plan)
+					return a.confirmAndApplyMeshJSON(ctx, client, in, plan)
 				}
-				if err := a.printResult(plan, func() { a.printState(plan, prune) }); err != nil {
+				if err := a.printResult(plan, func() { a.printMeshJSONChanges(plan, prune) }); err != nil {
 					return err
 				}
 				if err := a.reportMissingReferences(plan); err != nil {
@@ -90,17 +90,17 @@ func (a *app) applyCommand() *cobra.Command {
 	}
 	addRelocateFlag(command, &relocate)
 	flags := command.Flags()
-	flags.StringVarP(&file, "file", "f", "", "document to apply; - is standard input")
+	flags.StringVarP(&file, "file", "f", "", "mesh.json file to apply; - is standard input")
 	flags.BoolVar(&behind, "behind", false, "apply the mesh.json of the repository named with mesh repo state")
-	flags.BoolVar(&prune, "prune", false, "also remove entries that are not in the document")
+	flags.BoolVar(&prune, "prune", false, "also remove entries that are not in the mesh.json")
 	flags.BoolVar(&dryRun, "dry-run", false, "show the changes without applying them")
-	flags.BoolVar(&exitCode, "exit-code", false, "with --dry-run, exit 3 when the mesh differs from the document")
+	flags.BoolVar(&exitCode, "exit-code", false, "with --dry-run, exit 3 when the mesh differs from the mesh.json")
 	return command
 }
 
-// readDocument reads a mesh.json and validates it locally, before the controller is contacted.
-func (a *app) readDocument(ctx context.Context, file string) ([]byte, error) {
-	text, err := awaitRead(ctx, a, file, func() ([]byte, error) {
+// readMeshJSON reads a mesh.json and validates it locally, before the controller is contacted.
+func (a *app) readMeshJSON(ctx context.Context, file string) ([]byte, error) {
+	text, err := readWithTimeout(ctx, a, file, func() ([]byte, error) {
 		if file == "-" {
 			return input.Read(a.stdin, "standard input", schema.MaxDocumentBytes)
 		}
@@ -112,10 +112,11 @@ func (a *app) readDocument(ctx context.Context, file string) ([]byte, error) {
 	return text, err
 }
 
-// applyState prints the plan, asks for confirmation and applies exactly that plan.
-func (a *app) applyState(ctx context.Context, client *apiclient.Client, in api.StateIn, plan api.StateOut) error {
+// confirmAndApplyMeshJSON prints the changes that a mesh.json would make, asks for confirmation and applies
+// exactly those changes.
+func (a *app) confirmAndApplyMeshJSON(ctx context.Context, client *apiclient.Client, in api.StateIn, plan api.StateOut) error {
 	if a.output != "json" {
-		a.printState(plan, in.Prune)
+		a.printMeshJSONChanges(plan, in.Prune)
 	}
 	if err := a.reportMissingReferences(plan); err != nil {
 		return err
@@ -159,7 +160,7 @@ func countStateChanges(plan api.StateOut) (added, changed, removed int) {
 
 var stateMarks = map[string]string{api.StateAdd: "+", api.StateUpdate: "~", api.StateRemove: "-"}
 
-func (a *app) printState(plan api.StateOut, prune bool) {
+func (a *app) printMeshJSONChanges(plan api.StateOut, prune bool) {
 	if len(plan.Changes) == 0 {
 		fmt.Fprintln(a.stdout, "the mesh matches the document")
 		return
@@ -178,11 +179,12 @@ func (a *app) printState(plan api.StateOut, prune bool) {
 	fmt.Fprintf(a.stdout, "%d to add, %d to change, %d to remove%s\n", added, changed, removed, left)
 }
 
-// hasStateDifferences reports whether the mesh differs from the watched mesh.json.
-func hasStateDifferences(w *api.StateWatched) bool { return w != nil && w.Differences > 0 }
+// differsFromMeshJSON reports whether the mesh's configuration differs from the mesh.json selected with `mesh
+// repo state`.
+func differsFromMeshJSON(w *api.StateWatched) bool { return w != nil && w.Differences > 0 }
 
-// printWatchedState prints how the mesh differs from the mesh.json selected with mesh repo state.
-func (a *app) printWatchedState(w *api.StateWatched) {
+// printMeshJSONDifferences prints how the mesh differs from the mesh.json selected with mesh repo state.
+func (a *app) printMeshJSONDifferences(w *api.StateWatched) {
 	if w == nil {
 		return
 	}
@@ -227,7 +229,8 @@ func (a *app) repoStateCommand() *cobra.Command {
 	return command
 }
 
-// reportMissingReferences prints the document's unresolved references, and returns an error if there are any.
+// reportMissingReferences prints the names in a mesh.json that refer to nothing in the mesh, and returns an
+// error if there are any.
 func (a *app) reportMissingReferences(plan api.StateOut) error {
 	if len(plan.Missing) == 0 {
 		return nil

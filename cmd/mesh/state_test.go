@@ -10,8 +10,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// stateMesh returns a mesh with two nodes, three modules and one of each kind of mesh.json entry.
-func stateMesh(t *testing.T) *mesh {
+// newMeshForExport returns a mesh with two nodes, three modules and one of each kind of mesh.json entry.
+func newMeshForExport(t *testing.T) *mesh {
 	t.Helper()
 	m := newMesh(t)
 	m.Join("n1")
@@ -37,7 +37,8 @@ func stateMesh(t *testing.T) *mesh {
 	return m
 }
 
-// documentedExport returns the export shown in the docs, so these tests also verify the docs.
+// documentedExport returns the sample `mesh export` output from the docs, so that these tests also verify the
+// docs.
 func documentedExport() string { return docBlock("```json\n") }
 
 // docBlock returns the text of docs/guides/mesh-json.md from after start to the end of that code block.
@@ -52,7 +53,7 @@ func docBlock(start string) string {
 }
 
 func TestExportApplyRoundTrip(t *testing.T) {
-	m := stateMesh(t)
+	m := newMeshForExport(t)
 	file := filepath.Join(t.TempDir(), "mesh.json")
 	m.run("export", "-o", file).wantExit(exitDone)
 	text, err := os.ReadFile(file)
@@ -67,7 +68,7 @@ func TestExportApplyRoundTrip(t *testing.T) {
 }
 
 func TestStateInGitDocExample(t *testing.T) {
-	m := stateMesh(t)
+	m := newMeshForExport(t)
 	edited := strings.Replace(documentedExport(), `"module": "web", "node": "n1"`, `"module": "web", "node": "n2"`, 1)
 	file := filepath.Join(t.TempDir(), "mesh.json")
 	if err := os.WriteFile(file, []byte(edited), 0o600); err != nil {
@@ -108,7 +109,7 @@ const changedDocument = `{
 `
 
 func TestApplyRemovesOnlyWithPrune(t *testing.T) {
-	m := stateMesh(t)
+	m := newMeshForExport(t)
 	file := filepath.Join(t.TempDir(), "mesh.json")
 	if err := os.WriteFile(file, []byte(changedDocument), 0o600); err != nil {
 		t.Fatal(err)
@@ -144,25 +145,26 @@ func TestApplyRemovesOnlyWithPrune(t *testing.T) {
 }
 
 func TestApplyRejectsMissingReferences(t *testing.T) {
-	m := stateMesh(t)
+	m := newMeshForExport(t)
 	const text = `{"schema": 1, "nodes": [{"name": "n1"}, {"name": "n3"}], "assignments": [{"module": "wbe", "node": "n1"}, {"module": "web", "node": "n4"}]}`
-	r := m.runWith(t.Context(), text, nil, "apply", "-f", "-", "-y", "--prune").wantExit(exitBlocked)
+	r := m.runWithInput(t.Context(), text, nil, "apply", "-f", "-", "-y", "--prune").wantExit(exitBlocked)
 	r.wantStderr("node n3 has not joined: mesh node invite n3\n", "node n4 has not joined", "there is no module wbe", "nothing was changed")
 	if now := m.run("export").stdout; now != documentedExport() {
 		t.Errorf("a rejected apply changed the mesh:\n%s", now)
 	}
-	// Unknown modules are allowed if the document also adds a repository that may contain them.
-	m.runWith(t.Context(), `{"schema": 1, "repositories": [{"url": "https://forge.example/more.git"}], "assignments": [{"module": "new", "node": "n2"}]}`, nil,
+	// Unknown modules are allowed if the mesh.json also adds a repository that may contain them.
+	m.runWithInput(t.Context(),
+		`{"schema": 1, "repositories": [{"url": "https://forge.example/more.git"}], "assignments": [{"module": "new", "node": "n2"}]}`, nil,
 		"apply", "-f", "-", "-y").wantExit(exitDone).wantStdout("+ assignment  new@n2\n", "new is not known yet")
-	m.runWith(t.Context(), `{"schema": 1, "node": []}`, nil, "apply", "-f", "-").wantExit(exitFailed).
+	m.runWithInput(t.Context(), `{"schema": 1, "node": []}`, nil, "apply", "-f", "-").wantExit(exitFailed).
 		wantStderr(`-:1:15: node: not a field of mesh.json; did you mean "nodes"?`)
 	m.run("apply").wantExit(exitUsage)
-	m.runWith(t.Context(), `{"schema": 1, "assignments": [{"module": "web", "node": "n1", "settings": {"port": "many"}}]}`, nil,
+	m.runWithInput(t.Context(), `{"schema": 1, "assignments": [{"module": "web", "node": "n1", "settings": {"port": "many"}}]}`, nil,
 		"apply", "-f", "-", "--dry-run").wantExit(exitUsage).wantStderr("web: setting port")
 }
 
 func TestApplyRejectsStalePlan(t *testing.T) {
-	m := stateMesh(t)
+	m := newMeshForExport(t)
 	in := api.StateIn{File: "mesh.json", Document: []byte(`{"schema": 1, "assignments": []}`), Prune: true}
 	plan, err := api.StatePlan.Do(t.Context(), m, in)
 	if err != nil {
@@ -191,12 +193,12 @@ ON CONFLICT (repository_id) DO UPDATE SET commit = excluded.commit, document = e
 }
 
 func TestApplyBehindUsesSelectedRepository(t *testing.T) {
-	m := stateMesh(t)
+	m := newMeshForExport(t)
 	const other = "https://forge.example/other.git"
 	m.run("apply", "--behind").wantExit(exitFailed).wantStderr("no state repository is set", "hint: mesh repo state URL")
 	m.run("apply", "--behind", "-f", "mesh.json").wantExit(exitUsage)
 
-	// A mesh.json is ignored until its repository is selected.
+	// A mesh.json is ignored until its repository is selected with `mesh repo state`.
 	commit := hex40("mesh.json")
 	m.run("push", "--behind", "-y", "--timeout", "1s")
 	m.recordMeshFile(repository, commit, changedDocument, "")
@@ -208,7 +210,7 @@ func TestApplyBehindUsesSelectedRepository(t *testing.T) {
 		wantStderr("already comes from the mesh.json of "+repository, "hint: run mesh repo state "+repository+" --off")
 
 	line := "mesh.json of " + repository + " at " + commit[:12] + ": "
-	m.run("repo", "show", other).wantExit(exitFailed) // the failed add was rolled back
+	m.run("repo", "show", other).wantExit(exitFailed) // the failed repo add must not have left the repository registered
 	m.run("status").wantExit(exitDone).wantStdout(line + "11 differences; mesh apply --behind")
 	m.run("behind", "--exit-code").wantExit(exitBehind).wantStdout(line + "11 differences")
 	if now := m.run("export").stdout; now != documentedExport() {
@@ -230,7 +232,8 @@ func TestApplyBehindUsesSelectedRepository(t *testing.T) {
 	m.run("apply", "--behind").wantExit(exitFailed).wantStderr("no state repository is set")
 }
 
-// Exporting an empty list instead would make apply --prune remove every repository.
+// Without a catalogue, the export must omit "repositories". An empty list would make `mesh apply --prune`
+// remove every repository.
 func TestExportOmitsRepositoriesWithoutCatalogue(t *testing.T) {
 	m := newMesh(t)
 	m.run("export").wantExit(exitDone).wantStdout(`"repositories": []`)

@@ -41,7 +41,7 @@ func (a *app) printStatus(status api.Status) {
 	printTable(a.stdout, "no modules", []string{"MODULE", "STATE", "MANIFEST", "COMMIT", "NODES", "NOTE"}, rows)
 	fmt.Fprintln(a.stdout)
 	a.printRepositories(status.Repositories)
-	a.printWatchedState(status.State)
+	a.printMeshJSONDifferences(status.State)
 	a.printWebhookCounts("\nwebhooks that match no watched repository:", status.Notices)
 	fmt.Fprintln(a.stdout)
 	a.printBuilders(status.Builders)
@@ -157,7 +157,7 @@ func (a *app) behindCommand() *cobra.Command {
 					a.printPollHint()
 				}
 				switch {
-				case exitCode && (len(behind.Modules)+len(behind.Nodes) > 0 || hasStateDifferences(behind.State)):
+				case exitCode && (len(behind.Modules)+len(behind.Nodes) > 0 || differsFromMeshJSON(behind.State)):
 					return silentExit(exitBehind)
 				case exitCode && behind.Catalogue.State != api.CatalogueOK:
 					return silentExit(exitBlocked)
@@ -172,7 +172,7 @@ func (a *app) behindCommand() *cobra.Command {
 
 func (a *app) printBehind(behind api.BehindOut) {
 	defer a.printBrokenModules(behind.Broken)
-	defer a.printWatchedState(behind.State)
+	defer a.printMeshJSONDifferences(behind.State)
 	a.warnIfCatalogueDown(behind.Catalogue)
 	for _, r := range behind.Unread {
 		read := "last read " + timeAgo(r.LastSuccess)
@@ -185,7 +185,7 @@ func (a *app) printBehind(behind api.BehindOut) {
 		switch {
 		case behind.Catalogue.State != api.CatalogueOK:
 			fmt.Fprintln(a.stdout, "nothing is known to be behind")
-		case hasStateDifferences(behind.State):
+		case differsFromMeshJSON(behind.State):
 			fmt.Fprintln(a.stdout, "no module and no node is behind")
 		default:
 			fmt.Fprintln(a.stdout, "nothing is behind")

@@ -99,14 +99,14 @@ func TestSecretValuesAreNeverPrinted(t *testing.T) {
 	const value = "the value 4711"
 	give := []string{"secret", "give", "web", "key", "--node", "n1"}
 	m.run(give...).wantExit(exitUsage).wantStderr("the secret value is empty")
-	m.runWith(t.Context(), strings.Repeat("x", maxSecretBytes+1), nil, give...).wantExit(exitUsage).wantStderr("larger than 64 KiB")
+	m.runWithInput(t.Context(), strings.Repeat("x", maxSecretBytes+1), nil, give...).wantExit(exitUsage).wantStderr("larger than 64 KiB")
 	m.run("secret", "give", "web", "other", "--node", "n1", "--file", m.context).wantExit(exitFailed).wantStderr("other")
 	path := filepath.Join(t.TempDir(), "value")
 	if err := os.WriteFile(path, []byte(value), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	all := []result{
-		m.runWith(t.Context(), value, nil, give...).wantExit(exitDone).wantStdout("secret key of web is sealed to n1"),
+		m.runWithInput(t.Context(), value, nil, give...).wantExit(exitDone).wantStdout("secret key of web is sealed to n1"),
 		m.run(append(give, "--file", path)...).wantExit(exitDone),
 		m.run("secret", "ls").wantExit(exitDone).wantStdout("n1", "web", "key", "given", "yes"),
 		m.run("secret", "ls", "-o", "json").wantExit(exitDone),

@@ -42,7 +42,7 @@ func (a *app) traceCommand() *cobra.Command {
 	return command
 }
 
-// showSBOMs prints the documents byte for byte.
+// showSBOMs prints each signed software bill of materials in a trace, without reformatting it.
 func (a *app) showSBOMs(trace api.TraceOut) error {
 	if len(trace.SBOMs) == 0 {
 		states := []string{}
@@ -73,11 +73,11 @@ func (a *app) printTrace(trace api.TraceOut) {
 		if i > 0 {
 			fmt.Fprintln(a.stdout)
 		}
-		a.printChain(chain)
+		a.printTraceChain(chain)
 	}
 }
 
-func (a *app) printChain(chain api.TraceChain) {
+func (a *app) printTraceChain(chain api.TraceChain) {
 	line := func(heading, format string, args ...any) {
 		fmt.Fprintf(a.stdout, "%-9s %s\n", heading, fmt.Sprintf(format, args...))
 	}

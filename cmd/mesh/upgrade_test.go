@@ -28,7 +28,7 @@ type upgradeFixture struct {
 
 func newUpgradeFixture(t *testing.T) upgradeFixture {
 	t.Helper()
-	s := upgradeFixture{joinableMesh: newJoinable(t, "127.0.0.1")}
+	s := upgradeFixture{joinableMesh: newJoinableMesh(t, "127.0.0.1")}
 	program := filepath.Join(t.TempDir(), "mesh-host")
 	if err := os.Link(s.program, program); err != nil {
 		t.Fatal(err)
@@ -46,7 +46,7 @@ func newUpgradeFixture(t *testing.T) upgradeFixture {
 	return s
 }
 
-// enqueueCommand enqueues a command, as an extension does.
+// enqueueCommand queues a command for n2's host, as a controller extension would, and returns its id.
 func (s upgradeFixture) enqueueCommand(kind command.Kind, payload any) (id string) {
 	s.t.Helper()
 	s.Transact(func(tx pgx.Tx) (err error) {
@@ -104,7 +104,7 @@ func TestHostUpgradeKeepsServicesRunning(t *testing.T) {
 	first, service := s.recordedPID("state/host.pid"), s.recordedPID(daemonRecord)
 	install := func(program string) {
 		t.Helper()
-		if err := os.Rename(program, s.program); err != nil { // as a package manager does
+		if err := os.Rename(program, s.program); err != nil { // replace the binary by rename, as a package manager does
 			t.Fatal(err)
 		}
 	}

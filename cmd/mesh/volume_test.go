@@ -23,8 +23,8 @@ func TestRelocatingAStatefulModuleNeedsTheFlag(t *testing.T) {
 	m.run("assign", "wiki", "--node", "n1").wantExit(exitDone)
 	m.run("push", "--behind", "-y").wantExit(exitDone)
 	moved := strings.Replace(m.run("export").stdout, `"node": "n1"`, `"node": "n2"`, 1)
-	m.runWith(t.Context(), moved, nil, "apply", "-f", "-", "--prune", "-y").wantStderr("wiki is stateful", "--relocate-stateful")
-	m.runWith(t.Context(), moved, nil, "apply", "-f", "-", "--prune", "-y", "--relocate-stateful").wantExit(exitDone)
+	m.runWithInput(t.Context(), moved, nil, "apply", "-f", "-", "--prune", "-y").wantStderr("wiki is stateful", "--relocate-stateful")
+	m.runWithInput(t.Context(), moved, nil, "apply", "-f", "-", "--prune", "-y", "--relocate-stateful").wantExit(exitDone)
 	m.run("plan").wantStdout("wiki starts without its data in /srv/wiki; the existing data stays on n1")
 
 	m.run("unassign", "wiki", "--node", "n2", "-y").wantExit(exitDone)

@@ -29,7 +29,8 @@ func (g grant) roleLabel() string { return labelPrefix + g.Consumer + " on " + g
 
 const labelPrefix = "mesh grant of "
 
-// identifier matches valid names. PostgreSQL truncates longer ones, so two of them could collide.
+// identifier matches valid role and database names. PostgreSQL truncates names longer than 63 bytes, so
+// longer ones could collide.
 var identifier = regexp.MustCompile(`^[a-zA-Z_][a-zA-Z0-9_.-]{0,62}$`)
 
 // readGrants reads all grants in a directory. Invalid files are reported in err and listed in unreadable, so

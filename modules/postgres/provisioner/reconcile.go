@@ -18,13 +18,13 @@ import (
 
 // appliedState holds the inputs and time of the last fully successful reconciliation.
 type appliedState struct {
-	password string // the superuser's
+	password string // the PostgreSQL superuser's password
 	grants   []grant
 	at       time.Time
 }
 
-// resyncIntervals is the number of intervals after which the server is checked even if the inputs are
-// unchanged.
+// resyncIntervals is the number of reconcile intervals after which PostgreSQL is checked again, even if the
+// grants and the superuser's password are unchanged.
 const resyncIntervals = 30
 
 // reconcileGrants makes the server's roles and databases match the grants directory. A failing grant does not
@@ -83,7 +83,7 @@ type role struct {
 }
 
 // listManagedRoles returns the roles whose comment starts with labelPrefix. The comment also has a salted
-// digest of the last password set, which avoids rewriting the password in every pass.
+// digest of the last password set, which avoids rewriting the password in every reconcile pass.
 func listManagedRoles(ctx context.Context, conn *pgx.Conn) (map[string]role, error) {
 	rows, err := conn.Query(ctx, `
 		SELECT rolname, rolcanlogin, shobj_description(oid, 'pg_authid')
@@ -110,26 +110,26 @@ func applyGrant(ctx context.Context, conn *pgx.Conn, g grant, roles map[string]r
 	if !managed {
 		var taken bool
 		if err := conn.QueryRow(ctx, "SELECT EXISTS (SELECT FROM pg_roles WHERE rolname = $1)", g.User).Scan(&taken); err != nil {
-			return fmt.Errorf("grant of %s: %w", g.Consumer, err)
+			return fmt.Errorf("apply grant of %s: %w", g.Consumer, err)
 		}
 		if taken {
 			return fmt.Errorf("grant of %s: role %s already exists and is not managed by Mesh", g.Consumer, g.User)
 		}
 	}
 	if existing.label != g.roleLabel() || !existing.login || !samePassword(existing.digest, g.Password) {
-		if err := setRole(ctx, conn, g, managed); err != nil {
-			return fmt.Errorf("grant of %s: role %s: %w", g.Consumer, g.User, err)
+		if err := createOrUpdateRole(ctx, conn, g, managed); err != nil {
+			return fmt.Errorf("apply grant of %s: configure role %s: %w", g.Consumer, g.User, err)
 		}
 		log.Info("role login enabled", "role", g.User, "consumer", g.Consumer, "node", g.Node)
 	}
 	if err := ensureDatabase(ctx, conn, g, log); err != nil {
-		return fmt.Errorf("grant of %s: database %s: %w", g.Consumer, g.Database, err)
+		return fmt.Errorf("apply grant of %s: set up database %s: %w", g.Consumer, g.Database, err)
 	}
 	return nil
 }
 
-// setRole writes role, password and comment in one transaction.
-func setRole(ctx context.Context, conn *pgx.Conn, g grant, exists bool) error {
+// createOrUpdateRole writes role, password and comment in one transaction.
+func createOrUpdateRole(ctx context.Context, conn *pgx.Conn, g grant, exists bool) error {
 	tx, err := conn.Begin(ctx)
 	if err != nil {
 		return err
@@ -160,12 +160,13 @@ func ensureDatabase(ctx context.Context, conn *pgx.Conn, g grant, log *slog.Logg
 	case err != nil && !missing:
 		return err
 	case !missing && owner != g.User:
-		return fmt.Errorf("already owned by %s", owner)
+		return fmt.Errorf("the database is already owned by %s", owner)
 	case !missing && open:
 		return nil
 	}
 	database, user := pgx.Identifier{g.Database}.Sanitize(), pgx.Identifier{g.User}.Sanitize()
-	// Allow connections only after revoking public access. If this is interrupted, the next pass resumes it.
+	// Allow connections only after revoking public access. If this is interrupted, the next reconcile pass
+	// resumes it.
 	statements := []string{
 		"REVOKE ALL ON DATABASE " + database + " FROM PUBLIC",
 		"ALTER DATABASE " + database + " ALLOW_CONNECTIONS true",

@@ -63,7 +63,7 @@ func writeHosts(name string, nodes map[string]net.IP) error {
 		return err
 	}
 	defer file.Close()
-	if _, err := file.WriteAt(next, 0); err != nil { // even on a full disk, the old content still fits
+	if _, err := file.WriteAt(next, 0); err != nil { // restore the old content, which fits even on a full disk
 		_, restoreErr := file.WriteAt(current, 0)
 		return errors.Join(fmt.Errorf("write %s: %w", name, err), restoreErr, file.Truncate(int64(len(current))))
 	}

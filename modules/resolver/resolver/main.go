@@ -49,8 +49,8 @@ func main() {
 	}
 }
 
-// serve serves DNS until ctx is done, then removes its hosts entries and loopback address. After an error it
-// leaves both in place, for its restart or for another resolver that is using the address.
+// serve serves DNS until ctx is done, then removes its /etc/hosts entries and loopback address. After an
+// error it leaves both in place, because it will be restarted or another resolver may be using the address.
 func serve(ctx context.Context, o options, log *slog.Logger) error {
 	remove, err := addLoopbackAddress(o.address)
 	if err != nil {
@@ -131,7 +131,7 @@ func addLoopbackAddress(address string) (remove func(), err error) {
 	}
 	addr := &netlink.Addr{IPNet: netlink.NewIPNet(ip), Scope: int(netlink.SCOPE_HOST)}
 	if err = netlink.AddrAdd(loopback, addr); errors.Is(err, os.ErrExist) {
-		err = nil // left by a previous run
+		err = nil // a previous run already added the address
 	}
 	if err != nil {
 		return nil, fmt.Errorf("add %s to lo: %w", address, err)

@@ -19,7 +19,7 @@ import (
 // link is a WireGuard interface. A nil *link means that there is no interface.
 type link struct {
 	netlink.Link
-	fallback *userspace // nil for a kernel interface
+	fallback *userspace // the in-process WireGuard device; nil if the kernel provides the interface
 }
 
 // mtu leaves room for the WireGuard and IPv6 headers in an Ethernet frame.
@@ -31,7 +31,7 @@ func createLink(name string, log *slog.Logger) (*link, error) {
 		if existing.Type() != "wireguard" {
 			return nil, fmt.Errorf("interface %s already exists and is not a WireGuard interface: choose another name with the \"interface\" setting", name)
 		}
-		if err := netlink.LinkDel(existing); err != nil { // left by a previous run
+		if err := netlink.LinkDel(existing); err != nil { // remove the interface that a previous run left behind
 			return nil, fmt.Errorf("remove interface %s: %w", name, err)
 		}
 	}
@@ -49,7 +49,7 @@ func createLink(name string, log *slog.Logger) (*link, error) {
 		created.close()
 		return nil, fmt.Errorf("find interface %s: %w", name, err)
 	}
-	if created.fallback != nil { // logged only on success, because failures are retried every second
+	if created.fallback != nil { // log the userspace fallback only on success, because failures are retried every second
 		log.Info("kernel has no WireGuard support; using the userspace implementation", "interface", name)
 	}
 	return created, nil
@@ -80,12 +80,12 @@ func (l *link) configure(wanted network, port int) error {
 	name := l.Attrs().Name
 	control, err := wgctrl.New()
 	if err != nil {
-		return fmt.Errorf("configure %s: %w", name, err)
+		return fmt.Errorf("configure WireGuard interface %s: %w", name, err)
 	}
 	defer control.Close()
 	current, err := control.Device(name)
 	if err != nil {
-		return fmt.Errorf("configure %s: %w", name, err)
+		return fmt.Errorf("configure WireGuard interface %s: %w", name, err)
 	}
 	config := wgtypes.Config{PrivateKey: &wanted.key, ListenPort: &port}
 	for _, old := range current.Peers {
@@ -109,7 +109,7 @@ func (l *link) configure(wanted network, port int) error {
 		})
 	}
 	if err := control.ConfigureDevice(name, config); err != nil {
-		return fmt.Errorf("configure %s: %w", name, err)
+		return fmt.Errorf("configure WireGuard interface %s: %w", name, err)
 	}
 	return errors.Join(append(resolveErrs, l.setAddressAndRoutes(wanted))...)
 }

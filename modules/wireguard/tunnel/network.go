@@ -40,7 +40,7 @@ func (n network) equal(other network) bool {
 	return n.address == other.address && n.key == other.key && maps.Equal(n.peers, other.peers) && (n.peers == nil) == (other.peers == nil)
 }
 
-// keyName is the module's name for its key pair.
+// keyName is the name of the WireGuard key pair in the wireguard module's module.json.
 const keyName = "key"
 
 func readNetworkConfig(o options) (network, error) {
@@ -51,14 +51,14 @@ func readNetworkConfig(o options) (network, error) {
 	}
 	var nodes []node
 	if err := json.Unmarshal(text, &nodes); err != nil {
-		return wanted, fmt.Errorf("read %s: %w", o.nodes, err)
+		return wanted, fmt.Errorf("read node list %s: %w", o.nodes, err)
 	}
 	secret, err := os.ReadFile(o.key)
 	if err != nil {
 		return wanted, err
 	}
 	if wanted.key, err = wgtypes.ParseKey(strings.TrimSpace(string(secret))); err != nil {
-		return wanted, fmt.Errorf("read %s: %w", o.key, err)
+		return wanted, fmt.Errorf("read private key %s: %w", o.key, err)
 	}
 	behindNAT := false
 	for _, n := range nodes {
@@ -66,7 +66,7 @@ func readNetworkConfig(o options) (network, error) {
 			continue
 		}
 		if wanted.address, err = netip.ParseAddr(n.Private); err != nil {
-			return wanted, fmt.Errorf("read %s: %w", o.nodes, err)
+			return wanted, fmt.Errorf("read node list %s: %w", o.nodes, err)
 		}
 		behindNAT = !isLocalAddress(n.Address)
 	}
