@@ -292,3 +292,15 @@ func TestRegistryImageRuns(t *testing.T) {
 		t.Error("Registry succeeded for a missing binary")
 	}
 }
+
+func TestPythonLoadsPrecompiledModules(t *testing.T) {
+	t.Parallel()
+	image, err := carried.Python(t.Context(), t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	out := docker(t, "run", "--rm", "--network", "none", pushAndPull(t, image), "python3", "-v", "-c", "import json")
+	if !strings.Contains(out, ".pyc matches") || strings.Contains(out, "bytecode is stale") {
+		t.Errorf("want valid bytecode, got:\n%s", out)
+	}
+}

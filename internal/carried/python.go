@@ -2,7 +2,10 @@ package carried
 
 import (
 	"context"
+	"encoding/binary"
 	"fmt"
+	"maps"
+	"os"
 	"path"
 	"strings"
 
@@ -51,6 +54,7 @@ func Python(ctx context.Context, cache string) (Image, error) {
 			}
 			programs = append(programs, more...)
 		}
+		t.addPythonBytecode(version)
 		if err := t.addLocalFile(program); err != nil {
 			return err
 		}
@@ -70,6 +74,29 @@ func Python(ctx context.Context, cache string) (Image, error) {
 			Env: []string{"PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}, Cmd: []string{"python3"},
 		})
 	})
+}
+
+// addPythonBytecode adds the machine's up-to-date bytecode for the tree's modules. Without it, every container
+// compiles pip and the standard library again.
+func (t tree) addPythonBytecode(version string) {
+	const timeStart, timeEnd = 8, 12 // position of the source's modification time in the header; see PEP 552
+	suffix := ".cpython-" + strings.ReplaceAll(version, ".", "") + ".pyc"
+	for _, e := range maps.Clone(t) {
+		module, ok := strings.CutSuffix(e.from, ".py")
+		if !ok {
+			continue
+		}
+		name := path.Join(path.Dir(module), "__pycache__", path.Base(module)+suffix)
+		code, err := os.ReadFile(name)
+		if err != nil || len(code) < timeEnd {
+			continue
+		}
+		source, err := os.Stat(e.from)
+		if err == nil && int64(binary.LittleEndian.Uint32(code[timeStart:])) == source.ModTime().Unix() {
+			clear(code[timeStart:timeEnd]) // all files in the image have time zero
+			t.addText(name, string(code), 0o644)
+		}
+	}
 }
 
 func skipPythonFile(base string) bool {
