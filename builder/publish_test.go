@@ -131,7 +131,7 @@ func TestFailedBuildPublishesNothing(t *testing.T) {
 	}
 }
 
-func TestPublishIsAtomicUnderRequestFailures(t *testing.T) {
+func TestSoakPublishIsAtomicUnderRequestFailures(t *testing.T) {
 	t.Parallel()
 	reg := registrytest.Start(t)
 	repo := testenv.Git(t)
@@ -148,7 +148,7 @@ func TestPublishIsAtomicUnderRequestFailures(t *testing.T) {
 	r.Registry = front.client
 
 	failures := 0
-	for n := int64(1); ; n++ {
+	for n := int64(1); ; n += testenv.Scale[int64](3, 1) {
 		// Remove the module from the registry, then fail the nth request of the publish phase.
 		if err := os.RemoveAll(filepath.Join(reg.Dir, "docker/registry/v2/repositories/modules")); err != nil {
 			t.Fatal(err)

@@ -110,18 +110,18 @@ func TestRootAndNestedModulesBuildIdentically(t *testing.T) {
 	}
 }
 
-func TestRepositoryWithManyModulesBuilds(t *testing.T) {
+func TestSoakRepositoryWithManyModulesBuilds(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "one", registrytest.Start(t))
 	repo := testenv.Git(t)
 	paths := map[string]string{"": "root"}
 	writeSite(repo, ".", "root")
-	for i := range 67 {
+	for i := range testenv.Scale(5, 67) {
 		name := fmt.Sprintf("m%02d", i)
 		paths["modules/"+name] = name
 		writeSite(repo, "modules/"+name, name)
 	}
-	repo.Commit("67 folders and the root")
+	repo.Commit("many folders and the root")
 	for path, name := range paths {
 		if result := r.mustBuild(schema.Job{Repository: repo.URL(), Path: path}); result.Module != name {
 			t.Errorf("path %q: module = %q, want %q", path, result.Module, name)
