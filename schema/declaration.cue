@@ -24,20 +24,27 @@ package schema
 
 #DeclaredResource: #Directory | #File | #Archive | #Container | #Service
 
-// What the types of resource have in every document. Ids are "<id>" in module.json and
-// manifest and "<module>/<id>" in a declaration.
+// The definitions below are shared with module.cue and manifest.cue. A resource id is "<id>" in a module.json or
+// manifest, and "<module>/<id>" in a declaration.
 
-#ID: =~"^[a-z][a-z0-9-]{0,62}(/[a-z0-9][a-z0-9._/-]{0,254})?$" @expect("an id: lower-case letters, digits and dashes, starting with a letter, at most 63 of them (in a declaration: <module>/<id>)")
+#ID: =~"^[a-z][a-z0-9-]{0,62}(/[a-z0-9][a-z0-9._/-]{0,254})?$" @expect("an id of up to 63 lower-case letters, digits and dashes, starting with a letter (MODULE/ID in a declaration)")
 
 #Mode:  =~"^0?[0-7]{3,4}$"                               @expect("an octal mode such as \"0644\"")
 #Owner: =~"^[A-Za-z0-9_$][^: ]*(:[A-Za-z0-9_$][^: ]*)?$" @expect("a user, or user:group, by name or number")
 
+// A directory on the node.
 #Directory: {
-	id!:   #ID
+	// The resource's name, unique in the module.
+	id!: #ID
+	// Selects this type of resource.
 	type!: "directory"
+	// Resources of this module that must be applied and healthy first.
 	after?: [...#ID]
-	path!:  #MachinePath
-	mode?:  #Mode
+	// The directory to create, with any missing parents.
+	path!: #MachinePath
+	// The permissions. Default: `0755` for a new directory; an existing one keeps its mode.
+	mode?: #Mode
+	// The owner, resolved on the node. Default: the host's user for a new directory; an existing one keeps its owner.
 	owner?: #Owner
 }
 
@@ -85,7 +92,7 @@ package schema
 	"stop-signal"?:  #StopSignal
 	"stop-timeout"?: #Count
 	health?:         #Health
-	labels?: {[=~"."]: string} @key("a label's name")
+	labels?: {[=~"."]: string} @key("a label name")
 	files?: [...#ContainerFile]
 	"env-file-format"?: #EnvFileFormat
 	"run-once"?:        bool
@@ -108,20 +115,34 @@ package schema
 	image!: #PinnedImage
 }
 
+// A process that the host runs and supervises directly on the node.
 #Service: {
-	id!:   #ID
+	// The resource's name, unique in the module.
+	id!: #ID
+	// Selects this type of resource.
 	type!: "service"
+	// Resources of this module that must be applied and healthy first.
 	after?: [...#ID]
+	// The program. If it is inside an archive resource, updating the archive restarts the service.
 	exec!: #MachinePath
+	// The program's arguments.
 	args?: [...string]
+	// Environment variables. The service gets a standard `PATH`, and inherits nothing from the host.
 	env?: {[#Variable]: string} @key("the name of an environment variable")
-	user?:      string
+	// The user on the node to run as. Default: the host's user, normally root.
+	user?: string
+	// The working directory. Default: `/`.
 	directory?: #MachinePath
-	restart?:   #Restart
+	// When to restart the process after it exits. Default: `always`.
+	restart?: #Restart
+	// Resources of this module whose change restarts the service, such as its configuration file.
 	"restart-on"?: [...#ID]
-	"stop-signal"?:  #StopSignal
+	// The signal that stops the process. Default: `SIGTERM`.
+	"stop-signal"?: #StopSignal
+	// Seconds between the stop signal and `SIGKILL`. Default: 10.
 	"stop-timeout"?: #Count
-	health?:         #Health
+	// The health check: `http`, `tcp` or `exec`. Without one, the process only has to keep running.
+	health?: #Health
 }
 
 #Variable:        =~"^[A-Za-z_][A-Za-z0-9_.-]*$" @expect("the name of an environment variable")
@@ -129,13 +150,20 @@ package schema
 #Restart:         "always" | "on-failure" | "no" @expect("one of \"always\", \"on-failure\" and \"no\"")
 #LinuxCapability: =~"^(CAP_)?[A-Z][A-Z_]*$"      @expect("a Linux capability such as NET_ADMIN")
 
+// Storage attached to a container. Set exactly one of `source` and `volume`.
 #Mount: {
-	source?:      #MachinePath
-	volume?:      =~"^[A-Za-z0-9][A-Za-z0-9_.-]{0,62}$" @expect("a volume name: at most 63 letters, digits, dashes, dots and underscores, starting with a letter or digit")
-	target!:      #MachinePath
+	// A path on the node. It must exist unless `create` is set.
+	source?: #MachinePath
+	// A volume that belongs to this module on this node. It survives updates, rollbacks and unassignment.
+	volume?: =~"^[A-Za-z0-9][A-Za-z0-9_.-]{0,62}$" @expect("a volume name: at most 63 letters, digits, dashes, dots and underscores, starting with a letter or digit")
+	// The path in the container.
+	target!: #MachinePath
+	// Prevent the container from writing to the mount.
 	"read-only"?: bool
-	disposable?:  bool
-	create?:      bool
+	// The data may be lost, so this mount does not prevent moving the module to another node.
+	disposable?: bool
+	// Create a missing `source` as a directory. Mesh never removes it.
+	create?: bool
 }
 
 #ContainerFile: {
@@ -151,35 +179,61 @@ package schema
 #Tmpfs:         =~"^/"             @expect("an absolute path with optional mount options, such as /run:size=64m")
 #LimitValue:    int & >=-1         @expect("0 or more, or -1 for no limit")
 
+// A resource limit of a container's processes.
 #Ulimit: {
+	// The limit in effect. It must not exceed `hard`.
 	soft!: #LimitValue
+	// The value up to which a process can raise the limit.
 	hard!: #LimitValue
 }
 
+// A container port published on the node. A second module that publishes the same port is held back.
 #Port: {
+	// The port in the container.
 	container!: #PortNumber
-	host?:      int & >=0 & <=65535 @expect("a port, from 1 to 65535, or 0 for the container's")
-	address?:   string
-	protocol?:  "tcp" | "udp" @expect("\"tcp\" or \"udp\"")
+	// The port on the node. Default: the same as `container`.
+	host?: int & >=0 & <=65535 @expect("a port from 1 to 65535, or 0 to use the container port")
+	// The node's IP address to listen on. Default: all addresses.
+	address?: string
+	// The transport protocol. Default: `tcp`.
+	protocol?: "tcp" | "udp" @expect("\"tcp\" or \"udp\"")
 }
 
+// A container's resource limits. An absent or zero value means no limit. The scheduler reserves `memory` and `cpus` unless
+// the placement sets its own amounts.
 #Limits: {
+	// Memory in bytes.
 	memory?: #Count
-	cpus?:   number & >=0 @expect("0 or more")
-	pids?:   #Count
+	// CPU cores, such as 0.5.
+	cpus?: number & >=0 @expect("0 or more")
+	// The number of processes and threads.
+	pids?: #Count
 }
 
-#HTTPStatus: int & >=100 & <=599 @expect("the code of an HTTP answer, from 100 to 599")
+#HTTPStatus: int & >=100 & <=599 @expect("an HTTP status code from 100 to 599")
 
+// A check that a new container or service must pass, or the module's update is rolled back. Set one of `path`, `http`,
+// `tcp`, `exec` and `disable`. A container can also set only timings; they override those of the image's `HEALTHCHECK`,
+// which then supplies the defaults.
 #Health: {
+	// A URL that the host requests with GET from the node.
 	http?: =~"^(https?://|[$][{])" @expect("an http or https URL")
-	tcp?:  =~":"                   @expect("host:port")
+	// An address that must accept a connection from the node. A container must also keep the connection open.
+	tcp?: =~":" @expect("host:port")
+	// A command that must exit with 0. It runs in the container, or on the node for a service.
 	exec?: [...string]
+	// The HTTP status codes that count as healthy. Default: 2xx for `http`, and any below 400 for `path`.
 	status?: [...#HTTPStatus]
+	// The minimum number of seconds between checks after startup. Default: 10.
 	interval?: #Count
-	window?:   #Count
-	timeout?:  #Count
-	path?:     =~"^(/|[$][{])" @expect("an HTTP path such as /up")
-	port?:     #PortNumber
-	disable?:  bool
+	// Seconds allowed for becoming healthy. Default: 30, or 60 if the module has a new credential.
+	window?: #Count
+	// Seconds allowed for one check. Default: 3.
+	timeout?: #Count
+	// Containers only: a path that the host requests with GET from the container's own address.
+	path?: =~"^(/|[$][{])" @expect("an HTTP path such as /up")
+	// The container port for `path`. Default: the first published port, or else the lowest exposed one.
+	port?: #PortNumber
+	// Containers only: ignore the image's `HEALTHCHECK`.
+	disable?: bool
 }

@@ -17,8 +17,8 @@ package schema
 	platforms?: [...#Platform]
 }
 
-// One spelling alone: a result is believed when it is of the very path that was asked for.
-#TreePath: string & !~"(^|/)[.]{0,2}/" & !~"./[.]{0,2}$" & !~"^[.]{1,2}$" @expect("a path inside the repository: relative, without \"..\", \".\" or a slash too many, \"\" for its root")
+// A path in canonical form, because the controller accepts a result only if its path equals the job's.
+#TreePath: string & !~"(^|/)[.]{0,2}/" & !~"./[.]{0,2}$" & !~"^[.]{1,2}$" @expect("a relative path in the repository without \".\" or \"..\" components or extra slashes (\"\" for the root)")
 
 #CurrentManifest: {
 	digest!: #Digest
@@ -60,7 +60,7 @@ package schema
 }
 
 #BuildError: {
-	reason!:  =~"^[A-Z][A-Za-z0-9]*$" @expect("a constant such as RepositoryUnreachable")
+	reason!:  =~"^[A-Z][A-Za-z0-9]*$" @expect("a reason code such as RepositoryUnreachable")
 	message!: string
 	remedy?:  string
 }

@@ -8,19 +8,19 @@ package schema
 	requires?: [...#Requirement]
 	claims?: [...#Claim]
 	capabilities?: [...#Capability]
-	settings?: {[#SettingName]: #Setting} @key("a setting's name: lower-case letters, digits, dashes and underscores, starting with a letter")
+	settings?: {[#SettingName]: #Setting} @key("a setting name of up to 63 lower-case letters, digits, dashes and underscores, starting with a letter")
 	resources?: [...#ManifestResource]
 	secrets?: [#Name]:       #MachinePath
 	"own-secrets"?: [#Name]: #OwnSecret
 	inputs?: [...#Input]
 	source!: #Source
-	artifacts?: {[#RepositoryName]: #Built} @key("an artifact's name: lower-case letters, digits and dashes, starting with a letter")
+	artifacts?: {[#RepositoryName]: #Built} @key("an artifact name of up to 63 lower-case letters, digits and dashes, starting with a letter")
 	recipe!: #Digest
 }
 
 #Source: {
 	repository!: #Text
-	path!:       string & !~"^/" & !~"(^|/)[.][.](/|$)" @expect("a path inside the repository, \"\" for its root")
+	path!:       string & !~"^/" & !~"(^|/)[.][.](/|$)" @expect("a relative path in the repository (\"\" for the root)")
 	ref!:        =~"^refs/."                            @expect("a full ref such as refs/heads/main")
 	commit!:     #Hash
 	tree!:       #Hash
@@ -36,7 +36,7 @@ package schema
 	toolchain?: #Text
 	image?:    #Digest
 	upstream?: #BuiltUpstream
-	bases?: {[#Text]: #Digest} @key("an image's reference")
+	bases?: {[#Text]: #Digest} @key("an image reference")
 }
 
 #BuiltUpstream: {

@@ -1,62 +1,116 @@
 package schema
 
+// The top-level object of a mesh.json. An absent list leaves that part of the mesh unchanged. Entries missing from a list
+// are removed only by `mesh apply --prune`.
 #Mesh: {
+	// The format version.
 	schema!: #Version
+	// The Git repositories to watch.
 	repositories?: [...#MeshRepository]
+	// The labels of nodes. Listing or omitting a node neither adds nor removes it.
 	nodes?: [...#MeshNode]
+	// Modules on nodes that you choose. Dependencies that Mesh adds need no entry.
 	assignments?: [...#MeshAssignment]
+	// Modules on nodes that the scheduler chooses.
 	placements?: [...#MeshPlacement]
+	// Modules that `mesh build --behind` skips.
 	suspended?: [...#Name]
 }
 
+// A watched repository, as added by `mesh repo add`.
 #MeshRepository: {
-	url!:       #Text
-	ref?:       string
+	// The Git URL. It must not contain a credential; use `mesh repo credential`.
+	url!: #Text
+	// The branch or tag to follow. Default: the remote's `HEAD`.
+	ref?: string
+	// Stop polling the repository, and skip its modules in `mesh build --behind`.
 	suspended?: bool
 }
 
+// A node and its labels.
 #MeshNode: {
-	name!:   #Name
-	labels?: {[=~"."]: #Text} @key("a label's name")
+	// The name of a node that has joined.
+	name!: #Name
+	// Labels that placements and pools select nodes by.
+	labels?: {[=~"."]: #Text} @key("a label name")
 }
 
+// A module on one node, as assigned by `mesh assign`.
 #MeshAssignment: {
+	// The module's name.
 	module!: #Name
-	node!:   #Name
-	settings?: {[#SettingName]: string} @key("a setting's name: lower-case letters, digits, dashes and underscores, starting with a letter")
+	// The name of a node that has joined.
+	node!: #Name
+	// Values for the module's settings, written as strings whatever their type. A setting that is left out returns to its
+	// default.
+	settings?: {[#SettingName]: string} @key("a setting name of up to 63 lower-case letters, digits, dashes and underscores, starting with a letter")
+	// The provider to use for each required provision. Default: chosen by Mesh.
 	bindings?: [#Name]: #Provider
+	// The digest of the manifest to pin the module to. Default: follow the newest build.
 	at?: #Digest
 }
 
+// Replicas of a module, as placed by `mesh place`. A module has at most one placement in each pool.
 #MeshPlacement: {
-	module!:   #Name
-	pool?:     #Name
-	tenant?:   #Text
-	project?:  #Text
+	// The module's name.
+	module!: #Name
+	// The pool of nodes to choose from. Default: `default`.
+	pool?: #Name
+	// The tenant that owns the replicas, and whose quota they use. It cannot be changed later. Default: none.
+	tenant?: #Text
+	// A project of the tenant, for use by scheduler plugins.
+	project?: #Text
+	// The number of nodes to run the module on. A node runs at most one replica.
 	replicas!: int & >=1 @expect("1 or more")
-	spread?:   #Text
-	where?: {[=~"."]: string} @key("a label's name")
+	// A node label, such as `zone`. Each replica goes to the label value that has the fewest replicas.
+	spread?: #Text
+	// Labels that a node must have, with exactly these values.
+	where?: {[=~"."]: string} @key("a label name")
+	// Nodes that must not be chosen.
 	exclude?: [...#Name]
+	// Capabilities that a node must report, in addition to those in module.json.
 	capabilities?: [...#Capability]
-	cpus?:   number & >=0 @expect("0 or more")
+	// CPU cores to reserve for each replica. Default: the sum of the containers' limits, counting 0.05 for a container without
+	// one.
+	cpus?: number & >=0 @expect("0 or more")
+	// Bytes of memory to reserve for each replica. Default: the sum of the containers' limits, counting 64 MiB for a container
+	// without one.
 	memory?: #Count
-	disk?:   #Count
+	// Bytes of disk to reserve for each replica. Default: 0.
+	disk?: #Count
+	// Devices to reserve for each replica.
 	devices?: [...#MeshDevice]
+	// Reserve an otherwise unused node exclusively for each replica.
 	"whole-node"?: bool
-	priority?:     int
-	spot?:         bool
-	from?:         #Time
-	to?:           #Time
-	settings?: {[#SettingName]: string} @key("a setting's name: lower-case letters, digits, dashes and underscores, starting with a letter")
+	// Higher priorities are placed first, and can preempt `spot` replicas. Default: 0.
+	priority?: int
+	// Allow preemption by a higher priority that fits nowhere else. Stateful modules are never preempted.
+	spot?: bool
+	// When the placement starts. Default: now.
+	from?: #Time
+	// When the placement ends. The next push after that removes the module. Default: never.
+	to?: #Time
+	// Values for the module's settings, written as strings whatever their type. A setting that is left out returns to its
+	// default.
+	settings?: {[#SettingName]: string} @key("a setting name of up to 63 lower-case letters, digits, dashes and underscores, starting with a letter")
+	// The provider to use for each required provision. Default: chosen by Mesh.
 	bindings?: [#Name]: #Provider
+	// The digest of the manifest to pin the module to. Default: follow the newest build.
 	at?: #Digest
 }
 
+// A request for devices on one node.
 #MeshDevice: {
+	// The device class, such as `gpu`.
 	class!: #Text
+	// The number of devices.
 	count!: int & >=1 @expect("1 or more")
-	where?: {[=~"."]: string} @key("an attribute's name")
-	linked?:  #Text
+	// Attributes that each device must have, such as `{"model": "a100"}`.
+	where?: {[=~"."]: string} @key("an attribute name")
+	// A link type, such as `nvlink`, that must connect every pair of the devices.
+	linked?: #Text
+	// The sharing mode that the devices must have in the node's `/etc/mesh/devices.json`. Default: devices that are not
+	// shared.
 	sharing?: #Text
 }
 

@@ -1,174 +1,330 @@
 package schema
 
+// The top-level object of a module.json.
 #Module: {
-	$schema?:     string
-	name!:        #RepositoryName
+	// Path or URL of the JSON Schema, for editors. Mesh ignores it.
+	$schema?: string
+	// The module's name, unique in the mesh. `artifact` is reserved.
+	name!: #RepositoryName
+	// A short summary for people. It has no effect on deployment.
 	description?: string
+	// Services that the module offers to other modules.
 	provides?: [...#Provision]
+	// Provisions that the module depends on. A string is short for `{"name": …}`.
 	requires?: [...(#Name | #Requirement)]
+	// Roles, ports and devices that the module needs exclusively on its node. A string is short for `{"role": …}`.
 	claims?: [...(#Name | #Claim)]
+	// Capabilities that the node must report, such as `container-runtime` or `tunnel`. The module is held back on a node that
+	// lacks one.
 	capabilities?: [...#Capability]
-	settings?: {[#SettingName]: #Setting} @key("a setting's name: lower-case letters, digits, dashes and underscores, starting with a letter")
+	// Parameters that each assignment can set. Resources use them as `${NAME}`.
+	settings?: {[#SettingName]: #Setting} @key("a setting name of up to 63 lower-case letters, digits, dashes and underscores, starting with a letter")
+	// The images, bundles and archives to build or copy into the mesh's registry.
 	artifacts?: [#RepositoryName]: #Artifact
+	// The directories, files, archives, containers and services to create on each assigned node.
 	resources?: [...#ModuleResource]
-	secrets?: [#Name]:       #MachinePath
+	// For a provision in `requires`, the file that receives its credential: JSON with `url`, `host`, `port`, `user`,
+	// `password` and `database`, or only `host` and `port` if the provider grants no credentials.
+	secrets?: [#Name]: #MachinePath
+	// Secrets that belong to the module, with a separate value on each node. A string is short for `{"path": …}`.
 	"own-secrets"?: [#Name]: #MachinePath | #OwnSecret
+	// Paths outside the module's directory that its builds read. A change in one makes the module behind.
 	inputs?: [...#Input]
 }
 
-#Input:        =~"^[^/\\\\]" & !~"\\\\" & !~"(^|/)[.][.](/|$)" @expect("a path from the repository's root: relative, and without \"..\"")
+#Input:        =~"^[^/\\\\]" & !~"\\\\" & !~"(^|/)[.][.](/|$)" @expect("a path relative to the repository root, without \"..\"")
 #BuildSecret:  =~"^[A-Za-z0-9_][A-Za-z0-9_.-]{0,62}$"          @expect("the name of a build secret: at most 63 letters, digits, dashes, dots and underscores")
 #BuildNetwork: "default" | "none"                              @expect("\"default\" or \"none\"")
 
+// A service that a module offers to other modules, its consumers.
 #Provision: {
-	name!:   #Name
-	scope!:  "node" | "mesh" @expect("\"node\" (for the same node) or \"mesh\" (for every node)")
-	port?:   #PortNumber
-	host?:   #IP
+	// The name that consumers list in `requires`.
+	name!: #Name
+	// Which consumers can use it: those on the same node, or those anywhere in the mesh.
+	scope!: "node" | "mesh" @expect("\"node\" (for the same node) or \"mesh\" (for every node)")
+	// The port that consumers connect to. Setting it neither publishes nor claims the port.
+	port?: #PortNumber
+	// The address that consumers connect to. Default: the address of the provider's node.
+	host?: #IP
+	// A directory on the provider's node. For each consumer, Mesh writes `CONSUMER.NODE.json` there with `consumer`, `node`,
+	// `provision`, `user`, `password` and `database`. The provider must create that account, and disable it when the file
+	// disappears. Without `grants`, consumers get an address but no credential.
 	grants?: #MachinePath
 }
 
+// A dependency on a provision. If no provider is assigned and exactly one known module provides it, Mesh adds that module
+// to the node. `mesh assign --bind` chooses between several providers.
 #Requirement: {
-	name!:     #Name
+	// The provision's name.
+	name!: #Name
+	// Deploy the module even without a provider, and never add one automatically. The provision's substitutions are then
+	// empty.
 	optional?: bool
 }
 
 #Claim: #RoleClaim | #PortClaim | #DeviceClaim
 
-#RoleClaim: role!: #Name
+// Claims a role. A second module that claims it on the same node is held back.
+#RoleClaim: {
+	// A name that the competing modules agree on, such as `database-server`.
+	role!: #Name
+}
 
-#PortClaim: port!: #PortNumber
+// Claims a port of the node. A second module that claims it on the same node is held back.
+#PortClaim: {
+	// The port number. Claiming a port does not publish it.
+	port!: #PortNumber
+}
 
+// Reserves devices of the node exclusively, and passes them to every container of the module. The module can only be
+// placed on or assigned to a node with enough free devices.
 #DeviceClaim: {
-	device!:   #Name
-	count?:    int & >=1 @expect("1 or more")
+	// The device class: `gpu`, `nvidia`, `kvm`, `tun`, `fuse`, `serial`, `video`, or a class from the node's
+	// `/etc/mesh/devices.json`.
+	device!: #Name
+	// The number of devices. Default: 1.
+	count?: int & >=1 @expect("1 or more")
+	// The links that the devices must have. For example, `nvlink-all` requires an `nvlink` between every pair.
 	topology?: #Name
 }
 
+// A parameter that `mesh assign --set NAME=VALUE` sets. Values are stored in plain text, so use a secret for passwords.
 #Setting: {
-	type!:        "string" | "integer" | "number" | "boolean" @expect("one of string, integer, number and boolean")
+	// The type that values must have.
+	type!: "string" | "integer" | "number" | "boolean" @expect("one of string, integer, number and boolean")
+	// An explanation for operators.
 	description?: string
-	default?:     string | number | bool @expect("a value of the setting's type")
-	minimum?:     number
-	maximum?:     number
+	// The value if the assignment sets none. Without a default, a module that uses the setting is held back until it is set.
+	default?: string | number | bool @expect("a value of the setting's type")
+	// The lowest allowed value of an integer or number.
+	minimum?: number
+	// The highest allowed value of an integer or number.
+	maximum?: number
+	// The allowed values of a string.
 	enum?: [...string]
 }
 
 #Artifact: #Image | #Bundle | #ArchiveArtifact | #UpstreamArtifact
 
+// A container image that BuildKit builds from a Dockerfile.
 #Image: {
-	kind!:       "image"
+	// Selects this kind of artifact.
+	kind!: "image"
+	// The Dockerfile.
 	dockerfile!: #SourcePath
-	context?:    #SourcePath
+	// The build context. `.dockerignore` applies. Default: the Dockerfile's directory.
+	context?: #SourcePath
+	// Values for the Dockerfile's `ARG` instructions.
 	args?: [string]: string
+	// The stage to build. Default: the last.
 	target?: #Text
+	// The platforms to build for. Default: the builder's.
 	platforms?: [...#Platform]
+	// Build secrets that steps can use with `RUN --mount=type=secret`. Grant them with `mesh repo secret set`.
 	secrets?: [...#BuildSecret]
+	// `none` runs all steps offline. By default, steps have outbound access if the builder's `network` setting is on.
 	network?: #BuildNetwork
 }
 
+// A Go, Node, Python or Rust project, built without a Dockerfile. A container runs it on a base image; an archive resource
+// unpacks it without one.
 #Bundle: {
-	kind!:     "bundle"
-	path!:     #SourcePath
+	// Selects this kind of artifact.
+	kind!: "bundle"
+	// The project's directory; `.` is the module's directory.
+	path!: #SourcePath
+	// The project's language. Default: detected from `go.mod`, `package.json`, `pyproject.toml` or `Cargo.toml`, or else from
+	// `go.work` or `requirements.txt`.
 	language?: "go" | "node" | "rust" | "python" @expect("one of go, node, rust and python")
-	package?:  #InnerPath
-	base?:     #RepositoryName
+	// Go: the main package, such as `./cmd/shop`. Rust: a workspace member's directory. Default: `.`.
+	package?: #InnerPath
+	// The upstream artifact to use as the base image, or `scratch` for an empty one. Default: a minimal image without a shell
+	// for Go and Rust, and the toolchain image for Node and Python.
+	base?: #RepositoryName
+	// The image's start command. Default: detected from the project.
 	entrypoint?: [...#Text]
+	// Go: enable cgo. The program is linked statically, so the toolchain image needs a C compiler and static libraries.
 	cgo?: bool
+	// Files, directories or glob patterns, relative to `path`, to ship with a Go or Rust program.
 	files?: [...#InnerPath]
+	// Build secrets for fetching private packages. `netrc` and `npmrc` become those files; any other becomes a variable, such
+	// as `NPM_TOKEN` for `npm-token`.
 	secrets?: [...#BuildSecret]
+	// `none` downloads only packages that are locked by hash, and runs project code offline. By default, the builder's
+	// `network` setting applies.
 	network?: #BuildNetwork
 }
 
+// A directory of the repository, packed as committed.
 #ArchiveArtifact: {
+	// Selects this kind of artifact.
 	kind!: "archive"
+	// The directory; `.` is the module's directory.
 	path!: #SourcePath
 }
 
+// An existing image, copied into the mesh's registry and pinned by digest.
 #UpstreamArtifact: {
-	kind!:      "upstream"
+	// Selects this kind of artifact.
+	kind!: "upstream"
+	// The image to copy. The module becomes behind when its tag moves.
 	reference!: #Upstream
+	// The platforms to copy from a multi-platform image. Default: those of the mesh's nodes.
 	platforms?: [...#Platform]
 }
 
+// A secret of the module. By default, Mesh generates 32 random bytes, encoded as URL-safe base64.
 #OwnSecret: {
-	path?:       #MachinePath
-	owner?:      #Owner
-	mode?:       #Mode
-	given?:      bool
-	"key-pair"?: "x25519" @expect("x25519, the one kind of key pair there is")
+	// A file on the node to write the value to. Without it, the value is available only as `${secret.NAME}`.
+	path?: #MachinePath
+	// The file's owner. Requires `path`. By default, the users of the module's containers that mount the file can read it.
+	owner?: #Owner
+	// The file's permissions. Requires `path`. Default: `0400`.
+	mode?: #Mode
+	// Do not generate a value. The module is held back until an operator supplies one with `mesh secret give`.
+	given?: bool
+	// Generate a key pair. The secret is the base64 private key, and `${module.nodes}` lists the public keys. Cannot be
+	// combined with `given`.
+	"key-pair"?: "x25519" @expect("x25519, the only supported key type")
 }
 
 #ModuleResource: #Directory | #ModuleFile | #ModuleArchive | #ModuleContainer | #Service
 
+// A text file on the node, replaced atomically. Containers must mount its directory rather than the file, and are not
+// restarted when it changes.
 #ModuleFile: {
-	id!:   #ID
+	// The resource's name, unique in the module.
+	id!: #ID
+	// Selects this type of resource.
 	type!: "file"
+	// Resources of this module that must be applied and healthy first.
 	after?: [...#ID]
-	path!:    #MachinePath
-	mode?:    #Mode
-	owner?:   #Owner
+	// The file to write.
+	path!: #MachinePath
+	// The permissions. Default: `0644`.
+	mode?: #Mode
+	// The owner, resolved on the node. Default: the host's user, normally root.
+	owner?: #Owner
+	// The file's text.
 	content!: string
 }
 
+// An artifact unpacked on the node.
 #ModuleArchive: {
-	id!:   #ID
+	// The resource's name, unique in the module.
+	id!: #ID
+	// Selects this type of resource.
 	type!: "archive"
+	// Resources of this module that must be applied and healthy first.
 	after?: [...#ID]
-	path!:     #MachinePath
-	strip?:    #Count
+	// Where the files appear. It is a symbolic link, which an update switches atomically.
+	path!: #MachinePath
+	// The number of leading path components to remove from each file name. Default: 0.
+	strip?: #Count
+	// The archive or bundle artifact to unpack.
 	artifact!: #RepositoryName
-
+	// A persistent directory that also receives the files, and that containers may write to. An update changes only the files
+	// that changed in the archive.
 	"sync-to"?: #MachinePath
 }
 
+// A container, run by the node's Docker or Podman.
 #ModuleContainer: {
-	id!:   #ID
+	// The resource's name, unique in the module.
+	id!: #ID
+	// Selects this type of resource.
 	type!: "container"
-	after?: [...#ID]
-	command?: [...string]
-	entrypoint?: [...string]
-	env?: {[#Variable]: string} @key("the name of an environment variable")
-	"env-files"?: [...#MachinePath]
-	mounts?: [...#Mount]
-	ports?: [...#Port]
-	networks?: [...#Text]
-	dns?: [...#Text]
-	devices?: [...#Text]
-	limits?: #Limits
-	user?:   string
-	capabilities?: [...#LinuxCapability]
-	"read-only"?:    bool
-	restart?:        #Restart
-	"stop-signal"?:  #StopSignal
-	"stop-timeout"?: #Count
-	health?:         #Health
-	labels?: {[=~"."]: string} @key("a label's name")
-	files?: [...#ModuleContainerFile]
-	"env-file-format"?: #EnvFileFormat
-	"run-once"?:        bool
-	init?:              bool
-	"working-dir"?:     #MachinePath
-	hostname?:          #Text
-	aliases?: [...#Text]
-	"extra-hosts"?: [...#ExtraHost]
-	tmpfs?: [...#Tmpfs]
-	"shm-size"?: #Count
-	ulimits?: {[=~"^[a-z]+$"]: #Ulimit} @key("the name of a limit, such as nofile")
-	sysctls?: {[=~"."]: string} @key("the name of a kernel parameter")
-	"drop-capabilities"?: [...#LinuxCapability]
-	groups?: [...#Text]
-	"security-options"?: [...#Text]
-	privileged?:   bool
-	"stdin-open"?: bool
-	tty?:          bool
+	// The image, bundle or upstream artifact to run.
 	artifact!: #RepositoryName
+	// Resources of this module that must be applied and healthy first.
+	after?: [...#ID]
+	// Replaces the image's `CMD`.
+	command?: [...string]
+	// Replaces the image's `ENTRYPOINT`.
+	entrypoint?: [...string]
+	// Environment variables. Values can refer to secrets.
+	env?: {[#Variable]: string} @key("the name of an environment variable")
+	// Files on the node with `NAME=value` lines. Later files override earlier ones, and `env` overrides them all. Changing one
+	// replaces the container.
+	"env-files"?: [...#MachinePath]
+	// Volumes and node paths to mount.
+	mounts?: [...#Mount]
+	// Ports to publish on the node.
+	ports?: [...#Port]
+	// Networks to join, created on demand. Containers on the same network and node reach each other by `id`. `host` is the
+	// node's own network. Default: the engine's bridge.
+	networks?: [...#Text]
+	// IP addresses of name servers to try before the node's own.
+	dns?: [...#Text]
+	// Devices to pass in, as `NODE-PATH` or `NODE-PATH:CONTAINER-PATH`. Unlike claimed devices, they are not reserved.
+	devices?: [...#Text]
+	// Memory, CPU and process limits. Default: none.
+	limits?: #Limits
+	// The user to run as: `user` or `user:group`, by number or by a name in the image. Default: the image's `USER`.
+	user?: string
+	// Linux capabilities to add.
+	capabilities?: [...#LinuxCapability]
+	// Make the root file system read-only.
+	"read-only"?: bool
+	// When to restart the container after it exits. Default: `always`.
+	restart?: #Restart
+	// The signal that stops the container. Default: the image's `STOPSIGNAL`, or else `SIGTERM`.
+	"stop-signal"?: #StopSignal
+	// Seconds between the stop signal and `SIGKILL`. Default: 10.
+	"stop-timeout"?: #Count
+	// The health check. Default: the image's `HEALTHCHECK`, if it has one.
+	health?: #Health
+	// Labels to set on the container.
+	labels?: {[=~"."]: string} @key("a label name")
+	// Files to mount in the container. Changing one replaces the container.
+	files?: [...#ModuleContainerFile]
+	// Parse `env-files` with Compose's quotes, comments and interpolation. By default, values are literal.
+	"env-file-format"?: #EnvFileFormat
+	// Run to completion, as for a database migration. Resources that list it in `after` wait until it exits with 0; any other
+	// exit code fails the update. `restart` must be absent or `no`.
+	"run-once"?: bool
+	// Run an init process that reaps orphaned processes. Podman needs the `catatonit` package.
+	init?: bool
+	// The working directory. Default: the image's `WORKDIR`.
+	"working-dir"?: #MachinePath
+	// The container's host name. Default: chosen by the engine.
+	hostname?: #Text
+	// Additional DNS names on the container's named `networks`.
+	aliases?: [...#Text]
+	// Entries for `/etc/hosts`. The address `host-gateway` means the node.
+	"extra-hosts"?: [...#ExtraHost]
+	// In-memory file systems to mount.
+	tmpfs?: [...#Tmpfs]
+	// The size of `/dev/shm` in bytes. Default: the engine's.
+	"shm-size"?: #Count
+	// Process resource limits by name, such as `nofile`.
+	ulimits?: {[=~"^[a-z]+$"]: #Ulimit} @key("the name of a limit, such as nofile")
+	// Kernel parameters to set in the container, such as `net.core.somaxconn`.
+	sysctls?: {[=~"."]: string} @key("the name of a kernel parameter")
+	// Linux capabilities to remove, or `ALL`.
+	"drop-capabilities"?: [...#LinuxCapability]
+	// Supplementary groups of the container's user.
+	groups?: [...#Text]
+	// The engine's security options, such as `no-new-privileges`.
+	"security-options"?: [...#Text]
+	// Grant all capabilities and devices. This is equivalent to root on the node.
+	privileged?: bool
+	// Keep standard input open.
+	"stdin-open"?: bool
+	// Allocate a terminal.
+	tty?: bool
 }
 
+// A file that is part of a container's definition. Set exactly one of `source` and `content`.
 #ModuleContainerFile: {
-	target!:  #MachinePath
-	source?:  #SourcePath
+	// The path in the container.
+	target!: #MachinePath
+	// A file in the repository, at most 512 KiB, copied without substitutions.
+	source?: #SourcePath
+	// The file's text. It can refer to secrets.
 	content?: string
-	mode?:    #Mode
-	owner?:   #Owner
+	// The permissions. Default: `0644`, or `0400` if the content refers to a secret.
+	mode?: #Mode
+	// The owner, resolved in the image. Default: root if everyone may read the file, otherwise the container's user.
+	owner?: #Owner
 }

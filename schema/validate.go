@@ -210,7 +210,7 @@ func (mc moduleChecker) checkAll() {
 	mc.checkSecrets(required)
 	for i, r := range mc.resources {
 		if r.ID != "" && !namePattern().MatchString(r.ID) {
-			mc.addError(mc.at.child("resources", i, "id"), "must be a name: lower-case letters, digits and dashes, starting with a letter, at most 63 of them, not %s", quote(r.ID))
+			mc.addError(mc.at.child("resources", i, "id"), "must be a name of up to 63 lower-case letters, digits and dashes, starting with a letter, not %s", quote(r.ID))
 		}
 	}
 	mc.checkResources(mc.at.child("resources"), mc.resources)

@@ -68,7 +68,7 @@ func TestArtifactPathsLeavingTheModuleAreRefused(t *testing.T) {
 			`{"kind": "bundle", "path": ".", "package": "%s"}`,
 		} {
 			text := fmt.Sprintf("{\"name\": \"web\", \"artifacts\": {\n\"a\": "+artifact+"}}", path)
-			if _, err := ParseModule("module.json", []byte(text)); err == nil || !strings.Contains(err.Error(), `must be a path inside the module: relative, and without ".."`) {
+			if _, err := ParseModule("module.json", []byte(text)); err == nil || !strings.Contains(err.Error(), "must be a path inside the module") {
 				t.Errorf("%s: err = %v, want a path error", text, err)
 			}
 		}
