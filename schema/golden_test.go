@@ -3,13 +3,14 @@ package schema
 import (
 	"bytes"
 	"errors"
-	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 
 	"golang.org/x/tools/txtar"
+
+	"github.com/mesh-control/mesh/internal/golden"
 )
 
 var errorLine = regexp.MustCompile(`^[a-z0-9-]+\.json:[1-9][0-9]*:[1-9][0-9]*: \S`)
@@ -32,18 +33,9 @@ func TestParseErrorsMatchGoldenFiles(t *testing.T) {
 		}
 		for i := 0; i+1 < len(archive.Files); i += 2 {
 			input, want := archive.Files[i], &archive.Files[i+1]
-			got := parseInvalid(t, doc, input.Name, bytes.TrimSuffix(input.Data, []byte("\n")))
-			if *update {
-				want.Data = []byte(got)
-			} else if got != string(want.Data) {
-				t.Errorf("%s: %s: got\n%swant\n%s", file, input.Name, got, want.Data)
-			}
+			want.Data = []byte(parseInvalid(t, doc, input.Name, bytes.TrimSuffix(input.Data, []byte("\n"))))
 		}
-		if *update {
-			if err := os.WriteFile(file, txtar.Format(archive), 0o644); err != nil {
-				t.Fatal(err)
-			}
-		}
+		golden.Check(t, file, string(txtar.Format(archive)))
 	}
 }
 

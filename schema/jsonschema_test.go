@@ -3,24 +3,23 @@ package schema
 import (
 	"bytes"
 	"encoding/json"
-	"flag"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"cuelang.org/go/cue"
 	"cuelang.org/go/cue/ast"
+	"cuelang.org/go/cue/parser"
 	cuejson "cuelang.org/go/encoding/json"
 	"cuelang.org/go/encoding/jsonschema"
-)
 
-var update = flag.Bool("update", false, "regenerate the golden files and JSON Schemas")
+	"github.com/mesh-control/mesh/internal/golden"
+)
 
 // generateJSONSchema converts a document's CUE definition to indented JSON Schema.
 func generateJSONSchema(t *testing.T, doc string) []byte {
 	t.Helper()
-	e := newEngine()
+	e := newEngine(parser.ParseComments)
 	definition := e.lookupDefinition(strings.ToUpper(doc[:1]) + doc[1:])
 	expr, err := jsonschema.Generate(definition, &jsonschema.GenerateConfig{Version: jsonschema.VersionDraft2020_12})
 	if err != nil {
@@ -43,20 +42,7 @@ func generateJSONSchema(t *testing.T, doc string) []byte {
 func TestJSONSchemasAreUpToDate(t *testing.T) {
 	t.Parallel()
 	for _, doc := range jsonSchemaNames {
-		want := generateJSONSchema(t, doc)
-		if *update {
-			if err := os.WriteFile(filepath.Join("jsonschema", doc+".schema.json"), want, 0o644); err != nil {
-				t.Fatal(err)
-			}
-			continue
-		}
-		got, err := JSONSchema(doc)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if !bytes.Equal(got, want) {
-			t.Errorf("jsonschema/%s.schema.json is out of date; run go test ./schema -run JSONSchemas -update", doc)
-		}
+		golden.Check(t, filepath.Join("jsonschema", doc+".schema.json"), string(generateJSONSchema(t, doc)))
 	}
 	if _, err := JSONSchema("modul"); err == nil {
 		t.Error("JSONSchema(modul): no error")

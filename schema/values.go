@@ -59,13 +59,15 @@ func (e *engine) returnToPool() {
 	}
 }
 
-func newEngine() *engine {
+// newEngine compiles the definitions. Their comments are skipped unless options ask for them: only the
+// documentation needs them.
+func newEngine(options ...parser.Option) *engine {
 	ctx := cuecontext.New()
 	instance := build.NewContext().NewInstance("", nil)
 	for _, name := range definitionNames {
 		text, err := definitionFiles.ReadFile(name)
 		if err == nil {
-			err = addFile(instance, name, text)
+			err = addFile(instance, name, text, options)
 		}
 		if err != nil {
 			panic(fmt.Sprintf("schema: definitions in %s: %v", name, err))
@@ -78,8 +80,8 @@ func newEngine() *engine {
 	return &engine{ctx: ctx, root: root, byName: make(map[string]cue.Value)}
 }
 
-func addFile(instance *build.Instance, name string, text []byte) error {
-	file, err := parser.ParseFile(name, text, parser.ParseComments)
+func addFile(instance *build.Instance, name string, text []byte, options []parser.Option) error {
+	file, err := parser.ParseFile(name, text, options...)
 	if err != nil {
 		return err
 	}
