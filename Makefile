@@ -85,11 +85,9 @@ bench: deps ## Run the benchmarks (ONLY=queue selects by directory)
 
 .PHONY: generate
 generate: ## Regenerate the JSON Schemas, the reference pages and the systemd unit
-	@go test -trimpath -vet=off ./schema -run JSONSchemas -update >/dev/null
-	@go test -trimpath -vet=off ./internal/reasons -run ReasonsPage -update >/dev/null
-	@go test -trimpath -vet=off ./reconcile/host/systemd -run PackagedUnit -update >/dev/null
-	@go test -trimpath -vet=off ./reconcile -run '^TestMethodReference$$' -update >/dev/null
-	@go test -trimpath -vet=off ./cmd/mesh ./cmd/mesh-host ./cmd/mesh-genesis -run '^TestManual$$' -update >/dev/null
+	@go test -trimpath -vet=off ./schema ./internal/manual ./internal/reasons ./reconcile ./reconcile/host/systemd \
+		./controller $(addprefix ./cmd/,$(PROGRAMS)) \
+		-run '^Test(Manual|JSONSchemasAreUpToDate|PackagedUnitIsUpToDate|ReasonsPage|(Field|Method|Settings)Reference)$$' -update
 
 .PHONY: verify
 verify: lint test ## Lint and test

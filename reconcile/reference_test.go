@@ -1,24 +1,24 @@
 package reconcile
 
 import (
+	"cmp"
 	"encoding/json"
-	"flag"
 	"fmt"
 	"go/ast"
 	"go/parser"
 	"go/token"
 	"maps"
-	"os"
 	"path/filepath"
+	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/mesh-control/mesh/internal/golden"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/iam"
 )
-
-var update = flag.Bool("update", false, "regenerate the method reference")
 
 // operation is a method as /api/openapi.json describes it.
 type operation struct {
@@ -30,27 +30,34 @@ type operation struct {
 	Own       bool     `json:"x-mesh-own"`
 	Security  []any    `json:"security"`
 	Body      struct {
-		Content map[string]struct{ Schema reference }
+		Content map[string]struct{ Schema jsonSchema }
 	} `json:"requestBody"`
 	Responses map[string]struct {
-		Content map[string]struct{ Schema reference }
+		Content map[string]struct{ Schema jsonSchema }
 	}
 }
 
-type reference struct {
-	Ref string `json:"$ref"`
+type jsonSchema struct {
+	Ref                           string `json:"$ref"`
+	Type, Format, ContentEncoding string
+	Items                         *jsonSchema
+	Properties                    map[string]jsonSchema
+	AdditionalProperties          *jsonSchema
 }
 
-// typeName returns the referenced Go type's name, or "" for api.None.
-func (r reference) typeName() string {
-	name := r.Ref[strings.LastIndex(r.Ref, "/")+1:]
-	if name = strings.TrimPrefix(name, "api."); name == "None" {
-		return ""
+func (s *jsonSchema) UnmarshalJSON(data []byte) error {
+	if string(data) == "false" { // the additionalProperties of a struct
+		return nil
 	}
-	return name
+	type plain jsonSchema
+	return json.Unmarshal(data, (*plain)(s))
 }
 
-func loadOperations(t *testing.T) map[string]operation {
+// typeName returns the referenced Go type, such as "api.Node".
+func (s *jsonSchema) typeName() string { return strings.TrimPrefix(s.Ref, "#/components/schemas/") }
+
+// loadOpenAPI returns the methods by route and the schemas by Go type.
+func loadOpenAPI(t *testing.T) (map[string]operation, map[string]jsonSchema) {
 	t.Helper()
 	host, err := newUnconfiguredHost()
 	if err != nil {
@@ -61,7 +68,8 @@ func loadOperations(t *testing.T) map[string]operation {
 		t.Fatal(err)
 	}
 	var document struct {
-		Paths map[string]map[string]operation
+		Paths      map[string]map[string]operation
+		Components struct{ Schemas map[string]jsonSchema }
 	}
 	if err := json.Unmarshal(text, &document); err != nil {
 		t.Fatal(err)
@@ -70,19 +78,19 @@ func loadOperations(t *testing.T) map[string]operation {
 	for path, methods := range document.Paths {
 		all[strings.TrimPrefix(path, extension.DefaultBasePath+"/")] = methods["post"]
 	}
-	return all
+	return all, document.Components.Schemas
 }
 
-// structDoc holds the doc comments of a struct in package api and of its fields.
-type structDoc struct {
+// structSource is the declaration of a Go struct, which supplies the comments that OpenAPI lacks.
+type structSource struct {
 	doc    string
-	fields [][2]string
+	fields []*ast.Field
 }
 
-func parseAPIDocs(t *testing.T) map[string]structDoc {
+// parseStructs adds the structs of the package in dir to found, under names such as "api.Node".
+func parseStructs(t *testing.T, dir string, found map[string]structSource) {
 	t.Helper()
-	found := map[string]structDoc{}
-	names, err := filepath.Glob("api/*.go")
+	names, err := filepath.Glob(dir + "/*.go")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -98,80 +106,121 @@ func parseAPIDocs(t *testing.T) map[string]structDoc {
 			}
 			for _, spec := range general.Specs {
 				typed := spec.(*ast.TypeSpec)
-				structure, ok := typed.Type.(*ast.StructType)
-				if !ok {
-					continue
+				if structure, ok := typed.Type.(*ast.StructType); ok {
+					found[file.Name.Name+"."+typed.Name.Name] = structSource{general.Doc.Text(), structure.Fields.List}
 				}
-				doc := general.Doc.Text()
-				found[typed.Name.Name] = structDoc{collapseSpace(doc), fieldDocs(structure)}
 			}
 		}
 	}
-	return found
 }
 
-func fieldDocs(structure *ast.StructType) (fields [][2]string) {
-	for _, field := range structure.Fields.List {
-		if field.Tag == nil {
-			continue
-		}
-		_, tag, _ := strings.Cut(field.Tag.Value, `json:"`)
-		name, _, _ := strings.Cut(strings.TrimSuffix(tag, "\"`"), ",")
-		fields = append(fields, [2]string{name, collapseSpace(field.Doc.Text() + " " + field.Comment.Text())})
+// methodPage renders the methods, followed by the types that they link to.
+type methodPage struct {
+	schemas map[string]jsonSchema
+	sources map[string]structSource
+	linked  map[string]string // rendered types, by name
+}
+
+func (p methodPage) renderMethod(route string, op operation) string {
+	permission := "`" + op.Action + "`"
+	if len(op.Resources) > 0 {
+		permission += " on " + strings.Join(op.Resources, " and ")
 	}
-	return fields
+	access := fmt.Sprintf("Requires %s (built-in roles: %s)", permission, strings.Join(iam.RolesFor(op.Action), ", "))
+	if op.Own {
+		access = "Any operator can call it for their own requests (" + permission + ")"
+	}
+	if op.Security != nil {
+		access = "Needs no bearer token: the request carries its own credential"
+	}
+	response := "a file"
+	if content, ok := op.Responses["200"].Content["application/json"]; ok {
+		response = p.describeType(content.Schema)
+	}
+	text := fmt.Sprintf("\n### %s\n\nKind: %s. %s. Returns %s.\n", route, op.Kind, access, response)
+	if input := op.Body.Content["application/json"].Schema; input.typeName() != "api.None" {
+		text += p.renderStruct(input.typeName())
+	}
+	return text
 }
 
-func collapseSpace(text string) string { return strings.Join(strings.Fields(text), " ") }
+func (p methodPage) renderStruct(name string) string {
+	text := "\n" + p.sources[name].doc + golden.Header("Field", "Type", "Notes")
+	properties := p.schemas[name].Properties
+	for _, field := range slices.Sorted(maps.Keys(properties)) {
+		text += golden.Row("`"+field+"`", p.describeType(properties[field]), p.fieldComment(name, field))
+	}
+	return docLink.ReplaceAllString(text, "$1$2")
+}
+
+// docLink matches a Go doc link such as [Node], but not a Markdown link.
+var docLink = regexp.MustCompile(`\[([\w.]+)\]([^(])`)
+
+// fieldComment returns the comment of the field with a JSON name, also searching embedded structs.
+func (p methodPage) fieldComment(structName, jsonName string) string {
+	pkg, _, _ := strings.Cut(structName, ".")
+	inherited := ""
+	for _, field := range p.sources[structName].fields {
+		if field.Tag != nil {
+			tag := reflect.StructTag(strings.Trim(field.Tag.Value, "`")).Get("json")
+			if name, _, _ := strings.Cut(tag, ","); name == jsonName {
+				return field.Doc.Text() + field.Comment.Text()
+			}
+		} else if embedded, ok := field.Type.(*ast.Ident); ok && len(field.Names) == 0 {
+			inherited += p.fieldComment(pkg+"."+embedded.Name, jsonName)
+		}
+	}
+	return inherited
+}
+
+func (p methodPage) describeType(s jsonSchema) string {
+	switch {
+	case s.Ref != "":
+		return p.linkType(s.typeName())
+	case s.Items != nil:
+		return "list of " + p.describeType(*s.Items)
+	case s.AdditionalProperties != nil && s.Properties == nil:
+		return "map of " + p.describeType(*s.AdditionalProperties)
+	}
+	return cmp.Or(s.Format, s.ContentEncoding, s.Type, "any")
+}
+
+func (p methodPage) linkType(name string) string {
+	if name == "api.None" {
+		return "`{}`"
+	}
+	if _, documented := p.sources[name]; !documented {
+		return "`" + name + "`"
+	}
+	if _, seen := p.linked[name]; !seen {
+		p.linked[name] = "" // ends the recursion if the type refers to itself
+		p.linked[name] = p.renderStruct(name)
+	}
+	return fmt.Sprintf("[%s](#%s)", strings.TrimPrefix(name, "api."), strings.ToLower(strings.ReplaceAll(name, ".", "")))
+}
 
 // TestMethodReference checks that methods.txt and docs/reference/methods.md match the registered methods.
 func TestMethodReference(t *testing.T) {
 	t.Parallel()
-	all, types := loadOperations(t), parseAPIDocs(t)
+	operations, schemas := loadOpenAPI(t)
+	p := methodPage{schemas: schemas, sources: map[string]structSource{}, linked: map[string]string{}}
+	parseStructs(t, "api", p.sources)
+	parseStructs(t, "placement", p.sources)
+
 	var table, page strings.Builder
-	page.WriteString("# Methods\n\nGenerated by `make generate`. The `mesh` CLI uses only these methods.\n\n" +
-		"Call `POST /api/mesh/{group}/{method}` with a JSON body and a bearer token. To retry a change safely, send an `Idempotency-Key`.\n" +
-		"`/api/openapi.json` describes every request and response field. In Go, use `api.NodeList.Do(ctx, client, api.None{})`.\n\n" +
-		"Each method lists the built-in roles that may call it.\n")
-	group := ""
-	for _, route := range slices.Sorted(maps.Keys(all)) {
-		operation := all[route]
-		fmt.Fprintf(&table, "%s %s\n", route, operation.Action)
-		if now, _, _ := strings.Cut(route, "/"); now != group {
-			group = now
+	lastGroup := ""
+	for _, route := range slices.Sorted(maps.Keys(operations)) {
+		fmt.Fprintf(&table, "%s %s\n", route, operations[route].Action)
+		if group, _, _ := strings.Cut(route, "/"); group != lastGroup {
+			lastGroup = group
 			fmt.Fprintf(&page, "\n## %s\n", group)
 		}
-		fmt.Fprintf(&page, "\n### %s\n\n%s, `%s`", route, operation.Kind, operation.Action)
-		if len(operation.Resources) > 0 {
-			fmt.Fprintf(&page, " on %s", strings.Join(operation.Resources, " and "))
-		}
-		roles := strings.Join(iam.RolesFor(operation.Action), ", ")
-		if operation.Own {
-			roles = "any operator, for their own requests"
-		}
-		if operation.Security != nil {
-			roles = "no bearer token: the request carries its own credential"
-		}
-		fmt.Fprintf(&page, "; %s\n", roles)
-		input := types[operation.Body.Content["application/json"].Schema.typeName()]
-		if input.doc != "" {
-			fmt.Fprintf(&page, "\n%s\n", input.doc)
-		}
-		for _, field := range input.fields {
-			fmt.Fprintln(&page, strings.TrimSpace("* `"+field[0]+"` "+field[1]))
-		}
-		if answer := operation.Responses["200"].Content["application/json"].Schema.typeName(); answer != "" {
-			fmt.Fprintf(&page, "\nResponse: %s\n", types[answer].doc)
-		}
+		page.WriteString(p.renderMethod(route, operations[route]))
 	}
-	for name, want := range map[string]string{"methods.txt": table.String(), "../docs/reference/methods.md": page.String()} {
-		if *update {
-			if err := os.WriteFile(name, []byte(want), 0o644); err != nil {
-				t.Fatal(err)
-			}
-		}
-		if text, err := os.ReadFile(name); err != nil || string(text) != want {
-			t.Errorf("%s is out of date; run make generate", name)
-		}
+	page.WriteString("\n## Types\n")
+	for _, name := range slices.Sorted(maps.Keys(p.linked)) {
+		fmt.Fprintf(&page, "\n### %s\n%s", name, p.linked[name])
 	}
+	golden.Check(t, "methods.txt", table.String())
+	golden.CheckPage(t, "../docs/reference/methods.md", page.String())
 }

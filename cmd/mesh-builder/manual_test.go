@@ -8,6 +8,11 @@ import (
 	"github.com/mesh-control/mesh/internal/manual"
 )
 
+func TestManual(t *testing.T) {
+	t.Setenv("BUILDKIT_HOST", "") // affects a flag's default
+	manual.Check(t, rootCommand(&options{}), "../../docs/reference/mesh-builder.md")
+}
+
 func TestHelp(t *testing.T) {
 	manual.CheckHelp(t, func() *cobra.Command { return rootCommand(&options{}) })
 }

@@ -6,4 +6,9 @@ import (
 	"github.com/mesh-control/mesh/internal/manual"
 )
 
+func TestManual(t *testing.T) {
+	t.Setenv("MESH_LAB", "") // affects a flag's default
+	manual.Check(t, rootCommand(), "../../docs/reference/mesh-lab.md")
+}
+
 func TestHelp(t *testing.T) { manual.CheckHelp(t, rootCommand) }

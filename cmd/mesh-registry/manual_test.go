@@ -6,4 +6,8 @@ import (
 	"github.com/mesh-control/mesh/internal/manual"
 )
 
+func TestManual(t *testing.T) {
+	manual.Check(t, rootCommand(), "../../docs/reference/mesh-registry.md")
+}
+
 func TestHelp(t *testing.T) { manual.CheckHelp(t, rootCommand) }

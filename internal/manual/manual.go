@@ -16,13 +16,11 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/cobra/doc"
+
+	"github.com/mesh-control/mesh/internal/golden"
 )
 
-// Flags for the test binaries that import this package.
-var (
-	update = flag.Bool("update", false, "regenerate the command reference")
-	man    = flag.String("man", "", "write man pages to this directory")
-)
+var man = flag.String("man", "", "write man pages to this directory")
 
 // Check fails the test if the reference at path page is out of date. With -update it regenerates the page
 // first, and with -man it also writes man pages.
@@ -35,18 +33,7 @@ func Check(t *testing.T, root *cobra.Command, page string) {
 			t.Fatal(err)
 		}
 	}
-	if *update {
-		if err := os.WriteFile(page, []byte(want), 0o644); err != nil { //nolint:gosec // public documentation
-			t.Fatal(err)
-		}
-	}
-	text, err := os.ReadFile(page)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if string(text) != want {
-		t.Errorf("%s is out of date; run make generate", page)
-	}
+	golden.Check(t, page, want)
 }
 
 var exampleIndent = regexp.MustCompile(`(?m)^ {2}`)
@@ -58,16 +45,25 @@ func Page(root *cobra.Command) string {
 	if flags := root.PersistentFlags(); flags.HasAvailableFlags() {
 		fmt.Fprintf(&b, "\nGlobal flags:\n\n```\n%s```\n", trimTrailingSpace(flags.FlagUsages()))
 	}
+	if isRunnable(root) {
+		writeUsage(&b, root, root.LocalNonPersistentFlags().FlagUsages())
+	}
 	visitRunnable(root, func(command *cobra.Command) {
-		fmt.Fprintf(&b, "\n## %s\n\n%s\n\n```\n%s\n```\n", command.CommandPath(), commandDescription(command), strings.TrimSuffix(command.UseLine(), " [flags]"))
-		if flags := command.NonInheritedFlags(); flags.HasAvailableFlags() {
-			fmt.Fprintf(&b, "\n```\n%s```\n", trimTrailingSpace(flags.FlagUsages()))
-		}
-		if command.Example != "" {
-			fmt.Fprintf(&b, "\nExample:\n\n```sh\n%s\n```\n", exampleIndent.ReplaceAllString(command.Example, ""))
-		}
+		fmt.Fprintf(&b, "\n## %s\n\n%s\n", command.CommandPath(), commandDescription(command))
+		writeUsage(&b, command, command.NonInheritedFlags().FlagUsages())
 	})
 	return b.String()
+}
+
+// writeUsage writes a command's synopsis, flags and example.
+func writeUsage(b *bytes.Buffer, command *cobra.Command, flagUsages string) {
+	fmt.Fprintf(b, "\n```\n%s\n```\n", strings.TrimSuffix(command.UseLine(), " [flags]"))
+	if flagUsages != "" {
+		fmt.Fprintf(b, "\n```\n%s```\n", trimTrailingSpace(flagUsages))
+	}
+	if command.Example != "" {
+		fmt.Fprintf(b, "\nExample:\n\n```sh\n%s\n```\n", exampleIndent.ReplaceAllString(command.Example, ""))
+	}
 }
 
 // visitRunnable visits the documented, runnable commands below command, in help order.

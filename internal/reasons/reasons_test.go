@@ -1,34 +1,17 @@
 package reasons
 
 import (
-	"flag"
 	"go/ast"
 	"go/parser"
 	"go/token"
-	"os"
 	"slices"
 	"strconv"
 	"testing"
+
+	"github.com/mesh-control/mesh/internal/golden"
 )
 
-var update = flag.Bool("update", false, "regenerate docs/reference/reasons.md")
-
-const page = "../../docs/reference/reasons.md"
-
-func TestReasonsPage(t *testing.T) {
-	if *update {
-		if err := os.WriteFile(page, []byte(Page()), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	text, err := os.ReadFile(page)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if string(text) != Page() {
-		t.Error("docs/reference/reasons.md is out of date; run make generate")
-	}
-}
+func TestReasonsPage(t *testing.T) { golden.Check(t, "../../docs/reference/reasons.md", Page()) }
 
 // declared locates the const blocks that define each group's codes, by file and the name of one constant.
 var declared = []struct {

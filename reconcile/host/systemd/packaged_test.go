@@ -1,30 +1,17 @@
 package systemd
 
 import (
-	"flag"
-	"os"
 	"os/exec"
 	"strings"
 	"testing"
-)
 
-var update = flag.Bool("update", false, "regenerate the packaged unit file")
+	"github.com/mesh-control/mesh/internal/golden"
+)
 
 const unitFile = "../../../packages/mesh-host.service"
 
 func TestPackagedUnitIsUpToDate(t *testing.T) {
-	if *update {
-		if err := os.WriteFile(unitFile, []byte(Packaged()), 0o644); err != nil { //nolint:gosec // unit files are world-readable
-			t.Fatal(err)
-		}
-	}
-	text, err := os.ReadFile(unitFile)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if string(text) != Packaged() {
-		t.Errorf("%s is out of date; run make generate", unitFile)
-	}
+	golden.Check(t, unitFile, Packaged())
 	// The unit must not start before the machine has joined a mesh.
 	if !strings.Contains(Packaged(), "ConditionPathExists=/var/lib/mesh/host/config.json") {
 		t.Error("the unit lacks ConditionPathExists for the host's configuration")

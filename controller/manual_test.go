@@ -1,0 +1,11 @@
+package controller
+
+import (
+	"testing"
+
+	"github.com/mesh-control/mesh/internal/manual"
+)
+
+func TestManual(t *testing.T) {
+	manual.Check(t, newRootCommand(nil), "../docs/reference/mesh-controller.md")
+}
