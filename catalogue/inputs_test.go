@@ -18,7 +18,7 @@ func TestModuleIsBehindOnlyWhenItOrItsInputsChange(t *testing.T) {
 	r := startCatalogue(t)
 	r.addRepository(repo.URL(), "")
 	r.waitForCommit(repo.URL(), first)
-	if s := r.listSources()[1]; s.State != "invalid" || !strings.Contains(s.Error, `apps/web/module.json: input "go.work"`) {
+	if s := r.listSources()[1]; s.State != "invalid" || !strings.Contains(s.Error, `apps/web/module.json: look up module input "go.work"`) {
 		t.Fatalf("source = %+v, want it invalid for the missing input", s)
 	}
 	var built *catalogue.ManifestFacts

@@ -54,8 +54,8 @@ func (l testMesh) collectSecrets() map[string]string {
 	return found
 }
 
-// collectAPIResponses returns the responses to every API query, and to invalid requests that contain the
-// canaries.
+// collectAPIResponses returns the responses to every API query, and to invalid requests that contain
+// canaries, the secret values that must not leak.
 func (l testMesh) collectAPIResponses(canaries ...string) string {
 	l.t.Helper()
 	operator, err := apiclient.ReadContext(filepath.Join(shared.dir, "operator.json"))
@@ -101,7 +101,8 @@ func (l testMesh) collectAPIResponses(canaries ...string) string {
 			continue
 		}
 		queries++
-		for _, body := range []string{`{}`, `{"node":"` + node + `"}`, `{"nodes":["` + node + `"]}`, `{"module":"shop"}`, `{"module":"shop","node":"` + node + `"}`, `{"behind":true}`} {
+		for _, body := range []string{`{}`, `{"node":"` + node + `"}`, `{"nodes":["` + node + `"]}`,
+			`{"module":"shop"}`, `{"module":"shop","node":"` + node + `"}`, `{"behind":true}`} {
 			send(http.MethodPost, path, body)
 		}
 	}
@@ -161,7 +162,8 @@ func (l testMesh) dumpDatabase() string {
 	if err != nil {
 		l.t.Fatal(err)
 	}
-	dump := exec.CommandContext(l.t.Context(), "pg_dump", "--inserts", fmt.Sprintf("postgres://postgres@%s:%d/mesh?sslmode=require", shared.address, port.Postgres))
+	dump := exec.CommandContext(l.t.Context(), "pg_dump", "--inserts",
+		fmt.Sprintf("postgres://postgres@%s:%d/mesh?sslmode=require", shared.address, port.Postgres))
 	dump.Env = append(os.Environ(), "PGPASSWORD="+string(superuser))
 	out, err := dump.Output()
 	if err != nil || len(out) < 100_000 {

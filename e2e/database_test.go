@@ -48,7 +48,8 @@ func meshWithPostgres(t *testing.T) testMesh {
   "own-secrets": { "salt": "/etc/mesh/%[1]s/secrets/salt", "licence": { "path": "/etc/mesh/%[1]s/secrets/licence", "given": true } },
   "resources": [{ "id": "data", "type": "directory", "path": "/srv/%[1]s" }]
 }`, name)
-		if err := errors.Join(os.Mkdir(filepath.Join(clone, name), 0o700), os.WriteFile(filepath.Join(clone, name, "module.json"), []byte(module), 0o600)); err != nil {
+		if err := errors.Join(os.Mkdir(filepath.Join(clone, name), 0o700),
+			os.WriteFile(filepath.Join(clone, name, "module.json"), []byte(module), 0o600)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -100,8 +101,8 @@ func (l testMesh) connectPostgres(user, password, database string) (*pgx.Conn, e
 	return pgx.Connect(l.t.Context(), fmt.Sprintf("postgres://%s:%s@%s:5432/%s", user, password, shared.address, database))
 }
 
-// execAsModule runs sql with the module's credential file under the node root directory, and returns the
-// credential.
+// execAsModule runs sql with the module's database credential, and returns that credential. It reads the
+// credential file from under root, the node's root directory.
 func (l testMesh) execAsModule(root, module, sql string) (schema.Credential, error) {
 	var c schema.Credential
 	text, err := os.ReadFile(filepath.Join(root, "etc/mesh", module, "secrets/postgresql.json"))
@@ -138,7 +139,7 @@ func TestGeneratedSecretIsNotInSharedStorage(t *testing.T) {
 			t.Errorf("the secret leaked into %v", found)
 		}
 	}
-	if form := testenv.FindSecret(l.dumpDatabase(), string(value)); form != "" { // every manifest and every declaration
+	if form := testenv.FindSecret(l.dumpDatabase(), string(value)); form != "" { // the dump includes every manifest and declaration
 		t.Errorf("the secret leaked into the database (%s)", form)
 	}
 }

@@ -29,7 +29,8 @@ const waitTimeout = 4 * time.Minute
 // node is the name of the mesh's first node.
 const node = "e1"
 
-// firstPort avoids the ports of meshes that other packages' tests install concurrently.
+// firstPort is the start of this mesh's port range. It avoids the ports of meshes that other packages' tests
+// install concurrently.
 const firstPort = 7600
 
 func TestMain(m *testing.M) { testenv.Run(uninstallRunner{m}) }
@@ -96,7 +97,7 @@ func uninstallAbandonedMeshes() {
 		dir := filepath.Dir(mark)
 		lockFile, err := lock.Exclusive(mark)
 		if err != nil {
-			continue // that test run is still active
+			continue // the test run that installed this mesh is still active
 		}
 		if err := genesis.Uninstall(context.Background(), dir, &shared.output); err != nil {
 			fmt.Fprintf(&shared.output, "uninstall abandoned mesh in %s: %v\n", dir, err)

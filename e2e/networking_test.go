@@ -34,7 +34,8 @@ func TestNetworkingProvidesPrivateNetworkAndDNS(t *testing.T) {
 	line := strings.TrimSpace(l.mustRun("mesh", "node", "invite", "e3"))
 	runOnSecond("sh", "-c", strings.Replace(line, "mesh-host", host, 1)+" --engine none --root "+root)
 	if !t.Run("assigned", func(t *testing.T) { testMesh{t}.runScript("networking") }) {
-		text, err := l.tryRun("sh", "-c", "ip address; ls /run/wireguard; tail -n 40 "+filepath.Join(shared.dir, "node/state/host.log")+" "+filepath.Join(shared.dir, "node/state/logs/*"))
+		text, err := l.tryRun("sh", "-c", "ip address; ls /run/wireguard; tail -n 40 "+
+			filepath.Join(shared.dir, "node/state/host.log")+" "+filepath.Join(shared.dir, "node/state/logs/*"))
 		t.Fatalf("%s\n%v", text, err)
 	}
 

@@ -132,7 +132,8 @@ func TestBuilderHasOnlyItsOwnCredentials(t *testing.T) {
 		targets = append(targets, mount.Destination)
 	}
 	slices.Sort(targets)
-	if want := []string{"/etc/mesh/builder/secrets", "/etc/ssl/certs", "/run/buildkit", "/run/engine.sock", "/run/mesh-buildkit", "/var/lib/mesh/builder"}; !slices.Equal(targets, want) {
+	if want := []string{"/etc/mesh/builder/secrets", "/etc/ssl/certs", "/run/buildkit",
+		"/run/engine.sock", "/run/mesh-buildkit", "/var/lib/mesh/builder"}; !slices.Equal(targets, want) {
 		t.Errorf("mounts = %v, want %v", targets, want)
 	}
 	seen := strings.Join(builder.Config.Env, "\n") + strings.Join(builder.Args, "\n")

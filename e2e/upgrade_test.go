@@ -18,27 +18,27 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// source is a clone of the repository that the mesh's own modules are built from.
-type source struct {
+// sourceClone is a clone of the repository that the mesh's own modules are built from.
+type sourceClone struct {
 	testMesh
 	dir string
 }
 
-func (l testMesh) cloneSource() source {
+func (l testMesh) cloneSource() sourceClone {
 	l.t.Helper()
-	s := source{l, filepath.Join(l.t.TempDir(), "mesh")}
+	s := sourceClone{l, filepath.Join(l.t.TempDir(), "mesh")}
 	l.mustRun("git", "clone", "-q", filepath.Join(shared.repositories, "mesh.git"), s.dir)
 	return s
 }
 
 // insertAfter inserts text after the first occurrence of after in a module's file.
-func (s source) insertAfter(file, after, text string) {
+func (s sourceClone) insertAfter(file, after, text string) {
 	s.t.Helper()
 	s.replaceFirst(file, after, after+text)
 }
 
 // replaceFirst replaces the first occurrence of old in a module's file.
-func (s source) replaceFirst(file, old, text string) {
+func (s sourceClone) replaceFirst(file, old, text string) {
 	s.t.Helper()
 	path := filepath.Join(s.dir, "modules", file)
 	content, err := os.ReadFile(path)
@@ -52,7 +52,7 @@ func (s source) replaceFirst(file, old, text string) {
 }
 
 // commitAndWaitBehind commits and pushes the edits, and checks that exactly these modules become behind.
-func (s source) commitAndWaitBehind(message string, modules ...string) (commit string) {
+func (s sourceClone) commitAndWaitBehind(message string, modules ...string) (commit string) {
 	s.t.Helper()
 	s.mustRun("git", "-C", s.dir, "commit", "-q", "--all", "-m", message)
 	s.mustRun("git", "-C", s.dir, "push", "-q")
@@ -134,7 +134,8 @@ func (l testMesh) runVerify() string {
 	return l.mustRun("mesh-genesis", "verify", "--dir", shared.dir)
 }
 
-// controllerMain is the path of the controller's entry point in the assembled source, relative to modules/.
+// controllerMain is the path of the controller's entry point in the mesh's own source repository, relative to
+// modules/.
 const controllerMain = "controller/controller/controller.go"
 
 func TestControlPlaneUpgradesByBuildAndPush(t *testing.T) {
@@ -169,7 +170,7 @@ func TestControllerUpgradeLosesNoRequests(t *testing.T) {
 	for _, request := range []func(round int){
 		func(round int) {
 			var out api.BuildWatchOut
-			probe.commitRound(round)
+			probe.commitNumberedChange(round)
 			l.runMeshJSON(&out, "build", "streamed")
 			for _, build := range out.Builds {
 				built[build.ID] = true
@@ -308,14 +309,14 @@ func (l testMesh) buildProbeModule(name string) probeModule {
 	if err := errors.Join(os.Mkdir(filepath.Join(s.dir, "files"), 0o755), os.WriteFile(filepath.Join(s.dir, "module.json"), []byte(module), 0o644)); err != nil {
 		l.t.Fatal(err)
 	}
-	s.commitRound(0)
+	s.commitNumberedChange(0)
 	l.mustRun("mesh", "repo", "add", shared.gitURL+"/"+name+".git", "--watch", "/var/lib/mesh/repositories/"+name+".git")
 	l.waitFor("the catalogue finds the module", func() bool { return slices.Contains(l.modulesBehind(), name) })
 	l.mustRun("mesh", "build", name)
 	return s
 }
 
-func (s probeModule) commitRound(round int) {
+func (s probeModule) commitNumberedChange(round int) {
 	s.t.Helper()
 	if err := os.WriteFile(filepath.Join(s.dir, "files", "round"), []byte(strconv.Itoa(round)), 0o644); err != nil {
 		s.t.Fatal(err)

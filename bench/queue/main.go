@@ -16,19 +16,19 @@ import (
 	"time"
 )
 
-// Parameters shared by both queues.
+// Benchmark parameters, the same for Mesh's queue and River.
 const (
 	connections = 10     // pool size per process, excluding the LISTEN connection
-	concurrent  = 1000   // maximum concurrent runs
-	batch       = 1000   // keys or jobs enqueued in one transaction
+	concurrent  = 1000   // maximum number of jobs that run concurrently
+	batch       = 1000   // jobs enqueued in one transaction
 	maxPending  = 20_000 // maximum backlog in the steady-state benchmark
-	nodes       = 50_000 // number of distinct keys, and the size of the backlog to drain
+	nodes       = 50_000 // number of distinct work queue keys, one per simulated node; also the size of the backlog to drain
 	wakes       = 500    // number of wake-up latency samples
 )
 
 // benchQueue is a queue under test.
 type benchQueue interface {
-	// Enqueue commits n new keys or jobs.
+	// Enqueue adds n jobs to the queue and commits them.
 	Enqueue(ctx context.Context, n int) error
 	// Work processes jobs until stop is called. If writes is set, each run inserts a row in a transaction.
 	Work(ctx context.Context, writes bool) (stop func(), err error)
@@ -39,7 +39,7 @@ type benchQueue interface {
 	Close()
 }
 
-// runCounter counts runs in the same way for both queues.
+// runCounter counts job executions, in the same way for Mesh's queue and River.
 type runCounter struct {
 	count   atomic.Int64
 	started chan time.Time // start times; dropped unless a receiver is waiting
@@ -55,7 +55,7 @@ func (r *runCounter) recordRun() {
 
 // result holds the measurements of one queue.
 type result struct {
-	drained, written, steady float64 // runs per second
+	drained, written, steady float64 // jobs per second: draining a backlog, draining with a write per job, and with concurrent enqueueing
 	p50, p99                 time.Duration
 	size                     int64
 }
@@ -123,7 +123,7 @@ func measureQueue(
 	return r, err
 }
 
-// measureDrainRate returns the runs per second while draining a backlog.
+// measureDrainRate returns the jobs processed per second while draining a backlog.
 func measureDrainRate(ctx context.Context, s benchQueue, counter *runCounter, writes bool) (float64, error) {
 	for range nodes / batch {
 		if err := s.Enqueue(ctx, batch); err != nil {
@@ -140,7 +140,7 @@ func measureDrainRate(ctx context.Context, s benchQueue, counter *runCounter, wr
 	return nodes / time.Since(start).Seconds(), err
 }
 
-// measureSteadyRate returns the runs per second while jobs are enqueued concurrently.
+// measureSteadyRate returns the jobs processed per second while more are being enqueued.
 func measureSteadyRate(ctx context.Context, s benchQueue, counter *runCounter, n int) (float64, error) {
 	stop, err := s.Work(ctx, false)
 	if err != nil {
@@ -206,16 +206,16 @@ func measureWakeLatency(ctx context.Context, s benchQueue, counter *runCounter) 
 	return took[len(took)/2], took[len(took)*99/100], nil
 }
 
-func printResults(ours, theirs result, total int) {
+func printResults(meshResult, riverResult result, total int) {
 	fmt.Printf("%-50s %9s %9s %9s\n", "", "mesh", "River", "of-River")
 	row := func(label string, digits int, ours, theirs float64) {
 		fmt.Printf("%-50s %9.*f %9.*f %9.2f\n", label, digits, ours, digits, theirs, ours/theirs)
 	}
 	ms := func(d time.Duration) float64 { return d.Seconds() * 1000 }
-	row(fmt.Sprintf("runs/s, draining a backlog of %d", nodes), 0, ours.drained, theirs.drained)
-	row("runs/s, each writing a row in a transaction", 0, ours.written, theirs.written)
-	row(fmt.Sprintf("runs/s, %d enqueued concurrently", total), 0, ours.steady, theirs.steady)
-	row("idle wake-up latency, p50 (ms)", 1, ms(ours.p50), ms(theirs.p50))
-	row("idle wake-up latency, p99 (ms)", 1, ms(ours.p99), ms(theirs.p99))
-	row("final table size with indexes (MB)", 1, float64(ours.size)/1e6, float64(theirs.size)/1e6)
+	row(fmt.Sprintf("runs/s, draining a backlog of %d", nodes), 0, meshResult.drained, riverResult.drained)
+	row("runs/s, each writing a row in a transaction", 0, meshResult.written, riverResult.written)
+	row(fmt.Sprintf("runs/s, %d enqueued concurrently", total), 0, meshResult.steady, riverResult.steady)
+	row("idle wake-up latency, p50 (ms)", 1, ms(meshResult.p50), ms(riverResult.p50))
+	row("idle wake-up latency, p99 (ms)", 1, ms(meshResult.p99), ms(riverResult.p99))
+	row("final table size with indexes (MB)", 1, float64(meshResult.size)/1e6, float64(riverResult.size)/1e6)
 }

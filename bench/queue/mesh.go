@@ -32,7 +32,8 @@ func openMesh(ctx context.Context, url string, counter *runCounter) (benchQueue,
 	if err := store.Migrate(ctx, m.sender, "mesh", work.Migrations()); err != nil {
 		return nil, err
 	}
-	// The sender's runner has no reconcilers; it only notifies workers of new keys.
+	// The enqueueing side also needs a work runner. It processes no jobs, and only notifies workers of new
+	// ones.
 	m.stop = startRunner(ctx, work.Config{Store: m.sender, Queue: m.queue, ID: "sender"})
 	return m, nil
 }

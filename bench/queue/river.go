@@ -70,7 +70,7 @@ func (r *riverQueue) Work(ctx context.Context, writes bool) (func(), error) {
 	client, err := river.NewClient(riverpgxv5.New(r.worker.Pool), &river.Config{
 		Queues:  map[string]river.QueueConfig{river.QueueDefault: {MaxWorkers: concurrent}},
 		Workers: workers,
-		// These match River's own benchmark. The defaults fetch at most ten times a second.
+		// These fetch intervals match River's own benchmark. Its defaults fetch at most ten times a second.
 		FetchCooldown:     2 * time.Millisecond,
 		FetchPollInterval: 20 * time.Millisecond,
 	})

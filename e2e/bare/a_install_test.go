@@ -30,7 +30,7 @@ func TestAirGappedInstallNeedsOnlyAnEngine(t *testing.T) {
 	}
 }
 
-func (m machine) countInitBuilds(module string) int {
+func (m machine) countInstallerBuilds(module string) int {
 	return len(slices.DeleteFunc(m.readJournal(), func(e journalEntry) bool { return e.Module != module }))
 }
 
@@ -43,7 +43,7 @@ func TestBootstrapModulesAreBuiltOnce(t *testing.T) {
 			}
 		}
 		for _, module := range bootstrapModules {
-			if n := m.countInitBuilds(module); n != 1 {
+			if n := m.countInstallerBuilds(module); n != 1 {
 				t.Errorf("%s has %d init builds, want 1 (reinstalled: %v)", module, n, reinstall)
 			}
 		}
@@ -74,7 +74,7 @@ func (m machine) carriedDigests() map[string]string {
 
 func TestRegistryUsesCarriedImageUnchanged(t *testing.T) {
 	m := sharedMachine(t)
-	built := m.initBuildResult("registry").Manifest.Artifacts["server"]
+	built := m.installerBuildResult("registry").Manifest.Artifacts["server"]
 	if built.Kind != schema.KindUpstream || built.Upstream == nil || built.Digest != m.carriedDigests()[built.Upstream.Reference] {
 		t.Errorf("registry artifact = %+v, want an upstream image from %v", built, m.carriedDigests())
 	}
@@ -94,7 +94,7 @@ func (m machine) carriedSourceCommit() (commit string) {
 
 func (m machine) checkBuiltByInstaller(module string) {
 	m.Helper()
-	result := m.initBuildResult(module)
+	result := m.installerBuildResult(module)
 	if result.Manifest.Source.Commit != m.carriedSourceCommit() {
 		m.Errorf("%s: source commit = %s, want %s", module, result.Manifest.Source.Commit, m.carriedSourceCommit())
 	}
@@ -134,7 +134,8 @@ func TestNoPrebuiltControlPlaneIsCarried(t *testing.T) {
 	}
 }
 
-// phaseStartIndex returns the index of the journal entry at which a phase first started.
+// phaseStartIndex returns the index of the installer's journal entry at which the named installation phase
+// first started.
 func (m machine) phaseStartIndex(name string) int {
 	at := slices.IndexFunc(m.readJournal(), func(e journalEntry) bool { return e.Phase == name && e.Begun })
 	if at < 0 {

@@ -21,7 +21,7 @@ func TestBuilderReproducesInitBuild(t *testing.T) {
 	m := sharedMachine(t)
 	m.runMesh("behind", "--exit-code")
 	for _, module := range []string{"controller", "catalogue", "builder"} {
-		before := m.initBuildResult(module).Digest
+		before := m.installerBuildResult(module).Digest
 		if output := m.runMesh("build", module, "--verify"); !strings.Contains(output, before[:len("sha256:")+12]) {
 			t.Errorf("rebuild of %s: want manifest %s, got:\n%s", module, before, output)
 		}
@@ -105,7 +105,7 @@ func TestEveryDeclaredImageHasAnOrigin(t *testing.T) {
 		if id == "builder/buildkit-files" {
 			name = "supervisor"
 		}
-		built := m.initBuildResult(module).Manifest
+		built := m.installerBuildResult(module).Manifest
 		artifact, ok := built.Artifacts[name]
 		switch {
 		case !ok || !strings.HasSuffix(image, "@"+cmp.Or(artifact.Image, artifact.Digest)):

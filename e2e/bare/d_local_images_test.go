@@ -21,7 +21,7 @@ func (m machine) installResult() (manifests map[string]string, fields string) {
 	}
 	for _, file := range files {
 		module := strings.TrimSuffix(filepath.Base(file), ".json")
-		manifests[module] = m.initBuildResult(module).Digest
+		manifests[module] = m.installerBuildResult(module).Digest
 	}
 	first, _ := m.declarations()
 	for i := range first.Resources {

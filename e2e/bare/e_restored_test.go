@@ -29,7 +29,7 @@ func TestRestoreOnAirGappedMachine(t *testing.T) {
 		t.Errorf("verified components = %v, want 6", verified)
 	}
 	m.buildDockerfile("restored")
-	m.runMesh("build", "networking") // its artifacts are not in the backup
+	m.runMesh("build", "networking") // rebuild the module, because the backup does not contain its artifacts
 	if behind := m.runMesh("behind"); strings.Contains(behind, "networking ") {
 		t.Errorf("networking is still behind after its build:\n%s", behind)
 	}

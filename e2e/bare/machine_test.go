@@ -30,8 +30,8 @@ const (
 	installation = "/srv/mesh"
 )
 
-// hiddenPaths are the programs that a bare machine lacks. They are covered by mounts, so that a test can
-// restore them.
+// hiddenPaths lists the programs that the simulated air-gapped machine must not have. They are hidden under
+// bind mounts, so that a test can restore them.
 var hiddenPaths = []string{
 	"/usr/lib/postgresql", "/usr/lib/rabbitmq", "/usr/lib/erlang", "/usr/lib/git-core", "/usr/bin/git", "/usr/bin/busybox",
 }
@@ -117,7 +117,8 @@ func buildCarriedDirectory(ctx context.Context, dir, programs string) error {
 	return runCommand(exec.CommandContext(ctx, "../../scripts/carried", dir, programs, "go"))
 }
 
-// shareGoCache spares the machine a cold compilation of the control plane, except in make soak.
+// shareGoCache gives the lab machine the real machine's Go build cache, so that it compiles the control plane
+// faster. Under make soak it does nothing.
 func shareGoCache(ctx context.Context, m *lab.Machine) error {
 	if testenv.Scale(false, true) {
 		return nil
@@ -131,13 +132,15 @@ func hidePrograms(ctx context.Context, m *lab.Machine) error {
 	if err != nil {
 		return err
 	}
-	hide := `set -e; mkdir -p /run/hidden; for at in "$@"; do if [ -d "$at" ]; then mount --bind /run/hidden "$at"; elif [ -e "$at" ]; then mount --bind /dev/null "$at"; fi; done`
+	hide := `set -e; mkdir -p /run/hidden; for at in "$@"; do
+		if [ -d "$at" ]; then mount --bind /run/hidden "$at"; elif [ -e "$at" ]; then mount --bind /dev/null "$at"; fi; done`
 	return runCommand(m.Command(ctx, "sh", append([]string{"-c", hide, "hide", filepath.Dir(compiler)}, hiddenPaths...)...))
 }
 
 // unhidePrograms undoes hidePrograms.
 func unhidePrograms(ctx context.Context, m *lab.Machine) error {
-	return runCommand(m.Command(ctx, "sh", "-c", `for at in $(awk '$4 ~ /hidden/ || $5 ~ /^\/(usr|bin)\// && $4 == "/null" { print $5 }' /proc/self/mountinfo); do umount "$at" || exit 1; done`))
+	return runCommand(m.Command(ctx, "sh", "-c",
+		`for at in $(awk '$4 ~ /hidden/ || $5 ~ /^\/(usr|bin)\// && $4 == "/null" { print $5 }' /proc/self/mountinfo); do umount "$at" || exit 1; done`))
 }
 
 func runCommand(cmd *exec.Cmd) error {
@@ -177,8 +180,8 @@ func (m machine) readJSON(into any, elements ...string) {
 	}
 }
 
-// initBuildResult returns the installer's build result for a module.
-func (m machine) initBuildResult(module string) schema.Result {
+// installerBuildResult returns the installer's build result for a module.
+func (m machine) installerBuildResult(module string) schema.Result {
 	m.Helper()
 	var result schema.Result
 	m.readJSON(&result, "genesis", "results", module+".json")

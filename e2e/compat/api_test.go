@@ -16,7 +16,7 @@ import (
 )
 
 func TestExportedGoAPIIsCompatible(t *testing.T) {
-	report := apidiff.ModuleChanges(exportedPackages(t, string(released(t))), exportedPackages(t, root(t)))
+	report := apidiff.ModuleChanges(exportedPackages(t, string(releasedCheckout(t))), exportedPackages(t, repositoryRoot(t)))
 	for _, change := range report.Changes {
 		if !change.Compatible {
 			t.Error(change.Message)
@@ -43,18 +43,18 @@ func exportedPackages(t *testing.T, dir string) *apidiff.Module {
 
 // Controllers checksum applied migrations, comments included.
 func TestShippedMigrationsAreUnchanged(t *testing.T) {
-	released(t)
-	changed := run(t, root(t), "git", "diff", "--name-only", "--no-renames", "--diff-filter=MD", releaseCommit, "--", "*/migrations/*.sql")
-	equal(t, "changed migrations", changed, "")
+	releasedCheckout(t)
+	changed := mustRun(t, repositoryRoot(t), "git", "diff", "--name-only", "--no-renames", "--diff-filter=MD", releaseCommit, "--", "*/migrations/*.sql")
+	assertEqual(t, "changed migrations", changed, "")
 }
 
 func TestReleasedModulesStillParse(t *testing.T) {
-	old := string(released(t))
-	for file := range strings.SplitSeq(run(t, old, "git", "ls-files", "modules/*/module.json", "examples/*/module.json"), "\n") {
+	old := string(releasedCheckout(t))
+	for file := range strings.SplitSeq(mustRun(t, old, "git", "ls-files", "modules/*/module.json", "examples/*/module.json"), "\n") {
 		text, err := os.ReadFile(filepath.Join(old, file))
 		must(t, err)
 		module, err := schema.ParseModule(file, text)
 		must(t, err)
-		equal(t, "new fields in "+file, strings.Join(module.NewFields(), ", "), "")
+		assertEqual(t, "new fields in "+file, strings.Join(module.NewFields(), ", "), "")
 	}
 }

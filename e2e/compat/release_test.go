@@ -23,8 +23,8 @@ type checkout string
 
 func (c checkout) program(name string) string { return filepath.Join(string(c), "bin", name) }
 
-// released returns the release, built once and cached for the user.
-func released(t *testing.T) checkout {
+// releasedCheckout returns a checkout of the last release, built once and stored in the user's cache directory.
+func releasedCheckout(t *testing.T) checkout {
 	t.Helper()
 	if exec.Command("git", "cat-file", "-e", releaseCommit+"^{commit}").Run() != nil {
 		t.Skipf("this clone lacks commit %s; run git fetch --unshallow", releaseCommit)
@@ -38,29 +38,29 @@ func released(t *testing.T) checkout {
 	t.Logf("building release %s into %s", releaseCommit, dir)
 	partial := dir + ".partial"
 	must(t, os.RemoveAll(partial))
-	run(t, root(t), "git", "clone", "--quiet", "--no-checkout", ".", partial)
-	run(t, partial, "git", "checkout", "--quiet", releaseCommit)
-	run(t, partial, "make", "build", "PROGRAMS=mesh mesh-genesis mesh-host mesh-registry")
+	mustRun(t, repositoryRoot(t), "git", "clone", "--quiet", "--no-checkout", ".", partial)
+	mustRun(t, partial, "git", "checkout", "--quiet", releaseCommit)
+	mustRun(t, partial, "make", "build", "PROGRAMS=mesh mesh-genesis mesh-host mesh-registry")
 	must(t, os.Rename(partial, dir))
 	return checkout(dir)
 }
 
-// current returns this checkout with up-to-date programs.
-func current(t *testing.T) checkout {
+// currentCheckout returns this checkout with up-to-date programs.
+func currentCheckout(t *testing.T) checkout {
 	t.Helper()
-	run(t, root(t), "make", "build")
-	return checkout(root(t))
+	mustRun(t, repositoryRoot(t), "make", "build")
+	return checkout(repositoryRoot(t))
 }
 
-func root(t *testing.T) string {
+func repositoryRoot(t *testing.T) string {
 	t.Helper()
 	dir, err := filepath.Abs("../..")
 	must(t, err)
 	return dir
 }
 
-// run runs a command that must succeed and returns its standard output.
-func run(t *testing.T, dir, name string, args ...string) string {
+// mustRun runs a command that must succeed and returns its standard output.
+func mustRun(t *testing.T, dir, name string, args ...string) string {
 	t.Helper()
 	var stderr bytes.Buffer
 	cmd := exec.Command(name, args...)
@@ -79,7 +79,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func equal(t *testing.T, what, got, want string) {
+func assertEqual(t *testing.T, what, got, want string) {
 	t.Helper()
 	if got != want {
 		t.Errorf("%s:\n%s\nwant:\n%s", what, got, want)

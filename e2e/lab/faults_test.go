@@ -16,10 +16,10 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// httpGet runs curl on from against a port of m. It returns the body, or "" on failure.
-func (f fleet) httpGet(m, from *lab.Machine, port int) string {
+// httpGet runs curl on the client machine against a port of server. It returns the body, or "" on failure.
+func (f fleet) httpGet(server, client *lab.Machine, port int) string {
 	f.Helper()
-	out, _ := f.tryRun(from, "curl", "-fsS", "--max-time", "3", fmt.Sprintf("http://%s:%d/", m.Name, port))
+	out, _ := f.tryRun(client, "curl", "-fsS", "--max-time", "3", fmt.Sprintf("http://%s:%d/", server.Name, port))
 	return out
 }
 
@@ -104,7 +104,7 @@ func TestControlPlanePartition(t *testing.T) {
 	f.waitAllApplied()
 	running := f.containerIDs(f.m3, "page")
 	build := f.startMeshCommand("build", "beat")
-	f.waitFor("m2 starts the build", func() bool { return f.latestBuildIsOn(f.m2, "beat") })
+	f.waitFor("m2 starts the build", func() bool { return f.isLatestBuildOnMachine(f.m2, "beat") })
 	builds := f.listBuilds("beat")
 
 	f.must(f.m1.Cut(t.Context()))

@@ -145,8 +145,8 @@ func (f fleet) waitAllApplied() {
 	})
 }
 
-// commitModules pushes testdata/fleet, with the changed files, and waits until the catalogue has read the
-// commit.
+// commitModules commits testdata/fleet to the lab's Git server, and waits until the catalogue has read the
+// commit. changed overrides file contents by path.
 func (f fleet) commitModules(changed map[string]string) {
 	f.Helper()
 	work, url := f.TempDir(), "http://"+f.git.Address+"/fleet.git"
@@ -177,7 +177,7 @@ func (f fleet) commitModules(changed map[string]string) {
 	f.waitFor("the catalogue reads the commit", func() bool { _, err := f.tryRun(f.m1, "mesh", "trace", commit); return err == nil })
 }
 
-// commitNewBeatMessage commits a unique message for the beat module to print, and returns it.
+// commitNewBeatMessage commits a unique message for the test module "beat" to print, and returns the message.
 func (f fleet) commitNewBeatMessage() string {
 	f.Helper()
 	word := "committed at " + time.Now().UTC().Format(time.RFC3339Nano)
@@ -193,9 +193,9 @@ func (f fleet) listBuilds(module string) []api.Build {
 	return slices.DeleteFunc(listed.Builds, func(b api.Build) bool { return b.Module != module })
 }
 
-// latestBuildIsOn reports whether the module's latest build is on m. A build that was just requested may not
+// isLatestBuildOnMachine reports whether the module's latest build is on m. A build that was just requested may not
 // be listed yet.
-func (f fleet) latestBuildIsOn(m *lab.Machine, module string) bool {
+func (f fleet) isLatestBuildOnMachine(m *lab.Machine, module string) bool {
 	f.Helper()
 	all := f.listBuilds(module)
 	return len(all) > 0 && all[0].Builder == m.Name
@@ -212,7 +212,8 @@ func (f fleet) deployModule(m *lab.Machine, module string, settings ...string) {
 	f.runMesh("push", m.Name, "-y")
 }
 
-// deployDatabaseAndClient deploys postgres on m2 and asker, which counts its starts in that database, on m3.
+// deployDatabaseAndClient deploys postgres on machine m2 and the test module "asker" on m3. That module
+// counts its own starts in the database.
 func (f fleet) deployDatabaseAndClient() {
 	f.Helper()
 	f.runMesh("assign", "postgres", "--node", "m2")

@@ -25,7 +25,8 @@ func TestJoinedNodesShareBuildsAndProviders(t *testing.T) {
 	})
 
 	f.deployDatabaseAndClient()
-	// asker prints the database container's address. m2's containers are in 10.78.2.0/24.
+	// The test module "asker" prints the database container's address. Containers on machine m2 are in
+	// 10.78.2.0/24.
 	f.waitFor("m3 reaches the database on m2", func() bool {
 		return strings.Contains(f.runMesh("logs", "asker"), "times, says 10.78.2.")
 	})
@@ -56,7 +57,8 @@ func TestWipedNodeRequiresRejoin(t *testing.T) {
 	f.waitFor("the rejoined node reports", func() bool { return f.getNode("again").State != api.NodeNeverHeard })
 }
 
-// The clone is a machine with a copy of another's host state.
+// The test copies one machine's host state to another, so that both report as the same node. mesh doctor must
+// name both machines.
 func TestDoctorNamesBothClonedMachines(t *testing.T) {
 	f := sharedFleet(t)
 	const state = "/var/lib/mesh/host/"
@@ -69,7 +71,8 @@ func TestDoctorNamesBothClonedMachines(t *testing.T) {
 	if out, err := exec.Command("cp", "-a", f.m3.Path("/var/lib/mesh"), f.git.Path("/var/lib/")).CombinedOutput(); err != nil {
 		t.Fatalf("copy the disk: %v: %s", err, out)
 	}
-	// Detection needs several reports from each machine, so report every second instead of waiting a minute.
+	// Detecting a cloned node needs several reports from each machine, so report every second instead of
+	// waiting a minute.
 	config := map[string]any{}
 	text, err := os.ReadFile(f.git.Path(state + "config.json"))
 	f.must(err)

@@ -41,7 +41,7 @@ func (f fleet) unassignEverywhere(modules ...string) {
 func TestReplicasMoveOffSilentAndDrainedNodes(t *testing.T) {
 	f := sharedFleet(t)
 	all := []string{"m1", "m2", "m3"}
-	f.unassignEverywhere("page", "asker") // asker would need its provider pushed first
+	f.unassignEverywhere("page", "asker") // if "asker" stayed assigned, its database provider would have to be pushed first
 	for _, node := range all {
 		f.runMesh("node", "label", node, "rack="+node)
 	}
@@ -82,7 +82,7 @@ func TestReplicasMoveOffSilentAndDrainedNodes(t *testing.T) {
 	f.execSQL(`UPDATE mesh.node_health SET heard = heard - interval '1 hour' WHERE node = '` + lost.Name + `'`)
 	f.waitFor("the disconnected node is silent", func() bool { return strings.Contains(f.runMesh("capacity"), lost.Name+" (silent)") })
 	f.execSQL(`UPDATE mesh.node_health SET silent_since = silent_since - interval '1 hour' WHERE node = '` + lost.Name + `'`)
-	f.runMesh("node", "label", "m1", "rack=m1") // triggers scheduling
+	f.runMesh("node", "label", "m1", "rack=m1") // changing a label makes the scheduler run again
 	f.waitFor("the replica is rescheduled", func() bool { nodes, _ := f.reservedNodes("page"); return slices.Equal(nodes, []string{other}) })
 	f.runMesh("push", other, "-y")
 	f.waitFor("the new node serves the page", func() bool { return f.httpGet(f.machine(other), f.m1, 8095) == "placed" })

@@ -67,7 +67,7 @@ func TestLabRecoversFromKilledUpAndLeavesNothing(t *testing.T) {
 		var output bytes.Buffer
 		cmd.Stdout, cmd.Stderr = &output, &output
 		f.must(cmd.Start())
-		time.Sleep(after) // interrupt it partway
+		time.Sleep(after) // let mesh-lab up run partway before it is killed
 		_ = cmd.Process.Signal(syscall.SIGKILL)
 		_ = cmd.Wait()
 	}
@@ -90,7 +90,8 @@ func TestLabRecoversFromKilledUpAndLeavesNothing(t *testing.T) {
 		"files": "ls " + lab.Root, "control groups": "find /sys/fs/cgroup -name " + name,
 	} {
 		out, _ := exec.Command("sh", "-c", command).CombinedOutput()
-		if strings.Contains(string(out), subnet+".") || strings.Contains(string(out), lab.Root+"/"+name) || kind == "files" && strings.Contains(string(out), name) || kind == "control groups" && len(out) > 0 {
+		if strings.Contains(string(out), subnet+".") || strings.Contains(string(out), lab.Root+"/"+name) ||
+			kind == "files" && strings.Contains(string(out), name) || kind == "control groups" && len(out) > 0 {
 			t.Errorf("%s remain after Down:\n%s", kind, out)
 		}
 	}

@@ -8,15 +8,15 @@ import (
 	"syscall"
 )
 
-// cgroup is the parent of all steps of one daemon.
+// cgroup is the parent cgroup of all build steps that one buildkitd runs.
 type cgroup struct {
 	root string // mount point of cgroup v2, or the directory of v1's hierarchies
 	name string
 }
 
-// cgroupOf names the cgroup after the directory's inode, which is stable across restarts and, unlike its
-// path, unique among mount namespaces.
-func cgroupOf(dir string) (cgroup, error) {
+// cgroupForStateDir returns the cgroup of the daemon whose state is in dir. Its name contains the directory's
+// inode, which is stable across restarts and, unlike the path, unique among mount namespaces.
+func cgroupForStateDir(dir string) (cgroup, error) {
 	var stat syscall.Stat_t
 	err := syscall.Stat(dir, &stat)
 	return cgroup{root: "/sys/fs/cgroup", name: fmt.Sprintf("mesh-buildkit-%x-%x", stat.Dev, stat.Ino)}, err
@@ -27,7 +27,8 @@ func (c cgroup) isV2() bool {
 	return err == nil
 }
 
-// limitProcesses recreates the cgroup with a limit. With 0 it leaves the creation to runc.
+// limitProcesses recreates the cgroup with pids.max set to limit. If limit is 0 it only removes the cgroup,
+// and runc creates an unlimited one.
 func (c cgroup) limitProcesses(limit int) error {
 	c.remove()
 	if limit == 0 {
@@ -46,7 +47,7 @@ func (c cgroup) limitProcesses(limit int) error {
 	return os.WriteFile(filepath.Join(dir, "pids.max"), []byte(strconv.Itoa(limit)), 0o644)
 }
 
-// remove deletes the cgroup from every hierarchy, with the cgroups of steps that were killed.
+// remove deletes the cgroup from every hierarchy, including child cgroups left by killed build steps.
 func (c cgroup) remove() {
 	parent := filepath.Join(c.root, "*", c.name)
 	if c.isV2() {
@@ -55,7 +56,7 @@ func (c cgroup) remove() {
 	for _, pattern := range []string{parent + "/buildkit/*", parent + "/buildkit", parent} {
 		dirs, _ := filepath.Glob(pattern)
 		for _, dir := range dirs {
-			_ = syscall.Rmdir(dir) // fails for control files, which go with their directory
+			_ = syscall.Rmdir(dir) // the glob also matches cgroup control files; those disappear with their directory
 		}
 	}
 }

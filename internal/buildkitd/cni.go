@@ -6,15 +6,15 @@ import (
 	"os"
 )
 
-// Names under which buildkitd runs this program as a CNI plugin. It always calls "loopback" too, which has
-// nothing to do because the relay configures that interface.
+// Names under which buildkitd runs this program as a CNI plugin. buildkitd always calls the "loopback"
+// plugin, which is a no-op here because package relay configures the loopback interface.
 const (
 	relayPlugin    = "mesh-relay"
 	loopbackPlugin = "loopback"
 )
 
-// runPlugin implements CNI's ADD and DEL, the only commands that buildkitd uses.
-func runPlugin(name string) error {
+// runCNIPlugin implements CNI's ADD and DEL, the only commands that buildkitd uses.
+func runCNIPlugin(name string) error {
 	var config struct {
 		Version string `json:"cniVersion"`
 	}
@@ -25,7 +25,7 @@ func runPlugin(name string) error {
 	switch command, id := os.Getenv("CNI_COMMAND"), os.Getenv("CNI_CONTAINERID"); {
 	case name == loopbackPlugin:
 	case command == "ADD":
-		err = requestAttach(id, os.Getenv("CNI_NETNS"))
+		err = requestNetworkAttach(id, os.Getenv("CNI_NETNS"))
 	case command == "DEL":
 		err = sendControlRequest(id, nil)
 	default:
@@ -34,5 +34,5 @@ func runPlugin(name string) error {
 	if err != nil {
 		return err
 	}
-	return json.NewEncoder(os.Stdout).Encode(config) // a result without interfaces
+	return json.NewEncoder(os.Stdout).Encode(config) // the minimal CNI result: only cniVersion
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/mesh-control/mesh/internal/buildkitd/pinned"
 )
 
-// configTemplate is buildkitd.toml. The gateway frontend would run any image that a Dockerfile names, and the
-// build history would retain layers beyond the cache limit.
+// configTemplate is the template for buildkitd.toml. It disables the gateway frontend, which would run any
+// image that a Dockerfile names, and the build history, which would retain layers beyond the cache limit.
 const configTemplate = `root = "` + sandboxDir + `/state"
 
 [grpc]
@@ -56,7 +56,7 @@ func (d Daemon) writeConfig(cgroup string) error {
 	)
 }
 
-// writeIfChanged lets the daemon restart on a full disk.
+// writeIfChanged writes the file only if its content differs, so that the daemon can restart on a full disk.
 func writeIfChanged(name, text string) error {
 	if current, err := os.ReadFile(name); err == nil && string(current) == text {
 		return nil

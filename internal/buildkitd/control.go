@@ -15,13 +15,14 @@ import (
 	"github.com/mesh-control/mesh/internal/buildkitd/relay"
 )
 
-// The control socket carries requests from the sandbox to the supervisor. A request is the ID of a network
-// namespace: with the namespace's file descriptor to attach it, without one to detach it. The response is
-// controlOK or an error message.
+// controlOK is the success response on the control socket; any other response is an error message. Processes
+// in buildkitd's namespaces use the socket to ask the supervising process for network access. A request is
+// the ID of a network namespace: sent with its file descriptor, it attaches the namespace to the traffic
+// relay, and without one, it detaches it.
 const controlOK = "ok"
 
-func requestAttach(id, namespace string) error {
-	file, err := os.Open(namespace)
+func requestNetworkAttach(id, namespacePath string) error {
+	file, err := os.Open(namespacePath)
 	if err != nil {
 		return err
 	}
@@ -29,31 +30,32 @@ func requestAttach(id, namespace string) error {
 	return sendControlRequest(id, unix.UnixRights(int(file.Fd())))
 }
 
-func sendControlRequest(id string, rights []byte) error {
+func sendControlRequest(namespaceID string, unixRights []byte) error {
 	conn, err := net.DialUnix("unix", nil, &net.UnixAddr{Name: filepath.Join(sandboxDir, controlFile)})
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
-	if _, _, err := conn.WriteMsgUnix([]byte(id), rights, nil); err != nil {
+	if _, _, err := conn.WriteMsgUnix([]byte(namespaceID), unixRights, nil); err != nil {
 		return err
 	}
 	response, err := io.ReadAll(conn)
 	if err == nil && string(response) != controlOK {
-		err = fmt.Errorf("configure network %s: %s", id, response)
+		err = fmt.Errorf("configure network %s: %s", namespaceID, response)
 	}
 	return err
 }
 
-// controlServer handles one request at a time.
+// controlServer handles requests to attach network namespaces to the traffic relay or detach them, one at a
+// time.
 type controlServer struct {
 	relay  *relay.Relay
 	detach map[string]context.CancelFunc
 }
 
-// serveControl serves the control socket until the caller closes it.
-func serveControl(ctx context.Context, r *relay.Relay) (io.Closer, error) {
-	_ = os.Remove(controlFile) // left by a supervisor that was killed
+// startControlServer serves the control socket until the caller closes it.
+func startControlServer(ctx context.Context, r *relay.Relay) (io.Closer, error) {
+	_ = os.Remove(controlFile) // a killed process may have left its socket file
 	listener, err := net.ListenUnix("unix", &net.UnixAddr{Name: controlFile})
 	if err != nil {
 		return nil, err
@@ -69,11 +71,11 @@ func (s controlServer) serve(ctx context.Context, listener *net.UnixListener) {
 			return
 		}
 		if err != nil {
-			time.Sleep(50 * time.Millisecond) // out of file descriptors
+			time.Sleep(50 * time.Millisecond) // probably out of file descriptors; retry shortly
 			continue
 		}
 		response := controlOK
-		if err := s.handle(ctx, conn); err != nil {
+		if err := s.handleRequest(ctx, conn); err != nil {
 			response = err.Error()
 		}
 		_, _ = io.WriteString(conn, response)
@@ -81,7 +83,7 @@ func (s controlServer) serve(ctx context.Context, listener *net.UnixListener) {
 	}
 }
 
-func (s controlServer) handle(ctx context.Context, conn *net.UnixConn) error {
+func (s controlServer) handleRequest(ctx context.Context, conn *net.UnixConn) error {
 	id, namespace, err := readRequest(conn)
 	if err != nil {
 		return err

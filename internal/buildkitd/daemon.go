@@ -39,7 +39,7 @@ type Daemon struct {
 	Program   string // path of buildkitd
 	Dir       string // holds the cache, and the socket run/buildkitd.sock
 	CacheSize int64  // bytes of cache that garbage collection retains
-	Processes int    // limit for all running steps together; 0 is no limit
+	Processes int    // maximum number of processes across all running build steps; 0 means no limit
 	Relay     *relay.Relay
 }
 
@@ -50,7 +50,7 @@ func RunHelper() (ran bool, err error) {
 	case initName:
 		return true, runInit(os.Args[1])
 	case relayPlugin, loopbackPlugin:
-		return true, runPlugin(name)
+		return true, runCNIPlugin(name)
 	}
 	return false, nil
 }
@@ -73,7 +73,7 @@ func (d Daemon) Run(ctx context.Context) error {
 		return fmt.Errorf("lock %s: %w", d.Dir, err)
 	}
 	defer held.Close()
-	group, err := cgroupOf(".")
+	group, err := cgroupForStateDir(".")
 	if err != nil {
 		return err
 	}
@@ -84,7 +84,7 @@ func (d Daemon) Run(ctx context.Context) error {
 	if err := d.writeConfig(group.name); err != nil {
 		return err
 	}
-	control, err := serveControl(ctx, d.Relay)
+	control, err := startControlServer(ctx, d.Relay)
 	if err != nil {
 		return err
 	}
@@ -92,8 +92,8 @@ func (d Daemon) Run(ctx context.Context) error {
 	return runSandbox(ctx, program)
 }
 
-// runSandbox starts the init process. When it or this process dies, the kernel kills every step and releases
-// every mount.
+// runSandbox runs buildkitd under an init process in new namespaces. If init or this process dies, the kernel
+// kills every build step and releases every mount.
 func runSandbox(ctx context.Context, program string) error {
 	runtime.LockOSThread() // Pdeathsig is bound to the thread that starts the child
 	defer runtime.UnlockOSThread()
@@ -102,7 +102,7 @@ func runSandbox(ctx context.Context, program string) error {
 	cmd.Env = []string{"PATH=" + pinned.SearchPath, "HOME=/run"}
 	for _, name := range []string{"HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY"} {
 		if value := os.Getenv(name); value != "" {
-			cmd.Env = append(cmd.Env, name+"="+value, strings.ToLower(name)+"="+value) // git reads only http_proxy
+			cmd.Env = append(cmd.Env, name+"="+value, strings.ToLower(name)+"="+value) // set the lowercase name too: git reads http_proxy but not HTTP_PROXY
 		}
 	}
 	if bundle := os.Getenv("SSL_CERT_FILE"); bundle != "" {

@@ -31,8 +31,9 @@ func runInit(program string) error {
 	if err := mountSandbox(program); err != nil {
 		return err
 	}
-	// The daemon fetches the sources of ADD itself, so it gets the same network as a step.
-	if err := requestAttach("daemon", "/proc/self/ns/net"); err != nil {
+	// buildkitd itself downloads the URLs in Dockerfile ADD instructions, so it gets the same filtered
+	// network as a build step.
+	if err := requestNetworkAttach("daemon", "/proc/self/ns/net"); err != nil {
 		return err
 	}
 	daemon := exec.Command(sandboxBin+"/buildkitd", "--config", filepath.Join(sandboxDir, configFile))
@@ -41,23 +42,23 @@ func runInit(program string) error {
 		return err
 	}
 	context.AfterFunc(ctx, func() { _ = daemon.Process.Signal(unix.SIGTERM) })
-	if err := reapUntil(daemon.Process.Pid); ctx.Err() == nil {
+	if err := reapChildrenUntilExit(daemon.Process.Pid); ctx.Err() == nil {
 		return err
 	}
 	return nil
 }
 
-// reapUntil collects orphaned processes until the daemon exits.
-func reapUntil(daemon int) error {
+// reapChildrenUntilExit collects orphaned processes until the daemon exits.
+func reapChildrenUntilExit(daemonPID int) error {
 	for {
 		var status unix.WaitStatus
 		pid, err := unix.Wait4(-1, &status, 0, nil)
 		switch {
 		case err != nil && !errors.Is(err, unix.EINTR):
 			return err
-		case pid == daemon && status.Signaled():
+		case pid == daemonPID && status.Signaled():
 			return fmt.Errorf("buildkitd was terminated by signal %d", status.Signal())
-		case pid == daemon:
+		case pid == daemonPID:
 			return fmt.Errorf("buildkitd exited with status %d", status.ExitStatus())
 		}
 	}
@@ -86,7 +87,7 @@ func mountSandbox(program string) error {
 			return fmt.Errorf("mount %s on %s: %w", m.source, m.target, err)
 		}
 	}
-	return linkEtc()
+	return populateEtcWithSymlinks()
 }
 
 type mount struct {
@@ -114,9 +115,9 @@ func (m mount) createTarget() error {
 	return errors.Join(os.MkdirAll(filepath.Dir(m.target), 0o700), os.WriteFile(m.target, nil, 0o600))
 }
 
-// linkEtc fills the private /etc with links to the machine's files, except for resolv.conf. A bind mount on
+// populateEtcWithSymlinks fills the private /etc with links to the machine's files, except for resolv.conf. A bind mount on
 // that one file would disappear when a DHCP client replaces it.
-func linkEtc() error {
+func populateEtcWithSymlinks() error {
 	entries, err := os.ReadDir(machineEtc)
 	if err != nil {
 		return err
@@ -124,7 +125,7 @@ func linkEtc() error {
 	for _, entry := range entries {
 		target := filepath.Join(machineEtc, entry.Name())
 		if link, err := os.Readlink(target); err == nil {
-			target = link // may be relative to /etc
+			target = link // reuse a symlink's own target, because it may be relative to /etc
 		}
 		if entry.Name() == resolvFile {
 			continue

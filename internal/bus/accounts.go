@@ -15,9 +15,9 @@ type Account struct {
 	// PasswordHash, if set, is used instead of Password. See [HashPassword].
 	PasswordHash string
 	Tags         string // management API tags; "" denies access to that API
-	Configure    string // declare and delete
-	Write        string // publish to an exchange, bind a queue
-	Read         string // consume, get and purge a queue, bind an exchange
+	Configure    string // pattern of the exchanges and queues that the account may declare and delete
+	Write        string // pattern of the exchanges that the account may publish to, and the queues that it may bind
+	Read         string // pattern of the queues that the account may read or purge, and the exchanges that it may bind to
 	Topics       []TopicPermission
 }
 
@@ -34,7 +34,7 @@ type TopicPermission struct {
 	Read     string
 }
 
-// Account name prefixes. The node name follows.
+// Prefixes of broker account names. The full name is the prefix plus the node's name.
 const (
 	builderPrefix = "builder."
 	nodePrefix    = "node."
@@ -74,9 +74,9 @@ func NodeAccount(node, password string) Account {
 	}
 }
 
-func publishOnlyPermissions(write string) []TopicPermission {
+func publishOnlyPermissions(routingKeyPattern string) []TopicPermission {
 	return []TopicPermission{
-		{Exchange: Answers, Write: write, Read: "^$"},
+		{Exchange: Answers, Write: routingKeyPattern, Read: "^$"},
 		{Exchange: Orders, Write: "^$", Read: "^$"},
 	}
 }

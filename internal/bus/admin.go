@@ -25,7 +25,8 @@ type Admin struct {
 	URL      string // http(s)://host:port
 	User     string
 	Password string
-	// Fingerprints are the accepted certificate pins. Leave it empty for plain HTTP on loopback.
+	// Fingerprints lists the accepted TLS certificate fingerprints. Leave it empty for plain HTTP on
+	// loopback.
 	Fingerprints []string
 	Client       *http.Client // nil uses a client with a 30-second timeout
 }
@@ -35,7 +36,7 @@ func NewAdmin(c schema.Credential) Admin {
 	return Admin{URL: c.URL, User: c.User, Password: c.Password, Fingerprints: strings.Fields(c.Fingerprint)}
 }
 
-// Credential is the inverse of [NewAdmin].
+// Credential returns the client's address and login in the form that [NewAdmin] accepts.
 func (a Admin) Credential() schema.Credential {
 	return schema.Credential{URL: a.URL, User: a.User, Password: a.Password, Fingerprint: strings.Join(a.Fingerprints, " ")}
 }
@@ -157,7 +158,7 @@ func (a Admin) PasswordHashes(ctx context.Context) (map[string]string, error) {
 type Connection struct {
 	Name       string // assigned by the broker; identifies the connection in the management API
 	User       string
-	ClientName string // chosen by the client
+	ClientName string // connection name chosen by the client
 	Peer       string
 	State      string // running, blocked, blocking, ...
 }
@@ -192,7 +193,7 @@ func (a Admin) ListConnections(ctx context.Context) ([]Connection, error) {
 // QueueInfo holds a queue's statistics from the management API, which lag by a few seconds. [Conn.Inspect] is
 // current, but omits unacknowledged messages.
 type QueueInfo struct {
-	Messages  int `json:"messages"` // ready and unacknowledged
+	Messages  int `json:"messages"` // total of ready and unacknowledged messages
 	Unacked   int `json:"messages_unacknowledged"`
 	Consumers int `json:"consumers"`
 }

@@ -48,7 +48,7 @@ const DefaultMaxBackoff = 15 * time.Second
 // Errors returned when a message cannot be delivered.
 var (
 	// ErrUnrouted means that the routing key matched no queue.
-	ErrUnrouted = errors.New("no queue is bound for this key")
+	ErrUnrouted = errors.New("no queue is bound for this routing key")
 	// ErrRefused means that authentication failed or the account lacks permission.
 	ErrRefused = errors.New("the broker refused access")
 	// ErrNotFound means that the exchange or queue does not exist.
@@ -64,12 +64,13 @@ var (
 // Config configures a broker connection.
 type Config struct {
 	URL          string   // amqps://user:password@host:port/
-	Fingerprints []string // accepted certificate pins; two during a rotation
+	Fingerprints []string // accepted TLS certificate fingerprints; two during a certificate rotation
 	Name         string   // connection name shown by the broker
 	Log          *slog.Logger
 	MaxBackoff   time.Duration // zero means DefaultMaxBackoff
-	// Renewed, if set, is called before each connection attempt to get the current URL and pins, so that
-	// credentials can be rotated without a restart. The user name must not change.
+	// ReloadCredentials, if set, is called before each connection attempt to get the current URL and
+	// certificate fingerprints, so that credentials can be rotated without a restart. The user name must not
+	// change.
 	ReloadCredentials func() (url string, fingerprints []string, err error)
 }
 
@@ -108,14 +109,14 @@ type Conn struct {
 	config     Config
 	user       string
 	log        *slog.Logger
-	publishing *link
-	consuming  *link
+	publishing *reconnector
+	consuming  *reconnector
 	cancel     context.CancelFunc
 	done       sync.WaitGroup
 
 	mu            sync.Mutex
 	topologies    []Topology
-	subscriptions map[*subscription]bool // true while subscribed
+	subscriptions map[*subscription]bool // one entry per running Consume call; true while it is subscribed to its queue
 }
 
 // Dial returns immediately and keeps connecting in the background until ctx is done or Close is called. An
@@ -133,9 +134,9 @@ func Dial(ctx context.Context, config Config) *Conn {
 		c.user = u.User.Username()
 		c.log = c.log.With("broker", u.Host)
 	}
-	c.publishing = newLink(config, "publish", c.log, c.redeclareTopologies)
-	c.consuming = newLink(config, "consume", c.log, c.redeclareTopologies)
-	for _, l := range []*link{c.publishing, c.consuming} {
+	c.publishing = newReconnector(config, "publish", c.log, c.redeclareTopologies)
+	c.consuming = newReconnector(config, "consume", c.log, c.redeclareTopologies)
+	for _, l := range []*reconnector{c.publishing, c.consuming} {
 		c.done.Go(func() { l.run(ctx) })
 	}
 	return c
@@ -152,7 +153,7 @@ func (c *Conn) Close() {
 type State struct {
 	Publishing bool   // the publishing connection is open
 	Consuming  bool   // the consuming connection is open
-	Waiting    int    // consumers that are not subscribed
+	Waiting    int    // number of Consume calls that are waiting to subscribe
 	Blocked    string // the broker's reason for blocking publishers; "" if not blocked
 	LastError  string // last connection error; "" when connected
 	Cause      error  // the publishing connection's last error, for errors.Is; nil when connected
@@ -190,7 +191,7 @@ func (c *Conn) Ready() bool {
 
 // WaitReady waits until both connections are open and publishing is not blocked.
 func (c *Conn) WaitReady(ctx context.Context) error {
-	for _, l := range []*link{c.consuming, c.publishing} {
+	for _, l := range []*reconnector{c.consuming, c.publishing} {
 		if _, err := l.waitSession(ctx, true); err != nil {
 			return fmt.Errorf("connect to broker: %w", err)
 		}

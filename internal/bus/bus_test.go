@@ -197,7 +197,7 @@ func TestPublishDeliversOrReturnsError(t *testing.T) {
 			t.Errorf("publish %q to %q: %v, want %v", c.message.Key, c.message.Exchange, err, c.want)
 		}
 	}
-	// The connection still works after these errors.
+	// Publishing must still work after the failed publishes above.
 	must(t, m.controller.Publish(timeoutContext(t), bus.Message{Exchange: bus.Orders, Key: bus.CommandQueue(node), Body: []byte("2")}))
 	if d := mustReceive(t, arrived); string(d.Body) != "2" {
 		t.Errorf("delivery = %+v, want body 2", d)
@@ -247,7 +247,7 @@ func TestReconnectUsesRenewedCredential(t *testing.T) {
 		t.Fatal(err)
 	}
 	var password atomic.Value
-	var readSecond atomic.Bool // Renewed has returned the second password
+	var readSecond atomic.Bool // set once ReloadCredentials has returned the second password
 	password.Store("first")
 	conn := bus.Dial(context.Background(), bus.Config{
 		URL: accountURL(t, broker, bus.BuilderName(node), "first"), Fingerprints: []string{broker.Fingerprint}, Name: t.Name(), MaxBackoff: 100 * time.Millisecond,
@@ -261,7 +261,7 @@ func TestReconnectUsesRenewedCredential(t *testing.T) {
 	if err := conn.WaitReady(timeoutContext(t)); err != nil {
 		t.Fatal(err)
 	}
-	if err := m.admin.DeleteAccount(t.Context(), bus.BuilderName(node)); err != nil { // closes its connections
+	if err := m.admin.DeleteAccount(t.Context(), bus.BuilderName(node)); err != nil { // deleting the account closes its connections
 		t.Fatal(err)
 	}
 	if err := m.admin.PutAccount(t.Context(), bus.BuilderAccount(node, "second")); err != nil {
@@ -353,7 +353,7 @@ func TestConsumeRequeuesWithExponentialBackoff(t *testing.T) {
 	must(t, <-done)
 	close(arrivals)
 	var failed []time.Time
-	other := -1 // failed deliveries before the other message was handled
+	other := -1 // number of failed deliveries before the message "works" was handled
 	for a := range arrivals {
 		if a.id == "works" {
 			other = len(failed)

@@ -5,13 +5,13 @@ import (
 	"strings"
 )
 
-// FeatureApplications is advertised by a builder that accepts the job and module.json fields
-// that were added with BuildKit builds.
+// FeatureApplications is advertised by builders that use BuildKit. Older builders do not accept the build
+// request and module.json fields that were introduced with it.
 const FeatureApplications = "applications"
 
-// WithFeatures returns a [Config.Name] that advertises features. A connection's name needs no
-// broker permission, older controllers ignore it, and it ends with the process, so a client
-// that is rolled back stops advertising.
+// WithFeatures appends feature names to a connection name, for use as [Config.Name]. Features are advertised
+// this way because it needs no broker permission and older controllers ignore it. The name also disappears
+// with the connection, so a client that is rolled back stops advertising.
 func WithFeatures(name string, features ...string) string {
 	return strings.Join(append([]string{name}, features...), " +")
 }
@@ -21,5 +21,6 @@ func (c Connection) HasFeature(feature string) bool {
 	return slices.Contains(strings.Fields(c.ClientName), "+"+feature)
 }
 
-// Consumes reports whether this is the consuming one of a client's two connections.
+// Consumes reports whether the client uses this connection for consuming. Each client has a second one for
+// publishing.
 func (c Connection) Consumes() bool { return strings.HasSuffix(c.ClientName, " consume") }

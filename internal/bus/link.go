@@ -21,12 +21,12 @@ import (
 const (
 	firstBackoff = 100 * time.Millisecond
 	dialTimeout  = 10 * time.Second // TCP, TLS and AMQP handshakes together
-	closeTimeout = 2 * time.Second  // a blocked broker never confirms a close
+	closeTimeout = 2 * time.Second  // needed because a broker with a memory or disk alarm never confirms a close
 	heartbeat    = 10 * time.Second
 )
 
-// link maintains one broker connection. Each reconnect creates a new session.
-type link struct {
+// reconnector maintains one broker connection. Each reconnect creates a new session.
+type reconnector struct {
 	config Config
 	name   string
 	log    *slog.Logger
@@ -38,16 +38,16 @@ type link struct {
 	blocked     string        // the broker's reason for blocking publishers
 	lastMessage string        // text of lastErr
 	lastErr     error         // last connection error
-	closed      bool          // the link will not reconnect
+	closed      bool          // set once reconnecting has stopped permanently
 	changed     chan struct{} // closed and replaced when any field above changes
 }
 
-func newLink(config Config, name string, log *slog.Logger, onConnect func(context.Context, *session) error) *link {
-	return &link{config: config, name: name, log: log.With("connection", name), onConnect: onConnect, changed: make(chan struct{})}
+func newReconnector(config Config, name string, log *slog.Logger, onConnect func(context.Context, *session) error) *reconnector {
+	return &reconnector{config: config, name: name, log: log.With("connection", name), onConnect: onConnect, changed: make(chan struct{})}
 }
 
 // updateState applies change under the lock and wakes all waiters.
-func (l *link) updateState(change func()) {
+func (l *reconnector) updateState(change func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	change()
@@ -55,20 +55,20 @@ func (l *link) updateState(change func()) {
 	l.changed = make(chan struct{})
 }
 
-func (l *link) state() (open bool, blocked, lastMessage string) {
+func (l *reconnector) state() (open bool, blockedReason, lastErrorText string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.current != nil, l.blocked, l.lastMessage
 }
 
-func (l *link) lastError() error {
+func (l *reconnector) lastError() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.lastErr
 }
 
 // sessionIDAndAddress returns the current session's unique ID and local IP address.
-func (l *link) sessionIDAndAddress() (session, address string) {
+func (l *reconnector) sessionIDAndAddress() (session, address string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.current == nil {
@@ -80,7 +80,7 @@ func (l *link) sessionIDAndAddress() (session, address string) {
 
 // waitSession waits for an open session. With requireUnblocked, it also waits until publishing is not
 // blocked.
-func (l *link) waitSession(ctx context.Context, requireUnblocked bool) (*session, error) {
+func (l *reconnector) waitSession(ctx context.Context, requireUnblocked bool) (*session, error) {
 	for {
 		l.mu.Lock()
 		current, blocked, lastMessage, closed, changed := l.current, l.blocked, l.lastMessage, l.closed, l.changed
@@ -106,7 +106,7 @@ func (l *link) waitSession(ctx context.Context, requireUnblocked bool) (*session
 }
 
 // run connects, and reconnects with backoff, until ctx is done.
-func (l *link) run(ctx context.Context) {
+func (l *reconnector) run(ctx context.Context) {
 	delay := firstBackoff
 	throttle := logThrottle{}
 	for ctx.Err() == nil {
@@ -156,7 +156,7 @@ func (r logThrottle) shouldLog(err error, now time.Time) bool {
 }
 
 // runSession connects, waits until the connection closes, and returns the reason.
-func (l *link) runSession(ctx context.Context) error {
+func (l *reconnector) runSession(ctx context.Context) error {
 	config, err := l.config.withCurrentCredentials()
 	if err != nil {
 		return err
@@ -182,7 +182,7 @@ func (l *link) runSession(ctx context.Context) error {
 			return s.closeReason()
 		case b, open := <-blocking:
 			if !open {
-				blocking = nil // s.done is about to close
+				blocking = nil // the connection is closing; stop selecting on this closed channel
 				continue
 			}
 			l.updateState(func() {
@@ -196,7 +196,7 @@ func (l *link) runSession(ctx context.Context) error {
 	}
 }
 
-func (l *link) dial(ctx context.Context, config Config) (*session, error) {
+func (l *reconnector) dial(ctx context.Context, config Config) (*session, error) {
 	var raw net.Conn
 	dialCtx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
@@ -241,13 +241,13 @@ func (l *link) dial(ctx context.Context, config Config) (*session, error) {
 
 // session is a single AMQP connection.
 type session struct {
-	name     string // globally unique
+	name     string // globally unique ID of this connection
 	conn     *amqp.Connection
 	raw      net.Conn
 	done     chan struct{} // closed when the connection is gone
 	reason   *amqp.Error   // valid once done is closed; nil if closed locally
 	blocking <-chan amqp.Blocking
-	slots    chan *publisher // nil entries are channels not opened yet
+	slots    chan *publisher // pool of AMQP publishing channels; a nil entry has not been opened yet
 	inFlight sync.WaitGroup  // goroutines that use the connection
 }
 
@@ -319,7 +319,7 @@ func isPermanent(err error) bool {
 }
 
 // withRetry calls try on successive sessions until it succeeds, fails permanently, or ctx is done.
-func (l *link) withRetry(ctx context.Context, requireUnblocked bool, try func(*session) error) error {
+func (l *reconnector) withRetry(ctx context.Context, requireUnblocked bool, try func(*session) error) error {
 	for {
 		s, err := l.waitSession(ctx, requireUnblocked)
 		if err != nil {
@@ -343,7 +343,7 @@ func (l *link) withRetry(ctx context.Context, requireUnblocked bool, try func(*s
 
 // waitSessionReplaced waits until the closed session s is no longer current. It returns immediately if s is
 // open.
-func (l *link) waitSessionReplaced(ctx context.Context, s *session) {
+func (l *reconnector) waitSessionReplaced(ctx context.Context, s *session) {
 	select {
 	case <-s.done:
 	default:

@@ -124,7 +124,7 @@ func TestQueuesAreRedeclaredAfterBrokerDataLoss(t *testing.T) {
 	must(t, bus.Declare(timeoutContext(t), conn, bus.NodeTopology("kept")))
 	must(t, bus.Declare(timeoutContext(t), conn, bus.NodeTopology("forgotten")))
 	must(t, bus.Undeclare(timeoutContext(t), conn, bus.NodeTopology("forgotten")))
-	must(t, bus.Declare(timeoutContext(t), conn, bus.MeshTopology())) // repeated whenever a node joins
+	must(t, bus.Declare(timeoutContext(t), conn, bus.MeshTopology())) // the controller also declares the topology again whenever a node joins
 	arrived := startConsumer(t, conn, bus.CommandQueue("kept"))
 	broker.Kill()
 	broker.WipeData(t)
@@ -184,7 +184,7 @@ func TestChannelLossCancelsHandlerAndRedelivers(t *testing.T) {
 			if d.Redelivered {
 				return nil
 			}
-			<-ctx.Done() // a long build that only the lost channel cancels
+			<-ctx.Done() // simulate a long build that runs until the AMQP channel is lost
 			cancelled <- context.Cause(ctx)
 			return nil // this stale acknowledgement must have no effect
 		})

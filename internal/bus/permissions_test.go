@@ -106,7 +106,7 @@ func TestBuilderAndHostHaveSeparateAccounts(t *testing.T) {
 			t.Errorf("%s: builder reads %q, host reads %q; want only the host to match", queue, builder.Read, host.Read)
 		}
 	}
-	// Neither password works for the other account.
+	// The host's password must not work for the builder's account, nor the reverse.
 	for user, password := range map[string]string{
 		bus.BuilderName(node): "node's " + node, bus.NodeName(node): "builder's " + node,
 	} {
@@ -141,7 +141,7 @@ func TestBuilderCanReadOnlyBuildQueue(t *testing.T) {
 			return err
 		})
 	}
-	// The build queue is allowed.
+	// A builder is allowed to read the build queue.
 	channel, err := builder.conn.Channel()
 	must(t, err)
 	defer channel.Close()
@@ -220,16 +220,16 @@ func TestBuilderCannotReachNodeQueues(t *testing.T) {
 			})
 		}
 	}
-	m.wantDeclarationsRefused(t, builder)
+	m.wantTopologyChangesRefused(t, builder)
 	for _, node := range []string{ownNode, otherNode} {
 		m.wantEmptyQueues(t, node, "the builder")
 		must(t, m.controller.Publish(timeoutContext(t), bus.Message{Exchange: bus.Orders, Key: bus.DeclareQueue(node), Body: []byte("{}")}))
 	}
 }
 
-// wantDeclarationsRefused checks that a builder cannot create queues, exchanges or bindings, which could
+// wantTopologyChangesRefused checks that a builder cannot create queues, exchanges or bindings, which could
 // forward messages.
-func (m mesh) wantDeclarationsRefused(t *testing.T, builder rawClient) {
+func (m mesh) wantTopologyChangesRefused(t *testing.T, builder rawClient) {
 	t.Helper()
 	mine := uniqueName("mine")
 	builder.wantRefused(t, "declare a queue of its own", func(c *amqp.Channel) error {

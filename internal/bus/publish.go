@@ -49,8 +49,8 @@ func (c *Conn) Publish(ctx context.Context, m Message) error {
 	return nil
 }
 
-// publisher is a channel that carries one message at a time, so that a returned message can
-// only be the one just sent.
+// publisher is an AMQP channel with at most one message in flight. If the broker returns a message as
+// unroutable, it must therefore be the one just sent.
 type publisher struct {
 	channel  *amqp.Channel
 	returned chan amqp.Return

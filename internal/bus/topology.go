@@ -11,24 +11,24 @@ import (
 
 // The exchanges. Both are topic exchanges.
 const (
-	Orders  = "mesh.orders" // only the controller writes
-	Answers = "mesh"        // builders and hosts write
+	Orders  = "mesh.orders" // only the controller publishes to this exchange
+	Answers = "mesh"        // builders and hosts publish to this exchange
 )
 
 // Queues shared by the whole mesh.
 const (
 	Builds          = "builds"           // read by every builder
 	BuildsDead      = "builds.dead"      // requests that failed too often; read by the controller
-	BuildsCancelled = "builds.cancelled" // has no consumer; see KeyBuildCancelled
+	BuildsCancelled = "builds.cancelled" // has no consumer; its bindings record which builds are cancelled (see KeyBuildCancelled)
 	BuildResults    = "build-results"    // read by the controller
 	Reports         = "reports"          // read by the controller
 )
 
 // Fixed routing keys.
 const (
-	KeyBuildRequest = "build.request" // on Orders
-	KeyBuildDead    = "build.dead"    // on Orders, set by the broker when it dead-letters a request
-	KeyBuildResult  = "build.result"  // on Answers
+	KeyBuildRequest = "build.request" // routing key on the Orders exchange
+	KeyBuildDead    = "build.dead"    // routing key on the Orders exchange, set by the broker when it dead-letters a request
+	KeyBuildResult  = "build.result"  // routing key on the Answers exchange
 )
 
 // DeliveryLimit is the number of redeliveries after which a build request moves to BuildsDead.
@@ -37,22 +37,24 @@ const DeliveryLimit = 3
 // ReplyExpiry is how long a reply queue survives without a consumer.
 const ReplyExpiry = 10 * time.Minute
 
-// KeyBuildProgress returns the routing key for a build's progress, on Answers.
+// KeyBuildProgress returns the routing key for a build's progress messages on the [Answers] exchange.
 func KeyBuildProgress(id string) string { return "build.progress." + id }
 
-// KeyBuildCancelled returns the routing key, on Answers, that a builder publishes to in order to check for
-// cancellation. Builders can read only the build queue, so routing itself is the response: the controller
-// binds [BuildsCancelled] to the key of each cancelled build, and publishing for any other build fails with
-// [ErrUnrouted].
+// KeyBuildCancelled returns the routing key that a builder publishes to, on the [Answers] exchange, to check
+// whether a build is cancelled. The controller binds the [BuildsCancelled] queue to the key of each cancelled
+// build, so the publish succeeds for those and fails with [ErrUnrouted] otherwise. Builders cannot receive a
+// reply, because they may read only the build queue.
 func KeyBuildCancelled(id string) string { return KeyBuildProgress(id) + ".cancelled" }
 
-// KeyReport returns the routing key for a node's reports, on Answers.
+// KeyReport returns the routing key for a node's reports on the [Answers] exchange.
 func KeyReport(node string) string { return "report." + node }
 
-// DeclareQueue returns the name of a node's declaration queue, which is also its routing key on Orders.
+// DeclareQueue returns the name of a node's declaration queue, which is also its routing key on the [Orders]
+// exchange.
 func DeclareQueue(node string) string { return "node." + node + ".declare" }
 
-// CommandQueue returns the name of a node's command queue, which is also its routing key on Orders.
+// CommandQueue returns the name of a node's command queue, which is also its routing key on the [Orders]
+// exchange.
 func CommandQueue(node string) string { return "node." + node + ".command" }
 
 // ReplyQueue returns the name of a client's reply queue.
@@ -68,7 +70,7 @@ type Topology struct {
 type Queue struct {
 	Name     string
 	Bindings []Binding
-	Args     map[string]any // in addition to x-queue-type
+	Args     map[string]any // queue arguments; x-queue-type is added automatically
 }
 
 // Binding routes an exchange's messages to a queue. Key may be a pattern.
@@ -88,7 +90,8 @@ func MeshTopology() Topology {
 				"x-dead-letter-strategy": "at-least-once",
 				"x-overflow":             "reject-publish",
 			}},
-			// Only the routing of these messages matters, so the queue discards them.
+			// Builders publish here only to learn whether a cancellation binding exists, so the queue
+			// discards the messages.
 			{Name: BuildsCancelled, Args: map[string]any{"x-max-length": int64(1), "x-overflow": "drop-head"}},
 			{Name: BuildResults, Bindings: []Binding{{Answers, KeyBuildResult}}},
 			{Name: Reports, Bindings: []Binding{{Answers, "report.#"}}},
@@ -166,12 +169,14 @@ func (c *Conn) untrackTopology(t Topology) {
 	})
 }
 
-// redeclareTopologies runs on both connections, since either may reconnect first.
+// redeclareTopologies declares the tracked exchanges and queues after a reconnect. It runs for both the
+// publishing and the consuming connection, since either may reconnect first.
 func (c *Conn) redeclareTopologies(ctx context.Context, s *session) error {
 	c.mu.Lock()
 	topologies := slices.Clone(c.topologies)
 	c.mu.Unlock()
-	// Declare exchanges first: bindings need them, and a repeated Declare moves a topology to the end.
+	// Declare topologies with exchanges first, because bindings need them. The list may be out of order: a
+	// repeated Declare moves its topology to the end.
 	slices.SortStableFunc(topologies, func(a, b Topology) int { return len(b.Exchanges) - len(a.Exchanges) })
 	for _, t := range topologies {
 		if err := s.withChannel(ctx, t.declare); err != nil {
@@ -184,7 +189,7 @@ func (c *Conn) redeclareTopologies(ctx context.Context, s *session) error {
 func (t Topology) declare(channel *amqp.Channel) error {
 	for _, name := range t.Exchanges {
 		if err := channel.ExchangeDeclare(name, amqp.ExchangeTopic, true, false, false, false, nil); err != nil {
-			return fmt.Errorf("exchange %s: %w", name, err)
+			return fmt.Errorf("declare exchange %s: %w", name, err)
 		}
 	}
 	for _, q := range t.Queues {
@@ -193,11 +198,11 @@ func (t Topology) declare(channel *amqp.Channel) error {
 			args[key] = value
 		}
 		if _, err := channel.QueueDeclare(q.Name, true, false, false, false, args); err != nil {
-			return fmt.Errorf("queue %s: %w", q.Name, err)
+			return fmt.Errorf("declare queue %s: %w", q.Name, err)
 		}
 		for _, b := range q.Bindings {
 			if err := channel.QueueBind(q.Name, b.Key, b.Exchange, false, nil); err != nil {
-				return fmt.Errorf("queue %s, binding %s: %w", q.Name, b.Key, err)
+				return fmt.Errorf("bind queue %s to routing key %s: %w", q.Name, b.Key, err)
 			}
 		}
 	}
@@ -211,7 +216,7 @@ func (c *Conn) Bind(ctx context.Context, queue string, b Binding) error {
 		return channel.QueueBind(queue, b.Key, b.Exchange, false, nil)
 	})
 	if err != nil {
-		return fmt.Errorf("bind %s to %s: %w", queue, b.Key, err)
+		return fmt.Errorf("bind queue %s to routing key %s: %w", queue, b.Key, err)
 	}
 	return nil
 }
@@ -222,7 +227,7 @@ func (c *Conn) Unbind(ctx context.Context, queue string, b Binding) error {
 		return channel.QueueUnbind(queue, b.Key, b.Exchange, nil)
 	})
 	if err != nil {
-		return fmt.Errorf("unbind %s from %s: %w", queue, b.Key, err)
+		return fmt.Errorf("unbind queue %s from routing key %s: %w", queue, b.Key, err)
 	}
 	return nil
 }

@@ -29,7 +29,7 @@ func Broker(ctx context.Context, cache string) (Image, error) {
 		return Image{}, fmt.Errorf("assemble image for RabbitMQ: %w", err)
 	}
 	return cachedImage(cache, "rabbitmq", key+brokerEntrypoint, brokerReference(bin), func(dir string) error {
-		t, err := brokerTree(ctx)
+		t, err := brokerImageFiles(ctx)
 		if err != nil {
 			return err
 		}
@@ -45,14 +45,15 @@ func Broker(ctx context.Context, cache string) (Image, error) {
 	})
 }
 
-// brokerReference names the version whose programs are in bin, a path that ends in rabbitmq_server-VERSION/sbin.
+// brokerReference returns the public image reference for the installed RabbitMQ version. It reads the version
+// from bin, a path that ends in rabbitmq_server-VERSION/sbin.
 func brokerReference(bin string) string {
 	version := strings.TrimPrefix(filepath.Base(filepath.Dir(bin)), "rabbitmq_server-")
 	return "docker.io/library/rabbitmq:" + majorMinor(version) + "-management"
 }
 
-func brokerTree(ctx context.Context) (tree, error) {
-	t := newBaseTree("rabbitmq")
+func brokerImageFiles(ctx context.Context) (imageFiles, error) {
+	t := newBaseImageFiles("rabbitmq")
 	var programs []string
 	for _, root := range []string{"/usr/lib/erlang", "/usr/lib/rabbitmq", "/usr/lib/locale/C.utf8"} {
 		found, err := t.addLocalDir(root, skipNone)

@@ -9,10 +9,12 @@ import (
 	"github.com/mesh-control/mesh/internal/buildkitd/pinned"
 )
 
-// BuildKitReference names the image that delivers buildkitd to builders. It replaces no public image.
+// BuildKitReference names the image that delivers buildkitd to builders. Unlike other carried images, it has
+// no public counterpart.
 const BuildKitReference = localHost + "/buildkit:" + pinned.Version
 
-// BuildKit returns the maker of an image that contains only /buildkitd. A compilation is reported on progress.
+// BuildKit returns the [Maker] of an image that contains only /buildkitd. If buildkitd must be compiled
+// first, the Maker writes a message to progress.
 func BuildKit(progress io.Writer) Maker {
 	return func(ctx context.Context, cache string) (Image, error) {
 		program, err := pinned.Program(ctx, "buildkitd", progress)
@@ -20,7 +22,7 @@ func BuildKit(progress io.Writer) Maker {
 			return Image{}, err
 		}
 		return cachedImage(cache, "buildkit", program, BuildKitReference, func(dir string) error {
-			t := tree{}
+			t := imageFiles{}
 			t.addFile("buildkitd", program, 0o755)
 			return writeImageLayout(dir, t, v1.Config{})
 		})

@@ -26,7 +26,7 @@ func Busybox(ctx context.Context, cache string) (Image, error) {
 		return Image{}, fmt.Errorf("assemble image %s: %w", BusyboxReference, err)
 	}
 	return cachedImage(cache, "busybox", key, BusyboxReference, func(dir string) error {
-		t := newBaseTree()
+		t := newBaseImageFiles()
 		if err := t.addBusybox(ctx, program); err != nil {
 			return err
 		}
@@ -57,7 +57,7 @@ func findBusybox() (string, error) {
 }
 
 // addShell adds the machine's busybox.
-func (t tree) addShell(ctx context.Context) error {
+func (t imageFiles) addShell(ctx context.Context) error {
 	program, err := findBusybox()
 	if err != nil {
 		return err
@@ -65,8 +65,8 @@ func (t tree) addShell(ctx context.Context) error {
 	return t.addBusybox(ctx, program)
 }
 
-// addBusybox adds the program, and a link for each of its tools.
-func (t tree) addBusybox(ctx context.Context, program string) error {
+// addBusybox adds the busybox binary at the path program, and a symbolic link for each of its applets.
+func (t imageFiles) addBusybox(ctx context.Context, program string) error {
 	list, err := commandOutput(ctx, program, "--list")
 	if err != nil {
 		return err

@@ -16,9 +16,10 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// Image is an OCI layout on disk and the public image that it can replace. See [Image.LocalName].
+// Image is a locally assembled image, stored as an OCI layout, and the reference of the public image that it
+// can substitute for. See [Image.LocalName].
 type Image struct {
-	Reference string `json:"reference"` // docker.io/library/postgres:15
+	Reference string `json:"reference"` // public image reference, such as docker.io/library/postgres:15
 	Dir       string `json:"directory"`
 }
 
@@ -57,7 +58,7 @@ func Toolchains(languages ...string) ([]Maker, error) {
 	return makers, nil
 }
 
-// Make runs the makers concurrently and returns their images in order.
+// Make assembles one image per [Maker], concurrently, and returns the images in the same order.
 func Make(ctx context.Context, cache string, makers ...Maker) ([]Image, error) {
 	images := make([]Image, len(makers))
 	group, ctx := errgroup.WithContext(ctx)
@@ -91,7 +92,7 @@ func cachedImage(cache, name, key, reference string, fill func(dir string) error
 	}
 	if err := os.Rename(dir, image.Dir); err != nil {
 		if _, statErr := os.Stat(filepath.Join(image.Dir, "index.json")); statErr == nil {
-			return image, nil // another process was faster
+			return image, nil // another process cached the same image first
 		}
 		return Image{}, fmt.Errorf("assemble image %s: %w", reference, err)
 	}

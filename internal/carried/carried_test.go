@@ -26,17 +26,17 @@ import (
 
 func TestMain(m *testing.M) { testenv.Run(m, registrytest.Leaks()) }
 
-// docker runs the docker CLI against the test engine and returns its output.
-func docker(t *testing.T, args ...string) string {
+// mustRunDocker runs the docker CLI against the test engine and returns its output.
+func mustRunDocker(t *testing.T, args ...string) string {
 	t.Helper()
-	out, err := dockerTry(t, args...)
+	out, err := tryRunDocker(t, args...)
 	if err != nil {
 		t.Fatalf("docker %s: %v\n%s", strings.Join(args, " "), err, out)
 	}
 	return strings.TrimSpace(out)
 }
 
-func dockerTry(t *testing.T, args ...string) (string, error) {
+func tryRunDocker(t *testing.T, args ...string) (string, error) {
 	t.Helper()
 	// Do not use t.Context: cleanup functions call this after it is cancelled.
 	out, err := exec.Command("docker", append([]string{"-H", testenv.Engine(t)}, args...)...).CombinedOutput()
@@ -65,9 +65,9 @@ func pushAndPull(t *testing.T, image carried.Image) string {
 		t.Fatal(err)
 	}
 	reference := proxy.Address() + "/modules/test/server@" + pushed.Digest
-	docker(t, "pull", "-q", reference)
+	mustRunDocker(t, "pull", "-q", reference)
 	t.Cleanup(func() {
-		_, _ = dockerTry(t, "image", "rm", "-f", reference)
+		_, _ = tryRunDocker(t, "image", "rm", "-f", reference)
 	})
 	return reference
 }
@@ -75,13 +75,13 @@ func pushAndPull(t *testing.T, image carried.Image) string {
 // startContainer starts a container that is removed when the test ends.
 func startContainer(t *testing.T, args ...string) string {
 	t.Helper()
-	id := docker(t, append([]string{"run", "-d"}, args...)...)
+	id := mustRunDocker(t, append([]string{"run", "-d"}, args...)...)
 	t.Cleanup(func() {
 		if t.Failed() {
-			logs, _ := dockerTry(t, "logs", id)
+			logs, _ := tryRunDocker(t, "logs", id)
 			t.Logf("%s", logs)
 		}
-		_, _ = dockerTry(t, "rm", "-f", "-v", id)
+		_, _ = tryRunDocker(t, "rm", "-f", "-v", id)
 	})
 	return id
 }
@@ -149,7 +149,7 @@ func TestBusyboxRunsItsTools(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := docker(t, "run", "--rm", "--network", "none", pushAndPull(t, image), "sh", "-c", "echo hello | tr a-z A-Z"); got != "HELLO" {
+	if got := mustRunDocker(t, "run", "--rm", "--network", "none", pushAndPull(t, image), "sh", "-c", "echo hello | tr a-z A-Z"); got != "HELLO" {
 		t.Errorf("output = %q, want HELLO", got)
 	}
 }
@@ -167,16 +167,17 @@ func TestGoToolchain(t *testing.T) {
 
 func checkShellGitAndCgo(t *testing.T, image carried.Image, reference string) {
 	t.Helper()
-	id := docker(t, "create", "--network", "none", "-w", "/src", reference, "sh", "-c", "git init -q && GOCACHE=/cache/build go run -trimpath -ldflags=-extldflags=-static main.go")
-	t.Cleanup(func() { _, _ = dockerTry(t, "rm", "-f", id) })
+	id := mustRunDocker(t, "create", "--network", "none", "-w", "/src", reference,
+		"sh", "-c", "git init -q && GOCACHE=/cache/build go run -trimpath -ldflags=-extldflags=-static main.go")
+	t.Cleanup(func() { _, _ = tryRunDocker(t, "rm", "-f", id) })
 	dir := t.TempDir()
 	program := "package main\n\nimport \"C\"\nimport \"runtime\"\n\nfunc main() { print(runtime.Version()) }\n"
 	if err := os.WriteFile(filepath.Join(dir, "main.go"), []byte(program), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	docker(t, "cp", dir+"/.", id+":/src")
+	mustRunDocker(t, "cp", dir+"/.", id+":/src")
 	want := "go" + image.Reference[strings.LastIndex(image.Reference, ":")+1:]
-	if got := docker(t, "start", "-a", id); !strings.HasPrefix(got, want) {
+	if got := mustRunDocker(t, "start", "-a", id); !strings.HasPrefix(got, want) {
 		t.Errorf("output = %q, want %q", got, want)
 	}
 }
@@ -193,11 +194,12 @@ func checkPrecompiledStdlib(t *testing.T, reference string) {
 		}
 	}
 	volume := fmt.Sprintf("carried-cache-%d", os.Getpid())
-	id := docker(t, "create", "--network", "none", "-w", "/src", "-v", volume+":"+cache, "-e", "GOCACHE="+cache, "-e", "GOFLAGS=-mod=readonly", "-e", "CGO_ENABLED=0",
+	id := mustRunDocker(t, "create", "--network", "none", "-w", "/src", "-v", volume+":"+cache,
+		"-e", "GOCACHE="+cache, "-e", "GOFLAGS=-mod=readonly", "-e", "CGO_ENABLED=0",
 		reference, "go", "build", "-v", "-trimpath", "-buildvcs=false", "-o", "/dev/null", ".")
-	t.Cleanup(func() { _, _ = dockerTry(t, "rm", "-f", id); _, _ = dockerTry(t, "volume", "rm", volume) })
-	docker(t, "cp", dir+"/.", id+":/src")
-	if got := docker(t, "start", "-a", id); got != "example.com/server" {
+	t.Cleanup(func() { _, _ = tryRunDocker(t, "rm", "-f", id); _, _ = tryRunDocker(t, "volume", "rm", volume) })
+	mustRunDocker(t, "cp", dir+"/.", id+":/src")
+	if got := mustRunDocker(t, "start", "-a", id); got != "example.com/server" {
 		t.Errorf("want only the main package to be compiled, got:\n%s", got)
 	}
 }
@@ -217,7 +219,7 @@ func TestPostgresSupportsOfficialImageVariables(t *testing.T) {
 	id := startContainer(t, "-p", "127.0.0.1::5432", "-v", secrets+":/secrets:ro", "-v", data+":/var/lib/postgresql/data",
 		"-e", "POSTGRES_PASSWORD_FILE=/secrets/superuser", "-e", "POSTGRES_USER=boss", "-e", "POSTGRES_DB=shop", reference, "postgres", "-c", "max_connections=23")
 	connect := func(user, password, database string) (*pgx.Conn, error) {
-		address, err := dockerTry(t, "port", id, "5432/tcp")
+		address, err := tryRunDocker(t, "port", id, "5432/tcp")
 		if err != nil {
 			return nil, fmt.Errorf("%w: %s", err, address)
 		}
@@ -246,10 +248,10 @@ func TestPostgresSupportsOfficialImageVariables(t *testing.T) {
 		_ = conn.Close(t.Context())
 		t.Error("a wrong password was accepted")
 	}
-	if got := docker(t, "exec", id, "sh", "-c", "stat -c %u /proc/1; tr -d '\\0' </proc/1/comm"); !strings.HasPrefix(got, "999\npostgres") {
+	if got := mustRunDocker(t, "exec", id, "sh", "-c", "stat -c %u /proc/1; tr -d '\\0' </proc/1/comm"); !strings.HasPrefix(got, "999\npostgres") {
 		t.Errorf("process 1 = %q, want postgres running as user 999", got)
 	}
-	docker(t, "restart", "-t", "30", id)
+	mustRunDocker(t, "restart", "-t", "30", id)
 	eventually(t, "second start", try)
 	conn, err := connect("boss", password, "shop")
 	if err != nil {
@@ -268,9 +270,10 @@ func TestBrokerSupportsOfficialImageVariables(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	id := startContainer(t, "-e", "RABBITMQ_DEFAULT_USER=boss", "-e", "RABBITMQ_DEFAULT_PASS=secret", "-e", "RABBITMQ_NODENAME=mesh@localhost", pushAndPull(t, image))
+	id := startContainer(t, "-e", "RABBITMQ_DEFAULT_USER=boss", "-e", "RABBITMQ_DEFAULT_PASS=secret",
+		"-e", "RABBITMQ_NODENAME=mesh@localhost", pushAndPull(t, image))
 	eventually(t, "start", func() error {
-		out, err := dockerTry(t, "exec", id, "wget", "-q", "-O-", "http://boss:secret@127.0.0.1:15672/api/whoami")
+		out, err := tryRunDocker(t, "exec", id, "wget", "-q", "-O-", "http://boss:secret@127.0.0.1:15672/api/whoami")
 		if err != nil || !strings.Contains(out, `"administrator"`) {
 			return fmt.Errorf("%w: %s", err, out)
 		}
@@ -285,7 +288,7 @@ func TestRegistryImageRuns(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if out := docker(t, "run", "--rm", "--read-only", pushAndPull(t, image), "--help"); !strings.Contains(out, "--token-key") {
+	if out := mustRunDocker(t, "run", "--rm", "--read-only", pushAndPull(t, image), "--help"); !strings.Contains(out, "--token-key") {
 		t.Errorf("help output = %q, want it to mention --token-key", out)
 	}
 	if _, err := carried.Registry(filepath.Join(t.TempDir(), "none"))(t.Context(), t.TempDir()); err == nil {
@@ -299,7 +302,7 @@ func TestPythonLoadsPrecompiledModules(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	out := docker(t, "run", "--rm", "--network", "none", pushAndPull(t, image), "python3", "-v", "-c", "import json")
+	out := mustRunDocker(t, "run", "--rm", "--network", "none", pushAndPull(t, image), "python3", "-v", "-c", "import json")
 	if !strings.Contains(out, ".pyc matches") || strings.Contains(out, "bytecode is stale") {
 		t.Errorf("want valid bytecode, got:\n%s", out)
 	}

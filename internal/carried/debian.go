@@ -11,15 +11,16 @@ import (
 )
 
 var (
-	// unneededPackage matches dependencies that compiling and fetching do not use.
+	// unneededPackage matches Debian packages that toolchain images omit, because compiling and downloading
+	// source code do not need them.
 	unneededPackage = regexp.MustCompile(`perl|^lib(a|l|t|ub|hwa)san\d|^(dpkg|debconf|git-man|libgprofng0)$`)
 	unneededFile    = regexp.MustCompile(`^/usr/share/(doc|man|info|locale|lintian)/|/gconv/|san\.a$|/lto1$|lto-dump|gcov|gold$|dwp$|scalar$|` +
 		`/git-(daemon|shell|imap-send|http-(backend|fetch|push)|sh-i18n--envsubst)$`)
 )
 
 // addDebianPackages adds those of the named packages that are installed, with their dependencies.
-func (t tree) addDebianPackages(ctx context.Context, names ...string) error {
-	all, err := withDependencies(ctx, names)
+func (t imageFiles) addDebianPackages(ctx context.Context, names ...string) error {
+	all, err := installedPackagesWithDependencies(ctx, names)
 	if err != nil || len(all) == 0 {
 		return err
 	}
@@ -41,7 +42,7 @@ func (t tree) addDebianPackages(ctx context.Context, names ...string) error {
 	return nil
 }
 
-func (t tree) addPackageFile(name string) error {
+func (t imageFiles) addPackageFile(name string) error {
 	info, _ := os.Lstat(name) // dpkg also lists files that it was configured not to install
 	_, added := t[mergedUsrPath(name)]
 	if info == nil || added || info.IsDir() || unneededFile.MatchString(name) {
@@ -55,8 +56,8 @@ func (t tree) addPackageFile(name string) error {
 	return err
 }
 
-// withDependencies returns the installed packages among names and everything that they depend on.
-func withDependencies(ctx context.Context, names []string) ([]string, error) {
+// installedPackagesWithDependencies returns the installed packages among names and everything that they depend on.
+func installedPackagesWithDependencies(ctx context.Context, names []string) ([]string, error) {
 	native, err := commandOutput(ctx, "dpkg", "--print-architecture")
 	if err != nil {
 		return nil, err
@@ -74,7 +75,7 @@ func withDependencies(ctx context.Context, names []string) ([]string, error) {
 	}
 	found := map[string]bool{}
 	for queue := slices.Clone(names); len(queue) > 0; queue = queue[1:] {
-		name, _, _ := strings.Cut(strings.TrimSpace(queue[0]), " ") // without version and alternatives
+		name, _, _ := strings.Cut(strings.TrimSpace(queue[0]), " ") // drop the dependency's version constraint and any "| alternative"
 		name = strings.TrimSuffix(name, ":any")
 		if p, ok := installed[name]; ok && !found[name+":"+p.architecture] && !unneededPackage.MatchString(name) {
 			found[name+":"+p.architecture] = true

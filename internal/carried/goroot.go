@@ -14,14 +14,14 @@ import (
 
 const imageGoRoot = "usr/local/go"
 
-// addGoRoot adds a file or directory of a Go installation, without what only Go's own tests need. It follows
-// symbolic links: in Debian's packages, src, lib and pkg/include are links that lead out of GOROOT.
-func (t tree) addGoRoot(root, relative string) error {
+// addGoRoot adds a file or directory of a Go installation, omitting files that only Go's own tests need. It
+// follows symbolic links: in Debian's packages, src, lib and pkg/include are links that lead out of GOROOT.
+func (t imageFiles) addGoRoot(root, relative string) error {
 	switch relative {
 	case "api", "doc", "test", "misc", "pkg/obj":
 		return nil
 	case "src/cmd/asm", "src/cmd/cgo", "src/cmd/compile", "src/cmd/go", "src/cmd/link":
-		return nil // these ship as binaries; the go command builds other tools from src/cmd on demand
+		return nil // omit the source of precompiled tools; the go command builds the other tools from src/cmd on demand
 	}
 	name := filepath.Join(root, relative)
 	info, err := os.Stat(name)
@@ -31,7 +31,7 @@ func (t tree) addGoRoot(root, relative string) error {
 	case err != nil:
 		return err
 	case !info.IsDir():
-		t.addFile(path.Join(imageGoRoot, relative), name, imageMode(info))
+		t.addFile(path.Join(imageGoRoot, relative), name, normalizedFileMode(info))
 		return nil
 	}
 	entries, err := os.ReadDir(name)
@@ -46,9 +46,9 @@ func (t tree) addGoRoot(root, relative string) error {
 	return nil
 }
 
-// checkGo compiles a small program with exactly the GOROOT that the image will have, so that an incomplete
+// checkGoCanCompile compiles a small program with exactly the GOROOT that the image will have, so that an incomplete
 // toolchain fails the installation and not the first build.
-func (t tree) checkGo(ctx context.Context) error {
+func (t imageFiles) checkGoCanCompile(ctx context.Context) error {
 	dir, err := os.MkdirTemp("", "mesh-goroot-")
 	if err != nil {
 		return err

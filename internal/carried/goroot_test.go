@@ -20,11 +20,11 @@ func TestGoRootFollowsLinksThatLeaveIt(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		image := tree{}
+		image := imageFiles{}
 		if err := image.addGoRoot(root, "."); err != nil {
 			t.Fatal(err)
 		}
-		return image.checkGo(t.Context())
+		return image.checkGoCanCompile(t.Context())
 	}
 	if linkAndCheck("bin", "pkg", "lib", "VERSION", "go.env") == nil {
 		t.Error("a toolchain without the standard library passed the check")

@@ -22,8 +22,8 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/types"
 )
 
-// tree is the content of an image layer. Keys are slash-separated paths without a leading slash.
-type tree map[string]entry
+// imageFiles is the content of an image layer. Keys are slash-separated paths without a leading slash.
+type imageFiles map[string]entry
 
 // entry is a file, symbolic link or directory. It is a directory if from, text and link are all unset.
 type entry struct {
@@ -33,20 +33,20 @@ type entry struct {
 	mode int64
 }
 
-func (t tree) addFile(name, from string, mode int64) {
+func (t imageFiles) addFile(name, from string, mode int64) {
 	t[cleanPath(name)] = entry{from: from, mode: mode}
 }
 
-func (t tree) addText(name, text string, mode int64) {
+func (t imageFiles) addText(name, text string, mode int64) {
 	t[cleanPath(name)] = entry{text: []byte(text), mode: mode}
 }
-func (t tree) addLink(name, to string)        { t[cleanPath(name)] = entry{link: to, mode: 0o777} }
-func (t tree) addDir(name string, mode int64) { t[cleanPath(name)] = entry{mode: mode} }
-func cleanPath(name string) string            { return strings.Trim(path.Clean("/"+name), "/") }
-func (e entry) isDir() bool                   { return e.from == "" && e.text == nil && e.link == "" }
+func (t imageFiles) addLink(name, to string)        { t[cleanPath(name)] = entry{link: to, mode: 0o777} }
+func (t imageFiles) addDir(name string, mode int64) { t[cleanPath(name)] = entry{mode: mode} }
+func cleanPath(name string) string                  { return strings.Trim(path.Clean("/"+name), "/") }
+func (e entry) isDir() bool                         { return e.from == "" && e.text == nil && e.link == "" }
 
 // addLocalFile adds a local file at the same path. It follows links and preserves the executable bit.
-func (t tree) addLocalFile(name string) error {
+func (t imageFiles) addLocalFile(name string) error {
 	info, err := os.Stat(name)
 	if err != nil {
 		return err
@@ -54,7 +54,7 @@ func (t tree) addLocalFile(name string) error {
 	if !info.Mode().IsRegular() {
 		return fmt.Errorf("%s is not a regular file", name)
 	}
-	t.addFile(mergedUsrPath(name), name, imageMode(info))
+	t.addFile(mergedUsrPath(name), name, normalizedFileMode(info))
 	return nil
 }
 
@@ -69,16 +69,16 @@ func mergedUsrPath(name string) string {
 	return at
 }
 
-func imageMode(info os.FileInfo) int64 {
+func normalizedFileMode(info os.FileInfo) int64 {
 	if info.Mode()&0o111 != 0 {
 		return 0o755
 	}
 	return 0o644
 }
 
-// newBaseTree returns the files that the images share: the merged-/usr links and the user accounts.
-func newBaseTree(accounts ...string) tree {
-	t := tree{}
+// newBaseImageFiles returns the files that the images share: the merged-/usr links and the user accounts.
+func newBaseImageFiles(accounts ...string) imageFiles {
+	t := imageFiles{}
 	for _, dir := range []string{"bin", "lib", "lib64", "sbin"} {
 		t.addDir("usr/"+dir, 0o755)
 		t.addLink(dir, "usr/"+dir)
@@ -96,7 +96,7 @@ func newBaseTree(accounts ...string) tree {
 }
 
 // writeImageLayout writes a single-layer image to dir as an OCI layout.
-func writeImageLayout(dir string, t tree, config v1.Config) error {
+func writeImageLayout(dir string, t imageFiles, config v1.Config) error {
 	layer, err := writeLayer(dir, t)
 	if err != nil {
 		return err
@@ -105,14 +105,14 @@ func writeImageLayout(dir string, t tree, config v1.Config) error {
 	if err != nil {
 		return err
 	}
-	file, err := writeJSON(dir, string(types.OCIConfigJSON), v1.ConfigFile{
+	file, err := writeJSONBlob(dir, string(types.OCIConfigJSON), v1.ConfigFile{
 		OS: "linux", Architecture: runtime.GOARCH, Config: config,
 		RootFS: v1.RootFS{Type: "layers", DiffIDs: []v1.Hash{diffID}},
 	})
 	if err != nil {
 		return err
 	}
-	manifest, err := writeJSON(dir, string(types.OCIManifestSchema1), v1.Manifest{
+	manifest, err := writeJSONBlob(dir, string(types.OCIManifestSchema1), v1.Manifest{
 		SchemaVersion: 2, MediaType: types.OCIManifestSchema1, Config: file, Layers: []v1.Descriptor{layer},
 	})
 	if err != nil {
@@ -130,7 +130,7 @@ func writeImageLayout(dir string, t tree, config v1.Config) error {
 	return os.WriteFile(filepath.Join(dir, "index.json"), index, 0o644)
 }
 
-func writeJSON(dir, mediaType string, v any) (v1.Descriptor, error) {
+func writeJSONBlob(dir, mediaType string, v any) (v1.Descriptor, error) {
 	text, err := json.Marshal(v)
 	if err != nil {
 		return v1.Descriptor{}, err
@@ -141,10 +141,10 @@ func writeJSON(dir, mediaType string, v any) (v1.Descriptor, error) {
 	})
 }
 
-func writeLayer(dir string, t tree) (v1.Descriptor, error) {
+func writeLayer(dir string, t imageFiles) (v1.Descriptor, error) {
 	return writeBlob(dir, string(types.OCIUncompressedLayer), func(w io.Writer) error {
 		archive := tar.NewWriter(w)
-		for _, name := range slices.Sorted(maps.Keys(t.withParents())) {
+		for _, name := range slices.Sorted(maps.Keys(t.addParentDirs())) {
 			if err := writeEntry(archive, name, t[name]); err != nil {
 				return fmt.Errorf("pack %s: %w", name, err)
 			}
@@ -153,8 +153,8 @@ func writeLayer(dir string, t tree) (v1.Descriptor, error) {
 	})
 }
 
-// withParents adds any missing parent directories and returns t.
-func (t tree) withParents() tree {
+// addParentDirs adds any missing parent directories and returns t.
+func (t imageFiles) addParentDirs() imageFiles {
 	for name := range maps.Clone(t) {
 		for parent := path.Dir(name); parent != "."; parent = path.Dir(parent) {
 			if _, ok := t[parent]; !ok {

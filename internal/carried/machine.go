@@ -16,7 +16,7 @@ import (
 
 // addLocalDir recursively adds a local directory at the same path, omitting base names that skip matches. It
 // returns the ELF files that it found, which the caller should pass to addSharedLibraries.
-func (t tree) addLocalDir(root string, skip func(base string) bool) ([]string, error) {
+func (t imageFiles) addLocalDir(root string, skip func(base string) bool) ([]string, error) {
 	var programs []string
 	err := filepath.WalkDir(root, func(name string, d fs.DirEntry, err error) error {
 		switch {
@@ -31,7 +31,7 @@ func (t tree) addLocalDir(root string, skip func(base string) bool) ([]string, e
 			t.addLink(name, to)
 			return err
 		}
-		if isProgram(name) {
+		if isELFExecutableOrLibrary(name) {
 			programs = append(programs, name)
 		}
 		return t.addLocalFile(name)
@@ -41,7 +41,7 @@ func (t tree) addLocalDir(root string, skip func(base string) bool) ([]string, e
 
 // copyLocalDir adds the files under root at dest, omitting relative paths that skip matches and links that
 // point outside root.
-func (t tree) copyLocalDir(root, dest string, skip func(relative string) bool) error {
+func (t imageFiles) copyLocalDir(root, dest string, skip func(relative string) bool) error {
 	return filepath.WalkDir(root, func(name string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
@@ -69,13 +69,13 @@ func (t tree) copyLocalDir(root, dest string, skip func(relative string) bool) e
 		if err != nil {
 			return err
 		}
-		t.addFile(target, name, imageMode(info))
+		t.addFile(target, name, normalizedFileMode(info))
 		return nil
 	})
 }
 
 // addCACertificates adds the machine's CA bundle, if it has one.
-func (t tree) addCACertificates() error {
+func (t imageFiles) addCACertificates() error {
 	const bundle = "/etc/ssl/certs/ca-certificates.crt"
 	text, err := os.ReadFile(bundle)
 	if err == nil {
@@ -92,7 +92,7 @@ func isDirectory(name string) bool {
 	return err == nil && info.IsDir()
 }
 
-func isProgram(name string) bool {
+func isELFExecutableOrLibrary(name string) bool {
 	file, err := elf.Open(name)
 	if err != nil {
 		return false
@@ -107,7 +107,7 @@ var (
 )
 
 // addSharedLibraries adds the shared libraries that ldd lists for the programs.
-func (t tree) addSharedLibraries(ctx context.Context, programs []string) error {
+func (t imageFiles) addSharedLibraries(ctx context.Context, programs []string) error {
 	out, err := commandOutput(ctx, "ldd", programs...)
 	if err != nil {
 		return err

@@ -8,8 +8,8 @@ import (
 // localHost is the registry name of images that Mesh assembles. It is never looked up outside the mesh.
 const localHost = "local.mesh"
 
-// Names by which Mesh's own modules refer to their servers. The installer points each at one image and never
-// moves it, so a server does not change its version implicitly over existing data.
+// Image names that Mesh's own modules use for the foundation servers. The installer maps each name to one
+// image and never changes the mapping, so that a server with existing data is not upgraded by accident.
 const (
 	InstalledPostgres = localHost + "/postgres:installed"
 	InstalledBroker   = localHost + "/rabbitmq:installed"

@@ -40,7 +40,7 @@ func Node(ctx context.Context, cache string) (Image, error) {
 		return Image{}, fmt.Errorf("assemble image %s: %w", reference, err)
 	}
 	return cachedImage(cache, "node", key+program+version+string(npmManifest), reference, func(dir string) error {
-		t := newBaseTree()
+		t := newBaseImageFiles()
 		if err := t.addNodeGypTools(ctx, program); err != nil {
 			return err
 		}
@@ -68,7 +68,7 @@ func Node(ctx context.Context, cache string) (Image, error) {
 }
 
 // addNodeGypTools adds what node-gyp needs to compile native add-ons, if the machine has Node's headers.
-func (t tree) addNodeGypTools(ctx context.Context, node string) error {
+func (t imageFiles) addNodeGypTools(ctx context.Context, node string) error {
 	headers := filepath.Join(filepath.Dir(node), "../include/node")
 	if !isDirectory(headers) {
 		return nil

@@ -33,7 +33,7 @@ func Postgres(ctx context.Context, cache string) (Image, error) {
 		return Image{}, fmt.Errorf("assemble image for PostgreSQL: %w", err)
 	}
 	return cachedImage(cache, "postgres", key+postgresEntrypoint, postgresRepository+":"+major, func(dir string) error {
-		t, err := postgresTree(ctx, major)
+		t, err := postgresImageFiles(ctx, major)
 		if err != nil {
 			return err
 		}
@@ -49,10 +49,11 @@ func Postgres(ctx context.Context, cache string) (Image, error) {
 	})
 }
 
-func postgresTree(ctx context.Context, major string) (tree, error) {
-	t := newBaseTree("postgres")
+func postgresImageFiles(ctx context.Context, majorVersion string) (imageFiles, error) {
+	t := newBaseImageFiles("postgres")
 	var programs []string
-	for _, root := range []string{"/usr/lib/postgresql/" + major, "/usr/share/postgresql/" + major, "/usr/share/zoneinfo", "/usr/lib/locale/C.utf8"} {
+	for _, root := range []string{"/usr/lib/postgresql/" + majorVersion, "/usr/share/postgresql/" + majorVersion,
+		"/usr/share/zoneinfo", "/usr/lib/locale/C.utf8"} {
 		found, err := t.addLocalDir(root, func(base string) bool {
 			switch base {
 			case "bitcode", "pgxs", "man", "posix", "right":

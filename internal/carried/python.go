@@ -38,15 +38,16 @@ func Python(ctx context.Context, cache string) (Image, error) {
 		return Image{}, fmt.Errorf("assemble image %s: %w", reference, err)
 	}
 	return cachedImage(cache, "python", key, reference, func(dir string) error {
-		t := newBaseTree()
+		t := newBaseImageFiles()
 		program := "/usr/bin/python" + version
 		programs, err := t.addLocalDir("/usr/lib/python"+version, skipPythonFile)
 		if err != nil {
 			return err
 		}
-		for _, library := range []string{pip, "/usr/lib/python3/dist-packages/_distutils_hack", "/usr/lib/python3/dist-packages/setuptools", "/usr/lib/python3/dist-packages/pkg_resources", "/usr/lib/python3/dist-packages/wheel"} {
+		const packages = "/usr/lib/python3/dist-packages/"
+		for _, library := range []string{pip, packages + "_distutils_hack", packages + "setuptools", packages + "pkg_resources", packages + "wheel"} {
 			if checkInstalled(library, "") != nil {
-				continue // optional for pip
+				continue // not installed, and pip works without this library
 			}
 			more, err := t.addLocalDir(library, skipPythonFile)
 			if err != nil {
@@ -78,7 +79,7 @@ func Python(ctx context.Context, cache string) (Image, error) {
 
 // addPythonBytecode adds the machine's up-to-date bytecode for the tree's modules. Without it, every container
 // compiles pip and the standard library again.
-func (t tree) addPythonBytecode(version string) {
+func (t imageFiles) addPythonBytecode(version string) {
 	const timeStart, timeEnd = 8, 12 // position of the source's modification time in the header; see PEP 552
 	suffix := ".cpython-" + strings.ReplaceAll(version, ".", "") + ".pyc"
 	for _, e := range maps.Clone(t) {

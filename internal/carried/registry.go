@@ -20,7 +20,7 @@ func Registry(program string) Maker {
 		}
 		const at = "/mesh-registry"
 		return cachedImage(cache, "mesh-registry", string(text), RegistryReference, func(dir string) error {
-			t := tree{}
+			t := imageFiles{}
 			t.addFile(at, program, 0o755)
 			return writeImageLayout(dir, t, v1.Config{Entrypoint: []string{at}})
 		})

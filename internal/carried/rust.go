@@ -17,8 +17,8 @@ import (
 // RustReference is the public repository that [Rust] replaces. The tag is a version such as 1.63.
 const RustReference = "docker.io/library/rust"
 
-// unneededForRust matches the C compiler's own parts, the WebAssembly linker, and the sanitizer runtimes, which
-// stable Rust cannot use.
+// unneededForRust matches files that the Rust image omits: the parts of gcc that linking does not use, the
+// WebAssembly linker, and the sanitizer runtimes, which stable Rust cannot use.
 var unneededForRust = regexp.MustCompile(`^(include|plugin|cc1.*|lto1|g\+\+-mapper-server|bin/wasm-component-ld)$|san\.(a|so)$`)
 
 // Rust assembles an image from the `rustc` in PATH, with the C compiler driver, binutils and libc for linking.
@@ -41,7 +41,7 @@ func Rust(ctx context.Context, cache string) (Image, error) {
 		return Image{}, fmt.Errorf("assemble image %s: %w", reference, err)
 	}
 	return cachedImage(cache, "rust", key+sysroot+version, reference, func(dir string) error {
-		t := newBaseTree()
+		t := newBaseImageFiles()
 		programs, err := t.addRustToolchain(ctx, sysroot)
 		if err != nil {
 			return err
@@ -53,7 +53,7 @@ func Rust(ctx context.Context, cache string) (Image, error) {
 		if err := t.addSharedLibraries(ctx, append(programs, linking...)); err != nil {
 			return err
 		}
-		if sysroot != "/usr" && sysroot != "/usr/local" { // its libraries are already in /usr/local/lib
+		if sysroot != "/usr" && sysroot != "/usr/local" { // drop duplicates: the image already has the sysroot's libraries in /usr/local/lib
 			maps.DeleteFunc(t, func(name string, _ entry) bool { return strings.HasPrefix(name, cleanPath(sysroot)+"/") })
 		}
 		if err := t.addCACertificates(); err != nil {
@@ -67,7 +67,7 @@ func Rust(ctx context.Context, cache string) (Image, error) {
 
 // addRustToolchain adds cargo, rustc and the standard library in the sysroot's layout. It returns the
 // programs' local paths.
-func (t tree) addRustToolchain(ctx context.Context, sysroot string) ([]string, error) {
+func (t imageFiles) addRustToolchain(ctx context.Context, sysroot string) ([]string, error) {
 	prefix := "usr/local"
 	if sysroot == "/usr" {
 		prefix = "usr" // Debian's Rust loads its libraries from the system directories
@@ -98,7 +98,7 @@ func (t tree) addRustToolchain(ctx context.Context, sysroot string) ([]string, e
 }
 
 // addLinker adds the files that cc needs for linking, without the C compiler itself.
-func (t tree) addLinker(ctx context.Context) ([]string, error) {
+func (t imageFiles) addLinker(ctx context.Context) ([]string, error) {
 	out, err := commandOutput(ctx, "cc", "-print-libgcc-file-name")
 	if err != nil {
 		return nil, fmt.Errorf("%w; apt-get install gcc libc6-dev", err)

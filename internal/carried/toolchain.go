@@ -36,7 +36,7 @@ func Toolchain(ctx context.Context, cache string) (Image, error) {
 		return Image{}, fmt.Errorf("assemble image %s: %w", reference, err)
 	}
 	return cachedImage(cache, "golang", root+"\n"+version+"\n"+key, reference, func(dir string) error {
-		t, err := toolchainTree(ctx, root)
+		t, err := goToolchainImageFiles(ctx, root)
 		if err != nil {
 			return err
 		}
@@ -63,12 +63,12 @@ func majorMinor(version string) string {
 	return strings.Join(parts[:min(2, len(parts))], ".")
 }
 
-func toolchainTree(ctx context.Context, root string) (tree, error) {
-	t := newBaseTree()
-	if err := t.addGoRoot(root, "."); err != nil {
+func goToolchainImageFiles(ctx context.Context, goRoot string) (imageFiles, error) {
+	t := newBaseImageFiles()
+	if err := t.addGoRoot(goRoot, "."); err != nil {
 		return nil, err
 	}
-	if err := t.checkGo(ctx); err != nil {
+	if err := t.checkGoCanCompile(ctx); err != nil {
 		return nil, err
 	}
 	if err := t.addDebianPackages(ctx, "gcc", "libc6-dev", "git"); err != nil {
@@ -82,7 +82,7 @@ func toolchainTree(ctx context.Context, root string) (tree, error) {
 //
 // The cache format is undocumented, so entries that do not look as expected are skipped. Go compiles those
 // packages on demand.
-func (t tree) addStdlibCache(ctx context.Context) error {
+func (t imageFiles) addStdlibCache(ctx context.Context) error {
 	cmd := exec.CommandContext(ctx, "go", "list", "-export", "-trimpath", "-f", "{{.BuildID}} {{.Export}}", "std")
 	cmd.Env = append(os.Environ(), "GOENV=off", "GOWORK=off", "GOFLAGS=", "CGO_ENABLED=0", "GOOS=linux", "GOARCH="+runtime.GOARCH)
 	out, err := runCommand(cmd)
@@ -105,7 +105,8 @@ func (t tree) addStdlibCache(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		// The last field is a timestamp. Replace it with a constant to keep the image reproducible.
+		// The last field of a Go build cache entry is a timestamp. Replace it with a constant to keep the
+		// image reproducible.
 		words := strings.Fields(string(record))
 		if len(words) != 5 || words[0] != "v1" {
 			continue

@@ -12,7 +12,8 @@ import (
 	"time"
 )
 
-// offsetFile is the path of a file that contains a duration such as "-2h". The linker sets it; see [Flag].
+// offsetFile is the path of a file that contains a clock offset such as "-2h". The linker sets it; see
+// [LinkerFlag].
 var offsetFile string
 
 // LinkerFlag returns the linker flag that makes a binary read its clock offset from file.

@@ -13,7 +13,8 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
-// docker runs commands against the test engine. Everything that it creates has name in its name.
+// docker runs commands against the test engine. The names of the Docker objects that it creates contain the
+// name field.
 type docker struct {
 	t             *testing.T
 	address, name string
@@ -50,7 +51,7 @@ func (d docker) importBusyBox() string {
 		tar -c bin etc | docker import --change "LABEL test=$0" --change 'ENV PATH=/bin' --change 'CMD ["sleep", "600"]' - $0`, image)
 	d.t.Cleanup(func() {
 		images := strings.Fields(d.run("images", "-q", "--filter", "label=test="+image))
-		for _, id := range appendNew(nil, images...) { // removing one can remove its parent too
+		for _, id := range appendUnique(nil, images...) { // removing an image can also remove its parent image
 			_ = exec.Command("docker", "-H", d.address, "rmi", "--force", id).Run()
 		}
 	})
@@ -66,8 +67,8 @@ func (d docker) expectLogs(id, want string) {
 	}, func() string { return fmt.Sprintf("got:\n%swant:\n%s", got, want) })
 }
 
-// observation is the part of a container that must not depend on what created it.
-type observation struct {
+// containerSnapshot holds the container properties that must be the same under Docker Compose and Mesh.
+type containerSnapshot struct {
 	Config struct {
 		Env, Cmd         []string
 		User, WorkingDir string
@@ -87,9 +88,9 @@ type observedMount struct {
 	RW                bool
 }
 
-// observe returns a container's Compose service, if it has one, and its observation.
-func (d docker) observe(id string) (string, observation) {
-	var o observation
+// inspectContainer returns a container's Compose service name, if any, and the properties to compare.
+func (d docker) inspectContainer(id string) (string, containerSnapshot) {
+	var o containerSnapshot
 	var identity struct {
 		ID, Name        string
 		Config          struct{ Labels map[string]string }
@@ -101,7 +102,7 @@ func (d docker) observe(id string) (string, observation) {
 	must(d.t, errors.Join(json.Unmarshal(text, &o), json.Unmarshal(text, &identity)))
 	o.Aliases = []string{identity.Name[1:]}
 	for _, network := range identity.NetworkSettings.Networks {
-		o.Aliases = appendNew(o.Aliases, network.Aliases...)
+		o.Aliases = appendUnique(o.Aliases, network.Aliases...)
 	}
 	o.Aliases = slices.DeleteFunc(o.Aliases, func(alias string) bool {
 		generated := strings.Contains(alias, d.name) && !strings.HasPrefix(alias, "named-")

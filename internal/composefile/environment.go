@@ -11,23 +11,24 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func (c *container) importEnvironment() {
+func (c *containerConverter) importEnvironment() {
 	c.resource.Env = map[string]string{}
-	for name, value := range sorted(c.service.Environment) {
+	for name, value := range sortedByKey(c.service.Environment) {
 		if value == nil {
-			c.note(c.keyPath("environment."+name), "not imported: its value comes from the shell; set it in .env and import again, or use ${secret.NAME}")
+			c.addWarning(c.keyPath("environment."+name), "not imported: its value comes from the shell; set it in .env and import again, or use ${secret.NAME}")
 			continue
 		}
 		marked := c.variables.mark.Replace(*cmp.Or(c.variables.tagged.Services[c.service.Name].Environment[name], value))
-		c.resource.Env[name] = c.referenceSecrets(marked)
+		c.resource.Env[name] = c.replaceMarkersWithSecretReferences(marked)
 		if marked == *value && isSensitive(name, *value) {
-			c.note(c.keyPath("environment."+name), "the value is readable in module.json; consider an own secret and ${secret.NAME}")
+			c.addWarning(c.keyPath("environment."+name), "the value is readable in module.json; consider an own secret and ${secret.NAME}")
 		}
 	}
 }
 
-// referenceSecrets turns the marked variables in a text into references to given secrets.
-func (c *converter) referenceSecrets(marked string) string {
+// replaceMarkersWithSecretReferences replaces each variable name between two NUL bytes with ${secret.NAME},
+// and declares that given secret.
+func (c *converter) replaceMarkersWithSecretReferences(marked string) string {
 	parts := escapeReferences(strings.Split(marked, "\x00"))
 	for i := 1; i < len(parts); i += 2 {
 		name := c.declareGivenSecret("${"+parts[i]+"}", parts[i], secretSource{variable: parts[i]})
@@ -36,24 +37,25 @@ func (c *converter) referenceSecrets(marked string) string {
 	return strings.Join(parts, "")
 }
 
-// notePrivateValues warns of private values in fields that cannot refer to a secret.
-func (c *converter) notePrivateValues() {
+// warnOfExposedSecrets warns if a password or token from a git-ignored .env appears in the module as plain
+// text. That happens in fields that do not support ${secret.NAME}.
+func (c *converter) warnOfExposedSecrets() {
 	text, _ := json.Marshal([]any{c.module, c.generated})
-	for name, private := range sorted(c.variables.private) {
+	for name, private := range sortedByKey(c.variables.private) {
 		value, _ := json.Marshal(c.variables.values[name])
 		if private && bytes.Contains(text, value[1:len(value)-1]) {
-			c.note("${"+name+"}", "its value from the ignored .env appears in the module; check that before you commit")
+			c.addWarning("${"+name+"}", "its value from the ignored .env appears in the module; check that before you commit")
 		}
 	}
 }
 
 // importEnvFiles turns each env_file into a given secret, since it may hold passwords.
-func (c *container) importEnvFiles() {
+func (c *containerConverter) importEnvFiles() {
 	r, formats := &c.resource, map[bool]bool{}
 	for _, file := range c.service.EnvFiles {
 		info, err := os.Stat(file.Path)
 		if err != nil && !bool(file.Required) || err == nil && info.Size() == 0 {
-			c.note(c.keyPath("env_file"), "%s is not imported: it is empty, or optional and missing", displayPath(file.Path))
+			c.addWarning(c.keyPath("env_file"), "%s is not imported: it is empty, or optional and missing", displayPath(file.Path))
 			continue
 		}
 		name := c.declareGivenSecret(c.keyPath("env_file"), c.service.Name+"-env", secretSource{file: file.Path, env: true})
@@ -65,23 +67,24 @@ func (c *container) importEnvFiles() {
 		}
 	}
 	if len(formats) > 1 {
-		c.note(c.keyPath("env_file.format"), "raw is not imported: all env files of a container have one format; put the raw values in single quotes")
+		c.addWarning(c.keyPath("env_file.format"), "raw is not imported: all env files of a container have one format; put the raw values in single quotes")
 	}
 }
 
-// checkEnvFile reports syntax errors, and references to .env, which the node does not have.
-func (c *container) checkEnvFile(file string) {
+// checkEnvFile fails the import if an env_file has a syntax error. It warns if the file uses variables from
+// .env, which is not copied to the node.
+func (c *containerConverter) checkEnvFile(file string) {
 	dotEnv := filepath.Join(c.dir, ".env")
 	if !exists(file) || file == dotEnv {
 		return
 	}
 	_, err := readEnvFile(file, func(name string) (string, bool) {
 		if _, fromDotEnv := c.variables.dotEnv[name]; fromDotEnv && c.service.EnvFiles[0].Path != dotEnv {
-			c.note(c.keyPath("env_file"), "%s takes %s from .env, which the node does not have; define it in the file that you give", displayPath(file), name)
+			c.addWarning(c.keyPath("env_file"), "%s takes %s from .env, which the node does not have; define it in the file that you give", displayPath(file), name)
 		}
 		return name, true
 	})
 	if err != nil {
-		c.fail(c.keyPath("env_file"), "%v", err)
+		c.addError(c.keyPath("env_file"), "%v", err)
 	}
 }

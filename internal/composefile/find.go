@@ -10,9 +10,9 @@ import (
 var defaultNames = []string{"compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"}
 
 // Find returns the Compose file that `docker compose` would use in dir, or "".
-func Find(dir string) string { return firstExisting(dir, defaultNames) }
+func Find(dir string) string { return firstExistingFile(dir, defaultNames) }
 
-func firstExisting(dir string, names []string) string {
+func firstExistingFile(dir string, names []string) string {
 	for _, name := range names {
 		if file := filepath.Join(dir, name); exists(file) {
 			return file
@@ -28,10 +28,10 @@ func exists(name string) bool {
 
 var overrideNames = []string{"compose.override.yml", "compose.override.yaml", "docker-compose.override.yml", "docker-compose.override.yaml"}
 
-// overrideOf returns the file that a bare `docker compose up` merges into file, or "".
-func overrideOf(file string) string {
+// findOverrideFile returns the file that a bare `docker compose up` merges into file, or "".
+func findOverrideFile(file string) string {
 	if !slices.Contains(defaultNames, filepath.Base(file)) {
 		return ""
 	}
-	return firstExisting(filepath.Dir(file), overrideNames)
+	return firstExistingFile(filepath.Dir(file), overrideNames)
 }

@@ -22,7 +22,7 @@ func must(t testing.TB, err error) {
 	}
 }
 
-func encode(t testing.TB, value any) []byte {
+func mustMarshalJSON(t testing.TB, value any) []byte {
 	t.Helper()
 	text, err := json.Marshal(value)
 	must(t, err)
@@ -45,7 +45,7 @@ func (files tree) write(t testing.TB, dir string) string {
 		must(t, os.WriteFile(name, []byte(content), mode))
 	}
 	if _, ok := files[".gitignore"]; ok {
-		_, err := git(t.Context(), dir, "init")
+		_, err := runGit(t.Context(), dir, "init")
 		must(t, err)
 	}
 	return dir
@@ -56,15 +56,15 @@ func importFile(t testing.TB, file string) (*Result, error) {
 	t.Helper()
 	result, err := Import(t.Context(), Options{Name: "shop", Files: []string{file}})
 	if err == nil {
-		_, invalid := schema.ParseModule("module.json", encode(t, result.Module))
+		_, invalid := schema.ParseModule("module.json", mustMarshalJSON(t, result.Module))
 		must(t, invalid)
 	}
 	return result, err
 }
 
-func importText(t testing.TB, text string, beside tree) (*Result, error) {
+func importComposeText(t testing.TB, text string, otherFiles tree) (*Result, error) {
 	t.Helper()
-	return importFile(t, Find(tree{"compose.yaml": text}.write(t, beside.write(t, t.TempDir()))))
+	return importFile(t, Find(tree{"compose.yaml": text}.write(t, otherFiles.write(t, t.TempDir()))))
 }
 
 func notesText(notes []Note) string {

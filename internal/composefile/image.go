@@ -15,12 +15,12 @@ import (
 // importImage adds the artifact that a service runs, and returns its name.
 func (c *converter) importImage(s types.ServiceConfig) string {
 	s = c.serviceThatBuildsImage(s)
-	where, name := "services."+s.Name, c.serviceID(s.Name)
+	where, name := "services."+s.Name, c.serviceResourceID(s.Name)
 	artifact := schema.Artifact{Kind: schema.KindUpstream, Reference: canonicalImage(s.Image)}
 	if s.Build != nil {
 		artifact = c.importBuild(where+".build", name, s.Build)
 	} else if strings.HasSuffix(artifact.Reference, ":latest") && !strings.HasSuffix(s.Image, ":latest") {
-		c.note(where+".image", "%s has no tag, so the build pins the current :latest; prefer a version", s.Image)
+		c.addWarning(where+".image", "%s has no tag, so the build pins the current :latest; prefer a version", s.Image)
 	}
 	if s.Platform != "" && len(artifact.Platforms) == 0 {
 		artifact.Platforms = []string{normalizePlatform(s.Platform)}
@@ -35,7 +35,7 @@ func (c *converter) serviceThatBuildsImage(s types.ServiceConfig) types.ServiceC
 	if s.Build != nil {
 		return s
 	}
-	for name, other := range sorted(c.AllServices()) {
+	for name, other := range sortedByKey(c.AllServices()) {
 		if other.Build == nil {
 			continue
 		}
@@ -51,12 +51,13 @@ func (c *converter) serviceThatBuildsImage(s types.ServiceConfig) types.ServiceC
 func canonicalImage(image string) string {
 	named, err := reference.ParseNormalizedNamed(image)
 	if err != nil {
-		return image // the schema reports it
+		return image // module validation reports the invalid reference later
 	}
 	return reference.TagNameOnly(named).String()
 }
 
-// normalizePlatform normalises the spellings of a platform that the engine accepts.
+// normalizePlatform converts a platform alias that Docker accepts, such as x86_64, to its canonical form,
+// linux/amd64.
 func normalizePlatform(name string) string {
 	if !strings.Contains(name, "/") {
 		name = "linux/" + name
@@ -64,29 +65,29 @@ func normalizePlatform(name string) string {
 	return strings.NewReplacer("x86_64", "amd64", "x86-64", "amd64", "aarch64", "arm64", "arm64/v8", "arm64").Replace(strings.ToLower(name))
 }
 
-func (c *converter) importBuild(where, name string, b *types.BuildConfig) schema.Artifact {
+func (c *converter) importBuild(keyPath, artifactName string, b *types.BuildConfig) schema.Artifact {
 	a := schema.Artifact{Kind: schema.KindImage, Target: b.Target, Platforms: mapStrings(b.Platforms, normalizePlatform), Args: b.Args.ToMapping()}
 	var inside bool
-	if a.Context, inside = c.inModule(b.Context); !inside {
-		c.fail(where+".context", "%s is outside the repository, so the service would be missing; add it as a submodule, or use an image", b.Context)
+	if a.Context, inside = c.moduleRelativePath(b.Context); !inside {
+		c.addError(keyPath+".context", "%s is outside the repository, so the service would be missing; add it as a submodule, or use an image", b.Context)
 		return a
 	}
 	if b.DockerfileInline != "" {
-		a.Dockerfile = name + ".Dockerfile"
+		a.Dockerfile = artifactName + ".Dockerfile"
 		c.generated[a.Dockerfile] = b.DockerfileInline
-		c.note(where+".dockerfile_inline", "becomes the file %s; commit it with module.json", a.Dockerfile)
-	} else if a.Dockerfile, inside = c.inModule(absolute(b.Context, b.Dockerfile)); !inside {
-		c.fail(where+".dockerfile", "%s is outside the repository, so the service would be missing; move it inside", b.Dockerfile)
+		c.addWarning(keyPath+".dockerfile_inline", "becomes the file %s; commit it with module.json", a.Dockerfile)
+	} else if a.Dockerfile, inside = c.moduleRelativePath(absolutePath(b.Context, b.Dockerfile)); !inside {
+		c.addError(keyPath+".dockerfile", "%s is outside the repository, so the service would be missing; move it inside", b.Dockerfile)
 	}
 	if b.Network == schema.NetworkNone {
 		a.Network = b.Network
 	} else if b.Network != "" && b.Network != schema.NetworkDefault {
-		c.note(where+".network", "%s is not imported: steps use the builder's isolated network", b.Network)
+		c.addWarning(keyPath+".network", "%s is not imported: steps use the builder's isolated network", b.Network)
 	}
 	for _, secret := range b.Secrets {
 		id := path.Base(cmp.Or(secret.Target, secret.Source))
-		a.Secrets = appendNew(a.Secrets, id)
-		c.note(where+".secrets", "grant it before building: mesh repo secret set URL %s", shellWord(id))
+		a.Secrets = appendUnique(a.Secrets, id)
+		c.addWarning(keyPath+".secrets", "grant it before building: mesh repo secret set URL %s", shellQuote(id))
 	}
 	return a
 }

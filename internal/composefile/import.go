@@ -14,13 +14,13 @@ import (
 
 // Options selects a Compose project.
 type Options struct {
-	Name       string   // of the module
-	Files      []string // merged in order; relative paths in them start at the first one's directory
-	Profiles   []string // to enable; by default COMPOSE_PROFILES in .env
-	NoOverride bool     // do not merge compose.override.yaml into a single file
+	Name       string   // name of the module to create
+	Files      []string // Compose files, merged in order; their relative paths resolve against the first file's directory
+	Profiles   []string // Compose profiles to enable; the default is COMPOSE_PROFILES in .env
+	NoOverride bool     // ignore compose.override.yaml, which is otherwise merged if Files has one entry
 }
 
-// Result is an imported project. Nothing has been written yet.
+// Result is a Compose project converted to a module. The caller writes it to disk.
 type Result struct {
 	Module *schema.Module
 	// Dir is the directory in which module.json belongs: the Compose file's, or the
@@ -31,7 +31,8 @@ type Result struct {
 	Notes []Note
 }
 
-// Note is a warning about a key that was not imported, behaves differently or needs an action.
+// Note is a warning about a Compose key that was not imported, behaves differently in Mesh, or needs action
+// from the user.
 type Note struct {
 	Where   string `json:"where"` // path in the file, such as services.web.pid
 	Message string `json:"message"`
@@ -39,7 +40,7 @@ type Note struct {
 
 // Import converts a Compose project into a module.
 func Import(ctx context.Context, options Options) (*Result, error) {
-	p, err := load(ctx, options)
+	p, err := loadProject(ctx, options)
 	if err != nil {
 		return nil, err
 	}
@@ -47,69 +48,69 @@ func Import(ctx context.Context, options Options) (*Result, error) {
 		Name: options.Name, Description: "From " + filepath.Base(options.Files[0]),
 		Artifacts: map[string]schema.Artifact{}, OwnSecrets: map[string]schema.OwnSecret{},
 	}}
-	c.selectServices()
+	c.collectEnabledServices()
 	c.root = c.moduleRoot()
-	c.findPersistentDirectories(ctx)
+	c.collectPersistentDirectories(ctx)
 	for _, s := range c.services {
 		c.importService(ctx, s)
 	}
-	c.noteDefaultRestart()
-	c.noteMissingHealthChecks()
-	c.notePrivateValues()
+	c.warnOfMissingRestartPolicies()
+	c.warnOfMissingHealthChecks()
+	c.warnOfExposedSecrets()
 	if len(c.failures) > 0 {
 		return nil, fmt.Errorf("cannot import %s:\n%s", options.Files[0], strings.Join(c.failures, "\n"))
 	}
-	dir := c.reportRoot(filepath.Dir(options.Files[0]))
+	dir := c.moduleDirWithWarning(filepath.Dir(options.Files[0]))
 	return &Result{Module: c.module, Dir: dir, Files: c.generated, Notes: c.notes}, nil
 }
 
 // converter holds the module under construction.
 type converter struct {
 	*project
-	services   []types.ServiceConfig // those that `docker compose up` starts, sorted by name
+	services   []types.ServiceConfig // the services that `docker compose up` starts, sorted by name
 	root       string                // the module's directory
 	module     *schema.Module
-	generated  map[string]string // Result.Files
-	persistent []string          // see findPersistentDirectories
+	generated  map[string]string // content of the inline Dockerfiles, by file name
+	persistent []string          // mounted project directories that become persistent directories on the node
 
-	ids, secretNames, volumeNames, networkNames names
+	ids, secretNames, volumeNames, networkNames nameAllocator
 }
 
-// report collects warnings and the reasons for which the import fails, each once.
-type report struct {
+// diagnostics collects an import's warnings and errors, without duplicates.
+type diagnostics struct {
 	notes    []Note
 	failures []string
 }
 
-func (r *report) note(where, format string, args ...any) {
-	if note := (Note{where, fmt.Sprintf(format, args...)}); !slices.Contains(r.notes, note) {
+func (r *diagnostics) addWarning(keyPath, format string, args ...any) {
+	if note := (Note{keyPath, fmt.Sprintf(format, args...)}); !slices.Contains(r.notes, note) {
 		r.notes = append(r.notes, note)
 	}
 }
 
-func (r *report) fail(where, format string, args ...any) {
-	r.failures = appendNew(r.failures, where+": "+fmt.Sprintf(format, args...))
+func (r *diagnostics) addError(keyPath, format string, args ...any) {
+	r.failures = appendUnique(r.failures, keyPath+": "+fmt.Sprintf(format, args...))
 }
 
-func (c *converter) selectServices() {
-	for name, s := range sorted(c.DisabledServices) {
-		c.note("services."+name+".profiles", "service not imported, as `docker compose up` does not start it; to import it, pass --profile %s", s.Profiles[0])
+func (c *converter) collectEnabledServices() {
+	for name, s := range sortedByKey(c.DisabledServices) {
+		c.addWarning("services."+name+".profiles", "service not imported, as `docker compose up` does not start it; to import it, pass --profile %s", s.Profiles[0])
 	}
-	for name, s := range sorted(c.Services) {
+	for name, s := range sortedByKey(c.Services) {
 		if s.GetScale() == 0 {
-			c.note("services."+name, "service not imported: its scale or deploy.replicas is 0")
+			c.addWarning("services."+name, "service not imported: its scale or deploy.replicas is 0")
 			continue
 		}
 		c.services = append(c.services, s)
-		if slug(name) == name { // an id is also a host name, so it must not go to another service
-			c.serviceID(name)
+		if slugify(name) == name { // reserve the name as this service's resource ID, because other containers use it as a DNS name
+			c.serviceResourceID(name)
 		}
 	}
-	for name := range sorted(c.Jobs) {
-		c.fail("jobs."+name, "jobs are not supported; declare it as a service, or remove it")
+	for name := range sortedByKey(c.Jobs) {
+		c.addError("jobs."+name, "jobs are not supported; declare it as a service, or remove it")
 	}
 	if len(c.services) == 0 {
-		c.fail("services", "no service is enabled; if the file uses profiles, pass --profile NAME")
+		c.addError("services", "no service is enabled; if the file uses profiles, pass --profile NAME")
 	}
 }
 

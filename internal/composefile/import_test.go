@@ -14,7 +14,8 @@ func TestImport(t *testing.T) {
 	for name, c := range map[string]struct {
 		file   string
 		beside tree
-		// Parts of the module's JSON or of the notes. A leading "!" means that it must be absent.
+		// want lists substrings expected in the module's JSON or the warnings. A leading "!" means that the
+		// substring must be absent.
 		want []string
 	}{
 		"ports without a health check": {`services:
@@ -22,15 +23,15 @@ func TestImport(t *testing.T) {
   b: {image: "a:1", ports: ["82:80"]}
   checked: {image: "a:1", ports: ["83:80"], healthcheck: {test: "true"}}
   worker: {image: "a:1"}`, nil, []string{"healthcheck: not set for a, b: ", `add "health"`}},
-		"date": {"x-e: &e {SINCE: 2024-03-05}\n" + service("environment: {<<: *e, UNSET: }, ports: !reset []"), nil,
+		"date": {"x-e: &e {SINCE: 2024-03-05}\n" + composeFileWithService("environment: {<<: *e, UNSET: }, ports: !reset []"), nil,
 			[]string{`"env":{"SINCE":"2024-03-05"}`, "environment.UNSET: not imported"}},
-		"date in an included file": {"include: [b.yaml]", tree{"b.yaml": service("environment: {SINCE: 2024-03-05}")},
+		"date in an included file": {"include: [b.yaml]", tree{"b.yaml": composeFileWithService("environment: {SINCE: 2024-03-05}")},
 			[]string{"b.yaml:1: SINCE: Compose reads 2024-03-05 as"}},
-		"numbers": {service("environment: {V: 1.10, N: 5}, cpus: 0.1"), nil,
+		"numbers": {composeFileWithService("environment: {V: 1.10, N: 5}, cpus: 0.1"), nil,
 			[]string{"V: Compose reads 1.10 as 1.1; quote", "!N: Compose", `"cpus":0.1}`}},
-		"health window": {service("healthcheck: {test: [CMD, ready], interval: 5s, retries: 10, start_period: 2s, timeout: 1s}"), nil,
+		"health window": {composeFileWithService("healthcheck: {test: [CMD, ready], interval: 5s, retries: 10, start_period: 2s, timeout: 1s}"), nil,
 			[]string{`"health":{"exec":["ready"],"interval":5,"window":53,"timeout":1}`}},
-		"health disabled": {service("healthcheck: {test: [NONE]}"), nil, []string{`"health":{"disable":true}`}},
+		"health disabled": {composeFileWithService("healthcheck: {test: [NONE]}"), nil, []string{`"health":{"disable":true}`}},
 		"colliding names": {"services: {A_b: {image: a:1}, a-b: {image: b:1, depends_on: [A_b]}, artifact: {image: c:1}}", nil,
 			[]string{`"id":"a-b","type":"container","after":["a-b-2"]`, `"aliases":["A_b"]`, `"aliases":["artifact"]`}},
 		"image of another service": {"services: {web: {build: ., image: mine}, worker: {image: 'mine:latest'}}", nil,
@@ -40,46 +41,49 @@ func TestImport(t *testing.T) {
 		"profiles": {"services: {a: {image: a:1, profiles: [web]}, wipe: {image: b:1, profiles: [tools]}}", tree{".env": "COMPOSE_PROFILES=web"},
 			[]string{`"id":"a"`, `!"id":"wipe"`, "--profile tools"}},
 		"password in an ignored .env": {
-			service(`environment: ["URL=pg://${NAME}:${DB_PASSWORD}@db", DB_PASSWORD]`), tree{".gitignore": ".env", ".env": "DB_PASSWORD=canary\nNAME=me"},
+			composeFileWithService(`environment: ["URL=pg://${NAME}:${DB_PASSWORD}@db", DB_PASSWORD]`),
+			tree{".gitignore": ".env", ".env": "DB_PASSWORD=canary\nNAME=me"},
 			[]string{`"DB_PASSWORD":"${secret.db-password}","URL":"pg://me:${secret.db-password}@db"`, "!canary"}},
 		"literals equal to an ignored password": {
-			service(`environment: {HOST: db, A: "${A_PASSWORD}", B: "${B_PASSWORD}"}, configs: [c], volumes: ["${SSH_PRIVATE_KEY}:/key"]`) +
+			composeFileWithService(`environment: {HOST: db, A: "${A_PASSWORD}", B: "${B_PASSWORD}"}, configs: [c], volumes: ["${SSH_PRIVATE_KEY}:/key"]`) +
 				`configs: {c: {content: "db ${A_PASSWORD}"}}`,
 			tree{".gitignore": ".env", ".env": "A_PASSWORD=db\nB_PASSWORD=db\nSSH_PRIVATE_KEY=/srv/key"},
 			[]string{`{"A":"${secret.a-password}","B":"${secret.b-password}","HOST":"db"}`, `"content":"db ${secret.a-password}"`, `"source":"/srv/key"`}},
-		"password in a command": {service(`command: "run ${TOKEN}"`), tree{".gitignore": ".env", ".env": "TOKEN=canary"},
+		"password in a command": {composeFileWithService(`command: "run ${TOKEN}"`), tree{".gitignore": ".env", ".env": "TOKEN=canary"},
 			[]string{"${TOKEN}: its value from the ignored .env appears in the module"}},
-		"env files": {service("env_file: [a b.env, {path: absent, required: false}]"), tree{"a b.env": "A=${B}canary", ".env": "B=1"},
+		"env files": {composeFileWithService("env_file: [a b.env, {path: absent, required: false}]"), tree{"a b.env": "A=${B}canary", ".env": "B=1"},
 			[]string{"a b.env'", "takes B from .env", "absent is not imported", "!canary"}},
-		"node paths": {service("volumes: [/srv/absent/:/a, /run/absent.sock:/b, vol:/c]") +
+		"node paths": {composeFileWithService("volumes: [/srv/absent/:/a, /run/absent.sock:/b, vol:/c]") +
 			"volumes: {vol: {driver_opts: {type: none, o: bind, device: /mnt/v}}}", nil,
 			[]string{`"target":"/a","create":true}`, `"target":"/b"}`, `{"source":"/mnt/v","target":"/c"}`}},
 		"ignored files": {
-			service("volumes: [./data:/data, ./key.pem:/key:ro, ./app.db:/app.db]"),
+			composeFileWithService("volumes: [./data:/data, ./key.pem:/key:ro, ./app.db:/app.db]"),
 			tree{".gitignore": "data\n*.pem\n*.db", "data/rows": "1", "key.pem": "canary", "app.db": "\x00"},
 			[]string{"!archive", `"source":"/var/lib/mesh/shop/project/data"`, `"content":"${secret.key-pem}"`, "git ignores app.db; copy it"}},
-		"ignored file in a read-only directory": {service("volumes: [./tls:/tls:ro]"), tree{".gitignore": "*.key", "tls/site.crt": "a", "tls/site.key": "b"},
+		"ignored file in a read-only directory": {composeFileWithService("volumes: [./tls:/tls:ro]"),
+			tree{".gitignore": "*.key", "tls/site.crt": "a", "tls/site.key": "b"},
 			[]string{"tls/ is mounted without the files that git ignores, such as site.key"}},
-		"placeholder": {service("volumes: ['${PWD}/data:/data'], user: '70'"), tree{"data/.gitkeep": ""},
+		"placeholder": {composeFileWithService("volumes: ['${PWD}/data:/data'], user: '70'"), tree{"data/.gitkeep": ""},
 			[]string{"!archive", `"path":"/var/lib/mesh/shop/project/data","owner":"70"`}},
-		"large file": {service("volumes: [./geo/map:/map:ro]"), tree{"geo/map": strings.Repeat("x", schema.MaxContainerFile+1)},
+		"large file": {composeFileWithService("volumes: [./geo/map:/map:ro]"), tree{"geo/map": strings.Repeat("x", schema.MaxContainerFile+1)},
 			[]string{`"source":"/var/lib/mesh/shop/files-geo/map"`}},
-		"writable configuration": {service("volumes: [./site:/etc/site]"), tree{"site": "a"},
+		"writable configuration": {composeFileWithService("volumes: [./site:/etc/site]"), tree{"site": "a"},
 			[]string{`"source":"site","mode":"0644"`, "if writes must persist"}},
 		"read-only volumes_from": {"services: {a: {image: a:1, volumes: [/data]}, b: {image: b:1, volumes_from: ['a:ro']}}", nil,
 			[]string{`{"volume":"a-data","target":"/data"}`, `{"volume":"a-data","target":"/data","read-only":true}`}},
-		"data file": {service("volumes: [./db/rows.json:/rows.json]"), tree{"db/rows.json": "[]"},
+		"data file": {composeFileWithService("volumes: [./db/rows.json:/rows.json]"), tree{"db/rows.json": "[]"},
 			[]string{`"sync-to":"/var/lib/mesh/shop/project/db"`, `"source":"/var/lib/mesh/shop/project/db/rows.json"`}},
-		"volume inside a read-only mount": {service("volumes: [./src:/src:ro, /src/cache]"), tree{"src/a": "a"},
+		"volume inside a read-only mount": {composeFileWithService("volumes: [./src:/src:ro, /src/cache]"), tree{"src/a": "a"},
 			[]string{`"path":"/var/lib/mesh/shop/project/src/cache"`, `"source":"/var/lib/mesh/shop/project/src"`}},
-		"configs": {service("configs: [a, {source: b, target: /etc/b, uid: '7', mode: 0440}]") + "configs: {a: {content: '$${A}'}, b: {file: b}}", tree{"b": "b"},
+		"configs": {composeFileWithService("configs: [a, {source: b, target: /etc/b, uid: '7', mode: 0440}]") +
+			"configs: {a: {content: '$${A}'}, b: {file: b}}", tree{"b": "b"},
 			[]string{`{"target":"/a","content":"$${A}","mode":"0444"}`, `{"target":"/etc/b","source":"b","mode":"0440","owner":"7:0"}`}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			result, err := importText(t, c.file, c.beside)
+			result, err := importComposeText(t, c.file, c.beside)
 			must(t, err)
-			got := string(encode(t, result.Module)) + "\n" + notesText(result.Notes)
+			got := string(mustMarshalJSON(t, result.Module)) + "\n" + notesText(result.Notes)
 			for _, want := range c.want {
 				if part, absent := strings.CutPrefix(want, "!"); strings.Contains(got, part) == absent {
 					t.Errorf("want %s in:\n%s", want, got)
@@ -89,33 +93,33 @@ func TestImport(t *testing.T) {
 	}
 }
 
-// refused maps Compose files to a part of their error.
+// refused maps Compose files that must fail to import to a substring of the expected error.
 var refused = map[string]string{
-	service("build: https://git.example/a.git"): "services.app.build.context: " +
+	composeFileWithService("build: https://git.example/a.git"): "services.app.build.context: " +
 		"https://git.example/a.git is outside the repository",
-	service("build: .."): "so the service would be missing",
-	service("volumes: [vol:/v]") + "volumes: {vol: {external: true}}":               "volumes.vol.external: an empty volume would replace its data",
-	service("volumes: [vol:/v]") + "volumes: {vol: {driver_opts: {type: nfs}}}":     "volumes.vol.driver_opts: an empty volume",
-	service("volumes_from: ['container:old']"):                                      "their data would be missing",
-	service("volumes: [{type: image, source: b, target: /b}]"):                      "the data at /b would be missing",
-	service("profiles: [a]"):                                                        "no service is enabled",
-	service("user: '${WHO:?}'"):                                                     "set variables in .env",
-	service("env_file: wide.env"):                                                   "wide.env: is UTF-16",
-	service("extends: {file: compose.yaml, service: app}"):                          "Circular reference",
-	"services:\n  app:\n\timage: a:1\n":                                             "line 3 is indented with a tab",
-	"services:\n  app:\n    image: a:1\n    \u00a0read_only: true\n":                "line 4 has a no-break space",
-	"services:\n  app:\n    image:\u00a0a:1\n    read_only: true\n":                 "line 3 has a no-break space",
-	"services:\n  app:\n    image:\u00a0a:1\n":                                      "line 3 has a no-break space",
-	"services:\n  app:\n    image: a:1\n    environment:\n      \u200bNAME: text\n": "line 5 has an invisible character",
-	"```yaml\n" + service(""):                                                       "line 1 is a Markdown code fence",
-	"# caf\xe9\n" + service(""):                                                     "line 1 is not valid UTF-8",
-	"":                                                                              "empty compose file",
+	composeFileWithService("build: .."):                                                        "so the service would be missing",
+	composeFileWithService("volumes: [vol:/v]") + "volumes: {vol: {external: true}}":           "volumes.vol.external: an empty volume would replace its data",
+	composeFileWithService("volumes: [vol:/v]") + "volumes: {vol: {driver_opts: {type: nfs}}}": "volumes.vol.driver_opts: an empty volume",
+	composeFileWithService("volumes_from: ['container:old']"):                                  "their data would be missing",
+	composeFileWithService("volumes: [{type: image, source: b, target: /b}]"):                  "the data at /b would be missing",
+	composeFileWithService("profiles: [a]"):                                                    "no service is enabled",
+	composeFileWithService("user: '${WHO:?}'"):                                                 "set variables in .env",
+	composeFileWithService("env_file: wide.env"):                                               "wide.env: is UTF-16",
+	composeFileWithService("extends: {file: compose.yaml, service: app}"):                      "Circular reference",
+	"services:\n  app:\n\timage: a:1\n":                                                        "line 3 is indented with a tab",
+	"services:\n  app:\n    image: a:1\n    \u00a0read_only: true\n":                           "line 4 has a no-break space",
+	"services:\n  app:\n    image:\u00a0a:1\n    read_only: true\n":                            "line 3 has a no-break space",
+	"services:\n  app:\n    image:\u00a0a:1\n":                                                 "line 3 has a no-break space",
+	"services:\n  app:\n    image: a:1\n    environment:\n      \u200bNAME: text\n":            "line 5 has an invisible character",
+	"```yaml\n" + composeFileWithService(""):                                                   "line 1 is a Markdown code fence",
+	"# caf\xe9\n" + composeFileWithService(""):                                                 "line 1 is not valid UTF-8",
+	"": "empty compose file",
 }
 
 func TestImportNamesTheCauseOfARefusal(t *testing.T) {
 	t.Parallel()
 	for file, want := range refused {
-		if _, err := importText(t, file, tree{".gitignore": "", "wide.env": "\xff\xfeA\x00"}); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := importComposeText(t, file, tree{".gitignore": "", "wide.env": "\xff\xfeA\x00"}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("import of %q = %v, want an error with %q", file, err, want)
 		}
 	}
@@ -124,9 +128,9 @@ func TestImportNamesTheCauseOfARefusal(t *testing.T) {
 func TestImportRefusesHugeFilesUnread(t *testing.T) {
 	t.Parallel()
 	for huge, file := range map[string]string{
-		"compose.yaml": "", "compose.override.yaml": service(""), ".env": service(""),
-		"app.env": service("env_file: app.env"), "labels": service("label_file: labels"),
-		"base.yaml": service("extends: {file: base.yaml, service: a}"), "sub/nested.yaml": "include: [sub/a.yaml]",
+		"compose.yaml": "", "compose.override.yaml": composeFileWithService(""), ".env": composeFileWithService(""),
+		"app.env": composeFileWithService("env_file: app.env"), "labels": composeFileWithService("label_file: labels"),
+		"base.yaml": composeFileWithService("extends: {file: base.yaml, service: a}"), "sub/nested.yaml": "include: [sub/a.yaml]",
 		"sub/.env": "include: [{path: [sub/a.yaml]}]", "sub.env": "include: [{path: sub/a.yaml, env_file: sub.env}]",
 	} {
 		dir := tree{"compose.yaml": file, "sub/a.yaml": "include: [nested.yaml]", huge: ""}.write(t, t.TempDir())
@@ -145,7 +149,7 @@ func FuzzParseYAML(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text []byte) {
 		documents, _ := parseYAML(text)
 		for _, document := range documents {
-			new(project).noteRewrittenValues(document, "compose.yaml")
+			new(project).warnOfValuesChangedByYAML(document, "compose.yaml")
 			quoteDates(document)
 			if quoteDates(document) {
 				t.Error("a date is still unquoted")

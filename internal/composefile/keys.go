@@ -7,9 +7,9 @@ import (
 	"strings"
 )
 
-// handledKeys lists, for each mapping of a Compose file, the keys that the converter imports or
-// reports itself. Every other key gets a note, including those of future Compose versions.
-// In a path, "*" is a name that the user chooses, and the items of a list have the list's path.
+// handledKeys maps the dotted path of each mapping in a Compose file to the keys that the converter handles.
+// Any other key causes a warning, including keys of future Compose versions. In a path, "*" matches a
+// user-chosen name, and list indexes are omitted.
 var handledKeys = map[string]string{
 	"": "name services jobs volumes networks secrets configs",
 	"services.*": `build cap_add cap_drop command configs container_name cpu_period cpu_quota cpus depends_on deploy
@@ -41,7 +41,8 @@ var handledKeys = map[string]string{
 	"configs.*":                          "name external file environment content",
 }
 
-// consequences explain, by key, what happens without it.
+// consequences maps an unsupported Compose key to its warning text: the effect of dropping the key, or an
+// alternative.
 var consequences = map[string]string{
 	"additional_contexts": "move the files into the build context, or name the image in the Dockerfile",
 	"cache_from":          "the builder keeps its own cache",
@@ -64,25 +65,26 @@ var consequences = map[string]string{
 	"ssh":                 "use a build secret",
 }
 
-// noteUnsupportedKeys walks the merged model. pattern is where's path in handledKeys.
-func (p *project) noteUnsupportedKeys(value any, pattern, where string) {
+// warnOfUnsupportedKeys recursively warns of the keys in value that handledKeys does not list. keyPath is the
+// location of value, such as services.web, and pattern is the matching handledKeys entry, such as services.*.
+func (p *project) warnOfUnsupportedKeys(value any, pattern, keyPath string) {
 	if list, isList := value.([]any); isList {
 		for i, item := range list {
-			p.noteUnsupportedKeys(item, pattern, fmt.Sprintf("%s[%d]", where, i))
+			p.warnOfUnsupportedKeys(item, pattern, fmt.Sprintf("%s[%d]", keyPath, i))
 		}
 	}
 	mapping, _ := value.(map[string]any)
 	handled := strings.Fields(handledKeys[pattern])
-	for key, child := range sorted(mapping) {
-		at := strings.TrimPrefix(where+"."+key, ".")
+	for key, child := range sortedByKey(mapping) {
+		at := strings.TrimPrefix(keyPath+"."+key, ".")
 		switch {
 		case handledKeys[pattern+".*"] != "":
-			p.noteUnsupportedKeys(child, pattern+".*", at)
+			p.warnOfUnsupportedKeys(child, pattern+".*", at)
 		case len(handled) == 0, strings.HasPrefix(key, "x-"):
 		case slices.Contains(handled, key):
-			p.noteUnsupportedKeys(child, strings.TrimPrefix(pattern+"."+key, "."), at)
+			p.warnOfUnsupportedKeys(child, strings.TrimPrefix(pattern+"."+key, "."), at)
 		default:
-			p.note(at, "not imported: %s", cmp.Or(consequences[key], "modules have no equivalent"))
+			p.addWarning(at, "not imported: %s", cmp.Or(consequences[key], "modules have no equivalent"))
 		}
 	}
 }

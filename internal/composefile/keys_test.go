@@ -12,15 +12,18 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 )
 
-// keyOwner is a compose-go type, with a file in which KEY stands for one of its keys.
+// keyOwner pairs a compose-go struct type with a Compose file template. The test replaces KEY in the template
+// with each of the struct's YAML keys.
 type keyOwner struct {
 	value   any
 	file    string
-	samples map[string]string // for keys whose type does not suggest a valid value
+	samples map[string]string // sample values, for keys whose Go type is not enough to generate a valid one
 }
 
-// service returns a file whose service "app" has the given keys.
-func service(keys string) string { return "services: {app: {<<: {image: a:1}, " + keys + "}}\n" }
+// composeFileWithService returns a file whose service "app" has the given keys.
+func composeFileWithService(keys string) string {
+	return "services: {app: {<<: {image: a:1}, " + keys + "}}\n"
+}
 
 var keyOwners = []keyOwner{
 	{types.ServiceConfig{}, `
@@ -35,21 +38,21 @@ models: {x: {model: x}}`, map[string]string{
 		"depends_on": "[x]", "networks": "[x]", "models": "[x]", "pre_start": "[{command: x}]", "post_start": "[{command: x}]",
 		"pre_stop": "[{command: x}]", "container_name": "xx", "cpu_quota": "50000", "umask": "'0022'",
 	}},
-	{types.BuildConfig{}, service("build: {KEY}") + "secrets: {x: {file: x}}", map[string]string{"ssh": "[default]", "ulimits": "{nofile: 2}"}},
-	{types.VolumeConfig{}, service("volumes: [vol:/v]") + "volumes: {vol: {KEY}}", nil},
-	{types.ServiceVolumeConfig{}, service("volumes: [{<<: {type: volume, target: /v}, KEY}]") + "volumes: {x: {}}", map[string]string{
+	{types.BuildConfig{}, composeFileWithService("build: {KEY}") + "secrets: {x: {file: x}}", map[string]string{"ssh": "[default]", "ulimits": "{nofile: 2}"}},
+	{types.VolumeConfig{}, composeFileWithService("volumes: [vol:/v]") + "volumes: {vol: {KEY}}", nil},
+	{types.ServiceVolumeConfig{}, composeFileWithService("volumes: [{<<: {type: volume, target: /v}, KEY}]") + "volumes: {x: {}}", map[string]string{
 		"type": "tmpfs", "bind": "{selinux: z}", "volume": "{nocopy: true}", "tmpfs": "{size: 2}, type: tmpfs",
 	}},
-	{types.ServiceVolumeBind{}, service("volumes: [{type: bind, source: /srv/absent, target: /v, bind: {KEY}}]"), map[string]string{
+	{types.ServiceVolumeBind{}, composeFileWithService("volumes: [{type: bind, source: /srv/absent, target: /v, bind: {KEY}}]"), map[string]string{
 		"selinux": "z", "recursive": "disabled", "create_host_path": "false",
 	}},
-	{types.ServiceVolumeVolume{}, service("volumes: [{type: volume, target: /v, volume: {KEY}}]"), nil},
-	{types.ServiceVolumeTmpfs{}, service("volumes: [{type: tmpfs, target: /v, tmpfs: {KEY}}]"), nil},
-	{types.HealthCheckConfig{}, service("healthcheck: {KEY}"), map[string]string{"test": "x"}},
-	{types.DeployConfig{}, service("deploy: {KEY}"), map[string]string{"resources": "{limits: {pids: 2}}", "restart_policy": "{condition: none}"}},
-	{types.ServiceNetworkConfig{}, service("networks: {default: {KEY}}"), nil},
-	{types.NetworkConfig{}, service("") + "networks: {default: {KEY}}", nil},
-	{types.FileReferenceConfig{}, service("secrets: [{<<: {source: s}, KEY}]") + "secrets: {s: {file: s}, x: {file: x}}", nil},
+	{types.ServiceVolumeVolume{}, composeFileWithService("volumes: [{type: volume, target: /v, volume: {KEY}}]"), nil},
+	{types.ServiceVolumeTmpfs{}, composeFileWithService("volumes: [{type: tmpfs, target: /v, tmpfs: {KEY}}]"), nil},
+	{types.HealthCheckConfig{}, composeFileWithService("healthcheck: {KEY}"), map[string]string{"test": "x"}},
+	{types.DeployConfig{}, composeFileWithService("deploy: {KEY}"), map[string]string{"resources": "{limits: {pids: 2}}", "restart_policy": "{condition: none}"}},
+	{types.ServiceNetworkConfig{}, composeFileWithService("networks: {default: {KEY}}"), nil},
+	{types.NetworkConfig{}, composeFileWithService("") + "networks: {default: {KEY}}", nil},
+	{types.FileReferenceConfig{}, composeFileWithService("secrets: [{<<: {source: s}, KEY}]") + "secrets: {s: {file: s}, x: {file: x}}", nil},
 }
 
 func sampleValue(of reflect.Type) string {
@@ -63,7 +66,7 @@ func sampleValue(of reflect.Type) string {
 	return cmp.Or(byKind[of.Kind()], "2")
 }
 
-// Setting any key must change the module, or cause a note or an error that names the key. The
+// Setting any key must change the module, or cause a warning or an error that names the key. The
 // test does not read handledKeys, so it also finds a key that is listed there and then ignored.
 func TestEveryKeyIsImportedOrReported(t *testing.T) {
 	t.Parallel()
@@ -71,7 +74,7 @@ func TestEveryKeyIsImportedOrReported(t *testing.T) {
 		t.Run(reflect.TypeOf(owner.value).Name(), func(t *testing.T) {
 			t.Parallel()
 			beside := tree{"x": "x=x\n"}
-			without, err := importText(t, strings.Replace(owner.file, "KEY", "x-none: 1", 1), beside)
+			without, err := importComposeText(t, strings.Replace(owner.file, "KEY", "x-none: 1", 1), beside)
 			must(t, err)
 			for _, field := range reflect.VisibleFields(reflect.TypeOf(owner.value)) {
 				key, _, _ := strings.Cut(field.Tag.Get("yaml"), ",")
@@ -79,13 +82,13 @@ func TestEveryKeyIsImportedOrReported(t *testing.T) {
 					continue
 				}
 				entry := key + ": " + cmp.Or(owner.samples[key], sampleValue(field.Type))
-				with, err := importText(t, strings.Replace(owner.file, "KEY", entry, 1), beside)
+				with, err := importComposeText(t, strings.Replace(owner.file, "KEY", entry, 1), beside)
 				switch {
 				case err != nil:
 					if !regexp.MustCompile(`(?s)^cannot import.*\.` + key + `:|\.` + key + ` is not a Compose key`).MatchString(err.Error()) {
 						t.Errorf("%s: %v", entry, err)
 					}
-				case !bytes.Equal(encode(t, with.Module), encode(t, without.Module)):
+				case !bytes.Equal(mustMarshalJSON(t, with.Module), mustMarshalJSON(t, without.Module)):
 				case !slices.ContainsFunc(with.Notes, func(n Note) bool {
 					return slices.Contains(strings.Split(n.Where, "."), key) && !slices.Contains(without.Notes, n)
 				}):

@@ -11,30 +11,32 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func (c *container) importDependencies() {
-	for name, dependency := range sorted(c.service.DependsOn) {
+func (c *containerConverter) importDependencies() {
+	for name, dependency := range sortedByKey(c.service.DependsOn) {
 		other, enabled := c.Services[name]
-		if !enabled { // optional, and in a profile that has its own note
+		if !enabled { // an optional dependency in a disabled profile; collectEnabledServices has warned of it
 			continue
 		}
-		c.resource.After = appendNew(c.resource.After, c.containerIDs(other)...)
+		c.resource.After = appendUnique(c.resource.After, c.containerIDs(other)...)
 		if dependency.Restart {
-			c.note(c.keyPath("depends_on."+name+".restart"), "not imported: an update of %s does not restart %s", name, c.service.Name)
+			c.addWarning(c.keyPath("depends_on."+name+".restart"), "not imported: an update of %s does not restart %s", name, c.service.Name)
 		}
 		if !dependency.Required {
-			c.note(c.keyPath("depends_on."+name+".required"), "not imported: %s does not start if %s fails", c.service.Name, name)
+			c.addWarning(c.keyPath("depends_on."+name+".required"), "not imported: %s does not start if %s fails", c.service.Name, name)
 		}
 	}
 }
 
-// runsOnce reports whether any service waits for this one to complete.
-func (c *converter) runsOnce(s types.ServiceConfig) bool {
+// isRunOnceService reports whether another service depends on s with the condition
+// service_completed_successfully.
+func (c *converter) isRunOnceService(s types.ServiceConfig) bool {
 	return slices.ContainsFunc(c.services, func(other types.ServiceConfig) bool {
 		return other.DependsOn[s.Name].Condition == types.ServiceConditionCompletedSuccessfully
 	})
 }
 
-// restartPolicy returns the value of restart, or its equivalent from deploy, which overrides it.
+// restartPolicy returns a service's deploy.restart_policy.condition if it is set, and its restart value
+// otherwise.
 func restartPolicy(s types.ServiceConfig) string {
 	if s.Deploy == nil || s.Deploy.RestartPolicy == nil {
 		return s.Restart
@@ -45,59 +47,59 @@ func restartPolicy(s types.ServiceConfig) string {
 	return cmp.Or(s.Deploy.RestartPolicy.Condition, s.Restart)
 }
 
-func (c *container) importRestart() {
+func (c *containerConverter) importRestartPolicy() {
 	switch policy, attempts, _ := strings.Cut(restartPolicy(c.service), ":"); {
-	case c.runsOnce(c.service):
+	case c.isRunOnceService(c.service):
 		c.resource.RunOnce = true
 		if policy != "" && policy != types.RestartPolicyNo {
-			c.note(c.keyPath("restart"), "not imported: the container runs once, and its failure fails the push")
+			c.addWarning(c.keyPath("restart"), "not imported: the container runs once, and its failure fails the push")
 		}
 	case policy == types.RestartPolicyNo, policy == types.RestartPolicyOnFailure:
 		c.resource.Restart = policy
 		if attempts != "" {
-			c.note(c.keyPath("restart"), "the limit of %s attempts is not imported", attempts)
+			c.addWarning(c.keyPath("restart"), "the limit of %s attempts is not imported", attempts)
 		}
 	case !slices.Contains([]string{"", "any", types.RestartPolicyAlways, types.RestartPolicyUnlessStopped}, policy):
-		c.fail(c.keyPath("restart"), "%q is not one of no, always, on-failure and unless-stopped", policy)
+		c.addError(c.keyPath("restart"), "%q is not one of no, always, on-failure and unless-stopped", policy)
 	}
 }
 
-// noteDefaultRestart reports a deliberate difference: with Compose's default, a server would
-// stay down after its node reboots.
-func (c *converter) noteDefaultRestart() {
+// warnOfMissingRestartPolicies warns that Mesh restarts services that set no restart policy. Docker Compose
+// does not, but that would leave a server down after its node reboots.
+func (c *converter) warnOfMissingRestartPolicies() {
 	var affected []string
 	for _, s := range c.services {
-		if restartPolicy(s) == "" && !c.runsOnce(s) {
+		if restartPolicy(s) == "" && !c.isRunOnceService(s) {
 			affected = append(affected, s.Name)
 		}
 	}
 	if len(affected) > 0 {
-		c.note("restart", `not set for %s: Mesh restarts a container that exits; if it is meant to exit, set "run-once": true`, strings.Join(affected, ", "))
+		c.addWarning("restart", `not set for %s: Mesh restarts a container that exits; if it is meant to exit, set "run-once": true`, strings.Join(affected, ", "))
 	}
 }
 
-// noteMissingHealthChecks warns once about all services that publish ports without a health check.
-func (c *converter) noteMissingHealthChecks() {
+// warnOfMissingHealthChecks warns once about all services that publish ports without a health check.
+func (c *converter) warnOfMissingHealthChecks() {
 	var affected []string
 	for _, s := range c.services {
-		if len(s.Ports) > 0 && s.HealthCheck == nil && !c.runsOnce(s) {
+		if len(s.Ports) > 0 && s.HealthCheck == nil && !c.isRunOnceService(s) {
 			affected = append(affected, s.Name)
 		}
 	}
 	if len(affected) > 0 {
-		c.note("healthcheck", `not set for %s: unless the image has a HEALTHCHECK, a release that breaks after its first seconds is not rolled back; `+
+		c.addWarning("healthcheck", `not set for %s: unless the image has a HEALTHCHECK, a release that breaks after its first seconds is not rolled back; `+
 			`add "health" to the container in module.json`, strings.Join(affected, ", "))
 	}
 }
 
-// The engine's defaults for a health check. Times are in seconds.
+// Docker's defaults for a health check. Times are in seconds.
 const (
 	defaultInterval = 30
 	defaultTimeout  = 30
 	defaultRetries  = 3
 )
 
-func (c *container) importHealth() {
+func (c *containerConverter) importHealthCheck() {
 	h := c.service.HealthCheck
 	if h == nil {
 		return
@@ -111,7 +113,7 @@ func (c *container) importHealth() {
 	if h.Retries != nil && *h.Retries > 0 {
 		retries = int(min(*h.Retries, math.MaxInt32))
 	}
-	// The engine gives up after the start period and then this many failed checks.
+	// Match the time that Docker takes to mark a container unhealthy: the start period plus all retries.
 	check.Window = roundUpSeconds(h.StartPeriod, 0) + retries*check.Interval + check.Timeout
 	switch {
 	case len(h.Test) == 0: // the timings apply to the image's HEALTHCHECK

@@ -9,35 +9,38 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 )
 
-// names assigns valid, distinct names. Compose allows both a_b and a-b, which have one slug.
-type names struct {
+// nameAllocator assigns unique names. Distinct Compose names, such as a_b and a-b, can collide once they are
+// converted to valid Mesh names.
+type nameAllocator struct {
 	byKey map[string]string
 	taken map[string]bool
 }
 
-// assign returns the name of key. On first use that is wanted, numbered if it is taken.
-func (n *names) assign(key, wanted string) string {
+// uniqueName returns the name assigned to key. A new key gets preferred, with a numeric suffix if another key
+// has that name.
+func (n *nameAllocator) uniqueName(key, preferred string) string {
 	if name, ok := n.byKey[key]; ok {
 		return name
 	}
 	if n.byKey == nil {
-		n.byKey, n.taken = map[string]string{}, map[string]bool{"artifact": true} // reserved by the schema
+		n.byKey, n.taken = map[string]string{}, map[string]bool{"artifact": true} // the module schema reserves the name "artifact"
 	}
-	name := wanted
+	name := preferred
 	for i := 2; n.taken[name]; i++ {
-		name = wanted + "-" + strconv.Itoa(i)
+		name = preferred + "-" + strconv.Itoa(i)
 	}
 	n.byKey[key], n.taken[name] = name, true
 	return name
 }
 
-// maxSlug leaves room for a number within the schema's 63 characters.
+// maxSlug is the maximum length of a generated name. It leaves room for a numeric suffix within the module
+// schema's limit of 63 characters.
 const maxSlug = 58
 
 var notAlphanumeric = regexp.MustCompile(`[^a-z0-9]+`)
 
-// slug converts text into a valid name for a resource, artifact or secret.
-func slug(text string) string {
+// slugify converts text into a valid name for a resource, artifact or secret.
+func slugify(text string) string {
 	text = strings.Trim(notAlphanumeric.ReplaceAllString(strings.ToLower(text), "-"), "-")
 	if text == "" || text[0] < 'a' {
 		text = "x" + text
@@ -45,15 +48,17 @@ func slug(text string) string {
 	return strings.TrimRight(text[:min(len(text), maxSlug)], "-")
 }
 
-func (c *converter) serviceID(name string) string { return c.ids.assign("service "+name, slug(name)) }
+func (c *converter) serviceResourceID(name string) string {
+	return c.ids.uniqueName("service "+name, slugify(name))
+}
 
 // containerIDs returns one id for each replica of a service.
 func (c *converter) containerIDs(s types.ServiceConfig) []string {
 	var ids []string
 	for i := range min(s.GetScale(), maxReplicas) {
-		id := c.serviceID(s.Name)
+		id := c.serviceResourceID(s.Name)
 		if i > 0 {
-			id = c.ids.assign(fmt.Sprint("replica ", i, " ", s.Name), slug(s.Name))
+			id = c.ids.uniqueName(fmt.Sprint("replica ", i, " ", s.Name), slugify(s.Name))
 		}
 		ids = append(ids, id)
 	}

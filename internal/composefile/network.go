@@ -11,7 +11,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func (c *container) importNetworks() {
+func (c *containerConverter) importNetworks() {
 	s, r := c.service, &c.resource
 	r.Hostname, r.DNS = s.Hostname, s.DNS
 	r.ExtraHosts = slices.Sorted(slices.Values(s.ExtraHosts.AsList(":")))
@@ -21,18 +21,18 @@ func (c *container) importNetworks() {
 		r.Networks = []string{s.NetworkMode}
 	case shared:
 		networks = c.Services[other].Networks
-		c.note(c.keyPath("network_mode"), "not imported: the container joins the networks of %s, but does not share its localhost, "+
+		c.addWarning(c.keyPath("network_mode"), "not imported: the container joins the networks of %s, but does not share its localhost, "+
 			"ports or routes (such as a VPN)", other)
 	case !slices.Contains([]string{"", "bridge", "default"}, s.NetworkMode):
-		c.note(c.keyPath("network_mode"), "%s is not imported: the container uses the engine's default bridge", s.NetworkMode)
+		c.addWarning(c.keyPath("network_mode"), "%s is not imported: the container uses the engine's default bridge", s.NetworkMode)
 	}
-	for name := range sorted(networks) {
-		r.Networks = appendNew(r.Networks, c.networkName(name))
+	for name := range sortedByKey(networks) {
+		r.Networks = appendUnique(r.Networks, c.networkName(name))
 	}
 	if len(networks) > 0 {
 		c.importAliases()
 	} else if s.ContainerName != "" {
-		c.note(c.keyPath("container_name"), "not imported: Mesh names the container, and aliases need a named network")
+		c.addWarning(c.keyPath("container_name"), "not imported: Mesh names the container, and aliases need a named network")
 	}
 }
 
@@ -41,63 +41,64 @@ func (c *container) importNetworks() {
 func (c *converter) networkName(key string) string {
 	network := c.Networks[key]
 	if network.Driver != "" && network.Driver != "bridge" {
-		c.note("networks."+key+".driver", "%s is not imported: it becomes a bridge network on each node", network.Driver)
+		c.addWarning("networks."+key+".driver", "%s is not imported: it becomes a bridge network on each node", network.Driver)
 	}
 	if network.External {
-		c.note("networks."+key+".external", "Mesh creates its own network %s; other modules on the node can join it, "+
-			"other containers are not on it", slug(network.Name))
+		c.addWarning("networks."+key+".external", "Mesh creates its own network %s; other modules on the node can join it, "+
+			"other containers are not on it", slugify(network.Name))
 	}
 	if network.Name == c.Name+"_default" {
-		return c.networkNames.assign(network.Name, c.Name)
+		return c.networkNames.uniqueName(network.Name, c.Name)
 	}
-	return c.networkNames.assign(network.Name, slug(network.Name))
+	return c.networkNames.uniqueName(network.Name, slugify(network.Name))
 }
 
-// importAliases keeps every name by which other services reach this one.
-func (c *container) importAliases() {
+// importAliases adds a network alias for each DNS name that the service has in Docker Compose: its name,
+// container_name, aliases and links.
+func (c *containerConverter) importAliases() {
 	s := c.service
-	aliases := appendNew(nil, s.Name, s.ContainerName)
-	for name, network := range sorted(s.Networks) {
+	aliases := appendUnique(nil, s.Name, s.ContainerName)
+	for name, network := range sortedByKey(s.Networks) {
 		if network == nil || len(network.Aliases) == 0 {
 			continue
 		}
-		aliases = appendNew(aliases, network.Aliases...)
+		aliases = appendUnique(aliases, network.Aliases...)
 		if len(s.Networks) > 1 {
-			c.note(c.keyPath("networks."+name+".aliases"), "the aliases apply on all of the container's networks")
+			c.addWarning(c.keyPath("networks."+name+".aliases"), "the aliases apply on all of the container's networks")
 		}
 	}
 	for _, other := range c.services {
 		for _, link := range other.Links {
 			if target, alias, _ := strings.Cut(link, ":"); target == s.Name {
-				aliases = appendNew(aliases, alias)
+				aliases = appendUnique(aliases, alias)
 			}
 		}
 	}
 	c.resource.Aliases = slices.DeleteFunc(aliases, func(alias string) bool { return alias == "" || alias == c.resource.ID })
 }
 
-func (c *container) importPorts() {
+func (c *containerConverter) importPorts() {
 	for _, p := range c.service.Ports {
 		port := schema.Port{Container: int(p.Target), Address: p.HostIP}
 		if protocol := strings.ToLower(p.Protocol); protocol == "udp" {
 			port.Protocol = protocol
 		} else if protocol != "tcp" {
-			c.note(c.keyPath("ports.protocol"), "%d/%s is not imported: only tcp and udp are supported", p.Target, p.Protocol)
+			c.addWarning(c.keyPath("ports.protocol"), "%d/%s is not imported: only tcp and udp are supported", p.Target, p.Protocol)
 			continue
 		}
 		host, err := strconv.Atoi(p.Published)
 		if err != nil || host == 0 {
 			host = c.chooseHostPort(p)
-			c.note(c.keyPath("ports"), "Compose publishes %d on a free port; %s always uses %d", p.Target, c.resource.ID, host)
+			c.addWarning(c.keyPath("ports"), "Compose publishes %d on a free port; %s always uses %d", p.Target, c.resource.ID, host)
 		} else if c.replica > 0 {
-			c.note(c.keyPath("ports"), "only the first replica publishes port %d", host)
+			c.addWarning(c.keyPath("ports"), "only the first replica publishes port %d", host)
 			continue
 		}
 		if host != port.Container {
 			port.Host = host
 		}
 		c.resource.Ports = append(c.resource.Ports, port)
-		c.module.Claims = appendNew(c.module.Claims, schema.Claim{Port: host})
+		c.module.Claims = appendUnique(c.module.Claims, schema.Claim{Port: host})
 	}
 }
 

@@ -27,8 +27,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// node takes an imported module through composition to a host in this process. Docker stands in
-// for the builder.
+// node deploys imported modules to an in-process Mesh host. It builds their images with Docker instead of a
+// Mesh builder.
 type node struct {
 	docker
 	host       *host.Host
@@ -62,23 +62,24 @@ func newNode(d docker) *node {
 	return n
 }
 
-// deploy imports a Compose file, gives the secrets as the notes say, and applies the module.
+// deploy imports a Compose file, supplies the secrets that the import's warnings ask for, and applies the
+// module.
 func (n *node) deploy(file string) {
 	t := n.t
 	result, err := importFile(t, file)
 	must(t, err)
-	manifest := n.build(result)
+	manifest := n.buildManifest(result)
 	out, err := compose.Compose(compose.Input{
-		Node: n.name, Secrets: n.secrets(result.Notes),
+		Node: n.name, Secrets: n.sealRequestedSecrets(result.Notes),
 		Mesh: compose.Mesh{
 			Nodes: []compose.Node{{Name: n.name, Fingerprint: n.identity.Public(n.name).Fingerprint,
 				Capabilities: []string{"container-runtime", schema.CapabilityApplications}}},
 			Assignments: []compose.Assignment{{Module: "shop", Node: n.name}},
-			Manifests:   map[string]compose.Manifest{"shop": {Digest: schema.Digest(encode(t, manifest)), Document: manifest}},
+			Manifests:   map[string]compose.Manifest{"shop": {Digest: schema.Digest(mustMarshalJSON(t, manifest)), Document: manifest}},
 		},
 		ArtifactStore: &schema.ArtifactStore{
 			URL: n.server.URL, CA: n.server.CA, Fingerprint: n.server.Fingerprint,
-			Token: new(n.seal("host", "token", []byte(n.server.Token("*", registry.ActionPull)))),
+			Token: new(n.sealSecret("host", "token", []byte(n.server.Token("*", registry.ActionPull)))),
 		},
 	})
 	if err != nil || len(out.Blocked) > 0 {
@@ -87,7 +88,7 @@ func (n *node) deploy(file string) {
 	n.generation++
 	out.Declaration.Epoch, out.Declaration.Generation = 1, n.generation
 	must(t, pki.SignDeclaration(n.key, &out.Declaration))
-	must(t, n.host.Accept("declaration.json", encode(t, out.Declaration)))
+	must(t, n.host.Accept("declaration.json", mustMarshalJSON(t, out.Declaration)))
 	if outcome, cause, err := n.host.Converge(t.Context()); outcome != host.OutcomeApplied {
 		t.Fatalf("outcome = %s (%s, %v), want applied", outcome, cause, err)
 	}
@@ -95,24 +96,24 @@ func (n *node) deploy(file string) {
 
 var giveCommand = regexp.MustCompile(`mesh secret give shop (\S+) --node NODE --file (\S+)`)
 
-func (n *node) secrets(notes []Note) []compose.Secret {
+func (n *node) sealRequestedSecrets(notes []Note) []compose.Secret {
 	var given []compose.Secret
 	for _, match := range giveCommand.FindAllStringSubmatch(notesText(notes), -1) {
 		value, err := os.ReadFile(match[2])
 		must(n.t, err)
-		given = append(given, compose.Secret{Module: "shop", Name: match[1], Given: true, Sealed: n.seal("shop", match[1], value)})
+		given = append(given, compose.Secret{Module: "shop", Name: match[1], Given: true, Sealed: n.sealSecret("shop", match[1], value)})
 	}
 	return given
 }
 
-func (n *node) seal(module, name string, value []byte) schema.Sealed {
+func (n *node) sealSecret(module, name string, value []byte) schema.Sealed {
 	public := n.identity.Public(n.name)
 	sealed, err := pki.Seal(public.Sealing, pki.SealInfo("test", n.name, public.Fingerprint, module, name, "1"), value)
 	must(n.t, err)
 	return sealed
 }
 
-func (n *node) build(result *Result) schema.Manifest {
+func (n *node) buildManifest(result *Result) schema.Manifest {
 	m := result.Module
 	manifest := schema.Manifest{Schema: schema.Version, Module: m.Name, Claims: m.Claims, OwnSecrets: m.OwnSecrets}
 	for _, r := range m.Resources {
@@ -142,7 +143,7 @@ func (n *node) build(result *Result) schema.Manifest {
 	return manifest
 }
 
-func opener(data []byte) func() (io.ReadCloser, error) {
+func bytesOpener(data []byte) func() (io.ReadCloser, error) {
 	return func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(data)), nil }
 }
 
@@ -151,12 +152,12 @@ func (n *node) pushArchive(dir string) string {
 	w := tar.NewWriter(&data)
 	must(n.t, errors.Join(w.AddFS(os.DirFS(dir)), w.Close()))
 	digest := schema.Digest(data.Bytes())
-	must(n.t, n.client.PushBlob(n.t.Context(), "modules/shop", digest, int64(data.Len()), opener(data.Bytes())))
+	must(n.t, n.client.PushBlob(n.t.Context(), "modules/shop", digest, int64(data.Len()), bytesOpener(data.Bytes())))
 	return digest
 }
 
 func (n *node) pushImage(name string) string {
-	image, err := tarball.Image(opener([]byte(n.run("save", name))), nil)
+	image, err := tarball.Image(bytesOpener([]byte(n.run("save", name))), nil)
 	must(n.t, err)
 	dir, err := layout.Write(n.t.TempDir(), empty.Index)
 	must(n.t, err)

@@ -17,9 +17,10 @@ import (
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 )
 
-// Each file in testdata/projects is a Compose project that runs under Docker Compose and then,
-// imported, on a Mesh host. BASE stands for a BusyBox image and UNIQUE for an unused name. The
-// files under update/ are a second release. logs/SERVICE is the output required under both.
+// Each file in testdata/projects is a Compose project. The test runs it under Docker Compose, and then
+// imports it and runs it on a Mesh host. BASE is replaced with a BusyBox image and UNIQUE with an unused
+// name. The files under update/ are the project's second version. logs/SERVICE is the expected output in both
+// runs.
 func TestContainersMatchDockerCompose(t *testing.T) {
 	t.Parallel()
 	projects, err := filepath.Glob("testdata/projects/*.txtar")
@@ -29,18 +30,18 @@ func TestContainersMatchDockerCompose(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			d := newDocker(t, fmt.Sprintf("import%d-%s", os.Getpid(), name))
-			releases := readReleases(t, file, strings.NewReplacer("BASE", d.importBusyBox(), "UNIQUE", "named-"+d.name))
+			releases := readProjectVersions(t, file, strings.NewReplacer("BASE", d.importBusyBox(), "UNIQUE", "named-"+d.name))
 			want := runCompose(d, releases)
 			n, dir := newNode(d), t.TempDir()
 			for i, release := range releases {
 				n.deploy(composeFileIn(release.write(t, dir)))
 				for service, expected := range want[i] {
-					id := engine.Name(d.name, "shop/"+slug(service))
+					id := engine.Name(d.name, "shop/"+slugify(service))
 					d.expectLogs(id, release["logs/"+service])
 					// Mesh adds two aliases: the module's name and the resource's id.
-					expected.Aliases = slices.Sorted(slices.Values(appendNew(expected.Aliases, "shop", slug(service))))
-					if _, got := d.observe(id); !bytes.Equal(encode(t, got), encode(t, expected)) {
-						t.Errorf("release %d, service %s:\n   Mesh: %s\nCompose: %s", i+1, service, encode(t, got), encode(t, expected))
+					expected.Aliases = slices.Sorted(slices.Values(appendUnique(expected.Aliases, "shop", slugify(service))))
+					if _, got := d.inspectContainer(id); !bytes.Equal(mustMarshalJSON(t, got), mustMarshalJSON(t, expected)) {
+						t.Errorf("release %d, service %s:\n   Mesh: %s\nCompose: %s", i+1, service, mustMarshalJSON(t, got), mustMarshalJSON(t, expected))
 					}
 				}
 			}
@@ -48,7 +49,7 @@ func TestContainersMatchDockerCompose(t *testing.T) {
 	}
 }
 
-func readReleases(t *testing.T, file string, fill *strings.Replacer) []tree {
+func readProjectVersions(t *testing.T, file string, placeholders *strings.Replacer) []tree {
 	project, err := txtar.ParseFile(file)
 	must(t, err)
 	releases := []tree{{}, {}}
@@ -58,7 +59,7 @@ func readReleases(t *testing.T, file string, fill *strings.Replacer) []tree {
 		if isUpdate {
 			release = releases[1]
 		}
-		release[name] = fill.Replace(string(f.Data))
+		release[name] = placeholders.Replace(string(f.Data))
 	}
 	return slices.DeleteFunc(releases, func(release tree) bool { return len(release) == 0 })
 }
@@ -76,8 +77,9 @@ var composeCommand = sync.OnceValue(func() []string {
 	return []string{"docker-compose"}
 })
 
-// runCompose returns, for each release, the containers that Docker Compose creates, by service.
-func runCompose(d docker, releases []tree) []map[string]observation {
+// runCompose runs each version of a project under Docker Compose, and returns each version's containers by
+// service name.
+func runCompose(d docker, versions []tree) []map[string]containerSnapshot {
 	if _, err := exec.LookPath(composeCommand()[0]); err != nil {
 		d.t.Skip("Docker Compose is not installed; run scripts/deps")
 	}
@@ -86,13 +88,13 @@ func runCompose(d docker, releases []tree) []map[string]observation {
 		d.runIn(filepath.Dir(composeFileIn(dir)), slices.Concat(composeCommand(), []string{"-p", d.name}, args)...)
 	}
 	defer run("down", "--volumes", "--rmi", "local", "--timeout", "0")
-	var all []map[string]observation
-	for _, release := range releases {
+	var all []map[string]containerSnapshot
+	for _, release := range versions {
 		release.write(d.t, dir)
 		run("up", "--detach", "--force-recreate")
-		services := map[string]observation{}
+		services := map[string]containerSnapshot{}
 		for id := range strings.FieldsSeq(d.run("ps", "-aq", "--filter", "label=com.docker.compose.project="+d.name)) {
-			service, observed := d.observe(id)
+			service, observed := d.inspectContainer(id)
 			d.expectLogs(id, release["logs/"+service])
 			services[service] = observed
 		}

@@ -7,43 +7,42 @@ import (
 	"strings"
 )
 
-// moduleRoot returns the nearest directory that contains the Compose file and the project
-// files that it uses. Paths outside the repository are left to their users to report.
+// moduleRoot returns the nearest directory that contains the Compose file and the project files that it uses.
+// It ignores paths outside the repository; those are reported when their build or mount is imported.
 func (c *converter) moduleRoot() string {
 	root := c.dir
-	for _, name := range c.projectPaths() {
+	for _, name := range c.referencedLocalPaths() {
 		parent := root
-		for !within(realPath(name), parent) {
+		for !isWithinDir(realPath(name), parent) {
 			parent = filepath.Dir(parent)
 		}
-		if parent != "/" && (c.repository == "" || within(parent, string(c.repository))) {
+		if parent != "/" && (c.repository == "" || isWithinDir(parent, string(c.repository))) {
 			root = parent
 		}
 	}
 	return root
 }
 
-// reportRoot returns the module's directory, with a note if that is not given, the directory of
-// the Compose file.
-func (c *converter) reportRoot(given string) string {
+// moduleDirWithWarning returns the directory for module.json, and adds a warning if it is not composeDir.
+func (c *converter) moduleDirWithWarning(composeDir string) string {
 	if c.root == c.dir {
-		return given
+		return composeDir
 	}
-	c.note("module.json", "belongs in %s, because the project uses files outside the Compose file's directory", c.root)
+	c.addWarning("module.json", "belongs in %s, because the project uses files outside the Compose file's directory", c.root)
 	return c.root
 }
 
-func (c *converter) projectPaths() []string {
+func (c *converter) referencedLocalPaths() []string {
 	var list []string
 	for _, s := range c.services {
 		if b := c.serviceThatBuildsImage(s).Build; b != nil {
-			list = append(list, b.Context, absolute(b.Context, b.Dockerfile))
+			list = append(list, b.Context, absolutePath(b.Context, b.Dockerfile))
 		}
 		for _, config := range s.Configs {
 			list = append(list, c.Configs[config.Source].File)
 		}
 		for _, v := range s.Volumes {
-			if slices.Contains(c.parentPaths, v.Source) || c.repository != "" && within(v.Source, string(c.repository)) {
+			if slices.Contains(c.parentPaths, v.Source) || c.repository != "" && isWithinDir(v.Source, string(c.repository)) {
 				list = append(list, v.Source)
 			}
 		}
@@ -51,15 +50,15 @@ func (c *converter) projectPaths() []string {
 	return slices.DeleteFunc(list, func(name string) bool { return !filepath.IsAbs(name) })
 }
 
-// inModule returns a path relative to the module's directory. It reports false if the path is
-// outside, also by way of a symbolic link.
-func (c *converter) inModule(name string) (string, bool) {
+// moduleRelativePath returns name relative to the module's directory. It reports false if name is outside
+// that directory after resolving symbolic links.
+func (c *converter) moduleRelativePath(name string) (string, bool) {
 	relative, err := filepath.Rel(c.root, realPath(name))
 	return filepath.ToSlash(relative), err == nil && filepath.IsLocal(relative)
 }
 
-// within reports whether name is dir or below it.
-func within(name, dir string) bool {
+// isWithinDir reports whether name is dir or below it.
+func isWithinDir(name, dir string) bool {
 	relative, err := filepath.Rel(dir, name)
 	return err == nil && filepath.IsLocal(relative)
 }
@@ -72,7 +71,7 @@ func realPath(name string) string {
 	return filepath.Clean(name)
 }
 
-func absolute(dir, name string) string {
+func absolutePath(dir, name string) string {
 	if filepath.IsAbs(name) {
 		return name
 	}

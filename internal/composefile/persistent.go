@@ -16,34 +16,35 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// projectPath returns the persistent place of a project path on the node. The project's layout
-// is kept, so that mounts of ./data and ./data/uploads overlap as they do in Compose.
-func (c *converter) projectPath(name string) string {
-	relative, _ := c.inModule(name)
+// persistentNodePath maps a local path in the project to the path that stores its data on the node. It
+// preserves the directory layout, so that mounts of ./data and ./data/uploads overlap as they do in Docker
+// Compose.
+func (c *converter) persistentNodePath(name string) string {
+	relative, _ := c.moduleRelativePath(name)
 	return schema.Escape(path.Join("/var/lib/mesh", c.Name, "project", relative))
 }
 
-// findPersistentDirectories lists the mounted project directories that cannot be read-only
+// collectPersistentDirectories lists the mounted project directories that cannot be read-only
 // archives, because they are written to or have content that is not committed.
-func (c *converter) findPersistentDirectories(ctx context.Context) {
+func (c *converter) collectPersistentDirectories(ctx context.Context) {
 	var readOnly []string
 	for _, s := range c.services {
-		for _, m := range c.mountsOf(s, "") {
+		for _, m := range c.serviceMounts(s, "") {
 			switch source := realPath(m.Source); {
-			case m.Type != types.VolumeTypeBind, !within(source, c.root):
+			case m.Type != types.VolumeTypeBind, !isWithinDir(source, c.root):
 			case isRegular(source):
-				if c.isWritableDataFile(source) && c.repository.wouldCommit(ctx, source) {
+				if c.isWritableDataFile(source) && c.repository.hasCommittableContent(ctx, source) {
 					c.persistent = append(c.persistent, filepath.Dir(source))
 				}
-			case !m.ReadOnly, !c.repository.wouldCommit(ctx, source), len(c.missingMountPoints(ctx, s, m.ServiceVolumeConfig)) > 0:
+			case !m.ReadOnly, !c.repository.hasCommittableContent(ctx, source), len(c.missingMountPoints(ctx, s, m.ServiceVolumeConfig)) > 0:
 				c.persistent = append(c.persistent, source)
 			default:
 				readOnly = append(readOnly, source)
 			}
 		}
 	}
-	for _, dir := range readOnly { // its reader must see what others write below it
-		if slices.ContainsFunc(c.persistent, func(written string) bool { return within(written, dir) }) {
+	for _, dir := range readOnly { // a read-only mount with a persistent subdirectory must be persistent too, to show the writes there
+		if slices.ContainsFunc(c.persistent, func(written string) bool { return isWithinDir(written, dir) }) {
 			c.persistent = append(c.persistent, dir)
 		}
 	}
@@ -57,7 +58,7 @@ func (c *converter) missingMountPoints(ctx context.Context, s types.ServiceConfi
 	for _, inner := range s.Volumes {
 		below, nested := strings.CutPrefix(inner.Target, outer.Target+"/")
 		dir := filepath.Join(realPath(outer.Source), below)
-		if nested && outer.ReadOnly && (inner.Type != types.VolumeTypeBind || !isRegular(inner.Source)) && !c.repository.wouldCommit(ctx, dir) {
+		if nested && outer.ReadOnly && (inner.Type != types.VolumeTypeBind || !isRegular(inner.Source)) && !c.repository.hasCommittableContent(ctx, dir) {
 			missing = append(missing, dir)
 		}
 	}
@@ -67,36 +68,36 @@ func (c *converter) missingMountPoints(ctx context.Context, s types.ServiceConfi
 // persistentParent returns the outermost persistent directory that contains name, or "".
 func (c *converter) persistentParent(name string) string {
 	for _, dir := range c.persistent {
-		if within(name, dir) {
+		if isWithinDir(name, dir) {
 			return dir
 		}
 	}
 	return ""
 }
 
-// usePersistent creates a persistent directory, with its committed content, before the
+// addPersistentDirectory adds the resources that create dir on the node, with its committed files, before the
 // container starts.
-func (c *container) usePersistent(ctx context.Context, dir string) {
-	relative, _ := c.inModule(dir)
-	r := schema.Resource{ID: c.ids.assign("directory "+relative, slug("dir-"+relative)), Type: schema.TypeDirectory, Path: c.projectPath(dir)}
-	r.Owner, r.Mode = c.permissions(dir)
+func (c *containerConverter) addPersistentDirectory(ctx context.Context, dir string) {
+	relative, _ := c.moduleRelativePath(dir)
+	r := schema.Resource{ID: c.ids.uniqueName("directory "+relative, slugify("dir-"+relative)), Type: schema.TypeDirectory, Path: c.persistentNodePath(dir)}
+	r.Owner, r.Mode = c.directoryOwnerAndMode(dir)
 	c.addResource(r)
-	c.resource.After = appendNew(c.resource.After, r.ID)
-	if c.repository.wouldCommit(ctx, dir) {
-		c.useArchive(dir, r.ID)
-		c.note(c.keyPath("volumes"), "%s persists at %s on the node; each release updates its committed files, "+
+	c.resource.After = appendUnique(c.resource.After, r.ID)
+	if c.repository.hasCommittableContent(ctx, dir) {
+		c.addArchiveResource(dir, r.ID)
+		c.addWarning(c.keyPath("volumes"), "%s persists at %s on the node; each release updates its committed files, "+
 			"and files that git ignores are not copied", relative+"/", r.Path)
 	} else {
-		c.note(c.keyPath("volumes"), "%s has no committed content and becomes the empty, persistent directory %s on the node; "+
+		c.addWarning(c.keyPath("volumes"), "%s has no committed content and becomes the empty, persistent directory %s on the node; "+
 			"copy existing data there", relative, r.Path)
 	}
 }
 
 var numericUser = regexp.MustCompile(`^[1-9]\d*(:\d+)?$`)
 
-// permissions returns the owner and mode that let containers write to a directory: the numeric
-// user of a service that writes there, or else the owner that works on this machine.
-func (c *converter) permissions(dir string) (owner, mode string) {
+// directoryOwnerAndMode returns the owner and mode that let containers write to dir on the node. The owner is
+// the numeric user of a service that mounts it writable, or else the local directory's owner.
+func (c *converter) directoryOwnerAndMode(dir string) (owner, mode string) {
 	if info, err := os.Stat(dir); err == nil {
 		if stat, ok := info.Sys().(*syscall.Stat_t); ok && stat.Uid != 0 {
 			owner = fmt.Sprintf("%d:%d", stat.Uid, stat.Gid)
@@ -107,7 +108,7 @@ func (c *converter) permissions(dir string) (owner, mode string) {
 	}
 	for _, s := range c.services {
 		for _, v := range s.Volumes {
-			if v.Type == types.VolumeTypeBind && !v.ReadOnly && within(realPath(v.Source), dir) && numericUser.MatchString(s.User) {
+			if v.Type == types.VolumeTypeBind && !v.ReadOnly && isWithinDir(realPath(v.Source), dir) && numericUser.MatchString(s.User) {
 				return s.User, mode
 			}
 		}

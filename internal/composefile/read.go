@@ -18,8 +18,8 @@ import (
 // maxFile is the size limit of Compose, env and label files.
 const maxFile = 4 << 20
 
-// checkFile refuses a file that would block or exhaust memory when read.
-func checkFile(name string) error {
+// checkFileTypeAndSize refuses a file that would block or exhaust memory when read.
+func checkFileTypeAndSize(name string) error {
 	switch info, err := os.Stat(name); {
 	case err != nil:
 		return err
@@ -32,13 +32,14 @@ func checkFile(name string) error {
 }
 
 func readFile(name string) ([]byte, error) {
-	if err := checkFile(name); err != nil {
+	if err := checkFileTypeAndSize(name); err != nil {
 		return nil, err
 	}
 	return input.ReadFile(name, maxFile)
 }
 
-// readCompose returns a top-level Compose file with its dates quoted.
+// readCompose reads and checks a top-level Compose file. It quotes YAML dates in the result, so that
+// compose-go does not reformat them.
 func (p *project) readCompose(file string) ([]byte, error) {
 	text, documents, err := readYAML(file)
 	if err != nil {
@@ -47,7 +48,7 @@ func (p *project) readCompose(file string) ([]byte, error) {
 	changed := false
 	for _, document := range documents {
 		changed = quoteDates(document) || changed
-		if err := p.scanDocument(document, file, p.dir); err != nil {
+		if err := p.checkDocumentAndIncludes(document, file, p.dir); err != nil {
 			return nil, err
 		}
 	}
@@ -57,10 +58,10 @@ func (p *project) readCompose(file string) ([]byte, error) {
 	return text, nil
 }
 
-// scanDocument checks a document and the files that it includes or extends, whose paths start at dir.
-// compose-go reads those itself, without a size limit and with less helpful errors.
-func (p *project) scanDocument(document *yaml.Node, file, dir string) error {
-	p.noteRewrittenValues(document, file)
+// checkDocumentAndIncludes checks a YAML document and the files that it includes or extends, resolving their
+// paths against dir. compose-go would read those files without a size limit and with less helpful errors.
+func (p *project) checkDocumentAndIncludes(document *yaml.Node, file, dir string) error {
+	p.warnOfValuesChangedByYAML(document, file)
 	var referenced, envFiles []string
 	for key, value := range mappingEntries(document) {
 		switch {
@@ -78,31 +79,32 @@ func (p *project) scanDocument(document *yaml.Node, file, dir string) error {
 		}
 	}
 	for _, name := range envFiles {
-		if err := checkFile(name); err != nil && exists(name) && !isDirectory(name) && name != os.DevNull {
+		if err := checkFileTypeAndSize(name); err != nil && exists(name) && !isDirectory(name) && name != os.DevNull {
 			return err
 		}
 	}
 	for _, name := range referenced {
-		if err := p.scanFile(name); err != nil {
+		if err := p.checkIncludedFile(name); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (p *project) scanFile(file string) error {
+func (p *project) checkIncludedFile(file string) error {
 	if p.scanned[realPath(file)] || !exists(file) { // compose-go reports cycles and missing files
 		return nil
 	}
 	p.scanned[realPath(file)] = true
 	_, documents, err := readYAML(file)
 	for _, document := range documents {
-		err = errors.Join(err, p.scanDocument(document, file, filepath.Dir(file)))
+		err = errors.Join(err, p.checkDocumentAndIncludes(document, file, filepath.Dir(file)))
 	}
 	return err
 }
 
-// absolutePaths returns the absolute paths in a string or a list of strings.
+// absolutePaths returns the paths in n, a YAML string or list of strings, interpolated and resolved against
+// dir.
 func (p *project) absolutePaths(n *yaml.Node, dir string) []string {
 	if n == nil {
 		return nil
@@ -111,14 +113,14 @@ func (p *project) absolutePaths(n *yaml.Node, dir string) []string {
 	for _, item := range append([]*yaml.Node{n}, n.Content...) {
 		name, err := template.Substitute(cmp.Or(item.Alias, item).Value, types.Mapping(p.variables.values).Resolve)
 		if err == nil && name != "" {
-			list = append(list, absolute(dir, name))
+			list = append(list, absolutePath(dir, name))
 		}
 	}
 	return list
 }
 
-// noteRewrittenValues warns of unquoted values that YAML changes, such as 1.10 and 0022.
-func (p *project) noteRewrittenValues(document *yaml.Node, file string) {
+// warnOfValuesChangedByYAML warns of unquoted values that YAML changes, such as 1.10 and 0022.
+func (p *project) warnOfValuesChangedByYAML(document *yaml.Node, file string) {
 	for section, mapping := range mappingEntries(document) {
 		if !slices.Contains([]string{"environment", "args", "labels"}, section.Value) {
 			continue
@@ -126,7 +128,8 @@ func (p *project) noteRewrittenValues(document *yaml.Node, file string) {
 		for key, n := range mappingEntries(cmp.Or(mapping.Alias, mapping)) {
 			var value any
 			if n.Kind == yaml.ScalarNode && n.Decode(&value) == nil && value != nil && fmt.Sprint(value) != n.Value {
-				p.note(fmt.Sprintf("%s:%d", displayPath(file), n.Line), "%s: Compose reads %s as %v; quote the value to keep it as written", key.Value, n.Value, value)
+				p.addWarning(fmt.Sprintf("%s:%d", displayPath(file), n.Line),
+					"%s: Compose reads %s as %v; quote the value to keep it as written", key.Value, n.Value, value)
 			}
 		}
 	}

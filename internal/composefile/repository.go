@@ -13,18 +13,19 @@ import (
 type repository string
 
 func findRepository(ctx context.Context, dir string) repository {
-	top, err := git(ctx, dir, "rev-parse", "--show-toplevel")
-	if found := repository(strings.TrimSuffix(top, "\n")); err == nil && found.wouldCommit(ctx, dir) {
+	top, err := runGit(ctx, dir, "rev-parse", "--show-toplevel")
+	if found := repository(strings.TrimSuffix(top, "\n")); err == nil && found.hasCommittableContent(ctx, dir) {
 		return found
 	}
 	return ""
 }
 
-// placeholders only make git keep an otherwise empty directory.
+// placeholders are the names of files that exist only to make git track an otherwise empty directory.
 var placeholders = []string{".gitkeep", ".keep", ".gitignore"}
 
-// wouldCommit reports whether a commit would contain a file, or any content of a directory.
-func (r repository) wouldCommit(ctx context.Context, name string) bool {
+// hasCommittableContent reports whether name is a file that git does not ignore, or a directory that contains
+// such a file.
+func (r repository) hasCommittableContent(ctx context.Context, name string) bool {
 	dir, pathspec := name, "."
 	if !isDirectory(name) {
 		dir, pathspec = filepath.Split(name)
@@ -33,12 +34,12 @@ func (r repository) wouldCommit(ctx context.Context, name string) bool {
 	switch {
 	case !exists(name):
 	case r != "":
-		list, _ := git(ctx, dir, "ls-files", "-z", "--cached", "--others", "--exclude-standard", "--", pathspec)
+		list, _ := runGit(ctx, dir, "ls-files", "-z", "--cached", "--others", "--exclude-standard", "--", pathspec)
 		content = strings.Split(list, "\x00")
 	case pathspec != ".":
 		return true
 	default:
-		entries, _ := os.ReadDir(name) // an unreadable directory holds a container's data
+		entries, _ := os.ReadDir(name) // treat an unreadable directory as empty: it is probably data that a container wrote
 		for _, entry := range entries {
 			content = append(content, entry.Name())
 		}
@@ -48,18 +49,18 @@ func (r repository) wouldCommit(ctx context.Context, name string) bool {
 	})
 }
 
-// firstIgnored returns a path in dir that git ignores, or "".
-func (r repository) firstIgnored(ctx context.Context, dir string) string {
+// firstIgnoredPath returns a path in dir that git ignores, or "".
+func (r repository) firstIgnoredPath(ctx context.Context, dir string) string {
 	if r == "" {
 		return ""
 	}
-	list, _ := git(ctx, dir, "ls-files", "-z", "--others", "--ignored", "--exclude-standard", "--directory")
+	list, _ := runGit(ctx, dir, "ls-files", "-z", "--others", "--ignored", "--exclude-standard", "--directory")
 	first, _, _ := strings.Cut(list, "\x00")
 	return first
 }
 
-func git(ctx context.Context, dir string, args ...string) (string, error) {
-	// The two settings stop git from running programs that the directory's configuration names.
+func runGit(ctx context.Context, dir string, args ...string) (string, error) {
+	// The two -c options stop git from running programs named in an untrusted repository's configuration.
 	options := []string{"-C", dir, "--literal-pathspecs", "-c", "core.fsmonitor=false", "-c", "safe.bareRepository=explicit"}
 	out, err := exec.CommandContext(ctx, "git", append(options, args...)...).Output()
 	return string(out), err

@@ -15,12 +15,13 @@ type secretSource struct {
 	file     string
 	variable string
 	external string
-	env      bool // an env file, which needs a path on the node
+	env      bool // true for an env_file, whose secret must be written to a file on the node
 }
 
-// declareGivenSecret declares a secret that an operator gives, notes the command, and returns its name.
-func (c *converter) declareGivenSecret(where, wanted string, from secretSource) string {
-	name := c.secretNames.assign(fmt.Sprintf("%#v", from), slug(wanted))
+// declareGivenSecret adds a given secret to the module and returns its name. It also adds a warning with the
+// `mesh secret give` command that supplies the value.
+func (c *converter) declareGivenSecret(keyPath, preferredName string, from secretSource) string {
+	name := c.secretNames.uniqueName(fmt.Sprintf("%#v", from), slugify(preferredName))
 	if _, declared := c.module.OwnSecrets[name]; declared {
 		return name
 	}
@@ -31,26 +32,26 @@ func (c *converter) declareGivenSecret(where, wanted string, from secretSource) 
 	c.module.OwnSecrets[name] = secret
 	command := fmt.Sprintf("mesh secret give %s %s --node NODE", c.Name, name)
 	if from.file != "" {
-		command += " --file " + shellWord(displayPath(from.file))
+		command += " --file " + shellQuote(displayPath(from.file))
 	} else if from.variable != "" {
-		command = fmt.Sprintf(`printf %%s "$%s" | %s`, shellWord(from.variable), command)
+		command = fmt.Sprintf(`printf %%s "$%s" | %s`, shellQuote(from.variable), command)
 	}
-	c.note(where, "becomes a secret; after assigning the module, run: %s", command)
+	c.addWarning(keyPath, "becomes a secret; after assigning the module, run: %s", command)
 	return name
 }
 
-func (c *converter) secretContent(where, wanted string, object types.FileObjectConfig) *string {
+func (c *converter) declareSecretReference(keyPath, preferredName string, object types.FileObjectConfig) *string {
 	from := secretSource{file: object.File, variable: object.Environment}
 	if object.External {
 		from.external = object.Name
 	}
-	return new("${secret." + c.declareGivenSecret(where, wanted, from) + "}")
+	return new("${secret." + c.declareGivenSecret(keyPath, preferredName, from) + "}")
 }
 
-// containerFile returns the place and permissions of a secret or config. As in Compose, every
-// user in the container can read it by default: many images drop privileges before they do.
+// containerFile returns the target path and permissions of a Compose secret or config. As in Docker Compose,
+// the file is world-readable by default, because many images drop privileges before they read it.
 func containerFile(ref types.FileReferenceConfig, dir string) schema.ContainerFile {
-	file := schema.ContainerFile{Target: containerPath(absolute(dir, cmp.Or(ref.Target, ref.Source))), Mode: "0444"}
+	file := schema.ContainerFile{Target: containerPath(absolutePath(dir, cmp.Or(ref.Target, ref.Source))), Mode: "0444"}
 	if ref.Mode != nil {
 		file.Mode = fmt.Sprintf("%04o", int64(*ref.Mode))
 	}
@@ -60,15 +61,15 @@ func containerFile(ref types.FileReferenceConfig, dir string) schema.ContainerFi
 	return file
 }
 
-func (c *container) importSecrets() {
+func (c *containerConverter) importSecrets() {
 	for _, ref := range c.service.Secrets {
 		file := containerFile(types.FileReferenceConfig(ref), "/run/secrets")
-		file.Content = c.secretContent("secrets."+ref.Source, ref.Source, types.FileObjectConfig(c.Secrets[ref.Source]))
+		file.Content = c.declareSecretReference("secrets."+ref.Source, ref.Source, types.FileObjectConfig(c.Secrets[ref.Source]))
 		c.resource.Files = append(c.resource.Files, file)
 	}
 }
 
-func (c *container) importConfigs(ctx context.Context) {
+func (c *containerConverter) importConfigs(ctx context.Context) {
 	for _, ref := range c.service.Configs {
 		config, file := c.Configs[ref.Source], containerFile(types.FileReferenceConfig(ref), "/")
 		switch {
@@ -79,9 +80,9 @@ func (c *container) importConfigs(ctx context.Context) {
 			c.importBind(ctx, types.ServiceVolumeConfig{Source: config.File, Target: file.Target, ReadOnly: true}, file)
 			continue
 		case config.File != "", config.Environment != "", bool(config.External):
-			file.Content = c.secretContent("configs."+ref.Source, ref.Source, types.FileObjectConfig(config))
+			file.Content = c.declareSecretReference("configs."+ref.Source, ref.Source, types.FileObjectConfig(config))
 		default:
-			file.Content = new(c.referenceSecrets(c.variables.mark.Replace(c.variables.tagged.Configs[ref.Source].Content)))
+			file.Content = new(c.replaceMarkersWithSecretReferences(c.variables.mark.Replace(c.variables.tagged.Configs[ref.Source].Content)))
 		}
 		c.resource.Files = append(c.resource.Files, file)
 	}

@@ -14,38 +14,41 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// maxReplicas bounds the containers that one service becomes.
+// maxReplicas is the maximum number of replicas of an imported Compose service.
 const maxReplicas = 100
 
-// container converts one replica of a service.
-type container struct {
+// containerConverter converts one replica of a Compose service into a container resource.
+type containerConverter struct {
 	*converter
 	service  types.ServiceConfig
-	replica  int // from 0
+	replica  int // zero-based replica index
 	resource schema.Resource
 }
 
-// keyPath returns the path of one of the service's keys.
-func (c *container) keyPath(key string) string { return "services." + c.service.Name + "." + key }
+// keyPath returns the dotted path of a key in the Compose file, such as services.web.ports, for use in
+// messages.
+func (c *containerConverter) keyPath(key string) string {
+	return "services." + c.service.Name + "." + key
+}
 
 func (c *converter) importService(ctx context.Context, s types.ServiceConfig) {
 	if s.Provider != nil {
-		c.fail("services."+s.Name+".provider", `a provider plugin cannot run on a node; use an image, or remove the service and add "requires" to the module`)
+		c.addError("services."+s.Name+".provider", `a provider plugin cannot run on a node; use an image, or remove the service and add "requires" to the module`)
 		return
 	}
 	if s.GetScale() > maxReplicas {
-		c.fail("services."+s.Name, "has more than %d replicas; lower the number and assign the module to several nodes", maxReplicas)
+		c.addError("services."+s.Name, "has more than %d replicas; lower the number and assign the module to several nodes", maxReplicas)
 		return
 	}
 	artifact := c.importImage(s)
 	for replica, id := range c.containerIDs(s) {
-		one := &container{c, s, replica, schema.Resource{ID: id, Type: schema.TypeContainer, Artifact: artifact}}
-		one.importProcess()
+		one := &containerConverter{c, s, replica, schema.Resource{ID: id, Type: schema.TypeContainer, Artifact: artifact}}
+		one.importProcessOptions()
 		one.importPrivileges()
 		one.importLimits()
 		one.importDependencies()
-		one.importRestart()
-		one.importHealth()
+		one.importRestartPolicy()
+		one.importHealthCheck()
 		one.importEnvironment()
 		one.importEnvFiles()
 		one.importLabels()
@@ -59,7 +62,7 @@ func (c *converter) importService(ctx context.Context, s types.ServiceConfig) {
 	}
 }
 
-func (c *container) importProcess() {
+func (c *containerConverter) importProcessOptions() {
 	s, r := c.service, &c.resource
 	r.Command, r.Entrypoint = escapeReferences(s.Command), escapeReferences(s.Entrypoint)
 	if s.Entrypoint != nil && len(s.Entrypoint) == 0 {
@@ -72,13 +75,13 @@ func (c *container) importProcess() {
 	r.StopSignal, r.StopTimeout = strings.ToUpper(s.StopSignal), roundUpSeconds(s.StopGracePeriod, 0)
 }
 
-func (c *container) importPrivileges() {
+func (c *containerConverter) importPrivileges() {
 	s, r := c.service, &c.resource
 	r.User, r.Groups, r.ReadOnly, r.Privileged, r.Sysctls = s.User, s.GroupAdd, s.ReadOnly, s.Privileged, s.Sysctls
 	r.Capabilities, r.DropCapabilities = mapStrings(s.CapAdd, strings.ToUpper), mapStrings(s.CapDrop, strings.ToUpper)
 	for _, option := range s.SecurityOpt {
 		if profile, ok := strings.CutPrefix(option, "seccomp"); ok && !slices.Contains([]string{"unconfined", "builtin"}, strings.TrimLeft(profile, ":=")) {
-			c.note(c.keyPath("security_opt"), `%s is not imported: put the profile's JSON into "security-options", as "seccomp={…}"`, option)
+			c.addWarning(c.keyPath("security_opt"), `%s is not imported: put the profile's JSON into "security-options", as "seccomp={…}"`, option)
 			continue
 		}
 		r.SecurityOptions = append(r.SecurityOptions, option)
@@ -86,34 +89,34 @@ func (c *container) importPrivileges() {
 	for _, device := range s.Devices {
 		switch {
 		case !path.IsAbs(device.Source):
-			c.note(c.keyPath("devices"), "%s is not imported: name the device by its path", device.Source)
+			c.addWarning(c.keyPath("devices"), "%s is not imported: name the device by its path", device.Source)
 		case device.Target == "" || device.Target == device.Source:
 			r.Devices = append(r.Devices, device.Source)
 		default:
 			r.Devices = append(r.Devices, device.Source+":"+device.Target)
 		}
 		if device.Permissions != "" && device.Permissions != "rwm" {
-			c.note(c.keyPath("devices.permissions"), "not imported: %s gets rwm instead of %s", device.Source, device.Permissions)
+			c.addWarning(c.keyPath("devices.permissions"), "not imported: %s gets rwm instead of %s", device.Source, device.Permissions)
 		}
 	}
 }
 
-// defaultCPUPeriod is the engine's, in microseconds.
+// defaultCPUPeriod is Docker's default cpu_period, in microseconds.
 const defaultCPUPeriod = 100_000
 
-func (c *container) importLimits() {
+func (c *containerConverter) importLimits() {
 	s, r := c.service, &c.resource
 	limits := schema.Limits{Memory: max(0, int64(s.MemLimit)), CPUs: float64(s.CPUS), PIDs: max(0, s.PidsLimit)}
 	if s.CPUQuota > 0 {
 		limits.CPUs = float64(s.CPUQuota) / float64(cmp.Or(s.CPUPeriod, defaultCPUPeriod))
 	} else if s.CPUPeriod != 0 {
-		c.note(c.keyPath("cpu_period"), "not imported: it has no effect without cpu_quota")
+		c.addWarning(c.keyPath("cpu_period"), "not imported: it has no effect without cpu_quota")
 	}
 	if s.Deploy != nil && s.Deploy.Resources.Limits != nil {
 		l := s.Deploy.Resources.Limits
 		limits = schema.Limits{Memory: max(limits.Memory, int64(l.MemoryBytes)), CPUs: max(limits.CPUs, float64(l.NanoCPUs)), PIDs: max(limits.PIDs, l.Pids)}
 	}
-	limits.CPUs = math.Round(limits.CPUs*1e4) / 1e4 // compose-go stores a float32
+	limits.CPUs = math.Round(limits.CPUs*1e4) / 1e4 // round off the error of compose-go's float32
 	if limits != (schema.Limits{}) {
 		r.Limits = &limits
 	}
@@ -123,16 +126,16 @@ func (c *container) importLimits() {
 	}
 }
 
-func (c *container) importLabels() {
+func (c *containerConverter) importLabels() {
 	labels := types.Mapping{}
 	for _, file := range c.service.LabelFiles {
-		if _, inside := c.inModule(file); !inside { // its content would be committed
-			c.note(c.keyPath("label_file"), "not imported: %s is outside the module's directory", displayPath(file))
+		if _, inside := c.moduleRelativePath(file); !inside { // do not copy the content of an outside file into module.json, which is committed
+			c.addWarning(c.keyPath("label_file"), "not imported: %s is outside the module's directory", displayPath(file))
 			continue
 		}
 		values, err := readEnvFile(file, labels.Resolve)
 		if err != nil {
-			c.fail(c.keyPath("label_file"), "%v", err)
+			c.addError(c.keyPath("label_file"), "%v", err)
 		}
 		maps.Copy(labels, values)
 	}

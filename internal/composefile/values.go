@@ -15,8 +15,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// sorted iterates over a map in key order, so that the output is reproducible.
-func sorted[V any](m map[string]V) iter.Seq2[string, V] {
+// sortedByKey iterates over a map in key order, so that the output is reproducible.
+func sortedByKey[V any](m map[string]V) iter.Seq2[string, V] {
 	return func(yield func(string, V) bool) {
 		for _, key := range slices.Sorted(maps.Keys(m)) {
 			if !yield(key, m[key]) {
@@ -26,7 +26,7 @@ func sorted[V any](m map[string]V) iter.Seq2[string, V] {
 	}
 }
 
-func appendNew[T comparable](list []T, values ...T) []T {
+func appendUnique[T comparable](list []T, values ...T) []T {
 	for _, value := range values {
 		if !slices.Contains(list, value) {
 			list = append(list, value)
@@ -43,24 +43,27 @@ func mapStrings(list []string, convert func(string) string) []string {
 	return out
 }
 
-// escapeReferences escapes "${", which a module would read as a reference.
+// escapeReferences escapes "${" in each string, because in module.json it starts a reference such as
+// ${secret.NAME}.
 func escapeReferences(list []string) []string { return mapStrings(list, schema.Escape) }
 
-// containerPath converts a path in a container to the form that the schema accepts.
+// containerPath makes a path inside a container absolute and clean, and escapes "${", as module.json
+// requires.
 func containerPath(name string) string { return schema.Escape(path.Join("/", name)) }
 
-// roundUpSeconds rounds a duration up to at least one second, since 0 selects a module's default.
-func roundUpSeconds(d *types.Duration, unset int) int {
+// roundUpSeconds rounds d up to whole seconds, or returns fallback if d is nil. It rounds 0 up to 1, because
+// 0 in module.json means the default.
+func roundUpSeconds(d *types.Duration, fallback int) int {
 	if d == nil {
-		return unset
+		return fallback
 	}
 	return max(1, int(math.Ceil(time.Duration(*d).Seconds())))
 }
 
 var plainWord = regexp.MustCompile(`^[\w./-]+$`)
 
-// shellWord quotes a word for a command that the user will paste.
-func shellWord(word string) string {
+// shellQuote quotes a word for a command that the user will paste.
+func shellQuote(word string) string {
 	if plainWord.MatchString(word) {
 		return word
 	}

@@ -19,13 +19,14 @@ import (
 // variables are the values that Compose files can interpolate.
 type variables struct {
 	values map[string]string
-	dotEnv map[string]string // the part that .env defines
-	// private are the passwords and tokens of a .env that git ignores.
+	dotEnv map[string]string // the variables that .env defines
+	// private is true for each variable that looks like a password or token and comes from a git-ignored
+	// .env.
 	private map[string]bool
-	// tagged is the project, loaded with a unique tag after each private value. The tag tells a
-	// variable's value from a literal that happens to be equal.
+	// tagged is a second copy of the project, loaded with a random suffix on each secret variable's value.
+	// The suffix distinguishes an interpolated secret from a literal with the same text.
 	tagged *types.Project
-	// mark replaces each tagged value by its variable's name between two NUL bytes.
+	// mark replaces each secret value and its random suffix with the variable's name between two NUL bytes.
 	mark *strings.Replacer
 }
 
@@ -39,7 +40,7 @@ func isSensitive(name, value string) bool {
 	return value != "" && sensitiveName.MatchString(name) || urlPassword.MatchString(value)
 }
 
-func (p *project) readVariables(ctx context.Context, module string) error {
+func (p *project) loadVariables(ctx context.Context, module string) error {
 	v := &p.variables
 	v.values = map[string]string{"PWD": p.dir, "COMPOSE_PROJECT_NAME": module}
 	v.private = map[string]bool{}
@@ -51,7 +52,7 @@ func (p *project) readVariables(ctx context.Context, module string) error {
 	if v.dotEnv, err = readEnvFile(file, types.Mapping(v.values).Resolve); err != nil {
 		return err
 	}
-	ignored := !p.repository.wouldCommit(ctx, file)
+	ignored := !p.repository.hasCommittableContent(ctx, file)
 	for name, value := range v.dotEnv {
 		v.values[name], v.private[name] = value, ignored && isSensitive(name, value)
 	}
@@ -68,22 +69,23 @@ func readEnvFile(file string, lookup dotenv.LookupFn) (map[string]string, error)
 	}
 	values, err := dotenv.ParseWithLookup(bytes.NewReader(text), lookup)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", file, err)
+		return nil, fmt.Errorf("parse env file %s: %w", file, err)
 	}
 	return values, nil
 }
 
-// substitute interpolates one string of a Compose file and notes the variables that it uses.
-func (p *project) substitute(text string, lookup template.Mapping) (string, error) {
+// interpolateVariables expands the variables in one string of a Compose file, and warns that their values are
+// fixed at import time.
+func (p *project) interpolateVariables(text string, lookup template.Mapping) (string, error) {
 	result, err := template.Substitute(text, func(name string) (string, bool) {
 		value, set := lookup(name)
 		if !p.variables.private[name] {
-			p.noteVariable(text, name, set)
+			p.warnOfInterpolatedVariable(text, name, set)
 		}
 		return value, set
 	})
 	if err != nil {
-		return "", fmt.Errorf("%w; set variables in .env, since import does not read the shell's", err)
+		return "", fmt.Errorf("%w; set variables in .env, since import does not read the shell's environment", err)
 	}
 	if source, _, _ := strings.Cut(result, ":"); strings.HasPrefix(filepath.Clean(source), "..") {
 		p.parentPaths = append(p.parentPaths, filepath.Join(p.dir, source))
@@ -91,8 +93,9 @@ func (p *project) substitute(text string, lookup template.Mapping) (string, erro
 	return result, nil
 }
 
-// loadTagged sets variables.tagged and variables.mark.
-func (p *project) loadTagged(ctx context.Context, details types.ConfigDetails, configure func(*loader.Options)) (err error) {
+// reloadWithTaggedSecrets loads the project again with a random suffix on each secret variable's value, to
+// find where the secrets are interpolated. It stores the result in p.variables.
+func (p *project) reloadWithTaggedSecrets(ctx context.Context, details types.ConfigDetails, configure func(*loader.Options)) (err error) {
 	v := &p.variables
 	details.Environment = maps.Clone(details.Environment)
 	var pairs []string
@@ -115,14 +118,14 @@ func (p *project) loadTagged(ctx context.Context, details types.ConfigDetails, c
 	return nil
 }
 
-func (p *project) noteVariable(text, name string, set bool) {
+func (p *project) warnOfInterpolatedVariable(text, name string, set bool) {
 	switch where := "${" + name + "}"; {
 	case name == "PWD", name == "COMPOSE_PROJECT_NAME":
 	case set:
-		p.note(where, "its value in .env is written to module.json; use a setting if it differs between nodes")
+		p.addWarning(where, "its value in .env is written to module.json; use a setting if it differs between nodes")
 	case strings.Contains(text, "${"+name+":-"), strings.Contains(text, "${"+name+"-"):
-		p.note(where, "its default is written to module.json; use a setting if it differs between nodes")
+		p.addWarning(where, "its default is written to module.json; use a setting if it differs between nodes")
 	default:
-		p.note(where, "not set in .env, so it is empty; import does not read the shell's variables")
+		p.addWarning(where, "not set in .env, so it is empty; import does not read the shell's variables")
 	}
 }

@@ -35,14 +35,14 @@ func parseYAML(text []byte) ([]*yaml.Node, error) {
 		if err := decoder.Decode(&document); errors.Is(err, io.EOF) {
 			return documents, nil
 		} else if err != nil {
-			return nil, explainSyntax(text, err)
+			return nil, explainSyntaxError(text, err)
 		}
 		// A misplaced no-break space can be valid YAML, as part of a key or a value.
 		for key, value := range mappingEntries(&document) {
-			if cause := invisibleCharacter(lineSyntax.FindString(value.Value)); cause != "" && value.Style == 0 && value.Line > key.Line {
+			if cause := describeInvisibleCharacter(lineSyntax.FindString(value.Value)); cause != "" && value.Style == 0 && value.Line > key.Line {
 				return nil, fmt.Errorf("line %d %s", value.Line, cause)
 			}
-			if cause := invisibleCharacter(key.Value); cause != "" && key.Style == 0 {
+			if cause := describeInvisibleCharacter(key.Value); cause != "" && key.Style == 0 {
 				return nil, fmt.Errorf("line %d %s", key.Line, cause)
 			}
 		}
@@ -53,13 +53,14 @@ func parseYAML(text []byte) ([]*yaml.Node, error) {
 // lineSyntax matches the start of a line up to its value: indentation, dash and key.
 var lineSyntax = regexp.MustCompile(`^[\s\p{Z}\p{Cf}-]*([\w.-]+:[\p{Z}\p{Cf}]*)?`)
 
-// explainSyntax adds the likely cause to a parser error, if it is one that editors do not show.
-func explainSyntax(text []byte, err error) error {
+// explainSyntaxError adds the likely cause to a YAML parser error: a wrong encoding, an invisible character,
+// a tab or a Markdown code fence.
+func explainSyntaxError(text []byte, err error) error {
 	if bytes.IndexByte(text, 0) >= 0 {
 		return fmt.Errorf("is UTF-16 or binary; save the file as UTF-8 (%w)", err)
 	}
 	for i, line := range strings.Split(strings.TrimPrefix(string(text), "\ufeff"), "\n") {
-		cause := invisibleCharacter(lineSyntax.FindString(line))
+		cause := describeInvisibleCharacter(lineSyntax.FindString(line))
 		switch {
 		case strings.HasPrefix(line, "```"):
 			cause = "is a Markdown code fence; remove it"
@@ -75,7 +76,7 @@ func explainSyntax(text []byte, err error) error {
 	return err
 }
 
-func invisibleCharacter(text string) string {
+func describeInvisibleCharacter(text string) string {
 	for _, r := range text {
 		switch {
 		case r == '\u00a0', r == '\u202f':
@@ -104,7 +105,8 @@ func encodeYAML(documents []*yaml.Node) ([]byte, error) {
 	var text []byte
 	for _, document := range documents {
 		for _, n := range mappingEntries(document) {
-			// The encoder does not preserve empty values in {a: }, nor every folded string.
+			// The YAML encoder alters empty values, as in {a: }, and some folded strings. Use forms that it
+			// preserves.
 			if n.ShortTag() == "!!null" && n.Kind == yaml.ScalarNode {
 				n.Value = "null"
 			} else if n.Style == yaml.FoldedStyle {

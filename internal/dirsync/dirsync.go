@@ -1,6 +1,6 @@
-// Package dirsync updates a directory that a container writes to from a release's files, as
-// `git pull` updates a working copy. It adds, replaces and removes the release's files, and
-// never overwrites or deletes content that it did not write.
+// Package dirsync copies a new version of a module's files into a directory that a container also writes to,
+// as `git pull` updates a working copy. It adds, replaces and removes the module's files, and never
+// overwrites or deletes content that it did not write.
 package dirsync
 
 import (
@@ -16,10 +16,10 @@ import (
 	"github.com/mesh-control/mesh/internal/files"
 )
 
-// record maps each path to the fingerprint that the last Sync delivered. During a Sync, a
-// changing path also has its next fingerprint, so that an interrupted Sync can be resumed or
-// reversed. The record is stored beside the directory, out of the container's reach.
-type record map[string][]string
+// syncedFingerprints maps each path to the fingerprint of the content that the last Sync wrote. During a
+// Sync, a changing path has both its old and new fingerprints, so that an interrupted Sync can be resumed or
+// reversed. The map is stored beside the directory, where the container cannot change it.
+type syncedFingerprints map[string][]string
 
 // Sync applies the changes in fromDir since the last Sync to toDir. New files get the owner of toDir. If a
 // file changed on both sides, Sync fails before it changes anything. The first Sync keeps every file that it
@@ -42,13 +42,13 @@ func syncDirectory(from, to string) error {
 		return err
 	}
 	defer target.Close()
-	next, err := fingerprints(source)
+	next, err := fingerprintTree(source)
 	if err != nil {
 		return err
 	}
 	recordFile := filepath.Join(filepath.Dir(to), "."+filepath.Base(to)+".synced")
-	delivered := record{}
-	if !target.isEmpty() { // an emptied directory starts again
+	delivered := syncedFingerprints{}
+	if !target.isEmpty() { // ignore earlier syncs if the directory has been emptied, so that every file is copied again
 		if err := files.ReadJSON(recordFile, &delivered); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
@@ -58,7 +58,8 @@ func syncDirectory(from, to string) error {
 		return err
 	}
 	for name, sum := range next {
-		// If this Sync is interrupted, the next one must not take the files that it kept for conflicts.
+		// Record unchanged paths as synced now. Otherwise a retry after an interruption would report
+		// preserved files as conflicts.
 		if _, changing := slices.BinarySearch(changed, name); !changing {
 			delivered[name] = []string{sum}
 		}
@@ -83,7 +84,7 @@ func syncDirectory(from, to string) error {
 }
 
 // changedPaths returns the paths to write or remove, parents first.
-func changedPaths(t *target, delivered record, next map[string]string) ([]string, error) {
+func changedPaths(t *targetDir, delivered syncedFingerprints, next map[string]string) ([]string, error) {
 	names := slices.AppendSeq(slices.Collect(maps.Keys(next)), maps.Keys(delivered))
 	slices.Sort(names)
 	var changed, conflicts []string
@@ -102,7 +103,7 @@ func changedPaths(t *target, delivered record, next map[string]string) ([]string
 		}
 	}
 	if len(conflicts) > 0 {
-		return nil, fmt.Errorf("changed both on this node and in the repository: %s; move the node's copy away or commit it, then push again",
+		return nil, fmt.Errorf("files changed both on this node and in the repository: %s; move the node's copy away or commit it, then push again",
 			strings.Join(conflicts[:min(len(conflicts), 10)], ", "))
 	}
 	return changed, nil

@@ -10,7 +10,7 @@ import (
 	"syscall"
 )
 
-// Fingerprints of everything but regular files.
+// Fingerprint values for paths that are not regular files, and so have no content hash.
 const (
 	absent     = ""
 	directory  = "directory"
@@ -48,7 +48,7 @@ func fingerprint(root *os.Root, name string) (string, error) {
 	return fmt.Sprintf("%x:%o", sum.Sum(nil), info.Mode()&0o100), err
 }
 
-func fingerprints(root *os.Root) (map[string]string, error) {
+func fingerprintTree(root *os.Root) (map[string]string, error) {
 	all := map[string]string{}
 	err := fs.WalkDir(root.FS(), ".", func(name string, _ fs.DirEntry, err error) error {
 		if err == nil && name != "." {

@@ -13,17 +13,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// temporaryName holds a file until it is complete.
+// temporaryName is the name that a file is written under before it is renamed into place.
 const temporaryName = ".mesh-sync.tmp"
 
-// target is the directory being updated. A container controls its content, so all access goes
+// targetDir is the directory being updated. A container controls its content, so all access goes
 // through os.Root, which follows no link out of it.
-type target struct {
+type targetDir struct {
 	*os.Root
 	uid, gid int
 }
 
-func openTarget(dir string) (*target, error) {
+func openTarget(dir string) (*targetDir, error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, err
 	}
@@ -32,23 +32,24 @@ func openTarget(dir string) (*target, error) {
 		return nil, err
 	}
 	root, err := os.OpenRoot(dir)
-	return &target{root, int(stat.Uid), int(stat.Gid)}, err
+	return &targetDir{root, int(stat.Uid), int(stat.Gid)}, err
 }
 
-func (t *target) isEmpty() bool {
+func (t *targetDir) isEmpty() bool {
 	entries, err := fs.ReadDir(t.FS(), ".")
 	return err == nil && len(entries) == 0
 }
 
-// applyChanges brings the changed paths, sorted parents first, to their next fingerprints.
-func (t *target) applyChanges(source *os.Root, changed []string, next map[string]string) error {
+// applyChanges writes or removes each changed path so that it matches source. changed must be sorted parents
+// first; next holds the source's fingerprints.
+func (t *targetDir) applyChanges(source *os.Root, changed []string, next map[string]string) error {
 	if len(changed) == 0 {
 		return nil
 	}
 	for _, name := range slices.Backward(changed) {
 		info, err := t.Lstat(name)
 		if err != nil || !info.IsDir() && next[name] != absent && next[name] != directory {
-			continue // new, or replaced atomically below
+			continue // nothing to remove: the path is new, or writeEntry replaces it atomically
 		}
 		// A directory stays if the container has files in it.
 		if err := t.Remove(name); err != nil && !errors.Is(err, syscall.ENOTEMPTY) {
@@ -68,7 +69,7 @@ func (t *target) applyChanges(source *os.Root, changed []string, next map[string
 	return unix.Syncfs(int(dir.Fd()))
 }
 
-func (t *target) writeEntry(source *os.Root, name, sum string) error {
+func (t *targetDir) writeEntry(source *os.Root, name, sum string) error {
 	switch sum {
 	case absent:
 		return nil
@@ -94,7 +95,7 @@ func (t *target) writeEntry(source *os.Root, name, sum string) error {
 	return nil
 }
 
-func (t *target) makeDirectory(name string) error {
+func (t *targetDir) makeDirectory(name string) error {
 	if _, err := t.Stat(name); name == "." || !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -111,7 +112,7 @@ func (t *target) makeDirectory(name string) error {
 	return errors.Join(dir.Chmod(0o755), dir.Chown(t.uid, t.gid), dir.Close())
 }
 
-func (t *target) copyFile(source *os.Root, name, to string) error {
+func (t *targetDir) copyFile(source *os.Root, name, to string) error {
 	in, err := source.Open(name)
 	if err != nil {
 		return err

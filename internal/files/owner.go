@@ -28,7 +28,7 @@ func ParseOwner(text string) (Owner, error) {
 	} else {
 		found, err := user.Lookup(name)
 		if err != nil {
-			return o, fmt.Errorf("owner %q: %w", text, err)
+			return o, fmt.Errorf("look up user of file owner %q: %w", text, err)
 		}
 		o.UID, _ = strconv.Atoi(found.Uid)
 		o.GID, _ = strconv.Atoi(found.Gid)
@@ -42,7 +42,7 @@ func ParseOwner(text string) (Owner, error) {
 	}
 	found, err := user.LookupGroup(group)
 	if err != nil {
-		return o, fmt.Errorf("owner %q: %w", text, err)
+		return o, fmt.Errorf("look up group of file owner %q: %w", text, err)
 	}
 	o.GID, err = strconv.Atoi(found.Gid)
 	return o, err
@@ -58,7 +58,7 @@ func ParseMode(text string, defaultMode fs.FileMode) (fs.FileMode, error) {
 	}
 	bits, err := strconv.ParseUint(text, 8, 12)
 	if err != nil {
-		return 0, fmt.Errorf("mode %q: %w", text, err)
+		return 0, fmt.Errorf("parse file mode %q: %w", text, err)
 	}
 	mode := fs.FileMode(bits).Perm()
 	for bit, flag := range specialBits {

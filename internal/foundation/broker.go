@@ -16,18 +16,18 @@ import (
 	"time"
 )
 
-// Broker configures one RabbitMQ node. Clients must use TLS. The management API and the Erlang ports listen
+// Broker configures one RabbitMQ server. Clients must use TLS. The management API and the Erlang ports listen
 // only on loopback.
 type Broker struct {
-	Dir            string // contains all of the node's files, including the Erlang cookie
-	NodeName       string // "name@localhost"; default mesh@localhost
+	Dir            string // contains all of the server's files, including the Erlang cookie
+	NodeName       string // Erlang node name; the default is mesh@localhost
 	AMQPSPort      int
 	ManagementPort int
 	DistPort       int // Erlang distribution port, used by rabbitmqctl
-	EPMDPort       int // port of the node's private Erlang port mapper
+	EPMDPort       int // port of this server's own Erlang port mapper (epmd)
 	Listen         []string
 	User           string // user to run as; "" means the current user
-	CertPEM        []byte // may include the chain
+	CertPEM        []byte // server certificate, optionally followed by its CA chain
 	KeyPEM         []byte
 	// AdminUser and AdminPassword define the account created on first start, instead of guest.
 	AdminUser, AdminPassword string
@@ -38,7 +38,8 @@ type Broker struct {
 	Settings map[string]string
 }
 
-// DefaultConsumerTimeout is far above any build's deadline.
+// DefaultConsumerTimeout is the default acknowledgement timeout. It far exceeds any build's deadline, because
+// a build request stays unacknowledged while it runs.
 const DefaultConsumerTimeout = 24 * time.Hour
 
 // maxMessage is the broker's message size limit in bytes. Larger content is referenced by digest.
@@ -50,7 +51,7 @@ func BrokerBin() (string, error) {
 	return filepath.Dir(server), err
 }
 
-// Init creates the node's directories and writes its configuration.
+// Init creates RabbitMQ's directories and writes its configuration.
 func (b Broker) Init(context.Context) error {
 	if b.AdminUser == "" || b.AdminPassword == "" {
 		return errors.New("prepare RabbitMQ: administrator name and password are required")
@@ -123,7 +124,7 @@ func (b Broker) renderConfig() []byte {
 	return out.Bytes()
 }
 
-// Command returns the command that runs the node in the foreground. SIGTERM stops it gracefully.
+// Command returns the command that runs RabbitMQ in the foreground. SIGTERM stops it gracefully.
 func (b Broker) Command() (Command, error) {
 	bin, err := BrokerBin()
 	if err != nil {
@@ -135,7 +136,7 @@ func (b Broker) Command() (Command, error) {
 	}, nil
 }
 
-// Control returns a rabbitmqctl command for this node, which must be running.
+// Control returns a rabbitmqctl command for this server, which must be running.
 func (b Broker) Control(args ...string) (Command, error) {
 	bin, err := BrokerBin()
 	if err != nil {
@@ -165,7 +166,7 @@ func (b Broker) environment() []string {
 	)
 }
 
-// ReadConsumerTimeout returns the running node's acknowledgement timeout. It takes a second or two, because
+// ReadConsumerTimeout returns the running server's acknowledgement timeout. It takes a second or two, because
 // rabbitmqctl starts an Erlang VM.
 func (b Broker) ReadConsumerTimeout(ctx context.Context) (time.Duration, error) {
 	command, err := b.Control("--silent", "eval", "{ok, T} = application:get_env(rabbit, consumer_timeout), T.")
@@ -187,7 +188,7 @@ func (b Broker) ReadConsumerTimeout(ctx context.Context) (time.Duration, error) 
 	return time.Duration(millis) * time.Millisecond, nil
 }
 
-// WaitReady waits until the node accepts connections on every address and the administrator can log in to the
+// WaitReady waits until RabbitMQ accepts connections on every address and the administrator can log in to the
 // management API.
 func (b Broker) WaitReady(ctx context.Context) error {
 	return poll(ctx, "RabbitMQ on port "+strconv.Itoa(b.AMQPSPort), func(ctx context.Context) error {
@@ -238,7 +239,7 @@ func (b Broker) ManagementURL() string {
 	return "http://127.0.0.1:" + strconv.Itoa(b.ManagementPort)
 }
 
-// PidFile returns the path of the node's PID file.
+// PidFile returns the path of RabbitMQ's PID file.
 func (b Broker) PidFile() string { return b.path("pid") }
 
 func (b Broker) path(name string) string { return filepath.Join(b.Dir, name) }

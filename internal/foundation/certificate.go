@@ -13,8 +13,8 @@ import (
 	"syscall"
 )
 
-// ReplaceCertificate replaces the node's certificate with one for the same key. A running node uses it for new
-// connections; existing connections stay open.
+// ReplaceCertificate replaces RabbitMQ's certificate with one for the same key. A running server uses it for
+// new connections; existing connections stay open.
 func (b Broker) ReplaceCertificate(ctx context.Context, certPEM []byte) error {
 	if err := writeOwnedFile(b.path("server.crt"), certPEM, 0o600, b.User); err != nil {
 		return err
@@ -54,9 +54,9 @@ func (p Postgres) ReplaceCertificate(certPEM []byte) error {
 }
 
 // runningPid reads a PID file and reports whether that process is running. Its command line must contain
-// word, because the PID may have been reused after a crash.
-func runningPid(file, word string) (pid int, running bool, err error) {
-	text, err := os.ReadFile(file)
+// commandSubstring, because the PID may have been reused after a crash.
+func runningPid(pidFile, commandSubstring string) (pid int, running bool, err error) {
+	text, err := os.ReadFile(pidFile)
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0, false, nil
 	}
@@ -65,8 +65,8 @@ func runningPid(file, word string) (pid int, running bool, err error) {
 	}
 	first, _, _ := strings.Cut(string(text), "\n")
 	if pid, err = strconv.Atoi(strings.TrimSpace(first)); err != nil {
-		return 0, false, fmt.Errorf("read %s: %w", file, err)
+		return 0, false, fmt.Errorf("read %s: %w", pidFile, err)
 	}
 	line, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
-	return pid, err == nil && bytes.Contains(line, []byte(word)), nil
+	return pid, err == nil && bytes.Contains(line, []byte(commandSubstring)), nil
 }

@@ -85,8 +85,9 @@ func renewCertificate(t *testing.T, ca *pki.CA, cert []byte) (chain []byte, seri
 	return chain, after.SerialNumber.String()
 }
 
-// supervise runs a command as a supervisor would; stop sends a signal and waits.
-func supervise(t *testing.T, command foundation.Command, err error) (process *os.Process, stop func(syscall.Signal)) {
+// startServerProcess starts command. The returned stop function sends a signal and waits for the process to
+// exit.
+func startServerProcess(t *testing.T, command foundation.Command, err error) (process *os.Process, stop func(syscall.Signal)) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
@@ -95,7 +96,7 @@ func supervise(t *testing.T, command foundation.Command, err error) (process *os
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd.SysProcAttr.Setpgid, cmd.SysProcAttr.Setsid = false, true // for its own share of the CPU, as in testenv
+	cmd.SysProcAttr.Setpgid, cmd.SysProcAttr.Setsid = false, true // Linux shares CPU time per session, so a new session keeps other tests from starving the server
 	cmd.SysProcAttr.Pdeathsig = syscall.SIGKILL
 	var output bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &output, &output
@@ -186,7 +187,7 @@ func TestPostgresPersistsDataAndRequiresPassword(t *testing.T) {
 			t.Fatal(err)
 		}
 		command, err := config.Command()
-		process, stop := supervise(t, command, err)
+		process, stop := startServerProcess(t, command, err)
 		if err := config.WaitReady(timeoutContext(t)); err != nil {
 			t.Fatal(err)
 		}
@@ -226,7 +227,8 @@ func TestBrokerAppliesConfigAndStopsWithEPMD(t *testing.T) {
 	}
 	t.Parallel()
 	config := foundation.Broker{
-		Dir: filepath.Join(traversableTempDir(t), "mq"), AMQPSPort: testenv.FreePort(t), ManagementPort: testenv.FreePort(t), DistPort: testenv.FreePort(t), EPMDPort: testenv.FreePort(t),
+		Dir: filepath.Join(traversableTempDir(t), "mq"), AMQPSPort: testenv.FreePort(t), ManagementPort: testenv.FreePort(t),
+		DistPort: testenv.FreePort(t), EPMDPort: testenv.FreePort(t),
 		AdminUser: "root", AdminPassword: "p:ss/w@rd", ConsumerTimeout: 3 * time.Hour,
 	}
 	ca, cert, key, fingerprint := issueCertificate(t)
@@ -235,7 +237,7 @@ func TestBrokerAppliesConfigAndStopsWithEPMD(t *testing.T) {
 		t.Fatal(err)
 	}
 	command, err := config.Command()
-	process, stop := supervise(t, command, err)
+	process, stop := startServerProcess(t, command, err)
 	if err := config.WaitReady(timeoutContext(t)); err != nil {
 		t.Fatal(err)
 	}
@@ -280,7 +282,7 @@ func TestBrokerAppliesConfigAndStopsWithEPMD(t *testing.T) {
 	stop(syscall.SIGTERM)
 	waitPortClosed(t, config.EPMDPort)
 
-	_, kill := supervise(t, command, nil)
+	_, kill := startServerProcess(t, command, nil)
 	if err := config.WaitReady(timeoutContext(t)); err != nil {
 		t.Fatal(err)
 	}

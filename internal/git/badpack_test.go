@@ -243,7 +243,7 @@ func TestSoakTruncatedPackIsUnreachable(t *testing.T) {
 	assertEmptyDir(t, dir)
 }
 
-// The reason is DiskShort whichever write fills the disk.
+// Fetch must fail with the reason DiskShort no matter which of its writes fills the disk.
 func TestFetchReportsFullDisk(t *testing.T) {
 	t.Parallel()
 	dir := testenv.SmallDisk(t)

@@ -22,7 +22,8 @@ type Config struct {
 	// Dir holds incoming packs and packs too large for memory. [New] removes any that a crashed process left
 	// there.
 	Dir string
-	// SkipCleanup disables that cleanup. Set it if Dir is new or shared with other clients.
+	// SkipCleanup stops [New] from removing leftover packs in Dir. Set it if Dir is new or shared with other
+	// clients.
 	SkipCleanup bool
 	// MemoryBytes limits the unpacked objects that one fetch holds in memory. A larger commit stays on disk.
 	// The default is 64 MiB.
@@ -31,7 +32,7 @@ type Config struct {
 	MaxBytes int64
 	// IdleTimeout is how long a fetch may receive no data before it fails. The default is 2 minutes.
 	IdleTimeout time.Duration
-	// Received, if not nil, is called with the size of each chunk of pack data.
+	// OnReceive, if not nil, is called with the size of each chunk of pack data.
 	OnReceive func(bytes int)
 }
 

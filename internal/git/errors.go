@@ -17,7 +17,8 @@ import (
 	"github.com/mesh-control/mesh/internal/giturl"
 )
 
-// Reason classifies why a repository could not be read. It is stored, shown and stable.
+// Reason classifies why a repository could not be read. Its values are stored and shown to users, so they
+// must not change.
 type Reason string
 
 // The reasons a repository cannot be read.
@@ -26,7 +27,7 @@ const (
 	AuthenticationFailed Reason = "AuthenticationFailed" // credentials are missing or were rejected
 	RepositoryNotFound   Reason = "RepositoryNotFound"   // the server has no such repository
 	RefNotFound          Reason = "RefNotFound"          // the repository has commits but not this ref
-	EmptyRepository      Reason = "EmptyRepository"      // nothing was ever pushed
+	EmptyRepository      Reason = "EmptyRepository"      // the repository has no commits
 	HostKeyUnknown       Reason = "HostKeyUnknown"       // the SSH server's key is not pinned
 	TooLarge             Reason = "TooLarge"             // a size limit was exceeded
 	Invalid              Reason = "Invalid"              // the URL is malformed or unsupported

@@ -122,7 +122,7 @@ func (c *Client) fetchRemote(ctx context.Context, timer *idleTimer, req fetchReq
 	}
 	pack := newPrefetchReader(demuxSideband(request.Capabilities, timer.wrapReader(response)))
 	defer pack.Close()
-	defer session.Close() // before pack.Close, which would otherwise wait for the server
+	defer session.Close() // must run before pack.Close, which would otherwise wait for the server
 	defer response.Close()
 	objects, remove, err := c.receivePack(ctx, address, pack)
 	if err != nil {
@@ -154,8 +154,8 @@ func newUploadPackRequest(advertised *packp.AdvRefs, wanted resolvedRef) (*packp
 	return request, request.Capabilities.Set(capability.Shallow)
 }
 
-// openCommit looks up the wanted commit in objects. If it has no ref name, it gets that of a tip that
-// contains it.
+// openCommit looks up the requested commit in objects. If the request has no ref name, it uses the name of a
+// branch or tag that contains the commit.
 func openCommit(
 	address string, wanted resolvedRef, tips map[string]plumbing.Hash, objects storer.EncodedObjectStorer, remove func() error,
 ) (*Commit, error) {

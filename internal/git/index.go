@@ -36,21 +36,21 @@ const spillFactor = 16
 // in, and the second applies the deltas, starting from those objects. It either stores the objects in memory,
 // spilling large blobs to files, or leaves them in a pack file and builds an index.
 type unpacker struct {
-	ctx       context.Context //nolint:containedctx // lives for one pack
+	ctx       context.Context //nolint:containedctx // an unpacker is used for only one pack
 	address   string
 	pack      *packReader
 	memory    *objectStore // nil when only building an index
 	remaining int64        // bytes that may still be unpacked, excluding objects stored in memory
 	baseBytes int64        // size of the bases held for pending deltas; see resolveDeltas
 	index     idxfile.Writer
-	all       []*packedObject                   // sorted by offset
+	all       []*packedObject                   // every object in the pack, sorted by offset
 	hashQueue chan hashJob                      // see startHasher; nil means that objects are hashed synchronously
 	refDeltas map[plumbing.Hash][]*packedObject // unresolved deltas, by the hash of their base
 }
 
 // packedObject is one object of the pack.
 type packedObject struct {
-	entry
+	objectHeader
 	hash    plumbing.Hash   // zero until computed
 	content []byte          // decompressed object or delta; nil if not in memory
 	file    string          // path of the content, if spilled to a file
@@ -191,7 +191,7 @@ func (u *unpacker) scanObject() error {
 	if err != nil {
 		return err
 	}
-	object := &packedObject{entry: next}
+	object := &packedObject{objectHeader: next}
 	switch next.kind {
 	case plumbing.OFSDeltaObject:
 		at, ok := slices.BinarySearchFunc(u.all, next.baseOffset, func(p *packedObject, offset int64) int { return cmp.Compare(p.offset, offset) })

@@ -13,7 +13,8 @@ import (
 	"github.com/mesh-control/mesh/internal/testenv"
 )
 
-// Both storage modes yield the same files, including delta chains and an empty file.
+// A pack must yield the same files whether it is stored in memory or on disk, including delta chains and an
+// empty file.
 func TestDiskAndMemoryStorageMatch(t *testing.T) {
 	t.Parallel()
 	repo := testenv.Git(t)

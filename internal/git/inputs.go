@@ -13,12 +13,12 @@ import (
 	"github.com/go-git/go-git/v5/plumbing/storer"
 )
 
-// ErrNoInput reports that a module's input is not in the commit.
+// ErrNoInput reports that a path listed under "inputs" in module.json is not in the commit.
 var ErrNoInput = errors.New("no such file or directory in the commit; inputs are paths from the repository's root")
 
-// SourceHash identifies everything a module is built from: tree, the hash of its own directory,
-// and its inputs, which are paths below root. Without inputs it returns tree. The catalogue and
-// the builder must agree on the result, or the module stays behind after every build.
+// SourceHash hashes all source files of a module. tree is the git hash of the module's directory, and inputs
+// are additional paths in the root tree. Without inputs it returns tree. The catalogue and the builder must
+// compute the same value, or the module stays behind after every build.
 func SourceHash(objects storer.EncodedObjectStorer, root plumbing.Hash, tree string, inputs []string) (string, error) {
 	if len(inputs) == 0 {
 		return tree, nil
@@ -27,7 +27,7 @@ func SourceHash(objects storer.EncodedObjectStorer, root plumbing.Hash, tree str
 	for _, input := range inputs {
 		entry, err := findInput(objects, root, input)
 		if err != nil {
-			return "", fmt.Errorf("input %q: %w", input, err)
+			return "", fmt.Errorf("look up module input %q: %w", input, err)
 		}
 		listing = fmt.Appendf(listing, "%s %s %s\x00", entry.Mode, entry.Hash, input)
 	}
@@ -47,7 +47,7 @@ func findInput(objects storer.EncodedObjectStorer, root plumbing.Hash, input str
 		}
 		tree, err := object.GetTree(objects, entry.Hash)
 		if err != nil {
-			return entry, Errorf(Unreadable, "tree %s: %v", entry.Hash, err)
+			return entry, Errorf(Unreadable, "read git tree %s: %v", entry.Hash, err)
 		}
 		at := slices.IndexFunc(tree.Entries, func(e object.TreeEntry) bool { return e.Name == name })
 		if at < 0 {

@@ -23,8 +23,8 @@ type packReader struct {
 	inflater  io.ReadCloser // decompresses the current object
 }
 
-// entry is the header of an object in a pack.
-type entry struct {
+// objectHeader is the header of an object in a pack.
+type objectHeader struct {
 	offset     int64
 	kind       plumbing.ObjectType
 	size       int64         // uncompressed size
@@ -87,8 +87,8 @@ func (p *packReader) seek(offset int64) error {
 }
 
 // nextEntry reads the next object's header. The caller must then read the object.
-func (p *packReader) nextEntry() (entry, error) {
-	e := entry{offset: p.bytesRead - int64(p.in.Buffered())}
+func (p *packReader) nextEntry() (objectHeader, error) {
+	e := objectHeader{offset: p.bytesRead - int64(p.in.Buffered())}
 	b, err := p.in.ReadByte()
 	e.kind, e.size = plumbing.ObjectType(b>>4&7), int64(b&15)
 	for shift := 4; err == nil && b&0x80 != 0; shift += 7 {

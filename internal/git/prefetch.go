@@ -12,7 +12,7 @@ const (
 type prefetchReader struct {
 	full  chan []byte
 	empty chan []byte // free buffers; closed by Close
-	err   error       // the source's error; valid once full is closed
+	err   error       // the source's read error; valid once the channel of filled buffers is closed
 	chunk []byte
 	rest  []byte // unread part of chunk
 }

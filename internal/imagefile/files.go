@@ -58,7 +58,7 @@ type tarFile struct {
 
 type tarEntry struct {
 	offset, size int64
-	link         string // docker save links repeated layers
+	link         string // link target, if any; docker save stores a repeated layer as a link
 }
 
 func openTar(name string) (*tarFile, error) {
@@ -67,14 +67,14 @@ func openTar(name string) (*tarFile, error) {
 		return nil, err
 	}
 	t := &tarFile{File: file, entries: map[string]tarEntry{}}
-	if err := t.index(); err != nil {
+	if err := t.indexEntries(); err != nil {
 		return nil, errors.Join(err, file.Close())
 	}
 	return t, nil
 }
 
-func (t *tarFile) index() error {
-	if layerType(t) != oci.MediaTypeImageLayer {
+func (t *tarFile) indexEntries() error {
+	if detectLayerMediaType(t) != oci.MediaTypeImageLayer {
 		return errors.New("the file is compressed; decompress it first")
 	}
 	for reader := tar.NewReader(t.File); ; {

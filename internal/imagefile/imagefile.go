@@ -18,13 +18,13 @@ import (
 	oci "github.com/opencontainers/image-spec/specs-go/v1"
 )
 
-// Limits of an image's manifests and indexes.
+// Limits on the size and number of OCI manifests and indexes in one image.
 const (
 	maxDocumentBytes = 4 << 20
 	maxDocuments     = 256
 )
 
-// Image is one image or index. The caller must close it.
+// Image is an OCI image or a multi-platform image index. The caller must close it.
 type Image struct {
 	Documents [][]byte // manifests and indexes, children first and the root last
 	Blobs     []Blob   // configs and layers
@@ -55,10 +55,10 @@ func Open(name string) (*Image, error) {
 		err = errors.New("not a directory or regular file; save the image to a file first")
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", name, err)
+		return nil, fmt.Errorf("open image %s: %w", name, err)
 	}
-	if err := image.read(); err != nil {
-		return nil, errors.Join(fmt.Errorf("%s: %w", name, err), image.Close())
+	if err := image.loadManifestsAndBlobs(); err != nil {
+		return nil, errors.Join(fmt.Errorf("read image %s: %w", name, err), image.Close())
 	}
 	return image, nil
 }
@@ -66,9 +66,10 @@ func Open(name string) (*Image, error) {
 // Close closes the files that the blobs are read from.
 func (i *Image) Close() error { return i.files.Close() }
 
-// read prefers the OCI layout, which keeps the image's digest. Docker's own list is the fallback,
-// because old versions write no layout and new ones leave out the platforms that were not pulled.
-func (i *Image) read() error {
+// loadManifestsAndBlobs prefers the OCI layout, which preserves the image's digest. It falls back to the
+// manifest.json of docker save, because old Docker versions write no layout and new ones write an incomplete
+// one if some platforms were not pulled.
+func (i *Image) loadManifestsAndBlobs() error {
 	_, noLayout := i.files.open(oci.ImageIndexFile)
 	_, noList := i.files.open("manifest.json")
 	if errors.Is(noLayout, fs.ErrNotExist) && noList != nil {
@@ -94,7 +95,7 @@ func (i *Image) readJSON(name string, into any) ([]byte, error) {
 		err = json.Unmarshal(data, into)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", name, err)
+		return nil, fmt.Errorf("read JSON file %s: %w", name, err)
 	}
 	return data, nil
 }
@@ -111,21 +112,21 @@ func (i *Image) readLayout() error {
 	if len(distinct) != 1 {
 		return fmt.Errorf("index.json lists %d images; export exactly one", len(distinct))
 	}
-	return i.addDocument(index.Manifests[0].Digest)
+	return i.addManifestOrIndex(index.Manifests[0].Digest)
 }
 
-func blobName(d digest.Digest) (string, error) {
+func blobPath(d digest.Digest) (string, error) {
 	if d.Validate() != nil || d.Algorithm() != digest.SHA256 {
 		return "", fmt.Errorf("%.80q is not a sha256 digest", d)
 	}
 	return path.Join(oci.ImageBlobsDir, "sha256", d.Encoded()), nil
 }
 
-func (i *Image) addDocument(d digest.Digest) error {
+func (i *Image) addManifestOrIndex(d digest.Digest) error {
 	if i.visited++; i.visited > maxDocuments {
 		return fmt.Errorf("the image has more than %d manifests", maxDocuments)
 	}
-	name, err := blobName(d)
+	name, err := blobPath(d)
 	if err != nil {
 		return err
 	}
@@ -141,7 +142,7 @@ func (i *Image) addDocument(d digest.Digest) error {
 		return fmt.Errorf("%s does not match its digest", name)
 	}
 	for _, child := range document.Manifests {
-		if err := i.addDocument(child.Digest); err != nil {
+		if err := i.addManifestOrIndex(child.Digest); err != nil {
 			return err
 		}
 	}
@@ -158,7 +159,7 @@ func (i *Image) addDocument(d digest.Digest) error {
 }
 
 func (i *Image) addBlob(blob oci.Descriptor) error {
-	name, err := blobName(blob.Digest)
+	name, err := blobPath(blob.Digest)
 	if err != nil {
 		return err
 	}
@@ -203,7 +204,7 @@ func (i *Image) readDockerArchive() error {
 	return err
 }
 
-// addFile adds a file as a blob and describes it as a layer.
+// addFile appends the named file to i.Blobs and returns an OCI layer descriptor for it.
 func (i *Image) addFile(name string) (oci.Descriptor, error) {
 	content, err := i.files.open(name)
 	if err != nil {
@@ -218,13 +219,13 @@ func (i *Image) addFile(name string) (oci.Descriptor, error) {
 		return oci.Descriptor{}, fmt.Errorf("%s does not match its digest", name)
 	}
 	i.Blobs = append(i.Blobs, Blob{Digest: sum.String(), Content: content})
-	return oci.Descriptor{MediaType: layerType(content), Digest: sum, Size: content.Size()}, nil
+	return oci.Descriptor{MediaType: detectLayerMediaType(content), Digest: sum, Size: content.Size()}, nil
 }
 
-// layerType detects a tar's compression.
-func layerType(content io.ReaderAt) string {
+// detectLayerMediaType returns the OCI layer media type that matches the content's compression.
+func detectLayerMediaType(content io.ReaderAt) string {
 	magic := make([]byte, 4)
-	_, _ = content.ReadAt(magic, 0) // a shorter file is not compressed
+	_, _ = content.ReadAt(magic, 0) // a file too short for a magic number counts as uncompressed
 	switch {
 	case bytes.HasPrefix(magic, []byte{0x1f, 0x8b}):
 		return oci.MediaTypeImageLayerGzip

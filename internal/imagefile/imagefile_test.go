@@ -15,19 +15,22 @@ import (
 	"github.com/opencontainers/go-digest"
 )
 
-func blob(content string) string { return "blobs/sha256/" + digest.FromString(content).Encoded() }
+func blobPathFor(content string) string {
+	return "blobs/sha256/" + digest.FromString(content).Encoded()
+}
 
-func descriptor(content string) string {
+func descriptorJSON(content string) string {
 	return fmt.Sprintf(`{"digest": %q, "size": %d}`, digest.FromString(content), len(content))
 }
 
-var manifest = `{"config": ` + descriptor("{}") + `, "layers": [` + descriptor("layer") + `]}`
+var manifest = `{"config": ` + descriptorJSON("{}") + `, "layers": [` + descriptorJSON("layer") + `]}`
 
-// layout returns an OCI layout after applying pairs of name and content; empty content removes a file.
-func layout(changes ...string) fstest.MapFS {
-	all := append([]string{"index.json", `{"manifests": [` + descriptor(manifest) + `]}`, blob(manifest), manifest, blob("{}"), "{}",
-		blob("layer"), "layer"}, changes...)
-	files := fstest.MapFS{"old/layer.tar": {Mode: fs.ModeSymlink, Data: []byte("../" + blob("layer"))}}
+// sampleLayout returns a small OCI layout. changes are pairs of file name and content that override its
+// files; empty content removes the file.
+func sampleLayout(changes ...string) fstest.MapFS {
+	all := append([]string{"index.json", `{"manifests": [` + descriptorJSON(manifest) + `]}`, blobPathFor(manifest), manifest, blobPathFor("{}"), "{}",
+		blobPathFor("layer"), "layer"}, changes...)
+	files := fstest.MapFS{"old/layer.tar": {Mode: fs.ModeSymlink, Data: []byte("../" + blobPathFor("layer"))}}
 	for ; len(all) > 0; all = all[2:] {
 		if files[all[0]] = (&fstest.MapFile{Data: []byte(all[1])}); all[1] == "" {
 			delete(files, all[0])
@@ -36,7 +39,7 @@ func layout(changes ...string) fstest.MapFS {
 	return files
 }
 
-func pack(t testing.TB, files fs.FS) []byte {
+func createTar(t testing.TB, files fs.FS) []byte {
 	t.Helper()
 	var out bytes.Buffer
 	w := tar.NewWriter(&out)
@@ -47,7 +50,7 @@ func pack(t testing.TB, files fs.FS) []byte {
 	return out.Bytes()
 }
 
-func save(t *testing.T, data []byte) string {
+func writeTempTar(t *testing.T, data []byte) string {
 	t.Helper()
 	name := filepath.Join(t.TempDir(), "image.tar")
 	if err := os.WriteFile(name, data, 0o600); err != nil {
@@ -56,20 +59,20 @@ func save(t *testing.T, data []byte) string {
 	return name
 }
 
-var dockerList = `[{"Config": "` + blob("{}") + `", "Layers": ["old/layer.tar"]}]`
+var dockerList = `[{"Config": "` + blobPathFor("{}") + `", "Layers": ["old/layer.tar"]}]`
 
 func TestOpenReadsEachFormat(t *testing.T) {
 	t.Parallel()
 	for name, files := range map[string]fstest.MapFS{
-		"OCI layout":                        layout(),
-		"docker save without a layout":      layout("manifest.json", dockerList, "index.json", ""),
-		"docker save with a partial layout": layout("manifest.json", dockerList, blob(manifest), ""),
+		"OCI layout":                        sampleLayout(),
+		"docker save without a layout":      sampleLayout("manifest.json", dockerList, "index.json", ""),
+		"docker save with a partial layout": sampleLayout("manifest.json", dockerList, blobPathFor(manifest), ""),
 	} {
 		dir := t.TempDir()
 		if err := os.CopyFS(dir, files); err != nil {
 			t.Fatal(err)
 		}
-		for _, path := range []string{dir, save(t, pack(t, files))} {
+		for _, path := range []string{dir, writeTempTar(t, createTar(t, files))} {
 			image, err := Open(path)
 			if err != nil || len(image.Documents) != 1 || len(image.Blobs) != 2 {
 				t.Fatalf("%s: image = %+v, %v, want one manifest and two blobs", name, image, err)
@@ -89,24 +92,24 @@ func TestOpenExplainsBadInput(t *testing.T) {
 	for want, data := range map[string][]byte{
 		"expected an OCI layout":    nil,
 		"decompress it first":       {0x1f, 0x8b, 8},
-		"not a complete tar file":   pack(t, layout())[:700],
-		"lists 2 images":            pack(t, layout("index.json", "", "manifest.json", "[{}, {}]")),
-		"is not a sha256 digest":    pack(t, layout("index.json", `{"manifests": [{"digest": "sha256:../x"}]}`)),
-		"does not match its digest": pack(t, layout(blob(manifest), "{}")),
-		"has 1 bytes, expected 5":   pack(t, layout(blob("layer"), "l")),
-		"does not exist":            pack(t, layout(blob("layer"), "")),
+		"not a complete tar file":   createTar(t, sampleLayout())[:700],
+		"lists 2 images":            createTar(t, sampleLayout("index.json", "", "manifest.json", "[{}, {}]")),
+		"is not a sha256 digest":    createTar(t, sampleLayout("index.json", `{"manifests": [{"digest": "sha256:../x"}]}`)),
+		"does not match its digest": createTar(t, sampleLayout(blobPathFor(manifest), "{}")),
+		"has 1 bytes, expected 5":   createTar(t, sampleLayout(blobPathFor("layer"), "l")),
+		"does not exist":            createTar(t, sampleLayout(blobPathFor("layer"), "")),
 	} {
-		if _, err := Open(save(t, data)); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := Open(writeTempTar(t, data)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("error = %v, want %q", err, want)
 		}
 	}
 }
 
 func FuzzOpen(f *testing.F) {
-	f.Add(pack(f, layout()))
-	f.Add(pack(f, layout("manifest.json", dockerList, "index.json", "")))
+	f.Add(createTar(f, sampleLayout()))
+	f.Add(createTar(f, sampleLayout("manifest.json", dockerList, "index.json", "")))
 	f.Fuzz(func(t *testing.T, data []byte) {
-		image, err := Open(save(t, data))
+		image, err := Open(writeTempTar(t, data))
 		if err != nil {
 			return
 		}

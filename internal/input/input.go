@@ -35,7 +35,7 @@ func ReadFile(name string, limit int64) ([]byte, error) {
 	return Read(file, name, limit)
 }
 
-// Read returns the content of a stream of at most limit bytes. Errors call the stream name.
+// Read returns the content of a stream of at most limit bytes. name identifies the stream in errors.
 func Read(r io.Reader, name string, limit int64) ([]byte, error) {
 	data, err := io.ReadAll(io.LimitReader(r, limit+1))
 	if err != nil {

@@ -37,14 +37,14 @@ func (l *Lab) removeLocked(ctx context.Context) (err error) {
 	if l.net, err = readNetwork(l.dir); err == nil {
 		err = l.net.remove(ctx)
 	} else if errors.Is(err, os.ErrNotExist) {
-		err = nil // the network was never created
+		err = nil // the lab's network was never created, so there is none to remove
 	}
 	if err := errors.Join(append(problems, err)...); err != nil {
 		return fmt.Errorf("remove lab %s: %w", l.Name, err)
 	}
 	removeCgroups(l.dir)
 	err = os.RemoveAll(l.dir)
-	_ = os.Remove(Root) // succeeds only for the last lab
+	_ = os.Remove(Root) // fails harmlessly while other labs have directories in Root
 	return err
 }
 
@@ -71,9 +71,9 @@ func removeOrphanedLabs(ctx context.Context) error {
 		}
 		unlock, err := l.acquireLock()
 		if err != nil {
-			continue // another process is starting or removing it
+			continue // another process is starting or removing this lab
 		}
-		if l.ownerLock, err = lockOwnership(l.dir); err == nil { // the owner has exited
+		if l.ownerLock, err = lockOwnership(l.dir); err == nil { // the lock is free, so the process that created the lab has exited
 			problems = append(problems, l.removeLocked(ctx))
 		}
 		unlock()
@@ -95,7 +95,7 @@ func removeCgroups(dir string) {
 		for _, group := range slices.Backward(all) {
 			_ = os.Remove(group)
 		}
-		// The parent cgroups are empty, and so removable, only after the last lab.
+		// Removing the shared parent cgroups succeeds only when no other lab uses them.
 		for at := filepath.Dir(root); strings.Contains(at, "/mesh-lab"); at = filepath.Dir(at) {
 			_ = os.Remove(at)
 		}

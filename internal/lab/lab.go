@@ -26,7 +26,7 @@ type Lab struct {
 
 	dir       string
 	net       network
-	ownerLock *os.File // held until this process exits; nil if the lab is not owned
+	ownerLock *os.File // file lock that ties the lab to this process's lifetime; nil unless Config.Owned is set
 }
 
 // Config configures [Up].

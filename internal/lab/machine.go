@@ -25,7 +25,7 @@ type Machine struct {
 	dir  string
 }
 
-// gitName is the name of the machine that runs the Git server and no engine.
+// gitName is the name of the machine that runs the Git server. It has no container engine.
 const gitName = "git"
 
 //go:embed machine.sh
@@ -96,8 +96,9 @@ func (m *Machine) Start(ctx context.Context) error {
 	return m.startLocked(ctx)
 }
 
-// startLocked implements Start; the caller holds the lab's lock. A half-booted machine must therefore have
-// been left by a killed process. It might wait for its network forever, so it is restarted.
+// startLocked implements Start; the caller holds the lab's lock. No other process can be booting the machine,
+// so a half-booted one was left by a killed process. It is restarted, because it might wait for its network
+// forever.
 func (m *Machine) startLocked(ctx context.Context) error {
 	if exists(m.Path("/run/booted")) {
 		return nil
@@ -128,7 +129,7 @@ func (m *Machine) startLocked(ctx context.Context) error {
 		Setsid:     true,
 		Cloneflags: syscall.CLONE_NEWNS | syscall.CLONE_NEWPID | syscall.CLONE_NEWNET | syscall.CLONE_NEWUTS | syscall.CLONE_NEWIPC,
 	}
-	// The pipe stays open until this process exits, which stops an owned machine.
+	// The pipe closes when this process exits. With Config.Owned, init then stops the machine.
 	control, err := init.StdinPipe()
 	if err != nil {
 		return err

@@ -22,8 +22,8 @@ func (m *Machine) installArgs() []string {
 	}
 }
 
-// InstallMesh installs a mesh on m1, or resumes the installation, and joins the other machines. flags are
-// appended to mesh-genesis install and override the lab's defaults.
+// InstallMesh installs a mesh on the first machine, or resumes the installation, and joins the other
+// machines. flags are appended to mesh-genesis install and override the lab's defaults.
 func (l *Lab) InstallMesh(ctx context.Context, flags ...string) error {
 	first := l.machineByNumber(1)
 	if err := l.runLogged(first.Command(ctx, "mesh-genesis", append(first.installArgs(), flags...)...)); err != nil {
@@ -47,10 +47,10 @@ func (m *Machine) Join(ctx context.Context) error {
 	invite.Stderr = &stderr
 	line, err := invite.Output()
 	if err != nil {
-		return fmt.Errorf("invite %s: %w: %s", m.Name, err, &stderr)
+		return fmt.Errorf("invite node %s: %w: %s", m.Name, err, &stderr)
 	}
 	if err := m.lab.runLogged(m.Command(ctx, "sh", "-c", string(line))); err != nil {
-		return fmt.Errorf("join %s: %w", m.Name, err)
+		return fmt.Errorf("join node %s to the mesh: %w", m.Name, err)
 	}
 	return nil
 }

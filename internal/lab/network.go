@@ -21,10 +21,10 @@ import (
 // network is a lab's bridge and NAT rules, in the network namespace of the process that created the lab. Each
 // machine's containers use 10.78.MACHINE.0/24.
 type network struct {
-	Number int    `json:"number"` // 10.77.NUMBER.0/24
-	Home   string `json:"home"`   // network namespace, as net:[INODE]
-	// Closed records that IP forwarding was off before the namespace's first lab, so that removing the last
-	// lab turns it off again.
+	Number int    `json:"number"` // third octet of the lab's subnet, 10.77.NUMBER.0/24
+	Home   string `json:"home"`   // network namespace that contains the bridge, as net:[INODE]
+	// Closed is true if IP forwarding was disabled before any lab was created in this network namespace.
+	// Removing the last lab then disables it again.
 	Closed bool `json:"closed"`
 }
 
@@ -169,13 +169,13 @@ func (n network) blockOutsideRule() rule {
 func (n network) remove(ctx context.Context) error {
 	netns, found := n.findNamespace()
 	if !found {
-		return nil // removed with its namespace
+		return nil // the namespace is gone, and its bridge and rules with it
 	}
 	for _, rule := range append(n.forwardingRules(), n.blockOutsideRule()) {
 		for n.commandSucceeds(ctx, netns, "iptables", rule.iptablesArgs("-D")...) { // repeat to delete duplicates
 		}
 	}
-	if n.Closed && !n.sharesNamespace() {
+	if n.Closed && !n.sharesNamespaceWithOtherLab() {
 		if err := n.runInNamespace(ctx, netns, "sysctl", "-qw", "net.ipv4.ip_forward=0"); err != nil {
 			return err
 		}
@@ -186,8 +186,8 @@ func (n network) remove(ctx context.Context) error {
 	return ctx.Err() // after cancellation the checks above fail, so the network may still exist
 }
 
-// sharesNamespace reports whether another lab has its bridge in the same namespace.
-func (n network) sharesNamespace() bool {
+// sharesNamespaceWithOtherLab reports whether another lab has its bridge in the same namespace.
+func (n network) sharesNamespaceWithOtherLab() bool {
 	for _, name := range listLabs() {
 		if other, err := readNetwork(filepath.Join(Root, name)); err == nil && other.Home == n.Home && other.Number != n.Number {
 			return true

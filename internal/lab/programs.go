@@ -51,7 +51,8 @@ func (l *Lab) installPrograms(ctx context.Context, c Config) error {
 	if err != nil {
 		return err
 	}
-	// Machines read this machine's cache through their overlays. Each would otherwise compile its own buildkitd.
+	// Compile buildkitd into the real machine's cache, which the simulated machines see through their overlay
+	// mounts. Each would otherwise compile it again.
 	if _, err := pinned.Program(ctx, "buildkitd", os.Stderr); err != nil {
 		return err
 	}

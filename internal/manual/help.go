@@ -41,7 +41,7 @@ func validateHelp(command *cobra.Command, newRoot func() *cobra.Command) error {
 	for line := range strings.Lines(command.Example) {
 		words := shellWords(line)
 		if len(words) == 0 || words[0] != command.Root().Name() {
-			continue // a comment or another program
+			continue // the example line is a comment or runs another program
 		}
 		invoked, err := parseExample(newRoot(), words[1:])
 		if err != nil {

@@ -26,8 +26,8 @@ var man = flag.String("man", "", "write man pages to this directory")
 // first, and with -man it also writes man pages.
 func Check(t *testing.T, root *cobra.Command, page string) {
 	t.Helper()
-	root.Version = ""  // varies between builds
-	want := Page(root) // before Man, which adds --help to every command
+	root.Version = ""  // omit the version, which varies between builds
+	want := Page(root) // render before calling Man, which adds --help to every command
 	if *man != "" {
 		if err := Man(root, *man); err != nil {
 			t.Fatal(err)

@@ -6,8 +6,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// accountSealInfo binds a sealed broker account to its mesh, node and recipient key. It needs no version,
-// because each join creates a new account and delivers it immediately.
+// accountSealInfo returns the HPKE info string that binds a sealed broker account to its mesh, node and
+// recipient key. Unlike a secret's, it has no version number, because each join creates a new account and
+// delivers it immediately.
 func accountSealInfo(mesh, node, recipient string) string {
 	return SealInfo(mesh, node, recipient, "node", "broker", "")
 }

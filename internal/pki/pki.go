@@ -171,13 +171,13 @@ func ParseCertificate(text []byte) (*x509.Certificate, error) {
 	return x509.ParseCertificate(block.Bytes)
 }
 
-// Fingerprint returns the certificate's pin: "sha256:<hex>" of its SubjectPublicKeyInfo.
+// Fingerprint returns "sha256:<hex>" of the certificate's SubjectPublicKeyInfo, for certificate pinning.
 func Fingerprint(cert *x509.Certificate) string {
 	sum := sha256.Sum256(cert.RawSubjectPublicKeyInfo)
 	return "sha256:" + hex.EncodeToString(sum[:])
 }
 
-// FingerprintPEM returns the pin of the first certificate in PEM data.
+// FingerprintPEM returns the [Fingerprint] of the first certificate in PEM data.
 func FingerprintPEM(text []byte) (string, error) {
 	cert, err := ParseCertificate(text)
 	if err != nil {
@@ -186,8 +186,8 @@ func FingerprintPEM(text []byte) (string, error) {
 	return Fingerprint(cert), nil
 }
 
-// ChainFingerprint returns the pin of the last certificate in a PEM chain, or "" if there is none. For a
-// server this is the CA's pin, which stays valid when the server's key is replaced.
+// ChainFingerprint returns the [Fingerprint] of the last certificate in a PEM chain, or "" if there is none.
+// In a server's chain that is the CA, whose fingerprint stays valid when the server's key is replaced.
 func ChainFingerprint(chain []byte) string {
 	pin := ""
 	for {
@@ -210,7 +210,7 @@ func ServerConfig(certPEM, keyPEM []byte) (*tls.Config, error) {
 	return &tls.Config{GetCertificate: certificate.Get, MinVersion: tls.VersionTLS12}, nil
 }
 
-// ErrPin is wrapped by handshake errors when the server's certificate matches no pin.
+// ErrPin is wrapped by handshake errors when the server's certificate matches no pinned fingerprint.
 var ErrPin = errors.New("the server's certificate does not match the fingerprint in the credential")
 
 // ClientConfig returns a TLS configuration that accepts a server only if its certificate is pinned, or is

@@ -14,7 +14,8 @@ import (
 	"github.com/mesh-control/mesh/internal/clock"
 )
 
-// Renewal reuses the key, so a client's pin stays valid however long the client was offline.
+// Certificate renewal reuses the key, so the fingerprint that a client has pinned stays valid however long
+// the client was offline.
 
 // RenewalDue reports whether at most a third of the certificate's lifetime remains.
 func RenewalDue(cert *x509.Certificate, now time.Time) bool {
@@ -70,8 +71,8 @@ func (ca *CA) reissue(cert, issuer *x509.Certificate, now time.Time) (*x509.Cert
 	return x509.ParseCertificate(der)
 }
 
-// ServerCertificate holds a server's certificate chain. It renews the chain automatically if it was given the
-// CA's key after the server's key.
+// ServerCertificate holds a server's certificate chain. It renews the chain automatically if the keys passed
+// to [NewServerCertificate] include the CA's.
 type ServerCertificate struct {
 	ca  *CA // nil if the CA's key was not provided
 	key any

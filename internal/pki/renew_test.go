@@ -142,7 +142,7 @@ func TestCertificateRenewsBeforeExpiry(t *testing.T) {
 			renewals, current = renewals+1, pair.Leaf
 		}
 	}
-	if renewals < 29 || renewals > 32 { // every 16 months
+	if renewals < 29 || renewals > 32 { // expect one renewal every 16 months for 41 years
 		t.Errorf("%d renewals in 41 years, want 29 to 32", renewals)
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Purposes of a repository's secrets.
+// Kinds of repository secret, for the purpose argument of [SealRepository] and [OpenRepository].
 const (
 	RepositoryCredential = "credential"   // read access: a [schema.RepositoryCredential]
 	RepositoryHook       = "hook"         // webhook signing secret

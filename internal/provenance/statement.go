@@ -14,7 +14,8 @@ const (
 	// BuildType identifies the schema of the build parameters.
 	BuildType = "https://github.com/mesh-control/mesh/blob/main/docs/provenance.md#build-type-1"
 
-	// MediaTypeStatement is the payload's type, and the artifact type of the referrer.
+	// MediaTypeStatement is the DSSE payload type of a statement, and the artifact type of the OCI referrer
+	// that stores it.
 	MediaTypeStatement = "application/vnd.in-toto+json"
 	MediaTypeEnvelope  = "application/vnd.dsse.envelope.v1+json"
 	MediaTypeSBOM      = "application/vnd.cyclonedx+json"

@@ -7,7 +7,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// statementSubjects returns the manifest, followed by its artifacts and their images.
+// statementSubjects returns the in-toto subjects of a build: its manifest, followed by its artifacts and
+// their images.
 func statementSubjects(b Build) []Resource {
 	repository := schema.RegistryName + "/modules/" + b.Module
 	all := []Resource{{Name: repository, Digest: sha256Digest(b.Digest)}}

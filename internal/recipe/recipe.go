@@ -20,21 +20,21 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Version of the rules. Raising it makes every module behind, and a builder refuses jobs of
-// another version, including the job that builds its successor. Prefer a change that affects
-// only one kind of artifact, as [ImageFormat] does.
+// Version is the version of the build rules. Raising it makes every module behind. A builder also refuses
+// jobs of another version, including the job that would build the upgraded builder. Prefer a change that
+// affects only one kind of artifact, as [ImageFormat] does.
 const Version = "2"
 
 // Go is the key of the Go toolchain in the map passed to [For]. The value is the output of `go env
 // GOVERSION`, which equals runtime.Version() in the programs that it compiles.
 const Go = "go"
 
-// Images is the key of the image format in the toolchain version maps.
+// Images is the key under which [ImageFormat] is stored in a map of toolchain versions by language.
 const Images = "dockerfile"
 
-// ImageFormat is recorded as the toolchain of image artifacts; those from the classic builder
-// have none. Change it when the same Dockerfile would give other bytes. It is not part of a
-// manifest's recipe hash, which earlier controllers must be able to compute.
+// ImageFormat is recorded as the toolchain version of images built with BuildKit; images from Docker's
+// classic builder have none. Change it when the same Dockerfile would produce a different image. It is
+// excluded from a manifest's recipe hash, which older controllers must be able to compute.
 const ImageFormat = "buildkit-1"
 
 // For returns the recipe hash, "sha256:<hex>", for the given toolchain versions by language.
@@ -55,7 +55,7 @@ func For(used map[string]string) string {
 func ForRebuild(m *schema.Manifest, current map[string]string) string {
 	used := UsedToolchains(m)
 	if format, ok := used[Images]; ok && current[Images] != "" && current[Images] != format {
-		used["next "+Images] = current[Images] // differs from every recorded recipe, so the module is behind
+		used["next "+Images] = current[Images] // this extra key changes the hash, so that the module needs a rebuild
 	}
 	for language := range used {
 		if version, known := current[language]; known {

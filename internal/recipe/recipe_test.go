@@ -19,7 +19,7 @@ func TestRecipeDependsOnlyOnUsedToolchains(t *testing.T) {
 		now  map[string]string
 		same bool
 	}{
-		{nil, true}, // a controller that knows no versions
+		{nil, true}, // the controller does not know the current toolchain versions
 		{map[string]string{"go": "go1.26.1", "node": "node v20"}, true},
 		{map[string]string{"go": "go1.26.1", "node": "node v22"}, true},
 		{map[string]string{"go": "go1.27.0", "node": "node v20"}, false},

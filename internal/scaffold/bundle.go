@@ -19,28 +19,28 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func (p *project) draftBundle(from, language string) error {
-	p.From, p.artifact = from, schema.Artifact{Kind: schema.KindBundle, Path: ".", Language: language}
-	p.noteUnusedDockerfiles()
+func (p *project) configureBundleArtifact(markerFile, language string) error {
+	p.From, p.artifact = markerFile, schema.Artifact{Kind: schema.KindBundle, Path: ".", Language: language}
+	p.warnOfUnusedDockerfiles()
 	processes, main := compile.ParseProcfile(p.readFileStart("Procfile"))
 	for _, name := range slices.Sorted(maps.Keys(processes)) {
 		if name != main {
-			p.note(`the Procfile's %q process is not started; add a container with its own "entrypoint" for it`, name)
+			p.addWarning(`the Procfile's %q process is not started; add a container with its own "entrypoint" for it`, name)
 		}
 	}
 	command, source := processes[main], p.sourceText(language)
 	switch language {
 	case compile.Go, compile.Rust:
-		p.choosePackage(language, command)
+		p.selectMainPackage(language, command)
 		p.artifact.Files = p.runtimeFiles(language, source)
 		p.artifact.CGO = language == compile.Go && usesSQLite.MatchString(source)
 	case compile.Node:
 		var pkg struct{ Scripts map[string]string }
-		_ = json.Unmarshal([]byte(p.readFileStart("package.json")), &pkg) // the module check reports errors
+		_ = json.Unmarshal([]byte(p.readFileStart("package.json")), &pkg) // module validation reports an invalid package.json later
 		command += " " + pkg.Scripts["start"]
 	case compile.Python:
 		if command == "" {
-			command = p.pythonServer()
+			command = p.pythonServerCommand()
 			p.artifact.Entrypoint = strings.Fields(command)
 		}
 	}
@@ -48,19 +48,19 @@ func (p *project) draftBundle(from, language string) error {
 		p.publishDetectedPort(command, source)
 	}
 	if !compile.NeedsBase(language) {
-		p.passArguments(command)
+		p.setArgumentsFromProcfile(command)
 	}
-	return p.completeFromCheck()
+	return p.addMissingBuildSettings()
 }
 
 var usesSQLite = regexp.MustCompile(`"(github\.com/mattn/go-sqlite3|gorm\.io/driver/sqlite)"`)
 
-// choosePackage picks the main package or crate, if it is not at the root.
-func (p *project) choosePackage(language, command string) {
+// selectMainPackage picks the main package or crate, if it is not at the root.
+func (p *project) selectMainPackage(language, command string) {
 	var found []string
 	if language == compile.Go {
 		found = compile.GoPrograms(slices.Collect(maps.Values(p.files)))
-	} else if !p.has("src/main.rs") {
+	} else if !p.hasFile("src/main.rs") {
 		for _, name := range p.glob("*/src/main.rs", "*/*/src/main.rs") {
 			found = append(found, strings.TrimSuffix(name, "/src/main.rs"))
 		}
@@ -78,24 +78,26 @@ func (p *project) choosePackage(language, command string) {
 		}
 	}
 	if len(found) > 1 {
-		p.note(`chose %s from the programs %s; change "package" for another`, p.artifact.Package, strings.Join(found, ", "))
+		p.addWarning(`chose %s from the programs %s; change "package" for another`, p.artifact.Package, strings.Join(found, ", "))
 	}
 }
 
-// passArguments gives a compiled program the arguments from its Procfile. Its base has no shell.
-func (p *project) passArguments(command string) {
+// setArgumentsFromProcfile sets the container's arguments from a Procfile command. It warns instead if the
+// command needs a shell or a toolchain, which a compiled program's image lacks.
+func (p *project) setArgumentsFromProcfile(command string) {
 	port := p.container.Env["PORT"]
 	command = strings.NewReplacer("$PORT", port, "${PORT}", port).Replace(command)
 	switch words := strings.Fields(command); {
 	case len(words) < 2:
 	case strings.ContainsAny(command, "$&|;<>'\"`\\") || strings.Contains(words[0], "=") || words[0] == "go" || words[0] == "cargo":
-		p.note(`the Procfile's command needs a shell or a toolchain; put its arguments in the container's "command"`)
+		p.addWarning(`the Procfile's command needs a shell or a toolchain; put its arguments in the container's "command"`)
 	default:
 		p.container.Command = words[1:]
 	}
 }
 
-// runtimeFiles returns the top-level files and directories that string literals in the source name.
+// runtimeFiles guesses which top-level files and directories the program reads at run time, by finding their
+// names in string literals in source.
 func (p *project) runtimeFiles(language, source string) []string {
 	hasCode := map[string]bool{}
 	for name := range p.files {
@@ -116,11 +118,11 @@ func (p *project) runtimeFiles(language, source string) []string {
 
 var webApplication = regexp.MustCompile(`(?m)^(\w+)(?:: *\w+)? *= *(?:\w+\.)?(Flask|FastAPI|Starlette|get_wsgi_application)\(`)
 
-// pythonServer returns the command that serves a WSGI or ASGI application, or "" if the project
+// pythonServerCommand returns the command that serves a WSGI or ASGI application, or "" if the project
 // has none or declares how it starts.
-func (p *project) pythonServer() string {
+func (p *project) pythonServerCommand() string {
 	declared := strings.ToLower(p.readFileStart("requirements.txt") + p.readFileStart("pyproject.toml"))
-	if p.has("__main__.py") || strings.Contains(declared, ".scripts]") {
+	if p.hasFile("__main__.py") || strings.Contains(declared, ".scripts]") {
 		return ""
 	}
 	port := strconv.Itoa(defaultPort)
@@ -131,20 +133,20 @@ func (p *project) pythonServer() string {
 			continue
 		}
 		if (file == "app.py" || file == "main.py") && strings.Contains(text, "0.0.0.0") {
-			return "" // it starts its own server
+			return "" // the script starts its own server
 		}
 		module := strings.TrimSuffix(strings.TrimSuffix(strings.TrimPrefix(file, "src/"), ".py"), "/__init__")
 		target := strings.ReplaceAll(module, "/", ".") + ":" + m[1]
 		if m[2] == "FastAPI" || m[2] == "Starlette" {
 			if !strings.Contains(declared, "uvicorn") && !strings.Contains(declared, "fastapi[") {
-				p.note("the entrypoint uses uvicorn; add it to the project's dependencies")
+				p.addWarning("the entrypoint uses uvicorn; add it to the project's dependencies")
 			}
 			return "uvicorn " + target + " --host 0.0.0.0 --port " + port
 		}
 		if strings.Contains(declared, "gunicorn") {
 			return "gunicorn " + target + " --bind 0.0.0.0:" + port
 		}
-		p.note("the entrypoint uses the framework's development server; use gunicorn in production")
+		p.addWarning("the entrypoint uses the framework's development server; use gunicorn in production")
 		if m[2] == "Flask" {
 			return "flask --app " + target + " run --host 0.0.0.0 --port " + port
 		}
@@ -153,10 +155,11 @@ func (p *project) pythonServer() string {
 	return ""
 }
 
-// completeFromCheck turns on cgo and adds inputs for as long as the module check asks for them.
-func (p *project) completeFromCheck() error {
+// addMissingBuildSettings validates the drafted module repeatedly, enabling cgo or adding "inputs" paths each
+// time that fixes the first error.
+func (p *project) addMissingBuildSettings() error {
 	for {
-		p.updateModule()
+		p.setModuleArtifactAndContainer()
 		m, err := plan.Local(p.dir, p.Module)
 		if err != nil {
 			return err
@@ -168,24 +171,25 @@ func (p *project) completeFromCheck() error {
 			return nil
 		case errors.Is(problems[0], compile.ErrNeedsCGO) && !p.artifact.CGO:
 			p.artifact.CGO = true
-		case !errors.As(problems[0], &missing) || !p.addInputs(missing.Path):
+		case !errors.As(problems[0], &missing) || !p.addBuildInputs(missing.Path):
 			return nil
 		}
 	}
 }
 
-// addInputs adds a missing path, or the enclosing Go workspace, and reports whether it found any.
-func (p *project) addInputs(missing string) bool {
+// addBuildInputs adds missingPath to the module's "inputs", or the files of the enclosing Go workspace if
+// missingPath is empty. It reports whether it added any.
+func (p *project) addBuildInputs(missingPath string) bool {
 	dir, err := filepath.Abs(p.dir)
 	root := findUpwards(dir, ".git")
-	if err != nil || root == "" || path.IsAbs(missing) {
+	if err != nil || root == "" || path.IsAbs(missingPath) {
 		return false
 	}
-	wanted := []string{filepath.Join(root, missing)}
-	if missing == "" {
+	wanted := []string{filepath.Join(root, missingPath)}
+	if missingPath == "" {
 		wanted = workspaceFiles(dir)
-	} else if len(p.Module.Inputs) == 0 { // the check saw only the module's directory
-		wanted[0] = filepath.Join(dir, missing)
+	} else if len(p.Module.Inputs) == 0 { // without inputs, validation reports paths relative to the module's directory
+		wanted[0] = filepath.Join(dir, missingPath)
 	}
 	before := len(p.Module.Inputs)
 	for _, name := range wanted {
@@ -197,7 +201,8 @@ func (p *project) addInputs(missing string) bool {
 	return len(p.Module.Inputs) > before
 }
 
-// workspaceFiles returns the go.work above dir, its checksums and its members.
+// workspaceFiles returns the paths of the nearest go.work at or above dir, its go.work.sum, and the
+// directories in its use directives.
 func workspaceFiles(dir string) []string {
 	root := findUpwards(dir, "go.work")
 	name := filepath.Join(root, "go.work")

@@ -21,11 +21,12 @@ var (
 	webServer = regexp.MustCompile(`^\s*(docker\.io/)?(library/)?((nginx|httpd|caddy)([:@\s]|$)|php:\S*apache)`)
 )
 
-// maxPortRange is the most ports of one range that a draft lists.
+// maxPortRange is the size of the largest EXPOSE port range that the generated module publishes.
 const maxPortRange = 32
 
-// draftImage publishes the ports that the Dockerfile's final stage exposes.
-func (p *project) draftImage(dockerfile string) error {
+// configureImageArtifact makes the module build dockerfile and publish the ports that its final stage
+// exposes.
+func (p *project) configureImageArtifact(dockerfile string) error {
 	p.From, p.artifact = dockerfile, schema.Artifact{Kind: schema.KindImage, Dockerfile: dockerfile}
 	if path.Dir(dockerfile) != "." {
 		p.artifact.Context = "."
@@ -44,14 +45,14 @@ func (p *project) draftImage(dockerfile string) error {
 		exposed = []string{"80"}
 	}
 	if len(exposed) == 0 {
-		p.note(`%s has no EXPOSE in its final stage, so no port is published; add "ports" if the program listens on one`, dockerfile)
+		p.addWarning(`%s has no EXPOSE in its final stage, so no port is published; add "ports" if the program listens on one`, dockerfile)
 	}
 	for _, spec := range exposed {
 		p.publishExposedPort(spec)
 	}
 	first := slices.IndexFunc(p.container.Ports, func(port schema.Port) bool { return port.Protocol == "" })
 	if first >= 0 && !healthcheck.MatchString(final) {
-		p.container.Health = tcpHealth("${node.address}", p.container.Ports[first].Container)
+		p.container.Health = tcpHealthCheck("${node.address}", p.container.Ports[first].Container)
 	}
 	return nil
 }
@@ -60,9 +61,9 @@ func (p *project) draftImage(dockerfile string) error {
 func (p *project) publishExposedPort(spec string) {
 	numbers, protocol, _ := strings.Cut(strings.TrimSuffix(strings.ToLower(spec), "/tcp"), "/")
 	from, to, _ := strings.Cut(numbers[strings.LastIndex(numbers, ":")+1:], "-")
-	first, last := portNumber(from), portNumber(cmp.Or(to, from))
+	first, last := parsePortOrZero(from), parsePortOrZero(cmp.Or(to, from))
 	if first == 0 || last < first || last-first >= maxPortRange || protocol != "" && protocol != "udp" {
-		p.note(`EXPOSE %s is not published; add the ports that you need to "ports"`, spec)
+		p.addWarning(`EXPOSE %s is not published; add the ports that you need to "ports"`, spec)
 		return
 	}
 	for number := first; number <= last; number++ {
@@ -72,8 +73,7 @@ func (p *project) publishExposedPort(spec string) {
 	}
 }
 
-// portNumber returns 0 for anything but a valid port.
-func portNumber(text string) int {
+func parsePortOrZero(text string) int {
 	number, err := strconv.ParseUint(text, 10, 16)
 	if err != nil {
 		return 0
@@ -81,19 +81,19 @@ func portNumber(text string) int {
 	return int(number)
 }
 
-func tcpHealth(host string, port int) *schema.Health {
+func tcpHealthCheck(host string, port int) *schema.Health {
 	return &schema.Health{TCP: fmt.Sprintf("%s:%d", host, port)}
 }
 
 var dockerfileName = regexp.MustCompile(`(^|[/.])(Dockerfile|Containerfile)(\.[\w-]+)?$`)
 
-// noteUnusedDockerfiles lists the Dockerfiles that could build the project instead of a bundle.
-func (p *project) noteUnusedDockerfiles() {
+// warnOfUnusedDockerfiles warns if a project that will be built as a bundle also has Dockerfiles.
+func (p *project) warnOfUnusedDockerfiles() {
 	found := slices.DeleteFunc(p.fileNames(), func(name string) bool {
 		return !dockerfileName.MatchString(name) || path.Ext(name) == ".dockerignore" || auxiliary.MatchString(name)
 	})
 	if len(found) > 0 {
-		p.note(`the bundle does not use %s; to build a Dockerfile instead, set the artifact to {"kind": "image", "dockerfile": %q, "context": "."}`,
+		p.addWarning(`the bundle does not use %s; to build a Dockerfile instead, set the artifact to {"kind": "image", "dockerfile": %q, "context": "."}`,
 			strings.Join(found, ", "), found[0])
 	}
 }

@@ -12,7 +12,8 @@ const defaultPort = 8080
 
 var (
 	commandPort = regexp.MustCompile(`(?:--port[= ]|\s-[pl] |\bPORT=|(?:\d|localhost|\]|\s|=):|http\.server )(\d{2,5})\b`)
-	// readsPort also matches the servers that read PORT themselves.
+	// readsPort matches code that reads the PORT environment variable, and commands such as gunicorn that
+	// read it implicitly.
 	readsPort    = regexp.MustCompile(`["']PORT["']|env\.PORT\b|\$\{?PORT\b|\bPORT\b.*\} *= *process\.env|\bgunicorn\b|\b(next|nuxt|react-scripts) start\b`)
 	portFallback = regexp.MustCompile(`\bPORT\b[^\n\d]{1,40}(\d{2,5})\b`)
 	sourcePorts  = []*regexp.Regexp{
@@ -23,38 +24,39 @@ var (
 	loopback = regexp.MustCompile(`(?i)\b(?:listen\w*|bind|run|\w*server)\((?:\(|[^()\n]*, *)?(?:host[:=] *)?["'](?:127\.0\.0\.1|localhost)[:"']`)
 )
 
-func firstPort(text string, patterns ...*regexp.Regexp) int {
+func firstMatchingPort(text string, patterns ...*regexp.Regexp) int {
 	for _, pattern := range patterns {
 		if m := pattern.FindStringSubmatch(text); m != nil {
-			return portNumber(m[1])
+			return parsePortOrZero(m[1])
 		}
 	}
 	return 0
 }
 
-// publishDetectedPort finds the port in the start command or the source. It adds a health check only if it
-// found evidence, because a wrong check would roll back a working program.
+// publishDetectedPort publishes the listening port found in the start command or the source code. If it finds
+// none, it publishes the default port without a health check, because a wrong check would roll back a working
+// program.
 func (p *project) publishDetectedPort(command, source string) {
-	port := firstPort(command, commandPort)
+	port := firstMatchingPort(command, commandPort)
 	fromCommand := port != 0 || readsPort.MatchString(command)
 	switch {
 	case port != 0:
 	case fromCommand || readsPort.MatchString(source):
-		port = cmp.Or(firstPort(command+"\n"+source, portFallback), defaultPort)
+		port = cmp.Or(firstMatchingPort(command+"\n"+source, portFallback), defaultPort)
 		p.container.Env = map[string]string{"PORT": strconv.Itoa(port)}
 	default:
-		port = firstPort(source, sourcePorts...)
+		port = firstMatchingPort(source, sourcePorts...)
 	}
 	switch {
 	case port == 0:
 		p.container.Env = map[string]string{"PORT": strconv.Itoa(defaultPort)}
 		p.container.Ports = []schema.Port{{Container: defaultPort}}
-		p.note(`found no listening port in the source, so %d is assumed and not checked; correct or remove "ports"`, defaultPort)
+		p.addWarning(`found no listening port in the source, so %d is assumed and not checked; correct or remove "ports"`, defaultPort)
 	case !fromCommand && loopback.MatchString(source):
-		p.container.Networks, p.container.Health = []string{"host"}, tcpHealth("127.0.0.1", port)
-		p.note(`the program listens on loopback, which a published port cannot reach, so it shares the node's network and answers on 127.0.0.1:%d there; `+
+		p.container.Networks, p.container.Health = []string{"host"}, tcpHealthCheck("127.0.0.1", port)
+		p.addWarning(`the program listens on loopback, which a published port cannot reach, so it shares the node's network and answers on 127.0.0.1:%d there; `+
 			`to serve other machines, listen on 0.0.0.0 and replace "networks" with "ports"`, port)
 	default:
-		p.container.Ports, p.container.Health = []schema.Port{{Container: port}}, tcpHealth("${node.address}", port)
+		p.container.Ports, p.container.Health = []schema.Port{{Container: port}}, tcpHealthCheck("${node.address}", port)
 	}
 }

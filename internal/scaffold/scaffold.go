@@ -28,7 +28,7 @@ type Draft struct {
 // ErrNoProject is returned for a directory that contains no program.
 var ErrNoProject = errors.New("no project found")
 
-// UnsupportedError is returned for a program that a bundle cannot build.
+// UnsupportedError is returned for a project that cannot be built without a Dockerfile.
 type UnsupportedError struct{ Language, File string }
 
 func (e *UnsupportedError) Error() string {
@@ -36,7 +36,7 @@ func (e *UnsupportedError) Error() string {
 		"bundles are built from go.mod, package.json, pyproject.toml, requirements.txt or Cargo.toml", e.File, e.Language)
 }
 
-// server names the artifact and the container.
+// server is the name of both the artifact and the container in a generated module.
 const server = "server"
 
 // project is a directory and the module being drafted for it.
@@ -63,70 +63,72 @@ func New(dir, name string) (*Draft, error) {
 	for _, e := range entries {
 		p.files[e.Name] = e
 	}
-	if err := p.detectProjectType(); err != nil {
+	if err := p.detectAndConfigureBuild(); err != nil {
 		return nil, err
 	}
-	p.updateModule()
+	p.setModuleArtifactAndContainer()
 	return &p.Draft, nil
 }
 
-func (p *project) updateModule() {
+func (p *project) setModuleArtifactAndContainer() {
 	p.Module.Artifacts, p.Module.Resources = map[string]schema.Artifact{server: p.artifact}, []schema.Resource{p.container}
 }
 
-// otherProjects identify languages that often have a package.json for their assets.
+// otherProjects maps project file patterns to languages that bundles do not support. They take precedence
+// over package.json, which such projects often have for front-end assets.
 var otherProjects = map[string]string{
 	"Gemfile": "Ruby", "composer.json": "PHP", "pom.xml": "Java", "build.gradle*": "Java", "build.sbt": "Scala", "mix.exs": "Elixir",
 	"*.csproj": ".NET", "*.fsproj": ".NET", "*.sln": ".NET", "project.clj": "Clojure", "deps.edn": "Clojure",
 }
 
-// otherSources identify a program when nothing else does.
+// otherSources maps file patterns to languages. It names the language in the error when no buildable project
+// is detected.
 var otherSources = map[string]string{
 	"*.rb": "Ruby", "config.ru": "Ruby", "*.php": "PHP", "*.java": "Java", "*.c": "C", "*.cpp": "C++", "CMakeLists.txt": "C++", "*.cabal": "Haskell",
 	"*.swift": "Swift", "pubspec.yaml": "Dart", "deno.json*": "Deno", "*.zig": "Zig", "*.pl": "Perl", "*.go": "Go", "*.rs": "Rust", "Procfile": "buildpack",
 }
 
-func (p *project) detectProjectType() error {
+func (p *project) detectAndConfigureBuild() error {
 	for _, name := range []string{"Dockerfile", "Containerfile", "dockerfile"} {
-		if p.has(name) {
-			return p.draftImage(name)
+		if p.hasFile(name) {
+			return p.configureImageArtifact(name)
 		}
 	}
 	for _, marker := range [][2]string{
 		{"go.mod", compile.Go}, {"go.work", compile.Go}, {"Cargo.toml", compile.Rust}, {"manage.py", compile.Python},
 		{"__main__.py", compile.Python}, {"main.py", compile.Python}, {"app.py", compile.Python}, {"server.py", compile.Python}, {"pyproject.toml", compile.Python},
 	} {
-		if p.has(marker[0]) {
-			return p.draftBundle(marker[0], marker[1])
+		if p.hasFile(marker[0]) {
+			return p.configureBundleArtifact(marker[0], marker[1])
 		}
 	}
-	other := p.unsupportedError(otherProjects)
-	if other == nil && p.has("package.json") {
-		return p.draftBundle("package.json", compile.Node)
+	other := p.checkUnsupportedLanguages(otherProjects)
+	if other == nil && p.hasFile("package.json") {
+		return p.configureBundleArtifact("package.json", compile.Node)
 	}
 	if found := p.glob("requirements.txt", "Pipfile", "*.py"); other == nil && found != nil {
-		return p.draftBundle(found[0], compile.Python)
+		return p.configureBundleArtifact(found[0], compile.Python)
 	}
 	if found := p.glob("docker/Dockerfile", "Dockerfile.*", "*.Dockerfile"); len(found) == 1 {
-		return p.draftImage(found[0])
+		return p.configureImageArtifact(found[0])
 	}
-	return cmp.Or(other, p.unsupportedError(otherSources), ErrNoProject)
+	return cmp.Or(other, p.checkUnsupportedLanguages(otherSources), ErrNoProject)
 }
 
-func (p *project) unsupportedError(languages map[string]string) error {
-	for _, pattern := range slices.Sorted(maps.Keys(languages)) {
+func (p *project) checkUnsupportedLanguages(languageByPattern map[string]string) error {
+	for _, pattern := range slices.Sorted(maps.Keys(languageByPattern)) {
 		if found := p.glob(pattern, "src/"+pattern); found != nil {
-			return &UnsupportedError{Language: languages[pattern], File: found[0]}
+			return &UnsupportedError{Language: languageByPattern[pattern], File: found[0]}
 		}
 	}
 	return nil
 }
 
-func (p *project) note(format string, args ...any) {
+func (p *project) addWarning(format string, args ...any) {
 	p.Notes = append(p.Notes, fmt.Sprintf(format, args...))
 }
 
-func (p *project) has(name string) bool { return p.files[name].Name != "" }
+func (p *project) hasFile(name string) bool { return p.files[name].Name != "" }
 
 func (p *project) fileNames() []string { return slices.Sorted(maps.Keys(p.files)) }
 
@@ -143,7 +145,7 @@ func (p *project) glob(patterns ...string) (found []string) {
 	return found
 }
 
-// Limits on how much source is searched for hints, in bytes.
+// Limits, in bytes, on the source code that is searched for ports and file names.
 const (
 	maxFile    = 1 << 20
 	maxSources = 4 << 20

@@ -15,8 +15,8 @@ import (
 
 type files = map[string]string
 
-// write creates the files in a directory "app" of a repository, and returns that directory.
-func write(t *testing.T, all files) string {
+// writeProject creates the files in a directory "app" of a repository, and returns that directory.
+func writeProject(t *testing.T, all files) string {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "app")
 	all["../.git/HEAD"] = ""
@@ -35,7 +35,7 @@ func TestDraftPassesTheCheck(t *testing.T) {
 	const usesWords = "package main\nimport _ \"example.org/words\"\n"
 	for name, c := range map[string]struct {
 		files files
-		want  string // parts of the module's JSON, one per word; "!" negates
+		want  string // space-separated substrings expected in the module's JSON; a leading "!" means absent
 	}{
 		"EXPOSE": {files{"Dockerfile": "FROM a AS build\nEXPOSE 1\nFROM b\nARG P=9130\nEXPOSE 53/udp $P\n"},
 			`{"container":53,"protocol":"udp"} {"container":9130} }:9130" !"container":1}`},
@@ -66,7 +66,7 @@ func TestDraftPassesTheCheck(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			dir := write(t, c.files)
+			dir := writeProject(t, c.files)
 			draft, err := scaffold.New(dir, "shop")
 			if err != nil {
 				t.Fatal(err)
@@ -93,7 +93,7 @@ func TestOtherLanguagesNeedADockerfile(t *testing.T) {
 	t.Parallel()
 	for want, all := range map[string]files{"Ruby": {"Gemfile": "", "package.json": "{}"}, "PHP": {"index.php": ""}, "C": {"src/main.c": ""}} {
 		var unsupported *scaffold.UnsupportedError
-		if _, err := scaffold.New(write(t, all), "shop"); !errors.As(err, &unsupported) || unsupported.Language != want {
+		if _, err := scaffold.New(writeProject(t, all), "shop"); !errors.As(err, &unsupported) || unsupported.Language != want {
 			t.Errorf("error = %v, want one for %s", err, want)
 		}
 	}
@@ -101,7 +101,8 @@ func TestOtherLanguagesNeedADockerfile(t *testing.T) {
 
 func TestUnversionedName(t *testing.T) {
 	t.Parallel()
-	dir := write(t, files{"v2/go.mod": "module shop.example/v2\n", "v3/go.mod": "module example.org/Web_Shop/v3\n", "v4/a.py": "", "api/go.mod": "module a/v2\n"})
+	dir := writeProject(t, files{"v2/go.mod": "module shop.example/v2\n", "v3/go.mod": "module example.org/Web_Shop/v3\n",
+		"v4/a.py": "", "api/go.mod": "module a/v2\n"})
 	for sub, want := range map[string]string{"v2": "shop", "v3": "web-shop", "v4": "", "api": ""} {
 		if got := scaffold.UnversionedName(filepath.Join(dir, sub)); got != want {
 			t.Errorf("name of %s = %q, want %q", sub, got, want)
@@ -111,7 +112,7 @@ func TestUnversionedName(t *testing.T) {
 
 func TestDraftNotesNestedDockerfiles(t *testing.T) {
 	t.Parallel()
-	draft, err := scaffold.New(write(t, files{"go.mod": "module a\n", "a.go": "package main\n", "packaging/alpine/Dockerfile": "",
+	draft, err := scaffold.New(writeProject(t, files{"go.mod": "module a\n", "a.go": "package main\n", "packaging/alpine/Dockerfile": "",
 		".devcontainer/Dockerfile": ""}), "shop")
 	if err != nil {
 		t.Fatal(err)

@@ -23,8 +23,8 @@ type Migration struct {
 	Func func(ctx context.Context, tx pgx.Tx) error
 }
 
-// Embedded returns the files migrations/<nnnn>_<slug>.sql as migrations of owner. files must be an embed.FS,
-// because read errors are ignored.
+// Embedded returns the files migrations/<nnnn>_<slug>.sql as migrations named <owner>/<nnnn>_<slug>. files
+// must be an embed.FS, because read errors are ignored.
 func Embedded(files fs.ReadFileFS, owner string) []Migration {
 	names, _ := fs.Glob(files, "migrations/*.sql")
 	out := make([]Migration, 0, len(names))
@@ -96,7 +96,7 @@ func Migrate(ctx context.Context, pool *Pool, schema string, migrations []Migrat
 	}
 	for _, m := range migrations {
 		if done[m.Name] == m.Checksum() {
-			continue // no lock is needed, because the table is append-only
+			continue // already applied; checking needs no lock, because mesh_migrations is append-only
 		}
 		if err := applyMigration(ctx, pool, schema, m); err != nil {
 			return fmt.Errorf("migrate %s: %w", m.Name, err)
@@ -153,7 +153,7 @@ func createMigrationsTable(ctx context.Context, tx pgx.Tx, schema string) error 
 			return err
 		}
 	}
-	// mesh_now must be STABLE, or the planner cannot use an index to find rows that are due.
+	// The SQL function mesh_now must be STABLE, or PostgreSQL cannot use an index for comparisons with it.
 	_, err := tx.Exec(ctx, `
 CREATE FUNCTION `+s+`.mesh_now() RETURNS timestamptz LANGUAGE sql STABLE
   AS $$ SELECT pg_catalog.statement_timestamp() $$;

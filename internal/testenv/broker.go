@@ -20,13 +20,14 @@ type BrokerInfo struct {
 	AdminURL    string // management API, without credentials
 	User        string
 	Password    string
-	Fingerprint string // the certificate's pin
+	Fingerprint string // fingerprint of the broker's TLS certificate
 	Host        string // host:port of URL
 	CA          string // PEM certificate of the issuing CA
 }
 
-// Broker returns the RabbitMQ node that the tests of this binary share, so use unique names for
-// nodes and clients. Use [CleanBroker] for a mesh's fixed queues, and [NewPrivateBroker] to stop a node.
+// Broker returns the RabbitMQ server that the tests of this binary share, so use unique node and client
+// names. Use [CleanBroker] to test queues with fixed names, and [NewPrivateBroker] for a server that the test
+// can stop.
 func Broker(t testing.TB) BrokerInfo {
 	t.Helper()
 	shared := servers.broker.getOrStart(t, startBroker)
@@ -34,7 +35,7 @@ func Broker(t testing.TB) BrokerInfo {
 	return shared.BrokerInfo
 }
 
-// PrivateBroker is a RabbitMQ node that belongs to one test, which may stop and restart it.
+// PrivateBroker is a RabbitMQ server that belongs to one test, which may stop and restart it.
 type PrivateBroker struct {
 	BrokerInfo
 	config foundation.Broker
@@ -43,7 +44,7 @@ type PrivateBroker struct {
 	server *process
 }
 
-// NewPrivateBroker starts a node and stops it after the test.
+// NewPrivateBroker starts a RabbitMQ server and stops it after the test.
 func NewPrivateBroker(t testing.TB) *PrivateBroker {
 	t.Helper()
 	skipShort(t)
@@ -72,7 +73,7 @@ func (b *PrivateBroker) logOnFailure(t testing.TB) {
 	})
 }
 
-// Kill stops the node with SIGKILL. It does nothing if the node is not running.
+// Kill stops the broker with SIGKILL. It does nothing if the broker is not running.
 func (b *PrivateBroker) Kill() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -82,14 +83,14 @@ func (b *PrivateBroker) Kill() {
 	}
 }
 
-// SyncToDisk flushes the node's tables to disk. RabbitMQ 3.10 buffers its quorum queue directory for several
-// seconds; if it is killed sooner, a new queue never confirms messages after the restart.
+// SyncToDisk flushes the broker's metadata to disk. RabbitMQ 3.10 buffers its list of quorum queues for
+// several seconds; if it is killed sooner, a new queue never confirms messages after the restart.
 func (b *PrivateBroker) SyncToDisk(t testing.TB) {
 	t.Helper()
 	b.Control(t, "eval", "[ok = dets:sync(Table) || Table <- dets:all()].")
 }
 
-// Start restarts a killed node with the same data and ports.
+// Start restarts a killed broker with the same data and ports.
 func (b *PrivateBroker) Start(t testing.TB) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), startTimeout)
@@ -99,7 +100,8 @@ func (b *PrivateBroker) Start(t testing.TB) {
 	}
 }
 
-// WipeData deletes a killed node's data, including its accounts. The next start recreates the administrator.
+// WipeData deletes a killed broker's data, including its accounts. The next start recreates the
+// administrator.
 func (b *PrivateBroker) WipeData(t testing.TB) {
 	t.Helper()
 	b.mu.Lock()
@@ -115,7 +117,7 @@ func (b *PrivateBroker) WipeData(t testing.TB) {
 	}
 }
 
-// Control runs rabbitmqctl on the node and returns its output. For example, "set_vm_memory_high_watermark",
+// Control runs rabbitmqctl on the broker and returns its output. For example, "set_vm_memory_high_watermark",
 // "absolute", "1" triggers a memory alarm.
 func (b *PrivateBroker) Control(t testing.TB, args ...string) string {
 	t.Helper()
@@ -167,7 +169,7 @@ func startBroker(ctx context.Context) (*PrivateBroker, error) {
 }
 
 func newBroker(ctx context.Context) (*PrivateBroker, error) {
-	dir, err := servers.memoryDir("rabbitmq")
+	dir, err := servers.tempDirInMemory("rabbitmq")
 	if err != nil {
 		return nil, err
 	}

@@ -24,7 +24,7 @@ type BuildKitOptions struct {
 	Dir   string   // state directory, for example on a small disk; "" is a temporary one
 	Allow []string // URLs or host:port pairs on this machine that builds can reach, also on loopback
 	Args  []string // further flags of mesh-buildkit run
-	Env   []string // its environment, such as HTTP_PROXY
+	Env   []string // the daemon's environment variables, such as HTTP_PROXY
 }
 
 // BuildKitDaemon is a buildkitd that runs as it does in a mesh, with a confined network.
@@ -88,7 +88,7 @@ func newBuildKit(t testing.TB, options BuildKitOptions) *BuildKitDaemon {
 	program := buildKitProgram(t, "buildkitd")
 	dir, err := servers.tempDir("buildkit")
 	must(t, err)
-	if options.Dir != "" { // a link keeps the socket's path short
+	if options.Dir != "" { // reach Dir through a symlink, to stay within the length limit of Unix socket paths
 		dir = filepath.Join(dir, "link")
 		must(t, os.MkdirAll(options.Dir, 0o700))
 		must(t, os.Symlink(options.Dir, dir))
@@ -133,7 +133,7 @@ func (d *BuildKitDaemon) Kill() {
 	d.t.Helper()
 	for _, sandbox := range childProcesses(d.process.cmd.Process.Pid) {
 		for _, daemon := range childProcesses(sandbox) {
-			_ = syscall.Kill(daemon, syscall.SIGKILL) // may have exited
+			_ = syscall.Kill(daemon, syscall.SIGKILL) // the process may already have exited
 		}
 	}
 	<-d.process.done

@@ -31,7 +31,7 @@ func Measure(t testing.TB, cmd *exec.Cmd) Cost {
 	var stderr Buffer
 	cmd.Stderr = &stderr
 	peak := filepath.Join(t.TempDir(), "peak")
-	cmd.Env = append(cmd.Environ(), peakVariable+"="+peak, "GOGC=100") // scripts/test raises GOGC
+	cmd.Env = append(cmd.Environ(), peakVariable+"="+peak, "GOGC=100") // measure with the default GOGC, which scripts/test overrides
 	start := time.Now()
 	if err := cmd.Run(); err != nil {
 		t.Fatalf("%s: %v: %s", cmd.Path, err, stderr.String())
@@ -104,8 +104,8 @@ func RunChildIfRequested(handlers map[string]func(args ...string) error) {
 	os.Exit(0)
 }
 
-// Child returns a command that re-executes the test binary to run the handler registered with [Children]
-// under name.
+// Child returns a command that re-executes the test binary to run the named handler passed to
+// [RunChildIfRequested].
 func Child(t testing.TB, name string, args ...string) *exec.Cmd {
 	t.Helper()
 	program, err := os.Executable()
@@ -127,8 +127,8 @@ func ProcessCost(t testing.TB, pid int) Cost {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The second field is the program's name in parentheses; user and system time are the
-	// fourteenth and the fifteenth.
+	// In /proc/PID/stat, field 2 is the program's name in parentheses; fields 14 and 15 are user and system
+	// time.
 	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
 	user, _ := strconv.ParseInt(string(fields[11]), 10, 64)
 	system, _ := strconv.ParseInt(string(fields[12]), 10, 64)

@@ -105,7 +105,7 @@ func execSQL(ctx context.Context, server foundation.Postgres, sql string) error 
 	}
 	defer conn.Close(ctx)
 	if _, err := conn.Exec(ctx, sql); err != nil {
-		return fmt.Errorf("%s: %w", sql, err)
+		return fmt.Errorf("execute %s: %w", sql, err)
 	}
 	return nil
 }
@@ -121,7 +121,7 @@ func startPostgres(ctx context.Context) (foundation.Postgres, error) {
 	if os.Geteuid() == 0 {
 		config.User = "postgres" // the server refuses to run as root
 	}
-	dir, err := servers.memoryDir("postgres")
+	dir, err := servers.tempDirInMemory("postgres")
 	if err != nil {
 		return config, err
 	}

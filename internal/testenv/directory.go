@@ -9,7 +9,7 @@ import (
 
 const (
 	sharedMemory    = "/dev/shm"
-	minSharedMemory = 3 << 30 // free bytes; the default size is half of the machine's memory
+	minSharedMemory = 3 << 30 // free bytes that /dev/shm needs to be used; its default size is half of the machine's memory
 )
 
 // tempDir creates a temporary directory that is removed after the tests.
@@ -17,9 +17,9 @@ func (p *serverPool) tempDir(name string) (string, error) {
 	return p.tempDirIn("", name)
 }
 
-// memoryDir is like tempDir, but uses tmpfs if there is room: RabbitMQ syncs every message to disk, and each
+// tempDirInMemory is like tempDir, but uses tmpfs if there is room: RabbitMQ syncs every message to disk, and each
 // test database is a copy of several hundred files. Benchmarks always use the disk.
-func (p *serverPool) memoryDir(name string) (string, error) {
+func (p *serverPool) tempDirInMemory(name string) (string, error) {
 	var fs unix.Statfs_t
 	err := unix.Statfs(sharedMemory, &fs)
 	if err != nil || fs.Flags&(unix.ST_NOEXEC|unix.ST_RDONLY) != 0 || fs.Bavail*uint64(fs.Bsize) < minSharedMemory || isBenchmarkRun() {

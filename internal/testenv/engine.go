@@ -21,7 +21,7 @@ import (
 	"github.com/mesh-control/mesh/internal/foundation"
 )
 
-// EngineVariable names a container engine to test with, as unix:///path.
+// EngineVariable is the environment variable that selects a container engine for tests, as unix:///path.
 const EngineVariable = "MESH_TEST_DOCKER"
 
 // defaultEngine is the address of the machine's Docker daemon.
@@ -34,7 +34,7 @@ func Engine(t testing.TB) string {
 	return servers.engine.getOrStart(t, func(ctx context.Context) (string, error) {
 		if address := os.Getenv(EngineVariable); address != "" {
 			if err := pingEngine(ctx, address); err != nil {
-				return "", fmt.Errorf("container engine of %s: %w", EngineVariable, err)
+				return "", fmt.Errorf("connect to the container engine in $%s: %w", EngineVariable, err)
 			}
 			return address, nil
 		}
@@ -101,8 +101,8 @@ func ShareLoopback(t testing.TB, engine string, port int) {
 // namespaces; otherwise it would take over the bridge of the machine's dockerd.
 type PrivateEngine struct{ Address, dockerd string }
 
-// privateScript is the init process of the namespaces, and restarts dockerd when it exits. Download retries
-// are off, because they delay the error of an interrupted pull by over a minute.
+// privateScript runs as PID 1 in a PrivateEngine's namespaces, and restarts dockerd when it exits. Download
+// retries are off, because they delay the error of an interrupted pull by over a minute.
 const privateScript = `ip link set lo up
 while :; do
   rm -f "$0/pid" "$0/exec/containerd/containerd.pid"

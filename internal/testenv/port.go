@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// Test servers listen below 32768, where Linux's ephemeral range starts: an outgoing connection
-// could take such a port while its server restarts.
+// The port range for test servers. It ends below Linux's ephemeral range, which starts at 32768, so that an
+// outgoing connection cannot take a server's port while the server restarts.
 const (
 	firstPort = 10_000
 	endPort   = 32_000
@@ -42,8 +42,9 @@ func reservePorts(n int) ([]int, error) {
 	return nil, fmt.Errorf("fewer than %d ports are free between %d and %d", n, firstPort, endPort)
 }
 
-// reservePort binds an abstract Unix socket named after the port and leaves it open. Like the
-// port, the name belongs to the network namespace, and the kernel releases it on exit.
+// reservePort reserves a port against other test processes, by binding an abstract Unix socket named after
+// it. Such a socket is scoped to the network namespace, like the port, and the kernel releases it when the
+// process exits.
 func reservePort(port int) bool {
 	socket, err := syscall.Socket(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -56,8 +57,8 @@ func reservePort(port int) bool {
 	return true
 }
 
-// canListen probes a port. It blocks forks meanwhile: a child would hold the listener open until
-// its exec, and the caller's own Listen would fail.
+// canListen reports whether a port is free, by briefly listening on it. It blocks forks meanwhile: a child
+// would inherit the listener until its exec, and the caller's own Listen would fail.
 func canListen(port int) bool {
 	syscall.ForkLock.RLock()
 	defer syscall.ForkLock.RUnlock()

@@ -57,7 +57,7 @@ func installProgram(out, dir string) error {
 	}
 	cache := filepath.Join(checkout, ".cache", "test-programs", relative)
 	locked, err := lockDirectory(cache)
-	if err != nil { // a read-only checkout
+	if err != nil { // the cache directory is unusable, for example in a read-only checkout
 		return goBuild(dir, filepath.Join(out, filepath.Base(dir)))
 	}
 	defer locked.Close()

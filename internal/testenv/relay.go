@@ -53,7 +53,8 @@ func serveRelay(t testing.TB, listener net.Listener, target string) *Relay {
 	return r
 }
 
-// trackConnections registers conns. If the relay is cut, it closes them and returns false.
+// trackConnections records conns so that [Relay.Cut] can close them. If Cut is already in effect, it closes
+// them and returns false.
 func (r *Relay) trackConnections(conns ...net.Conn) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -71,7 +72,7 @@ func (r *Relay) closeConnections() {
 	r.open = nil
 }
 
-// Cut closes all connections, and closes new ones until [Relay.Mend] is called.
+// Cut closes all connections, and closes new ones until [Relay.Restore] is called.
 func (r *Relay) Cut() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -93,7 +94,7 @@ func (r *Relay) DropResponses() {
 	r.dropResponses = true
 }
 
-// responseFilter is a client connection whose writes are discarded after [Relay.Deafen].
+// responseFilter is a client connection whose writes are discarded after [Relay.DropResponses].
 type responseFilter struct {
 	net.Conn
 	relay *Relay

@@ -67,8 +67,8 @@ type serverPool struct {
 	clean           brokerPool
 	engine          lazy[string]
 	podman          lazy[string]
-	isolatedEngines sync.Map // engine address to a PID in its network namespace
-	programs        sync.Map // directory to the function that compiles it once
+	isolatedEngines sync.Map // maps a container engine's address to a PID in its network namespace
+	programs        sync.Map // maps a main package's directory to a function that compiles it once
 
 	mu        sync.Mutex
 	processes []*process
@@ -142,7 +142,7 @@ type process struct {
 	err      error         // result of Wait; valid once done is closed
 	output   *tailBuffer
 	watchdog *exec.Cmd
-	release  *os.File // closing it wakes the watchdog
+	release  *os.File // pipe to the watchdog process, which kills the server when the pipe closes
 	quit     syscall.Signal
 }
 
@@ -188,7 +188,7 @@ kill -KILL "-$1" 2>/dev/null
 shift 2
 rm -rf -- "$@"`
 
-func (s *process) startWatchdog(roots []string) error {
+func (s *process) startWatchdog(tempDirs []string) error {
 	read, write, err := os.Pipe()
 	if err != nil {
 		return err
@@ -196,7 +196,7 @@ func (s *process) startWatchdog(roots []string) error {
 	defer read.Close()
 	watchdog := exec.Command("/bin/sh", "-c", watchScript, "watchdog",
 		strconv.Itoa(s.cmd.Process.Pid), strconv.Itoa(int(s.quit)))
-	watchdog.Args = append(watchdog.Args, roots...)
+	watchdog.Args = append(watchdog.Args, tempDirs...)
 	watchdog.Stdin = read
 	watchdog.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if err := watchdog.Start(); err != nil {

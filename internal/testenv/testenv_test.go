@@ -99,7 +99,7 @@ func TestServersDoNotOutliveTheTests(t *testing.T) {
 	if err := cmd.Process.Signal(syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	_ = cmd.Wait() // it was killed
+	_ = cmd.Wait() // an error is expected, because the process was killed
 	if len(addresses) != 2 {
 		t.Fatalf("the servers did not start: %v", addresses)
 	}

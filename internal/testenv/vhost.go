@@ -12,11 +12,11 @@ import (
 	"testing"
 )
 
-// CleanBroker returns a RabbitMQ node with a new, empty virtual host and no account but the
-// administrator's. No other test uses the node until this one ends; then it is reused.
+// CleanBroker returns a RabbitMQ server with a new, empty virtual host and only the administrator's account.
+// No other test uses the server until this one ends; then it is reused.
 //
-// Tests cannot share a node through separate virtual hosts, because a mesh's accounts have fixed
-// names and belong to the whole node.
+// Tests cannot share a server through separate virtual hosts, because a mesh's accounts have fixed names and
+// are server-wide.
 func CleanBroker(t testing.TB) BrokerInfo {
 	t.Helper()
 	skipShort(t)
@@ -25,7 +25,7 @@ func CleanBroker(t testing.TB) BrokerInfo {
 
 // brokerPool grows to the number of tests that need a broker at the same time.
 type brokerPool struct {
-	leased sync.Map // testing.TB to *PrivateBroker
+	leased sync.Map // maps each testing.TB to the *PrivateBroker that it is using
 
 	mu   sync.Mutex
 	idle []*PrivateBroker
@@ -93,7 +93,7 @@ func (b BrokerInfo) reset(ctx context.Context) error {
 	if err := b.callManagementAPI(ctx, http.MethodDelete, "vhosts/%2F", nil); err != nil {
 		return err
 	}
-	return b.callManagementAPI(ctx, http.MethodPut, "vhosts/%2F", nil) // its creator gets full permissions
+	return b.callManagementAPI(ctx, http.MethodPut, "vhosts/%2F", nil) // RabbitMQ gives the user who creates a virtual host full permissions on it
 }
 
 // callManagementAPI calls the management API and decodes the response into out, unless out is nil.

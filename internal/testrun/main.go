@@ -24,7 +24,7 @@ import (
 const progressInterval = 30 * time.Second
 
 type options struct {
-	dir      string // of the module; "" is the working directory
+	dir      string // directory of the Go module to test; "" is the working directory
 	packages string
 	tier     string
 	skips    string
@@ -81,7 +81,7 @@ func run(ctx context.Context, o options, out io.Writer) error {
 			}
 		}
 	}
-	if !r.summarize(accept, o) {
+	if !r.printSummary(accept, o) {
 		return errFailed
 	}
 	return nil
@@ -89,8 +89,8 @@ func run(ctx context.Context, o options, out io.Writer) error {
 
 // runStage runs one go test command and feeds its events to the report and the log.
 func runStage(ctx context.Context, o options, s stage, r *report, log io.Writer) error {
-	// make lint runs vet. Results are never cached: go test cannot see the sources of the programs
-	// that tests build. The caller's flags come last and override these.
+	// Skip vet, which make lint runs. Disable result caching, because go test does not track the sources of
+	// the programs that tests build. The caller's flags come last and override these.
 	args := slices.Concat([]string{"test", "-json", "-vet=off", "-count=1", "-timeout=60m"}, s.flags, s.packages, o.goFlags)
 	cmd := exec.CommandContext(ctx, "go", args...)
 	cmd.Dir = o.dir

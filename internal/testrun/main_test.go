@@ -29,9 +29,10 @@ func TestRunReportsOutcome(t *testing.T) {
 			source: `func TestB(t *testing.T) { select {} }`, flags: []string{"-timeout=1s"},
 			want: []string{"test timed out", "-run '^TestB$'", "FAIL: 0 passed, 1 failed"},
 		},
-		"failure after the tests": {source: pass + `func TestMain(m *testing.M) { m.Run(); panic("leak") }`, want: []string{"panic: leak", "FAIL: 1 passed, 1 failed"}},
-		"compile error":           {source: pass + `var _ = missing`, want: []string{"undefined: missing", "FAIL: 0 passed, 1 failed"}},
-		"no match":                {source: pass, flags: []string{"-run", "Typo"}, want: []string{"no tests ran", "FAIL: 0 passed"}},
+		"failure after the tests": {source: pass + `func TestMain(m *testing.M) { m.Run(); panic("leak") }`,
+			want: []string{"panic: leak", "FAIL: 1 passed, 1 failed"}},
+		"compile error": {source: pass + `var _ = missing`, want: []string{"undefined: missing", "FAIL: 0 passed, 1 failed"}},
+		"no match":      {source: pass, flags: []string{"-run", "Typo"}, want: []string{"no tests ran", "FAIL: 0 passed"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -14,11 +14,12 @@ import (
 	"time"
 )
 
-// A failure prints this many lines from each end of its output. The log has all of it.
+// outputLines is the number of lines printed from both the start and the end of a failed test's output. The
+// log file has the full output.
 const outputLines = 60
 
-// event is a line of go test -json; see go doc test2json.
-type event struct {
+// testEvent is a line of go test -json; see go doc test2json.
+type testEvent struct {
 	Action, Package, Test, Output string
 	Elapsed                       float64
 }
@@ -31,7 +32,7 @@ func (id testID) String() string { return strings.TrimSpace(id.dir + " " + id.te
 // result is the state of a test or a package.
 type result struct {
 	testID
-	started time.Time // zero while it waits in t.Parallel
+	started time.Time // zero while the test is paused in t.Parallel
 	seconds float64
 	output  []byte
 }
@@ -44,11 +45,11 @@ type report struct {
 	problems []string // failures of the run that belong to no package
 
 	mu                      sync.Mutex
-	partial                 []byte // an incomplete line
+	partial                 []byte // output after the last newline, buffered until the line is complete
 	running                 map[testID]*result
 	passed, failed, skipped []*result
 	packages                []*result
-	done, total             int // packages of this stage
+	done, total             int // finished and total packages of the current go test command
 }
 
 func newReport(out io.Writer, verbose bool) *report {
@@ -70,20 +71,20 @@ func (r *report) Write(p []byte) (int, error) {
 			return len(p), nil
 		}
 		r.partial = rest
-		var e event
+		var e testEvent
 		switch {
 		case json.Unmarshal(line, &e) != nil:
 			fmt.Fprintf(r.out, "%s\n", line)
-		case e.Package == "": // from the compiler
+		case e.Package == "": // compiler output has no package
 			fmt.Fprint(r.out, e.Output)
 		default:
-			r.record(e)
+			r.recordEvent(e)
 		}
 	}
 }
 
-func (r *report) record(e event) {
-	id := testID{directory(e.Package), e.Test}
+func (r *report) recordEvent(e testEvent) {
+	id := testID{relativePackagePath(e.Package), e.Test}
 	if r.verbose {
 		fmt.Fprint(r.out, e.Output)
 	}

@@ -11,11 +11,11 @@ import (
 
 const (
 	slowestListed = 8
-	skipsListed   = 5 // for each reason
+	skipsListed   = 5 // maximum number of skipped tests printed per skip reason
 )
 
-// summarize prints the end of the report and returns whether the run passed.
-func (r *report) summarize(acceptSkip func(reason string) bool, o options) bool {
+// printSummary prints the end of the report and returns whether the run passed.
+func (r *report) printSummary(acceptSkip func(reason string) bool, o options) bool {
 	r.printSlowest("packages", r.packages)
 	r.printSlowest("tests", slices.Concat(r.passed, r.failed))
 	if rejected := r.printSkips(acceptSkip); rejected > 0 {

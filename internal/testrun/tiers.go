@@ -17,21 +17,22 @@ type stage struct {
 	packages []string
 }
 
-// slowest lists the packages that start first, so that none is left running alone at the end.
+// slowest lists the packages with the longest tests. They start first, so that none is left running alone at
+// the end.
 var slowest = []string{
 	"./e2e/lab", "./e2e", "./e2e/bare", "./genesis",
 	"./reconcile/host", "./cmd/mesh", "./reconcile", "./builder", "./modules", "./cmd/mesh-builder", "./internal/bus",
 }
 
-// planStages splits the packages of a tier into stages. The e2e stage runs on its own, because
-// its installs would starve the integration tests of CPU.
+// planStages groups packages into go test commands for a tier: unit, integration, e2e or all. The e2e tests
+// run separately, because installing meshes would starve the integration tests of CPU.
 func planStages(tier string, packages []string) ([]stage, error) {
-	// Tests with servers spend about half their time waiting. More packages than this risk
-	// timeouts in the product, such as health check windows.
+	// Test one more package at a time than there are CPUs, because tests with servers spend about half their
+	// time waiting. Higher parallelism can trigger Mesh's own timeouts, such as those of health checks.
 	flags := []string{fmt.Sprintf("-p=%d", runtime.GOMAXPROCS(0)+1)}
 	integration, e2e := stage{name: "unit and integration", flags: flags}, stage{name: "e2e", flags: flags}
-	for _, name := range slices.SortedStableFunc(slices.Values(packages), slowestFirst) {
-		if installsMesh(name) {
+	for _, name := range slices.SortedStableFunc(slices.Values(packages), compareSlowestFirst) {
+		if isEndToEndPackage(name) {
 			e2e.packages = append(e2e.packages, name)
 		} else {
 			integration.packages = append(integration.packages, name)
@@ -49,14 +50,14 @@ func planStages(tier string, packages []string) ([]stage, error) {
 	return slices.DeleteFunc(stages, func(s stage) bool { return len(s.packages) == 0 }), nil
 }
 
-func installsMesh(importPath string) bool {
-	dir := directory(importPath)
+func isEndToEndPackage(importPath string) bool {
+	dir := relativePackagePath(importPath)
 	return dir == "./genesis" || strings.HasPrefix(dir+"/", "./e2e/")
 }
 
-func slowestFirst(a, b string) int {
+func compareSlowestFirst(a, b string) int {
 	rank := func(importPath string) int {
-		if i := slices.Index(slowest, directory(importPath)); i >= 0 {
+		if i := slices.Index(slowest, relativePackagePath(importPath)); i >= 0 {
 			return i
 		}
 		return len(slowest)
@@ -64,7 +65,7 @@ func slowestFirst(a, b string) int {
 	return cmp.Compare(rank(a), rank(b))
 }
 
-// directory shortens an import path of this module to the form that PACKAGES accepts.
-func directory(importPath string) string {
+// relativePackagePath converts a Mesh import path to a relative one, such as ./internal/bus.
+func relativePackagePath(importPath string) string {
 	return strings.Replace(importPath, module, ".", 1)
 }

@@ -32,8 +32,8 @@ var (
 	goSum string
 )
 
-// Program returns the path of "buildkitd" or "buildctl" in the user's cache directory. It compiles the
-// program if it is missing and reports that on progress. Concurrent processes share one compilation.
+// Program returns the path of "buildkitd" or "buildctl" in the user's cache directory. If the program is
+// missing, it writes a message to progress and compiles it. Concurrent processes share one compilation.
 func Program(ctx context.Context, name string, progress io.Writer) (string, error) {
 	sum := sha256.Sum256([]byte(goMod + runtime.Version() + runtime.GOARCH))
 	cache, err := os.UserCacheDir()
@@ -62,7 +62,8 @@ func Program(ctx context.Context, name string, progress io.Writer) (string, erro
 	}
 }
 
-// compile creates program atomically, unless another process does so first.
+// compile builds a BuildKit binary and installs it atomically at the path program, unless another process
+// does so first.
 func compile(ctx context.Context, program string) error {
 	dir, name := filepath.Split(program)
 	if err := os.MkdirAll(dir, 0o755); err != nil {

@@ -6,7 +6,8 @@ import (
 	"path/filepath"
 )
 
-// SearchPath is where the daemon finds the programs that it takes from the machine: runc, and git for ADD.
+// SearchPath is the PATH in which buildkitd finds the machine's runc, and git for Dockerfile ADD
+// instructions.
 const SearchPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 // FindRuntime returns the OCI runtime that was installed with the machine's container engine.

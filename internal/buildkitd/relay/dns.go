@@ -15,7 +15,7 @@ import (
 const (
 	dnsPort    = 53
 	dnsTimeout = 5 * time.Second
-	// nextServerAfter is how long a name server has before the next one is asked as well.
+	// nextServerAfter is how long to wait for a name server's response before also querying the next server.
 	nextServerAfter = time.Second
 	maxDNSMessage   = 4096
 )
@@ -73,7 +73,7 @@ func (r *Relay) forwardQueries(ctx context.Context, socket *net.UDPConn) {
 		}
 		query := slices.Clone(buffer[:n])
 		queries.Go(func() error {
-			_, _ = socket.WriteToUDPAddrPort(r.resolve(ctx, query), client) // the client retries
+			_, _ = socket.WriteToUDPAddrPort(r.resolve(ctx, query), client) // if the write fails, the DNS client repeats its query
 			return nil
 		})
 	}
@@ -88,7 +88,7 @@ func (r *Relay) resolve(ctx context.Context, query []byte) []byte {
 	for asked, failed := 0, 0; failed < len(servers); {
 		if asked < len(servers) {
 			server := servers[asked]
-			go func() { responses <- exchange(ctx, server, query) }()
+			go func() { responses <- queryNameServer(ctx, server, query) }()
 			asked++
 		}
 		select {
@@ -100,11 +100,11 @@ func (r *Relay) resolve(ctx context.Context, query []byte) []byte {
 		case <-time.After(nextServerAfter):
 		}
 	}
-	return serverFailure(query)
+	return servfailResponse(query)
 }
 
-// exchange returns the server's response, or nil.
-func exchange(ctx context.Context, server netip.AddrPort, query []byte) []byte {
+// queryNameServer returns the server's response, or nil.
+func queryNameServer(ctx context.Context, server netip.AddrPort, query []byte) []byte {
 	conn, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(server))
 	if err != nil {
 		return nil
@@ -121,7 +121,7 @@ func exchange(ctx context.Context, server netip.AddrPort, query []byte) []byte {
 	return response[:n]
 }
 
-func serverFailure(query []byte) []byte {
+func servfailResponse(query []byte) []byte {
 	const headerSize, responseFlag, servfail = 12, 0x80, 2
 	if len(query) < headerSize {
 		return nil

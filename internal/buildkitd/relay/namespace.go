@@ -15,11 +15,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Address is the address of every attached namespace, and of its name server. It is reserved as the IPv4
-// dummy address, so it hides no real host.
+// Address is the IP address of every network namespace attached to the relay, and of its name server. It is
+// the reserved IPv4 dummy address, so it cannot conflict with a real server.
 const Address = "192.0.0.8"
 
-// Keeping main on the main thread keeps inNamespace off it: /proc/PID/ns shows that thread's namespaces.
+// Lock the main goroutine to the main thread, so that inNamespace never runs on that thread. /proc/PID/ns
+// reports the main thread's namespaces, which must not change.
 func init() { runtime.LockOSThread() }
 
 // inNamespace calls f in a network namespace. Sockets that f opens stay in that namespace.
@@ -36,7 +37,8 @@ func inNamespace(namespace *os.File, f func() error) error {
 	return <-done
 }
 
-// routeToLoopback gives the current namespace its address and a default route that leads nowhere else.
+// routeToLoopback assigns [Address] in the current network namespace, and adds a default route through the
+// loopback interface.
 func routeToLoopback() error {
 	lo, err := netlink.LinkByName("lo")
 	if err != nil {
@@ -55,7 +57,7 @@ func routeToLoopback() error {
 //
 //	meta l4proto tcp ip daddr != 127.0.0.0/8 ip daddr != Address redirect to :port
 func redirectTCP(port uint16) error {
-	const destinationOffset = 16 // in the IPv4 header
+	const destinationOffset = 16 // byte offset of the destination address in the IPv4 header
 	conn, err := nftables.New()
 	if err != nil {
 		return err
@@ -85,7 +87,8 @@ func originalDestination(conn *net.TCPConn) (netip.AddrPort, error) {
 	if err != nil {
 		return netip.AddrPort{}, err
 	}
-	// The option returns a sockaddr_in. x/sys has no getter for it, but this one has a large enough buffer.
+	// SO_ORIGINAL_DST returns a sockaddr_in. x/sys has no getsockopt wrapper for that type, so use the one
+	// for IPv6Mreq, which is large enough.
 	var value *unix.IPv6Mreq
 	controlErr := raw.Control(func(fd uintptr) { value, err = unix.GetsockoptIPv6Mreq(int(fd), unix.SOL_IP, unix.SO_ORIGINAL_DST) })
 	if err := errors.Join(controlErr, err); err != nil {

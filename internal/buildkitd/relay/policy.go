@@ -15,50 +15,51 @@ import (
 // Policy decides which destinations builds can reach. It refuses this machine, its containers, link-local
 // addresses and the mesh's private network, and allows the rest.
 type Policy struct {
-	// Allow takes precedence over every refusal.
+	// Allow lists destinations to permit even if Deny or the built-in restrictions would refuse them.
 	Allow []Rule
 	// Deny returns further destinations to refuse. It is called for each connection, and may be nil.
 	Deny func() ([]Rule, error)
 
-	resolver *net.Resolver // nil is the default
+	resolver *net.Resolver // nil uses the default resolver
 }
 
 // privateNetwork is the range of the mesh's WireGuard addresses.
 var privateNetwork = netip.MustParsePrefix("100.80.0.0/12")
 
-// check returns an error if the destination is refused. If paths is not empty, only HTTP downloads below
-// those paths are allowed.
-func (p Policy) check(ctx context.Context, to netip.AddrPort) (paths []string, err error) {
+// checkDestination returns an error if the destination is refused. If allowedURLPaths is not empty, only HTTP
+// downloads below those paths are allowed.
+func (p Policy) checkDestination(ctx context.Context, to netip.AddrPort) (allowedURLPaths []string, err error) {
 	refusal := p.checkRestrictions(ctx, to)
 	if refusal == nil {
 		return nil, nil
 	}
 	for _, rule := range p.Allow {
-		if allowed, _ := rule.matches(ctx, p.resolver, to); !allowed { // a failed lookup allows nothing
+		if allowed, _ := rule.matches(ctx, p.resolver, to); !allowed { // skip a rule whose DNS lookup fails
 			continue
 		}
 		if rule.path == "" {
 			return nil, nil
 		}
-		paths, refusal = append(paths, rule.path), nil
+		allowedURLPaths, refusal = append(allowedURLPaths, rule.path), nil
 	}
-	return paths, refusal
+	return allowedURLPaths, refusal
 }
 
 func (p Policy) checkRestrictions(ctx context.Context, to netip.AddrPort) error {
 	if !to.Addr().IsGlobalUnicast() {
-		return errors.New("it is a loopback, link-local or multicast address")
+		return errors.New("destination is a loopback, link-local or multicast address")
 	}
 	if privateNetwork.Contains(to.Addr()) {
-		return errors.New("it is in the mesh's private network")
+		return errors.New("destination is in the mesh's private network")
 	}
 	if err := p.checkDenyList(ctx, to); err != nil {
 		return err
 	}
-	return checkRoute(to.Addr())
+	return checkRouteLeavesMachine(to.Addr())
 }
 
-// checkDenyList also refuses a destination if the list cannot be read or resolved.
+// checkDenyList returns an error if the destination is on the deny list, or if the list cannot be read or its
+// names resolved.
 func (p Policy) checkDenyList(ctx context.Context, to netip.AddrPort) error {
 	if p.Deny == nil {
 		return nil
@@ -73,7 +74,7 @@ func (p Policy) checkDenyList(ctx context.Context, to netip.AddrPort) error {
 			return fmt.Errorf("check the deny list: %w", err)
 		}
 		if denied {
-			return errors.New("it is a node of the mesh or on the deny list")
+			return errors.New("destination is a node of the mesh or on the deny list")
 		}
 	}
 	return nil
@@ -91,26 +92,26 @@ func (p Policy) loopbackServers() []netip.AddrPort {
 	return servers
 }
 
-// checkRoute returns an error unless packets to the address leave this machine. It asks the kernel each
+// checkRouteLeavesMachine returns an error unless packets to the address leave this machine. It asks the kernel each
 // time, because addresses and container networks come and go.
-func checkRoute(address netip.Addr) error {
+func checkRouteLeavesMachine(address netip.Addr) error {
 	routes, err := netlink.RouteGet(address.AsSlice())
 	if err != nil {
-		return fmt.Errorf("find its route: %w", err)
+		return fmt.Errorf("find route to destination: %w", err)
 	}
 	for _, route := range routes {
 		if route.Type != unix.RTN_UNICAST {
-			return errors.New("it is an address of the builder's machine")
+			return errors.New("destination is an address of the builder's machine")
 		}
 		if route.Gw != nil {
 			continue
 		}
 		internal, err := isContainerBridge(route.LinkIndex)
 		if err != nil {
-			return fmt.Errorf("inspect its route: %w", err)
+			return fmt.Errorf("inspect route to destination: %w", err)
 		}
 		if internal {
-			return errors.New("it is a container on the builder's machine")
+			return errors.New("destination is a container on the builder's machine")
 		}
 	}
 	return nil

@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// enterMachine moves the test's thread into a new network namespace with an uplink and a container bridge.
-func enterMachine(t *testing.T) {
+// enterTestNetworkNamespace moves the test's thread into a new network namespace with an uplink and a container bridge.
+func enterTestNetworkNamespace(t *testing.T) {
 	t.Helper()
 	if os.Geteuid() != 0 {
 		t.Skip("a network namespace requires root")
@@ -40,7 +40,7 @@ func enterMachine(t *testing.T) {
 
 func TestPolicyClassifiesDestinations(t *testing.T) {
 	t.Parallel()
-	enterMachine(t)
+	enterTestNetworkNamespace(t)
 	allow, err := ParseRules("10.2.0.128/25, https://10.1.0.2/simple, localhost:3128")
 	if err != nil {
 		t.Fatal(err)
@@ -50,13 +50,13 @@ func TestPolicyClassifiesDestinations(t *testing.T) {
 		"10.1.0.2:80": "builder's machine", "10.2.0.1:80": "builder's machine", "10.2.0.2:80": "container",
 		"127.0.0.1:80": "loopback", "0.0.0.0:80": "loopback", "169.254.7.7:80": "link-local", "100.80.0.2:80": "private network",
 	} {
-		_, err := Policy{Allow: allow}.check(t.Context(), netip.MustParseAddrPort(to))
+		_, err := Policy{Allow: allow}.checkDestination(t.Context(), netip.MustParseAddrPort(to))
 		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("check(%s) = %v, want %q", to, err, want)
 		}
 	}
 	unreadable := Policy{Deny: func() ([]Rule, error) { return nil, os.ErrPermission }}
-	if _, err := unreadable.check(t.Context(), netip.MustParseAddrPort("10.1.0.3:80")); err == nil {
+	if _, err := unreadable.checkDestination(t.Context(), netip.MustParseAddrPort("10.1.0.3:80")); err == nil {
 		t.Error("a destination is allowed although the deny list is unreadable")
 	}
 }

@@ -19,7 +19,8 @@ import (
 
 const (
 	dialTimeout = 30 * time.Second
-	// maxInFlight limits the connections or queries of one socket, so that a step cannot exhaust the relay.
+	// maxInFlight limits the concurrent connections or DNS queries per listening socket, so that one build
+	// step cannot exhaust the relay's resources.
 	maxInFlight = 1024
 )
 
@@ -41,11 +42,11 @@ func (r *Relay) Attach(ctx context.Context, namespace *os.File) error {
 			return err
 		}
 		for _, server := range r.Policy.loopbackServers() {
-			if _, err := serveTCP(ctx, server, r.forward); err != nil {
+			if _, err := serveTCP(ctx, server, r.forwardConnection); err != nil {
 				return err
 			}
 		}
-		port, err := serveTCP(ctx, netip.MustParseAddrPort("127.0.0.1:0"), r.forward)
+		port, err := serveTCP(ctx, netip.MustParseAddrPort("127.0.0.1:0"), r.forwardConnection)
 		if err != nil {
 			return err
 		}
@@ -53,7 +54,8 @@ func (r *Relay) Attach(ctx context.Context, namespace *os.File) error {
 	})
 }
 
-// serveTCP listens in the current namespace. The handlers run in the machine's namespace.
+// serveTCP listens in the calling thread's network namespace. Handlers run on other threads, so the
+// connections that they open use the machine's network.
 func serveTCP(ctx context.Context, at netip.AddrPort, handle func(context.Context, *net.TCPConn)) (port uint16, err error) {
 	listener, err := net.ListenTCP("tcp4", net.TCPAddrFromAddrPort(at))
 	if err != nil {
@@ -66,7 +68,7 @@ func serveTCP(ctx context.Context, at netip.AddrPort, handle func(context.Contex
 		for ctx.Err() == nil {
 			client, err := listener.AcceptTCP()
 			if err != nil {
-				time.Sleep(50 * time.Millisecond) // closed, or out of file descriptors
+				time.Sleep(50 * time.Millisecond) // the listener is closed, or the process is out of file descriptors
 				continue
 			}
 			handlers.Go(func() error {
@@ -80,16 +82,16 @@ func serveTCP(ctx context.Context, at netip.AddrPort, handle func(context.Contex
 	return listener.Addr().(*net.TCPAddr).AddrPort().Port(), nil
 }
 
-// forward connects a client to the destination that it dialled, or resets the connection.
-func (r *Relay) forward(ctx context.Context, client *net.TCPConn) {
+// forwardConnection connects a client to the destination that it dialled, or resets the connection.
+func (r *Relay) forwardConnection(ctx context.Context, client *net.TCPConn) {
 	var paths []string
 	to, err := originalDestination(client)
 	if err == nil {
-		paths, err = r.Policy.check(ctx, to)
+		paths, err = r.Policy.checkDestination(ctx, to)
 	}
 	if err != nil {
 		r.Log.Warn("refused a build's connection; the builder setting network-allow permits it", "to", to, "reason", err)
-		reset(client)
+		resetConnection(client)
 		return
 	}
 	if len(paths) > 0 {
@@ -99,7 +101,7 @@ func (r *Relay) forward(ctx context.Context, client *net.TCPConn) {
 	server, err := (&net.Dialer{Timeout: dialTimeout}).DialTCP(ctx, "tcp", netip.AddrPort{}, to)
 	if err != nil {
 		r.Log.Warn("a build's connection failed", "error", err)
-		reset(client)
+		resetConnection(client)
 		return
 	}
 	splice(ctx, client, server)
@@ -112,7 +114,7 @@ func splice(ctx context.Context, client, server *net.TCPConn) {
 	defer context.AfterFunc(ctx, func() { _ = server.Close() })()
 	pipe := func(to, from *net.TCPConn) {
 		if _, err := io.Copy(to, from); err != nil {
-			reset(to)
+			resetConnection(to)
 			return
 		}
 		_ = to.CloseWrite()
@@ -126,7 +128,7 @@ func splice(ctx context.Context, client, server *net.TCPConn) {
 	<-sent
 }
 
-func reset(conn *net.TCPConn) {
+func resetConnection(conn *net.TCPConn) {
 	_ = conn.SetLinger(0)
 	_ = conn.Close()
 }

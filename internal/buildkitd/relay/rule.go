@@ -18,7 +18,7 @@ import (
 // Rule matches destinations by network or host name, and optionally by port.
 type Rule struct {
 	network netip.Prefix
-	name    string // resolved for each connection; used if network is not valid
+	name    string // DNS name, resolved for each connection; used if the rule has no IP network
 	port    uint16 // 0 matches every port
 	path    string // if set, only HTTP downloads below this path are allowed
 }
@@ -80,7 +80,7 @@ func parseRule(entry string) (rule Rule, ok bool) {
 	}
 	host, port := entry, ""
 	if strings.Contains(entry, "://") {
-		u, err := url.Parse(strings.TrimPrefix(entry, "sparse+")) // Cargo's prefix
+		u, err := url.Parse(strings.TrimPrefix(entry, "sparse+")) // Cargo prefixes the URLs of sparse registries with "sparse+"
 		if err != nil {
 			return rule, false
 		}
@@ -108,7 +108,8 @@ func parseRule(entry string) (rule Rule, ok bool) {
 	return rule, hostName.MatchString(host)
 }
 
-// matches returns an error if the rule's name cannot be looked up. A name that does not exist matches nothing.
+// matches reports whether the rule covers the destination. A failed DNS lookup is an error, except that a
+// nonexistent name simply does not match.
 func (r Rule) matches(ctx context.Context, resolver *net.Resolver, to netip.AddrPort) (bool, error) {
 	if r.port != 0 && r.port != to.Port() {
 		return false, nil
