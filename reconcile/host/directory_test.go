@@ -72,3 +72,19 @@ func TestSpecialModeBitsAreAppliedAndRepaired(t *testing.T) {
 		assertEqual(t, "drift", n.resourceStatus(dir.ID).Drift, "mode is 0777, declared 1777")
 	}
 }
+
+func TestSpecialModeBitsAreClearedWhenNoLongerDeclared(t *testing.T) {
+	t.Parallel()
+	n := newNodeOn(t, "")
+	file := fileResource("m/tool", "/srv/tool", "text")
+	dir := schema.Resource{ID: "m/shared", Type: schema.TypeDirectory, Path: "/srv/shared"}
+	for _, mode := range []string{"6750", "0750"} {
+		file.Mode, dir.Mode = mode, mode
+		n.mustApply(file, dir)
+		for _, r := range []schema.Resource{file, dir} {
+			var stat syscall.Stat_t
+			check(t, syscall.Stat(n.localPath(r.Path), &stat))
+			assertEqual(t, "mode of "+r.ID, fmt.Sprintf("%04o", stat.Mode&0o7777), mode)
+		}
+	}
+}

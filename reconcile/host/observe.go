@@ -2,6 +2,7 @@ package host
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -213,7 +214,12 @@ func (h *Host) observeDirectory(w Wanted, s machineSnapshot) (Item, error) {
 	}
 	record := h.owned.get(w.ID)
 	item := Item{Type: w.Type, Spec: unknownSpec, Made: record.Path == name}
-	drift := describeModeOrOwnerDrift(info, w, info.Mode().Perm())
+	// A directory may inherit setgid from its parent, so extra special bits count only when its definition changes.
+	comparedBits := fs.ModePerm
+	if applied := cmp.Or(record.Spec, h.releases.findResource(w.ID).Spec); applied != "" && applied != w.Spec {
+		comparedBits = chmodBits
+	}
+	drift := describeModeOrOwnerDrift(info, w, info.Mode()&chmodBits, comparedBits)
 	switch {
 	case h.chownedByContainer(w, info, s):
 		item.Spec = w.Spec
@@ -225,10 +231,13 @@ func (h *Host) observeDirectory(w Wanted, s machineSnapshot) (Item, error) {
 	return item, nil
 }
 
+// chmodBits are the bits of a file mode that chmod sets.
+const chmodBits = fs.ModePerm | fs.ModeSetuid | fs.ModeSetgid | fs.ModeSticky
+
 // describeModeOrOwnerDrift describes how a file's mode or owner differs from the declaration, or returns "" if both
-// match. Undeclared special bits are ignored, because a directory inherits setgid from its parent.
-func describeModeOrOwnerDrift(info fs.FileInfo, w Wanted, defaultMode fs.FileMode) string {
-	if mode, err := files.ParseMode(w.Mode, defaultMode); err == nil && info.Mode()&(fs.ModePerm|mode) != mode {
+// match. A mode bit is ignored unless it is declared or in comparedBits.
+func describeModeOrOwnerDrift(info fs.FileInfo, w Wanted, defaultMode, comparedBits fs.FileMode) string {
+	if mode, err := files.ParseMode(w.Mode, defaultMode); err == nil && info.Mode()&(comparedBits|mode) != mode {
 		return fmt.Sprintf("mode is %s, declared %s", files.FormatMode(info.Mode()), files.FormatMode(mode))
 	}
 	if owner, err := files.ParseOwner(w.Owner); err == nil && !owner.Owns(info) {
@@ -268,7 +277,7 @@ func describeFileDrift(name string, info fs.FileInfo, w Wanted) string {
 	if !info.Mode().IsRegular() {
 		return "no longer a regular file"
 	}
-	if drift := describeModeOrOwnerDrift(info, w, defaultFileMode(w.Resource)); drift != "" {
+	if drift := describeModeOrOwnerDrift(info, w, defaultFileMode(w.Resource), chmodBits); drift != "" {
 		return drift
 	}
 	content, err := os.ReadFile(name)
