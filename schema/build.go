@@ -204,7 +204,7 @@ type Device struct {
 	// Class is gpu, nvidia, kvm, tun, fuse, serial, video or an operator-defined name.
 	Class string `json:"class"`
 	Path  string `json:"path"`
-	// Attributes come from the kernel (for a GPU, the PCI IDs "vendor" and "device") and from the operator.
+	// Attributes come from the kernel (for a GPU, the PCI IDs "vendor" and "device", and the address "pci") and from the operator.
 	Attributes map[string]string `json:"attributes,omitempty"`
 	// Links maps a link type, such as "nvlink", to the paths of the connected devices of the same class.
 	// Links are symmetric.

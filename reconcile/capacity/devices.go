@@ -198,6 +198,9 @@ func (m claimant) pickDevices(devices []placement.Atom, held []int64) (picked []
 		if slices.Contains(held, a.ID) {
 			a.Held = nil
 		}
+		a.Held = slices.DeleteFunc(slices.Clone(a.Held), func(h placement.Held) bool {
+			return h.By == m.module && !h.During.From.After(m.period.From) // it holds the card through its other device file
+		})
 		a.ID = int64(i) // the planner takes the lowest IDs first
 		node.Atoms = append(node.Atoms, a)
 	}

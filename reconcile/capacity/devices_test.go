@@ -129,3 +129,51 @@ func TestConcurrentAssignmentsNeverShareDevice(t *testing.T) {
 	expect(t, "assignments", m.queryInt(`SELECT count(*) FROM mesh.assignments`), 2)
 	expect(t, "booked devices", m.queryInt(`SELECT count(DISTINCT atom) FROM mesh.bookings`), 2)
 }
+
+// addNVIDIANode adds n1 with two cards at the given PCI addresses. The two classes list them in opposite order.
+func (m *mesh) addNVIDIANode(first, second string) {
+	m.t.Helper()
+	m.addNode("n1", 0, func(*schema.Report) {
+		m.setInventory("n1", schema.InventoryDevices, []schema.Device{
+			{Class: "gpu", Path: "/dev/dri/renderD128", Attributes: map[string]string{"vendor": "0x10de", "pci": first}},
+			{Class: "gpu", Path: "/dev/dri/renderD129", Attributes: map[string]string{"vendor": "0x10de", "pci": second}},
+			{Class: "nvidia", Path: "/dev/nvidia0", Attributes: map[string]string{"pci": second}},
+			{Class: "nvidia", Path: "/dev/nvidia1", Attributes: map[string]string{"pci": first}},
+		})
+	})
+}
+
+// book books claims for a module on n1, as composition does. It fails instead of waiting for a lock.
+func (m *mesh) book(module string, claims ...schema.Claim) {
+	m.t.Helper()
+	m.inTx(func(tx pgx.Tx) error {
+		if _, err := tx.Exec(m.t.Context(), `SET LOCAL lock_timeout = '5s'`); err != nil {
+			return err
+		}
+		unmet, err := m.Context().Devices.Book(m.t.Context(), tx, "n1", map[string]schema.Manifest{module: {Claims: claims}})
+		expect(m.t, "unmet claims", api.Messages(unmet), "")
+		return err
+	})
+}
+
+func TestNVIDIACardHasOneHolderAcrossClasses(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct{ first, second, want string }{
+		"with PCI addresses": {"0000:01:00.0", "0000:02:00.0", "video,train,train,video"},
+		"older host":         {want: "video,,video,video"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := newMesh(t, nil)
+			m.addNVIDIANode(c.first, c.second)
+			m.recordBuild("video", withGPUClaim(1))
+			for _, module := range []string{"train", "infer"} {
+				m.recordBuild(module, func(d *schema.Manifest) { d.Claims = []schema.Claim{{Device: "nvidia"}} })
+			}
+			mustCall(m, api.AssignmentAdd, api.AssignIn{Module: "video", Node: "n1"})
+			mustCall(m, api.PlacementPut, api.PlaceIn{Module: "train"})
+			expect(t, "holders", m.deviceHolders(), c.want)
+			expectAPIError(m, api.AssignmentAdd, api.AssignIn{Module: "infer", Node: "n1"}, api.CodeConflict, "nvidia held by")
+			m.book("video", schema.Claim{Device: "gpu"}, schema.Claim{Device: "nvidia"})
+		})
+	}
+}

@@ -46,6 +46,9 @@ func readNodesInBatch(ctx context.Context, tx pgx.Tx, batch *pgx.Batch, names []
 	if err := tx.SendBatch(ctx, batch).Close(); err != nil {
 		return nil, fmt.Errorf("read node capacity: %w", err)
 	}
+	for _, n := range r.nodes {
+		shareCardBookings(n.Atoms, r.bookings)
+	}
 	return r.nodes, r.addAssignedModules(ctx, tx)
 }
 

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -18,7 +19,7 @@ import (
 )
 
 // deviceClasses maps each device class to its device files. A card with NVIDIA's proprietary driver appears
-// under both "gpu" and "nvidia".
+// under both "gpu" and "nvidia"; the controller pairs the two by their "pci" attribute.
 var deviceClasses = []struct{ class, pattern string }{
 	{"gpu", "/dev/dri/renderD*"},
 	{"nvidia", "/dev/nvidia[0-9]*"},
@@ -32,25 +33,51 @@ var deviceClasses = []struct{ class, pattern string }{
 
 // discoverDevices returns the devices under root/dev. root is "" except in tests.
 func discoverDevices(root string) []schema.Device {
-	found := []schema.Device{}
+	found, nvidia := []schema.Device{}, readNVIDIAAddresses(root)
 	for _, kind := range deviceClasses {
 		names, _ := filepath.Glob(root + kind.pattern)
 		for _, name := range names {
-			d := schema.Device{Class: kind.class, Path: strings.TrimPrefix(name, root)}
-			for _, attribute := range []string{"vendor", "device"} {
-				text, err := os.ReadFile(filepath.Join(root, "/sys/class/drm", filepath.Base(name), "device", attribute))
-				if err != nil {
-					continue
-				}
-				if d.Attributes == nil {
-					d.Attributes = map[string]string{}
-				}
-				d.Attributes[attribute] = strings.TrimSpace(string(text))
+			attributes := readDRMAttributes(root, filepath.Base(name))
+			if address, ok := nvidia[filepath.Base(name)]; ok {
+				attributes["pci"] = address
 			}
-			found = append(found, d)
+			found = append(found, schema.Device{Class: kind.class, Path: strings.TrimPrefix(name, root), Attributes: attributes})
 		}
 	}
 	return found
+}
+
+// readDRMAttributes returns the PCI IDs and address of a render node such as renderD128. Other devices have none.
+func readDRMAttributes(root, name string) map[string]string {
+	attributes, dir := map[string]string{}, filepath.Join(root, "/sys/class/drm", name, "device")
+	for _, attribute := range []string{"vendor", "device"} {
+		if text, err := os.ReadFile(filepath.Join(dir, attribute)); err == nil {
+			attributes[attribute] = strings.TrimSpace(string(text))
+		}
+	}
+	events, _ := os.ReadFile(filepath.Join(dir, "uevent"))
+	if match := pciSlotLine.FindSubmatch(events); match != nil {
+		attributes["pci"] = string(match[1])
+	}
+	return attributes
+}
+
+var (
+	pciSlotLine     = regexp.MustCompile(`(?m)^PCI_SLOT_NAME=(\S+)`)
+	nvidiaMinorLine = regexp.MustCompile(`(?m)^Device Minor:\s*(\d+)`)
+)
+
+// readNVIDIAAddresses maps device names such as nvidia0 to PCI addresses.
+func readNVIDIAAddresses(root string) map[string]string {
+	addresses := map[string]string{}
+	cards, _ := filepath.Glob(root + "/proc/driver/nvidia/gpus/*")
+	for _, card := range cards {
+		text, _ := os.ReadFile(filepath.Join(card, "information"))
+		if match := nvidiaMinorLine.FindSubmatch(text); match != nil {
+			addresses["nvidia"+string(match[1])] = filepath.Base(card)
+		}
+	}
+	return addresses
 }
 
 // devicesFile is an optional JSON list of [schema.Device] in which an operator adds devices or annotates

@@ -42,6 +42,21 @@ func TestDiscoverDevicesReadsSysfsAttributes(t *testing.T) {
 	}
 }
 
+func TestDiscoverDevicesReportsPCIAddresses(t *testing.T) {
+	t.Parallel()
+	root := newFakeRoot(t, map[string]string{
+		"/dev/dri/renderD128": "", "/dev/nvidia0": "", "/dev/nvidia1": "",
+		"/sys/class/drm/renderD128/device/uevent":           "DRIVER=nvidia\nPCI_SLOT_NAME=0000:0a:00.0\n",
+		"/proc/driver/nvidia/gpus/0000:0a:00.0/information": "IRQ: \t 40\nDevice Minor: \t 1\n",
+	})
+	got, err := json.Marshal(discoverDevices(root))
+	const want = `[{"class":"gpu","path":"/dev/dri/renderD128","attributes":{"pci":"0000:0a:00.0"}},` +
+		`{"class":"nvidia","path":"/dev/nvidia0"},{"class":"nvidia","path":"/dev/nvidia1","attributes":{"pci":"0000:0a:00.0"}}]`
+	if err != nil || string(got) != want {
+		t.Errorf("got  %s, %v\nwant %s", got, err, want)
+	}
+}
+
 func TestMergeDevicesFile(t *testing.T) {
 	t.Parallel()
 	root := newFakeRoot(t, map[string]string{"/dev/nvidia0": "", "/dev/nvidia1": "", "/dev/accel0": ""})
