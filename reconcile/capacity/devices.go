@@ -24,6 +24,7 @@ type claimant struct {
 	manifest     schema.Manifest
 	requests     []placement.DeviceRequest
 	period       placement.During
+	held         []int64      // as read before locking the node
 	reservation  *reservation // nil unless the scheduler placed the module
 }
 
@@ -31,6 +32,9 @@ type claimant struct {
 func (c *Capacity) Book(ctx context.Context, tx pgx.Tx, node string, manifests map[string]schema.Manifest) ([]api.Blocked, error) {
 	claimants, err := c.findClaimants(ctx, tx, node, manifests)
 	if err != nil || len(claimants) == 0 {
+		return nil, err
+	}
+	if current, err := bookingsAreCurrent(ctx, tx, node, claimants); err != nil || current {
 		return nil, err
 	}
 	var overQuota []api.Blocked
@@ -53,6 +57,19 @@ func (c *Capacity) Book(ctx context.Context, tx pgx.Tx, node string, manifests m
 	return append(overQuota, unmet...), err
 }
 
+// bookingsAreCurrent reports whether every claimant holds the devices that it requests. It takes no lock: composition has
+// already locked the node's rows, which a holder of the booking lock may be waiting for.
+func bookingsAreCurrent(ctx context.Context, tx pgx.Tx, node string, claimants []claimant) (bool, error) {
+	nodes, err := readNodes(ctx, tx, []string{node})
+	if err != nil || len(nodes) == 0 {
+		return false, err
+	}
+	return !slices.ContainsFunc(claimants, func(m claimant) bool {
+		release, add, shortage := m.planChanges(nodes[0].Atoms, m.held)
+		return shortage != "" || len(release)+len(add) > 0
+	}), nil
+}
+
 // findClaimants returns the modules whose bookings may have to change, sorted by name.
 func (c *Capacity) findClaimants(ctx context.Context, tx pgx.Tx, node string, manifests map[string]schema.Manifest) ([]claimant, error) {
 	bookings, err := readDeviceBookings(ctx, tx, node)
@@ -65,7 +82,7 @@ func (c *Capacity) findClaimants(ctx context.Context, tx pgx.Tx, node string, ma
 		if len(claims)+len(held) == 0 {
 			continue
 		}
-		m := claimant{module: module, node: node, manifest: manifests[module], requests: claims}
+		m := claimant{module: module, node: node, manifest: manifests[module], requests: claims, held: held}
 		m.period.From = c.host.Clock.Now()
 		if err := m.loadReservation(ctx, tx); err != nil {
 			return nil, err
@@ -165,12 +182,7 @@ func (c *Capacity) rebookDevices(ctx context.Context, tx pgx.Tx, m claimant) (sh
 	if err != nil {
 		return "", err
 	}
-	held := atomsHeldBy(bookings, m.module)
-	picked, shortage := m.pickDevices(nodes[0].Atoms, held)
-	release, add := difference(held, picked), difference(picked, held)
-	if m.reservation != nil && m.reservation.Wanted.WholeNode {
-		release = nil
-	}
+	release, add, shortage := m.planChanges(nodes[0].Atoms, atomsHeldBy(bookings, m.module))
 	if shortage != "" || len(release)+len(add) == 0 {
 		return shortage, nil
 	}
@@ -178,6 +190,15 @@ func (c *Capacity) rebookDevices(ctx context.Context, tx pgx.Tx, m claimant) (sh
 		return "", err
 	}
 	return "", scheduleReconcile(ctx, c.host, tx, time.Time{}) // a pending reservation may fit now
+}
+
+// planChanges returns the devices that the claimant must release and add, or describes the shortage.
+func (m claimant) planChanges(devices []placement.Atom, held []int64) (release, add []int64, shortage string) {
+	picked, shortage := m.pickDevices(devices, held)
+	if m.reservation == nil || !m.reservation.Wanted.WholeNode {
+		release = difference(held, picked)
+	}
+	return release, difference(picked, held), shortage
 }
 
 // pickDevices chooses among a node's devices. It prefers those that the module holds, because a change recreates its

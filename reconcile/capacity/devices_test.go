@@ -177,3 +177,16 @@ func TestNVIDIACardHasOneHolderAcrossClasses(t *testing.T) {
 		})
 	}
 }
+
+func TestUnchangedClaimsNeedNoNodeLock(t *testing.T) {
+	t.Parallel()
+	m := newMesh(t, nil)
+	m.addNode("n1", 1, nil)
+	m.recordBuild("video", withGPUClaim(1))
+	mustCall(m, api.AssignmentAdd, api.AssignIn{Module: "video", Node: "n1"})
+	m.inTx(func(tx pgx.Tx) error {
+		err := m.Context().Capacity.Admit(t.Context(), tx, "video", "n1", nil) // locks the node
+		m.book("video", schema.Claim{Device: "gpu"})
+		return err
+	})
+}
