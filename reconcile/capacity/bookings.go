@@ -77,6 +77,26 @@ SELECT nullif($1, ''), nullif($2, ''), unnest($3::int[]), $4, $5, $6, $7`,
 	return nil
 }
 
+// transferDevicesToAssignment gives a reservation's claimed devices to the manual assignment that replaces it, so that a pending
+// reservation cannot take them from the running module. An assignment has no end, so it cannot keep a device with a later booking.
+func transferDevicesToAssignment(ctx context.Context, tx pgx.Tx, r *reservation) error {
+	if _, err := tx.Exec(ctx, lockNodesSQL, r.nodeNames()); err != nil {
+		return fmt.Errorf("lock the nodes of reservation %s: %w", r.ID, err)
+	}
+	_, err := tx.Exec(ctx, `
+UPDATE mesh.bookings b SET allocation = NULL, module = a.module, ends_at = NULL
+FROM mesh.allocations l, mesh.atoms d, mesh.assignments a
+JOIN mesh.manifests m ON m.module = a.module JOIN mesh.manifest_documents doc ON doc.digest = coalesce(a.pinned, m.digest)
+WHERE l.reservation = $1 AND b.allocation = l.id AND d.id = b.atom AND b.starts_at <= mesh.mesh_now()
+  AND a.node = b.node AND a.module = $2 AND a.origin <> 'placer'
+  AND doc.document -> 'claims' @> jsonb_build_array(jsonb_build_object('device', d.class))
+  AND NOT EXISTS (SELECT FROM mesh.bookings later WHERE later.atom = b.atom AND later.starts_at > b.starts_at)`, r.ID, r.Module)
+	if err != nil {
+		return fmt.Errorf("transfer the devices of reservation %s: %w", r.ID, err)
+	}
+	return nil
+}
+
 // recomposeClaimants schedules composition, which books devices, for node if one of its modules claims any. An empty
 // name selects all such nodes.
 func recomposeClaimants(ctx context.Context, host *extension.Context, tx pgx.Tx, node string) error {

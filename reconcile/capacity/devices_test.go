@@ -190,3 +190,21 @@ func TestUnchangedClaimsNeedNoNodeLock(t *testing.T) {
 		return err
 	})
 }
+
+func TestAssigningPlacedModuleKeepsItsDevices(t *testing.T) {
+	t.Parallel()
+	m := newMesh(t, nil)
+	m.addNode("n1", 1, nil)
+	for _, module := range []string{"running", "waiting"} {
+		m.recordBuild(module, withGPUClaim(1))
+		mustCall(m, api.PlacementPut, api.PlaceIn{Module: module})
+	}
+	m.inTx(func(tx pgx.Tx) error {
+		put := []api.Assignment{{Module: "running", Node: "n1", Origin: inventory.OriginHand}}
+		_, err := inventory.ChangeAssignments(t.Context(), m.Context(), tx, put, nil)
+		return err
+	})
+	m.Settle()
+	expect(t, "ended reservations", m.queryInt(`SELECT count(*) FROM mesh.reservations WHERE ended_at IS NOT NULL`), 1)
+	expect(t, "holders", m.deviceHolders(), "running")
+}

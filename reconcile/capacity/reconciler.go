@@ -118,6 +118,9 @@ func (c *Capacity) endIfExpired(ctx context.Context, host *extension.Context, tx
 
 // endSuperseded ends a reservation whose module has been manually assigned to the same node.
 func (c *Capacity) endSuperseded(ctx context.Context, host *extension.Context, tx pgx.Tx, r *reservation) error {
+	if err := transferDevicesToAssignment(ctx, tx, r); err != nil {
+		return err
+	}
 	return c.endReservation(ctx, host, tx, r, r.Module+" was manually assigned to the reserved node")
 }
 
