@@ -57,6 +57,16 @@ func checkDemand(ctx context.Context, tx pgx.Tx, tenant string, demand map[strin
 	return nil
 }
 
+// demandsDevices reports whether the reservation counts any devices against its tenant's quota.
+func (r *reservation) demandsDevices() bool {
+	for resource := range r.demand {
+		if !slices.Contains([]string{"cpu", "memory", "disk", "nodes", "reservations"}, resource) {
+			return true
+		}
+	}
+	return false
+}
+
 // recomposeOverQuota retries device claims if the tenant has a quota.
 func recomposeOverQuota(ctx context.Context, host *extension.Context, tx pgx.Tx, tenant string) error {
 	limited, err := queryStrings(ctx, tx, `SELECT tenant FROM mesh.quotas WHERE tenant = $1`, tenant)

@@ -295,7 +295,7 @@ func (c *Capacity) endReservation(ctx context.Context, host *extension.Context, 
 			return err
 		}
 	}
-	if len(r.Wanted.Devices) > 0 || r.Module != "" { // its share of the quota may have held back a larger claim
+	if r.demandsDevices() { // its share of the quota may have held back a larger claim
 		if err := recomposeOverQuota(ctx, host, tx, r.Wanted.Tenant); err != nil {
 			return err
 		}
