@@ -61,6 +61,24 @@ func TestPluginAfterRestoreCommitsOncePerRestore(t *testing.T) {
 	expectAfterStarts("a", "b", "c")
 }
 
+func TestNewAfterRestoreHookSkipsEarlierRestores(t *testing.T) {
+	t.Parallel()
+	installer, pool := startHost(t)
+	if err := pool.Tx(t.Context(), func(tx pgx.Tx) error { return installer.RecordRestore(t.Context(), tx, Restore{Epoch: 2}) }); err != nil {
+		t.Fatal(err)
+	}
+	hook := func(context.Context, *Context, pgx.Tx, Restore) error { return errors.New("called for an earlier restore") }
+	for _, release := range []Extension{{}, {AfterRestore: hook}} {
+		h, err := New(Config{Store: pool, Manual: true, Plugins: []Extension{Plugin("acme", release)}})
+		if err == nil {
+			err = errors.Join(h.Initialize(t.Context()), h.Stop(t.Context()))
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
 func TestFaultyReferencesHookFailsWholeList(t *testing.T) {
 	t.Parallel()
 	for want, hook := range map[string]func() []Reference{

@@ -50,12 +50,10 @@ func (h *Host) runRestoreHooks(ctx context.Context, tx pgx.Tx) error {
 
 func (h *Host) runRestoreHookOnce(ctx context.Context, tx pgx.Tx, e Extension, restore Restore) (err error) {
 	defer recoverAsError(&err)
-	if e.AfterRestore == nil {
-		return nil
-	}
+	// Record extensions without a hook too. A hook added by a later release must not reset state written since the restore.
 	added, err := tx.Exec(ctx, `
 INSERT INTO mesh.restore_hooks (epoch, extension) VALUES ($1, $2) ON CONFLICT DO NOTHING`, restore.Epoch, e.Name)
-	if err != nil || added.RowsAffected() == 0 {
+	if err != nil || added.RowsAffected() == 0 || e.AfterRestore == nil {
 		return err
 	}
 	return e.AfterRestore(ctx, h.contexts[e.Name], tx, restore)
