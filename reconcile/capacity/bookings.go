@@ -80,6 +80,9 @@ SELECT nullif($1, ''), nullif($2, ''), unnest($3::int[]), $4, $5, $6, $7`,
 // transferDevicesToAssignment gives a reservation's claimed devices to the manual assignment that replaces it, so that a pending
 // reservation cannot take them from the running module. An assignment has no end, so it cannot keep a device with a later booking.
 func transferDevicesToAssignment(ctx context.Context, tx pgx.Tx, r *reservation) error {
+	if !r.demandsDevices() {
+		return nil
+	}
 	if _, err := tx.Exec(ctx, lockNodesSQL, r.nodeNames()); err != nil {
 		return fmt.Errorf("lock the nodes of reservation %s: %w", r.ID, err)
 	}
