@@ -15,29 +15,29 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// nodesFile, in the working directory, lists the mesh's node addresses, one per line. The
-// BuildKit supervisor reads it and refuses connections to them.
+// nodesFile, in the working directory, lists the mesh's node addresses, one per line. The process that
+// supervises buildkitd reads it, and blocks connections from build steps to those addresses.
 const nodesFile = "mesh-nodes"
 
-// openAccess unseals the job's registry logins and build secrets, and hides them from the log.
-// Registry calls use the logins through the returned context.
-func (r *buildRun) openAccess(ctx context.Context) (context.Context, error) {
+// loadBuildAccess decrypts the job's registry logins and build secrets, and registers them for redaction from
+// the build log. It also writes nodesFile. Registry calls that use the returned context send the logins.
+func (r *buildRun) loadBuildAccess(ctx context.Context) (context.Context, error) {
 	if sealed, ok := r.job.Access[r.builder.Name]; ok {
-		if err := r.unsealAccess(sealed); err != nil {
+		if err := r.unsealLoginsAndSecrets(sealed); err != nil {
 			return nil, fault.Refused(ReasonCredential, "mesh builder issue --node "+r.builder.Name+" and push it, then build again",
 				"open the build's credentials: %w", err)
 		}
 	}
-	for _, password := range r.builder.Network.passwords() {
-		r.log.addSecret(password)
+	for _, password := range r.builder.Network.passwordsInURLs() {
+		r.log.addSecretToRedact(password)
 	}
 	for _, login := range r.access.Registries {
-		r.log.addSecret(login.Password)
+		r.log.addSecretToRedact(login.Password)
 	}
 	for _, secret := range r.access.Secrets {
-		r.log.addSecretParts(string(secret))
+		r.log.addSecretPartsToRedact(string(secret))
 	}
-	if err := r.writeNodes(); err != nil {
+	if err := r.writeNodeAddressFile(); err != nil {
 		return nil, fault.Failed(ReasonWorkingDirectory, "", "write the list of nodes: %w", err)
 	}
 	return registry.WithUpstream(ctx, registry.UpstreamOptions{
@@ -45,21 +45,21 @@ func (r *buildRun) openAccess(ctx context.Context) (context.Context, error) {
 	}), nil
 }
 
-func (r *buildRun) unsealAccess(sealed schema.Sealed) error {
+func (r *buildRun) unsealLoginsAndSecrets(sealed schema.Sealed) error {
 	if r.builder.OpenAccess == nil {
-		return errors.New("this builder has no key")
+		return errors.New("this builder has no key to decrypt them")
 	}
 	data, err := r.builder.OpenAccess(r.job.Repository, sealed)
 	if err != nil {
 		return err
 	}
 	if json.Unmarshal(data, &r.access) != nil {
-		return errors.New("invalid JSON") // the parser's message could quote a secret
+		return errors.New("the decrypted credentials are not valid JSON") // the parser's message could quote a secret
 	}
 	return nil
 }
 
-func (r *buildRun) writeNodes() error {
+func (r *buildRun) writeNodeAddressFile() error {
 	if len(r.access.Nodes) == 0 {
 		return nil
 	}

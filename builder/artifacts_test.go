@@ -50,7 +50,7 @@ func writeProgram(t testing.TB, repo *testenv.Repo, path, content string) {
 }
 
 // runImage runs an image from the mesh's registry, such as "modules/x/y@sha256:…", and returns its output.
-func (r *rig) runImage(image string, command ...string) string {
+func (r *testRig) runImage(image string, command ...string) string {
 	r.t.Helper()
 	tag := r.Engine.Tag("run-" + strings.ToLower(filepath.Base(r.t.Name())))
 	r.loadImage(image, tag)
@@ -69,7 +69,7 @@ func (r *rig) runImage(image string, command ...string) string {
 
 func TestBuildRejectsUnknownArtifactKind(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, "one", registrytest.Start(t))
+	r := newTestRig(t, "one", registrytest.Start(t))
 	repo := testenv.Git(t)
 	repo.Write("module.json", `{"name": "x", "artifacts": {"x": {"kind": "rpm", "path": "."}}}`)
 	repo.Commit("a fifth kind")
@@ -83,7 +83,7 @@ func TestBuildRejectsUnknownArtifactKind(t *testing.T) {
 
 func TestBuildRejectsUpstreamWithoutTagOrDigest(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, "one", registrytest.Start(t))
+	r := newTestRig(t, "one", registrytest.Start(t))
 	repo := testenv.Git(t)
 	for name, reference := range map[string]string{"bare": "postgres", "port": "localhost:5000/postgres"} {
 		repo.Write(name+"/module.json", fmt.Sprintf(`{"name": %q, "artifacts": {"db": {"kind": "upstream", "reference": %q}}}`, name, reference))
@@ -131,7 +131,7 @@ func main() {
 func TestDockerfileImageBuildsAndRuns(t *testing.T) {
 	t.Parallel()
 	testenv.EachEngine(t, func(t *testing.T, address string) {
-		r := newRig(t, "one", registrytest.Start(t)).withEngine(address).withBuildKit()
+		r := newTestRig(t, "one", registrytest.Start(t)).withEngine(address).withBuildKit()
 		repo := testenv.Git(t)
 		repo.Write("m/module.json", `{"name": "m", "artifacts": {"admin": {"kind": "image", "dockerfile": "admin/Dockerfile", "context": "admin", "args": {"WHO": "me"}}},
   "resources": [{"id": "admin", "type": "container", "artifact": "admin"}]}`)
@@ -146,7 +146,8 @@ func TestDockerfileImageBuildsAndRuns(t *testing.T) {
 		repo.Write("out/module.json", `{"name": "out", "artifacts": {"admin": {"kind": "image", "dockerfile": "../Dockerfile"}}}`)
 		repo.Commit("an image")
 
-		// The RUN step fails if it has a network.
+		// The Dockerfile runs a program that fails if it has network access, so success shows that RUN is
+		// offline.
 		result := r.mustBuild(schema.Job{Repository: repo.URL(), Path: "m"})
 		got := r.runImage("modules/m/admin@"+result.Manifest.Artifacts["admin"].Digest, "/prog", "/data")
 		if want := ".dockerignore\nDockerfile\nbin\nkept.log\nplain\narg me"; got != want {
@@ -157,7 +158,7 @@ func TestDockerfileImageBuildsAndRuns(t *testing.T) {
 		repo.Write("m/admin/Dockerfile", "FROM scratch AS first\nCOPY . /data\nFROM scratch\nCOPY --from=first /data /data\nCOPY none /\n")
 		repo.Commit("fails in its last step")
 		r.mustFail(schema.Job{Repository: repo.URL(), Path: "m"}, schema.OutcomeFailed, builder.ReasonImage)
-		if left := r.engineObjects(); len(left) > 0 {
+		if left := r.listEngineObjects(); len(left) > 0 {
 			t.Errorf("left in the engine: %q", left)
 		}
 	})
@@ -166,7 +167,7 @@ func TestDockerfileImageBuildsAndRuns(t *testing.T) {
 // A multi-platform Dockerfile builds unmodified for the builder's own platform.
 func TestDockerfilePlatformArguments(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, "one", registrytest.Start(t)).withEngine(testenv.Engine(t)).withBuildKit()
+	r := newTestRig(t, "one", registrytest.Start(t)).withEngine(testenv.Engine(t)).withBuildKit()
 	pushTinyImage(t, r.client)
 	repo := testenv.Git(t)
 	repo.Write("module.json", `{"name": "m", "artifacts": {"i": {"kind": "image", "dockerfile": "Dockerfile"}}}`)
@@ -194,7 +195,7 @@ COPY --from=docker.io/library/tiny:1.0 /etc/tiny /etc/tiny
 func TestBundleRunsWithoutDockerfile(t *testing.T) {
 	t.Parallel()
 	testenv.EachEngine(t, func(t *testing.T, address string) {
-		r := newRig(t, "one", registrytest.Start(t)).withEngine(address)
+		r := newTestRig(t, "one", registrytest.Start(t)).withEngine(address)
 		pushTinyImage(t, r.client)
 		repo := testenv.Git(t)
 		repo.Write("module.json", `{"name": "m", "artifacts": {
@@ -221,7 +222,7 @@ func TestBundleRunsWithoutDockerfile(t *testing.T) {
 
 func TestArchiveMatchesCommittedFiles(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, "one", registrytest.Start(t))
+	r := newTestRig(t, "one", registrytest.Start(t))
 	r.Toolchains = nil // any use of a toolchain now fails the build
 	repo := testenv.Git(t)
 	files := map[string]string{
@@ -250,7 +251,7 @@ func TestArchiveMatchesCommittedFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name := range files {
-		// Compare with the blob, because .gitattributes would alter a checkout.
+		// Compare with the git blob, because .gitattributes would alter a checked-out file.
 		want := repo.Run("rev-parse", "HEAD:a/"+name)
 		if got := repo.Run("hash-object", "--no-filters", filepath.Join(dir, name)); got != want {
 			t.Errorf("hash of %s = %s, want %s", name, got, want)
@@ -283,14 +284,14 @@ func (b *upstreamTransport) RoundTrip(req *http.Request) (*http.Response, error)
 func TestMirroredImageSurvivesUpstreamOutage(t *testing.T) {
 	t.Parallel()
 	local, upstream := registrytest.Start(t), registrytest.Start(t)
-	image, err := upstream.Client(t).PushImageLayout(t.Context(), "library/tiny", writeTinyLayout(t, upstream.Client(t)))
+	image, err := upstream.Client(t).PushImageLayout(t.Context(), "library/tiny", writeTinyOCILayout(t, upstream.Client(t)))
 	if err != nil {
 		t.Fatal(err)
 	}
 	transport := &upstreamTransport{RoundTripper: registryTransport(t, upstream), token: upstream.Token("*", registry.ActionPull)}
 	config := local.Config()
 	config.Outside, config.Attempts = transport, 2
-	r := newRig(t, "one", local)
+	r := newTestRig(t, "one", local)
 	r.Registry = registrytest.Client(t, config)
 	repo := testenv.Git(t)
 	repo.Write("module.json", fmt.Sprintf(`{"name": "m", "artifacts": {"tiny": {"kind": "upstream", "reference": "%s/library/tiny:%s"}},

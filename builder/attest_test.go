@@ -22,14 +22,14 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// buildRecord converts a result to the record that the controller would store.
-func buildRecord(r schema.Result) provenance.Build {
+// toProvenanceBuild converts a result to the record that the controller would store.
+func toProvenanceBuild(r schema.Result) provenance.Build {
 	m := r.Manifest
 	return provenance.Build{ID: r.ID, Builder: r.Builder, Module: r.Module, Digest: r.Digest, Artifacts: m.Artifacts, Source: m.Source, Recipe: m.Recipe}
 }
 
 // verifyProvenance fetches a build's provenance, checks it against the result and returns the statement.
-func (r *rig) verifyProvenance(result schema.Result) provenance.Statement {
+func (r *testRig) verifyProvenance(result schema.Result) provenance.Statement {
 	r.t.Helper()
 	a, subject, err := r.client.Attachment(r.t.Context(), registry.ManifestRepository(result.Module), result.Provenance)
 	if err != nil {
@@ -43,14 +43,14 @@ func (r *rig) verifyProvenance(result schema.Result) provenance.Statement {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	if found := provenance.Differences(s, by.Builder, buildRecord(result)); len(found) > 0 {
+	if found := provenance.Differences(s, by.Builder, toProvenanceBuild(result)); len(found) > 0 {
 		r.t.Errorf("provenance differs from the result: %q", found)
 	}
 	return s
 }
 
 // fetchSBOM returns the SBOM of a bundle.
-func (r *rig) fetchSBOM(result schema.Result, artifact string) []byte {
+func (r *testRig) fetchSBOM(result schema.Result, artifact string) []byte {
 	r.t.Helper()
 	repository := registry.ManifestRepository(result.Module)
 	listed, err := r.client.Referrers(r.t.Context(), repository, result.Digest)
@@ -78,7 +78,7 @@ func (r *rig) fetchSBOM(result schema.Result, artifact string) []byte {
 func TestProvenanceRecordsSourceBuilderAndArtifacts(t *testing.T) {
 	t.Parallel()
 	reg := registrytest.Start(t)
-	one := newRig(t, "one", reg)
+	one := newTestRig(t, "one", reg)
 	pushTinyImage(t, one.client)
 	repo := testenv.Git(t)
 	repo.Write("m/module.json", `{"name": "all", "artifacts": {"tiny": {"kind": "upstream", "reference": "docker.io/library/tiny:1.0"},
@@ -127,7 +127,7 @@ func TestProvenanceRecordsSourceBuilderAndArtifacts(t *testing.T) {
 	}
 
 	// Another builder with its own registry produces the same digests, but different provenance.
-	elsewhere := newRig(t, "two", registrytest.Start(t))
+	elsewhere := newTestRig(t, "two", registrytest.Start(t))
 	pushTinyImage(t, elsewhere.client)
 	other := elsewhere.mustBuild(job)
 	if other.Digest != result.Digest || other.Provenance == result.Provenance {
@@ -140,7 +140,7 @@ func TestProvenanceRecordsSourceBuilderAndArtifacts(t *testing.T) {
 	if !bytes.Equal(elsewhere.fetchSBOM(other, "program"), sbom) {
 		t.Error("the SBOM differs between builders")
 	}
-	// A rebuild keeps the earlier provenance.
+	// After a rebuild, the first build's provenance must still be available.
 	again := one.mustBuild(job)
 	one.verifyProvenance(result)
 	one.verifyProvenance(again)
@@ -149,9 +149,9 @@ func TestProvenanceRecordsSourceBuilderAndArtifacts(t *testing.T) {
 func TestBuildFailsIfSigningFails(t *testing.T) {
 	t.Parallel()
 	reg := registrytest.Start(t)
-	r := newRig(t, "one", reg)
+	r := newTestRig(t, "one", reg)
 	repo := testenv.Git(t)
-	writeSite(repo, ".", "a")
+	writeSiteModule(repo, ".", "a")
 	repo.Commit("a module")
 	job := schema.Job{Repository: repo.URL()}
 	r.SigningKey = func() (ed25519.PrivateKey, error) { return nil, errors.New("the key is gone") }
@@ -172,10 +172,10 @@ func TestBuildFailsIfSigningFails(t *testing.T) {
 	}
 }
 
-// Each SBOM lists the sample's one dependency by its package URL.
+// Each language's sample project has one dependency, which the SBOM must list by its package URL (purl).
 func TestBundleSBOMListsDependencies(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, "one", registrytest.Start(t))
+	r := newTestRig(t, "one", registrytest.Start(t))
 	repo := testenv.Git(t)
 	want := map[string]string{
 		compile.Go: "pkg:golang/example.org/greeting@v1.0.0", compile.Node: "pkg:npm/greeting@1.0.0",
@@ -216,13 +216,13 @@ func TestBundleSBOMListsDependencies(t *testing.T) {
 		if bom.SerialNumber != "" || !json.Valid(sbom) {
 			t.Errorf("%s: serial number = %q, want valid JSON without one", language, bom.SerialNumber)
 		}
-		if at, err := time.Parse(time.RFC3339, bom.Metadata.Timestamp); err != nil || at.Unix() != committedAt(t, repo) {
+		if at, err := time.Parse(time.RFC3339, bom.Metadata.Timestamp); err != nil || at.Unix() != commitUnixTime(t, repo) {
 			t.Errorf("%s: timestamp = %s, %v; want the commit time", language, bom.Metadata.Timestamp, err)
 		}
 	}
 }
 
-func committedAt(t *testing.T, repo *testenv.Repo) int64 {
+func commitUnixTime(t *testing.T, repo *testenv.Repo) int64 {
 	t.Helper()
 	var at int64
 	if err := json.Unmarshal([]byte(strings.TrimSpace(repo.Run("show", "-s", "--format=%ct", "HEAD"))), &at); err != nil {

@@ -14,13 +14,13 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// baseImages resolves the images that one artifact is built from, and records them.
+// baseImages resolves the base images of one artifact, and records their digests and layers for publishing.
 type baseImages struct {
 	run      *buildRun
 	artifact string
-	digests  map[string]string              // by reference
-	layers   map[string]registry.StoredBlob // by digest
-	resolved map[[2]string]buildkit.Base    // by reference and platform
+	digests  map[string]string              // digest of each base image, by image reference
+	layers   map[string]registry.StoredBlob // location of each base layer in the mesh's registry, by layer digest
+	resolved map[[2]string]buildkit.Base    // cached results, by image reference and platform
 }
 
 func newBaseImages(r *buildRun, artifact string) *baseImages {
@@ -32,7 +32,7 @@ func newBaseImages(r *buildRun, artifact string) *baseImages {
 
 func (b *baseImages) resolve(ctx context.Context, reference, platform string) (buildkit.Base, error) {
 	if strings.HasPrefix(reference, schema.RegistryName+"/") {
-		reference = strings.TrimSuffix(reference, ":latest") // BuildKit adds it; without a tag, the newest build is meant
+		reference = strings.TrimSuffix(reference, ":latest") // BuildKit adds ":latest", but an untagged mesh-built image means its newest build
 	}
 	key := [2]string{reference, platform}
 	if base, ok := b.resolved[key]; ok {
@@ -45,7 +45,7 @@ func (b *baseImages) resolve(ctx context.Context, reference, platform string) (b
 	client := b.run.builder.Registry
 	image, err := client.ReadImage(ctx, stored.Repository, stored.Digest, platform)
 	if err != nil {
-		return buildkit.Base{}, upstreamFailure(err)
+		return buildkit.Base{}, classifyUpstreamError(err)
 	}
 	for _, layer := range image.Layers {
 		b.layers[layer.Digest] = layer
@@ -69,7 +69,7 @@ func (b *baseImages) storeImage(ctx context.Context, reference, platform string)
 	r.logf(b.artifact, "resolving %s for %s", reference, platform)
 	stored, err := r.builder.Registry.KeepBase(ctx, reference, []string{platform})
 	if err != nil {
-		return stored, upstreamFailure(err)
+		return stored, classifyUpstreamError(err)
 	}
 	if earlier, ok := b.digests[reference]; ok && earlier != stored.Upstream {
 		return stored, fault.Failed(ReasonUpstream, "build again", "the tag moved from %s to %s during the build", earlier, stored.Upstream)
@@ -78,7 +78,7 @@ func (b *baseImages) storeImage(ctx context.Context, reference, platform string)
 	return stored, nil
 }
 
-func (b *baseImages) resources() (used []provenance.Resource) {
+func (b *baseImages) provenanceResources() (used []provenance.Resource) {
 	for _, reference := range slices.Sorted(maps.Keys(b.digests)) {
 		used = append(used, provenance.Image(reference, b.digests[reference]))
 	}

@@ -33,8 +33,8 @@ const DefaultMaxArtifact = 8 << 30
 // DefaultMinFree is the default for [Builder.MinFree], in bytes.
 const DefaultMinFree = 1 << 30
 
-// Subdirectories of a builder's working directory. Builds is emptied at startup, and Caches expires after
-// [toolchain.CacheAge].
+// Subdirectories of a builder's working directory. The Builds directory is emptied at startup, and the Caches
+// directory once it is older than [toolchain.CacheAge].
 const (
 	Builds = "builds"
 	Caches = "cache"
@@ -58,14 +58,14 @@ type Builder struct {
 	Engine *engine.Engine
 	// Trust is ignored.
 	//
-	// Deprecated: BuildKit confines the builds of all repositories.
+	// Deprecated: BuildKit isolates every image build, so no repository needs to be listed as trusted.
 	Trust []string
 	// Toolchains maps each supported bundle language to its toolchain.
 	Toolchains map[string]toolchain.Toolchain
 	// AllowLocal permits local directories as repositories. It is for builders run from the command line.
 	AllowLocal bool
-	// CloneFrom maps a repository's URL to the local directory it is read from instead; the
-	// manifest records the URL. Needs AllowLocal.
+	// CloneFrom maps a repository URL to a local directory to clone instead. The manifest still records the
+	// URL. It requires AllowLocal.
 	CloneFrom map[string]string
 	// Open decrypts the sealed credential of the repository at url. If it is nil, jobs with a credential are
 	// refused.
@@ -115,7 +115,7 @@ func (b *Builder) Start(ctx context.Context) error {
 		b.Log.Info("removed an unfinished build", "build", dir.Name())
 	}
 	if b.Engine != nil {
-		_, err := b.engineRoot(ctx)
+		_, err := b.engineDataDir(ctx)
 		if err == nil {
 			err = b.Engine.Sweep(ctx)
 		}
@@ -135,7 +135,8 @@ func (b *Builder) Close() error {
 	return b.lock.Close()
 }
 
-// AboutImages describes this builder's image builds in one line; "" if it cannot build images.
+// AboutImages returns a one-line description of how this builder builds images, or "" if it cannot build
+// them.
 func (b *Builder) AboutImages() string {
 	switch {
 	case b.BuildKit == "":
@@ -189,7 +190,7 @@ func (b *Builder) Build(ctx context.Context, job schema.Job, progress func(schem
 	if b.checkFreeSpace(b.Work) != nil {
 		b.pruneBuildCache(ctx)
 	}
-	watched, stop := b.watchDisks(ctx)
+	watched, stop := b.cancelOnLowDiskSpace(ctx)
 	defer stop()
 	if b.Renew != nil {
 		b.Renew()

@@ -23,9 +23,9 @@ func (r *buildRun) buildBundle(ctx context.Context, s plan.Step) (*stagedArtifac
 	}
 	product, err := r.compileBundle(ctx, s, b)
 	if err != nil {
-		return nil, suggestCGO(s, compileFailure(err))
+		return nil, addCGOHintToError(s, classifyCompileError(err))
 	}
-	artifact, err := r.stageTar(ctx, s, product.Entries)
+	artifact, err := r.writeArtifactTar(ctx, s, product.Entries)
 	if err != nil {
 		return nil, err
 	}
@@ -43,76 +43,76 @@ func (r *buildRun) buildBundle(ctx context.Context, s plan.Step) (*stagedArtifac
 	return artifact, err
 }
 
-// compileBundle runs the bundle's steps with BuildKit or with the toolchain itself.
+// compileBundle compiles a bundle in BuildKit, or else with the language's local or container toolchain.
 func (r *buildRun) compileBundle(ctx context.Context, s plan.Step, b plan.Bundle) (compile.Product, error) {
 	scratch, err := r.createScratchDir(s.Name, "compile")
 	if err != nil {
 		return compile.Product{}, err
 	}
-	sandboxed, err := r.useSandbox(ctx, s, b.Job)
+	sandboxed, err := r.shouldCompileInBuildKit(ctx, s, b.Job)
 	if err != nil {
 		return compile.Product{}, err
 	}
-	base, err := r.inspectBase(ctx, s)
+	base, err := r.inspectBaseImageRuntime(ctx, s)
 	if err != nil {
 		return compile.Product{}, err
 	}
 	if series := cmp.Or(base.Version, compile.Series(s.Language, r.versions[s.Language])); b.Job.NeedsNewer(series) {
-		r.warnBundle(s, fmt.Sprintf(`the project asks for %s %s or newer and gets %s; name a "base" that has it`, s.Language, b.Job.MinSeries, series))
+		r.logBundleWarnings(s, fmt.Sprintf(`the project asks for %s %s or newer and gets %s; name a "base" that has it`, s.Language, b.Job.MinSeries, series))
 	}
 	c := toolchain.Compilation{
 		Source: b.Source, Package: s.Artifact.Package, Options: b.Options, Scratch: scratch, Limit: r.maxArtifactSize(),
 		Log: func(line string) { r.logf(s.Name, "%s", line) },
 	}
 	if sandboxed && base.differsFromToolchain() && base.installer {
-		return r.compileSandboxed(ctx, s, c, toolchain.Image{Name: s.Base, Digest: r.staged[s.Artifact.Base].built.Upstream.Digest, Stored: base.reference})
+		return r.compileInBuildKit(ctx, s, c, toolchain.Image{Name: s.Base, Digest: r.staged[s.Artifact.Base].built.Upstream.Digest, Stored: base.reference})
 	}
 	c.Options.Runtime = base.Runtime
 	if base.differsFromToolchain() && s.Language == compile.Node {
-		r.warnBundle(s, "the base has another Node version or C library than the toolchain, so native add-ons may not load")
+		r.logBundleWarnings(s, "the base has another Node version or C library than the toolchain, so native add-ons may not load")
 	}
 	if !sandboxed {
-		r.warnBundle(s, b.Job.Warnings...)
+		r.logBundleWarnings(s, b.Job.Warnings...)
 		return r.builder.Toolchains[s.Language].Compile(ctx, c)
 	}
 	image, err := r.toolchainImage(ctx, s.Language)
 	if err != nil {
 		return compile.Product{}, err
 	}
-	return r.compileSandboxed(ctx, s, c, image)
+	return r.compileInBuildKit(ctx, s, c, image)
 }
 
-// useSandbox decides whether BuildKit runs a job. Plain Go never uses it, because Mesh's own
-// components must build before BuildKit runs.
-func (r *buildRun) useSandbox(ctx context.Context, s plan.Step, j *compile.Job) (bool, error) {
+// shouldCompileInBuildKit reports whether to run a bundle's compile steps in BuildKit. Ordinary Go projects
+// without cgo do not use it, because Mesh's own components must be built before BuildKit is running.
+func (r *buildRun) shouldCompileInBuildKit(ctx context.Context, s plan.Step, j *compile.Job) (bool, error) {
 	need := j.NeedsSandbox
 	if need == nil {
 		_, contained := r.builder.Toolchains[s.Language].(*toolchain.Container)
-		return contained && (s.Language != compile.Go || s.Artifact.CGO) && r.hasStepNetwork(ctx), nil
+		return contained && (s.Language != compile.Go || s.Artifact.CGO) && r.canGiveStepsNetworkAccess(ctx), nil
 	}
 	if r.builder.BuildKit == "" {
 		return false, fault.Failed(need.Reason, need.Remedy+"; or start the builder with --buildkit", "%w; this needs BuildKit", need.Err)
 	}
-	if !r.hasStepNetwork(ctx) {
-		return false, fault.Failed(ReasonNetworkOff, need.Remedy+"; or turn on network access for builds: "+r.settingCommand("network=on"),
+	if !r.canGiveStepsNetworkAccess(ctx) {
+		return false, fault.Failed(ReasonNetworkOff, need.Remedy+"; or turn on network access for builds: "+r.cliCommandToChangeSetting("network=on"),
 			"%w, and network access for builds is off", need.Err)
 	}
 	return true, nil
 }
 
-func (r *buildRun) compileSandboxed(ctx context.Context, s plan.Step, c toolchain.Compilation, image toolchain.Image) (compile.Product, error) {
+func (r *buildRun) compileInBuildKit(ctx context.Context, s plan.Step, c toolchain.Compilation, image toolchain.Image) (compile.Product, error) {
 	j, err := toolchain.PlanSandboxed(r.builder.Toolchains[s.Language], s.Language, c)
 	if err != nil {
 		return compile.Product{}, err
 	}
-	r.warnBundle(s, j.Warnings...)
+	r.logBundleWarnings(s, j.Warnings...)
 	if len(j.Steps) == 0 {
 		return j.Finish(c.Source)
 	}
 	r.logf(s.Name, "compiled in %s, %s", image.Name, image.Digest)
-	s.Artifact.Network = "" // the job turns the network off per step, and still downloads locked packages
+	s.Artifact.Network = "" // locked packages still need downloading; the generated Dockerfile disables the network per step
 	sandbox := toolchain.Sandbox(func(ctx context.Context, dockerfile []byte, files []archive.Entry, dir string) error {
-		_, err := r.buildFiles(ctx, s, dockerfile, files, dir)
+		_, err := r.buildDockerfileIntoDir(ctx, s, dockerfile, files, dir)
 		var failure *fault.Error
 		if errors.As(err, &failure) && failure.Reason == ReasonImage {
 			failure.Reason = ReasonCompile
@@ -124,7 +124,7 @@ func (r *buildRun) compileSandboxed(ctx context.Context, s plan.Step, c toolchai
 	return product, err
 }
 
-func (r *buildRun) warnBundle(s plan.Step, warnings ...string) {
+func (r *buildRun) logBundleWarnings(s plan.Step, warnings ...string) {
 	for _, warning := range warnings {
 		r.logf(s.Name, "warning: %s", warning)
 	}
@@ -133,7 +133,7 @@ func (r *buildRun) warnBundle(s plan.Step, warnings ...string) {
 // withoutCGO matches the compiler's errors about a dependency whose cgo files were left out.
 var withoutCGO = regexp.MustCompile(`build constraints exclude all Go files|undefined: `)
 
-func suggestCGO(s plan.Step, err error) error {
+func addCGOHintToError(s plan.Step, err error) error {
 	var failure *fault.Error
 	if s.Language == compile.Go && !s.Artifact.CGO && errors.As(err, &failure) && withoutCGO.MatchString(err.Error()) {
 		failure.Remedy += `; if the code or a dependency uses cgo, set "cgo": true on the bundle`
@@ -141,8 +141,8 @@ func suggestCGO(s plan.Step, err error) error {
 	return err
 }
 
-// compileFailure adds a reason code and a remedy to a compilation error that has none.
-func compileFailure(err error) error {
+// classifyCompileError adds a reason code and a remedy to a compilation error that has none.
+func classifyCompileError(err error) error {
 	var known *fault.Error
 	if errors.As(err, &known) {
 		return err
@@ -153,8 +153,8 @@ func compileFailure(err error) error {
 	return fault.Failed(ReasonCompile, "see the compiler's output in the build log", "compile: %w", err)
 }
 
-// bundleLanguages returns the language of each bundle. It runs in the read phase, because the recipe hash
-// includes the versions of only those toolchains that the module uses.
+// bundleLanguages returns the language of each bundle, by artifact name. The build needs them before it
+// computes the recipe hash, which includes the versions of only those toolchains that the module uses.
 func (r *buildRun) bundleLanguages() (map[string]string, error) {
 	found, err := r.moduleSource().Languages()
 	for _, language := range found {

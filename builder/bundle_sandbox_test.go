@@ -28,13 +28,13 @@ import (
 const packageToken = "canary-package-token"
 
 // withNetworkedBuildKit gives the builder a BuildKit daemon whose steps have a network.
-func (r *rig) withNetworkedBuildKit(address string) *rig {
+func (r *testRig) withNetworkedBuildKit(address string) *testRig {
 	r.BuildKit, r.Network = address, builder.Network{Enabled: true, CABundle: "/etc/ssl/certs/ca-certificates.crt"}
 	return r
 }
 
-// withSecret grants a job one build secret.
-func (r *rig) withSecret(job schema.Job, name, value string) schema.Job {
+// withSecret returns the job with one sealed build secret added.
+func (r *testRig) withSecret(job schema.Job, name, value string) schema.Job {
 	r.OpenAccess = func(string, schema.Sealed) ([]byte, error) {
 		return json.Marshal(schema.BuildAccess{Secrets: map[string][]byte{name: []byte(value)}})
 	}
@@ -42,8 +42,9 @@ func (r *rig) withSecret(job schema.Job, name, value string) schema.Job {
 	return job
 }
 
-// startPrivateIndex serves files to clients that have packageToken, and is the language's mirror.
-func (r *rig) startPrivateIndex(language string, files map[string]string) string {
+// startPrivatePackageIndex starts a package index that requires packageToken, and configures it as the
+// builder's package mirror for the language.
+func (r *testRig) startPrivatePackageIndex(language string, files map[string]string) string {
 	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
 		_, password, _ := request.BasicAuth()
 		switch text, ok := files[request.URL.Path]; {
@@ -69,67 +70,67 @@ const packageNetrc = "machine 127.0.0.1 login build password " + packageToken + 
 
 func TestNodeBundleInstallsPrivateNativeAddon(t *testing.T) {
 	t.Parallel()
-	addon := tarball(t, map[string]string{
+	addon := createTarball(t, map[string]string{
 		"package/package.json": `{"name": "answer", "version": "1.2.3", "main": "build/Release/answer.node"}`,
 		"package/binding.gyp":  `{"targets": [{"target_name": "answer", "sources": ["answer.c"]}]}`,
 		"package/answer.c":     "#include <node_api.h>\nNAPI_MODULE_INIT() { napi_value v; napi_create_int32(env, 42, &v); return v; }\n",
 	})
 	sum := sha512.Sum512([]byte(addon))
 	r := newBundleRig(t).withToolchainImage(compile.Node)
-	index := r.startPrivateIndex(compile.Node, map[string]string{
+	index := r.startPrivatePackageIndex(compile.Node, map[string]string{
 		"/answer.tgz": addon,
 		"/answer": `{"name": "answer", "versions": {"1.2.3": {"name": "answer", "version": "1.2.3",
 "dist": {"tarball": "https://INDEX_HOST/answer.tgz", "integrity": "sha512-` + base64.StdEncoding.EncodeToString(sum[:]) + `"}}}}`,
 	})
-	job := r.withSecret(project{
+	job := r.withSecret(projectFiles{
 		"package.json": `{"dependencies": {"answer": "^1"}, "scripts": {"postinstall": "echo token:$NPM_TOKEN >> seen", "start": "node serve.js"}}`,
 		".npmrc":       strings.TrimPrefix(index, "https:") + "/:_authToken=${NPM_TOKEN}\n",
 		"serve.js":     `console.log(require("answer"), require("fs").readFileSync("seen", "utf8").trim())`,
-	}.commit(t, `, "secrets": ["npm-token"]`), "npm-token", packageToken)
-	r.wantSBOM(r.wantOutput(job, "42 token:"), "pkg:npm/answer@1.2.3")
+	}.commitAsBuildJob(t, `, "secrets": ["npm-token"]`), "npm-token", packageToken)
+	r.assertSBOMContains(r.buildAndCheckOutput(job, "42 token:"), "pkg:npm/answer@1.2.3")
 
 	r.Network.Enabled = false
 	if result := r.mustFail(job, schema.OutcomeFailed, builder.ReasonNetworkOff); !strings.Contains(result.Error.Remedy, "network=on") {
 		t.Errorf("remedy = %q, want the command that turns the network on", result.Error.Remedy)
 	}
-	r.wantOutput(project(sampleProjects(t)[compile.Node].files).commit(t, ""), "hello from node")
+	r.buildAndCheckOutput(projectFiles(sampleProjects(t)[compile.Node].files).commitAsBuildJob(t, ""), "hello from node")
 }
 
-// The package managers themselves come from the public npm registry.
+// This test downloads pnpm and Yarn from the public npm registry.
 func TestNodeBundleUsesItsLockFile(t *testing.T) {
 	t.Parallel()
 	r := newBundleRig(t).withToolchainImage(compile.Node).withNetworkedBuildKit(testenv.BuildKit(t))
-	app := func(spec string) project {
-		return project{
+	app := func(spec string) projectFiles {
+		return projectFiles{
 			"package.json":       `{"name": "app", "dependencies": {"words": "` + spec + `"}, "scripts": {"build": "echo ${npm_config_user_agent%%/*} > tool"}}`,
 			"words/package.json": `{"name": "words", "version": "1.0.0"}`, "words/index.js": `exports.hello = "hello"`,
 			"index.js": `console.log(require("words").hello, require("fs").readFileSync("tool", "utf8").trim())`,
 		}
 	}
-	for tool, p := range map[string]project{
-		"npm":  app("file:words").with(project{"package-lock.json": `{"lockfileVersion": 1, "dependencies": {"words": {"version": "file:words"}}}`}),
-		"pnpm": app("link:words").with(project{"pnpm-lock.yaml": "lockfileVersion: '9.0'\nimporters:\n  .:\n    dependencies:\n      words:\n        specifier: link:words\n        version: link:words\n"}),
-		"yarn": app("file:words").with(project{"yarn.lock": "# yarn lockfile v1\n\n\"words@file:words\":\n  version \"1.0.0\"\n"}),
+	for tool, p := range map[string]projectFiles{
+		"npm":  app("file:words").with(projectFiles{"package-lock.json": `{"lockfileVersion": 1, "dependencies": {"words": {"version": "file:words"}}}`}),
+		"pnpm": app("link:words").with(projectFiles{"pnpm-lock.yaml": "lockfileVersion: '9.0'\nimporters:\n  .:\n    dependencies:\n      words:\n        specifier: link:words\n        version: link:words\n"}),
+		"yarn": app("file:words").with(projectFiles{"yarn.lock": "# yarn lockfile v1\n\n\"words@file:words\":\n  version \"1.0.0\"\n"}),
 	} {
-		r.wantOutput(p.commit(t, ""), "hello "+tool)
+		r.buildAndCheckOutput(p.commitAsBuildJob(t, ""), "hello "+tool)
 	}
-	// The sample's build script fails if it has a network.
-	r.mustBuild(project(sampleProjects(t)[compile.Node].files).commit(t, `, "network": "none"`))
+	// The sample project's build script fails if it has network access, so success shows that it ran offline.
+	r.mustBuild(projectFiles(sampleProjects(t)[compile.Node].files).commitAsBuildJob(t, `, "network": "none"`))
 }
 
 func TestPythonBundleBuildsPrivateSourcePackage(t *testing.T) {
 	t.Parallel()
 	r := newBundleRig(t).withToolchainImage(compile.Python)
-	r.startPrivateIndex(compile.Python, map[string]string{
+	r.startPrivatePackageIndex(compile.Python, map[string]string{
 		"/greeting/": `<!DOCTYPE html><a href="/greeting-1.0.tar.gz">greeting-1.0.tar.gz</a>`,
-		"/greeting-1.0.tar.gz": tarball(t, map[string]string{
+		"/greeting-1.0.tar.gz": createTarball(t, map[string]string{
 			"greeting/pyproject.toml":   "[build-system]\nrequires = []\nbuild-backend = 'backend'\nbackend-path = ['.']\n",
 			"greeting/backend.py":       fmt.Sprintf("import shutil\ndef build_wheel(to, *_, **__):\n    shutil.copy(%[1]q, to)\n    return %[1]q\n", greetingWheel),
-			"greeting/" + greetingWheel: greetingPackage(t, "hello"),
+			"greeting/" + greetingWheel: createGreetingWheel(t, "hello"),
 		}),
 	})
-	p := project{"requirements.txt": "greeting>=1\n", "main.py": "import greeting\ngreeting.greet()\n"}
-	r.wantSBOM(r.wantOutput(r.withSecret(p.commit(t, `, "secrets": ["netrc"]`), "netrc", packageNetrc), "hello"), "pkg:pypi/greeting@1.0")
+	p := projectFiles{"requirements.txt": "greeting>=1\n", "main.py": "import greeting\ngreeting.greet()\n"}
+	r.assertSBOMContains(r.buildAndCheckOutput(r.withSecret(p.commitAsBuildJob(t, `, "secrets": ["netrc"]`), "netrc", packageNetrc), "hello"), "pkg:pypi/greeting@1.0")
 }
 
 func TestGoBundleKeepsPrivateModulesFromOtherRepositories(t *testing.T) {
@@ -145,13 +146,13 @@ func TestGoBundleKeepsPrivateModulesFromOtherRepositories(t *testing.T) {
 		return sum
 	}
 	r := newBundleRig(t).withToolchainImage(compile.Go)
-	index := r.startPrivateIndex(compile.Go, map[string]string{"/example.org/words/@v/v1.0.0.zip": module.String(), "/example.org/words/@v/v1.0.0.mod": mod})
-	p := project{
+	index := r.startPrivatePackageIndex(compile.Go, map[string]string{"/example.org/words/@v/v1.0.0.zip": module.String(), "/example.org/words/@v/v1.0.0.mod": mod})
+	p := projectFiles{
 		"go.mod":  frontModule + "require example.org/words v1.0.0\n",
 		"go.sum":  "example.org/words v1.0.0 " + hash(file, code) + "\nexample.org/words v1.0.0/go.mod " + hash("go.mod", mod) + "\n",
 		"main.go": "package main\n\nimport \"example.org/words\"\n\nfunc main() { println(words.Hello) }\n",
 	}
-	netrc := strings.Replace(packageNetrc, "127.0.0.1", strings.TrimPrefix(index, "https://"), 1) // Go matches the port too
-	r.wantOutput(r.withSecret(p.commit(t, `, "secrets": ["netrc"]`), "netrc", netrc), "hello")
-	r.mustFail(r.withSecret(p.commit(t, `, "secrets": ["netrc"]`), "netrc", "# no login\n"), schema.OutcomeFailed, builder.ReasonCompile)
+	netrc := strings.Replace(packageNetrc, "127.0.0.1", strings.TrimPrefix(index, "https://"), 1) // Go's .netrc lookup includes the port
+	r.buildAndCheckOutput(r.withSecret(p.commitAsBuildJob(t, `, "secrets": ["netrc"]`), "netrc", netrc), "hello")
+	r.mustFail(r.withSecret(p.commitAsBuildJob(t, `, "secrets": ["netrc"]`), "netrc", "# no login\n"), schema.OutcomeFailed, builder.ReasonCompile)
 }

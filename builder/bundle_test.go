@@ -21,14 +21,15 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// project is the files of a repository.
-type project map[string]string
+// projectFiles maps the file names of a test repository to their contents.
+type projectFiles map[string]string
 
-// commit adds a module.json, whose bundle "app" has the extra fields, unless there is one.
-func (p project) commit(t testing.TB, fields string) schema.Job {
+// commitAsBuildJob commits the files to a new repository and returns a job that builds it. If the files have
+// no module.json, it generates one with a bundle named "app" and appends the JSON in fields to that bundle.
+func (p projectFiles) commitAsBuildJob(t testing.TB, fields string) schema.Job {
 	t.Helper()
 	repo := testenv.Git(t)
-	repo.Write("module.json", bundleModule("", `"path": "."`+fields))
+	repo.Write("module.json", bundleModuleJSON("", `"path": "."`+fields))
 	for name, text := range p {
 		repo.Write(name, text)
 	}
@@ -36,19 +37,19 @@ func (p project) commit(t testing.TB, fields string) schema.Job {
 	return schema.Job{Repository: repo.URL()}
 }
 
-func (p project) with(more project) project {
+func (p projectFiles) with(more projectFiles) projectFiles {
 	p = maps.Clone(p)
 	maps.Copy(p, more)
 	return p
 }
 
-func bundleModule(moduleFields, bundleFields string) string {
+func bundleModuleJSON(moduleFields, bundleFields string) string {
 	return `{"name": "m", ` + moduleFields + `"artifacts": {"app": {"kind": "bundle", ` + bundleFields + `}},
 "resources": [{"id": "app", "type": "container", "artifact": "app"}]}`
 }
 
-// wantOutput builds a job and compares what the container of its bundle prints.
-func (r *rig) wantOutput(job schema.Job, want string) schema.Result {
+// buildAndCheckOutput builds a job, runs its bundle in a container and checks what the container prints.
+func (r *testRig) buildAndCheckOutput(job schema.Job, want string) schema.Result {
 	r.t.Helper()
 	result := r.mustBuild(job)
 	if got := r.runImage("modules/m/app@" + result.Manifest.Artifacts["app"].Image); got != want {
@@ -57,8 +58,8 @@ func (r *rig) wantOutput(job schema.Job, want string) schema.Result {
 	return result
 }
 
-// wantSBOM checks that a build's SBOM contains each text.
-func (r *rig) wantSBOM(result schema.Result, texts ...string) {
+// assertSBOMContains checks that a build's SBOM contains each text.
+func (r *testRig) assertSBOMContains(result schema.Result, texts ...string) {
 	r.t.Helper()
 	sbom := string(r.fetchSBOM(result, "app"))
 	for _, text := range texts {
@@ -68,16 +69,16 @@ func (r *rig) wantSBOM(result schema.Result, texts ...string) {
 	}
 }
 
-func newBundleRig(t *testing.T) *rig {
+func newBundleRig(t *testing.T) *testRig {
 	t.Helper()
-	return newRig(t, "one", registrytest.Start(t)).withEngine(testenv.Engine(t))
+	return newTestRig(t, "one", registrytest.Start(t)).withEngine(testenv.Engine(t))
 }
 
 const frontModule = "module example.org/front\n\ngo 1.22\n"
 
 func TestGoBundleHasStaticBaseAndRuntimeFiles(t *testing.T) {
 	t.Parallel()
-	p := project{"go.mod": frontModule, "pages/home.txt": "welcome", "main.go": `package main
+	p := projectFiles{"go.mod": frontModule, "pages/home.txt": "welcome", "main.go": `package main
 
 import ("crypto/x509"; "os"; "time")
 
@@ -89,11 +90,11 @@ func main() {
 	println(!pool.Equal(x509.NewCertPool()), zone == nil, temporary == nil, len(page))
 }`}
 	r := newBundleRig(t)
-	r.wantOutput(p.commit(t, `, "files": ["pages"]`), "true true true 7")
-	r.wantOutput(p.commit(t, `, "base": "scratch"`), "false false false 0")
+	r.buildAndCheckOutput(p.commitAsBuildJob(t, `, "files": ["pages"]`), "true true true 7")
+	r.buildAndCheckOutput(p.commitAsBuildJob(t, `, "base": "scratch"`), "false false false 0")
 }
 
-var cgoProject = project{
+var cgoProject = projectFiles{
 	"go.mod": frontModule, "main.go": "package main\n\nfunc main() { println(answer()) }\n",
 	"answer.go": "package main\n\n// static int answer(void) { return 42; }\nimport \"C\"\n\nfunc answer() int { return int(C.answer()) }\n",
 }
@@ -101,33 +102,33 @@ var cgoProject = project{
 func TestGoBundleWithCgo(t *testing.T) {
 	t.Parallel()
 	r := newBundleRig(t)
-	if result := r.mustFail(cgoProject.commit(t, ""), schema.OutcomeFailed, builder.ReasonCompile); !strings.Contains(result.Error.Remedy, `"cgo": true`) {
+	if result := r.mustFail(cgoProject.commitAsBuildJob(t, ""), schema.OutcomeFailed, builder.ReasonCompile); !strings.Contains(result.Error.Remedy, `"cgo": true`) {
 		t.Errorf("remedy = %q, want it to name cgo", result.Error.Remedy)
 	}
-	r.wantOutput(cgoProject.commit(t, `, "cgo": true`), "42")
+	r.buildAndCheckOutput(cgoProject.commitAsBuildJob(t, `, "cgo": true`), "42")
 }
 
 func TestGoBundleUsesSiblingModules(t *testing.T) {
 	t.Parallel()
-	workspace := project{
+	workspace := projectFiles{
 		"go.work": "go 1.22\n\nuse (\n./front\n./words\n./unused\n)\n", "unused/go.mod": "module unused\n",
 		"words/go.mod": "module example.org/words\n", "words/words.go": "package words\n\nconst Hello = \"hello\"\n",
 		"front/go.mod": frontModule, "front/main.go": "package main\n\nimport \"example.org/words\"\n\nfunc main() { println(words.Hello) }\n",
-		"front/module.json": bundleModule(`"inputs": ["go.work", "words"], `, `"path": "."`),
-		"module.json":       bundleModule("", `"path": "front"`),
+		"front/module.json": bundleModuleJSON(`"inputs": ["go.work", "words"], `, `"path": "."`),
+		"module.json":       bundleModuleJSON("", `"path": "front"`),
 	}
-	replaced := workspace.with(project{
+	replaced := workspace.with(projectFiles{
 		"front/go.mod":      frontModule + "require example.org/words v0.0.0\nreplace example.org/words => ../words\n",
-		"front/module.json": bundleModule(`"inputs": ["words"], `, `"path": "."`),
+		"front/module.json": bundleModuleJSON(`"inputs": ["words"], `, `"path": "."`),
 	})
 	r := newBundleRig(t)
-	for _, p := range []project{workspace, replaced} {
-		job := p.commit(t, "")
+	for _, p := range []projectFiles{workspace, replaced} {
+		job := p.commitAsBuildJob(t, "")
 		r.mustBuild(job)
 		job.Path = "front"
 		before := r.mustBuild(job)
-		job.Repository = p.with(project{"words/words.go": "package words\n\nconst Hello = \"changed\"\n"}).commit(t, "").Repository
-		if after := r.wantOutput(job, "changed"); after.Tree == before.Tree {
+		job.Repository = p.with(projectFiles{"words/words.go": "package words\n\nconst Hello = \"changed\"\n"}).commitAsBuildJob(t, "").Repository
+		if after := r.buildAndCheckOutput(job, "changed"); after.Tree == before.Tree {
 			t.Error("a change in words/ kept the module's tree hash")
 		}
 	}
@@ -135,33 +136,33 @@ func TestGoBundleUsesSiblingModules(t *testing.T) {
 
 func TestRustBundleWithoutLockRecordsVersions(t *testing.T) {
 	t.Parallel()
-	p := project(sampleProjects(t)[compile.Rust].files)
+	p := projectFiles(sampleProjects(t)[compile.Rust].files)
 	delete(p, "Cargo.lock")
 	r := newBundleRig(t)
-	r.wantSBOM(r.wantOutput(p.commit(t, ""), "hello from rust"), "pkg:cargo/greeting@1.0.0")
+	r.assertSBOMContains(r.buildAndCheckOutput(p.commitAsBuildJob(t, ""), "hello from rust"), "pkg:cargo/greeting@1.0.0")
 }
 
 const greetingWheel = "greeting-1.0-py3-none-any.whl"
 
-func greetingPackage(t testing.TB, text string) string {
-	return wheel(t, "greeting", "1.0", map[string]string{"greeting.py": "def greet():\n    print('" + text + "')\n"})
+func createGreetingWheel(t testing.TB, text string) string {
+	return createPythonWheel(t, "greeting", "1.0", map[string]string{"greeting.py": "def greet():\n    print('" + text + "')\n"})
 }
 
 func TestPythonBundleInstallsCommittedWheelsWithoutBuildKit(t *testing.T) {
 	t.Parallel()
-	data := greetingPackage(t, "hello")
+	data := createGreetingWheel(t, "hello")
 	hash := fmt.Sprintf("%x", sha256.Sum256([]byte(data)))
-	p := project{"wheels/" + greetingWheel: data, "__main__.py": "import greeting\ngreeting.greet()\n"}
+	p := projectFiles{"wheels/" + greetingWheel: data, "__main__.py": "import greeting\ngreeting.greet()\n"}
 	r := newBundleRig(t).withToolchainImage(compile.Python)
 	r.BuildKit = ""
 
-	plain := r.wantOutput(p.with(project{"requirements.txt": "greeting==1.0\n", "Procfile": "web: greet $PORT\n"}).commit(t, ""), "hello")
-	r.wantSBOM(plain, "pkg:pypi/greeting@1.0", hash)
+	plain := r.buildAndCheckOutput(p.with(projectFiles{"requirements.txt": "greeting==1.0\n", "Procfile": "web: greet $PORT\n"}).commitAsBuildJob(t, ""), "hello")
+	r.assertSBOMContains(plain, "pkg:pypi/greeting@1.0", hash)
 	if !strings.Contains(plain.Log, "warning: dependencies are not fully locked") {
 		t.Errorf("the log has no warning:\n%s", plain.Log)
 	}
 
-	p = p.with(project{"pyproject.toml": "[project]\nname = 'app'\ndependencies = ['greeting']\n", "uv.lock": `version = 1
+	p = p.with(projectFiles{"pyproject.toml": "[project]\nname = 'app'\ndependencies = ['greeting']\n", "uv.lock": `version = 1
 [[package]]
 name = "app"
 source = { virtual = "." }
@@ -172,15 +173,15 @@ version = "1.0"
 source = { path = "wheels/` + greetingWheel + `" }
 wheels = [{ hash = "sha256:` + hash + `" }]
 `})
-	r.wantOutput(p.commit(t, ""), "hello")
-	p["wheels/"+greetingWheel] = greetingPackage(t, "replaced")
-	r.mustFail(p.commit(t, ""), schema.OutcomeFailed, builder.ReasonCompile)
+	r.buildAndCheckOutput(p.commitAsBuildJob(t, ""), "hello")
+	p["wheels/"+greetingWheel] = createGreetingWheel(t, "replaced")
+	r.mustFail(p.commitAsBuildJob(t, ""), schema.OutcomeFailed, builder.ReasonCompile)
 }
 
 func TestPythonBundleChoosesWheelsForItsBase(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, "one", registrytest.Start(t))
-	files := tarball(t, map[string]string{"lib/ld-musl-any.so.1": "", "usr/local/lib/python3.99/os.py": ""})
+	r := newTestRig(t, "one", registrytest.Start(t))
+	files := createTarball(t, map[string]string{"lib/ld-musl-any.so.1": "", "usr/local/lib/python3.99/os.py": ""})
 	image, err := mutate.AppendLayers(empty.Image, static.NewLayer([]byte(files), types.DockerLayer))
 	if err != nil {
 		t.Fatal(err)
@@ -198,11 +199,11 @@ func TestPythonBundleChoosesWheelsForItsBase(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	native := greetingPackage(t, "native")
-	p := project{
-		"module.json":      bundleModule("", `"path": ".", "base": "base"}, "base": {"kind": "upstream", "reference": "local.mesh/python:3.99"`),
-		"requirements.txt": "greeting\n", "__main__.py": "", "wheels/" + greetingWheel: greetingPackage(t, "portable"),
+	native := createGreetingWheel(t, "native")
+	p := projectFiles{
+		"module.json":      bundleModuleJSON("", `"path": ".", "base": "base"}, "base": {"kind": "upstream", "reference": "local.mesh/python:3.99"`),
+		"requirements.txt": "greeting\n", "__main__.py": "", "wheels/" + greetingWheel: createGreetingWheel(t, "portable"),
 		"wheels/greeting-1.0-cp399-cp399-musllinux_1_2_x86_64.musllinux_1_2_aarch64.whl": native,
 	}
-	r.wantSBOM(r.mustBuild(p.commit(t, "")), fmt.Sprintf("%x", sha256.Sum256([]byte(native))))
+	r.assertSBOMContains(r.mustBuild(p.commitAsBuildJob(t, "")), fmt.Sprintf("%x", sha256.Sum256([]byte(native))))
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// createBundleImage adds the bundle's tar as a layer to its base.
+// createBundleImage creates a container image by adding the bundle's tar as a layer on top of its base image.
 func (r *buildRun) createBundleImage(ctx context.Context, s plan.Step, product compile.Product, artifact *stagedArtifact) error {
 	entrypoint, err := s.Entrypoint(product)
 	if err != nil && r.moduleSource().NeedsEntrypoint(s) {
@@ -28,7 +28,7 @@ func (r *buildRun) createBundleImage(ctx context.Context, s plan.Step, product c
 		Entrypoint: entrypoint, WorkingDir: product.WorkingDir, Env: product.Env, Path: product.Path,
 		OmitLayer: func(layer registry.StoredBlob) { artifact.baseLayers = append(artifact.baseLayers, layer) },
 	}
-	if err := r.chooseBase(ctx, s, &spec, artifact); err != nil {
+	if err := r.setBaseImageInSpec(ctx, s, &spec, artifact); err != nil {
 		return err
 	}
 	layout, err := r.createScratchDir(s.Name, "image")
@@ -43,13 +43,14 @@ func (r *buildRun) createBundleImage(ctx context.Context, s plan.Step, product c
 	return nil
 }
 
-func (r *buildRun) chooseBase(ctx context.Context, s plan.Step, spec *registry.BundleImage, artifact *stagedArtifact) (err error) {
+func (r *buildRun) setBaseImageInSpec(ctx context.Context, s plan.Step, spec *registry.BundleImage, artifact *stagedArtifact) (err error) {
 	switch {
 	case s.Base != "":
 		spec.Base, err = r.storeConfiguredBase(ctx, s)
-	case s.Artifact.Base != "": // the empty image
+	case s.Artifact.Base != "": // module.json asks for "scratch", so there is no base image
 	case compile.NeedsBase(s.Language):
-		// The toolchain image has the interpreter and the libraries that native code was linked with.
+		// Default to the toolchain image: it has the interpreter and the libraries that native code was
+		// linked with.
 		image, err := r.toolchainImage(ctx, s.Language)
 		if err != nil {
 			return err
@@ -72,8 +73,8 @@ func (r *buildRun) storeConfiguredBase(ctx context.Context, s plan.Step) (string
 	return schema.RegistryName + "/" + stored.Repository + "@" + stored.Digest, nil
 }
 
-// toolchainImage returns the language's toolchain image. For the machine's own toolchain, that
-// is the official image of the same version.
+// toolchainImage returns the language's toolchain image. If the builder uses a locally installed toolchain,
+// it returns Docker Hub's official image of the same version.
 func (r *buildRun) toolchainImage(ctx context.Context, language string) (toolchain.Image, error) {
 	if c, ok := r.builder.Toolchains[language].(*toolchain.Container); ok {
 		return c.Pinned(), nil
@@ -84,22 +85,23 @@ func (r *buildRun) toolchainImage(ctx context.Context, language string) (toolcha
 	}
 	image, err := toolchain.PinOfficial(ctx, r.builder.Registry, language, r.versions[language])
 	if err != nil {
-		return image, upstreamFailure(err)
+		return image, classifyUpstreamError(err)
 	}
 	return image, nil
 }
 
-// baseRuntime describes the interpreter in a bundle's named base.
+// baseRuntime describes the Node or Python interpreter in the base image that module.json sets for a bundle.
 type baseRuntime struct {
-	compile.Runtime // zero where it matches the toolchain
+	compile.Runtime // a field is set only if the base image differs from the toolchain
 	reference       string
-	installer       bool // the base has pip or npm
+	installer       bool // the base image has pip or npm
 }
 
 var pythonLibrary = regexp.MustCompile(`/lib(?:64)?/python(3\.\d+)/os\.py$`)
 
-// inspectBase compares the named base of a Node or Python bundle with the toolchain.
-func (r *buildRun) inspectBase(ctx context.Context, s plan.Step) (found baseRuntime, err error) {
+// inspectBaseImageRuntime finds how the interpreter version and C library in a Node or Python bundle's base
+// image differ from the toolchain's.
+func (r *buildRun) inspectBaseImageRuntime(ctx context.Context, s plan.Step) (found baseRuntime, err error) {
 	if !s.AsImage || s.Base == "" || !compile.NeedsBase(s.Language) {
 		return found, nil
 	}
@@ -111,7 +113,7 @@ func (r *buildRun) inspectBase(ctx context.Context, s plan.Step) (found baseRunt
 	}
 	r.logf(s.Name, "checking the interpreter of %s", s.Base)
 	installer := map[string]string{compile.Node: "/npm/bin/npm-cli.js", compile.Python: "/pip/__main__.py"}[s.Language]
-	debian := false // may have musl as an ordinary package
+	debian := false // Debian images use glibc even if the musl package is installed
 	env, err := r.builder.Registry.WalkImage(ctx, found.reference, platform, func(name string) {
 		found.Musl = found.Musl || strings.HasPrefix(path.Base(name), "ld-musl-")
 		found.installer = found.installer || strings.HasSuffix(name, installer)
@@ -121,7 +123,7 @@ func (r *buildRun) inspectBase(ctx context.Context, s plan.Step) (found baseRunt
 		}
 	})
 	if err != nil {
-		return found, upstreamFailure(err)
+		return found, classifyUpstreamError(err)
 	}
 	found.Musl = found.Musl && !debian
 	for _, variable := range env {

@@ -8,7 +8,7 @@ import (
 	"github.com/mesh-control/mesh/internal/bus"
 )
 
-// errCancelled is the context cause when a user cancels the build. Compare errDeliveryLost.
+// errCancelled is the cancellation cause of a build's context when a user cancels the build.
 var errCancelled = errors.New("the build was cancelled")
 
 // Interval and timeout of polling the broker for a cancellation.
@@ -49,8 +49,9 @@ func (w *Worker) watchCancellation(ctx context.Context, id string) (context.Cont
 	}
 }
 
-// isCancelled publishes a probe message that the broker can route only if the build was cancelled. Any error
-// counts as not cancelled, since the caller polls again.
+// isCancelled reports whether a user has cancelled the build. It publishes a probe message, which the broker
+// can route only once the controller has registered the cancellation there. Any error counts as not
+// cancelled, since the caller polls again.
 func (w *Worker) isCancelled(ctx context.Context, id string) bool {
 	ctx, cancel := context.WithTimeout(ctx, cancelPollTimeout)
 	defer cancel()

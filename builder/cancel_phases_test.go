@@ -27,7 +27,7 @@ import (
 
 // blockedBuild is a build that blocks at a chosen point until the test cancels it.
 type blockedBuild struct {
-	*rig
+	*testRig
 	repo      *testenv.Repo
 	job       schema.Job
 	reached   chan struct{}
@@ -74,7 +74,7 @@ func (s *blockedBuild) blockRegistry(match func(*http.Request) bool) {
 // reference of an image in it.
 func (s *blockedBuild) startBlockingUpstream(match func(*http.Request) bool) string {
 	outside := registrytest.Start(s.t)
-	image, err := outside.Client(s.t).PushImageLayout(s.t.Context(), "library/tiny", writeTinyLayout(s.t, outside.Client(s.t)))
+	image, err := outside.Client(s.t).PushImageLayout(s.t.Context(), "library/tiny", writeTinyOCILayout(s.t, outside.Client(s.t)))
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -128,8 +128,8 @@ func blockAtPhase(phase schema.Phase) func(*blockedBuild) func(schema.Progress) 
 	}
 }
 
-// cancelPoints lists the points at which a build is cancelled, by phase. The announce phase is too late to
-// cancel; see TestCancelDuringAnnounceStillReportsBuilt.
+// cancelPoints lists the points at which the test cancels a build, by build phase. It omits the announce
+// phase, which only sends the result; see TestCancelDuringAnnounceStillReportsBuilt.
 var cancelPoints = map[schema.Phase]map[string]func(s *blockedBuild) func(schema.Progress){
 	schema.PhaseClone: {
 		"unresponsive git server": func(s *blockedBuild) func(schema.Progress) {
@@ -187,10 +187,11 @@ var cancelPoints = map[schema.Phase]map[string]func(s *blockedBuild) func(schema
 	},
 }
 
-// engineCancelPoints are the cancel points of the build phase that are tested with each container engine.
+// engineCancelPoints lists the cancellation scenarios that need a container engine. They run with each
+// supported engine.
 var engineCancelPoints = map[string]func(s *blockedBuild) func(schema.Progress){
 	"bundle in a container": func(s *blockedBuild) func(schema.Progress) {
-		s.Toolchains = s.containerToolchains(map[string]string{compile.Node: s.pushFakeNode()})
+		s.Toolchains = s.containerToolchains(map[string]string{compile.Node: s.importFakeNodeJSImage()})
 		if _, err := s.Toolchains[compile.Node].Version(s.t.Context()); err != nil {
 			s.t.Fatal(err)
 		}
@@ -202,7 +203,7 @@ var engineCancelPoints = map[string]func(s *blockedBuild) func(schema.Progress){
 // commitHangingBundle commits a Node bundle whose build script starts a detached child and then hangs.
 func (s *blockedBuild) commitHangingBundle() {
 	s.processMarker = fmt.Sprint(1_000_000_000 + time.Now().UnixNano()%1_000_000_000)
-	s.commitModule(`{"prog": {"kind": "bundle", "path": "."}}`, shellProject.with(project{
+	s.commitModule(`{"prog": {"kind": "bundle", "path": "."}}`, shellProject.with(projectFiles{
 		"build.sh": "setsid sh -c 'echo compiling for long; exec sleep " + s.processMarker + " > /dev/null 2>&1' &\nsleep 3600\n",
 	}))
 }
@@ -219,7 +220,7 @@ func TestCancelInEachPhase(t *testing.T) {
 		for name, setUp := range cancelPoints[phase] {
 			t.Run(strings.TrimSpace(string(phase)+" "+name), func(t *testing.T) {
 				t.Parallel()
-				checkCancellation(t, newRig(t, "one", registrytest.Start(t)), phase, setUp)
+				checkCancellation(t, newTestRig(t, "one", registrytest.Start(t)), phase, setUp)
 			})
 		}
 	}
@@ -227,16 +228,16 @@ func TestCancelInEachPhase(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			testenv.EachEngine(t, func(t *testing.T, address string) {
-				checkCancellation(t, newRig(t, "one", registrytest.Start(t)).withEngine(address), schema.PhaseBuild, setUp)
+				checkCancellation(t, newTestRig(t, "one", registrytest.Start(t)).withEngine(address), schema.PhaseBuild, setUp)
 			})
 		})
 	}
 }
 
 // checkCancellation cancels a build at the point that setUp chooses, and checks for leftovers.
-func checkCancellation(t *testing.T, r *rig, phase schema.Phase, setUp func(*blockedBuild) func(schema.Progress)) {
+func checkCancellation(t *testing.T, r *testRig, phase schema.Phase, setUp func(*blockedBuild) func(schema.Progress)) {
 	t.Helper()
-	s := &blockedBuild{rig: r, repo: testenv.Git(t), reached: make(chan struct{})}
+	s := &blockedBuild{testRig: r, repo: testenv.Git(t), reached: make(chan struct{})}
 	progress := setUp(s)
 	if s.job.Repository == "" {
 		s.job.Repository = s.repo.URL()
@@ -244,7 +245,7 @@ func checkCancellation(t *testing.T, r *rig, phase schema.Phase, setUp func(*blo
 	s.job.Schema, s.job.ID = schema.Version, "cancelled"
 	before := listTagsAndUploads(t, s.registry.Dir)
 	s.runAndCancel(phase, progress)
-	s.wantNoLeftovers(before)
+	s.assertNoLeftovers(before)
 }
 
 // runAndCancel starts the build and cancels it once it blocks.
@@ -268,11 +269,12 @@ func (s *blockedBuild) runAndCancel(phase schema.Phase, progress func(schema.Pro
 	}
 }
 
-// wantNoLeftovers checks the working directory, registry, process table and container engine.
-func (s *blockedBuild) wantNoLeftovers(before []string) {
+// assertNoLeftovers checks that the cancelled build left nothing in the working directory, registry, process
+// table or container engine.
+func (s *blockedBuild) assertNoLeftovers(before []string) {
 	t := s.t.(*testing.T)
 	t.Helper()
-	if left := listBuildDirs(t, s.rig); len(left) > 0 {
+	if left := listBuildDirs(t, s.testRig); len(left) > 0 {
 		t.Errorf("directories left: %q", left)
 	}
 	if after := listTagsAndUploads(t, s.registry.Dir); !slices.Equal(before, after) {
@@ -282,7 +284,7 @@ func (s *blockedBuild) wantNoLeftovers(before []string) {
 		waitFor(t, "the build's processes to exit", func() bool { return !processExists(t, s.processMarker) })
 	}
 	if s.Engine != nil {
-		for _, left := range s.engineObjects() {
+		for _, left := range s.listEngineObjects() {
 			t.Errorf("left in the engine: %s", left)
 		}
 	}
@@ -322,8 +324,8 @@ func processExists(t *testing.T, word string) bool {
 	return false
 }
 
-// engineObjects lists the builder's containers, volumes and images.
-func (r *rig) engineObjects() []string {
+// listEngineObjects lists the builder's containers, volumes and images.
+func (r *testRig) listEngineObjects() []string {
 	r.t.Helper()
 	return buildertest.Held(r.t, r.address, r.owner)
 }

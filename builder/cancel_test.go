@@ -40,7 +40,7 @@ func startHangingGitServer(t *testing.T) (url string, requested chan struct{}) {
 
 func TestWorkerCancelsRunningBuildAndContinues(t *testing.T) {
 	mesh := buildertest.New(t)
-	r := newRig(t, "one", registrytest.Start(t))
+	r := newTestRig(t, "one", registrytest.Start(t))
 	startWorker(t, r, mesh.Dial(mesh.BuilderURL("one")))
 	url, requested := startHangingGitServer(t)
 	id := rand.Text() // unique, because cancellations persist on the shared broker
@@ -65,9 +65,9 @@ func TestWorkerCancelsRunningBuildAndContinues(t *testing.T) {
 // A build that is already published when it is cancelled is reported as built.
 func TestCancelDuringAnnounceStillReportsBuilt(t *testing.T) {
 	mesh := buildertest.New(t)
-	r := newRig(t, "one", registrytest.Start(t))
+	r := newTestRig(t, "one", registrytest.Start(t))
 	repo := testenv.Git(t)
-	writeSite(repo, ".", "late")
+	writeSiteModule(repo, ".", "late")
 	repo.Commit("a module")
 	id := rand.Text()
 	r.OnPhase = func(p schema.Phase) {
@@ -93,7 +93,7 @@ func TestCancelDuringAnnounceStillReportsBuilt(t *testing.T) {
 
 func TestCancelledQueuedBuildNeverStarts(t *testing.T) {
 	mesh := buildertest.New(t)
-	r := newRig(t, "one", registrytest.Start(t))
+	r := newTestRig(t, "one", registrytest.Start(t))
 	url, requested := startHangingGitServer(t)
 	cancelBuild(t, mesh, "waits")
 	mesh.Order(schema.Job{ID: "waits", Repository: url, Path: "modules/a"})

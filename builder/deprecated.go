@@ -7,9 +7,10 @@ import (
 	"github.com/mesh-control/mesh/builder/internal/buildkit"
 )
 
-// Probe reports the version of the BuildKit daemon, which confines every image build.
+// Probe reports the version of the BuildKit daemon.
 //
-// Deprecated: images are no longer built by the container engine, so there is nothing to probe.
+// Deprecated: Probe used to test how well the container engine isolates image builds, which now run in
+// BuildKit.
 func (b *Builder) Probe(ctx context.Context) (engine.Findings, error) {
 	if b.BuildKit == "" {
 		return engine.Findings{}, buildkit.ErrUnavailable

@@ -14,15 +14,15 @@ import (
 // diskPollInterval is how often free disk space is checked during a build.
 const diskPollInterval = 200 * time.Millisecond
 
-// watchDisks returns a context that is cancelled, with a [fault.Error] as its cause, when a disk that builds
+// cancelOnLowDiskSpace returns a context that is cancelled, with a [fault.Error] as its cause, when a disk that builds
 // write to runs low on space. This protects the machine's other workloads.
-func (b *Builder) watchDisks(parent context.Context) (ctx context.Context, stop func()) {
+func (b *Builder) cancelOnLowDiskSpace(parent context.Context) (ctx context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(parent)
 	disks := []string{b.Work}
 	if b.Engine != nil {
 		// Ignore errors: a build that needs an unreachable engine fails later anyway. A remote engine's
 		// directory does not exist here, and checkFreeSpace skips it.
-		if root, err := b.engineRoot(ctx); err == nil {
+		if root, err := b.engineDataDir(ctx); err == nil {
 			disks = append(disks, root)
 		}
 	}
@@ -57,8 +57,8 @@ func (b *Builder) watchDisks(parent context.Context) (ctx context.Context, stop 
 // engineTimeout keeps an unresponsive container engine from blocking the builder.
 const engineTimeout = 5 * time.Second
 
-// engineRoot returns the container engine's data directory.
-func (b *Builder) engineRoot(ctx context.Context) (string, error) {
+// engineDataDir returns the container engine's data directory.
+func (b *Builder) engineDataDir(ctx context.Context) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, engineTimeout)
 	defer cancel()
 	return b.Engine.Root(ctx)

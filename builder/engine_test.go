@@ -32,7 +32,7 @@ func startHangingEngine(t *testing.T) *engine.Engine {
 
 func TestHangingEngineDoesNotBlockArchiveBuild(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, "one", registrytest.Start(t))
+	r := newTestRig(t, "one", registrytest.Start(t))
 	r.Engine = startHangingEngine(t)
 	repo := testenv.Git(t)
 	repo.Write("m/module.json", `{"name": "m", "artifacts": {"site": {"kind": "archive", "path": "site"}}, "resources": [{"id": "f", "type": "archive", "artifact": "site", "path": "/srv/m"}]}`)

@@ -22,7 +22,7 @@ const (
 	ReasonLanguage         = plan.ReasonLanguage
 	ReasonNoToolchain      = "NoToolchain"
 	ReasonNoEngine         = "NoContainerEngine"
-	ReasonEngineLacks      = "EngineDoesNotConfine" // only in results of earlier releases
+	ReasonEngineLacks      = "EngineDoesNotConfine" // no longer returned, but stored results of earlier releases may have it
 	ReasonArchive          = plan.ReasonArchive
 	ReasonCompile          = compile.ReasonCompile
 	ReasonImage            = plan.ReasonImage

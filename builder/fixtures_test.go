@@ -15,7 +15,7 @@ import (
 
 const platform = "linux/" + runtime.GOARCH
 
-func timeout() <-chan time.Time { return time.After(buildertest.Patience) }
+func afterTestTimeout() <-chan time.Time { return time.After(buildertest.Patience) }
 
 // runGit runs git in the bare repository with the given standard input, and returns its output.
 func runGit(t *testing.T, repo *testenv.Repo, input string, args ...string) string {

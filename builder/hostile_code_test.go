@@ -23,9 +23,9 @@ func TestStepCannotExceedTheProcessLimit(t *testing.T) {
 	t.Parallel()
 	r := newImageRig(t)
 	r.BuildKit = testenv.StartBuildKit(t, testenv.BuildKitOptions{Args: []string{"--processes=64"}}).Address
-	result := r.mustFail(imageJob(t, "", fromBusybox+"RUN for i in $(seq 200); do sleep 600 & done"), schema.OutcomeFailed, builder.ReasonImage)
-	wantContains(t, "log", result.Log, "can't fork")
-	wantNextBuildWorks(t, r)
+	result := r.mustFail(newImageBuildJob(t, "", fromBusybox+"RUN for i in $(seq 200); do sleep 600 & done"), schema.OutcomeFailed, builder.ReasonImage)
+	assertContains(t, "log", result.Log, "can't fork")
+	assertNextBuildWorks(t, r)
 }
 
 // pushOnBuildImage pushes an image with an ONBUILD instruction to the registry as trigger:1.
@@ -67,11 +67,11 @@ echo built > index.js
 func TestHostileScriptCannotAffectCachesOrLaterBuilds(t *testing.T) {
 	t.Parallel()
 	testenv.EachEngine(t, func(t *testing.T, address string) {
-		s := sample{files: shellProject}
-		r := newRig(t, "one", registrytest.Start(t)).withEngine(address)
-		image := r.pushFakeNode()
+		s := sampleProject{files: shellProject}
+		r := newTestRig(t, "one", registrytest.Start(t)).withEngine(address)
+		image := r.importFakeNodeJSImage()
 		r.Toolchains = r.containerToolchains(map[string]string{compile.Node: image})
-		good := writeBundle(t, compile.Node, s, image)
+		good := commitBundleModule(t, compile.Node, s, image)
 		before := r.mustBuild(schema.Job{Repository: good.URL()})
 
 		hostile := testenv.Git(t)
@@ -93,7 +93,7 @@ func TestHostileScriptCannotAffectCachesOrLaterBuilds(t *testing.T) {
 		if left := listBuildDirs(t, r); len(left) > 0 {
 			t.Errorf("left in the working directory: %q", left)
 		}
-		if left := r.engineObjects(); len(left) > 0 {
+		if left := r.listEngineObjects(); len(left) > 0 {
 			t.Errorf("left in the engine: %q", left)
 		}
 	})

@@ -12,26 +12,26 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// controlModule is an ordinary module that is built before and after a hostile one, to detect side effects.
-type controlModule struct {
-	*rig
+// canaryModule is an ordinary module that is built before and after a hostile one, to detect side effects.
+type canaryModule struct {
+	*testRig
 	repo   *testenv.Repo
 	before schema.Result
 }
 
-func newControlModule(r *rig) *controlModule {
-	n := &controlModule{rig: r, repo: testenv.Git(r.t)}
-	writeSite(n.repo, ".", "neighbour")
+func newCanaryModule(r *testRig) *canaryModule {
+	n := &canaryModule{testRig: r, repo: testenv.Git(r.t)}
+	writeSiteModule(n.repo, ".", "neighbour")
 	n.repo.Commit("a neighbour")
 	n.before = n.mustBuild(schema.Job{Repository: n.repo.URL()})
 	return n
 }
 
-// wantUnaffected checks that the hostile build left nothing behind and that the control module still builds
+// assertUnaffected checks that the hostile build left nothing behind and that the canary module still builds
 // to the same digest.
-func (n *controlModule) wantUnaffected(t *testing.T) {
+func (n *canaryModule) assertUnaffected(t *testing.T) {
 	t.Helper()
-	if left := listBuildDirs(t, n.rig); len(left) > 0 {
+	if left := listBuildDirs(t, n.testRig); len(left) > 0 {
 		t.Errorf("left in the working directory: %q", left)
 	}
 	if after := n.mustBuild(schema.Job{Repository: n.repo.URL()}); after.Digest != n.before.Digest {
@@ -40,7 +40,7 @@ func (n *controlModule) wantUnaffected(t *testing.T) {
 	if n.Engine == nil {
 		return
 	}
-	if left := n.engineObjects(); len(left) > 0 {
+	if left := n.listEngineObjects(); len(left) > 0 {
 		t.Errorf("left in the engine: %q", left)
 	}
 }
@@ -105,7 +105,7 @@ var hostileContents = map[string]struct {
 	"a package that looks like an option": {func(t *testing.T, repo *testenv.Repo) {
 		repo.Write("module.json", `{"name": "m", "artifacts": {"b": {"kind": "bundle", "path": "b", "package": "-toolexec=touch"}}}`)
 		repo.Write("b/go.mod", "module example.org/x\n\ngo 1.24\n")
-		repo.Write("b/main.go", "package main\n\nfunc main() {}\n") // would be built if the package were parsed as a flag
+		repo.Write("b/main.go", "package main\n\nfunc main() {}\n") // built only if go mistakes the "package" value for a flag
 		repo.Write("b/-toolexec=touch/lib.go", "package lib\n")
 		repo.Commit("an option")
 	}, builder.ReasonCompile},
@@ -113,9 +113,9 @@ var hostileContents = map[string]struct {
 
 func TestSoakHostileContentHasNoSideEffects(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, "one", registrytest.Start(t))
+	r := newTestRig(t, "one", registrytest.Start(t))
 	r.MaxArtifact = 128 << 20
-	n := newControlModule(r)
+	n := newCanaryModule(r)
 	for name, c := range hostileContents {
 		t.Run(name, func(t *testing.T) {
 			repo := testenv.Git(t)
@@ -130,7 +130,7 @@ func TestSoakHostileContentHasNoSideEffects(t *testing.T) {
 			case c.reason != "" && (result.Error == nil || result.Error.Reason != c.reason):
 				t.Errorf("outcome %s: %+v, want %s", result.Outcome, result.Error, c.reason)
 			}
-			n.wantUnaffected(t)
+			n.assertUnaffected(t)
 		})
 	}
 }

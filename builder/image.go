@@ -27,15 +27,16 @@ func (r *buildRun) buildImage(ctx context.Context, s plan.Step) (*stagedArtifact
 	}
 	out := buildkit.Output{
 		Layout: layout, LayerIndex: filepath.Join(r.builder.Work, Caches, "layers-"+recipe.ImageFormat), MaxSize: r.maxArtifactSize(),
-		Published: func(ctx context.Context, digest string) bool { return r.hasLayer(ctx, s, digest) },
+		Published: func(ctx context.Context, digest string) bool { return r.canSkipLayerExport(ctx, s, digest) },
 	}
 	spec := buildkit.Spec{
 		Dockerfile: source.Dockerfile, Context: source.Context, Args: s.Artifact.Args, Target: s.Artifact.Target, Platforms: s.Artifact.Platforms,
 	}
 	var image buildkit.Image
 	bases, err := r.runBuildKit(ctx, s, spec, func(build *buildkit.Build, daemon *buildkit.Daemon) (err error) {
-		// Web servers derive ETags from file times, so keep them where the digest may vary anyway.
-		// In a comparison of two builds, they would hide every other difference.
+		// Keep file modification times in builds with network access, which may not be reproducible anyway,
+		// because web servers derive ETags from them. Drop them in a reproducibility check, where they would
+		// hide every other difference.
 		out.KeepTimes = build.UsesNetwork() && !r.job.Verify
 		image, err = build.Image(ctx, daemon, out)
 		return err
@@ -43,7 +44,7 @@ func (r *buildRun) buildImage(ctx context.Context, s plan.Step) (*stagedArtifact
 	if err != nil {
 		return nil, err
 	}
-	artifact := &stagedArtifact{layout: layout, used: bases.resources(), built: schema.Built{
+	artifact := &stagedArtifact{layout: layout, used: bases.provenanceResources(), built: schema.Built{
 		Kind: schema.KindImage, Digest: image.Digest, Size: image.Size, MediaType: image.MediaType, Platforms: image.Platforms,
 		Bases: bases.digests, Toolchain: recipe.ImageFormat,
 	}}
@@ -53,9 +54,9 @@ func (r *buildRun) buildImage(ctx context.Context, s plan.Step) (*stagedArtifact
 	return artifact, nil
 }
 
-// hasLayer reports whether a layer can be left out of the layout. A verifying build compares
-// layers, so it needs them all.
-func (r *buildRun) hasLayer(ctx context.Context, s plan.Step, digest string) bool {
+// canSkipLayerExport reports whether the registry already has a layer, so that it need not be exported from
+// BuildKit. It is always false in a reproducibility check, which compares all layers on disk.
+func (r *buildRun) canSkipLayerExport(ctx context.Context, s plan.Step, digest string) bool {
 	if r.builder.Registry == nil || r.job.Verify {
 		return false
 	}
@@ -63,9 +64,9 @@ func (r *buildRun) hasLayer(ctx context.Context, s plan.Step, digest string) boo
 	return found && err == nil
 }
 
-// buildFiles builds a generated Dockerfile and writes its last stage's files to dir. It returns
+// buildDockerfileIntoDir builds a generated Dockerfile and writes its last stage's files to dir. It returns
 // the images that the build used.
-func (r *buildRun) buildFiles(ctx context.Context, s plan.Step, dockerfile []byte, files []archive.Entry, dir string) ([]provenance.Resource, error) {
+func (r *buildRun) buildDockerfileIntoDir(ctx context.Context, s plan.Step, dockerfile []byte, files []archive.Entry, dir string) ([]provenance.Resource, error) {
 	spec := buildkit.Spec{Dockerfile: dockerfile, Context: files}
 	bases, err := r.runBuildKit(ctx, s, spec, func(build *buildkit.Build, daemon *buildkit.Daemon) error {
 		return build.Files(ctx, daemon, dir)
@@ -73,10 +74,11 @@ func (r *buildRun) buildFiles(ctx context.Context, s plan.Step, dockerfile []byt
 	if err != nil {
 		return nil, err
 	}
-	return bases.resources(), nil
+	return bases.provenanceResources(), nil
 }
 
-// runBuildKit prepares a build under the builder's and the job's rules, and calls export to run it.
+// runBuildKit prepares a Dockerfile build with the configured limits, secrets and network access, connects to
+// the daemon, and calls export to run it. It returns the base images used.
 func (r *buildRun) runBuildKit(ctx context.Context, s plan.Step, spec buildkit.Spec, export func(*buildkit.Build, *buildkit.Daemon) error) (*baseImages, error) {
 	if r.builder.BuildKit == "" {
 		return nil, fault.Failed(ReasonNoEngine, "start the builder with --buildkit and the address of a buildkitd", "this builder has no BuildKit daemon")
@@ -89,17 +91,17 @@ func (r *buildRun) runBuildKit(ctx context.Context, s plan.Step, spec buildkit.S
 	spec.Resolve = bases.resolve
 	build, err := buildkit.Prepare(ctx, spec)
 	if err != nil {
-		return nil, r.imageFailure(s, ReasonDockerfile, err)
+		return nil, r.classifyImageError(s, ReasonDockerfile, err)
 	}
 	daemon, err := buildkit.Connect(ctx, r.builder.BuildKit)
 	if err != nil {
-		return nil, r.imageFailure(s, ReasonImage, err)
+		return nil, r.classifyImageError(s, ReasonImage, err)
 	}
 	defer daemon.Close()
 	r.engine = "BuildKit " + daemon.Version
 	r.networked[s.Name] = r.networked[s.Name] || build.UsesNetwork()
 	if err := export(build, daemon); err != nil {
-		return nil, r.imageFailure(s, ReasonImage, err)
+		return nil, r.classifyImageError(s, ReasonImage, err)
 	}
 	return bases, nil
 }
@@ -115,7 +117,7 @@ func (r *buildRun) configureBuildKitSpec(s plan.Step, spec *buildkit.Spec) (err 
 		return err
 	}
 	if r.builder.Network.Enabled && s.Artifact.Network != schema.NetworkNone {
-		if spec.Network, err = r.builder.Network.stepSettings(); err != nil {
+		if spec.Network, err = r.builder.Network.toBuildKitNetwork(); err != nil {
 			return err
 		}
 	}

@@ -14,13 +14,14 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// writeRandom makes a step's result show whether the step ran again.
+// writeRandom is a shell command with different output on every run, which shows whether a RUN step was
+// cached.
 const writeRandom = "cat /proc/sys/kernel/random/uuid > /random"
 
 func TestRebuildReusesCachesAndTransfersOnlyChangedLayers(t *testing.T) {
 	t.Parallel()
 	r := newImageRig(t)
-	repo, job := imageRepo(t, "", fromBusybox+"RUN "+writeRandom+"\n"+
+	repo, job := commitImageModule(t, "", fromBusybox+"RUN "+writeRandom+"\n"+
 		"RUN --mount=type=cache,target=/cache --mount=target=/src cat /src/file >> /cache/seen && cp /cache/seen /seen\n", "file", "a")
 	random := r.pullImage(r.mustBuild(job)).files["random"]
 
@@ -37,14 +38,14 @@ func TestRebuildReusesCachesAndTransfersOnlyChangedLayers(t *testing.T) {
 	repo.Write("file", "b")
 	repo.Commit("change one file")
 	second := r.mustBuild(job)
-	r.pullImage(second).wantFiles(t, map[string]string{"random": random, "seen": "ab"})
+	r.pullImage(second).assertFiles(t, map[string]string{"random": random, "seen": "ab"})
 	if compressed := strings.Count(second.Log, "compressing"); compressed != 1 || uploads.Load() != 2 {
 		t.Errorf("compressed %d layers and uploaded %d blobs, want 1 layer, and that and the config", compressed, uploads.Load())
 	}
 
 	r.registry.Empty(t)
-	r.pushSampleImage(sample{makeImage: carried.Busybox})
-	r.pullImage(r.mustBuild(job)).wantFiles(t, map[string]string{"random": random})
+	r.importToolchainImage(sampleProject{makeImage: carried.Busybox})
+	r.pullImage(r.mustBuild(job)).assertFiles(t, map[string]string{"random": random})
 
 	job.NoCache, job.Current = true, currentManifest(second)
 	if files := r.pullImage(r.mustBuild(job)).files; files["random"] == random || files["seen"] != "b" {
@@ -52,10 +53,11 @@ func TestRebuildReusesCachesAndTransfersOnlyChangedLayers(t *testing.T) {
 	}
 }
 
-// make and cargo would otherwise reuse stale output from a cache mount.
+// A changed source file must have a newer timestamp than the files in a cache mount, or make and cargo would
+// reuse stale output.
 func TestChangedSourceIsNewerThanCachedOutput(t *testing.T) {
 	t.Parallel()
-	newImageRig(t).mustBuild(imageJob(t, "", fromBusybox+"COPY file /\n"+
+	newImageRig(t).mustBuild(newImageBuildJob(t, "", fromBusybox+"COPY file /\n"+
 		"RUN --mount=type=cache,target=/cache touch -d 2020-01-01 /cache/output && test /file -nt /cache/output\n", "file", t.Name()))
 }
 
@@ -67,15 +69,15 @@ func TestRepositoriesShareNeitherCachesNorSecrets(t *testing.T) {
 		"RUN --mount=type=cache,id=../shared,target=/cache --mount=type=secret,id=token cat /run/secrets/token >> /cache/seen && cp /cache/seen /seen\n"
 	randoms := map[string]bool{}
 	for _, token := range []string{"first-token", "second-token"} {
-		image := r.pullImage(r.mustBuild(r.grantSecrets(imageJob(t, fields, dockerfile), map[string][]byte{"token": []byte(token)})))
-		image.wantFiles(t, map[string]string{"seen": token})
+		image := r.pullImage(r.mustBuild(r.grantSecrets(newImageBuildJob(t, fields, dockerfile), map[string][]byte{"token": []byte(token)})))
+		image.assertFiles(t, map[string]string{"seen": token})
 		randoms[image.files["random"]] = true
 	}
 	if len(randoms) != 2 {
 		t.Error("the second repository received the first one's cached layer")
 	}
-	result := r.mustFail(imageJob(t, fields, dockerfile), schema.OutcomeFailed, builder.ReasonSecretMissing)
-	wantContains(t, "remedy", result.Error.Remedy, "mesh repo secret set", "token")
+	result := r.mustFail(newImageBuildJob(t, fields, dockerfile), schema.OutcomeFailed, builder.ReasonSecretMissing)
+	assertContains(t, "remedy", result.Error.Remedy, "mesh repo secret set", "token")
 }
 
 func TestSecretsAndSettingsAppearInNoLayerOrLog(t *testing.T) {
@@ -87,7 +89,7 @@ func TestSecretsAndSettingsAppearInNoLayerOrLog(t *testing.T) {
 		Enabled: true, Proxy: "http://user:canary-proxy@proxy.invalid", CABundle: bundle,
 		Mirrors: map[string]string{"go": "https://go.invalid", "node": "https://npm.invalid", "rust": "sparse+https://crates.invalid/"},
 	}
-	job := r.grantSecrets(imageJob(t, `"secrets": ["token", "npmrc"]`, fromBusybox+`ENV GOPROXY=off
+	job := r.grantSecrets(newImageBuildJob(t, `"secrets": ["token", "npmrc"]`, fromBusybox+`ENV GOPROXY=off
 RUN --mount=type=secret,id=token,env=TOKEN --mount=type=secret,id=npmrc --mount=type=secret,id=unlisted <<END
 set -e
 echo "token $TOKEN"; echo "${TOKEN}" >&2
@@ -103,7 +105,7 @@ RUN env && cat /.cargo/config.toml $APT_CONFIG && grep -q ca $NODE_EXTRA_CA_CERT
 	if result.Error != nil {
 		t.Fatalf("%+v\n%s", result.Error, result.Log)
 	}
-	wantContains(t, "log", result.Log, "token [redacted]", "GOPROXY=off", "npm_config_registry=https://npm.invalid", "crates.invalid", "proxy.invalid")
+	assertContains(t, "log", result.Log, "token [redacted]", "GOPROXY=off", "npm_config_registry=https://npm.invalid", "crates.invalid", "proxy.invalid")
 	documents, err := json.Marshal([]any{result, r.verifyProvenance(result)})
 	noError(t, err)
 	image := r.pullImage(result)

@@ -14,20 +14,21 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// wantNextBuildWorks checks that a failure left nothing behind and that the builder still builds images.
-func wantNextBuildWorks(t *testing.T, r *rig) {
+// assertNextBuildWorks checks that a failure left nothing behind and that the builder still builds images.
+func assertNextBuildWorks(t *testing.T, r *testRig) {
 	t.Helper()
 	if left := listBuildDirs(t, r); len(left) > 0 {
 		t.Errorf("left in the working directory: %q", left)
 	}
-	r.mustBuild(imageJob(t, "", fromBusybox+"RUN head -c 2000000 /dev/zero > /next\n"))
+	r.mustBuild(newImageBuildJob(t, "", fromBusybox+"RUN head -c 2000000 /dev/zero > /next\n"))
 }
 
-// interruptStep builds an image whose step does not finish, calls stop once it runs, and waits for the step to be gone.
-func interruptStep(ctx context.Context, t *testing.T, r *rig, reason string, stop func()) {
+// interruptRunStep builds an image whose RUN step hangs, calls stop once that step has started, and waits for
+// its process to exit.
+func interruptRunStep(ctx context.Context, t *testing.T, r *testRig, reason string, stop func()) {
 	t.Helper()
 	marker := rand.Text()
-	job := imageJob(t, "", fromBusybox+"RUN trap '' TERM; echo running; sleep 600; echo "+marker)
+	job := newImageBuildJob(t, "", fromBusybox+"RUN trap '' TERM; echo running; sleep 600; echo "+marker)
 	result := r.Build(ctx, job, func(p schema.Progress) {
 		if strings.HasSuffix(p.Line, " running") {
 			stop()
@@ -44,29 +45,29 @@ func TestCancelEndsTheRunningStep(t *testing.T) {
 	r := newImageRig(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	interruptStep(ctx, t, r, builder.ReasonCancelled, cancel)
-	wantNextBuildWorks(t, r)
+	interruptRunStep(ctx, t, r, builder.ReasonCancelled, cancel)
+	assertNextBuildWorks(t, r)
 }
 
 func TestKilledDaemonFailsOneBuild(t *testing.T) {
 	t.Parallel()
 	r, daemon := newImageRig(t), testenv.StartBuildKit(t, testenv.BuildKitOptions{})
 	r.BuildKit = daemon.Address
-	interruptStep(t.Context(), t, r, builder.ReasonBuildKit, daemon.Kill)
+	interruptRunStep(t.Context(), t, r, builder.ReasonBuildKit, daemon.Kill)
 	daemon.Start()
-	wantNextBuildWorks(t, r)
+	assertNextBuildWorks(t, r)
 }
 
 func TestDeadlineEndsANoisyStep(t *testing.T) {
 	t.Parallel()
 	r, marker := newImageRig(t), rand.Text()
-	job := imageJob(t, "", fromBusybox+"RUN seq 1000000; sleep 600; echo "+marker)
+	job := newImageBuildJob(t, "", fromBusybox+"RUN seq 1000000; sleep 600; echo "+marker)
 	job.Deadline = time.Now().Add(5 * time.Second)
 	if result := r.mustFail(job, schema.OutcomeFailed, builder.ReasonDeadline); len(result.Log) > 64<<10 {
 		t.Errorf("the log has %d bytes, want at most 64 KiB", len(result.Log))
 	}
 	waitFor(t, "the step to end", func() bool { return !processExists(t, marker) })
-	wantNextBuildWorks(t, r)
+	assertNextBuildWorks(t, r)
 }
 
 func TestFailedStepsHaveTheirOwnReasons(t *testing.T) {
@@ -79,10 +80,10 @@ func TestFailedStepsHaveTheirOwnReasons(t *testing.T) {
 		{"RUN dd if=/dev/zero of=/dev/null bs=256M count=1", builder.ReasonOutOfMemory, "64 MiB"},
 		{"RUN head -c 8000000 /dev/zero > /large", builder.ReasonTooLarge, "size limit"},
 	} {
-		result := r.mustFail(imageJob(t, "", fromBusybox+c.step), schema.OutcomeFailed, c.reason)
-		wantContains(t, c.step, result.Error.Message, c.message)
+		result := r.mustFail(newImageBuildJob(t, "", fromBusybox+c.step), schema.OutcomeFailed, c.reason)
+		assertContains(t, c.step, result.Error.Message, c.message)
 	}
-	wantNextBuildWorks(t, r)
+	assertNextBuildWorks(t, r)
 }
 
 func TestFullDiskFailsOneBuild(t *testing.T) {
@@ -90,7 +91,7 @@ func TestFullDiskFailsOneBuild(t *testing.T) {
 	const fill = "dd if=/dev/zero bs=1M count=200 > "
 	for name, c := range map[string]struct {
 		step   string
-		shared bool // the builder works on the same disk, and so sees it fill up
+		shared bool // the builder shares BuildKit's disk, so it can detect the low free space
 	}{
 		"layer":       {step: "RUN " + fill + "/fill"},
 		"cache mount": {step: "RUN --mount=type=cache,target=/cache " + fill + "/cache/fill"},
@@ -105,8 +106,8 @@ func TestFullDiskFailsOneBuild(t *testing.T) {
 			if c.shared {
 				r.Work, r.MinFree = disk, 40<<20
 			}
-			r.mustFail(imageJob(t, "", fromBusybox+c.step), schema.OutcomeFailed, builder.ReasonDiskShort)
-			wantNextBuildWorks(t, r)
+			r.mustFail(newImageBuildJob(t, "", fromBusybox+c.step), schema.OutcomeFailed, builder.ReasonDiskShort)
+			assertNextBuildWorks(t, r)
 		})
 	}
 }

@@ -24,30 +24,31 @@ import (
 
 const fromBusybox = "FROM " + carried.BusyboxReference + "\n"
 
-// newImageRig returns a builder with the shared BuildKit daemon and busybox in its registry.
-func newImageRig(t *testing.T) *rig {
+// newImageRig returns a test builder that uses the shared BuildKit daemon and has a busybox image in its
+// registry.
+func newImageRig(t *testing.T) *testRig {
 	t.Helper()
-	r := newRig(t, "one", registrytest.Start(t)).withBuildKit()
-	r.pushSampleImage(sample{makeImage: carried.Busybox})
+	r := newTestRig(t, "one", registrytest.Start(t)).withBuildKit()
+	r.importToolchainImage(sampleProject{makeImage: carried.Busybox})
 	r.OpenAccess = func(url string, sealed schema.Sealed) ([]byte, error) {
 		return pki.OpenRepository(r.sealingKey, pki.BuildAccess, url, sealed)
 	}
 	return r
 }
 
-func (r *rig) withBuildKit() *rig {
+func (r *testRig) withBuildKit() *testRig {
 	r.t.Helper()
 	r.BuildKit = testenv.BuildKit(r.t)
 	return r
 }
 
 // grantSecrets seals build secrets into a job.
-func (r *rig) grantSecrets(job schema.Job, secrets map[string][]byte) schema.Job {
+func (r *testRig) grantSecrets(job schema.Job, secrets map[string][]byte) schema.Job {
 	r.t.Helper()
-	return r.withAccess(job, schema.BuildAccess{Secrets: secrets})
+	return r.withSealedAccess(job, schema.BuildAccess{Secrets: secrets})
 }
 
-func (r *rig) withAccess(job schema.Job, access schema.BuildAccess) schema.Job {
+func (r *testRig) withSealedAccess(job schema.Job, access schema.BuildAccess) schema.Job {
 	r.t.Helper()
 	private, public, err := pki.NewSealingKey()
 	noError(r.t, err)
@@ -59,9 +60,9 @@ func (r *rig) withAccess(job schema.Job, access schema.BuildAccess) schema.Job {
 	return job
 }
 
-// imageRepo commits a module m with one image artifact i. fields are added to the artifact, and
-// files are pairs of name and content.
-func imageRepo(t *testing.T, fields, dockerfile string, files ...string) (*testenv.Repo, schema.Job) {
+// commitImageModule commits a module named "m" with one image artifact named "i". The JSON in fields is added
+// to the artifact, and files alternates file names and contents.
+func commitImageModule(t *testing.T, fields, dockerfile string, files ...string) (*testenv.Repo, schema.Job) {
 	t.Helper()
 	repo := testenv.Git(t)
 	if fields != "" {
@@ -76,13 +77,13 @@ func imageRepo(t *testing.T, fields, dockerfile string, files ...string) (*teste
 	return repo, schema.Job{Schema: schema.Version, ID: "b-1", Repository: repo.URL()}
 }
 
-func imageJob(t *testing.T, fields, dockerfile string, files ...string) schema.Job {
+func newImageBuildJob(t *testing.T, fields, dockerfile string, files ...string) schema.Job {
 	t.Helper()
-	_, job := imageRepo(t, fields, dockerfile, files...)
+	_, job := commitImageModule(t, fields, dockerfile, files...)
 	return job
 }
 
-// pulledImage is the published content of artifact i.
+// pulledImage is the content of a built image, as downloaded from the registry.
 type pulledImage struct {
 	manifest v1.Manifest
 	config   v1.ConfigFile
@@ -91,12 +92,12 @@ type pulledImage struct {
 	all      bytes.Buffer // the config and every uncompressed layer
 }
 
-func (r *rig) pullImage(result schema.Result) *pulledImage {
+func (r *testRig) pullImage(result schema.Result) *pulledImage {
 	r.t.Helper()
 	return r.pullPlatform(result, platform)
 }
 
-func (r *rig) pullPlatform(result schema.Result, platform string) *pulledImage {
+func (r *testRig) pullPlatform(result schema.Result, platform string) *pulledImage {
 	r.t.Helper()
 	stored, err := r.client.ReadImage(r.t.Context(), registry.ImageRepository(result.Module, "i"), result.Manifest.Artifacts["i"].Digest, platform)
 	noError(r.t, err)
@@ -132,7 +133,7 @@ func (i *pulledImage) readLayer(t testing.TB, body io.ReadCloser) {
 	}
 }
 
-func (i *pulledImage) wantFiles(t *testing.T, want map[string]string) {
+func (i *pulledImage) assertFiles(t *testing.T, want map[string]string) {
 	t.Helper()
 	for name, content := range want {
 		if got, ok := i.files[name]; !ok || got != content {
@@ -148,7 +149,7 @@ func noError(t testing.TB, err error) {
 	}
 }
 
-func wantContains(t *testing.T, label, got string, want ...string) {
+func assertContains(t *testing.T, label, got string, want ...string) {
 	t.Helper()
 	for _, part := range want {
 		if !strings.Contains(got, part) {

@@ -35,41 +35,41 @@ func TestStepsHaveANetworkOnlyWhenItIsOn(t *testing.T) {
 	pushOnBuildImage(t, r.client, add)
 	for _, dockerfile := range []string{fromBusybox + "RUN --network=default wget -O /file " + server + "/file", fromBusybox + add, "FROM trigger:1"} {
 		requests.Store(0)
-		job := imageJob(t, "", dockerfile)
+		job := newImageBuildJob(t, "", dockerfile)
 		r.Network.Enabled = false
 		off := r.mustFail(job, schema.OutcomeFailed, builder.ReasonNetworkOff)
-		wantContains(t, "remedy", off.Error.Remedy, "mesh assign builder --node one --set network=on")
+		assertContains(t, "remedy", off.Error.Remedy, "mesh assign builder --node one --set network=on")
 
 		r.Network.Enabled = true
-		none := r.mustFail(imageJob(t, `"network": "none"`, dockerfile), schema.OutcomeFailed, builder.ReasonNetworkOff)
-		wantContains(t, "remedy", none.Error.Remedy, `"network": "none"`)
+		none := r.mustFail(newImageBuildJob(t, `"network": "none"`, dockerfile), schema.OutcomeFailed, builder.ReasonNetworkOff)
+		assertContains(t, "remedy", none.Error.Remedy, `"network": "none"`)
 		if n := requests.Load(); n > 0 {
 			t.Errorf("%q: %d requests without a network", dockerfile, n)
 		}
 
 		on := r.mustBuild(job)
-		r.pullImage(on).wantFiles(t, map[string]string{"file": "/file"})
+		r.pullImage(on).assertFiles(t, map[string]string{"file": "/file"})
 		if !r.verifyProvenance(on).Predicate.BuildDefinition.InternalParameters.Network {
 			t.Errorf("%q: the provenance does not record the network", dockerfile)
 		}
 	}
 
 	r.Network.Proxy = server
-	job := imageJob(t, "", fromBusybox+"RUN wget -O /file http://packages.invalid/file && "+writeRandom)
+	job := newImageBuildJob(t, "", fromBusybox+"RUN wget -O /file http://packages.invalid/file && "+writeRandom)
 	job.Verify = true
 	proxied := r.mustBuild(job)
-	r.pullImage(proxied).wantFiles(t, map[string]string{"file": "http://packages.invalid/file"})
-	wantContains(t, "difference", proxied.Reproducible["i"].Difference, schema.DifferenceNetwork, "random")
+	r.pullImage(proxied).assertFiles(t, map[string]string{"file": "http://packages.invalid/file"})
+	assertContains(t, "difference", proxied.Reproducible["i"].Difference, schema.DifferenceNetwork, "random")
 }
 
 func TestBaseImageTriggersCannotLeaveTheSandbox(t *testing.T) {
 	t.Parallel()
 	r := newImageRig(t)
 	r.Network.Enabled = true
-	job := imageJob(t, "", "FROM trigger:1\n")
+	job := newImageBuildJob(t, "", "FROM trigger:1\n")
 	for _, flag := range []string{"--network=host", "--security=insecure"} {
 		pushOnBuildImage(t, r.client, "RUN "+flag+" true")
-		wantContains(t, "message", r.mustFail(job, schema.OutcomeFailed, builder.ReasonDockerfile).Error.Message, flag)
+		assertContains(t, "message", r.mustFail(job, schema.OutcomeFailed, builder.ReasonDockerfile).Error.Message, flag)
 	}
 }
 
@@ -87,7 +87,7 @@ func TestPrivateBaseIsPulledWithTheLoginAndKept(t *testing.T) {
 	}))
 	defer server.Close()
 	host := server.Listener.Addr().String()
-	base, err := random.Image(64, 2) // gzip layers with Docker's media types
+	base, err := random.Image(64, 2) // this base image has gzip layers with Docker media types
 	noError(t, err)
 	tag, err := name.NewTag(host + "/base:latest")
 	noError(t, err)
@@ -98,10 +98,10 @@ func TestPrivateBaseIsPulledWithTheLoginAndKept(t *testing.T) {
 	config := r.registry.Config()
 	config.Insecure = []string{host}
 	r.Registry = registrytest.Client(t, config)
-	job := imageJob(t, "", "FROM "+host+"/base\nCOPY Dockerfile /")
+	job := newImageBuildJob(t, "", "FROM "+host+"/base\nCOPY Dockerfile /")
 	r.mustFail(job, schema.OutcomeFailed, builder.ReasonUpstream)
 	access := schema.BuildAccess{Registries: map[string]schema.RegistryLogin{host: {User: "user", Password: "canary-login"}}, Nodes: []string{"192.0.2.1"}}
-	result := r.mustBuild(r.withAccess(job, access))
+	result := r.mustBuild(r.withSealedAccess(job, access))
 	want, err := base.Manifest()
 	noError(t, err)
 	if got := r.pullImage(result).manifest.Layers; got[0].Digest != want.Layers[0].Digest || got[1].Digest != want.Layers[1].Digest {
@@ -113,11 +113,11 @@ func TestPrivateBaseIsPulledWithTheLoginAndKept(t *testing.T) {
 	}
 }
 
-// Web servers derive ETag and Last-Modified from them.
+// File modification times matter because web servers derive ETag and Last-Modified from them.
 func TestBuildWithNetworkKeepsFileTimes(t *testing.T) {
 	t.Parallel()
 	r := newImageRig(t)
-	job := imageJob(t, "", fromBusybox+"RUN touch -d 2020-06-01 /index.html")
+	job := newImageBuildJob(t, "", fromBusybox+"RUN touch -d 2020-06-01 /index.html")
 	for network, want := range map[bool]int{true: 2020, false: 1980} {
 		r.Network.Enabled = network
 		if got := r.pullImage(r.mustBuild(job)).headers["index.html"].ModTime.Year(); got != want {

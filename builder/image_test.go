@@ -20,7 +20,7 @@ import (
 func TestImageSupportsCurrentDockerfileSyntax(t *testing.T) {
 	t.Parallel()
 	r := newImageRig(t)
-	result := r.mustBuild(imageJob(t, `"target": "serve", "args": {"VERSION": "v1.2.3"}`, `# syntax=docker/dockerfile:1
+	result := r.mustBuild(newImageBuildJob(t, `"target": "serve", "args": {"VERSION": "v1.2.3"}`, `# syntax=docker/dockerfile:1
 ARG BASE
 FROM ${BASE:-`+carried.BusyboxReference+`} AS serve
 ARG VERSION
@@ -44,7 +44,7 @@ FROM serve AS tools
 ENV STAGE=tools
 `, "start.sh", "echo started", ".dockerignore", "log/*", "log/old", ""))
 	image := r.pullImage(result)
-	image.wantFiles(t, map[string]string{
+	image.assertFiles(t, map[string]string{
 		"heredoc": "made", "expanded": "1.2.3 v1-2-3 yes", "inline": "version v1.2.3", "mounted": "echo started", "context/log": "",
 	})
 	if h := image.headers["start.sh"]; h.Mode&0o777 != 0o750 || h.Uid != 7 || h.Gid != 8 {
@@ -80,9 +80,9 @@ func TestImageWithoutNetworkIsReproducible(t *testing.T) {
 	warm, cold := newImageRig(t), newImageRig(t)
 	cold.BuildKit = testenv.StartBuildKit(t, testenv.BuildKitOptions{}).Address
 	warm.Network = builder.Network{Enabled: true, Proxy: "http://proxy.invalid"}
-	warm.mustBuild(imageJob(t, "", steps, "file", t.Name())) // caches the COPY with the current time
+	warm.mustBuild(newImageBuildJob(t, "", steps, "file", t.Name())) // fill the cache with a COPY whose file has the current timestamp
 
-	job := imageJob(t, `"network": "none"`, steps, "file", t.Name())
+	job := newImageBuildJob(t, `"network": "none"`, steps, "file", t.Name())
 	want := cold.mustBuild(job)
 	for _, state := range []string{"first", "cached"} {
 		if got := warm.mustBuild(job); got.Digest != want.Digest {
@@ -98,24 +98,24 @@ func TestImageForSeveralPlatforms(t *testing.T) {
 	t.Parallel()
 	r := newImageRig(t)
 	const platforms = `"platforms": ["linux/arm64", "linux/amd64"]`
-	job := imageJob(t, platforms, "FROM --platform=$BUILDPLATFORM "+carried.BusyboxReference+" AS build\nARG TARGETARCH\n"+
+	job := newImageBuildJob(t, platforms, "FROM --platform=$BUILDPLATFORM "+carried.BusyboxReference+" AS build\nARG TARGETARCH\n"+
 		"RUN echo $TARGETARCH > /arch && "+writeRandom+"\nFROM scratch\nCOPY --from=build /arch /random /\n")
 	job.Verify = true
 	result := r.mustBuild(job)
 	for _, arch := range []string{"amd64", "arm64"} {
-		r.pullPlatform(result, "linux/"+arch).wantFiles(t, map[string]string{"arch": arch})
+		r.pullPlatform(result, "linux/"+arch).assertFiles(t, map[string]string{"arch": arch})
 	}
-	wantContains(t, "difference", result.Reproducible["i"].Difference, "linux/amd64: layer 1: random")
+	assertContains(t, "difference", result.Reproducible["i"].Difference, "linux/amd64: layer 1: random")
 
-	result = r.mustFail(imageJob(t, platforms, fromBusybox), schema.OutcomeFailed, builder.ReasonDockerfile)
-	wantContains(t, "message", result.Error.Message, "the base image is for "+platform)
+	result = r.mustFail(newImageBuildJob(t, platforms, fromBusybox), schema.OutcomeFailed, builder.ReasonDockerfile)
+	assertContains(t, "message", result.Error.Message, "the base image is for "+platform)
 }
 
 func TestImageWithoutNewLayers(t *testing.T) {
 	t.Parallel()
 	r := newImageRig(t)
 	for _, dockerfile := range []string{"FROM scratch\n", fromBusybox} {
-		if got := r.pullImage(r.mustBuild(imageJob(t, "", dockerfile+"USER 7\n"))).config.Config.User; got != "7" {
+		if got := r.pullImage(r.mustBuild(newImageBuildJob(t, "", dockerfile+"USER 7\n"))).config.Config.User; got != "7" {
 			t.Errorf("%q: user = %q, want 7", dockerfile, got)
 		}
 	}
@@ -137,10 +137,10 @@ func TestInputsJoinTheBuildAndTheTreeHash(t *testing.T) {
 		return schema.Job{Repository: repo.URL(), Path: "mono"}
 	}
 	refused := r.mustFail(commit("mono/module.json", fmt.Sprintf(module, "", ".")), schema.OutcomeFailed, builder.ReasonArchive)
-	wantContains(t, "remedy", refused.Error.Remedy, `"inputs"`)
+	assertContains(t, "remedy", refused.Error.Remedy, `"inputs"`)
 
 	first := r.mustBuild(commit("mono/module.json", fmt.Sprintf(module, `"inputs": ["shared"],`, ".")))
-	r.pullImage(first).wantFiles(t, map[string]string{"shared/a.txt": "a"})
+	r.pullImage(first).assertFiles(t, map[string]string{"shared/a.txt": "a"})
 	if file := first.Manifest.Resources[0].Files[0]; string(file.Data) != "${literal}\xff" || file.Source != "" {
 		t.Errorf("container file = %+v, want its source inlined", file)
 	}
@@ -148,13 +148,13 @@ func TestInputsJoinTheBuildAndTheTreeHash(t *testing.T) {
 		t.Errorf("tree after an unrelated change = %s, want %s", got, first.Tree)
 	}
 	changed := r.mustBuild(commit("shared/a.txt", "b"))
-	r.pullImage(changed).wantFiles(t, map[string]string{"shared/a.txt": "b"})
+	r.pullImage(changed).assertFiles(t, map[string]string{"shared/a.txt": "b"})
 	if changed.Tree == first.Tree {
 		t.Error("changing an input did not change the tree hash")
 	}
 
 	image := r.pullImage(r.mustBuild(commit("mono/module.json", fmt.Sprintf(module, `"inputs": ["shared"],`, ".."))))
-	image.wantFiles(t, map[string]string{"all/shared/a.txt": "b", "all/mono/shared": ""})
+	image.assertFiles(t, map[string]string{"all/shared/a.txt": "b", "all/mono/shared": ""})
 	if image.headers["all/other"] != nil {
 		t.Error("the context contains a directory that is not an input")
 	}

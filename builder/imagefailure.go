@@ -13,8 +13,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// imageFailure gives an error from BuildKit a reason and a remedy. reason is the fallback.
-func (r *buildRun) imageFailure(s plan.Step, reason string, err error) error {
+// classifyImageError adds a reason code and a remedy to an error from BuildKit. It uses reason if no more
+// specific code applies.
+func (r *buildRun) classifyImageError(s plan.Step, reason string, err error) error {
 	var known *fault.Error
 	var refused *archive.Refused
 	var step *buildkit.StepError
@@ -28,22 +29,22 @@ func (r *buildRun) imageFailure(s plan.Step, reason string, err error) error {
 	case errors.Is(err, buildkit.ErrNoSecret):
 		return fault.Failed(ReasonSecretMissing, plan.RemedyListSecret, "%w", err)
 	case errors.Is(err, buildkit.ErrNoNetwork):
-		return fault.Failed(ReasonNetworkOff, r.networkRemedy(s), "%w", err)
+		return fault.Failed(ReasonNetworkOff, r.networkAccessHint(s), "%w", err)
 	case errors.Is(err, syscall.ENOSPC):
 		return fault.Failed(ReasonDiskShort, remedyDiskShort, "%w", err)
 	case errors.As(err, &step):
-		return r.stepFailure(s, reason, step)
+		return r.classifyStepError(s, reason, step)
 	}
 	return fault.Failed(reason, "", "%w", err)
 }
 
-func (r *buildRun) stepFailure(s plan.Step, reason string, step *buildkit.StepError) error {
-	remedy, enableNetwork := "see the step's output in the build log", r.networkRemedy(s)
+func (r *buildRun) classifyStepError(s plan.Step, reason string, step *buildkit.StepError) error {
+	remedy, enableNetwork := "see the step's output in the build log", r.networkAccessHint(s)
 	switch limit := r.builder.Limits.Memory; {
 	case step.DiskFull():
 		return fault.Failed(ReasonDiskShort, remedyDiskShort, "BuildKit's disk is full: %w", step)
 	case step.Killed() && limit > 0:
-		return fault.Failed(ReasonOutOfMemory, "raise the limit: "+r.settingCommand("memory=BYTES"),
+		return fault.Failed(ReasonOutOfMemory, "raise the limit: "+r.cliCommandToChangeSetting("memory=BYTES"),
 			"a step was killed, most likely for exceeding the memory limit of %d MiB: %w", limit>>20, step)
 	case enableNetwork == "" && step.ConnectionReset():
 		remedy = `a connection was reset; mesh logs builder/buildkit shows whether Mesh refused it, which the builder's "network-allow" setting overrides`
@@ -59,19 +60,20 @@ func (r *buildRun) stepFailure(s plan.Step, reason string, step *buildkit.StepEr
 	return fault.Failed(reason, remedy, "%w", step)
 }
 
-// networkRemedy explains how to give an artifact's steps a network; "" if they have one.
-func (r *buildRun) networkRemedy(s plan.Step) string {
+// networkAccessHint tells the user how to enable network access for an artifact's build. It returns "" if
+// access is already enabled.
+func (r *buildRun) networkAccessHint(s plan.Step) string {
 	switch {
 	case s.Artifact.Network == schema.NetworkNone:
 		return plan.RemedyNetworkNone
 	case r.builder.Network.Enabled:
 		return ""
 	}
-	return "turn on network access for builds: " + r.settingCommand("network=on")
+	return "turn on network access for builds: " + r.cliCommandToChangeSetting("network=on")
 }
 
-// settingCommand returns the command that changes one of this builder's settings.
-func (r *buildRun) settingCommand(setting string) string {
+// cliCommandToChangeSetting returns the command that changes one of this builder's settings.
+func (r *buildRun) cliCommandToChangeSetting(setting string) string {
 	if r.builder.AllowLocal {
 		return "mesh-builder build --" + setting
 	}

@@ -31,8 +31,9 @@ const allKinds = `{
 
 const hello = "package main\n\nimport \"fmt\"\n\nfunc main() { fmt.Println(\"hello\") }\n"
 
-// writeAllKinds commits a module of all four kinds at modules/all.
-func writeAllKinds(repo *testenv.Repo) string {
+// commitAllArtifactKinds commits a module at modules/all that has an image, a bundle, an archive and an
+// upstream artifact.
+func commitAllArtifactKinds(repo *testenv.Repo) string {
 	repo.Write("modules/all/module.json", allKinds)
 	repo.Write("modules/all/site/index.html", "<p>hello</p>\n")
 	repo.Write("modules/all/site/css/a.css", "p {}\n")
@@ -44,8 +45,8 @@ func writeAllKinds(repo *testenv.Repo) string {
 	return repo.Commit("all kinds")
 }
 
-// writeTinyLayout writes a small image as an OCI layout and returns its directory.
-func writeTinyLayout(t testing.TB, client *registry.Client) string {
+// writeTinyOCILayout writes a small image as an OCI layout and returns its directory.
+func writeTinyOCILayout(t testing.TB, client *registry.Client) string {
 	t.Helper()
 	dir := t.TempDir()
 	var tar bytes.Buffer
@@ -68,7 +69,7 @@ func writeTinyLayout(t testing.TB, client *registry.Client) string {
 // pushTinyImage pushes a small image to the mesh's registry as docker.io/library/tiny:1.0.
 func pushTinyImage(t testing.TB, client *registry.Client) {
 	t.Helper()
-	if _, err := client.PushLayout(t.Context(), writeTinyLayout(t, client), "docker.io/library/tiny:1.0"); err != nil {
+	if _, err := client.PushLayout(t.Context(), writeTinyOCILayout(t, client), "docker.io/library/tiny:1.0"); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -76,10 +77,10 @@ func pushTinyImage(t testing.TB, client *registry.Client) {
 func TestManifestReferencesResolveByDigest(t *testing.T) {
 	t.Parallel()
 	reg := registrytest.Start(t)
-	r := newRig(t, "one", reg).withBuildKit()
+	r := newTestRig(t, "one", reg).withBuildKit()
 	pushTinyImage(t, r.client)
 	repo := testenv.Git(t)
-	writeAllKinds(repo)
+	commitAllArtifactKinds(repo)
 
 	result := r.mustBuild(schema.Job{Repository: repo.URL(), Path: "modules/all"})
 

@@ -25,8 +25,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// sample is a bundle's source with one vendored dependency, so that it builds offline.
-type sample struct {
+// sampleProject is a bundle's source with one vendored dependency, so that it builds offline.
+type sampleProject struct {
 	files      map[string]string
 	wantOutput string
 	makeImage  func(context.Context, string) (carried.Image, error)
@@ -37,17 +37,17 @@ const noNetworkJS = `const up = Object.keys(require("os").networkInterfaces()).f
 if (up.length) { console.error("there is a network:", up); process.exit(3); }
 `
 
-func sampleProjects(t testing.TB) map[string]sample {
+func sampleProjects(t testing.TB) map[string]sampleProject {
 	t.Helper()
-	tgz := tarball(t, map[string]string{
+	tgz := createTarball(t, map[string]string{
 		"package/package.json": `{"name": "greeting", "version": "1.0.0", "main": "index.js", "scripts": {"install": "exit 9"}}`,
 		"package/index.js":     `module.exports = who => "hello from " + who;`,
 	})
-	whl := wheel(t, "greeting", "1.0", map[string]string{"greeting/__init__.py": "def greet(who):\n    return 'hello from ' + who\n"})
+	whl := createPythonWheel(t, "greeting", "1.0", map[string]string{"greeting/__init__.py": "def greet(who):\n    return 'hello from ' + who\n"})
 	sum512, sum256 := sha512.Sum512([]byte(tgz)), sha256.Sum256([]byte(whl))
 	integrity := "sha512-" + base64.StdEncoding.EncodeToString(sum512[:])
 	crate := strings.Repeat("ab", 32)
-	return map[string]sample{
+	return map[string]sampleProject{
 		compile.Go: {wantOutput: "hello from go", makeImage: carried.Toolchain, files: map[string]string{
 			"go.mod":                               "module example.org/hello\n\ngo 1.24\n\nrequire example.org/greeting v1.0.0\n",
 			"main.go":                              "package main\n\nimport (\n\t\"fmt\"\n\n\t\"example.org/greeting\"\n)\n\nfunc main() { fmt.Println(greeting.From(\"go\")) }\n",
@@ -84,7 +84,7 @@ func sampleProjects(t testing.TB) map[string]sample {
 	}
 }
 
-func tarball(t testing.TB, files map[string]string) string {
+func createTarball(t testing.TB, files map[string]string) string {
 	t.Helper()
 	var b bytes.Buffer
 	z := gzip.NewWriter(&b)
@@ -101,7 +101,7 @@ func tarball(t testing.TB, files map[string]string) string {
 	return b.String()
 }
 
-func wheel(t testing.TB, name, version string, files map[string]string) string {
+func createPythonWheel(t testing.TB, name, version string, files map[string]string) string {
 	t.Helper()
 	info := name + "-" + version + ".dist-info/"
 	files = maps.Clone(files)
@@ -129,9 +129,9 @@ func wheel(t testing.TB, name, version string, files map[string]string) string {
 	return b.String()
 }
 
-// writeBundle commits a sample as a module with one container. base is used only if the language needs a base
-// image.
-func writeBundle(t testing.TB, language string, s sample, base string) *testenv.Repo {
+// commitBundleModule commits a sample project as a module with one container. base is used only if the
+// language needs a base image.
+func commitBundleModule(t testing.TB, language string, s sampleProject, base string) *testenv.Repo {
 	t.Helper()
 	repo := testenv.Git(t)
 	for name, text := range s.files {
@@ -157,9 +157,9 @@ func TestBundleBuildsAndRunsInEachLanguage(t *testing.T) {
 		t.Run(language, func(t *testing.T) {
 			t.Parallel()
 			r := newBundleRig(t).withToolchainImage(language)
-			repo := writeBundle(t, language, s, r.Toolchains[language].(*toolchain.Container).Image)
+			repo := commitBundleModule(t, language, s, r.Toolchains[language].(*toolchain.Container).Image)
 			contained := r.mustBuild(schema.Job{Repository: repo.URL()}).Manifest.Artifacts["prog"]
-			r.Toolchains = hostToolchains(t)
+			r.Toolchains = localToolchains(t)
 			local := r.mustBuild(schema.Job{Repository: repo.URL()}).Manifest.Artifacts["prog"]
 			if got := r.runImage("modules/m/prog@" + local.Image); got != s.wantOutput {
 				t.Errorf("container output = %q, want %q", got, s.wantOutput)
@@ -178,11 +178,11 @@ func TestBundleBuildsAndRunsInEachLanguage(t *testing.T) {
 }
 
 // containerToolchains returns a container toolchain for each language's image.
-func (r *rig) containerToolchains(images map[string]string) map[string]toolchain.Toolchain {
+func (r *testRig) containerToolchains(images map[string]string) map[string]toolchain.Toolchain {
 	r.t.Helper()
 	found := map[string]toolchain.Toolchain{}
 	for language, image := range images {
-		owner := r.owner // unique, because tests share the engine
+		owner := r.owner // a builder name unique to this test, because tests share the container engine
 		found[language] = &toolchain.Container{
 			Language: language, Engine: r.Engine, Registry: r.client, Owner: owner, Image: image,
 		}
@@ -201,7 +201,7 @@ func (r *rig) containerToolchains(images map[string]string) map[string]toolchain
 
 func TestBuildRejectsAmbiguousLanguage(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, "one", registrytest.Start(t))
+	r := newTestRig(t, "one", registrytest.Start(t))
 	repo := testenv.Git(t)
 	files := slices.Sorted(maps.Keys(compile.Files()))
 	for i, one := range files {

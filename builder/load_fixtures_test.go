@@ -12,16 +12,16 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// minToolchainLayer is a size that only the layers of real toolchain images reach.
+// minToolchainLayer is the size in bytes from which a layer is assumed to belong to a real toolchain image.
 const minToolchainLayer = 20 << 20
 
 // loadImage loads a published image, given as repository@digest, into the engine.
-func (r *rig) loadImage(image, tag string) {
+func (r *testRig) loadImage(image, tag string) {
 	r.t.Helper()
 	repository, digest, _ := strings.Cut(image, "@")
 	stored, err := r.client.ReadImage(r.t.Context(), repository, digest, platform)
 	noError(r.t, err)
-	if stored.Layers[0].Size >= minToolchainLayer && r.loadWithoutBase(stored, tag) == nil {
+	if stored.Layers[0].Size >= minToolchainLayer && r.loadImageWithoutFirstLayer(stored, tag) == nil {
 		return
 	}
 	reader, writer := io.Pipe()
@@ -32,8 +32,9 @@ func (r *rig) loadImage(image, tag string) {
 	noError(r.t, r.Engine.Load(r.t.Context(), reader))
 }
 
-// loadWithoutBase leaves the first layer out of the tar, which Docker accepts if it already has that layer.
-func (r *rig) loadWithoutBase(image registry.StoredImage, tag string) error {
+// loadImageWithoutFirstLayer loads an image into the engine without sending its first layer. Docker accepts
+// that if it already has the layer.
+func (r *testRig) loadImageWithoutFirstLayer(image registry.StoredImage, tag string) error {
 	r.t.Helper()
 	files := map[string]string{"config.json": string(image.Config)}
 	layers := []string{"omitted"}
@@ -47,5 +48,5 @@ func (r *rig) loadWithoutBase(image registry.StoredImage, tag string) error {
 	manifest, err := json.Marshal(ocitar.Manifest{{Config: "config.json", RepoTags: []string{tag}, Layers: layers}})
 	noError(r.t, err)
 	files["manifest.json"] = string(manifest)
-	return r.Engine.Load(r.t.Context(), strings.NewReader(tarball(r.t, files)))
+	return r.Engine.Load(r.t.Context(), strings.NewReader(createTarball(r.t, files)))
 }

@@ -28,8 +28,8 @@ type buildLog struct {
 	truncated bool
 }
 
-// addSecret registers a value to redact from all later output.
-func (l *buildLog) addSecret(secret string) {
+// addSecretToRedact registers a value to redact from all later output.
+func (l *buildLog) addSecretToRedact(secret string) {
 	if len(secret) < 4 {
 		return
 	}
@@ -40,17 +40,17 @@ func (l *buildLog) addSecret(secret string) {
 	slices.SortStableFunc(l.secrets, func(a, b string) int { return len(b) - len(a) })
 }
 
-// minToken is the length from which a word in a secret file is treated as a secret itself.
+// minToken is the minimum length of a word within a secret for that word to be redacted on its own.
 const minToken = 8
 
-// addSecretParts registers each line and long word of a secret that may be a whole file, such as .npmrc or a
+// addSecretPartsToRedact registers each line and long word of a secret that may be a whole file, such as .npmrc or a
 // private key. Output is logged line by line, and tools print single values from such files.
-func (l *buildLog) addSecretParts(secret string) {
+func (l *buildLog) addSecretPartsToRedact(secret string) {
 	for line := range strings.FieldsFuncSeq(secret, func(r rune) bool { return r == '\n' || r == '\r' }) {
-		l.addSecret(strings.TrimSpace(line))
+		l.addSecretToRedact(strings.TrimSpace(line))
 		for word := range strings.FieldsFuncSeq(line, func(r rune) bool { return strings.ContainsRune(" \t=:@,\"'", r) }) {
 			if len(word) >= minToken {
-				l.addSecret(word)
+				l.addSecretToRedact(word)
 			}
 		}
 	}

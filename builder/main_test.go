@@ -28,8 +28,8 @@ func TestMain(m *testing.M) { testenv.Run(toolchainCleaner{m}, registrytest.Leak
 // signingKey signs the provenance of every test builder.
 var signingKey = ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
 
-// rig is a builder under test, together with its registry and container engine.
-type rig struct {
+// testRig is a builder under test, together with its registry and container engine.
+type testRig struct {
 	*builder.Builder
 	t          testing.TB
 	registry   *registrytest.Registry
@@ -39,8 +39,9 @@ type rig struct {
 	sealingKey []byte // decrypts the secrets sealed by grantSecrets
 }
 
-// findHostToolchains runs once, because it starts a program for each language.
-var findHostToolchains = sync.OnceValues(func() (map[string]toolchain.Toolchain, error) {
+// findLocalToolchains locates the installed toolchains. It caches the result, because it starts a program for
+// each language.
+var findLocalToolchains = sync.OnceValues(func() (map[string]toolchain.Toolchain, error) {
 	goCache, err := exec.Command("go", "env", "GOCACHE").Output()
 	if err != nil {
 		return nil, err
@@ -58,7 +59,7 @@ var findHostToolchains = sync.OnceValues(func() (map[string]toolchain.Toolchain,
 		for _, name := range compile.Caches(language) {
 			caches[name] = filepath.Join(sharedCacheDir, language, name)
 		}
-		if language == compile.Go { // the standard library is already compiled there
+		if language == compile.Go { // use the machine's GOCACHE, which already has the compiled standard library
 			caches["build"] = strings.TrimSpace(string(goCache))
 		}
 		found[language] = toolchain.Host{Language: language, Program: program, Caches: caches, Trusted: true}
@@ -66,21 +67,21 @@ var findHostToolchains = sync.OnceValues(func() (map[string]toolchain.Toolchain,
 	return found, nil
 })
 
-// hostToolchains returns the locally installed toolchains, configured to run project code.
-func hostToolchains(t testing.TB) map[string]toolchain.Toolchain {
+// localToolchains returns the locally installed toolchains, configured to run project code.
+func localToolchains(t testing.TB) map[string]toolchain.Toolchain {
 	t.Helper()
-	found, err := findHostToolchains()
+	found, err := findLocalToolchains()
 	noError(t, err)
 	return maps.Clone(found)
 }
 
-// newRig starts a builder that has a registry and the machine's toolchains, and no engine.
-func newRig(t testing.TB, name string, reg *registrytest.Registry) *rig {
+// newTestRig starts a builder that has a registry and the machine's toolchains, and no engine.
+func newTestRig(t testing.TB, name string, reg *registrytest.Registry) *testRig {
 	t.Helper()
 	client := reg.Client(t)
-	r := &rig{t: t, registry: reg, client: client, Builder: &builder.Builder{
+	r := &testRig{t: t, registry: reg, client: client, Builder: &builder.Builder{
 		Name: name, Work: t.TempDir(), Registry: client,
-		Toolchains: hostToolchains(t), SigningKey: func() (ed25519.PrivateKey, error) { return signingKey, nil },
+		Toolchains: localToolchains(t), SigningKey: func() (ed25519.PrivateKey, error) { return signingKey, nil },
 	}}
 	if err := r.Start(t.Context()); err != nil {
 		t.Fatal(err)
@@ -97,7 +98,7 @@ func newRig(t testing.TB, name string, reg *registrytest.Registry) *rig {
 var sharedCacheDir = filepath.Join(os.TempDir(), "mesh-builder-test-cache")
 
 // withEngine gives the builder the container engine at an address.
-func (r *rig) withEngine(address string) *rig {
+func (r *testRig) withEngine(address string) *testRig {
 	r.t.Helper()
 	r.address, r.owner = address, r.Name+"-"+strings.ToLower(rand.Text())
 	e, err := engine.Open(address, r.owner)
@@ -110,12 +111,12 @@ func (r *rig) withEngine(address string) *rig {
 }
 
 // build runs a job. It prints the build log if the test has failed or is verbose.
-func (r *rig) build(job schema.Job) schema.Result {
+func (r *testRig) build(job schema.Job) schema.Result {
 	r.t.Helper()
 	return r.buildWithContext(r.t.Context(), job)
 }
 
-func (r *rig) buildWithContext(ctx context.Context, job schema.Job) schema.Result {
+func (r *testRig) buildWithContext(ctx context.Context, job schema.Job) schema.Result {
 	r.t.Helper()
 	job.Schema = schema.Version
 	if job.ID == "" {
@@ -129,7 +130,7 @@ func (r *rig) buildWithContext(ctx context.Context, job schema.Job) schema.Resul
 }
 
 // mustBuild runs a job and fails the test unless the outcome is "built".
-func (r *rig) mustBuild(job schema.Job) schema.Result {
+func (r *testRig) mustBuild(job schema.Job) schema.Result {
 	r.t.Helper()
 	result := r.build(job)
 	if result.Outcome != schema.OutcomeBuilt {
@@ -139,7 +140,7 @@ func (r *rig) mustBuild(job schema.Job) schema.Result {
 }
 
 // mustFail runs a job and fails the test unless it has the given outcome and reason.
-func (r *rig) mustFail(job schema.Job, outcome schema.Outcome, reason string) schema.Result {
+func (r *testRig) mustFail(job schema.Job, outcome schema.Outcome, reason string) schema.Result {
 	r.t.Helper()
 	result := r.build(job)
 	if result.Error == nil || result.Outcome != outcome || result.Error.Reason != reason {

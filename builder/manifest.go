@@ -15,15 +15,15 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// composeManifest creates the manifest from module.json and the built artifacts. It has no side effects.
-func composeManifest(m *schema.Module, source schema.Source, recipe string, built map[string]schema.Built) (*schema.Manifest, error) {
+// assembleManifest creates the manifest from module.json and the built artifacts. It has no side effects.
+func assembleManifest(m *schema.Module, source schema.Source, recipe string, built map[string]schema.Built) (*schema.Manifest, error) {
 	manifest := &schema.Manifest{
 		Schema: schema.Version, Module: m.Name, Description: m.Description, Provides: m.Provides, Requires: m.Requires,
 		Claims: m.Claims, Capabilities: m.Capabilities, Settings: m.Settings, Secrets: m.Secrets, OwnSecrets: m.OwnSecrets,
 		Inputs: m.Inputs, Source: source, Artifacts: built, Recipe: recipe,
 	}
 	for _, resource := range m.Resources {
-		if err := resolveArtifact(m.Name, &resource, built); err != nil {
+		if err := setResourceArtifactLocation(m.Name, &resource, built); err != nil {
 			return nil, err
 		}
 		manifest.Resources = append(manifest.Resources, resource)
@@ -31,8 +31,8 @@ func composeManifest(m *schema.Module, source schema.Source, recipe string, buil
 	return manifest, nil
 }
 
-// resolveArtifact replaces the resource's artifact name with the built image reference or archive URL.
-func resolveArtifact(module string, resource *schema.Resource, built map[string]schema.Built) error {
+// setResourceArtifactLocation replaces the resource's artifact name with the built image reference or archive URL.
+func setResourceArtifactLocation(module string, resource *schema.Resource, built map[string]schema.Built) error {
 	name := resource.Artifact
 	if name == "" {
 		return nil
@@ -61,19 +61,20 @@ func imageReference(module, artifact, digest string) string {
 	return schema.RegistryName + "/" + registry.ImageRepository(module, artifact) + "@" + digest
 }
 
-// verifyOutput recomputes the digests of the staged blobs, composes the manifest and checks that it parses.
+// verifyOutput recomputes the digests of the built tar files, assembles the manifest and checks that it
+// parses.
 func (r *buildRun) verifyOutput(ctx context.Context) error {
 	built := map[string]schema.Built{}
 	for _, name := range slices.Sorted(maps.Keys(r.staged)) {
 		s := r.staged[name]
 		if s.blob != "" {
-			if err := checkBlob(ctx, s.blob, s.built.Digest); err != nil {
+			if err := verifyFileDigest(ctx, s.blob, s.built.Digest); err != nil {
 				return fmt.Errorf("verify artifact %s: %w", name, err)
 			}
 		}
 		built[name] = s.built
 	}
-	manifest, err := composeManifest(r.module, schema.Source{
+	manifest, err := assembleManifest(r.module, schema.Source{
 		Repository: r.result.Repository, Path: r.path, Ref: r.clone.Ref, Commit: r.clone.Commit, Tree: r.result.Tree,
 	}, r.recipe, built)
 	if err != nil {
@@ -89,7 +90,7 @@ func (r *buildRun) verifyOutput(ctx context.Context) error {
 	return nil
 }
 
-func checkBlob(ctx context.Context, name, digest string) error {
+func verifyFileDigest(ctx context.Context, name, digest string) error {
 	f, err := os.Open(name)
 	if err != nil {
 		return err
@@ -105,10 +106,11 @@ func checkBlob(ctx context.Context, name, digest string) error {
 	return nil
 }
 
-// publish pushes images, then blobs and the manifest, which is the commit point.
+// publish uploads the images, then the blobs, and the manifest last. The build becomes visible only with the
+// manifest.
 func (r *buildRun) publish(ctx context.Context) error {
-	if r.unchanged != nil { // rebuilt only to check reproducibility
-		r.finishUnchanged()
+	if r.unchanged != nil { // already published: this build ran only to check reproducibility
+		r.finishWithExistingManifest()
 		return nil
 	}
 	if r.builder.Registry == nil {

@@ -30,7 +30,7 @@ func TestManifestPreservesModuleFields(t *testing.T) {
   "secrets": { "artifact-store": "/etc/mesh/whole/secrets/store.json" },
   "own-secrets": { "superuser": "/etc/mesh/whole/secrets/superuser", "licence": { "path": "/etc/mesh/whole/secrets/licence", "given": true } }
 }`
-	r := newRig(t, "one", registrytest.Start(t))
+	r := newTestRig(t, "one", registrytest.Start(t))
 	repo := testenv.Git(t)
 	repo.Write("whole/module.json", text)
 	repo.Write("whole/files/a", "a\n")
@@ -48,7 +48,7 @@ func TestManifestPreservesModuleFields(t *testing.T) {
 	for i := range want.NumField() {
 		name := want.Type().Field(i).Name
 		if name == "Schema" || name == "Name" || name == "Artifacts" || name == "Resources" {
-			continue // compared below, or not copied
+			continue // these fields are compared separately, or do not belong in a manifest
 		}
 		field := got.FieldByName(name)
 		if !field.IsValid() {
@@ -78,12 +78,13 @@ func TestManifestPreservesModuleFields(t *testing.T) {
 	}
 }
 
-// goldenManifest is the digest of the manifest below. It may change only with the recipe version.
+// goldenManifest is the expected digest of the test module's manifest. It may change only when the recipe
+// version does.
 const goldenManifest = "sha256:4e30871384e4ffcf015eed15d1f7fe7f857a616842a8e15d69540d57a35fd022"
 
 func TestManifestGoldenDigest(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, "init", registrytest.Start(t))
+	r := newTestRig(t, "init", registrytest.Start(t))
 	const url = "https://git.example.org/golden.git"
 	repo := testenv.Git(t)
 	r.AllowLocal, r.CloneFrom = true, map[string]string{url: repo.Bare}

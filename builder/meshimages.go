@@ -23,7 +23,7 @@ func (r *buildRun) checkImageCycle(ctx context.Context, usage, reference string)
 	if !meshBuilt {
 		return nil
 	}
-	chain, err := r.findBaseChain(ctx, module, map[string]bool{})
+	chain, err := r.findBaseImageCycle(ctx, module, map[string]bool{})
 	if err != nil {
 		return fault.Failed(ReasonUpstream, "check that the registry is reachable", "%s %s: %w", usage, reference, err)
 	}
@@ -35,9 +35,9 @@ func (r *buildRun) checkImageCycle(ctx context.Context, usage, reference string)
 		usage, reference, r.module.Name, strings.Join(append([]string{r.module.Name}, chain...), " from "))
 }
 
-// findBaseChain follows base images through the newest manifests, starting at module. It returns the chain of
-// modules that leads to the module being built, or nil if there is none.
-func (r *buildRun) findBaseChain(ctx context.Context, module string, seen map[string]bool) ([]string, error) {
+// findBaseImageCycle follows the base images in each module's newest manifest, starting at module. It returns
+// the chain of modules that leads back to the module being built, or nil if there is none.
+func (r *buildRun) findBaseImageCycle(ctx context.Context, module string, seen map[string]bool) ([]string, error) {
 	if module == r.module.Name {
 		return []string{module}, nil
 	}
@@ -52,19 +52,19 @@ func (r *buildRun) findBaseChain(ctx context.Context, module string, seen map[st
 	if err != nil {
 		return nil, err
 	}
-	for _, reference := range slices.Sorted(maps.Keys(meshBuiltBases(&manifest))) {
+	for _, reference := range slices.Sorted(maps.Keys(meshBuiltBaseImages(&manifest))) {
 		image, _ := registry.ParseReference(reference)
 		from, _, _ := image.Own()
-		if chain, err := r.findBaseChain(ctx, from, seen); err != nil || len(chain) > 0 {
+		if chain, err := r.findBaseImageCycle(ctx, from, seen); err != nil || len(chain) > 0 {
 			return append([]string{module}, chain...), err
 		}
 	}
 	return nil, nil
 }
 
-// meshBuiltBases returns the manifest's base and upstream images that were built in this mesh, as a map from
+// meshBuiltBaseImages returns the manifest's base and upstream images that were built in this mesh, as a map from
 // reference to the digest that was used.
-func meshBuiltBases(m *schema.Manifest) map[string]string {
+func meshBuiltBaseImages(m *schema.Manifest) map[string]string {
 	found := map[string]string{}
 	add := func(reference, digest string) {
 		image, err := registry.ParseReference(reference)
@@ -83,9 +83,9 @@ func meshBuiltBases(m *schema.Manifest) map[string]string {
 	return found
 }
 
-// findChangedBase returns the first mesh-built base image whose digest has changed since m was built, or "".
-func (r *buildRun) findChangedBase(ctx context.Context, m *schema.Manifest) (string, error) {
-	bases := meshBuiltBases(m)
+// findChangedBaseImage returns the first mesh-built base image whose digest has changed since m was built, or "".
+func (r *buildRun) findChangedBaseImage(ctx context.Context, m *schema.Manifest) (string, error) {
+	bases := meshBuiltBaseImages(m)
 	for _, reference := range slices.Sorted(maps.Keys(bases)) {
 		current, err := r.builder.Registry.ResolveUpstream(ctx, reference)
 		var missing *registry.UnpublishedError
@@ -100,8 +100,8 @@ func (r *buildRun) findChangedBase(ctx context.Context, m *schema.Manifest) (str
 	return "", nil
 }
 
-// upstreamFailure adds a reason code and a remedy to an error from resolving or pulling an image.
-func upstreamFailure(err error) error {
+// classifyUpstreamError adds a reason code and a remedy to an error from resolving or pulling an image.
+func classifyUpstreamError(err error) error {
 	var missing *registry.UnpublishedError
 	if errors.As(err, &missing) {
 		return fault.Failed(ReasonUnpublished, "mesh build "+missing.Module+", then build this module again", "%w", err)

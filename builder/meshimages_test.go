@@ -25,15 +25,15 @@ const (
 	toolchainImage = "registry.mesh/modules/toolchain/image"
 )
 
-// writeImageModule writes a module with one image artifact that is based on from.
+// writeImageModule writes a module with one image artifact, whose Dockerfile uses the given base image.
 func writeImageModule(repo *testenv.Repo, module, from string) {
 	repo.Write(module+"/module.json", `{"name": "`+module+`", "artifacts": {"image": {"kind": "image", "dockerfile": "Dockerfile"}}}`)
 	repo.Write(module+"/Dockerfile", "FROM "+from+"\nCOPY "+module+" /opt/"+module+"\n")
 	repo.Write(module+"/"+module, "of "+module)
 }
 
-// rebuildJob returns a job that rebuilds a module whose current manifest came from previous.
-func rebuildJob(repo *testenv.Repo, previous schema.Result) schema.Job {
+// newRebuildJob returns a job that builds a module again, naming an earlier result as its current manifest.
+func newRebuildJob(repo *testenv.Repo, previous schema.Result) schema.Job {
 	return schema.Job{Repository: repo.URL(), Path: previous.Path, Current: &schema.CurrentManifest{
 		Digest: previous.Digest, Tree: previous.Tree, Recipe: previous.Manifest.Recipe,
 	}}
@@ -41,7 +41,7 @@ func rebuildJob(repo *testenv.Repo, previous schema.Result) schema.Job {
 
 func TestImageFollowsMeshBuiltBase(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, "one", registrytest.Start(t)).withBuildKit()
+	r := newTestRig(t, "one", registrytest.Start(t)).withBuildKit()
 	pushTinyImage(t, r.client)
 	repo := testenv.Git(t)
 	writeImageModule(repo, "sdk", "docker.io/library/tiny:1.0")
@@ -57,22 +57,23 @@ func TestImageFollowsMeshBuiltBase(t *testing.T) {
 	if got := toolchain.Manifest.Artifacts["image"].Bases; len(got) != 1 || got[sdkImage] != sdk.Manifest.Artifacts["image"].Digest {
 		t.Errorf("bases = %v, want only the SDK at %s", got, sdk.Manifest.Artifacts["image"].Digest)
 	}
-	if result := r.build(rebuildJob(repo, toolchain)); result.Outcome != schema.OutcomeUnchanged {
+	if result := r.build(newRebuildJob(repo, toolchain)); result.Outcome != schema.OutcomeUnchanged {
 		t.Errorf("rebuild with the same SDK: outcome = %s (%+v), want unchanged", result.Outcome, result.Error)
 	}
 
 	repo.Write("sdk/sdk", "of a newer sdk")
 	repo.Commit("a newer SDK")
 	newer := r.mustBuild(schema.Job{Repository: repo.URL(), Path: "sdk"})
-	toolchain = r.mustBuild(rebuildJob(repo, toolchain))
+	toolchain = r.mustBuild(newRebuildJob(repo, toolchain))
 	if got := toolchain.Manifest.Artifacts["image"].Bases[sdkImage]; got != newer.Manifest.Artifacts["image"].Digest {
 		t.Errorf("base = %s, want the newer SDK %s", got, newer.Manifest.Artifacts["image"].Digest)
 	}
 
-	// An unchanged build marks the current manifest as the newest, even if a later one was published.
+	// A build that finds its inputs unchanged moves the "newest" tag back to the job's current manifest, even
+	// if a later manifest was published.
 	repo.Write("sdk/sdk", "of sdk")
 	repo.Commit("the SDK as it was")
-	if result := r.build(rebuildJob(repo, sdk)); result.Outcome != schema.OutcomeUnchanged {
+	if result := r.build(newRebuildJob(repo, sdk)); result.Outcome != schema.OutcomeUnchanged {
 		t.Errorf("reverted SDK: outcome = %s (%+v), want unchanged", result.Outcome, result.Error)
 	}
 	if now, err := r.client.ResolveUpstream(t.Context(), sdkImage); err != nil || now != sdk.Manifest.Artifacts["image"].Digest {
@@ -82,8 +83,8 @@ func TestImageFollowsMeshBuiltBase(t *testing.T) {
 
 func TestBuildRefusesImageCycles(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, "one", registrytest.Start(t)).withEngine(testenv.Engine(t)).withBuildKit()
-	public := r.pushFakeNode()
+	r := newTestRig(t, "one", registrytest.Start(t)).withEngine(testenv.Engine(t)).withBuildKit()
+	public := r.importFakeNodeJSImage()
 	r.Toolchains = r.containerToolchains(map[string]string{compile.Node: toolchainImage})
 	repo := testenv.Git(t)
 	writeImageModule(repo, "sdk", public)
@@ -98,7 +99,7 @@ func TestBuildRefusesImageCycles(t *testing.T) {
 		t.Errorf("error = %+v, want the command to build the toolchain", early.Error)
 	}
 
-	// The SDK is built on a public image, which its manifest records.
+	// The manifest of the module "sdk" must record the digest of its public base image.
 	digest, err := r.client.ResolveUpstream(t.Context(), public)
 	if err != nil {
 		t.Fatal(err)
@@ -113,7 +114,8 @@ func TestBuildRefusesImageCycles(t *testing.T) {
 		t.Errorf("the log does not name the toolchain image:\n%s", program.Log)
 	}
 
-	// A bundle in either module would be compiled in an image that derives from that module.
+	// The toolchain image derives from both modules, so compiling a bundle of either one in it would be a
+	// cycle.
 	for _, module := range []string{"sdk", "toolchain"} {
 		repo.Write(module+"/package.json", shellProject["package.json"])
 		repo.Write(module+"/module.json", `{"name": "`+module+`", "artifacts": {"prog": {"kind": "bundle", "path": "."}}}`)
@@ -158,7 +160,7 @@ func TestGoDependencyFromProxyIsNotAnArtifact(t *testing.T) {
 	sdk.Commit("an SDK")
 	sdk.Run("tag", version)
 
-	// client runs the go command with only this proxy.
+	// Create a program that depends on the SDK module.
 	repo := testenv.Git(t)
 	repo.Write("go.mod", "module example.org/program\n\ngo 1.24\n\nrequire "+module+" "+version+"\n")
 	repo.Write("main.go", "package main\n\nimport \""+module+"\"\n\nfunc main() { println(sdk.Greeting()) }\n")
@@ -182,7 +184,7 @@ func TestGoDependencyFromProxyIsNotAnArtifact(t *testing.T) {
 
 	repo.Write("module.json", `{"name": "program", "artifacts": {"program": {"kind": "bundle", "path": "."}}}`)
 	repo.Commit("a program that is built against it")
-	r := newRig(t, "one", registrytest.Start(t))
+	r := newTestRig(t, "one", registrytest.Start(t))
 	host := r.Toolchains[compile.Go].(toolchain.Host)
 	host.Proxy, host.Caches = proxy, map[string]string{"build": host.Caches["build"], "mod": t.TempDir()}
 	r.Toolchains[compile.Go] = host

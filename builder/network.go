@@ -18,29 +18,31 @@ import (
 type Network struct {
 	Enabled   bool
 	Proxy     string            // URL of a proxy for HTTP and HTTPS
-	NoProxy   string            // comma-separated hosts that bypass it
-	CABundle  string            // file of all certificates that steps trust; "" leaves the image's own
+	NoProxy   string            // comma-separated host names that bypass the proxy
+	CABundle  string            // PEM file that replaces the CAs trusted by build steps; "" keeps the image's
 	Mirrors   map[string]string // package registry URLs, by language
-	GoPrivate string            // GOPRIVATE
+	GoPrivate string            // value of GOPRIVATE: Go modules to fetch without the proxy
 }
 
-// Files mounted into steps. /dev is a tmpfs, so mount points there leave no trace in a layer.
+// Paths of the configuration files mounted into RUN steps. /dev is a tmpfs, so mount points there leave no
+// trace in a layer.
 const (
 	stepCABundle    = "/dev/mesh/ca-bundle.crt"
 	stepAptConfig   = "/dev/mesh/apt.conf"
-	stepCargoConfig = "/.cargo/config.toml" // cargo searches upwards, and has no variable for a mirror
+	stepCargoConfig = "/.cargo/config.toml" // cargo searches all parent directories; no environment variable can set its mirror
 )
 
 // maxCABundle is BuildKit's size limit for a secret.
 const maxCABundle = 500 << 10
 
-// hasStepNetwork reports whether this builder can run steps with network access.
-func (r *buildRun) hasStepNetwork(context.Context) bool {
+// canGiveStepsNetworkAccess reports whether this builder can run steps with network access.
+func (r *buildRun) canGiveStepsNetworkAccess(context.Context) bool {
 	return r.builder.BuildKit != "" && r.builder.Network.Enabled
 }
 
-// stepSettings translates the settings to the variables and files that common tools read.
-func (n Network) stepSettings() (*buildkit.Network, error) {
+// toBuildKitNetwork converts the proxy, mirror and CA settings to the environment variables and files that
+// common build tools read.
+func (n Network) toBuildKitNetwork() (*buildkit.Network, error) {
 	settings := &buildkit.Network{Env: map[string]string{}, Files: map[string][]byte{}}
 	set := func(value string, names ...string) {
 		for _, name := range names {
@@ -55,7 +57,7 @@ func (n Network) stepSettings() (*buildkit.Network, error) {
 	set(n.Mirrors[compile.Go], "GOPROXY")
 	set(strings.TrimSuffix(n.Mirrors[compile.Node], "/"), "npm_config_registry", "YARN_NPM_REGISTRY_SERVER", "COREPACK_NPM_REGISTRY")
 	set(n.Mirrors[compile.Python], "PIP_INDEX_URL", "UV_DEFAULT_INDEX")
-	// pip and Yarn refuse a mirror without TLS unless they are told its host.
+	// pip and Yarn refuse a plain HTTP mirror unless its host name is explicitly allowed.
 	set(plainHTTPHost(n.Mirrors[compile.Python]), "PIP_TRUSTED_HOST")
 	set(plainHTTPHost(n.Mirrors[compile.Node]), "YARN_UNSAFE_HTTP_WHITELIST")
 	if mirror := n.Mirrors[compile.Rust]; mirror != "" {
@@ -83,8 +85,8 @@ func plainHTTPHost(address string) string {
 	return ""
 }
 
-// passwords returns the passwords in the proxy's and mirrors' URLs.
-func (n Network) passwords() (all []string) {
+// passwordsInURLs returns the passwords in the proxy's and mirrors' URLs.
+func (n Network) passwordsInURLs() (all []string) {
 	for _, address := range append(slices.Collect(maps.Values(n.Mirrors)), n.Proxy) {
 		if parsed, err := url.Parse(address); err == nil {
 			if password, ok := parsed.User.Password(); ok {

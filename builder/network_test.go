@@ -8,11 +8,11 @@ import (
 	"github.com/mesh-control/mesh/builder/compile"
 )
 
-// Trusting an HTTPS host would turn off pip's certificate check.
+// Listing an HTTPS mirror in PIP_TRUSTED_HOST would turn off pip's certificate check.
 func TestOnlyPlainHTTPMirrorsAreTrustedHosts(t *testing.T) {
 	t.Parallel()
 	for mirror, want := range map[string]string{"http://user:pass@mirror.test:81/x": "mirror.test", "https://mirror.test/x": "", "": ""} {
-		settings, err := Network{Mirrors: map[string]string{compile.Python: mirror, compile.Node: mirror}}.stepSettings()
+		settings, err := Network{Mirrors: map[string]string{compile.Python: mirror, compile.Node: mirror}}.toBuildKitNetwork()
 		if err != nil {
 			t.Fatal(err)
 		}

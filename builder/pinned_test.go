@@ -17,17 +17,17 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// A builder that starts after the tag has moved still uses the image that the first builder pinned. Both
-// record it in their provenance.
+// After a toolchain image's tag has moved, a second builder must still use the digest that the first one
+// pinned. Both must record that digest in their provenance.
 func TestBuildersSharePinnedToolchainImage(t *testing.T) {
 	t.Parallel()
 	reg := registrytest.Start(t)
 	digests, image := map[string]bool{}, ""
 	for _, name := range []string{"first", "second"} {
-		r := newRig(t, name, reg).withEngine(testenv.Engine(t))
+		r := newTestRig(t, name, reg).withEngine(testenv.Engine(t))
 		if image == "" {
-			image = r.pushFakeNode()
-		} else if _, err := r.client.PushLayout(t.Context(), writeTinyLayout(t, r.client), image); err != nil { // an image without node
+			image = r.importFakeNodeJSImage()
+		} else if _, err := r.client.PushLayout(t.Context(), writeTinyOCILayout(t, r.client), image); err != nil { // move the tag to an image without Node.js
 			t.Fatal(err)
 		}
 		r.Toolchains = r.containerToolchains(map[string]string{compile.Node: image})
@@ -61,7 +61,7 @@ func TestBuildersSharePinnedToolchainImage(t *testing.T) {
 func TestReplacedToolchainImageIsRemoved(t *testing.T) {
 	t.Parallel()
 	testenv.EachEngine(t, func(t *testing.T, address string) {
-		r := newRig(t, "one", registrytest.Start(t)).withEngine(address)
+		r := newTestRig(t, "one", registrytest.Start(t)).withEngine(address)
 		listTags := func() (tags []string) {
 			api, err := client.New(client.WithHost(address))
 			if err != nil {
@@ -77,17 +77,17 @@ func TestReplacedToolchainImageIsRemoved(t *testing.T) {
 			}
 			return tags
 		}
-		old := r.containerToolchains(map[string]string{compile.Node: r.pushFakeNode()})
+		old := r.containerToolchains(map[string]string{compile.Node: r.importFakeNodeJSImage()})
 		if _, err := old[compile.Node].Version(t.Context()); err != nil || len(listTags()) != 1 {
 			t.Fatalf("tags = %q, %v; want one", listTags(), err)
 		}
 		before := listTags()
 		const other = "docker.io/library/other:1"
-		if _, err := r.client.PushLayout(t.Context(), writeTinyLayout(t, r.client), other); err != nil {
+		if _, err := r.client.PushLayout(t.Context(), writeTinyOCILayout(t, r.client), other); err != nil {
 			t.Fatal(err)
 		}
 		newer := r.containerToolchains(map[string]string{compile.Node: other})
-		_, _ = newer[compile.Node].Version(t.Context()) // loads the image, then fails because it has no node
+		_, _ = newer[compile.Node].Version(t.Context()) // loads the image, then fails because it lacks Node.js
 		if now := listTags(); len(now) != 1 || now[0] == before[0] {
 			t.Errorf("tags = %q, want one that replaces %q", now, before)
 		}
@@ -99,9 +99,9 @@ func TestReplacedToolchainImageIsRemoved(t *testing.T) {
 
 func TestOldCachesExpire(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, "one", registrytest.Start(t))
+	r := newTestRig(t, "one", registrytest.Start(t))
 	repo := testenv.Git(t)
-	writeSite(repo, ".", "a")
+	writeSiteModule(repo, ".", "a")
 	repo.Commit("a module")
 	r.mustBuild(schema.Job{Repository: repo.URL()})
 	cached := filepath.Join(r.Work, builder.Caches, "go", "mod", "fetched")

@@ -29,9 +29,9 @@ func currentManifest(r schema.Result) *schema.CurrentManifest {
 func TestRebuildOfSameSourceIsUnchanged(t *testing.T) {
 	t.Parallel()
 	reg := registrytest.Start(t)
-	r := newRig(t, "one", reg)
+	r := newTestRig(t, "one", reg)
 	repo := testenv.Git(t)
-	writeSite(repo, "modules/a", "a")
+	writeSiteModule(repo, "modules/a", "a")
 	repo.Commit("a module")
 	url := repo.URL()
 	job := schema.Job{Repository: url, Path: "modules/a"}
@@ -64,7 +64,7 @@ func TestRebuildOfSameSourceIsUnchanged(t *testing.T) {
 	if second := r.mustBuild(job); second.Digest == first.Digest {
 		t.Error("changed source produced the same manifest")
 	}
-	// Content that is missing from the registry is rebuilt, even if the job names it as current.
+	// A module whose content is missing from the registry must be rebuilt, even if its inputs are unchanged.
 	last := r.mustBuild(job)
 	job.Current = &schema.CurrentManifest{Digest: "sha256:" + strings.Repeat("0", 64), Tree: last.Tree, Recipe: first.Manifest.Recipe}
 	r.mustBuild(job)
@@ -79,10 +79,10 @@ func TestRebuildOfSameSourceIsUnchanged(t *testing.T) {
 // The controller accepts a manifest only if its source matches the job, so a moved module must be rebuilt.
 func TestMovedModuleIsRebuilt(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, "one", registrytest.Start(t))
+	r := newTestRig(t, "one", registrytest.Start(t))
 	repo := testenv.Git(t)
-	writeSite(repo, "a", "a")
-	writeSite(repo, "b", "a")
+	writeSiteModule(repo, "a", "a")
+	writeSiteModule(repo, "b", "a")
 	repo.Commit("the module twice")
 	first := r.mustBuild(schema.Job{Repository: repo.URL(), Path: "a"})
 	moved := repo.URLWithMiddleware(func(w http.ResponseWriter, _ *http.Request) http.ResponseWriter { return w })
@@ -96,9 +96,9 @@ func TestMovedModuleIsRebuilt(t *testing.T) {
 
 func TestOtherRecipeIsRefused(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, "one", registrytest.Start(t))
+	r := newTestRig(t, "one", registrytest.Start(t))
 	repo := testenv.Git(t)
-	writeSite(repo, ".", "a")
+	writeSiteModule(repo, ".", "a")
 	repo.Commit("a module")
 	url := repo.URL()
 	built := r.mustBuild(schema.Job{Repository: url, Recipe: builder.RecipeVersion})
@@ -111,11 +111,12 @@ func TestOtherRecipeIsRefused(t *testing.T) {
 func TestFailedBuildPublishesNothing(t *testing.T) {
 	t.Parallel()
 	reg := registrytest.Start(t)
-	r := newRig(t, "one", reg).withBuildKit()
+	r := newTestRig(t, "one", reg).withBuildKit()
 	pushTinyImage(t, r.client)
 	repo := testenv.Git(t)
-	writeAllKinds(repo)
-	// Images are built last: an upstream, an archive and a bundle are done by then.
+	commitAllArtifactKinds(repo)
+	// Break the image, which is built last, so that the build fails after the other three artifacts have
+	// succeeded.
 	repo.Write("modules/all/image/Dockerfile", "FROM docker.io/library/tiny:1.0\nCOPY none /none\n")
 	repo.Commit("the last artifact fails")
 	before := snapshotDir(t, reg.Dir)
@@ -144,7 +145,7 @@ func TestSoakPublishIsAtomicUnderRequestFailures(t *testing.T) {
 	direct := reg.Client(t)
 	pushTinyImage(t, direct)
 	front := newRegistryProxy(t, reg)
-	r := newRig(t, "one", reg)
+	r := newTestRig(t, "one", reg)
 	r.Registry = front.client
 
 	failures := 0
@@ -167,7 +168,7 @@ func TestSoakPublishIsAtomicUnderRequestFailures(t *testing.T) {
 			break
 		}
 		if result.Outcome == schema.OutcomeBuilt {
-			continue // the client had a fallback for this request
+			continue // the registry client recovered from the injected failure
 		}
 		failures++
 		if result.Outcome != schema.OutcomeFailed || result.Error.Reason != builder.ReasonPublish {
@@ -192,7 +193,7 @@ func checkManifestsComplete(t *testing.T, reg *registrytest.Registry, client *re
 	for _, tag := range tags {
 		digest := "sha256:" + strings.TrimPrefix(filepath.Base(tag), "m-")
 		if _, _, err := client.Attachment(t.Context(), "modules/all", digest); err == nil {
-			continue // a complete attachment; an incomplete one fails the manifest check below
+			continue // this is a complete SBOM or provenance attachment, not a module manifest
 		}
 		manifest, err := client.Manifest(t.Context(), "all", digest)
 		if err != nil {

@@ -20,7 +20,7 @@ import (
 
 func TestModuleWithOnlyRequirementsBuilds(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, "one", registrytest.Start(t))
+	r := newTestRig(t, "one", registrytest.Start(t))
 	repo := testenv.Git(t)
 	repo.Write("networking/module.json", `{"name": "networking", "requires": ["private-network", "name-resolution"]}`)
 	repo.Commit("nothing but requirements")
@@ -41,14 +41,14 @@ func TestBuildersShareOneQueue(t *testing.T) {
 	reg := registrytest.Start(t)
 	repo := testenv.Git(t)
 	for i := range requests {
-		writeSite(repo, fmt.Sprintf("m%d", i), fmt.Sprintf("m%d", i))
+		writeSiteModule(repo, fmt.Sprintf("m%d", i), fmt.Sprintf("m%d", i))
 	}
 	repo.Commit("modules")
 	var mu sync.Mutex
 	clones := 0
 	for i := range builders {
 		name := fmt.Sprintf("b%d", i)
-		r := newRig(t, name, reg)
+		r := newTestRig(t, name, reg)
 		r.OnPhase = func(p schema.Phase) {
 			if p == schema.PhaseClone {
 				mu.Lock()
@@ -88,11 +88,11 @@ func TestJobRunsOnOneBuilder(t *testing.T) {
 	mesh := buildertest.New(t)
 	reg := registrytest.Start(t)
 	repo := testenv.Git(t)
-	writeSite(repo, "m", "m")
+	writeSiteModule(repo, "m", "m")
 	repo.Commit("a module")
 	started := make(chan string, 4)
 	for _, name := range []string{"one", "two"} {
-		r := newRig(t, name, reg)
+		r := newTestRig(t, name, reg)
 		r.OnPhase = func(p schema.Phase) {
 			if p == schema.PhaseClone {
 				started <- name
@@ -143,9 +143,9 @@ func listeningAddresses(t *testing.T) []string {
 
 func TestWorkerReceivesJobsOnlyFromBroker(t *testing.T) {
 	mesh := buildertest.New(t)
-	r := newRig(t, "one", registrytest.Start(t))
+	r := newTestRig(t, "one", registrytest.Start(t))
 	repo := testenv.Git(t)
-	writeSite(repo, "m", "m")
+	writeSiteModule(repo, "m", "m")
 	repo.Commit("a module")
 	url := repo.URL()
 	relay := testenv.StartRelay(t, "127.0.0.1:0", mesh.Host)

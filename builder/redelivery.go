@@ -14,8 +14,9 @@ import (
 // DefaultGrace is the default for [Worker.Grace].
 const DefaultGrace = time.Minute
 
-// activeBuild is a worker's current build. It can outlive its delivery: after an acknowledgement timeout or a
-// lost connection, the broker redelivers the job, and the worker reuses this build.
+// activeBuild is a worker's current build. It can outlive the AMQP delivery of its job: after an
+// acknowledgement timeout or a lost connection, the broker redelivers the job, and the worker reuses this
+// build.
 type activeBuild struct {
 	id, body   string
 	cancel     context.CancelCauseFunc
@@ -59,9 +60,9 @@ func (active *activeBuild) wait(ctx context.Context) error {
 	}
 }
 
-// requeueWithGrace requeues the job but keeps its build for the grace period, in case the job is redelivered
+// requeueJobButKeepBuilding requeues the job but keeps its build for the grace period, in case the job is redelivered
 // to this worker.
-func (w *Worker) requeueWithGrace(active *activeBuild, cause error) error {
+func (w *Worker) requeueJobButKeepBuilding(active *activeBuild, cause error) error {
 	grace := w.Grace
 	if grace == 0 {
 		grace = DefaultGrace

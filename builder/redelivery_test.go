@@ -18,13 +18,14 @@ import (
 // The broker's acknowledgement timeout is two seconds, and the build blocks until the job is redelivered.
 func TestRedeliveredJobIsBuiltAndPublishedOnce(t *testing.T) {
 	broker := testenv.NewPrivateBroker(t)
-	// A channel reads these settings when it opens, and checks the timeout once per tick.
+	// RabbitMQ reads these settings when an AMQP channel opens, and checks consumer_timeout once per
+	// channel_tick_interval.
 	broker.Control(t, "eval", "application:set_env(rabbit, consumer_timeout, 2000), application:set_env(rabbit, channel_tick_interval, 500).")
 	mesh := buildertest.NewOn(t, broker.BrokerInfo)
 	reg := registrytest.Start(t)
-	r := newRig(t, "one", reg)
+	r := newTestRig(t, "one", reg)
 	repo := testenv.Git(t)
-	writeSite(repo, ".", "slow")
+	writeSiteModule(repo, ".", "slow")
 	repo.Commit("a module")
 
 	var builds atomic.Int32

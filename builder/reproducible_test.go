@@ -12,8 +12,8 @@ import (
 
 func TestVerifyReportsReproducibilityPerArtifact(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, "one", registrytest.Start(t)).withBuildKit()
-	shell := r.pushSampleImage(sample{makeImage: carried.Busybox})
+	r := newTestRig(t, "one", registrytest.Start(t)).withBuildKit()
+	shell := r.importToolchainImage(sampleProject{makeImage: carried.Busybox})
 	repo := testenv.Git(t)
 	repo.Write("module.json", `{"name": "m", "artifacts": {
     "site":   {"kind": "archive", "path": "site"},

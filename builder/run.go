@@ -44,7 +44,8 @@ type buildRun struct {
 	networked map[string]bool // by artifact: whether a step had network access
 	plan      []plan.Step
 	staged    map[string]*stagedArtifact
-	// unchanged is the current manifest, if it was built from the same inputs.
+	// unchanged is the module's already published manifest if the build's inputs have not changed since, and
+	// otherwise nil.
 	unchanged *schema.Manifest
 	done      bool // skip the remaining phases
 }
@@ -62,7 +63,7 @@ func (r *buildRun) runPhases(ctx context.Context) (err error) {
 			r.builder.logger().Warn("failed to remove the build directory", "build", r.job.ID, "error", removeErr)
 		}
 	}()
-	if ctx, err = r.openAccess(ctx); err != nil {
+	if ctx, err = r.loadBuildAccess(ctx); err != nil {
 		return err
 	}
 	steps := []struct {
@@ -168,14 +169,14 @@ func (r *buildRun) unsealGitCredential(req *clone.Request) error {
 		return fault.Refused(ReasonCredential, "set the repository's credential again", "decode repository credential: invalid JSON")
 	}
 	for _, secret := range git.Secrets(&c) {
-		r.log.addSecret(secret)
+		r.log.addSecretToRedact(secret)
 	}
 	req.Credential = &c
 	return nil
 }
 
-// readModule parses module.json, computes the tree and recipe hashes, and finishes the build early if they
-// are unchanged.
+// readModule parses module.json and hashes the source tree and the recipe. It ends the build early if both
+// hashes match the module's current manifest.
 func (r *buildRun) readModule(ctx context.Context) error {
 	file := path.Join(r.path, moduleFile)
 	data, err := r.clone.Read(file)
@@ -241,7 +242,7 @@ func (r *buildRun) skipIfUnchanged(ctx context.Context) error {
 		r.logf("", "the current manifest's images use another release's image format: building them again")
 		return nil
 	}
-	changedBase, err := r.findChangedBase(ctx, &manifest)
+	changedBase, err := r.findChangedBaseImage(ctx, &manifest)
 	if err != nil {
 		return fault.Failed(ReasonPublish, "check that the registry is reachable", "%w", err)
 	}
@@ -249,22 +250,22 @@ func (r *buildRun) skipIfUnchanged(ctx context.Context) error {
 		r.logf("", "base image %s has changed since the last build: building it again", changedBase)
 		return nil
 	}
-	// Mark the current manifest as the newest. It may predate that marker, or the marker may point to a later
-	// manifest that the controller never accepted.
+	// Point the registry's "newest" tag at the current manifest. The tag may be missing, because older
+	// releases did not set it, or may point to a later manifest that the controller never accepted.
 	if err := r.builder.Registry.SetNewest(ctx, r.module.Name, current.Digest); err != nil {
 		return fault.Failed(ReasonPublish, "check that the registry is reachable", "%w", err)
 	}
 	r.logf("", "unchanged: manifest %s was built from this tree by this recipe", current.Digest)
 	r.unchanged = &manifest
 	if !r.job.Verify {
-		r.finishUnchanged()
+		r.finishWithExistingManifest()
 	}
 	return nil
 }
 
-// finishUnchanged finishes the build with the current manifest as its result. "Unchanged" depends on the
+// finishWithExistingManifest finishes the build with the current manifest as its result. "Unchanged" depends on the
 // inputs, not the output: otherwise a non-reproducible module would change with every build.
-func (r *buildRun) finishUnchanged() {
+func (r *buildRun) finishWithExistingManifest() {
 	r.result.Outcome, r.result.Digest, r.result.Manifest = schema.OutcomeUnchanged, r.job.Current.Digest, r.unchanged
 	r.done = true
 }

@@ -24,7 +24,7 @@ const sbomVersion = cdx.SpecVersion1_6
 func (r *buildRun) generateSBOM(s plan.Step, source []archive.Entry, product compile.Product, built schema.Built) ([]byte, error) {
 	parts, err := compile.Components(s.Language, source, product)
 	if err != nil {
-		return nil, compileFailure(err)
+		return nil, classifyCompileError(err)
 	}
 	bom := cdx.NewBOM()
 	bom.SpecVersion = sbomVersion

@@ -23,7 +23,7 @@ func siteModuleJSON(name string) string {
   "resources": [{"id": "site", "type": "archive", "artifact": "site", "path": "/srv/%s"}]}`, name, name)
 }
 
-func writeSite(repo *testenv.Repo, dir, name string) {
+func writeSiteModule(repo *testenv.Repo, dir, name string) {
 	repo.Write(filepath.Join(dir, "module.json"), siteModuleJSON(name))
 	repo.Write(filepath.Join(dir, "site/index.html"), "<p>"+name+"</p>\n")
 }
@@ -38,10 +38,10 @@ func artifactDigests(r schema.Result) map[string]string {
 
 func TestJobPathSelectsModule(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, "one", registrytest.Start(t))
+	r := newTestRig(t, "one", registrytest.Start(t))
 	repo := testenv.Git(t)
-	writeSite(repo, "modules/a", "a")
-	writeSite(repo, "modules/b", "b")
+	writeSiteModule(repo, "modules/a", "a")
+	writeSiteModule(repo, "modules/b", "b")
 	repo.Commit("two modules")
 	result := r.mustBuild(schema.Job{Repository: repo.URL(), Path: "modules/b"})
 	if result.Module != "b" || result.Manifest.Module != "b" || result.Manifest.Source.Path != "modules/b" {
@@ -54,7 +54,7 @@ func TestJobPathSelectsModule(t *testing.T) {
 
 func TestBuildReadsOnlyModuleDirectory(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, "one", registrytest.Start(t))
+	r := newTestRig(t, "one", registrytest.Start(t))
 	repo := testenv.Git(t)
 	repo.Write("outside/secret", "secret")
 	for name, artifact := range map[string]string{
@@ -67,11 +67,11 @@ func TestBuildReadsOnlyModuleDirectory(t *testing.T) {
 		repo.Write("modules/"+name+"/module.json", fmt.Sprintf(`{"name": %q, "artifacts": {"x": %s}}`, name, artifact))
 		repo.Write("modules/"+name+"/Dockerfile", "FROM scratch\n")
 	}
-	writeSite(repo, "modules/link", "link")
+	writeSiteModule(repo, "modules/link", "link")
 	if err := os.Symlink("../../../outside/secret", filepath.Join(repo.Dir, "modules/link/site/l")); err != nil {
 		t.Fatal(err)
 	}
-	writeSite(repo, "modules/good", "good")
+	writeSiteModule(repo, "modules/good", "good")
 	repo.Commit("what leads out")
 	url := repo.URL()
 	for _, name := range []string{"up", "abs", "docker", "ctx", "bundle"} {
@@ -94,10 +94,10 @@ func TestBuildReadsOnlyModuleDirectory(t *testing.T) {
 
 func TestRootAndNestedModulesBuildIdentically(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, "one", registrytest.Start(t))
+	r := newTestRig(t, "one", registrytest.Start(t))
 	root, folder := testenv.Git(t), testenv.Git(t)
-	writeSite(root, ".", "x")
-	writeSite(folder, "modules/x", "x")
+	writeSiteModule(root, ".", "x")
+	writeSiteModule(folder, "modules/x", "x")
 	root.Commit("at the root")
 	folder.Commit("in a folder")
 	a := r.mustBuild(schema.Job{Repository: root.URL()})
@@ -112,14 +112,14 @@ func TestRootAndNestedModulesBuildIdentically(t *testing.T) {
 
 func TestSoakRepositoryWithManyModulesBuilds(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, "one", registrytest.Start(t))
+	r := newTestRig(t, "one", registrytest.Start(t))
 	repo := testenv.Git(t)
 	paths := map[string]string{"": "root"}
-	writeSite(repo, ".", "root")
+	writeSiteModule(repo, ".", "root")
 	for i := range testenv.Scale(5, 67) {
 		name := fmt.Sprintf("m%02d", i)
 		paths["modules/"+name] = name
-		writeSite(repo, "modules/"+name, name)
+		writeSiteModule(repo, "modules/"+name, name)
 	}
 	repo.Commit("many folders and the root")
 	for path, name := range paths {
@@ -131,9 +131,9 @@ func TestSoakRepositoryWithManyModulesBuilds(t *testing.T) {
 
 func TestMissingModuleErrorNamesLocation(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, "one", registrytest.Start(t))
+	r := newTestRig(t, "one", registrytest.Start(t))
 	repo := testenv.Git(t)
-	writeSite(repo, "modules/a", "a")
+	writeSiteModule(repo, "modules/a", "a")
 	repo.Commit("folders only")
 	url := repo.URL()
 	for _, path := range []string{"", "modules", "modules/none"} {
@@ -152,7 +152,7 @@ func TestMissingModuleErrorNamesLocation(t *testing.T) {
 
 func TestModuleFileRejectsGeneratedFields(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, "one", registrytest.Start(t))
+	r := newTestRig(t, "one", registrytest.Start(t))
 	repo := testenv.Git(t)
 	digest := "sha256:" + strings.Repeat("0", 64)
 	for field, value := range map[string]string{"digest": digest, "source": "https://registry.mesh/v2/modules/x/blobs/" + digest} {
@@ -169,9 +169,9 @@ func TestModuleFileRejectsGeneratedFields(t *testing.T) {
 
 func TestBuildDoesNotModifyRepository(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, "one", registrytest.Start(t))
+	r := newTestRig(t, "one", registrytest.Start(t))
 	repo := testenv.Git(t)
-	writeSite(repo, "modules/a", "a")
+	writeSiteModule(repo, "modules/a", "a")
 	repo.Commit("a module")
 	url := repo.URL()
 	before := snapshotDir(t, repo.Bare)
@@ -203,9 +203,9 @@ func snapshotDir(t *testing.T, dir string) map[string]string {
 
 func TestManifestRecordsSourceCommit(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, "one", registrytest.Start(t))
+	r := newTestRig(t, "one", registrytest.Start(t))
 	repo := testenv.Git(t)
-	writeSite(repo, "modules/a", "a")
+	writeSiteModule(repo, "modules/a", "a")
 	first := repo.Commit("first")
 	repo.Run("tag", "--annotate", "--message", "a tag", "v1")
 	repo.Run("branch", "side")
@@ -235,9 +235,9 @@ func TestManifestRecordsSourceCommit(t *testing.T) {
 
 func TestCloneFailureReasons(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, "one", registrytest.Start(t))
+	r := newTestRig(t, "one", registrytest.Start(t))
 	repo, empty := testenv.Git(t), testenv.Git(t)
-	writeSite(repo, "modules/a", "a")
+	writeSiteModule(repo, "modules/a", "a")
 	old := repo.Commit("first")
 	repo.Write("x", "x")
 	repo.Commit("second")
@@ -255,9 +255,9 @@ func TestCloneFailureReasons(t *testing.T) {
 
 func TestLocalRepositoryIsRefusedByDefault(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, "one", registrytest.Start(t))
+	r := newTestRig(t, "one", registrytest.Start(t))
 	repo := testenv.Git(t)
-	writeSite(repo, "modules/a", "a")
+	writeSiteModule(repo, "modules/a", "a")
 	repo.Commit("a module")
 	for _, local := range []string{repo.Dir, repo.Bare, "file://" + repo.Bare, "./repo", "../repo"} {
 		result := r.mustFail(schema.Job{Repository: local, Path: "modules/a"}, schema.OutcomeRefused, clone.ReasonLocal)
@@ -271,14 +271,14 @@ func TestLocalRepositoryIsRefusedByDefault(t *testing.T) {
 func TestCloneFromRecordsOriginalURL(t *testing.T) {
 	t.Parallel()
 	reg := registrytest.Start(t)
-	r := newRig(t, "init", reg)
+	r := newTestRig(t, "init", reg)
 	repo := testenv.Git(t)
-	writeSite(repo, "modules/a", "a")
+	writeSiteModule(repo, "modules/a", "a")
 	repo.Commit("a module")
 	url := repo.URL()
 	r.AllowLocal, r.CloneFrom = true, map[string]string{url: repo.Bare}
 	local := r.mustBuild(schema.Job{Repository: url, Path: "modules/a"})
-	remote := newRig(t, "ordinary", reg).mustBuild(schema.Job{Repository: url, Path: "modules/a"})
+	remote := newTestRig(t, "ordinary", reg).mustBuild(schema.Job{Repository: url, Path: "modules/a"})
 	if local.Digest != remote.Digest {
 		t.Errorf("digest with CloneFrom = %s, want %s", local.Digest, remote.Digest)
 	}
@@ -286,9 +286,9 @@ func TestCloneFromRecordsOriginalURL(t *testing.T) {
 
 func TestEachBuildUsesFreshCloneAndCleansUp(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, "one", registrytest.Start(t))
+	r := newTestRig(t, "one", registrytest.Start(t))
 	repo := testenv.Git(t)
-	writeSite(repo, "modules/a", "a")
+	writeSiteModule(repo, "modules/a", "a")
 	repo.Commit("a module")
 	var during []string
 	r.OnPhase = func(p schema.Phase) {
@@ -314,7 +314,7 @@ func TestEachBuildUsesFreshCloneAndCleansUp(t *testing.T) {
 	}
 }
 
-func listBuildDirs(t *testing.T, r *rig) []string {
+func listBuildDirs(t *testing.T, r *testRig) []string {
 	t.Helper()
 	entries, err := os.ReadDir(filepath.Join(r.Work, "builds"))
 	if err != nil {
@@ -329,9 +329,10 @@ func listBuildDirs(t *testing.T, r *rig) []string {
 
 func TestBuildCannotSeeEarlierOutput(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, "one", registrytest.Start(t)).withBuildKit()
+	r := newTestRig(t, "one", registrytest.Start(t)).withBuildKit()
 	repo := testenv.Git(t)
-	// These builds could succeed only if the binary x leaked from another build or artifact.
+	// The following builds must fail. They need the binary "x", which would exist only if it leaked from
+	// another build or artifact.
 	repo.Write("module.json", `{"name": "x", "artifacts": {"prog": {"kind": "bundle", "path": "."}, "image": {"kind": "image", "dockerfile": "Dockerfile"}}}`)
 	repo.Write("go.mod", "module example.org/x\n\ngo 1.24\n")
 	repo.Write("main.go", "package main\n\nimport _ \"embed\"\n\n//go:embed x\nvar made []byte\n\nfunc main() { _ = made }\n")
@@ -350,11 +351,11 @@ func TestBuildCannotSeeEarlierOutput(t *testing.T) {
 
 func TestLFSPointersAndSubmodulesFail(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, "one", registrytest.Start(t))
+	r := newTestRig(t, "one", registrytest.Start(t))
 	repo := testenv.Git(t)
-	writeSite(repo, "lfs", "lfs")
+	writeSiteModule(repo, "lfs", "lfs")
 	repo.Write("lfs/site/big", "version https://git-lfs.github.com/spec/v1\noid sha256:"+strings.Repeat("0", 64)+"\nsize 1\n")
-	writeSite(repo, "sub", "sub")
+	writeSiteModule(repo, "sub", "sub")
 	head := repo.Commit("a pointer")
 	repo.Run("update-index", "--add", "--cacheinfo", "160000,"+head+",sub/site/module")
 	repo.Run("commit", "--quiet", "--message", "a submodule")
@@ -364,7 +365,7 @@ func TestLFSPointersAndSubmodulesFail(t *testing.T) {
 
 func TestLanguageDetectionFailures(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, "one", registrytest.Start(t))
+	r := newTestRig(t, "one", registrytest.Start(t))
 	delete(r.Toolchains, compile.Node)
 	repo := testenv.Git(t)
 	for name, files := range map[string][]string{"none": {"x"}, "two": {"go.mod", "package.json"}, "node": {"package.json"}} {

@@ -25,9 +25,9 @@ type stagedArtifact struct {
 	built      schema.Built
 	blob       string                // path of an archive's or bundle's tar file
 	layout     string                // OCI layout directory of an image, or of a bundle's image
-	baseLayers []registry.StoredBlob // layers that the layout omits
+	baseLayers []registry.StoredBlob // base image layers that are in the registry and not in the OCI layout
 	upstream   string                // digest reference of the upstream image to mirror
-	used       []provenance.Resource // base and toolchain images
+	used       []provenance.Resource // base and toolchain images, for the provenance statement
 	sbom       []byte                // set only for bundles
 }
 
@@ -66,7 +66,7 @@ func (r *buildRun) buildArtifact(ctx context.Context, s plan.Step) (*stagedArtif
 		if err != nil {
 			return nil, classifyPackError(err)
 		}
-		return r.stageTar(ctx, s, entries)
+		return r.writeArtifactTar(ctx, s, entries)
 	case schema.KindBundle:
 		return r.buildBundle(ctx, s)
 	}
@@ -86,8 +86,8 @@ func (r *buildRun) createScratchDir(artifact, purpose string) (string, error) {
 	return dir, os.MkdirAll(dir, 0o700)
 }
 
-// stageTar packs entries into a tar file in the build directory.
-func (r *buildRun) stageTar(ctx context.Context, s plan.Step, entries []archive.Entry) (*stagedArtifact, error) {
+// writeArtifactTar packs entries into a tar file in the build directory.
+func (r *buildRun) writeArtifactTar(ctx context.Context, s plan.Step, entries []archive.Entry) (*stagedArtifact, error) {
 	name := filepath.Join(r.dir, s.Name+".tar")
 	f, err := os.Create(name)
 	if err != nil {
@@ -154,7 +154,7 @@ func (r *buildRun) resolveUpstream(ctx context.Context, s plan.Step) (*stagedArt
 	}
 	found, err := r.builder.Registry.Inspect(ctx, s.Artifact.Reference, s.Artifact.Platforms)
 	if err != nil {
-		return nil, upstreamFailure(err)
+		return nil, classifyUpstreamError(err)
 	}
 	ref, err := registry.ParseReference(s.Artifact.Reference)
 	if err != nil {

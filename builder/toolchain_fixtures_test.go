@@ -24,8 +24,8 @@ import (
 // Real toolchain images have hundreds of megabytes, so the tests share one copy of each in the engine.
 var (
 	sharedOwner   = "shared-" + strings.ToLower(rand.Text())
-	sharedEngines sync.Map // addresses of the engines that hold such copies
-	languageLocks sync.Map // language to the *sync.Mutex held while its image is assembled and loaded
+	sharedEngines sync.Map // addresses of the container engines that hold shared toolchain images
+	languageLocks sync.Map // one *sync.Mutex per language, held while its toolchain image is assembled and loaded
 )
 
 // toolchainCleaner removes the shared toolchain images and their caches after the last test.
@@ -47,22 +47,23 @@ func (m toolchainCleaner) Run() int {
 }
 
 // withToolchainImage makes the builder use the language's real toolchain image.
-func (r *rig) withToolchainImage(language string) *rig {
+func (r *testRig) withToolchainImage(language string) *testRig {
 	r.t.Helper()
 	lock, _ := languageLocks.LoadOrStore(language, new(sync.Mutex))
 	lock.(*sync.Mutex).Lock()
 	defer lock.(*sync.Mutex).Unlock()
 	sharedEngines.Store(r.address, true)
-	image := r.pushSampleImage(sampleProjects(r.t)[language])
+	image := r.importToolchainImage(sampleProjects(r.t)[language])
 	shared := &toolchain.Container{Language: language, Engine: r.Engine, Registry: r.client, Owner: sharedOwner, Image: image}
-	_, err := shared.Version(r.t.Context()) // loads the image
+	_, err := shared.Version(r.t.Context()) // Version also loads the image into the container engine
 	noError(r.t, err)
 	r.Toolchains = map[string]toolchain.Toolchain{language: shared}
 	return r
 }
 
-// pushSampleImage imports the sample's toolchain image into the registry and returns its reference.
-func (r *rig) pushSampleImage(s sample) string {
+// importToolchainImage imports a sample project's toolchain image into the registry and returns its
+// reference.
+func (r *testRig) importToolchainImage(s sampleProject) string {
 	r.t.Helper()
 	image, err := s.makeImage(r.t.Context(), filepath.Join(sharedCacheDir, "carried"))
 	if err != nil {
@@ -72,16 +73,17 @@ func (r *rig) pushSampleImage(s sample) string {
 	return image.Reference
 }
 
-// shellProject is a Node project that needs only a shell to build. See pushFakeNode.
-var shellProject = project{
+// shellProject is a Node.js project whose build script needs only a shell, so it builds in the image from
+// importFakeNodeJSImage.
+var shellProject = projectFiles{
 	"package.json":      `{"name": "hello", "version": "1.0.0", "main": "index.js", "scripts": {"build": "sh build.sh"}}`,
 	"package-lock.json": `{"lockfileVersion": 3, "packages": {"": {"name": "hello", "version": "1.0.0"}}}`,
 	"build.sh":          "echo built > index.js\n",
 }
 
-// pushFakeNode imports a small toolchain image that can build shellProject, and returns its reference. It is
+// importFakeNodeJSImage imports a small toolchain image that can build shellProject, and returns its reference. It is
 // for tests of how the builder handles images and containers.
-func (r *rig) pushFakeNode() string {
+func (r *testRig) importFakeNodeJSImage() string {
 	r.t.Helper()
 	node := archive.Text("usr/local/bin/node", "#!/bin/sh\necho v22.0.0\n")
 	npm := archive.Text("usr/local/bin/npm", "#!/bin/sh\ncase $1 in --version) echo 10.0.0 ;; run) exec sh build.sh ;; esac\n")
@@ -91,7 +93,7 @@ func (r *rig) pushFakeNode() string {
 	layer, layout := filepath.Join(r.t.TempDir(), "layer.tar"), r.t.TempDir()
 	noError(r.t, os.WriteFile(layer, tar.Bytes(), 0o600))
 	_, err := r.client.BundleImage(r.t.Context(), layout, registry.BundleImage{
-		Base: r.pushSampleImage(sample{makeImage: carried.Busybox}), Platform: platform,
+		Base: r.importToolchainImage(sampleProject{makeImage: carried.Busybox}), Platform: platform,
 		Layer: layer, Digest: schema.Digest(tar.Bytes()), Size: int64(tar.Len()),
 	})
 	noError(r.t, err)

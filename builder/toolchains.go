@@ -29,7 +29,7 @@ func (r *buildRun) toolchainVersions(ctx context.Context) (map[string]string, er
 		version, err := r.builder.Toolchains[language].Version(ctx)
 		var missing *registry.UnpublishedError
 		if errors.As(err, &missing) {
-			return nil, upstreamFailure(fmt.Errorf("resolve the %s toolchain image: %w", language, err))
+			return nil, classifyUpstreamError(fmt.Errorf("resolve the %s toolchain image: %w", language, err))
 		}
 		if err != nil {
 			return nil, fault.Failed(ReasonNoToolchain, "check that the builder's toolchain works", "get the %s toolchain's version: %w", language, err)

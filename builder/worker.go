@@ -55,11 +55,11 @@ func (w *Worker) Run(ctx context.Context) error {
 func (w *Worker) handleDelivery(ctx context.Context, d bus.Delivery) error {
 	active := w.startOrResumeBuild(ctx, d)
 	if active.wait(ctx) != nil {
-		return w.requeueWithGrace(active, context.Cause(ctx))
+		return w.requeueJobButKeepBuilding(active, context.Cause(ctx))
 	}
 	result := active.result
 	if err := w.publishResult(ctx, d, result); err != nil {
-		return w.requeueWithGrace(active, err)
+		return w.requeueJobButKeepBuilding(active, err)
 	}
 	w.stopCurrentBuild()
 	w.Log.Info("build finished", "build", result.ID, "module", result.Module, "outcome", result.Outcome, "manifest", result.Digest)
@@ -83,7 +83,8 @@ func (w *Worker) runJob(ctx context.Context, d bus.Delivery) schema.Result {
 	w.Log.Info("build started", "build", job.ID, "repository", giturl.Redact(job.Repository), "path", job.Path, "attempt", d.Attempts)
 	progress := w.startProgressSender(ctx, job.ID)
 	defer progress.close()
-	// Progress uses the outer context, so that a cancelled build can still send its last lines.
+	// Only the build uses buildCtx. The log sender keeps ctx, so that a cancelled build can still send its
+	// last lines.
 	buildCtx, stop := w.watchCancellation(ctx, job.ID)
 	defer stop()
 	return w.Builder.Build(buildCtx, *job, progress.send)

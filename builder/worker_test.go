@@ -21,7 +21,7 @@ import (
 // These tests share the broker's build queue, so they do not run in parallel.
 
 // startWorker runs a worker until the test ends, or until stop is called.
-func startWorker(t *testing.T, r *rig, conn *bus.Conn) (stop func()) {
+func startWorker(t *testing.T, r *testRig, conn *bus.Conn) (stop func()) {
 	t.Helper()
 	return runWorker(t, &builder.Worker{Builder: r.Builder, Bus: conn})
 }
@@ -46,10 +46,10 @@ func runWorker(t *testing.T, worker *builder.Worker) (stop func()) {
 
 func TestResultHasJobIDForEachOutcome(t *testing.T) {
 	mesh := buildertest.New(t)
-	r := newRig(t, "one", registrytest.Start(t))
+	r := newTestRig(t, "one", registrytest.Start(t))
 	startWorker(t, r, mesh.Dial(mesh.BuilderURL("one")))
 	repo := testenv.Git(t)
-	writeSite(repo, "modules/a", "a")
+	writeSiteModule(repo, "modules/a", "a")
 	repo.Commit("a module")
 	url := repo.URL()
 	want := map[string]schema.Outcome{"good": schema.OutcomeBuilt, "bad": schema.OutcomeFailed, "local": schema.OutcomeRefused}
@@ -57,7 +57,7 @@ func TestResultHasJobIDForEachOutcome(t *testing.T) {
 	mesh.Order(schema.Job{ID: "bad", Repository: url, Path: "modules/none"})
 	mesh.Order(schema.Job{ID: "local", Repository: repo.Bare, Path: "modules/a"})
 	for range 3 {
-		result := mesh.Next() // the fixture also checks the correlation ID
+		result := mesh.Next() // buildertest.Mesh also checks the result's correlation ID
 		if result.Outcome != want[result.ID] {
 			t.Errorf("build %s: outcome = %s (%+v), want %s", result.ID, result.Outcome, result.Error, want[result.ID])
 		}
@@ -76,7 +76,7 @@ func TestWorkerIgnoresReplyTo(t *testing.T) {
 		t.Fatal(err)
 	}
 	queue := bus.CommandQueue("elsewhere")
-	r := newRig(t, "one", registrytest.Start(t))
+	r := newTestRig(t, "one", registrytest.Start(t))
 	startWorker(t, r, mesh.Dial(mesh.BuilderURL("one")))
 	err := mesh.Controller.Publish(t.Context(), bus.Message{
 		Exchange: bus.Orders, Key: bus.KeyBuildRequest, CorrelationID: "named", ReplyTo: queue,
@@ -85,7 +85,7 @@ func TestWorkerIgnoresReplyTo(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if result := mesh.Next(); result.ID != "named" { // the fixture also checks the exchange
+	if result := mesh.Next(); result.ID != "named" { // buildertest.Mesh also checks which exchange the result came from
 		t.Errorf("result ID = %s, want named", result.ID)
 	}
 	mesh.Settled()
@@ -96,11 +96,11 @@ func TestWorkerIgnoresReplyTo(t *testing.T) {
 
 func TestWorkerRunsOneBuildAtATime(t *testing.T) {
 	mesh := buildertest.New(t)
-	r := newRig(t, "one", registrytest.Start(t))
+	r := newTestRig(t, "one", registrytest.Start(t))
 	repo := testenv.Git(t)
 	const jobs = 5
 	for i := range jobs {
-		writeSite(repo, fmt.Sprintf("m%d", i), fmt.Sprintf("m%d", i))
+		writeSiteModule(repo, fmt.Sprintf("m%d", i), fmt.Sprintf("m%d", i))
 	}
 	repo.Commit("modules")
 	for i := range jobs {
@@ -138,7 +138,7 @@ func TestWorkerRunsOneBuildAtATime(t *testing.T) {
 
 func TestRequesterReceivesProgressAndFailure(t *testing.T) {
 	mesh := buildertest.New(t)
-	r := newRig(t, "one", registrytest.Start(t)).withBuildKit()
+	r := newTestRig(t, "one", registrytest.Start(t)).withBuildKit()
 	repo := testenv.Git(t)
 	repo.Write("module.json", `{"name": "x", "artifacts": {"image": {"kind": "image", "dockerfile": "Dockerfile"}}}`)
 	repo.Write("Dockerfile", "FROM scratch\nCOPY nowhere-to-be-found /x\n")
@@ -169,7 +169,7 @@ func TestRequesterReceivesProgressAndFailure(t *testing.T) {
 			}
 			continue
 		}
-		phases[progressPhase(t, d.Body)] = true
+		phases[parsePhaseFromProgress(t, d.Body)] = true
 	}
 	if result.Outcome != schema.OutcomeFailed || result.Error == nil || result.Error.Reason != builder.ReasonImage {
 		t.Fatalf("outcome = %s (%+v), want ImageBuildFailed", result.Outcome, result.Error)
@@ -191,7 +191,7 @@ func TestRequesterReceivesProgressAndFailure(t *testing.T) {
 	mesh.Settled()
 }
 
-func progressPhase(t *testing.T, body []byte) schema.Phase {
+func parsePhaseFromProgress(t *testing.T, body []byte) schema.Phase {
 	t.Helper()
 	for _, p := range schema.Phases {
 		if strings.Contains(string(body), fmt.Sprintf(`"phase":%q`, p)) {
@@ -204,10 +204,10 @@ func progressPhase(t *testing.T, body []byte) schema.Phase {
 
 func TestWorkerRefusesMalformedJobs(t *testing.T) {
 	mesh := buildertest.New(t)
-	r := newRig(t, "one", registrytest.Start(t))
+	r := newTestRig(t, "one", registrytest.Start(t))
 	startWorker(t, r, mesh.Dial(mesh.BuilderURL("one")))
 	repo := testenv.Git(t)
-	writeSite(repo, ".", "a")
+	writeSiteModule(repo, ".", "a")
 	repo.Commit("a module")
 	for id, body := range map[string]string{
 		"no-json":  "{",
@@ -227,9 +227,9 @@ func TestWorkerRefusesMalformedJobs(t *testing.T) {
 func TestJobIsAcknowledgedOnlyAfterResultIsConfirmed(t *testing.T) {
 	mesh := buildertest.New(t)
 	relay := testenv.StartRelay(t, "127.0.0.1:0", mesh.Host)
-	r := newRig(t, "one", registrytest.Start(t))
-	// From the announce phase on, drop traffic from the broker. The result is delivered, but its confirmation
-	// is lost.
+	r := newTestRig(t, "one", registrytest.Start(t))
+	// Once the builder starts to send its result, drop all traffic from the broker. The result is delivered,
+	// but the publisher confirmation is lost.
 	r.OnPhase = func(p schema.Phase) {
 		if p == schema.PhaseAnnounce {
 			relay.DropResponses()
@@ -245,7 +245,7 @@ func TestJobIsAcknowledgedOnlyAfterResultIsConfirmed(t *testing.T) {
 	}
 	stop := startWorker(t, r, conn)
 	repo := testenv.Git(t)
-	writeSite(repo, ".", "a")
+	writeSiteModule(repo, ".", "a")
 	repo.Commit("a module")
 	mesh.Order(schema.Job{ID: "safe", Repository: repo.URL()})
 	if result := mesh.Next(); result.Outcome != schema.OutcomeBuilt {
@@ -261,14 +261,14 @@ func TestJobIsAcknowledgedOnlyAfterResultIsConfirmed(t *testing.T) {
 		if d.CorrelationID != "safe" || !d.Redelivered {
 			t.Errorf("delivery = %+v, want job safe, redelivered", d)
 		}
-	case <-timeout():
+	case <-afterTestTimeout():
 		t.Fatal("the job was not redelivered, although its result was never confirmed")
 	}
 }
 
 func TestResultRedactsCredentials(t *testing.T) {
 	mesh := buildertest.New(t)
-	r := newRig(t, "one", registrytest.Start(t))
+	r := newTestRig(t, "one", registrytest.Start(t))
 	const canary = "canary-3141592653"
 	r.Open = func(string, schema.Sealed) ([]byte, error) {
 		return []byte(`{"user": "u", "password": "` + canary + `"}`), nil
@@ -277,7 +277,8 @@ func TestResultRedactsCredentials(t *testing.T) {
 	sealed := map[string]schema.Sealed{"one": {Recipient: "sha256:" + strings.Repeat("0", 64), Info: "x", Data: []byte("x")}}
 	mesh.Order(schema.Job{ID: "a", Repository: "http://token-" + canary + "@127.0.0.1:1/x.git", Credentials: sealed})
 	mesh.Order(schema.Job{ID: "b", Repository: "http://127.0.0.1:1/" + canary + ".git", Credentials: sealed})
-	// The URL with an embedded token is rejected without connecting. The other one fails to connect.
+	// A repository URL with an embedded token is rejected without connecting. One without a token fails to
+	// connect.
 	for _, reason := range []string{clone.ReasonAddress, clone.ReasonUnreachable} {
 		result := mesh.Next()
 		if result.Error == nil || result.Error.Reason != reason {
@@ -292,7 +293,7 @@ func TestResultRedactsCredentials(t *testing.T) {
 
 func TestWorkerDoesNotLogRepositoryPassword(t *testing.T) {
 	mesh, log := buildertest.New(t), &testenv.Buffer{}
-	r := newRig(t, "one", registrytest.Start(t))
+	r := newTestRig(t, "one", registrytest.Start(t))
 	runWorker(t, &builder.Worker{Builder: r.Builder, Bus: mesh.Dial(mesh.BuilderURL("one")), Log: slog.New(slog.NewTextHandler(log, nil))})
 	const password = "canary-password"
 	mesh.Order(schema.Job{ID: "b-1", Repository: strings.Replace(testenv.Git(t).URL(), "://", "://user:"+password+"@", 1)})

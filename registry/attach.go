@@ -12,7 +12,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Subject is the manifest that an attachment refers to. It need not be published yet.
+// Subject is the OCI manifest that an attachment, such as an SBOM, describes. It need not be published yet.
 type Subject struct {
 	Repository string
 	Digest     string
@@ -36,7 +36,7 @@ type AttachedFile struct {
 // MaxAttachedFile is the size limit for reading a file of an attachment.
 const MaxAttachedFile = 64 << 20
 
-// Referrer is an entry in a subject's list of attachments.
+// Referrer identifies one attachment of a manifest, as listed in that manifest's OCI referrers index.
 type Referrer struct {
 	Digest       string
 	ArtifactType string
@@ -85,8 +85,8 @@ func (c *Client) attach(ctx context.Context, to Subject, a Attachment) (string, 
 	if err != nil {
 		return "", err
 	}
-	d := document{mediaType: mediaTypeImage, data: data}
-	if err := c.putDocument(ctx, to.Repository, ContentTag(d.digest()), d); err != nil {
+	d := rawManifest{mediaType: mediaTypeImage, data: data}
+	if err := c.putManifest(ctx, to.Repository, ContentTag(d.digest()), d); err != nil {
 		return "", err
 	}
 	return d.digest(), c.addReferrer(ctx, to, ociDescriptor{
@@ -111,7 +111,7 @@ func (c *Client) addReferrer(ctx context.Context, to Subject, entry ociDescripto
 		if err != nil {
 			return err
 		}
-		if err := c.putDocument(ctx, to.Repository, ReferrersTag(to.Digest), document{mediaType: mediaTypeIndex, data: data}); err != nil {
+		if err := c.putManifest(ctx, to.Repository, ReferrersTag(to.Digest), rawManifest{mediaType: mediaTypeIndex, data: data}); err != nil {
 			return err
 		}
 	}
@@ -128,7 +128,7 @@ type ociIndex struct {
 // supersededIndexDigests returns the digests of the previous versions of a referrers index, or nil for any
 // other document. [Client.addReferrer] only appends, so each version is a prefix of the next. Moving the tag
 // leaves the old versions in the registry.
-func supersededIndexDigests(d document) ([]string, error) {
+func supersededIndexDigests(d rawManifest) ([]string, error) {
 	if d.mediaType != mediaTypeIndex {
 		return nil, nil
 	}
@@ -155,7 +155,7 @@ func supersededIndexDigests(d document) ([]string, error) {
 // readReferrers returns a subject's referrers index, or an empty index if there is none.
 func (c *Client) readReferrers(ctx context.Context, repository, digest string) (ociIndex, error) {
 	index := ociIndex{SchemaVersion: 2, MediaType: mediaTypeIndex, Manifests: []ociDescriptor{}}
-	d, err := c.getDocument(ctx, repository, ReferrersTag(digest))
+	d, err := c.getRawManifest(ctx, repository, ReferrersTag(digest))
 	if NotFound(err) {
 		return index, nil
 	}
@@ -168,7 +168,7 @@ func (c *Client) readReferrers(ctx context.Context, repository, digest string) (
 	return index, json.Unmarshal(d.data, &index)
 }
 
-// Referrers lists the attachments of a digest.
+// Referrers lists the attachments, such as SBOMs and provenance, of the manifest with the given digest.
 func (c *Client) Referrers(ctx context.Context, repository, digest string) ([]Referrer, error) {
 	if err := checkRepoAndDigest(repository, digest); err != nil {
 		return nil, fmt.Errorf("list referrers: %w", err)
@@ -198,7 +198,7 @@ func (c *Client) readAttachment(ctx context.Context, repository, digest string) 
 	if err := checkRepoAndDigest(repository, digest); err != nil {
 		return Attachment{}, "", err
 	}
-	d, err := c.getDocument(ctx, repository, digest)
+	d, err := c.getRawManifest(ctx, repository, digest)
 	if err != nil {
 		return Attachment{}, "", err
 	}

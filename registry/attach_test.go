@@ -27,7 +27,7 @@ func TestAttachmentRoundTrip(t *testing.T) {
 		if again := must(p.publish(t.Context(), client)); again != digest {
 			t.Errorf("second digest = %s, want %s", again, digest)
 		}
-		unsigned := must(publication{built: p.built}.publish(t.Context(), client))
+		unsigned := must(publishScenario{built: p.built}.publish(t.Context(), client))
 		if unsigned != digest {
 			t.Errorf("digest with attachments = %s, without = %s, want them equal", digest, unsigned)
 		}

@@ -22,7 +22,7 @@ import (
 // are separate processes. The baseline is sha256sum of the layer.
 func BenchmarkMirror1GBImage(b *testing.B) {
 	dir := b.TempDir()
-	image, err := registry.Normalise(saveImage(b, 100, 1<<30), dir, nil)
+	image, err := registry.Normalise(writeDockerSaveArchive(b, 100, 1<<30), dir, nil)
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -54,8 +54,8 @@ func BenchmarkMirror1GBImage(b *testing.B) {
 	b.ReportMetric(peakMiB, "MiB-registry")
 }
 
-// mirrorInChild mirrors the image args[1] into the registry configured by the JSON in args[0].
-func mirrorInChild(args ...string) error {
+// mirrorInChildProcess mirrors the image args[1] into the registry configured by the JSON in args[0].
+func mirrorInChildProcess(args ...string) error {
 	var config registry.Config
 	if err := json.Unmarshal([]byte(args[0]), &config); err != nil {
 		return err

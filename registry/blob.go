@@ -103,17 +103,18 @@ func (c *Client) uploadLocation(header http.Header) (*url.URL, error) {
 const abortTimeout = 2 * time.Second
 
 // abortUpload deletes an upload session, even if ctx is cancelled. A registry that is still writing rejects
-// the stale session URL, so abortUpload fetches the current one and retries. Distribution 2.8 does not
-// support that query. It purges leftover uploads after a week, and the embedded registry after a day.
+// the stale session URL, so abortUpload requests the current URL and retries. Distribution 2.8 does not
+// support that request, but purges abandoned uploads after a week. Mesh's embedded registry purges them after
+// a day.
 func (c *Client) abortUpload(ctx context.Context, location *url.URL) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
 	defer cancel()
 	for attempt, delay := 1, 10*time.Millisecond; ; attempt, delay = attempt+1, 2*delay {
-		_, err := c.fetchHeader(ctx, http.MethodDelete, location.RequestURI(), http.StatusNoContent, http.StatusNotFound)
+		_, err := c.fetchResponseHeader(ctx, http.MethodDelete, location.RequestURI(), http.StatusNoContent, http.StatusNotFound)
 		if err == nil || attempt >= c.attempts || !backoff.Sleep(ctx, delay) {
 			return
 		}
-		header, err := c.fetchHeader(ctx, http.MethodGet, location.RequestURI(), http.StatusNoContent)
+		header, err := c.fetchResponseHeader(ctx, http.MethodGet, location.RequestURI(), http.StatusNoContent)
 		if NotFound(err) {
 			return
 		}
@@ -125,8 +126,8 @@ func (c *Client) abortUpload(ctx context.Context, location *url.URL) {
 	}
 }
 
-// fetchHeader sends a request without retries and returns only the response header.
-func (c *Client) fetchHeader(ctx context.Context, method, path string, want ...int) (http.Header, error) {
+// fetchResponseHeader sends a request without retries and returns only the response header.
+func (c *Client) fetchResponseHeader(ctx context.Context, method, path string, want ...int) (http.Header, error) {
 	response, err := c.sendOnce(ctx, request{method: method, path: path, want: want})
 	if err != nil {
 		return nil, err

@@ -13,10 +13,10 @@ import (
 const buildahLabel = "io.buildah.version"
 
 // podmanCleaner removes the mount points, and their parent directories, that Podman leaves in the layer of a
-// RUN step. Docker leaves none, so this makes both engines produce the same digest. The exception is /run in
-// the first RUN on a base without it, which the step may have created on purpose.
+// RUN step. Docker leaves none, so this makes both engines produce the same digest. If the base image has no
+// /run, the first RUN step's /run is kept, because the step may have created it on purpose.
 type podmanCleaner struct {
-	isRunLayer []bool // indexed by layer; nil if Podman did not build the image
+	isRunLayer []bool // whether each layer comes from a RUN step; nil if Podman did not build the image
 	// lowerRunDir is the /run entry of the lower layers. Every RUN step touches that directory.
 	lowerRunDir *tar.Header
 }
@@ -46,7 +46,7 @@ func (s *podmanCleaner) cleanLayer(i int, entries []layerEntry) []layerEntry {
 		hadPlaceholders := len(entries) < before
 		entries = slices.DeleteFunc(entries, func(e layerEntry) bool {
 			switch e.header.Name {
-			case "dev/", "proc/", "sys/": // mounted over in every container
+			case "dev/", "proc/", "sys/": // every container has file systems mounted on these directories
 				return isEmptyDir(e, entries)
 			case "etc/":
 				return hadPlaceholders && isEmptyDir(e, entries)

@@ -24,16 +24,17 @@ type BundleImage struct {
 	Digest     string // digest of the tar
 	Size       int64
 	Platform   string // "os/arch"
-	Base       string // upstream reference; "" is the empty image
+	Base       string // reference of the base image; "" means scratch
 	Entrypoint []string
 
-	// OmitLayer, if set, receives the layers of a base that is in the mesh's registry. They are left
-	// out of the layout, and the caller must link them with [Client.LinkBlob] before pushing it.
+	// OmitLayer, if set, is called for each base image layer that is already in the mesh's registry. Those
+	// layers are not written to the OCI layout, so the caller must add them with [Client.LinkBlob] before
+	// pushing the image.
 	OmitLayer func(StoredBlob)
 
-	BaseLayer  []byte   // an uncompressed tar to put below the bundle
-	WorkingDir string   // empty keeps the base's
-	Env        []string // replaces the base's variables of the same names
+	BaseLayer  []byte   // optional uncompressed tar to add as a layer under the bundle's layer
+	WorkingDir string   // empty keeps the base image's working directory
+	Env        []string // environment variables, which override those of the base image
 	Path       []string // directories to prepend to PATH
 }
 
@@ -52,11 +53,11 @@ func (c *Client) BundleImage(ctx context.Context, dir string, b BundleImage) (Im
 	if b.Base != "" {
 		found, err := c.resolveBaseImage(ctx, b.Base, platform)
 		if err != nil {
-			return Image{}, fmt.Errorf("base %s: %w", b.Base, err)
+			return Image{}, fmt.Errorf("resolve base %s: %w", b.Base, err)
 		}
 		base = found.config
-		if layers, err = found.storeLayers(ctx, dir, b.OmitLayer); err != nil {
-			return Image{}, fmt.Errorf("base %s: %w", b.Base, err)
+		if layers, err = found.copyLayersToLayout(ctx, dir, b.OmitLayer); err != nil {
+			return Image{}, fmt.Errorf("copy the layers of base %s: %w", b.Base, err)
 		}
 	}
 	if b.BaseLayer != nil {
@@ -69,7 +70,7 @@ func (c *Client) BundleImage(ctx context.Context, dir string, b BundleImage) (Im
 	if err := os.Link(b.Layer, blobPath(dir, b.Digest)); err != nil && !os.IsExist(err) {
 		return Image{}, err
 	}
-	return finishLayout(dir, base, b.applyToConfig(cleanConfig(base.Config)), append(layers, tarLayer(b.Digest, b.Size)))
+	return writeLayoutMetadata(dir, base, b.applyToConfig(withoutEngineMetadata(base.Config)), append(layers, tarLayer(b.Digest, b.Size)))
 }
 
 func tarLayer(digest string, size int64) imageLayer {
@@ -98,14 +99,14 @@ func (b BundleImage) applyToConfig(config v1.Config) v1.Config {
 
 // baseImage is a single-platform image used as the base of another.
 type baseImage struct {
-	source    source
+	source    imageReader
 	manifest  *v1.Manifest
 	config    v1.ConfigFile
 	rawConfig []byte
 	digest    string // digest of the image, or of the index it was selected from
 }
 
-// resolveBaseImage loads a mapped, external or mesh-built image for one platform.
+// resolveBaseImage loads an imported, external or mesh-built image for one platform.
 func (c *Client) resolveBaseImage(ctx context.Context, reference string, platform v1.Platform) (*baseImage, error) {
 	r, err := ParseReference(reference)
 	if err != nil {
@@ -119,25 +120,25 @@ func (c *Client) resolveBaseImage(ctx context.Context, reference string, platfor
 }
 
 // readPlatformManifest returns the manifest for one platform of an index.
-func readPlatformManifest(ctx context.Context, from source, root document, platform v1.Platform) (document, error) {
+func readPlatformManifest(ctx context.Context, from imageReader, root rawManifest, platform v1.Platform) (rawManifest, error) {
 	index, err := v1.ParseIndexManifest(bytes.NewReader(root.data))
 	if err != nil {
-		return document{}, err
+		return rawManifest{}, err
 	}
 	for _, m := range index.Manifests {
 		if m.Platform == nil || m.Platform.OS != platform.OS || m.Platform.Architecture != platform.Architecture {
 			continue
 		}
-		found, err := from.getDocument(ctx, m.Digest.String())
+		found, err := from.getRawManifest(ctx, m.Digest.String())
 		if err == nil && found.digest() != m.Digest.String() {
 			err = ErrDigest
 		}
 		return found, err
 	}
-	return document{}, fmt.Errorf("image has no platform %s/%s", platform.OS, platform.Architecture)
+	return rawManifest{}, fmt.Errorf("image has no platform %s/%s", platform.OS, platform.Architecture)
 }
 
-func (c *Client) loadBaseImage(ctx context.Context, from source, root document, platform v1.Platform) (*baseImage, error) {
+func (c *Client) loadBaseImage(ctx context.Context, from imageReader, root rawManifest, platform v1.Platform) (*baseImage, error) {
 	digest := root.digest()
 	if types.MediaType(root.mediaType).IsIndex() {
 		var err error
@@ -181,8 +182,9 @@ func (b *baseImage) copyLayer(ctx context.Context, dir string, layer v1.Descript
 	return writeFile(blobPath(dir, layer.Digest.String()), body)
 }
 
-// storeLayers copies the layers into a layout, or passes them to omit if the mesh's registry has them.
-func (b *baseImage) storeLayers(ctx context.Context, dir string, omit func(StoredBlob)) ([]imageLayer, error) {
+// copyLayersToLayout copies the base image's layers into the OCI layout in dir. If omit is set and the image
+// is in the mesh's registry, it calls omit for each layer instead.
+func (b *baseImage) copyLayersToLayout(ctx context.Context, dir string, omit func(StoredBlob)) ([]imageLayer, error) {
 	var layers []imageLayer
 	for i, l := range b.manifest.Layers {
 		mediaType, err := ociLayerType(l.MediaType)
@@ -215,8 +217,8 @@ func writeFile(name string, body io.ReadCloser) error {
 	return f.Close()
 }
 
-// cleanConfig removes the fields and labels that container engines add to an image config.
-func cleanConfig(config v1.Config) v1.Config {
+// withoutEngineMetadata removes the fields and labels that container engines add to an image config.
+func withoutEngineMetadata(config v1.Config) v1.Config {
 	config.Hostname, config.Domainname, config.Image, config.ArgsEscaped = "", "", "", false
 	config.Labels = maps.Clone(config.Labels) // do not modify the caller's map
 	for _, label := range []string{buildahLabel, BuilderLabel} {

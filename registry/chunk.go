@@ -10,9 +10,9 @@ import (
 	"path"
 )
 
-// PushChunk uploads a blob piece by piece, for a caller that relays it and keeps no state. The
-// first call has an empty session, and later calls the one that the previous call returned.
-// The last chunk completes the upload, and the registry then verifies the digest.
+// PushChunk uploads one chunk of a blob and returns the upload session, so that a stateless server can relay
+// an upload. Pass an empty session with the first chunk, and the previously returned session with each later
+// one. The last chunk completes the upload, and the registry then verifies the digest.
 func (c *Client) PushChunk(ctx context.Context, repository, digest, session string, chunk []byte, last bool) (string, error) {
 	if err := checkRepoAndDigest(repository, digest); err != nil {
 		return "", err
@@ -20,7 +20,7 @@ func (c *Client) PushChunk(ctx context.Context, repository, digest, session stri
 	uploads := "/v2/" + repository + "/blobs/uploads/"
 	if session == "" {
 		var err error
-		if session, err = c.uploadStep(ctx, request{method: http.MethodPost, path: uploads, want: []int{http.StatusAccepted}}); err != nil {
+		if session, err = c.sendUploadRequest(ctx, request{method: http.MethodPost, path: uploads, want: []int{http.StatusAccepted}}); err != nil {
 			return "", err
 		}
 	}
@@ -39,11 +39,11 @@ func (c *Client) PushChunk(ctx context.Context, repository, digest, session stri
 		query.Set("digest", digest)
 	}
 	r.path = (&url.URL{Path: path.Clean(location.Path), RawQuery: query.Encode()}).String()
-	return c.uploadStep(ctx, r)
+	return c.sendUploadRequest(ctx, r)
 }
 
-// uploadStep sends one request of an upload and returns where the upload continues.
-func (c *Client) uploadStep(ctx context.Context, r request) (string, error) {
+// sendUploadRequest sends one request of a chunked upload and returns the location for the next request.
+func (c *Client) sendUploadRequest(ctx context.Context, r request) (string, error) {
 	response, err := c.sendOnce(ctx, r)
 	if err != nil {
 		return "", err

@@ -26,9 +26,9 @@ import (
 // Config specifies a registry's address, trust settings and credentials.
 type Config struct {
 	URL         string // https://host:port
-	CA          string // PEM; trusted when no Fingerprint is given
+	CA          string // PEM CA certificate, used if Fingerprint is empty
 	Fingerprint string // pins the server's certificate or CA; a space-separated list during rotation
-	Token       string // from [SignToken]
+	Token       string // bearer token created by [SignToken]
 	Log         *slog.Logger
 	// Outside is the transport for external registries. If nil, a default HTTPS transport is used.
 	Outside http.RoundTripper
@@ -260,7 +260,7 @@ func readStatusError(response *http.Response) *StatusError {
 }
 
 // isInsufficientScope reports whether a 401 response is for a valid token that lacks permission. RFC 6750
-// specifies 403 for this case, but Distribution reports it only in the challenge.
+// specifies 403 for this case, but the Distribution registry reports it only in the WWW-Authenticate header.
 func isInsufficientScope(response *http.Response) bool {
 	return response.StatusCode == http.StatusUnauthorized &&
 		strings.Contains(response.Header.Get("WWW-Authenticate"), `error="insufficient_scope"`)

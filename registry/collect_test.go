@@ -47,8 +47,8 @@ func runGC(t *testing.T, client *registry.Client, grace time.Duration, dry bool)
 	}
 }
 
-// deleteAll deletes every manifest that can be listed.
-func deleteAll(t *testing.T, client *registry.Client) {
+// deleteAllManifests deletes every manifest that can be listed.
+func deleteAllManifests(t *testing.T, client *registry.Client) {
 	t.Helper()
 	contents, _, err := client.Contents(t.Context())
 	if err != nil {
@@ -85,7 +85,7 @@ func TestContentsListsManifestsAndReferences(t *testing.T) {
 		for _, content := range contents {
 			found[content.Repository+"@"+content.Digest] = content
 		}
-		if len(found) != 6 { // the index has an attestation beside its platforms
+		if len(found) != 6 { // the count includes the image index's attestation manifest
 			t.Errorf("got %d manifests, want 6: %v", len(found), found)
 		}
 		module := found["modules/web@"+digest]
@@ -112,10 +112,10 @@ func TestListAndCollectRequireRegistryScope(t *testing.T) {
 		config := store.Config()
 		config.Token, config.Attempts = token, 1
 		client := registrytest.Client(t, config)
-		if _, err := client.Repositories(t.Context()); statusOf(err) != http.StatusForbidden {
+		if _, err := client.Repositories(t.Context()); httpStatusFromError(err) != http.StatusForbidden {
 			t.Errorf("Repositories error = %v, want 403", err)
 		}
-		if _, err := runGC(t, client, grace, true); statusOf(err) != http.StatusForbidden {
+		if _, err := runGC(t, client, grace, true); httpStatusFromError(err) != http.StatusForbidden {
 			t.Errorf("Collect error = %v, want 403", err)
 		}
 	}
@@ -128,7 +128,7 @@ func TestListAndCollectRequireRegistryScope(t *testing.T) {
 	if _, err := runGC(t, client, grace, false); err != nil {
 		t.Error(err)
 	}
-	if _, err := runGC(t, client, registry.MinGrace-1, false); statusOf(err) != http.StatusBadRequest {
+	if _, err := runGC(t, client, registry.MinGrace-1, false); httpStatusFromError(err) != http.StatusBadRequest {
 		t.Errorf("Collect below MinGrace: error = %v, want 400", err)
 	}
 }
@@ -149,13 +149,13 @@ func TestRepublishAfterDelete(t *testing.T) {
 			}
 		}
 		// Republish while the blobs are still on disk.
-		deleteAll(t, client)
+		deleteAllManifests(t, client)
 		if err := client.Resolve(t.Context(), "modules/web", before); !registry.NotFound(err) {
 			t.Fatalf("Resolve after delete: error = %v, want not found", err)
 		}
 		publish(client)
 		// Republish after the blobs have been collected.
-		deleteAll(t, client)
+		deleteAllManifests(t, client)
 		if store.Process == nil {
 			store.Age(t, pastGrace)
 			freed, err := runGC(t, client, grace, false)
@@ -166,7 +166,7 @@ func TestRepublishAfterDelete(t *testing.T) {
 			if _, err := runGC(t, client, grace, false); !errors.Is(err, registry.ErrUnsupported) {
 				t.Fatalf("Collect error = %v, want ErrUnsupported", err)
 			}
-			store = collectDistribution(t, store)
+			store = runDistributionOfflineGC(t, store)
 			client = store.Client(t)
 		}
 		if left := listStoredBlobs(t, store.Dir); len(left) > 0 {
@@ -176,8 +176,8 @@ func TestRepublishAfterDelete(t *testing.T) {
 	})
 }
 
-// collectDistribution stops a Distribution registry, runs its offline garbage collector and restarts it.
-func collectDistribution(t *testing.T, store *registrytest.Registry) *registrytest.Registry {
+// runDistributionOfflineGC stops a Distribution registry, runs its offline garbage collector and restarts it.
+func runDistributionOfflineGC(t *testing.T, store *registrytest.Registry) *registrytest.Registry {
 	t.Helper()
 	store.Process.Kill()
 	file := filepath.Join(t.TempDir(), "config.yml")
@@ -198,13 +198,13 @@ func TestCollectKeepsReferencedAndRecentBlobs(t *testing.T) {
 	b := newBuiltModule(t)
 	must(b.publish(t.Context(), client))
 	for _, text := range []string{"abandoned", "about to be named"} {
-		if err := pushText(t, client, "modules/web", text); err != nil {
+		if err := pushTextBlob(t, client, "modules/web", text); err != nil {
 			t.Fatal(err)
 		}
 	}
 	total := len(listStoredBlobs(t, store.Dir))
-	// The third unreferenced blob is the empty descriptor. It is always pushed, but only modules without
-	// layers use it.
+	// The three unreferenced blobs include OCI's empty placeholder blob, which is always uploaded but
+	// referenced only by modules without layers.
 	if freed, err := runGC(t, client, grace, false); err != nil || freed != (registry.Collected{Young: 3}) {
 		t.Errorf("Collect = %+v, %v, want 3 young blobs and none freed", freed, err)
 	}
@@ -254,8 +254,8 @@ func TestCollectKeepsUntaggedManifests(t *testing.T) {
 		t.Errorf("Collect = %+v, want nothing freed", freed)
 	}
 	checkIntegrity(t, store)
-	deleteAll(t, client)
-	store.Age(t, pastGrace) // reading with a push token has refreshed the timestamps
+	deleteAllManifests(t, client)
+	store.Age(t, pastGrace) // age the blobs again: reading with a push token restarted their grace period
 	if freed := must(runGC(t, client, grace, false)); freed.Blobs == 0 || len(listStoredBlobs(t, store.Dir)) != 0 {
 		t.Errorf("Collect = %+v, remaining = %q, want everything freed", freed, listStoredBlobs(t, store.Dir))
 	}
@@ -266,7 +266,7 @@ func TestCollectAbortsOnUnreadableManifest(t *testing.T) {
 	store := registrytest.Start(t)
 	client := store.Client(t)
 	digest := must(newBuiltModule(t).publish(t.Context(), client))
-	if err := pushText(t, client, "modules/web", "abandoned"); err != nil {
+	if err := pushTextBlob(t, client, "modules/web", "abandoned"); err != nil {
 		t.Fatal(err)
 	}
 	if err := os.WriteFile(filepath.Join(store.Blob(digest), "data"), nil, 0o600); err != nil {
@@ -313,7 +313,7 @@ func TestCollectSurvivesInterruption(t *testing.T) {
 		}
 		removals := 0
 		_, err := server.Collect(t.Context(), dir, grace, func(string) error {
-			if removals++; removals >= n { // later deletions fail too
+			if removals++; removals >= n { // simulate a crash: the nth deletion and all later ones fail
 				return killed
 			}
 			return nil
@@ -353,7 +353,7 @@ func TestPublishDuringCollect(t *testing.T) {
 	b := newBuiltModule(t)
 	digest := must(b.publish(t.Context(), client))
 	for range 15 {
-		deleteAll(t, client)
+		deleteAllManifests(t, client)
 		store.Age(t, pastGrace)
 		var collecting sync.WaitGroup
 		for range 2 {

@@ -31,7 +31,7 @@ type Content struct {
 	MediaType    string
 	ArtifactType string
 	Children     []string // for an index, the digests of its manifests in the same repository
-	Subject      string   // for an attachment or referrers index, the subject's digest
+	Subject      string   // for an attachment or referrers index, the digest of the manifest that it describes
 	Blobs        []Blob   // config and layers
 	// Earlier holds the digests of the previous versions of a referrers index. They are untagged, so the
 	// registry does not list them.
@@ -42,8 +42,8 @@ type Content struct {
 // Mesh uses this fallback because no release of Distribution has the referrers API.
 func ReferrersTag(digest string) string { return strings.Replace(digest, ":", "-", 1) }
 
-// subjectOfTag returns the subject digest of a referrers tag, or "" for any other tag.
-func subjectOfTag(tag string) string {
+// digestFromReferrersTag returns the subject digest of a referrers tag, or "" for any other tag.
+func digestFromReferrersTag(tag string) string {
 	if digest := strings.Replace(tag, "-", ":", 1); IsDigest(digest) {
 		return digest
 	}
@@ -105,11 +105,11 @@ func (c *Client) ContentsOf(ctx context.Context, repository string) ([]Content, 
 	found := map[string]*Content{}
 	var dangling []Tag
 	for _, tag := range tags {
-		if named := digestOfTag(tag); found[named] != nil {
+		if named := digestFromContentTag(tag); found[named] != nil {
 			found[named].Tags = append(found[named].Tags, tag)
 			continue
 		}
-		d, err := c.getDocument(ctx, repository, tag)
+		d, err := c.getRawManifest(ctx, repository, tag)
 		if NotFound(err) {
 			dangling = append(dangling, Tag{Repository: repository, Name: tag})
 			continue
@@ -136,7 +136,7 @@ func (c *Client) Content(ctx context.Context, repository, digest string) (Conten
 	if err := checkRepoAndDigest(repository, digest); err != nil {
 		return Content{}, err
 	}
-	d, err := c.getDocument(ctx, repository, digest)
+	d, err := c.getRawManifest(ctx, repository, digest)
 	var content Content
 	if err == nil {
 		content, err = parseContent(repository, d)
@@ -176,7 +176,7 @@ func (c *Client) addUntaggedChildren(
 	for _, content := range found {
 		slices.Sort(content.Tags)
 		for _, tag := range content.Tags {
-			if subject := subjectOfTag(tag); subject != "" {
+			if subject := digestFromReferrersTag(tag); subject != "" {
 				content.Subject = subject
 			}
 		}
@@ -186,17 +186,17 @@ func (c *Client) addUntaggedChildren(
 	return contents, dangling, nil
 }
 
-// digestOfTag returns the digest encoded in a content tag, or "" for any other tag. Trust it only after
-// reading a manifest with that digest.
-func digestOfTag(tag string) string {
+// digestFromContentTag returns the digest encoded in a tag of the form m-<hex>, or "" for any other tag. The
+// tag could point elsewhere, so trust the result only after reading a manifest with that digest.
+func digestFromContentTag(tag string) string {
 	if digest := "sha256:" + strings.TrimPrefix(tag, "m-"); ContentTag(digest) == tag && IsDigest(digest) {
 		return digest
 	}
 	return ""
 }
 
-// references holds the descriptors in any kind of manifest or index.
-type references struct {
+// manifestReferences holds the descriptors in any kind of manifest or index.
+type manifestReferences struct {
 	MediaType    string          `json:"mediaType"`
 	ArtifactType string          `json:"artifactType"`
 	Config       *ociDescriptor  `json:"config"`
@@ -206,15 +206,15 @@ type references struct {
 	Subject      *ociDescriptor  `json:"subject"`
 }
 
-func parseReferences(data []byte) (references, error) {
-	var r references
+func parseManifestReferences(data []byte) (manifestReferences, error) {
+	var r manifestReferences
 	err := json.Unmarshal(data, &r)
 	return r, err
 }
 
 // Named returns the digests that a manifest or index references, or nil if it cannot be parsed.
 func Named(manifest []byte) []string {
-	r, err := parseReferences(manifest)
+	r, err := parseManifestReferences(manifest)
 	if err != nil {
 		return nil
 	}
@@ -222,7 +222,7 @@ func Named(manifest []byte) []string {
 }
 
 // blobDescriptors returns the referenced layers, blobs and config.
-func (r references) blobDescriptors() []ociDescriptor {
+func (r manifestReferences) blobDescriptors() []ociDescriptor {
 	all := slices.Concat(r.Layers, r.Blobs)
 	if r.Config != nil {
 		all = append(all, *r.Config)
@@ -231,7 +231,7 @@ func (r references) blobDescriptors() []ociDescriptor {
 }
 
 // allDigests returns the digests of all referenced blobs and manifests, including the subject.
-func (r references) allDigests() []string {
+func (r manifestReferences) allDigests() []string {
 	descriptors := append(r.blobDescriptors(), r.Manifests...)
 	if r.Subject != nil {
 		descriptors = append(descriptors, *r.Subject)
@@ -243,8 +243,8 @@ func (r references) allDigests() []string {
 	return digests
 }
 
-func parseContent(repository string, d document) (Content, error) {
-	r, err := parseReferences(d.data)
+func parseContent(repository string, d rawManifest) (Content, error) {
+	r, err := parseManifestReferences(d.data)
 	if err != nil {
 		return Content{}, err
 	}
@@ -314,7 +314,7 @@ func (c *Client) Tags(ctx context.Context, repository string) ([]string, error) 
 // maxPageBytes limits the size of one page of a listing.
 const maxPageBytes = 64 << 20
 
-// forEachPage calls each for every page of a listing, following Link headers (RFC 5988).
+// forEachPage calls the callback with every page of a paginated listing, following Link headers (RFC 5988).
 func (c *Client) forEachPage(ctx context.Context, path string, each func(text []byte) error) error {
 	for path != "" {
 		response, err := c.sendWithRetry(ctx, request{method: http.MethodGet, path: path, want: []int{http.StatusOK}})

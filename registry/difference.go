@@ -14,16 +14,16 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
 )
 
-// LayoutDifference describes the first difference between the images of two layouts: the platform,
-// the layer (from 1) and what compare reports for its two tars, or a field of the config. It
-// returns "" for equal images.
+// LayoutDifference describes the first difference between the images in two OCI layouts, or returns "" if
+// they are equal. The description names the platform, and either a config field or a layer number (from 1).
+// For a layer, it includes the result of calling compare on the two tar streams.
 func LayoutDifference(first, second string, compare func(first, second io.Reader) (string, error)) (string, error) {
 	a, errA := layoutSource{first}.rootDigest()
 	b, errB := layoutSource{second}.rootDigest()
 	if err := errors.Join(errA, errB); err != nil {
 		return "", err
 	}
-	return imageDifference(first, second, [2]string{a, b}, compare)
+	return describeImageDifference(first, second, [2]string{a, b}, compare)
 }
 
 // imageOrIndex can hold either an image manifest or an index.
@@ -40,14 +40,14 @@ func (d *imageOrIndex) readFile(name string) error {
 	return json.Unmarshal(data, d)
 }
 
-func imageDifference(first, second string, digests [2]string, compare func(first, second io.Reader) (string, error)) (string, error) {
+func describeImageDifference(first, second string, digests [2]string, compare func(first, second io.Reader) (string, error)) (string, error) {
 	var a, b imageOrIndex
 	if err := errors.Join(a.readFile(blobPath(first, digests[0])), b.readFile(blobPath(second, digests[1]))); err != nil || digests[0] == digests[1] {
 		return "", err
 	}
 	for i := range min(len(a.Manifests), len(b.Manifests)) {
 		if one, other := a.Manifests[i], b.Manifests[i]; one.Digest != other.Digest {
-			diff, err := imageDifference(first, second, [2]string{one.Digest.String(), other.Digest.String()}, compare)
+			diff, err := describeImageDifference(first, second, [2]string{one.Digest.String(), other.Digest.String()}, compare)
 			return fmt.Sprintf("%s: %s", one.Platform, diff), err
 		}
 	}
@@ -56,7 +56,7 @@ func imageDifference(first, second string, digests [2]string, compare func(first
 		if one == other {
 			continue
 		}
-		diff, err := layerDifference(blobPath(first, one), blobPath(second, other), compare)
+		diff, err := describeLayerDifference(blobPath(first, one), blobPath(second, other), compare)
 		if errors.Is(err, os.ErrNotExist) { // layouts may omit base layers
 			diff, err = "the base images differ", nil
 		}
@@ -68,10 +68,10 @@ func imageDifference(first, second string, digests [2]string, compare func(first
 	if len(a.Layers) != len(b.Layers) {
 		return fmt.Sprintf("the first has %d layers, the second %d", len(a.Layers), len(b.Layers)), nil
 	}
-	return configDifference(blobPath(first, a.Config.Digest.String()), blobPath(second, b.Config.Digest.String()))
+	return describeConfigDifference(blobPath(first, a.Config.Digest.String()), blobPath(second, b.Config.Digest.String()))
 }
 
-func layerDifference(first, second string, compare func(first, second io.Reader) (string, error)) (string, error) {
+func describeLayerDifference(first, second string, compare func(first, second io.Reader) (string, error)) (string, error) {
 	a, err := openLayer(first)
 	if err != nil {
 		return "", err
@@ -98,7 +98,7 @@ func openLayer(name string) (io.ReadCloser, error) {
 	return layer.Uncompressed()
 }
 
-func configDifference(first, second string) (string, error) {
+func describeConfigDifference(first, second string) (string, error) {
 	var fields [2]map[string]json.RawMessage
 	for i, name := range []string{first, second} {
 		data, err := os.ReadFile(name)

@@ -38,31 +38,32 @@ func ParseHost(text string) (string, error) {
 	return host, nil
 }
 
-// endpoint is one repository of an external registry. Its methods do not retry.
-type endpoint struct {
+// externalRepository is one repository of an external registry. Its methods do not retry.
+type externalRepository struct {
 	host       string
 	repository name.Repository
 	auth       authn.Authenticator
 	transport  http.RoundTripper
 }
 
-// endpoints returns where to look for a reference: its registry's mirror, if any, then the registry.
-func (o externalClient) endpoints(r Reference, access schema.BuildAccess) ([]endpoint, error) {
-	origin, err := o.newEndpoint(r.Host, r.Path, access)
+// repositoriesToTry returns the places to look for an image, in order: its registry's mirror, if any, then
+// the registry itself.
+func (o externalClient) repositoriesToTry(r Reference, access schema.BuildAccess) ([]externalRepository, error) {
+	origin, err := o.newExternalRepository(r.Host, r.Path, access)
 	if err != nil || access.Mirrors[origin.host] == "" {
-		return []endpoint{origin}, err
+		return []externalRepository{origin}, err
 	}
 	host, prefix, _ := strings.Cut(access.Mirrors[origin.host], "/")
-	mirror, err := o.newEndpoint(host, path.Join(prefix, r.Path), access)
-	return []endpoint{mirror, origin}, err
+	mirror, err := o.newExternalRepository(host, path.Join(prefix, r.Path), access)
+	return []externalRepository{mirror, origin}, err
 }
 
-func (o externalClient) newEndpoint(host, repository string, access schema.BuildAccess) (endpoint, error) {
+func (o externalClient) newExternalRepository(host, repository string, access schema.BuildAccess) (externalRepository, error) {
 	host, err := ParseHost(host)
 	if err != nil {
-		return endpoint{}, err
+		return externalRepository{}, err
 	}
-	e := endpoint{host: host, auth: authn.Anonymous, transport: keepRetryAfter{o.transport}}
+	e := externalRepository{host: host, auth: authn.Anonymous, transport: keepRetryAfter{o.transport}}
 	login, private := access.Registries[host]
 	if private {
 		e.auth = &authn.Basic{Username: login.User, Password: login.Password}
@@ -77,17 +78,17 @@ func (o externalClient) newEndpoint(host, repository string, access schema.Build
 	return e, err
 }
 
-func (e endpoint) remoteOptions(ctx context.Context) []remote.Option {
+func (e externalRepository) remoteOptions(ctx context.Context) []remote.Option {
 	return []remote.Option{
 		remote.WithContext(ctx), remote.WithAuth(e.auth), remote.WithTransport(e.transport),
-		// The caller retries, honouring Retry-After.
+		// Disable go-containerregistry's retries. The caller retries instead, honouring Retry-After.
 		remote.WithRetryBackoff(remote.Backoff{Steps: 1}), remote.WithRetryStatusCodes(),
 	}
 }
 
 // resolveTag returns a tag's digest. It uses HEAD, which Docker Hub does not count as a pull, and
 // falls back to GET for a registry that refuses HEAD or omits the digest header.
-func (e endpoint) resolveTag(ctx context.Context, tag string) (string, error) {
+func (e externalRepository) resolveTag(ctx context.Context, tag string) (string, error) {
 	descriptor, err := remote.Head(e.repository.Tag(tag), e.remoteOptions(ctx)...)
 	if err == nil {
 		return descriptor.Digest.String(), nil
@@ -98,23 +99,23 @@ func (e endpoint) resolveTag(ctx context.Context, tag string) (string, error) {
 	if errors.As(err, &network) || errors.As(err, &status) && status.Status != http.StatusMethodNotAllowed {
 		return "", err
 	}
-	found, err := e.getDocument(ctx, tag)
+	found, err := e.getRawManifest(ctx, tag)
 	return found.digest(), err
 }
 
-func (e endpoint) getDocument(ctx context.Context, reference string) (document, error) {
+func (e externalRepository) getRawManifest(ctx context.Context, reference string) (rawManifest, error) {
 	var target name.Reference = e.repository.Tag(reference)
 	if IsDigest(reference) {
 		target = e.repository.Digest(reference)
 	}
 	descriptor, err := remote.Get(target, e.remoteOptions(ctx)...)
 	if err != nil {
-		return document{}, e.convertError(err)
+		return rawManifest{}, e.convertError(err)
 	}
-	return document{mediaType: string(descriptor.MediaType), data: descriptor.Manifest}, nil
+	return rawManifest{mediaType: string(descriptor.MediaType), data: descriptor.Manifest}, nil
 }
 
-func (e endpoint) openBlob(ctx context.Context, digest string, size int64) (io.ReadCloser, error) {
+func (e externalRepository) openBlob(ctx context.Context, digest string, size int64) (io.ReadCloser, error) {
 	layer, err := remote.Layer(e.repository.Digest(digest), e.remoteOptions(ctx)...)
 	if err != nil {
 		return nil, e.convertError(err)
@@ -128,7 +129,7 @@ func (e endpoint) openBlob(ctx context.Context, digest string, size int64) (io.R
 
 // convertError converts a go-containerregistry error to a [StatusError], and adds a login hint to a 401 or
 // 403.
-func (e endpoint) convertError(err error) error {
+func (e externalRepository) convertError(err error) error {
 	var remoteErr *transport.Error
 	if !errors.As(err, &remoteErr) {
 		return err
@@ -150,7 +151,8 @@ func (e endpoint) convertError(err error) error {
 	return fmt.Errorf("%w; the stored login was refused or lacks access: mesh registry login %s", status, e.host)
 }
 
-// keepRetryAfter turns a response with Retry-After into an error, because the library drops the header.
+// keepRetryAfter turns a response with a Retry-After header into an error that carries the delay, because
+// go-containerregistry would drop the header.
 type keepRetryAfter struct{ next http.RoundTripper }
 
 func (t keepRetryAfter) RoundTrip(r *http.Request) (*http.Response, error) {

@@ -34,9 +34,9 @@ func fillDisk(t *testing.T, dir string) {
 	}
 }
 
-// The registry's disk fills up at each request of a publication in turn. No manifest may reference missing or
-// truncated content, and a retry must succeed once there is space. Outside `make soak`, the longer
-// publications are sampled.
+// The test publishes a module repeatedly, and fills the registry's disk at a different request each time. No
+// manifest may reference missing or truncated content, and a retry must succeed once there is space. Outside
+// `make soak`, only every fifth request is tried, except for archives.
 func TestSoakPublishOnFullDiskLeavesNoDanglingReferences(t *testing.T) {
 	t.Parallel()
 	for kind, start := range map[string]func(t testing.TB, dir string) *registrytest.Registry{
@@ -74,7 +74,7 @@ func TestSoakPublishOnFullDiskLeavesNoDanglingReferences(t *testing.T) {
 
 // publishOnFullDisk fills the disk at the given request, checks recovery, and reports whether the first
 // attempt failed.
-func publishOnFullDisk(t *testing.T, store *registrytest.Registry, p publication, failing int) bool {
+func publishOnFullDisk(t *testing.T, store *registrytest.Registry, p publishScenario, failing int) bool {
 	front := registrytest.NewFront(t, store)
 	defer front.Close()
 	front.Spoil = func(n int, w http.ResponseWriter, r *http.Request, pass http.Handler) {
@@ -83,11 +83,11 @@ func publishOnFullDisk(t *testing.T, store *registrytest.Registry, p publication
 		}
 		pass.ServeHTTP(w, r)
 	}
-	_, err := p.publish(t.Context(), p.newFaultClient(t, front, store, 1))
+	_, err := p.publish(t.Context(), p.newClientViaFaultProxy(t, front, store, 1))
 	if err != nil && !strings.Contains(err.Error(), "registry returned 5") {
 		t.Errorf("error = %v, want a 5xx status", err)
 	}
-	if store.Process == nil { // Distribution 2.8 returns 500 for truncated content, so it cannot be checked
+	if store.Process == nil { // embedded registry only: Distribution 2.8 returns 500 for truncated content
 		checkIntegrity(t, store)
 	}
 	if removeErr := os.Remove(filepath.Join(store.Dir, "filler")); removeErr != nil {
@@ -95,7 +95,7 @@ func publishOnFullDisk(t *testing.T, store *registrytest.Registry, p publication
 	}
 	retryErr := p.republish(t, store)
 	if retryErr != nil && store.Process != nil && strings.Contains(retryErr.Error(), "remove the folder blobs/sha256/") {
-		removeEmptyBlobs(t, store.Dir) // follow the error's advice
+		removeEmptyBlobs(t, store.Dir) // the repair that the error message recommends
 		retryErr = p.republish(t, store)
 	}
 	if retryErr != nil {

@@ -15,8 +15,9 @@ const DefaultIdle = time.Minute
 // ErrStalled means that a transfer made no progress within the idle timeout.
 var ErrStalled = errors.New("transfer stalled")
 
-// IdleTimeout returns a transport that cancels an upload or download that makes no progress for idle. It does
-// not limit the total duration. The wait for response headers must be limited by next.
+// IdleTimeout returns a transport that cancels an upload or download once it has made no progress for the
+// given duration. It limits neither the total time nor the wait for response headers; the wrapped transport
+// must limit the latter.
 func IdleTimeout(next http.RoundTripper, idle time.Duration) http.RoundTripper {
 	return &idleTransport{next: next, idle: idle}
 }
@@ -35,39 +36,39 @@ func (t *idleTransport) CloseIdleConnections() {
 
 func (t *idleTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	ctx, cancel := context.WithCancelCause(r.Context())
-	watch := &idleWatch{ctx: ctx, cancel: cancel, idle: t.idle}
+	watch := &idleTimer{ctx: ctx, cancel: cancel, idle: t.idle}
 	watch.timer = time.AfterFunc(t.idle, func() { cancel(fmt.Errorf("%w: no data transferred for %s", ErrStalled, t.idle)) })
 	watch.timer.Stop()
 	sent := r.WithContext(ctx)
 	if r.Body != nil && r.Body != http.NoBody {
-		sent.Body = &idleUpload{idleWatch: watch, body: r.Body}
+		sent.Body = &idleUpload{idleTimer: watch, body: r.Body}
 	}
 	response, err := t.next.RoundTrip(sent)
 	if err != nil {
-		err = watch.replaceStallError(err)
+		err = watch.errorOrStallCause(err)
 		watch.stop()
 		return nil, err
 	}
-	response.Body = &idleDownload{idleWatch: watch, body: response.Body}
+	response.Body = &idleDownload{idleTimer: watch, body: response.Body}
 	return response, nil
 }
 
-// idleWatch is the idle timer of one request.
-type idleWatch struct {
+// idleTimer is the idle timer of one request.
+type idleTimer struct {
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 	timer  *time.Timer
 	idle   time.Duration
 }
 
-func (w *idleWatch) stop() {
+func (w *idleTimer) stop() {
 	w.timer.Stop()
 	w.cancel(nil)
 }
 
-// replaceStallError returns the stall error if the timer fired, and err otherwise. The underlying transport
+// errorOrStallCause returns the stall error if the timer fired, and err otherwise. The underlying transport
 // reports a stall as an ordinary cancellation.
-func (w *idleWatch) replaceStallError(err error) error {
+func (w *idleTimer) errorOrStallCause(err error) error {
 	if stalled := context.Cause(w.ctx); errors.Is(stalled, ErrStalled) {
 		return stalled
 	}
@@ -77,12 +78,12 @@ func (w *idleWatch) replaceStallError(err error) error {
 // idleUpload times the gaps between the transport's reads of a request body. The timer stops at EOF, so the
 // server's processing time does not count.
 type idleUpload struct {
-	*idleWatch
+	*idleTimer
 	body io.ReadCloser
 }
 
 func (u *idleUpload) Read(p []byte) (int, error) {
-	u.timer.Stop() // a slow source is not a stalled connection
+	u.timer.Stop() // time spent reading the local request body does not count as a network stall
 	n, err := u.body.Read(p)
 	if err == nil {
 		u.timer.Reset(u.idle)
@@ -97,7 +98,7 @@ func (u *idleUpload) Close() error {
 
 // idleDownload runs the idle timer only while a Read is blocked.
 type idleDownload struct {
-	*idleWatch
+	*idleTimer
 	body io.ReadCloser
 }
 
@@ -106,7 +107,7 @@ func (d *idleDownload) Read(p []byte) (int, error) {
 	n, err := d.body.Read(p)
 	d.timer.Stop()
 	if err != nil && !errors.Is(err, io.EOF) {
-		err = d.replaceStallError(err)
+		err = d.errorOrStallCause(err)
 	}
 	return n, err
 }

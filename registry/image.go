@@ -36,31 +36,31 @@ type Image struct {
 // ContentTag returns the tag that protects a digest from garbage collection.
 func ContentTag(digest string) string { return "m-" + strings.TrimPrefix(digest, "sha256:") }
 
-// getDocument reads a manifest or index and verifies it against the requested digest or, for a tag, the
+// getRawManifest reads a manifest or index and verifies it against the requested digest or, for a tag, the
 // digest that the registry reports.
-func (c *Client) getDocument(ctx context.Context, repository, reference string) (document, error) {
+func (c *Client) getRawManifest(ctx context.Context, repository, reference string) (rawManifest, error) {
 	response, err := c.sendWithRetry(ctx, request{
 		method: http.MethodGet, path: "/v2/" + repository + "/manifests/" + reference,
 		header: map[string]string{"Accept": documentTypes}, want: []int{http.StatusOK},
 	})
 	if err != nil {
-		return document{}, err
+		return rawManifest{}, err
 	}
 	defer response.Body.Close()
 	data, err := io.ReadAll(io.LimitReader(response.Body, MaxDocument+1))
 	if err != nil {
-		return document{}, err
+		return rawManifest{}, err
 	}
 	if len(data) > MaxDocument {
-		return document{}, fmt.Errorf("%s@%s: manifest is larger than %d bytes", repository, reference, MaxDocument)
+		return rawManifest{}, fmt.Errorf("%s@%s: manifest is larger than %d bytes", repository, reference, MaxDocument)
 	}
-	found := document{mediaType: response.Header.Get("Content-Type"), data: data}
+	found := rawManifest{mediaType: response.Header.Get("Content-Type"), data: data}
 	want := reference
 	if !IsDigest(reference) {
 		want = response.Header.Get("Docker-Content-Digest")
 	}
 	if found.digest() != want {
-		return document{}, fmt.Errorf("%w: wanted %s, got %s", ErrDigest, want, found.digest())
+		return rawManifest{}, fmt.Errorf("%w: wanted %s, got %s", ErrDigest, want, found.digest())
 	}
 	return found, nil
 }
@@ -71,14 +71,14 @@ func (c *Client) Resolve(ctx context.Context, repository, digest string) error {
 	if err := checkRepoAndDigest(repository, digest); err != nil {
 		return fmt.Errorf("resolve: %w", err)
 	}
-	if err := c.headDocument(ctx, repository, digest); err != nil {
+	if err := c.checkManifestExists(ctx, repository, digest); err != nil {
 		return fmt.Errorf("resolve %s@%s: %w", repository, digest, err)
 	}
 	return nil
 }
 
-// headDocument checks that a manifest or index exists, by digest or tag.
-func (c *Client) headDocument(ctx context.Context, repository, reference string) error {
+// checkManifestExists checks that a manifest or index exists, by digest or tag.
+func (c *Client) checkManifestExists(ctx context.Context, repository, reference string) error {
 	response, err := c.sendWithRetry(ctx, request{
 		method: http.MethodHead, path: "/v2/" + repository + "/manifests/" + reference,
 		header: map[string]string{"Accept": documentTypes}, want: []int{http.StatusOK},
@@ -89,8 +89,8 @@ func (c *Client) headDocument(ctx context.Context, repository, reference string)
 	return response.Body.Close()
 }
 
-// putDocument pushes a manifest or index under a tag and verifies it by reading it back.
-func (c *Client) putDocument(ctx context.Context, repository, tag string, d document) error {
+// putManifest pushes a manifest or index under a tag and verifies it by reading it back.
+func (c *Client) putManifest(ctx context.Context, repository, tag string, d rawManifest) error {
 	response, err := c.sendWithRetry(ctx, request{
 		method: http.MethodPut, path: "/v2/" + repository + "/manifests/" + tag,
 		header: map[string]string{"Content-Type": d.mediaType}, size: int64(len(d.data)),
@@ -101,7 +101,7 @@ func (c *Client) putDocument(ctx context.Context, repository, tag string, d docu
 		return fmt.Errorf("push manifest %s:%s: %w", repository, tag, err)
 	}
 	_ = response.Body.Close()
-	stored, err := c.getDocument(ctx, repository, d.digest())
+	stored, err := c.getRawManifest(ctx, repository, d.digest())
 	if err != nil {
 		return fmt.Errorf("read back %s@%s: %w", repository, d.digest(), withDamagedBlobHint(err, d.digest()))
 	}
@@ -135,15 +135,16 @@ type copyTarget struct {
 	repository string
 	platforms  []string // platforms to copy; empty means all
 	mountFrom  string   // a repository of the same registry that has the blobs
-	tag        string   // optional tag to set in addition to the content tag
+	tag        string   // optional tag to set in addition to the digest's [ContentTag]
 }
 
-// copyImage copies an image or index. It copies children first, so that every visible manifest is complete.
-func (c *Client) copyImage(ctx context.Context, from source, reference string, to copyTarget) (Image, error) {
+// copyImage copies an image or index. It uploads each manifest after everything that it references, so that
+// readers never see an incomplete image.
+func (c *Client) copyImage(ctx context.Context, from imageReader, reference string, to copyTarget) (Image, error) {
 	if !IsRepository(to.repository) {
 		return Image{}, fmt.Errorf("invalid repository name %q", to.repository)
 	}
-	root, err := from.getDocument(ctx, reference)
+	root, err := from.getRawManifest(ctx, reference)
 	if err != nil {
 		return Image{}, err
 	}
@@ -155,7 +156,7 @@ func (c *Client) copyImage(ctx context.Context, from source, reference string, t
 			return Image{}, err
 		}
 	}
-	platforms, err := c.copyDocument(ctx, from, root, to)
+	platforms, err := c.copyImageOrIndex(ctx, from, root, to)
 	if err != nil {
 		return Image{}, err
 	}
@@ -167,20 +168,20 @@ func (c *Client) copyImage(ctx context.Context, from source, reference string, t
 		}
 	}
 	if to.tag != "" {
-		if err := c.putDocument(ctx, to.repository, to.tag, root); err != nil {
+		if err := c.putManifest(ctx, to.repository, to.tag, root); err != nil {
 			return Image{}, err
 		}
 	}
 	return Image{Digest: root.digest(), Size: int64(len(root.data)), MediaType: root.mediaType, Platforms: platforms}, nil
 }
 
-func (c *Client) copyDocument(ctx context.Context, from source, d document, to copyTarget) ([]string, error) {
+func (c *Client) copyImageOrIndex(ctx context.Context, from imageReader, d rawManifest, to copyTarget) ([]string, error) {
 	kind := types.MediaType(d.mediaType)
 	var platforms []string
 	var err error
 	switch {
 	case kind.IsIndex():
-		platforms, err = c.copyChildren(ctx, from, d, to)
+		platforms, err = c.copyIndexChildren(ctx, from, d, to)
 	case kind == types.OCIManifestSchema1 || kind == types.DockerManifestSchema2:
 		platforms, err = c.copyBlobs(ctx, from, d, to)
 	default:
@@ -189,24 +190,24 @@ func (c *Client) copyDocument(ctx context.Context, from source, d document, to c
 	if err != nil {
 		return nil, err
 	}
-	return platforms, c.putDocument(ctx, to.repository, ContentTag(d.digest()), d)
+	return platforms, c.putManifest(ctx, to.repository, ContentTag(d.digest()), d)
 }
 
-func (c *Client) copyChildren(ctx context.Context, from source, d document, to copyTarget) ([]string, error) {
+func (c *Client) copyIndexChildren(ctx context.Context, from imageReader, d rawManifest, to copyTarget) ([]string, error) {
 	index, err := v1.ParseIndexManifest(bytes.NewReader(d.data))
 	if err != nil {
 		return nil, fmt.Errorf("read index %s: %w", d.digest(), err)
 	}
 	var platforms []string
 	for _, child := range index.Manifests {
-		found, err := from.getDocument(ctx, child.Digest.String())
+		found, err := from.getRawManifest(ctx, child.Digest.String())
 		if err != nil {
 			return nil, fmt.Errorf("read %s of index %s: %w", child.Digest, d.digest(), err)
 		}
 		if found.digest() != child.Digest.String() {
 			return nil, fmt.Errorf("read %s of index %s: %w", child.Digest, d.digest(), ErrDigest)
 		}
-		childPlatforms, err := c.copyDocument(ctx, from, found, to)
+		childPlatforms, err := c.copyImageOrIndex(ctx, from, found, to)
 		if err != nil {
 			return nil, err
 		}
@@ -220,7 +221,7 @@ func (c *Client) copyChildren(ctx context.Context, from source, d document, to c
 	return platforms, nil
 }
 
-func (c *Client) copyBlobs(ctx context.Context, from source, d document, to copyTarget) ([]string, error) {
+func (c *Client) copyBlobs(ctx context.Context, from imageReader, d rawManifest, to copyTarget) ([]string, error) {
 	manifest, err := v1.ParseManifest(bytes.NewReader(d.data))
 	if err != nil {
 		return nil, fmt.Errorf("read manifest %s: %w", d.digest(), err)
@@ -244,12 +245,12 @@ func (c *Client) copyBlobs(ctx context.Context, from source, d document, to copy
 
 // copyBlob uploads one blob. The registry verifies every upload, so a local file is hashed here only to
 // explain a failure.
-func (c *Client) copyBlob(ctx context.Context, from source, repository, digest string, size int64) error {
+func (c *Client) copyBlob(ctx context.Context, from imageReader, repository, digest string, size int64) error {
 	layout, local := from.(layoutSource)
 	if !local {
 		return c.PushBlob(ctx, repository, digest, size, func() (io.ReadCloser, error) { return from.openBlob(ctx, digest, size) })
 	}
-	err := c.PushBlob(ctx, repository, digest, size, func() (io.ReadCloser, error) { return layout.openUnverified(digest) })
+	err := c.PushBlob(ctx, repository, digest, size, func() (io.ReadCloser, error) { return layout.openBlobUnverified(digest) })
 	if err != nil && ctx.Err() == nil {
 		if damage := layout.verifyBlob(ctx, digest, size); errors.Is(damage, ErrDigest) {
 			return fmt.Errorf("read %s: %w", layout.blobPath(digest), damage)
@@ -259,7 +260,7 @@ func (c *Client) copyBlob(ctx context.Context, from source, repository, digest s
 }
 
 // readImagePlatform returns the platform in an image's config, or nil for an artifact that is not an image.
-func (c *Client) readImagePlatform(ctx context.Context, from source, manifest *v1.Manifest) ([]string, error) {
+func (c *Client) readImagePlatform(ctx context.Context, from imageReader, manifest *v1.Manifest) ([]string, error) {
 	if !manifest.Config.MediaType.IsConfig() || manifest.Config.Size > MaxDocument {
 		return nil, nil
 	}
@@ -286,12 +287,12 @@ func (c *Client) readImagePlatform(ctx context.Context, from source, manifest *v
 	return []string{config.OS + "/" + config.Architecture}, nil
 }
 
-// filterPlatforms returns an index that lists only the wanted platforms. This changes the digest, so callers
-// record the original separately.
-func filterPlatforms(d document, wanted []string) (document, error) {
+// filterPlatforms returns an image index that lists only the given platforms. This changes the index's
+// digest, so callers record the original digest separately.
+func filterPlatforms(d rawManifest, wanted []string) (rawManifest, error) {
 	index, err := v1.ParseIndexManifest(bytes.NewReader(d.data))
 	if err != nil {
-		return document{}, fmt.Errorf("read index %s: %w", d.digest(), err)
+		return rawManifest{}, fmt.Errorf("read index %s: %w", d.digest(), err)
 	}
 	var selected []v1.Descriptor
 	var have []string
@@ -307,7 +308,7 @@ func filterPlatforms(d document, wanted []string) (document, error) {
 	}
 	for _, platform := range wanted {
 		if !slices.Contains(have, platform) {
-			return document{}, fmt.Errorf("image has no platform %s, only %s", platform, strings.Join(have, ", "))
+			return rawManifest{}, fmt.Errorf("image has no platform %s, only %s", platform, strings.Join(have, ", "))
 		}
 	}
 	if len(selected) == len(index.Manifests) {
@@ -316,7 +317,7 @@ func filterPlatforms(d document, wanted []string) (document, error) {
 	index.Manifests = selected
 	data, err := json.Marshal(index)
 	if err != nil {
-		return document{}, errors.Join(errors.New("encode index"), err)
+		return rawManifest{}, errors.Join(errors.New("encode index"), err)
 	}
-	return document{mediaType: d.mediaType, data: data}, nil
+	return rawManifest{mediaType: d.mediaType, data: data}, nil
 }

@@ -26,12 +26,12 @@ type integrityChecker struct {
 	client  *http.Client
 	token   string
 	modules int
-	// attached is the expected number of referrers per module.
+	// attached is the expected number of attachments, such as SBOMs, of each module manifest.
 	attached int
 }
 
 // checkPublished is like [checkIntegrity], and also checks the attachments of a signed publication.
-func checkPublished(t *testing.T, store *registrytest.Registry, p publication) (modules int) {
+func checkPublished(t *testing.T, store *registrytest.Registry, p publishScenario) (modules int) {
 	t.Helper()
 	attached := 0
 	if p.signed {
@@ -62,9 +62,9 @@ func checkReferences(t *testing.T, store *registrytest.Registry, attached int) (
 		for _, tag := range list.Tags {
 			link := filepath.Join(store.Dir, "docker/registry/v2/repositories", repository, "_manifests/tags", tag, "current/link")
 			if _, err := os.Stat(link); errors.Is(err, fs.ErrNotExist) {
-				continue // a full disk can leave a listed tag without a link
+				continue // a full disk can leave a tag that is listed but points to no manifest
 			}
-			w.checkDocument(repository, tag)
+			w.checkManifestOrIndex(repository, tag)
 		}
 	}
 	return w.modules
@@ -80,7 +80,7 @@ func (w *integrityChecker) sendRequest(method, repository, path string) (*http.R
 	return response, data
 }
 
-func (w *integrityChecker) checkDocument(repository, reference string) {
+func (w *integrityChecker) checkManifestOrIndex(repository, reference string) {
 	w.t.Helper()
 	response, data := w.sendRequest("GET", repository, "manifests/"+reference)
 	if response.StatusCode != http.StatusOK {
@@ -89,7 +89,7 @@ func (w *integrityChecker) checkDocument(repository, reference string) {
 	}
 	if response.Header.Get("Content-Type") == "application/vnd.oci.image.index.v1+json" {
 		for _, child := range must(v1.ParseIndexManifest(bytes.NewReader(data))).Manifests {
-			w.checkDocument(repository, child.Digest.String())
+			w.checkManifestOrIndex(repository, child.Digest.String())
 		}
 		return
 	}
@@ -98,7 +98,7 @@ func (w *integrityChecker) checkDocument(repository, reference string) {
 		w.checkBlob(repository, layer.Digest.String())
 	}
 	if m.Config.MediaType == schema.MediaTypeConfig {
-		if reference != registry.NewestTag { // already counted under its content tag
+		if reference != registry.NewestTag { // do not count a manifest twice: it also has an m-<hex> tag
 			w.modules++
 		}
 		w.checkModuleArtifacts(repository, m.Config.Digest.String())
@@ -148,10 +148,10 @@ func (w *integrityChecker) checkModuleArtifacts(repository, config string) {
 		case schema.KindArchive, schema.KindBundle:
 			w.checkBlob(repository, built.Digest)
 		default:
-			w.checkDocument(registry.ImageRepository(manifest.Module, name), built.Digest)
+			w.checkManifestOrIndex(registry.ImageRepository(manifest.Module, name), built.Digest)
 		}
 		if built.Image != "" {
-			w.checkDocument(registry.ImageRepository(manifest.Module, name), built.Image)
+			w.checkManifestOrIndex(registry.ImageRepository(manifest.Module, name), built.Image)
 		}
 	}
 }

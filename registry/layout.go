@@ -47,11 +47,11 @@ const epoch = "1970-01-01T00:00:00Z"
 
 func blobPath(dir, digest string) string { return layoutSource{dir}.blobPath(digest) }
 
-// readLayout reads the manifest of a layout's one image.
-func readLayout(dir string) (*v1.Manifest, error) {
+// readLayoutManifest reads the manifest of the only image in an OCI layout.
+func readLayoutManifest(dir string) (*v1.Manifest, error) {
 	root, err := layoutSource{dir}.rootDigest()
 	if err != nil {
-		return nil, fmt.Errorf("layout %s: %w", dir, err)
+		return nil, fmt.Errorf("read OCI layout %s: %w", dir, err)
 	}
 	text, err := os.ReadFile(blobPath(dir, root))
 	if err != nil {
@@ -63,17 +63,17 @@ func readLayout(dir string) (*v1.Manifest, error) {
 // CheckLayout checks that the blobs of a layout's image exist and have the sizes in its manifest. It detects
 // an incomplete copy without reading the blobs.
 func CheckLayout(dir string) error {
-	manifest, err := readLayout(dir)
+	manifest, err := readLayoutManifest(dir)
 	if err != nil {
-		return fmt.Errorf("image in %s: %w", dir, err)
+		return fmt.Errorf("check image in %s: %w", dir, err)
 	}
 	if manifest.Config.Size == 0 {
-		return nil // an index, whose images need not all be present
+		return nil // a multi-platform index is not checked, because the layout may omit some platforms
 	}
 	for _, blob := range append(manifest.Layers, manifest.Config) {
 		info, err := os.Stat(blobPath(dir, blob.Digest.String()))
 		if err != nil {
-			return fmt.Errorf("image in %s: %w", dir, err)
+			return fmt.Errorf("check image in %s: %w", dir, err)
 		}
 		if info.Size() != blob.Size {
 			return fmt.Errorf("image in %s: %s has %d of its %d bytes", dir, blob.Digest, info.Size(), blob.Size)
@@ -86,8 +86,8 @@ func createLayoutDir(dir string) error {
 	return os.MkdirAll(filepath.Join(dir, "blobs", "sha256"), 0o755)
 }
 
-// finishLayout writes the config, manifest and index of an image whose layers are already in the layout.
-func finishLayout(dir string, base v1.ConfigFile, config v1.Config, layers []imageLayer) (Image, error) {
+// writeLayoutMetadata writes the config, manifest and index of an image whose layers are already in the layout.
+func writeLayoutMetadata(dir string, base v1.ConfigFile, config v1.Config, layers []imageLayer) (Image, error) {
 	c := imageConfig{
 		Created: epoch, Architecture: base.Architecture, OS: base.OS, Variant: base.Variant, Config: config,
 		RootFS: rootFS{Type: "layers", DiffIDs: []string{}},
@@ -98,10 +98,10 @@ func finishLayout(dir string, base v1.ConfigFile, config v1.Config, layers []ima
 		m.Layers = append(m.Layers, layer.ociDescriptor)
 	}
 	var err error
-	if m.Config, err = writeBlob(dir, string(types.OCIConfigJSON), c); err != nil {
+	if m.Config, err = writeJSONBlob(dir, string(types.OCIConfigJSON), c); err != nil {
 		return Image{}, err
 	}
-	root, err := writeBlob(dir, mediaTypeImage, m)
+	root, err := writeJSONBlob(dir, mediaTypeImage, m)
 	if err != nil {
 		return Image{}, err
 	}
@@ -121,8 +121,8 @@ func finishLayout(dir string, base v1.ConfigFile, config v1.Config, layers []ima
 	}, nil
 }
 
-// writeBlob writes a document in its canonical encoding.
-func writeBlob(dir, mediaType string, document any) (ociDescriptor, error) {
+// writeJSONBlob stores a value as a blob of canonical JSON in the OCI layout in dir.
+func writeJSONBlob(dir, mediaType string, document any) (ociDescriptor, error) {
 	data, err := schema.Canonical(document)
 	if err != nil {
 		return ociDescriptor{}, err

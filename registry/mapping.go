@@ -9,7 +9,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Mapping is a name that resolves to an image in the mesh's registry instead of an external one.
+// Mapping is an image name that resolves to an image imported into the mesh's registry, instead of to an
+// external registry.
 type Mapping struct {
 	Name   string // such as docker.io/library/postgres:15
 	Digest string
@@ -17,15 +18,15 @@ type Mapping struct {
 
 const carriedPrefix = "carried/"
 
-// ParseMappingName reads a name that an image can be mapped to. A missing tag means latest.
+// ParseMappingName parses the name for an imported image, such as "postgres:15". A missing tag means latest.
 func ParseMappingName(name string) (Reference, error) {
-	r, err := parseOrLatest(name)
+	r, err := parseReferenceDefaultingToLatest(name)
 	switch {
 	case err != nil:
 		return r, err
 	case r.Host == schema.RegistryName:
 		return r, fmt.Errorf("image name %q: %s is reserved for images that modules build; use %s", name, schema.RegistryName, LocalHost)
-	case r.Digest != "" || isInternalTag(r.Tag):
+	case r.Digest != "" || isContentOrReferrersTag(r.Tag):
 		return r, fmt.Errorf("image name %q: use a tag, not a digest", name)
 	case !IsRepository(r.CarriedRepository()):
 		return r, fmt.Errorf("image name %q is not a valid repository name", name)
@@ -33,12 +34,15 @@ func ParseMappingName(name string) (Reference, error) {
 	return r, nil
 }
 
-func isInternalTag(tag string) bool { return digestOfTag(tag) != "" || subjectOfTag(tag) != "" }
+func isContentOrReferrersTag(tag string) bool {
+	return digestFromContentTag(tag) != "" || digestFromReferrersTag(tag) != ""
+}
 
-// encodedPort matches a host's port as [Reference.CarriedRepository] writes it.
+// encodedPort matches the "host_port/" prefix that [Reference.CarriedRepository] uses in place of
+// "host:port/".
 var encodedPort = regexp.MustCompile(`^([^/]+)_(\d+)/`)
 
-// Mappings lists the mapped names. It needs a token with [ActionList].
+// Mappings lists the names of the imported images. It needs a token with [ActionList].
 func (c *Client) Mappings(ctx context.Context) ([]Mapping, error) {
 	contents, _, err := c.Contents(ctx, carriedPrefix)
 	if err != nil {
@@ -48,7 +52,7 @@ func (c *Client) Mappings(ctx context.Context) ([]Mapping, error) {
 	for _, content := range contents {
 		name := encodedPort.ReplaceAllString(strings.TrimPrefix(content.Repository, carriedPrefix), "$1:$2/")
 		for _, tag := range content.Tags {
-			if !isInternalTag(tag) {
+			if !isContentOrReferrersTag(tag) {
 				mappings = append(mappings, Mapping{Name: name + ":" + tag, Digest: content.Digest})
 			}
 		}
@@ -56,21 +60,23 @@ func (c *Client) Mappings(ctx context.Context) ([]Mapping, error) {
 	return mappings, nil
 }
 
-// IsCarried reports whether a name is mapped. It does not contact external registries.
+// IsCarried reports whether an image has been imported under this name. It does not contact external
+// registries.
 func (c *Client) IsCarried(ctx context.Context, name string) (bool, error) {
-	r, err := parseOrLatest(name)
+	r, err := parseReferenceDefaultingToLatest(name)
 	if err != nil {
 		return false, err
 	}
-	if err = c.headDocument(ctx, r.CarriedRepository(), r.identifier()); NotFound(err) {
+	if err = c.checkManifestExists(ctx, r.CarriedRepository(), r.digestOrTag()); NotFound(err) {
 		return false, nil
 	}
 	return err == nil, err
 }
 
-// Alias adds a second name, to, for the mapped image from. It returns false if from is not mapped.
+// Alias makes the imported image named from also available under the name to. It returns false if there is no
+// such image.
 func (c *Client) Alias(ctx context.Context, from, to string) (bool, error) {
-	existing, err := parseOrLatest(from)
+	existing, err := parseReferenceDefaultingToLatest(from)
 	if err != nil {
 		return false, err
 	}
@@ -83,30 +89,32 @@ func (c *Client) Alias(ctx context.Context, from, to string) (bool, error) {
 	}
 	image := meshSource{client: c, repository: existing.CarriedRepository()}
 	target := copyTarget{repository: alias.CarriedRepository(), tag: alias.Tag, mountFrom: image.repository}
-	_, err = c.copyImage(ctx, image, existing.identifier(), target)
+	_, err = c.copyImage(ctx, image, existing.digestOrTag(), target)
 	if err != nil {
 		return false, fmt.Errorf("map %s to %s: %w", to, from, err)
 	}
 	return true, nil
 }
 
-// Map maps a name to an image whose blobs were uploaded to the name's [Reference.CarriedRepository].
-// The documents are its manifests and indexes, children first; the last one gets the name.
+// Map completes the import of an image whose blobs are already in name's [Reference.CarriedRepository]. It
+// uploads documents, the image's OCI manifests and indexes in dependency order, and tags the last one with
+// name.
 func (c *Client) Map(ctx context.Context, name Reference, documents [][]byte) (Mapping, error) {
-	var root document
+	var root rawManifest
 	var err error
 	for _, data := range documents {
-		if root, err = parseDocument(data); err == nil {
-			err = c.putDocument(ctx, name.CarriedRepository(), ContentTag(root.digest()), root)
+		if root, err = newRawManifest(data); err == nil {
+			err = c.putManifest(ctx, name.CarriedRepository(), ContentTag(root.digest()), root)
 		}
 		if err != nil {
-			return Mapping{}, fmt.Errorf("map %s: %w", name.taggedName(), err)
+			return Mapping{}, fmt.Errorf("map image name %s: %w", name.taggedName(), err)
 		}
 	}
-	return Mapping{Name: name.taggedName(), Digest: root.digest()}, c.putDocument(ctx, name.CarriedRepository(), name.Tag, root)
+	return Mapping{Name: name.taggedName(), Digest: root.digest()}, c.putManifest(ctx, name.CarriedRepository(), name.Tag, root)
 }
 
-// Unmap removes a mapping and reports whether it existed. The image stays until retention removes it.
+// Unmap removes the name of an imported image and reports whether it existed. The image's data stays until
+// the registry's retention policy deletes it.
 func (c *Client) Unmap(ctx context.Context, name Reference) (bool, error) {
 	return c.deleteReference(ctx, name.CarriedRepository(), name.Tag)
 }

@@ -42,7 +42,7 @@ func ParseReference(text string) (Reference, error) {
 	if last := rest[strings.LastIndex(rest, "/")+1:]; strings.Contains(last, ":") {
 		_, r.Tag, _ = strings.Cut(last, ":")
 	}
-	if _, _, meshBuilt := r.Own(); meshBuilt && r.identifier() == "" {
+	if _, _, meshBuilt := r.Own(); meshBuilt && r.digestOrTag() == "" {
 		r.Tag = NewestTag
 	}
 	if r.Tag == "" && r.Digest == "" {
@@ -54,13 +54,14 @@ func ParseReference(text string) (Reference, error) {
 	return r, nil
 }
 
-// CarriedRepository returns the repository that holds the mapped images for this name.
+// CarriedRepository returns the repository in the mesh's registry that holds the images imported under this
+// name.
 func (r Reference) CarriedRepository() string {
 	return "carried/" + strings.ReplaceAll(strings.ToLower(r.Host), ":", "_") + "/" + r.Path
 }
 
-// identifier returns the digest if there is one, and otherwise the tag.
-func (r Reference) identifier() string {
+// digestOrTag returns the digest if there is one, and otherwise the tag.
+func (r Reference) digestOrTag() string {
 	if r.Digest != "" {
 		return r.Digest
 	}
@@ -71,11 +72,12 @@ func (r Reference) identifier() string {
 type Mirrored struct {
 	Image
 	Upstream string // digest the reference had at its source; differs from Image.Digest when platforms were dropped
-	Carried  bool   // the source was already in the mesh's registry, such as a mapped image
+	Carried  bool   // the source was already in the mesh's registry, for example because it was imported
 }
 
-// Mirror resolves an upstream reference and copies the image into a repository of the mesh. Without platforms
-// it copies those of [UpstreamOptions], or all. A mapped image takes precedence over the external registry.
+// Mirror resolves an upstream reference and copies the image into a repository of the mesh. If platforms is
+// empty, it copies the platforms in [UpstreamOptions], or else all. An image imported under the same name
+// takes precedence over the external registry.
 func (c *Client) Mirror(ctx context.Context, reference string, platforms []string, repository string) (Mirrored, error) {
 	r, err := ParseReference(reference)
 	if err != nil {
@@ -85,13 +87,13 @@ func (c *Client) Mirror(ctx context.Context, reference string, platforms []strin
 	if err != nil {
 		return Mirrored{}, fmt.Errorf("mirror %s: %w", reference, err)
 	}
-	to := copyTarget{repository: repository, platforms: defaultPlatforms(ctx, root, platforms)}
+	to := copyTarget{repository: repository, platforms: platformsToCopy(ctx, root, platforms)}
 	local, carried := from.(meshSource)
 	if carried {
 		to.mountFrom = local.repository
-	} else if _, err := c.cacheUpstream(ctx, from, root, to.platforms); err == nil {
+	} else if _, err := c.cacheUpstreamImage(ctx, from, root, to.platforms); err == nil {
 		to.mountFrom = UpstreamRepository
-	} else if !isForbidden(err) { // if the token cannot write to the cache, copy directly
+	} else if !isForbidden(err) { // if the token cannot write to the upstream image cache, copy from the external registry
 		return Mirrored{}, fmt.Errorf("mirror %s: %w", reference, err)
 	}
 	// Copy by digest, in case the tag moves.
@@ -102,7 +104,7 @@ func (c *Client) Mirror(ctx context.Context, reference string, platforms []strin
 	return Mirrored{Image: image, Upstream: root.digest(), Carried: carried}, nil
 }
 
-// ResolveUpstream returns the current digest of a mapped or external image without copying it.
+// ResolveUpstream returns the current digest of an imported or external image without copying it.
 func (c *Client) ResolveUpstream(ctx context.Context, reference string) (string, error) {
 	r, err := ParseReference(reference)
 	if err != nil {
@@ -113,7 +115,7 @@ func (c *Client) ResolveUpstream(ctx context.Context, reference string) (string,
 	if err == nil && from == nil {
 		from, digest, err = c.locateUpstream(ctx, r)
 		if err == nil && r.Digest != "" {
-			_, err = from.getDocument(ctx, digest) // verify that it exists
+			_, err = from.getRawManifest(ctx, digest) // verify that the image exists
 		}
 	}
 	if err != nil {
@@ -122,46 +124,47 @@ func (c *Client) ResolveUpstream(ctx context.Context, reference string) (string,
 	return digest, nil
 }
 
-// findImage resolves a reference to its source and its manifest or index.
-func (c *Client) findImage(ctx context.Context, r Reference) (source, document, error) {
+// findImage returns an imageReader for the registry that has an image, and the image's manifest or index.
+func (c *Client) findImage(ctx context.Context, r Reference) (imageReader, rawManifest, error) {
 	if from, root, err := c.findLocalImage(ctx, r); err != nil || from != nil {
 		return from, root, err
 	}
 	from, digest, err := c.locateUpstream(ctx, r)
 	if err != nil {
-		return nil, document{}, err
+		return nil, rawManifest{}, err
 	}
-	root, err := from.getDocument(ctx, digest)
+	root, err := from.getRawManifest(ctx, digest)
 	return from, root, err
 }
 
-// findLocalImage looks up a mesh-built or mapped image. It returns a nil source for an external image.
-func (c *Client) findLocalImage(ctx context.Context, r Reference) (source, document, error) {
+// findLocalImage looks up a mesh-built or imported image in the mesh's registry. It returns a nil reader for
+// an external image.
+func (c *Client) findLocalImage(ctx context.Context, r Reference) (imageReader, rawManifest, error) {
 	if r.Host == schema.RegistryName {
-		return c.findMeshImage(ctx, r)
+		return c.findMeshBuiltImage(ctx, r)
 	}
 	mapped := meshSource{client: c, repository: r.CarriedRepository()}
-	root, err := mapped.getDocument(ctx, r.identifier())
+	root, err := mapped.getRawManifest(ctx, r.digestOrTag())
 	switch {
 	case err == nil:
 		if r.Host != LocalHost && r.Digest == "" {
-			sessionOf(ctx).notef("%s is mapped to the local image %s; to use the public image, run: mesh registry unmap %s",
+			upstreamSessionFromContext(ctx).logOncef("%s is mapped to the local image %s; to use the public image, run: mesh registry unmap %s",
 				r.taggedName(), root.digest(), r.taggedName())
 		}
 		return mapped, root, nil
 	case !NotFound(err) && !isForbidden(err):
-		return nil, document{}, err
+		return nil, rawManifest{}, err
 	case r.Host == LocalHost:
-		return nil, document{}, fmt.Errorf("this mesh has no such image (see mesh registry mappings and mesh registry import): %w", err)
+		return nil, rawManifest{}, fmt.Errorf("this mesh has no such image (see mesh registry mappings and mesh registry import): %w", err)
 	}
-	return nil, document{}, nil
+	return nil, rawManifest{}, nil
 }
 
 // taggedName returns the full name with its tag.
 func (r Reference) taggedName() string { return r.Host + "/" + r.Path + ":" + r.Tag }
 
-// PushLayout imports an OCI layout as a mapped image. Modules that specify reference, such as
-// "docker.io/library/postgres:15", then use that image.
+// PushLayout imports the image in an OCI layout under a name such as "docker.io/library/postgres:15". Modules
+// that specify this name then use the imported image.
 func (c *Client) PushLayout(ctx context.Context, dir, reference string) (Image, error) {
 	r, err := ParseReference(reference)
 	if err != nil {

@@ -49,7 +49,8 @@ func (w *externalRegistry) RoundTrip(r *http.Request) (*http.Response, error) {
 	return w.transport.RoundTrip(r)
 }
 
-// newMeshClient returns a client for mesh that sends its external requests to w.
+// newMeshClient returns a client for the mesh's registry that uses this test registry for all external
+// images.
 func (w *externalRegistry) newMeshClient(t *testing.T, mesh *registrytest.Registry) *registry.Client {
 	t.Helper()
 	config := mesh.Config()
@@ -135,7 +136,7 @@ func TestMirroredImageIsPullableOffline(t *testing.T) {
 			t.Errorf("mirrored %+v, want digest %s", got, digest)
 		}
 		upstream.offline.Store(true)
-		pullAll(t, mesh, "modules/db/server", digest, must(index.RawManifest()), 3)
+		pullAndVerifyIndex(t, mesh, "modules/db/server", digest, must(index.RawManifest()), 3)
 		if _, err := client.Mirror(t.Context(), reference, nil, "modules/db/again"); err == nil {
 			t.Error("test is ineffective: Mirror succeeded with the upstream offline")
 		}
@@ -146,8 +147,8 @@ func TestMirroredImageIsPullableOffline(t *testing.T) {
 // listed.
 const documentTypes = "application/vnd.oci.image.index.v1+json, application/vnd.oci.image.manifest.v1+json, application/vnd.docker.distribution.manifest.v2+json"
 
-// pullAll downloads an index, its manifests and their blobs with raw HTTP requests, and verifies each digest.
-func pullAll(t *testing.T, mesh *registrytest.Registry, repository, digest string, want []byte, children int) {
+// pullAndVerifyIndex downloads an index, its manifests and their blobs with raw HTTP requests, and verifies each digest.
+func pullAndVerifyIndex(t *testing.T, mesh *registrytest.Registry, repository, digest string, want []byte, children int) {
 	t.Helper()
 	client, token := newHTTPClient(t, mesh), mesh.Token(repository, "pull")
 	read := func(kind, digest string) []byte {
@@ -188,7 +189,7 @@ func TestMirrorFiltersPlatforms(t *testing.T) {
 		if !slices.Equal(got.Platforms, []string{"linux/arm64"}) || got.Digest == got.Upstream || got.Upstream != must(index.Digest()).String() {
 			t.Errorf("Mirror = %+v, want a filtered index with only linux/arm64", got)
 		}
-		pullAll(t, mesh, "modules/db/server", got.Digest, nil, 1)
+		pullAndVerifyIndex(t, mesh, "modules/db/server", got.Digest, nil, 1)
 		_, err = client.Mirror(t.Context(), reference, []string{"linux/mips"}, "modules/db/server")
 		if err == nil || !strings.Contains(err.Error(), "no platform linux/mips, only linux/amd64, linux/arm64, linux/s390x") {
 			t.Errorf("error = %v, want it to list the available platforms", err)
@@ -266,7 +267,7 @@ func TestRateLimitedUpstreamIsRetried(t *testing.T) {
 	f := registrytest.NewFront(t, upstream.Registry)
 	var refused atomic.Int64
 	f.Spoil = func(n int, w http.ResponseWriter, r *http.Request, pass http.Handler) {
-		if n == 1 || n == 3 { // the initial ping, then the manifest request
+		if n == 1 || n == 3 { // request 1 is the client's initial ping, and request 3 asks for the manifest
 			refused.Add(1)
 			w.WriteHeader(http.StatusTooManyRequests)
 			return
@@ -290,7 +291,7 @@ func TestRateLimitedUpstreamIsRetried(t *testing.T) {
 		w.Header().Set("Retry-After", "3600")
 		w.WriteHeader(http.StatusTooManyRequests)
 	}
-	if _, err := client.ResolveUpstream(ctx, reference); statusOf(err) != http.StatusTooManyRequests && !errors.Is(err, context.Canceled) {
+	if _, err := client.ResolveUpstream(ctx, reference); httpStatusFromError(err) != http.StatusTooManyRequests && !errors.Is(err, context.Canceled) {
 		t.Errorf("cancelled during Retry-After: error = %v, want 429 or context.Canceled", err)
 	}
 }
@@ -300,7 +301,7 @@ func TestUpstreamRetryAfterIsHonoured(t *testing.T) {
 	upstream, mesh := newExternalRegistry(t), registrytest.Start(t)
 	upstream.pushIndex(t, "library/postgres", "16", randomIndex("linux/amd64"))
 	f := registrytest.NewFront(t, upstream.Registry)
-	var refusedAt, retriedAt atomic.Int64 // nanoseconds since the epoch
+	var refusedAt, retriedAt atomic.Int64 // Unix time in nanoseconds
 	f.Spoil = func(_ int, w http.ResponseWriter, r *http.Request, pass http.Handler) {
 		now := time.Now().UnixNano()
 		if strings.Contains(r.URL.Path, "/manifests/") && refusedAt.CompareAndSwap(0, now) {

@@ -11,8 +11,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// NewestTag marks a module's most recently published manifest. In a reference of the form
-// registry.mesh/modules/<module>/<artifact> it is the default tag, and selects that manifest's image.
+// NewestTag is the tag of a module's most recently published manifest. It is also the default tag in an image
+// reference of the form registry.mesh/modules/<module>/<artifact>, where it selects that artifact's most
+// recently published image.
 const NewestTag = "newest"
 
 // UnpublishedError means that a module's image has not been published yet.
@@ -32,7 +33,7 @@ func (r Reference) Own() (module, artifact string, own bool) {
 // Newest returns a module's most recently published manifest. If there is none, the error satisfies
 // [NotFound].
 func (c *Client) Newest(ctx context.Context, module string) (schema.Manifest, error) {
-	d, err := c.getDocument(ctx, ManifestRepository(module), NewestTag)
+	d, err := c.getRawManifest(ctx, ManifestRepository(module), NewestTag)
 	if err != nil {
 		return schema.Manifest{}, fmt.Errorf("read the newest manifest of %s: %w", module, err)
 	}
@@ -42,13 +43,13 @@ func (c *Client) Newest(ctx context.Context, module string) (schema.Manifest, er
 // SetNewest points a module's [NewestTag] at the manifest with the given digest.
 func (c *Client) SetNewest(ctx context.Context, module, digest string) error {
 	repository := ManifestRepository(module)
-	d, err := c.getDocument(ctx, repository, NewestTag)
+	d, err := c.getRawManifest(ctx, repository, NewestTag)
 	if err == nil && d.digest() == digest {
 		return nil
 	}
 	if err == nil || NotFound(err) {
-		if d, err = c.getDocument(ctx, repository, digest); err == nil {
-			err = c.putDocument(ctx, repository, NewestTag, d)
+		if d, err = c.getRawManifest(ctx, repository, digest); err == nil {
+			err = c.putManifest(ctx, repository, NewestTag, d)
 		}
 	}
 	if err != nil {
@@ -57,30 +58,30 @@ func (c *Client) SetNewest(ctx context.Context, module, digest string) error {
 	return nil
 }
 
-// findMeshImage implements [Client.findImage] for references under [schema.RegistryName].
-func (c *Client) findMeshImage(ctx context.Context, r Reference) (source, document, error) {
+// findMeshBuiltImage resolves a reference to an image that one of the mesh's modules built.
+func (c *Client) findMeshBuiltImage(ctx context.Context, r Reference) (imageReader, rawManifest, error) {
 	from := meshSource{client: c, repository: r.Path}
-	identifier := r.identifier()
+	identifier := r.digestOrTag()
 	module, artifact, meshBuilt := r.Own()
 	unpublished := &UnpublishedError{Reference: schema.RegistryName + "/" + r.Path, Module: module}
 	if meshBuilt && identifier == NewestTag {
 		manifest, err := c.Newest(ctx, module)
 		if NotFound(err) {
-			return nil, document{}, unpublished
+			return nil, rawManifest{}, unpublished
 		}
 		if err != nil {
-			return nil, document{}, err
+			return nil, rawManifest{}, err
 		}
 		if identifier = imageDigest(manifest.Artifacts[artifact]); identifier == "" {
 			maps.DeleteFunc(manifest.Artifacts, func(_ string, built schema.Built) bool { return imageDigest(built) == "" })
 			others := strings.Join(slices.Sorted(maps.Keys(manifest.Artifacts)), ", ")
 			err := fmt.Errorf("module %s has no image %s; available images: %s", module, artifact, cmp.Or(others, "none"))
-			return nil, document{}, permanentError{err}
+			return nil, rawManifest{}, permanentError{err}
 		}
 	}
-	root, err := from.getDocument(ctx, identifier)
+	root, err := from.getRawManifest(ctx, identifier)
 	if meshBuilt && NotFound(err) {
-		return nil, document{}, unpublished
+		return nil, rawManifest{}, unpublished
 	}
 	return from, root, err
 }
@@ -95,7 +96,7 @@ func (c *Client) ByDigest(ctx context.Context, reference string) (string, error)
 	if _, _, meshBuilt := r.Own(); !meshBuilt || r.Digest != "" {
 		return reference, nil
 	}
-	_, root, err := c.findMeshImage(ctx, r)
+	_, root, err := c.findMeshBuiltImage(ctx, r)
 	if err != nil {
 		return "", err
 	}

@@ -88,7 +88,7 @@ func normaliseImage(f *os.File, dir string, keep []string) (Image, error) {
 		var entries []layerEntry
 		if !verbatim || cleaner.isRunLayer != nil {
 			if entries, err = readLayerEntries(section); err != nil {
-				return Image{}, fmt.Errorf("layer %d: %w", i, err)
+				return Image{}, fmt.Errorf("read image layer %d: %w", i, err)
 			}
 			entries = cleaner.cleanLayer(i, entries)
 		}
@@ -100,11 +100,11 @@ func normaliseImage(f *os.File, dir string, keep []string) (Image, error) {
 		}
 		layer, err := storeLayer(dir, write)
 		if err != nil {
-			return Image{}, fmt.Errorf("layer %d: %w", i, err)
+			return Image{}, fmt.Errorf("write image layer %d: %w", i, err)
 		}
 		layers = append(layers, layer)
 	}
-	return finishLayout(dir, *config, cleanConfig(config.Config), layers)
+	return writeLayoutMetadata(dir, *config, withoutEngineMetadata(config.Config), layers)
 }
 
 // tarIndex provides random access to the files of a tar archive.
@@ -135,7 +135,7 @@ func indexTar(f *os.File) (*tarIndex, error) {
 		switch h.Typeflag {
 		case tar.TypeReg:
 			m.spans[name] = span{offset, h.Size}
-		case tar.TypeSymlink: // engines save equal layers once
+		case tar.TypeSymlink: // docker save stores a duplicate layer as a symlink to the first copy
 			m.links[name] = path.Join(path.Dir(name), h.Linkname)
 		case tar.TypeLink:
 			m.links[name] = path.Clean(h.Linkname)
@@ -165,7 +165,7 @@ func (m *tarIndex) decodeJSON(name string, into any) error {
 	return nil
 }
 
-// storeLayer stores the output of write as a layer in the layout.
+// storeLayer adds a layer to the OCI layout in dir. The write callback supplies its content.
 func storeLayer(dir string, write func(io.Writer) error) (imageLayer, error) {
 	temp, err := os.CreateTemp(dir, "layer-")
 	if err != nil {
@@ -217,23 +217,23 @@ const copyBufferSize = 128 << 10
 func writeEntries(w io.Writer, layer *io.SectionReader, entries []layerEntry) error {
 	slices.SortStableFunc(entries, func(a, b layerEntry) int {
 		return cmp.Or(
-			cmp.Compare(linkRank(a.header), linkRank(b.header)),
+			cmp.Compare(hardLinksLastSortKey(a.header), hardLinksLastSortKey(b.header)),
 			strings.Compare(a.header.Name, b.header.Name),
 		)
 	})
 	tw, buffer := tar.NewWriter(w), make([]byte, copyBufferSize)
 	for _, e := range entries {
 		if err := tw.WriteHeader(e.header); err != nil {
-			return fmt.Errorf("%s: %w", e.header.Name, err)
+			return fmt.Errorf("write the tar header of %s: %w", e.header.Name, err)
 		}
 		if _, err := io.CopyBuffer(tw, io.NewSectionReader(layer, e.content.offset, e.content.size), buffer); err != nil {
-			return fmt.Errorf("%s: %w", e.header.Name, err)
+			return fmt.Errorf("copy layer file %s: %w", e.header.Name, err)
 		}
 	}
 	return tw.Close()
 }
 
-func linkRank(h *tar.Header) int {
+func hardLinksLastSortKey(h *tar.Header) int {
 	if h.Typeflag == tar.TypeLink {
 		return 1
 	}
@@ -259,7 +259,7 @@ func readLayerEntries(layer *io.SectionReader) ([]layerEntry, error) {
 		if err != nil {
 			return nil, err
 		}
-		clean, keep := cleanHeader(h)
+		clean, keep := normaliseTarHeader(h)
 		if !keep {
 			continue
 		}
@@ -271,9 +271,9 @@ func readLayerEntries(layer *io.SectionReader) ([]layerEntry, error) {
 	}
 }
 
-// cleanHeader returns a copy of h without timestamps and owner names. It returns false for the root
+// normaliseTarHeader returns a copy of h without timestamps and owner names. It returns false for the root
 // directory.
-func cleanHeader(h *tar.Header) (*tar.Header, bool) {
+func normaliseTarHeader(h *tar.Header) (*tar.Header, bool) {
 	name := path.Clean(strings.TrimPrefix(filepath.ToSlash(h.Name), "/"))
 	if name == "." {
 		return nil, false
@@ -289,7 +289,7 @@ func cleanHeader(h *tar.Header) (*tar.Header, bool) {
 		clean.Size = h.Size
 	}
 	for key, value := range h.PAXRecords {
-		if strings.HasPrefix(key, "SCHILY.xattr.") { // extended attributes include file capabilities
+		if strings.HasPrefix(key, "SCHILY.xattr.") { // keep extended attributes, which hold Linux file capabilities
 			if clean.PAXRecords == nil {
 				clean.PAXRecords = map[string]string{}
 			}

@@ -17,8 +17,8 @@ import (
 	"github.com/mesh-control/mesh/registry"
 )
 
-// normaliseInChild normalises the saved image args[0] into the layout directory args[1].
-func normaliseInChild(args ...string) error {
+// normaliseInChildProcess normalises the saved image args[0] into the layout directory args[1].
+func normaliseInChildProcess(args ...string) error {
 	image, err := registry.Normalise(args[0], args[1], nil)
 	fmt.Println(image.Digest)
 	return err
@@ -26,7 +26,7 @@ func normaliseInChild(args ...string) error {
 
 func TestNormaliseStreamsLargeLayer(t *testing.T) {
 	t.Parallel()
-	saved := saveImage(t, 1000, 100<<20)
+	saved := writeDockerSaveArchive(t, 1000, 100<<20)
 	cost := testenv.Measure(t, testenv.Child(t, "normalise", saved, t.TempDir()))
 	if cost.MiB() > 96 {
 		t.Errorf("a 100 MiB layer used %.0f MiB of memory, want at most 96", cost.MiB())
@@ -36,7 +36,7 @@ func TestNormaliseStreamsLargeLayer(t *testing.T) {
 // BenchmarkNormalise2GBLayer compares Normalise with sha256sum, which reads the image once and is a lower
 // bound.
 func BenchmarkNormalise2GBLayer(b *testing.B) {
-	saved := saveImage(b, 10_000, 2<<30)
+	saved := writeDockerSaveArchive(b, 10_000, 2<<30)
 	var ours, sums testenv.Costs
 	for b.Loop() {
 		layout := b.TempDir()
@@ -49,9 +49,9 @@ func BenchmarkNormalise2GBLayer(b *testing.B) {
 	ours.Report(b, "sha256sum", sums)
 }
 
-// saveImage writes a `docker save` archive with one layer, which has the given number of small files and one
+// writeDockerSaveArchive writes a `docker save` archive with one layer, which has the given number of small files and one
 // file of size bytes.
-func saveImage(t testing.TB, files int, size int64) string {
+func writeDockerSaveArchive(t testing.TB, files int, size int64) string {
 	t.Helper()
 	saved := filepath.Join(t.TempDir(), "saved.tar")
 	f, err := os.Create(saved)
@@ -64,21 +64,21 @@ func saveImage(t testing.TB, files int, size int64) string {
 	index, err := json.Marshal([]map[string]any{{"Config": "config.json", "Layers": []string{"layer.tar"}}})
 	const block = 512 // tar header size and padding unit
 	err = errors.Join(err,
-		writeMember(image, "config.json", int64(len(config)), strings.NewReader(config)),
-		writeMember(image, "manifest.json", int64(len(index)), strings.NewReader(string(index))),
+		writeTarEntry(image, "config.json", int64(len(config)), strings.NewReader(config)),
+		writeTarEntry(image, "manifest.json", int64(len(index)), strings.NewReader(string(index))),
 		image.WriteHeader(&tar.Header{Name: "layer.tar", Size: int64(files)*2*block + block + size + 2*block}))
 	layer := tar.NewWriter(image)
 	for i := range files {
-		err = errors.Join(err, writeMember(layer, fmt.Sprintf("usr/share/%d", i), block, zeros{}))
+		err = errors.Join(err, writeTarEntry(layer, fmt.Sprintf("usr/share/%d", i), block, zeros{}))
 	}
-	err = errors.Join(err, writeMember(layer, "usr/lib/large", size, zeros{}), layer.Close(), image.Close(), stream.Flush(), f.Close())
+	err = errors.Join(err, writeTarEntry(layer, "usr/lib/large", size, zeros{}), layer.Close(), image.Close(), stream.Flush(), f.Close())
 	if err != nil {
 		t.Fatal(err)
 	}
 	return saved
 }
 
-func writeMember(to *tar.Writer, name string, size int64, content io.Reader) error {
+func writeTarEntry(to *tar.Writer, name string, size int64, content io.Reader) error {
 	if err := to.WriteHeader(&tar.Header{Typeflag: tar.TypeReg, Name: name, Mode: 0o644, Size: size}); err != nil {
 		return err
 	}

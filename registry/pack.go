@@ -16,26 +16,27 @@ type Piece struct {
 	Size       int64    `json:"size"`
 	MediaType  string   `json:"mediaType,omitempty"` // empty for a blob
 	Tags       []string `json:"tags,omitempty"`      // empty for a blob
-	From       string   `json:"from,omitempty"`      // for a repeated blob, the repository to mount it from
+	From       string   `json:"from,omitempty"`      // if this blob was already exported for another repository, that repository
 }
 
-// Pack calls each for every piece of a published module, including its images and attachments. A piece
-// precedes any piece that references it, so they can be passed to [Client.Unpack] in order. The reader is nil
-// for a blob that an earlier piece already contained.
+// Pack exports a published module, including its images and attachments, by passing every manifest and blob
+// to the callback. Each [Piece] precedes those that reference it, so they can be passed to [Client.Unpack] in
+// order. The reader is nil for a blob that was already exported.
 func (c *Client) Pack(ctx context.Context, module, digest string, each func(Piece, io.Reader) error) error {
 	return c.NewPacker(each).Module(ctx, module, digest)
 }
 
-// NewPacker returns a packer that passes pieces to each, as [Client.Pack] does.
+// NewPacker returns a Packer that passes every exported manifest and blob to the callback, as [Client.Pack]
+// does.
 func (c *Client) NewPacker(each func(Piece, io.Reader) error) *Packer {
 	return &Packer{from: c, each: each, blobRepos: map[string]string{}, done: map[string]bool{}}
 }
 
-// Mapping packs a mapped image with its name.
+// Mapping exports the image that was imported under name, including its tag.
 func (p *Packer) Mapping(ctx context.Context, name string) error {
 	r, err := ParseReference(name)
 	if err == nil {
-		err = p.packDocument(ctx, r.CarriedRepository(), r.Tag)
+		err = p.exportManifest(ctx, r.CarriedRepository(), r.Tag)
 	}
 	if err != nil {
 		return fmt.Errorf("pack image %s: %w", name, err)
@@ -43,7 +44,7 @@ func (p *Packer) Mapping(ctx context.Context, name string) error {
 	return nil
 }
 
-// Module packs a published module.
+// Module exports a published module with its images and attachments.
 func (p *Packer) Module(ctx context.Context, module, digest string) error {
 	manifest, err := p.from.Manifest(ctx, module, digest)
 	if err != nil {
@@ -51,11 +52,11 @@ func (p *Packer) Module(ctx context.Context, module, digest string) error {
 	}
 	for _, name := range slices.Sorted(maps.Keys(manifest.Artifacts)) {
 		if image := imageDigest(manifest.Artifacts[name]); image != "" && err == nil {
-			err = p.packDocument(ctx, ImageRepository(module, name), image)
+			err = p.exportManifest(ctx, ImageRepository(module, name), image)
 		}
 	}
 	if err == nil {
-		err = p.packDocument(ctx, ManifestRepository(module), digest)
+		err = p.exportManifest(ctx, ManifestRepository(module), digest)
 	}
 	if err != nil {
 		return fmt.Errorf("pack module %s: %w", module, err)
@@ -63,7 +64,8 @@ func (p *Packer) Module(ctx context.Context, module, digest string) error {
 	return nil
 }
 
-// Packer packs several modules and images, reading the blobs that they share once.
+// Packer exports several modules and images from the registry, for example into a backup. It reads shared
+// blobs only once.
 type Packer struct {
 	from      *Client
 	each      func(Piece, io.Reader) error
@@ -71,9 +73,9 @@ type Packer struct {
 	done      map[string]bool
 }
 
-// packDocument packs a manifest or index after its children, blobs and attachments.
-func (p *Packer) packDocument(ctx context.Context, repository, reference string) error {
-	d, err := p.from.getDocument(ctx, repository, reference)
+// exportManifest exports an OCI manifest or index after its child manifests, blobs and attachments.
+func (p *Packer) exportManifest(ctx context.Context, repository, reference string) error {
+	d, err := p.from.getRawManifest(ctx, repository, reference)
 	if err != nil {
 		return err
 	}
@@ -86,35 +88,36 @@ func (p *Packer) packDocument(ctx context.Context, repository, reference string)
 		return err
 	}
 	for _, child := range content.Children {
-		if err := p.packDocument(ctx, repository, child); err != nil {
+		if err := p.exportManifest(ctx, repository, child); err != nil {
 			return err
 		}
 	}
 	for _, blob := range content.Blobs {
-		if err := p.packBlob(ctx, repository, blob); err != nil {
+		if err := p.exportBlob(ctx, repository, blob); err != nil {
 			return err
 		}
 	}
 	tags := []string{ContentTag(d.digest())}
 	if !IsDigest(reference) {
 		tags = append(tags, reference)
-	} else if err := p.packAttachments(ctx, repository, reference); err != nil {
+	} else if err := p.exportAttachments(ctx, repository, reference); err != nil {
 		return err
 	}
 	piece := Piece{Repository: repository, Digest: d.digest(), Size: int64(len(d.data)), MediaType: d.mediaType, Tags: tags}
 	return p.each(piece, bytes.NewReader(d.data))
 }
 
-// packAttachments packs a digest's attachments and its referrers index.
-func (p *Packer) packAttachments(ctx context.Context, repository, digest string) error {
+// exportAttachments exports the attachments and the OCI referrers index of the manifest with the given
+// digest.
+func (p *Packer) exportAttachments(ctx context.Context, repository, digest string) error {
 	list, err := p.from.readReferrers(ctx, repository, digest)
 	if err != nil || len(list.Manifests) == 0 {
 		return err
 	}
-	return p.packDocument(ctx, repository, ReferrersTag(digest))
+	return p.exportManifest(ctx, repository, ReferrersTag(digest))
 }
 
-func (p *Packer) packBlob(ctx context.Context, repository string, blob Blob) error {
+func (p *Packer) exportBlob(ctx context.Context, repository string, blob Blob) error {
 	mountFrom := p.blobRepos[blob.Digest]
 	piece := Piece{Repository: repository, Digest: blob.Digest, Size: blob.Size, From: mountFrom}
 	switch mountFrom {
@@ -134,8 +137,8 @@ func (p *Packer) packBlob(ctx context.Context, repository string, blob Blob) err
 	return p.each(piece, body)
 }
 
-// Unpack pushes a piece to the registry. open is called once per attempt, and not at all for a blob that
-// already exists.
+// Unpack uploads one manifest or blob that [Client.Pack] exported. open is called once per attempt, and not
+// at all for a blob that already exists.
 func (c *Client) Unpack(ctx context.Context, piece Piece, open func() (io.ReadCloser, error)) error {
 	if piece.MediaType == "" {
 		if piece.From == "" {
@@ -152,7 +155,7 @@ func (c *Client) Unpack(ctx context.Context, piece Piece, open func() (io.ReadCl
 		return err
 	}
 	defer body.Close()
-	d := document{mediaType: piece.MediaType}
+	d := rawManifest{mediaType: piece.MediaType}
 	if d.data, err = io.ReadAll(io.LimitReader(body, MaxDocument)); err != nil {
 		return err
 	}
@@ -160,7 +163,7 @@ func (c *Client) Unpack(ctx context.Context, piece Piece, open func() (io.ReadCl
 		return fmt.Errorf("%w: wanted %s, got %s", ErrDigest, piece.Digest, d.digest())
 	}
 	for _, tag := range piece.Tags {
-		if err := c.putDocument(ctx, piece.Repository, tag, d); err != nil {
+		if err := c.putManifest(ctx, piece.Repository, tag, d); err != nil {
 			return err
 		}
 	}

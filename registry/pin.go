@@ -8,27 +8,27 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/types"
 )
 
-// Pin resolves a reference for one platform, consistently across the mesh. The first call copies the mapped
-// or external image into repository, and later calls return that copy even if the upstream tag has moved.
-// Each reference is pinned separately.
+// Pin resolves an image reference for one platform, so that all builders get the same digest. The first call
+// copies the imported or external image into repository, and later calls return that copy even if the
+// upstream tag has moved. Each reference is pinned separately.
 func (c *Client) Pin(ctx context.Context, reference, platform, repository string) (Image, error) {
 	sum := sha256.Sum256([]byte(platform + " " + reference))
 	tag := fmt.Sprintf("pin-%x", sum[:16])
-	found, err := c.getDocument(ctx, repository, tag)
+	found, err := c.getRawManifest(ctx, repository, tag)
 	if err == nil {
 		return Image{Digest: found.digest(), Size: int64(len(found.data)), MediaType: found.mediaType, Platforms: []string{platform}}, nil
 	}
 	if !NotFound(err) {
 		return Image{}, fmt.Errorf("look up pinned image %s: %w", reference, err)
 	}
-	image, err := c.createPin(ctx, reference, platform, copyTarget{repository: repository, tag: tag})
+	image, err := c.copyPlatformImage(ctx, reference, platform, copyTarget{repository: repository, tag: tag})
 	if err != nil {
-		return Image{}, fmt.Errorf("pin %s: %w", reference, err)
+		return Image{}, fmt.Errorf("pin image %s: %w", reference, err)
 	}
 	return image, nil
 }
 
-func (c *Client) createPin(ctx context.Context, reference, platform string, to copyTarget) (Image, error) {
+func (c *Client) copyPlatformImage(ctx context.Context, reference, platform string, to copyTarget) (Image, error) {
 	r, err := ParseReference(reference)
 	if err != nil {
 		return Image{}, permanentError{err}

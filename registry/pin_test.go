@@ -18,7 +18,7 @@ func TestPinIsStableWhenUpstreamTagMoves(t *testing.T) {
 		upstream.pushIndex(t, "library/golang", "1.26", index)
 		reference := upstream.Address + "/library/golang:1.26"
 		const repository, platform = "modules/builder/toolchain-go", "linux/amd64"
-		builder := func() *registry.Client { // has access only to the pin's repository
+		builder := func() *registry.Client { // returns a client that may access only the pinned image's repository
 			config := store.Config()
 			config.Outside, config.Attempts, config.Token = upstream, 2, store.Token(repository, "pull", "push")
 			return registrytest.Client(t, config)
@@ -54,7 +54,8 @@ func TestPinIsStableWhenUpstreamTagMoves(t *testing.T) {
 	})
 }
 
-// Engines deduplicate identical images, so builders that share an engine could otherwise remove each other's.
+// Each tag must produce a different image ID. Container engines deduplicate identical images, so builders
+// that share an engine could otherwise remove each other's image.
 func TestSaveImageConfigDiffersPerTag(t *testing.T) {
 	t.Parallel()
 	upstream := newExternalRegistry(t)

@@ -33,7 +33,7 @@ func startProxy(t *testing.T) *registry.Proxy {
 func TestProxyForwardsOnlyReadsWithNodeToken(t *testing.T) {
 	t.Parallel()
 	store, proxy := registrytest.Start(t), startProxy(t)
-	if err := pushText(t, store.Client(t), "modules/web", "text"); err != nil {
+	if err := pushTextBlob(t, store.Client(t), "modules/web", "text"); err != nil {
 		t.Fatal(err)
 	}
 	transport := &http.Transport{}

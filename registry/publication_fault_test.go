@@ -21,7 +21,8 @@ import (
 type fault struct {
 	name         string
 	responseLost bool // the registry handled the request, but the client got no response
-	// embeddedOnly marks faults whose effect does not depend on the registry implementation.
+	// embeddedOnly restricts a fault to Mesh's embedded registry, because it has the same effect on every
+	// registry.
 	embeddedOnly bool
 	needsBody    bool
 	fail         func(w http.ResponseWriter, r *http.Request, pass http.Handler)
@@ -53,10 +54,10 @@ func (d *discardWriter) Header() http.Header         { return d.header }
 func (d *discardWriter) Write(p []byte) (int, error) { return len(p), nil }
 func (d *discardWriter) WriteHeader(int)             {}
 
-// forEachFault runs test for each combination of registry, publication, fault and failing request. It counts
-// the requests in a run without faults. Only `make soak` tries all combinations; otherwise a seeded fifth of
-// them runs.
-func forEachFault(t *testing.T, faults []fault, test func(t *testing.T, store *registrytest.Registry, p publication, f fault, failing int)) {
+// forEachFault runs test for each combination of registry, publish scenario, fault and number of the request
+// to fail. It first publishes without faults to count the requests. Only `make soak` tries all combinations;
+// other runs try a fifth of them, chosen by a seed.
+func forEachFault(t *testing.T, faults []fault, test func(t *testing.T, store *registrytest.Registry, p publishScenario, f fault, failing int)) {
 	registrytest.Each(t, func(t *testing.T, store *registrytest.Registry) {
 		for name, prepare := range publications {
 			// Bundles, mirrors and signed modules differ from archives and images only on the client side, so
@@ -92,8 +93,8 @@ func forEachFault(t *testing.T, faults []fault, test func(t *testing.T, store *r
 	})
 }
 
-// newFaultClient returns a client that connects through f and retries with a minimal delay.
-func (p publication) newFaultClient(t *testing.T, f *registrytest.Front, store *registrytest.Registry, attempts int) *registry.Client {
+// newClientViaFaultProxy returns a client that connects through f and retries with a minimal delay.
+func (p publishScenario) newClientViaFaultProxy(t *testing.T, f *registrytest.Front, store *registrytest.Registry, attempts int) *registry.Client {
 	t.Helper()
 	config := f.Reach()
 	config.Attempts, config.Delay, config.Outside = attempts, time.Millisecond, p.upstream
@@ -101,7 +102,7 @@ func (p publication) newFaultClient(t *testing.T, f *registrytest.Front, store *
 }
 
 // recordRequests publishes without faults and returns the HTTP method of each request.
-func (p publication) recordRequests(t *testing.T, store *registrytest.Registry) (methods []string) {
+func (p publishScenario) recordRequests(t *testing.T, store *registrytest.Registry) (methods []string) {
 	t.Helper()
 	store.Empty(t)
 	f := registrytest.NewFront(t, store)
@@ -112,7 +113,7 @@ func (p publication) recordRequests(t *testing.T, store *registrytest.Registry) 
 		mu.Unlock()
 		pass.ServeHTTP(w, r)
 	}
-	if _, err := p.publish(t.Context(), p.newFaultClient(t, f, store, 1)); err != nil {
+	if _, err := p.publish(t.Context(), p.newClientViaFaultProxy(t, f, store, 1)); err != nil {
 		t.Fatal(err)
 	}
 	if len(methods) < 8 {
@@ -124,7 +125,7 @@ func (p publication) recordRequests(t *testing.T, store *registrytest.Registry) 
 // If any single request fails, the client's retries complete the publication.
 func TestSoakPublishRecoversFromSingleFault(t *testing.T) {
 	t.Parallel()
-	forEachFault(t, faults, func(t *testing.T, store *registrytest.Registry, p publication, f fault, failing int) {
+	forEachFault(t, faults, func(t *testing.T, store *registrytest.Registry, p publishScenario, f fault, failing int) {
 		front := registrytest.NewFront(t, store)
 		defer front.Close()
 		var lost atomic.Bool // an upload session was created, but the client never got its URL
@@ -136,7 +137,7 @@ func TestSoakPublishRecoversFromSingleFault(t *testing.T) {
 			lost.Store(f.responseLost && r.Method == http.MethodPost)
 			f.fail(w, r, pass)
 		}
-		if _, err := p.publish(t.Context(), p.newFaultClient(t, front, store, 3)); err != nil {
+		if _, err := p.publish(t.Context(), p.newClientViaFaultProxy(t, front, store, 3)); err != nil {
 			t.Error(err)
 		}
 		if modules := checkPublished(t, store, p); modules != 1 {
@@ -152,7 +153,7 @@ func TestSoakPublishRecoversFromSingleFault(t *testing.T) {
 // and a later retry succeeds.
 func TestSoakPublishOutageLeavesNoDanglingReferences(t *testing.T) {
 	t.Parallel()
-	forEachFault(t, []fault{faults[0], faults[len(faults)-1]}, func(t *testing.T, store *registrytest.Registry, p publication, f fault, failing int) {
+	forEachFault(t, []fault{faults[0], faults[len(faults)-1]}, func(t *testing.T, store *registrytest.Registry, p publishScenario, f fault, failing int) {
 		front := registrytest.NewFront(t, store)
 		defer front.Close()
 		front.Spoil = func(n int, w http.ResponseWriter, r *http.Request, pass http.Handler) {
@@ -165,7 +166,7 @@ func TestSoakPublishOutageLeavesNoDanglingReferences(t *testing.T) {
 			}
 			f.fail(w, r, pass)
 		}
-		if _, err := p.publish(t.Context(), p.newFaultClient(t, front, store, 1)); err == nil {
+		if _, err := p.publish(t.Context(), p.newClientViaFaultProxy(t, front, store, 1)); err == nil {
 			t.Error("the publication did not fail")
 		}
 		checkPublished(t, store, p)
@@ -176,7 +177,7 @@ func TestSoakPublishOutageLeavesNoDanglingReferences(t *testing.T) {
 }
 
 // republish retries a failed publication without faults and verifies the result.
-func (p publication) republish(t *testing.T, store *registrytest.Registry) error {
+func (p publishScenario) republish(t *testing.T, store *registrytest.Registry) error {
 	t.Helper()
 	config := store.Config()
 	config.Outside, config.Attempts = p.upstream, 2
@@ -266,7 +267,7 @@ func TestSlowTransferDoesNotTimeOut(t *testing.T) {
 	store := registrytest.Start(t)
 	f := registrytest.NewFront(t, store)
 	text := "slowly, piece by piece, for longer than nothing may move"
-	if err := pushText(t, store.Client(t), "modules/web", text); err != nil {
+	if err := pushTextBlob(t, store.Client(t), "modules/web", text); err != nil {
 		t.Fatal(err)
 	}
 	const idle = 200 * time.Millisecond

@@ -14,12 +14,12 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// publication is a test scenario that pushes one kind of artifact and then its module's manifest.
-type publication struct {
+// publishScenario is a test scenario that pushes one kind of artifact and then its module's manifest.
+type publishScenario struct {
 	built      builtModule
 	pushImages func(context.Context, *registry.Client) error // runs before the manifest is published
 	upstream   http.RoundTripper                             // source of mirrored images
-	signed     bool                                          // adds two attachments
+	signed     bool                                          // also publish an SBOM and a provenance attachment
 }
 
 // attachments simulates the SBOM and provenance that a builder attaches.
@@ -31,8 +31,8 @@ var attachments = []registry.Attachment{
 	},
 }
 
-// attachAll returns a PublishManifest callback that pushes the test attachments.
-func attachAll(client *registry.Client) func(context.Context, registry.Subject) error {
+// newAttachCallback returns a PublishManifest callback that pushes the test attachments.
+func newAttachCallback(client *registry.Client) func(context.Context, registry.Subject) error {
 	return func(ctx context.Context, to registry.Subject) error {
 		for _, a := range attachments {
 			if _, err := client.Attach(ctx, to, a); err != nil {
@@ -43,7 +43,7 @@ func attachAll(client *registry.Client) func(context.Context, registry.Subject) 
 	}
 }
 
-func (p publication) publish(ctx context.Context, client *registry.Client) (string, error) {
+func (p publishScenario) publish(ctx context.Context, client *registry.Client) (string, error) {
 	if p.pushImages != nil {
 		if err := p.pushImages(ctx, client); err != nil {
 			return "", err
@@ -52,7 +52,7 @@ func (p publication) publish(ctx context.Context, client *registry.Client) (stri
 	if !p.signed {
 		return client.PublishManifest(ctx, p.built.manifest, p.built.layers, nil)
 	}
-	return client.PublishManifest(ctx, p.built.manifest, p.built.layers, attachAll(client))
+	return client.PublishManifest(ctx, p.built.manifest, p.built.layers, newAttachCallback(client))
 }
 
 // withOnlyArtifact returns a copy of b with only the named artifact.
@@ -63,27 +63,29 @@ func (b builtModule) withOnlyArtifact(name string) builtModule {
 }
 
 // publications has a scenario for each kind of artifact.
-var publications = map[string]func(t *testing.T) publication{
-	"archive": func(t *testing.T) publication { return publication{built: newBuiltModule(t).withOnlyArtifact("site")} },
-	"signed": func(t *testing.T) publication {
-		return publication{built: newBuiltModule(t).withOnlyArtifact("site"), signed: true}
+var publications = map[string]func(t *testing.T) publishScenario{
+	"archive": func(t *testing.T) publishScenario {
+		return publishScenario{built: newBuiltModule(t).withOnlyArtifact("site")}
 	},
-	"bundle": bundlePublication,
-	"image": func(t *testing.T) publication {
+	"signed": func(t *testing.T) publishScenario {
+		return publishScenario{built: newBuiltModule(t).withOnlyArtifact("site"), signed: true}
+	},
+	"bundle": newBundleScenario,
+	"image": func(t *testing.T) publishScenario {
 		b := newBuiltModule(t)
 		dir := writeLayout(t, func(p layout.Path) error { return p.AppendImage(b.image) })
-		return publication{built: b.withOnlyArtifact("server"), pushImages: func(ctx context.Context, client *registry.Client) error {
+		return publishScenario{built: b.withOnlyArtifact("server"), pushImages: func(ctx context.Context, client *registry.Client) error {
 			_, err := client.PushImageLayout(ctx, "modules/web/server", dir)
 			return err
 		}}
 	},
-	"mirror": func(t *testing.T) publication {
+	"mirror": func(t *testing.T) publishScenario {
 		upstream := newExternalRegistry(t)
-		return mirrorPublication(t, upstream, upstream.Address)
+		return newMirrorScenario(t, upstream, upstream.Address)
 	},
 }
 
-func bundlePublication(t *testing.T) publication {
+func newBundleScenario(t *testing.T) publishScenario {
 	b := newBuiltModule(t).withOnlyArtifact("program")
 	dir, blob := t.TempDir(), filepath.Join(t.TempDir(), "program.tar")
 	if err := os.WriteFile(blob, []byte("the program's tar"), 0o600); err != nil {
@@ -95,14 +97,15 @@ func bundlePublication(t *testing.T) publication {
 	}))
 	artifact.Image = image.Digest
 	b.manifest.Artifacts["program"] = artifact
-	return publication{built: b, pushImages: func(ctx context.Context, client *registry.Client) error {
+	return publishScenario{built: b, pushImages: func(ctx context.Context, client *registry.Client) error {
 		_, err := client.PushImageLayout(ctx, "modules/web/program", dir)
 		return err
 	}}
 }
 
-// mirrorPublication mirrors an index with one platform and an attestation from the registry at address.
-func mirrorPublication(t *testing.T, upstream *externalRegistry, address string) publication {
+// newMirrorScenario returns a scenario that mirrors an image index, with one platform and an attestation,
+// from the registry at address.
+func newMirrorScenario(t *testing.T, upstream *externalRegistry, address string) publishScenario {
 	index := randomIndex("linux/amd64")
 	upstream.pushIndex(t, "library/postgres", "16", index)
 	b := newBuiltModule(t).withOnlyArtifact("server")
@@ -111,7 +114,7 @@ func mirrorPublication(t *testing.T, upstream *externalRegistry, address string)
 		Platforms: []string{"linux/amd64"},
 		Upstream:  &schema.BuiltUpstream{Reference: address + "/library/postgres:16", Digest: must(index.Digest()).String()},
 	}
-	return publication{built: b, upstream: upstream, pushImages: func(ctx context.Context, client *registry.Client) error {
+	return publishScenario{built: b, upstream: upstream, pushImages: func(ctx context.Context, client *registry.Client) error {
 		_, err := client.Mirror(ctx, address+"/library/postgres:16", nil, "modules/web/server")
 		return err
 	}}

@@ -79,7 +79,7 @@ func (c *Client) publish(ctx context.Context, manifest schema.Manifest, layers [
 	if err != nil {
 		return "", err
 	}
-	if err := checkLayers(manifest, layers); err != nil {
+	if err := checkLayersMatchArtifacts(manifest, layers); err != nil {
 		return "", err
 	}
 	for _, layer := range layers {
@@ -105,15 +105,15 @@ func (c *Client) publish(ctx context.Context, manifest schema.Manifest, layers [
 		}
 	}
 	for _, tag := range []string{ContentTag(d.digest()), NewestTag} {
-		if err := c.putDocument(ctx, repository, tag, d); err != nil {
+		if err := c.putManifest(ctx, repository, tag, d); err != nil {
 			return "", err
 		}
 	}
 	return d.digest(), nil
 }
 
-// checkLayers checks that layers matches the manifest's archives and bundles exactly.
-func checkLayers(manifest schema.Manifest, layers []Layer) error {
+// checkLayersMatchArtifacts checks that layers matches the manifest's archives and bundles exactly.
+func checkLayersMatchArtifacts(manifest schema.Manifest, layers []Layer) error {
 	want := map[string]string{}
 	for name, built := range manifest.Artifacts {
 		if built.Kind == schema.KindArchive || built.Kind == schema.KindBundle {
@@ -153,8 +153,8 @@ func imageDigest(built schema.Built) string {
 	return built.Image
 }
 
-// buildOCIManifest returns the OCI manifest that has a module manifest as its config.
-func buildOCIManifest(config []byte, layers []Layer) (document, error) {
+// buildOCIManifest wraps a Mesh module manifest, given as config, and its layers in an OCI manifest.
+func buildOCIManifest(config []byte, layers []Layer) (rawManifest, error) {
 	m := ociManifest{
 		SchemaVersion: 2, MediaType: mediaTypeImage, ArtifactType: schema.MediaTypeManifest,
 		Config: ociDescriptor{MediaType: schema.MediaTypeConfig, Digest: schema.Digest(config), Size: int64(len(config))},
@@ -170,7 +170,7 @@ func buildOCIManifest(config []byte, layers []Layer) (document, error) {
 		m.Layers = []ociDescriptor{emptyDescriptor}
 	}
 	data, err := schema.Canonical(m)
-	return document{mediaType: mediaTypeImage, data: data}, err
+	return rawManifest{mediaType: mediaTypeImage, data: data}, err
 }
 
 // Manifest reads and verifies the published manifest with the given digest.
@@ -187,7 +187,7 @@ func (c *Client) readManifest(ctx context.Context, module, digest string) (*sche
 	if err := checkRepoAndDigest(repository, digest); err != nil {
 		return nil, err
 	}
-	d, err := c.getDocument(ctx, repository, digest)
+	d, err := c.getRawManifest(ctx, repository, digest)
 	if err != nil {
 		return nil, err
 	}

@@ -23,8 +23,8 @@ type Replication struct {
 // ReplicationOptions configures [Client.Replicate].
 type ReplicationOptions struct {
 	Repositories []string // repositories to copy; nil means all, which requires [ActionList] on the source
-	// KeepTags preserves tags that point to other content in the destination. Set it if the destination is
-	// newer. Referrers indexes are always merged.
+	// KeepTags leaves a destination tag unchanged if it points to different content than in the source. Set
+	// it if the destination has newer data. Lists of attachments (OCI referrers indexes) are always merged.
 	KeepTags bool
 	Progress func(Replication) // called from one goroutine at a time; may be nil
 }
@@ -117,11 +117,11 @@ func (r *replicator) updateProgress(change func(*Replication)) {
 	}
 }
 
-// lostError reports referenced content that is missing or damaged in the source registry.
-type lostError struct{ error }
+// sourceDamagedError reports referenced content that is missing or damaged in the source registry.
+type sourceDamagedError struct{ error }
 
-// copyRepository copies a repository's contents, children before their indexes. An index with a lost child
-// also counts as lost.
+// copyRepository copies a repository's manifests, each before any index that lists it. If a manifest is
+// missing from the source, its index is reported as missing too.
 func (r *replicator) copyRepository(ctx context.Context, repository string, contents []Content) error {
 	tags, err := r.to.Tags(ctx, repository)
 	if err != nil {
@@ -131,7 +131,7 @@ func (r *replicator) copyRepository(ctx context.Context, repository string, cont
 	for _, content := range contents {
 		byDigest[content.Digest] = content
 	}
-	seen := map[string]error{} // result of each visit, by digest
+	seen := map[string]error{} // outcome of copying each manifest, by digest
 	var visit func(content Content) error
 	visit = func(content Content) error {
 		if lost, done := seen[content.Digest]; done {
@@ -144,18 +144,18 @@ func (r *replicator) copyRepository(ctx context.Context, repository string, cont
 			} else if ok {
 				err = visit(childContent)
 			} else {
-				err = r.lostUnlessDeleted(ctx, content, fmt.Errorf("manifest %s is missing", child))
+				err = r.damageErrorUnlessDeleted(ctx, content, fmt.Errorf("manifest %s is missing", child))
 			}
 		}
 		if err == nil {
-			err = r.copyContent(ctx, content, tags)
+			err = r.copyManifestAndBlobs(ctx, content, tags)
 		}
 		seen[content.Digest] = err
 		return err
 	}
 	for _, content := range contents {
 		err := visit(content)
-		var lost lostError
+		var lost sourceDamagedError
 		if err != nil && !errors.As(err, &lost) {
 			return err
 		}
@@ -169,42 +169,42 @@ func (r *replicator) copyRepository(ctx context.Context, repository string, cont
 	return nil
 }
 
-// copyContent copies a manifest or index under the tags that the destination lacks. It always checks the
+// copyManifestAndBlobs copies a manifest or index under the tags that the destination lacks. It always checks the
 // blobs, because the destination may have lost one and still have the manifest.
-func (r *replicator) copyContent(ctx context.Context, content Content, destTags []string) error {
+func (r *replicator) copyManifestAndBlobs(ctx context.Context, content Content, destTags []string) error {
 	tags, err := r.missingTags(ctx, content, destTags)
 	if err != nil {
 		return err
 	}
-	var d document
+	var d rawManifest
 	if len(tags) > 0 {
-		d, err = r.from.getDocument(ctx, content.Repository, content.Digest)
+		d, err = r.from.getRawManifest(ctx, content.Repository, content.Digest)
 		if NotFound(err) {
-			return nil // deleted since it was listed
+			return nil // the manifest was deleted from the source after it was listed
 		}
 		if err != nil {
 			return err
 		}
 	}
 	for _, blob := range content.Blobs {
-		var lost lostError
+		var lost sourceDamagedError
 		if err := r.copyBlob(ctx, content.Repository, blob); errors.As(err, &lost) {
-			return r.lostUnlessDeleted(ctx, content, lost)
+			return r.damageErrorUnlessDeleted(ctx, content, lost)
 		} else if err != nil {
 			return err
 		}
 	}
 	for _, tag := range tags {
-		if err := r.to.putDocument(ctx, content.Repository, tag, d); err != nil {
+		if err := r.to.putManifest(ctx, content.Repository, tag, d); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// lostUnlessDeleted returns a lostError, or nil if content has been deleted from the source since it was
-// listed.
-func (r *replicator) lostUnlessDeleted(ctx context.Context, content Content, cause error) error {
+// damageErrorUnlessDeleted wraps cause in a sourceDamagedError. It returns nil if the manifest was deleted
+// from the source during the replication, since its parts are then expected to be missing.
+func (r *replicator) damageErrorUnlessDeleted(ctx context.Context, content Content, cause error) error {
 	err := r.from.Resolve(ctx, content.Repository, content.Digest)
 	if NotFound(err) {
 		return nil
@@ -212,16 +212,16 @@ func (r *replicator) lostUnlessDeleted(ctx context.Context, content Content, cau
 	if err != nil {
 		return err
 	}
-	return lostError{cause}
+	return sourceDamagedError{cause}
 }
 
-// missingTags returns the tags to push for content. The content tag is always considered, because it protects
-// the copy from garbage collection. Listed tags are checked too, since a crash or full disk can leave one
-// partially written.
+// missingTags returns the tags that the destination still needs for a manifest. The digest's [ContentTag] is
+// always required, because it protects the copy from garbage collection. Tags in destTags are checked too,
+// since a crash or full disk can leave one partially written.
 func (r *replicator) missingTags(ctx context.Context, content Content, destTags []string) ([]string, error) {
 	var missing []string
 	contentTag := ContentTag(content.Digest)
-	if err := r.to.headDocument(ctx, content.Repository, contentTag); isMissingOrBrokenTag(err) {
+	if err := r.to.checkManifestExists(ctx, content.Repository, contentTag); isMissingOrBrokenTag(err) {
 		missing = append(missing, contentTag)
 	} else if err != nil {
 		return nil, fmt.Errorf("check tag %s:%s: %w", content.Repository, contentTag, err)
@@ -241,20 +241,21 @@ func (r *replicator) missingTags(ctx context.Context, content Content, destTags 
 	return missing, nil
 }
 
-// isMissingOrBrokenTag reports whether err means that a tag must be pushed again. A full disk can leave an
-// empty tag link, which yields a 500. If the 500 has another cause, the push reports it.
+// isMissingOrBrokenTag reports whether err means that a tag must be pushed again. A full disk can leave the
+// tag's file in the registry's storage empty, which yields HTTP 500. If the 500 has another cause, pushing
+// the tag reports it.
 func isMissingOrBrokenTag(err error) bool {
 	var status *StatusError
 	return NotFound(err) || errors.As(err, &status) && status.Status == http.StatusInternalServerError
 }
 
-// shouldPushTag reports whether a mutable tag must be set in the destination. If the tag is a referrers index
-// that differs, it merges the index instead.
+// shouldPushTag reports whether a mutable tag must be set in the destination. If the tag names an OCI
+// referrers index that differs between the registries, it merges the two indexes instead.
 func (r *replicator) shouldPushTag(ctx context.Context, content Content, tag string, destTags []string) (bool, error) {
 	if _, found := slices.BinarySearch(destTags, tag); !found {
 		return true, nil
 	}
-	current, err := r.to.getDocument(ctx, content.Repository, tag)
+	current, err := r.to.getRawManifest(ctx, content.Repository, tag)
 	switch {
 	case isMissingOrBrokenTag(err):
 		return true, nil
@@ -267,7 +268,8 @@ func (r *replicator) shouldPushTag(ctx context.Context, content Content, tag str
 	return !r.options.KeepTags, nil
 }
 
-// mergeReferrers adds a subject's referrers in the source to its referrers index in the destination.
+// mergeReferrers adds the attachments that the source registry lists for a manifest to the destination's OCI
+// referrers index.
 func (r *replicator) mergeReferrers(ctx context.Context, repository, subject string) error {
 	index, err := r.from.readReferrers(ctx, repository, subject)
 	if err != nil {
@@ -298,13 +300,13 @@ func (r *replicator) copyBlob(ctx context.Context, repository string, blob Blob)
 	err := r.to.PushBlob(ctx, repository, blob.Digest, blob.Size, func() (io.ReadCloser, error) {
 		body, size, err := r.from.Blob(ctx, repository, blob.Digest)
 		if NotFound(err) {
-			return nil, permanentError{lostError{fmt.Errorf("blob %s is missing", blob.Digest)}}
+			return nil, permanentError{sourceDamagedError{fmt.Errorf("blob %s is missing", blob.Digest)}}
 		}
 		sent = size
 		return body, err
 	})
 	if errors.Is(err, ErrDigest) {
-		return lostError{fmt.Errorf("blob %s is damaged: %w", blob.Digest, err)}
+		return sourceDamagedError{fmt.Errorf("blob %s is damaged: %w", blob.Digest, err)}
 	}
 	if err != nil {
 		return err

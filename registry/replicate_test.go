@@ -123,7 +123,8 @@ func TestReplicateReportsMissingBlob(t *testing.T) {
 	}
 }
 
-// After a registry move, the destination accepts writes while the remaining content is copied.
+// When a mesh switches registries, the new one accepts writes while old content is still being copied. The
+// copy must not overwrite them.
 func TestReplicateKeepsNewerTagsAndMergesAttachments(t *testing.T) {
 	t.Parallel()
 	from, to := registrytest.Start(t), registrytest.Start(t)
@@ -188,7 +189,8 @@ func TestReplicateRestoresLostBlobs(t *testing.T) {
 	})
 }
 
-// A crash or full disk while a tag is being written leaves it listed, but with a missing or empty link.
+// A crash or full disk while a tag is being written leaves the tag listed, but the file that stores its
+// digest missing or empty.
 func TestReplicateRepairsBrokenTags(t *testing.T) {
 	t.Parallel()
 	registrytest.Each(t, func(t *testing.T, to *registrytest.Registry) {
@@ -264,7 +266,8 @@ func TestReplicateDetectsTruncatedBlob(t *testing.T) {
 	checkReferences(t, to, 0)
 }
 
-// An index with a lost child and a module with a lost manifest are reported without failing the copy.
+// If the source lacks a module's manifest, or a manifest that an index lists, Replicate reports that without
+// failing.
 func TestReplicateReportsMissingManifests(t *testing.T) {
 	t.Parallel()
 	from, to := registrytest.Start(t), registrytest.Start(t)

@@ -21,9 +21,9 @@ type Saved struct {
 	OnBuild []string // the image's ONBUILD instructions
 }
 
-// SaveImage writes a mapped or external image to w as a tar for `docker load`, with the given tag.
-// Layers are verified as they are streamed. The tar's manifest comes last, so an engine cannot load an image
-// with a damaged layer. The parameter after tag, formerly a temporary directory, is ignored.
+// SaveImage writes an imported or external image to w as a tar for `docker load`, with the given tag. Layers
+// are verified as they are streamed. The tar's manifest comes last, so an engine cannot load an image with a
+// damaged layer. The parameter after tag, formerly a temporary directory, is ignored.
 func (c *Client) SaveImage(ctx context.Context, reference, platform, tag, _ string, w io.Writer) (Saved, error) {
 	p, err := splitPlatform(platform)
 	if err != nil {
@@ -89,7 +89,7 @@ func (b *baseImage) configForEngine(tag string) ([]byte, error) {
 	if err := decoder.Decode(&config); err != nil {
 		return nil, fmt.Errorf("read image config: %w", err)
 	}
-	config["comment"] = tag // derived images do not inherit the comment
+	config["comment"] = tag // makes the image ID unique without affecting derived images, which do not inherit the comment
 	historyLayers := 0
 	for _, h := range b.config.History {
 		if !h.EmptyLayer {
@@ -112,7 +112,7 @@ func (c *Client) Inspect(ctx context.Context, reference string, platforms []stri
 	if err != nil {
 		return Mirrored{}, fmt.Errorf("resolve %s: %w", reference, err)
 	}
-	platforms = defaultPlatforms(ctx, root, platforms)
+	platforms = platformsToCopy(ctx, root, platforms)
 	_, carried := from.(meshSource)
 	found := Mirrored{Upstream: root.digest(), Carried: carried}
 	if types.MediaType(root.mediaType).IsIndex() && len(platforms) > 0 {
@@ -128,7 +128,7 @@ func (c *Client) Inspect(ctx context.Context, reference string, platforms []stri
 }
 
 // listPlatforms returns the sorted platforms of an image or index.
-func (c *Client) listPlatforms(ctx context.Context, from source, d document) ([]string, error) {
+func (c *Client) listPlatforms(ctx context.Context, from imageReader, d rawManifest) ([]string, error) {
 	if !types.MediaType(d.mediaType).IsIndex() {
 		manifest, err := v1.ParseManifest(bytes.NewReader(d.data))
 		if err != nil {
@@ -144,7 +144,7 @@ func (c *Client) listPlatforms(ctx context.Context, from source, d document) ([]
 	for _, child := range index.Manifests {
 		switch {
 		case child.Platform == nil:
-			childDocument, err := from.getDocument(ctx, child.Digest.String())
+			childDocument, err := from.getRawManifest(ctx, child.Digest.String())
 			if err != nil {
 				return nil, err
 			}

@@ -15,18 +15,18 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// document is a raw OCI manifest or index.
-type document struct {
+// rawManifest is an unparsed OCI manifest or index.
+type rawManifest struct {
 	mediaType string
 	data      []byte
 }
 
-func (d document) digest() string { return schema.Digest(d.data) }
+func (d rawManifest) digest() string { return schema.Digest(d.data) }
 
-// source provides the manifests and blobs of an image being copied.
-type source interface {
-	// getDocument reads a manifest or index by tag or digest.
-	getDocument(ctx context.Context, reference string) (document, error)
+// imageReader provides the manifests and blobs of an image being copied.
+type imageReader interface {
+	// getRawManifest reads a manifest or index by tag or digest.
+	getRawManifest(ctx context.Context, reference string) (rawManifest, error)
 	// openBlob opens a blob by digest.
 	openBlob(ctx context.Context, digest string, size int64) (io.ReadCloser, error)
 }
@@ -40,8 +40,8 @@ type meshSource struct {
 	repository string
 }
 
-func (s meshSource) getDocument(ctx context.Context, reference string) (document, error) {
-	return s.client.getDocument(ctx, s.repository, reference)
+func (s meshSource) getRawManifest(ctx context.Context, reference string) (rawManifest, error) {
+	return s.client.getRawManifest(ctx, s.repository, reference)
 }
 
 func (s meshSource) openBlob(ctx context.Context, digest string, _ int64) (io.ReadCloser, error) {
@@ -60,7 +60,7 @@ func (s layoutSource) rootDigest() (string, error) {
 	}
 	index, err := v1.ParseIndexManifest(bytes.NewReader(text))
 	if err != nil {
-		return "", fmt.Errorf("index.json: %w", err)
+		return "", fmt.Errorf("parse index.json: %w", err)
 	}
 	if len(index.Manifests) != 1 {
 		return "", fmt.Errorf("index.json lists %d images, expected 1", len(index.Manifests))
@@ -72,44 +72,44 @@ func (s layoutSource) blobPath(digest string) string {
 	return filepath.Join(s.dir, "blobs", "sha256", strings.TrimPrefix(digest, "sha256:"))
 }
 
-func (s layoutSource) getDocument(_ context.Context, reference string) (document, error) {
+func (s layoutSource) getRawManifest(_ context.Context, reference string) (rawManifest, error) {
 	if !IsDigest(reference) {
-		return document{}, permanentError{fmt.Errorf("%q is not a digest", reference)}
+		return rawManifest{}, permanentError{fmt.Errorf("%q is not a digest", reference)}
 	}
 	data, err := os.ReadFile(s.blobPath(reference))
 	if err != nil {
-		return document{}, permanentError{err}
+		return rawManifest{}, permanentError{err}
 	}
-	return parseDocument(data)
+	return newRawManifest(data)
 }
 
-// parseDocument reads the media type of a manifest or index from its content.
-func parseDocument(data []byte) (document, error) {
+// newRawManifest wraps the JSON of an OCI manifest or index, and detects its media type.
+func newRawManifest(data []byte) (rawManifest, error) {
 	var head struct {
 		MediaType string          `json:"mediaType"`
 		Manifests json.RawMessage `json:"manifests"`
 	}
 	if err := json.Unmarshal(data, &head); err != nil {
-		return document{}, permanentError{err}
+		return rawManifest{}, permanentError{err}
 	}
-	if head.MediaType == "" { // optional in OCI documents
+	if head.MediaType == "" { // the mediaType field is optional in OCI manifests and indexes
 		head.MediaType = mediaTypeImage
 		if head.Manifests != nil {
 			head.MediaType = mediaTypeIndex
 		}
 	}
-	return document{mediaType: head.MediaType, data: data}, nil
+	return rawManifest{mediaType: head.MediaType, data: data}, nil
 }
 
 func (s layoutSource) openBlob(_ context.Context, digest string, size int64) (io.ReadCloser, error) {
-	file, err := s.openUnverified(digest)
+	file, err := s.openBlobUnverified(digest)
 	if err != nil {
 		return nil, err
 	}
 	return newVerifyingReader(file, digest, size), nil
 }
 
-func (s layoutSource) openUnverified(digest string) (io.ReadCloser, error) {
+func (s layoutSource) openBlobUnverified(digest string) (io.ReadCloser, error) {
 	file, err := os.Open(s.blobPath(digest))
 	if err != nil {
 		return nil, permanentError{err}
@@ -130,13 +130,13 @@ func (s layoutSource) verifyBlob(ctx context.Context, digest string, size int64)
 // imageSource reads from a go-containerregistry image.
 type imageSource struct{ image v1.Image }
 
-func (s imageSource) getDocument(context.Context, string) (document, error) {
+func (s imageSource) getRawManifest(context.Context, string) (rawManifest, error) {
 	data, err := s.image.RawManifest()
 	if err != nil {
-		return document{}, permanentError{err}
+		return rawManifest{}, permanentError{err}
 	}
 	mediaType, err := s.image.MediaType()
-	return document{mediaType: string(mediaType), data: data}, err
+	return rawManifest{mediaType: string(mediaType), data: data}, err
 }
 
 func (s imageSource) openBlob(_ context.Context, digest string, _ int64) (io.ReadCloser, error) {

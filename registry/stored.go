@@ -26,10 +26,10 @@ type StoredBlob struct {
 
 // ReadImage reads an image's manifest and config. From an index it selects the given platform.
 func (c *Client) ReadImage(ctx context.Context, repository, digest, platform string) (StoredImage, error) {
-	manifest, err := c.getDocument(ctx, repository, digest)
+	manifest, err := c.getRawManifest(ctx, repository, digest)
 	if err == nil && types.MediaType(manifest.mediaType).IsIndex() {
 		if digest, err = selectPlatform(manifest, platform); err == nil {
-			manifest, err = c.getDocument(ctx, repository, digest)
+			manifest, err = c.getRawManifest(ctx, repository, digest)
 		}
 	}
 	if err != nil {
@@ -47,7 +47,7 @@ func (c *Client) ReadImage(ctx context.Context, repository, digest, platform str
 }
 
 // selectPlatform returns the digest of an index's image for a platform, preferring the exact variant.
-func selectPlatform(d document, platform string) (string, error) {
+func selectPlatform(d rawManifest, platform string) (string, error) {
 	index, err := v1.ParseIndexManifest(bytes.NewReader(d.data))
 	if err != nil {
 		return "", err

@@ -35,7 +35,7 @@ var ErrToken = errors.New("token refused")
 // Claims holds a token's subject, permissions and validity period.
 type Claims struct {
 	Subject  string   // identifies the bearer in logs, such as "host/n1"
-	Access   []Access // anything not listed is denied
+	Access   []Access // the token's permissions; anything not listed is denied
 	IssuedAt time.Time
 	Expires  time.Time // zero means no expiry
 }
@@ -67,11 +67,11 @@ func SignToken(key ed25519.PrivateKey, claims Claims) string {
 	if !claims.Expires.IsZero() {
 		body.Expires = claims.Expires.Unix()
 	}
-	signed := encodeSegment(tokenHeader{Algorithm: "EdDSA", Type: "JWT"}) + "." + encodeSegment(body)
+	signed := encodeJWTSegment(tokenHeader{Algorithm: "EdDSA", Type: "JWT"}) + "." + encodeJWTSegment(body)
 	return signed + "." + base64.RawURLEncoding.EncodeToString(ed25519.Sign(key, []byte(signed)))
 }
 
-func encodeSegment(v any) string {
+func encodeJWTSegment(v any) string {
 	text, err := json.Marshal(v)
 	if err != nil {
 		panic(err) // v contains only strings and numbers
@@ -97,11 +97,11 @@ func VerifyToken(public ed25519.PublicKey, token string, now time.Time) (Claims,
 		return Claims{}, fmt.Errorf("%w: signature does not match", ErrToken)
 	}
 	var header tokenHeader
-	if err := decodeSegment(parts[0], &header); err != nil || header.Algorithm != "EdDSA" || header.Type != "JWT" {
+	if err := decodeJWTSegment(parts[0], &header); err != nil || header.Algorithm != "EdDSA" || header.Type != "JWT" {
 		return Claims{}, fmt.Errorf("%w: header does not specify an EdDSA JWT", ErrToken)
 	}
 	var body tokenClaims
-	if err := decodeSegment(parts[1], &body); err != nil {
+	if err := decodeJWTSegment(parts[1], &body); err != nil {
 		return Claims{}, fmt.Errorf("%w: claims: %w", ErrToken, err)
 	}
 	claims := Claims{Subject: body.Subject, Access: body.Access, IssuedAt: time.Unix(body.IssuedAt, 0)}
@@ -114,7 +114,7 @@ func VerifyToken(public ed25519.PublicKey, token string, now time.Time) (Claims,
 	return claims, nil
 }
 
-func decodeSegment(segment string, into any) error {
+func decodeJWTSegment(segment string, into any) error {
 	text, err := base64.RawURLEncoding.Strict().DecodeString(segment)
 	if err != nil {
 		return err
@@ -125,7 +125,7 @@ func decodeSegment(segment string, into any) error {
 		return err
 	}
 	if _, err := decoder.Token(); err != io.EOF {
-		return errors.New("trailing data")
+		return errors.New("trailing data after the JWT segment's JSON")
 	}
 	return nil
 }

@@ -16,14 +16,14 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func pushText(t *testing.T, client *registry.Client, repository, text string) error {
+func pushTextBlob(t *testing.T, client *registry.Client, repository, text string) error {
 	t.Helper()
 	return client.PushBlob(t.Context(), repository, schema.Digest([]byte(text)), int64(len(text)), func() (io.ReadCloser, error) {
 		return io.NopCloser(strings.NewReader(text)), nil
 	})
 }
 
-func statusOf(err error) int {
+func httpStatusFromError(err error) int {
 	var status *registry.StatusError
 	if errors.As(err, &status) {
 		return status.Status
@@ -34,7 +34,7 @@ func statusOf(err error) int {
 func TestTokenPermissions(t *testing.T) {
 	t.Parallel()
 	registrytest.Each(t, func(t *testing.T, store *registrytest.Registry) {
-		if err := pushText(t, store.Client(t), "modules/db", "hidden"); err != nil {
+		if err := pushTextBlob(t, store.Client(t), "modules/db", "hidden"); err != nil {
 			t.Fatal(err)
 		}
 		clientWith := func(pattern string, actions ...string) *registry.Client {
@@ -46,17 +46,17 @@ func TestTokenPermissions(t *testing.T) {
 		push, pull, both := clientWith("modules/*", "push"), clientWith("modules/*", "pull"), clientWith("modules/web", "push", "pull")
 
 		if store.Process != nil { // Distribution 2.8 also requires pull permission to push
-			if err := pushText(t, push, "modules/web", "text"); statusOf(err) != http.StatusForbidden {
+			if err := pushTextBlob(t, push, "modules/web", "text"); httpStatusFromError(err) != http.StatusForbidden {
 				t.Errorf("push-only token: error = %v, want 403", err)
 			}
 			push = clientWith("modules/db", "push")
-			if err := pushText(t, both, "modules/web", "text"); err != nil {
+			if err := pushTextBlob(t, both, "modules/web", "text"); err != nil {
 				t.Errorf("token could not push: %v", err)
 			}
-		} else if err := pushText(t, push, "modules/web", "text"); err != nil {
+		} else if err := pushTextBlob(t, push, "modules/web", "text"); err != nil {
 			t.Errorf("push-only token could not push: %v", err)
 		}
-		if _, _, err := push.Blob(t.Context(), "modules/web", schema.Digest([]byte("text"))); statusOf(err) != http.StatusForbidden {
+		if _, _, err := push.Blob(t.Context(), "modules/web", schema.Digest([]byte("text"))); httpStatusFromError(err) != http.StatusForbidden {
 			t.Errorf("push-only token pulled: %v", err)
 		}
 		body, _, err := pull.Blob(t.Context(), "modules/web", schema.Digest([]byte("text")))
@@ -64,13 +64,13 @@ func TestTokenPermissions(t *testing.T) {
 			t.Fatalf("pull-only token could not pull: %v", err)
 		}
 		_ = body.Close()
-		if err := pushText(t, pull, "modules/web", "more"); statusOf(err) != http.StatusForbidden {
+		if err := pushTextBlob(t, pull, "modules/web", "more"); httpStatusFromError(err) != http.StatusForbidden {
 			t.Errorf("pull-only token pushed: %v", err)
 		}
-		if _, _, err := both.Blob(t.Context(), "modules/db", hidden); statusOf(err) != http.StatusForbidden {
+		if _, _, err := both.Blob(t.Context(), "modules/db", hidden); httpStatusFromError(err) != http.StatusForbidden {
 			t.Errorf("token of one module pulled from another: %v", err)
 		}
-		if _, err := both.MountBlob(t.Context(), "modules/web", hidden, "modules/db"); statusOf(err) != http.StatusForbidden {
+		if _, err := both.MountBlob(t.Context(), "modules/web", hidden, "modules/db"); httpStatusFromError(err) != http.StatusForbidden {
 			t.Errorf("token of one module mounted from another: %v", err)
 		}
 		if exists, err := store.Client(t).HasBlob(t.Context(), "modules/web", hidden); exists || err != nil {
@@ -87,12 +87,12 @@ func TestInsufficientScopeDiffersFromInvalidToken(t *testing.T) {
 		config := store.Config()
 		config.Token = store.Token("modules/db", registry.ActionPull)
 		_, err := registrytest.Client(t, config).HasBlob(t.Context(), "modules/web", digest)
-		if statusOf(err) != http.StatusForbidden {
+		if httpStatusFromError(err) != http.StatusForbidden {
 			t.Errorf("insufficient scope: error = %v, want 403", err)
 		}
 		config.Token = registrytest.Start(t).Token("*", registry.ActionPull) // signed by another mesh
 		_, err = registrytest.Client(t, config).HasBlob(t.Context(), "modules/web", digest)
-		if statusOf(err) != http.StatusUnauthorized {
+		if httpStatusFromError(err) != http.StatusUnauthorized {
 			t.Errorf("invalid token: error = %v, want 401", err)
 		}
 	})
@@ -101,7 +101,7 @@ func TestInsufficientScopeDiffersFromInvalidToken(t *testing.T) {
 func TestAuthRejectsPathAndFormBypasses(t *testing.T) {
 	t.Parallel()
 	store := registrytest.Start(t)
-	if err := pushText(t, store.Client(t), "modules/db", "hidden"); err != nil {
+	if err := pushTextBlob(t, store.Client(t), "modules/db", "hidden"); err != nil {
 		t.Fatal(err)
 	}
 	client, hidden := newHTTPClient(t, store), schema.Digest([]byte("hidden"))
@@ -127,7 +127,8 @@ func TestAuthRejectsPathAndFormBypasses(t *testing.T) {
 			t.Errorf("GET %s = %s, want an error", path, response.Status)
 		}
 	}
-	// Distribution treats form fields like query parameters.
+	// Try the forbidden blob mount through a form body too, because Distribution treats form fields like
+	// query parameters.
 	form := strings.NewReader("from=modules/db&mount=" + hidden)
 	request, err := http.NewRequestWithContext(t.Context(), http.MethodPost, store.URL+"/v2/modules/web/blobs/uploads/", form)
 	if err != nil {
@@ -253,7 +254,7 @@ func TestModulesMayBeNamedLikeRoutes(t *testing.T) {
 		config.Token = store.Token(repository, "pull", "push")
 		client := registrytest.Client(t, config)
 		image := must(registrytest.PushImage(t.Context(), client, repository, repository))
-		if err := client.DeleteManifest(t.Context(), repository, image.Digest); statusOf(err) != http.StatusForbidden {
+		if err := client.DeleteManifest(t.Context(), repository, image.Digest); httpStatusFromError(err) != http.StatusForbidden {
 			t.Errorf("delete in %s without permission: %v, want 403", repository, err)
 		}
 		if err := registrytest.Pull(t.Context(), client, repository, image.Digest); err != nil {

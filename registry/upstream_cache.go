@@ -19,21 +19,21 @@ import (
 // tokens can push only there.
 const UpstreamRepository = "modules/builder/upstream-images"
 
-// mediaTypeUpstreamIndex is the type of the artifact that stores an external index as a blob.
+// mediaTypeUpstreamIndex is the OCI artifact type under which an external image index is cached as a blob.
 const mediaTypeUpstreamIndex = "application/vnd.mesh.upstream-index.v1+json"
 
 // Base is a base image in the mesh's registry.
 type Base struct {
-	Upstream   string // digest at the source; the image is retained while a manifest references it
+	Upstream   string // digest in the original registry; the copy is retained while a module manifest references this digest
 	Repository string // repository in the mesh's registry
-	Digest     string // to pull from Repository; differs from Upstream when platforms were left out
-	Mapped     bool   // the name resolved to a mapped image
+	Digest     string // digest of the copy; differs from Upstream if some platforms were not copied
+	Mapped     bool   // the name resolved to an imported image instead of an external one
 }
 
 // KeepBase resolves the reference of a FROM instruction and makes sure that the mesh's registry
 // has the image, for those of the platforms that it supports. A missing tag means latest.
 func (c *Client) KeepBase(ctx context.Context, reference string, platforms []string) (Base, error) {
-	r, err := parseOrLatest(reference)
+	r, err := parseReferenceDefaultingToLatest(reference)
 	if err != nil {
 		return Base{}, permanentError{err}
 	}
@@ -47,14 +47,14 @@ func (c *Client) KeepBase(ctx context.Context, reference string, platforms []str
 	if supported := supportedPlatforms(root, platforms); len(supported) > 0 {
 		platforms = supported
 	}
-	digest, err := c.cacheUpstream(ctx, from, root, defaultPlatforms(ctx, root, platforms))
+	digest, err := c.cacheUpstreamImage(ctx, from, root, platformsToCopy(ctx, root, platforms))
 	if err != nil {
 		return Base{}, fmt.Errorf("copy %s: %w", reference, err)
 	}
 	return Base{Upstream: root.digest(), Repository: UpstreamRepository, Digest: digest}, nil
 }
 
-func parseOrLatest(reference string) (Reference, error) {
+func parseReferenceDefaultingToLatest(reference string) (Reference, error) {
 	r, err := ParseReference(reference)
 	if err != nil {
 		if latest, err := ParseReference(reference + ":latest"); err == nil {
@@ -64,16 +64,18 @@ func parseOrLatest(reference string) (Reference, error) {
 	return r, err
 }
 
-// defaultPlatforms returns the platforms to copy: those named, or else the context's.
-func defaultPlatforms(ctx context.Context, root document, named []string) []string {
+// platformsToCopy returns the explicitly named platforms, or else those in ctx's [UpstreamOptions] that the
+// image has.
+func platformsToCopy(ctx context.Context, root rawManifest, named []string) []string {
 	if len(named) > 0 {
 		return named
 	}
-	return supportedPlatforms(root, sessionOf(ctx).Platforms)
+	return supportedPlatforms(root, upstreamSessionFromContext(ctx).Platforms)
 }
 
-// supportedPlatforms returns the wanted platforms that an index lists, without their variants.
-func supportedPlatforms(root document, wanted []string) []string {
+// supportedPlatforms returns those of the requested platforms that an image index lists, without variants
+// such as "/v8".
+func supportedPlatforms(root rawManifest, wanted []string) []string {
 	index, err := v1.ParseIndexManifest(bytes.NewReader(root.data))
 	if err != nil {
 		return nil
@@ -91,12 +93,12 @@ func supportedPlatforms(root document, wanted []string) []string {
 	return supported
 }
 
-// cacheUpstream copies an external image into [UpstreamRepository] and returns the digest to pull.
+// cacheUpstreamImage copies an external image into [UpstreamRepository] and returns the copy's digest.
 //
-// A registry rejects an index whose images it lacks. So when platforms are left out, the original index is
-// stored as a blob beside the reduced one. Both have the original as their subject, so they are retained for
-// as long as a manifest references its digest.
-func (c *Client) cacheUpstream(ctx context.Context, from source, root document, platforms []string) (_ string, err error) {
+// A registry rejects an index that lists images it does not have. So if only some platforms are copied, this
+// stores a filtered index, and the original index as a plain blob. Both name the original digest in their OCI
+// subject field, so they are retained for as long as a module manifest references that digest.
+func (c *Client) cacheUpstreamImage(ctx context.Context, from imageReader, root rawManifest, platforms []string) (_ string, err error) {
 	cached := root
 	if len(platforms) > 0 && types.MediaType(root.mediaType).IsIndex() {
 		if cached, err = filterPlatforms(root, platforms); err != nil {
@@ -104,7 +106,7 @@ func (c *Client) cacheUpstream(ctx context.Context, from source, root document, 
 		}
 	}
 	if cached.digest() != root.digest() {
-		if cached, err = withSubject(cached, root); err != nil {
+		if cached, err = withOCISubject(cached, root); err != nil {
 			return "", err
 		}
 		if err := c.storeIndexAsBlob(ctx, root); err != nil {
@@ -114,31 +116,31 @@ func (c *Client) cacheUpstream(ctx context.Context, from source, root document, 
 	if missing, err := c.MissingContent(ctx, UpstreamRepository, cached.digest()); err != nil || len(missing) == 0 {
 		return cached.digest(), err
 	}
-	sessionOf(ctx).notef("copying image %s into the mesh's registry", root.digest())
-	_, err = c.copyDocument(ctx, from, cached, copyTarget{repository: UpstreamRepository})
+	upstreamSessionFromContext(ctx).logOncef("copying image %s into the mesh's registry", root.digest())
+	_, err = c.copyImageOrIndex(ctx, from, cached, copyTarget{repository: UpstreamRepository})
 	return cached.digest(), err
 }
 
-func (d document) descriptor() ociDescriptor {
+func (d rawManifest) descriptor() ociDescriptor {
 	return ociDescriptor{MediaType: d.mediaType, Digest: d.digest(), Size: int64(len(d.data))}
 }
 
-// withSubject rewrites an index as an OCI index that refers to subject.
-func withSubject(index, subject document) (document, error) {
+// withOCISubject returns an image index in OCI format, with its subject field set to the given manifest.
+func withOCISubject(index, subject rawManifest) (rawManifest, error) {
 	var fields map[string]any
 	if err := json.Unmarshal(index.data, &fields); err != nil {
-		return document{}, err
+		return rawManifest{}, err
 	}
 	fields["mediaType"], fields["subject"] = mediaTypeIndex, subject.descriptor()
 	data, err := json.Marshal(fields)
-	return document{mediaType: mediaTypeIndex, data: data}, err
+	return rawManifest{mediaType: mediaTypeIndex, data: data}, err
 }
 
 // storeIndexAsBlob stores an index as a blob, with a manifest that protects it from garbage collection.
-func (c *Client) storeIndexAsBlob(ctx context.Context, index document) error {
-	config := document{mediaType: emptyType, data: []byte("{}")}
-	layer := document{mediaType: mediaTypeUpstreamIndex, data: index.data}
-	for _, blob := range []document{config, layer} {
+func (c *Client) storeIndexAsBlob(ctx context.Context, index rawManifest) error {
+	config := rawManifest{mediaType: emptyType, data: []byte("{}")}
+	layer := rawManifest{mediaType: mediaTypeUpstreamIndex, data: index.data}
+	for _, blob := range []rawManifest{config, layer} {
 		open := func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(blob.data)), nil }
 		if err := c.PushBlob(ctx, UpstreamRepository, blob.digest(), int64(len(blob.data)), open); err != nil {
 			return err
@@ -151,27 +153,27 @@ func (c *Client) storeIndexAsBlob(ctx context.Context, index document) error {
 	if err != nil {
 		return err
 	}
-	holder := document{mediaType: mediaTypeImage, data: data}
-	if err := c.headDocument(ctx, UpstreamRepository, holder.digest()); !NotFound(err) {
+	holder := rawManifest{mediaType: mediaTypeImage, data: data}
+	if err := c.checkManifestExists(ctx, UpstreamRepository, holder.digest()); !NotFound(err) {
 		return err
 	}
-	return c.putDocument(ctx, UpstreamRepository, ContentTag(holder.digest()), holder)
+	return c.putManifest(ctx, UpstreamRepository, ContentTag(holder.digest()), holder)
 }
 
-// readCachedDocument reads a manifest or index that [Client.cacheUpstream] stored.
-func (c *Client) readCachedDocument(ctx context.Context, digest string) (document, error) {
-	found, err := c.getDocument(ctx, UpstreamRepository, digest)
+// readCachedManifest reads an OCI manifest or index from the cache of external images.
+func (c *Client) readCachedManifest(ctx context.Context, digest string) (rawManifest, error) {
+	found, err := c.getRawManifest(ctx, UpstreamRepository, digest)
 	if !NotFound(err) {
 		return found, err
 	}
 	body, _, err := c.Blob(ctx, UpstreamRepository, digest)
 	if err != nil {
-		return document{}, err
+		return rawManifest{}, err
 	}
 	defer body.Close()
 	data, err := io.ReadAll(io.LimitReader(body, MaxDocument))
 	if err != nil {
-		return document{}, err
+		return rawManifest{}, err
 	}
-	return parseDocument(data)
+	return newRawManifest(data)
 }

@@ -18,20 +18,20 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// hub serves every external host from one test registry and counts the requests.
-type hub struct {
+// fakeUpstream stands in for every external registry, such as Docker Hub, and counts the requests.
+type fakeUpstream struct {
 	*externalRegistry
 	digest string                  // digest of library/postgres:16
-	refuse func(*http.Request) int // a status to return instead, or 0
+	refuse func(*http.Request) int // returns the HTTP status with which to fail a request, or 0 to serve it
 
 	mu     sync.Mutex
-	counts map[string]int // by "HOST METHOD manifests|blobs"
+	counts map[string]int // request counts, keyed by "HOST METHOD manifests" or "HOST METHOD blobs"
 }
 
-func newHub(t *testing.T, mesh *registrytest.Registry) (*hub, *registry.Client) {
+func newFakeUpstream(t *testing.T, mesh *registrytest.Registry) (*fakeUpstream, *registry.Client) {
 	t.Helper()
 	index := randomIndex("linux/amd64", "linux/arm64", "windows/amd64")
-	h := &hub{
+	h := &fakeUpstream{
 		externalRegistry: newExternalRegistry(t), digest: must(index.Digest()).String(),
 		counts: map[string]int{}, refuse: func(*http.Request) int { return 0 },
 	}
@@ -41,7 +41,7 @@ func newHub(t *testing.T, mesh *registrytest.Registry) (*hub, *registry.Client) 
 	return h, registrytest.Client(t, config)
 }
 
-func (h *hub) RoundTrip(r *http.Request) (*http.Response, error) {
+func (h *fakeUpstream) RoundTrip(r *http.Request) (*http.Response, error) {
 	if status := h.refuse(r); status != 0 {
 		return &http.Response{StatusCode: status, Request: r, Body: http.NoBody, Header: http.Header{"Www-Authenticate": {`Basic realm="hub"`}}}, nil
 	}
@@ -55,8 +55,9 @@ func (h *hub) RoundTrip(r *http.Request) (*http.Response, error) {
 	return h.externalRegistry.RoundTrip(r)
 }
 
-// expectRequests checks the requests since its last call.
-func (h *hub) expectRequests(t *testing.T, host string, heads, manifests, blobs int) {
+// assertRequestCounts checks how many requests of each kind a registry host received since the previous
+// check.
+func (h *fakeUpstream) assertRequestCounts(t *testing.T, host string, heads, manifests, blobs int) {
 	t.Helper()
 	want := map[string]int{host + " HEAD manifests": heads, host + " GET manifests": manifests, host + " GET blobs": blobs}
 	maps.DeleteFunc(want, func(_ string, n int) bool { return n == 0 })
@@ -73,12 +74,12 @@ var onlyAMD64 = []string{"linux/amd64"}
 func TestUpstreamImageIsPulledOnceForNodePlatforms(t *testing.T) {
 	t.Parallel()
 	registrytest.Each(t, func(t *testing.T, mesh *registrytest.Registry) {
-		h, client := newHub(t, mesh)
+		h, client := newFakeUpstream(t, mesh)
 		build := func() context.Context {
 			return registry.WithUpstream(t.Context(), registry.UpstreamOptions{Platforms: []string{"linux/amd64", "linux/riscv64"}})
 		}
 		must(client.ResolveUpstream(build(), hubImage))
-		h.expectRequests(t, "hub.test", 1, 0, 0)
+		h.assertRequestCounts(t, "hub.test", 1, 0, 0)
 
 		ctx := build()
 		inspected := must(client.Inspect(ctx, hubImage, nil))
@@ -86,16 +87,16 @@ func TestUpstreamImageIsPulledOnceForNodePlatforms(t *testing.T) {
 		if first.Digest != inspected.Digest || !slices.Equal(first.Platforms, onlyAMD64) {
 			t.Errorf("mirrored %+v, inspected %+v, want one image for %v", first, inspected, onlyAMD64)
 		}
-		h.expectRequests(t, "hub.test", 1, 2, 3)
+		h.assertRequestCounts(t, "hub.test", 1, 2, 3)
 
 		if again := must(client.Mirror(build(), hubImage, nil, "modules/db/again")); again.Digest != first.Digest {
 			t.Errorf("second digest = %s, want %s", again.Digest, first.Digest)
 		}
-		h.expectRequests(t, "hub.test", 1, 0, 0)
+		h.assertRequestCounts(t, "hub.test", 1, 0, 0)
 
 		base := must(client.KeepBase(build(), hubImage, []string{"linux/arm64/v8"}))
-		h.expectRequests(t, "hub.test", 1, 1, 3)
-		pullAll(t, mesh, base.Repository, base.Digest, nil, 1)
+		h.assertRequestCounts(t, "hub.test", 1, 1, 3)
+		pullAndVerifyIndex(t, mesh, base.Repository, base.Digest, nil, 1)
 
 		h.offline.Store(true)
 		if pinned := must(client.KeepBase(build(), hubImage+"@"+h.digest, []string{"linux/arm64"})); pinned != base || base.Upstream != h.digest {
@@ -106,19 +107,19 @@ func TestUpstreamImageIsPulledOnceForNodePlatforms(t *testing.T) {
 
 func TestReplicateCopiesCachedBaseImages(t *testing.T) {
 	t.Parallel()
-	_, client := newHub(t, registrytest.Start(t))
+	_, client := newFakeUpstream(t, registrytest.Start(t))
 	base := must(client.KeepBase(t.Context(), hubImage, onlyAMD64))
-	h, other := newHub(t, registrytest.Start(t))
+	h, other := newFakeUpstream(t, registrytest.Start(t))
 	if copied := must(client.Replicate(t.Context(), other, registry.ReplicationOptions{})); len(copied.Missing) > 0 {
 		t.Errorf("missing = %v, want none", copied.Missing)
 	}
 	must(other.KeepBase(t.Context(), hubImage+"@"+base.Upstream, onlyAMD64))
-	h.expectRequests(t, "hub.test", 0, 0, 0)
+	h.assertRequestCounts(t, "hub.test", 0, 0, 0)
 }
 
 func TestTagResolvesWhereHEADIsRefused(t *testing.T) {
 	t.Parallel()
-	h, client := newHub(t, registrytest.Start(t))
+	h, client := newFakeUpstream(t, registrytest.Start(t))
 	for _, status := range []int{http.StatusMethodNotAllowed, http.StatusOK /* without a digest */} {
 		h.refuse = func(r *http.Request) int { return map[string]int{http.MethodHead: status}[r.Method] }
 		if got, err := client.ResolveUpstream(t.Context(), hubImage); err != nil || got != h.digest {
@@ -129,7 +130,7 @@ func TestTagResolvesWhereHEADIsRefused(t *testing.T) {
 
 func TestLoginIsSentOnlyToItsHostOverTLS(t *testing.T) {
 	t.Parallel()
-	h, client := newHub(t, registrytest.Start(t))
+	h, client := newFakeUpstream(t, registrytest.Start(t))
 	h.refuse = func(r *http.Request) int {
 		if r.URL.Host == "10.0.0.1" && r.URL.Scheme == "https" {
 			return http.StatusBadGateway
@@ -156,16 +157,16 @@ func TestLoginIsSentOnlyToItsHostOverTLS(t *testing.T) {
 
 func TestMirrorIsTriedBeforeItsRegistry(t *testing.T) {
 	t.Parallel()
-	h, client := newHub(t, registrytest.Start(t))
+	h, client := newFakeUpstream(t, registrytest.Start(t))
 	var log string
 	ctx := registry.WithUpstream(t.Context(), registry.UpstreamOptions{
 		Access: schema.BuildAccess{Mirrors: map[string]string{"hub.test": "mirror.test/prefix"}}, Note: func(line string) { log += line },
 	})
 	must(client.KeepBase(ctx, hubImage, onlyAMD64))
-	h.expectRequests(t, "mirror.test", 1, 2, 3)
+	h.assertRequestCounts(t, "mirror.test", 1, 2, 3)
 	h.refuse = func(r *http.Request) int { return map[string]int{"mirror.test": http.StatusBadGateway}[r.URL.Host] }
 	must(client.ResolveUpstream(ctx, hubImage))
-	h.expectRequests(t, "hub.test", 1, 0, 0)
+	h.assertRequestCounts(t, "hub.test", 1, 0, 0)
 	if want := "mirror mirror.test failed"; !strings.Contains(log, want) {
 		t.Errorf("log = %q, want %q", log, want)
 	}
@@ -173,7 +174,7 @@ func TestMirrorIsTriedBeforeItsRegistry(t *testing.T) {
 
 func TestLocalImageOverridesPublicNameWhileMapped(t *testing.T) {
 	t.Parallel()
-	h, client := newHub(t, registrytest.Start(t))
+	h, client := newFakeUpstream(t, registrytest.Start(t))
 	const local = registry.LocalHost + "/postgres:16"
 	var log []string
 	ctx := registry.WithUpstream(t.Context(), registry.UpstreamOptions{Note: func(line string) { log = append(log, line) }})
@@ -187,7 +188,7 @@ func TestLocalImageOverridesPublicNameWhileMapped(t *testing.T) {
 			t.Errorf("%s = %+v, want mapped to %s", name, base, image.Digest)
 		}
 	}
-	h.expectRequests(t, "hub.test", 0, 0, 0)
+	h.assertRequestCounts(t, "hub.test", 0, 0, 0)
 	if len(log) != 1 || !strings.Contains(log[0], "mesh registry unmap "+hubImage) {
 		t.Errorf("log = %q, want one line about the public name", log)
 	}

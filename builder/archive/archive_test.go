@@ -50,7 +50,7 @@ func sampleEntries() []archive.Entry {
 	}
 }
 
-func pack(t testing.TB, entries []archive.Entry) []byte {
+func mustPack(t testing.TB, entries []archive.Entry) []byte {
 	t.Helper()
 	var b bytes.Buffer
 	if err := archive.Pack(&b, entries); err != nil {
@@ -59,7 +59,7 @@ func pack(t testing.TB, entries []archive.Entry) []byte {
 	return b.Bytes()
 }
 
-func digest(data []byte) string {
+func hexDigest(data []byte) string {
 	sum := sha256.Sum256(data)
 	return hex.EncodeToString(sum[:])
 }
@@ -70,18 +70,18 @@ const goldenSample = "5961173dfa5bd04db870073680d787b214e42ad494858448e071b57e8e
 
 func TestPackGoldenDigest(t *testing.T) {
 	t.Parallel()
-	if got := digest(pack(t, sampleEntries())); got != goldenSample {
+	if got := hexDigest(mustPack(t, sampleEntries())); got != goldenSample {
 		t.Errorf("digest %s, want %s", got, goldenSample)
 	}
 }
 
 func TestPackSortsEntries(t *testing.T) {
 	t.Parallel()
-	want := pack(t, sampleEntries())
+	want := mustPack(t, sampleEntries())
 	for range 20 {
 		shuffled := sampleEntries()
 		rand.Shuffle(len(shuffled), func(i, j int) { shuffled[i], shuffled[j] = shuffled[j], shuffled[i] })
-		if !bytes.Equal(pack(t, shuffled), want) {
+		if !bytes.Equal(mustPack(t, shuffled), want) {
 			t.Fatal("the order of entries changes the archive")
 		}
 	}
@@ -96,7 +96,7 @@ func TestPackSortsEntries(t *testing.T) {
 
 func TestPackOmitsTimestamps(t *testing.T) {
 	t.Parallel()
-	for _, h := range readHeaders(t, pack(t, sampleEntries())) {
+	for _, h := range readHeaders(t, mustPack(t, sampleEntries())) {
 		if !h.ModTime.Equal(time.Unix(0, 0)) || !h.AccessTime.IsZero() || !h.ChangeTime.IsZero() {
 			t.Errorf("%s has a time: %v %v %v", h.Name, h.ModTime, h.AccessTime, h.ChangeTime)
 		}
@@ -105,7 +105,7 @@ func TestPackOmitsTimestamps(t *testing.T) {
 
 func TestPackOmitsOwnersAndSourcePaths(t *testing.T) {
 	t.Parallel()
-	for _, h := range readHeaders(t, pack(t, sampleEntries())) {
+	for _, h := range readHeaders(t, mustPack(t, sampleEntries())) {
 		if h.Uid != 0 || h.Gid != 0 || h.Uname != "" || h.Gname != "" {
 			t.Errorf("%s has an owner: %+v", h.Name, h)
 		}
@@ -137,7 +137,7 @@ func readHeaders(t testing.TB, data []byte) []*tar.Header {
 
 func TestPackUnpackRoundTrip(t *testing.T) {
 	t.Parallel()
-	data := pack(t, sampleEntries())
+	data := mustPack(t, sampleEntries())
 	dir := filepath.Join(t.TempDir(), "out")
 	if err := archive.Unpack(bytes.NewReader(data), dir, int64(len(data)), 0); err != nil {
 		t.Fatal(err)
@@ -184,7 +184,7 @@ func TestPackUnpackRoundTrip(t *testing.T) {
 func TestUnpackDropsLeadingComponents(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	data := pack(t, []archive.Entry{archive.Text("top/a/x", "x"), linkEntry("top/l", "a/x")})
+	data := mustPack(t, []archive.Entry{archive.Text("top/a/x", "x"), linkEntry("top/l", "a/x")})
 	if err := archive.Unpack(bytes.NewReader(data), dir, 1<<20, 1); err != nil {
 		t.Fatal(err)
 	}
@@ -201,7 +201,7 @@ func TestUnpackRefusesNonEmptyDirectory(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "mine"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := archive.Unpack(bytes.NewReader(pack(t, sampleEntries())), dir, 1<<20, 0); err == nil {
+	if err := archive.Unpack(bytes.NewReader(mustPack(t, sampleEntries())), dir, 1<<20, 0); err == nil {
 		t.Error("Unpack accepted a non-empty directory")
 	}
 }
@@ -328,7 +328,7 @@ func TestUnpackRefuses(t *testing.T) {
 			t.Parallel()
 			root := t.TempDir()
 			dir := filepath.Join(root, "in", "here")
-			err := archive.Unpack(bytes.NewReader(rawTar(t, c.headers)), dir, 1<<20, 0)
+			err := archive.Unpack(bytes.NewReader(tarFromHeaders(t, c.headers)), dir, 1<<20, 0)
 			wantRefusal(t, err, c.text)
 			if _, err := os.Lstat(filepath.Join(root, "x")); err == nil {
 				t.Error("something was written outside")
@@ -337,7 +337,7 @@ func TestUnpackRefuses(t *testing.T) {
 	}
 }
 
-func rawTar(t testing.TB, headers []*tar.Header) []byte {
+func tarFromHeaders(t testing.TB, headers []*tar.Header) []byte {
 	t.Helper()
 	var b bytes.Buffer
 	w := tar.NewWriter(&b)
@@ -358,7 +358,7 @@ func rawTar(t testing.TB, headers []*tar.Header) []byte {
 
 func TestUnpackAcceptsDotSlashAndInnerLinks(t *testing.T) {
 	t.Parallel()
-	data := rawTar(t, []*tar.Header{
+	data := tarFromHeaders(t, []*tar.Header{
 		{Typeflag: tar.TypeDir, Name: "./", Mode: 0o700}, {Typeflag: tar.TypeDir, Name: "./a/", Mode: 0o700},
 		{Typeflag: tar.TypeReg, Name: "./a/x", Mode: 0o600}, {Typeflag: tar.TypeSymlink, Name: "./a/l", Linkname: "./x"},
 		{Typeflag: tar.TypeSymlink, Name: "./up", Linkname: "a/../a/l"},
@@ -375,7 +375,7 @@ func TestUnpackAcceptsDotSlashAndInnerLinks(t *testing.T) {
 
 func TestUnpackEnforcesSizeLimit(t *testing.T) {
 	t.Parallel()
-	data := pack(t, []archive.Entry{archive.Text("big", strings.Repeat("x", 1<<16))})
+	data := mustPack(t, []archive.Entry{archive.Text("big", strings.Repeat("x", 1<<16))})
 	if err := archive.Unpack(bytes.NewReader(data), t.TempDir(), int64(len(data)), 0); err != nil {
 		t.Error(err)
 	}
@@ -390,8 +390,8 @@ func TestUnpackEnforcesSizeLimit(t *testing.T) {
 func TestPackAndUnpackIgnoreUmask(t *testing.T) {
 	old := syscall.Umask(0o077)
 	defer syscall.Umask(old)
-	data := pack(t, sampleEntries())
-	if got := digest(data); got != goldenSample {
+	data := mustPack(t, sampleEntries())
+	if got := hexDigest(data); got != goldenSample {
 		t.Errorf("umask changes the archive: %s", got)
 	}
 	dir := filepath.Join(t.TempDir(), "out")
@@ -406,9 +406,9 @@ func TestPackAndUnpackIgnoreUmask(t *testing.T) {
 }
 
 func FuzzUnpack(f *testing.F) {
-	f.Add(pack(f, sampleEntries()), uint8(0))
-	f.Add(rawTar(f, []*tar.Header{{Typeflag: tar.TypeSymlink, Name: "d", Linkname: ".."}, {Typeflag: tar.TypeReg, Name: "d/x"}}), uint8(0))
-	f.Add(rawTar(f, []*tar.Header{{Typeflag: tar.TypeReg, Name: "../x"}}), uint8(1))
+	f.Add(mustPack(f, sampleEntries()), uint8(0))
+	f.Add(tarFromHeaders(f, []*tar.Header{{Typeflag: tar.TypeSymlink, Name: "d", Linkname: ".."}, {Typeflag: tar.TypeReg, Name: "d/x"}}), uint8(0))
+	f.Add(tarFromHeaders(f, []*tar.Header{{Typeflag: tar.TypeReg, Name: "../x"}}), uint8(1))
 	f.Fuzz(func(t *testing.T, data []byte, strip uint8) {
 		root := t.TempDir()
 		dir := filepath.Join(root, "in")

@@ -28,10 +28,10 @@ func Difference(first, second io.Reader) (string, error) {
 		case ha == nil || ha.Name > hb.Name:
 			return fmt.Sprintf("%s is only in the second", hb.Name), nil
 		}
-		if diff := headerDifference(ha, hb); diff != "" {
+		if diff := describeHeaderDifference(ha, hb); diff != "" {
 			return ha.Name + ": " + diff, nil
 		}
-		diff, err := contentDifference(a, b)
+		diff, err := describeContentDifference(a, b)
 		if diff != "" || err != nil {
 			return ha.Name + ": " + diff, err
 		}
@@ -51,7 +51,7 @@ func ignoreEOF(err error) error {
 	return err
 }
 
-func headerDifference(a, b *tar.Header) string {
+func describeHeaderDifference(a, b *tar.Header) string {
 	switch {
 	case a.Typeflag != b.Typeflag:
 		return fmt.Sprintf("has type %q and %q", a.Typeflag, b.Typeflag)
@@ -79,8 +79,8 @@ func headerDifference(a, b *tar.Header) string {
 // excerptSize is the number of bytes shown from each side of a difference.
 const excerptSize = 24
 
-// contentDifference describes the first offset at which two readers differ, or returns "".
-func contentDifference(a, b io.Reader) (string, error) {
+// describeContentDifference describes the first offset at which two readers differ, or returns "".
+func describeContentDifference(a, b io.Reader) (string, error) {
 	var x, y [64 << 10]byte
 	for offset := int64(0); ; {
 		n, errA := io.ReadFull(a, x[:])

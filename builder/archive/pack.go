@@ -68,19 +68,19 @@ type Refused struct {
 
 func (r *Refused) Error() string { return fmt.Sprintf("%.200q: %s", r.Name, r.Why) }
 
-func refuseEntry(name, format string, args ...any) error {
+func newRefusedError(name, format string, args ...any) error {
 	return &Refused{Name: name, Why: fmt.Sprintf(format, args...)}
 }
 
 // Pack checks the entries against everything [Unpack] would refuse and writes them as one
 // deterministic tar. The order of entries does not matter.
-func Pack(w io.Writer, entries []Entry) error { return pack(w, entries, true) }
+func Pack(w io.Writer, entries []Entry) error { return validateAndPack(w, entries, true) }
 
 // PackContext is like [Pack], but allows names that differ only in case. Use it for a tar that a container
 // engine reads.
-func PackContext(w io.Writer, entries []Entry) error { return pack(w, entries, false) }
+func PackContext(w io.Writer, entries []Entry) error { return validateAndPack(w, entries, false) }
 
-func pack(w io.Writer, entries []Entry, foldCase bool) error {
+func validateAndPack(w io.Writer, entries []Entry, foldCase bool) error {
 	all, err := validateEntries(entries, foldCase)
 	if err != nil {
 		return err
@@ -95,19 +95,19 @@ func Check(entries []Entry) error {
 }
 
 func validateEntries(entries []Entry, foldCase bool) ([]Entry, error) {
-	all, tree, err := checkNames(entries, foldCase)
+	all, tree, err := sortAndIndexEntries(entries, foldCase)
 	if err != nil {
 		return nil, err
 	}
 	return all, tree.checkLinks()
 }
 
-func checkNames(entries []Entry, foldCase bool) ([]Entry, *tree, error) {
+func sortAndIndexEntries(entries []Entry, foldCase bool) ([]Entry, *entryIndex, error) {
 	all, err := sortWithParents(entries)
 	if err != nil {
 		return nil, nil, err
 	}
-	tree := newTree()
+	tree := newEntryIndex()
 	for _, e := range all {
 		if err := tree.add(e.Name, e.Kind, e.Target, foldCase); err != nil {
 			return nil, nil, err
@@ -121,11 +121,11 @@ func sortWithParents(entries []Entry) ([]Entry, error) {
 	dirs := map[string]bool{}
 	all := make([]Entry, 0, len(entries)+len(entries)/4)
 	for _, e := range entries {
-		if problem := nameProblem(e.Name); problem != "" {
-			return nil, refuseEntry(e.Name, "%s", problem)
+		if problem := describeInvalidName(e.Name); problem != "" {
+			return nil, newRefusedError(e.Name, "%s", problem)
 		}
 		if e.Name != path.Clean(e.Name) {
-			return nil, refuseEntry(e.Name, "is not a clean path")
+			return nil, newRefusedError(e.Name, "is not a clean path")
 		}
 		for dir := path.Dir(e.Name); dir != "."; dir = path.Dir(dir) {
 			if dirs[dir] {
@@ -180,7 +180,7 @@ func writeEntry(tw *tar.Writer, e Entry, buffer []byte) error {
 	case File:
 		header.Typeflag, header.Mode, header.Size = tar.TypeReg, 0o644, e.Size
 	default:
-		return refuseEntry(e.Name, "has unknown kind %d", e.Kind)
+		return newRefusedError(e.Name, "has unknown kind %d", e.Kind)
 	}
 	if err := tw.WriteHeader(header); err != nil {
 		return err
@@ -204,6 +204,6 @@ func writeEntry(tw *tar.Writer, e Entry, buffer []byte) error {
 // CheckContext validates the names in an image's build context. Unlike in an archive, they may
 // differ only in case, and links may point anywhere: they are resolved inside the image.
 func CheckContext(entries []Entry) error {
-	_, _, err := checkNames(entries, false)
+	_, _, err := sortAndIndexEntries(entries, false)
 	return err
 }

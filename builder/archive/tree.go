@@ -42,21 +42,21 @@ func (b *Budget) Take(name, target string) string {
 	return ""
 }
 
-// tree indexes an archive's entries by name, to detect conflicts between them.
-type tree struct {
+// entryIndex indexes an archive's entries by name, to detect conflicts between them.
+type entryIndex struct {
 	kinds    map[string]Kind
-	explicit map[string]bool   // has its own entry, as opposed to being an implied parent
+	explicit map[string]bool   // names that have their own entry, as opposed to implied parent directories
 	folded   map[string]string // original name by case-folded name
 	targets  map[string]string
 	budget   Budget
 }
 
-func newTree() *tree {
-	return &tree{kinds: map[string]Kind{}, explicit: map[string]bool{}, folded: map[string]string{}, targets: map[string]string{}}
+func newEntryIndex() *entryIndex {
+	return &entryIndex{kinds: map[string]Kind{}, explicit: map[string]bool{}, folded: map[string]string{}, targets: map[string]string{}}
 }
 
-// nameProblem describes why an entry name is invalid, or returns "".
-func nameProblem(name string) string {
+// describeInvalidName describes why an entry name is invalid, or returns "".
+func describeInvalidName(name string) string {
 	switch {
 	case name == "" || name == ".":
 		return "is not a valid file name"
@@ -76,16 +76,16 @@ func nameProblem(name string) string {
 
 // add records an entry whose name is a clean path. If foldCase is set, it rejects names that differ only in
 // case.
-func (t *tree) add(name string, kind Kind, target string, foldCase bool) error {
+func (t *entryIndex) add(name string, kind Kind, target string, foldCase bool) error {
 	if problem := t.budget.Take(name, target); problem != "" {
-		return refuseEntry(name, "%s", problem)
+		return newRefusedError(name, "%s", problem)
 	}
 	for dir := path.Dir(name); dir != "."; dir = path.Dir(dir) {
 		k, known := t.kinds[dir]
 		if known && k != Directory {
-			return refuseEntry(name, "is under %q, which is not a directory", dir)
+			return newRefusedError(name, "is under %q, which is not a directory", dir)
 		}
-		if known { // its parents are already recorded too
+		if known { // the ancestors of a known directory are already recorded
 			break
 		}
 		if err := t.recordName(dir, Directory, foldCase); err != nil {
@@ -93,7 +93,7 @@ func (t *tree) add(name string, kind Kind, target string, foldCase bool) error {
 		}
 	}
 	if existing, ok := t.kinds[name]; ok && (existing != Directory || kind != Directory || t.explicit[name]) {
-		return refuseEntry(name, "appears twice")
+		return newRefusedError(name, "appears twice")
 	}
 	if err := t.recordName(name, kind, foldCase); err != nil {
 		return err
@@ -105,11 +105,11 @@ func (t *tree) add(name string, kind Kind, target string, foldCase bool) error {
 	return nil
 }
 
-func (t *tree) recordName(name string, kind Kind, foldCase bool) error {
+func (t *entryIndex) recordName(name string, kind Kind, foldCase bool) error {
 	if foldCase {
 		folded := strings.ToLower(strings.ToUpper(name))
 		if other, ok := t.folded[folded]; ok && other != name {
-			return refuseEntry(name, "differs only in case from %q", other)
+			return newRefusedError(name, "differs only in case from %q", other)
 		}
 		t.folded[folded] = name
 	}
@@ -118,27 +118,27 @@ func (t *tree) recordName(name string, kind Kind, foldCase bool) error {
 }
 
 // checkLinks rejects symbolic links that escape the archive, directly or through other links.
-func (t *tree) checkLinks() error {
+func (t *entryIndex) checkLinks() error {
 	for _, name := range sortedKeys(t.targets) {
 		target := t.targets[name]
 		switch {
 		case target == "":
-			return refuseEntry(name, "is a link with an empty target")
+			return newRefusedError(name, "is a link with an empty target")
 		case strings.HasPrefix(target, "/"):
-			return refuseEntry(name, "is a link to the absolute path %q", target)
+			return newRefusedError(name, "is a link to the absolute path %q", target)
 		case strings.ContainsRune(target, 0):
-			return refuseEntry(name, "is a link whose target contains a NUL byte")
+			return newRefusedError(name, "is a link whose target contains a NUL byte")
 		}
-		if problem := t.linkProblem(name); problem != "" {
-			return refuseEntry(name, "is a link to %q, which %s", target, problem)
+		if problem := t.describeInvalidLink(name); problem != "" {
+			return newRefusedError(name, "is a link to %q, which %s", target, problem)
 		}
 	}
 	return nil
 }
 
-// linkProblem resolves a link as the kernel would, and describes why it is invalid or returns "". A dangling
+// describeInvalidLink resolves a link as the kernel would, and describes why it is invalid or returns "". A dangling
 // link is valid if it stays inside the archive.
-func (t *tree) linkProblem(name string) string {
+func (t *entryIndex) describeInvalidLink(name string) string {
 	current := "" // the directory resolved so far
 	if dir := path.Dir(name); dir != "." {
 		current = dir

@@ -31,7 +31,7 @@ func Unpack(r io.Reader, dir string, limit int64, strip int) error {
 	if err := checkEmptyDir(root); err != nil {
 		return err
 	}
-	u := &unpacker{root: root, tree: newTree(), createdDirs: map[string]bool{}, strip: strip, remaining: limit}
+	u := &unpacker{root: root, tree: newEntryIndex(), createdDirs: map[string]bool{}, strip: strip, remaining: limit}
 	limited := &limitedReader{r: r, remaining: limit}
 	tr := tar.NewReader(limited)
 	for {
@@ -79,7 +79,7 @@ func checkEmptyDir(root *os.Root) error {
 
 type unpacker struct {
 	root        *os.Root
-	tree        *tree
+	tree        *entryIndex
 	createdDirs map[string]bool
 	strip       int
 	remaining   int64
@@ -89,18 +89,18 @@ func (u *unpacker) extractEntry(header *tar.Header, r io.Reader) error {
 	if header.Typeflag == tar.TypeXGlobalHeader {
 		return nil
 	}
-	if problem := nameProblem(header.Name); problem != "" && header.Name != "." && header.Name != "./" {
-		return refuseEntry(header.Name, "%s", problem)
+	if problem := describeInvalidName(header.Name); problem != "" && header.Name != "." && header.Name != "./" {
+		return newRefusedError(header.Name, "%s", problem)
 	}
 	if header.Mode&0o7000 != 0 {
-		return refuseEntry(header.Name, "has a set-user-id, set-group-id or sticky bit")
+		return newRefusedError(header.Name, "has a set-user-id, set-group-id or sticky bit")
 	}
 	for key := range header.PAXRecords {
 		if strings.HasPrefix(key, "GNU.sparse.") {
-			return refuseEntry(header.Name, "is a sparse file")
+			return newRefusedError(header.Name, "is a sparse file")
 		}
 	}
-	kind, err := kindOf(header)
+	kind, err := entryKindFromHeader(header)
 	if err != nil {
 		return err
 	}
@@ -120,7 +120,7 @@ func (u *unpacker) extractEntry(header *tar.Header, r io.Reader) error {
 	return u.writeFile(name, kind, header.Size, r)
 }
 
-func kindOf(header *tar.Header) (Kind, error) {
+func entryKindFromHeader(header *tar.Header) (Kind, error) {
 	switch header.Typeflag {
 	case tar.TypeDir:
 		return Directory, nil
@@ -132,11 +132,11 @@ func kindOf(header *tar.Header) (Kind, error) {
 		}
 		return File, nil
 	case tar.TypeLink:
-		return 0, refuseEntry(header.Name, "is a hard link")
+		return 0, newRefusedError(header.Name, "is a hard link")
 	case tar.TypeChar, tar.TypeBlock, tar.TypeFifo:
-		return 0, refuseEntry(header.Name, "is a device or pipe")
+		return 0, newRefusedError(header.Name, "is a device or pipe")
 	}
-	return 0, refuseEntry(header.Name, "has unsupported entry type %q", header.Typeflag)
+	return 0, newRefusedError(header.Name, "has unsupported entry type %q", header.Typeflag)
 }
 
 // stripComponents removes the leading path components. It returns "" if the entry should be skipped.
@@ -151,7 +151,7 @@ func (u *unpacker) stripComponents(name string, kind Kind) (string, error) {
 	if kind == Directory {
 		return "", nil
 	}
-	return "", refuseEntry(name, "has no name left after stripping %d leading components", u.strip)
+	return "", newRefusedError(name, "has no name left after stripping %d leading components", u.strip)
 }
 
 func (u *unpacker) createDir(name string) error {
@@ -169,8 +169,8 @@ func (u *unpacker) createDir(name string) error {
 	return u.root.Chmod(name, 0o755)
 }
 
-// createParentDir creates the parent directories of name. tree.add has verified that none of them is a file
-// or link.
+// createParentDir creates the parent directories of name. entryIndex.add has verified that none of them is a
+// file or link.
 func (u *unpacker) createParentDir(name string) error {
 	return u.createDir(path.Dir(name))
 }

@@ -31,7 +31,7 @@ type Mesh struct {
 	t testing.TB
 }
 
-// New declares the topology on an empty broker and starts consuming results.
+// New declares Mesh's exchanges and queues on an empty broker and starts consuming build results.
 func New(t testing.TB) *Mesh {
 	t.Helper()
 	return NewOn(t, testenv.CleanBroker(t))
@@ -119,7 +119,7 @@ func (m *Mesh) Receive(queue string, f func(bus.Delivery)) (stop func()) {
 	return stop
 }
 
-// Order sends a job.
+// Order publishes a job to the build queue.
 func (m *Mesh) Order(job schema.Job) {
 	m.t.Helper()
 	job.Schema = schema.Version

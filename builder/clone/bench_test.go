@@ -53,7 +53,7 @@ func benchmarkClone(b *testing.B, repo *testenv.Repo) {
 	var ours, gits testenv.Costs
 	for b.Loop() {
 		clone := testenv.Child(b, "clone", url, b.TempDir())
-		clone.Env = append(clone.Env, "GOGC=33") // same as mesh-builder
+		clone.Env = append(clone.Env, "GOGC=33") // the garbage collector setting that mesh-builder uses
 		ours.Measure(b, clone)
 		git := exec.Command("git", "clone", "--quiet", "--depth", "1", url, filepath.Join(b.TempDir(), "clone"))
 		git.Env = []string{"PATH=" + os.Getenv("PATH"), "GIT_CONFIG_NOSYSTEM=1", "GIT_CONFIG_GLOBAL=/dev/null"}
@@ -73,7 +73,8 @@ func BenchmarkCloneAndPack5000Files(b *testing.B) {
 // BenchmarkCloneAndPackSource clones the first 5,000 files of Go's source tree (62 MB).
 func BenchmarkCloneAndPackSource(b *testing.B) { benchmarkCloneGoSource(b, math.MaxInt64) }
 
-// BenchmarkCloneAndPackSmallSource omits large tables and test data, which leaves 40 MB.
+// BenchmarkCloneAndPackSmallSource clones 5,000 files of Go's source tree that are under 256 KiB each (40
+// MB).
 func BenchmarkCloneAndPackSmallSource(b *testing.B) { benchmarkCloneGoSource(b, 256<<10) }
 
 func benchmarkCloneGoSource(b *testing.B, maxSize int64) {
@@ -128,7 +129,7 @@ func writeCommit(stream *bufio.Writer, n int) {
 	fmt.Fprintf(stream, "commit refs/heads/main\ncommitter Author <author@example.org> %d +0000\ndata 1\nx\n", 1_700_000_000+n)
 }
 
-// BenchmarkCloneAndPack750MB clones a pack of about 600 MB, which is 750 MB uncompressed.
+// BenchmarkCloneAndPack750MB clones a git packfile of about 600 MB, which is 750 MB uncompressed.
 func BenchmarkCloneAndPack750MB(b *testing.B) {
 	repo := testenv.Git(b)
 	generateHistory(repo, 750, 1<<20, 2)

@@ -213,7 +213,7 @@ func TestNamesDifferingOnlyInCase(t *testing.T) {
 	}
 }
 
-// Files have their blobs' exact content, regardless of line-ending and filter settings.
+// Cloned files must equal their git blobs byte for byte, regardless of line-ending and filter settings.
 func TestCloneIgnoresGitConfigAndAttributes(t *testing.T) {
 	home := t.TempDir()
 	marker := filepath.Join(home, "ran")

@@ -23,7 +23,8 @@ const (
 	ReasonUnreadable     = "RepositoryUnreadable"
 )
 
-// buildReasons replaces the git reasons that would be ambiguous in a build result, such as TooLarge.
+// buildReasons maps reason codes of package git that would be ambiguous in a build result, such as TooLarge,
+// to more specific codes.
 var buildReasons = map[git.Reason]string{
 	git.Unreachable: ReasonUnreachable, git.Invalid: ReasonAddress, git.TooLarge: ReasonTooLarge, git.Unreadable: ReasonUnreadable,
 }

@@ -28,7 +28,7 @@ const DefaultLimit = 4 << 30
 
 // Clone provides the files of one commit, including its submodules.
 type Clone struct {
-	Ref    string // full name
+	Ref    string // full ref name, such as refs/heads/main
 	Commit string
 	// CommittedAt is the commit's timestamp.
 	CommittedAt time.Time
@@ -49,7 +49,7 @@ func Get(ctx context.Context, req Request) (*Clone, error) {
 	if req.From != "" {
 		from = req.From
 	}
-	if !req.AllowLocal && isLocal(from) {
+	if !req.AllowLocal && isLocalRepository(from) {
 		return nil, fault.Refused(ReasonLocal, "use the repository's URL (https:// or ssh://), or run mesh-builder build to build a local directory",
 			"repository %s is a local path, but this builder cannot access its node's files", from)
 	}
@@ -85,8 +85,8 @@ func (c *Clone) fetchWithinLimit(get func(*git.Client) (*git.Commit, error)) (*g
 	return commit, wrapGitError(err)
 }
 
-// isLocal reports whether repository refers to a local path, even if the address is malformed.
-func isLocal(repository string) bool {
+// isLocalRepository reports whether repository refers to a local path, even if the address is malformed.
+func isLocalRepository(repository string) bool {
 	_, local := giturl.Local(repository)
 	return local || strings.HasPrefix(repository, "file:") || !strings.Contains(repository, ":")
 }

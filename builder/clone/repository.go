@@ -30,7 +30,7 @@ const modulesFile = ".gitmodules"
 // repository is a fetched commit of the top-level repository or of a submodule.
 type repository struct {
 	address    string // URL or path that it was fetched from
-	dir        string // path from the top-level repository's root; "" for that repository
+	dir        string // submodule's path in the top-level repository; "" if this is the top-level repository
 	nesting    int
 	commit     *git.Commit
 	root       *object.Tree
@@ -127,11 +127,11 @@ func (c *Clone) fetchSubmodule(parent *repository, dir string, link object.TreeE
 		return client.FetchCommit(c.ctx, address, link.Hash.String(), credential)
 	})
 	if err != nil {
-		return nil, fmt.Errorf("submodule %s: %w", dir, err)
+		return nil, fmt.Errorf("fetch submodule %s: %w", dir, err)
 	}
 	submodule, err := newRepository(address, dir, commit)
 	if err != nil {
-		return nil, fmt.Errorf("submodule %s: %w", dir, err)
+		return nil, fmt.Errorf("open submodule %s: %w", dir, err)
 	}
 	submodule.nesting = parent.nesting + 1
 	c.submodules[dir] = submodule

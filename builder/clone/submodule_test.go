@@ -19,8 +19,9 @@ func addGitlink(repo *testenv.Repo, path, commit string) {
 	repo.Run("update-index", "--add", "--cacheinfo", "160000,"+commit+","+path)
 }
 
-// commitLinks commits the work tree together with the given gitlinks, which need no directory.
-func commitLinks(repo *testenv.Repo, links map[string]string) {
+// commitGitlinks commits the work tree together with submodule entries (gitlinks), given as commit hashes by
+// path.
+func commitGitlinks(repo *testenv.Repo, links map[string]string) {
 	repo.Run("add", "--all")
 	for path, commit := range links {
 		addGitlink(repo, path, commit)
@@ -53,7 +54,7 @@ func TestSubmodulesUseRecordedCommits(t *testing.T) {
 	lib.Write("version", "1")
 	lib.Write("sub/tool", "tool")
 	lib.Write(".gitmodules", formatGitmodules(map[string]string{"third": "../inner.git"}))
-	commitLinks(lib, map[string]string{"third": innermost})
+	commitGitlinks(lib, map[string]string{"third": innermost})
 	recorded := lib.Run("rev-parse", "HEAD")
 	lib.Write("version", "2")
 	lib.Run("commit", "--quiet", "--all", "--message", "the tip, which nobody recorded")
@@ -61,7 +62,7 @@ func TestSubmodulesUseRecordedCommits(t *testing.T) {
 	repo.Write("m/module.json", "{}")
 	repo.Write("other/file", "x")
 	repo.Write(".gitmodules", formatGitmodules(map[string]string{"m/lib": "../lib.git", "other/broken": "http://127.0.0.1:1/x.git"}))
-	commitLinks(repo, map[string]string{"m/lib": recorded, "other/broken": recorded})
+	commitGitlinks(repo, map[string]string{"m/lib": recorded, "other/broken": recorded})
 	addSiblingRepo(t, repo, lib, "lib.git")
 	addSiblingRepo(t, repo, inner, "inner.git")
 	requests := requestsByTransport(repo)
@@ -105,7 +106,7 @@ func TestUnsafeSubmoduleURLsAreRefused(t *testing.T) {
 	}
 	repo.Write("plain/file", "x")
 	repo.Write(".gitmodules", formatGitmodules(addresses))
-	commitLinks(repo, links)
+	commitGitlinks(repo, links)
 	url := repo.URL()
 	c := mustClone(t, clone.Request{Repository: url, AllowLocal: true})
 	for path := range links {
@@ -124,10 +125,11 @@ func TestSubmoduleNestingIsLimited(t *testing.T) {
 	repo := testenv.Git(t)
 	repo.Write("file", "x")
 	first := repo.Commit("first")
-	// A commit cannot contain its own hash, so each level refers to the previous commit.
+	// Nest the repository in itself as a submodule. A commit cannot contain its own hash, so each level
+	// refers to the previous commit.
 	for range 12 {
 		repo.Write(".gitmodules", formatGitmodules(map[string]string{"s": "./"}))
-		commitLinks(repo, map[string]string{"s": first})
+		commitGitlinks(repo, map[string]string{"s": first})
 		first = repo.Run("rev-parse", "HEAD")
 	}
 	c := mustClone(t, clone.Request{Repository: repo.URL()})
@@ -157,7 +159,7 @@ func TestCredentialIsNotSentToOtherServers(t *testing.T) {
 	repo := testenv.Git(t)
 	addSiblingRepo(t, repo, lib, "lib.git")
 	repo.Write(".gitmodules", formatGitmodules(map[string]string{"other": other, "own": "../lib.git"}))
-	commitLinks(repo, map[string]string{"other": commit, "own": commit})
+	commitGitlinks(repo, map[string]string{"other": commit, "own": commit})
 	url := repo.URLWithMiddleware(gate("own"))
 	c := mustClone(t, clone.Request{Repository: url, Credential: &git.Credential{Password: token}})
 	if got := unpack(t, mustPackDir(t, c, "")); len(got) != 3 {

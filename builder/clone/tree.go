@@ -30,8 +30,8 @@ type treeNode struct {
 	hash plumbing.Hash
 }
 
-// findNode looks up a path, descending into submodules.
-func (c *Clone) findNode(name string) (treeNode, error) {
+// findTreeNode looks up a path, descending into submodules.
+func (c *Clone) findTreeNode(name string) (treeNode, error) {
 	node := treeNode{repository: c.top, mode: filemode.Dir, hash: c.top.root.Hash}
 	fullPath := ""
 	for _, part := range strings.Split(path.Clean(name), "/") {
@@ -57,7 +57,7 @@ func (c *Clone) findNode(name string) (treeNode, error) {
 	return node, nil
 }
 
-// resolveEntry returns the node for a tree entry, fetching it first if it is a submodule.
+// resolveEntry converts a git tree entry to a treeNode. If the entry is a submodule, it fetches that first.
 func (c *Clone) resolveEntry(r *repository, fullPath string, entry object.TreeEntry) (treeNode, error) {
 	if entry.Mode != filemode.Submodule {
 		return treeNode{repository: r, mode: entry.Mode, hash: entry.Hash}, nil
@@ -69,9 +69,9 @@ func (c *Clone) resolveEntry(r *repository, fullPath string, entry object.TreeEn
 	return treeNode{repository: submodule, mode: filemode.Dir, hash: submodule.root.Hash}, nil
 }
 
-// findDirectory is like findNode, but fails unless the path is a directory.
+// findDirectory looks up a path in the cloned commit, and fails unless it is a directory.
 func (c *Clone) findDirectory(dir string) (treeNode, error) {
-	found, err := c.findNode(dir)
+	found, err := c.findTreeNode(dir)
 	if errors.Is(err, ErrNotFound) || err == nil && found.mode != filemode.Dir {
 		return found, fault.Failed(ReasonPath, "", "no directory %s at commit %s", dir, c.Commit)
 	}
@@ -84,7 +84,7 @@ func (c *Clone) TreeHash(dir string) (string, error) {
 	return found.hash.String(), err
 }
 
-// SourceHash returns a hash of a module's directory and its inputs.
+// SourceHash returns a hash of a module's directory and of the additional paths in its "inputs" field.
 func (c *Clone) SourceHash(dir string, inputs []string) (string, error) {
 	tree, err := c.TreeHash(dir)
 	if err != nil {
@@ -95,7 +95,7 @@ func (c *Clone) SourceHash(dir string, inputs []string) (string, error) {
 
 // Entry describes the file, link or directory at a path.
 func (c *Clone) Entry(name string) (archive.Entry, error) {
-	found, err := c.findNode(name)
+	found, err := c.findTreeNode(name)
 	if err != nil || found.mode == filemode.Dir {
 		return archive.Entry{Name: name, Kind: archive.Directory}, err
 	}
@@ -105,13 +105,13 @@ func (c *Clone) Entry(name string) (archive.Entry, error) {
 // Exists reports whether a file or directory exists. It also returns true if the path's submodule cannot be
 // fetched, so that reading the path reports the real error.
 func (c *Clone) Exists(name string) bool {
-	_, err := c.findNode(name)
+	_, err := c.findTreeNode(name)
 	return !errors.Is(err, ErrNotFound)
 }
 
 // Read returns the bytes of one file.
 func (c *Clone) Read(name string) ([]byte, error) {
-	found, err := c.findNode(name)
+	found, err := c.findTreeNode(name)
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("read %w", err)
@@ -151,20 +151,20 @@ func (c *Clone) Entries(dir string) ([]archive.Entry, error) {
 	if err != nil {
 		return nil, err
 	}
-	l := &listing{clone: c, base: path.Clean(dir)}
+	l := &fileLister{clone: c, base: path.Clean(dir)}
 	err = l.addDirectory(found, "")
 	return l.entries, err
 }
 
-// listing holds the state of one call to [Clone.Entries].
-type listing struct {
+// fileLister holds the state of one call to [Clone.Entries].
+type fileLister struct {
 	clone   *Clone
 	base    string
 	budget  archive.Budget
 	entries []archive.Entry
 }
 
-func (l *listing) addDirectory(dir treeNode, name string) error {
+func (l *fileLister) addDirectory(dir treeNode, name string) error {
 	if err := l.clone.ctx.Err(); err != nil {
 		return err
 	}
@@ -188,7 +188,7 @@ func (l *listing) addDirectory(dir treeNode, name string) error {
 	return nil
 }
 
-func (l *listing) addEntry(r *repository, name string, entry object.TreeEntry) error {
+func (l *fileLister) addEntry(r *repository, name string, entry object.TreeEntry) error {
 	full := path.Join(l.base, name)
 	found, err := l.clone.resolveEntry(r, full, entry)
 	if err != nil {
@@ -232,7 +232,8 @@ func (n treeNode) size() (int64, error) {
 	return size, nil
 }
 
-// open opens the file. The blob is loaded only now, because all files together may not fit in memory.
+// open returns the file's content. Git blobs are loaded on demand, because all files together may not fit in
+// memory.
 func (n treeNode) open() (io.ReadCloser, error) {
 	blob, err := object.GetBlob(n.commit.Objects, n.hash)
 	if err != nil {

@@ -62,10 +62,10 @@ type language struct {
 	caches          []string   // names of the directories kept between compilations
 	path            []string   // PATH entries of the toolchain image, in addition to /usr/bin
 	versionCommands [][]string // commands that print the toolchain's version
-	plan            func(tree source, o Options, at Place) (*Job, error)
+	plan            func(tree sourceFiles, o Options, at Place) (*Job, error)
 	parseVersion    func(lines []string) (string, error) // parses the output of versionCommands
 
-	components func(source source, p Product) ([]Component, error) // fallback if Product.Components is nil
+	components func(source sourceFiles, p Product) ([]Component, error) // lists dependencies for the SBOM if Product.Components is nil
 }
 
 var languages = map[string]language{Go: golang, Node: node, Rust: rust, Python: python}
@@ -79,8 +79,9 @@ func Files() map[string]string {
 	return files
 }
 
-// Detect returns the files that identify a directory's language, each with that language.
-// requirements.txt counts only on its own, because projects in other languages keep one for tools.
+// Detect returns the project files that exist in a directory, such as go.mod, each mapped to its language. It
+// ignores requirements.txt if there is another project file, because projects in other languages keep one for
+// their tools.
 func Detect(exists func(name string) bool) map[string]string {
 	found := Files()
 	maps.DeleteFunc(found, func(file, _ string) bool { return !exists(file) })
@@ -121,14 +122,16 @@ func Version(name string, outputs []string) (string, error) {
 	return languages[name].parseVersion(outputs)
 }
 
-// Place holds the directories and download settings of a job, as its steps see them.
+// Place holds the directories and download settings for compiling a bundle. Its paths are those that the
+// compile commands see, which may be inside a container.
 type Place struct {
 	Src, Out, Home, Tmp string
 	Cache               func(name string) string
 	Proxy               string // package mirror; "" is the language's default
-	Private             string // GOPRIVATE
+	Private             string // value of GOPRIVATE: Go modules to fetch without the proxy
 	Certificates        string // CA bundle file for downloads; "" uses the system's
-	// Trusted lets cgo use the shared build cache, because all projects belong to the same user.
+	// Trusted lets cgo builds use the shared Go build cache. Set it only if all projects belong to the same
+	// user.
 	Trusted bool
 }
 
@@ -137,51 +140,54 @@ type Job struct {
 	Steps []Step
 	// Source is written to [Place.Src] before the first step. It includes generated files.
 	Source []archive.Entry
-	// NeedsSandbox is the reason why only BuildKit, with its step network on, may run the job.
+	// NeedsSandbox, if not nil, explains why the job can run only in BuildKit with network access enabled.
 	NeedsSandbox *fault.Error
-	// Unclear is the reason why the product will have no start command, if the source shows it.
+	// Unclear explains why no start command can be determined for the bundle. It is set only if that is known
+	// before compiling.
 	Unclear  string
 	Warnings []string
-	// MinSeries is the oldest interpreter that the project supports; see [Series].
+	// MinSeries is the oldest Node or Python version that the project supports, such as "22" or "3.13".
 	MinSeries string
 	// Collect is the directory that contains the output, within [Place.Src] or [Place.Out]. It is empty if no
 	// steps run and the source is used as is.
 	Collect string
-	// RunsCode describes the project code that the steps execute, or is empty if there is none.
+	// RunsCode describes which of the project's own code runs during compilation, such as a build script. It
+	// is empty if none does.
 	RunsCode string
-	// Finish creates the product from the files in Collect.
+	// Finish assembles the compiled bundle from the files that the steps left in the directory [Job.Collect].
 	Finish func(collected []archive.Entry) (Product, error)
 }
 
-func (j *Job) warn(format string, args ...any) {
+func (j *Job) addWarning(format string, args ...any) {
 	j.Warnings = append(j.Warnings, fmt.Sprintf(format, args...))
 }
 
-// requireSandbox records the first reason why the job needs BuildKit.
-func (j *Job) requireSandbox(reason, remedy, format string, args ...any) {
+// markNeedsBuildKit records the first reason why the job needs BuildKit.
+func (j *Job) markNeedsBuildKit(reason, remedy, format string, args ...any) {
 	if j.NeedsSandbox == nil {
 		j.NeedsSandbox = &fault.Error{Reason: reason, Remedy: remedy, Err: fmt.Errorf(format, args...)}
 	}
 }
 
-// allowUnlocked turns a [ReasonNotLocked] error into a warning, and returns any other error.
-// Resolving unlocked dependencies can run their code, so it needs the sandbox.
-func (j *Job) allowUnlocked(err error) error {
+// allowUnlockedDependencies turns a [ReasonNotLocked] error into a warning, and returns any other error. It
+// also marks the job as needing BuildKit, because resolving dependencies without a lock file can run their
+// code.
+func (j *Job) allowUnlockedDependencies(err error) error {
 	var unlocked *fault.Error
 	if !errors.As(err, &unlocked) || unlocked.Reason != ReasonNotLocked {
 		return err
 	}
-	j.warnUnlocked(err.Error(), unlocked.Remedy)
-	j.requireSandbox(ReasonNotLocked, unlocked.Remedy, "%w", unlocked.Err)
+	j.warnUnlockedDependencies(err.Error(), unlocked.Remedy)
+	j.markNeedsBuildKit(ReasonNotLocked, unlocked.Remedy, "%w", unlocked.Err)
 	return nil
 }
 
-func (j *Job) warnUnlocked(cause, remedy string) {
-	j.warn("dependencies are not fully locked: %s; the SBOM lists the resolved versions. To lock them, %s", cause, remedy)
+func (j *Job) warnUnlockedDependencies(cause, remedy string) {
+	j.addWarning("dependencies are not fully locked: %s; the SBOM lists the resolved versions. To lock them, %s", cause, remedy)
 }
 
-// Step is one command. Outside the sandbox, only steps that run no project or dependency code
-// have a network or may write to caches.
+// Step is one command in the compilation of a bundle. Unless BuildKit runs it, a step that executes project
+// or dependency code has no network access and cannot write to caches.
 type Step struct {
 	What    string // description for messages, such as "compile"
 	Args    []string
@@ -192,7 +198,7 @@ type Step struct {
 	// from the project.
 	Apart   bool
 	Dir     string // working directory, relative to the source
-	Secrets bool   // receives the build secrets
+	Secrets bool   // the step receives the bundle's build secrets
 }
 
 // Directory returns the step's working directory.
@@ -208,24 +214,25 @@ var reproducibleEnv = []string{"LANG=C", "LC_ALL=C", "TZ=UTC", "SOURCE_DATE_EPOC
 
 // Options describe a bundle and how it is built.
 type Options struct {
-	Dir     string // the bundle's directory within the files; "" is their root
+	Dir     string // the bundle's directory within the source files; "" is their root
 	Package string // a Go package, or the directory of a Rust workspace member
 	CGO     bool
-	Files   []string // runtime files, relative to Dir
+	Files   []string // paths or globs of extra files that the program needs at run time, relative to Dir
 	Secrets []string // names of build secrets
 
 	Container bool // a container runs the bundle
-	OwnBase   bool // module.json names a base
+	OwnBase   bool // module.json sets a base image
 	OwnStart  bool // module.json names an entrypoint
 	OwnArgs   bool // module.json gives a container a command
-	// Runtime describes the base image, if it differs from the image that runs the steps.
+	// Runtime describes the interpreter in the bundle's base image, if it differs from the one used for
+	// compiling.
 	Runtime Runtime
 
-	Hermetic bool // "network": "none": download only what a hash locks, and run code offline
+	Hermetic bool // set by "network": "none": download only hash-pinned packages, and run project code offline
 	Sandbox  bool // BuildKit runs the steps
 }
 
-// Runtime is the interpreter of an image.
+// Runtime describes an image's Node or Python version and its C library.
 type Runtime struct {
 	Version string // Python's "3.13" or Node's "22"; empty if unknown
 	Musl    bool
@@ -234,10 +241,11 @@ type Runtime struct {
 // allowsNetwork reports whether project code may use the network.
 func (o Options) allowsNetwork() bool { return o.Sandbox && !o.Hermetic }
 
-// usesDefaultBase reports whether a container runs the bundle on the language's default base.
-func (o Options) usesDefaultBase() bool { return o.Container && !o.OwnBase }
+// usesDefaultBaseImage reports whether the bundle runs in a container and module.json sets no base image for
+// it.
+func (o Options) usesDefaultBaseImage() bool { return o.Container && !o.OwnBase }
 
-// Plan is [PlanWith] with no option but the package.
+// Plan calls [PlanWith] with only [Options.Package] set.
 func Plan(name string, files []archive.Entry, pkg string, at Place) (*Job, error) {
 	j, err := PlanWith(name, files, Options{Package: pkg}, at)
 	if err == nil && j.NeedsSandbox != nil {
@@ -246,14 +254,14 @@ func Plan(name string, files []archive.Entry, pkg string, at Place) (*Job, error
 	return j, err
 }
 
-// PlanWith plans the job that builds files in the named language. A job that needs the sandbox
-// has steps only if it was planned for it.
+// PlanWith plans the compilation of files in the named language. If the project needs BuildKit
+// ([Job.NeedsSandbox]) and o.Sandbox is false, the returned job has no steps.
 func PlanWith(name string, files []archive.Entry, o Options, at Place) (*Job, error) {
 	l, ok := languages[name]
 	if !ok {
 		return nil, fmt.Errorf("unsupported language %q", name)
 	}
-	tree := newSource(files)
+	tree := newSourceFiles(files)
 	if err := o.validate(name, tree.subtree(o.Dir)); err != nil {
 		return nil, err
 	}
@@ -265,8 +273,8 @@ func PlanWith(name string, files []archive.Entry, o Options, at Place) (*Job, er
 		return nil, fault.Failed(need.Reason, `remove "network": "none", or `+need.Remedy, `%w, and the bundle sets "network": "none"`, need.Err)
 	}
 	if len(o.Secrets) > 0 && len(j.Steps) > 0 {
-		// Outside the sandbox, all repositories share the download caches.
-		j.requireSandbox(ReasonSource, `vendor the private packages and remove "secrets"`, "the bundle uses build secrets")
+		// Private packages need BuildKit, because without it all repositories share the download caches.
+		j.markNeedsBuildKit(ReasonSource, `vendor the private packages and remove "secrets"`, "the bundle uses build secrets")
 	}
 	if j.NeedsSandbox != nil && !o.Sandbox {
 		j.Steps = nil
@@ -278,7 +286,7 @@ func PlanWith(name string, files []archive.Entry, o Options, at Place) (*Job, er
 	return j, nil
 }
 
-func (o Options) validate(language string, src source) error {
+func (o Options) validate(language string, src sourceFiles) error {
 	if o.Package != "" && o.Package != "." && NeedsBase(language) {
 		return fault.Failed(ReasonSource, `remove "package", and set "path" to the project's directory`, "a %s bundle has no packages", language)
 	}
@@ -286,7 +294,7 @@ func (o Options) validate(language string, src source) error {
 		return fault.Failed(ReasonSource, `remove "cgo"`, `"cgo" applies only to Go, and this is a %s bundle`, language)
 	}
 	for _, pattern := range o.Files {
-		if len(src.match(pattern)) == 0 {
+		if len(src.matchingFiles(pattern)) == 0 {
 			return fault.Failed(ReasonSource, "commit it, or correct the path: it is relative to the bundle's path", "files: %q matches no file", pattern)
 		}
 	}

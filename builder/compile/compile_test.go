@@ -14,13 +14,13 @@ import (
 
 type files map[string]string
 
-func (f files) with(name, text string) files {
+func (f files) withFile(name, text string) files {
 	f = maps.Clone(f)
 	f[name] = text
 	return f
 }
 
-func (f files) entries() (all []archive.Entry) {
+func (f files) archiveEntries() (all []archive.Entry) {
 	for name, text := range f {
 		all = append(all, archive.Text(name, text))
 	}
@@ -29,7 +29,7 @@ func (f files) entries() (all []archive.Entry) {
 
 func mustPlan(t *testing.T, language string, f files, o Options) *Job {
 	t.Helper()
-	j, err := PlanWith(language, f.entries(), o, SandboxPlace())
+	j, err := PlanWith(language, f.archiveEntries(), o, SandboxPlace())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -38,7 +38,7 @@ func mustPlan(t *testing.T, language string, f files, o Options) *Job {
 
 var (
 	goProgram  = files{"go.mod": "module example.org/m\n", "main.go": "package main\nfunc main() { answer() }\n"}
-	cgoProgram = goProgram.with("c.go", "package main\nimport \"C\"\nfunc answer() {}\n")
+	cgoProgram = goProgram.withFile("c.go", "package main\nimport \"C\"\nfunc answer() {}\n")
 	nodeApp    = files{"package.json": `{"dependencies": {"words": "1"}}`, "index.js": ""}
 	pythonApp  = files{"pyproject.toml": "[project]\ndependencies = ['words']\n", "__main__.py": ""}
 )
@@ -49,31 +49,31 @@ func TestPlanRefuses(t *testing.T) {
 		language string
 		files    files
 		options  Options
-		want     string // in the message or the remedy
+		want     string // expected substring of the error message or its remedy
 	}{
 		"cgo is off":                      {Go, cgoProgram, Options{}, `"cgo": true`},
-		"import not in go.sum":            {Go, goProgram.with("b.go", "package main\nimport _ \"example.org/words\"\n"), Options{}, "imports example.org/words"},
+		"import not in go.sum":            {Go, goProgram.withFile("b.go", "package main\nimport _ \"example.org/words\"\n"), Options{}, "imports example.org/words"},
 		"no main package":                 {Go, files{"go.mod": "module m\n", "cmd/x/x.go": "package main\n"}, Options{}, "./cmd/x"},
 		"missing runtime file":            {Go, goProgram, Options{Files: []string{"pages"}}, `"pages" matches no file`},
 		"workspace replacement":           {Go, files{"go.work": "use ./a\nreplace x.org/y => /srv\n", "a/go.mod": "module a\n"}, Options{Dir: "a"}, "by /srv"},
 		"cgo for Node":                    {Node, nodeApp, Options{CGO: true}, "only to Go"},
-		"bun":                             {Node, nodeApp.with("bun.lockb", ""), Options{}, "uses bun"},
-		"stale npm lock":                  {Node, nodeApp.with("package-lock.json", `{"lockfileVersion": 3}`), Options{}, "lacks words"},
-		"stale pnpm lock":                 {Node, nodeApp.with(pnpmLock, "lockfileVersion: '9.0'\n"), Options{}, "lacks words"},
+		"bun":                             {Node, nodeApp.withFile("bun.lockb", ""), Options{}, "uses bun"},
+		"stale npm lock":                  {Node, nodeApp.withFile("package-lock.json", `{"lockfileVersion": 3}`), Options{}, "lacks words"},
+		"stale pnpm lock":                 {Node, nodeApp.withFile(pnpmLock, "lockfileVersion: '9.0'\n"), Options{}, "lacks words"},
 		"unlocked without a network":      {Node, nodeApp, Options{Hermetic: true}, `"network": "none"`},
 		"package outside":                 {Node, files{"package.json": `{"dependencies": {"a": "file:../a"}}`}, Options{}, `"inputs"`},
 		"malformed package.json":          {Node, files{"package.json": "{\n,}"}, Options{}, "line 2"},
-		"stale requirements":              {Python, pythonApp.with(requirements, "a==1 --hash=sha256:00\n"), Options{}, "lacks words"},
-		"stale poetry.lock":               {Python, pythonApp.with(poetryLock, ""), Options{}, "lacks words"},
+		"stale requirements":              {Python, pythonApp.withFile(requirements, "a==1 --hash=sha256:00\n"), Options{}, "lacks words"},
+		"stale poetry.lock":               {Python, pythonApp.withFile(poetryLock, ""), Options{}, "lacks words"},
 		"missing include":                 {Python, files{requirements: "-r base.txt\n"}, Options{}, "base.txt"},
 		"undeclared server":               {Python, files{procfile: "web: gunicorn app:app"}, Options{Container: true}, "needs gunicorn"},
 		"Pipfile":                         {Python, files{"Pipfile": ""}, Options{}, "pipenv requirements"},
-		"option in a marker":              {Python, pythonApp.with(poetryLock, "[[package]]\nname='words'\nversion='1'\ngroups=['main']\nmarkers='a --no-binary x'\n"), Options{}, "invalid"},
+		"option in a marker":              {Python, pythonApp.withFile(poetryLock, "[[package]]\nname='words'\nversion='1'\ngroups=['main']\nmarkers='a --no-binary x'\n"), Options{}, "invalid"},
 		"no Cargo.lock without a network": {Rust, files{"Cargo.toml": "[package]\nname='a'\n", "src/main.rs": ""}, Options{Hermetic: true}, "Cargo.lock"},
 		"library crate":                   {Rust, files{"Cargo.toml": "[package]\nname='a'\n", "src/lib.rs": ""}, Options{}, "no program"},
 		"crate outside":                   {Rust, files{"Cargo.toml": "[package]\nname='a'\n[dependencies]\nb={path='../b'}\n", "src/main.rs": ""}, Options{}, `"inputs"`},
 	} {
-		_, err := PlanWith(c.language, c.files.entries(), c.options, SandboxPlace())
+		_, err := PlanWith(c.language, c.files.archiveEntries(), c.options, SandboxPlace())
 		var failure *fault.Error
 		if !errors.As(err, &failure) || !strings.Contains(failure.Error()+failure.Remedy, c.want) {
 			t.Errorf("%s: error = %v, want one with %q", name, err, c.want)
@@ -85,9 +85,9 @@ func TestPlanIgnoresGoFilesThatAreNotCompiled(t *testing.T) {
 	t.Parallel()
 	const foreign = "package main\nimport _ \"example.org/absent\"\n"
 	for _, f := range []files{
-		cgoProgram.with("pure.go", "//go:build !cgo\n\npackage main\nfunc answer() {}\n"),
-		goProgram.with("a_windows.go", foreign).with("a_test.go", foreign).with("gen.go", "//go:build ignore\n\n"+foreign).with("other/a.go", foreign),
-		goProgram.with("go.work", "use ../absent\n").with("go.mod", "module example.org/m\nfuture directive\n"),
+		cgoProgram.withFile("pure.go", "//go:build !cgo\n\npackage main\nfunc answer() {}\n"),
+		goProgram.withFile("a_windows.go", foreign).withFile("a_test.go", foreign).withFile("gen.go", "//go:build ignore\n\n"+foreign).withFile("other/a.go", foreign),
+		goProgram.withFile("go.work", "use ../absent\n").withFile("go.mod", "module example.org/m\nfuture directive\n"),
 	} {
 		if j := mustPlan(t, Go, f, Options{}); j.Warnings != nil || j.NeedsSandbox != nil || !slices.Contains(j.Steps[0].Env, "GOWORK=off") {
 			t.Errorf("%v: job = %+v, want a plain one", f, j)
@@ -104,16 +104,16 @@ func TestDeclaredDependenciesAreInstalledInTheSandboxOnly(t *testing.T) {
 		warns    bool
 	}{
 		"no lock":               {Node, nodeApp, "npm install", true},
-		"partial node_modules":  {Node, nodeApp.with("node_modules/other/index.js", ""), "npm install", true},
+		"partial node_modules":  {Node, nodeApp.withFile("node_modules/other/index.js", ""), "npm install", true},
 		"workspaces":            {Node, files{"package.json": `{"workspaces": ["a"]}`}, "npm install", true},
-		"npm 6":                 {Node, nodeApp.with("package-lock.json", `{"lockfileVersion": 1, "dependencies": {"words": {}}}`), "npm ci", true},
-		"pnpm 8":                {Node, nodeApp.with(pnpmLock, "lockfileVersion: '6.0'\nwords"), "pnpm@8", false},
+		"npm 6":                 {Node, nodeApp.withFile("package-lock.json", `{"lockfileVersion": 1, "dependencies": {"words": {}}}`), "npm ci", true},
+		"pnpm 8":                {Node, nodeApp.withFile(pnpmLock, "lockfileVersion: '6.0'\nwords"), "pnpm@8", false},
 		"pinned pnpm":           {Node, files{"package.json": `{"packageManager": "pnpm@10.1.0+sha512.ab", "dependencies": {"a": "1"}}`, pnpmLock: "a"}, "pnpm@10.1.0]", false},
-		"Yarn 1":                {Node, nodeApp.with(yarnLock, "words@1:"), "--frozen-lockfile", false},
-		"Yarn 3":                {Node, nodeApp.with(yarnLock, "__metadata:\r\n  version: 6\r\nwords"), "cli-dist@3", false},
+		"Yarn 1":                {Node, nodeApp.withFile(yarnLock, "words@1:"), "--frozen-lockfile", false},
+		"Yarn 3":                {Node, nodeApp.withFile(yarnLock, "__metadata:\r\n  version: 6\r\nwords"), "cli-dist@3", false},
 		"plain requirements":    {Python, files{requirements: "words==1\n"}, "-r requirements.txt", true},
 		"UTF-16 requirements":   {Python, files{requirements: "\xff\xfea\x00\n\x00"}, "-r requirements.txt", true},
-		"empty requirements":    {Python, pythonApp.with(requirements, "# none\n"), "-- words", true},
+		"empty requirements":    {Python, pythonApp.withFile(requirements, "# none\n"), "-- words", true},
 		"Poetry without a lock": {Python, files{"pyproject.toml": "[tool.poetry.dependencies]\nwords = '^1'\n"}, "wheels .]", true},
 		"setup.py":              {Python, files{"setup.py": "setup(install_requires=['words'])"}, "wheels .]", true},
 	} {
@@ -129,14 +129,14 @@ func TestDeclaredDependenciesAreInstalledInTheSandboxOnly(t *testing.T) {
 
 func TestNodeBundleWithoutItsDependenciesFails(t *testing.T) {
 	t.Parallel()
-	locked := nodeApp.with("package-lock.json", `{"lockfileVersion": 3, "packages": {"node_modules/words": {"integrity": "sha512-AA==", "hasInstallScript": true}}}`)
+	locked := nodeApp.withFile("package-lock.json", `{"lockfileVersion": 3, "packages": {"node_modules/words": {"integrity": "sha512-AA==", "hasInstallScript": true}}}`)
 	j := mustPlan(t, Node, locked, Options{Container: true})
 	if j.NeedsSandbox != nil || !strings.Contains(fmt.Sprint(j.Warnings), "skipped the install scripts of words") {
 		t.Errorf("need = %v, warnings = %q; want only a warning", j.NeedsSandbox, j.Warnings)
 	}
-	addon := locked.with("node_modules/words/package.json", "{}").with("node_modules/words/binding.gyp", "")
+	addon := locked.withFile("node_modules/words/package.json", "{}").withFile("node_modules/words/binding.gyp", "")
 	for want, installed := range map[string]files{"left out of node_modules": locked, "was not compiled": addon} {
-		if _, err := j.Finish(installed.entries()); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := j.Finish(installed.archiveEntries()); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("error = %v, want %q", err, want)
 		}
 	}
@@ -145,17 +145,17 @@ func TestNodeBundleWithoutItsDependenciesFails(t *testing.T) {
 func TestStartCommand(t *testing.T) {
 	t.Parallel()
 	script := files{"package.json": `{"main": "index.js", "scripts": {"start": "node serve.js"}}`, "serve.js": ""}
-	scripts := func(text string) files { return script.with("package.json", `{"scripts": {`+text+`}}`) }
+	scripts := func(text string) files { return script.withFile("package.json", `{"scripts": {`+text+`}}`) }
 	for name, c := range map[string]struct {
 		language string
 		files    files
 		ownBase  bool
-		want     string // "" is a refusal
+		want     string // expected entrypoint, joined by "|"; empty if no start command should be found
 	}{
-		"scripts.start":                {Node, script.with("index.js", ""), false, "node|serve.js"},
-		"named base keeps main":        {Node, script.with("index.js", ""), true, "node|/app/index.js"},
+		"scripts.start":                {Node, script.withFile("index.js", ""), false, "node|serve.js"},
+		"named base keeps main":        {Node, script.withFile("index.js", ""), true, "node|/app/index.js"},
 		"named base, main is missing":  {Node, script, true, "node|serve.js"},
-		"Procfile calls a script":      {Node, script.with(procfile, "\ufeffworker: x\r\nweb: yarn start\r\n"), false, "node|serve.js"},
+		"Procfile calls a script":      {Node, script.withFile(procfile, "\ufeffworker: x\r\nweb: yarn start\r\n"), false, "node|serve.js"},
 		"variables":                    {Node, scripts(`"start": "A=1 node serve.js $PORT"`), false, `/bin/sh|-c|A=1 exec node serve.js $PORT "$@"|sh`},
 		"prestart":                     {Node, scripts(`"prestart": "pnpm run db", "db": "x", "start": "node serve"`), false, `/bin/sh|-c|npm run db -- && exec node serve "$@"|sh`},
 		"variables before pnpm":        {Node, scripts(`"start": "A=1 pnpm serve", "serve": "x"`), false, `/bin/sh|-c|A=1 exec npm run serve -- "$@"|sh`},
@@ -180,7 +180,7 @@ func TestDockerfileLimitsNetworkAndSecretsToFetching(t *testing.T) {
 	at := SandboxPlace()
 	at.Private = `forge.example/$team/"*`
 	o := Options{Sandbox: true, Secrets: []string{"netrc", "forge-token"}}
-	j, err := PlanWith(Go, goProgram.entries(), o, at)
+	j, err := PlanWith(Go, goProgram.archiveEntries(), o, at)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -218,11 +218,11 @@ func FuzzPlan(f *testing.F) {
 			{Rust, files{"src/main.rs": ""}, []string{"Cargo.toml"}},
 		} {
 			for _, name := range c.names {
-				j, err := PlanWith(c.language, c.base.with(name, text).entries(), Options{Container: true}, SandboxPlace())
+				j, err := PlanWith(c.language, c.base.withFile(name, text).archiveEntries(), Options{Container: true}, SandboxPlace())
 				if err != nil || j.NeedsSandbox != nil {
 					continue
 				}
-				if generated, _ := newSource(j.Source).read(generatedDirectory + "/hashed.txt"); checkPins(generated) != nil {
+				if generated, _ := newSourceFiles(j.Source).read(generatedDirectory + "/hashed.txt"); checkRequirementsPinned(generated) != nil {
 					t.Errorf("%s became requirements that are not locked: %q", name, generated)
 				}
 			}
@@ -239,7 +239,7 @@ func TestStartCommandKeepsItsDevelopmentPackages(t *testing.T) {
 		"node node_modules/vite/bin/vite.js":            "--include=dev",
 		"node --import=@swc-node/register/esm index.js": "--include=dev",
 	} {
-		project := nodeApp.with("package.json", `{"dependencies": {"next": "1"},
+		project := nodeApp.withFile("package.json", `{"dependencies": {"next": "1"},
 			"devDependencies": {"vite": "1", "@swc-node/register": "1"}, "scripts": {"start": "`+command+`"}}`)
 		if got := mustPlan(t, Node, project, Options{Container: true, Sandbox: true}).Steps[0].Args; !slices.Contains(got, want) {
 			t.Errorf("%s: installs with %q, want %s", command, got, want)

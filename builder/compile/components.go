@@ -27,7 +27,7 @@ type Component struct {
 	Name      string
 	Version   string
 	SHA256    string // hex; empty if unpinned, or if several files could satisfy the pin
-	SHA512    string // hex
+	SHA512    string // hex-encoded hash of the package file; may be empty
 	BuildOnly bool   // used while building, and not in the bundle
 }
 
@@ -37,23 +37,23 @@ func Components(language string, files []archive.Entry, p Product) ([]Component,
 	found := slices.Clone(p.Components)
 	if found == nil {
 		var err error
-		if found, err = languages[language].components(newSource(files), p); err != nil {
+		if found, err = languages[language].components(newSourceFiles(files), p); err != nil {
 			return nil, err
 		}
 	}
 	// Sort a runtime dependency before its build-only duplicate, so that CompactFunc keeps the former.
 	slices.SortStableFunc(found, func(a, b Component) int {
-		return cmp.Or(strings.Compare(a.key(), b.key()), strings.Compare(fmt.Sprint(a.BuildOnly), fmt.Sprint(b.BuildOnly)))
+		return cmp.Or(strings.Compare(a.sortKey(), b.sortKey()), strings.Compare(fmt.Sprint(a.BuildOnly), fmt.Sprint(b.BuildOnly)))
 	})
-	return slices.CompactFunc(found, func(a, b Component) bool { return a.key() == b.key() }), nil
+	return slices.CompactFunc(found, func(a, b Component) bool { return a.sortKey() == b.sortKey() }), nil
 }
 
-func (c Component) key() string {
+func (c Component) sortKey() string {
 	return strings.Join([]string{c.Type, c.Namespace, c.Name, c.Version}, "\x00")
 }
 
-// goComponents lists the modules in each binary's embedded build information.
-func goComponents(_ source, p Product) ([]Component, error) {
+// listGoDependencies lists the modules in each binary's embedded build information.
+func listGoDependencies(_ sourceFiles, p Product) ([]Component, error) {
 	var found []Component
 	for _, e := range p.Entries {
 		info, err := readBuildInfo(e)
@@ -65,7 +65,7 @@ func goComponents(_ source, p Product) ([]Component, error) {
 			modulePath, version, sum := m.Path, m.Version, m.Sum
 			if m.Replace != nil {
 				version, sum = m.Replace.Version, m.Replace.Sum
-				if version != "" { // a replacement by a local directory has no version or module path
+				if version != "" { // a module that go.mod replaces with a local directory has no version, and is not listed
 					modulePath = m.Replace.Path
 				}
 			}
@@ -84,7 +84,7 @@ func readBuildInfo(e archive.Entry) (*buildinfo.BuildInfo, error) {
 		return nil, err
 	}
 	defer r.Close()
-	readerAt, ok := r.(io.ReaderAt) // true for files on disk
+	readerAt, ok := r.(io.ReaderAt) // files on disk implement io.ReaderAt
 	if !ok {
 		data, err := io.ReadAll(r)
 		if err != nil {
@@ -105,18 +105,18 @@ func hashToHex(text, prefix string) string {
 	return hex.EncodeToString(sum)
 }
 
-// nodeComponents lists the packages in npm's lock file. If a build script runs, it includes
+// listNPMLockDependencies lists the packages in npm's lock file. If a build script runs, it includes
 // development packages.
-func nodeComponents(src source, _ Product) ([]Component, error) {
+func listNPMLockDependencies(src sourceFiles, _ Product) ([]Component, error) {
 	name := npmLockFileName(src)
-	if !src.has(name) {
+	if !src.hasFile(name) {
 		return nil, nil
 	}
 	var p packageJSON
 	if err := decodeJSON(src, "package.json", &p); err != nil {
 		return nil, err
 	}
-	lock, err := decodeLock(src)
+	lock, err := decodeNPMLock(src)
 	if err != nil {
 		return nil, err
 	}
@@ -127,7 +127,7 @@ func nodeComponents(src source, _ Product) ([]Component, error) {
 		if !dependency || entry.Link || entry.Development && p.Scripts["build"] == "" {
 			continue
 		}
-		if entry.Name != "" { // an alias
+		if entry.Name != "" { // the package is installed under an alias, so use its real name
 			full = entry.Name
 		}
 		namespace, base := path.Split(full)
@@ -158,7 +158,7 @@ type cargoLock struct {
 	} `toml:"package"`
 }
 
-func rustComponents(src source, _ Product) ([]Component, error) {
+func listRustDependencies(src sourceFiles, _ Product) ([]Component, error) {
 	data, err := src.read("Cargo.lock")
 	if err != nil {
 		return nil, err
@@ -176,8 +176,8 @@ func rustComponents(src source, _ Product) ([]Component, error) {
 	return found, nil
 }
 
-// installedNodeComponents lists the packages found in node_modules.
-func installedNodeComponents(app source) []Component {
+// listInstalledNodePackages lists the packages found in node_modules.
+func listInstalledNodePackages(app sourceFiles) []Component {
 	found := []Component{}
 	for _, e := range app.entries() {
 		var p struct{ Name, Version string }
@@ -192,8 +192,8 @@ func installedNodeComponents(app source) []Component {
 
 var installedPackage = regexp.MustCompile(`(^|/)node_modules/(@[^/]+/)?[^/]+/package\.json$`)
 
-// pythonComponents lists the distributions installed in a product.
-func pythonComponents(_ source, p Product) ([]Component, error) {
+// listPythonDependencies lists the Python packages installed in a compiled bundle.
+func listPythonDependencies(_ sourceFiles, p Product) ([]Component, error) {
 	var found []Component
 	for _, e := range p.Entries {
 		if dir, ok := strings.CutSuffix(e.Name, ".dist-info/WHEEL"); ok {

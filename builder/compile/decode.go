@@ -11,8 +11,8 @@ import (
 )
 
 // decodeJSON reads a JSON file that must exist.
-func decodeJSON(src source, name string, into any) error {
-	if !src.has(name) {
+func decodeJSON(src sourceFiles, name string, into any) error {
+	if !src.hasFile(name) {
 		return fault.Failed(ReasonSource, `commit it, or correct "path"`, "there is no %s", name)
 	}
 	data, err := src.read(name)
@@ -31,7 +31,7 @@ func decodeJSON(src source, name string, into any) error {
 }
 
 // decodeTOML reads a TOML file. A missing file counts as empty.
-func decodeTOML(src source, name string, into any) error {
+func decodeTOML(src sourceFiles, name string, into any) error {
 	data, err := src.read(name)
 	if err != nil {
 		return err

@@ -10,11 +10,11 @@ import (
 	"github.com/mesh-control/mesh/builder/fault"
 )
 
-// toolsDirectory is the prefix, within the home directory, for tools that a job installs.
+// toolsDirectory is the npm prefix, under the home directory, in which pnpm or Yarn is installed.
 const toolsDirectory = "tools"
 
-// SandboxPlace returns the paths of a job that BuildKit runs. The source is at its run-time path,
-// because package managers and bundlers write absolute paths into their output.
+// SandboxPlace returns the directories for compiling a bundle in BuildKit. The source is placed where the
+// application will later run, because package managers and bundlers write absolute paths into their output.
 func SandboxPlace() Place {
 	return Place{
 		Src: "/" + AppDirectory, Out: "/mesh/out", Home: "/mesh/home", Tmp: "/mesh/tmp",
@@ -22,12 +22,13 @@ func SandboxPlace() Place {
 	}
 }
 
-// Dockerfile renders a job planned for [SandboxPlace]. The build context is [Job.Source], and the
-// final stage holds the files for [Job.Finish].
+// Dockerfile returns a Dockerfile that runs the job's steps, which must use the paths of [SandboxPlace]. Its
+// build context is [Job.Source], and its final stage holds the output files to pass to [Job.Finish].
 func (j *Job) Dockerfile(language, image string, secrets []string) ([]byte, error) {
 	at := SandboxPlace()
 	lines := []string{
-		// Only Go steps use this stage. WORKDIR creates the directory if the image has none.
+		// The "seed" stage supplies the initial content of Go's build cache mount. WORKDIR creates the cache
+		// directory if the image has none.
 		"FROM " + image + " AS seed", "USER 0:0", "WORKDIR " + at.Cache(goBuildCache),
 		"FROM " + image + " AS build", "USER 0:0", "WORKDIR " + at.Out, "WORKDIR " + at.Tmp, "WORKDIR " + at.Home,
 		fmt.Sprintf("ENV HOME=%s TMPDIR=%s PATH=%s/%s/bin:%s:$PATH", at.Home, at.Tmp, at.Home, toolsDirectory, strings.Join(Path(language), ":")),
@@ -36,24 +37,24 @@ func (j *Job) Dockerfile(language, image string, secrets []string) ([]byte, erro
 	for _, s := range j.Steps {
 		for _, variable := range s.Env {
 			name, value, _ := strings.Cut(variable, "=")
-			lines = append(lines, "ENV "+name+"="+dockerfileWord(value))
+			lines = append(lines, "ENV "+name+"="+quoteForDockerfile(value))
 		}
 		var args strings.Builder
 		encoder := json.NewEncoder(&args)
-		encoder.SetEscapeHTML(false) // the build log shows the command
+		encoder.SetEscapeHTML(false) // keep characters such as & readable in the build log
 		if err := encoder.Encode(s.Args); err != nil {
 			return nil, err
 		}
-		lines = append(lines, "WORKDIR "+dockerfileWord(s.Directory(at)), "RUN "+strings.Join(runFlags(s, language, secrets), " ")+" "+strings.TrimSpace(args.String()))
+		lines = append(lines, "WORKDIR "+quoteForDockerfile(s.Directory(at)), "RUN "+strings.Join(dockerfileRunFlags(s, language, secrets), " ")+" "+strings.TrimSpace(args.String()))
 	}
-	lines = append(lines, "FROM scratch", "ARG PRODUCT="+dockerfileWord(j.Collect), "COPY --from=build ${PRODUCT}/ /")
+	lines = append(lines, "FROM scratch", "ARG PRODUCT="+quoteForDockerfile(j.Collect), "COPY --from=build ${PRODUCT}/ /")
 	if slices.ContainsFunc(lines, func(line string) bool { return strings.ContainsAny(line, "\r\n") }) {
 		return nil, fault.Failed(ReasonSource, "remove the line break", "the bundle's path or a package setting of the builder contains a line break")
 	}
 	return []byte(strings.Join(lines, "\n") + "\n"), nil
 }
 
-func runFlags(s Step, language string, secrets []string) []string {
+func dockerfileRunFlags(s Step, language string, secrets []string) []string {
 	at := SandboxPlace()
 	var flags []string
 	if !s.Network {
@@ -79,7 +80,7 @@ func runFlags(s Step, language string, secrets []string) []string {
 	return flags
 }
 
-// dockerfileWord quotes text so that BuildKit expands nothing in it.
-func dockerfileWord(text string) string {
+// quoteForDockerfile quotes text so that BuildKit expands nothing in it.
+func quoteForDockerfile(text string) string {
 	return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`, `$`, `\$`).Replace(text) + `"`
 }

@@ -16,9 +16,9 @@ var golang = language{
 	file: "go.mod", caches: []string{goBuildCache, "mod"}, path: []string{"/usr/local/go/bin"},
 	versionCommands: [][]string{{"go", "env", "GOVERSION"}},
 	parseVersion:    parseBareVersion,
-	plan:            planGo,
+	plan:            planGoBuild,
 
-	components: goComponents,
+	components: listGoDependencies,
 }
 
 // goEnvironment returns the fixed environment for go commands. Telemetry cannot be disabled by a variable,
@@ -37,8 +37,8 @@ func goEnvironment(network bool, proxy, mode string) []string {
 	}
 }
 
-func planGo(tree source, o Options, at Place) (*Job, error) {
-	pkg := goPattern(o.Package)
+func planGoBuild(tree sourceFiles, o Options, at Place) (*Job, error) {
+	pkg := relativeGoPackagePattern(o.Package)
 	project, err := loadGoProject(tree, o.Dir, pkg, o.CGO)
 	if err != nil {
 		return nil, err
@@ -47,18 +47,18 @@ func planGo(tree source, o Options, at Place) (*Job, error) {
 	j := &Job{Collect: at.Out, Warnings: project.warnings, Finish: func(collected []archive.Entry) (Product, error) {
 		p, err := productFromBinaries(collected, src, remedyMain, "compile "+pkg+": it has no main package")
 		if err == nil {
-			p.Components, err = goComponents(src, p)
+			p.Components, err = listGoDependencies(src, p)
 		}
 		if err != nil {
 			return p, err
 		}
-		return withFiles(p, src, o.Files)
+		return withRuntimeFiles(p, src, o.Files)
 	}}
-	if len(project.mains) > 1 && !src.has(procfile) {
+	if len(project.mains) > 1 && !src.hasFile(procfile) {
 		j.Unclear = severalPrograms
 	}
 	if len(project.mains) == 1 {
-		j.warnIgnoredArguments(src, o)
+		j.warnIgnoredProcfileArguments(src, o)
 	}
 	env := []string{"GOPATH=" + path.Join(at.Home, "go"), "GOMODCACHE=" + at.Cache("mod"), "GOCACHE=" + at.Cache(goBuildCache)}
 	if at.Certificates != "" {
@@ -72,7 +72,8 @@ func planGo(tree source, o Options, at Place) (*Job, error) {
 	}
 	ldflags, tags := "-ldflags=-s -w -buildid=", []string(nil)
 	if o.CGO {
-		// Static linking lets the program run on any base. glibc's name lookups do not work that way.
+		// Link statically, so that the program runs on any base image. glibc's DNS and user lookups need
+		// dynamic linking, so use Go's own.
 		ldflags, tags = ldflags+" -linkmode=external -extldflags=-static", []string{"-tags=netgo,osusergo"}
 		env = append(env, "CGO_ENABLED=1")
 		j.RunsCode = "cgo, whose C sources can include any file of the machine"
@@ -100,8 +101,9 @@ func planGo(tree source, o Options, at Place) (*Job, error) {
 
 const remedyMain = `set "package" to a main package`
 
-// goPattern returns the package as the go command's relative pattern.
-func goPattern(pkg string) string {
+// relativeGoPackagePattern converts a package directory to the form that the go command expects, such as
+// "./cmd/x".
+func relativeGoPackagePattern(pkg string) string {
 	if pkg = path.Clean(pkg); pkg == "." {
 		return pkg
 	}

@@ -28,12 +28,12 @@ const remedyCGO = `set "cgo": true on the bundle`
 type goPackage struct {
 	name       string
 	imports    []string
-	plain, cgo []string // file names
-	opaque     bool     // some files are links or malformed: only the compiler can judge the package
+	plain, cgo []string // names of the files that get compiled, and of those skipped because cgo is off
+	opaque     bool     // some files are symlinks or do not parse, so checks are left to the compiler
 }
 
-// goFiles lists the tree's non-test Go files by directory.
-func goFiles(tree source) map[string][]string {
+// goFilesByDirectory lists the tree's non-test Go files by directory.
+func goFilesByDirectory(tree sourceFiles) map[string][]string {
 	dirs := map[string][]string{}
 	for _, name := range slices.Sorted(maps.Keys(tree)) {
 		if strings.HasSuffix(name, ".go") && !strings.HasSuffix(name, "_test.go") {
@@ -43,7 +43,7 @@ func goFiles(tree source) map[string][]string {
 	return dirs
 }
 
-func readGoPackage(tree source, files []string, cgo bool) goPackage {
+func readGoPackage(tree sourceFiles, files []string, cgo bool) goPackage {
 	var pkg goPackage
 	for _, name := range files {
 		data, err := tree.read(name)
@@ -80,34 +80,35 @@ func readGoPackage(tree source, files []string, cgo bool) goPackage {
 
 // GoPrograms returns the main packages among the files, as "." or "./cmd/x".
 func GoPrograms(files []archive.Entry) []string {
-	tree := newSource(files)
+	tree := newSourceFiles(files)
 	var mains []string
-	for dir, names := range goFiles(tree) {
-		if !skippedByGo(dir) && readGoPackage(tree, names, true).name == "main" {
-			mains = append(mains, goPattern(dir))
+	for dir, names := range goFilesByDirectory(tree) {
+		if !isExcludedFromGoWildcard(dir) && readGoPackage(tree, names, true).name == "main" {
+			mains = append(mains, relativeGoPackagePattern(dir))
 		}
 	}
 	slices.Sort(mains)
 	return mains
 }
 
-// skippedByGo reports whether the pattern "./..." leaves out a directory.
-func skippedByGo(dir string) bool {
+// isExcludedFromGoWildcard reports whether the pattern "./..." leaves out a directory.
+func isExcludedFromGoWildcard(dir string) bool {
 	return slices.ContainsFunc(strings.Split(dir, "/"), func(part string) bool {
 		return part == "vendor" || part == "testdata" || strings.HasPrefix(part, "_") || part != "." && strings.HasPrefix(part, ".")
 	})
 }
 
-// checkPackages follows the imports of the selected programs through the tree.
-func (p *goProject) checkPackages(dir, pattern string, cgo bool) error {
-	files := goFiles(p.tree)
-	if err := p.findMains(files, dir, pattern, cgo); err != nil {
+// checkImportsAndCGO follows the imports of the main packages that pattern selects. It fails if an imported
+// package is unavailable, or needs cgo while that is off.
+func (p *goProject) checkImportsAndCGO(dir, pattern string, cgo bool) error {
+	files := goFilesByDirectory(p.tree)
+	if err := p.recordMainPackages(files, dir, pattern, cgo); err != nil {
 		return err
 	}
 	seen := map[string]bool{}
 	for queue := slices.Clone(p.mains); len(queue) > 0; queue = queue[1:] {
 		pkg := readGoPackage(p.tree, files[queue[0]], cgo)
-		if err := p.checkCGO(pkg); err != nil {
+		if err := p.checkCompilesWithoutCGO(pkg); err != nil {
 			return err
 		}
 		for _, imported := range pkg.imports {
@@ -115,34 +116,34 @@ func (p *goProject) checkPackages(dir, pattern string, cgo bool) error {
 				continue
 			}
 			seen[imported] = true
-			switch local := p.packageDir(imported); {
-			case len(files[local]) > 0 && p.ownsDir(local):
+			switch local := p.localPackageDir(imported); {
+			case len(files[local]) > 0 && p.isDirInLocalModule(local):
 				queue = append(queue, local)
-			case !p.providesPackage(imported) && !slices.ContainsFunc(ancestors(local), p.tree.has): // not behind a link
+			case !p.isStdlibOrDependency(imported) && !slices.ContainsFunc(pathAndAncestors(local), p.tree.hasFile): // a symlinked parent may provide the package
 				return missingInputError("", `run go mod tidy and commit go.sum; for a workspace, add go.work and the module's directory to "inputs"`,
-					"package %s imports %s, which neither the bundle's files nor go.sum provide", goPattern(queue[0]), imported)
+					"package %s imports %s, which neither the bundle's files nor go.sum provide", relativeGoPackagePattern(queue[0]), imported)
 			case !cgo && (imported == "github.com/mattn/go-sqlite3" || imported == "gorm.io/driver/sqlite"):
-				p.warn("%s compiles without cgo but fails at run time; %s", imported, remedyCGO)
+				p.addWarning("%s compiles without cgo but fails at run time; %s", imported, remedyCGO)
 			}
 		}
 	}
 	return nil
 }
 
-func (p *goProject) findMains(files map[string][]string, dir, pattern string, cgo bool) error {
+func (p *goProject) recordMainPackages(files map[string][]string, dir, pattern string, cgo bool) error {
 	root, recursive := strings.CutSuffix(pattern, "/...")
 	if strings.Contains(root, "...") {
-		return nil // the go command expands other wildcards
+		return nil // only a trailing "/..." is checked here; other wildcards are left to the go command
 	}
 	root = path.Join(dir, root)
-	if !recursive && (!p.tree.contains(root) || pattern != "." && !p.ownsDir(root)) {
+	if !recursive && (!p.tree.hasFileOrDir(root) || pattern != "." && !p.isDirInLocalModule(root)) {
 		return fault.Failed(ReasonSource, remedyMain, "there is no package %s", pattern)
 	}
 	module, inModule := p.tree.nearestDirWith(root, "go.mod")
 	for _, at := range slices.Sorted(maps.Keys(files)) {
 		if at != root {
 			owner, _ := p.tree.nearestDirWith(at, "go.mod")
-			if !recursive || !slices.Contains(ancestors(at), root) || skippedByGo(strings.TrimPrefix(at, root+"/")) || inModule && owner != module {
+			if !recursive || !slices.Contains(pathAndAncestors(at), root) || isExcludedFromGoWildcard(strings.TrimPrefix(at, root+"/")) || inModule && owner != module {
 				continue
 			}
 		}
@@ -163,13 +164,13 @@ func (p *goProject) findMains(files map[string][]string, dir, pattern string, cg
 	return fault.Failed(ReasonCompile, remedy, "compile %s: it has no main package", pattern)
 }
 
-// checkCGO fails if a package needs the files that the compiler skips without cgo.
-func (p *goProject) checkCGO(pkg goPackage) error {
+// checkCompilesWithoutCGO fails if a package needs the files that the compiler skips without cgo.
+func (p *goProject) checkCompilesWithoutCGO(pkg goPackage) error {
 	if len(pkg.cgo) == 0 || pkg.opaque {
 		return nil
 	}
-	skipped, _ := goFunctions(p.tree, pkg.cgo)
-	declared, called := goFunctions(p.tree, pkg.plain)
+	skipped, _ := findDeclaredAndCalledNames(p.tree, pkg.cgo)
+	declared, called := findDeclaredAndCalledNames(p.tree, pkg.plain)
 	called["main"] = pkg.name == "main"
 	needed, fallback := len(pkg.plain) == 0, false
 	for name := range skipped {
@@ -180,16 +181,16 @@ func (p *goProject) checkCGO(pkg goPackage) error {
 		return fault.Failed(ReasonCompile, remedyCGO, `%s imports "C", and %w`, pkg.cgo[0], ErrNeedsCGO)
 	}
 	if !fallback {
-		p.warn(`%s imports "C" and is left out; to compile it, %s`, pkg.cgo[0], remedyCGO)
+		p.addWarning(`%s imports "C" and is left out; to compile it, %s`, pkg.cgo[0], remedyCGO)
 	}
 	return nil
 }
 
-// goFunctions returns the functions and variables that files declare, and the names they call.
-func goFunctions(tree source, files []string) (declared, called map[string]bool) {
+// findDeclaredAndCalledNames returns the functions and variables that files declare, and the names they call.
+func findDeclaredAndCalledNames(tree sourceFiles, files []string) (declared, called map[string]bool) {
 	declared, called = map[string]bool{}, map[string]bool{}
 	for _, name := range files {
-		data, _ := tree.read(name) // readGoPackage has read it
+		data, _ := tree.read(name) // readGoPackage has already read this file successfully
 		file, err := parser.ParseFile(token.NewFileSet(), name, data, parser.SkipObjectResolution)
 		if err != nil {
 			continue

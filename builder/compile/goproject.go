@@ -13,51 +13,52 @@ import (
 	"github.com/mesh-control/mesh/builder/fault"
 )
 
-// goProject is a Go module or workspace, as far as its files describe it.
+// goProject describes a Go module or workspace. It is derived from the source files, without running the go
+// command.
 type goProject struct {
-	tree     source
+	tree     sourceFiles
 	local    map[string]string // directory of each module in the tree, by module path
 	known    []string          // modules that go.sum or vendor/ provides
 	vendored bool
-	workFile string   // empty outside a workspace
+	workFile string   // path of go.work; empty outside a workspace
 	mains    []string // directories of the selected main packages
 	warnings []string
 }
 
-// loadGoProject reads the module in dir and checks the packages that pattern selects. A module
-// at the root of the files uses go.work only if it cannot be built without.
-func loadGoProject(tree source, dir, pattern string, cgo bool) (*goProject, error) {
+// loadGoProject reads the Go module in dir and checks the packages that pattern selects. If dir is the source
+// root, go.work is used only when the module cannot be built on its own.
+func loadGoProject(tree sourceFiles, dir, pattern string, cgo bool) (*goProject, error) {
 	workDir, workspace := tree.nearestDirWith(dir, "go.work")
 	load := func(read func(*goProject) error) (*goProject, error) {
 		p := &goProject{tree: tree, local: map[string]string{}}
 		if err := read(p); err != nil {
 			return nil, err
 		}
-		return p, p.checkPackages(dir, pattern, cgo)
+		return p, p.checkImportsAndCGO(dir, pattern, cgo)
 	}
 	if !workspace || dir == "" {
-		p, err := load(func(p *goProject) error { return p.readStandalone(dir) })
+		p, err := load(func(p *goProject) error { return p.loadWithoutWorkspace(dir) })
 		if !workspace || err == nil || errors.Is(err, ErrNeedsCGO) {
 			return p, err
 		}
 	}
-	return load(func(p *goProject) error { return p.readWorkspace(workDir, dir) })
+	return load(func(p *goProject) error { return p.loadWorkspace(workDir, dir) })
 }
 
-func (p *goProject) readStandalone(dir string) error {
+func (p *goProject) loadWithoutWorkspace(dir string) error {
 	root, ok := p.tree.nearestDirWith(dir, "go.mod")
 	if !ok {
 		return fault.Failed(ReasonSource, `run go mod init and commit go.mod, or set "path" to where it is`, "there is no go.mod")
 	}
-	if err := p.readVendor(root); err != nil {
+	if err := p.loadVendoredModules(root); err != nil {
 		return err
 	}
-	return p.readModule(root)
+	return p.loadGoMod(root)
 }
 
-// readWorkspace also drops from go.work the members that are not among the files, so that
-// "inputs" need only name those that the program uses.
-func (p *goProject) readWorkspace(root, dir string) error {
+// loadWorkspace reads go.work and its member modules. It removes the members that are missing from the
+// bundle's source, so that "inputs" in module.json need only list those that the program uses.
+func (p *goProject) loadWorkspace(root, dir string) error {
 	name := path.Join(root, "go.work")
 	data, err := p.tree.read(name)
 	if err != nil {
@@ -69,30 +70,30 @@ func (p *goProject) readWorkspace(root, dir string) error {
 	}
 	var members []string
 	for _, use := range work.Use {
-		if member := resolvePath(root, use.Path); p.tree.has(path.Join(member, "go.mod")) {
+		if member := resolvePath(root, use.Path); p.tree.hasFile(path.Join(member, "go.mod")) {
 			members = append(members, member)
 		} else if err := work.DropUse(use.Path); err != nil {
 			return err
 		}
 	}
 	if own, ok := p.tree.nearestDirWith(dir, "go.mod"); ok && !slices.Contains(members, own) {
-		return p.readStandalone(dir)
+		return p.loadWithoutWorkspace(dir)
 	}
 	work.Cleanup()
 	p.workFile = name
 	p.tree.addFile(name, string(modfile.Format(work.Syntax)))
-	if err := errors.Join(p.readVendor(root), p.readSums(name+".sum")); err != nil {
+	if err := errors.Join(p.loadVendoredModules(root), p.loadGoSum(name+".sum")); err != nil {
 		return err
 	}
 	for _, member := range members {
-		if err := p.readModule(member); err != nil {
+		if err := p.loadGoMod(member); err != nil {
 			return err
 		}
 	}
-	return p.addReplacements(name, work.Replace)
+	return p.addReplaceDirectives(name, work.Replace)
 }
 
-func (p *goProject) readModule(dir string) error {
+func (p *goProject) loadGoMod(dir string) error {
 	name := path.Join(dir, "go.mod")
 	data, err := p.tree.read(name)
 	if err != nil {
@@ -107,17 +108,17 @@ func (p *goProject) readModule(dir string) error {
 		return fault.Failed(ReasonSource, "run go mod init", "%s has no module line", name)
 	}
 	p.local[mod.Module.Mod.Path] = dir
-	mod.Syntax.Stmt = slices.DeleteFunc(mod.Syntax.Stmt, func(e modfile.Expr) bool { return !isReplace(e) })
+	mod.Syntax.Stmt = slices.DeleteFunc(mod.Syntax.Stmt, func(e modfile.Expr) bool { return !isReplaceDirective(e) })
 	if mod, err = modfile.Parse(name, modfile.Format(mod.Syntax), func(_, version string) (string, error) { return version, nil }); err != nil {
 		return fault.Failed(ReasonSource, "", "read replacements: %w", err)
 	}
-	if err := p.addReplacements(name, mod.Replace); err != nil {
+	if err := p.addReplaceDirectives(name, mod.Replace); err != nil {
 		return err
 	}
-	return p.readSums(path.Join(dir, "go.sum"))
+	return p.loadGoSum(path.Join(dir, "go.sum"))
 }
 
-func isReplace(e modfile.Expr) bool {
+func isReplaceDirective(e modfile.Expr) bool {
 	switch e := e.(type) {
 	case *modfile.Line:
 		return e.Token[0] == "replace"
@@ -127,8 +128,9 @@ func isReplace(e modfile.Expr) bool {
 	return false
 }
 
-// addReplacements refuses directories outside the files: they would be read from the builder's machine.
-func (p *goProject) addReplacements(file string, replacements []*modfile.Replace) error {
+// addReplaceDirectives records the replace directives of a go.mod or go.work. It rejects a directory outside
+// the bundle's source, which would be read from the builder's machine.
+func (p *goProject) addReplaceDirectives(file string, replacements []*modfile.Replace) error {
 	if p.vendored {
 		return nil
 	}
@@ -137,7 +139,7 @@ func (p *goProject) addReplacements(file string, replacements []*modfile.Replace
 		switch {
 		case r.New.Version != "":
 			p.known = append(p.known, r.Old.Path)
-		case path.IsAbs(dir) || strings.HasPrefix(dir+"/", "../") || strings.HasPrefix(r.New.Path, "..") && !p.tree.contains(dir):
+		case path.IsAbs(dir) || strings.HasPrefix(dir+"/", "../") || strings.HasPrefix(r.New.Path, "..") && !p.tree.hasFileOrDir(dir):
 			return missingInputError(dir, remedyInputs+"; or run go mod vendor and commit vendor/",
 				"%s replaces %s by %s, which is outside of the bundle's path", file, r.Old.Path, r.New.Path)
 		default:
@@ -147,7 +149,7 @@ func (p *goProject) addReplacements(file string, replacements []*modfile.Replace
 	return nil
 }
 
-func (p *goProject) readSums(name string) error {
+func (p *goProject) loadGoSum(name string) error {
 	data, err := p.tree.read(name)
 	for line := range strings.Lines(string(data)) {
 		if module, _, ok := strings.Cut(line, " "); ok {
@@ -157,11 +159,11 @@ func (p *goProject) readSums(name string) error {
 	return err
 }
 
-func (p *goProject) readVendor(dir string) error {
+func (p *goProject) loadVendoredModules(dir string) error {
 	name := path.Join(dir, "vendor/modules.txt")
 	data, err := p.tree.read(name)
-	// The go command ignores a module's vendor directory in a workspace, and the reverse.
-	p.vendored = p.tree.has(name) && strings.HasPrefix(string(data), "## workspace") == (p.workFile != "")
+	// The go command uses vendor/ only if it was created for the current mode: workspace or single module.
+	p.vendored = p.tree.hasFile(name) && strings.HasPrefix(string(data), "## workspace") == (p.workFile != "")
 	for line := range strings.Lines(string(data)) {
 		if words := strings.Fields(line); p.vendored && len(words) > 1 && words[0] == "#" {
 			p.known = append(p.known, words[1])
@@ -170,9 +172,10 @@ func (p *goProject) readVendor(dir string) error {
 	return err
 }
 
-// packageDir returns the directory of an imported package, or "" if it is not in the tree's modules.
-func (p *goProject) packageDir(imported string) string {
-	for _, module := range ancestors(imported) {
+// localPackageDir returns the directory of an imported package, or "" if its Go module is not part of the
+// bundle's source.
+func (p *goProject) localPackageDir(imported string) string {
+	for _, module := range pathAndAncestors(imported) {
 		if dir, ok := p.local[module]; ok {
 			return path.Join(dir, imported[len(module):])
 		}
@@ -180,18 +183,19 @@ func (p *goProject) packageDir(imported string) string {
 	return ""
 }
 
-// ownsDir reports whether a directory is in one of the project's modules, and not in a nested one.
-func (p *goProject) ownsDir(dir string) bool {
+// isDirInLocalModule reports whether a directory is in one of the project's modules, and not in a nested one.
+func (p *goProject) isDirInLocalModule(dir string) bool {
 	root, _ := p.tree.nearestDirWith(dir, "go.mod")
 	return slices.Contains(slices.Collect(maps.Values(p.local)), root)
 }
 
-// providesPackage reports whether the standard library or a locked module can have the package.
-func (p *goProject) providesPackage(imported string) bool {
+// isStdlibOrDependency reports whether an import path belongs to the standard library, or to a module listed
+// in go.sum or vendor/.
+func (p *goProject) isStdlibOrDependency(imported string) bool {
 	host, _, _ := strings.Cut(imported, "/")
-	return !strings.Contains(host, ".") || slices.ContainsFunc(ancestors(imported), func(module string) bool { return slices.Contains(p.known, module) })
+	return !strings.Contains(host, ".") || slices.ContainsFunc(pathAndAncestors(imported), func(module string) bool { return slices.Contains(p.known, module) })
 }
 
-func (p *goProject) warn(format string, args ...any) {
+func (p *goProject) addWarning(format string, args ...any) {
 	p.warnings = append(p.warnings, fmt.Sprintf(format, args...))
 }

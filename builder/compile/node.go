@@ -15,9 +15,9 @@ var node = language{
 	file: "package.json", needsBase: true, caches: []string{"npm"}, path: []string{"/usr/local/bin"},
 	versionCommands: [][]string{{"node", "--version"}, {"npm", "--version"}},
 	parseVersion:    func(lines []string) (string, error) { return joinToolVersions(lines, "node", "npm") },
-	plan:            planNode,
+	plan:            planNodeBuild,
 
-	components: nodeComponents,
+	components: listNPMLockDependencies,
 }
 
 type packageJSON struct {
@@ -34,7 +34,7 @@ type packageJSON struct {
 	Workspaces   json.RawMessage   `json:"workspaces"`
 }
 
-// allDependencies returns the dependencies of every kind.
+// allDependencies merges dependencies, devDependencies and optionalDependencies.
 func (p packageJSON) allDependencies() map[string]string {
 	all := map[string]string{}
 	maps.Copy(all, p.Development)
@@ -43,47 +43,49 @@ func (p packageJSON) allDependencies() map[string]string {
 	return all
 }
 
-// nodeProject is a package, alone or as a member of a workspace.
+// nodeProject is the Node package being built, which may be a member of a workspace.
 type nodeProject struct {
 	Options
-	tree     source
+	tree     sourceFiles
 	pkg      packageJSON
 	root     string // directory of the lock file
 	rootPkg  packageJSON
-	yarnLock archive.Entry // as committed: the steps get a copy that names the mirror
-	command  string        // from the Procfile or scripts.start
-	// preferMain starts "bin" or "main" even if there is a start command. It is set for the
-	// projects that Mesh could build before it read start commands.
+	yarnLock archive.Entry // the original yarn.lock; the build may use a copy whose URLs point to the package mirror
+	command  string        // start command, from the Procfile or scripts.start
+	// preferMain makes "bin" or "main" in package.json take precedence over the Procfile and scripts.start.
+	// It keeps the entrypoint of projects that older Mesh releases, which ignored those two, could already
+	// build.
 	preferMain bool
 }
 
-func planNode(tree source, o Options, at Place) (*Job, error) {
+func planNodeBuild(tree sourceFiles, o Options, at Place) (*Job, error) {
 	n, err := loadNodeProject(tree, o)
 	if err != nil {
 		return nil, err
 	}
 	engines, _ := n.pkg.Engines.(map[string]any)
 	wanted, _ := engines["node"].(string)
-	j := &Job{Finish: n.assembleProduct, MinSeries: minimumSeries(Node, wanted)}
-	if err := n.addSteps(j, at); err != nil {
+	j := &Job{Finish: n.assembleProduct, MinSeries: minimumInterpreterVersion(Node, wanted)}
+	if err := n.addInstallAndBuildSteps(j, at); err != nil {
 		return nil, err
 	}
 	if len(j.Steps) > 0 {
 		j.Collect = at.Src
 	}
-	// Scripts may create the entry file, and packages may contain it.
+	// The entry file need not exist yet: a build or install script may create it, or it may be in
+	// node_modules.
 	generated := n.pkg.Scripts["build"] != "" || n.hasInstallScript()
 	start := n.chooseEntrypoint(func(file string) bool {
 		return generated || strings.Contains(file, "node_modules/") || n.entryFileExists(tree, file)
 	})
 	j.Unclear = start.Unclear
-	if o.Container && !o.OwnStart && n.command != "" && start.WorkingDir == "" && len(start.Entrypoint) == 2 && path.Join("/app", entryFile(n.command)) != start.Entrypoint[1] {
-		j.warn(`the bundle names a "base", so it starts %s if that exists, and not %q; set "entrypoint" to choose`, start.Entrypoint[1], n.command)
+	if o.Container && !o.OwnStart && n.command != "" && start.WorkingDir == "" && len(start.Entrypoint) == 2 && path.Join("/app", scriptFileInCommand(n.command)) != start.Entrypoint[1] {
+		j.addWarning(`the bundle names a "base", so it starts %s if that exists, and not %q; set "entrypoint" to choose`, start.Entrypoint[1], n.command)
 	}
 	return j, nil
 }
 
-func loadNodeProject(tree source, o Options) (*nodeProject, error) {
+func loadNodeProject(tree sourceFiles, o Options) (*nodeProject, error) {
 	n := &nodeProject{Options: o, tree: tree, root: path.Clean(o.Dir)}
 	if err := decodeJSON(tree, path.Join(o.Dir, "package.json"), &n.pkg); err != nil {
 		return nil, err
@@ -94,7 +96,7 @@ func loadNodeProject(tree source, o Options) (*nodeProject, error) {
 		if err := decodeJSON(tree, path.Join(root, "package.json"), &parent); err != nil {
 			return nil, err
 		}
-		if parent.Workspaces != nil || tree.has(path.Join(root, pnpmWorkspace)) {
+		if parent.Workspaces != nil || tree.hasFile(path.Join(root, pnpmWorkspace)) {
 			n.root, n.rootPkg = root, parent
 		}
 	}
@@ -107,7 +109,7 @@ func loadNodeProject(tree source, o Options) (*nodeProject, error) {
 		}
 		switch {
 		case n.isVendored():
-		case (kind == "file" || kind == "link") && !isInSource(tree, resolvePath(o.Dir, target)):
+		case (kind == "file" || kind == "link") && !localDependencyExists(tree, resolvePath(o.Dir, target)):
 			return nil, missingInputError(resolvePath(o.Dir, target), remedyInputs,
 				"package.json takes %s from %s, which is not among the bundle's files", name, target)
 		case kind == "workspace" && !n.inWorkspace():
@@ -118,60 +120,63 @@ func loadNodeProject(tree source, o Options) (*nodeProject, error) {
 	return n, nil
 }
 
-func (n *nodeProject) hasRootFile(name string) bool { return n.tree.has(path.Join(n.root, name)) }
+func (n *nodeProject) hasFileInWorkspaceRoot(name string) bool {
+	return n.tree.hasFile(path.Join(n.root, name))
+}
 
 func (n *nodeProject) hasNPMLock() bool {
-	return n.hasRootFile("package-lock.json") || n.hasRootFile("npm-shrinkwrap.json")
+	return n.hasFileInWorkspaceRoot("package-lock.json") || n.hasFileInWorkspaceRoot("npm-shrinkwrap.json")
 }
 
 func (n *nodeProject) inWorkspace() bool {
-	return n.rootPkg.Workspaces != nil || n.hasRootFile(pnpmWorkspace)
+	return n.rootPkg.Workspaces != nil || n.hasFileInWorkspaceRoot(pnpmWorkspace)
 }
 
-// isVendored reports whether a committed node_modules takes the place of an installation.
+// isVendored reports whether the dependencies are committed in node_modules, so that none need installing.
 func (n *nodeProject) isVendored() bool {
-	return !n.hasNPMLock() && n.tree.hasDir(path.Join(n.root, "node_modules")) && len(n.missingDependencies(n.tree.contains)) == 0
+	return !n.hasNPMLock() && n.tree.hasDir(path.Join(n.root, "node_modules")) && len(n.missingDependencies(n.tree.hasFileOrDir)) == 0
 }
 
 // missingDependencies lists the runtime dependencies that Node would not find.
 func (n *nodeProject) missingDependencies(exists func(name string) bool) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(n.pkg.Dependencies)), func(name string) bool {
 		_, optional := n.pkg.Optional[name]
-		return optional || slices.ContainsFunc(ancestors(n.Dir), func(dir string) bool { return exists(path.Join(dir, "node_modules", name)) })
+		return optional || slices.ContainsFunc(pathAndAncestors(n.Dir), func(dir string) bool { return exists(path.Join(dir, "node_modules", name)) })
 	})
 }
 
 func (n *nodeProject) assembleProduct(collected []archive.Entry) (Product, error) {
-	app := newSource(prefixEntries(collected, "", isInstallerState))
+	app := newSourceFiles(prefixEntries(collected, "", isPackageManagerStateFile))
 	if n.yarnLock.Name != "" {
 		app[n.yarnLock.Name] = n.yarnLock
 	}
-	if missing := n.missingDependencies(app.contains); len(missing) > 0 {
+	if missing := n.missingDependencies(app.hasFileOrDir); len(missing) > 0 {
 		return Product{}, fault.Failed(ReasonCompile, "update and commit the lock file, and check the package manager's configuration",
 			"package.json depends on %s, which the installation left out of node_modules", strings.Join(missing, ", "))
 	}
-	if !n.Sandbox && n.usesDefaultBase() {
-		if addon := unbuiltAddon(app); addon != "" {
+	if !n.Sandbox && n.usesDefaultBaseImage() {
+		if addon := findUncompiledNativeAddon(app); addon != "" {
 			return Product{}, fault.Failed(ReasonCompile, "build with BuildKit and its step network on", "the native add-on in %s was not compiled", addon)
 		}
 	}
 	p := n.chooseEntrypoint(func(file string) bool { return n.entryFileExists(app, file) })
-	// A generated lock file names the mirror, which must stay out of the image.
+	// Omit lock files that the build generated: they contain the package mirror's URL, which must stay out of
+	// the image.
 	p.Entries = prefixEntries(app.entries(), AppDirectory, func(name string) bool {
-		return path.Dir(name) == n.root && slices.Contains(nodeLockFiles, path.Base(name)) && !n.tree.has(name)
+		return path.Dir(name) == n.root && slices.Contains(nodeLockFiles, path.Base(name)) && !n.tree.hasFile(name)
 	})
-	p.Components = installedNodeComponents(app)
-	if n.managerName() != "npm" {
+	p.Components = listInstalledNodePackages(app)
+	if n.detectPackageManager() != "npm" {
 		return p, nil
 	}
-	locked, err := nodeComponents(app.subtree(n.root), p) // npm writes a lock file if there was none
+	locked, err := listNPMLockDependencies(app.subtree(n.root), p) // npm writes a lock file if there was none
 	p.Components = slices.Insert(p.Components, 0, locked...)
 	return p, err
 }
 
-// unbuiltAddon returns a package that has a binding.gyp and no binary, or "". A package with
-// optional dependencies usually gets its binary from them.
-func unbuiltAddon(app source) string {
+// findUncompiledNativeAddon returns the directory of a package that has a binding.gyp but no .node binary, or
+// "". It skips packages with optional dependencies, which usually supply a prebuilt binary.
+func findUncompiledNativeAddon(app sourceFiles) string {
 	for _, e := range app.entries() {
 		dir := path.Dir(e.Name)
 		var p packageJSON
@@ -185,9 +190,9 @@ func unbuiltAddon(app source) string {
 	return ""
 }
 
-// isInstallerState reports whether a file is a package manager's bookkeeping, which contains
+// isPackageManagerStateFile reports whether a file is a package manager's bookkeeping, which contains
 // timestamps or links into the toolchain.
-func isInstallerState(name string) bool {
+func isPackageManagerStateFile(name string) bool {
 	name = "/" + name
 	return slices.ContainsFunc([]string{
 		"/node_modules/.package-lock.json", "/node_modules/.cache/", "/node_modules/.modules.yaml", "/node_modules/.pnpm-workspace-state",

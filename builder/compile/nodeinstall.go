@@ -22,53 +22,54 @@ const (
 
 var nodeLockFiles = []string{"npm-shrinkwrap.json", "package-lock.json", pnpmLock, yarnLock, "bun.lock", "bun.lockb"}
 
-// managerName chooses the package manager by its lock file. "packageManager" decides between
-// pnpm and Yarn, and when there is no lock file.
-func (n *nodeProject) managerName() string {
+// detectPackageManager returns the package manager whose lock file the project has. The "packageManager"
+// field of package.json decides if there is no lock file, or if both pnpm's and Yarn's exist.
+func (n *nodeProject) detectPackageManager() string {
 	named, _, _ := strings.Cut(n.rootPkg.Manager, "@")
 	switch {
-	case n.hasNPMLock() || !n.needsInstall():
+	case n.hasNPMLock() || !n.needsDependencyInstall():
 		return "npm"
-	case n.hasRootFile(yarnLock) && (named == "yarn" || !n.hasRootFile(pnpmLock)):
+	case n.hasFileInWorkspaceRoot(yarnLock) && (named == "yarn" || !n.hasFileInWorkspaceRoot(pnpmLock)):
 		return "yarn"
-	case n.hasRootFile(pnpmLock):
+	case n.hasFileInWorkspaceRoot(pnpmLock):
 		return "pnpm"
-	case n.hasRootFile("bun.lock") || n.hasRootFile("bun.lockb"):
+	case n.hasFileInWorkspaceRoot("bun.lock") || n.hasFileInWorkspaceRoot("bun.lockb"):
 		return "bun"
 	}
 	return cmp.Or(named, "npm")
 }
 
-func (n *nodeProject) needsInstall() bool {
+func (n *nodeProject) needsDependencyInstall() bool {
 	return n.hasNPMLock() || (len(n.pkg.allDependencies()) > 0 || n.inWorkspace()) && !n.isVendored()
 }
 
 var gitHooks = regexp.MustCompile(`husky|lefthook|git-hooks|\bgit\s`)
 
-// hasPrepareBuild reports whether the "prepare" script builds the package. Most only install git hooks.
-func (n *nodeProject) hasPrepareBuild() bool {
+// prepareScriptBuildsPackage reports whether package.json has a "prepare" script that is not for installing
+// git hooks, which is that script's most common use.
+func (n *nodeProject) prepareScriptBuildsPackage() bool {
 	script := n.pkg.Scripts["prepare"]
 	return script != "" && !gitHooks.MatchString(script)
 }
 
 func (n *nodeProject) hasInstallScript() bool {
 	s := n.pkg.Scripts
-	return s["preinstall"]+s["install"]+s["postinstall"] != "" || n.hasPrepareBuild() || n.tree.has(path.Join(n.Dir, "binding.gyp"))
+	return s["preinstall"]+s["install"]+s["postinstall"] != "" || n.prepareScriptBuildsPackage() || n.tree.hasFile(path.Join(n.Dir, "binding.gyp"))
 }
 
-func (n *nodeProject) addSteps(j *Job, at Place) error {
-	switch name := n.managerName(); name {
+func (n *nodeProject) addInstallAndBuildSteps(j *Job, at Place) error {
+	switch name := n.detectPackageManager(); name {
 	case "npm":
 		return n.addNPMSteps(j, at)
 	case "pnpm", "yarn":
-		return n.addManagerSteps(j, name, at)
+		return n.addPnpmOrYarnSteps(j, name, at)
 	default:
 		return fault.Failed(ReasonSource, "use a Dockerfile, or commit a lock file of npm, pnpm or Yarn",
 			"the project uses %s, whose lock file bundles do not support", name)
 	}
 }
 
-func (n *nodeProject) environment(at Place) []string {
+func (n *nodeProject) npmEnvironment(at Place) []string {
 	env := []string{
 		"npm_config_cache=" + at.Cache("npm"), "npm_config_userconfig=" + at.Home + "/.npmrc", "npm_config_globalconfig=" + at.Home + "/npmrc.global",
 		"npm_config_logs_dir=" + at.Tmp + "/npm-logs",
@@ -90,24 +91,25 @@ func (n *nodeProject) environment(at Place) []string {
 	return env
 }
 
-// withNodeHeaders runs a command so that node-gyp uses the image's Node headers instead of downloading them.
-func withNodeHeaders(args ...string) []string {
+// wrapCommandWithNodeHeaders wraps a command in a shell script that makes node-gyp use the image's Node
+// headers instead of downloading them.
+func wrapCommandWithNodeHeaders(args ...string) []string {
 	const script = `p=$(command -v node); p=${p%/bin/node}; [ -f "$p/include/node/node.h" ] && export npm_config_nodedir="$p"; exec "$@"`
 	return append([]string{"/bin/sh", "-c", script, "sh"}, args...)
 }
 
-// readNPMLock returns an empty lock if the project has none.
+// readNPMLock reads and validates npm's lock file. It returns an empty packageLock if the project has none.
 func (n *nodeProject) readNPMLock(j *Job) (packageLock, error) {
-	if !n.needsInstall() {
+	if !n.needsDependencyInstall() {
 		return packageLock{}, nil
 	}
 	if !n.hasNPMLock() {
 		names := cmp.Or(strings.Join(slices.Sorted(maps.Keys(n.pkg.allDependencies())), ", "), "its workspaces")
-		return packageLock{}, j.allowUnlocked(fault.Failed(ReasonNotLocked, remedyNPMLock,
+		return packageLock{}, j.allowUnlockedDependencies(fault.Failed(ReasonNotLocked, remedyNPMLock,
 			"package.json depends on %s, and there is no package-lock.json", names))
 	}
 	src := n.tree.subtree(n.root)
-	lock, err := decodeLock(src)
+	lock, err := decodeNPMLock(src)
 	if err != nil {
 		return lock, err
 	}
@@ -118,7 +120,7 @@ func (n *nodeProject) readNPMLock(j *Job) (packageLock, error) {
 	if len(missing) > 0 {
 		return lock, fault.Failed(ReasonNotLocked, remedyNPMLock, "%s is out of date: it lacks %s", npmLockFileName(src), strings.Join(missing, ", "))
 	}
-	return lock, j.allowUnlocked(lock.checkHashes(src))
+	return lock, j.allowUnlockedDependencies(lock.checkHashes(src))
 }
 
 func (n *nodeProject) addNPMSteps(j *Job, at Place) error {
@@ -126,10 +128,10 @@ func (n *nodeProject) addNPMSteps(j *Job, at Place) error {
 	if err != nil {
 		return err
 	}
-	env, unlocked, builds := n.environment(at), j.NeedsSandbox != nil, n.pkg.Scripts["build"] != ""
-	n.preferMain = !n.usesDefaultBase() && !unlocked && n.Dir == ""
+	env, unlocked, builds := n.npmEnvironment(at), j.NeedsSandbox != nil, n.pkg.Scripts["build"] != ""
+	n.preferMain = !n.usesDefaultBaseImage() && !unlocked && n.Dir == ""
 	development := builds || n.needsDevDependencies() || n.Sandbox && n.hasInstallScript()
-	if n.needsInstall() {
+	if n.needsDependencyInstall() {
 		fetch := Step{What: "fetch dependencies", Dir: n.root, Env: env, Network: unlocked || lock.needsDownload(), Caches: true, Secrets: true}
 		fetch.Args = []string{"npm", "ci", "--ignore-scripts", "--omit=dev"}
 		if !n.hasNPMLock() {
@@ -154,18 +156,18 @@ func (n *nodeProject) addNPMSteps(j *Job, at Place) error {
 		scripted = append(scripted, "the project")
 	}
 	if n.Sandbox && (unlocked || len(scripted) > 0) {
-		run("run install scripts", n.root, withNodeHeaders("npm", "rebuild", "--foreground-scripts")...)
+		run("run install scripts", n.root, wrapCommandWithNodeHeaders("npm", "rebuild", "--foreground-scripts")...)
 	} else if len(scripted) > 0 {
-		j.warn("skipped the install scripts of %s: they run only with BuildKit and its step network on", strings.Join(scripted, ", "))
+		j.addWarning("skipped the install scripts of %s: they run only with BuildKit and its step network on", strings.Join(scripted, ", "))
 	}
-	if n.Sandbox && n.hasPrepareBuild() {
+	if n.Sandbox && n.prepareScriptBuildsPackage() {
 		run(`run the script "prepare"`, n.Dir, "npm", "run", "prepare")
 	}
 	if builds {
 		j.RunsCode = `the script "build" of its package.json`
 		run(`run the script "build"`, n.Dir, "npm", "run", "build")
 	}
-	if n.needsInstall() && development && n.shouldPruneDevDependencies() {
+	if n.needsDependencyInstall() && development && n.shouldPruneDevDependencies() {
 		run("remove development dependencies", n.root, "npm", "prune", "--omit=dev", "--ignore-scripts")
 	}
 	return nil
@@ -175,9 +177,9 @@ func (n *nodeProject) shouldPruneDevDependencies() bool {
 	return len(n.pkg.Development) > 0 && !n.needsDevDependencies()
 }
 
-// nodeManager describes one generation of pnpm or Yarn.
-type nodeManager struct {
-	spec           string // the npm package that provides it
+// packageManager holds the commands and environment for one version of pnpm or Yarn.
+type packageManager struct {
+	spec           string // npm package to install, such as "pnpm@9"
 	install, prune []string
 	frozen         string // flag that forbids changing the lock file
 	env            []string
@@ -189,62 +191,66 @@ var (
 	yarnLockVersion = regexp.MustCompile(`(?m)^__metadata:\s+version:\s*(\d+)`)
 )
 
-// pinnedVersion returns the version in "packageManager", if it names this manager.
-func (n *nodeProject) pinnedVersion(name string) string {
+// pinnedPackageManagerVersion returns the version that "packageManager" in package.json sets for the named
+// tool, or "".
+func (n *nodeProject) pinnedPackageManagerVersion(name string) string {
 	if m := managerVersion.FindStringSubmatch(n.rootPkg.Manager); m != nil && m[1] == name {
 		return m[2]
 	}
 	return ""
 }
 
-func (n *nodeProject) pnpmManager(lock []byte, at Place) nodeManager {
-	version := "9" // the last one that runs install scripts without an allow-list
-	if n.hasRootFile(pnpmWorkspace) {
-		version = "10" // the first one that reads settings from this file
+func (n *nodeProject) configurePnpm(lock []byte, at Place) packageManager {
+	version := "9" // the last pnpm version that runs install scripts without an allow-list
+	if n.hasFileInWorkspaceRoot(pnpmWorkspace) {
+		version = "10" // the first pnpm version that reads settings from pnpm-workspace.yaml
 	}
 	if m := pnpmLockVersion.FindSubmatch(lock); m != nil {
 		version = cmp.Or(map[string]string{"5": "7", "6": "8"}[string(m[1])], version)
 	}
-	m := nodeManager{
-		spec:    "pnpm@" + cmp.Or(n.pinnedVersion("pnpm"), version),
+	m := packageManager{
+		spec:    "pnpm@" + cmp.Or(n.pinnedPackageManagerVersion("pnpm"), version),
 		install: []string{"pnpm", "install", "--prod=false"}, frozen: "--frozen-lockfile",
 		env: []string{"npm_config_store_dir=" + at.Cache("npm") + "/pnpm", "npm_config_package_import_method=copy", "npm_config_confirm_modules_purge=false"},
 	}
 	m.prune = []string{"pnpm", "prune", "--prod", "--config.ignore-scripts=true"}
 	if workspace, _ := n.tree.read(path.Join(n.root, pnpmWorkspace)); bytes.Contains(workspace, []byte("packages:")) {
-		m.prune = nil // it would remove the members' packages
+		m.prune = nil // pnpm prune would remove the dependencies of workspace members
 	}
 	return m
 }
 
-func (n *nodeProject) yarnManager(lock []byte, at Place) nodeManager {
+func (n *nodeProject) configureYarn(lock []byte, at Place) packageManager {
 	version := "1"
 	if m := yarnLockVersion.FindSubmatch(lock); m != nil {
-		// An immutable install fails if Yarn would write another format.
+		// Choose the Yarn version that matches the lock file's format, because yarn install --immutable fails
+		// otherwise.
 		version = cmp.Or(map[string]string{"4": "2", "5": "3.1", "6": "3", "8": "4.9"}[string(m[1])], "4")
 	}
-	version = cmp.Or(n.pinnedVersion("yarn"), version)
+	version = cmp.Or(n.pinnedPackageManagerVersion("yarn"), version)
 	major, _, _ := strings.Cut(version, ".")
 	if major == "1" {
-		// Yarn 1 downloads from the addresses in its lock file, whatever the registry is.
-		if name := path.Join(n.root, yarnLock); n.tree.has(name) && at.Proxy != "" {
+		// Yarn 1 downloads from the URLs in yarn.lock and ignores the registry setting, so point those URLs
+		// at the mirror.
+		if name := path.Join(n.root, yarnLock); n.tree.hasFile(name) && at.Proxy != "" {
 			n.tree.addFile(name, publicRegistry.ReplaceAllLiteralString(string(lock), `resolved "`+strings.TrimSuffix(at.Proxy, "/")+"/"))
 		}
-		return nodeManager{
+		return packageManager{
 			spec:    "yarn@" + version,
 			install: []string{"yarn", "install", "--non-interactive", "--production=false"}, frozen: "--frozen-lockfile",
 			prune: []string{"yarn", "install", "--non-interactive", "--production", "--pure-lockfile", "--ignore-scripts", "--prefer-offline"},
 			env:   []string{"YARN_CACHE_FOLDER=" + at.Cache("npm") + "/yarn"},
 		}
 	}
-	m := nodeManager{
+	m := packageManager{
 		spec: "@yarnpkg/cli-dist@" + version, install: []string{"yarn", "install"}, frozen: "--immutable",
 		env: []string{"YARN_NODE_LINKER=node-modules", "YARN_ENABLE_TELEMETRY=0", "YARN_GLOBAL_FOLDER=" + at.Cache("npm") + "/berry"},
 	}
 	if at.Proxy != "" {
-		m.env = append(m.env, "YARN_NPM_REGISTRY_SERVER="+at.Proxy, "YARN_UNSAFE_HTTP_WHITELIST="+hostname(at.Proxy))
+		m.env = append(m.env, "YARN_NPM_REGISTRY_SERVER="+at.Proxy, "YARN_UNSAFE_HTTP_WHITELIST="+hostnameFromURL(at.Proxy))
 	}
-	// Yarn 2 and 3 prune only with a plugin, and Yarn 4 runs the project's install scripts again.
+	// Remove devDependencies only where that works: Yarn 2 and 3 need a plugin for it, and Yarn 4 would rerun
+	// the project's install scripts.
 	if major != "2" && major != "3" && !n.hasInstallScript() {
 		m.prune = []string{"yarn", "workspaces", "focus", "--all", "--production"}
 	}
@@ -253,7 +259,7 @@ func (n *nodeProject) yarnManager(lock []byte, at Place) nodeManager {
 
 var publicRegistry = regexp.MustCompile(`resolved "https://registry\.(yarnpkg\.com|npmjs\.org)/`)
 
-func hostname(address string) string {
+func hostnameFromURL(address string) string {
 	u, err := url.Parse(address)
 	if err != nil {
 		return ""
@@ -261,20 +267,20 @@ func hostname(address string) string {
 	return u.Hostname()
 }
 
-// addManagerSteps installs pnpm or Yarn from the npm registry and uses it. Both load code from
-// the project while they fetch, so they always need the sandbox.
-func (n *nodeProject) addManagerSteps(j *Job, name string, at Place) error {
-	describe, file := n.pnpmManager, pnpmLock
+// addPnpmOrYarnSteps adds the steps that install pnpm or Yarn and build the project with it. Both tools run
+// project code while they download packages, so they always need BuildKit's isolation.
+func (n *nodeProject) addPnpmOrYarnSteps(j *Job, name string, at Place) error {
+	describe, file := n.configurePnpm, pnpmLock
 	if name == "yarn" {
-		describe, file = n.yarnManager, yarnLock
+		describe, file = n.configureYarn, yarnLock
 	}
 	lock, err := n.tree.read(path.Join(n.root, file))
 	if err != nil {
 		return err
 	}
 	m := describe(lock, at)
-	j.requireSandbox(ReasonSource, remedyNPMLock, "%s runs project code while it downloads packages", name)
-	if n.hasRootFile(file) {
+	j.markNeedsBuildKit(ReasonSource, remedyNPMLock, "%s runs project code while it downloads packages", name)
+	if n.hasFileInWorkspaceRoot(file) {
 		m.install = append(m.install, m.frozen)
 		for _, dependency := range slices.Sorted(maps.Keys(n.pkg.Dependencies)) {
 			if !n.inWorkspace() && !bytes.Contains(lock, []byte(dependency)) {
@@ -282,21 +288,22 @@ func (n *nodeProject) addManagerSteps(j *Job, name string, at Place) error {
 			}
 		}
 	} else {
-		j.warnUnlocked("there is no "+file, "run "+name+" install and commit "+file)
+		j.warnUnlockedDependencies("there is no "+file, "run "+name+" install and commit "+file)
 	}
-	env := slices.Concat(n.environment(at), m.env)
+	env := slices.Concat(n.npmEnvironment(at), m.env)
 	j.Steps = append(j.Steps,
 		Step{
-			What: "install " + name, Env: n.environment(at), Network: true, Secrets: true, Apart: true,
+			What: "install " + name, Env: n.npmEnvironment(at), Network: true, Secrets: true, Apart: true,
 			Args: []string{"npm", "install", "--global", "--prefix", path.Join(at.Home, toolsDirectory), m.spec},
 		},
-		Step{What: "install dependencies", Dir: n.root, Env: env, Network: true, Secrets: true, Args: withNodeHeaders(m.install...)})
-	// Yarn fails on every command if its configuration names a variable that is not set.
+		Step{What: "install dependencies", Dir: n.root, Env: env, Network: true, Secrets: true, Args: wrapCommandWithNodeHeaders(m.install...)})
+	// With Yarn, the build script also gets the build secrets: every Yarn command fails if its configuration
+	// refers to an unset environment variable.
 	if n.pkg.Scripts["build"] != "" {
 		j.Steps = append(j.Steps, Step{What: `run the script "build"`, Dir: n.Dir, Env: env, Network: true, Secrets: name == "yarn", Args: []string{name, "run", "build"}})
 	}
 	if n.shouldPruneDevDependencies() && m.prune != nil {
-		j.Steps = append(j.Steps, Step{What: "remove development dependencies", Dir: n.root, Env: env, Network: true, Secrets: true, Args: withNodeHeaders(m.prune...)})
+		j.Steps = append(j.Steps, Step{What: "remove development dependencies", Dir: n.root, Env: env, Network: true, Secrets: true, Args: wrapCommandWithNodeHeaders(m.prune...)})
 	}
 	return nil
 }

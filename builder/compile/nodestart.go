@@ -14,14 +14,14 @@ import (
 // group is the separator and the variable assignments before it.
 var scriptCall = regexp.MustCompile(`((?:^|[&;|]\s*)(?:\w+=[^\s&;|]*\s+)*)(?:npm|pnpm|yarn)\s+(?:run\s+|run-script\s+)?([\w:.-]+)`)
 
-// startCommand returns the Procfile's command, or else scripts.start. A plain call of a script
-// is replaced by its text, so that the application receives the stop signal. Other calls go
-// through npm, because base images lack pnpm and current Yarn.
+// startCommand returns the Procfile's command, or else scripts.start. A command that is only "npm run NAME"
+// or similar is replaced by that script's text, so that the application receives the stop signal. Other pnpm
+// and Yarn script calls are rewritten to use npm, because base images lack pnpm and current Yarn.
 func (n *nodeProject) startCommand() string {
 	command := cmp.Or(procfileCommand(n.tree.subtree(n.Dir)), "npm start")
 	scripts := n.pkg.Scripts
 	var parts []string
-	for range len(scripts) + 1 { // scripts may call each other in a cycle
+	for range len(scripts) + 1 { // bounded, because scripts may call each other in a cycle
 		m := scriptCall.FindStringSubmatch(command)
 		if m == nil || m[0] != command || m[1] != "" {
 			break
@@ -58,7 +58,7 @@ func (n *nodeProject) startCommand() string {
 // start command of "nest start" or "node -r ts-node/register app.ts".
 func (n *nodeProject) needsDevDependencies() bool {
 	for name := range n.pkg.Dependencies {
-		if n.pkg.Development[name] != "" { // npm counts it as a development package
+		if n.pkg.Development[name] != "" { // npm treats a package in both dependencies and devDependencies as development-only
 			return true
 		}
 	}
@@ -86,10 +86,11 @@ func (n *nodeProject) refersToDevPackage(word string) bool {
 	if program, ok := strings.CutPrefix(word, ".bin/"); ok {
 		return n.pkg.Dependencies[program] == ""
 	}
-	return slices.ContainsFunc(ancestors(word), func(name string) bool { return n.pkg.Development[name] != "" })
+	return slices.ContainsFunc(pathAndAncestors(word), func(name string) bool { return n.pkg.Development[name] != "" })
 }
 
-// chooseEntrypoint returns a product with the start command and its environment.
+// chooseEntrypoint returns a Product that holds only the container's start command, working directory and
+// environment.
 func (n *nodeProject) chooseEntrypoint(exists func(file string) bool) Product {
 	dir := path.Join("/", AppDirectory, n.Dir)
 	main, unclear := n.pkg.mainFile()
@@ -106,11 +107,11 @@ func (n *nodeProject) chooseEntrypoint(exists func(file string) bool) Product {
 		p.Env = append(p.Env, "npm_package_version="+version)
 	}
 	p.Path = slices.Compact([]string{path.Join(dir, "node_modules/.bin"), path.Join("/", AppDirectory, n.root, "node_modules/.bin")})
-	switch file := entryFile(n.command); {
+	switch file := scriptFileInCommand(n.command); {
 	case file != "" && !exists(file):
 		p.Entrypoint, p.Unclear = nil, fmt.Sprintf("the start command %q runs %s, which does not exist", n.command, file)
 	case n.command != "":
-		p.setCommand(n.command)
+		p.setStartCommand(n.command)
 	case hasMain:
 	case exists("server.js") && unclear == "": // npm's default start script
 		p.Entrypoint = []string{"node", path.Join(dir, "server.js")}
@@ -121,13 +122,14 @@ func (n *nodeProject) chooseEntrypoint(exists func(file string) bool) Product {
 }
 
 // entryFileExists reports whether `node file` would find something to run.
-func (n *nodeProject) entryFileExists(app source, file string) bool {
+func (n *nodeProject) entryFileExists(app sourceFiles, file string) bool {
 	file = path.Join(n.Dir, file)
-	return slices.ContainsFunc(append(ancestors(file), file+".js", path.Join(file, "index.js"), path.Join(file, "package.json")), app.has)
+	return slices.ContainsFunc(append(pathAndAncestors(file), file+".js", path.Join(file, "index.js"), path.Join(file, "package.json")), app.hasFile)
 }
 
-// mainFile returns the package's only program, or else its main file.
-func (p packageJSON) mainFile() (file, unclear string) {
+// mainFile returns the sole "bin" entry of package.json, or else "main", or else index.js. If "bin" has
+// several entries, it returns a message that says so instead.
+func (p packageJSON) mainFile() (file, errorMessage string) {
 	var single string
 	var several map[string]string
 	if json.Unmarshal(p.Bin, &single) != nil && json.Unmarshal(p.Bin, &several) == nil {

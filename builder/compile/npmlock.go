@@ -43,39 +43,40 @@ type lockedPackage struct {
 }
 
 // npmLockFileName returns the name of the lock file that npm will use.
-func npmLockFileName(src source) string {
-	if src.has("npm-shrinkwrap.json") {
+func npmLockFileName(src sourceFiles) string {
+	if src.hasFile("npm-shrinkwrap.json") {
 		return "npm-shrinkwrap.json"
 	}
 	return "package-lock.json"
 }
 
-// decodeLock reads npm's lock file, and converts version 1 to the flat form.
-func decodeLock(src source) (packageLock, error) {
+// decodeNPMLock reads npm's lock file. It converts the nested dependencies of lockfileVersion 1 to the flat
+// "packages" map of later versions.
+func decodeNPMLock(src sourceFiles) (packageLock, error) {
 	var lock packageLock
 	if err := decodeJSON(src, npmLockFileName(src), &lock); err != nil {
 		return lock, err
 	}
 	if lock.Version < 2 {
 		lock.Packages = map[string]lockedPackage{}
-		lock.flatten("", lock.Tree)
+		lock.addNestedV1Packages("", lock.Tree)
 	}
 	return lock, nil
 }
 
-func (l packageLock) flatten(parent string, tree map[string]lockedV1) {
+func (l packageLock) addNestedV1Packages(parent string, tree map[string]lockedV1) {
 	for name, p := range tree {
 		packagePath := path.Join(parent, "node_modules", name)
 		l.Packages[packagePath] = lockedPackage{
 			Version: p.Version, Resolved: p.Resolved, Integrity: p.Integrity, Development: p.Dev,
-			Link: strings.Contains(p.Version, ":"), // a location or alias instead of a version
+			Link: strings.Contains(p.Version, ":"), // a value such as "file:../x" or "npm:x@1" is a location or alias
 		}
-		l.flatten(packagePath, p.Dependencies)
+		l.addNestedV1Packages(packagePath, p.Dependencies)
 	}
 }
 
 // checkHashes returns a [ReasonNotLocked] error unless a strong hash pins every package.
-func (l packageLock) checkHashes(src source) error {
+func (l packageLock) checkHashes(src sourceFiles) error {
 	name := npmLockFileName(src)
 	if l.Version < 2 {
 		return fault.Failed(ReasonNotLocked, "run npm install --package-lock-only with npm 7 or newer",
@@ -85,26 +86,27 @@ func (l packageLock) checkHashes(src source) error {
 		entry := l.Packages[packagePath]
 		fetched := webAddress.MatchString(entry.Resolved)
 		workspace, _, _ := strings.Cut(packagePath, "node_modules/")
-		if !fetched && !isInSource(src, entry.Resolved) || !isInSource(src, workspace) || packagePath != "" && path.Clean(packagePath) != packagePath {
+		if !fetched && !localDependencyExists(src, entry.Resolved) || !localDependencyExists(src, workspace) || packagePath != "" && path.Clean(packagePath) != packagePath {
 			return fault.Failed(ReasonNotLocked, remedyNPM, "%s takes %s from %s, which is neither in the source nor an HTTP download",
 				name, packagePath, cmp.Or(entry.Resolved, packagePath))
 		}
-		if l.installsArchive(packagePath) && (!hasStrongHash(entry.Integrity) || fetched && isGitURL(entry.Resolved)) {
+		if l.isInstalledFromTarball(packagePath) && (!hasStrongHash(entry.Integrity) || fetched && isGitURL(entry.Resolved)) {
 			return fault.Failed(ReasonNotLocked, remedyNPM, "%s does not pin %s with a SHA-256 or stronger hash", name, packagePath)
 		}
 	}
 	return nil
 }
 
-// installsArchive reports whether npm unpacks an archive for the entry.
-func (l packageLock) installsArchive(packagePath string) bool {
+// isInstalledFromTarball reports whether npm installs the package from its own tarball.
+func (l packageLock) isInstalledFromTarball(packagePath string) bool {
 	return !l.Packages[packagePath].Link && !l.isBundled(packagePath) && strings.Contains(packagePath, "node_modules/")
 }
 
-// needsDownload reports whether any package comes from outside the source.
+// needsDownload reports whether any package must be downloaded, as opposed to installed from a committed
+// file.
 func (l packageLock) needsDownload() bool {
 	for packagePath, entry := range l.Packages {
-		if l.installsArchive(packagePath) && !strings.HasPrefix(entry.Resolved, "file:") {
+		if l.isInstalledFromTarball(packagePath) && !strings.HasPrefix(entry.Resolved, "file:") {
 			return true
 		}
 	}
@@ -127,11 +129,11 @@ func (l packageLock) packagesWithInstallScripts(development bool) []string {
 
 const remedyNPM = "depend on a published version, or on a file: path inside the bundle's directory"
 
-// isInSource reports whether the path of a local npm dependency exists in the source.
-func isInSource(src source, resolved string) bool {
+// localDependencyExists reports whether the path of a local npm dependency exists in the source.
+func localDependencyExists(src sourceFiles, resolved string) bool {
 	name, err := url.PathUnescape(strings.TrimPrefix(resolved, "file:"))
 	name = path.Clean(name)
-	return err == nil && (name == "." || src.has(name) || src.hasDir(name))
+	return err == nil && (name == "." || src.hasFile(name) || src.hasDir(name))
 }
 
 // isBundled reports whether a package ships inside another one, whose hash covers both. Its own inBundle flag
@@ -142,7 +144,7 @@ func (l packageLock) isBundled(packagePath string) bool {
 		return false
 	}
 	for outer, _, nested := cutLast(packagePath, "/node_modules/"); nested; outer, _, nested = cutLast(outer, "/node_modules/") {
-		if strings.ContainsAny(string(l.Packages[outer].Bundles), `"t`) { // a non-empty list of names, or true
+		if strings.ContainsAny(string(l.Packages[outer].Bundles), `"t`) { // bundleDependencies is a non-empty list of names (has a quote) or true
 			return true
 		}
 	}

@@ -14,8 +14,8 @@ const poetryLock = "poetry.lock"
 type poetryPackage struct {
 	Name, Version string
 	Optional      bool
-	Groups        []string // since Poetry 2
-	Markers       any      // since Poetry 2: one marker, or one per group
+	Groups        []string // dependency groups that need the package; recorded since Poetry 2
+	Markers       any      // environment marker, or a map of them by group; recorded since Poetry 2
 	Files         []lockedFile
 	Dependencies  map[string]any
 	Extras        map[string][]string
@@ -25,19 +25,19 @@ type poetryPackage struct {
 	}
 }
 
-// readPoetryLock returns the dependencies of the main group.
-func (p *pythonProject) readPoetryLock(file string) ([]lockEdge, error) {
+// readPoetryLock returns the project's runtime dependencies (Poetry's "main" group) from poetry.lock.
+func (p *pythonProject) readPoetryLock(file string) ([]dependencyEdge, error) {
 	var lock struct {
 		Package  []poetryPackage
-		Metadata struct{ Files map[string][]lockedFile } // before Poetry 1.3
+		Metadata struct{ Files map[string][]lockedFile } // Poetry before 1.3 lists each package's files here
 	}
 	if err := decodeTOML(p.tree, file, &lock); err != nil {
 		return nil, err
 	}
-	var roots []lockEdge
+	var roots []dependencyEdge
 	graph := poetryGraph{}
 	for _, pkg := range lock.Package {
-		d := pkg.distribution(append(pkg.Files, lock.Metadata.Files[pkg.Name]...))
+		d := pkg.toLockedDistribution(append(pkg.Files, lock.Metadata.Files[pkg.Name]...))
 		switch {
 		case pkg.Groups == nil && graph[d.name] != nil:
 			return nil, fault.Failed(ReasonSource, "run poetry lock with Poetry 2",
@@ -49,16 +49,17 @@ func (p *pythonProject) readPoetryLock(file string) ([]lockEdge, error) {
 			if byGroup, ok := pkg.Markers.(map[string]any); ok {
 				marker, _ = byGroup["main"].(string)
 			}
-			roots = append(roots, lockEdge{to: d, marker: evaluateExtraMarker(marker, "")})
+			roots = append(roots, dependencyEdge{to: d, marker: evaluateExtraMarker(marker, "")})
 		}
 	}
 	if len(graph) == 0 {
 		return roots, nil
 	}
-	// Poetry 1 records neither groups nor markers per package, so they follow from the graph.
+	// Poetry 1 does not record each package's dependency groups or environment markers, so derive them from
+	// the dependency graph.
 	for _, pkg := range lock.Package {
 		if d := graph[normalizePackageName(pkg.Name)]; d != nil {
-			d.edges = map[string][]lockEdge{"": graph.dependencyEdges(pkg.Dependencies, "", nil)}
+			d.edges = map[string][]dependencyEdge{"": graph.dependencyEdges(pkg.Dependencies, "", nil)}
 			for extra, members := range pkg.Extras {
 				d.edges[normalizePackageName(extra)] = graph.dependencyEdges(pkg.Dependencies, extra, members)
 			}
@@ -67,14 +68,14 @@ func (p *pythonProject) readPoetryLock(file string) ([]lockEdge, error) {
 	return graph.dependencyEdges(p.Tool.Poetry.Dependencies, "", nil), nil
 }
 
-func (pkg poetryPackage) distribution(files []lockedFile) *lockedDistribution {
+func (pkg poetryPackage) toLockedDistribution(files []lockedFile) *lockedDistribution {
 	d := &lockedDistribution{
 		name: normalizePackageName(pkg.Name), version: pkg.Version, hashes: hashesOf(files),
 		hasWheel: slices.ContainsFunc(files, func(f lockedFile) bool { return strings.HasSuffix(f.File, ".whl") }),
 	}
 	switch s := pkg.Source; s.Type {
 	case "git":
-		d.url = gitRequirement(s.URL, s.Commit, s.Subdirectory)
+		d.url = pipGitURL(s.URL, s.Commit, s.Subdirectory)
 	case "url":
 		d.url = s.URL
 	case "file", "directory":
@@ -85,15 +86,16 @@ func (pkg poetryPackage) distribution(files []lockedFile) *lockedDistribution {
 	return d
 }
 
-// poetryGraph holds the distributions by normalized name.
+// poetryGraph holds the packages of a poetry.lock, by normalized name.
 type poetryGraph map[string]*lockedDistribution
 
-// dependencyEdges converts a dependency table. Optional entries count only if they are members of the extra.
-func (g poetryGraph) dependencyEdges(dependencies map[string]any, extra string, members []string) []lockEdge {
-	var edges []lockEdge
+// dependencyEdges converts a Poetry dependency table to edges of the dependency graph. An optional dependency
+// is included only if it is in members, the requirements of the named Python extra.
+func (g poetryGraph) dependencyEdges(dependencies map[string]any, extra string, members []string) []dependencyEdge {
+	var edges []dependencyEdge
 	for _, name := range slices.Sorted(maps.Keys(dependencies)) {
 		to := g[normalizePackageName(name)]
-		if to == nil { // "python", or not needed by any supported Python version
+		if to == nil { // not in the lock file: the "python" constraint, or a package that no supported Python version needs
 			continue
 		}
 		alternatives, ok := dependencies[name].([]any)
@@ -105,7 +107,7 @@ func (g poetryGraph) dependencyEdges(dependencies map[string]any, extra string, 
 			if optional, _ := table["optional"].(bool); optional && !slices.ContainsFunc(members, func(m string) bool { return requirementPackageName(m) == to.name }) {
 				continue
 			}
-			edge := lockEdge{to: to, marker: evaluateExtraMarker(poetryMarker(table), extra)}
+			edge := dependencyEdge{to: to, marker: evaluateExtraMarker(environmentMarkerFromPoetry(table), extra)}
 			extras, _ := table["extras"].([]any)
 			for _, e := range extras {
 				if e, ok := e.(string); ok {
@@ -123,8 +125,9 @@ var (
 	pythonBound = regexp.MustCompile(`(<=?|>=?)\s*([\d.]+)`)
 )
 
-// poetryMarker combines a dependency's "markers", "platform" and the bounds in its "python".
-func poetryMarker(table map[string]any) string {
+// environmentMarkerFromPoetry combines the "markers", "platform" and "python" fields of a Poetry dependency
+// into one PEP 508 environment marker.
+func environmentMarkerFromPoetry(table map[string]any) string {
 	var parts []string
 	if marker, ok := table["markers"].(string); ok {
 		parts = append(parts, "("+marker+")")
@@ -140,7 +143,9 @@ func poetryMarker(table map[string]any) string {
 	return strings.Join(parts, " and ")
 }
 
-// evaluateExtraMarker evaluates a marker's tests of "extra". Markers have no literal for true or false.
+// evaluateExtraMarker replaces each comparison such as extra == "x" in a PEP 508 environment marker with its
+// result. Markers have no boolean literals, so the result is written as a comparison that is always true or
+// false on Linux.
 func evaluateExtraMarker(marker, extra string) string {
 	return extraMarker.ReplaceAllStringFunc(marker, func(test string) string {
 		m := extraMarker.FindStringSubmatch(test)

@@ -11,9 +11,9 @@ import (
 
 const severalPrograms = "the bundle has several programs"
 
-// productFromBinaries turns a compiler's output into a product. It starts the only program, or the one
-// that the Procfile names.
-func productFromBinaries(collected []archive.Entry, src source, remedy, emptyMessage string) (Product, error) {
+// productFromBinaries creates a bundle from a compiler's executables. Its entrypoint is the sole executable
+// or, if there are several, the one that the Procfile names.
+func productFromBinaries(collected []archive.Entry, src sourceFiles, remedy, emptyMessage string) (Product, error) {
 	var p Product
 	for _, e := range collected {
 		if e.Kind != archive.Link && !strings.Contains(e.Name, "/") {
@@ -29,7 +29,7 @@ func productFromBinaries(collected []archive.Entry, src source, remedy, emptyMes
 		return p, nil
 	}
 	command := procfileCommand(src)
-	if words := strings.Fields(command); len(words) > 0 && !needsShell(command) && newSource(p.Entries).has(path.Base(words[0])) {
+	if words := strings.Fields(command); len(words) > 0 && !needsShell(command) && newSourceFiles(p.Entries).hasFile(path.Base(words[0])) {
 		p.Entrypoint = append([]string{"/" + path.Base(words[0])}, words[1:]...)
 	} else {
 		p.Unclear = severalPrograms
@@ -37,25 +37,27 @@ func productFromBinaries(collected []archive.Entry, src source, remedy, emptyMes
 	return p, nil
 }
 
-// programCall matches a command up to the program's own arguments.
+// programCall matches the part of a shell command before the program's arguments, such as "A=1 go run ./cmd/x
+// ".
 var programCall = regexp.MustCompile(`^(\w+=\S*\s+)*(exec\s+)?(go run\s+(-\S+\s+)*\S+|cargo run.*?(\s--\s|$)|\S+)\s*`)
 
-// warnIgnoredArguments warns that a bundle's only program starts without the Procfile's
-// arguments. Passing them would change the start command of existing bundles.
-func (j *Job) warnIgnoredArguments(src source, o Options) {
+// warnIgnoredProcfileArguments warns that a bundle with a single executable starts without the arguments in
+// its Procfile. Passing them would change the start command of existing bundles.
+func (j *Job) warnIgnoredProcfileArguments(src sourceFiles, o Options) {
 	if o.Container && !o.OwnStart && !o.OwnArgs && programCall.ReplaceAllString(procfileCommand(src), "") != "" {
 		j.Warnings = append(j.Warnings, `the Procfile's arguments are ignored because the bundle has one program; put them in the container's "command"`)
 	}
 }
 
-// withFiles adds runtime files beside the programs, where relative paths find them.
-func withFiles(p Product, src source, patterns []string) (Product, error) {
+// withRuntimeFiles adds the source files that match patterns next to the bundle's executables, and sets the
+// working directory so that the programs can open them by relative path.
+func withRuntimeFiles(p Product, src sourceFiles, patterns []string) (Product, error) {
 	if len(patterns) == 0 {
 		return p, nil
 	}
-	files := src.match(patterns...)
+	files := src.matchingFiles(patterns...)
 	for _, program := range p.Entries {
-		if files.contains(program.Name) {
+		if files.hasFileOrDir(program.Name) {
 			return p, fault.Failed(ReasonSource, "rename one of them, or use a Dockerfile",
 				"files: %s is also the name of a program in the bundle", program.Name)
 		}

@@ -17,16 +17,17 @@ var python = language{
 	file: "pyproject.toml", needsBase: true, caches: []string{"pip"}, path: []string{"/usr/local/bin"},
 	versionCommands: [][]string{{"python3", "-c", "import platform; print(platform.python_version())"}},
 	parseVersion:    func(lines []string) (string, error) { return joinToolVersions(lines, "python") },
-	plan:            planPython,
+	plan:            planPythonBuild,
 
-	components: pythonComponents,
+	components: listPythonDependencies,
 }
 
 const (
 	requirements = "requirements.txt"
-	wheels       = "wheels" // committed wheels, which replace the package index
+	wheels       = "wheels" // directory of vendored wheels, which pip uses instead of the package index
 	mainFile     = "__main__.py"
-	// generatedDirectory holds the files that a job adds to the source.
+	// generatedDirectory holds the scripts and requirements files that the builder adds to the project's
+	// source.
 	generatedDirectory = ".mesh-build"
 	wheelReport        = ".mesh-wheels.json"
 )
@@ -55,48 +56,48 @@ type pyproject struct {
 type pythonProject struct {
 	Options
 	pyproject
-	tree, src source
-	hashed    string   // requirements file in which a hash locks every line
-	unhashed  []string // pip arguments for all other requirements
-	options   []string // pip options that locate packages
-	required  []string // distributions that must end up installed
-	offline   bool     // every package is in the source
-	// zipapp selects the layout with dependencies beside the project's modules, which runs
-	// without any environment variable.
+	tree, src sourceFiles
+	hashed    string   // path of a requirements file in which every requirement has a hash
+	unhashed  []string // pip arguments for the requirements that have no hash
+	options   []string // pip options such as --find-links and --extra-index-url
+	required  []string // names of the packages that must be installed for the build to succeed
+	offline   bool     // every dependency is vendored, so pip needs no network
+	// zipapp installs the dependencies next to the project's Python modules, so that `python3 DIR` runs the
+	// application without PYTHONPATH.
 	zipapp bool
 }
 
-func planPython(tree source, o Options, at Place) (*Job, error) {
+func planPythonBuild(tree sourceFiles, o Options, at Place) (*Job, error) {
 	p := &pythonProject{Options: o, tree: tree, src: tree.subtree(o.Dir)}
 	if err := decodeTOML(p.src, "pyproject.toml", &p.pyproject); err != nil {
 		return nil, err
 	}
 	p.offline = p.src.hasDir(wheels)
 	wanted, _ := p.Tool.Poetry.Dependencies["python"].(string)
-	j := &Job{MinSeries: minimumSeries(Python, cmp.Or(p.Project.Python, wanted))}
-	if err := p.readDependencies(j, at); err != nil {
+	j := &Job{MinSeries: minimumInterpreterVersion(Python, cmp.Or(p.Project.Python, wanted))}
+	if err := p.loadDependencies(j, at); err != nil {
 		return nil, err
 	}
-	product, err := p.chooseLayout(j)
+	product, err := p.arrangeProjectFiles(j)
 	if err != nil {
 		return nil, err
 	}
 	j.Unclear = product.Unclear
 	j.Finish = func([]archive.Entry) (Product, error) { return product, nil }
 	if p.hashed != "" || p.unhashed != nil {
-		p.addSteps(j, at)
+		p.addPipSteps(j, at)
 		j.Finish = func(collected []archive.Entry) (Product, error) {
-			return p.addInstalledPackages(product, newSource(collected))
+			return p.addInstalledPackages(product, newSourceFiles(collected))
 		}
-	} else if missing := p.missingRequirements(nil); missing != "" {
+	} else if missing := p.joinMissingPackageNames(nil); missing != "" {
 		return nil, fault.Failed(ReasonSource, "add it to "+requirements, "the start command needs %s, and the project declares no dependencies", missing)
 	}
 	return j, nil
 }
 
-// readDependencies uses a requirements.txt with hashes, else uv.lock or poetry.lock, else
-// whatever the project declares.
-func (p *pythonProject) readDependencies(j *Job, at Place) error {
+// loadDependencies determines what pip must install. It prefers a requirements.txt with hashes, then uv.lock,
+// then poetry.lock, and falls back to the project's unlocked requirements.
+func (p *pythonProject) loadDependencies(j *Job, at Place) error {
 	p.addRequirements(p.Project.Dependencies)
 	for name, spec := range p.Tool.Poetry.Dependencies {
 		if _, unconditional := spec.(string); unconditional && name != "python" {
@@ -107,30 +108,31 @@ func (p *pythonProject) readDependencies(j *Job, at Place) error {
 	if err != nil {
 		return err
 	}
-	unlocked, listed := checkPins(data), slices.Collect(logicalLines(data))
+	unlocked, listed := checkRequirementsPinned(data), slices.Collect(logicalLines(data))
 	if unlocked == nil && len(listed) > 0 {
 		p.hashed = path.Join(p.Dir, requirements)
-		return p.checkListed(requirements, "run pip-compile --generate-hashes", listed)
+		return p.checkLockHasRequiredPackages(requirements, "run pip-compile --generate-hashes", listed)
 	}
 	if root, ok := p.tree.nearestDirWith(p.Dir, uvLock); ok {
-		return p.useLock(j, at, path.Join(root, uvLock), "run uv lock", p.readUVLock)
+		return p.convertLockToRequirements(j, at, path.Join(root, uvLock), "run uv lock", p.readUVLock)
 	}
-	if p.src.has(poetryLock) {
-		return p.useLock(j, at, path.Join(p.Dir, poetryLock), "run poetry lock", p.readPoetryLock)
+	if p.src.hasFile(poetryLock) {
+		return p.convertLockToRequirements(j, at, path.Join(p.Dir, poetryLock), "run poetry lock", p.readPoetryLock)
 	}
-	return p.resolveUnlocked(j, unlocked)
+	return p.useUnlockedRequirements(j, unlocked)
 }
 
 func (p *pythonProject) addRequirements(lines []string) {
 	for _, line := range lines {
-		if name := requiredName(line); name != "" {
+		if name := unconditionalPackageName(line); name != "" {
 			p.required = append(p.required, name)
 		}
 	}
 }
 
-// missingRequirements returns the required distributions that are not among the lines.
-func (p *pythonProject) missingRequirements(lines []string) string {
+// joinMissingPackageNames returns the comma-separated names of the required packages that no requirement line
+// mentions.
+func (p *pythonProject) joinMissingPackageNames(lines []string) string {
 	missing := map[string]bool{}
 	for _, name := range p.required {
 		missing[name] = true
@@ -141,15 +143,16 @@ func (p *pythonProject) missingRequirements(lines []string) string {
 	return strings.Join(slices.Sorted(maps.Keys(missing)), ", ")
 }
 
-func (p *pythonProject) checkListed(file, remedy string, lines []string) error {
-	if missing := p.missingRequirements(lines); missing != "" {
+func (p *pythonProject) checkLockHasRequiredPackages(file, remedy string, lines []string) error {
+	if missing := p.joinMissingPackageNames(lines); missing != "" {
 		return fault.Failed(ReasonNotLocked, remedy+" and commit "+file, "%s is out of date: it lacks %s, which pyproject.toml depends on", file, missing)
 	}
 	return nil
 }
 
-// resolveUnlocked lets pip resolve requirements.txt together with pyproject.toml.
-func (p *pythonProject) resolveUnlocked(j *Job, cause error) error {
+// useUnlockedRequirements configures pip to install the dependencies in requirements.txt and pyproject.toml,
+// for a project without a lock file.
+func (p *pythonProject) useUnlockedRequirements(j *Job, cause error) error {
 	lines, err := readRequirements(p.tree, p.Dir, path.Join(p.Dir, requirements), map[string]bool{})
 	if err != nil {
 		return err
@@ -170,31 +173,32 @@ func (p *pythonProject) resolveUnlocked(j *Job, cause error) error {
 	case p.needsBuildBackend():
 		p.unhashed, p.offline = []string{"."}, false
 		cause = fault.Failed(ReasonNotLocked, remedyPython, "only the project's build backend knows its dependencies")
-	case p.src.has("Pipfile") && !p.src.has(requirements):
+	case p.src.hasFile("Pipfile") && !p.src.hasFile(requirements):
 		return fault.Failed(ReasonSource, "run pipenv requirements --hash > requirements.txt and commit it", "bundles do not support Pipfile")
 	default:
 		return nil
 	}
 	if !p.offline {
-		return j.allowUnlocked(cause)
+		return j.allowUnlockedDependencies(cause)
 	}
-	j.warnUnlocked(cause.Error(), remedyPython)
+	j.warnUnlockedDependencies(cause.Error(), remedyPython)
 	j.RunsCode = "requirements without hashes can name source packages"
 	return nil
 }
 
-// needsBuildBackend reports whether dependencies are declared in a form that pip cannot read itself.
+// needsBuildBackend reports whether only the project's build backend, such as setuptools or Poetry, can list
+// its dependencies.
 func (p *pythonProject) needsBuildBackend() bool {
 	for _, name := range []string{"setup.py", "setup.cfg"} {
 		if data, _ := p.src.read(name); strings.Contains(string(data), "install_requires") {
 			return true
 		}
 	}
-	return len(p.required) > 0 || len(p.Tool.Poetry.Dependencies) > 1 || slices.Contains(p.Project.Dynamic, "dependencies") && !p.src.has(requirements)
+	return len(p.required) > 0 || len(p.Tool.Poetry.Dependencies) > 1 || slices.Contains(p.Project.Dynamic, "dependencies") && !p.src.hasFile(requirements)
 }
 
-// addSteps collects all dependencies as wheels, and then unpacks them.
-func (p *pythonProject) addSteps(j *Job, at Place) {
+// addPipSteps adds the steps that download or build all dependencies as wheels and then unpack them.
+func (p *pythonProject) addPipSteps(j *Job, at Place) {
 	env := []string{
 		"PIP_DISABLE_PIP_VERSION_CHECK=1", "PIP_NO_INPUT=1", "PIP_CONFIG_FILE=/dev/null", "PIP_ROOT_USER_ACTION=ignore",
 		"PIP_CACHE_DIR=" + at.Cache("pip"), "PYTHONDONTWRITEBYTECODE=1", "PYTHONNOUSERSITE=1", "PIP_PROGRESS_BAR=off",
@@ -202,14 +206,14 @@ func (p *pythonProject) addSteps(j *Job, at Place) {
 	if at.Proxy != "" {
 		env = append(env, "PIP_INDEX_URL="+at.Proxy)
 	}
-	if strings.HasPrefix(at.Proxy, "http://") { // pip would ignore the index
-		env = append(env, "PIP_TRUSTED_HOST="+hostname(at.Proxy))
+	if strings.HasPrefix(at.Proxy, "http://") { // pip ignores an HTTP index unless its host is marked as trusted
+		env = append(env, "PIP_TRUSTED_HOST="+hostnameFromURL(at.Proxy))
 	}
 	if at.Certificates != "" {
 		env = append(env, "PIP_CERT="+at.Certificates)
 	}
 	uncached := append(slices.Clone(env), "PIP_NO_CACHE_DIR=1")
-	collected, target := path.Join(at.Tmp, wheels), p.targetOptions()
+	collected, target := path.Join(at.Tmp, wheels), p.pipPlatformFlags()
 	// -I keeps the project's modules from shadowing those that pip imports.
 	pip := slices.Concat([]string{"python3", "-I", "-m", "pip", "download", "--only-binary=:all:", "-d", collected}, target)
 	if p.allowsNetwork() && target == nil {
@@ -240,8 +244,9 @@ func (p *pythonProject) addSteps(j *Job, at Place) {
 	})
 }
 
-// targetOptions make pip choose wheels for the base image instead of its own interpreter.
-func (p *pythonProject) targetOptions() []string {
+// pipPlatformFlags returns the flags that make pip choose wheels for the base image's Python version and C
+// library instead of its own.
+func (p *pythonProject) pipPlatformFlags() []string {
 	var options []string
 	if p.Runtime.Version != "" {
 		options = append(options, "--python-version="+p.Runtime.Version)

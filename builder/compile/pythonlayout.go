@@ -13,31 +13,33 @@ import (
 	"github.com/mesh-control/mesh/builder/fault"
 )
 
-// packagesDirectory holds the dependencies in the project layout, under [AppDirectory].
+// packagesDirectory is the directory under [AppDirectory] for installed dependencies that are found through
+// PYTHONPATH.
 const packagesDirectory = ".packages"
 
 const pythonShebang = "#!/usr/bin/env python3\n"
 
-// chooseLayout returns the project's own files and its start command. Archives use the zipapp layout,
-// and so do the containers that Mesh could build before it read start commands.
-func (p *pythonProject) chooseLayout(j *Job) (Product, error) {
+// arrangeProjectFiles returns the bundle's files, without dependencies, and its start command. A bundle that
+// runs outside a container becomes a directory for `python3 DIR`. So do container bundles that older Mesh
+// releases could already build, for compatibility. All others keep their source layout.
+func (p *pythonProject) arrangeProjectFiles(j *Job) (Product, error) {
 	projectFiles := maps.Clone(p.src)
 	maps.DeleteFunc(projectFiles, func(name string, _ archive.Entry) bool { return strings.HasPrefix(name, wheels+"/") })
 	plainLock := p.unhashed == nil && !strings.HasPrefix(p.hashed, generatedDirectory)
 	if !p.Container || p.OwnBase && plainLock {
-		product, err := p.zipappLayout(maps.Clone(projectFiles))
+		product, err := p.arrangeAsZipappDirectory(maps.Clone(projectFiles))
 		if err != nil || !p.Container || p.OwnStart || product.Unclear == "" {
 			if command := procfileCommand(projectFiles); p.Container && !p.OwnStart && command != "" {
-				j.warn(`the bundle names a "base", so it starts %s and not %q; set "entrypoint" to choose`, mainFile, command)
+				j.addWarning(`the bundle names a "base", so it starts %s and not %q; set "entrypoint" to choose`, mainFile, command)
 			}
 			p.zipapp = true
 			return product, err
 		}
 	}
-	return p.projectLayout(projectFiles)
+	return p.arrangeWithPythonPath(projectFiles)
 }
 
-func (p *pythonProject) scripts() map[string]string {
+func (p *pythonProject) consoleScripts() map[string]string {
 	if len(p.Project.Scripts) > 0 {
 		return p.Project.Scripts
 	}
@@ -50,10 +52,11 @@ func (p *pythonProject) scripts() map[string]string {
 	return scripts
 }
 
-// zipappLayout is a directory that `python3 DIR` runs: the content of src/ if there is one.
-func (p *pythonProject) zipappLayout(projectFiles source) (Product, error) {
+// arrangeAsZipappDirectory arranges the project so that `python3 DIR` runs it. If the project has a src/
+// directory, its content becomes the top level.
+func (p *pythonProject) arrangeAsZipappDirectory(projectFiles sourceFiles) (Product, error) {
 	if projectFiles.hasDir("src") {
-		files := projectFiles.match(p.Files...)
+		files := projectFiles.matchingFiles(p.Files...)
 		projectFiles = projectFiles.subtree("src")
 		maps.Copy(projectFiles, files)
 	}
@@ -61,8 +64,8 @@ func (p *pythonProject) zipappLayout(projectFiles source) (Product, error) {
 	if len(p.Files) > 0 {
 		product.WorkingDir = "/" + AppDirectory
 	}
-	switch scripts := p.scripts(); {
-	case projectFiles.has(mainFile):
+	switch scripts := p.consoleScripts(); {
+	case projectFiles.hasFile(mainFile):
 	case len(scripts) == 1:
 		for name, target := range scripts {
 			text, err := launcherScript(name, target)
@@ -78,8 +81,9 @@ func (p *pythonProject) zipappLayout(projectFiles source) (Product, error) {
 	return product, nil
 }
 
-// projectLayout keeps the source as it is, and finds dependencies through the environment.
-func (p *pythonProject) projectLayout(projectFiles source) (Product, error) {
+// arrangeWithPythonPath keeps the project's source layout, and sets PYTHONPATH and PATH so that its
+// dependencies are found.
+func (p *pythonProject) arrangeWithPythonPath(projectFiles sourceFiles) (Product, error) {
 	app, packages := "/"+AppDirectory, path.Join("/", AppDirectory, packagesDirectory)
 	search := []string{app, packages}
 	if projectFiles.hasDir("src") {
@@ -87,18 +91,18 @@ func (p *pythonProject) projectLayout(projectFiles source) (Product, error) {
 	}
 	product := Product{WorkingDir: app, Path: []string{packages + "/bin"}, Env: []string{"PYTHONPATH=" + strings.Join(search, ":"), "PYTHONUNBUFFERED=1"}}
 	command := p.startCommand()
-	switch file := entryFile(command); {
+	switch file := scriptFileInCommand(command); {
 	case command == "":
 		product.Unclear = "there is no Procfile, " + strings.Join(pythonEntryFiles, ", ") + " or single script in pyproject.toml"
-	case !projectFiles.contains(file):
+	case !projectFiles.hasFileOrDir(file):
 		product.Unclear = fmt.Sprintf("the start command %q runs %s, which does not exist", command, file)
 	default:
-		product.setCommand(command)
-		if server := applicationServer.FindStringSubmatch(command); server != nil && p.usesDefaultBase() && !p.OwnStart {
+		product.setStartCommand(command)
+		if server := applicationServer.FindStringSubmatch(command); server != nil && p.usesDefaultBaseImage() && !p.OwnStart {
 			p.addRequirements(server[1:])
 		}
 	}
-	for name, target := range p.scripts() {
+	for name, target := range p.consoleScripts() {
 		text, err := launcherScript(name, target)
 		if err != nil {
 			return product, err
@@ -108,8 +112,9 @@ func (p *pythonProject) projectLayout(projectFiles source) (Product, error) {
 	}
 	// PYTHONPATH alone does not process the .pth files that some packages install.
 	projectFiles.addFile(packagesDirectory+"/sitecustomize.py", "import os\nimport site\n\nsite.addsitedir(os.path.dirname(__file__))\n")
-	if name, version := p.name(), cmp.Or(p.Project.Version, p.Tool.Poetry.Version); name != "" && version != "" {
-		// For importlib.metadata.version.
+	if name, version := p.normalizedName(), cmp.Or(p.Project.Version, p.Tool.Poetry.Version); name != "" && version != "" {
+		// Write package metadata, so that the application can look up its own version with
+		// importlib.metadata.
 		projectFiles.addFile(fmt.Sprintf("%s/%s-%s.dist-info/METADATA", packagesDirectory, strings.ReplaceAll(name, "-", "_"), version),
 			fmt.Sprintf("Metadata-Version: 2.1\nName: %s\nVersion: %s\n", name, version))
 	}
@@ -117,7 +122,7 @@ func (p *pythonProject) projectLayout(projectFiles source) (Product, error) {
 	return product, nil
 }
 
-func (p *pythonProject) name() string {
+func (p *pythonProject) normalizedName() string {
 	return normalizePackageName(cmp.Or(p.Project.Name, p.Tool.Poetry.Name))
 }
 
@@ -137,18 +142,18 @@ func (p *pythonProject) startCommand() string {
 	}
 	for _, file := range pythonEntryFiles {
 		for _, name := range []string{file, "src/" + file} {
-			if p.src.has(name) {
+			if p.src.hasFile(name) {
 				return "python3 " + name
 			}
 		}
-		if scripts := slices.Collect(maps.Keys(p.scripts())); len(scripts) == 1 { // ranks just after __main__.py
+		if scripts := slices.Collect(maps.Keys(p.consoleScripts())); len(scripts) == 1 { // a sole console script beats all entry files but __main__.py
 			return scripts[0]
 		}
 	}
 	return ""
 }
 
-// launcherScript returns a program that calls the entry point of a script.
+// launcherScript returns Python source that calls a console script's entry point, given as "module:function".
 func launcherScript(name, target string) (string, error) {
 	m := entryPoint.FindStringSubmatch(strings.TrimSpace(target))
 	if m == nil {
@@ -164,7 +169,7 @@ func executableEntry(name, text string) archive.Entry {
 }
 
 // addInstalledPackages adds the installed packages to the project's own files.
-func (p *pythonProject) addInstalledPackages(product Product, installed source) (Product, error) {
+func (p *pythonProject) addInstalledPackages(product Product, installed sourceFiles) (Product, error) {
 	if err := decodeJSON(installed, wheelReport, &product.Components); err != nil {
 		return product, err
 	}
@@ -174,21 +179,21 @@ func (p *pythonProject) addInstalledPackages(product Product, installed source) 
 		c.Type, c.Name = "pypi", normalizePackageName(c.Name)
 		names = append(names, c.Name)
 	}
-	if missing := p.missingRequirements(names); missing != "" {
+	if missing := p.joinMissingPackageNames(names); missing != "" {
 		return product, fault.Failed(ReasonCompile, "add it to the dependencies, and check its environment markers against the Python version",
 			"the project depends on %s, which pip did not install", missing)
 	}
-	all, dir := newSource(product.Entries), path.Join(AppDirectory, packagesDirectory)
+	all, dir := newSourceFiles(product.Entries), path.Join(AppDirectory, packagesDirectory)
 	if p.zipapp {
 		dir = AppDirectory
 	}
-	for _, e := range prefixEntries(installed.entries(), "", p.isPipLeftover) {
+	for _, e := range prefixEntries(installed.entries(), "", p.isNonReproduciblePipFile) {
 		name := e.Name
 		if strings.HasPrefix(name, "bin/") {
-			e = portableScript(installed, e)
+			e = withPortableShebang(installed, e)
 		}
 		e.Name = path.Join(dir, name)
-		if p.zipapp && all.has(e.Name) && !slices.Contains(names, p.name()) {
+		if p.zipapp && all.hasFile(e.Name) && !slices.Contains(names, p.normalizedName()) {
 			return product, fault.Failed(ReasonSource, "rename the project's file", "a dependency also installs %s", name)
 		}
 		all[e.Name] = e
@@ -197,17 +202,19 @@ func (p *pythonProject) addInstalledPackages(product Product, installed source) 
 	return product, nil
 }
 
-// isPipLeftover reports whether an installed file depends on where pip ran.
-func (p *pythonProject) isPipLeftover(name string) bool {
+// isNonReproduciblePipFile reports whether an installed file must be left out of the bundle, because its
+// content depends on the build environment.
+func (p *pythonProject) isNonReproduciblePipFile(name string) bool {
 	return name == wheelReport || p.zipapp && strings.HasPrefix(name, "bin/") || strings.HasSuffix(name, ".dist-info/RECORD") || strings.Contains("/"+name, "/__pycache__/")
 }
 
-// portableScript replaces the path of the installing interpreter in a script's first line.
-func portableScript(installed source, e archive.Entry) archive.Entry {
+// withPortableShebang replaces the build-time interpreter path in a Python script's shebang with /usr/bin/env
+// python3.
+func withPortableShebang(installed sourceFiles, e archive.Entry) archive.Entry {
 	if e.Size > 1<<20 {
 		return e
 	}
-	data, _ := installed.read(e.Name) // packing reports an unreadable file
+	data, _ := installed.read(e.Name) // a read error is reported later, when the bundle's tar is written
 	if first, rest, _ := strings.Cut(string(data), "\n"); strings.HasPrefix(first, "#!") && strings.Contains(first, "python") {
 		return executableEntry(e.Name, pythonShebang+rest)
 	}

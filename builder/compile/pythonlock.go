@@ -18,24 +18,27 @@ type lockedDistribution struct {
 	name, version string
 	hashes        []string
 	hasWheel      bool
-	// At most one location is set. Paths are relative to the lock file.
+	// Where the package comes from; at most one of these is set. Paths are relative to the lock file.
 	index, path, url string
-	virtual          bool // only its dependencies are installed
-	// edges are the dependencies by extra; "" holds those that always apply.
-	edges map[string][]lockEdge
+	virtual          bool // the package itself is not installed, only its dependencies
+	// edges holds the package's dependencies by the name of the Python extra that enables them; the key ""
+	// holds those that need no extra.
+	edges map[string][]dependencyEdge
 }
 
-type lockEdge struct {
+type dependencyEdge struct {
 	to     *lockedDistribution
 	marker string
 	extras []string
 }
 
-// condition is a disjunction of conjunctions of environment markers. pip evaluates it.
-type condition [][]string
+// installCondition specifies when pip must install a package. It is true if all PEP 508 environment markers
+// in any one inner list are true.
+type installCondition [][]string
 
-// add reports whether the term widens the condition.
-func (c *condition) add(term []string) bool {
+// addAlternative adds a list of environment markers as an "or" branch. It returns false if an existing branch
+// already covers it.
+func (c *installCondition) addAlternative(term []string) bool {
 	implies := func(a, b []string) bool {
 		return !slices.ContainsFunc(b, func(marker string) bool { return !slices.Contains(a, marker) })
 	}
@@ -46,8 +49,9 @@ func (c *condition) add(term []string) bool {
 	return true
 }
 
-// markerSuffix returns the condition as the end of a requirement.
-func (c condition) markerSuffix() string {
+// markerSuffix formats the condition as the " ; MARKERS" suffix of a requirements.txt line, or "" if it is
+// always true.
+func (c installCondition) markerSuffix() string {
 	var terms []string
 	for _, term := range c {
 		if len(term) == 0 {
@@ -59,17 +63,18 @@ func (c condition) markerSuffix() string {
 	return " ; " + strings.Join(terms, " or ")
 }
 
-// maxTerms bounds a condition, which can grow exponentially with the depth of the graph.
+// maxTerms limits the "or" branches of an installCondition, which can grow exponentially with the depth of
+// the dependency graph.
 const maxTerms = 256
 
 // reachableDistributions returns the distributions that the roots depend on, each with the condition under
 // which it is needed. It returns false if a condition grows too large.
-func reachableDistributions(roots []lockEdge) (map[*lockedDistribution]*condition, bool) {
+func reachableDistributions(roots []dependencyEdge) (map[*lockedDistribution]*installCondition, bool) {
 	type visit struct {
-		edges []lockEdge
+		edges []dependencyEdge
 		term  []string
 	}
-	byExtra := map[string]map[*lockedDistribution]*condition{}
+	byExtra := map[string]map[*lockedDistribution]*installCondition{}
 	for queue := []visit{{edges: roots}}; len(queue) > 0; queue = queue[1:] {
 		for _, edge := range queue[0].edges {
 			term := queue[0].term
@@ -79,12 +84,12 @@ func reachableDistributions(roots []lockEdge) (map[*lockedDistribution]*conditio
 			for _, extra := range append([]string{""}, edge.extras...) {
 				extra = normalizePackageName(extra)
 				if byExtra[extra] == nil {
-					byExtra[extra] = map[*lockedDistribution]*condition{}
+					byExtra[extra] = map[*lockedDistribution]*installCondition{}
 				}
 				if byExtra[extra][edge.to] == nil {
-					byExtra[extra][edge.to] = &condition{}
+					byExtra[extra][edge.to] = &installCondition{}
 				}
-				if c := byExtra[extra][edge.to]; c.add(term) {
+				if c := byExtra[extra][edge.to]; c.addAlternative(term) {
 					if len(*c) > maxTerms {
 						return nil, false
 					}
@@ -96,11 +101,13 @@ func reachableDistributions(roots []lockEdge) (map[*lockedDistribution]*conditio
 	return byExtra[""], true
 }
 
-// lockedLine is the form of a generated requirement. It leaves no room for pip options.
+// lockedLine validates a requirements.txt line generated from a lock file, so that the lock file cannot
+// inject pip options.
 var lockedLine = regexp.MustCompile(`^[a-z0-9][a-z0-9-]*==[\w.!+-]+( ;( +[\w.,'"()<>=!~*+][\w.,'"()<>=!~*+-]*)+)?( --hash=sha\d+:[0-9a-f]+)*$`)
 
-// useLock converts a lock file to requirements for pip, so that no other tool has to be downloaded.
-func (p *pythonProject) useLock(j *Job, at Place, file, remedy string, read func(file string) ([]lockEdge, error)) error {
+// convertLockToRequirements generates pip requirements files from uv.lock or poetry.lock, so that neither uv
+// nor Poetry has to be downloaded.
+func (p *pythonProject) convertLockToRequirements(j *Job, at Place, file, remedy string, read func(file string) ([]dependencyEdge, error)) error {
 	roots, err := read(file)
 	if err != nil {
 		return err
@@ -136,10 +143,11 @@ func (p *pythonProject) useLock(j *Job, at Place, file, remedy string, read func
 		p.tree.addFile(name, strings.Join(unhashed, "\n")+"\n")
 		p.unhashed = []string{"--no-deps", "-r", path.Join(at.Src, name)}
 	}
-	return p.checkListed(file, remedy, names)
+	return p.checkLockHasRequiredPackages(file, remedy, names)
 }
 
-// requirementLine returns the line for a distribution, and records where pip finds it.
+// requirementLine returns the requirements.txt line for a locked package. It also adds the pip options needed
+// to find that package.
 func (p *pythonProject) requirementLine(j *Job, at Place, file string, d *lockedDistribution, marker string) (string, error) {
 	suffix := marker
 	for _, hash := range d.hashes {
@@ -151,7 +159,7 @@ func (p *pythonProject) requirementLine(j *Job, at Place, file string, d *locked
 			"%s: package %q has an invalid name, version, URL, marker or hash", file, d.name)
 	}
 	if !d.hasWheel && marker == "" || len(d.hashes) == 0 || d.url != "" {
-		j.requireSandbox(ReasonSource, "depend on a published wheel", "%s: %s is not a wheel with a hash, so fetching it can run its code", file, d.name)
+		j.markNeedsBuildKit(ReasonSource, "depend on a published wheel", "%s: %s is not a wheel with a hash, so fetching it can run its code", file, d.name)
 		p.offline = false
 	}
 	remote := strings.HasPrefix(d.index, "https://") || strings.HasPrefix(d.index, "http://")
@@ -161,18 +169,18 @@ func (p *pythonProject) requirementLine(j *Job, at Place, file string, d *locked
 		return d.name + " @ " + d.url + suffix, nil
 	case remote || d.index+d.path == "":
 		p.offline = p.offline && p.hasCommittedWheel(d)
-		if remote && hostname(d.index) != "pypi.org" {
-			p.addOption("--extra-index-url=" + d.index)
+		if remote && hostnameFromURL(d.index) != "pypi.org" {
+			p.addPipOption("--extra-index-url=" + d.index)
 		}
-	case !p.tree.contains(local):
+	case !p.tree.hasFileOrDir(local):
 		return "", missingInputError(local, "commit it, or "+remedyInputs,
 			"%s takes %s from %s, which is not among the bundle's files", file, d.name, local)
 	case d.index != "":
-		p.addOption("--find-links=" + path.Join(at.Src, local))
+		p.addPipOption("--find-links=" + path.Join(at.Src, local))
 	case strings.HasSuffix(local, ".whl"):
-		p.addOption("--find-links=" + path.Join(at.Src, path.Dir(local)))
+		p.addPipOption("--find-links=" + path.Join(at.Src, path.Dir(local)))
 	default:
-		j.requireSandbox(ReasonSource, "depend on a wheel", "%s: %s has to be built from source", file, d.name)
+		j.markNeedsBuildKit(ReasonSource, "depend on a wheel", "%s: %s has to be built from source", file, d.name)
 		return d.name + " @ " + (&url.URL{Scheme: "file", Path: path.Join(at.Src, local)}).String() + suffix, nil
 	}
 	return line, nil
@@ -187,7 +195,7 @@ func (p *pythonProject) hasCommittedWheel(d *lockedDistribution) bool {
 	return false
 }
 
-func (p *pythonProject) addOption(option string) {
+func (p *pythonProject) addPipOption(option string) {
 	if !slices.Contains(p.options, option) {
 		p.options = append(p.options, option)
 	}
@@ -206,8 +214,8 @@ func hashesOf(files []lockedFile) []string {
 	return hashes
 }
 
-// gitRequirement returns pip's URL for a commit.
-func gitRequirement(repository, commit, subdirectory string) string {
+// pipGitURL returns the git+ URL with which pip installs a package from a commit.
+func pipGitURL(repository, commit, subdirectory string) string {
 	address := "git+" + repository + "@" + commit
 	if subdirectory != "" {
 		address += "#subdirectory=" + subdirectory

@@ -79,15 +79,15 @@ func TestPythonLockBecomesRuntimeRequirements(t *testing.T) {
 		files  files
 		marker string
 	}{
-		"uv":       {pythonApp.with(uvLock, uvFixture), "(os_name == 'nt')"},
-		"Poetry 2": {pythonApp.with(poetryLock, poetry2Fixture), "(os_name == 'nt')"},
+		"uv":       {pythonApp.withFile(uvLock, uvFixture), "(os_name == 'nt')"},
+		"Poetry 2": {pythonApp.withFile(poetryLock, poetry2Fixture), "(os_name == 'nt')"},
 		"Poetry 1": {
 			files{poetryLock: poetry1Fixture, "pyproject.toml": "[tool.poetry.dependencies]\npython = '^3.9'\nwords = { version = '*', extras = ['color'] }\n"},
 			`((os_name == 'nt' and os_name == "posix"))`,
 		},
 	} {
 		j := mustPlan(t, Python, c.files, Options{Hermetic: true})
-		got, _ := newSource(j.Source).read(generatedDirectory + "/hashed.txt")
+		got, _ := newSourceFiles(j.Source).read(generatedDirectory + "/hashed.txt")
 		if want := "paint==2.0 ; " + c.marker + " --hash=sha256:02\nwords==1.0 --hash=sha256:01\n"; string(got) != want {
 			t.Errorf("%s: requirements = %q, want %q", name, got, want)
 		}

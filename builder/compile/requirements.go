@@ -17,9 +17,10 @@ const remedyPython = "commit uv.lock or poetry.lock, or run pip-compile --genera
 
 var pin = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*(\[[^\]]*\])?\s*==\s*[^\s;*]+(\s|$)`)
 
-// checkPins returns a [ReasonNotLocked] error for the first line of a requirements.txt that is
-// anything but an exact version with a hash. pip obeys options before it checks hashes.
-func checkPins(data []byte) error {
+// checkRequirementsPinned returns a [ReasonNotLocked] error for the first line of a requirements.txt that is
+// not an exact version with a hash. That includes option lines, because pip acts on options before it checks
+// hashes.
+func checkRequirementsPinned(data []byte) error {
 	joined, startLine := "", 0
 	for number, line := range strings.Split(string(data)+"\n", "\n") {
 		line = strings.TrimSuffix(line, "\r")
@@ -49,7 +50,8 @@ func notPinnedError(number int, line string) error {
 	return fault.Failed(ReasonNotLocked, remedyPython, "%s:%d: %q is not an exact version with a hash", requirements, number+1, line)
 }
 
-// mayBreakLine reports whether pip might treat r as a line break, which would hide a line from checkPins.
+// mayBreakLine reports whether pip might treat r as a line break, which would hide a line from
+// checkRequirementsPinned.
 func mayBreakLine(r rune) bool {
 	return r != '\t' && unicode.IsControl(r) || r == '\u2028' || r == '\u2029' || r == utf8.RuneError
 }
@@ -70,8 +72,9 @@ func normalizePackageName(name string) string {
 	return nameSeparators.ReplaceAllString(strings.ToLower(name), "-")
 }
 
-// requiredName returns the distribution that a requirement names on every platform, or "".
-func requiredName(requirement string) string {
+// unconditionalPackageName returns the package name in a requirement line, or "" if the line has an
+// environment marker.
+func unconditionalPackageName(requirement string) string {
 	if strings.Contains(requirement, ";") {
 		return ""
 	}
@@ -87,7 +90,7 @@ func requirementPackageName(requirement string) string {
 
 // readRequirements returns the lines of a requirements file and the files it includes, and
 // verifies that the local paths in them exist. pip runs in dir.
-func readRequirements(tree source, dir, file string, seen map[string]bool) ([]string, error) {
+func readRequirements(tree sourceFiles, dir, file string, seen map[string]bool) ([]string, error) {
 	if seen[file] {
 		return nil, nil
 	}
@@ -105,7 +108,7 @@ func readRequirements(tree source, dir, file string, seen map[string]bool) ([]st
 		} else if local != nil {
 			target = resolvePath(dir, local[1])
 		}
-		if !tree.contains(target) {
+		if !tree.hasFileOrDir(target) {
 			return nil, missingInputError(target, "commit it, or "+remedyInputs, "%s: %q names a path that is not among the bundle's files", file, line)
 		}
 		all = append(all, line)
@@ -120,11 +123,12 @@ func readRequirements(tree source, dir, file string, seen map[string]bool) ([]st
 	return all, nil
 }
 
-// logicalLines yields the non-empty lines of a requirements file, joined and without comments.
+// logicalLines yields the non-empty lines of a requirements file, with backslash continuations joined and
+// comments removed.
 func logicalLines(data []byte) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		whole := ""
-		for line := range strings.SplitSeq(decodeText(data)+"\n", "\n") {
+		for line := range strings.SplitSeq(decodeUTF8OrUTF16(data)+"\n", "\n") {
 			line, continued := strings.CutSuffix(strings.TrimSpace(trailingComment.ReplaceAllString(line, "")), `\`)
 			if whole += line; continued {
 				continue
@@ -137,8 +141,9 @@ func logicalLines(data []byte) iter.Seq[string] {
 	}
 }
 
-// decodeText also reads UTF-16, which `pip freeze >` writes in PowerShell.
-func decodeText(data []byte) string {
+// decodeUTF8OrUTF16 decodes a requirements file. It supports UTF-16 because `pip freeze >` writes that in
+// PowerShell.
+func decodeUTF8OrUTF16(data []byte) string {
 	if !strings.HasPrefix(string(data), "\xff\xfe") {
 		return string(data)
 	}

@@ -16,26 +16,27 @@ var rust = language{
 	file: "Cargo.toml", caches: []string{"cargo"}, path: []string{"/usr/local/cargo/bin", "/usr/local/bin"},
 	versionCommands: [][]string{{"rustc", "--version"}, {"cc", "-dumpfullversion"}},
 	parseVersion:    func(lines []string) (string, error) { return joinToolVersions(lines, "rustc", "cc") },
-	plan:            planRust,
+	plan:            planRustBuild,
 
-	components: rustComponents,
+	components: listRustDependencies,
 }
 
-// rustTarget returns the native target triple. It is passed explicitly because only then does cargo omit
-// RUSTFLAGS, including static linking, when it compiles procedural macros.
-func rustTarget() string {
+// rustTargetTriple returns this machine's target triple. Cargo needs an explicit target, or it would also
+// apply RUSTFLAGS, including static linking, to procedural macros.
+func rustTargetTriple() string {
 	if runtime.GOARCH == "arm64" {
 		return "aarch64-unknown-linux-gnu"
 	}
 	return "x86_64-unknown-linux-gnu"
 }
 
-// rustOutput is the install root of a crate without Cargo.lock, within its workspace.
+// rustOutput is the directory within the workspace that is passed to cargo install --root if the crate has no
+// Cargo.lock.
 const rustOutput = ".mesh-install"
 
-func planRust(tree source, o Options, at Place) (*Job, error) {
+func planRustBuild(tree sourceFiles, o Options, at Place) (*Job, error) {
 	src, crate := tree.subtree(o.Dir), path.Join(o.Dir, o.Package)
-	if !src.has("Cargo.toml") {
+	if !src.hasFile("Cargo.toml") {
 		return nil, fault.Failed(ReasonSource, `set "path" to where it is`, "there is no Cargo.toml")
 	}
 	root, err := checkCrate(tree, crate)
@@ -43,7 +44,7 @@ func planRust(tree source, o Options, at Place) (*Job, error) {
 		return nil, err
 	}
 	workspace := tree.subtree(root)
-	locked := workspace.has("Cargo.lock")
+	locked := workspace.hasFile("Cargo.lock")
 	vendor := path.Join(root, "vendor")
 	if src.hasDir("vendor") {
 		vendor = path.Join(o.Dir, "vendor")
@@ -65,25 +66,28 @@ func planRust(tree source, o Options, at Place) (*Job, error) {
 		env = append(env, "CARGO_HTTP_CAINFO="+at.Certificates)
 	}
 	j := &Job{Collect: path.Join(at.Out, "bin"), RunsCode: "build scripts and procedural macros of its crates, if it has any"}
-	if hasOneProgram(tree.subtree(path.Join(o.Dir, o.Package))) {
-		j.warnIgnoredArguments(src, o)
+	if hasSingleBinaryTarget(tree.subtree(path.Join(o.Dir, o.Package))) {
+		j.warnIgnoredProcfileArguments(src, o)
 	}
-	j.Finish = func(collected []archive.Entry) (Product, error) { return finishRust(collected, src, workspace, o) }
+	j.Finish = func(collected []archive.Entry) (Product, error) {
+		return assembleRustBundle(collected, src, workspace, o)
+	}
 	out, lockFlag := at.Out, []string{"--locked"}
 	if !locked {
 		const cause, remedy = "there is no Cargo.lock beside Cargo.toml", "run cargo generate-lockfile and commit Cargo.lock"
 		if o.Hermetic {
 			return nil, fault.Failed(ReasonNotLocked, remedy, cause)
 		}
-		j.warnUnlocked(cause, remedy)
-		// The workspace is collected, so that the SBOM can use the lock file that cargo writes.
+		j.warnUnlockedDependencies(cause, remedy)
+		// Treat the whole workspace as build output, so that the SBOM can use the Cargo.lock that cargo
+		// generates.
 		j.Collect, out, lockFlag = path.Join(at.Src, root), path.Join(at.Src, root, rustOutput), nil
 		j.Finish = func(collected []archive.Entry) (Product, error) {
-			built := newSource(collected)
-			return finishRust(built.subtree(rustOutput+"/bin").entries(), src, built, o)
+			built := newSourceFiles(collected)
+			return assembleRustBundle(built.subtree(rustOutput+"/bin").entries(), src, built, o)
 		}
 	}
-	common := []string{"--target", rustTarget()}
+	common := []string{"--target", rustTargetTriple()}
 	if vendored {
 		common = append(common, "--config", `source.crates-io.replace-with="vendored-sources"`, "--config", `source.vendored-sources.directory=`+strconv.Quote(path.Join(at.Src, vendor)))
 	} else if at.Proxy != "" {
@@ -102,15 +106,15 @@ func planRust(tree source, o Options, at Place) (*Job, error) {
 	return j, nil
 }
 
-func finishRust(binaries []archive.Entry, src, workspace source, o Options) (Product, error) {
+func assembleRustBundle(binaries []archive.Entry, src, workspace sourceFiles, o Options) (Product, error) {
 	p, err := productFromBinaries(binaries, src, remedyCrate, "the crate has no program")
 	if err == nil {
-		p.Components, err = rustComponents(workspace, p)
+		p.Components, err = listRustDependencies(workspace, p)
 	}
 	if err != nil {
 		return p, err
 	}
-	return withFiles(p, src, o.Files)
+	return withRuntimeFiles(p, src, o.Files)
 }
 
 const remedyCrate = `set "package" to the directory of a crate with a program`
@@ -122,37 +126,37 @@ type cargoManifest struct {
 	Dependencies map[string]any `toml:"dependencies"`
 }
 
-// checkCrate verifies that a crate has a program and its path dependencies. It returns the
-// directory that has, or will get, its Cargo.lock.
-func checkCrate(tree source, crate string) (root string, err error) {
+// checkCrate verifies that a crate has a binary target and that its path dependencies exist. It returns the
+// directory in which cargo reads or creates Cargo.lock.
+func checkCrate(tree sourceFiles, crate string) (root string, err error) {
 	var manifest cargoManifest
 	file := path.Join(crate, "Cargo.toml")
 	if err := decodeTOML(tree, file, &manifest); err != nil {
 		return "", err
 	}
-	if src := tree.subtree(crate); manifest.Package == nil || len(manifest.Bin) == 0 && len(src.match("src/main.rs", "src/bin")) == 0 && !src.has("src") {
+	if src := tree.subtree(crate); manifest.Package == nil || len(manifest.Bin) == 0 && len(src.matchingFiles("src/main.rs", "src/bin")) == 0 && !src.hasFile("src") {
 		return "", fault.Failed(ReasonSource, remedyCrate, "%s defines no program", file)
 	}
 	for _, name := range slices.Sorted(maps.Keys(manifest.Dependencies)) {
 		table, _ := manifest.Dependencies[name].(map[string]any)
-		if dir, ok := table["path"].(string); ok && !tree.contains(resolvePath(crate, dir)) {
+		if dir, ok := table["path"].(string); ok && !tree.hasFileOrDir(resolvePath(crate, dir)) {
 			return "", missingInputError(resolvePath(crate, dir), remedyInputs, "%s takes %s from %s, which is outside of the bundle's path", file, name, dir)
 		}
 	}
-	for _, dir := range ancestors(crate) {
+	for _, dir := range pathAndAncestors(crate) {
 		var parent cargoManifest
 		if err := decodeTOML(tree, path.Join(dir, "Cargo.toml"), &parent); err != nil {
 			return "", err
 		}
-		if parent.Workspace != nil || tree.has(path.Join(dir, "Cargo.lock")) {
+		if parent.Workspace != nil || tree.hasFile(path.Join(dir, "Cargo.lock")) {
 			return dir, nil
 		}
 	}
 	return crate, nil
 }
 
-// hasOneProgram estimates from a crate's layout whether cargo builds a single program.
-func hasOneProgram(crate source) bool {
-	manifest, _ := crate.read("Cargo.toml") // checkCrate reports errors
-	return max(strings.Count(string(manifest), "[[bin]]"), len(crate.match("src/main.rs", "src/bin/*.rs", "src/bin/*/main.rs"))) == 1
+// hasSingleBinaryTarget estimates from a crate's layout whether cargo builds a single program.
+func hasSingleBinaryTarget(crate sourceFiles) bool {
+	manifest, _ := crate.read("Cargo.toml") // checkCrate reports an unreadable Cargo.toml
+	return max(strings.Count(string(manifest), "[[bin]]"), len(crate.matchingFiles("src/main.rs", "src/bin/*.rs", "src/bin/*/main.rs"))) == 1
 }

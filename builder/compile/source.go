@@ -16,24 +16,24 @@ import (
 // maxRead is the size limit for a file that is read into memory. Large lock files have several megabytes.
 const maxRead = 64 << 20
 
-// source is a bundle's files by name.
-type source map[string]archive.Entry
+// sourceFiles holds a bundle's files by path.
+type sourceFiles map[string]archive.Entry
 
-func newSource(entries []archive.Entry) source {
-	s := make(source, len(entries))
+func newSourceFiles(entries []archive.Entry) sourceFiles {
+	s := make(sourceFiles, len(entries))
 	for _, e := range entries {
 		s[e.Name] = e
 	}
 	return s
 }
 
-func (s source) has(name string) bool {
+func (s sourceFiles) hasFile(name string) bool {
 	_, ok := s[name]
 	return ok
 }
 
 // hasDir reports whether the source has any file under dir.
-func (s source) hasDir(dir string) bool {
+func (s sourceFiles) hasDir(dir string) bool {
 	for name := range s {
 		if strings.HasPrefix(name, dir+"/") {
 			return true
@@ -43,7 +43,7 @@ func (s source) hasDir(dir string) bool {
 }
 
 // read returns a file's content, or nil if the file does not exist.
-func (s source) read(name string) ([]byte, error) {
+func (s sourceFiles) read(name string) ([]byte, error) {
 	e, ok := s[name]
 	if !ok {
 		return nil, nil
@@ -76,11 +76,11 @@ func prefixEntries(entries []archive.Entry, dir string, skip func(name string) b
 }
 
 // subtree returns the files under dir, named relative to it.
-func (s source) subtree(dir string) source {
+func (s sourceFiles) subtree(dir string) sourceFiles {
 	if dir = path.Clean(dir); dir == "." {
 		return maps.Clone(s)
 	}
-	inner := source{}
+	inner := sourceFiles{}
 	for name, e := range s {
 		if rest, ok := strings.CutPrefix(name, dir+"/"); ok {
 			e.Name = rest
@@ -91,26 +91,26 @@ func (s source) subtree(dir string) source {
 }
 
 // entries returns the files, sorted by name.
-func (s source) entries() []archive.Entry {
+func (s sourceFiles) entries() []archive.Entry {
 	return slices.SortedFunc(maps.Values(s), func(a, b archive.Entry) int { return strings.Compare(a.Name, b.Name) })
 }
 
 // addFile adds or replaces a file.
-func (s source) addFile(name, text string) { s[name] = archive.Text(name, text) }
+func (s sourceFiles) addFile(name, text string) { s[name] = archive.Text(name, text) }
 
-// contains reports whether name is a file or directory of the source.
-func (s source) contains(name string) bool {
+// hasFileOrDir reports whether name is a file or directory of the source.
+func (s sourceFiles) hasFileOrDir(name string) bool {
 	name = path.Clean(name)
-	return name == "." || s.has(name) || s.hasDir(name)
+	return name == "." || s.hasFile(name) || s.hasDir(name)
 }
 
-// match returns the files that a path or glob pattern selects, directly or through a directory.
-func (s source) match(patterns ...string) source {
-	found := source{}
+// matchingFiles returns the files whose path, or one of whose parent directories, matches a glob pattern.
+func (s sourceFiles) matchingFiles(patterns ...string) sourceFiles {
+	found := sourceFiles{}
 	for _, pattern := range patterns {
 		pattern = path.Clean(pattern)
 		for name, e := range s {
-			for _, at := range ancestors(name) {
+			for _, at := range pathAndAncestors(name) {
 				if ok, _ := path.Match(pattern, at); ok || at == pattern {
 					found[name] = e
 				}
@@ -121,17 +121,17 @@ func (s source) match(patterns ...string) source {
 }
 
 // nearestDirWith returns the closest directory, from dir upwards, that has one of the files.
-func (s source) nearestDirWith(dir string, files ...string) (string, bool) {
-	for _, at := range ancestors(dir) {
-		if slices.ContainsFunc(files, func(file string) bool { return s.has(path.Join(at, file)) }) {
+func (s sourceFiles) nearestDirWith(dir string, files ...string) (string, bool) {
+	for _, at := range pathAndAncestors(dir) {
+		if slices.ContainsFunc(files, func(file string) bool { return s.hasFile(path.Join(at, file)) }) {
 			return at, true
 		}
 	}
 	return "", false
 }
 
-// ancestors returns name and its parent directories, ending with ".".
-func ancestors(name string) []string {
+// pathAndAncestors returns name and its parent directories, ending with ".".
+func pathAndAncestors(name string) []string {
 	all := []string{path.Clean(name)}
 	for at := all[0]; at != path.Dir(at); at = path.Dir(at) {
 		all = append(all, path.Dir(at))
@@ -139,7 +139,8 @@ func ancestors(name string) []string {
 	return all
 }
 
-// resolvePath joins a path found in a file of dir. Absolute paths stay absolute, so no source has them.
+// resolvePath resolves name relative to dir. An absolute name stays absolute, so it never matches a source
+// file.
 func resolvePath(dir, name string) string {
 	if path.IsAbs(name) {
 		return name
@@ -150,7 +151,7 @@ func resolvePath(dir, name string) string {
 // MissingInputError reports a dependency that is not among the bundle's files, but may be
 // elsewhere in the repository.
 type MissingInputError struct {
-	Path    string // relative to the files' root; empty if unknown
+	Path    string // the dependency's path, relative to the source root; empty if unknown
 	message string
 }
 

@@ -9,8 +9,8 @@ const procfile = "Procfile"
 
 var procfileLine = regexp.MustCompile(`^([\w-]+)\s*:\s*(\S.*)$`)
 
-// ParseProcfile returns a Procfile's commands by process type, and the type that a container
-// starts: web, or else the only one besides release.
+// ParseProcfile returns a Procfile's commands by process type, and the type that a container should start:
+// "web" if present, or else the only type other than "release".
 func ParseProcfile(text string) (commands map[string]string, main string) {
 	commands = map[string]string{}
 	var types []string
@@ -32,7 +32,7 @@ func ParseProcfile(text string) (commands map[string]string, main string) {
 }
 
 // procfileCommand returns the Procfile's start command, or "" if there is no readable one.
-func procfileCommand(src source) string {
+func procfileCommand(src sourceFiles) string {
 	data, _ := src.read(procfile)
 	commands, main := ParseProcfile(string(data))
 	return commands[main]
@@ -48,8 +48,8 @@ func needsShell(command string) bool {
 	return strings.ContainsAny(command, "|&;<>()$`\\\"'*?[#~\n") || assignments.FindString(command) != "" || strings.HasPrefix(command, "exec ")
 }
 
-// commandToEntrypoint converts a shell command. Where possible the program replaces the shell, so that
-// it receives the stop signal and the container's arguments.
+// commandToEntrypoint converts a shell command to a container entrypoint. Where possible, the program runs
+// directly or through exec, so that it receives the stop signal and the container's arguments.
 func commandToEntrypoint(command string) []string {
 	command = strings.TrimSpace(command)
 	if !needsShell(command) {
@@ -66,8 +66,9 @@ func commandToEntrypoint(command string) []string {
 	return []string{"/bin/sh", "-c", command, "sh"}
 }
 
-// setCommand makes the product start a shell command. Procfiles rely on PORT being set.
-func (p *Product) setCommand(command string) {
+// setStartCommand sets the bundle's entrypoint from a shell command. It can also supply a default for $PORT,
+// which Procfile commands expect.
+func (p *Product) setStartCommand(command string) {
 	p.Entrypoint = commandToEntrypoint(command)
 	if portVariable.MatchString(command) {
 		p.Env = append(p.Env, "PORT=8080")
@@ -76,8 +77,8 @@ func (p *Product) setCommand(command string) {
 
 var interpreted = regexp.MustCompile(`^(?:node|python[\d.]*)\s+(?:(?:--[\w-]+=\S+|-u)\s+)*([\w.][\w./-]*)(?:\s|$)`)
 
-// entryFile returns the script in a command such as "node server.js", or "" for any other form.
-func entryFile(command string) string {
+// scriptFileInCommand returns the script in a command such as "node server.js", or "" for any other form.
+func scriptFileInCommand(command string) string {
 	if m := interpreted.FindStringSubmatch(assignments.ReplaceAllString(command, "")); m != nil {
 		return m[1]
 	}

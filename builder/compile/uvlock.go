@@ -23,7 +23,8 @@ type uvPackage struct {
 
 type uvSource struct{ Registry, Git, URL, Path, Directory, Editable, Virtual string }
 
-// uvDependency has a version and a source only if the name is ambiguous.
+// uvDependency refers to a package in uv.lock. It has a version and a source only if several packages share
+// the name.
 type uvDependency struct {
 	Name, Version, Marker string
 	Source                uvSource
@@ -31,7 +32,7 @@ type uvDependency struct {
 }
 
 // readUVLock returns the project's runtime dependencies.
-func (p *pythonProject) readUVLock(file string) ([]lockEdge, error) {
+func (p *pythonProject) readUVLock(file string) ([]dependencyEdge, error) {
 	var lock struct {
 		Version int
 		Package []uvPackage
@@ -44,9 +45,9 @@ func (p *pythonProject) readUVLock(file string) ([]lockEdge, error) {
 			"%s has version %d, and only version 1 is supported", file, lock.Version)
 	}
 	all := make([]lockedDistribution, len(lock.Package))
-	var roots []lockEdge
+	var roots []dependencyEdge
 	for i, pkg := range lock.Package {
-		all[i] = pkg.distribution()
+		all[i] = pkg.toLockedDistribution()
 		groups := map[string][]uvDependency{"": pkg.Dependencies}
 		maps.Copy(groups, pkg.Extras)
 		for extra, dependencies := range groups {
@@ -55,12 +56,12 @@ func (p *pythonProject) readUVLock(file string) ([]lockEdge, error) {
 				if target < 0 {
 					return nil, fault.Failed(ReasonNotLocked, "run uv lock", "%s lacks %s, which %s depends on", file, d.Name, pkg.Name)
 				}
-				all[i].edges[extra] = append(all[i].edges[extra], lockEdge{to: &all[target], marker: d.Marker, extras: d.Extra})
+				all[i].edges[extra] = append(all[i].edges[extra], dependencyEdge{to: &all[target], marker: d.Marker, extras: d.Extra})
 			}
 		}
 		if dir := cmp.Or(pkg.Source.Virtual, pkg.Source.Editable); dir != "" && resolvePath(path.Dir(file), dir) == path.Clean(p.Dir) {
 			all[i].virtual = true
-			roots = append(roots, lockEdge{to: &all[i]})
+			roots = append(roots, dependencyEdge{to: &all[i]})
 		}
 	}
 	if roots == nil && len(all) > 0 {
@@ -73,17 +74,17 @@ func (d uvDependency) matches(pkg uvPackage) bool {
 	return d.Name == pkg.Name && (d.Version == "" || d.Version == pkg.Version) && (d.Source == uvSource{} || d.Source == pkg.Source)
 }
 
-func (pkg uvPackage) distribution() lockedDistribution {
+func (pkg uvPackage) toLockedDistribution() lockedDistribution {
 	s := pkg.Source
 	d := lockedDistribution{
 		name: normalizePackageName(pkg.Name), version: pkg.Version, hashes: hashesOf(append(pkg.Wheels, pkg.Sdist)), hasWheel: len(pkg.Wheels) > 0,
 		index: s.Registry, path: cmp.Or(s.Path, s.Directory, s.Editable), url: cmp.Or(s.URL, s.Git), virtual: s.Virtual != "",
-		edges: map[string][]lockEdge{},
+		edges: map[string][]dependencyEdge{},
 	}
 	if u, err := url.Parse(s.Git); err == nil && s.Git != "" {
 		commit, subdirectory := u.Fragment, u.Query().Get("subdirectory")
 		u.Fragment, u.RawQuery = "", ""
-		d.url = gitRequirement(u.String(), commit, subdirectory)
+		d.url = pipGitURL(u.String(), commit, subdirectory)
 	}
 	return d
 }

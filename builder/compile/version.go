@@ -44,12 +44,14 @@ func Series(language, text string) string {
 	return versionNumber.FindString(text)
 }
 
-// minimumSeries returns the lowest series that a version range such as ">=3.12,<4" allows, or "".
-func minimumSeries(language, constraint string) string {
+// minimumInterpreterVersion returns the lowest version that a range allows, such as "3.12" for ">=3.12,<4",
+// or "" if it finds none.
+func minimumInterpreterVersion(language, constraint string) string {
 	return Series(language, lowerBound.FindString(constraint))
 }
 
-// NeedsNewer reports whether the project asks for a later interpreter series than the given one.
+// NeedsNewer reports whether the project requires a newer Node or Python version than series, such as "22" or
+// "3.13".
 func (j *Job) NeedsNewer(series string) bool {
 	return j.MinSeries != "" && version.Compare("go"+series, "go"+j.MinSeries) < 0
 }

@@ -94,7 +94,8 @@ func (l Lack) String() string {
 	return "stop a cancelled image build"
 }
 
-// Probe reports how [Engine.Build] confines a build, from the engine's own description.
+// Probe reports which isolation features [Engine.Build] lacks on this container engine. It relies on what the
+// engine reports about itself, and runs no test build.
 //
 // Deprecated: the builder builds images with BuildKit.
 func (e *Engine) Probe(ctx context.Context) (found Findings, err error) {

@@ -117,8 +117,8 @@ func (e *Engine) Load(ctx context.Context, r io.Reader) error {
 	return nil
 }
 
-// contextReader fails once its context is cancelled, except at EOF: an engine does not always notice that
-// only the end of the stream is missing.
+// contextReader fails reads once its context is cancelled, but still returns io.EOF. A container engine that
+// has received all the data may load the image even if the upload is then aborted.
 type contextReader struct {
 	ctx context.Context
 	r   io.Reader
@@ -282,7 +282,7 @@ func (e *Engine) removeImage(ctx context.Context, image string) error {
 
 // Sweep removes the containers, images and temporary volumes left by previous runs of this builder.
 func (e *Engine) Sweep(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second) // an object may stay in use indefinitely
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second) // removal retries while an object is in use, which could be forever
 	defer cancel()
 	errs := []error{e.Clear(ctx), e.sweepVolumes(ctx)}
 	images, err := e.listImages(ctx, client.Filters{}.Add("reference", strings.TrimSuffix(e.Tag(""), ":")))
@@ -297,7 +297,8 @@ func (e *Engine) Sweep(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// Forget removes what an uninstalled builder left, including the probe images of earlier releases.
+// Forget removes an uninstalled builder's objects from the container engine, including the images that
+// earlier releases created to test the engine's isolation.
 func (e *Engine) Forget(ctx context.Context) error {
 	return errors.Join(e.Sweep(ctx), (&Engine{api: e.api, owner: e.owner + ".probe"}).Sweep(ctx))
 }

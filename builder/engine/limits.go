@@ -11,7 +11,7 @@ import (
 type Limits struct {
 	Memory    int64   // bytes, including swap
 	CPUs      float64 // number of CPUs
-	Processes int64   // per container
+	Processes int64   // maximum number of processes in each container
 }
 
 // Root returns the engine's data directory, as a path on the engine's machine.

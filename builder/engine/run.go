@@ -18,9 +18,9 @@ import (
 // removeTimeout bounds the removal of a container or volume, which can be slow on a busy disk.
 const removeTimeout = time.Minute
 
-// RunSpec describes a one-off container. An empty Command runs the image's default command. The tars in In
-// are extracted before the container starts. If Out is set and the command succeeds, Take receives a tar of
-// that path.
+// RunSpec describes a one-off container. An empty Command runs the image's default command. The tar archives
+// in the In field are extracted before the container starts. If the path Out is set and the command succeeds,
+// the Take callback receives a tar of that path.
 type RunSpec struct {
 	Image     string
 	Command   []string

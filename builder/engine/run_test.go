@@ -33,8 +33,8 @@ func openEngine(t *testing.T, address string) *Engine {
 	return e
 }
 
-// savedBusybox returns an image of this machine's busybox in the format of docker save.
-func savedBusybox(t *testing.T, tag string) io.Reader {
+// busyboxImageTar returns an image of this machine's busybox in the format of docker save.
+func busyboxImageTar(t *testing.T, tag string) io.Reader {
 	t.Helper()
 	var layer, image bytes.Buffer
 	program, err := archive.OnDisk("busybox", "/bin/busybox")
@@ -88,7 +88,7 @@ func TestRunDetectsImmediateExit(t *testing.T) {
 	testenv.EachEngine(t, func(t *testing.T, address string) {
 		e := openEngine(t, startDelayedWaitProxy(t, address))
 		image := e.Tag("run")
-		err := e.Load(t.Context(), savedBusybox(t, image))
+		err := e.Load(t.Context(), busyboxImageTar(t, image))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -146,7 +146,7 @@ func TestLoadCompletesIfCancelledAfterUpload(t *testing.T) {
 	t.Parallel()
 	testenv.EachEngine(t, func(t *testing.T, address string) {
 		e := openEngine(t, address)
-		image := savedBusybox(t, e.Tag("given"))
+		image := busyboxImageTar(t, e.Tag("given"))
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		if err := e.Load(ctx, eofHookReader{image, cancel}); err != nil {

@@ -9,8 +9,8 @@ import (
 // Max is the maximum line length in bytes. Longer lines are truncated.
 const Max = 64 << 10
 
-// Writer calls Say for each non-blank line, with trailing whitespace removed. A carriage return also ends a
-// line, because progress bars use it to redraw. A Writer is not safe for concurrent use.
+// Writer passes each non-blank line, without trailing whitespace, to its Say callback. A carriage return also
+// ends a line, because progress bars use it to redraw. A Writer is not safe for concurrent use.
 type Writer struct {
 	Say func(line string)
 
@@ -37,7 +37,7 @@ func (w *Writer) appendToLine(p []byte) {
 	w.line = append(w.line, p[:min(len(p), Max-len(w.line))]...)
 }
 
-// Flush passes any buffered partial line to Say.
+// Flush passes any buffered partial line to the [Writer.Say] callback.
 func (w *Writer) Flush() {
 	if line := strings.TrimRight(string(w.line), " \t"); line != "" {
 		w.Say(line)

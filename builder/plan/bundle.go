@@ -77,25 +77,27 @@ func (m Module) bundleLanguage(name string, a schema.Artifact) (string, error) {
 type Bundle struct {
 	Source  []archive.Entry
 	Options compile.Options
-	// Job is planned without the sandbox and without real paths. It is for inspection only.
+	// Job is a preliminary compile plan with placeholder paths, which assumes that BuildKit is not used.
+	// Inspect it, but do not run it.
 	Job *compile.Job
 }
 
-// Bundle selects the files that a bundle is built from, and checks them. These are the files in
-// its path. They extend to the module and its inputs if it has inputs or the project needs more.
+// Bundle selects and checks the source files of a bundle. By default they are the files under the bundle's
+// "path". The whole module directory is used if a local dependency lies outside that path, or, together with
+// the "inputs" paths, if module.json lists any.
 func (m Module) Bundle(s Step) (Bundle, error) {
 	if len(m.Inputs) > 0 {
-		return m.bundleFrom("", s)
+		return m.loadBundleFromRoot("", s)
 	}
-	b, err := m.bundleFrom(s.Path, s)
+	b, err := m.loadBundleFromRoot(s.Path, s)
 	var missing *compile.MissingInputError
 	if errors.As(err, &missing) && s.Path != m.Path {
-		return m.bundleFrom(m.Path, s)
+		return m.loadBundleFromRoot(m.Path, s)
 	}
 	return b, err
 }
 
-func (m Module) bundleFrom(root string, s Step) (b Bundle, err error) {
+func (m Module) loadBundleFromRoot(root string, s Step) (b Bundle, err error) {
 	a := s.Artifact
 	b.Options = compile.Options{
 		Dir: strings.TrimPrefix(s.Path[len(root):], "/"), Package: a.Package, CGO: a.CGO, Files: a.Files, Secrets: a.Secrets,
@@ -114,7 +116,8 @@ func (m Module) bundleFrom(root string, s Step) (b Bundle, err error) {
 	return b, err
 }
 
-// NeedsEntrypoint reports whether a container relies on the project's own start command.
+// NeedsEntrypoint reports whether the bundle's start command must be detected from its source, because a
+// container runs it and module.json sets no entrypoint.
 func (m Module) NeedsEntrypoint(s Step) bool {
 	return len(s.Artifact.Entrypoint) == 0 && slices.ContainsFunc(m.Resources, func(r schema.Resource) bool {
 		return r.Type == schema.TypeContainer && r.Artifact == s.Name && len(r.Entrypoint) == 0
@@ -126,13 +129,14 @@ func (m Module) checkBundle(s Step) error {
 	if err != nil {
 		return err
 	}
-	if s.Language == compile.Node { // its source is shipped as it is
+	if s.Language == compile.Node { // a Node bundle includes its source files, so they must be valid archive entries
 		return archive.Check(b.Source)
 	}
 	return nil
 }
 
-// bundleWarnings returns the warnings of a build with BuildKit. [Module.Check] reports errors.
+// bundleWarnings returns the warnings that compiling the bundle in BuildKit would produce. It ignores errors,
+// which [Module.Check] reports.
 func (m Module) bundleWarnings(s Step) []string {
 	b, err := m.Bundle(s)
 	if err != nil {

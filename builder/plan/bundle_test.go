@@ -21,7 +21,7 @@ func TestCheckWarnsOfIgnoredProcfileArguments(t *testing.T) {
 		{language: "rust", process: "cargo run --release -- serve", want: true},
 		{language: "rust", process: "cargo run --release"},
 	} {
-		m := localModule(t, `"resources": [{`+c.fields+`"id": "c", "type": "container", "artifact": "i"}],`, "", map[string]string{
+		m := writeLocalModule(t, `"resources": [{`+c.fields+`"id": "c", "type": "container", "artifact": "i"}],`, "", map[string]string{
 			"app/go.mod": "module a\n", "app/a/a.go": "package main\n", "app/b/b.go": "package main\n",
 			"app/Cargo.toml": "[package]\nname='a'\n", "app/src/main.rs": "", "app/Procfile": "web: " + c.process,
 		})

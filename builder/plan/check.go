@@ -20,7 +20,7 @@ func (m Module) Check() []*fault.Error {
 	var found []*fault.Error
 	for _, name := range slices.Sorted(maps.Keys(m.Artifacts)) {
 		s := Step{Name: name, Artifact: m.Artifacts[name]}
-		err := m.planStep(&s)
+		err := m.fillArtifactPlan(&s)
 		if err == nil {
 			if err = m.checkArtifact(s); err != nil {
 				err = fmt.Errorf("artifact %s: %w", name, err)
@@ -36,13 +36,13 @@ func (m Module) Check() []*fault.Error {
 	return found
 }
 
-// Warnings lists what may make a build fail or behave unexpectedly, but is not certain to.
+// Warnings lists possible problems that could make a build fail or behave unexpectedly.
 func (m Module) Warnings() []string {
 	var all []string
 	for _, name := range slices.Sorted(maps.Keys(m.Artifacts)) {
 		s := Step{Name: name, Artifact: m.Artifacts[name]}
-		if m.planStep(&s) != nil {
-			continue // Check reports it
+		if m.fillArtifactPlan(&s) != nil {
+			continue // Module.Check reports this error
 		}
 		for _, warning := range m.artifactWarnings(s) {
 			all = append(all, "artifact "+name+": "+warning)

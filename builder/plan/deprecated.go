@@ -9,9 +9,9 @@ import (
 	"github.com/moby/buildkit/frontend/dockerfile/parser"
 )
 
-// CheckTrigger checks a base image's ONBUILD instruction as [ParseDockerfile] checks any other.
+// CheckTrigger validates a base image's ONBUILD instruction by the rules of [ParseDockerfile].
 //
-// Deprecated: the builder applies its rules to the build graph, which includes triggers.
+// Deprecated: the builder now checks BuildKit's build graph, which already includes ONBUILD instructions.
 func CheckTrigger(text string) error {
 	_, err := ParseDockerfile([]byte("FROM scratch\n"+text), nil, "")
 	return err
@@ -23,8 +23,8 @@ func CheckTrigger(text string) error {
 func (d *Dockerfile) Rewrite(names map[string]string, label string) []byte {
 	lines := strings.SplitAfter(string(d.text), "\n")
 	replace := func(at []parser.Range, text string) {
-		clear(lines[lineOf(at):at[len(at)-1].End.Line])
-		lines[lineOf(at)-1] = text + "\n"
+		clear(lines[startLineNumber(at):at[len(at)-1].End.Line])
+		lines[startLineNumber(at)-1] = text + "\n"
 	}
 	for _, s := range d.stages {
 		from := "FROM " + cmp.Or(names[s.BaseName], s.BaseName)

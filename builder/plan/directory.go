@@ -59,7 +59,7 @@ func (d *directory) scanDir(dir string) error {
 // gitListFiles lists the tracked and unignored files under dir that match pathspec. It returns nil if git
 // fails.
 func (d *directory) gitListFiles(dir, pathspec string) []string {
-	// The two settings stop git from running programs named in the directory's configuration.
+	// The two -c options stop git from running programs named in an untrusted repository's configuration.
 	list := exec.Command("git", "-c", "core.fsmonitor=false", "-c", "safe.bareRepository=explicit",
 		"ls-files", "-z", "--cached", "--others", "--exclude-standard", "--", pathspec)
 	list.Dir = filepath.Join(d.root, dir)

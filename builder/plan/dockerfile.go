@@ -31,21 +31,22 @@ type Dockerfile struct {
 	stages  []*stage
 	target  *stage
 
-	images    []use // FROM, COPY --from and RUN --mount=from
-	sources   []use // paths and patterns in the build context
-	urls      []use // ADD
-	downloads []use // RUN commands that usually need a network
+	images    []lineDependency // images named by FROM, COPY --from and RUN --mount=from
+	sources   []lineDependency // paths and patterns in the build context
+	urls      []lineDependency // URLs that ADD downloads
+	downloads []lineDependency // RUN commands that usually need a network
 	secrets   []secretUse
 }
 
-// use is something that a line of the Dockerfile depends on.
-type use struct {
+// lineDependency is an image, path, URL, command or secret that a Dockerfile needs, with the line that names
+// it.
+type lineDependency struct {
 	line int
 	name string
 }
 
 type secretUse struct {
-	use
+	lineDependency
 	required bool
 }
 
@@ -57,7 +58,7 @@ type stage struct {
 	visiting, visited bool
 }
 
-// variables implements [shell.EnvGetter].
+// variables holds ARG and ENV values by name. It implements [shell.EnvGetter].
 type variables map[string]string
 
 func (v variables) Get(name string) (string, bool) {
@@ -69,7 +70,7 @@ func (v variables) Keys() []string { return slices.Sorted(maps.Keys(v)) }
 
 // ParseDockerfile evaluates a Dockerfile's last stage for a platform; "" is this machine's.
 func ParseDockerfile(data []byte, args map[string]string, platform string) (*Dockerfile, error) {
-	return parseTarget(data, args, platform, "")
+	return parseDockerfileForTarget(data, args, platform, "")
 }
 
 // ExposedPorts returns the ports that a Dockerfile's last stage exposes, such as "80/tcp".
@@ -91,7 +92,7 @@ func (d *Dockerfile) References() []string {
 	return slices.Compact(all)
 }
 
-func parseTarget(data []byte, args map[string]string, platform, target string) (*Dockerfile, error) {
+func parseDockerfileForTarget(data []byte, args map[string]string, platform, target string) (*Dockerfile, error) {
 	parsed, err := parser.Parse(bytes.NewReader(data))
 	if err != nil {
 		return nil, dockerfileError(nil, err)
@@ -105,19 +106,19 @@ func parseTarget(data []byte, args map[string]string, platform, target string) (
 	for i, s := range stages {
 		d.stages = append(d.stages, &stage{Stage: s, index: i, env: variables{}})
 	}
-	if err := d.selectTarget(target); err != nil {
+	if err := d.selectTargetStage(target); err != nil {
 		return nil, err
 	}
-	if err := d.expandBases(globalArgs, platform); err != nil {
+	if err := d.expandBaseImageNames(globalArgs, platform); err != nil {
 		return nil, err
 	}
-	if err := d.visit(d.target); err != nil {
+	if err := d.evaluateStage(d.target); err != nil {
 		return nil, err
 	}
 	return d, nil
 }
 
-func (d *Dockerfile) selectTarget(name string) error {
+func (d *Dockerfile) selectTargetStage(name string) error {
 	if len(d.stages) == 0 {
 		return fault.Failed(ReasonDockerfile, "start it with FROM and an image", "Dockerfile has no FROM")
 	}
@@ -145,8 +146,9 @@ func findStage(stages []*stage, name string) *stage {
 	return nil
 }
 
-// expandBases evaluates the arguments before the first FROM, then every stage's base name.
-func (d *Dockerfile) expandBases(args []instructions.ArgCommand, platform string) error {
+// expandBaseImageNames evaluates the ARG instructions before the first FROM, and substitutes their values in
+// every FROM line.
+func (d *Dockerfile) expandBaseImageNames(args []instructions.ArgCommand, platform string) error {
 	native := "linux/" + runtime.GOARCH
 	d.globals = variables{"TARGETSTAGE": cmp.Or(d.target.Name, "default")}
 	for prefix, name := range map[string]string{"BUILD": native, "TARGET": cmp.Or(platform, native)} {
@@ -177,8 +179,8 @@ func (d *Dockerfile) expandBases(args []instructions.ArgCommand, platform string
 	return nil
 }
 
-// visit evaluates a stage and the stages that it depends on.
-func (d *Dockerfile) visit(s *stage) error {
+// evaluateStage evaluates a stage and the stages that it depends on.
+func (d *Dockerfile) evaluateStage(s *stage) error {
 	if s.visited {
 		return nil
 	}
@@ -186,7 +188,7 @@ func (d *Dockerfile) visit(s *stage) error {
 		return dockerfileError(s.Location, errors.New("this stage depends on itself"))
 	}
 	s.visiting = true
-	parent, err := d.dependOn(s.BaseName, d.stages[:s.index], s.Location)
+	parent, err := d.resolveStageOrImage(s.BaseName, d.stages[:s.index], s.Location)
 	if err != nil {
 		return err
 	}
@@ -194,7 +196,7 @@ func (d *Dockerfile) visit(s *stage) error {
 		s.env, s.ports = maps.Clone(parent.env), slices.Clone(parent.ports)
 	}
 	for _, command := range s.Commands {
-		if err := d.evaluate(s, command); err != nil && !errors.Is(err, errUnknownValue) {
+		if err := d.evaluateInstruction(s, command); err != nil && !errors.Is(err, errUnknownValue) {
 			return dockerfileError(command.Location(), err)
 		}
 	}
@@ -202,21 +204,22 @@ func (d *Dockerfile) visit(s *stage) error {
 	return nil
 }
 
-// dependOn visits the stage of that name and returns it, or records the name as an image.
-func (d *Dockerfile) dependOn(name string, stages []*stage, at []parser.Range) (*stage, error) {
+// resolveStageOrImage evaluates and returns the build stage with the given name. If there is none, it records
+// name as a required image.
+func (d *Dockerfile) resolveStageOrImage(name string, stages []*stage, at []parser.Range) (*stage, error) {
 	if s := findStage(stages, name); s != nil {
-		return s, d.visit(s)
+		return s, d.evaluateStage(s)
 	}
 	if _, err := reference.ParseNormalizedNamed(name); err != nil {
 		return nil, dockerfileError(at, fmt.Errorf("%q is neither a stage nor an image: %w", name, err))
 	}
 	if name != "scratch" {
-		d.images = append(d.images, use{lineOf(at), name})
+		d.images = append(d.images, lineDependency{startLineNumber(at), name})
 	}
 	return nil, nil
 }
 
-func lineOf(at []parser.Range) int {
+func startLineNumber(at []parser.Range) int {
 	if len(at) == 0 {
 		return 1
 	}
@@ -232,6 +235,6 @@ func dockerfileError(at []parser.Range, err error) error {
 	if located, ok := errors.AsType[*parser.LocationError](err); ok && len(located.Locations) > 0 {
 		at = located.Locations[0]
 	}
-	message := strings.TrimPrefix(err.Error(), fmt.Sprintf("dockerfile parse error on line %d: ", lineOf(at)))
-	return fault.Failed(ReasonDockerfile, "correct the Dockerfile", "Dockerfile line %d: %s", lineOf(at), message)
+	message := strings.TrimPrefix(err.Error(), fmt.Sprintf("dockerfile parse error on line %d: ", startLineNumber(at)))
+	return fault.Failed(ReasonDockerfile, "correct the Dockerfile", "Dockerfile line %d: %s", startLineNumber(at), message)
 }

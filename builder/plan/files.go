@@ -9,8 +9,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// InlineFiles returns the module's resources with each container file's source replaced by its
-// bytes. An executable source gives mode 0755 unless the file sets a mode.
+// InlineFiles returns the module's resources, with the "source" path of each entry in a container's "files"
+// replaced by that file's content. An executable file gets mode 0755 unless the entry sets a mode.
 func (m Module) InlineFiles() ([]schema.Resource, error) {
 	resources, total := slices.Clone(m.Resources), 0
 	for i := range resources {
@@ -29,16 +29,17 @@ func (m Module) InlineFiles() ([]schema.Resource, error) {
 	return resources, nil
 }
 
-// maxInlined leaves room in a manifest, which the registry limits to 4 MiB, for base64 encoding and for its other fields.
+// maxInlined limits the bytes of container files embedded in a manifest. It leaves room for base64 encoding
+// and other fields within the registry's limit of 4 MiB.
 const maxInlined = 2 << 20
 
 const remedyLargeFile = "deliver it as an archive artifact and mount that, or copy it into the image"
 
-func (m Module) inlineFile(owner string, file *schema.ContainerFile) error {
+func (m Module) inlineFile(errorPrefix string, file *schema.ContainerFile) error {
 	if file.Source == "" {
 		return nil
 	}
-	name, err := m.resolvePath(owner, "source", file.Source)
+	name, err := m.resolvePath(errorPrefix, "source", file.Source)
 	if err == nil {
 		name, err = m.followLink(name)
 	}
@@ -49,10 +50,10 @@ func (m Module) inlineFile(owner string, file *schema.ContainerFile) error {
 	case err != nil:
 		return err
 	case !isFile:
-		return fault.Failed(ReasonInvalidModule, remedyLargeFile, "%s: source %q is a directory", owner, file.Source)
+		return fault.Failed(ReasonInvalidModule, remedyLargeFile, "%s: source %q is a directory", errorPrefix, file.Source)
 	case entry.Size > schema.MaxContainerFile:
 		return fault.Failed(ReasonInvalidModule, remedyLargeFile,
-			"%s: source %q has %d bytes; the limit is %d", owner, file.Source, entry.Size, schema.MaxContainerFile)
+			"%s: source %q has %d bytes; the limit is %d", errorPrefix, file.Source, entry.Size, schema.MaxContainerFile)
 	case entry.Kind == archive.Executable:
 		file.Mode = cmp.Or(file.Mode, "0755")
 	}

@@ -21,9 +21,9 @@ import (
 // Image is the input of an image build.
 type Image struct {
 	Dockerfile []byte
-	Context    []archive.Entry // without the files that .dockerignore excludes
+	Context    []archive.Entry // the build context, without the files that .dockerignore excludes
 
-	parsed []*Dockerfile // one per platform
+	parsed []*Dockerfile // the Dockerfile as evaluated for each target platform
 }
 
 func (m Module) planImage(s *Step) (err error) {
@@ -49,27 +49,27 @@ func (m Module) Image(s Step) (*Image, error) {
 		if !strings.HasPrefix(platform, "linux/") {
 			return nil, fault.Failed(ReasonInvalidModule, `remove it from "platforms"`, "cannot build for %s: only Linux images are supported", platform)
 		}
-		parsed, err := parseTarget(text, s.Artifact.Args, platform, s.Artifact.Target)
+		parsed, err := parseDockerfileForTarget(text, s.Artifact.Args, platform, s.Artifact.Target)
 		if err != nil {
 			return nil, err
 		}
-		if err := parsed.checkAccess(s.Artifact); err != nil {
+		if err := parsed.checkNetworkAndSecretsAllowed(s.Artifact); err != nil {
 			return nil, err
 		}
 		image.parsed = append(image.parsed, parsed)
 	}
-	ignore, err := m.ignorePatterns(s)
+	ignore, err := m.readDockerignore(s)
 	if err != nil {
 		return nil, err
 	}
-	if image.Context, err = m.entries(s.Context, ignore); err != nil {
+	if image.Context, err = m.listUnignoredEntries(s.Context, ignore); err != nil {
 		return nil, err
 	}
 	return image, archive.CheckContext(image.Context)
 }
 
-// checkAccess verifies that the artifact permits the downloads and secrets that the Dockerfile requires.
-func (d *Dockerfile) checkAccess(a schema.Artifact) error {
+// checkNetworkAndSecretsAllowed verifies that the artifact permits the downloads and secrets that the Dockerfile requires.
+func (d *Dockerfile) checkNetworkAndSecretsAllowed(a schema.Artifact) error {
 	if a.Network == schema.NetworkNone && len(d.urls) > 0 {
 		return fault.Failed(ReasonNetworkOff, RemedyNetworkNone, "Dockerfile line %d: ADD %s needs a network", d.urls[0].line, d.urls[0].name)
 	}
@@ -81,8 +81,9 @@ func (d *Dockerfile) checkAccess(a schema.Artifact) error {
 	return nil
 }
 
-// ignorePatterns reads the Dockerfile's own ignore file, or else the context's. It returns nil if there is none.
-func (m Module) ignorePatterns(s Step) (*patternmatcher.PatternMatcher, error) {
+// readDockerignore reads <Dockerfile>.dockerignore, or else the build context's .dockerignore. It returns nil
+// if neither exists.
+func (m Module) readDockerignore(s Step) (*patternmatcher.PatternMatcher, error) {
 	names := []string{s.Dockerfile + ".dockerignore", path.Join(s.Context, ".dockerignore")}
 	found := slices.IndexFunc(names, func(name string) bool { return m.isVisibleToBuild(name) && m.Files.Exists(name) })
 	if found < 0 {
@@ -100,7 +101,8 @@ func (m Module) ignorePatterns(s Step) (*patternmatcher.PatternMatcher, error) {
 	return matcher, nil
 }
 
-// checkImage also looks for the files that the Dockerfile copies, which a build leaves to BuildKit.
+// checkImage validates an image artifact, and checks that the files its Dockerfile copies exist. A real build
+// leaves the latter to BuildKit.
 func (m Module) checkImage(s Step) error {
 	image, err := m.Image(s)
 	if err != nil {
@@ -109,7 +111,7 @@ func (m Module) checkImage(s Step) error {
 	var missing []string
 	for _, parsed := range image.parsed {
 		for _, source := range parsed.sources {
-			if problem := fmt.Sprintf("Dockerfile line %d: %s", source.line, source.name); !image.mayHaveSource(source.name) && !slices.Contains(missing, problem) {
+			if problem := fmt.Sprintf("Dockerfile line %d: %s", source.line, source.name); !image.copySourceMayExist(source.name) && !slices.Contains(missing, problem) {
 				missing = append(missing, problem)
 			}
 		}
@@ -121,18 +123,18 @@ func (m Module) checkImage(s Step) error {
 		"not found in the build context %s: %s", displayDir(s.Context), strings.Join(missing, "; "))
 }
 
-// mayHaveSource reports whether a COPY source may exist. A pattern is allowed to match nothing.
-func (i *Image) mayHaveSource(source string) bool {
+// copySourceMayExist reports whether a COPY source may exist. A pattern is allowed to match nothing.
+func (i *Image) copySourceMayExist(source string) bool {
 	name := path.Join("/", source)[1:]
 	return name == "" || strings.ContainsAny(name, `*?[\`) || slices.ContainsFunc(i.Context, func(e archive.Entry) bool {
-		return within(e.Name, name) || e.Kind == archive.Link && within(name, e.Name)
+		return isWithinDir(e.Name, name) || e.Kind == archive.Link && isWithinDir(name, e.Name)
 	})
 }
 
 func (m Module) imageWarnings(s Step) (warnings []string) {
 	image, err := m.Image(s)
 	if err != nil {
-		return nil // Check reports it
+		return nil // Module.Check reports this error
 	}
 	d := image.parsed[0]
 	warnings = image.emptyContextWarnings(s)
@@ -154,8 +156,9 @@ func (m Module) imageWarnings(s Step) (warnings []string) {
 	return warnings
 }
 
-// emptyContextWarnings warns if a nested Dockerfile copies its default context, and that contains
-// only Dockerfiles and ignore files. Such a Dockerfile is meant to be built from a parent directory.
+// emptyContextWarnings warns if a Dockerfile in a subdirectory copies its default build context, which holds
+// only Dockerfiles and .dockerignore files. Its author probably meant to use a parent directory as the
+// context.
 func (i *Image) emptyContextWarnings(s Step) []string {
 	hasContent := slices.ContainsFunc(i.Context, func(e archive.Entry) bool {
 		return e.Name != path.Base(s.Dockerfile) && !strings.Contains(e.Name, "Dockerfile") && path.Ext(e.Name) != ".dockerignore"

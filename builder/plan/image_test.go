@@ -12,8 +12,9 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// localModule writes files, with "-> target" for links, and plans the module in their directory app.
-func localModule(t *testing.T, moduleFields, artifactFields string, files map[string]string) plan.Module {
+// writeLocalModule writes files to a temporary directory and returns the module in its subdirectory "app".
+// The content "-> target" creates a symbolic link.
+func writeLocalModule(t *testing.T, moduleFields, artifactFields string, files map[string]string) plan.Module {
 	t.Helper()
 	root := t.TempDir()
 	for name, content := range files {
@@ -39,8 +40,8 @@ func localModule(t *testing.T, moduleFields, artifactFields string, files map[st
 	return m
 }
 
-// wantVerdict checks that the problems and warnings contain want, or that there are none if it is "".
-func wantVerdict(t *testing.T, name string, m plan.Module, want string) {
+// assertErrorsOrWarningsContain checks that the problems and warnings contain want, or that there are none if it is "".
+func assertErrorsOrWarningsContain(t *testing.T, name string, m plan.Module, want string) {
 	t.Helper()
 	var got string
 	for _, problem := range m.Check() {
@@ -85,7 +86,7 @@ func TestCheckDockerfile(t *testing.T) {
 		{steps: "ADD https://example.invalid/a /", fields: `"network": "none",`, want: plan.ReasonNetworkOff},
 		{steps: "RUN apt-get update && apt-get install -y hello", want: "warning: Dockerfile line 2 (apt-get update) probably needs a network"},
 	} {
-		wantVerdict(t, c.steps+c.fields, localModule(t, "", c.fields, map[string]string{
+		assertErrorsOrWarningsContain(t, c.steps+c.fields, writeLocalModule(t, "", c.fields, map[string]string{
 			"app/Dockerfile": "FROM busybox AS serve\n" + c.steps, "app/file": "", "app/ignored": "", "app/.dockerignore": "ignored",
 		}), c.want)
 	}
@@ -115,7 +116,7 @@ func TestCheckPathsOutsideTheModule(t *testing.T) {
 		"file is too large":      {module: withFile("../shared/large"), want: "the limit is"},
 		"file is a link loop":    {module: withFile("link"), link: "link", want: "too many levels"},
 	} {
-		wantVerdict(t, name, localModule(t, c.module, c.artifact, map[string]string{
+		assertErrorsOrWarningsContain(t, name, writeLocalModule(t, c.module, c.artifact, map[string]string{
 			"app/Dockerfile": "FROM scratch\nCOPY . " + c.copied + " /", "app/link": "-> " + cmp.Or(c.link, "Dockerfile"),
 			"shared/a": "", "shared/large": strings.Repeat("x", schema.MaxContainerFile+1), "go.work": "", "other/b": "",
 		}), c.want)
@@ -131,8 +132,8 @@ func TestCheckWarnsOfEmptyDefaultContext(t *testing.T) {
 		"other files":    {"COPY . /src", "main.go", "", ""},
 		"no copy":        {"RUN true", ".dockerignore", "", ""},
 	} {
-		m := localModule(t, "", "", map[string]string{"app/docker/Dockerfile": "FROM busybox\n" + c.step, "app/docker/" + c.beside: ""})
+		m := writeLocalModule(t, "", "", map[string]string{"app/docker/Dockerfile": "FROM busybox\n" + c.step, "app/docker/" + c.beside: ""})
 		m.Artifacts["i"] = schema.Artifact{Kind: schema.KindImage, Dockerfile: "docker/Dockerfile", Context: c.context}
-		wantVerdict(t, name, m, c.want)
+		assertErrorsOrWarningsContain(t, name, m, c.want)
 	}
 }

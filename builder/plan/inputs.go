@@ -16,7 +16,7 @@ const remedyInputs = `list the path under "inputs" in module.json, relative to t
 // maxLinkDepth limits how many symbolic links are followed in a row.
 const maxLinkDepth = 8
 
-// joinRepoPath cleans a path from the repository's root, which is "".
+// joinRepoPath is like path.Join, but returns "" instead of "." for the repository's root.
 func joinRepoPath(elements ...string) string {
 	if name := path.Join(elements...); name != "." {
 		return name
@@ -24,15 +24,16 @@ func joinRepoPath(elements ...string) string {
 	return ""
 }
 
-// within reports whether name is dir or below it.
-func within(name, dir string) bool {
+// isWithinDir reports whether name is dir or below it.
+func isWithinDir(name, dir string) bool {
 	if dir == "" {
-		return !within(name, "..")
+		return !isWithinDir(name, "..")
 	}
 	return name == dir || strings.HasPrefix(name, dir+"/")
 }
 
-// sourceRoots returns the module's directory and its inputs, omitting any that is below another.
+// sourceRoots returns the module's directory and the paths in its "inputs" field, omitting any that is inside
+// another.
 func (m Module) sourceRoots() (sourceRoots []string) {
 	all := []string{m.Path}
 	for _, name := range m.Inputs {
@@ -40,37 +41,38 @@ func (m Module) sourceRoots() (sourceRoots []string) {
 	}
 	slices.Sort(all)
 	for _, name := range all {
-		if !slices.ContainsFunc(sourceRoots, func(root string) bool { return within(name, root) }) {
+		if !slices.ContainsFunc(sourceRoots, func(root string) bool { return isWithinDir(name, root) }) {
 			sourceRoots = append(sourceRoots, name)
 		}
 	}
 	return sourceRoots
 }
 
-// isVisibleToBuild reports whether a build may read a path. Only these paths are covered by the module's tree hash.
+// isVisibleToBuild reports whether a path is in the module's directory or its "inputs". A build may read
+// nothing else, because changes to other paths would not trigger a rebuild.
 func (m Module) isVisibleToBuild(name string) bool {
-	return slices.ContainsFunc(m.sourceRoots(), func(root string) bool { return within(name, root) })
+	return slices.ContainsFunc(m.sourceRoots(), func(root string) bool { return isWithinDir(name, root) })
 }
 
-// isVisibleOrParent is like isVisibleToBuild. If the module has inputs, it also accepts the parent
-// directories of visible paths.
+// isVisibleOrParent reports whether a build may read a path. If module.json lists "inputs", it also accepts
+// the parent directories of readable paths.
 func (m Module) isVisibleOrParent(name string) bool {
-	return m.isVisibleToBuild(name) || len(m.Inputs) > 0 && slices.ContainsFunc(m.sourceRoots(), func(root string) bool { return within(root, name) })
+	return m.isVisibleToBuild(name) || len(m.Inputs) > 0 && slices.ContainsFunc(m.sourceRoots(), func(root string) bool { return isWithinDir(root, name) })
 }
 
-// resolvePath converts a path in module.json to one from the repository's root.
-func (m Module) resolvePath(owner, field, name string) (string, error) {
+// resolvePath converts a module-relative path from module.json to a repository-relative path.
+func (m Module) resolvePath(errorPrefix, field, name string) (string, error) {
 	full := joinRepoPath(m.Path, name)
 	if path.IsAbs(name) || !m.isVisibleOrParent(full) {
-		return "", fault.Failed(ReasonPathOutside, remedyInputs, "%s: %s %q leads out of the module's path", owner, field, name)
+		return "", fault.Failed(ReasonPathOutside, remedyInputs, "%s: %s %q leads out of the module's path", errorPrefix, field, name)
 	}
 	if full != "" && !m.Files.Exists(full) {
-		return "", fault.Failed(ReasonInvalidModule, "commit it, or correct the "+field, "%s: %s %q does not exist", owner, field, name)
+		return "", fault.Failed(ReasonInvalidModule, "commit it, or correct the "+field, "%s: %s %q does not exist", errorPrefix, field, name)
 	}
 	return full, nil
 }
 
-// CheckInputs verifies that every input exists.
+// CheckInputs verifies that every path in the module's "inputs" field exists.
 func (m Module) CheckInputs() error {
 	for _, name := range m.Inputs {
 		if joinRepoPath(name) != "" && !m.Files.Exists(joinRepoPath(name)) {
@@ -81,19 +83,21 @@ func (m Module) CheckInputs() error {
 	return nil
 }
 
-// Checkout lists the files of the module and its inputs, named from the repository's root.
+// Checkout lists the files in the module's directory and its "inputs", with paths relative to the
+// repository's root.
 func (m Module) Checkout() ([]archive.Entry, error) { return m.Entries("") }
 
-// Entries lists the files of the module and its inputs below dir, named relative to it. A symbolic
-// link that leaves dir for another such file or directory is replaced by its target's content.
-func (m Module) Entries(dir string) ([]archive.Entry, error) { return m.entries(dir, nil) }
+// Entries lists the files under dir that belong to the module or its "inputs", with names relative to dir. A
+// symbolic link that points outside dir, but still into the module or its inputs, is replaced by its target's
+// content.
+func (m Module) Entries(dir string) ([]archive.Entry, error) { return m.listUnignoredEntries(dir, nil) }
 
-func (m Module) entries(dir string, ignore *patternmatcher.PatternMatcher) ([]archive.Entry, error) {
+func (m Module) listUnignoredEntries(dir string, ignore *patternmatcher.PatternMatcher) ([]archive.Entry, error) {
 	if _, isFile, _ := m.lookUpFile(dir); isFile {
-		return m.Files.Entries(dir) // reports that it is not a directory
+		return m.Files.Entries(dir) // returns the error that dir is not a directory
 	}
-	l := &lister{Module: m, ignore: ignore}
-	err := l.add(dir, "", 0)
+	l := &fileLister{Module: m, ignore: ignore}
+	err := l.addPathAs(dir, "", 0)
 	return l.found, err
 }
 
@@ -140,11 +144,12 @@ func (m Module) readFile(name string) ([]byte, error) {
 	return m.Files.Read(name)
 }
 
-// listFiles returns the visible files at or below a path, named from the repository's root.
+// listFiles returns the files at or under a path that a build may read, with names relative to the
+// repository's root.
 func (m Module) listFiles(name string) (all []archive.Entry, err error) {
 	roots := []string{name}
 	if !m.isVisibleToBuild(name) {
-		roots = slices.DeleteFunc(m.sourceRoots(), func(root string) bool { return !within(root, name) })
+		roots = slices.DeleteFunc(m.sourceRoots(), func(root string) bool { return !isWithinDir(root, name) })
 	}
 	for _, root := range roots {
 		entry, isFile, err := m.lookUpFile(root)
@@ -167,7 +172,8 @@ func (m Module) listFiles(name string) (all []archive.Entry, err error) {
 	return all, nil
 }
 
-// joinUncleaned joins without cleaning, so that a crafted name such as ".." is still refused later.
+// joinUncleaned joins two paths without path.Clean, so that archive validation still sees and rejects a
+// malicious name such as "..".
 func joinUncleaned(dir, name string) string {
 	if dir == "" || name == "" {
 		return dir + name
@@ -175,15 +181,15 @@ func joinUncleaned(dir, name string) string {
 	return dir + "/" + name
 }
 
-type lister struct {
+type fileLister struct {
 	Module
 	ignore *patternmatcher.PatternMatcher
 	budget archive.Budget
 	found  []archive.Entry
 }
 
-// add lists the file or directory at source under a new name.
-func (l *lister) add(source, name string, depth int) error {
+// addPathAs adds the file or directory at the repository path source to the listing, renamed to name.
+func (l *fileLister) addPathAs(source, name string, depth int) error {
 	if depth > maxLinkDepth {
 		return linkLoopError(name)
 	}
@@ -200,13 +206,13 @@ func (l *lister) add(source, name string, depth int) error {
 		if why := l.budget.Take(entry.Name, entry.Target); why != "" {
 			return &archive.Refused{Name: entry.Name, Why: why}
 		}
-		switch ignored, err := l.ignores(entry.Name); {
+		switch ignored, err := l.isIgnored(entry.Name); {
 		case err != nil:
 			return err
 		case ignored:
-			l.keepParent(entry.Name)
+			l.addUnignoredParentDir(entry.Name)
 		case entry.Kind == archive.Link && !path.IsAbs(entry.Target) && l.linkEscapes(full, relative, entry.Target):
-			if err := l.addTarget(full, entry.Name, depth); err != nil {
+			if err := l.addLinkTarget(full, entry.Name, depth); err != nil {
 				return err
 			}
 		default:
@@ -217,20 +223,20 @@ func (l *lister) add(source, name string, depth int) error {
 }
 
 // linkEscapes reports whether a link points out of the listed directory, or at a file that the listing omits.
-func (l *lister) linkEscapes(full, relative, target string) bool {
+func (l *fileLister) linkEscapes(full, relative, target string) bool {
 	resolved := joinRepoPath(path.Dir(full), target)
-	return within(joinRepoPath(path.Dir(relative), target), "..") || !l.isVisibleOrParent(resolved)
+	return isWithinDir(joinRepoPath(path.Dir(relative), target), "..") || !l.isVisibleOrParent(resolved)
 }
 
-func (l *lister) addTarget(link, name string, depth int) error {
+func (l *fileLister) addLinkTarget(link, name string, depth int) error {
 	target, err := l.followLink(link)
 	if err != nil {
 		return err
 	}
-	return l.add(target, name, depth+1)
+	return l.addPathAs(target, name, depth+1)
 }
 
-func (l *lister) ignores(name string) (bool, error) {
+func (l *fileLister) isIgnored(name string) (bool, error) {
 	if l.ignore == nil {
 		return false, nil
 	}
@@ -241,10 +247,11 @@ func (l *lister) ignores(name string) (bool, error) {
 	return ignored, nil
 }
 
-// keepParent retains the directory of an ignored file: the pattern log/* leaves an empty log.
-func (l *lister) keepParent(name string) {
+// addUnignoredParentDir adds the nearest parent directory of an ignored file that is not ignored itself. For
+// example, the .dockerignore pattern log/* must leave an empty log directory.
+func (l *fileLister) addUnignoredParentDir(name string) {
 	for dir := path.Dir(name); dir != "." && dir != "/"; dir = path.Dir(dir) {
-		if ignored, _ := l.ignores(dir); !ignored {
+		if ignored, _ := l.isIgnored(dir); !ignored {
 			l.found = append(l.found, archive.Entry{Name: dir, Kind: archive.Directory})
 			return
 		}

@@ -25,28 +25,29 @@ var (
 		`(update|install|add|ci|sync)|go mod download|cargo fetch|git clone|curl|wget)\b`)
 )
 
-// evaluate records what an instruction depends on, and rejects what a build would.
-func (d *Dockerfile) evaluate(s *stage, command instructions.Command) error {
-	expand := d.expander(s.env)
+// evaluateInstruction records the images, files and secrets that a Dockerfile instruction needs. It returns
+// an error if a real build would reject the instruction.
+func (d *Dockerfile) evaluateInstruction(s *stage, command instructions.Command) error {
+	expand := d.newVariableExpander(s.env)
 	switch c := command.(type) {
 	case *instructions.ArgCommand:
 		return d.declareArgs(c, s.env, expand)
 	case *instructions.EnvCommand:
-		before := d.expander(maps.Clone(s.env))
+		before := d.newVariableExpander(maps.Clone(s.env))
 		for _, pair := range c.Env {
-			if err := s.env.set(pair.Key, pair.Value, before); err != nil {
+			if err := s.env.expandAndSet(pair.Key, pair.Value, before); err != nil {
 				return err
 			}
 		}
 	case *instructions.ExposeCommand:
-		return s.expose(c.Ports, expand)
+		return s.addExposedPorts(c.Ports, expand)
 	case *instructions.CopyCommand:
 		if c.From != "" {
-			return d.copyFrom(s, c.From, c.Location())
+			return d.evaluateFromFlag(s, c.From, c.Location())
 		}
-		return d.addSources(c, c.SourcePaths, c.Chmod, expand)
+		return d.recordCopySources(c, c.SourcePaths, c.Chmod, expand)
 	case *instructions.AddCommand:
-		return d.addSources(c, c.SourcePaths, c.Chmod, expand)
+		return d.recordCopySources(c, c.SourcePaths, c.Chmod, expand)
 	case *instructions.RunCommand:
 		return d.evaluateRun(s, c, expand)
 	case instructions.SupportsSingleWordExpansion:
@@ -55,10 +56,10 @@ func (d *Dockerfile) evaluate(s *stage, command instructions.Command) error {
 	return nil
 }
 
-func (d *Dockerfile) expander(env variables) instructions.SingleWordExpander {
+func (d *Dockerfile) newVariableExpander(env variables) instructions.SingleWordExpander {
 	return func(word string) (string, error) {
 		value, unmatched, err := d.lexer.ProcessWord(word, env)
-		// ${NAME:?} fails only if the base image does not set NAME either.
+		// An error from ${NAME:?} is not conclusive, because the base image may set NAME.
 		if len(unmatched) > 0 || err != nil && strings.Contains(word, "?") {
 			return value, errUnknownValue
 		}
@@ -69,7 +70,7 @@ func (d *Dockerfile) expander(env variables) instructions.SingleWordExpander {
 // maxVariable is Linux's limit for one environment variable.
 const maxVariable = 128 << 10
 
-func (v variables) set(name, word string, expand instructions.SingleWordExpander) (err error) {
+func (v variables) expandAndSet(name, word string, expand instructions.SingleWordExpander) (err error) {
 	if v[name], err = expand(word); errors.Is(err, errUnknownValue) {
 		delete(v, name)
 		return nil
@@ -85,7 +86,7 @@ func (d *Dockerfile) declareArgs(command *instructions.ArgCommand, env variables
 		if value, ok := d.Args[arg.Key]; ok {
 			env[arg.Key] = value
 		} else if arg.Value != nil {
-			if err := env.set(arg.Key, *arg.Value, expand); err != nil {
+			if err := env.expandAndSet(arg.Key, *arg.Value, expand); err != nil {
 				return err
 			}
 		} else if value, ok := d.globals[arg.Key]; ok {
@@ -95,9 +96,9 @@ func (d *Dockerfile) declareArgs(command *instructions.ArgCommand, env variables
 	return nil
 }
 
-func (s *stage) expose(words []string, expand instructions.SingleWordExpander) error {
+func (s *stage) addExposedPorts(words []string, expand instructions.SingleWordExpander) error {
 	for _, word := range words {
-		ports, err := expand(word) // ${PORT:-80} yields its default
+		ports, err := expand(word) // if PORT is unknown, ${PORT:-80} still expands to 80
 		if err != nil && !errors.Is(err, errUnknownValue) {
 			return err
 		}
@@ -114,31 +115,31 @@ func (s *stage) expose(words []string, expand instructions.SingleWordExpander) e
 	return nil
 }
 
-func (d *Dockerfile) copyFrom(s *stage, from string, at []parser.Range) error {
+func (d *Dockerfile) evaluateFromFlag(s *stage, from string, at []parser.Range) error {
 	if index, err := strconv.Atoi(from); err == nil {
 		if index < 0 || index >= s.index {
 			return fmt.Errorf("from=%d is not an earlier stage", index)
 		}
-		return d.visit(d.stages[index])
+		return d.evaluateStage(d.stages[index])
 	}
-	source, err := d.dependOn(from, d.stages, at)
+	source, err := d.resolveStageOrImage(from, d.stages, at)
 	if err == nil && source != nil && source.index > s.index {
 		return fmt.Errorf("from=%s is not an earlier stage", from)
 	}
 	return err
 }
 
-// validMode matches octal modes, and loosely symbolic ones.
+// validMode matches a --chmod value: an octal mode, or roughly a symbolic one such as u+x.
 var validMode = regexp.MustCompile(`^(0*[0-7]{0,4}|[ugoa]*[-+=][-+=,ugoarwxXst]*)$`)
 
-func (d *Dockerfile) addSources(command instructions.Command, paths []string, chmod string, expand instructions.SingleWordExpander) error {
+func (d *Dockerfile) recordCopySources(command instructions.Command, paths []string, chmod string, expand instructions.SingleWordExpander) error {
 	if mode, err := expand(chmod); err == nil && !validMode.MatchString(mode) {
 		return fmt.Errorf("--chmod=%s is not a file mode", mode)
 	}
 	_, isAdd := command.(*instructions.AddCommand)
 	for _, word := range paths {
 		name, err := expand(word)
-		switch source, remote := (use{lineOf(command.Location()), name}), remoteSource.MatchString(name); {
+		switch source, remote := (lineDependency{startLineNumber(command.Location()), name}), remoteSource.MatchString(name); {
 		case remote && isAdd:
 			d.urls = append(d.urls, source)
 		case remote:
@@ -166,7 +167,7 @@ func (d *Dockerfile) evaluateRun(s *stage, c *instructions.RunCommand, expand in
 		script += "\n" + heredoc.Data
 	}
 	if command := downloadCommand.FindString(script); command != "" && instructions.GetNetwork(c) != instructions.NetworkNone {
-		d.downloads = append(d.downloads, use{lineOf(c.Location()), command})
+		d.downloads = append(d.downloads, lineDependency{startLineNumber(c.Location()), command})
 	}
 	if err := c.Expand(expand); err != nil {
 		return err
@@ -179,16 +180,16 @@ func (d *Dockerfile) evaluateRun(s *stage, c *instructions.RunCommand, expand in
 	return nil
 }
 
-func (d *Dockerfile) evaluateMount(s *stage, evaluateMount *instructions.Mount, at []parser.Range) error {
+func (d *Dockerfile) evaluateMount(s *stage, mount *instructions.Mount, at []parser.Range) error {
 	switch {
-	case evaluateMount.From != "":
-		return d.copyFrom(s, evaluateMount.From, at)
-	case evaluateMount.Type == instructions.MountTypeBind:
-		d.sources = append(d.sources, use{lineOf(at), evaluateMount.Source})
-	case evaluateMount.Type == instructions.MountTypeSecret:
-		name := cmp.Or(evaluateMount.Source, evaluateMount.CacheID, path.Base(evaluateMount.Target))
-		d.secrets = append(d.secrets, secretUse{use{lineOf(at), name}, evaluateMount.Required})
-	case evaluateMount.Type == instructions.MountTypeSSH && evaluateMount.Required:
+	case mount.From != "":
+		return d.evaluateFromFlag(s, mount.From, at)
+	case mount.Type == instructions.MountTypeBind:
+		d.sources = append(d.sources, lineDependency{startLineNumber(at), mount.Source})
+	case mount.Type == instructions.MountTypeSecret:
+		name := cmp.Or(mount.Source, mount.CacheID, path.Base(mount.Target))
+		d.secrets = append(d.secrets, secretUse{lineDependency{startLineNumber(at), name}, mount.Required})
+	case mount.Type == instructions.MountTypeSSH && mount.Required:
 		return errors.New("RUN --mount=type=ssh is not supported: mount the key as a build secret")
 	}
 	return nil

@@ -8,7 +8,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Local returns the module in a directory on disk, as a commit would contain it.
+// Local returns the module in a directory on disk, omitting the files that git ignores.
 func Local(dir string, module *schema.Module) (Module, error) {
 	if len(module.Inputs) == 0 {
 		files, err := Directory(dir)
@@ -21,7 +21,8 @@ func Local(dir string, module *schema.Module) (Module, error) {
 	if err != nil {
 		return Module{}, err
 	}
-	// Outside a git repository, the root is the nearest directory that has the first input.
+	// Outside a git repository, use as the repository root the nearest parent directory that contains the
+	// first path in "inputs".
 	root := cmp.Or(findUpwards(dir, ".git"), findUpwards(filepath.Dir(dir), module.Inputs[0]), dir)
 	relative, err := filepath.Rel(root, dir)
 	if err != nil {

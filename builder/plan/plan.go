@@ -35,13 +35,13 @@ const (
 	ReasonSecretMissing = "BuildSecretMissing"
 )
 
-// Remedies for an artifact that denies its Dockerfile a network or a secret.
+// Hints for the user when a Dockerfile needs network access or a secret that module.json does not allow.
 const (
 	RemedyNetworkNone = `remove "network": "none" from the artifact`
 	RemedyListSecret  = `list it in the artifact's "secrets"`
 )
 
-// RemedyArchive is the remedy for [ReasonArchive].
+// RemedyArchive is the hint for the user when a file is not allowed in an archive ([ReasonArchive]).
 const RemedyArchive = "rename or remove it: hosts would refuse to unpack it"
 
 // Module is a parsed module.json together with its repository's files.
@@ -84,12 +84,13 @@ func displayDir(dir string) string {
 	return dir
 }
 
-// Steps plans every artifact. Upstream images come first: they are cheapest, so their errors appear early.
+// Steps returns the build plan of every artifact, in build order. Upstream images come first, because they
+// are quick to resolve and so fail early.
 func (m Module) Steps() ([]Step, error) {
 	var steps []Step
 	for _, name := range slices.Sorted(maps.Keys(m.Artifacts)) {
 		s := Step{Name: name, Artifact: m.Artifacts[name]}
-		if err := m.planStep(&s); err != nil {
+		if err := m.fillArtifactPlan(&s); err != nil {
 			return nil, err
 		}
 		steps = append(steps, s)
@@ -102,7 +103,7 @@ func buildOrder(kind string) int {
 	return slices.Index([]string{schema.KindUpstream, schema.KindArchive, schema.KindBundle, schema.KindImage}, kind)
 }
 
-func (m Module) planStep(s *Step) (err error) {
+func (m Module) fillArtifactPlan(s *Step) (err error) {
 	switch s.Artifact.Kind {
 	case schema.KindUpstream:
 		return nil
@@ -117,7 +118,8 @@ func (m Module) planStep(s *Step) (err error) {
 	return fault.Failed(ReasonInvalidModule, "", "artifact %s has unknown kind %q: use image, bundle, archive or upstream", s.Name, s.Artifact.Kind)
 }
 
-// resolveArtifactPath converts an artifact's path to one from the repository's root.
+// resolveArtifactPath converts a module-relative path in an artifact's definition to a repository-relative
+// path.
 func (m Module) resolveArtifactPath(artifact, field, name string) (string, error) {
 	return m.resolvePath("artifact "+artifact, field, name)
 }

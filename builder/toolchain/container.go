@@ -29,9 +29,9 @@ type Container struct {
 	Registry *registry.Client
 	Owner    string // the builder's name, used in volume names and image tags
 	Image    string // public or mesh-built image, such as "docker.io/library/golang:1.26@sha256:…"
-	Proxy    string // see [Host]
-	Private  string // see [Host]
-	CABundle string // see [Host]
+	Proxy    string // package mirror URL; "" uses the language's default
+	Private  string // GOPRIVATE: Go modules to fetch from their repositories
+	CABundle string // CA bundle file for downloads; "" uses the image's
 	Limits   engine.Limits
 	Log      *slog.Logger // nil disables logging
 
@@ -40,7 +40,7 @@ type Container struct {
 
 	mu      sync.Mutex
 	version string
-	pinned  string // the reference that version belongs to: Image, resolved to a digest if the mesh built it
+	pinned  string // image reference for which the version field was cached; has a digest if the mesh built the image
 	digest  string // digest of the toolchain image
 }
 
@@ -51,7 +51,8 @@ const workMount = "/mesh"
 // image's content at that path.
 func CachePath(name string) string { return path.Join("/cache", name) }
 
-// localImageName returns the engine's name, without a tag, for a builder's toolchain images.
+// localImageName returns the name, without a tag, under which a builder's toolchain images are stored in the
+// container engine.
 func localImageName(owner string) string { return "mesh-toolchain/" + owner }
 
 // imageTag returns the toolchain image's name and tag in the engine. c.digest must be set.
@@ -189,7 +190,7 @@ func (c *Container) Compile(ctx context.Context, job Compilation) (compile.Produ
 	if c.CABundle != "" {
 		at.Certificates = workMount + "/ca.pem"
 	}
-	j, err := job.plan(c.Language, at)
+	j, err := job.planWithoutBuildKit(c.Language, at)
 	if err != nil {
 		return compile.Product{}, err
 	}
@@ -216,7 +217,7 @@ func (c *Container) Compile(ctx context.Context, job Compilation) (compile.Produ
 // runSteps runs the job's steps on a temporary volume and extracts their output into productDir.
 func (c *Container) runSteps(ctx context.Context, job Compilation, at compile.Place, j *compile.Job, productDir string) (err error) {
 	input := filepath.Join(job.Scratch, "input.tar")
-	if err := c.writeInput(input, j.Source); err != nil {
+	if err := c.writeInputTar(input, j.Source); err != nil {
 		return err
 	}
 	volume, err := c.Engine.MakeVolume(ctx)
@@ -269,8 +270,8 @@ func (c *Container) runSteps(ctx context.Context, job Compilation, at compile.Pl
 	return nil
 }
 
-// writeInput writes a tar with the volume's initial content.
-func (c *Container) writeInput(name string, source []archive.Entry) error {
+// writeInputTar writes a tar file with the source and the other initial content of the compilation's volume.
+func (c *Container) writeInputTar(name string, source []archive.Entry) error {
 	all := make([]archive.Entry, 0, len(source)+5)
 	for _, e := range source {
 		e.Name = path.Join("src", e.Name)

@@ -15,8 +15,9 @@ import (
 	"github.com/mesh-control/mesh/builder/fault"
 )
 
-// Host compiles with a locally installed toolchain in a fixed environment. Offline steps run in an empty
-// network namespace if the process can create one, which root always can.
+// Host is a [Toolchain] installed directly on the builder's machine; it is unrelated to mesh-host. It
+// compiles with fixed environment variables. Offline steps run in an empty network namespace if the process
+// can create one, which root always can.
 type Host struct {
 	Language string
 	// Program is the path of go, node, cargo or python3, as returned by [Find]. The toolchain's other
@@ -98,7 +99,7 @@ func (h Host) findProgram(program string) string {
 			return candidate
 		}
 	}
-	return filepath.Join(filepath.Dir(h.Program), program) // running it will report that it is missing
+	return filepath.Join(filepath.Dir(h.Program), program) // not found; the caller gets an error when it runs this path
 }
 
 // Compile implements [Toolchain].
@@ -109,7 +110,7 @@ func (h Host) Compile(ctx context.Context, c Compilation) (compile.Product, erro
 		Cache: func(name string) string { return h.Caches[name] }, Proxy: h.Proxy, Private: h.Private, Certificates: h.CABundle,
 		Trusted: h.Trusted,
 	}
-	j, err := c.plan(h.Language, at)
+	j, err := c.planWithoutBuildKit(h.Language, at)
 	if err != nil {
 		return compile.Product{}, err
 	}
@@ -156,8 +157,8 @@ func (h Host) prepareDirectories(source []archive.Entry, at compile.Place) error
 	return nil
 }
 
-// wrapStepError reports a non-zero exit as a compile failure. Other errors are not caused by compiling, so
-// they do not get that reason.
+// wrapStepError gives a non-zero exit status the reason code of a compile failure. Other errors get only the
+// step's description.
 func wrapStepError(s compile.Step, err error) error {
 	var exit *exitError
 	if errors.As(err, &exit) {

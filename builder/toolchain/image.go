@@ -11,9 +11,9 @@ import (
 
 // Image is a toolchain image that is pinned in the mesh's registry.
 type Image struct {
-	Name   string // as configured
+	Name   string // image reference as it appears in the configuration
 	Digest string
-	Stored string // reference of the mesh's copy
+	Stored string // reference of the image's copy in the mesh's registry
 }
 
 func toolchainRepository(language string) string { return "modules/builder/toolchain-" + language }
@@ -29,7 +29,8 @@ func (c *Container) Pinned() Image {
 	return pinnedImage(c.Language, c.Image, c.digest)
 }
 
-// PinOfficial pins Docker Hub's official image for a toolchain version.
+// PinOfficial copies Docker Hub's official image for a toolchain version into the mesh's registry. Later
+// calls return the same copy.
 func PinOfficial(ctx context.Context, client *registry.Client, language, version string) (Image, error) {
 	name := language
 	if language == compile.Go {

@@ -19,8 +19,9 @@ import (
 	"github.com/mesh-control/mesh/builder/lines"
 )
 
-// process is one command of a [Host]. It runs in its own process group, and is killed when the context is
-// cancelled or the builder dies. Descendants that left the group are killed when it exits.
+// process is one command of a locally installed toolchain. It runs in its own process group, and is killed
+// when the context is cancelled or the builder dies. Descendants that left the group are killed when it
+// exits.
 type process struct {
 	program string
 	args    []string
@@ -60,7 +61,7 @@ func (p process) run(ctx context.Context, log func(string)) error {
 	output := &stepOutput{log: log}
 	lineWriter := &lines.Writer{Say: output.writeLine}
 	cmd.Stdout, cmd.Stderr = lineWriter, lineWriter
-	// Pdeathsig is bound to the thread that starts the process.
+	// Stay on this OS thread: Linux sends Pdeathsig when the thread that started the child exits.
 	runtime.LockOSThread()
 	err := cmd.Start()
 	if err == nil {
@@ -72,7 +73,7 @@ func (p process) run(ctx context.Context, log func(string)) error {
 	// Kill any background processes that the command started.
 	if cmd.Process != nil {
 		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
-		killMarkedProcesses(mark)
+		killProcessesWithEnvMarker(mark)
 	}
 	lineWriter.Flush()
 	if ctx.Err() != nil {
@@ -85,7 +86,8 @@ func (p process) run(ctx context.Context, log func(string)) error {
 	return err
 }
 
-// signalStatus is what shells and container engines add to the number of a fatal signal.
+// signalStatus plus the signal number is the exit status that shells and container engines report for a
+// killed process.
 const signalStatus = 128
 
 // exitStatus returns the status that a container engine would report for the process.
@@ -100,9 +102,9 @@ func exitStatus(exit *exec.ExitError) int64 {
 // change their process group or session.
 const markName = "MESH_STEP"
 
-// killMarkedProcesses kills every process that has mark in its environment. It repeats to catch processes
+// killProcessesWithEnvMarker kills every process that has mark in its environment. It repeats to catch processes
 // that were forked in the meantime.
-func killMarkedProcesses(mark string) {
+func killProcessesWithEnvMarker(mark string) {
 	for range 100 { // bounded, so that a fork bomb cannot block the builder
 		found, _ := filepath.Glob("/proc/[0-9]*/environ")
 		alive := false

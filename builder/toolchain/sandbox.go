@@ -11,7 +11,7 @@ import (
 // Sandbox builds a Dockerfile with BuildKit, and writes the files of its final stage to dir.
 type Sandbox func(ctx context.Context, dockerfile []byte, files []archive.Entry, dir string) error
 
-// PlanSandboxed plans a compilation for a [Sandbox], with the package sources of a toolchain.
+// PlanSandboxed plans a compilation that runs in BuildKit, using the package mirror settings of toolchain t.
 func PlanSandboxed(t Toolchain, language string, c Compilation) (*compile.Job, error) {
 	at := compile.SandboxPlace()
 	switch t := t.(type) {
@@ -25,7 +25,7 @@ func PlanSandboxed(t Toolchain, language string, c Compilation) (*compile.Job, e
 	return compile.PlanWith(language, c.Source, options, at)
 }
 
-// Run runs a job from [PlanSandboxed] in an image.
+// Run compiles a job from [PlanSandboxed] in BuildKit, using the given toolchain image.
 func (build Sandbox) Run(ctx context.Context, j *compile.Job, language, image string, c Compilation) (compile.Product, error) {
 	dockerfile, err := j.Dockerfile(language, image, c.Options.Secrets)
 	if err != nil {

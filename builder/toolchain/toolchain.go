@@ -12,7 +12,8 @@ import (
 
 // Toolchain compiles bundles of one language.
 type Toolchain interface {
-	// Version returns the toolchain's version for the recipe hash. It does not depend on the image.
+	// Version returns the compiler's or interpreter's version, for the recipe hash. It does not identify the
+	// container image that provides the toolchain.
 	Version(ctx context.Context) (string, error)
 	Compile(ctx context.Context, c Compilation) (compile.Product, error)
 }
@@ -20,9 +21,9 @@ type Toolchain interface {
 // Compilation holds the arguments of [Toolchain.Compile].
 type Compilation struct {
 	Source  []archive.Entry
-	Package string // see [compile.Options]
-	Scratch string // an empty directory, which must exist for as long as the product is used
-	Limit   int64  // maximum size of the product in bytes
+	Package string // Go package, or directory of a Rust workspace member, to build
+	Scratch string // an empty working directory; the returned Product reads its files from there
+	Limit   int64  // maximum size of the compiled output in bytes
 	Log     func(line string)
 	Options compile.Options
 }
@@ -33,8 +34,9 @@ func (c Compilation) options() compile.Options {
 	return options
 }
 
-// plan plans the compilation for [Host] or [Container], and refuses one that needs a [Sandbox].
-func (c Compilation) plan(language string, at compile.Place) (*compile.Job, error) {
+// planWithoutBuildKit plans the compilation for a local or container toolchain. It fails if the project needs
+// BuildKit.
+func (c Compilation) planWithoutBuildKit(language string, at compile.Place) (*compile.Job, error) {
 	j, err := compile.PlanWith(language, c.Source, c.options(), at)
 	if err != nil {
 		return nil, err
@@ -50,7 +52,8 @@ func (c Compilation) plan(language string, at compile.Place) (*compile.Job, erro
 	return j, nil
 }
 
-// proxyEnvironment returns this process's proxy variables in both cases, since tools differ.
+// proxyEnvironment returns this process's HTTP proxy variables in both upper and lower case, because tools
+// differ in which they read.
 func proxyEnvironment() []string {
 	var env []string
 	for _, upper := range []string{"HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY"} {

@@ -26,8 +26,8 @@ func toEntries(files map[string]string) []archive.Entry {
 	return all
 }
 
-// newHostToolchain returns the locally installed toolchain with temporary caches.
-func newHostToolchain(t *testing.T, language string) toolchain.Host {
+// newLocalToolchain returns the locally installed toolchain with temporary caches.
+func newLocalToolchain(t *testing.T, language string) toolchain.Host {
 	t.Helper()
 	program, err := toolchain.Find(t.Context(), language)
 	if errors.Is(err, toolchain.ErrNotInstalled) {
@@ -152,7 +152,7 @@ func TestUntrustedHostRefusesProjectCode(t *testing.T) {
 		compile.Node: {"package.json": `{"scripts": {"build": "touch $HOME/../../ran"}}`, "index.js": ""},
 		compile.Rust: {"Cargo.toml": "[package]\nname = \"a\"\nversion = \"1.0.0\"\n", "Cargo.lock": "version = 3\n", "src/main.rs": "fn main() {}", "build.rs": "fn main() {}"},
 	} {
-		h := newHostToolchain(t, language)
+		h := newLocalToolchain(t, language)
 		_, err := h.Compile(t.Context(), toolchain.Compilation{Source: toEntries(files), Scratch: t.TempDir(), Limit: 1 << 20, Log: func(string) {}})
 		var failure *fault.Error
 		if !errors.As(err, &failure) || failure.Reason != compile.ReasonUntrusted || !failure.Refused {
@@ -190,7 +190,7 @@ func TestFetchStepRunsNoProjectCode(t *testing.T) {
 				source[i].Kind = archive.Executable
 			}
 		}
-		h := newHostToolchain(t, language)
+		h := newLocalToolchain(t, language)
 		if h.Trusted = language == compile.Rust; !h.Trusted {
 			h.Proxy = emptyIndex.URL
 		}
@@ -294,7 +294,7 @@ func TestFetchingUsesTheBuildersProxy(t *testing.T) {
 	}))
 	t.Cleanup(proxy.Close)
 	t.Setenv("HTTP_PROXY", proxy.URL)
-	h := newHostToolchain(t, compile.Go)
+	h := newLocalToolchain(t, compile.Go)
 	h.Proxy = "http://modules.invalid"
 	sum := " h1:" + strings.Repeat("A", 43) + "=\n"
 	_, err := h.Compile(t.Context(), toolchain.Compilation{Scratch: t.TempDir(), Log: func(string) {}, Source: toEntries(map[string]string{

@@ -67,7 +67,7 @@ func writeTempFile(t testing.TB, name string, text []byte) string {
 // that the registry trusts.
 type tokenSigner struct {
 	key         *ecdsa.PrivateKey
-	certificate []byte // DER
+	certificate []byte // DER-encoded signing certificate
 }
 
 func newTokenSigner(ca *pki.CA) (tokenSigner, error) {

@@ -20,8 +20,8 @@ import (
 type Front struct {
 	*httptest.Server
 	Requests atomic.Int64
-	// Spoil handles the nth request, counting from 1, or forwards it with pass. Set it before the first
-	// request.
+	// Spoil is called for every request with its number n, counting from 1. It either injects a fault or
+	// calls pass to forward the request to the registry. Set it before the first request.
 	Spoil func(n int, w http.ResponseWriter, r *http.Request, pass http.Handler)
 
 	backend *Registry

@@ -13,7 +13,7 @@ import (
 // StartProgram runs the mesh-registry executable until the test ends, and also returns its process ID.
 func StartProgram(t testing.TB, program string) (store *Registry, pid int) {
 	t.Helper()
-	id, dir := newIdentity(t, "127.0.0.1"), t.TempDir()
+	id, dir := newServerCredentials(t, "127.0.0.1"), t.TempDir()
 	public, err := x509.MarshalPKIXPublicKey(id.public)
 	requireNoError(t, err)
 	cmd := exec.Command(program, "--dir", dir, "--listen", "127.0.0.1:0",

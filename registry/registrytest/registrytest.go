@@ -33,7 +33,7 @@ type Registry struct {
 	URL         string             // https://127.0.0.1:port
 	Address     string             // 127.0.0.1:port
 	Addresses   []string           // all listen addresses, in the order given
-	CA          string             // PEM
+	CA          string             // PEM-encoded CA certificate
 	Fingerprint string             // the CA's fingerprint
 	Key         ed25519.PrivateKey // token signing key; embedded registry only
 	Dir         string             // storage directory
@@ -70,7 +70,7 @@ func StartAt(t testing.TB, dir string, listen ...string) *Registry {
 		requireNoError(t, err)
 		hosts = append(hosts, host)
 	}
-	id := newIdentity(t, hosts...)
+	id := newServerCredentials(t, hosts...)
 	server, err := server.New(server.Config{
 		Dir: dir, Certificate: id.certificate, Key: id.key, Public: id.public,
 		Listen: append([]string{"127.0.0.1:0"}, listen...), Log: slog.New(slog.DiscardHandler),
@@ -88,16 +88,16 @@ func StartAt(t testing.TB, dir string, listen ...string) *Registry {
 	return id.newRegistry(dir, server.Addresses())
 }
 
-// identity holds a test registry's TLS certificate and token key pair.
-type identity struct {
-	ca               string // PEM
+// serverCredentials holds a test registry's TLS certificate and token key pair.
+type serverCredentials struct {
+	ca               string // PEM-encoded CA certificate
 	fingerprint      string
-	certificate, key []byte // PEM
+	certificate, key []byte // PEM-encoded TLS server certificate and key
 	public           ed25519.PublicKey
 	private          ed25519.PrivateKey
 }
 
-func newIdentity(t testing.TB, hosts ...string) identity {
+func newServerCredentials(t testing.TB, hosts ...string) serverCredentials {
 	t.Helper()
 	ca, err := pki.NewCA("registry test")
 	requireNoError(t, err)
@@ -107,11 +107,11 @@ func newIdentity(t testing.TB, hosts ...string) identity {
 	requireNoError(t, err)
 	public, private, err := ed25519.GenerateKey(nil)
 	requireNoError(t, err)
-	return identity{string(caPEM), pki.Fingerprint(ca.Cert), certificate, key, public, private}
+	return serverCredentials{string(caPEM), pki.Fingerprint(ca.Cert), certificate, key, public, private}
 }
 
-// newRegistry describes a running registry that uses this identity.
-func (i identity) newRegistry(dir string, addresses []string) *Registry {
+// newRegistry returns the Registry value for an already running server that uses these credentials.
+func (i serverCredentials) newRegistry(dir string, addresses []string) *Registry {
 	return &Registry{
 		URL: "https://" + addresses[0], Address: addresses[0], Addresses: addresses, CA: i.ca,
 		Fingerprint: i.fingerprint, Key: i.private, Dir: dir,

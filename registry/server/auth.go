@@ -18,15 +18,15 @@ type authHandler struct {
 	public    ed25519.PublicKey
 	next      http.Handler
 	store     *blobStore
-	collector *collector
+	collector *garbageCollector
 	log       *slog.Logger
 }
 
 var endpointPattern = regexp.MustCompile(`^/v2/(.+)/(?:manifests/[^/]+|blobs/sha256:[0-9a-f]{64}|blobs/uploads/[^/]*|tags/list)$`)
 
-// routeOf returns the second last component of an endpoint's path: manifests, blobs, uploads or
-// tags. It alone decides the route, so a repository's name may contain the same words.
-func routeOf(r *http.Request) string { return path.Base(path.Dir(r.URL.Path)) }
+// endpointKind returns the second-to-last component of a request's path: manifests, blobs, uploads or tags.
+// Only that position is examined, because a repository's name may contain the same words.
+func endpointKind(r *http.Request) string { return path.Base(path.Dir(r.URL.Path)) }
 
 func (g *authHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Docker-Distribution-API-Version", "registry/2.0")
@@ -63,7 +63,7 @@ func (g *authHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if claims.Allows(repository, registry.ActionPush) {
-		if err := g.store.serveWithBlobsPinned(w, r, g.next); err != nil {
+		if err := g.store.serveWithBlobsProtectedFromGC(w, r, g.next); err != nil {
 			g.log.Warn("failed to serve request", "method", r.Method, "path", r.URL.Path, "error", err)
 		}
 		return
@@ -111,12 +111,13 @@ func (g *authHandler) isAllowed(claims registry.Claims, repository string, r *ht
 	case http.MethodGet, http.MethodHead:
 		return claims.Allows(repository, registry.ActionPull)
 	case http.MethodDelete:
-		if routeOf(r) == "uploads" { // cancelling an upload is part of pushing
+		if endpointKind(r) == "uploads" { // cancelling an upload is part of pushing
 			return claims.Allows(repository, registry.ActionPush)
 		}
 		return claims.Allows(repository, registry.ActionDelete)
 	case http.MethodPost, http.MethodPut, http.MethodPatch:
-		// The handler also reads "from" from a form body, which would bypass the check below.
+		// Reject form bodies. Distribution also reads a blob mount's "from" parameter from them, which would
+		// bypass the permission check on the source repository.
 		if kind := r.Header.Get("Content-Type"); strings.Contains(strings.ToLower(kind), "form") {
 			return false
 		}

@@ -20,12 +20,12 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// blobStore protects blobs that are about to be referenced from garbage collection. When a client with push
-// permission reads, uploads or references a blob, the blob's modification time is updated, which restarts its
-// grace period. The blob is also pinned until the request completes.
+// blobStore keeps garbage collection from deleting blobs that are about to be referenced. When a client with
+// push permission reads, uploads or references a blob, its modification time is updated, which restarts its
+// grace period. The blob also cannot be deleted until the request completes.
 type blobStore struct {
 	dir    string
-	driver driver.StorageDriver // rooted at dir
+	driver driver.StorageDriver // Distribution's driver for the storage directory
 
 	mu    sync.Mutex
 	inUse map[string]int // number of in-flight requests, by digest
@@ -35,8 +35,8 @@ func newBlobStore(dir string, driver driver.StorageDriver) *blobStore {
 	return &blobStore{dir: dir, driver: driver, inUse: map[string]int{}}
 }
 
-// pinBlobs protects digests from deletion until done is called.
-func (s *blobStore) pinBlobs(digests []string) (done func()) {
+// protectBlobsFromGC protects digests from deletion until done is called.
+func (s *blobStore) protectBlobsFromGC(digests []string) (done func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, digest := range digests {
@@ -55,14 +55,14 @@ func (s *blobStore) pinBlobs(digests []string) (done func()) {
 
 var digestPathPattern = regexp.MustCompile(`/(?:blobs|manifests)/(sha256:[0-9a-f]{64})$`)
 
-// serveWithBlobsPinned serves a request from a client with push permission, protecting the blobs that it
+// serveWithBlobsProtectedFromGC serves a request from a client with push permission, protecting the blobs that it
 // references.
-func (s *blobStore) serveWithBlobsPinned(w http.ResponseWriter, r *http.Request, next http.Handler) error {
+func (s *blobStore) serveWithBlobsProtectedFromGC(w http.ResponseWriter, r *http.Request, next http.Handler) error {
 	digests, err := requestDigests(w, r)
 	if err != nil {
 		return err
 	}
-	defer s.pinBlobs(digests)()
+	defer s.protectBlobsFromGC(digests)()
 	if r.Method != http.MethodDelete {
 		if err := s.touchBlobs(digests); err != nil {
 			registry.Refuse(w, http.StatusInternalServerError, "UNKNOWN", "cannot write to registry storage")
@@ -82,7 +82,7 @@ func requestDigests(w http.ResponseWriter, r *http.Request) ([]string, error) {
 	}
 	query := r.URL.Query()
 	digests = append(append(digests, query["digest"]...), query["mount"]...)
-	if r.Method != http.MethodPut || routeOf(r) != "manifests" {
+	if r.Method != http.MethodPut || endpointKind(r) != "manifests" {
 		return digests, nil
 	}
 	body, err := io.ReadAll(io.LimitReader(r.Body, registry.MaxDocument+1))

@@ -15,7 +15,7 @@ type certReloader struct {
 	log   *slog.Logger
 
 	mu      sync.Mutex
-	pemData []byte // the certificate and key that current was parsed from
+	pemData []byte // PEM certificate and key as last loaded, to detect changes
 	current *pki.ServerCertificate
 }
 

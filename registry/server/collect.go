@@ -15,11 +15,11 @@ import (
 	"github.com/mesh-control/mesh/registry"
 )
 
-// collectWait is how long a request waits for a collection before reporting it as still running.
+// collectWait is how long a request waits for a garbage collection before reporting it as still running.
 const collectWait = 20 * time.Second
 
-// Collect garbage-collects a store that no server is using. It calls beforeDelete before each deletion and
-// stops if that returns an error.
+// Collect garbage-collects a registry storage directory that no server is using. It calls beforeDelete before
+// each deletion and stops if that returns an error.
 func Collect(ctx context.Context, dir string, grace time.Duration, beforeDelete func(path string) error) (registry.Collected, error) {
 	files := filesystem.New(filesystem.DriverParameters{RootDirectory: dir, MaxThreads: storeThreads})
 	return newBlobStore(dir, deleteHookDriver{files, beforeDelete}).collectGarbage(ctx, time.Now().Add(-grace), false)
@@ -37,8 +37,8 @@ func (o deleteHookDriver) Delete(ctx context.Context, path string) error {
 	return o.StorageDriver.Delete(ctx, path)
 }
 
-// collector runs one collection at a time.
-type collector struct {
+// garbageCollector serves the garbage collection endpoint, and runs at most one collection at a time.
+type garbageCollector struct {
 	store *blobStore
 	log   *slog.Logger
 
@@ -57,13 +57,13 @@ type collectRun struct {
 	err    error
 }
 
-func newCollector(store *blobStore, log *slog.Logger) *collector {
+func newGarbageCollector(store *blobStore, log *slog.Logger) *garbageCollector {
 	ctx, stop := context.WithCancel(context.Background())
-	return &collector{store: store, log: log, ctx: ctx, stop: stop}
+	return &garbageCollector{store: store, log: log, ctx: ctx, stop: stop}
 }
 
 // close cancels a running collection and waits for it. The next collection removes the remaining garbage.
-func (c *collector) close() {
+func (c *garbageCollector) close() {
 	c.mu.Lock()
 	c.stop()
 	c.mu.Unlock()
@@ -72,7 +72,7 @@ func (c *collector) close() {
 
 // ServeHTTP starts a collection or waits for the running one. The query parameters are grace (a duration),
 // dry=1 for a dry run, and run, the ID of a collection to wait for.
-func (c *collector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (c *garbageCollector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
 	grace, err := time.ParseDuration(query.Get("grace"))
 	if err != nil || grace < registry.MinGrace {
@@ -97,9 +97,9 @@ func (c *collector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_ = json.NewEncoder(w).Encode(response)
 }
 
-// startOrJoinRun returns the last run if it is in progress or has the given ID. Otherwise it starts a new
-// one.
-func (c *collector) startOrJoinRun(id string, grace time.Duration, dry bool) *collectRun {
+// startOrJoinRun returns the most recent garbage collection if it is in progress or has the given ID.
+// Otherwise it starts a new one.
+func (c *garbageCollector) startOrJoinRun(id string, grace time.Duration, dry bool) *collectRun {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.last != nil {

@@ -33,7 +33,7 @@ type idleTimeoutBody struct {
 func (b *idleTimeoutBody) Read(p []byte) (int, error) {
 	_ = b.control.SetReadDeadline(time.Now().Add(serverIdle))
 	n, err := b.ReadCloser.Read(p)
-	if err != nil { // after the body, net/http reads only to detect a disconnect
+	if err != nil { // the body has ended; net/http keeps reading to detect a disconnect, which must not time out
 		_ = b.control.SetReadDeadline(time.Time{})
 	}
 	return n, err

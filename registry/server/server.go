@@ -15,7 +15,7 @@ import (
 
 	"github.com/distribution/distribution/v3/configuration"
 	"github.com/distribution/distribution/v3/registry/handlers"
-	"github.com/distribution/distribution/v3/registry/storage/driver/filesystem" // the one storage a server has
+	"github.com/distribution/distribution/v3/registry/storage/driver/filesystem" // the only supported storage driver
 	"github.com/sirupsen/logrus"
 
 	"github.com/mesh-control/mesh/registry"
@@ -25,7 +25,7 @@ import (
 type Config struct {
 	Dir         string // storage directory; created if missing
 	Certificate []byte // PEM, leaf first
-	Key         []byte // PEM
+	Key         []byte // PEM-encoded TLS private key
 	// Renew, if not nil, reloads the certificate and key for each connection, so that a host can replace
 	// their files without restarting the server.
 	Renew  func() (certificate, key []byte, err error)
@@ -37,7 +37,7 @@ type Config struct {
 // Server is an OCI registry with file system storage, TLS and token authentication.
 type Server struct {
 	app       *handlers.App
-	collector *collector
+	collector *garbageCollector
 	http      *http.Server
 	listeners []net.Listener
 }
@@ -45,7 +45,7 @@ type Server struct {
 // storeThreads limits the concurrent file system operations of a garbage collection.
 const storeThreads = 25
 
-// New opens the store and the listeners. Call [Server.Serve] to handle requests.
+// New opens the storage directory and the listeners. Call [Server.Serve] to handle requests.
 func New(config Config) (*Server, error) {
 	if len(config.Public) != ed25519.PublicKeySize {
 		return nil, errors.New("start registry: the public key for verifying tokens is missing")
@@ -63,13 +63,13 @@ func New(config Config) (*Server, error) {
 	if err := os.MkdirAll(config.Dir, 0o700); err != nil {
 		return nil, fmt.Errorf("start registry: %w", err)
 	}
-	forwardLog(config.Log)
-	app, err := newApp(config.Dir)
+	forwardDistributionLogs(config.Log)
+	app, err := newDistributionApp(config.Dir)
 	if err != nil {
 		return nil, fmt.Errorf("start registry: %w", err)
 	}
 	store := newBlobStore(config.Dir, filesystem.New(filesystem.DriverParameters{RootDirectory: config.Dir, MaxThreads: storeThreads}))
-	collector := newCollector(store, config.Log)
+	collector := newGarbageCollector(store, config.Log)
 	uploads := &uploadCleaner{store: config.Dir, next: app, log: config.Log}
 	guarded := &authHandler{public: config.Public, next: uploads, store: store, collector: collector, log: config.Log}
 	server := &Server{app: app, collector: collector, http: &http.Server{
@@ -90,8 +90,8 @@ func New(config Config) (*Server, error) {
 	return server, nil
 }
 
-// newApp creates the Distribution handler. It converts the library's panics to errors.
-func newApp(dir string) (app *handlers.App, err error) {
+// newDistributionApp creates the Distribution handler. It converts the library's panics to errors.
+func newDistributionApp(dir string) (app *handlers.App, err error) {
 	defer func() {
 		if problem := recover(); problem != nil {
 			err = fmt.Errorf("open store %s: %v", dir, problem)
@@ -167,9 +167,9 @@ func recoverPanics(next http.Handler, log *slog.Logger) http.Handler {
 	})
 }
 
-// forwardLog sends Distribution's warnings and errors to log. The library's logger is global, so the most
+// forwardDistributionLogs sends Distribution's warnings and errors to log. The library's logger is global, so the most
 // recently started server receives them all.
-func forwardLog(log *slog.Logger) {
+func forwardDistributionLogs(log *slog.Logger) {
 	library := logrus.StandardLogger()
 	library.SetOutput(io.Discard)
 	library.SetLevel(logrus.WarnLevel)

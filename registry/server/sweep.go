@@ -42,8 +42,9 @@ type sweepDriver struct {
 	result registry.Collected
 }
 
-// Walk treats a missing root as empty. If a directory vanishes during the walk, it wraps the error.
-// Distribution would otherwise treat the listing as complete and delete blobs that it has not marked yet.
+// Walk lists the storage tree, treating a missing root as empty. If a directory vanishes during the walk, it
+// wraps the error so that Distribution does not recognise and ignore it. An incomplete listing would make
+// Distribution delete blobs that are still referenced.
 func (s *sweepDriver) Walk(ctx context.Context, from string, fn driver.WalkFn, options ...func(*driver.WalkOptions)) error {
 	if _, err := s.Stat(ctx, from); isPathNotFound(err) {
 		return nil
@@ -70,7 +71,7 @@ func (s *sweepDriver) Delete(ctx context.Context, target string) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	target = strings.TrimSuffix(target, "/link") // the directory holds nothing else
+	target = strings.TrimSuffix(target, "/link") // delete the link file's directory, which holds nothing else
 	digest := "sha256:" + path.Base(target)
 	if !registry.IsDigest(digest) {
 		return nil // Mesh stores only sha256 blobs

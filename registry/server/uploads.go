@@ -9,9 +9,10 @@ import (
 	"regexp"
 )
 
-// uploadCleaner removes the remains of cancelled uploads. Distribution writes hash state after deleting an
-// upload's directory, and never purges it because the start time is gone. A disconnect during the final PUT,
-// as when a client is killed, also counts as a cancellation, because clients then start a new upload.
+// uploadCleaner removes the files of cancelled uploads. Distribution writes its hash state after deleting an
+// upload's directory, and its periodic cleanup skips that file because the upload's start time is gone. A
+// disconnect during the final PUT, as when a client is killed, also counts as a cancellation, because clients
+// then start a new upload.
 type uploadCleaner struct {
 	store string // Distribution's storage root
 	next  http.Handler

@@ -24,49 +24,50 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 )
 
-// baseStore resolves a build's base images and serves them to the daemon. A blob is downloaded
+// baseImageStore resolves a build's base images and serves them to the daemon. A blob is downloaded
 // only if the daemon reads it, and then to a file, because the daemon reads in small ranges.
-type baseStore struct {
+type baseImageStore struct {
 	content.Store
-	dir     string // root of Store
+	dir     string // root directory of the embedded content.Store
 	resolve func(ctx context.Context, reference, platform string) (Base, error)
 
-	mu     sync.Mutex // held while resolving; the maps are read-only afterwards
+	mu     sync.Mutex // guards the maps while base images are resolved; they are read-only during the build
 	blobs  map[digest.Digest]*baseBlob
-	layers map[digest.Digest]ocispec.Descriptor // by diff ID
+	layers map[digest.Digest]ocispec.Descriptor // base image layers, by uncompressed digest (diff ID)
 }
 
 type baseBlob struct {
 	size int64
-	data []byte // of a manifest or config
+	data []byte // content of an image manifest or config; nil for a layer
 	open func(ctx context.Context, digest string) (io.ReadCloser, error)
 
 	mu         sync.Mutex
 	downloaded bool
 }
 
-func newBaseStore(dir string, resolve func(context.Context, string, string) (Base, error)) (*baseStore, error) {
+func newBaseImageStore(dir string, resolve func(context.Context, string, string) (Base, error)) (*baseImageStore, error) {
 	store, err := local.NewStore(dir)
-	return &baseStore{
+	return &baseImageStore{
 		Store: store, dir: dir, resolve: resolve,
 		blobs: map[digest.Digest]*baseBlob{}, layers: map[digest.Digest]ocispec.Descriptor{},
 	}, err
 }
 
-// ResolveImageConfig is called by the Dockerfile converter for every image that the target uses.
-func (s *baseStore) ResolveImageConfig(ctx context.Context, reference string, opt sourceresolver.Opt) (string, digest.Digest, []byte, error) {
+// ResolveImageConfig returns the digest and config of a base image. BuildKit's Dockerfile converter calls it
+// for every image that the target stage needs.
+func (s *baseImageStore) ResolveImageConfig(ctx context.Context, reference string, opt sourceresolver.Opt) (string, digest.Digest, []byte, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	base, err := s.resolve(ctx, reference, platforms.Format(*opt.ImageOpt.Platform))
 	if err != nil {
 		return "", "", nil, err
 	}
-	config, err := s.add(base)
+	config, err := s.registerImage(base)
 	return reference, digest.FromBytes(base.Manifest), config, err
 }
 
-// add registers an image's blobs and returns the configuration to build on.
-func (s *baseStore) add(base Base) ([]byte, error) {
+// registerImage makes a base image's blobs available to the daemon, and returns its image config as JSON.
+func (s *baseImageStore) registerImage(base Base) ([]byte, error) {
 	var manifest ocispec.Manifest
 	var config dockerspec.DockerOCIImage
 	if err := errors.Join(json.Unmarshal(base.Manifest, &manifest), json.Unmarshal(base.Config, &config)); err != nil {
@@ -80,13 +81,15 @@ func (s *baseStore) add(base Base) ([]byte, error) {
 	}
 	for i, layer := range manifest.Layers {
 		s.blobs[layer.Digest] = &baseBlob{size: layer.Size, open: base.Open}
-		// Two bases may compress one layer differently. The choice must not depend on their order.
+		// Two base images may contain the same layer with different compression. Pick the same blob
+		// regardless of which image is resolved first.
 		diffID := config.RootFS.DiffIDs[i]
 		if other, ok := s.layers[diffID]; !ok || layer.Digest < other.Digest {
 			s.layers[diffID] = ocispec.Descriptor{MediaType: ociLayerType(layer.MediaType), Digest: layer.Digest, Size: layer.Size}
 		}
 	}
-	// BuildKit fills in missing history from its cache records, which differ between daemons.
+	// Supply a history if the image has none. BuildKit would otherwise derive one from its cache records,
+	// which differ between daemons.
 	if len(config.History) == 0 {
 		config.History = slices.Repeat([]ocispec.History{{Created: &epoch}}, len(manifest.Layers))
 	}
@@ -104,7 +107,7 @@ func ociLayerType(mediaType string) string {
 	return mediaType
 }
 
-func (s *baseStore) Info(_ context.Context, id digest.Digest) (content.Info, error) {
+func (s *baseImageStore) Info(_ context.Context, id digest.Digest) (content.Info, error) {
 	blob, ok := s.blobs[id]
 	if !ok {
 		return content.Info{}, errdefs.ErrNotFound
@@ -112,7 +115,7 @@ func (s *baseStore) Info(_ context.Context, id digest.Digest) (content.Info, err
 	return content.Info{Digest: id, Size: blob.size}, nil
 }
 
-func (s *baseStore) ReaderAt(ctx context.Context, desc ocispec.Descriptor) (content.ReaderAt, error) {
+func (s *baseImageStore) ReaderAt(ctx context.Context, desc ocispec.Descriptor) (content.ReaderAt, error) {
 	blob, ok := s.blobs[desc.Digest]
 	if !ok {
 		return nil, errdefs.ErrNotFound
@@ -126,7 +129,7 @@ func (s *baseStore) ReaderAt(ctx context.Context, desc ocispec.Descriptor) (cont
 	return s.Store.ReaderAt(ctx, desc)
 }
 
-func (s *baseStore) download(ctx context.Context, id digest.Digest, blob *baseBlob) error {
+func (s *baseImageStore) download(ctx context.Context, id digest.Digest, blob *baseBlob) error {
 	blob.mu.Lock()
 	defer blob.mu.Unlock()
 	if blob.downloaded {
@@ -142,9 +145,10 @@ func (s *baseStore) download(ctx context.Context, id digest.Digest, blob *baseBl
 	return err
 }
 
-// writeBlob bypasses the store's writer, which would hash and sync a temporary copy that [Base.Open] and the
-// daemon both verify.
-func (s *baseStore) writeBlob(id digest.Digest, body io.Reader) error {
+// writeBlob writes a layer straight into the content store's directory. The store's own writer would hash and
+// fsync it, which is unnecessary: the file is temporary, and both [Base.Open] and the daemon verify its
+// digest.
+func (s *baseImageStore) writeBlob(id digest.Digest, body io.Reader) error {
 	if err := id.Validate(); err != nil {
 		return err
 	}

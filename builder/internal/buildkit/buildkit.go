@@ -24,26 +24,26 @@ type Spec struct {
 	Context    []archive.Entry
 	Args       map[string]string
 	Target     string   // stage to build; "" is the last
-	Platforms  []string // at least one
+	Platforms  []string // target platforms, such as "linux/amd64"; must not be empty
 	Secrets    map[string][]byte
 	// Resolve returns the image for a normalised reference. Calls are not concurrent.
 	Resolve func(ctx context.Context, reference, platform string) (Base, error)
 
-	Scope   string // builds share RUN results and cache mounts only within one scope
+	Scope   string // cache namespace: only builds with the same Scope share RUN results and cache mounts
 	NoCache bool
 	Network *Network // nil runs every step without a network
 	Memory  int64    // bytes per step; 0 is unlimited
-	CPUs    float64  // per step; 0 is unlimited
+	CPUs    float64  // CPU limit per RUN step; 0 is unlimited
 
 	Dir string            // empty directory for temporary files
-	Log func(line string) // calls are not concurrent
+	Log func(line string) // receives the build output; never called concurrently
 }
 
 // Network holds settings for steps that have network access. They are passed as BuildKit
 // secrets, so they appear in neither the image nor a cache key.
 type Network struct {
-	Env   map[string]string // defaults: the Dockerfile's own variables take precedence
-	Files map[string][]byte // by absolute path
+	Env   map[string]string // default environment variables; the Dockerfile's own take precedence
+	Files map[string][]byte // files to mount in each RUN step, by absolute path
 }
 
 // Base is a single-platform image that a Dockerfile refers to.

@@ -17,8 +17,9 @@ import (
 	"github.com/mesh-control/mesh/builder/archive"
 )
 
-// writeContext writes the build context to disk and returns it as the daemon should see it.
-func (b *Build) writeContext(ctx context.Context) (fsutil.FS, error) {
+// writeBuildContext writes the build context to disk and returns it as a file system, with normalised
+// metadata, for the daemon to read.
+func (b *Build) writeBuildContext(ctx context.Context) (fsutil.FS, error) {
 	if err := archive.CheckContext(b.spec.Context); err != nil {
 		return nil, err
 	}
@@ -45,13 +46,13 @@ func (b *Build) writeContext(ctx context.Context) (fsutil.FS, error) {
 		modified = epoch
 	}
 	return fsutil.NewFilterFS(files, &fsutil.FilterOpt{Map: func(_ string, stat *fstypes.Stat) fsutil.MapResult {
-		stat.Mode, stat.ModTime, stat.Xattrs = uint32(gitMode(fs.FileMode(stat.Mode))), modified.UnixNano(), nil
+		stat.Mode, stat.ModTime, stat.Xattrs = uint32(toGitPermissions(fs.FileMode(stat.Mode))), modified.UnixNano(), nil
 		return fsutil.MapResultKeep
 	}})
 }
 
-// gitMode returns the permissions that git records, independent of this process's umask.
-func gitMode(mode fs.FileMode) fs.FileMode {
+// toGitPermissions returns the permissions that git records, independent of this process's umask.
+func toGitPermissions(mode fs.FileMode) fs.FileMode {
 	switch {
 	case mode&fs.ModeSymlink != 0:
 		return mode

@@ -18,8 +18,8 @@ var (
 
 // StepError reports a build that the daemon ran and that failed.
 type StepError struct {
-	Line     int    // in the Dockerfile; 0 if unknown
-	ExitCode int    // of a RUN instruction; 0 for other failures
+	Line     int    // line of the failed instruction in the Dockerfile; 0 if unknown
+	ExitCode int    // exit code of the failed RUN instruction; 0 for other failures
 	Output   string // the end of the failed step's output
 	Err      error
 }
@@ -53,7 +53,8 @@ func (e *StepError) NeedsNetwork() bool { return networkFailure.MatchString(e.Ou
 
 var connectionReset = regexp.MustCompile(`(?i)connection reset|ECONNRESET`)
 
-// ConnectionReset reports whether a step or an ADD lost a connection, which is how a refused destination appears.
+// ConnectionReset reports whether a RUN or ADD instruction had its connection reset. That happens when the
+// builder's network policy blocks the destination.
 func (e *StepError) ConnectionReset() bool {
 	return connectionReset.MatchString(e.Err.Error() + e.Output)
 }

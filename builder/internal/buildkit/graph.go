@@ -8,25 +8,26 @@ import (
 	"github.com/opencontainers/go-digest"
 )
 
-// node is an operation of a build graph.
-type node struct {
+// graphOp is one operation in BuildKit's build graph (LLB).
+type graphOp struct {
 	op       *pb.Op
 	metadata *pb.OpMetadata
-	inputs   []*node
-	digest   string // after editing
+	inputs   []*graphOp
+	digest   string // the operation's new digest, after rewriteGraph has edited it
 }
 
-// rewriteGraph applies edit to every operation. Operations refer to their inputs by digest, and a
-// definition lists inputs first, so one pass can update all references.
-func rewriteGraph(graph *pb.Definition, edit func(*node) error) (*pb.Definition, error) {
+// rewriteGraph applies edit to every operation of a build graph. Editing changes an operation's digest, by
+// which other operations refer to it. The graph is in dependency order, so one loop can update all those
+// references.
+func rewriteGraph(graph *pb.Definition, edit func(*graphOp) error) (*pb.Definition, error) {
 	out := &pb.Definition{
 		Metadata: map[string]*pb.OpMetadata{},
 		Source:   &pb.Source{Infos: graph.GetSource().GetInfos(), Locations: map[string]*pb.Locations{}},
 	}
-	nodes := map[string]*node{} // by original digest
+	nodes := map[string]*graphOp{} // operations by their digest before editing
 	for _, data := range graph.Def {
 		original := digest.FromBytes(data).String()
-		n := &node{op: &pb.Op{}, metadata: cmp.Or(graph.Metadata[original], &pb.OpMetadata{})}
+		n := &graphOp{op: &pb.Op{}, metadata: cmp.Or(graph.Metadata[original], &pb.OpMetadata{})}
 		if err := n.op.Unmarshal(data); err != nil {
 			return nil, err
 		}
@@ -39,7 +40,7 @@ func rewriteGraph(graph *pb.Definition, edit func(*node) error) (*pb.Definition,
 		}
 		locations := graph.GetSource().GetLocations()[original]
 		if err := edit(n); err != nil {
-			return nil, &StepError{Line: firstLine(locations), Err: err}
+			return nil, &StepError{Line: firstSourceLineNumber(locations), Err: err}
 		}
 		edited, err := n.op.Marshal()
 		if err != nil {
@@ -54,7 +55,7 @@ func rewriteGraph(graph *pb.Definition, edit func(*node) error) (*pb.Definition,
 	return out, nil
 }
 
-func firstLine(locations *pb.Locations) int {
+func firstSourceLineNumber(locations *pb.Locations) int {
 	for _, location := range locations.GetLocations() {
 		if len(location.Ranges) > 0 {
 			return int(location.Ranges[0].GetStart().GetLine())

@@ -27,7 +27,8 @@ import (
 
 // Output specifies where an image is written.
 type Output struct {
-	// Layout receives an OCI layout without base layers and without layers that are Published.
+	// Layout is the directory in which the image is written as an OCI layout. It omits base image layers, and
+	// layers for which the Published callback returns true.
 	Layout string
 	// LayerIndex is a directory that persists between builds and records each layer's compressed digest.
 	LayerIndex string
@@ -35,7 +36,7 @@ type Output struct {
 	Published func(ctx context.Context, digest string) bool
 	// KeepTimes leaves the modification times of files as they are, so the image is not reproducible.
 	KeepTimes bool
-	MaxSize   int64 // uncompressed bytes, not counting base layers
+	MaxSize   int64 // size limit in uncompressed bytes, not counting base image layers
 }
 
 // Image describes a built image or multi-platform index.
@@ -43,7 +44,7 @@ type Image struct {
 	Digest, MediaType string
 	Size              int64
 	Platforms         []string // "os/arch", sorted
-	BaseLayers        []string // digests that the caller must supply from the base images
+	BaseLayers        []string // digests of the base image layers, which the OCI layout omits and the caller must supply
 }
 
 // Image runs the build and writes the target stage as an image.
@@ -52,8 +53,8 @@ func (b *Build) Image(ctx context.Context, d *Daemon, out Output) (Image, error)
 	if err != nil {
 		return Image{}, err
 	}
-	e := &exporter{Store: store, out: out, bases: b.bases, log: b.spec.Log, layers: map[digest.Digest]layer{}}
-	response, err := b.solve(ctx, d, client.ExportEntry{Type: client.ExporterOCI, OutputStore: e, Attrs: map[string]string{
+	e := &imageExporter{Store: store, out: out, bases: b.bases, log: b.spec.Log, layers: map[digest.Digest]layer{}}
+	response, err := b.runOnDaemon(ctx, d, client.ExportEntry{Type: client.ExporterOCI, OutputStore: e, Attrs: map[string]string{
 		"tar": "false", "compression": "uncompressed", "source-date-epoch": strconv.FormatInt(epoch.Unix(), 10),
 	}})
 	if e.size.Load() > out.MaxSize {
@@ -78,21 +79,23 @@ func (b *Build) Image(ctx context.Context, d *Daemon, out Output) (Image, error)
 	return image, nil
 }
 
-// exporter receives an image from the daemon and converts it to its published form.
-type exporter struct {
+// imageExporter receives an image from the daemon, normalises and compresses its new layers, and writes it as
+// an OCI layout.
+type imageExporter struct {
 	content.Store
 	out        Output
-	bases      *baseStore
+	bases      *baseImageStore
 	log        func(string)
 	size       atomic.Int64
 	baseLayers []string
 
 	mu     sync.Mutex              // guards layers while the daemon sends blobs
-	layers map[digest.Digest]layer // by the daemon's digest
+	layers map[digest.Digest]layer // converted layers, by the digest under which the daemon exported them
 }
 
-// Writer declines the blobs that need no transfer.
-func (e *exporter) Writer(ctx context.Context, opts ...content.WriterOpt) (content.Writer, error) {
+// Writer accepts a blob from the daemon. For base image layers and layers that are already published, it
+// returns ErrAlreadyExists so that the daemon skips the transfer.
+func (e *imageExporter) Writer(ctx context.Context, opts ...content.WriterOpt) (content.Writer, error) {
 	var options content.WriterOpts
 	for _, apply := range opts {
 		if err := apply(&options); err != nil {
@@ -109,7 +112,7 @@ func (e *exporter) Writer(ctx context.Context, opts ...content.WriterOpt) (conte
 	if e.size.Add(options.Desc.Size) > e.out.MaxSize {
 		return nil, ErrTooLarge
 	}
-	if known, ok := e.lookUpLayer(id); ok && e.out.Published(ctx, known.Blob.Digest.String()) {
+	if known, ok := e.readLayerCache(id); ok && e.out.Published(ctx, known.Blob.Digest.String()) {
 		e.mu.Lock()
 		defer e.mu.Unlock()
 		e.layers[id] = known
@@ -118,7 +121,7 @@ func (e *exporter) Writer(ctx context.Context, opts ...content.WriterOpt) (conte
 	return e.Store.Writer(ctx, opts...)
 }
 
-func (e *exporter) writeLayout(ctx context.Context, root ocispec.Descriptor) (ocispec.Descriptor, error) {
+func (e *imageExporter) writeLayout(ctx context.Context, root ocispec.Descriptor) (ocispec.Descriptor, error) {
 	if err := os.MkdirAll(e.blobDir(), 0o700); err != nil {
 		return root, err
 	}
@@ -138,9 +141,9 @@ func (e *exporter) writeLayout(ctx context.Context, root ocispec.Descriptor) (oc
 	)
 }
 
-func (e *exporter) convertIndex(ctx context.Context, desc ocispec.Descriptor) (ocispec.Descriptor, error) {
+func (e *imageExporter) convertIndex(ctx context.Context, desc ocispec.Descriptor) (ocispec.Descriptor, error) {
 	var index ocispec.Index
-	if err := e.readDocument(ctx, desc, &index); err != nil {
+	if err := e.readJSONBlob(ctx, desc, &index); err != nil {
 		return desc, err
 	}
 	for i, child := range index.Manifests {
@@ -151,34 +154,34 @@ func (e *exporter) convertIndex(ctx context.Context, desc ocispec.Descriptor) (o
 		converted.Platform = child.Platform
 		index.Manifests[i] = converted
 	}
-	return e.writeDocument(desc.MediaType, index)
+	return e.writeJSONBlob(desc.MediaType, index)
 }
 
-func (e *exporter) convertManifest(ctx context.Context, desc ocispec.Descriptor) (_ ocispec.Descriptor, err error) {
+func (e *imageExporter) convertManifest(ctx context.Context, desc ocispec.Descriptor) (_ ocispec.Descriptor, err error) {
 	var manifest ocispec.Manifest
 	var config dockerspec.DockerOCIImage
-	if err := e.readDocument(ctx, desc, &manifest); err != nil {
+	if err := e.readJSONBlob(ctx, desc, &manifest); err != nil {
 		return desc, err
 	}
-	if err := e.readDocument(ctx, manifest.Config, &config); err != nil {
+	if err := e.readJSONBlob(ctx, manifest.Config, &config); err != nil {
 		return desc, err
 	}
 	blobs, diffIDs := []ocispec.Descriptor{}, []digest.Digest{}
 	for i, exported := range manifest.Layers {
 		converted, err := e.convertLayer(ctx, layer{Blob: exported, DiffID: config.RootFS.DiffIDs[i]})
 		if err != nil {
-			return desc, fmt.Errorf("layer %d: %w", i+1, err)
+			return desc, fmt.Errorf("convert image layer %d: %w", i+1, err)
 		}
 		blobs, diffIDs = append(blobs, converted.Blob), append(diffIDs, converted.DiffID)
 	}
 	manifest.Layers, config.RootFS.DiffIDs = blobs, diffIDs
-	if manifest.Config, err = e.writeDocument(manifest.Config.MediaType, config); err != nil {
+	if manifest.Config, err = e.writeJSONBlob(manifest.Config.MediaType, config); err != nil {
 		return desc, err
 	}
-	return e.writeDocument(desc.MediaType, manifest)
+	return e.writeJSONBlob(desc.MediaType, manifest)
 }
 
-func (e *exporter) readDocument(ctx context.Context, desc ocispec.Descriptor, into any) error {
+func (e *imageExporter) readJSONBlob(ctx context.Context, desc ocispec.Descriptor, into any) error {
 	data, err := content.ReadBlob(ctx, e.Store, desc)
 	if err != nil {
 		return err
@@ -186,7 +189,7 @@ func (e *exporter) readDocument(ctx context.Context, desc ocispec.Descriptor, in
 	return json.Unmarshal(data, into)
 }
 
-func (e *exporter) writeDocument(mediaType string, document any) (ocispec.Descriptor, error) {
+func (e *imageExporter) writeJSONBlob(mediaType string, document any) (ocispec.Descriptor, error) {
 	data, err := json.Marshal(document)
 	if err != nil {
 		return ocispec.Descriptor{}, err
@@ -195,7 +198,7 @@ func (e *exporter) writeDocument(mediaType string, document any) (ocispec.Descri
 	return desc, os.WriteFile(filepath.Join(e.blobDir(), desc.Digest.Encoded()), data, 0o600)
 }
 
-func (e *exporter) blobDir() string {
+func (e *imageExporter) blobDir() string {
 	return filepath.Join(e.out.Layout, ocispec.ImageBlobsDir, "sha256")
 }
 

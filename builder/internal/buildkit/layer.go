@@ -28,10 +28,10 @@ type layer struct {
 	DiffID digest.Digest      `json:"diffID"`
 }
 
-// convertLayer returns the published form of a layer. Base layers keep their digests; others are
-// normalised and compressed. BuildKit's rewrite-timestamp option does the same, but
-// repeats the work for every unchanged layer in every build.
-func (e *exporter) convertLayer(ctx context.Context, exported layer) (layer, error) {
+// convertLayer normalises the tar headers of a newly built layer and compresses it. Base image layers stay
+// unchanged. BuildKit's rewrite-timestamp option is not used, because it repeats the work for every unchanged
+// layer in every build.
+func (e *imageExporter) convertLayer(ctx context.Context, exported layer) (layer, error) {
 	if blob, ok := e.bases.layers[exported.DiffID]; ok {
 		e.baseLayers = append(e.baseLayers, blob.Digest.String())
 		return layer{Blob: blob, DiffID: exported.DiffID}, nil
@@ -51,10 +51,10 @@ func (e *exporter) convertLayer(ctx context.Context, exported layer) (layer, err
 		return layer{}, err
 	}
 	e.layers[id] = converted
-	return converted, errors.Join(e.Delete(ctx, id), e.recordLayer(id, converted))
+	return converted, errors.Join(e.Delete(ctx, id), e.writeLayerCache(id, converted))
 }
 
-func (e *exporter) writeLayer(blob io.Reader) (layer, error) {
+func (e *imageExporter) writeLayer(blob io.Reader) (layer, error) {
 	source, err := compression.DecompressStream(blob)
 	if err != nil {
 		return layer{}, err
@@ -68,7 +68,7 @@ func (e *exporter) writeLayer(blob io.Reader) (layer, error) {
 	blobID, diffID := digest.SHA256.Digester(), digest.SHA256.Digester()
 	buffered := bufio.NewWriterSize(io.MultiWriter(file, blobID.Hash()), bufferSize)
 	compressed := gzip.NewWriter(buffered)
-	if err := cmp.Or(e.copyEntries(io.MultiWriter(compressed, diffID.Hash()), source), compressed.Close(), buffered.Flush()); err != nil {
+	if err := cmp.Or(e.copyNormalisedTar(io.MultiWriter(compressed, diffID.Hash()), source), compressed.Close(), buffered.Flush()); err != nil {
 		return layer{}, err
 	}
 	size, err := file.Seek(0, io.SeekCurrent)
@@ -76,8 +76,9 @@ func (e *exporter) writeLayer(blob io.Reader) (layer, error) {
 	return written, cmp.Or(err, file.Close(), os.Rename(file.Name(), filepath.Join(e.blobDir(), blobID.Digest().Encoded())))
 }
 
-// copyEntries copies a tar stream, dropping owner names and, unless they are kept, timestamps.
-func (e *exporter) copyEntries(w io.Writer, r io.Reader) error {
+// copyNormalisedTar copies a tar stream without owner names. It also resets modification times, unless
+// [Output.KeepTimes] is set.
+func (e *imageExporter) copyNormalisedTar(w io.Writer, r io.Reader) error {
 	in, out, buffer := tar.NewReader(r), tar.NewWriter(w), make([]byte, bufferSize)
 	for {
 		header, err := in.Next()
@@ -101,21 +102,22 @@ func (e *exporter) copyEntries(w io.Writer, r io.Reader) error {
 	}
 }
 
-// lookUpLayer returns an earlier build's conversion of a layer. A damaged record is a cache miss.
-func (e *exporter) lookUpLayer(id digest.Digest) (known layer, ok bool) {
-	data, err := os.ReadFile(e.layerRecord(id))
+// readLayerCache returns the digests that an earlier build computed when it normalised and compressed this
+// layer. A corrupt cache file counts as a miss.
+func (e *imageExporter) readLayerCache(id digest.Digest) (known layer, ok bool) {
+	data, err := os.ReadFile(e.layerCachePath(id))
 	ok = err == nil && json.Unmarshal(data, &known) == nil
 	return known, ok
 }
 
-func (e *exporter) recordLayer(id digest.Digest, converted layer) error {
+func (e *imageExporter) writeLayerCache(id digest.Digest, converted layer) error {
 	if err := os.MkdirAll(e.out.LayerIndex, 0o700); err != nil {
 		return err
 	}
-	return writeJSON(e.layerRecord(id), converted)
+	return writeJSON(e.layerCachePath(id), converted)
 }
 
-func (e *exporter) layerRecord(id digest.Digest) string {
+func (e *imageExporter) layerCachePath(id digest.Digest) string {
 	name := id.Encoded()
 	if e.out.KeepTimes {
 		name += "-times"

@@ -21,9 +21,9 @@ var offline = &Network{Env: map[string]string{
 }}
 
 // applyPolicy enforces the spec's network, cache, secret and resource rules on one operation.
-func (b *Build) applyPolicy(n *node) error {
+func (b *Build) applyPolicy(n *graphOp) error {
 	if source := n.op.GetSource(); source != nil {
-		return b.restrictSource(source)
+		return b.applySourceOpPolicy(source)
 	}
 	n.metadata.IgnoreCache = b.spec.NoCache
 	step := n.op.GetExec()
@@ -33,16 +33,16 @@ func (b *Build) applyPolicy(n *node) error {
 	if step.Network == pb.NetMode_HOST || step.Security != pb.SecurityMode_SANDBOX || len(step.CdiDevices) > 0 {
 		return errors.New("RUN --network=host, --security=insecure and --device are not allowed")
 	}
-	if err := b.grantSecrets(step); err != nil {
+	if err := b.provideStepSecrets(step); err != nil {
 		return err
 	}
-	b.scopeCaches(step)
+	b.isolateStepCaches(step)
 	if b.spec.Network == nil || step.Network == pb.NetMode_NONE {
 		step.Network = pb.NetMode_NONE
-		b.addSettings(step, offline)
+		b.injectNetworkSettings(step, offline)
 	} else {
 		b.usesNetwork = true
-		b.addSettings(step, b.spec.Network)
+		b.injectNetworkSettings(step, b.spec.Network)
 	}
 	n.metadata.LinuxResources = b.resourceLimits()
 	return nil
@@ -58,12 +58,13 @@ func (b *Build) resourceLimits() *pb.LinuxResources {
 
 func (b *Build) cacheScope() string { return digest.FromString(b.spec.Scope).Encoded() }
 
-func (b *Build) restrictSource(source *pb.SourceOp) error {
+func (b *Build) applySourceOpPolicy(source *pb.SourceOp) error {
 	switch scheme, rest, _ := strings.Cut(source.Identifier, "://"); {
 	case scheme == "docker-image":
 		source.Identifier, source.Attrs = "oci-layout://"+rest, map[string]string{pb.AttrOCILayoutStoreID: b.id}
 	case scheme == "local":
-		// The default compares sizes and times, which misses changes when times are fixed.
+		// By default BuildKit detects changed context files by size and modification time, which fails when
+		// all files have a fixed timestamp.
 		source.Attrs[pb.AttrLocalDiffer] = pb.AttrLocalDifferNone
 	case b.spec.Network == nil:
 		return fmt.Errorf("ADD %s: %w", source.Identifier, ErrNoNetwork)
@@ -73,23 +74,25 @@ func (b *Build) restrictSource(source *pb.SourceOp) error {
 	return nil
 }
 
-// scopeCaches keeps a step's cache mounts and cached result within the build's scope.
-func (b *Build) scopeCaches(step *pb.ExecOp) {
+// isolateStepCaches prevents a RUN step from sharing cache mounts or cached results with builds that have
+// another [Spec.Scope], that is, with other repositories.
+func (b *Build) isolateStepCaches(step *pb.ExecOp) {
 	for _, mount := range step.Mounts {
 		if mount.CacheOpt != nil {
 			mount.CacheOpt.ID = b.cacheScope() + mount.CacheOpt.ID
 			b.usesCacheMounts = true
 		}
 	}
-	// A step's cache key covers neither secret values nor the contents of cache mounts, so the same
-	// Dockerfile in another repository would receive this one's result. The ID of an optional secret
-	// that does not exist changes the key and is invisible to the step.
+	// Add the repository's cache scope to the step's cache key, by mounting an optional secret that does not
+	// exist and that the step cannot see. The key covers neither secret values nor the contents of cache
+	// mounts, so the same Dockerfile in another repository would otherwise get this build's result.
 	step.Mounts = append(step.Mounts, secretMount("/dev/mesh/scope", &pb.SecretOpt{ID: "scope/" + b.cacheScope(), Optional: true}))
 }
 
-// grantSecrets renames the secrets that a step mounts. The prefix keeps them apart from Mesh's
-// settings, and changes the step's cache key when a secret is granted or revoked.
-func (b *Build) grantSecrets(step *pb.ExecOp) (err error) {
+// provideStepSecrets supplies the build secrets that a RUN step requests, and prefixes their IDs with
+// "granted/" or "absent/". The prefix separates them from the secrets that carry Mesh's network settings, and
+// changes the step's cache key when a secret is added or removed.
+func (b *Build) provideStepSecrets(step *pb.ExecOp) (err error) {
 	grant := func(name string, optional bool) string {
 		if value, ok := b.spec.Secrets[name]; ok {
 			b.secrets["granted/"+name] = value
@@ -111,8 +114,8 @@ func (b *Build) grantSecrets(step *pb.ExecOp) (err error) {
 	return err
 }
 
-func (b *Build) addSettings(step *pb.ExecOp, settings *Network) {
-	own := variableNames(step)
+func (b *Build) injectNetworkSettings(step *pb.ExecOp, settings *Network) {
+	own := stepEnvNames(step)
 	for _, name := range slices.Sorted(maps.Keys(settings.Env)) {
 		if !own[strings.ToUpper(name)] {
 			b.secrets["env/"+name] = []byte(settings.Env[name])
@@ -125,9 +128,9 @@ func (b *Build) addSettings(step *pb.ExecOp, settings *Network) {
 	}
 }
 
-// variableNames returns the non-empty variables that a step sets itself. Names are in upper
-// case, because npm's and the proxy variables are accepted in either case.
-func variableNames(step *pb.ExecOp) map[string]bool {
+// stepEnvNames returns the names of the non-empty environment variables that the Dockerfile sets for a RUN
+// step. They are upper-cased, because tools accept npm and proxy variables in both upper and lower case.
+func stepEnvNames(step *pb.ExecOp) map[string]bool {
 	proxy := step.Meta.ProxyEnv
 	names := map[string]bool{
 		"HTTP_PROXY": proxy.GetHttpProxy() != "", "HTTPS_PROXY": proxy.GetHttpsProxy() != "", "NO_PROXY": proxy.GetNoProxy() != "",
@@ -147,9 +150,9 @@ func secretMount(destination string, secret *pb.SecretOpt) *pb.Mount {
 	return &pb.Mount{Input: int64(pb.Empty), Output: int64(pb.SkipOutput), Dest: destination, MountType: pb.MountType_SECRET, SecretOpt: secret}
 }
 
-// fixCopyTimes sets the time of files copied from the context. Copies are cached by content
-// alone, so the result could otherwise come from a build whose context had the current time.
-func fixCopyTimes(n *node) error {
+// setFixedCopyTimestamps gives a fixed modification time to files copied from the build context. BuildKit
+// caches COPY by content alone, so it could otherwise reuse the timestamps of an earlier build.
+func setFixedCopyTimestamps(n *graphOp) error {
 	for _, action := range n.op.GetFile().GetActions() {
 		copied, from := action.GetCopy(), int(action.SecondaryInput)
 		if copied != nil && from >= 0 && from < len(n.inputs) && strings.HasPrefix(n.inputs[from].op.GetSource().GetIdentifier(), "local://") {

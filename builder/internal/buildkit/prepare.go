@@ -20,19 +20,19 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 )
 
-// Build is a prepared build. It can be run once.
+// Build is a Dockerfile that has been converted to a build graph. It can be run only once.
 type Build struct {
 	spec    Spec
-	id      string // names this build's base image store in the session
-	bases   *baseStore
-	targets []target
-	secrets map[string][]byte // everything that the session serves, by ID
+	id      string // identifies this build's base image store to the BuildKit daemon
+	bases   *baseImageStore
+	targets []platformTarget
+	secrets map[string][]byte // build secrets and network settings that the daemon may request, by BuildKit secret ID
 
 	usesNetwork, usesCacheMounts bool
 }
 
-// target is the build graph and image configuration for one platform.
-type target struct {
+// platformTarget is the build graph and image configuration for one platform.
+type platformTarget struct {
 	platform           ocispec.Platform
 	graph              *pb.Definition
 	config, baseConfig []byte
@@ -42,13 +42,13 @@ type target struct {
 func Prepare(ctx context.Context, spec Spec) (*Build, error) {
 	b := &Build{spec: spec, id: rand.Text(), secrets: map[string][]byte{}}
 	var err error
-	if b.bases, err = newBaseStore(filepath.Join(spec.Dir, "bases"), spec.Resolve); err != nil {
+	if b.bases, err = newBaseImageStore(filepath.Join(spec.Dir, "bases"), spec.Resolve); err != nil {
 		return nil, err
 	}
 	for _, platform := range slices.Compact(slices.Sorted(slices.Values(spec.Platforms))) {
 		t, err := b.convertDockerfile(ctx, platform)
 		if err != nil {
-			return nil, withLine(err)
+			return nil, addLineNumberToError(err)
 		}
 		if t.graph, err = rewriteGraph(t.graph, b.applyPolicy); err != nil {
 			return nil, err
@@ -57,7 +57,7 @@ func Prepare(ctx context.Context, spec Spec) (*Build, error) {
 	}
 	if b.usesFixedTimes() {
 		for i := range b.targets {
-			if b.targets[i].graph, err = rewriteGraph(b.targets[i].graph, fixCopyTimes); err != nil {
+			if b.targets[i].graph, err = rewriteGraph(b.targets[i].graph, setFixedCopyTimestamps); err != nil {
 				return nil, err
 			}
 		}
@@ -73,8 +73,8 @@ func (b *Build) UsesNetwork() bool { return b.usesNetwork }
 // and cargo compare timestamps, and would otherwise keep stale output from an earlier build.
 func (b *Build) usesFixedTimes() bool { return !b.usesNetwork && !b.usesCacheMounts }
 
-func (b *Build) convertDockerfile(ctx context.Context, name string) (t target, err error) {
-	if t.platform, err = platforms.Parse(name); err != nil {
+func (b *Build) convertDockerfile(ctx context.Context, platformName string) (t platformTarget, err error) {
+	if t.platform, err = platforms.Parse(platformName); err != nil {
 		return t, err
 	}
 	t.platform = platforms.Normalize(t.platform)
@@ -91,7 +91,7 @@ func (b *Build) convertDockerfile(ctx context.Context, name string) (t target, e
 		return t, err
 	}
 	if base := result.BaseImage; base != nil && base.Architecture != "" && platforms.Normalize(base.Platform).Architecture != t.platform.Architecture {
-		return t, fmt.Errorf(`the base image is for %s, but the build is for %s: use a matching base, or set "platforms"`, platforms.Format(base.Platform), name)
+		return t, fmt.Errorf(`the base image is for %s, but the build is for %s: use a matching base, or set "platforms"`, platforms.Format(base.Platform), platformName)
 	}
 	definition, err := result.State.Marshal(ctx)
 	if err != nil {
@@ -104,7 +104,7 @@ func (b *Build) convertDockerfile(ctx context.Context, name string) (t target, e
 	return t, err
 }
 
-func withLine(err error) error {
+func addLineNumberToError(err error) error {
 	var located *parser.LocationError
 	if errors.As(err, &located) && len(located.Locations) > 0 && len(located.Locations[0]) > 0 {
 		return &StepError{Line: located.Locations[0][0].Start.Line, Err: err}

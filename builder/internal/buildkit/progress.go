@@ -15,9 +15,9 @@ import (
 // maxTail is how many bytes of a step's output are retained to classify its failure.
 const maxTail = 8 << 10
 
-// progress converts the daemon's status stream to numbered log lines. It emits only whole lines,
+// progressLogger converts the daemon's status stream to numbered log lines. It emits only whole lines,
 // so that the caller can redact secrets; BuildKit's own printer also emits partial ones.
-type progress struct {
+type progressLogger struct {
 	log   func(string)
 	steps map[digest.Digest]*stepLog
 }
@@ -29,17 +29,17 @@ type stepLog struct {
 	started, done, failed bool
 }
 
-func newProgress(log func(string)) *progress {
-	return &progress{log: log, steps: map[digest.Digest]*stepLog{}}
+func newProgressLogger(log func(string)) *progressLogger {
+	return &progressLogger{log: log, steps: map[digest.Digest]*stepLog{}}
 }
 
-func (p *progress) follow(statuses <-chan *client.SolveStatus) {
+func (p *progressLogger) logStatusUpdates(statuses <-chan *client.SolveStatus) {
 	for status := range statuses {
 		for _, vertex := range status.Vertexes {
-			p.update(vertex)
+			p.logStepStartAndEnd(vertex)
 		}
 		for _, output := range status.Logs {
-			p.step(output.Vertex).write(output)
+			p.getOrCreateStepLog(output.Vertex).write(output)
 		}
 	}
 	for _, step := range p.steps {
@@ -48,7 +48,7 @@ func (p *progress) follow(statuses <-chan *client.SolveStatus) {
 	}
 }
 
-func (p *progress) step(id digest.Digest) *stepLog {
+func (p *progressLogger) getOrCreateStepLog(id digest.Digest) *stepLog {
 	if p.steps[id] == nil {
 		step := &stepLog{number: len(p.steps) + 1}
 		step.stdout.Say = func(line string) { p.print(step, line) }
@@ -58,13 +58,15 @@ func (p *progress) step(id digest.Digest) *stepLog {
 	return p.steps[id]
 }
 
-func (p *progress) print(step *stepLog, line string) { p.log(fmt.Sprintf("#%d %s", step.number, line)) }
+func (p *progressLogger) print(step *stepLog, line string) {
+	p.log(fmt.Sprintf("#%d %s", step.number, line))
+}
 
-func (p *progress) update(vertex *client.Vertex) {
+func (p *progressLogger) logStepStartAndEnd(vertex *client.Vertex) {
 	if vertex.Started == nil {
 		return
 	}
-	step := p.step(vertex.Digest)
+	step := p.getOrCreateStepLog(vertex.Digest)
 	if !step.started {
 		step.started = true
 		p.print(step, vertex.Name)
@@ -91,7 +93,7 @@ func (s *stepLog) write(output *client.VertexLog) {
 	s.tail = s.tail[max(len(s.tail)-maxTail, 0):]
 }
 
-func (p *progress) failedOutput() string {
+func (p *progressLogger) outputOfFailedSteps() string {
 	var output []byte
 	for _, step := range p.steps {
 		if step.failed {

@@ -22,23 +22,24 @@ import (
 	"google.golang.org/grpc/codes"
 )
 
-// compatibilityVersion keeps the way BuildKit assembles images the same across its releases.
+// compatibilityVersion pins BuildKit's image output format, so that upgrading BuildKit does not change image
+// digests.
 const compatibilityVersion = 30
 
 // Files runs the build and writes the target stage's file system to dir.
 func (b *Build) Files(ctx context.Context, d *Daemon, dir string) error {
-	_, err := b.solve(ctx, d, client.ExportEntry{Type: client.ExporterLocal, OutputDir: dir})
+	_, err := b.runOnDaemon(ctx, d, client.ExportEntry{Type: client.ExporterLocal, OutputDir: dir})
 	return err
 }
 
-func (b *Build) solve(ctx context.Context, d *Daemon, export client.ExportEntry) (*client.SolveResponse, error) {
-	files, err := b.writeContext(ctx)
+func (b *Build) runOnDaemon(ctx context.Context, d *Daemon, export client.ExportEntry) (*client.SolveResponse, error) {
+	files, err := b.writeBuildContext(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("write the build context: %w", err)
 	}
-	log, statuses := newProgress(b.spec.Log), make(chan *client.SolveStatus)
+	log, statuses := newProgressLogger(b.spec.Log), make(chan *client.SolveStatus)
 	var logging sync.WaitGroup
-	logging.Go(func() { log.follow(statuses) })
+	logging.Go(func() { log.logStatusUpdates(statuses) })
 	response, err := d.client.Build(ctx, client.SolveOpt{
 		Exports:              []client.ExportEntry{export},
 		CompatibilityVersion: compatibilityVersion,
@@ -49,7 +50,7 @@ func (b *Build) solve(ctx context.Context, d *Daemon, export client.ExportEntry)
 	}, "mesh", b.submitGraphs, statuses)
 	logging.Wait()
 	if err != nil {
-		return nil, solveError(ctx, err, log)
+		return nil, classifyBuildError(ctx, err, log)
 	}
 	return response, nil
 }
@@ -81,7 +82,7 @@ func (b *Build) submitGraphs(ctx context.Context, c gateway.Client) (*gateway.Re
 	return result, err
 }
 
-func solveError(ctx context.Context, err error, log *progress) error {
+func classifyBuildError(ctx context.Context, err error, log *progressLogger) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
@@ -89,7 +90,7 @@ func solveError(ctx context.Context, err error, log *progress) error {
 	if code := grpcerrors.Code(err); code == codes.Unavailable || code == codes.Canceled {
 		return fmt.Errorf("%w: it stopped during the build: %w", ErrUnavailable, err)
 	}
-	failed := &StepError{Err: err, Output: log.failedOutput()}
+	failed := &StepError{Err: err, Output: log.outputOfFailedSteps()}
 	if exit, ok := errors.AsType[*gatewaypb.ExitError](err); ok {
 		failed.ExitCode = int(exit.ExitCode)
 	}

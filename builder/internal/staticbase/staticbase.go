@@ -37,10 +37,11 @@ func buildLayer() ([]byte, error) {
 		"etc/passwd":        []byte(passwd),
 		"etc/group":         []byte(group),
 		"etc/nsswitch.conf": []byte("passwd: files\ngroup: files\nhosts: files dns\n"),
-		// The only copy: a container that mounts /etc/ssl/certs trusts just the mounted roots.
+		// Store the CA certificates at this path only, so that a container that mounts its own /etc/ssl/certs
+		// trusts no others.
 		"etc/ssl/certs/ca-certificates.crt": rootCertificates(),
 	}
-	zones, err := zoneDatabase()
+	zones, err := openEmbeddedTimeZones()
 	if err != nil {
 		return nil, fmt.Errorf("read the embedded time zone database: %w", err)
 	}
@@ -49,10 +50,11 @@ func buildLayer() ([]byte, error) {
 			return nil, err
 		}
 	}
-	return pack(files, map[string]int64{"tmp": 0o1777, "root": 0o700})
+	return createTar(files, map[string]int64{"tmp": 0o1777, "root": 0o700})
 }
 
-// rootCertificates returns Mozilla's roots, except those with a distrust date, which PEM cannot express.
+// rootCertificates returns Mozilla's root CA certificates as PEM. It omits those that are distrusted after a
+// certain date, which PEM cannot express.
 func rootCertificates() []byte {
 	var all []byte
 	for root := range bundle.Roots() {
@@ -63,7 +65,7 @@ func rootCertificates() []byte {
 	return all
 }
 
-func pack(files map[string][]byte, directories map[string]int64) ([]byte, error) {
+func createTar(files map[string][]byte, directories map[string]int64) ([]byte, error) {
 	for name := range files {
 		for dir := path.Dir(name); dir != "."; dir = path.Dir(dir) {
 			directories[dir] = 0o755
