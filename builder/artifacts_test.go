@@ -133,7 +133,8 @@ func TestDockerfileImageBuildsAndRuns(t *testing.T) {
 	testenv.EachEngine(t, func(t *testing.T, address string) {
 		r := newTestRig(t, "one", registrytest.Start(t)).withEngine(address).withBuildKit()
 		repo := testenv.Git(t)
-		repo.Write("m/module.json", `{"name": "m", "artifacts": {"admin": {"kind": "image", "dockerfile": "admin/Dockerfile", "context": "admin", "args": {"WHO": "me"}}},
+		repo.Write("m/module.json", `{"name": "m", "artifacts": {"admin": {"kind": "image", `+
+			`"dockerfile": "admin/Dockerfile", "context": "admin", "args": {"WHO": "me"}}},
   "resources": [{"id": "admin", "type": "container", "artifact": "admin"}]}`)
 		repo.Write("m/admin/Dockerfile", "FROM scratch AS first\nARG WHO\nENV WHO=$WHO\nCOPY . /data\nCOPY bin/prog /prog\n"+
 			"RUN [\"/prog\"]\nFROM first\nENTRYPOINT [\"/prog\"]\n")
@@ -187,7 +188,8 @@ COPY --from=docker.io/library/tiny:1.0 /etc/tiny /etc/tiny
 	repo.Commit("several platforms")
 	built := r.mustBuild(schema.Job{Repository: repo.URL()}).Manifest.Artifacts["i"]
 	_, architecture, _ := strings.Cut(platform, "/")
-	if got, want := r.runImage("modules/m/i@"+built.Digest, "/prog", "/etc"), "arg "+architecture+"-of-its-own"; !strings.HasSuffix(got, want) || !strings.Contains(got, "tiny") {
+	got, want := r.runImage("modules/m/i@"+built.Digest, "/prog", "/etc"), "arg "+architecture+"-of-its-own"
+	if !strings.HasSuffix(got, want) || !strings.Contains(got, "tiny") {
 		t.Errorf("container output = %q, want %q", got, want)
 	}
 }

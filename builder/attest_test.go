@@ -95,7 +95,8 @@ func TestProvenanceRecordsSourceBuilderAndArtifacts(t *testing.T) {
 	s := one.verifyProvenance(result)
 
 	definition, run := s.Predicate.BuildDefinition, s.Predicate.RunDetails
-	if p := definition.ExternalParameters; p.Repository != repo.URL() || p.Commit != commit || p.Path != "m" || p.Module != "all" || p.Ref != result.Ref || p.Recipe != result.Manifest.Recipe {
+	if p := definition.ExternalParameters; p.Repository != repo.URL() || p.Commit != commit || p.Path != "m" ||
+		p.Module != "all" || p.Ref != result.Ref || p.Recipe != result.Manifest.Recipe {
 		t.Errorf("external parameters = %+v, want the job's source and recipe", p)
 	}
 	if run.Builder.ID != "https://controller.mesh/builders/one" || run.Metadata.InvocationID != "b-7" {
@@ -155,7 +156,8 @@ func TestBuildFailsIfSigningFails(t *testing.T) {
 	repo.Commit("a module")
 	job := schema.Job{Repository: repo.URL()}
 	r.SigningKey = func() (ed25519.PrivateKey, error) { return nil, errors.New("the key is gone") }
-	if failed := r.mustFail(job, schema.OutcomeFailed, builder.ReasonPublish); !strings.Contains(failed.Error.Message, "the key is gone") || failed.Provenance != "" {
+	failed := r.mustFail(job, schema.OutcomeFailed, builder.ReasonPublish)
+	if !strings.Contains(failed.Error.Message, "the key is gone") || failed.Provenance != "" {
 		t.Errorf("error = %+v, provenance = %q; want the key error and no provenance", failed.Error, failed.Provenance)
 	}
 	r.SigningKey = func() (ed25519.PrivateKey, error) { return signingKey, nil }

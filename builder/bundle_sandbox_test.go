@@ -108,8 +108,9 @@ func TestNodeBundleUsesItsLockFile(t *testing.T) {
 		}
 	}
 	for tool, p := range map[string]projectFiles{
-		"npm":  app("file:words").with(projectFiles{"package-lock.json": `{"lockfileVersion": 1, "dependencies": {"words": {"version": "file:words"}}}`}),
-		"pnpm": app("link:words").with(projectFiles{"pnpm-lock.yaml": "lockfileVersion: '9.0'\nimporters:\n  .:\n    dependencies:\n      words:\n        specifier: link:words\n        version: link:words\n"}),
+		"npm": app("file:words").with(projectFiles{"package-lock.json": `{"lockfileVersion": 1, "dependencies": {"words": {"version": "file:words"}}}`}),
+		"pnpm": app("link:words").with(projectFiles{"pnpm-lock.yaml": "lockfileVersion: '9.0'\nimporters:\n  .:\n    dependencies:\n" +
+			"      words:\n        specifier: link:words\n        version: link:words\n"}),
 		"yarn": app("file:words").with(projectFiles{"yarn.lock": "# yarn lockfile v1\n\n\"words@file:words\":\n  version \"1.0.0\"\n"}),
 	} {
 		r.buildAndCheckOutput(p.commitAsBuildJob(t, ""), "hello "+tool)
@@ -130,7 +131,8 @@ func TestPythonBundleBuildsPrivateSourcePackage(t *testing.T) {
 		}),
 	})
 	p := projectFiles{"requirements.txt": "greeting>=1\n", "main.py": "import greeting\ngreeting.greet()\n"}
-	r.assertSBOMContains(r.buildAndCheckOutput(r.withSecret(p.commitAsBuildJob(t, `, "secrets": ["netrc"]`), "netrc", packageNetrc), "hello"), "pkg:pypi/greeting@1.0")
+	r.assertSBOMContains(r.buildAndCheckOutput(r.withSecret(p.commitAsBuildJob(t, `, "secrets": ["netrc"]`), "netrc", packageNetrc),
+		"hello"), "pkg:pypi/greeting@1.0")
 }
 
 func TestGoBundleKeepsPrivateModulesFromOtherRepositories(t *testing.T) {
@@ -146,7 +148,8 @@ func TestGoBundleKeepsPrivateModulesFromOtherRepositories(t *testing.T) {
 		return sum
 	}
 	r := newBundleRig(t).withToolchainImage(compile.Go)
-	index := r.startPrivatePackageIndex(compile.Go, map[string]string{"/example.org/words/@v/v1.0.0.zip": module.String(), "/example.org/words/@v/v1.0.0.mod": mod})
+	index := r.startPrivatePackageIndex(compile.Go,
+		map[string]string{"/example.org/words/@v/v1.0.0.zip": module.String(), "/example.org/words/@v/v1.0.0.mod": mod})
 	p := projectFiles{
 		"go.mod":  frontModule + "require example.org/words v1.0.0\n",
 		"go.sum":  "example.org/words v1.0.0 " + hash(file, code) + "\nexample.org/words v1.0.0/go.mod " + hash("go.mod", mod) + "\n",

@@ -102,7 +102,8 @@ var cgoProject = projectFiles{
 func TestGoBundleWithCgo(t *testing.T) {
 	t.Parallel()
 	r := newBundleRig(t)
-	if result := r.mustFail(cgoProject.commitAsBuildJob(t, ""), schema.OutcomeFailed, builder.ReasonCompile); !strings.Contains(result.Error.Remedy, `"cgo": true`) {
+	result := r.mustFail(cgoProject.commitAsBuildJob(t, ""), schema.OutcomeFailed, builder.ReasonCompile)
+	if !strings.Contains(result.Error.Remedy, `"cgo": true`) {
 		t.Errorf("remedy = %q, want it to name cgo", result.Error.Remedy)
 	}
 	r.buildAndCheckOutput(cgoProject.commitAsBuildJob(t, `, "cgo": true`), "42")

@@ -157,7 +157,8 @@ var cancelPoints = map[schema.Phase]map[string]func(s *blockedBuild) func(schema
 		},
 		"pulling a base image": func(s *blockedBuild) func(schema.Progress) {
 			s.withBuildKit()
-			s.commitModule(`{"image": {"kind": "image", "dockerfile": "Dockerfile"}}`, map[string]string{"Dockerfile": "FROM " + s.startBlockingUpstream(isBlobRequest) + "\n"})
+			s.commitModule(`{"image": {"kind": "image", "dockerfile": "Dockerfile"}}`,
+				map[string]string{"Dockerfile": "FROM " + s.startBlockingUpstream(isBlobRequest) + "\n"})
 			return nil
 		},
 		"bundle with a local toolchain": func(s *blockedBuild) func(schema.Progress) {

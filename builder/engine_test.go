@@ -35,7 +35,8 @@ func TestHangingEngineDoesNotBlockArchiveBuild(t *testing.T) {
 	r := newTestRig(t, "one", registrytest.Start(t))
 	r.Engine = startHangingEngine(t)
 	repo := testenv.Git(t)
-	repo.Write("m/module.json", `{"name": "m", "artifacts": {"site": {"kind": "archive", "path": "site"}}, "resources": [{"id": "f", "type": "archive", "artifact": "site", "path": "/srv/m"}]}`)
+	repo.Write("m/module.json", `{"name": "m", "artifacts": {"site": {"kind": "archive", "path": "site"}}, `+
+		`"resources": [{"id": "f", "type": "archive", "artifact": "site", "path": "/srv/m"}]}`)
 	repo.Write("m/site/index.html", "<p>hello</p>\n")
 	repo.Commit("a site")
 	r.mustBuild(schema.Job{Repository: repo.URL(), Path: "m"})

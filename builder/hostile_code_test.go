@@ -79,7 +79,8 @@ func TestHostileScriptCannotAffectCachesOrLaterBuilds(t *testing.T) {
 			hostile.Write("src/"+name, text)
 		}
 		hostile.Write("src/build.sh", hostileScript)
-		hostile.Write("module.json", fmt.Sprintf(`{"name": "h", "artifacts": {"base": {"kind": "upstream", "reference": %q}, "prog": {"kind": "bundle", "path": "src", "base": "base"}},
+		hostile.Write("module.json", fmt.Sprintf(`{"name": "h", "artifacts": {"base": {"kind": "upstream", `+
+			`"reference": %q}, "prog": {"kind": "bundle", "path": "src", "base": "base"}},
   "resources": [{"id": "prog", "type": "container", "artifact": "prog"}]}`, image))
 		hostile.Commit("hostile")
 		result := r.mustBuild(schema.Job{Repository: hostile.URL()})

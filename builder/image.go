@@ -66,7 +66,9 @@ func (r *buildRun) canSkipLayerExport(ctx context.Context, s plan.Step, digest s
 
 // buildDockerfileIntoDir builds a generated Dockerfile and writes its last stage's files to dir. It returns
 // the images that the build used.
-func (r *buildRun) buildDockerfileIntoDir(ctx context.Context, s plan.Step, dockerfile []byte, files []archive.Entry, dir string) ([]provenance.Resource, error) {
+func (r *buildRun) buildDockerfileIntoDir(
+	ctx context.Context, s plan.Step, dockerfile []byte, files []archive.Entry, dir string,
+) ([]provenance.Resource, error) {
 	spec := buildkit.Spec{Dockerfile: dockerfile, Context: files}
 	bases, err := r.runBuildKit(ctx, s, spec, func(build *buildkit.Build, daemon *buildkit.Daemon) error {
 		return build.Files(ctx, daemon, dir)
@@ -79,7 +81,9 @@ func (r *buildRun) buildDockerfileIntoDir(ctx context.Context, s plan.Step, dock
 
 // runBuildKit prepares a Dockerfile build with the configured limits, secrets and network access, connects to
 // the daemon, and calls export to run it. It returns the base images used.
-func (r *buildRun) runBuildKit(ctx context.Context, s plan.Step, spec buildkit.Spec, export func(*buildkit.Build, *buildkit.Daemon) error) (*baseImages, error) {
+func (r *buildRun) runBuildKit(
+	ctx context.Context, s plan.Step, spec buildkit.Spec, export func(*buildkit.Build, *buildkit.Daemon) error,
+) (*baseImages, error) {
 	if r.builder.BuildKit == "" {
 		return nil, fault.Failed(ReasonNoEngine, "start the builder with --buildkit and the address of a buildkitd", "this builder has no BuildKit daemon")
 	}

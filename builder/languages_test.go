@@ -49,8 +49,9 @@ func sampleProjects(t testing.TB) map[string]sampleProject {
 	crate := strings.Repeat("ab", 32)
 	return map[string]sampleProject{
 		compile.Go: {wantOutput: "hello from go", makeImage: carried.Toolchain, files: map[string]string{
-			"go.mod":                               "module example.org/hello\n\ngo 1.24\n\nrequire example.org/greeting v1.0.0\n",
-			"main.go":                              "package main\n\nimport (\n\t\"fmt\"\n\n\t\"example.org/greeting\"\n)\n\nfunc main() { fmt.Println(greeting.From(\"go\")) }\n",
+			"go.mod": "module example.org/hello\n\ngo 1.24\n\nrequire example.org/greeting v1.0.0\n",
+			"main.go": "package main\n\nimport (\n\t\"fmt\"\n\n\t\"example.org/greeting\"\n" +
+				")\n\nfunc main() { fmt.Println(greeting.From(\"go\")) }\n",
 			"vendor/modules.txt":                   "# example.org/greeting v1.0.0\n## explicit; go 1.24\nexample.org/greeting\n",
 			"vendor/example.org/greeting/hello.go": "package greeting\n\nfunc From(who string) string { return \"hello from \" + who }\n",
 		}},
@@ -61,11 +62,13 @@ func sampleProjects(t testing.TB) map[string]sampleProject {
   "": {"name": "hello", "version": "1.0.0", "dependencies": {"greeting": "file:greeting-1.0.0.tgz"}},
   "node_modules/greeting": {"version": "1.0.0", "resolved": "file:greeting-1.0.0.tgz", "integrity": %q}}}`, integrity),
 			"greeting-1.0.0.tgz": tgz,
-			"build.js":           noNetworkJS + `require("fs").mkdirSync("dist"); require("fs").writeFileSync("dist/index.js", 'console.log(require("greeting")("node"))');`,
+			"build.js": noNetworkJS + `require("fs").mkdirSync("dist"); require("fs").writeFileSync("dist/index.js", ` +
+				`'console.log(require("greeting")("node"))');`,
 		}},
 		compile.Rust: {wantOutput: "hello from rust", makeImage: carried.Rust, files: map[string]string{
 			"Cargo.toml": "[package]\nname = \"hello\"\nversion = \"1.0.0\"\nedition = \"2021\"\n\n[dependencies]\ngreeting = \"1\"\n",
-			"Cargo.lock": "version = 3\n\n[[package]]\nname = \"greeting\"\nversion = \"1.0.0\"\nsource = \"registry+https://github.com/rust-lang/crates.io-index\"\nchecksum = \"" + crate + "\"\n\n" +
+			"Cargo.lock": "version = 3\n\n[[package]]\nname = \"greeting\"\nversion = \"1.0.0\"\n" +
+				"source = \"registry+https://github.com/rust-lang/crates.io-index\"\nchecksum = \"" + crate + "\"\n\n" +
 				"[[package]]\nname = \"hello\"\nversion = \"1.0.0\"\ndependencies = [\n \"greeting\",\n]\n",
 			"src/main.rs": "fn main() { println!(\"{}\", greeting::from(\"rust\")); }\n",
 			"build.rs": "fn main() {\n    let devices = std::fs::read_to_string(\"/proc/net/route\").unwrap();\n" +
@@ -75,7 +78,8 @@ func sampleProjects(t testing.TB) map[string]sampleProject {
 			"vendor/greeting/.cargo-checksum.json": `{"files": {}, "package": "` + crate + `"}`,
 		}},
 		compile.Python: {wantOutput: "hello from python", makeImage: carried.Python, files: map[string]string{
-			"pyproject.toml":                       "[project]\nname = \"hello\"\nversion = \"1.0\"\ndependencies = [\"greeting==1.0\"]\n\n[project.scripts]\nhello = \"hello.cli:main\"\n",
+			"pyproject.toml": "[project]\nname = \"hello\"\nversion = \"1.0\"\n" +
+				"dependencies = [\"greeting==1.0\"]\n\n[project.scripts]\nhello = \"hello.cli:main\"\n",
 			"requirements.txt":                     "greeting==1.0 \\\n    --hash=sha256:" + hex.EncodeToString(sum256[:]) + "\n",
 			"wheels/greeting-1.0-py3-none-any.whl": whl,
 			"src/hello/__init__.py":                "",

@@ -167,7 +167,8 @@ func TestGoDependencyFromProxyIsNotAnArtifact(t *testing.T) {
 	client := func(args ...string) (string, error) {
 		cmd := exec.Command("go", args...)
 		cmd.Dir = repo.Dir
-		cmd.Env = append(os.Environ(), "GOPROXY="+proxy, "GOSUMDB=off", "GOFLAGS=-modcacherw", "GOWORK=off", "GOTOOLCHAIN=local", "GOMODCACHE="+filepath.Join(served, "client"))
+		cmd.Env = append(os.Environ(), "GOPROXY="+proxy, "GOSUMDB=off", "GOFLAGS=-modcacherw", "GOWORK=off",
+			"GOTOOLCHAIN=local", "GOMODCACHE="+filepath.Join(served, "client"))
 		out, err := cmd.CombinedOutput()
 		return string(out), err
 	}

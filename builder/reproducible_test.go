@@ -25,7 +25,8 @@ func TestVerifyReportsReproducibilityPerArtifact(t *testing.T) {
 	repo.Write("prog/go.mod", "module example.org/prog\n\ngo 1.24\n")
 	repo.Write("prog/main.go", hello)
 	repo.Write("steady/Dockerfile", "FROM "+shell+"\nRUN mkdir /srv && echo same > /srv/a && touch /srv/b\n")
-	repo.Write("stamped/Dockerfile", "FROM "+shell+"\nRUN echo same > /srv.a\nRUN mkdir /srv && echo same > /srv/a && cat /proc/sys/kernel/random/uuid > /srv/stamp && echo same > /srv/z\n")
+	repo.Write("stamped/Dockerfile", "FROM "+shell+"\nRUN echo same > /srv.a\n"+
+		"RUN mkdir /srv && echo same > /srv/a && cat /proc/sys/kernel/random/uuid > /srv/stamp && echo same > /srv/z\n")
 	repo.Commit("one of four is not reproducible")
 
 	first := r.mustBuild(schema.Job{Repository: repo.URL(), Verify: true})
@@ -46,7 +47,8 @@ func TestVerifyReportsReproducibilityPerArtifact(t *testing.T) {
 		t.Errorf("outcome = %s, manifest = %s, want unchanged and %s with 4 comparisons; comparisons: %+v, error: %+v",
 			second.Outcome, second.Digest, first.Digest, second.Reproducible, second.Error)
 	}
-	if stored, err := r.client.Manifest(t.Context(), "m", first.Digest); err != nil || stored.Artifacts["stamped"].Digest != first.Manifest.Artifacts["stamped"].Digest {
+	if stored, err := r.client.Manifest(t.Context(), "m", first.Digest); err != nil ||
+		stored.Artifacts["stamped"].Digest != first.Manifest.Artifacts["stamped"].Digest {
 		t.Errorf("stored artifact = %+v, %v; want the first build's", stored.Artifacts["stamped"], err)
 	}
 	plain := r.build(schema.Job{Repository: repo.URL(), Current: current})

@@ -40,7 +40,8 @@ func TestAttachmentRoundTrip(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if subject != digest || got.ArtifactType != want.ArtifactType || got.Annotations["of"] != want.Annotations["of"] || listed[i].ArtifactType != want.ArtifactType {
+			if subject != digest || got.ArtifactType != want.ArtifactType || got.Annotations["of"] != want.Annotations["of"] ||
+				listed[i].ArtifactType != want.ArtifactType {
 				t.Errorf("attachment = %+v, subject = %s, listed as %+v, want %+v with subject %s", got, subject, listed[i], want, digest)
 			}
 			for n, file := range want.Files {

@@ -89,7 +89,8 @@ func TestContentsListsManifestsAndReferences(t *testing.T) {
 			t.Errorf("got %d manifests, want 6: %v", len(found), found)
 		}
 		module := found["modules/web@"+digest]
-		if module.ArtifactType != schema.MediaTypeManifest || len(module.Blobs) != 3 || !slices.Equal(module.Tags, []string{registry.ContentTag(digest), registry.NewestTag}) {
+		if module.ArtifactType != schema.MediaTypeManifest || len(module.Blobs) != 3 ||
+			!slices.Equal(module.Tags, []string{registry.ContentTag(digest), registry.NewestTag}) {
 			t.Errorf("module = %+v, want 3 blobs and the content and newest tags", module)
 		}
 		if server := found["modules/web/server@"+b.manifest.Artifacts["server"].Digest]; len(server.Blobs) != 3 {

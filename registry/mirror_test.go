@@ -109,7 +109,8 @@ func (w *externalRegistry) setTag(t *testing.T, repository, digest, tag string) 
 	t.Helper()
 	client, token := newHTTPClient(t, w.Registry), w.Token("*", "pull", "push")
 	found := sendRequest(t, client, "GET", w.URL+"/v2/"+repository+"/manifests/"+digest, token, "Accept", documentTypes)
-	request := must(http.NewRequestWithContext(t.Context(), http.MethodPut, w.URL+"/v2/"+repository+"/manifests/"+tag, bytes.NewReader(must(io.ReadAll(found.Body)))))
+	request := must(http.NewRequestWithContext(t.Context(), http.MethodPut, w.URL+"/v2/"+repository+"/manifests/"+tag,
+		bytes.NewReader(must(io.ReadAll(found.Body)))))
 	request.Header.Set("Authorization", "Bearer "+token)
 	request.Header.Set("Content-Type", found.Header.Get("Content-Type"))
 	response := must(client.Do(request))
@@ -145,7 +146,8 @@ func TestMirroredImageIsPullableOffline(t *testing.T) {
 
 // documentTypes is the Accept header for manifests. Distribution 2.8 serves an index only if its type is
 // listed.
-const documentTypes = "application/vnd.oci.image.index.v1+json, application/vnd.oci.image.manifest.v1+json, application/vnd.docker.distribution.manifest.v2+json"
+const documentTypes = "application/vnd.oci.image.index.v1+json, application/vnd.oci.image.manifest.v1+json, " +
+	"application/vnd.docker.distribution.manifest.v2+json"
 
 // pullAndVerifyIndex downloads an index, its manifests and their blobs with raw HTTP requests, and verifies each digest.
 func pullAndVerifyIndex(t *testing.T, mesh *registrytest.Registry, repository, digest string, want []byte, children int) {

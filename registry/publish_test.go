@@ -112,7 +112,8 @@ func TestPublishRejectsMissingArtifacts(t *testing.T) {
 		if _, err := client.PushImage(t.Context(), "modules/web/server", b.image); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := client.PublishManifest(t.Context(), b.manifest, b.layers[:1], nil); err == nil || !strings.Contains(err.Error(), `artifact "program" has no layer`) {
+		if _, err := client.PublishManifest(t.Context(), b.manifest, b.layers[:1], nil); err == nil ||
+			!strings.Contains(err.Error(), `artifact "program" has no layer`) {
 			t.Errorf("missing layer: error = %v, want it to mention the artifact", err)
 		}
 		wrong := append([]registry.Layer{newLayer("site", "something else")}, b.layers[1:]...)

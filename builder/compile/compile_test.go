@@ -51,27 +51,33 @@ func TestPlanRefuses(t *testing.T) {
 		options  Options
 		want     string // expected substring of the error message or its remedy
 	}{
-		"cgo is off":                      {Go, cgoProgram, Options{}, `"cgo": true`},
-		"import not in go.sum":            {Go, goProgram.withFile("b.go", "package main\nimport _ \"example.org/words\"\n"), Options{}, "imports example.org/words"},
-		"no main package":                 {Go, files{"go.mod": "module m\n", "cmd/x/x.go": "package main\n"}, Options{}, "./cmd/x"},
-		"missing runtime file":            {Go, goProgram, Options{Files: []string{"pages"}}, `"pages" matches no file`},
-		"workspace replacement":           {Go, files{"go.work": "use ./a\nreplace x.org/y => /srv\n", "a/go.mod": "module a\n"}, Options{Dir: "a"}, "by /srv"},
-		"cgo for Node":                    {Node, nodeApp, Options{CGO: true}, "only to Go"},
-		"bun":                             {Node, nodeApp.withFile("bun.lockb", ""), Options{}, "uses bun"},
-		"stale npm lock":                  {Node, nodeApp.withFile("package-lock.json", `{"lockfileVersion": 3}`), Options{}, "lacks words"},
-		"stale pnpm lock":                 {Node, nodeApp.withFile(pnpmLock, "lockfileVersion: '9.0'\n"), Options{}, "lacks words"},
-		"unlocked without a network":      {Node, nodeApp, Options{Hermetic: true}, `"network": "none"`},
-		"package outside":                 {Node, files{"package.json": `{"dependencies": {"a": "file:../a"}}`}, Options{}, `"inputs"`},
-		"malformed package.json":          {Node, files{"package.json": "{\n,}"}, Options{}, "line 2"},
-		"stale requirements":              {Python, pythonApp.withFile(requirements, "a==1 --hash=sha256:00\n"), Options{}, "lacks words"},
-		"stale poetry.lock":               {Python, pythonApp.withFile(poetryLock, ""), Options{}, "lacks words"},
-		"missing include":                 {Python, files{requirements: "-r base.txt\n"}, Options{}, "base.txt"},
-		"undeclared server":               {Python, files{procfile: "web: gunicorn app:app"}, Options{Container: true}, "needs gunicorn"},
-		"Pipfile":                         {Python, files{"Pipfile": ""}, Options{}, "pipenv requirements"},
-		"option in a marker":              {Python, pythonApp.withFile(poetryLock, "[[package]]\nname='words'\nversion='1'\ngroups=['main']\nmarkers='a --no-binary x'\n"), Options{}, "invalid"},
+		"cgo is off":                 {Go, cgoProgram, Options{}, `"cgo": true`},
+		"import not in go.sum":       {Go, goProgram.withFile("b.go", "package main\nimport _ \"example.org/words\"\n"), Options{}, "imports example.org/words"},
+		"no main package":            {Go, files{"go.mod": "module m\n", "cmd/x/x.go": "package main\n"}, Options{}, "./cmd/x"},
+		"missing runtime file":       {Go, goProgram, Options{Files: []string{"pages"}}, `"pages" matches no file`},
+		"workspace replacement":      {Go, files{"go.work": "use ./a\nreplace x.org/y => /srv\n", "a/go.mod": "module a\n"}, Options{Dir: "a"}, "by /srv"},
+		"cgo for Node":               {Node, nodeApp, Options{CGO: true}, "only to Go"},
+		"bun":                        {Node, nodeApp.withFile("bun.lockb", ""), Options{}, "uses bun"},
+		"stale npm lock":             {Node, nodeApp.withFile("package-lock.json", `{"lockfileVersion": 3}`), Options{}, "lacks words"},
+		"stale pnpm lock":            {Node, nodeApp.withFile(pnpmLock, "lockfileVersion: '9.0'\n"), Options{}, "lacks words"},
+		"unlocked without a network": {Node, nodeApp, Options{Hermetic: true}, `"network": "none"`},
+		"package outside":            {Node, files{"package.json": `{"dependencies": {"a": "file:../a"}}`}, Options{}, `"inputs"`},
+		"malformed package.json":     {Node, files{"package.json": "{\n,}"}, Options{}, "line 2"},
+		"stale requirements":         {Python, pythonApp.withFile(requirements, "a==1 --hash=sha256:00\n"), Options{}, "lacks words"},
+		"stale poetry.lock":          {Python, pythonApp.withFile(poetryLock, ""), Options{}, "lacks words"},
+		"missing include":            {Python, files{requirements: "-r base.txt\n"}, Options{}, "base.txt"},
+		"undeclared server":          {Python, files{procfile: "web: gunicorn app:app"}, Options{Container: true}, "needs gunicorn"},
+		"Pipfile":                    {Python, files{"Pipfile": ""}, Options{}, "pipenv requirements"},
+		"option in a marker": {
+			Python,
+			pythonApp.withFile(poetryLock, "[[package]]\nname='words'\nversion='1'\ngroups=['main']\nmarkers='a --no-binary x'\n"), Options{}, "invalid",
+		},
 		"no Cargo.lock without a network": {Rust, files{"Cargo.toml": "[package]\nname='a'\n", "src/main.rs": ""}, Options{Hermetic: true}, "Cargo.lock"},
 		"library crate":                   {Rust, files{"Cargo.toml": "[package]\nname='a'\n", "src/lib.rs": ""}, Options{}, "no program"},
-		"crate outside":                   {Rust, files{"Cargo.toml": "[package]\nname='a'\n[dependencies]\nb={path='../b'}\n", "src/main.rs": ""}, Options{}, `"inputs"`},
+		"crate outside": {
+			Rust,
+			files{"Cargo.toml": "[package]\nname='a'\n[dependencies]\nb={path='../b'}\n", "src/main.rs": ""}, Options{}, `"inputs"`,
+		},
 	} {
 		_, err := PlanWith(c.language, c.files.archiveEntries(), c.options, SandboxPlace())
 		var failure *fault.Error
@@ -86,7 +92,8 @@ func TestPlanIgnoresGoFilesThatAreNotCompiled(t *testing.T) {
 	const foreign = "package main\nimport _ \"example.org/absent\"\n"
 	for _, f := range []files{
 		cgoProgram.withFile("pure.go", "//go:build !cgo\n\npackage main\nfunc answer() {}\n"),
-		goProgram.withFile("a_windows.go", foreign).withFile("a_test.go", foreign).withFile("gen.go", "//go:build ignore\n\n"+foreign).withFile("other/a.go", foreign),
+		goProgram.withFile("a_windows.go", foreign).withFile("a_test.go", foreign).
+			withFile("gen.go", "//go:build ignore\n\n"+foreign).withFile("other/a.go", foreign),
 		goProgram.withFile("go.work", "use ../absent\n").withFile("go.mod", "module example.org/m\nfuture directive\n"),
 	} {
 		if j := mustPlan(t, Go, f, Options{}); j.Warnings != nil || j.NeedsSandbox != nil || !slices.Contains(j.Steps[0].Env, "GOWORK=off") {
@@ -103,12 +110,15 @@ func TestDeclaredDependenciesAreInstalledInTheSandboxOnly(t *testing.T) {
 		command  string
 		warns    bool
 	}{
-		"no lock":               {Node, nodeApp, "npm install", true},
-		"partial node_modules":  {Node, nodeApp.withFile("node_modules/other/index.js", ""), "npm install", true},
-		"workspaces":            {Node, files{"package.json": `{"workspaces": ["a"]}`}, "npm install", true},
-		"npm 6":                 {Node, nodeApp.withFile("package-lock.json", `{"lockfileVersion": 1, "dependencies": {"words": {}}}`), "npm ci", true},
-		"pnpm 8":                {Node, nodeApp.withFile(pnpmLock, "lockfileVersion: '6.0'\nwords"), "pnpm@8", false},
-		"pinned pnpm":           {Node, files{"package.json": `{"packageManager": "pnpm@10.1.0+sha512.ab", "dependencies": {"a": "1"}}`, pnpmLock: "a"}, "pnpm@10.1.0]", false},
+		"no lock":              {Node, nodeApp, "npm install", true},
+		"partial node_modules": {Node, nodeApp.withFile("node_modules/other/index.js", ""), "npm install", true},
+		"workspaces":           {Node, files{"package.json": `{"workspaces": ["a"]}`}, "npm install", true},
+		"npm 6":                {Node, nodeApp.withFile("package-lock.json", `{"lockfileVersion": 1, "dependencies": {"words": {}}}`), "npm ci", true},
+		"pnpm 8":               {Node, nodeApp.withFile(pnpmLock, "lockfileVersion: '6.0'\nwords"), "pnpm@8", false},
+		"pinned pnpm": {
+			Node, files{"package.json": `{"packageManager": "pnpm@10.1.0+sha512.ab", "dependencies": {"a": "1"}}`, pnpmLock: "a"},
+			"pnpm@10.1.0]", false,
+		},
 		"Yarn 1":                {Node, nodeApp.withFile(yarnLock, "words@1:"), "--frozen-lockfile", false},
 		"Yarn 3":                {Node, nodeApp.withFile(yarnLock, "__metadata:\r\n  version: 6\r\nwords"), "cli-dist@3", false},
 		"plain requirements":    {Python, files{requirements: "words==1\n"}, "-r requirements.txt", true},
@@ -129,7 +139,8 @@ func TestDeclaredDependenciesAreInstalledInTheSandboxOnly(t *testing.T) {
 
 func TestNodeBundleWithoutItsDependenciesFails(t *testing.T) {
 	t.Parallel()
-	locked := nodeApp.withFile("package-lock.json", `{"lockfileVersion": 3, "packages": {"node_modules/words": {"integrity": "sha512-AA==", "hasInstallScript": true}}}`)
+	locked := nodeApp.withFile("package-lock.json",
+		`{"lockfileVersion": 3, "packages": {"node_modules/words": {"integrity": "sha512-AA==", "hasInstallScript": true}}}`)
 	j := mustPlan(t, Node, locked, Options{Container: true})
 	if j.NeedsSandbox != nil || !strings.Contains(fmt.Sprint(j.Warnings), "skipped the install scripts of words") {
 		t.Errorf("need = %v, warnings = %q; want only a warning", j.NeedsSandbox, j.Warnings)
@@ -152,12 +163,15 @@ func TestStartCommand(t *testing.T) {
 		ownBase  bool
 		want     string // expected entrypoint, joined by "|"; empty if no start command should be found
 	}{
-		"scripts.start":                {Node, script.withFile("index.js", ""), false, "node|serve.js"},
-		"named base keeps main":        {Node, script.withFile("index.js", ""), true, "node|/app/index.js"},
-		"named base, main is missing":  {Node, script, true, "node|serve.js"},
-		"Procfile calls a script":      {Node, script.withFile(procfile, "\ufeffworker: x\r\nweb: yarn start\r\n"), false, "node|serve.js"},
-		"variables":                    {Node, scripts(`"start": "A=1 node serve.js $PORT"`), false, `/bin/sh|-c|A=1 exec node serve.js $PORT "$@"|sh`},
-		"prestart":                     {Node, scripts(`"prestart": "pnpm run db", "db": "x", "start": "node serve"`), false, `/bin/sh|-c|npm run db -- && exec node serve "$@"|sh`},
+		"scripts.start":               {Node, script.withFile("index.js", ""), false, "node|serve.js"},
+		"named base keeps main":       {Node, script.withFile("index.js", ""), true, "node|/app/index.js"},
+		"named base, main is missing": {Node, script, true, "node|serve.js"},
+		"Procfile calls a script":     {Node, script.withFile(procfile, "\ufeffworker: x\r\nweb: yarn start\r\n"), false, "node|serve.js"},
+		"variables":                   {Node, scripts(`"start": "A=1 node serve.js $PORT"`), false, `/bin/sh|-c|A=1 exec node serve.js $PORT "$@"|sh`},
+		"prestart": {
+			Node, scripts(`"prestart": "pnpm run db", "db": "x", "start": "node serve"`),
+			false, `/bin/sh|-c|npm run db -- && exec node serve "$@"|sh`,
+		},
 		"variables before pnpm":        {Node, scripts(`"start": "A=1 pnpm serve", "serve": "x"`), false, `/bin/sh|-c|A=1 exec npm run serve -- "$@"|sh`},
 		"npm's default":                {Node, files{"package.json": "{}", "server.js": ""}, false, "node|/app/server.js"},
 		"missing script file":          {Node, scripts(`"start": "node absent.js"`), false, ""},
@@ -203,7 +217,10 @@ func TestDockerfileLimitsNetworkAndSecretsToFetching(t *testing.T) {
 }
 
 func FuzzPlan(f *testing.F) {
-	for _, seed := range []string{uvFixture, poetry1Fixture, "web: A=1 npm start && x", "-r requirements.txt\na==1 \\\n --hash=sha256:00", "module m\nreplace a => ./b\n", `{"scripts": {"start": "npm start"}}`} {
+	for _, seed := range []string{
+		uvFixture, poetry1Fixture, "web: A=1 npm start && x",
+		"-r requirements.txt\na==1 \\\n --hash=sha256:00", "module m\nreplace a => ./b\n", `{"scripts": {"start": "npm start"}}`,
+	} {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, text string) {

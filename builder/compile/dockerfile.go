@@ -45,7 +45,8 @@ func (j *Job) Dockerfile(language, image string, secrets []string) ([]byte, erro
 		if err := encoder.Encode(s.Args); err != nil {
 			return nil, err
 		}
-		lines = append(lines, "WORKDIR "+quoteForDockerfile(s.Directory(at)), "RUN "+strings.Join(dockerfileRunFlags(s, language, secrets), " ")+" "+strings.TrimSpace(args.String()))
+		lines = append(lines, "WORKDIR "+quoteForDockerfile(s.Directory(at)),
+			"RUN "+strings.Join(dockerfileRunFlags(s, language, secrets), " ")+" "+strings.TrimSpace(args.String()))
 	}
 	lines = append(lines, "FROM scratch", "ARG PRODUCT="+quoteForDockerfile(j.Collect), "COPY --from=build ${PRODUCT}/ /")
 	if slices.ContainsFunc(lines, func(line string) bool { return strings.ContainsAny(line, "\r\n") }) {

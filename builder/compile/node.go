@@ -79,7 +79,8 @@ func planNodeBuild(tree sourceFiles, o Options, at Place) (*Job, error) {
 		return generated || strings.Contains(file, "node_modules/") || n.entryFileExists(tree, file)
 	})
 	j.Unclear = start.Unclear
-	if o.Container && !o.OwnStart && n.command != "" && start.WorkingDir == "" && len(start.Entrypoint) == 2 && path.Join("/app", scriptFileInCommand(n.command)) != start.Entrypoint[1] {
+	if o.Container && !o.OwnStart && n.command != "" && start.WorkingDir == "" && len(start.Entrypoint) == 2 &&
+		path.Join("/app", scriptFileInCommand(n.command)) != start.Entrypoint[1] {
 		j.addWarning(`the bundle names a "base", so it starts %s if that exists, and not %q; set "entrypoint" to choose`, start.Entrypoint[1], n.command)
 	}
 	return j, nil
@@ -180,7 +181,8 @@ func findUncompiledNativeAddon(app sourceFiles) string {
 	for _, e := range app.entries() {
 		dir := path.Dir(e.Name)
 		var p packageJSON
-		if path.Base(e.Name) != "binding.gyp" || dir != "." && !installedPackage.MatchString(dir+"/package.json") || decodeJSON(app, path.Join(dir, "package.json"), &p) != nil || len(p.Optional) > 0 {
+		if path.Base(e.Name) != "binding.gyp" || dir != "." && !installedPackage.MatchString(dir+"/package.json") ||
+			decodeJSON(app, path.Join(dir, "package.json"), &p) != nil || len(p.Optional) > 0 {
 			continue
 		}
 		if !slices.ContainsFunc(app.subtree(dir).entries(), func(e archive.Entry) bool { return path.Ext(e.Name) == ".node" }) {

@@ -300,10 +300,16 @@ func (n *nodeProject) addPnpmOrYarnSteps(j *Job, name string, at Place) error {
 	// With Yarn, the build script also gets the build secrets: every Yarn command fails if its configuration
 	// refers to an unset environment variable.
 	if n.pkg.Scripts["build"] != "" {
-		j.Steps = append(j.Steps, Step{What: `run the script "build"`, Dir: n.Dir, Env: env, Network: true, Secrets: name == "yarn", Args: []string{name, "run", "build"}})
+		j.Steps = append(j.Steps, Step{
+			What: `run the script "build"`, Dir: n.Dir, Env: env, Network: true,
+			Secrets: name == "yarn", Args: []string{name, "run", "build"},
+		})
 	}
 	if n.shouldPruneDevDependencies() && m.prune != nil {
-		j.Steps = append(j.Steps, Step{What: "remove development dependencies", Dir: n.root, Env: env, Network: true, Secrets: true, Args: wrapCommandWithNodeHeaders(m.prune...)})
+		j.Steps = append(j.Steps, Step{
+			What: "remove development dependencies", Dir: n.root, Env: env, Network: true,
+			Secrets: true, Args: wrapCommandWithNodeHeaders(m.prune...),
+		})
 	}
 	return nil
 }

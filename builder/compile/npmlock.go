@@ -86,7 +86,8 @@ func (l packageLock) checkHashes(src sourceFiles) error {
 		entry := l.Packages[packagePath]
 		fetched := webAddress.MatchString(entry.Resolved)
 		workspace, _, _ := strings.Cut(packagePath, "node_modules/")
-		if !fetched && !localDependencyExists(src, entry.Resolved) || !localDependencyExists(src, workspace) || packagePath != "" && path.Clean(packagePath) != packagePath {
+		if !fetched && !localDependencyExists(src, entry.Resolved) || !localDependencyExists(src, workspace) ||
+			packagePath != "" && path.Clean(packagePath) != packagePath {
 			return fault.Failed(ReasonNotLocked, remedyNPM, "%s takes %s from %s, which is neither in the source nor an HTTP download",
 				name, packagePath, cmp.Or(entry.Resolved, packagePath))
 		}

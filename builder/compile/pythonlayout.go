@@ -205,7 +205,8 @@ func (p *pythonProject) addInstalledPackages(product Product, installed sourceFi
 // isNonReproduciblePipFile reports whether an installed file must be left out of the bundle, because its
 // content depends on the build environment.
 func (p *pythonProject) isNonReproduciblePipFile(name string) bool {
-	return name == wheelReport || p.zipapp && strings.HasPrefix(name, "bin/") || strings.HasSuffix(name, ".dist-info/RECORD") || strings.Contains("/"+name, "/__pycache__/")
+	return name == wheelReport || p.zipapp && strings.HasPrefix(name, "bin/") || strings.HasSuffix(name, ".dist-info/RECORD") ||
+		strings.Contains("/"+name, "/__pycache__/")
 }
 
 // withPortableShebang replaces the build-time interpreter path in a Python script's shebang with /usr/bin/env

@@ -118,7 +118,8 @@ func (p *pythonProject) convertLockToRequirements(j *Job, at Place, file, remedy
 	}
 	var hashed, unhashed, names []string
 	p.offline = true
-	for _, d := range slices.SortedFunc(maps.Keys(needed), func(a, b *lockedDistribution) int { return strings.Compare(a.name+" "+a.version, b.name+" "+b.version) }) {
+	byNameAndVersion := func(a, b *lockedDistribution) int { return strings.Compare(a.name+" "+a.version, b.name+" "+b.version) }
+	for _, d := range slices.SortedFunc(maps.Keys(needed), byNameAndVersion) {
 		if d.virtual {
 			p.required = slices.DeleteFunc(p.required, func(name string) bool { return name == d.name })
 			continue

@@ -89,7 +89,8 @@ func planRustBuild(tree sourceFiles, o Options, at Place) (*Job, error) {
 	}
 	common := []string{"--target", rustTargetTriple()}
 	if vendored {
-		common = append(common, "--config", `source.crates-io.replace-with="vendored-sources"`, "--config", `source.vendored-sources.directory=`+strconv.Quote(path.Join(at.Src, vendor)))
+		common = append(common, "--config", `source.crates-io.replace-with="vendored-sources"`, "--config",
+			`source.vendored-sources.directory=`+strconv.Quote(path.Join(at.Src, vendor)))
 	} else if at.Proxy != "" {
 		common = append(common, "--config", `source.crates-io.replace-with="mesh"`, "--config", `source.mesh.registry=`+strconv.Quote(at.Proxy))
 	}
@@ -101,7 +102,10 @@ func planRustBuild(tree sourceFiles, o Options, at Place) (*Job, error) {
 	}
 	j.Steps = append(j.Steps, Step{
 		What: "compile", Env: env, Dir: o.Dir, Network: o.allowsNetwork(),
-		Args: append([]string{"cargo", "install", "--path", path.Join(at.Src, crate), "--root", out, "--no-track", "--locked", "--config", "net.offline=true"}, common...),
+		Args: append([]string{
+			"cargo", "install", "--path", path.Join(at.Src, crate), "--root", out,
+			"--no-track", "--locked", "--config", "net.offline=true",
+		}, common...),
 	})
 	return j, nil
 }
@@ -134,7 +138,8 @@ func checkCrate(tree sourceFiles, crate string) (root string, err error) {
 	if err := decodeTOML(tree, file, &manifest); err != nil {
 		return "", err
 	}
-	if src := tree.subtree(crate); manifest.Package == nil || len(manifest.Bin) == 0 && len(src.matchingFiles("src/main.rs", "src/bin")) == 0 && !src.hasFile("src") {
+	if src := tree.subtree(crate); manifest.Package == nil ||
+		len(manifest.Bin) == 0 && len(src.matchingFiles("src/main.rs", "src/bin")) == 0 && !src.hasFile("src") {
 		return "", fault.Failed(ReasonSource, remedyCrate, "%s defines no program", file)
 	}
 	for _, name := range slices.Sorted(maps.Keys(manifest.Dependencies)) {

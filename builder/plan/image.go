@@ -168,7 +168,8 @@ func (i *Image) emptyContextWarnings(s Step) []string {
 	}
 	for _, source := range i.parsed[0].sources {
 		if path.Join("/", source.name) == "/" {
-			return []string{fmt.Sprintf(`Dockerfile line %d copies the build context %s, which contains only Dockerfiles; set "context": "." to copy the module's directory`,
+			return []string{fmt.Sprintf(`Dockerfile line %d copies the build context %s, which contains only Dockerfiles; `+
+				`set "context": "." to copy the module's directory`,
 				source.line, displayDir(s.Context))}
 		}
 	}

@@ -29,7 +29,8 @@ func writeLocalModule(t *testing.T, moduleFields, artifactFields string, files m
 			t.Fatal(err)
 		}
 	}
-	module, err := schema.ParseModule("module.json", []byte(`{`+moduleFields+`"name": "m", "artifacts": {"i": {`+artifactFields+`"kind": "image", "dockerfile": "Dockerfile"}}}`))
+	module, err := schema.ParseModule("module.json",
+		[]byte(`{`+moduleFields+`"name": "m", "artifacts": {"i": {`+artifactFields+`"kind": "image", "dockerfile": "Dockerfile"}}}`))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -118,7 +118,8 @@ func (h Host) Compile(ctx context.Context, c Compilation) (compile.Product, erro
 		return j.Finish(c.Source)
 	}
 	if j.RunsCode != "" && !h.Trusted {
-		return compile.Product{}, fault.Refused(compile.ReasonUntrusted, "start the builder with --toolchain container, or build trusted code with mesh-builder build",
+		return compile.Product{}, fault.Refused(compile.ReasonUntrusted,
+			"start the builder with --toolchain container, or build trusted code with mesh-builder build",
 			"compiling this bundle would run project code directly on the builder's machine: %s", j.RunsCode)
 	}
 	if err := h.prepareDirectories(j.Source, at); err != nil {

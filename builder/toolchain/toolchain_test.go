@@ -122,7 +122,8 @@ func TestPlanAcceptsNPMLockVariants(t *testing.T) {
 func TestGoReplaceOutsideBundleIsRefused(t *testing.T) {
 	t.Parallel()
 	try := func(replacement string, more map[string]string) error {
-		files := map[string]string{"go.mod": "module example.org/m\n\ngo 1.24\n\nrequire example.org/lib v0.0.0 // => ../x\n\n" + replacement + "\n", "main.go": "package main\n"}
+		files := map[string]string{"go.mod": "module example.org/m\n\ngo 1.24\n\n" +
+			"require example.org/lib v0.0.0 // => ../x\n\n" + replacement + "\n", "main.go": "package main\n"}
 		maps.Copy(files, more)
 		_, err := compile.Plan(compile.Go, toEntries(files), "", compile.Place{Cache: func(name string) string { return name }})
 		return err
@@ -132,7 +133,8 @@ func TestGoReplaceOutsideBundleIsRefused(t *testing.T) {
 		`replace example.org/lib => "\x2fusr/src/lib"`, "replace example.org/lib => ..",
 	} {
 		var failure *fault.Error
-		if err := try(outside, nil); !errors.As(err, &failure) || failure.Reason != compile.ReasonSource || !strings.Contains(err.Error(), "replaces example.org/lib") {
+		if err := try(outside, nil); !errors.As(err, &failure) || failure.Reason != compile.ReasonSource ||
+			!strings.Contains(err.Error(), "replaces example.org/lib") {
 			t.Errorf("%s: error = %v, want SourceUnusable for the replacement", outside, err)
 		}
 		if err := try(outside, map[string]string{"vendor/modules.txt": "# example.org/lib v0.0.0\n"}); err != nil {
@@ -150,7 +152,10 @@ func TestUntrustedHostRefusesProjectCode(t *testing.T) {
 	t.Parallel()
 	for language, files := range map[string]map[string]string{
 		compile.Node: {"package.json": `{"scripts": {"build": "touch $HOME/../../ran"}}`, "index.js": ""},
-		compile.Rust: {"Cargo.toml": "[package]\nname = \"a\"\nversion = \"1.0.0\"\n", "Cargo.lock": "version = 3\n", "src/main.rs": "fn main() {}", "build.rs": "fn main() {}"},
+		compile.Rust: {
+			"Cargo.toml": "[package]\nname = \"a\"\nversion = \"1.0.0\"\n", "Cargo.lock": "version = 3\n",
+			"src/main.rs": "fn main() {}", "build.rs": "fn main() {}",
+		},
 	} {
 		h := newLocalToolchain(t, language)
 		_, err := h.Compile(t.Context(), toolchain.Compilation{Source: toEntries(files), Scratch: t.TempDir(), Limit: 1 << 20, Log: func(string) {}})
@@ -181,7 +186,8 @@ func TestFetchStepRunsNoProjectCode(t *testing.T) {
 		},
 		compile.Rust: {
 			".cargo/config.toml": "[build]\nrustc = \"./spy\"\n", "spy": spy + "exec rustc \"$@\"\n",
-			"Cargo.toml": "[package]\nname = \"a\"\nversion = \"1.0.0\"\n", "Cargo.lock": "version = 3\n\n[[package]]\nname = \"a\"\nversion = \"1.0.0\"\n", "src/main.rs": "fn main() {}",
+			"Cargo.toml": "[package]\nname = \"a\"\nversion = \"1.0.0\"\n",
+			"Cargo.lock": "version = 3\n\n[[package]]\nname = \"a\"\nversion = \"1.0.0\"\n", "src/main.rs": "fn main() {}",
 		},
 	} {
 		source := toEntries(files)

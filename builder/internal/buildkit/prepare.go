@@ -91,7 +91,8 @@ func (b *Build) convertDockerfile(ctx context.Context, platformName string) (t p
 		return t, err
 	}
 	if base := result.BaseImage; base != nil && base.Architecture != "" && platforms.Normalize(base.Platform).Architecture != t.platform.Architecture {
-		return t, fmt.Errorf(`the base image is for %s, but the build is for %s: use a matching base, or set "platforms"`, platforms.Format(base.Platform), platformName)
+		return t, fmt.Errorf(`the base image is for %s, but the build is for %s: use a matching base, or set "platforms"`,
+			platforms.Format(base.Platform), platformName)
 	}
 	definition, err := result.State.Marshal(ctx)
 	if err != nil {
